@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use peermon::cluster::auth::SessionKeys;
-use peermon::cluster::session::{DATAGRAM_DEFAULT, DecryptedDatagram, Keyring, RejectReason, Session};
+use peermon::cluster::session::{DATAGRAM_LEN_DEFAULT, DecryptedDatagram, Keyring, RejectReason, Session};
 use peermon::facts::Load;
 use peermon::model::{
     Age, Aged, Destination, Member, Message, NetworkList, NodeId, Record, Report, SessionId, Timestamp, Version,
@@ -42,9 +42,10 @@ fn main() {
     println!("{:<58} {:>6} {:>9}", "", "bytes", "time");
 
     let print_row = |label: &str, bytes: usize, time: Duration| println!("{label:<58} {bytes:>6} {time:>9.2?}");
-    let plaintext = datagram::encode(&bundle, DATAGRAM_DEFAULT - ENCRYPTION_OVERHEAD).remove(0);
-    let encode =
-        median_time(|| drop(black_box(datagram::encode(black_box(&bundle), DATAGRAM_DEFAULT - ENCRYPTION_OVERHEAD))));
+    let plaintext = datagram::encode(&bundle, DATAGRAM_LEN_DEFAULT - ENCRYPTION_OVERHEAD).remove(0);
+    let encode = median_time(|| {
+        drop(black_box(datagram::encode(black_box(&bundle), DATAGRAM_LEN_DEFAULT - ENCRYPTION_OVERHEAD)))
+    });
     let decode = median_time(|| drop(black_box(datagram::decode(black_box(&plaintext)))));
     let seal_time = median_time(|| drop(black_box(seal(&mut sender, now, &destination, &bundle))));
     print_row("encode a full bundle", plaintext.len(), encode);
@@ -112,7 +113,7 @@ fn new_session(number: u8) -> Session {
         "lab",
         Keyring::for_open_network("lab"),
         NetworkList::default(),
-        DATAGRAM_DEFAULT,
+        DATAGRAM_LEN_DEFAULT,
         keys,
     )
 }
@@ -149,7 +150,7 @@ fn full_bundle() -> Message {
         Aged { age: Age::from_hundredths(300 + number), value: Record::Report(report) }
     };
     let bundle = |count: u32| Message::Bundle { records: (0..count).map(report).collect() };
-    let fits = |count: &u32| datagram::encode(&bundle(*count), DATAGRAM_DEFAULT - ENCRYPTION_OVERHEAD).len() == 1;
+    let fits = |count: &u32| datagram::encode(&bundle(*count), DATAGRAM_LEN_DEFAULT - ENCRYPTION_OVERHEAD).len() == 1;
     bundle((1..200).take_while(fits).last().unwrap())
 }
 

@@ -14,7 +14,7 @@ use peermon::model::{
 };
 use peermon::wire::client::{self, HostTable, Reply};
 use peermon::wire::datagram::{decode, encode};
-use peermon::wire::limits::{DATAGRAM_DEFAULT, ENCRYPTION_OVERHEAD};
+use peermon::wire::limits::{DATAGRAM_LEN_DEFAULT, ENCRYPTION_OVERHEAD};
 
 /// The goals for decoding a full datagram of the default size and for encoding a table of 2,000 hosts.
 const DECODE_GOAL: Duration = Duration::from_micros(100);
@@ -120,7 +120,7 @@ fn median_time(mut work: impl FnMut()) -> Duration {
 
 /// Encodes `message` into datagrams of the default size and returns the first.
 fn first_datagram(message: &Message) -> Vec<u8> {
-    encode(message, DATAGRAM_DEFAULT - ENCRYPTION_OVERHEAD).swap_remove(0)
+    encode(message, DATAGRAM_LEN_DEFAULT - ENCRYPTION_OVERHEAD).swap_remove(0)
 }
 
 fn messages() -> Vec<(&'static str, Message)> {

@@ -53,9 +53,9 @@ fn suspend_clone_and_restore(fleet: &mut Fleet) {
         .resume(2)
         .resume(3)
         .change_host_address(6)
-        .restore(4, &snapshot)
+        .restore_snapshot(4, &snapshot)
         .step_wall_clock(7, 60);
-    fleet.clone_machine_with_address(8);
+    fleet.clone_at_same_address(8);
     fleet.run(Duration::from_secs(60));
 }
 

@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use peermon::cluster::auth::{HashChain, SessionKeys, report_mac, sign_metadata};
-use peermon::cluster::session::{DATAGRAM_DEFAULT, DecryptedDatagram, Keyring, Session};
+use peermon::cluster::session::{DATAGRAM_LEN_DEFAULT, DecryptedDatagram, Keyring, Session};
 use peermon::facts::{HostFacts, Load};
 use peermon::model::{
     Age, Aged, ChainLink, Destination, Endpoint, HostMetadata, Message, NetworkList, OriginProof, Record, Report,
@@ -194,7 +194,8 @@ impl FakePeer {
         let session_id = SessionId::from_entropy(u64::from(std::process::id()) * RELAY_PEERS as u64 + number as u64);
         let keyring = Keyring::for_open_network("default");
         let key_ids = keyring.key_ids();
-        let mut session = Session::new(NOW, "default", keyring, NetworkList::default(), DATAGRAM_DEFAULT, session_id);
+        let mut session =
+            Session::new(NOW, "default", keyring, NetworkList::default(), DATAGRAM_LEN_DEFAULT, session_id);
         let address: SocketAddr = (Ipv4Addr::LOCALHOST, PORT).into();
         for datagram in session.hello(NOW, address).datagrams {
             socket.send_to(&datagram, address).unwrap();

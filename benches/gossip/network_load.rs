@@ -19,7 +19,7 @@ pub fn arp_and_conntrack(report: &mut Report, effort: Effort) {
     for (hosts, interval, broadcasts) in cases {
         for omission in [None, Some(ProtocolMechanism::StableRelays)] {
             let mut fleet = Fleet::new(7).interval(seconds(interval));
-            fleet = omission.into_iter().fold(fleet, Fleet::without_mechanism).hosts(hosts);
+            fleet = omission.into_iter().fold(fleet, Fleet::without_protocol_mechanism).hosts(hosts);
             fleet.run(seconds(60.0)).reset_counters();
             fleet.run(seconds(40.0));
             let per_host = (0..hosts).map(|host| fleet.arp_lookup_counts(host));
@@ -93,7 +93,7 @@ pub fn ablation(report: &mut Report, effort: Effort) {
     for omission in cases {
         let case = omission.map_or("all mechanisms".to_owned(), |omission| format!("without {omission:?}"));
         let with_loss = |loss| {
-            let fleet = omission.into_iter().fold(Fleet::new(3), Fleet::without_mechanism);
+            let fleet = omission.into_iter().fold(Fleet::new(3), Fleet::without_protocol_mechanism);
             converge(fleet, hosts, interval, loss)
         };
         let mut fleet = with_loss(0);

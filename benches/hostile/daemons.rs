@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use peermon::client::HostTable;
-use peermon::cluster::session::{DATAGRAM_DEFAULT, DecryptedDatagram, Keyring, Session};
+use peermon::cluster::session::{DATAGRAM_LEN_DEFAULT, DecryptedDatagram, Keyring, Session};
 use peermon::model::{Destination, HostView, Member, Message, NetworkList, NodeId, SessionId, Timestamp};
 use peermon::wire::client::{Request, encode_request};
 
@@ -182,7 +182,8 @@ pub fn forged_hosts(report: &mut Report, effort: Effort) {
     let to = SocketAddr::new(target.into(), 1288);
     let (keyring, id) = (Keyring::for_open_network("default"), SessionId::from_entropy(0xbad));
     let key_ids = keyring.key_ids();
-    let mut session = Session::new(Timestamp::ZERO, "default", keyring, NetworkList::default(), DATAGRAM_DEFAULT, id);
+    let mut session =
+        Session::new(Timestamp::ZERO, "default", keyring, NetworkList::default(), DATAGRAM_LEN_DEFAULT, id);
     let socket = lab[3].network.within(|| UdpSocket::bind((attacker, 4_001))).unwrap();
     socket.set_read_timeout(Some(SECOND)).unwrap();
     socket.send_to(&session.hello(Timestamp::ZERO, to).datagrams[0], to).unwrap();

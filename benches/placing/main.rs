@@ -228,7 +228,7 @@ fn run(strategy: &Strategy, interval: f64, workload: Workload, seed: u64) -> Vec
                         } else {
                             Policy::DEFAULT_CPU_TIE_TOLERANCE
                         };
-                        let criteria = SelectionCriteria::allowing_any_host(Policy::Balanced { tie_tolerance: delta });
+                        let criteria = SelectionCriteria::unfiltered(Policy::Balanced { tie_tolerance: delta });
                         let best = pick_best_hosts(&views, &criteria, 1, placement_rng.next_u64())[0].id;
                         views.iter().position(|view| view.id == best).expect("the chosen host is a candidate")
                     }

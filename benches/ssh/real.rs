@@ -60,8 +60,7 @@ impl Drop for Demo {
 fn optimal_peak_users(table: &HostTable) -> u32 {
     let mut hosts = table.hosts.clone();
     for _ in 0..USERS {
-        let best = rank(&hosts, &SelectionCriteria::allowing_any_host(Policy::Balanced { tie_tolerance: 0.0 }), 1)
-            .eligible[0]
+        let best = rank(&hosts, &SelectionCriteria::unfiltered(Policy::Balanced { tie_tolerance: 0.0 }), 1).eligible[0]
             .host
             .id;
         hosts.iter_mut().find(|host| host.id == best).unwrap().pending_hundredths += 100;

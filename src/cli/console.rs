@@ -31,9 +31,9 @@ impl Console {
     /// Uses colour on a capable terminal unless `NO_COLOR` is set.
     #[must_use]
     pub fn colour_style(&self) -> ColourStyle {
-        let is_set = |name| env::var_os(name).is_some_and(|value| !value.is_empty());
+        let is_env_var_set = |name| env::var_os(name).is_some_and(|value| !value.is_empty());
         let is_dumb_terminal = env::var_os("TERM").is_none_or(|term| term == "dumb");
-        if self.is_terminal() && !is_dumb_terminal && !is_set("NO_COLOR") {
+        if self.is_terminal() && !is_dumb_terminal && !is_env_var_set("NO_COLOR") {
             ColourStyle::Colour
         } else {
             ColourStyle::Plain
@@ -110,8 +110,8 @@ pub fn install_panic_hook() {
 /// Writes a message and its hint in one call, so that concurrent processes do not interleave. Text after [`CONTINUATION_LINE_PREFIX`] is
 /// indented on its own line. Write errors are ignored because they cannot be reported.
 fn write_diagnostic(priority: JournalPriority, message: &str, hint: Option<&str>) {
-    let is_journal = journal::is_stderr_journal_stream(env::var_os("JOURNAL_STREAM").as_deref());
-    let priority = if is_journal { format!("<{}>", priority as u8) } else { String::new() };
+    let is_stderr_journal = journal::is_stderr_journal_stream(env::var_os("JOURNAL_STREAM").as_deref());
+    let priority = if is_stderr_journal { format!("<{}>", priority as u8) } else { String::new() };
     let hint = hint
         .filter(|hint| !hint.is_empty())
         .map_or(String::new(), |hint| format!("{priority}hint: {}\n", escape_to_one_line(hint)));

@@ -44,13 +44,16 @@ pub(crate) fn build_criteria(
         (_, Some(short_flag_policy)) => short_flag_policy,
         (configured_policy, None) => configured_policy.unwrap_or_default(),
     };
-    let delta = flags.cpu_delta.or(files.cpu_delta).map_or(Policy::DEFAULT_CPU_TIE_TOLERANCE, |CostDelta(delta)| delta);
-    let delta_bytes =
+    let cpu_tie_tolerance = flags
+        .cpu_delta
+        .or(files.cpu_delta)
+        .map_or(Policy::DEFAULT_CPU_TIE_TOLERANCE, |CostDelta(cpu_tie_tolerance)| cpu_tie_tolerance);
+    let memory_tie_tolerance_bytes =
         flags.mem_delta.or(files.mem_delta).map_or(Policy::DEFAULT_MEM_TIE_TOLERANCE_BYTES, |MemorySize(bytes)| bytes);
     let policy = match name {
-        PolicyName::Balanced => Policy::Balanced { tie_tolerance: delta },
-        PolicyName::Cpu => Policy::Cpu { tie_tolerance: delta },
-        PolicyName::Memory => Policy::Memory { tie_tolerance_bytes: delta_bytes },
+        PolicyName::Balanced => Policy::Balanced { tie_tolerance: cpu_tie_tolerance },
+        PolicyName::Cpu => Policy::Cpu { tie_tolerance: cpu_tie_tolerance },
+        PolicyName::Memory => Policy::Memory { tie_tolerance_bytes: memory_tie_tolerance_bytes },
         PolicyName::Random => Policy::Random,
         PolicyName::Classic => classic_sort_key(flags)
             .map_or(Policy::Random, |key| Policy::Classic { key, memory_step_kib: classic_memory_step_kib }),
@@ -61,7 +64,7 @@ pub(crate) fn build_criteria(
         filters: build_filters(flags),
         exclude: exclude.unwrap_or_default(),
         max_age: flags.max_age.or(files.max_age).map(|Seconds(duration)| duration),
-        ..SelectionCriteria::allowing_any_host(policy)
+        ..SelectionCriteria::unfiltered(policy)
     })
 }
 
@@ -72,8 +75,8 @@ fn build_filters(flags: &ChooseArgs) -> Vec<Filter> {
     };
     let memory = flags.mem_free.map(|MemorySize(bytes)| minimum_filter("mem", size::format_exact(bytes)));
     let cores = flags.cores.map(|Count(cores)| minimum_filter("cores", cores.to_string()));
-    let gpus = flags.gpu.clone().map(Filter::for_gpus);
-    flags.filters.iter().cloned().chain(gpus).chain(memory).chain(cores).collect()
+    let gpu_filter = flags.gpu.clone().map(Filter::for_gpus);
+    flags.filters.iter().cloned().chain(gpu_filter).chain(memory).chain(cores).collect()
 }
 
 /// The policy that `-c`, `-m` and `-r` select, if any is given.

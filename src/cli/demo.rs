@@ -22,7 +22,7 @@ pub(crate) fn is_demo(daemon: &DaemonSelector) -> bool {
 }
 
 /// The socket of a demo that this user is running.
-pub(crate) fn find_running_socket() -> Option<PathBuf> {
+pub(crate) fn find_running_demo_socket() -> Option<PathBuf> {
     fs::read_dir(env::temp_dir())
         .ok()?
         .flatten()

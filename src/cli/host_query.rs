@@ -84,9 +84,9 @@ impl HostQuery {
         let mut criteria = criteria;
         if let Some(name) = &flags.pool {
             let pools = &settings.files.pool.0;
-            let find_ignoring_case =
+            let find_pool_ignoring_case =
                 || pools.iter().find(|(pool_name, _)| pool_name.eq_ignore_ascii_case(name)).map(|(_, filter)| filter);
-            let Some(filter) = pools.get(name).or_else(find_ignoring_case) else {
+            let Some(filter) = pools.get(name).or_else(find_pool_ignoring_case) else {
                 return Err(unknown_pool_error(name, pools.keys()));
             };
             criteria.filters.push(filter.clone());
@@ -177,7 +177,7 @@ impl HostQuery {
     pub fn unavailable_hosts<'a>(&self, ranking: &Ranking<'a>, table: &HostTable) -> Vec<&'a HostView> {
         let criteria = self.criteria_for_table(table);
         let excluded = ranking.excluded.iter().map(|(host, _)| *host);
-        excluded.filter(|host| criteria.filter_exclusion_reason(host).is_none()).collect()
+        excluded.filter(|host| criteria.exclusion_reason_from_filters(host).is_none()).collect()
     }
 
     /// Whether `host` could become eligible. State, load and GPUs can change, so they are ignored.
@@ -217,10 +217,10 @@ impl HostQuery {
 
     /// A continuation line for each filter condition that excludes available hosts.
     fn explain_filters(&self, table: &HostTable) -> String {
-        let unfiltered = SelectionCriteria { filters: Vec::new(), ..self.criteria.clone() };
-        let available: Vec<&HostView> =
-            table.hosts.iter().filter(|host| unfiltered.exclusion_reason(host).is_none()).collect();
-        let summaries = self.criteria.filters.iter().flat_map(|filter| filter.mismatch_summaries(&available));
+        let criteria_without_filters = SelectionCriteria { filters: Vec::new(), ..self.criteria.clone() };
+        let available_hosts: Vec<&HostView> =
+            table.hosts.iter().filter(|host| criteria_without_filters.exclusion_reason(host).is_none()).collect();
+        let summaries = self.criteria.filters.iter().flat_map(|filter| filter.mismatch_summaries(&available_hosts));
         summaries.map(|summary| format!("\n    {summary}")).collect()
     }
 

@@ -43,22 +43,22 @@ impl JobListCache {
 
 /// The GPUs that this user has reserved or uses. Hosts that do not share names report them only on request.
 #[derive(Debug)]
-pub(crate) struct OwnGpus(JobListCache);
+pub(crate) struct OwnGpuCache(JobListCache);
 
-impl OwnGpus {
+impl OwnGpuCache {
     pub fn new() -> Self {
         Self(JobListCache::new(JobScope::OwnGpus))
     }
 
     /// For a command that prints `table` once, which is still useful without the name.
-    pub fn add_user_name_or_warn(query: &HostQuery, table: &mut HostTable, console: &Console) {
-        if let Err(failure) = Self::new().add_user_name(query, table) {
+    pub fn annotate_own_gpus_or_warn(query: &HostQuery, table: &mut HostTable, console: &Console) {
+        if let Err(failure) = Self::new().annotate_own_gpus(query, table) {
             console.warn(format_args!("cannot find out which GPUs are yours: {}", failure.message));
         }
     }
 
     /// Adds the user's name to those GPUs in `table`.
-    pub fn add_user_name(&mut self, query: &HostQuery, table: &mut HostTable) -> Result<(), Failure> {
+    pub fn annotate_own_gpus(&mut self, query: &HostQuery, table: &mut HostTable) -> Result<(), Failure> {
         if !table.hosts.iter().any(Gpus::has_unidentified_user) {
             return Ok(());
         }

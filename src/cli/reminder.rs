@@ -35,11 +35,11 @@ pub(crate) fn missing_cluster_key_warning(client: &mut Client, environment: &Env
 /// Warns once that some hosts run an older version that reports fewer metrics.
 pub(crate) fn old_version_hosts_warning(hosts: &[HostView], environment: &Environment) -> Option<String> {
     let available: Vec<&HostView> = hosts.iter().filter(|host| host.state.is_available()).collect();
-    let older_count = available
+    let outdated_host_count = available
         .iter()
-        .filter(|host| !HostFlags::is_supported_by_host(host) && Gpus::from_host(host).is_none())
+        .filter(|host| !HostFlags::are_reported_by_host(host) && Gpus::from_host(host).is_none())
         .count();
-    if older_count == 0 || older_count == available.len() {
+    if outdated_host_count == 0 || outdated_host_count == available.len() {
         return None;
     }
     let last_warning_file = environment.state_folder.as_ref()?.join("peermon/told-silent");
@@ -50,7 +50,7 @@ pub(crate) fn old_version_hosts_warning(hosts: &[HostView], environment: &Enviro
         .and_then(|()| atomic_file::write_unsynced(&last_warning_file, ""))
         .ok()?;
     Some(format!(
-        "{older_count} of {} hosts run an older peermon and do not report GPUs, users or free disk space (shown once)",
+        "{outdated_host_count} of {} hosts run an older peermon and do not report GPUs, users or free disk space (shown once)",
         available.len()
     ))
 }
@@ -58,9 +58,9 @@ pub(crate) fn old_version_hosts_warning(hosts: &[HostView], environment: &Enviro
 /// Whether a day has passed and this user owns the directory. Under sudo it may belong to another user.
 fn is_warning_due(last_warning_file: &Path, now: u64) -> bool {
     let owner = last_warning_file.ancestors().skip(1).find_map(|dir| fs::metadata(dir).ok()).map(|dir| dir.uid());
-    let last_warned: Option<u64> =
-        fs::read_to_string(last_warning_file).ok().and_then(|last_warned| last_warned.parse().ok());
+    let last_warned_at: Option<u64> =
+        fs::read_to_string(last_warning_file).ok().and_then(|last_warned_at| last_warned_at.parse().ok());
     // Setting the clock back must not suppress the warning.
     owner == Some(privileges::current_uid())
-        && last_warned.is_none_or(|last_warned| now.abs_diff(last_warned) >= SECONDS_PER_DAY)
+        && last_warned_at.is_none_or(|last_warned_at| now.abs_diff(last_warned_at) >= SECONDS_PER_DAY)
 }

@@ -14,7 +14,7 @@ const FILTER_CHARS_MAX: usize = 500;
 const FILTER_OPERATORS: [char; 7] = ['<', '>', '=', '!', '&', '|', '('];
 
 /// Whether each host of `table` matches `text`, or a one-line error.
-pub(crate) fn match_hosts(text: &str, table: &HostTable, show_users: bool) -> Result<Vec<bool>, String> {
+pub(crate) fn match_hosts_to_search(text: &str, table: &HostTable, show_users: bool) -> Result<Vec<bool>, String> {
     let text = text.trim();
     if text.chars().count() > FILTER_CHARS_MAX {
         return Err(format!("the filter is longer than {FILTER_CHARS_MAX} characters"));
@@ -22,7 +22,7 @@ pub(crate) fn match_hosts(text: &str, table: &HostTable, show_users: bool) -> Re
     if text.contains(FILTER_OPERATORS) {
         return evaluate_filter(&parse_expression(text, table)?, table, show_users);
     }
-    let text_matches = match_text(&text.to_lowercase(), &table.hosts);
+    let text_matches = match_hosts_to_text(&text.to_lowercase(), &table.hosts);
     if text_matches.contains(&true) {
         return Ok(text_matches);
     }
@@ -44,7 +44,7 @@ pub(crate) fn state_label(host: &HostView) -> &'static str {
 }
 
 /// Looks for lower-case `text` in names, states, label values and GPU models.
-pub(crate) fn match_text(text: &str, hosts: &[HostView]) -> Vec<bool> {
+pub(crate) fn match_hosts_to_text(text: &str, hosts: &[HostView]) -> Vec<bool> {
     let pattern = text.parse::<Pattern>().ok();
     let has_text = |value: &str| value.to_lowercase().contains(text);
     let is_match = |host: &HostView| {
@@ -53,7 +53,7 @@ pub(crate) fn match_text(text: &str, hosts: &[HostView]) -> Vec<bool> {
                 .as_ref()
                 .is_some_and(|pattern| pattern.matches(host.name.as_str()) || pattern.matches(host.name.short()))
             || [state_label(host), host.state.as_str()].contains(&text)
-            || Severity::of_host(host).is_some_and(|severity| severity.as_str() == text)
+            || Severity::worst_on_host(host).is_some_and(|severity| severity.as_str() == text)
             || host.labels.iter().any(|label| has_text(label.value()))
             || Gpus::from_host(host).is_some_and(|gpus| gpus.list.iter().any(|gpu| has_text(&gpu.model)))
     };

@@ -75,10 +75,10 @@ impl LoadedSettings {
 
 /// The daemon to query if the user has named none. A fallback to the saved network is announced once, on a terminal.
 pub(crate) fn default_daemon(environment: &Environment, console: &Console) -> DaemonSelector {
-    static DEFAULT_DAEMON_NOTICE: Once = Once::new();
+    static DEFAULT_DAEMON_NOTICE_ONCE: Once = Once::new();
     let Some(port) = fallback_port(environment) else { return DaemonSelector::default() };
     if console.is_stderr_terminal() {
-        DEFAULT_DAEMON_NOTICE.call_once(|| {
+        DEFAULT_DAEMON_NOTICE_ONCE.call_once(|| {
             console.info(format_args!("using your network from 'peermon net up' (PEERMON_CLIENT_PORT={port})"));
         });
     }
@@ -106,7 +106,10 @@ pub fn client_failure(error: &ClientError, daemon: &DaemonSelector) -> Failure {
                 || "use --socket to connect anyway".to_owned(),
                 |owner| format!("this is probably {}", other_users_network_advice(&owner)),
             );
-            (Exit::Refused, format!("only daemons run by root, {} or you are trusted; {advice}", privileges::USER))
+            (
+                Exit::Refused,
+                format!("only daemons run by root, {} or you are trusted; {advice}", privileges::DAEMON_USER),
+            )
         }
         ClientError::Timeout(_) => {
             let status_command =
@@ -199,7 +202,7 @@ fn no_daemon_hint(daemon: &DaemonSelector) -> String {
         (DaemonSelector::OfPort(port), Some(deployed_port)) if *port == deployed_port => {
             DEPLOYED_DAEMON_HINT.to_owned()
         }
-        (DaemonSelector::OfPort(port), Some(deployed_port)) if demo::find_running_socket().is_none() => {
+        (DaemonSelector::OfPort(port), Some(deployed_port)) if demo::find_running_demo_socket().is_none() => {
             let selection_hint = match Client::connect(&DaemonSelector::OfPort(deployed_port), &environment) {
                 Ok(_) => deployment::port_selection_hint(deployed_port),
                 Err(_) => DEPLOYED_DAEMON_HINT.to_owned(),
@@ -221,7 +224,7 @@ fn no_daemon_hint(daemon: &DaemonSelector) -> String {
 fn start_hint(daemon: &DaemonSelector) -> String {
     match daemon {
         DaemonSelector::OfPort(Port::CLIENT) => {
-            if let Some(socket) = demo::find_running_socket() {
+            if let Some(socket) = demo::find_running_demo_socket() {
                 return format!("to use the running demo: export PEERMON_SOCKET={}", shell::quote_path(&socket));
             }
             let user_daemon_hint = "'peermon daemon --user --detach' for a daemon of your own";

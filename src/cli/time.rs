@@ -42,7 +42,7 @@ fn format_local_strftime(unix_seconds: u64, layout: &str) -> String {
 }
 
 /// Formats a Unix time as a local date and time.
-pub(crate) fn format_local(unix_seconds: u64) -> String {
+pub(crate) fn format_local_time(unix_seconds: u64) -> String {
     format_local_strftime(unix_seconds, "%Y-%m-%dT%H:%M")
 }
 

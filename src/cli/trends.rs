@@ -31,13 +31,13 @@ impl TrendCache {
 
     /// The recent load of each host, oldest first. Only steps that are not cached are fetched.
     pub fn fetch(&mut self, query: &HostQuery) -> Result<LoadTrendByHost, Failure> {
-        let elapsed = self.started_at.elapsed().as_secs();
-        let first_step = elapsed / TREND_STEP_SECONDS;
+        let elapsed_seconds = self.started_at.elapsed().as_secs();
+        let first_step = elapsed_seconds / TREND_STEP_SECONDS;
         let last_step = first_step + TREND_POINTS as u64 - 1;
         self.loads.retain(|step, _| *step >= first_step);
         let missing_steps: Vec<u64> = (first_step..=last_step).filter(|step| !self.loads.contains_key(step)).collect();
         for step in missing_steps {
-            let seconds_ago = (last_step - step) * TREND_STEP_SECONDS + elapsed % TREND_STEP_SECONDS;
+            let seconds_ago = (last_step - step) * TREND_STEP_SECONDS + elapsed_seconds % TREND_STEP_SECONDS;
             let history = query.fetch_history(&HistoryQuery::Then(seconds_ago as u32))?;
             let hosts = history.hosts.iter().filter(|_| seconds_ago <= history.since_seconds);
             self.loads.insert(step, hosts.filter_map(|host| Some((host.name.clone(), load_percent(host)?))).collect());

@@ -67,13 +67,13 @@ fn usage_failure(error: &Error, command: &Command, path: &str) -> Failure {
     };
     let suggestion = match error.kind() {
         ErrorKind::InvalidSubcommand => {
-            let visible = command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set());
-            let names = visible.flat_map(Command::get_name_and_visible_aliases).collect();
+            let visible_subcommands = command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set());
+            let names = visible_subcommands.flat_map(Command::get_name_and_visible_aliases).collect();
             suggest_similar_name(&context(ContextKind::InvalidSubcommand).unwrap_or_default(), names).map(str::to_owned)
         }
         ErrorKind::UnknownArgument => argument.strip_prefix("--").and_then(|input| {
-            let visible = command.get_arguments().filter(|option| !option.is_hide_set());
-            let names = visible.filter_map(Arg::get_long).chain(["help"]).collect();
+            let visible_options = command.get_arguments().filter(|option| !option.is_hide_set());
+            let names = visible_options.filter_map(Arg::get_long).chain(["help"]).collect();
             suggest_similar_name(input, names).map(|name| format!("--{name}"))
         }),
         _ => context(ContextKind::SuggestedValue),

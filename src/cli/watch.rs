@@ -152,15 +152,15 @@ impl WatchScreen {
 fn render_frame(text: &str, notes: &[String], height: usize) -> String {
     let lines: Vec<&str> = text.lines().collect();
     // The last line stays free for the cursor.
-    let available_lines = height.saturating_sub(1 + notes.len()).max(1);
-    let visible_lines = if lines.len() > available_lines { available_lines - 1 } else { lines.len() };
-    let hidden_lines = lines.len() - visible_lines;
+    let available_line_count = height.saturating_sub(1 + notes.len()).max(1);
+    let visible_line_count = if lines.len() > available_line_count { available_line_count - 1 } else { lines.len() };
+    let hidden_line_count = lines.len() - visible_line_count;
     let mut frame = "\x1b[H\x1b[?7l".to_owned();
     let mut push_line =
         |push_line: &str| write!(frame, "{push_line}\x1b[K\r\n").expect("writing to a String cannot fail");
-    lines[..visible_lines].iter().for_each(|text| push_line(text));
-    if hidden_lines > 0 {
-        push_line(&format!("({hidden_lines} more)"));
+    lines[..visible_line_count].iter().for_each(|text| push_line(text));
+    if hidden_line_count > 0 {
+        push_line(&format!("({hidden_line_count} more)"));
     }
     notes.iter().for_each(|note| push_line(note));
     frame + "\x1b[J\x1b[?7h"

@@ -86,15 +86,15 @@ pub(crate) fn fallback_port(environment: &Environment) -> Option<Port> {
     }
     let port = deployment::client_port(environment).filter(|port| *port != Port::CLIENT)?;
     // A daemon that is too busy to accept a connection still exists.
-    let is_busy = |attempt: &Attempt| match &attempt.why {
+    let is_daemon_busy = |attempt: &Attempt| match &attempt.why {
         SkipReason::Io(error) => matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock),
         SkipReason::Stranger { .. } | SkipReason::Unknown => false,
     };
-    let is_running = |port| match Client::connect(&DaemonSelector::OfPort(port), environment) {
-        Err(ClientError::NoDaemon(attempts) | ClientError::Untrusted(attempts)) => attempts.iter().any(is_busy),
+    let is_daemon_running = |port| match Client::connect(&DaemonSelector::OfPort(port), environment) {
+        Err(ClientError::NoDaemon(attempts) | ClientError::Untrusted(attempts)) => attempts.iter().any(is_daemon_busy),
         result => result.is_ok(),
     };
-    (!is_running(Port::CLIENT) && is_running(port)).then_some(port)
+    (!is_daemon_running(Port::CLIENT) && is_daemon_running(port)).then_some(port)
 }
 
 /// Connects to `daemon`, waiting up to `timeout` for each address.
@@ -120,13 +120,14 @@ pub(super) fn connect(
 /// Checks that the listener runs as the user called `owner`.
 fn check_listener_owner(peer: &PeerConnection, owner: &str) -> Result<(), SkipReason> {
     /// Holders and waiters connect every second, which is too often to ask a directory service.
-    static KNOWN_OWNER: OnceLock<(String, u32)> = OnceLock::new();
+    static CACHED_OWNER_UID: OnceLock<(String, u32)> = OnceLock::new();
     let [uid] = peer.peer_uids().map_err(|_| SkipReason::Unknown)?[..] else { return Err(SkipReason::Unknown) };
-    let is_known = KNOWN_OWNER.get().is_some_and(|(known_name, known_uid)| known_name == owner && *known_uid == uid);
-    if !is_known && privileges::uid_of_user(owner) != Some(uid) {
+    let is_owner_cached =
+        CACHED_OWNER_UID.get().is_some_and(|(known_name, known_uid)| known_name == owner && *known_uid == uid);
+    if !is_owner_cached && privileges::uid_of_user(owner) != Some(uid) {
         return Err(SkipReason::Stranger { uid });
     }
-    KNOWN_OWNER.get_or_init(|| (owner.to_owned(), uid));
+    CACHED_OWNER_UID.get_or_init(|| (owner.to_owned(), uid));
     Ok(())
 }
 
@@ -158,8 +159,8 @@ fn connect_first_trusted(candidates: Vec<DaemonEndpoint>, timeout: Duration) -> 
 /// Returns a reason to skip the socket `candidate` if an untrusted user owns its directory.
 fn untrusted_dir_skip_reason(candidate: &DaemonEndpoint) -> Option<SkipReason> {
     let DaemonEndpoint::Unix(socket) = candidate else { return None };
-    let exists = fs::symlink_metadata(socket).is_ok();
-    let dir = fs::symlink_metadata(socket.parent()?).ok().filter(|_| exists)?;
+    let socket_exists = fs::symlink_metadata(socket).is_ok();
+    let dir = fs::symlink_metadata(socket.parent()?).ok().filter(|_| socket_exists)?;
     check_uids_trusted(&[dir.uid()]).err()
 }
 

@@ -56,7 +56,7 @@ impl Client {
     }
 
     /// Ends a reservation that this user holds.
-    pub(crate) fn release(&mut self, request: u64) -> Result<(), ClientError> {
+    pub(crate) fn release_reservation(&mut self, request: u64) -> Result<(), ClientError> {
         match self.exchange(&Request::Release(request))? {
             Reply::Ack => Ok(()),
             other => Err(self.unexpected_reply(other)),

@@ -145,7 +145,10 @@ impl Client {
     }
 
     /// Reports one job on the candidate that is best after other clients' latest placements, and returns that host.
-    pub(crate) fn place_on_best(&mut self, candidates: Vec<PlacementCandidate>) -> Result<NodeId, ClientError> {
+    pub(crate) fn place_on_best_candidate(
+        &mut self,
+        candidates: Vec<PlacementCandidate>,
+    ) -> Result<NodeId, ClientError> {
         match self.exchange(&Request::PlaceOnBest(candidates))? {
             Reply::PlacedOn(host) => Ok(host),
             other => Err(self.unexpected_reply(other)),

@@ -25,7 +25,7 @@ pub(crate) fn spawn_sample_request_listener(
         loop {
             let next_attempt = clock::now().after(RECONNECT_INTERVAL);
             if let Ok(mut subscription) = Subscription::open(&daemon, &environment, SubscriptionTopic::Sample) {
-                while subscription.wait(DAEMON_SILENCE_TIMEOUT).is_ok_and(|has_event| has_event) {
+                while subscription.wait_for_event(DAEMON_SILENCE_TIMEOUT).is_ok_and(|has_event| has_event) {
                     wake();
                 }
             }
@@ -58,7 +58,7 @@ impl Subscription {
     }
 
     /// Returns whether an event arrived within `timeout`. After an error, subscribe again.
-    pub fn wait(&mut self, timeout: Duration) -> Result<bool, ClientError> {
+    pub fn wait_for_event(&mut self, timeout: Duration) -> Result<bool, ClientError> {
         let mut frame = encode_reply(&Reply::Ack);
         match self.0.read_exact(&mut frame, clock::now().after(timeout)) {
             Ok(()) => Ok(true),

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn option_ids_constant_lists_every_host_selection_option() {
+    fn option_ids_match_clap_arguments() {
         let command = ChooseArgs::augment_args(clap::Command::new("choose"));
         let ids: Vec<&str> = command.get_arguments().map(|argument| argument.get_id().as_str()).collect();
         assert_eq!(ids, ChooseArgs::OPTION_IDS);

@@ -19,7 +19,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 ];
 
 /// Formats pairs of a command line and its description. The man pages take their examples from this text.
-pub(super) fn examples(examples: &[(&str, &str)]) -> String {
+pub(super) fn format_examples(examples: &[(&str, &str)]) -> String {
     let entries = examples.iter().flat_map(|&(command, description)| ["\n  ", command, "\n          ", description]);
     ["Examples:"].into_iter().chain(entries).collect()
 }
@@ -30,10 +30,10 @@ pub(super) fn with_grouped_help(command: Command) -> Command {
     let visible_command_names =
         || command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()).map(Command::get_name);
     let width = visible_command_names().map(str::len).max().unwrap_or(0);
-    let ungrouped: Vec<&str> =
+    let ungrouped_commands: Vec<&str> =
         visible_command_names().filter(|name| COMMAND_GROUPS.iter().all(|(_, names)| !names.contains(name))).collect();
     let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
-    for (title, names) in COMMAND_GROUPS.into_iter().chain([(ADMINISTRATION_HEADING, &ungrouped[..])]) {
+    for (title, names) in COMMAND_GROUPS.into_iter().chain([(ADMINISTRATION_HEADING, &ungrouped_commands[..])]) {
         template += &format!("\n{heading}{title}:{heading:#}\n");
         for subcommand in names.iter().filter_map(|name| command.find_subcommand(name)) {
             let about = subcommand.get_about().unwrap_or_default();
@@ -44,6 +44,6 @@ pub(super) fn with_grouped_help(command: Command) -> Command {
     command.help_template(template).after_help(format!(
         "Use 'peermon COMMAND -h' for a command's common options and '--help' for all.\n\
          Options without a command start the daemon, as in 'peermon -p 1288'.\n\n{}",
-        examples(EXAMPLES)
+        format_examples(EXAMPLES)
     ))
 }

@@ -43,11 +43,11 @@ impl Program {
 
     /// Matches `name` in any letter case, with or without PeerMon 1.1's `.py` suffix.
     fn from_name(name: &OsStr) -> Option<Self> {
-        let matches_name = |program: &Self| {
+        let matches_program_name = |program: &Self| {
             let canonical = program.name();
             name.eq_ignore_ascii_case(canonical) || name.eq_ignore_ascii_case(format!("{canonical}.py"))
         };
-        Self::ALL.into_iter().find(matches_name)
+        Self::ALL.into_iter().find(matches_program_name)
     }
 
     /// The program that the executable at `path` runs as. Unknown names run as `peermon`.
@@ -65,8 +65,9 @@ impl Program {
             Self::SmarterSsh => "ssh",
             Self::AutoMpigen => "mpigen",
         };
-        let definition = root.find_subcommand(subcommand).expect("the subcommand is defined in args::Command");
-        definition.clone().name(self.name()).bin_name(self.name()).display_name(self.name())
+        let subcommand_definition =
+            root.find_subcommand(subcommand).expect("the subcommand is defined in args::Command");
+        subcommand_definition.clone().name(self.name()).bin_name(self.name()).display_name(self.name())
     }
 }
 
@@ -136,9 +137,9 @@ impl Invocation {
 
     /// `peermon help ssh` means `peermon ssh --help`, and so does `peermon help smarterSSH`.
     fn expand_help_command(&mut self) {
-        let is_help = self.arguments.first().is_some_and(|first| first == HELP_SUBCOMMAND);
+        let is_help_subcommand = self.arguments.first().is_some_and(|first| first == HELP_SUBCOMMAND);
         // `help` may be the name of a host file.
-        if !is_help || self.program != Program::Peermon && self.arguments.len() > 1 {
+        if !is_help_subcommand || self.program != Program::Peermon && self.arguments.len() > 1 {
             return;
         }
         self.arguments.remove(0);
@@ -160,7 +161,7 @@ impl Invocation {
     #[must_use]
     pub fn would_exec_ssh(&self) -> bool {
         let subcommand = self.arguments.first().and_then(|first| first.to_str());
-        let is_ssh = match self.program {
+        let is_ssh_command = match self.program {
             Program::SmarterSsh => true,
             Program::Peermon if matches!(subcommand, Some("run" | "workers" | "wait")) => return true,
             Program::Peermon => subcommand == Some("ssh"),
@@ -168,7 +169,7 @@ impl Invocation {
         };
         const LISTING_OPTIONS: [&str; 3] = ["-i", "--info", "--print"];
         let args_before_separator = self.arguments.iter().take_while(|argument| *argument != "--");
-        is_ssh
+        is_ssh_command
             && !args_before_separator
                 .into_iter()
                 .any(|argument| LISTING_OPTIONS.iter().any(|option| argument == option))
@@ -296,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn legacy_ips_option_lists_addresses() {
+    fn legacy_ips_option_maps_to_short_flags() {
         assert_invocation("smarterSSH -ips -n 5", Program::SmarterSsh, "-i -I -n 5");
         assert_invocation("peermon mpigen --ips", Program::Peermon, "mpigen -i -I");
         assert_invocation("peermon ssh -- echo -ips", Program::Peermon, "ssh -- echo -ips");

@@ -67,7 +67,7 @@ pub fn main() -> ExitCode {
     let console = Console::new(invocation.message_prefix());
     let mut start_failure_counter = None;
     let result = match invocation.parse() {
-        _ if invocation.unknown_program_name.is_some() => Err(unknown_name_error(&invocation)),
+        _ if invocation.unknown_program_name.is_some() => Err(unknown_program_name_error(&invocation)),
         Ok(command) => {
             start_failure_counter = daemon::failed_start_counter(&command);
             run(command, &console)
@@ -127,7 +127,7 @@ fn run(command: Command, console: &Console) -> Result<Exit, Failure> {
 }
 
 /// The error for options without a subcommand under an unknown program name.
-fn unknown_name_error(invocation: &Invocation) -> Failure {
+fn unknown_program_name_error(invocation: &Invocation) -> Failure {
     let name = invocation.unknown_program_name.clone().unwrap_or_default();
     let first_arg: Vec<_> = invocation.arguments.iter().take(1).map(|first_arg| first_arg.to_string_lossy()).collect();
     let message = format!(

@@ -108,18 +108,18 @@ impl DaemonSelector {
 
     /// Whether anything shows that this daemon is installed or has been running: a configuration or a socket directory.
     pub(crate) fn appears_installed(&self, environment: &Environment) -> bool {
-        let has_directory = |file: &std::path::Path| file.parent().is_some_and(std::path::Path::exists);
+        let has_parent_directory = |file: &std::path::Path| file.parent().is_some_and(std::path::Path::exists);
         match self {
             Self::At(DaemonLocation::Socket(path)) => shared_socket::owner(path).is_some() || path.exists(),
             Self::At(DaemonLocation::Tcp(_)) => false,
             Self::OfPort(port) => {
                 let endpoints = paths::candidate_endpoints(environment, privileges::current_uid(), *port);
                 let has_socket_directory =
-                    |endpoint: &_| matches!(endpoint, paths::DaemonEndpoint::Unix(path) if has_directory(path));
-                let is_configured =
+                    |endpoint: &_| matches!(endpoint, paths::DaemonEndpoint::Unix(path) if has_parent_directory(path));
+                let has_seeds_file =
                     |scope| paths::DaemonPaths::for_scope(scope, environment).is_some_and(|paths| paths.seeds.exists());
                 endpoints.iter().any(has_socket_directory)
-                    || [paths::DaemonScope::System, paths::DaemonScope::User].into_iter().any(is_configured)
+                    || [paths::DaemonScope::System, paths::DaemonScope::User].into_iter().any(has_seeds_file)
             }
         }
     }

@@ -106,9 +106,9 @@ pub struct DaemonSettings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UserSharingSettings {
     /// Whether their number is published.
-    pub share_count: bool,
+    pub publishes_user_count: bool,
     /// Whether their names are published.
-    pub share_names: bool,
+    pub publishes_user_names: bool,
     /// How the host is treated while its console is in use.
     pub console: ConsolePolicy,
 }
@@ -215,8 +215,8 @@ impl DaemonConfigSources {
                 .filter(|mib| *mib > 0),
             labels,
             user_sharing: UserSharingSettings {
-                share_count: host.share_presence.unwrap_or(true),
-                share_names: host.share_users.unwrap_or(false),
+                publishes_user_count: host.share_presence.unwrap_or(true),
+                publishes_user_names: host.share_users.unwrap_or(false),
                 console: host.console.map(|ConsoleSetting(policy)| policy).unwrap_or_default(),
             },
             scheduling: SchedulingPolicy {

@@ -29,10 +29,10 @@ pub fn deployment_dir(environment: &Environment) -> Option<PathBuf> {
 #[must_use]
 pub fn client_port(environment: &Environment) -> Option<Port> {
     let deployment_dir = deployment_dir(environment).filter(|deployment_dir| deployment_dir.exists())?;
-    let runtime = RuntimeDirs::for_user(environment, privileges::current_uid()).detached_daemon_dirs;
+    let runtime_dirs = RuntimeDirs::for_user(environment, privileges::current_uid()).detached_daemon_dirs;
     let running_daemon_port =
-        runtime.iter().filter(|runtime| privileges::is_owned_by_current_user(runtime)).find_map(|runtime| {
-            fs::read_to_string(runtime.join(PID_AND_PORTS_FILE))
+        runtime_dirs.iter().filter(|dir| privileges::is_owned_by_current_user(dir)).find_map(|dir| {
+            fs::read_to_string(dir.join(PID_AND_PORTS_FILE))
                 .ok()?
                 .split_whitespace()
                 .nth(CLIENT_PORT_FIELD_INDEX)?

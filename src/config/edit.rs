@@ -16,14 +16,14 @@ use crate::sensors::checks::BuiltInCheck;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SettingName {
     /// The tables that contain it, outermost first.
-    tables: Vec<String>,
+    table_path: Vec<String>,
     key: String,
 }
 
 impl SettingName {
-    fn new(tables: &[&str], key: &str) -> Self {
-        let tables = tables.iter().filter(|table| !table.is_empty()).map(|table| (*table).to_owned());
-        Self { tables: tables.collect(), key: key.to_owned() }
+    fn new(table_path: &[&str], key: &str) -> Self {
+        let table_path = table_path.iter().filter(|table| !table.is_empty()).map(|table| (*table).to_owned());
+        Self { table_path: table_path.collect(), key: key.to_owned() }
     }
 
     /// All settings whose names are fixed.
@@ -42,7 +42,7 @@ impl SettingName {
 
 impl fmt::Display for SettingName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.tables.iter().try_for_each(|table| write!(f, "{table}."))?;
+        self.table_path.iter().try_for_each(|table| write!(f, "{table}."))?;
         f.write_str(&self.key)
     }
 }
@@ -82,7 +82,7 @@ impl FromStr for SettingName {
 /// or nothing.
 pub fn get(path: &Path, text: &str, name: &SettingName) -> Result<Vec<String>, FileWarning> {
     let document = parse(path, text)?;
-    let value = find_table(&document, &name.tables).and_then(|table| table.get(&name.key)).and_then(Item::as_value);
+    let value = find_table(&document, &name.table_path).and_then(|table| table.get(&name.key)).and_then(Item::as_value);
     Ok(match value {
         None => Vec::new(),
         Some(Value::Array(list)) => list.iter().map(format_unquoted).collect(),
@@ -93,9 +93,10 @@ pub fn get(path: &Path, text: &str, name: &SettingName) -> Result<Vec<String>, F
 /// The names of all settings that hold values, including the directories and pools that `text` defines.
 pub fn names(path: &Path, text: &str) -> Result<Vec<SettingName>, FileWarning> {
     let document = parse(path, text)?;
-    let [paths, pools] = [&["sense", "paths"][..], &["pool"]].map(|tables| find_table(&document, tables));
-    let is_table = |name: &SettingName| name.tables == ["sense"] && matches!(name.key.as_str(), "paths" | "checks");
-    let mut names: Vec<SettingName> = SettingName::all().filter(|name| !is_table(name)).collect();
+    let [paths, pools] = [&["sense", "paths"][..], &["pool"]].map(|table_path| find_table(&document, table_path));
+    let is_nested_table =
+        |name: &SettingName| name.table_path == ["sense"] && matches!(name.key.as_str(), "paths" | "checks");
+    let mut names: Vec<SettingName> = SettingName::all().filter(|name| !is_nested_table(name)).collect();
     names.extend(
         paths.into_iter().flat_map(|table| table.iter()).map(|(key, _)| SettingName::new(&["sense", "paths"], key)),
     );
@@ -106,8 +107,10 @@ pub fn names(path: &Path, text: &str) -> Result<Vec<SettingName>, FileWarning> {
     Ok(names)
 }
 
-fn find_table<'a>(document: &'a DocumentMut, tables: &[impl AsRef<str>]) -> Option<&'a dyn TableLike> {
-    tables.iter().try_fold(document.as_table() as &dyn TableLike, |table, key| table.get(key.as_ref())?.as_table_like())
+fn find_table<'a>(document: &'a DocumentMut, table_path: &[impl AsRef<str>]) -> Option<&'a dyn TableLike> {
+    table_path
+        .iter()
+        .try_fold(document.as_table() as &dyn TableLike, |table, key| table.get(key.as_ref())?.as_table_like())
 }
 
 /// Returns `text` with setting `name` replaced or added to its table. Fails if a daemon would reject the result.
@@ -125,7 +128,7 @@ pub fn set(path: &Path, text: &str, name: &SettingName, values: &[String]) -> Re
         match FileSettings::parse(path, &text) {
             Ok((settings, unknown_keys)) => {
                 // A doubtful value is tolerated in an existing file, but is never written to one.
-                let prefix = match &name.tables[..] {
+                let prefix = match &name.table_path[..] {
                     [table, pool] if table == "pool" => format!("pool {}:", excerpt(pool)),
                     _ => format!("{name}:"),
                 };
@@ -143,7 +146,7 @@ pub fn set(path: &Path, text: &str, name: &SettingName, values: &[String]) -> Re
 pub fn remove(path: &Path, text: &str, name: &SettingName) -> Result<String, FileWarning> {
     let mut document = parse(path, text)?;
     let root: &mut dyn TableLike = document.as_table_mut();
-    if let Some(table) = name.tables.iter().try_fold(root, |table, key| table.get_mut(key)?.as_table_like_mut()) {
+    if let Some(table) = name.table_path.iter().try_fold(root, |table, key| table.get_mut(key)?.as_table_like_mut()) {
         table.remove(&name.key);
     }
     Ok(document.to_string())
@@ -170,7 +173,7 @@ fn candidate_values(values: &[String]) -> Vec<Value> {
 
 fn render_with_value(mut document: DocumentMut, name: &SettingName, mut value: Value) -> String {
     let mut table: &mut dyn TableLike = document.as_table_mut();
-    for key in &name.tables {
+    for key in &name.table_path {
         if !table.contains_key(key) {
             // An implicit table gets a header only if it has values of its own.
             let mut new = Table::new();
@@ -241,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn heading_comment_stays_on_the_first_line() {
+    fn leading_comment_stays_first_after_edit() {
         assert_set_result("# ours\n", "gossip.port", &["1288"], "# ours\n\n[gossip]\nport = 1288\n");
         assert_set_result("# ours", "log", &["info"], "# ours\n\nlog = \"info\"\n");
     }

@@ -26,8 +26,8 @@ impl FromStr for NamePattern {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         // Commas and negation are only meaningful inside brackets.
-        let mut outside_brackets = text.split(['[', ']']).step_by(2).flat_map(str::bytes);
-        let is_valid = outside_brackets.all(|byte| byte.is_ascii_alphanumeric() || b"-_.*?".contains(&byte));
+        let mut bytes_outside_brackets = text.split(['[', ']']).step_by(2).flat_map(str::bytes);
+        let is_valid = bytes_outside_brackets.all(|byte| byte.is_ascii_alphanumeric() || b"-_.*?".contains(&byte));
         if text.is_empty() || text.len() > PATTERN_LENGTH_MAX || !is_valid {
             return Err(ValueError::expected(text, "a host name pattern (such as node* or gpu[1-8])"));
         }
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn rejects_patterns_that_cannot_match_a_name() {
+    fn invalid_name_patterns_are_rejected() {
         for text in ["", "a b", "!node1", "node[1-9", "n\u{f6}de", "a,b", &"a".repeat(254)] {
             assert!(text.parse::<NamePattern>().is_err(), "{text}");
         }

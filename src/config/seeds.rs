@@ -84,10 +84,10 @@ impl fmt::Display for HostAddress {
 /// Reads the seed hosts at `path`, with a warning for each invalid line. Entries without a port get `default_port`.
 pub fn read(
     path: &Path,
-    allowed: AllowedFileTypes,
+    allowed_file_types: AllowedFileTypes,
     default_port: Port,
 ) -> io::Result<(Vec<HostAddress>, Vec<FileWarning>)> {
-    Ok(parse(path, &read_text(path, allowed)?, default_port))
+    Ok(parse(path, &read_text(path, allowed_file_types)?, default_port))
 }
 
 /// Parses `text`, the contents of the file at `path`. Returns the seed hosts and a warning for each invalid line.

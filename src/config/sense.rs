@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, de};
 
 use super::file::table;
 use super::values::{ValueError, deserialize_parsed};
-use crate::facts::{ConsolePolicy, DIR_NAME_LEN_MAX, DIRS_MAX, is_valid_dir_name};
+use crate::facts::{ConsolePolicy, DIR_NAME_LEN_MAX, MONITORED_DIRS_MAX, is_valid_dir_name};
 use crate::model::parse;
 
 /// How a host is treated while its console is in use: `avoid`, `exclude` or `ignore`.
@@ -85,8 +85,8 @@ pub struct MonitoredDirs(pub BTreeMap<String, PathBuf>);
 impl<'de> Deserialize<'de> for MonitoredDirs {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let dirs = BTreeMap::<String, PathBuf>::deserialize(deserializer)?;
-        if dirs.len() > DIRS_MAX {
-            return Err(de::Error::custom(format_args!("too many paths (maximum {DIRS_MAX})")));
+        if dirs.len() > MONITORED_DIRS_MAX {
+            return Err(de::Error::custom(format_args!("too many paths (maximum {MONITORED_DIRS_MAX})")));
         }
         for (name, path) in &dirs {
             if !is_valid_dir_name(name) {

@@ -25,7 +25,7 @@ pub struct InvalidUserOrGroup(String);
 
 impl UserOrGroup {
     /// Whether `user` is among them. This queries the name service, which can block.
-    pub fn includes(&self, user: &User) -> nix::Result<bool> {
+    pub fn includes_user(&self, user: &User) -> nix::Result<bool> {
         match self {
             Self::User(name) => Ok(User::from_name(name)?.is_some_and(|named| named.uid == user.uid)),
             Self::Group(name) => {
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn share_list_accepts_only_user_and_group_names() {
+    fn sharing_entry_must_be_user_or_group_name() {
         assert_eq!("@lab".parse(), Ok(UserOrGroup::Group("lab".to_owned())));
         for text in ["bob", "bob@example.org", "@lab"] {
             assert_eq!(text.parse::<UserOrGroup>().unwrap().to_string(), text);

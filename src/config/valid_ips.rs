@@ -34,8 +34,11 @@ pub enum ValidIpsError {
 }
 
 /// Reads the prefixes at `path`, with a warning for each invalid line. A missing file allows all addresses.
-pub fn read(path: &Path, allowed: AllowedFileTypes) -> Result<(NetworkList, Vec<FileWarning>), ValidIpsError> {
-    match read_text(path, allowed) {
+pub fn read(
+    path: &Path,
+    allowed_file_types: AllowedFileTypes,
+) -> Result<(NetworkList, Vec<FileWarning>), ValidIpsError> {
+    match read_text(path, allowed_file_types) {
         Ok(text) => parse(path, &text),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Default::default()),
         Err(error) => Err(ValidIpsError::Unreadable { path: path.into(), error }),
@@ -93,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn file_without_valid_prefix_is_rejected_unless_empty() {
+    fn nonempty_allowlist_without_valid_prefix_is_rejected() {
         assert!(matches!(parse(Path::new("v"), "lab\n"), Err(ValidIpsError::NoValidPrefix { .. })));
         assert!(parse(Path::new("v"), "# nothing yet\n\n").unwrap().0.is_empty());
         assert!(read(Path::new("/nonexistent/v"), AllowedFileTypes::Any).unwrap().0.is_empty());

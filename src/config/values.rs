@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::Deserializer;
 use serde::de::{self, Visitor};
 
-use crate::cluster::session::{DATAGRAM_DEFAULT, DATAGRAM_MAX, DATAGRAM_MIN};
+use crate::cluster::session::{DATAGRAM_LEN_DEFAULT, DATAGRAM_LEN_MAX, DATAGRAM_LEN_MIN};
 pub use crate::model::parse::ValueError;
 use crate::model::parse::hostlist::{HOSTS_MAX, HostList};
 use crate::model::parse::{self, duration, size};
@@ -111,7 +111,7 @@ pub struct MaxDatagramSize(usize);
 
 impl MaxDatagramSize {
     /// Fits the IPv6 minimum MTU.
-    pub const DEFAULT: Self = Self(DATAGRAM_DEFAULT);
+    pub const DEFAULT: Self = Self(DATAGRAM_LEN_DEFAULT);
 
     /// The number of bytes.
     #[must_use]
@@ -125,9 +125,9 @@ impl FromStr for MaxDatagramSize {
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
         match size::bytes(text).map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX)) {
-            Ok(bytes @ DATAGRAM_MIN..=DATAGRAM_MAX) => Ok(Self(bytes)),
+            Ok(bytes @ DATAGRAM_LEN_MIN..=DATAGRAM_LEN_MAX) => Ok(Self(bytes)),
             Ok(_) | Err(_) => {
-                invalid_value(text, &format!("a datagram size in bytes ({DATAGRAM_MIN} to {DATAGRAM_MAX})"))
+                invalid_value(text, &format!("a datagram size in bytes ({DATAGRAM_LEN_MIN} to {DATAGRAM_LEN_MAX})"))
             }
         }
     }
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn non_positive_interval_selects_default() {
+    fn zero_or_negative_interval_uses_default() {
         for text in ["0", "-5", "-0.1"] {
             assert_eq!(text.parse(), Ok(Interval::DEFAULT), "{text}");
         }

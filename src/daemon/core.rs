@@ -14,12 +14,12 @@ use tracing::{debug, error, info, warn};
 
 use super::clients::snapshot::{NetworkDiagnostics, Snapshot, SnapshotRequest};
 use super::command::{CoreCommand, ReloadedConfig};
-use super::file_limit::SPARE_FDS_THRESHOLD;
+use super::file_limit::LOW_FILE_LIMIT_THRESHOLD;
 use super::files::ConfigFilesInUse;
 use super::gpu_locks::GpuLocks;
 use super::log::{self, RejectedDatagramLogger};
 use super::net::address::AddressTracker;
-use super::net::job_list::{HostUserSources, JobListService};
+use super::net::job_list::{JobListService, LocalUserContext};
 use super::net::seeds::ResolverRequest;
 use super::net::transport::Transport;
 use super::notify;
@@ -124,9 +124,11 @@ impl CoreThread {
                 match command {
                     CoreCommand::ReloadFinished(result) => self.finish_reload(&mut housekeeping, result),
                     CoreCommand::ExternalFacts(source, facts) => self.record_external_facts(source, &facts),
-                    CoreCommand::Reservation(call) => self.reservations.handle_call(&mut self.transport, call),
+                    CoreCommand::Reservation(call) => {
+                        self.reservations.handle_reservation_call(&mut self.transport, call)
+                    }
                     CoreCommand::ListJobs(call) => {
-                        let (transport, mut users) = self.transport_and_users();
+                        let (transport, mut users) = self.transport_and_user_context();
                         job_lists.start(&transport.membership, call, &mut users);
                     }
                     CoreCommand::DrainChanged(drain_record) => {
@@ -162,7 +164,7 @@ impl CoreThread {
             self.run_housekeeping(&mut housekeeping);
             self.reservations.run(&mut self.transport);
             self.update_gpu_locks();
-            let (transport, mut users) = self.transport_and_users();
+            let (transport, mut users) = self.transport_and_user_context();
             job_lists.run(transport, &mut users);
             self.poll_sensors();
             while is_woken && let Ok(request) = self.snapshot_requests.try_recv() {
@@ -171,9 +173,10 @@ impl CoreThread {
         }
     }
 
-    fn transport_and_users(&mut self) -> (&mut Transport, HostUserSources<'_>) {
-        let (sharing, gpu_locks, sensor) = (self.settings.user_sharing, &mut self.gpu_locks, &mut self.external_facts);
-        (&mut self.transport, HostUserSources { sharing, gpu_locks, sensor })
+    fn transport_and_user_context(&mut self) -> (&mut Transport, LocalUserContext<'_>) {
+        let (sharing, gpu_locks, helper_facts) =
+            (self.settings.user_sharing, &mut self.gpu_locks, &mut self.external_facts);
+        (&mut self.transport, LocalUserContext { sharing, gpu_locks, helper_facts })
     }
 
     /// The time until the next timer that needs a wake-up of its own.
@@ -200,7 +203,7 @@ impl CoreThread {
 
     fn update_gpu_locks(&mut self) {
         let sharing = self.settings.user_sharing;
-        self.gpu_locks.update(&mut self.transport, sharing.share_count && sharing.share_names);
+        self.gpu_locks.update(&mut self.transport, sharing.publishes_user_count && sharing.publishes_user_names);
     }
 
     /// Starts a sample if one is due, and publishes a finished one.
@@ -227,7 +230,7 @@ impl CoreThread {
         let now = clock::now();
         self.external_facts.replace_facts_from_source(now, source, facts);
         if source == FactSource::Sensor {
-            self.gpu_locks.set_ids(GpuId::from_sensor_facts(facts));
+            self.gpu_locks.set_gpu_ids(GpuId::from_sensor_facts(facts));
             self.update_gpu_locks();
             let mut gpu_sample = HostFacts::default();
             self.external_facts.add_to_facts(now, &mut gpu_sample);
@@ -266,7 +269,7 @@ impl CoreThread {
             local_id: node.id(),
             rows,
             summary: node.summary(now),
-            has_cluster_key: session.is_keyed(),
+            has_cluster_key: session.uses_cluster_key(),
             rejected_datagram_counts: session.reject_counts(),
             no_address_reason: self.address_tracker.no_address_reason().map(ToString::to_string),
             unresponsive_ip_family: self.address_tracker.unresponsive_ip_family(),
@@ -397,8 +400,8 @@ impl CoreThread {
         let DaemonSettings { cores, memory_override_mib: memory, user_sharing: user_settings, .. } = &self.settings;
         UserPresence::apply_privacy_settings(
             &mut sample,
-            user_settings.share_count,
-            user_settings.share_names,
+            user_settings.publishes_user_count,
+            user_settings.publishes_user_names,
             user_settings.console,
         );
         sample.cores = cores.or(sample.cores);
@@ -407,7 +410,11 @@ impl CoreThread {
             sample.load.memory_available_mib = sample.load.memory_available_mib.map(|available| available.min(*total));
         }
         self.external_facts.add_to_facts(clock::now(), &mut sample);
-        facts::Gpus::redact_user_data(&mut sample, user_settings.share_count, user_settings.share_names);
+        facts::Gpus::redact_user_data(
+            &mut sample,
+            user_settings.publishes_user_count,
+            user_settings.publishes_user_names,
+        );
         self.drain_record.iter().for_each(|drain_record| drain_record.add_to_facts(&mut sample));
         let (now, member) = (clock::now(), &self.transport.membership);
         self.health.drain_if_check_failing(now, self.settings.interval.get(), &mut sample, || {
@@ -448,7 +455,7 @@ impl CoreThread {
 
     fn apply_config(&mut self, config: ReloadedConfig) -> Result<(), String> {
         let ReloadedConfig { settings, seeds, allowed_networks, keyring } = config;
-        if !keyring.has_secret_key() && self.transport.membership.session().is_keyed() {
+        if !keyring.has_secret_key() && self.transport.membership.session().uses_cluster_key() {
             let key = settings.key.path().display();
             return Err(format!("the key file {key} is missing; to run without a key, restart the daemon"));
         }
@@ -478,7 +485,7 @@ impl CoreThread {
 
 /// Uses epoll if a descriptor can be spared for it.
 fn create_poller<'a>(descriptors: &[BorrowedFd<'a>], file_limit: u64) -> Poller<'a> {
-    let epoll = if file_limit < SPARE_FDS_THRESHOLD {
+    let epoll = if file_limit < LOW_FILE_LIMIT_THRESHOLD {
         Err(format!("the limit of {file_limit} open files leaves none for epoll"))
     } else {
         Poller::epoll(descriptors).map_err(|error| format!("cannot use epoll: {error}"))

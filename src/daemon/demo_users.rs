@@ -11,14 +11,14 @@ use crate::model::reservation::QueueRequest;
 pub const DEMO_USERS_VAR: &str = "PEERMON_DEMO_USERS";
 
 /// Their uids start here, in a range that systemd keeps free of accounts.
-const FIRST_UID: u32 = 1 << 31;
+const FIRST_DEMO_UID: u32 = 1 << 31;
 
-static NAMES: LazyLock<Vec<String>> =
+static DEMO_USER_NAMES: LazyLock<Vec<String>> =
     LazyLock::new(|| env::var(DEMO_USERS_VAR).iter().flat_map(|names| names.split(',')).map(str::to_owned).collect());
 
 /// The simulated user of a job that the daemon's parent holds or queues. The job's id selects the user.
 pub(super) fn simulated_uid(call: &ReservationCall) -> Option<u32> {
-    if NAMES.is_empty() || call.client.process != u64::from(parent_id()) {
+    if DEMO_USER_NAMES.is_empty() || call.client.process != u64::from(parent_id()) {
         return None;
     }
     let id = match &call.operation {
@@ -26,10 +26,10 @@ pub(super) fn simulated_uid(call: &ReservationCall) -> Option<u32> {
         ReservationOperation::Queue(QueueRequest::Wait(_, job, _) | QueueRequest::Claim(_, _, job, _)) => job.id,
         _ => return None,
     };
-    Some(FIRST_UID + (id.as_u64() % NAMES.len() as u64) as u32)
+    Some(FIRST_DEMO_UID + (id.as_u64() % DEMO_USER_NAMES.len() as u64) as u32)
 }
 
 /// The name of a simulated user.
 pub(super) fn name(uid: u32) -> Option<String> {
-    NAMES.get(uid.checked_sub(FIRST_UID)? as usize).cloned()
+    DEMO_USER_NAMES.get(uid.checked_sub(FIRST_DEMO_UID)? as usize).cloned()
 }

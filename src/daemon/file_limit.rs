@@ -4,4 +4,4 @@
 pub(super) const FILE_LIMIT_TARGET: u64 = 2_048;
 
 /// Below this limit, descriptors that only save CPU time are left for sampling and clients.
-pub(super) const SPARE_FDS_THRESHOLD: u64 = 64;
+pub(super) const LOW_FILE_LIMIT_THRESHOLD: u64 = 64;

@@ -19,7 +19,7 @@ use crate::os::process::privileges;
 
 /// Why a file cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum FilesError {
+pub enum ConfigFileError {
     /// The seed list is unreadable.
     #[error("cannot read {}: {error}", .path.display())]
     SeedFile {
@@ -64,16 +64,16 @@ pub(super) struct ConfigFilesInUse {
 
 impl ConfigFilesInUse {
     pub fn from_settings(source: &DaemonConfigSources, settings: &DaemonSettings) -> Self {
-        let path_bytes = |path: &Path| path.as_os_str().as_bytes().into();
+        let path_to_bytes = |path: &Path| path.as_os_str().as_bytes().into();
         let to_file_in_use = |source: &DefaultOrExplicitPath| FileInUse {
-            path: path_bytes(source.path()),
+            path: path_to_bytes(source.path()),
             named: match source {
                 DefaultOrExplicitPath::Default(_) => false,
                 DefaultOrExplicitPath::Explicit(_) => true,
             },
         };
         let default_settings_path =
-            DaemonPaths::for_scope(source.scope, &source.environment).map(|paths| path_bytes(&paths.settings));
+            DaemonPaths::for_scope(source.scope, &source.environment).map(|paths| path_to_bytes(&paths.settings));
         Self {
             private: match source.scope {
                 DaemonScope::System => false,
@@ -93,7 +93,7 @@ impl ConfigFilesInUse {
 }
 
 /// Reads the seed hosts and logs any warnings.
-pub(super) fn read_seeds(settings: &DaemonSettings) -> Result<Vec<HostAddress>, FilesError> {
+pub(super) fn read_seeds(settings: &DaemonSettings) -> Result<Vec<HostAddress>, ConfigFileError> {
     log_warnings(&settings.warnings);
     let (seeds, warnings) = load_seeds(&settings.seeds, AllowedFileTypes::Any, settings.port)?;
     log_warnings(&warnings);
@@ -108,9 +108,9 @@ pub(super) fn read_seeds(settings: &DaemonSettings) -> Result<Vec<HostAddress>, 
 }
 
 /// Reads the allowed addresses and logs any warnings.
-pub(super) fn read_valid_ips(settings: &DaemonSettings) -> Result<NetworkList, FilesError> {
+pub(super) fn read_valid_ips(settings: &DaemonSettings) -> Result<NetworkList, ConfigFileError> {
     let result = load_valid_ips(&settings.valid_ips, AllowedFileTypes::Any);
-    if let Err(FilesError::ValidIps(ValidIpsError::NoValidPrefix { warnings, .. })) = &result {
+    if let Err(ConfigFileError::ValidIps(ValidIpsError::NoValidPrefix { warnings, .. })) = &result {
         log_warnings(warnings);
     }
     let (list, warnings) = result?;
@@ -119,11 +119,11 @@ pub(super) fn read_valid_ips(settings: &DaemonSettings) -> Result<NetworkList, F
 }
 
 /// Reads the keys. Without a key file, returns the keyring of an open network.
-pub(super) fn read_keyring(settings: &DaemonSettings) -> Result<Keyring, FilesError> {
+pub(super) fn read_keyring(settings: &DaemonSettings) -> Result<Keyring, ConfigFileError> {
     let keyring = load_keyring(&settings.key, trusted_owners(settings.scope, privileges::current_uid()))?;
     match keyring {
         Some(keyring) => Ok(keyring),
-        None if settings.require_key => Err(FilesError::KeyRequired(settings.key.path().into())),
+        None if settings.require_key => Err(ConfigFileError::KeyRequired(settings.key.path().into())),
         None => Ok(Keyring::for_open_network(settings.network.as_str())),
     }
 }
@@ -144,13 +144,13 @@ pub fn load_seeds(
     file: &DefaultOrExplicitPath,
     source: AllowedFileTypes,
     port: Port,
-) -> Result<(Option<Vec<HostAddress>>, Vec<FileWarning>), FilesError> {
+) -> Result<(Option<Vec<HostAddress>>, Vec<FileWarning>), ConfigFileError> {
     match (seeds::read(file.path(), source, port), file) {
         (Ok((seeds, warnings)), _) => Ok((Some(seeds), warnings)),
         (Err(error), DefaultOrExplicitPath::Default(_)) if error.kind() == io::ErrorKind::NotFound => {
             Ok((None, Vec::new()))
         }
-        (Err(error), source) => Err(FilesError::SeedFile { path: source.path().into(), error }),
+        (Err(error), source) => Err(ConfigFileError::SeedFile { path: source.path().into(), error }),
     }
 }
 
@@ -158,7 +158,7 @@ pub fn load_seeds(
 pub fn load_valid_ips(
     file: &DefaultOrExplicitPath,
     source: AllowedFileTypes,
-) -> Result<(NetworkList, Vec<FileWarning>), FilesError> {
+) -> Result<(NetworkList, Vec<FileWarning>), ConfigFileError> {
     let (mut list, warnings) = valid_ips::read(file.path(), source)?;
     if list.follows_interfaces() {
         list = list.with_interfaces(addresses::interface_subnets());
@@ -174,14 +174,14 @@ pub fn load_valid_ips(
 }
 
 /// The keys in `file`, or `None` if the default file is absent.
-pub fn load_keyring(file: &DefaultOrExplicitPath, trusted: TrustedOwners) -> Result<Option<Keyring>, FilesError> {
+pub fn load_keyring(file: &DefaultOrExplicitPath, trusted: TrustedOwners) -> Result<Option<Keyring>, ConfigFileError> {
     let path = file.path();
     match (secret::read(path, trusted, |text| Keyring::parse(text).is_ok())?, file) {
         (Some(text), _) => {
-            let keyring = Keyring::parse(&text).map_err(|error| FilesError::Key { path: path.into(), error })?;
+            let keyring = Keyring::parse(&text).map_err(|error| ConfigFileError::Key { path: path.into(), error })?;
             Ok(Some(keyring))
         }
-        (None, DefaultOrExplicitPath::Explicit(path)) => Err(FilesError::NoKeyFile(path.clone())),
+        (None, DefaultOrExplicitPath::Explicit(path)) => Err(ConfigFileError::NoKeyFile(path.clone())),
         (None, DefaultOrExplicitPath::Default(_)) => Ok(None),
     }
 }

@@ -31,14 +31,14 @@ const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long a network may take to grant a GPU that was released to it. This covers a driver's delay in showing it as idle.
 /// Without a limit, two networks could deadlock, each with a part of the GPUs that it needs.
-const TURN_TIMEOUT: Duration = Duration::from_secs(3);
+const QUEUE_LOCK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Least time between two reports that locks cause. Each report goes to all hosts.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// Another network's lock on a GPU.
 #[derive(Clone, Copy, Debug)]
-struct ForeignUse {
+struct OtherNetworkLock {
     kind: GpuLockKind,
     /// The user of a job.
     uid: Option<u32>,
@@ -51,22 +51,22 @@ pub(super) struct GpuLocks {
     ids: Vec<GpuId>,
     granted_gpu_locks: BTreeMap<GpuId, GpuLock>,
     /// With the end of each turn.
-    next_turn_locks: BTreeMap<GpuId, (GpuLock, Timestamp)>,
+    queue_position_locks: BTreeMap<GpuId, (GpuLock, Timestamp)>,
     /// By slot.
-    foreign_locks: BTreeMap<u8, ForeignUse>,
+    other_network_locks: BTreeMap<u8, OtherNetworkLock>,
     /// The ledger's granted and held GPUs at the last probe.
     ledger_state: (u32, u32),
     probed_at: Timestamp,
     names: UserNameCache,
     published: Vec<GpuReservation>,
     is_report_due: bool,
-    next_report: Timestamp,
+    next_report_time: Timestamp,
     has_logged_failure: bool,
 }
 
 impl GpuLocks {
     /// Replaces the ids with those of a new sensor reading.
-    pub fn set_ids(&mut self, ids: Vec<GpuId>) {
+    pub fn set_gpu_ids(&mut self, ids: Vec<GpuId>) {
         if self.ids != ids {
             (self.ids, self.probed_at) = (ids, Timestamp::default());
         }
@@ -76,8 +76,8 @@ impl GpuLocks {
     pub fn update(&mut self, transport: &mut Transport, shares_user_names: bool) {
         if self.ids.is_empty()
             && self.granted_gpu_locks.is_empty()
-            && self.next_turn_locks.is_empty()
-            && self.foreign_locks.is_empty()
+            && self.queue_position_locks.is_empty()
+            && self.other_network_locks.is_empty()
         {
             return;
         }
@@ -93,62 +93,65 @@ impl GpuLocks {
         {
             warn!("cannot lock GPUs, so other networks on this machine may reserve the same ones: {error}");
         }
-        let reservation = |(slot, ForeignUse { uid, since, .. }): (&u8, &ForeignUse)| GpuReservation {
+        let to_reservation = |(slot, OtherNetworkLock { uid, since, .. }): (&u8, &OtherNetworkLock)| GpuReservation {
             gpus: 1 << slot,
             user: uid.and_then(|uid| self.names.get(uid)).filter(|_| shares_user_names),
             since: *since,
         };
-        let reservations: Vec<GpuReservation> = self.foreign_locks.iter().map(reservation).collect();
+        let reservations: Vec<GpuReservation> = self.other_network_locks.iter().map(to_reservation).collect();
         if reservations != self.published {
-            transport.membership.set_foreign_reservations(now, reservations.clone());
+            transport.membership.set_other_network_reservations(now, reservations.clone());
             transport.run_membership_actions();
             (self.published, self.is_report_due) = (reservations, true);
         }
-        if self.is_report_due && self.next_report <= now {
-            (self.is_report_due, self.next_report) = (false, now.after(REPORT_INTERVAL_MIN));
+        if self.is_report_due && self.next_report_time <= now {
+            (self.is_report_due, self.next_report_time) = (false, now.after(REPORT_INTERVAL_MIN));
             transport.handle_input(NodeInput::LocalStateChanged);
         }
     }
 
     /// The user and the slot mask of each GPU that a job of another network holds.
-    pub fn foreign_users(&mut self) -> impl Iterator<Item = (String, u32)> {
+    pub fn other_network_gpu_users(&mut self) -> impl Iterator<Item = (String, u32)> {
         let names = &mut self.names;
-        self.foreign_locks.iter().filter_map(|(slot, lock)| Some((names.get(lock.uid?)?, 1 << slot)))
+        self.other_network_locks.iter().filter_map(|(slot, lock)| Some((names.get(lock.uid?)?, 1 << slot)))
     }
 
     /// When [`GpuLocks::update`] is next due.
     pub fn deadline(&self, transport: &Transport) -> Option<Timestamp> {
         let ledger = &transport.membership.reservations().ledger;
         let has_waiting_requests =
-            !self.next_turn_locks.is_empty() || !self.foreign_locks.is_empty() && ledger.wanted_gpus() != 0;
+            !self.queue_position_locks.is_empty() || !self.other_network_locks.is_empty() && ledger.wanted_gpus() != 0;
         has_waiting_requests.then(|| self.probed_at.after(RELEASE_POLL_INTERVAL))
     }
 
     /// After an error, the GPUs of other networks stay as they were last seen.
-    fn lock_and_probe(&mut self, now: Timestamp, wanted: u32) -> io::Result<()> {
+    fn lock_and_probe(&mut self, now: Timestamp, wanted_gpu_mask: u32) -> io::Result<()> {
         let (granted, _) = self.ledger_state;
         self.granted_gpu_locks.retain(|id, _| granted & id.mask() != 0 && self.ids.contains(id));
-        self.next_turn_locks.retain(|id, (_, expires_at)| wanted & !granted & id.mask() != 0 && now < *expires_at);
-        let mut foreign = BTreeMap::new();
+        self.queue_position_locks
+            .retain(|id, (_, expires_at)| wanted_gpu_mask & !granted & id.mask() != 0 && now < *expires_at);
+        let mut conflicting_locks = BTreeMap::new();
         for id in self.ids.clone() {
             // Taking only some locks of a GPU could make both daemons withdraw.
-            if foreign.contains_key(&id.slot) {
+            if conflicting_locks.contains_key(&id.slot) {
                 continue;
             }
             let Some((kind, uid)) = self.lock_or_find_conflict(id)? else { continue };
-            if kind != GpuLockKind::Next && wanted & id.mask() != 0 {
-                let lock = match self.next_turn_locks.remove(&id) {
+            if kind != GpuLockKind::Next && wanted_gpu_mask & id.mask() != 0 {
+                let lock = match self.queue_position_locks.remove(&id) {
                     Some((lock, _)) => Some(lock),
                     None => GpuLock::take(id, GpuLockKind::Next)?,
                 };
-                self.next_turn_locks.extend(lock.map(|lock| (id, (lock, now.after(TURN_TIMEOUT)))));
+                self.queue_position_locks.extend(lock.map(|lock| (id, (lock, now.after(QUEUE_LOCK_TIMEOUT)))));
             }
             // A lock that has too many probes waiting does not name its user.
-            let previous =
-                self.foreign_locks.get(&id.slot).filter(|last| last.kind == kind && (uid.is_none() || uid == last.uid));
-            foreign.insert(id.slot, previous.copied().unwrap_or(ForeignUse { kind, uid, since: now }));
+            let previous = self
+                .other_network_locks
+                .get(&id.slot)
+                .filter(|last| last.kind == kind && (uid.is_none() || uid == last.uid));
+            conflicting_locks.insert(id.slot, previous.copied().unwrap_or(OtherNetworkLock { kind, uid, since: now }));
         }
-        self.foreign_locks = foreign;
+        self.other_network_locks = conflicting_locks;
         Ok(())
     }
 
@@ -160,7 +163,7 @@ impl GpuLocks {
             return Ok(Some((GpuLockKind::Job, uid)));
         }
         let is_taken = |kind| GpuLock::probe(id, kind).map(|state| state != GpuLockState::Free);
-        let rival = if is_granted {
+        let conflicting_lock_kind = if is_granted {
             if !self.granted_gpu_locks.contains_key(&id) {
                 self.granted_gpu_locks.extend(GpuLock::take(id, GpuLockKind::Grant)?.map(|lock| (id, lock)));
             }
@@ -168,8 +171,8 @@ impl GpuLocks {
         } else if is_taken(GpuLockKind::Grant)? {
             Some(GpuLockKind::Grant)
         } else {
-            (!self.next_turn_locks.contains_key(&id) && is_taken(GpuLockKind::Next)?).then_some(GpuLockKind::Next)
+            (!self.queue_position_locks.contains_key(&id) && is_taken(GpuLockKind::Next)?).then_some(GpuLockKind::Next)
         };
-        Ok(rival.map(|kind| (kind, None)))
+        Ok(conflicting_lock_kind.map(|kind| (kind, None)))
     }
 }

@@ -2,13 +2,13 @@
 
 use std::io::ErrorKind;
 
-use super::FilesError;
+use super::ConfigFileError;
 use crate::config::daemon::DaemonSettingsError;
 use crate::config::file::SettingsFileError;
 use crate::os::shell;
 
 /// The next step for invalid settings.
-pub(crate) fn settings_hint(error: &DaemonSettingsError) -> String {
+pub(crate) fn settings_error_hint(error: &DaemonSettingsError) -> String {
     match error {
         DaemonSettingsError::NoConfigDir => "HOME=/home/you peermon daemon -u".to_owned(),
         DaemonSettingsError::File(SettingsFileError::Unreadable { error, .. })
@@ -28,18 +28,18 @@ pub(crate) fn settings_hint(error: &DaemonSettingsError) -> String {
 }
 
 /// The next step for an unusable file.
-pub(crate) fn files_hint(error: &FilesError) -> String {
+pub(crate) fn file_error_hint(error: &ConfigFileError) -> String {
     match error {
-        FilesError::SeedFile { .. } => {
+        ConfigFileError::SeedFile { .. } => {
             "create the file with one name or IP:PORT per line, or choose another with -f FILE".to_owned()
         }
-        FilesError::ValidIps(_) => "write one prefix (130.58.68) or CIDR block (10.0.0.0/8) per line".to_owned(),
-        FilesError::KeyFileAccess(secret) => {
+        ConfigFileError::ValidIps(_) => "write one prefix (130.58.68) or CIDR block (10.0.0.0/8) per line".to_owned(),
+        ConfigFileError::KeyFileAccess(secret) => {
             secret.hint().unwrap_or_else(|| "choose another file with --key-file FILE".to_owned())
         }
-        FilesError::NoKeyFile(path) | FilesError::KeyRequired(path) => {
+        ConfigFileError::NoKeyFile(path) | ConfigFileError::KeyRequired(path) => {
             format!("peermon keygen {}", shell::quote_path(path))
         }
-        FilesError::Key { error, .. } => error.hint().to_owned(),
+        ConfigFileError::Key { error, .. } => error.hint().to_owned(),
     }
 }

@@ -46,8 +46,8 @@ use crate::os::process::restarts::FailedStartCounter;
 use crate::os::shell;
 
 pub use demo_users::DEMO_USERS_VAR;
-pub use files::{FilesError, load_keyring, load_seeds, load_valid_ips, trusted_owners};
-pub(crate) use hints::{files_hint, settings_hint};
+pub use files::{ConfigFileError, load_keyring, load_seeds, load_valid_ips, trusted_owners};
+pub(crate) use hints::{file_error_hint, settings_error_hint};
 pub use net::address::{IdentityError, address_preference};
 pub use net::seeds::resolve_with_timeout;
 pub use sensors::helper::{CHECKS_DIR, EXIT_ON_STDIN_EOF_VAR};
@@ -68,7 +68,7 @@ pub struct StartOptions {
     /// Where metrics are read, usually `/proc`.
     pub proc_root: PathBuf,
     /// The other accounts that a private daemon serves.
-    pub colleagues: Vec<UserOrGroup>,
+    pub shared_accounts: Vec<UserOrGroup>,
     /// Whether the daemon runs in the background, with a pid file and log next to its socket.
     pub detached: bool,
     /// Whether its stderr is systemd's journal, which adds the time to each line and takes a priority.
@@ -90,7 +90,7 @@ pub fn runtime_dirs(source: &DaemonConfigSources, detached: bool) -> Vec<PathBuf
 pub fn run(options: StartOptions) -> Result<(), StartError> {
     let style = if options.logs_to_journal { LogStyle::Journal } else { LogStyle::Timestamped };
     let stalls = StallTracker::default();
-    let log = Log::start(options.settings.log, style, &stalls).map_err(system_error("start a thread"))?;
+    let log = Log::start(options.settings.log, style, &stalls).map_err(to_start_error("start a thread"))?;
     let result = run_until_stopped(options, &log, stalls);
     log.flush();
     result
@@ -134,7 +134,7 @@ fn run_until_stopped(options: StartOptions, log: &Log, stalls: StallTracker) -> 
 /// Validates the configuration as the daemon's user and logs any warnings, without starting a daemon.
 pub fn check_config(settings: &DaemonSettings) -> Result<(), StartError> {
     let log = Log::start(settings.log, LogStyle::NoPrefix, &StallTracker::default())
-        .map_err(system_error("start a thread"))?;
+        .map_err(to_start_error("start a thread"))?;
     let result = startup::check_config(settings);
     log.flush();
     result
@@ -168,7 +168,7 @@ fn install_abort_on_panic_hook(log: Log) {
 }
 
 /// Wraps the failure of a basic system call.
-fn system_error(action: &'static str) -> impl FnOnce(io::Error) -> StartError {
+fn to_start_error(action: &'static str) -> impl FnOnce(io::Error) -> StartError {
     move |error| StartError::System { action, error }
 }
 

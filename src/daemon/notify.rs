@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn notifies_path_and_abstract_sockets_without_blocking() {
+    fn systemd_notification_works_without_blocking() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("notify");
         let name = format!("peermon-notify-test-{}", std::process::id());

@@ -18,7 +18,7 @@ const TOKEN_REFILL_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) struct RecentPlacements {
     entries: VecDeque<(Timestamp, NodeId, u8)>,
     /// Tokens in use; `last_refill_time` is the time of the last refill.
-    tokens_used: u32,
+    rate_limit_tokens_used: u32,
     last_refill_time: Timestamp,
 }
 
@@ -41,11 +41,12 @@ impl RecentPlacements {
             u32::try_from(now.since(self.last_refill_time).as_micros() / TOKEN_REFILL_INTERVAL.as_micros())
                 .unwrap_or(u32::MAX);
         if refilled_tokens > 0 {
-            (self.tokens_used, self.last_refill_time) = (self.tokens_used.saturating_sub(refilled_tokens), now);
+            (self.rate_limit_tokens_used, self.last_refill_time) =
+                (self.rate_limit_tokens_used.saturating_sub(refilled_tokens), now);
         }
-        let has_token = self.tokens_used < IMMEDIATE_REPORT_BURST_MAX;
-        self.tokens_used += u32::from(has_token);
-        has_token
+        let can_report_immediately = self.rate_limit_tokens_used < IMMEDIATE_REPORT_BURST_MAX;
+        self.rate_limit_tokens_used += u32::from(can_report_immediately);
+        can_report_immediately
     }
 
     /// Adds the recent placements to this host's facts.

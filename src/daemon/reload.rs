@@ -45,16 +45,16 @@ impl ReloadState {
         }
         let (source, running_settings, stalls, result_sender) =
             (source.clone(), running_settings.clone(), stalls.clone(), result_sender.clone());
-        let task = move || {
+        let reload_task = move || {
             // Fails only during shutdown.
             let _ = result_sender
                 .send(CoreCommand::ReloadFinished(read_config(&source, &running_settings, &stalls).map(Box::new)));
         };
-        let is_started = thread::Builder::new().name("files".to_owned()).spawn(task).is_ok();
-        if is_started {
+        let is_thread_spawned = thread::Builder::new().name("files".to_owned()).spawn(reload_task).is_ok();
+        if is_thread_spawned {
             *self = Self::Running(now);
         }
-        is_started
+        is_thread_spawned
     }
 
     /// Returns true once when the reload becomes overdue.
@@ -70,11 +70,11 @@ impl ReloadState {
 }
 
 /// Returns `new` with the running values of the settings that need a restart, and logs those that differ.
-fn keep_restart_only_settings(running_settings: &DaemonSettings, mut new: DaemonSettings) -> DaemonSettings {
-    fn keep_running_value<T: Clone + PartialEq>(key: &str, running_settings: &T, new: &mut T) {
-        if running_settings != new {
+fn revert_settings_needing_restart(running_settings: &DaemonSettings, mut new: DaemonSettings) -> DaemonSettings {
+    fn keep_running_value<T: Clone + PartialEq>(key: &str, running_value: &T, new: &mut T) {
+        if running_value != new {
             warn!("restart the daemon to apply the new value of {key}");
-            new.clone_from(running_settings);
+            new.clone_from(running_value);
         }
     }
     keep_running_value("log", &running_settings.log, &mut new.log);
@@ -102,26 +102,26 @@ fn read_config(
     stalls: &StallTracker,
 ) -> Result<ReloadedConfig, String> {
     let track_file_read = |path: &Path| {
-        let guard = stalls.track_call(&Arc::from(format!("reading {}", path.display())));
+        let stall_guard = stalls.track_call(&Arc::from(format!("reading {}", path.display())));
         fuse::read_in_child_process(path);
-        guard
+        stall_guard
     };
     let settings_path =
         DaemonPaths::for_scope(source.scope, &source.environment).map(|paths| paths.settings).unwrap_or_default();
     let settings = {
-        let _guard = track_file_read(&settings_path);
-        keep_restart_only_settings(running_settings, source.read().map_err(|error| error.to_string())?)
+        let _stall_guard = track_file_read(&settings_path);
+        revert_settings_needing_restart(running_settings, source.read().map_err(|error| error.to_string())?)
     };
     let seeds = {
-        let _guard = track_file_read(settings.seeds.path());
+        let _stall_guard = track_file_read(settings.seeds.path());
         read_seeds(&settings).map_err(|error| error.to_string())?
     };
     let allowed_networks = {
-        let _guard = track_file_read(settings.valid_ips.path());
+        let _stall_guard = track_file_read(settings.valid_ips.path());
         read_valid_ips(&settings).map_err(|error| error.to_string())?
     };
     let keyring = {
-        let _guard = track_file_read(settings.key.path());
+        let _stall_guard = track_file_read(settings.key.path());
         read_keyring(&settings).map_err(|error| error.to_string())?
     };
     Ok(ReloadedConfig { settings, seeds, allowed_networks, keyring })

@@ -32,7 +32,7 @@ use crate::wire::client::Reply;
 use user_names::UserNameCache;
 
 /// A core thread that takes longer to answer is stalled.
-const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+const CORE_REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Minimum time between two reports caused by reservations. Each report goes to all hosts.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -72,12 +72,12 @@ pub(crate) struct ReservationServiceHandle {
 }
 
 impl ReservationServiceHandle {
-    pub(super) fn call(&mut self, client: ClientProcess, operation: ReservationOperation) -> Reply {
+    pub(super) fn call_core_thread(&mut self, client: ClientProcess, operation: ReservationOperation) -> Reply {
         if self.overdue_reply_receiver.as_ref().is_none_or(|pending_reply| !pending_reply.is_empty()) {
             let (reply, replies) = channel::bounded(1);
             // The core thread ends only with the process.
             let _ = self.core_commands.send(CoreCommand::Reservation(ReservationCall { operation, client, reply }));
-            match replies.recv_timeout(CALL_TIMEOUT) {
+            match replies.recv_timeout(CORE_REPLY_TIMEOUT) {
                 Ok(reply) => return reply,
                 Err(_) => self.overdue_reply_receiver = Some(replies),
             }
@@ -106,7 +106,7 @@ pub(super) struct ReservationService {
 
 impl ReservationService {
     /// Answers a client.
-    pub fn handle_call(&mut self, transport: &mut Transport, call: ReservationCall) {
+    pub fn handle_reservation_call(&mut self, transport: &mut Transport, call: ReservationCall) {
         let (now, local_id, UserId(uid)) = (clock::now(), transport.membership.node().id(), call.client.user);
         let uid = demo_users::simulated_uid(&call).unwrap_or(uid);
         let pid = u32::try_from(call.client.process).ok().filter(|_| call.client.is_identified());
@@ -121,7 +121,7 @@ impl ReservationService {
             )),
             ReservationOperation::Queue(request) => self.answer_queue_request(endpoint, local_id, uid, pid, request),
             ReservationOperation::Subscribe(SubscriptionTopic::Queue(token)) => {
-                endpoint.queue.record_activity(current_queue_time(), QueueClient { uid, token, pid });
+                endpoint.queue.record_activity(read_clocks(), QueueClient { uid, token, pid });
                 Reply::Ack
             }
             ReservationOperation::Release(request) => {
@@ -147,7 +147,7 @@ impl ReservationService {
         pid: Option<u32>,
         request: QueueRequest,
     ) -> Reply {
-        let (time, client) = (current_queue_time(), |token| QueueClient { uid, token, pid });
+        let (time, client) = (read_clocks(), |token| QueueClient { uid, token, pid });
         let to_queue_full_reply = |QueueFull| QueueReply::Full(WAITING_JOBS_PER_USER_MAX as u32);
         let reply = match request {
             QueueRequest::Enqueue(token, jobs) => {
@@ -180,7 +180,7 @@ impl ReservationService {
             }
             QueueRequest::ReservedGpus => Some(QueueReply::ReservedGpus(endpoint.ledger.reserved_gpus())),
         };
-        endpoint.queue.resolve_names(|uid| self.names.get(uid));
+        endpoint.queue.resolve_user_names(|uid| self.names.get(uid));
         reply.map_or(Reply::Ack, Reply::Queue)
     }
 
@@ -196,8 +196,8 @@ impl ReservationService {
         if self.next_queue_tick <= now && !transport.membership.reservations().queue.is_idle() {
             self.next_queue_tick = now.after(QUEUE_TICK_INTERVAL);
             transport.membership.update_reservations(now, |endpoint| {
-                endpoint.queue.tick(current_queue_time(), processes::is_alive);
-                endpoint.queue.resolve_names(|uid| self.names.get(uid));
+                endpoint.queue.tick(read_clocks(), processes::is_alive);
+                endpoint.queue.resolve_user_names(|uid| self.names.get(uid));
             });
         }
         transport.run_membership_actions();
@@ -248,7 +248,9 @@ pub(super) fn update_ledger(transport: &mut Transport, settings: &DaemonSettings
     let now = clock::now();
     transport.membership.update_reservations(now, |ReservationEndpoint { ledger, .. }| {
         ledger.set_limits(HostLimits { max_gpus_per_user, max_job_time_seconds });
-        ledger.set_shares_user_names(settings.user_sharing.share_count && settings.user_sharing.share_names);
+        ledger.set_user_name_sharing(
+            settings.user_sharing.publishes_user_count && settings.user_sharing.publishes_user_names,
+        );
         ledger.record_host_sample(now, host_sample);
     });
 }
@@ -269,6 +271,6 @@ fn answer_hold_request(
     }
 }
 
-fn current_queue_time() -> ClockReadings {
+fn read_clocks() -> ClockReadings {
     ClockReadings { now: clock::now(), unix_micros: clock::unix_micros() }
 }

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stalled_calls_are_listed_oldest_first_until_they_end() {
+    fn stalled_calls_are_listed_oldest_first() {
         let tracker = StallTracker::default();
         let (first, second) = (tracker.track_call(&"one".into()), tracker.track_call(&"two".into()));
         let stalled_after = |delay: Duration| -> Vec<String> {

@@ -11,7 +11,7 @@ use tracing::{info, warn};
 
 use super::clients::colleagues::SharedSocketListener;
 use super::file_limit::FILE_LIMIT_TARGET;
-use super::files::{FilesError, read_keyring, read_seeds, read_valid_ips};
+use super::files::{ConfigFileError, read_keyring, read_seeds, read_valid_ips};
 use super::log::Log;
 use super::net::address::{self, AddressTracker, IdentityError};
 use super::net::seeds;
@@ -33,10 +33,10 @@ use crate::os::process::privileges::{self, Account, MemoryProtection, PrivilegeD
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// Started by root without `-u`, but user `peermon` does not exist.
-    #[error("the system daemon runs as user {}, which does not exist", privileges::USER)]
+    #[error("the system daemon runs as user {}, which does not exist", privileges::DAEMON_USER)]
     DaemonUserMissing,
     /// Started without `-u` by a user other than root or `peermon`.
-    #[error("only root or user {} may start the system daemon", privileges::USER)]
+    #[error("only root or user {} may start the system daemon", privileges::DAEMON_USER)]
     NotRoot,
     /// Root's privileges could not be given up.
     #[error(transparent)]
@@ -79,7 +79,7 @@ pub enum StartError {
     Identity(#[from] IdentityError),
     /// A file cannot be used.
     #[error(transparent)]
-    Files(#[from] FilesError),
+    Files(#[from] ConfigFileError),
     /// A basic system call failed.
     #[error("cannot {action}: {error}")]
     System {
@@ -107,9 +107,9 @@ pub(super) struct StartupResources {
 /// The client listeners, closed on drop.
 #[derive(Debug)]
 pub(super) struct Listeners {
-    pub unix: Option<ClientListenSocket>,
+    pub unix_socket: Option<ClientListenSocket>,
     /// The socket for group `peermon-admin`, which may drain this host.
-    pub admin: Option<ClientListenSocket>,
+    pub admin_socket: Option<ClientListenSocket>,
     /// The socket for the colleagues of a private daemon's owner.
     pub shared: Option<SharedSocketListener>,
     pub tcp: Option<TcpListener>,
@@ -136,7 +136,7 @@ impl StartupResources {
         let dirs = runtime_dirs(&options.source, options.detached);
         // Create a sole candidate now: the system directory needs root.
         let sole_runtime_dir = if let [sole_runtime_dir] = &dirs[..] { Some(sole_runtime_dir) } else { None };
-        let created_dir = sole_runtime_dir.map(|sole_runtime_dir| {
+        let create_dir_result = sole_runtime_dir.map(|sole_runtime_dir| {
             runtime::ensure_dir(sole_runtime_dir, socket_access(settings.scope), target_account)
                 .map(|()| sole_runtime_dir)
         });
@@ -144,9 +144,9 @@ impl StartupResources {
 
         let InitialConfig { seed_hosts, allowed_networks, keyring, address_tracker } =
             InitialConfig::read(settings, name.clone())?;
-        let socket_result = match created_dir {
-            Some(created_dir) => {
-                created_dir.and_then(|sole_runtime_dir| create_client_socket(settings, sole_runtime_dir))
+        let socket_result = match create_dir_result {
+            Some(create_dir_result) => {
+                create_dir_result.and_then(|sole_runtime_dir| create_client_socket(settings, sole_runtime_dir))
             }
             None => runtime::run_in_first_usable_dir(&dirs, |dir| create_client_socket(settings, dir)),
         };
@@ -191,7 +191,7 @@ impl Listeners {
         socket_result: Result<ClientListenSocket, SocketSetupError>,
         tcp: Option<TcpListener>,
     ) -> Result<Self, StartError> {
-        let unix = match socket_result {
+        let unix_socket = match socket_result {
             Ok(socket) => Some(socket),
             Err(SocketSetupError::Io { path, error }) if tcp.is_some() => {
                 let port = options.settings.client_port;
@@ -200,11 +200,13 @@ impl Listeners {
             }
             Err(error) => return Err(error.into()),
         };
-        let admin =
-            unix.as_ref().filter(|_| options.settings.scope == DaemonScope::System).and_then(create_admin_socket);
-        let shared = listen_for_colleagues(&options.colleagues)?;
+        let admin_socket = unix_socket
+            .as_ref()
+            .filter(|_| options.settings.scope == DaemonScope::System)
+            .and_then(create_admin_socket);
+        let shared = start_shared_socket_listener(&options.shared_accounts)?;
         let mut pid = None;
-        if let (true, Some(socket)) = (options.detached, &unix) {
+        if let (true, Some(socket)) = (options.detached, &unix_socket) {
             runtime::spawn_timestamp_refresh_thread(socket.path());
             pid = PidFile::create(socket).inspect_err(|error| warn!("cannot write the pid file: {error}")).ok();
             let path = socket.path().with_extension("log");
@@ -212,7 +214,7 @@ impl Listeners {
                 warn!("cannot open the log file {}: {error}", path.display());
             }
         }
-        Ok(Self { unix, admin, shared, tcp, legacy_tcp: None, _pid_file: pid })
+        Ok(Self { unix_socket, admin_socket, shared, tcp, legacy_tcp: None, _pid_file: pid })
     }
 }
 
@@ -278,13 +280,13 @@ fn create_admin_socket(socket: &ClientListenSocket) -> Option<ClientListenSocket
         .ok()
 }
 
-fn listen_for_colleagues(colleagues: &[UserOrGroup]) -> Result<Option<SharedSocketListener>, StartError> {
-    if colleagues.is_empty() {
+fn start_shared_socket_listener(shared_accounts: &[UserOrGroup]) -> Result<Option<SharedSocketListener>, StartError> {
+    if shared_accounts.is_empty() {
         return Ok(None);
     }
     let uid = privileges::current_uid();
     let path = shared_socket::path(&privileges::name_of_user(uid).ok_or(StartError::OwnerHasNoUserName(uid))?);
-    SharedSocketListener::start(&path, colleagues.to_vec())
+    SharedSocketListener::start(&path, shared_accounts.to_vec())
         .map(Some)
         .map_err(|error| StartError::SharedSocket { path, error })
 }

@@ -30,7 +30,7 @@ use super::store::history::HistoryStore;
 use super::store::history_feed::HistorySampleSender;
 use super::store::{drain, rename};
 use super::waker::{Waker, WakingSender};
-use super::{StartOptions, reservations, system_error};
+use super::{StartOptions, reservations, to_start_error};
 use crate::cluster::auth::SessionKeys;
 use crate::cluster::gossip::{HOSTS_MAX, Settings};
 use crate::cluster::membership::{Membership, StartParams};
@@ -60,9 +60,9 @@ pub(super) struct Threads {
     /// Set while a reload is pending.
     reload_requested: Arc<AtomicBool>,
     /// Disconnects when the core has announced the departure.
-    core_thread_exit: Receiver<()>,
+    core_exit_receiver: Receiver<()>,
     /// Disconnects when the client thread has cleaned up.
-    client_thread_exit: Receiver<()>,
+    client_exit_receiver: Receiver<()>,
     /// Stops the client thread at its next wake-up.
     stop: Arc<AtomicBool>,
     client_thread_waker: Arc<Waker>,
@@ -104,13 +104,13 @@ impl Threads {
             disabled_mechanism: None,
         };
         let identity = address_tracker.identity().clone();
-        let use_discovery = settings.discovery && keyring.has_secret_key();
+        let is_discovery_enabled = settings.discovery && keyring.has_secret_key();
         let membership =
             Membership::new(now, gossip_settings, identity, settings.network.as_str(), keyring, start_params);
         let (backfill_sender, backfill_receiver) = channel::bounded(HISTORY_MESSAGE_QUEUE_CAPACITY);
         let mut transport = Transport::new(now, membership, sockets, backfill_sender);
         transport.membership.set_messaging_disabled(address_tracker.no_address_reason().is_some());
-        let waker = Arc::new(Waker::new().map_err(system_error("create an eventfd"))?);
+        let waker = Arc::new(Waker::new().map_err(to_start_error("create an eventfd"))?);
         let (sender, command_receiver) = channel::unbounded();
         let commands = WakingSender { sender, waker: Arc::clone(&waker) };
         let shared = Arc::new(SharedState::new(stalls.clone(), log));
@@ -121,7 +121,7 @@ impl Threads {
         };
         // Only a private daemon starts its own helpers. The system daemon's helpers are services.
         let paths = source.paths().ok();
-        let helper_socket = listeners.unix.as_ref().filter(|_| settings.scope == DaemonScope::User);
+        let helper_socket = listeners.unix_socket.as_ref().filter(|_| settings.scope == DaemonScope::User);
         let helper_socket = helper_socket.map(|socket| socket.path().to_owned());
         let machine = LocalMachine::new(&proc_root, systemd_slice);
         let metrics = Metric::all(&machine, settings.monitored_dirs.clone());
@@ -130,13 +130,13 @@ impl Threads {
             rename::move_state_from_old_host_name(dir, settings.client_port.get());
         }
         let sensors = Sensors::start(machine.clone(), metrics, stalls, Arc::clone(&waker))
-            .map_err(system_error("start a thread"))?;
+            .map_err(to_start_error("start a thread"))?;
         let (resolver, resolver_requests) = channel::unbounded();
         let (request_sender, snapshot_requests) = channel::bounded(REQUEST_QUEUE_CAPACITY);
         let (snapshot_replies, reply_receiver) = channel::bounded(REQUEST_QUEUE_CAPACITY);
         let (client_heartbeat, reload_requested) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicBool::new(false)));
         let (reservations, reservation_handle) =
-            reservations::create_service_and_handle(commands.clone()).map_err(system_error("create an eventfd"))?;
+            reservations::create_service_and_handle(commands.clone()).map_err(to_start_error("create an eventfd"))?;
         let (sender, samples) = channel::bounded(1);
         let (hours, path) = (settings.history_hours, drain_path.with_extension("history"));
         let history = (hours > 0)
@@ -176,7 +176,7 @@ impl Threads {
             core.snapshot(SnapshotRequest::Refresh),
         );
         let (stop, client_thread_waker) = (Arc::new(AtomicBool::new(false)), Arc::clone(&reservation_handle.waker));
-        let client_thread_exit = {
+        let client_exit_receiver = {
             let port = settings.port.get();
             let info = DaemonInfo {
                 name,
@@ -204,14 +204,14 @@ impl Threads {
                 reservation_handle,
             );
             let max_clients = clients::clients_max(file_limit);
-            let (exit_guard, client_thread_exit) = channel::bounded::<()>(0);
+            let (exit_guard, client_exit_receiver) = channel::bounded::<()>(0);
             let stop = Arc::clone(&stop);
             spawn("clients", move || {
                 serve_clients(&listeners, &stop, handler, max_clients, &client_heartbeat);
                 drop(listeners);
                 drop(exit_guard);
             })?;
-            client_thread_exit
+            client_exit_receiver
         };
         {
             let commands = commands.clone();
@@ -223,7 +223,7 @@ impl Threads {
                     &resolver_requests,
                     &commands,
                     local,
-                    use_discovery,
+                    is_discovery_enabled,
                     || shared.has_no_peer_contact(),
                     store_seed_entries,
                 );
@@ -238,17 +238,17 @@ impl Threads {
             };
             let programs = dir.filter(needs_program_helper).map(HelperProcessKind::FactPrograms);
             for helper in gpus.into_iter().chain(programs) {
-                helper::start(&socket, helper).map_err(system_error("start peermon sense"))?;
+                helper::start(&socket, helper).map_err(to_start_error("start peermon sense"))?;
             }
         }
         // Answered by the resolver with the first seeds.
         let _ = resolver.send(seeds::ResolverRequest::SetSeeds(seed_hosts));
-        let (exit_guard, core_thread_exit) = channel::bounded::<()>(0);
+        let (exit_guard, core_exit_receiver) = channel::bounded::<()>(0);
         spawn("core", move || {
             core.run(file_limit);
             drop(exit_guard);
         })?;
-        Ok(Self { commands, reload_requested, core_thread_exit, client_thread_exit, stop, client_thread_waker })
+        Ok(Self { commands, reload_requested, core_exit_receiver, client_exit_receiver, stop, client_thread_waker })
     }
 
     /// Requests a reload. Repeated requests are coalesced.
@@ -262,10 +262,10 @@ impl Threads {
     pub fn stop(self) {
         let _ = self.commands.send(CoreCommand::Stop);
         // Nothing is sent; this waits for the sender to be dropped.
-        let _ = self.core_thread_exit.recv_timeout(LEAVE_ANNOUNCEMENT_TIMEOUT);
+        let _ = self.core_exit_receiver.recv_timeout(LEAVE_ANNOUNCEMENT_TIMEOUT);
         self.stop.store(true, Ordering::Release);
         self.client_thread_waker.wake();
-        let _ = self.client_thread_exit.recv_timeout(CLEANUP_TIMEOUT);
+        let _ = self.client_exit_receiver.recv_timeout(CLEANUP_TIMEOUT);
     }
 }
 
@@ -281,10 +281,10 @@ fn serve_clients(
     max_clients: usize,
     heartbeat_flag: &AtomicBool,
 ) {
-    let unix = listeners.unix.iter().map(|socket| ClientListener::Unix(socket.listener()));
-    let admin = listeners.admin.iter().map(|socket| ClientListener::Admin(socket.listener()));
-    let all_listeners: Vec<ClientListener<'_>> = unix
-        .chain(admin)
+    let unix_socket = listeners.unix_socket.iter().map(|socket| ClientListener::Unix(socket.listener()));
+    let admin_socket = listeners.admin_socket.iter().map(|socket| ClientListener::Admin(socket.listener()));
+    let all_listeners: Vec<ClientListener<'_>> = unix_socket
+        .chain(admin_socket)
         .chain(listeners.shared.iter().map(ClientListener::Shared))
         .chain(listeners.tcp.iter().map(ClientListener::Tcp))
         .chain(listeners.legacy_tcp.iter().map(ClientListener::Legacy))
@@ -293,5 +293,5 @@ fn serve_clients(
 }
 
 fn spawn(name: &'static str, run: impl FnOnce() + Send + 'static) -> Result<(), StartError> {
-    thread::Builder::new().name(name.to_owned()).spawn(run).map(drop).map_err(system_error("start a thread"))
+    thread::Builder::new().name(name.to_owned()).spawn(run).map(drop).map_err(to_start_error("start a thread"))
 }

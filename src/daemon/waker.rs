@@ -13,18 +13,18 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 pub(super) struct Waker {
     event: EventFd,
     /// Avoids redundant writes.
-    is_woken: AtomicBool,
+    is_wakeup_pending: AtomicBool,
 }
 
 impl Waker {
     pub fn new() -> io::Result<Self> {
         let event = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
-        Ok(Self { event, is_woken: AtomicBool::new(false) })
+        Ok(Self { event, is_wakeup_pending: AtomicBool::new(false) })
     }
 
     /// Wakes the thread. Queue its work first.
     pub fn wake(&self) {
-        if !self.is_woken.swap(true, Ordering::AcqRel) {
+        if !self.is_wakeup_pending.swap(true, Ordering::AcqRel) {
             // Fails only if the 64-bit counter overflows.
             let _ = self.event.write(1);
         }
@@ -33,7 +33,7 @@ impl Waker {
     /// Resets the waker. Call this before checking for work.
     pub fn clear(&self) {
         let _ = self.event.read();
-        self.is_woken.swap(false, Ordering::AcqRel);
+        self.is_wakeup_pending.swap(false, Ordering::AcqRel);
     }
 }
 

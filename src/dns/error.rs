@@ -88,12 +88,12 @@ pub enum DnsError {
         key: String,
     },
     /// BADTIME
-    #[error("the clock of {server} is {} s {} this one (BADTIME)", .server_ahead_seconds.unsigned_abs(), if *.server_ahead_seconds < 0 { "behind" } else { "ahead of" })]
+    #[error("the clock of {server} is {} s {} this one (BADTIME)", .server_clock_skew_seconds.unsigned_abs(), if *.server_clock_skew_seconds < 0 { "behind" } else { "ahead of" })]
     BadTime {
         /// The server.
         server: SocketAddr,
         /// How many seconds the server's clock is ahead; negative if it is behind.
-        server_ahead_seconds: i64,
+        server_clock_skew_seconds: i64,
     },
     /// NOTZONE
     #[error("{server} reports that the name is not in the zone {zone} (NOTZONE)")]
@@ -132,12 +132,12 @@ pub enum DnsError {
         target: String,
     },
     /// An ancestor of the name has a DNAME record, which redirects its whole subtree.
-    #[error("{name} is under {ancestor}, which is an alias (DNAME) for {target}")]
+    #[error("{name} is under {dname_owner}, which is an alias (DNAME) for {target}")]
     BelowDname {
         /// The name.
         name: String,
         /// The owner of the DNAME record.
-        ancestor: String,
+        dname_owner: String,
         /// Its target.
         target: String,
     },

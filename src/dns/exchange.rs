@@ -66,27 +66,29 @@ impl DnsClient {
 
     /// The addresses that `owner` has in its zone.
     pub fn read_addresses(&mut self, owner: &OwnerName) -> Result<AddressRecordSets, DnsError> {
-        let mut sets = AddressRecordSets::default();
+        let mut record_sets = AddressRecordSets::default();
         for rtype in ADDRESS_TYPES {
-            let response = self.look_up(owner, rtype)?;
-            match message::read_address_records(&response, owner, self.server(), &mut sets) {
-                Err(DnsError::Alias { target, .. }) if self.is_wildcard_alias(owner)? => sets.alias = Some(target),
+            let response = self.query_records(owner, rtype)?;
+            match message::read_address_records(&response, owner, self.server(), &mut record_sets) {
+                Err(DnsError::Alias { target, .. }) if self.is_wildcard_alias(owner)? => {
+                    record_sets.alias = Some(target)
+                }
                 result => result?,
             }
         }
-        Ok(sets)
+        Ok(record_sets)
     }
 
     /// Whether the CNAME returned for `owner` comes from a wildcard. In that case a nonexistent name below it returns a
     /// CNAME too (RFC 4592, 3.3.1), which it would not below an existing name.
     fn is_wildcard_alias(&mut self, owner: &OwnerName) -> Result<bool, DnsError> {
         let Some(child) = owner.nonexistent_subdomain() else { return Ok(false) };
-        let response = self.look_up(&child, Rtype::A)?;
+        let response = self.query_records(&child, Rtype::A)?;
         let result = message::read_address_records(&response, &child, self.server(), &mut AddressRecordSets::default());
         Ok(matches!(result, Err(DnsError::Alias { .. })))
     }
 
-    fn look_up(&mut self, owner: &OwnerName, rtype: Rtype) -> Result<Message<Vec<u8>>, DnsError> {
+    fn query_records(&mut self, owner: &OwnerName, rtype: Rtype) -> Result<Message<Vec<u8>>, DnsError> {
         let send_query = |client: &mut Self| {
             let (id, now) = (client.next_message_id(), unix_seconds());
             let request = message::build_query(id, (owner, rtype), client.edns, client.key.as_ref(), now)?;

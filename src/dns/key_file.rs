@@ -91,7 +91,9 @@ fn parse_key_record(tokens: &[&str]) -> Result<Option<(RawKey, usize)>, TsigKeyE
 /// PowerDNS's format, from pdnsutil: `NAME A S`.
 fn parse_pdns_line(tokens: &[&str]) -> Result<Option<(RawKey, usize)>, TsigKeyError> {
     match tokens {
-        [name, algorithm, secret, ..] if is_algorithm(algorithm) && !name.ends_with(':') && *secret != ";" => {
+        [name, algorithm, secret, ..]
+            if is_hmac_algorithm_name(algorithm) && !name.ends_with(':') && *secret != ";" =>
+        {
             Ok(Some((raw_key(algorithm, name, secret), 3)))
         }
         _ => Ok(None),
@@ -102,14 +104,14 @@ fn parse_pdns_line(tokens: &[&str]) -> Result<Option<(RawKey, usize)>, TsigKeyEr
 fn parse_colon_format(tokens: &[&str]) -> Result<Option<(RawKey, usize)>, TsigKeyError> {
     let mut parts = tokens[0].splitn(3, ':');
     match (parts.next(), parts.next(), parts.next()) {
-        (Some(algorithm), Some(name), Some(secret)) if is_algorithm(algorithm) => {
+        (Some(algorithm), Some(name), Some(secret)) if is_hmac_algorithm_name(algorithm) => {
             Ok(Some((raw_key(algorithm, name, secret), 1)))
         }
         _ => Ok(None),
     }
 }
 
-fn is_algorithm(token: &str) -> bool {
+fn is_hmac_algorithm_name(token: &str) -> bool {
     token.get(..5).is_some_and(|prefix| prefix.eq_ignore_ascii_case("hmac-")) && !token.contains(':')
 }
 

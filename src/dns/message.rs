@@ -76,7 +76,7 @@ pub(super) enum EdnsMode {
 #[derive(Debug)]
 pub(super) struct DnsRequest {
     pub bytes: Vec<u8>,
-    transaction: Option<ClientTransaction<TsigKey>>,
+    tsig_transaction: Option<ClientTransaction<TsigKey>>,
 }
 
 /// The classification of a received message.
@@ -187,11 +187,11 @@ fn raw_record(name: &Name<Vec<u8>>, class: Class, ttl: u32, rtype: Rtype, octets
 
 impl DnsRequest {
     fn sign(mut message: AdditionalBuilder<MessageBuffer>, key: Option<&TsigKey>, now: u64) -> Result<Self, PushError> {
-        let transaction = match key {
+        let tsig_transaction = match key {
             Some(key) => Some(ClientTransaction::request(key.clone(), &mut message, Time48::from_u64(now))?),
             None => None,
         };
-        Ok(Self { bytes: message.finish().into_target(), transaction })
+        Ok(Self { bytes: message.finish().into_target(), tsig_transaction })
     }
 
     /// Classifies `bytes`, received from `server` at Unix time `now`.
@@ -218,9 +218,9 @@ impl DnsRequest {
         if header.tc() {
             return DnsReply::Truncated;
         }
-        let Some(transaction) = &self.transaction else { return DnsReply::Response(response) };
-        let key = || Name::to_string(transaction.key().name());
-        match transaction.answer(&mut response, Time48::from_u64(now)) {
+        let Some(tsig_transaction) = &self.tsig_transaction else { return DnsReply::Response(response) };
+        let key = || Name::to_string(tsig_transaction.key().name());
+        match tsig_transaction.answer(&mut response, Time48::from_u64(now)) {
             Ok(()) => DnsReply::Response(response),
             Err(ValidationError::ServerBadKey) => DnsReply::Error(DnsError::BadKey { server, key: key() }),
             Err(ValidationError::ServerBadSig) => DnsReply::Error(DnsError::BadSignature { server, key: key() }),
@@ -228,7 +228,7 @@ impl DnsRequest {
                 let seconds = |time: Time48| time.into_octets().iter().fold(0, |sum, byte| sum << 8 | i64::from(*byte));
                 DnsReply::Error(DnsError::BadTime {
                     server,
-                    server_ahead_seconds: seconds(server_time) - seconds(client),
+                    server_clock_skew_seconds: seconds(server_time) - seconds(client),
                 })
             }
             Err(ValidationError::ServerUnsigned) if is_failure_rcode(code) => {
@@ -255,12 +255,12 @@ pub(super) fn is_edns_unsupported(response: &Result<Message<Vec<u8>>, DnsError>)
     }
 }
 
-/// Adds the `rtype` records of a response to `sets`.
+/// Adds the `rtype` records of a response to `record_sets`.
 pub(super) fn read_address_records(
     response: &Message<Vec<u8>>,
     owner: &OwnerName,
     server: SocketAddr,
-    sets: &mut AddressRecordSets,
+    record_sets: &mut AddressRecordSets,
 ) -> Result<(), DnsError> {
     let code = response.header().rcode();
     if !matches!(code, Rcode::NOERROR | Rcode::NXDOMAIN) {
@@ -271,13 +271,13 @@ pub(super) fn read_address_records(
     let records: Result<Vec<_>, _> = response.answer().map_err(|_| malformed_error())?.collect();
     let records = records.map_err(|_| malformed_error())?;
     // A DNAME comes with its synthesised CNAME, in any order (RFC 6672, 3.1).
-    let is_dname_ancestor = |rtype: Rtype, ancestor: &ParsedName<&Vec<u8>>| {
-        rtype == Rtype::DNAME && name.ends_with(ancestor) && !ancestor.name_eq(&name)
+    let is_covering_dname = |rtype: Rtype, dname_owner: &ParsedName<&Vec<u8>>| {
+        rtype == Rtype::DNAME && name.ends_with(dname_owner) && !dname_owner.name_eq(&name)
     };
-    if let Some(ancestor) = records.iter().find(|entry| is_dname_ancestor(entry.rtype(), &entry.owner())) {
-        let dname = ancestor.to_record::<Dname<_>>().map_err(|_| malformed_error())?.ok_or_else(malformed_error)?;
-        let (ancestor, target) = (dname.owner().to_string(), dname.data().dname().to_string());
-        return Err(DnsError::BelowDname { name: owner.to_string(), ancestor, target });
+    if let Some(dname_record) = records.iter().find(|entry| is_covering_dname(entry.rtype(), &entry.owner())) {
+        let dname = dname_record.to_record::<Dname<_>>().map_err(|_| malformed_error())?.ok_or_else(malformed_error)?;
+        let (dname_owner, target) = (dname.owner().to_string(), dname.data().dname().to_string());
+        return Err(DnsError::BelowDname { name: owner.to_string(), dname_owner, target });
     }
     for entry in records {
         if entry.class() != Class::IN || !entry.owner().name_eq(&name) {
@@ -288,11 +288,17 @@ pub(super) fn read_address_records(
             let target = alias.data().cname().to_string();
             return Err(DnsError::Alias { name: owner.to_string(), target });
         }
-        let v4 = entry.to_record::<A>().map_err(|_| malformed_error())?.map(|v4| IpAddr::V4(v4.data().addr()));
-        let v6 = entry.to_record::<Aaaa>().map_err(|_| malformed_error())?.map(|v6| IpAddr::V6(v6.data().addr()));
-        for address in v4.into_iter().chain(v6) {
-            sets.addresses.insert(address);
-            sets.ttls.insert(ttl);
+        let ipv4_address = entry
+            .to_record::<A>()
+            .map_err(|_| malformed_error())?
+            .map(|ipv4_address| IpAddr::V4(ipv4_address.data().addr()));
+        let ipv6_address = entry
+            .to_record::<Aaaa>()
+            .map_err(|_| malformed_error())?
+            .map(|ipv6_address| IpAddr::V6(ipv6_address.data().addr()));
+        for address in ipv4_address.into_iter().chain(ipv6_address) {
+            record_sets.addresses.insert(address);
+            record_sets.ttls.insert(ttl);
         }
     }
     // A cached answer may differ from the zone.
@@ -355,18 +361,18 @@ mod tests {
         let request = build_query(7, (&owner(), Rtype::A), EdnsMode::Enabled, Some(&key()), NOW).unwrap();
         let mut sent = Message::from_octets(request.bytes.clone()).unwrap();
         let key: Key = key().as_ref().clone();
-        let transaction = ServerTransaction::request(&key, &mut sent, Time48::from_u64(NOW)).unwrap().unwrap();
+        let tsig_transaction = ServerTransaction::request(&key, &mut sent, Time48::from_u64(NOW)).unwrap().unwrap();
         let mut response = MessageBuilder::new_vec().start_answer(&sent, Rcode::NOERROR).unwrap();
         response.header_mut().set_aa(true);
         response.push((owner().to_wire(), Ttl::from_secs(30), A::new([192, 0, 2, 1].into()))).unwrap();
         let mut response = response.additional();
         let signature_offset = response.as_slice().len();
-        transaction.answer(&mut response, Time48::from_u64(NOW)).unwrap();
+        tsig_transaction.answer(&mut response, Time48::from_u64(NOW)).unwrap();
         (request, response.finish(), signature_offset)
     }
 
     #[test]
-    fn update_has_prerequisites_and_replaces_a_and_aaaa_records() {
+    fn dns_update_conditionally_replaces_address_records() {
         let change = AddressChange {
             owner: owner(),
             old_addresses: addresses(&["192.0.2.1", "192.0.2.2"]),
@@ -416,9 +422,9 @@ mod tests {
         let DnsReply::Response(genuine) = request.classify_response(&bytes, server(), NOW) else {
             panic!("genuine reply rejected")
         };
-        let mut sets = AddressRecordSets::default();
-        read_address_records(&genuine, &owner(), server(), &mut sets).unwrap();
-        assert!(sets.has_addresses_and_ttl(&addresses(&["192.0.2.1"]), 30));
+        let mut record_sets = AddressRecordSets::default();
+        read_address_records(&genuine, &owner(), server(), &mut record_sets).unwrap();
+        assert!(record_sets.has_addresses_and_ttl(&addresses(&["192.0.2.1"]), 30));
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);

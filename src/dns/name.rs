@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn rejects_apex_and_names_outside_zone() {
+    fn rejects_zone_apex_and_names_outside_zone() {
         for apex_error in ["@", "lab.test", "LAB.test."] {
             assert!(matches!(owner(apex_error, "lab.test"), Err(NameError::ZoneApex { .. })), "{apex_error}");
         }

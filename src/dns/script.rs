@@ -17,13 +17,13 @@ pub fn nsupdate_script(change: &AddressChange, server: SocketAddr) -> String {
         if !old_addresses.iter().any(is_in_family) {
             push_line(format!("prereq nxrrset {owner}. {rtype}"));
         }
-        for address in filter_family(old_addresses, is_in_family) {
+        for address in addresses_in_family(old_addresses, is_in_family) {
             push_line(format!("prereq yxrrset {owner}. {rtype} {address}"));
         }
     }
     for (rtype, is_in_family) in RECORD_TYPES {
         push_line(format!("update delete {owner}. {rtype}"));
-        for address in filter_family(new_addresses, is_in_family) {
+        for address in addresses_in_family(new_addresses, is_in_family) {
             push_line(format!("update add {owner}. {ttl} {rtype} {address}"));
         }
     }
@@ -35,6 +35,6 @@ type FamilyFilter = fn(&IpAddr) -> bool;
 
 const RECORD_TYPES: [(&str, FamilyFilter); 2] = [("A", IpAddr::is_ipv4), ("AAAA", IpAddr::is_ipv6)];
 
-fn filter_family(addresses: &BTreeSet<IpAddr>, is_in_family: FamilyFilter) -> impl Iterator<Item = &IpAddr> {
+fn addresses_in_family(addresses: &BTreeSet<IpAddr>, is_in_family: FamilyFilter) -> impl Iterator<Item = &IpAddr> {
     addresses.iter().filter(move |address| is_in_family(address))
 }

@@ -15,7 +15,7 @@ const DNS_PORT: u16 = 53;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum domains and servers tried, as in the system resolver.
-const DOMAINS_MAX: usize = 6;
+const SEARCH_DOMAINS_MAX: usize = 6;
 const SERVERS_MAX: usize = 3;
 
 /// Maximum records used.
@@ -25,7 +25,7 @@ const RECORDS_MAX: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Resolvers {
     servers: Vec<SocketAddr>,
-    domains: Vec<String>,
+    search_domains: Vec<String>,
 }
 
 impl Resolvers {
@@ -41,8 +41,8 @@ impl Resolvers {
                     resolvers.servers.extend(address.map(|address| SocketAddr::new(address, DNS_PORT)));
                 }
                 Some("search" | "domain") => {
-                    resolvers.domains =
-                        fields.take(DOMAINS_MAX).map(|domain| domain.trim_end_matches('.').to_owned()).collect();
+                    resolvers.search_domains =
+                        fields.take(SEARCH_DOMAINS_MAX).map(|domain| domain.trim_end_matches('.').to_owned()).collect();
                 }
                 _ => {}
             }
@@ -55,7 +55,7 @@ impl Resolvers {
     /// preference.
     #[must_use]
     pub fn lookup_srv(&self, service: &str, id: u16) -> Vec<(String, u16)> {
-        let results = self.domains.iter().map(|domain| self.query_servers(&format!("{service}.{domain}"), id));
+        let results = self.search_domains.iter().map(|domain| self.query_servers(&format!("{service}.{domain}"), id));
         results.into_iter().find(|targets| !targets.is_empty()).unwrap_or_default()
     }
 
@@ -122,7 +122,7 @@ mod tests {
                     nameserver 2001:db8::53\noptions ndots:1\n";
         let resolvers = Resolvers::parse(text);
         assert_eq!(resolvers.servers, ["192.0.2.53:53", "[2001:db8::53]:53"].map(|server| server.parse().unwrap()));
-        assert_eq!(resolvers.domains, ["cs.example.edu", "example.edu"]);
+        assert_eq!(resolvers.search_domains, ["cs.example.edu", "example.edu"]);
         assert_eq!(Resolvers::parse("\u{fffd}\nsearch\n"), Resolvers::default());
     }
 

@@ -5,7 +5,7 @@
 
 use super::FACTS;
 use super::fact::{Encoding, FactKind};
-use crate::model::cbor::limits::REPORT_MAX;
+use crate::model::cbor::limits::REPORT_LEN_MAX;
 use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::{Body, Label, LocalSample, OptionalFacts};
 
@@ -54,20 +54,20 @@ impl HostFacts {
     #[must_use]
     pub fn decode(report: Option<&Body>, metadata: &Body) -> (Self, u32) {
         let mut facts = Self::default();
-        let mut unreadable_count = 0;
+        let mut unreadable_fact_count = 0;
         if let Some(report) = report {
-            (facts.report_facts, unreadable_count) = facts.read(FactKind::Report, report);
+            (facts.report_facts, unreadable_fact_count) = facts.read(FactKind::Report, report);
         }
         let (metadata_facts, unreadable_metadata_count) = facts.read(FactKind::Metadata, metadata);
         facts.metadata_facts = metadata_facts;
-        (facts, unreadable_count + unreadable_metadata_count)
+        (facts, unreadable_fact_count + unreadable_metadata_count)
     }
 
     /// Encodes the report body.
     #[must_use]
     pub fn encode_report(&self) -> Body {
         let body = self.write(FactKind::Report, &self.report_facts);
-        if REPORT_HEADER_BYTES_MAX + body.0.len() <= REPORT_MAX {
+        if REPORT_HEADER_BYTES_MAX + body.0.len() <= REPORT_LEN_MAX {
             return body;
         }
         // An oversized report would not be sent at all. The spelling of custom numbers is expendable.
@@ -98,7 +98,7 @@ impl HostFacts {
 
     /// Drops optional metadata facts, last first, until they fit in `max_len` bytes. Returns the number dropped.
     pub fn trim_metadata(&mut self, max_len: usize) -> usize {
-        let mut dropped_count = 0;
+        let mut dropped_fact_count = 0;
         loop {
             let (mut len, mut last) = (0, None);
             for (number, bytes) in self.metadata_facts.iter() {
@@ -106,20 +106,20 @@ impl HostFacts {
             }
             match last.filter(|_| len > max_len) {
                 Some(last) => self.metadata_facts.remove(last),
-                None => return dropped_count,
+                None => return dropped_fact_count,
             }
-            dropped_count += 1;
+            dropped_fact_count += 1;
         }
     }
 
-    fn write(&self, kind: FactKind, optional: &OptionalFacts) -> Body {
+    fn write(&self, kind: FactKind, optional_facts: &OptionalFacts) -> Body {
         let mut out = Writer::default();
         for fact in FACTS.iter().filter(|fact| fact.kind == kind) {
             if let Encoding::Item { write, .. } = fact.encoding {
                 write(&mut out, self);
             }
         }
-        for (number, bytes) in optional.iter() {
+        for (number, bytes) in optional_facts.iter() {
             out.uint(number);
             out.bytes(bytes);
         }
@@ -129,7 +129,7 @@ impl HostFacts {
     /// Decodes a body. Returns the optional facts and the number of undecodable ones.
     fn read(&mut self, kind: FactKind, body: &Body) -> (OptionalFacts, u32) {
         let mut reader = Reader::new(&body.0);
-        let mut unreadable_count = 0;
+        let mut unreadable_fact_count = 0;
         for fact in FACTS.iter().filter(|fact| fact.kind == kind) {
             let Encoding::Item { read, .. } = fact.encoding else { continue };
             if reader.is_empty() {
@@ -137,19 +137,19 @@ impl HostFacts {
             }
             let mut item = reader.clone();
             if reader.skip_item().is_err() {
-                return (OptionalFacts::default(), unreadable_count + 1);
+                return (OptionalFacts::default(), unreadable_fact_count + 1);
             }
-            unreadable_count += u32::from(read(&mut item, self).is_err());
+            unreadable_fact_count += u32::from(read(&mut item, self).is_err());
         }
-        let mut optional = OptionalFacts::default();
+        let mut optional_facts = OptionalFacts::default();
         while !reader.is_empty() {
-            let is_readable = read_optional_fact(kind, &mut reader, &mut optional);
-            unreadable_count += u32::from(is_readable != Ok(true));
+            let is_readable = read_optional_fact(kind, &mut reader, &mut optional_facts);
+            unreadable_fact_count += u32::from(is_readable != Ok(true));
             if is_readable.is_err() {
                 break;
             }
         }
-        (optional, unreadable_count)
+        (optional_facts, unreadable_fact_count)
     }
 }
 
@@ -158,10 +158,10 @@ impl HostFacts {
 fn read_optional_fact(
     kind: FactKind,
     reader: &mut Reader<'_>,
-    optional: &mut OptionalFacts,
+    optional_facts: &mut OptionalFacts,
 ) -> Result<bool, CborError> {
     let (number, bytes) = (reader.uint()?, reader.bytes()?);
-    if optional.iter().last().is_some_and(|(last, _)| last >= number) {
+    if optional_facts.iter().last().is_some_and(|(last, _)| last >= number) {
         return Err(CborError::OutOfRange);
     }
     let known_fact = FACTS.iter().find(|fact| fact.kind == kind && fact.number == number);
@@ -171,7 +171,7 @@ fn read_optional_fact(
         Some(Encoding::None) | None => true,
     };
     if is_readable {
-        optional.put(number, bytes);
+        optional_facts.put(number, bytes);
     }
     Ok(is_readable)
 }

@@ -20,7 +20,7 @@ const EXTRA_RESULTS_BYTES_MAX: usize = 126;
 const REASON_LEN_MAX: usize = 64;
 
 /// Checks may drain one in this many hosts, and always at least one.
-const DRAIN_LIMIT_DIVISOR: usize = 5;
+const HOSTS_PER_ALLOWED_DRAIN: usize = 5;
 
 pub(super) const WORST_CHECK_RESULT_FACT: Fact = Fact::optional(
     FACT_NUMBER,
@@ -121,7 +121,7 @@ impl HealthCheckResult {
 
     /// All results that `host` reports, worst first. Older versions report only the worst.
     #[must_use]
-    pub fn all_from_host(host: &HostView) -> Vec<Self> {
+    pub fn all_reported_by_host(host: &HostView) -> Vec<Self> {
         let extra_results =
             host.further.get(EXTRA_CHECK_RESULTS_FACT_NUMBER).and_then(read_extra_results).unwrap_or_default();
         Self::from_host(host).into_iter().chain(extra_results).collect()
@@ -179,7 +179,7 @@ pub fn may_drain_local_host(local_id: NodeId, hosts: &[HostView]) -> bool {
             Some(HealthCheckLevel::Warning) | None => 0,
         };
     }
-    higher_priority_hosts < (count / DRAIN_LIMIT_DIVISOR).max(1)
+    higher_priority_hosts < (count / HOSTS_PER_ALLOWED_DRAIN).max(1)
 }
 
 #[cfg(test)]
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn check_result_round_trips_without_control_characters() {
+    fn check_result_is_sanitized_and_round_trips() {
         let result = HealthCheckResult::new(HealthCheckLevel::Failing, "sshd", "refuses\u{1b}[31m port 22\u{202e}");
         assert_eq!(result.reason, "sshd: refuses[31m port 22");
         let mut facts = HostFacts::default();

@@ -10,13 +10,13 @@ use super::fact::{Fact, FactKind};
 use super::fields::{Field, HostDetailSection, Unit, Value};
 use crate::model::HostView;
 
-const VALUES_FACT_NUMBER: u32 = 20;
-const KEYS_FACT_NUMBER: u32 = 25;
+const CUSTOM_VALUES_FACT_NUMBER: u32 = 20;
+const CUSTOM_KEYS_FACT_NUMBER: u32 = 25;
 const ORIGINAL_TEXT_FACT_NUMBER: u32 = 42;
-const ERROR_FACT_NUMBER: u32 = 43;
+const PROGRAM_ERROR_FACT_NUMBER: u32 = 43;
 
 /// Maximum length of a published error. The log has the full text.
-const ERROR_LEN_MAX: usize = 80;
+const PROGRAM_ERROR_LEN_MAX: usize = 80;
 
 /// Maximum number of custom facts per host.
 pub const CUSTOM_FACTS_MAX: usize = 8;
@@ -37,8 +37,8 @@ const NUMERIC_VALUE_MARKER: u8 = 0xff;
 /// In place of a number's length, marks an unknown value.
 const UNKNOWN_VALUE_MARKER: u8 = 0xff;
 
-pub(super) const VALUES_FACT: Fact = Fact::optional(
-    VALUES_FACT_NUMBER,
+pub(super) const CUSTOM_VALUES_FACT: Fact = Fact::optional(
+    CUSTOM_VALUES_FACT_NUMBER,
     FactKind::Report,
     &[Field::new("facts", "FACTS", "custom values from the programs in facts.d", Unit::Facts, |host| {
         Value::Facts(from_host(host))
@@ -48,12 +48,14 @@ pub(super) const VALUES_FACT: Fact = Fact::optional(
     |_, _| false,
 );
 
-pub(super) const KEYS_FACT: Fact = Fact::optional(
-    KEYS_FACT_NUMBER,
+pub(super) const CUSTOM_KEYS_FACT: Fact = Fact::optional(
+    CUSTOM_KEYS_FACT_NUMBER,
     FactKind::Metadata,
     &[],
     |bytes| read_keys_and_texts(bytes).is_some(),
-    |published, current| published.metadata_facts.get(KEYS_FACT_NUMBER) != current.metadata_facts.get(KEYS_FACT_NUMBER),
+    |published, current| {
+        published.metadata_facts.get(CUSTOM_KEYS_FACT_NUMBER) != current.metadata_facts.get(CUSTOM_KEYS_FACT_NUMBER)
+    },
 );
 
 /// The original spelling of each number (`12.10`, `20G`), one per line. A line is empty if the number prints the same.
@@ -67,8 +69,8 @@ pub(super) const ORIGINAL_TEXT_FACT: Fact = Fact::optional(
     |_, _| false,
 );
 
-pub(super) const ERROR_FACT: Fact = Fact::optional(
-    ERROR_FACT_NUMBER,
+pub(super) const PROGRAM_ERROR_FACT: Fact = Fact::optional(
+    PROGRAM_ERROR_FACT_NUMBER,
     FactKind::Metadata,
     &[Field::new(
         "facts_error",
@@ -78,9 +80,9 @@ pub(super) const ERROR_FACT: Fact = Fact::optional(
         |host| Value::Text(program_error_from_host(host).unwrap_or_default()),
     )
     .with_detail_row(HostDetailSection::CustomFacts, "Error")],
-    |bytes| read_error(bytes).is_some(),
+    |bytes| decode_program_error(bytes).is_some(),
     |published, current| {
-        published.metadata_facts.get(ERROR_FACT_NUMBER) != current.metadata_facts.get(ERROR_FACT_NUMBER)
+        published.metadata_facts.get(PROGRAM_ERROR_FACT_NUMBER) != current.metadata_facts.get(PROGRAM_ERROR_FACT_NUMBER)
     },
 );
 
@@ -193,10 +195,10 @@ pub fn add_custom_facts(custom: &[CustomFact], facts: &mut HostFacts) -> usize {
         count += 1;
     }
     if !names.is_empty() {
-        facts.metadata_facts.put(KEYS_FACT_NUMBER, &names);
+        facts.metadata_facts.put(CUSTOM_KEYS_FACT_NUMBER, &names);
     }
     if !numbers.is_empty() {
-        facts.report_facts.put(VALUES_FACT_NUMBER, &numbers);
+        facts.report_facts.put(CUSTOM_VALUES_FACT_NUMBER, &numbers);
     }
     if original_texts.iter().any(|spelling| !spelling.is_empty()) {
         facts.report_facts.put(ORIGINAL_TEXT_FACT_NUMBER, original_texts.join("\n").trim_end().as_bytes());
@@ -206,18 +208,22 @@ pub fn add_custom_facts(custom: &[CustomFact], facts: &mut HostFacts) -> usize {
 
 /// Publishes a problem with `facts.d`. An empty text means that there is none.
 pub fn add_fact_program_error(error: &str, facts: &mut HostFacts) {
-    let bytes: Vec<u8> = error.bytes().filter(|byte| is_printable(*byte)).take(ERROR_LEN_MAX).collect();
-    facts.metadata_facts.put(ERROR_FACT_NUMBER, &bytes);
+    let bytes: Vec<u8> = error.bytes().filter(|byte| is_printable(*byte)).take(PROGRAM_ERROR_LEN_MAX).collect();
+    facts.metadata_facts.put(PROGRAM_ERROR_FACT_NUMBER, &bytes);
 }
 
 /// The first problem with the programs in `facts.d` on `host`.
 #[must_use]
 pub fn program_error_from_host(host: &HostView) -> Option<String> {
-    host.further.get(ERROR_FACT_NUMBER).and_then(read_error).filter(|error| !error.is_empty()).map(str::to_owned)
+    host.further
+        .get(PROGRAM_ERROR_FACT_NUMBER)
+        .and_then(decode_program_error)
+        .filter(|error| !error.is_empty())
+        .map(str::to_owned)
 }
 
-fn read_error(bytes: &[u8]) -> Option<&str> {
-    str::from_utf8(bytes).ok().filter(|error| error.len() <= ERROR_LEN_MAX && error.bytes().all(is_printable))
+fn decode_program_error(bytes: &[u8]) -> Option<&str> {
+    str::from_utf8(bytes).ok().filter(|error| error.len() <= PROGRAM_ERROR_LEN_MAX && error.bytes().all(is_printable))
 }
 
 fn read_original_text(bytes: &[u8]) -> Option<&str> {
@@ -227,11 +233,12 @@ fn read_original_text(bytes: &[u8]) -> Option<&str> {
 /// The shortest decimal with the same encoding as `number`: 22.04 rather than 22.040000021457672.
 fn shortest_equivalent_decimal(number: f64) -> f64 {
     /// The encoding keeps 29 significant bits, which ten decimal digits always identify.
-    const DIGITS_MAX: usize = 10;
+    const SIGNIFICANT_DIGITS_MAX: usize = 10;
     if number.fract() == 0.0 {
         return number;
     }
-    let mut rounded_candidates = (0..DIGITS_MAX).filter_map(|digits| format!("{number:.digits$e}").parse::<f64>().ok());
+    let mut rounded_candidates =
+        (0..SIGNIFICANT_DIGITS_MAX).filter_map(|digits| format!("{number:.digits$e}").parse::<f64>().ok());
     rounded_candidates
         .find(|rounded_candidates| encode_number(*rounded_candidates) == encode_number(number))
         .unwrap_or(number)
@@ -264,17 +271,18 @@ pub fn text_values_from_host(host: &HostView) -> Vec<(String, Option<CustomValue
 
 fn decode_custom_facts(
     host: &HostView,
-    convert: fn(f64, Option<&str>) -> CustomValue,
+    to_custom_value: fn(f64, Option<&str>) -> CustomValue,
 ) -> Vec<(String, Option<CustomValue>)> {
-    let names = host.further.get(KEYS_FACT_NUMBER).and_then(read_keys_and_texts).unwrap_or_default();
-    let mut numbers = host.further.get(VALUES_FACT_NUMBER).and_then(read_numbers).unwrap_or_default().into_iter();
+    let names = host.further.get(CUSTOM_KEYS_FACT_NUMBER).and_then(read_keys_and_texts).unwrap_or_default();
+    let mut numbers =
+        host.further.get(CUSTOM_VALUES_FACT_NUMBER).and_then(read_numbers).unwrap_or_default().into_iter();
     let mut original_texts =
         host.further.get(ORIGINAL_TEXT_FACT_NUMBER).and_then(read_original_text).unwrap_or_default().split('\n');
     let mut value = |text: Option<&str>| match text {
         Some(text) => Some(CustomValue::Text(text.to_owned())),
         None => {
             let original_text = original_texts.next().filter(|original_text| !original_text.is_empty());
-            numbers.next().flatten().map(|number| convert(number, original_text))
+            numbers.next().flatten().map(|number| to_custom_value(number, original_text))
         }
     };
     names.into_iter().map(|(key, text)| (key.to_owned(), value(text))).collect()
@@ -308,10 +316,10 @@ fn read_numbers(mut rest: &[u8]) -> Option<Vec<Option<f64>>> {
             continue;
         }
         let (bytes, next) = remainder.split_at_checked(usize::from(*len))?;
-        let mut padded = [0; 8];
-        padded.get_mut(..bytes.len())?.copy_from_slice(bytes);
+        let mut padded_bytes = [0; 8];
+        padded_bytes.get_mut(..bytes.len())?.copy_from_slice(bytes);
         numbers.push(
-            Some(f64::from_be_bytes(padded)).filter(|number| number.is_finite()).map(shortest_equivalent_decimal),
+            Some(f64::from_be_bytes(padded_bytes)).filter(|number| number.is_finite()).map(shortest_equivalent_decimal),
         );
         rest = next;
     }
@@ -327,14 +335,14 @@ mod tests {
     }
 
     #[test]
-    fn long_decimal_values_never_exceed_the_report_size_limit() {
+    fn long_decimal_facts_fit_in_report() {
         let custom: Vec<CustomFact> = (0..8).map(|key| fact(&format!("a{key}=0.1234567890123456789012"))).collect();
         let mut facts = HostFacts::default();
         assert_eq!(add_custom_facts(&custom, &mut facts), 8);
         let (decoded_number, _) = HostFacts::decode(Some(&facts.encode_report()), &facts.encode_metadata());
         assert_eq!(
             decoded_number.report_facts.iter().map(|(number, _)| number).collect::<Vec<_>>(),
-            [VALUES_FACT_NUMBER]
+            [CUSTOM_VALUES_FACT_NUMBER]
         );
     }
 
@@ -367,19 +375,21 @@ mod tests {
         let mut facts = HostFacts::default();
         add_custom_facts(&custom, &mut facts);
         assert_eq!(
-            read_keys_and_texts(facts.metadata_facts.get(KEYS_FACT_NUMBER).unwrap()).unwrap(),
+            read_keys_and_texts(facts.metadata_facts.get(CUSTOM_KEYS_FACT_NUMBER).unwrap()).unwrap(),
             [("licenses", None), ("where", Some("B12")), ("exact", None), ("gone", None)]
         );
         assert_eq!(
-            read_numbers(facts.report_facts.get(VALUES_FACT_NUMBER).unwrap()).unwrap(),
+            read_numbers(facts.report_facts.get(CUSTOM_VALUES_FACT_NUMBER).unwrap()).unwrap(),
             [Some(12.0), Some(1_234_567.0), None]
         );
         let many: Vec<CustomFact> =
             (0..20).map(|number| fact(&format!("a{number}={}", 1.0 / f64::from(number + 3)))).collect();
         let mut facts = HostFacts::default();
         add_custom_facts(&many, &mut facts);
-        let (numbers, names) =
-            (facts.report_facts.get(VALUES_FACT_NUMBER).unwrap(), facts.metadata_facts.get(KEYS_FACT_NUMBER).unwrap());
+        let (numbers, names) = (
+            facts.report_facts.get(CUSTOM_VALUES_FACT_NUMBER).unwrap(),
+            facts.metadata_facts.get(CUSTOM_KEYS_FACT_NUMBER).unwrap(),
+        );
         assert!(numbers.len() + 2 <= 64 && names.len() <= METADATA_BYTES_MAX, "{} {}", numbers.len(), names.len());
         let third = read_numbers(numbers).unwrap()[0].unwrap();
         assert!((third * 3.0 - 1.0).abs() < 1e-7, "{third}");

@@ -18,7 +18,7 @@ pub const DRAINED_UNTIL_FIELD: &str = "drained_until";
 const FACT_NUMBER: u32 = 26;
 
 /// Layout: seconds drained before the boot (4 bytes), expiry or zero (4), reason in UTF-8 unless it is ASCII.
-const DETAILS_FACT_NUMBER: u32 = 41;
+const DRAIN_DETAILS_FACT_NUMBER: u32 = 41;
 
 /// Maximum length of a reason in characters.
 pub const REASON_CHARS_MAX: usize = 64;
@@ -45,7 +45,7 @@ pub(super) const DRAIN_FACT: Fact = Fact::optional(
         })
         .with_detail_row(HostDetailSection::Drain, "Drained by"),
         Field::new("drained_seconds", "SINCE", "time since the host was drained", Unit::Seconds, |host| {
-            number(from_host(host).and_then(|drain| drain.elapsed_seconds(host)))
+            number(from_host(host).and_then(|drain| drain.seconds_since_drained(host)))
         })
         .with_detail_row(HostDetailSection::Drain, "Drained for")
         .may_be_unknown(),
@@ -56,18 +56,18 @@ pub(super) const DRAIN_FACT: Fact = Fact::optional(
     },
 );
 
-pub(super) const DETAILS_FACT: Fact = Fact::optional(
-    DETAILS_FACT_NUMBER,
+pub(super) const DRAIN_DETAILS_FACT: Fact = Fact::optional(
+    DRAIN_DETAILS_FACT_NUMBER,
     FactKind::Metadata,
     &[Field::new(DRAINED_UNTIL_FIELD, "UNTIL", "when the drain expires, in Unix seconds", Unit::Count, |host| {
         number(from_host(host).and_then(|drain| drain.until))
     })
     .with_detail_row(HostDetailSection::Drain, "Until")
     .may_be_unknown()],
-    |bytes| read_details(bytes).is_some(),
+    |bytes| decode_drain_details(bytes).is_some(),
     |published, current| {
-        fact_bytes_without_start_time(published, DETAILS_FACT_NUMBER)
-            != fact_bytes_without_start_time(current, DETAILS_FACT_NUMBER)
+        fact_bytes_without_start_time(published, DRAIN_DETAILS_FACT_NUMBER)
+            != fact_bytes_without_start_time(current, DRAIN_DETAILS_FACT_NUMBER)
     },
 );
 
@@ -92,12 +92,12 @@ pub struct Drain {
 /// The reason as it is published: trimmed, truncated, and without characters that control a terminal or reorder text.
 #[must_use]
 pub fn sanitize_drain_reason(reason: &str) -> String {
-    let printable = reason.trim().chars().filter(|char| !is_unprintable(*char));
-    let mut sanitized: String = printable.take(REASON_CHARS_MAX).collect();
-    while sanitized.len() > REASON_BYTES_MAX {
-        sanitized.pop();
+    let printable_chars = reason.trim().chars().filter(|char| !is_unprintable(*char));
+    let mut sanitized_reason: String = printable_chars.take(REASON_CHARS_MAX).collect();
+    while sanitized_reason.len() > REASON_BYTES_MAX {
+        sanitized_reason.pop();
     }
-    sanitized.trim().to_owned()
+    sanitized_reason.trim().to_owned()
 }
 
 /// At most `max` printable ASCII characters of `text`.
@@ -143,15 +143,15 @@ impl Drain {
         let details =
             [&seconds_before_boot.to_be_bytes()[..], &until.to_be_bytes(), non_ascii_reason.as_bytes()].concat();
         if details.iter().all(|byte| *byte == 0) {
-            facts.metadata_facts.remove(DETAILS_FACT_NUMBER);
+            facts.metadata_facts.remove(DRAIN_DETAILS_FACT_NUMBER);
         } else {
-            facts.metadata_facts.put(DETAILS_FACT_NUMBER, &details);
+            facts.metadata_facts.put(DRAIN_DETAILS_FACT_NUMBER, &details);
         }
     }
 
     /// Seconds since `host` was drained.
     #[must_use]
-    pub fn elapsed_seconds(&self, host: &HostView) -> Option<u64> {
+    pub fn seconds_since_drained(&self, host: &HostView) -> Option<u64> {
         host.uptime_seconds?.checked_add_signed(-self.start_seconds_after_boot)
     }
 }
@@ -159,12 +159,14 @@ impl Drain {
 /// The drain of `host`, if it is drained.
 #[must_use]
 pub fn from_host(host: &HostView) -> Option<Drain> {
-    read_with_details(&host.further)
+    decode_drain_with_details(&host.further)
 }
 
-fn read_with_details(facts: &OptionalFacts) -> Option<Drain> {
+fn decode_drain_with_details(facts: &OptionalFacts) -> Option<Drain> {
     let mut drain = read(facts.get(FACT_NUMBER)?)?;
-    if let Some((seconds_before_boot, until, reason)) = facts.get(DETAILS_FACT_NUMBER).and_then(read_details) {
+    if let Some((seconds_before_boot, until, reason)) =
+        facts.get(DRAIN_DETAILS_FACT_NUMBER).and_then(decode_drain_details)
+    {
         drain.start_seconds_after_boot -= i64::from(seconds_before_boot);
         drain.until = (until > 0).then_some(until.into());
         if !reason.is_empty() {
@@ -174,7 +176,7 @@ fn read_with_details(facts: &OptionalFacts) -> Option<Drain> {
     Some(drain)
 }
 
-fn read_details(bytes: &[u8]) -> Option<(u32, u32, &str)> {
+fn decode_drain_details(bytes: &[u8]) -> Option<(u32, u32, &str)> {
     let (seconds_before_boot, rest) = bytes.split_first_chunk()?;
     let (until, reason) = rest.split_first_chunk()?;
     let reason = str::from_utf8(reason).ok().filter(|reason| sanitize_drain_reason(reason) == *reason)?;
@@ -202,22 +204,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn drain_details_round_trip_and_old_peers_get_ascii_reason() {
+    fn unicode_drain_reason_round_trips_with_ascii_fallback() {
         let drain = Drain { until: Some(1_800_000_000), ..Drain::new("ada", "Lüfter 故障", 500, Some(20)) };
         assert_eq!((drain.reason.as_str(), drain.start_seconds_after_boot), ("Lüfter 故障", -480));
         let mut facts = HostFacts::default();
         drain.add_to_facts(&mut facts);
-        assert_eq!(read_with_details(&facts.metadata_facts), Some(drain));
+        assert_eq!(decode_drain_with_details(&facts.metadata_facts), Some(drain));
         assert_eq!(facts.metadata_facts.get(FACT_NUMBER).unwrap(), b"\0\0\0\0\x03adaL?fter ??");
         let next = Drain::new("bob", "disk", 0, Some(20));
         next.add_to_facts(&mut facts);
-        assert_eq!(read_with_details(&facts.metadata_facts), Some(next));
+        assert_eq!(decode_drain_with_details(&facts.metadata_facts), Some(next));
         assert_eq!(sanitize_drain_reason(&"故".repeat(99)), "故".repeat(42));
-        assert_eq!(read_details(b"\0\0\0\0\0\0\0\0a\x1b"), None);
+        assert_eq!(decode_drain_details(b"\0\0\0\0\0\0\0\0a\x1b"), None);
     }
 
     #[test]
-    fn drain_round_trips_without_control_characters() {
+    fn drain_reason_is_sanitized_and_round_trips() {
         let drain = Drain::new("ada", "new \u{1b}[31mdisk\u{202e}\n on Monday", 60, Some(3_660));
         assert_eq!((drain.reason.as_str(), drain.start_seconds_after_boot), ("new [31mdisk on Monday", 3_600));
         let mut facts = HostFacts::default();

@@ -55,7 +55,7 @@ pub struct HostFlags {
 impl HostFlags {
     /// Whether `host` reports these flags. Only older versions do not.
     #[must_use]
-    pub fn is_supported_by_host(host: &HostView) -> bool {
+    pub fn are_reported_by_host(host: &HostView) -> bool {
         host.further.get(FACT_NUMBER).is_some()
     }
 

@@ -7,7 +7,7 @@ use super::fields::{Field, Unit, number};
 /// Real facts are numbered from the other end of the range.
 const FACT_NUMBER: u32 = u32::MAX;
 
-pub(super) const FACT: Fact =
+pub(super) const MEMORY_USED_FACT: Fact =
     Fact::optional(FACT_NUMBER, FactKind::Report, FIELDS, |bytes| read(bytes).is_some(), |_, _| false);
 
 const FIELDS: &[Field] = &[Field::new("memory_used_percent", "USED", "share of memory in use", Unit::Count, |host| {

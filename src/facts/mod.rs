@@ -60,7 +60,7 @@ pub use pressure::Pressure;
 pub use problems::{Problem, Severity, disk_check_name};
 pub use scheduling::{QueueState, SchedulingPolicy};
 pub use space::{
-    DIR_NAME_LEN_MAX, DIRS_MAX, DiskSpace, TMP_DIR_NAME, free_bytes_in_dir, from_host as disk_space_of,
+    DIR_NAME_LEN_MAX, DiskSpace, MONITORED_DIRS_MAX, TMP_DIR_NAME, free_bytes_in_dir, from_host as disk_space_of,
     is_valid_dir_name,
 };
 pub use users::{ConsolePolicy, UserPresence};
@@ -81,12 +81,12 @@ pub const FACTS: &[Fact] = &[
     pressure::PRESSURE_FACT,
     users::USER_PRESENCE_FACT,
     gpus::USAGE_FACT,
-    custom::VALUES_FACT,
+    custom::CUSTOM_VALUES_FACT,
     flags::HOST_FLAGS_FACT,
     space::DISK_SPACE_FACT,
     gpus::SHORT_MODEL_NAMES_FACT,
     users::USER_NAMES_FACT,
-    custom::KEYS_FACT,
+    custom::CUSTOM_KEYS_FACT,
     drain::DRAIN_FACT,
     placements::PLACED_JOBS_FACT,
     checks::WORST_CHECK_RESULT_FACT,
@@ -100,13 +100,13 @@ pub const FACTS: &[Fact] = &[
     scheduling::POLICY_FACT,
     scheduling::QUEUE_STATE_FACT,
     physical_cores::PHYSICAL_CORES_FACT,
-    drain::DETAILS_FACT,
+    drain::DRAIN_DETAILS_FACT,
     custom::ORIGINAL_TEXT_FACT,
-    custom::ERROR_FACT,
+    custom::PROGRAM_ERROR_FACT,
     isolation::ISOLATED_HOST_FACT,
     checks::EXTRA_CHECK_RESULTS_FACT,
     #[cfg(feature = "test-fact")]
-    memory_used::FACT,
+    memory_used::MEMORY_USED_FACT,
 ];
 
 /// A helper that may submit facts that the daemon cannot read itself.
@@ -124,10 +124,10 @@ pub fn permitted_fact_kind(source: FactSource, number: u32) -> Option<FactKind> 
     let allowed_facts: &[Fact] = match source {
         FactSource::Sensor => gpus::SENSOR_FACTS,
         FactSource::Programs => &[
-            custom::VALUES_FACT,
-            custom::KEYS_FACT,
+            custom::CUSTOM_VALUES_FACT,
+            custom::CUSTOM_KEYS_FACT,
             custom::ORIGINAL_TEXT_FACT,
-            custom::ERROR_FACT,
+            custom::PROGRAM_ERROR_FACT,
             checks::WORST_CHECK_RESULT_FACT,
             checks::EXTRA_CHECK_RESULTS_FACT,
         ],

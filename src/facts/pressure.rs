@@ -62,17 +62,17 @@ impl Pressure {
     /// The values that `host` reports, or `None` if its kernel lacks PSI.
     #[must_use]
     pub fn from_host(host: &HostView) -> Option<Self> {
-        let reported = host.further.get(FACT_NUMBER).and_then(read);
-        reported.or_else(|| HostFlags::from_host(host).reports_pressure.then(Self::default))
+        let reported_pressure = host.further.get(FACT_NUMBER).and_then(read);
+        reported_pressure.or_else(|| HostFlags::from_host(host).reports_pressure.then(Self::default))
     }
 
     /// Adds the values to this host's facts unless all are negligible.
     pub fn add_to_facts(self, facts: &mut HostFacts) {
-        let percents =
+        let pressure_percentages =
             [self.cpu, self.memory, self.io].map(|percent| if percent < REPORTED_PERCENT_MIN { 0 } else { percent });
-        let len = percents.iter().rposition(|percent| *percent > 0).map_or(0, |last| last + 1);
+        let len = pressure_percentages.iter().rposition(|percent| *percent > 0).map_or(0, |last| last + 1);
         if len > 0 {
-            facts.report_facts.put(FACT_NUMBER, &percents[..len]);
+            facts.report_facts.put(FACT_NUMBER, &pressure_percentages[..len]);
         }
     }
 }

@@ -32,7 +32,7 @@ impl Severity {
 
     /// The severity of the worst problem of `host`.
     #[must_use]
-    pub fn of_host(host: &HostView) -> Option<Self> {
+    pub fn worst_on_host(host: &HostView) -> Option<Self> {
         Problem::list(host).first().map(|problem| problem.severity)
     }
 }
@@ -55,7 +55,7 @@ impl Problem {
         if !host.state.is_available() {
             return Vec::new();
         }
-        let checks = Self::from_checks(host).into_iter().filter(|problem| !problem.is_built_in_gpu_check());
+        let checks = Self::from_health_checks(host).into_iter().filter(|problem| !problem.is_built_in_gpu_check());
         let mut problems: Vec<Self> = checks
             .chain(gpu_failure_problems(host))
             .chain(full_disk_problems(host))
@@ -67,14 +67,14 @@ impl Problem {
 
     /// The health checks of `host` that do not pass, worst first, with distinct names.
     #[must_use]
-    pub fn from_checks(host: &HostView) -> Vec<Self> {
+    pub fn from_health_checks(host: &HostView) -> Vec<Self> {
         let to_problem = |result: HealthCheckResult| {
             let (name, message) = result.name_and_message();
             let severity =
                 if result.level == HealthCheckLevel::Warning { Severity::Warning } else { Severity::Failing };
             Self { name: name.to_owned(), severity, message: message.to_owned() }
         };
-        let mut problems = HealthCheckResult::all_from_host(host).into_iter().map(to_problem).collect();
+        let mut problems = HealthCheckResult::all_reported_by_host(host).into_iter().map(to_problem).collect();
         sort_and_deduplicate(&mut problems);
         problems
     }
@@ -103,10 +103,10 @@ fn sort_and_deduplicate(problems: &mut Vec<Problem>) {
 
 fn gpu_failure_problems(host: &HostView) -> Vec<Problem> {
     let Gpus { trouble, list, .. } = Gpus::from_host_including_unusable(host).unwrap_or_default();
-    let driver = trouble.map(|fault| ("gpu".to_owned(), format!("driver {}", fault.as_str())));
+    let driver_fault_message = trouble.map(|fault| ("gpu".to_owned(), format!("driver {}", fault.as_str())));
     let failed = list.iter().filter(|gpu| gpu.unusable == Some(GpuUnusableReason::Failed));
     let failed_gpu_messages = failed.map(|gpu| (format!("gpu.{}", gpu.index), format!("{} failed", gpu.model)));
-    driver
+    driver_fault_message
         .into_iter()
         .chain(failed_gpu_messages)
         .map(|(name, message)| Problem { name, severity: Severity::Failing, message })

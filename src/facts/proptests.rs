@@ -88,7 +88,7 @@ impl HostFacts {
 }
 
 #[test]
-fn sample_detects_large_load_changes_and_metadata_changes() {
+fn sample_flags_urgent_changes_and_outdated_metadata() {
     let facts = |load, cores| HostFacts {
         load: Load { load1_hundredths: load, ..Load::default() },
         cores: Some(cores),

@@ -115,9 +115,9 @@ impl QueueState {
     #[must_use]
     pub fn unclaimed_memory_mib(host: &HostView) -> Option<u32> {
         let state = Self::from_host(host);
-        let unreserved =
+        let unreserved_mib =
             host.memory_total_mib.map_or(u32::MAX, |total| total.saturating_sub(state.reserved_memory_mib));
-        Some(host.memory_available_mib?.min(unreserved).saturating_sub(state.set_aside_memory_mib))
+        Some(host.memory_available_mib?.min(unreserved_mib).saturating_sub(state.set_aside_memory_mib))
     }
 
     /// Adds the state to this host's facts, unless everything is zero.
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn decoder_ignores_extra_integers_but_rejects_truncated_ones() {
+    fn decoder_ignores_extra_fields_but_rejects_truncated_input() {
         assert_eq!(read_numbers(&[2, 4, 0, 9]), Some([2, 4, 0]));
         assert_eq!(read_numbers::<3>(&[1, 0x19, 1]), None);
     }

@@ -13,7 +13,7 @@ const FACT_NUMBER: u32 = 22;
 pub const TMP_DIR_NAME: &str = "tmp";
 
 /// Maximum number of additional directories. Their names share the host metadata with the labels.
-pub const DIRS_MAX: usize = 4;
+pub const MONITORED_DIRS_MAX: usize = 4;
 /// Maximum length of a directory's name.
 pub const DIR_NAME_LEN_MAX: usize = 12;
 
@@ -68,9 +68,9 @@ pub fn free_bytes_in_dir(host: &HostView, name: &str) -> Option<u64> {
 impl DiskSpace<'_> {
     /// Adds the values to this host's facts if any is known.
     pub fn add_to_facts(&self, facts: &mut HostFacts) {
-        let tmp = self.free.iter().find(|(name, _)| *name == TMP_DIR_NAME).and_then(|(_, free)| *free);
-        let dirs = self.free.iter().filter(|(name, _)| *name != TMP_DIR_NAME).take(DIRS_MAX);
-        let mut bytes = vec![amount::write(self.swap_used), amount::write(tmp)];
+        let tmp_free_bytes = self.free.iter().find(|(name, _)| *name == TMP_DIR_NAME).and_then(|(_, free)| *free);
+        let dirs = self.free.iter().filter(|(name, _)| *name != TMP_DIR_NAME).take(MONITORED_DIRS_MAX);
+        let mut bytes = vec![amount::write(self.swap_used), amount::write(tmp_free_bytes)];
         for (name, free) in dirs {
             bytes.extend([amount::write(*free), name.len() as u8]);
             bytes.extend(name.bytes());
@@ -82,15 +82,16 @@ impl DiskSpace<'_> {
 }
 
 fn read(bytes: &[u8]) -> Option<DiskSpace<'_>> {
-    let [swap_used, tmp, rest @ ..] = bytes else { return None };
-    let (mut free, mut rest) = (vec![(TMP_DIR_NAME, amount::read(*tmp))], rest);
+    let [swap_used, tmp_size_code, rest @ ..] = bytes else { return None };
+    let (mut free, mut rest) = (vec![(TMP_DIR_NAME, amount::read(*tmp_size_code))], rest);
     while let [code, len, remainder @ ..] = rest {
         let (name, next) = remainder.split_at_checked(usize::from(*len))?;
         let name = str::from_utf8(name).ok().filter(|name| is_valid_dir_name(name))?;
         free.push((name, amount::read(*code)));
         rest = next;
     }
-    (rest.is_empty() && free.len() <= 1 + DIRS_MAX).then(|| DiskSpace { swap_used: amount::read(*swap_used), free })
+    (rest.is_empty() && free.len() <= 1 + MONITORED_DIRS_MAX)
+        .then(|| DiskSpace { swap_used: amount::read(*swap_used), free })
 }
 
 /// Whether this is a valid directory name, which must be usable in an expression.

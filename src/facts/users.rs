@@ -8,15 +8,15 @@ use super::flags::HostFlags;
 use crate::model::HostView;
 
 const FACT_NUMBER: u32 = 18;
-const NAMES_FACT_NUMBER: u32 = 24;
+const USER_NAMES_FACT_NUMBER: u32 = 24;
 
 /// Flag bits of the byte. The lower bits hold the number of users.
 const CONSOLE_IN_USE_BIT: u8 = 0x80;
 const DEPRIORITIZE_HOST_BIT: u8 = 0x40;
 
 /// Limits on the number of names in the host metadata and on their total length, including separators.
-const NAMES_MAX: usize = 8;
-const NAMES_BYTES_MAX: usize = 64;
+const USER_NAMES_MAX: usize = 8;
+const USER_NAMES_BYTES_MAX: usize = 64;
 
 pub(super) const USER_PRESENCE_FACT: Fact = Fact::optional(
     FACT_NUMBER,
@@ -43,7 +43,7 @@ pub(super) const USER_PRESENCE_FACT: Fact = Fact::optional(
 );
 
 pub(super) const USER_NAMES_FACT: Fact = Fact::optional(
-    NAMES_FACT_NUMBER,
+    USER_NAMES_FACT_NUMBER,
     FactKind::Metadata,
     &[Field::new("user_names", "WHO", "names of logged-in users, if the host shares them", Unit::TextList, |host| {
         Value::TextList(UserPresence::names(host))
@@ -51,7 +51,7 @@ pub(super) const USER_NAMES_FACT: Fact = Fact::optional(
     .with_detail_row(HostDetailSection::Users, "Names")],
     |bytes| read_names(bytes).is_some(),
     |published, current| {
-        published.metadata_facts.get(NAMES_FACT_NUMBER) != current.metadata_facts.get(NAMES_FACT_NUMBER)
+        published.metadata_facts.get(USER_NAMES_FACT_NUMBER) != current.metadata_facts.get(USER_NAMES_FACT_NUMBER)
     },
 );
 
@@ -61,10 +61,11 @@ fn is_console_in_use(bytes: &[u8]) -> bool {
 
 /// Names that are safe on a terminal.
 fn read_names(bytes: &[u8]) -> Option<Vec<String>> {
-    let text = str::from_utf8(bytes).ok().filter(|text| text.len() <= NAMES_BYTES_MAX)?;
+    let text = str::from_utf8(bytes).ok().filter(|text| text.len() <= USER_NAMES_BYTES_MAX)?;
     let is_valid = |name: &&str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_graphic());
     let names: Vec<&str> = text.split(' ').collect();
-    (names.len() <= NAMES_MAX && names.iter().all(is_valid)).then(|| names.into_iter().map(str::to_owned).collect())
+    (names.len() <= USER_NAMES_MAX && names.iter().all(is_valid))
+        .then(|| names.into_iter().map(str::to_owned).collect())
 }
 
 /// The users of one host.
@@ -116,7 +117,7 @@ impl UserPresence {
     /// The names of the logged-in users, if `host` shares them.
     #[must_use]
     pub fn names(host: &HostView) -> Vec<String> {
-        host.further.get(NAMES_FACT_NUMBER).and_then(read_names).unwrap_or_default()
+        host.further.get(USER_NAMES_FACT_NUMBER).and_then(read_names).unwrap_or_default()
     }
 
     /// Adds the value to this host's facts if any user is present.
@@ -131,14 +132,16 @@ impl UserPresence {
             facts.report_facts.put(FACT_NUMBER, &[users | console_flags]);
         }
         let mut text = String::new();
-        for name in user_names.iter().filter(|name| name.bytes().all(|byte| byte.is_ascii_graphic())).take(NAMES_MAX) {
-            if text.len() + 1 + name.len() <= NAMES_BYTES_MAX {
+        for name in
+            user_names.iter().filter(|name| name.bytes().all(|byte| byte.is_ascii_graphic())).take(USER_NAMES_MAX)
+        {
+            if text.len() + 1 + name.len() <= USER_NAMES_BYTES_MAX {
                 text += if text.is_empty() { "" } else { " " };
                 text += name;
             }
         }
         if !text.is_empty() {
-            facts.metadata_facts.put(NAMES_FACT_NUMBER, text.as_bytes());
+            facts.metadata_facts.put(USER_NAMES_FACT_NUMBER, text.as_bytes());
         }
     }
 
@@ -161,7 +164,7 @@ impl UserPresence {
             HostFlags::clear_reports_users_flag(facts);
         }
         if !(share_presence && share_names) {
-            facts.metadata_facts.remove(NAMES_FACT_NUMBER);
+            facts.metadata_facts.remove(USER_NAMES_FACT_NUMBER);
         }
     }
 }
@@ -183,14 +186,14 @@ mod tests {
     fn published_user_info_follows_privacy_and_console_settings() {
         let facts = published_facts(true, false, ConsolePolicy::Avoid);
         assert_eq!(
-            (facts.report_facts.get(FACT_NUMBER), facts.metadata_facts.get(NAMES_FACT_NUMBER)),
+            (facts.report_facts.get(FACT_NUMBER), facts.metadata_facts.get(USER_NAMES_FACT_NUMBER)),
             (Some(&[CONSOLE_IN_USE_BIT | DEPRIORITIZE_HOST_BIT | 2][..]), None)
         );
         assert!(!facts.refuses_new_jobs);
         let facts = published_facts(true, true, ConsolePolicy::Ignore);
         assert_eq!(facts.report_facts.get(FACT_NUMBER), Some(&[CONSOLE_IN_USE_BIT | 2][..]));
         assert_eq!(
-            facts.metadata_facts.get(NAMES_FACT_NUMBER),
+            facts.metadata_facts.get(USER_NAMES_FACT_NUMBER),
             Some(&b"ada"[..]),
             "names with control characters are dropped"
         );

@@ -20,7 +20,7 @@ pub(super) mod amount {
     pub const UNKNOWN_SIZE_CODE: u8 = u8::MAX;
 
     /// The steps of the first doubling.
-    const FIRST_DOUBLING_STEP_BYTES: [u64; 4] = [1 << 20, 1_246_974, 1_482_910, 1_763_488];
+    const LOG_SCALE_BASE_SIZES: [u64; 4] = [1 << 20, 1_246_974, 1_482_910, 1_763_488];
 
     /// The code of the largest size, 4 EiB, which exceeds any disk.
     const SIZE_CODE_MAX: u8 = 4 * 42;
@@ -37,7 +37,7 @@ pub(super) mod amount {
 
     fn size_code_to_bytes(code: u8) -> u64 {
         let Some(code) = code.checked_sub(1) else { return 0 };
-        FIRST_DOUBLING_STEP_BYTES[usize::from(code % 4)] << (code / 4)
+        LOG_SCALE_BASE_SIZES[usize::from(code % 4)] << (code / 4)
     }
 
     /// Whether the size differs enough from `published` to be published again.
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn byte_count_encoding_rounds_down_by_at_most_one_sixth() {
+    fn byte_count_encoding_error_is_bounded() {
         assert_eq!(amount::read(amount::write(None)), None);
         assert_eq!(amount::read(amount::write(Some(1_000_000))), Some(0));
         for bytes in (20..62).flat_map(|shift| [1 << shift, (1 << shift) + 12_345, (3 << shift) / 2]) {

@@ -16,10 +16,11 @@ pub(super) fn place_on_best_host(query: &HostQuery, ranking: &mut Ranking<'_>) -
     }
     let candidates = ranking.eligible.iter().take(PLACEMENT_CANDIDATES_MAX).map(to_candidate).collect();
     // A separate connection, because an older daemon hangs up after a request that it does not know.
-    let chosen = Client::connect(&query.daemon, &query.settings.environment).ok()?.place_on_best(candidates).ok()?;
-    let index = ranking.eligible.iter().position(|ranked| ranked.host.id == chosen)?;
+    let chosen_host_id =
+        Client::connect(&query.daemon, &query.settings.environment).ok()?.place_on_best_candidate(candidates).ok()?;
+    let index = ranking.eligible.iter().position(|ranked| ranked.host.id == chosen_host_id)?;
     ranking.eligible[..=index].rotate_right(1);
-    Some(chosen)
+    Some(chosen_host_id)
 }
 
 fn to_candidate(ranked: &RankedHost<'_>) -> PlacementCandidate {

@@ -40,7 +40,7 @@ impl ExcludedHosts {
     }
 
     /// Returns true once after a temporary exclusion of `host` has ended.
-    pub fn take_retry_probe_if_due(&mut self, host: NodeId) -> bool {
+    pub fn mark_reprobed_if_due(&mut self, host: NodeId) -> bool {
         self.0.get_mut(&host).is_some_and(|exclusion| {
             exclusion.retry_schedule.is_some_and(|(_, at)| at <= clock::now())
                 && !std::mem::replace(&mut exclusion.has_been_reprobed, true)
@@ -66,10 +66,10 @@ impl ExcludedHosts {
             removed.extend(exclusion);
             exclusion.is_none()
         });
-        let has_enough_after_retry =
+        let can_succeed_on_retry =
             hosts.len() + removed.iter().filter(|exclusion| exclusion.is_temporary()).count() >= count;
         let exclusion_to_report =
-            removed.into_iter().find(|exclusion| exclusion.is_temporary() == has_enough_after_retry);
+            removed.into_iter().find(|exclusion| exclusion.is_temporary() == can_succeed_on_retry);
         exclusion_to_report.filter(|_| hosts.len() < count).map_or(Ok(()), Err)
     }
 }
@@ -80,7 +80,7 @@ mod tests {
     use crate::cli::exit::Exit;
 
     #[test]
-    fn host_shortage_is_temporary_only_if_enough_exclusions_expire() {
+    fn host_shortage_error_distinguishes_temporary_from_permanent_exclusions() {
         let mut exclusions = ExcludedHosts::default();
         exclusions.exclude(NodeId::from_u64(1), Failure::new(Exit::Network, "denied", ""));
         exclusions.exclude_temporarily(NodeId::from_u64(2), Failure::new(Exit::Network, "down", ""));

@@ -51,11 +51,11 @@ pub(crate) struct SelectedGpus {
 
 impl SelectedGpus {
     /// The GPUs of `host` in the slot mask `granted`, or `None` if there are none.
-    pub fn new(host: &HostView, granted_mask: u32, by_uuid: bool) -> Option<Self> {
-        Self::from_gpu_mask(&Gpus::from_host_including_unusable(host)?.list, granted_mask, by_uuid)
+    pub fn new(host: &HostView, granted_mask: u32, should_select_by_uuid: bool) -> Option<Self> {
+        Self::from_gpu_mask(&Gpus::from_host_including_unusable(host)?.list, granted_mask, should_select_by_uuid)
     }
 
-    fn from_gpu_mask(slots: &[Gpu], granted_mask: u32, by_uuid: bool) -> Option<Self> {
+    fn from_gpu_mask(slots: &[Gpu], granted_mask: u32, should_select_by_uuid: bool) -> Option<Self> {
         let is_granted = |gpu: &&Gpu| granted_mask & (1 << gpu.slot) != 0;
         let first = slots.iter().find(is_granted)?;
         let same_vendor_gpus = || slots.iter().filter(|gpu| gpu.vendor == first.vendor);
@@ -70,23 +70,23 @@ impl SelectedGpus {
             Some(card) => format!("c{card}"),
             None => gpu.index.to_string(),
         };
-        let by_uuid = first.vendor == GpuVendor::Nvidia && (by_uuid || needs_uuids);
+        let should_select_by_uuid = first.vendor == GpuVendor::Nvidia && (should_select_by_uuid || needs_uuids);
         Some(Self {
             indices: same_vendor_gpus().filter(is_granted).map(|gpu| gpu.index).collect(),
             vendor: first.vendor,
             model: first.model.clone(),
-            uuid_lookup_keys: by_uuid.then(|| same_vendor_gpus().filter(is_granted).map(key).collect()),
+            uuid_lookup_keys: should_select_by_uuid.then(|| same_vendor_gpus().filter(is_granted).map(key).collect()),
         })
     }
 
     /// The first GPUs of `host` that satisfy `request`, without reserving them.
-    pub fn first_free(host: &HostView, request: &GpuRequest) -> Option<Self> {
+    pub fn from_first_free_gpus(host: &HostView, request: &GpuRequest) -> Option<Self> {
         let free = request.matching_gpu_mask(host);
         let bits = (0..u32::BITS).map(|slot| free & (1 << slot)).filter(|bit| *bit != 0);
         Self::new(host, bits.take(request.count).sum(), false)
     }
 
-    pub fn index_list(&self) -> String {
+    pub fn comma_separated_indices(&self) -> String {
         let indices: Vec<String> = self.indices.iter().map(usize::to_string).collect();
         indices.join(",")
     }
@@ -100,13 +100,16 @@ impl SelectedGpus {
     fn index_based_env_vars(&self) -> Vec<(&'static str, String)> {
         let mut variables = match self.vendor {
             GpuVendor::Nvidia => {
-                vec![("CUDA_DEVICE_ORDER", "PCI_BUS_ID".to_owned()), ("CUDA_VISIBLE_DEVICES", self.index_list())]
+                vec![
+                    ("CUDA_DEVICE_ORDER", "PCI_BUS_ID".to_owned()),
+                    ("CUDA_VISIBLE_DEVICES", self.comma_separated_indices()),
+                ]
             }
             // HIP would apply CUDA_VISIBLE_DEVICES on top of this, so that one is not set.
-            GpuVendor::Amd => vec![("ROCR_VISIBLE_DEVICES", self.index_list())],
-            GpuVendor::Intel => vec![("ZE_AFFINITY_MASK", self.index_list())],
+            GpuVendor::Amd => vec![("ROCR_VISIBLE_DEVICES", self.comma_separated_indices())],
+            GpuVendor::Intel => vec![("ZE_AFFINITY_MASK", self.comma_separated_indices())],
         };
-        variables.push(("PEERMON_GPUS", self.index_list()));
+        variables.push(("PEERMON_GPUS", self.comma_separated_indices()));
         variables
     }
 
@@ -118,7 +121,7 @@ impl SelectedGpus {
             return Err(io::Error::other(UUIDS_NOT_FOUND_MESSAGE));
         }
         let uuids = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-        Ok(vec![("CUDA_VISIBLE_DEVICES", uuids), ("PEERMON_GPUS", self.index_list())])
+        Ok(vec![("CUDA_VISIBLE_DEVICES", uuids), ("PEERMON_GPUS", self.comma_separated_indices())])
     }
 
     /// A remote command, valid in any login shell, that runs `user_command` on these GPUs, or a login shell if it is empty.
@@ -131,7 +134,7 @@ impl SelectedGpus {
             let export = r#"export CUDA_VISIBLE_DEVICES="$uuids" PEERMON_GPUS="$0""#;
             let run =
                 if user_command.is_empty() { r#"exec "$SHELL" -l"# } else { r#"exec "$SHELL" -c "$(printf %b "$1")""# };
-            return format!("exec /bin/sh -c '{find}; {export}; {run}' {} '{escaped}'", self.index_list());
+            return format!("exec /bin/sh -c '{find}; {export}; {run}' {} '{escaped}'", self.comma_separated_indices());
         }
         let variables: Vec<String> =
             self.index_based_env_vars().iter().map(|(name, value)| format!("{name}={value}")).collect();
@@ -181,7 +184,7 @@ pub(crate) fn env_to_hide_reserved_gpus(
 impl fmt::Display for SelectedGpus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let plural = if self.indices.len() == 1 { "" } else { "s" };
-        write!(f, "GPU{plural} {} ({})", self.index_list(), self.model)
+        write!(f, "GPU{plural} {} ({})", self.comma_separated_indices(), self.model)
     }
 }
 
@@ -193,9 +196,9 @@ mod tests {
     use crate::facts::GpuUnusableReason;
 
     /// Slots 0 and 3 of a host that reports no driver indices, like an older version.
-    fn devices(vendor: GpuVendor, by_uuid: bool) -> SelectedGpus {
+    fn devices(vendor: GpuVendor, should_select_by_uuid: bool) -> SelectedGpus {
         let slots = [0, 1, 2, 3].map(|slot| Gpu { vendor, ..gpu(slot) });
-        SelectedGpus::from_gpu_mask(&slots, 0b1001, by_uuid).unwrap()
+        SelectedGpus::from_gpu_mask(&slots, 0b1001, should_select_by_uuid).unwrap()
     }
 
     fn gpu(slot: usize) -> Gpu {
@@ -228,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn remote_command_keeps_arguments_and_sets_gpus() {
+    fn remote_command_preserves_arguments_and_sets_gpu_variables() {
         let nvidia = devices(GpuVendor::Nvidia, false);
         assert_eq!(nvidia.to_string(), "GPUs 0,3 (A100)");
         assert_eq!(

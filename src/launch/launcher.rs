@@ -32,7 +32,7 @@ use crate::scheduler::reservation::waiter::QUEUED_HOSTS_MAX;
 
 /// How the host is chosen.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum HostSelection {
+pub(crate) enum HostSelectionMode {
     Best,
     /// The user's usual host among the nearly best.
     Sticky,
@@ -59,13 +59,13 @@ pub(crate) struct Connection {
 pub(crate) struct Launcher<'a> {
     pub query: HostQuery,
     pub login: LoginSettings,
-    pub selection: HostSelection,
+    pub selection: HostSelectionMode,
     /// The number of hosts to try.
     pub max_candidates: Option<Count>,
     pub should_probe: bool,
     pub should_add_pending_load: bool,
     /// Whether the next attempt lets the daemon choose among the best hosts. See [`burst`].
-    pub should_spread_bursts: bool,
+    pub should_use_daemon_placement: bool,
     pub verbose: bool,
     /// Set if the connections are for jobs that may share them.
     pub reuse: Option<ConnectionReuse>,
@@ -79,10 +79,10 @@ impl<'a> Launcher<'a> {
             should_probe: is_probing_enabled(&query.settings),
             query,
             login,
-            selection: HostSelection::Best,
+            selection: HostSelectionMode::Best,
             max_candidates: None,
             should_add_pending_load: true,
-            should_spread_bursts: false,
+            should_use_daemon_placement: false,
             verbose: false,
             reuse: None,
             exclusions: ExcludedHosts::default(),
@@ -90,37 +90,37 @@ impl<'a> Launcher<'a> {
         }
     }
 
-    /// Returns the best hosts that grant the request and whose sshd answers, as many as `reserver` requests, waiting as long
+    /// Returns the best hosts that grant the request and whose sshd answers, as many as `requester` requests, waiting as long
     /// as it allows. It holds no grant while it waits, so competing requests cannot deadlock.
-    pub fn connect_to_best_hosts(&mut self, reserver: &mut ReservationRequester) -> Result<Vec<Connection>, Failure> {
-        self.connect_with_ranking_filter(reserver, |_| Ok(()))
+    pub fn connect_to_best_hosts(&mut self, requester: &mut ReservationRequester) -> Result<Vec<Connection>, Failure> {
+        self.connect_with_ranking_filter(requester, |_| Ok(()))
     }
 
     /// Like [`Launcher::connect_to_best_hosts`], but `filter_ranking` can change the ranking of each round, or fail the round.
     pub fn connect_with_ranking_filter(
         &mut self,
-        reserver: &mut ReservationRequester,
+        requester: &mut ReservationRequester,
         mut filter_ranking: impl FnMut(&mut Ranking<'_>) -> Result<(), Failure>,
     ) -> Result<Vec<Connection>, Failure> {
         let (query, mut placed_host_id) = (self.query.clone(), None);
-        if matches!(self.selection, HostSelection::Named(_) | HostSelection::Last) {
-            reserver.use_own_queue_group();
+        if matches!(self.selection, HostSelectionMode::Named(_) | HostSelectionMode::Last) {
+            requester.use_separate_queue();
         }
         let (connections, mut reply) =
-            reserver.retry_until_hosts_acquired(&query, self.console, |reserver, round| {
+            requester.retry_until_hosts_acquired(&query, self.console, |requester, round| {
                 if round.ranking.eligible.iter().any(|ranked| self.exclusions.has_failed(ranked.host.id)) {
-                    reserver.record_avoided_host();
+                    requester.record_avoided_host();
                 }
-                self.adjust_ranking(&mut round.ranking, reserver.is_first_round());
+                self.adjust_ranking(&mut round.ranking, requester.is_first_round());
                 filter_ranking(&mut round.ranking)?;
                 let place_job = || burst::place_on_best_host(&query, &mut round.ranking);
-                placed_host_id = std::mem::take(&mut self.should_spread_bursts).then(place_job).flatten();
-                match reserver.host_count() {
-                    1 => self.connect_to_one_host(reserver, round).map(|connection| vec![connection]),
-                    count => self.connect_to_many_hosts(count, reserver, round),
+                placed_host_id = std::mem::take(&mut self.should_use_daemon_placement).then(place_job).flatten();
+                match requester.host_count() {
+                    1 => self.connect_to_one_host(requester, round).map(|connection| vec![connection]),
+                    count => self.connect_to_multiple_hosts(count, requester, round),
                 }
             })?;
-        connections.iter().for_each(|connection| reserver.warn_if_older_version(&connection.host, self.console));
+        connections.iter().for_each(|connection| requester.warn_if_older_version(&connection.host, self.console));
         if self.should_add_pending_load && placed_host_id != Some(connections[0].host.id) {
             report_job_placements(&mut reply.client, connections.iter().map(|connection| (&connection.host, 1)));
         }
@@ -128,7 +128,7 @@ impl<'a> Launcher<'a> {
     }
 
     /// Returns the best host without contacting it.
-    pub fn preview_connection(&self) -> Result<Connection, Failure> {
+    pub fn plan_connection(&self) -> Result<Connection, Failure> {
         let table = self.query.fetch_and_print_warnings(self.console)?.table;
         let mut ranking = self.query.rank(&table);
         self.adjust_ranking(&mut ranking, true);
@@ -148,16 +148,16 @@ impl<'a> Launcher<'a> {
     }
 
     /// Returns the grants that no job took over, and leaves the queues. If the daemon is down, the grants expire instead.
-    pub fn cancel_reservations(&self, reserver: &mut ReservationRequester) {
+    pub fn cancel_reservations(&self, requester: &mut ReservationRequester) {
         if let Ok(mut client) = Client::connect(&self.query.daemon, &self.query.settings.environment) {
-            reserver.cancel_claims(&mut client, |_| true);
+            requester.cancel_claims(&mut client, |_| true);
         }
     }
 
     /// Like [`Launcher::cancel_reservations`], but keeps the queue positions for another attempt.
-    pub fn release_reservations(&self, reserver: &mut ReservationRequester) {
+    pub fn release_reservations(&self, requester: &mut ReservationRequester) {
         if let Ok(mut client) = Client::connect(&self.query.daemon, &self.query.settings.environment) {
-            reserver.release_keeping_queue_position(&mut client, |_| true);
+            requester.release_keeping_queue_position(&mut client, |_| true);
         }
     }
 
@@ -178,7 +178,7 @@ impl<'a> Launcher<'a> {
     /// Applies `[ssh] names` and `--sticky`.
     fn adjust_ranking(&self, ranking: &mut Ranking<'_>, should_explain: bool) {
         exclude_untrusted_host_names(&self.query, ranking, should_explain.then_some(self.console));
-        if self.selection == HostSelection::Sticky {
+        if self.selection == HostSelectionMode::Sticky {
             ranking.move_sticky_host_to_front(&privileges::current_uid().to_string());
         }
         if should_explain {
@@ -193,11 +193,11 @@ impl<'a> Launcher<'a> {
         ranking: &Ranking<'t>,
     ) -> Result<(Vec<&'t HostView>, usize), Failure> {
         Ok(match &self.selection {
-            HostSelection::Named(name) => {
+            HostSelectionMode::Named(name) => {
                 (vec![last_host::find_host_if_up(name.as_str(), "the selected host", table)?], 1)
             }
-            HostSelection::Last => (vec![last_host::find_last_host(&self.query.settings.environment, table)?], 1),
-            HostSelection::Best | HostSelection::Sticky => {
+            HostSelectionMode::Last => (vec![last_host::find_last_host(&self.query.settings.environment, table)?], 1),
+            HostSelectionMode::Best | HostSelectionMode::Sticky => {
                 (ranking.best(usize::MAX), select_candidates(&self.query, table, ranking, self.max_candidates)?.len())
             }
         })
@@ -205,34 +205,34 @@ impl<'a> Launcher<'a> {
 
     fn print_candidates(&self, hosts: &[&HostView], table: &HostTable) {
         if self.verbose {
-            let fields = table::columns(&[], self.login.host_naming, &table.hosts);
+            let fields = table::columns_to_show(&[], self.login.host_naming, &table.hosts);
             self.console.print_stderr(&table::hosts(hosts, &fields, render::ColourStyle::Plain));
         }
     }
 
     fn connect_to_one_host(
         &mut self,
-        reserver: &mut ReservationRequester,
+        requester: &mut ReservationRequester,
         round: &mut HostSelectionRound<'_>,
     ) -> Result<Connection, Failure> {
         let (mut hosts, mut limit) = self.candidates(round.table, &round.ranking)?;
         self.exclusions
             .remove_excluded_hosts(&mut hosts, |host| host.id, 1)
             .map_err(|exclusion| failure_from_exclusion(round, exclusion))?;
-        if reserver.needs_reservation() {
-            hosts = reserver.order_candidates(hosts);
+        if requester.needs_reservation() {
+            hosts = requester.order_candidates(hosts);
             if self.max_candidates.is_none() {
                 // Hosts can seem to have room and still refuse, so each round reaches further.
-                limit = limit.max(QUEUED_HOSTS_MAX) + reserver.asked_host_count();
+                limit = limit.max(QUEUED_HOSTS_MAX) + requester.asked_host_count();
             }
         }
         hosts.truncate(limit);
-        if reserver.is_first_round() {
+        if requester.is_first_round() {
             self.print_candidates(&hosts, round.table);
         }
-        if !reserver.needs_reservation() {
+        if !requester.needs_reservation() {
             return self.connect_first_reachable(&hosts).or_else(|failure| {
-                self.skip_unreachable_hosts(&hosts, &failure, reserver, round.client)?;
+                self.skip_unreachable_hosts(&hosts, &failure, requester, round.client)?;
                 round.are_hosts_unreachable = true;
                 Err(failure)
             });
@@ -240,39 +240,39 @@ impl<'a> Launcher<'a> {
         let mut last_failure = None;
         for host in hosts {
             last_host::check_not_drained(host)?;
-            let Some(grant) = reserver.request_reservation(round.client, host, self.console) else { continue };
+            let Some(grant) = requester.request_reservation(round.client, host, self.console) else { continue };
             match self.connect_first_reachable(&[host]) {
                 Ok(connection) => {
                     // The login may still fail.
-                    reserver.release_keeping_queue_position(round.client, |id| id != host.id);
+                    requester.release_keeping_queue_position(round.client, |id| id != host.id);
                     return Ok(Connection { grant: Some(grant), ..connection });
                 }
                 Err(failure) => {
-                    self.skip_unreachable_hosts(&[host], &failure, reserver, round.client)?;
+                    self.skip_unreachable_hosts(&[host], &failure, requester, round.client)?;
                     last_failure = Some(failure);
                 }
             }
         }
-        let failure = last_failure.filter(|_| !reserver.may_be_granted_later());
+        let failure = last_failure.filter(|_| !requester.may_get_grant_later());
         round.are_hosts_unreachable = failure.is_some();
-        Err(failure.unwrap_or_else(|| reserver.refusal_error(round.table)))
+        Err(failure.unwrap_or_else(|| requester.refusal_error(round.table)))
     }
 
     /// Probes a host that has not failed only once enough have agreed, because sshd penalises connections that are not used.
-    fn connect_to_many_hosts(
+    fn connect_to_multiple_hosts(
         &mut self,
         count: usize,
-        reserver: &mut ReservationRequester,
+        requester: &mut ReservationRequester,
         round: &mut HostSelectionRound<'_>,
     ) -> Result<Vec<Connection>, Failure> {
         self.query.require_requested_host_count(&round.ranking, round.table, count)?;
         let mut probed_connections = BTreeMap::new();
         // A host without a working sshd is idle, and would keep displacing one that is collecting resources.
         for host in round.ranking.best(usize::MAX) {
-            if reserver.needs_reservation() && self.exclusions.take_retry_probe_if_due(host.id) {
+            if requester.needs_reservation() && self.exclusions.mark_reprobed_if_due(host.id) {
                 match self.connect_first_reachable(&[host]) {
                     Ok(connection) => drop(probed_connections.insert(host.id, connection)),
-                    Err(failure) => self.skip_unreachable_hosts(&[host], &failure, reserver, round.client)?,
+                    Err(failure) => self.skip_unreachable_hosts(&[host], &failure, requester, round.client)?,
                 }
             }
         }
@@ -280,12 +280,12 @@ impl<'a> Launcher<'a> {
             let result =
                 self.exclusions.remove_excluded_hosts(&mut round.ranking.eligible, |ranked| ranked.host.id, count);
             if let Err(exclusion) = result {
-                reserver.release_keeping_queue_position(round.client, |_| true);
+                requester.release_keeping_queue_position(round.client, |_| true);
                 return Err(failure_from_exclusion(round, exclusion));
             }
             let (mut hosts, mut grants) = (round.ranking.best(usize::MAX), BTreeMap::new());
-            if reserver.needs_reservation() {
-                grants.extend(reserver.reserve_enough_hosts_or_none(
+            if requester.needs_reservation() {
+                grants.extend(requester.reserve_enough_hosts_or_none(
                     round,
                     |reserved| reserved.len() == count,
                     self.console,
@@ -296,7 +296,7 @@ impl<'a> Launcher<'a> {
             for host in hosts.into_iter().take(count) {
                 match probed_connections.remove(&host.id).map_or_else(|| self.connect_first_reachable(&[host]), Ok) {
                     Ok(connection) => connections.push(Connection { grant: grants.remove(&host.id), ..connection }),
-                    Err(failure) => self.skip_unreachable_hosts(&[host], &failure, reserver, round.client)?,
+                    Err(failure) => self.skip_unreachable_hosts(&[host], &failure, requester, round.client)?,
                 }
             }
             if connections.len() == count {
@@ -311,14 +311,14 @@ impl<'a> Launcher<'a> {
         &mut self,
         hosts: &[&HostView],
         failure: &Failure,
-        reserver: &mut ReservationRequester,
+        requester: &mut ReservationRequester,
         client: &mut Client,
     ) -> Result<(), Failure> {
         if failure.message == demo::NO_SSH_MESSAGE {
             return Err(failure.clone());
         }
         for host in hosts {
-            reserver.release_keeping_queue_position(client, |id| id == host.id);
+            requester.release_keeping_queue_position(client, |id| id == host.id);
             self.exclusions.exclude_temporarily(host.id, failure.clone());
         }
         Ok(())
@@ -331,7 +331,7 @@ impl<'a> Launcher<'a> {
             let pooled = self.take_pooled_connection(candidates[0], &mut route);
             return Ok(Connection { pooled, ..self.build_connection(candidates[0], route) });
         }
-        let (handover, console) = (OnceCell::new(), self.console);
+        let (socket_passer, console) = (OnceCell::new(), self.console);
         let mut routes: Vec<Option<Route>> = vec![None; candidates.len()];
         let mut pooled = BTreeMap::new();
         let target = |index: usize| {
@@ -343,7 +343,7 @@ impl<'a> Launcher<'a> {
                 pooled.insert(index, connection);
             }
             if route.probe_addresses.is_ok()
-                && let Err(reason) = handover.get_or_init(SshSocketPasser::start_if_supported)
+                && let Err(reason) = socket_passer.get_or_init(SshSocketPasser::start_if_supported)
             {
                 route.probe_addresses = Err(reason.clone());
             }
@@ -361,18 +361,19 @@ impl<'a> Launcher<'a> {
         let ports = routes.iter().map(|route| route.as_ref().map_or(0, |route| route.port)).collect();
         let results = ProbeResults { candidates, ports, results: &outcome.results };
         if is_demo && !outcome.results.contains(&probe::ProbeResult::Chosen) {
-            return Err(Failure::new(results.no_answer_failure().exit, demo::NO_SSH_MESSAGE, ""));
+            return Err(Failure::new(results.no_host_answered_error().exit, demo::NO_SSH_MESSAGE, ""));
         }
         // Each host's failure is reported once, however long the outage lasts.
         let is_repeated_failure = candidates.iter().all(|host| self.exclusions.has_failed(host.id));
         if is_repeated_failure && !outcome.results.contains(&probe::ProbeResult::Chosen) {
-            return Err(results.no_answer_failure());
+            return Err(results.no_host_answered_error());
         }
         let chosen = results.chosen_index(console)?;
         let route = routes[chosen].take().expect("the chosen host was probed");
         // If the handover fails, ssh opens its own connection.
-        let handover = outcome.connection.zip(handover.into_inner().and_then(Result::ok));
-        let options = handover.and_then(|(socket, handover)| handover.send_connection(&socket, route.keep_alive).ok());
+        let socket_passer = outcome.connection.zip(socket_passer.into_inner().and_then(Result::ok));
+        let options = socket_passer
+            .and_then(|(socket, socket_passer)| socket_passer.send_connection(&socket, route.keep_alive).ok());
         let connection = self.build_connection(candidates[chosen], route);
         Ok(Connection {
             ssh: connection.ssh.with_options(options.as_ref().map_or(&[], |options| &options[..])),
@@ -382,7 +383,7 @@ impl<'a> Launcher<'a> {
     }
 
     fn take_pooled_connection(&self, host: &HostView, route: &mut Route) -> Option<PooledConnection> {
-        let result = self.reuse.as_ref()?.take(&self.login, host, route, self.console);
+        let result = self.reuse.as_ref()?.take_connection(&self.login, host, route, self.console);
         if let Some(reason) = result.as_ref().err().filter(|_| self.verbose) {
             self.console.info(format_args!("no connection reuse: {reason}"));
         }
@@ -392,11 +393,11 @@ impl<'a> Launcher<'a> {
     /// Disables configured agent and X11 forwarding if only the host itself vouches for its name.
     fn build_connection(&self, host: &HostView, mut route: Route) -> Connection {
         let is_name_trusted = route.is_name_verified || self.query.settings.files.ssh.names.is_some();
-        if !is_name_trusted && !route.unverified_host_forwardings.is_empty() {
-            report_disabled_forwardings(&route.unverified_host_forwardings, &self.login, host, self.console);
+        if !is_name_trusted && !route.forwardings_to_unverified_host.is_empty() {
+            report_disabled_forwardings(&route.forwardings_to_unverified_host, &self.login, host, self.console);
             route.options.extend(
                 route
-                    .unverified_host_forwardings
+                    .forwardings_to_unverified_host
                     .iter()
                     .flat_map(|keyword| ["-o".into(), format!("{keyword}=no").into()]),
             );

@@ -84,10 +84,11 @@ impl<V> IdMap<V> {
     /// Like `binary_search`, but searches a growing window around the interpolated position of `id`.
     fn search_index(&self, id: NodeId) -> Result<usize, usize> {
         let len = self.index.len();
-        let interpolate = |id: NodeId| (((id.as_u64() >> 16) * len as u64) >> 32) as usize;
-        let Some((probed_id, _)) = self.index.get(interpolate(id)) else { return Err(0) };
+        let interpolate_position = |id: NodeId| (((id.as_u64() >> 16) * len as u64) >> 32) as usize;
+        let Some((probed_id, _)) = self.index.get(interpolate_position(id)) else { return Err(0) };
         // Nearby ids deviate from their interpolated positions by about the same amount.
-        let estimated_position = (2 * interpolate(id)).saturating_sub(interpolate(*probed_id)).min(len - 1);
+        let estimated_position =
+            (2 * interpolate_position(id)).saturating_sub(interpolate_position(*probed_id)).min(len - 1);
         let (mut low, mut high, mut step) = (estimated_position, estimated_position + 1, 2);
         while low > 0 && self.index[low].0 > id {
             (low, high, step) = (low.saturating_sub(step), low, 2 * step);

@@ -57,8 +57,9 @@ impl JobId {
 
 impl fmt::Display for JobId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let digit = |place: usize| char::from(ID_ALPHABET[(self.0 >> (5 * place)) as usize % ID_ALPHABET.len()]);
-        f.pad(&(0..ID_LEN).rev().map(digit).collect::<String>())
+        let char_at_place =
+            |place: usize| char::from(ID_ALPHABET[(self.0 >> (5 * place)) as usize % ID_ALPHABET.len()]);
+        f.pad(&(0..ID_LEN).rev().map(char_at_place).collect::<String>())
     }
 }
 
@@ -66,9 +67,13 @@ impl FromStr for JobId {
     type Err = JobIdError;
 
     fn from_str(text: &str) -> Result<Self, JobIdError> {
-        let append =
+        let append_digit =
             |number: u64, byte: u8| Some(number << 5 | ID_ALPHABET.iter().position(|digit| *digit == byte)? as u64);
-        text.bytes().try_fold(0, append).filter(|_| text.len() == ID_LEN).and_then(Self::from_u64).ok_or(JobIdError)
+        text.bytes()
+            .try_fold(0, append_digit)
+            .filter(|_| text.len() == ID_LEN)
+            .and_then(Self::from_u64)
+            .ok_or(JobIdError)
     }
 }
 

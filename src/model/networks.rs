@@ -17,8 +17,8 @@ pub const INTERFACES: &str = "interfaces";
 
 /// The link-local prefix (RFC 4291, 2.5.6). It is always included, so that a host whose network is not up yet is not
 /// mistaken for a loopback-only setup.
-const LINK_LOCAL: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 0);
-const LINK_LOCAL_BITS: u8 = 10;
+const LINK_LOCAL_PREFIX: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 0);
+const LINK_LOCAL_PREFIX_LEN: u8 = 10;
 
 /// The maximum number of characters that an error quotes from an invalid line.
 const QUOTED_LINE_LEN_MAX: usize = 80;
@@ -38,7 +38,7 @@ impl NetworkList {
     /// Adds the subnets of `interfaces`, each given as an address and a prefix length.
     #[must_use]
     pub fn with_interfaces(mut self, interfaces: impl IntoIterator<Item = (IpAddr, u8)>) -> Self {
-        let interfaces = interfaces.into_iter().chain([(LINK_LOCAL.into(), LINK_LOCAL_BITS)]);
+        let interfaces = interfaces.into_iter().chain([(LINK_LOCAL_PREFIX.into(), LINK_LOCAL_PREFIX_LEN)]);
         self.networks.extend(interfaces.filter_map(|(address, bits)| Some(IpNet::new(address, bits).ok()?.trunc())));
         self.follows_interfaces = true;
         self
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn detects_loopback_only_lists() {
+    fn detects_loopback_only_network_lists() {
         for (lines, expected) in [
             (&["127"][..], true),
             (&["127.0.0.0/8", "::1"], true),
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn interfaces_keyword_accepts_only_local_subnets() {
+    fn interfaces_keyword_allows_directly_connected_subnets() {
         let interfaces = [("127.0.0.1", 8), ("10.9.8.7", 24), ("2001:db8::7", 64)];
         let interfaces = interfaces.map(|(address, bits)| (address.parse().unwrap(), bits));
         let list = NetworkList::new(vec![NetworkList::parse_line("192.0.2").unwrap()]).with_interfaces(interfaces);

@@ -203,15 +203,16 @@ pub struct DaemonStatus {
     pub silent_family: Option<String>,
 }
 
-/// The gossip loop counts as stalled after this many intervals, but no sooner than [`STALL_MIN_HUNDREDTHS`].
-const STALL_INTERVALS: u64 = 3;
-const STALL_MIN_HUNDREDTHS: u64 = 500;
+/// The gossip loop counts as stalled after this many intervals, but no sooner than [`STALL_THRESHOLD_MIN_HUNDREDTHS`].
+const STALL_THRESHOLD_INTERVALS: u64 = 3;
+const STALL_THRESHOLD_MIN_HUNDREDTHS: u64 = 500;
 
 impl DaemonStatus {
     /// Returns whether the gossip loop has stalled. Such a daemon still answers clients, but must be restarted.
     #[must_use]
     pub fn is_gossip_stalled(&self) -> bool {
-        let limit = (STALL_INTERVALS * u64::from(self.interval_hundredths)).max(STALL_MIN_HUNDREDTHS);
+        let limit =
+            (STALL_THRESHOLD_INTERVALS * u64::from(self.interval_hundredths)).max(STALL_THRESHOLD_MIN_HUNDREDTHS);
         self.core_moved_hundredths > limit
     }
 }

@@ -10,7 +10,7 @@ use crate::model::Timestamp;
 /// slews or steps a healthy clock that far.
 const CLOCK_JUMP_THRESHOLD: Duration = Duration::from_secs(10);
 
-fn read_micros(clock: ClockId) -> i64 {
+fn read_clock_micros(clock: ClockId) -> i64 {
     let time = clock_gettime(clock).expect("every Linux since 2.6.39 has this clock");
     time.tv_sec() * 1_000_000 + time.tv_nsec() / 1000
 }
@@ -18,24 +18,24 @@ fn read_micros(clock: ClockId) -> i64 {
 /// The current time on the boot clock, which includes suspend.
 #[must_use]
 pub fn now() -> Timestamp {
-    Timestamp::from_micros(read_micros(ClockId::CLOCK_BOOTTIME))
+    Timestamp::from_micros(read_clock_micros(ClockId::CLOCK_BOOTTIME))
 }
 
 /// The Unix time according to this machine.
 #[must_use]
 pub fn wall_seconds() -> u64 {
-    u64::try_from(wall_micros() / 1_000_000).unwrap_or(0)
+    u64::try_from(wall_clock_micros() / 1_000_000).unwrap_or(0)
 }
 
 /// The same in microseconds.
 #[must_use]
 pub fn unix_micros() -> u64 {
-    u64::try_from(wall_micros()).unwrap_or(0)
+    u64::try_from(wall_clock_micros()).unwrap_or(0)
 }
 
 /// The wall clock, which the kernel uses for receive timestamps.
-pub(super) fn wall_micros() -> i64 {
-    read_micros(ClockId::CLOCK_REALTIME)
+pub(super) fn wall_clock_micros() -> i64 {
+    read_clock_micros(ClockId::CLOCK_REALTIME)
 }
 
 /// Detects jumps of the wall clock relative to the boot clock.
@@ -48,12 +48,12 @@ impl ClockJumpDetector {
     /// Starts from the current clock values.
     #[must_use]
     pub fn start() -> Self {
-        Self { offset_micros: wall_micros() - now().as_micros() }
+        Self { offset_micros: wall_clock_micros() - now().as_micros() }
     }
 
     /// Whether the wall clock has jumped since the last call.
     pub fn has_jumped(&mut self) -> bool {
-        self.update_and_detect_jump(wall_micros() - now().as_micros())
+        self.update_and_detect_jump(wall_clock_micros() - now().as_micros())
     }
 
     fn update_and_detect_jump(&mut self, offset_micros: i64) -> bool {
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clock_jump_is_reported_once_and_slow_drift_is_ignored() {
+    fn detects_clock_jump_once_and_ignores_drift() {
         let mut detector = ClockJumpDetector { offset_micros: 0 };
         assert!(!detector.update_and_detect_jump(9_000_000));
         assert!(!detector.update_and_detect_jump(18_000_000));

@@ -11,7 +11,7 @@ use socket2::{Domain, SockAddr, Socket, Type};
 use crate::model::gpu_id::GpuId;
 
 /// Probes that can wait for [`GpuLock::discard_probes`]. Further ones see the lock, but not its owner.
-const PROBE_BACKLOG: i32 = 16;
+const LOCK_LISTEN_BACKLOG: i32 = 16;
 
 /// Which process holds a lock. The names are shared with other versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl GpuLock {
         let socket = new_socket()?;
         match socket.bind(&address(id, kind)?) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => Ok(None),
-            result => result.and_then(|()| socket.listen(PROBE_BACKLOG)).map(|()| Some(Self(socket))),
+            result => result.and_then(|()| socket.listen(LOCK_LISTEN_BACKLOG)).map(|()| Some(Self(socket))),
         }
     }
 
@@ -61,7 +61,7 @@ impl GpuLock {
 
     /// Makes room for further probes to learn the owner.
     pub fn discard_probes(&self) {
-        (0..=PROBE_BACKLOG).map_while(|_| self.0.accept().ok()).for_each(drop);
+        (0..=LOCK_LISTEN_BACKLOG).map_while(|_| self.0.accept().ok()).for_each(drop);
     }
 }
 
@@ -85,7 +85,7 @@ mod tests {
     use crate::os::process::privileges::current_uid;
 
     #[test]
-    fn lock_is_exclusive_and_names_its_owner() {
+    fn gpu_lock_is_exclusive_and_reports_owner_uid() {
         let id = GpuId { slot: 0, hash: entropy::random_u64() };
         let probe = |kind| GpuLock::probe(id, kind).unwrap();
         let lock = GpuLock::take(id, GpuLockKind::Job).unwrap().unwrap();

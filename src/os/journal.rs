@@ -10,17 +10,17 @@ use nix::sys::stat::fstat;
 /// redirects stderr still passes it on.
 #[must_use]
 pub fn is_stderr_journal_stream(journal_stream: Option<&OsStr>) -> bool {
-    journal_stream.is_some_and(|stream| identifies_stream(stream, io::stderr()))
+    journal_stream.is_some_and(|stream| matches_device_and_inode(stream, io::stderr()))
 }
 
 /// Whether `DEVICE:INODE` is that of `stream`.
-fn identifies_stream(device_and_inode: &OsStr, stream: impl AsFd) -> bool {
+fn matches_device_and_inode(device_and_inode: &OsStr, stream: impl AsFd) -> bool {
     let expected = || {
         let (device, inode) = device_and_inode.to_str()?.split_once(':')?;
         Some((device.parse().ok()?, inode.parse().ok()?))
     };
-    let actual = fstat(stream).ok().map(|file| (file.st_dev, file.st_ino));
-    actual.is_some() && actual == expected()
+    let actual_device_and_inode = fstat(stream).ok().map(|file| (file.st_dev, file.st_ino));
+    actual_device_and_inode.is_some() && actual_device_and_inode == expected()
 }
 
 #[cfg(test)]
@@ -33,7 +33,7 @@ mod tests {
     fn journal_stream_is_identified_by_device_and_inode() {
         let file = tempfile::tempfile().unwrap();
         let (device, inode) = (file.metadata().unwrap().dev(), file.metadata().unwrap().ino());
-        let matches_file = |text: String| identifies_stream(OsStr::new(&text), &file);
+        let matches_file = |text: String| matches_device_and_inode(OsStr::new(&text), &file);
         assert!(matches_file(format!("{device}:{inode}")));
         for other in [
             format!("{device}:{}", inode + 1),

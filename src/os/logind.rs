@@ -30,7 +30,7 @@ impl LogoutPolicy {
     pub fn detect() -> Self {
         let user = processes::user_name(privileges::current_uid());
         let cgroup = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        if !is_in_login_session(&cgroup) || !is_killed_at_logout(&user, property) {
+        if !is_in_login_session(&cgroup) || !is_killed_at_logout(&user, get_logind_property) {
             Self::Survives
         } else if Path::new(LINGER_DIR).join(&user).exists() {
             Self::SurvivesInUserScope
@@ -47,7 +47,7 @@ pub fn command_surviving_logout(program: &Path) -> Option<Command> {
         LogoutPolicy::Survives => Some(Command::new(program)),
         LogoutPolicy::SurvivesInUserScope => {
             let mut command = Command::new("systemd-run");
-            run_in_user_scope(&mut command, program);
+            add_user_scope_args(&mut command, program);
             Some(command)
         }
         LogoutPolicy::Killed => None,
@@ -55,7 +55,7 @@ pub fn command_surviving_logout(program: &Path) -> Option<Command> {
 }
 
 /// Makes `systemd_run` execute `program` under the user's service manager.
-pub fn run_in_user_scope(systemd_run: &mut Command, program: &Path) {
+pub fn add_user_scope_args(systemd_run: &mut Command, program: &Path) {
     if env::var_os("XDG_RUNTIME_DIR").is_none_or(|dir| dir.is_empty()) {
         systemd_run.env("XDG_RUNTIME_DIR", format!("/run/user/{}", privileges::current_uid()));
     }
@@ -67,7 +67,7 @@ fn is_in_login_session(cgroup: &str) -> bool {
 }
 
 /// logind's configuration, as busctl prints it.
-fn property(name: &str) -> String {
+fn get_logind_property(name: &str) -> String {
     let object = ["org.freedesktop.login1", "/org/freedesktop/login1", "org.freedesktop.login1.Manager"];
     let args = [&["get-property"], &object[..], &[name]].concat();
     tool::capture_output("busctl", &args, BUSCTL_TIMEOUT).unwrap_or_default().trim_end().to_owned()
@@ -75,13 +75,11 @@ fn property(name: &str) -> String {
 
 fn is_killed_at_logout(user: &str, get_property: impl Fn(&str) -> String) -> bool {
     let contains_user = |list: &str| list.contains(&format!("\"{user}\""));
-    let kill_only_users = || {
-        Some(get_property("KillOnlyUsers"))
-            .filter(|kill_only_users| !kill_only_users.is_empty() && kill_only_users != "as 0")
-    };
+    let read_kill_only_users =
+        || Some(get_property("KillOnlyUsers")).filter(|user_list| !user_list.is_empty() && user_list != "as 0");
     // Both lists override KillUserProcesses, and the exclusions come first (logind.conf(5)).
     !contains_user(&get_property("KillExcludeUsers"))
-        && kill_only_users()
+        && read_kill_only_users()
             .map_or_else(|| get_property("KillUserProcesses") == "b true", |users| contains_user(&users))
 }
 
@@ -90,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kill_at_logout_follows_logind_settings() {
+    fn logind_settings_determine_whether_logout_kills_processes() {
         for (kill, exclude, only, expected) in [
             ("b true", "as 1 \"root\"", "as 0", true),
             ("b true", "", "", true),

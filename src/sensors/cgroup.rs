@@ -101,9 +101,9 @@ impl Cgroups {
         self.last_cgroup_and_mount_state = current;
         self.controllers.clear();
         let (cgroup_membership, mounts) = &self.last_cgroup_and_mount_state;
-        let Ok(process_groups) = ProcessCGroups::from_read(cgroup_membership.as_bytes()) else { return };
+        let Ok(process_cgroups) = ProcessCGroups::from_read(cgroup_membership.as_bytes()) else { return };
         for hierarchy in
-            mounts.cgroup_lines().filter_map(|line| CgroupHierarchy::parse(&to_ascii(line.to_vec()), &process_groups))
+            mounts.cgroup_lines().filter_map(|line| CgroupHierarchy::parse(&to_ascii(line.to_vec()), &process_cgroups))
         {
             for group in hierarchy.cgroup_dirs(machine.slice) {
                 self.controllers.extend(
@@ -127,12 +127,12 @@ struct CgroupHierarchy {
     /// The controllers that may be attached to it.
     controllers: Vec<&'static str>,
     /// The cgroup of this process, relative to the mount point.
-    process_path: String,
+    process_cgroup_path: String,
 }
 
 impl CgroupHierarchy {
     /// Parses a line of `mountinfo`. `None` unless it is a cgroup mount that contains this process.
-    fn parse(line: &str, process_groups: &ProcessCGroups) -> Option<Self> {
+    fn parse(line: &str, process_cgroups: &ProcessCGroups) -> Option<Self> {
         let mount = MountInfo::from_line(line).ok()?;
         let version = match mount.fs_type.as_str() {
             "cgroup" => CgroupVersion::V1,
@@ -143,20 +143,20 @@ impl CgroupHierarchy {
         let hierarchy_has_controller = |name: &&str| match version {
             CgroupVersion::V1 => mount.super_options.contains_key(*name),
             CgroupVersion::V2 => {
-                !process_groups.0.iter().flat_map(|group| &group.controllers).any(|attached| attached == name)
+                !process_cgroups.0.iter().flat_map(|group| &group.controllers).any(|attached| attached == name)
             }
         };
         let controllers = ["cpu", "cpuset", "memory"].into_iter().filter(hierarchy_has_controller).collect();
-        let process_group = process_groups.0.iter().find(|group| match version {
+        let process_cgroup = process_cgroups.0.iter().find(|group| match version {
             CgroupVersion::V1 => group.controllers.iter().any(|name| mount.super_options.contains_key(name)),
             CgroupVersion::V2 => group.hierarchy == 0,
         })?;
-        let process_path = process_group.pathname.strip_prefix(mount.root.trim_end_matches('/'))?;
-        (process_path.is_empty() || process_path.starts_with('/')).then(|| Self {
+        let process_cgroup_path = process_cgroup.pathname.strip_prefix(mount.root.trim_end_matches('/'))?;
+        (process_cgroup_path.is_empty() || process_cgroup_path.starts_with('/')).then(|| Self {
             version,
             controllers,
             mount_point: mount.mount_point,
-            process_path: process_path.to_owned(),
+            process_cgroup_path: process_cgroup_path.to_owned(),
         })
     }
 
@@ -167,7 +167,7 @@ impl CgroupHierarchy {
         if slice == SystemdSlice::Host {
             cgroup_dirs.push(self.mount_point.join("user.slice"));
         }
-        let mut parts = self.process_path.split('/').skip(1);
+        let mut parts = self.process_cgroup_path.split('/').skip(1);
         if let (SystemdSlice::User, Some(user_slice @ "user.slice"), Some(user)) = (slice, parts.next(), parts.next()) {
             let user_slice = self.mount_point.join(user_slice);
             if user.starts_with("user-") && user.ends_with(".slice") {
@@ -255,13 +255,13 @@ impl Controller {
     fn available_kib(&mut self, cx: &ReadContext<'_>) -> Option<u64> {
         let Self::Memory { limit: Some(limit), usage, stat, cache_stat_keys, .. } = self else { return None };
         let usage = usage.read_number(cx)?;
-        let statistics = stat.read_text(cx).unwrap_or_default();
-        let cached = statistics
+        let memory_stat_text = stat.read_text(cx).unwrap_or_default();
+        let page_cache_bytes = memory_stat_text
             .lines()
             .filter_map(|line| cache_stat_keys.iter().find_map(|name| line.strip_prefix(name)))
             .filter_map(|number| number.trim().parse().ok())
             .fold(0, u64::saturating_add);
-        Some(limit.saturating_sub(usage.saturating_sub(cached)) >> 10)
+        Some(limit.saturating_sub(usage.saturating_sub(page_cache_bytes)) >> 10)
     }
 }
 
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn ignores_limits_of_daemon_service() {
+    fn ignores_limits_of_own_systemd_service() {
         assert_limits(
             "0::/system.slice/peermon.service\n",
             &[CGROUP2_MOUNT],

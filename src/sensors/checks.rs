@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn read_only_check_uses_superblock_mount_options() {
+    fn read_only_root_is_detected_from_superblock_options() {
         let check = |options: &str| {
             let other_mounts = "1 1 0:2 / / rw - rootfs rootfs rw\n30 22 7:0 / /snap/a ro - squashfs /dev/loop0 ro";
             check_read_only_root(&format!("{other_mounts}\n22 1 8:1 / / ro,nosuid - ext4 /dev/sda1 {options}\n"))
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn directory_check_starts_no_new_thread_while_one_is_blocked() {
+    fn blocked_directory_check_spawns_no_second_thread() {
         let (answer, outcome) = channel::bounded(1);
         let mut check = DirCheck { path: "/proc".into(), pending_outcome: Some(outcome) };
         assert_eq!(check.run(), Err("/proc does not respond".to_owned()));
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_or_hidden_directory_is_an_error() {
+    fn missing_or_inaccessible_directory_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         assert!(DirCheck::new(dir.path().join("missing")).run().is_err());
         fs::set_permissions(&dir, std::os::unix::fs::PermissionsExt::from_mode(0o000)).unwrap();

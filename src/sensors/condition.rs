@@ -8,7 +8,7 @@ use super::machine::{LocalMachine, read};
 use crate::model::Timestamp;
 
 /// A machine counts as throttled for this long after the last event, because temperature fluctuates during a job.
-const THROTTLE_HOLD_TIME: Duration = Duration::from_secs(300);
+const THROTTLED_STATE_DURATION: Duration = Duration::from_secs(300);
 
 /// The files that signal a pending reboot on Debian and Ubuntu, and on openSUSE.
 const REBOOT_REQUIRED_FILES: [&str; 2] = ["reboot-required", "reboot-needed"];
@@ -30,8 +30,8 @@ pub struct HostCondition {
 impl HostCondition {
     pub(super) fn read(machine: &LocalMachine) -> Self {
         let has_reboot_file = REBOOT_REQUIRED_FILES.iter().any(|file| machine.run.join(file).exists());
-        let has_notifier = || REBOOT_NOTIFIERS.iter().any(|notifier| machine.usr_share.join(notifier).exists());
-        let needs_reboot = if has_reboot_file { Some(true) } else { has_notifier().then_some(false) };
+        let has_reboot_notifier = || REBOOT_NOTIFIERS.iter().any(|notifier| machine.usr_share.join(notifier).exists());
+        let needs_reboot = if has_reboot_file { Some(true) } else { has_reboot_notifier().then_some(false) };
         // All CPUs of a package have the same counter. Only Intel CPUs have one.
         let counter_path = machine.sys.join("devices/system/cpu/cpu0/thermal_throttle/package_throttle_count");
         let throttle_count =
@@ -44,20 +44,22 @@ impl HostCondition {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ThermalThrottleTracker {
     count: Option<u64>,
-    last_increase: Option<Timestamp>,
+    last_throttled_at: Option<Timestamp>,
 }
 
 impl ThermalThrottleTracker {
     pub fn record(&mut self, now: Timestamp, count: Option<u64>) {
         if self.count.zip(count).is_some_and(|(previous, count)| count > previous) {
-            self.last_increase = Some(now);
+            self.last_throttled_at = Some(now);
         }
         self.count = count;
     }
 
     pub fn is_throttled(&self, now: Timestamp) -> Option<bool> {
-        self.count
-            .map(|_| self.last_increase.is_some_and(|last_increase| now.since(last_increase) < THROTTLE_HOLD_TIME))
+        self.count.map(|_| {
+            self.last_throttled_at
+                .is_some_and(|last_throttled_at| now.since(last_throttled_at) < THROTTLED_STATE_DURATION)
+        })
     }
 }
 
@@ -84,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn throttled_state_lasts_five_minutes() {
+    fn thermal_throttling_is_reported_for_five_minutes() {
         let (now, mut tracker) = (Timestamp::from_micros(9), ThermalThrottleTracker::default());
         assert_eq!(tracker.is_throttled(now), None);
         tracker.record(now, Some(7));

@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nologin_and_drain_files_drain_the_host() {
+    fn nologin_or_drain_file_marks_host_as_drained() {
         let root = tempfile::tempdir().unwrap();
         let machine = LocalMachine::new(root.path(), SystemdSlice::Host);
         assert_eq!(DrainFile::find(&machine), None);

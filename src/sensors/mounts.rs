@@ -21,7 +21,7 @@ impl MountTable {
     }
 
     pub(super) fn cgroup_lines(&self) -> impl Iterator<Item = &[u8]> {
-        self.0.split(|byte| *byte == b'\n').filter(|line| is_cgroup(line))
+        self.0.split(|byte| *byte == b'\n').filter(|line| is_cgroup_mount(line))
     }
 }
 
@@ -48,13 +48,13 @@ impl MountWatcher {
         if !is_current {
             let is_regular_file = self.file.backing_kind() == Some(FileBackingKind::Regular);
             let file_version = is_regular_file.then(|| FileVersion::read(self.file.path()).ok()?).flatten();
-            let append_if_relevant = |lines: &mut Vec<u8>, line: &[u8]| {
+            let append_relevant_mount = |lines: &mut Vec<u8>, line: &[u8]| {
                 if is_relevant_mount(line, machine) {
                     lines.extend_from_slice(line);
                 }
             };
             let table = self.cache.get_or_compute(file_version, || {
-                self.file.fold_lines(cx, append_if_relevant).map(Arc::new).map(MountTable)
+                self.file.fold_lines(cx, append_relevant_mount).map(Arc::new).map(MountTable)
             });
             // An equal table keeps its allocation, so that comparing with it stays a pointer comparison.
             if let Some(table) = table.filter(|table| *table != self.table) {
@@ -67,13 +67,13 @@ impl MountWatcher {
 
 fn is_relevant_mount(line: &[u8], machine: &LocalMachine) -> bool {
     let Some(mount_point) = line.split(|byte| *byte == b' ').nth(4).map(fuse::unescape_path) else { return false };
-    is_cgroup(line)
+    is_cgroup_mount(line)
         || [&machine.proc, &machine.sys]
             .iter()
             .any(|root| root.starts_with(&mount_point) || mount_point.starts_with(root))
 }
 
-fn is_cgroup(line: &[u8]) -> bool {
+fn is_cgroup_mount(line: &[u8]) -> bool {
     let fs_type = line.split(|byte| *byte == b' ').skip_while(|field| *field != b"-").nth(1);
     matches!(fs_type, Some(b"cgroup" | b"cgroup2"))
 }

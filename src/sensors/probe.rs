@@ -127,7 +127,7 @@ impl MetricProbe {
             MetricReader::Mounts(watch) => MetricValue::Mounts(watch.read(machine, cx)),
             MetricReader::Load(file) => {
                 let text = file.read_text(cx).unwrap_or_default();
-                MetricValue::Load(procfs::parse_load1(&text), run_queue::parse_runnable(&text))
+                MetricValue::Load(procfs::parse_load1(&text), run_queue::parse_runnable_task_count(&text))
             }
             MetricReader::Memory(files) => MetricValue::Memory(files.read(cx)),
             MetricReader::Cores(cpus) => MetricValue::Cores(cpus.read(cx)),

@@ -10,8 +10,8 @@ use super::source::{CachedFile, ReadContext};
 
 /// Parses the 1-minute load, in hundredths.
 pub(super) fn parse_load1(loadavg: &str) -> Option<u32> {
-    let one_minute = LoadAverage::from_read(loadavg.as_bytes()).ok()?.one;
-    let hundredths = (f64::from(one_minute) * 100.0).round();
+    let one_minute_load = LoadAverage::from_read(loadavg.as_bytes()).ok()?.one;
+    let hundredths = (f64::from(one_minute_load) * 100.0).round();
     (0.0..=f64::from(u32::MAX)).contains(&hundredths).then_some(hundredths as u32)
 }
 
@@ -24,15 +24,15 @@ pub(super) fn parse_uptime(text: &str) -> Option<Duration> {
 
 /// The part of the ZFS cache (ARC) that is released under memory pressure. `MemAvailable` does not include it.
 fn reclaimable_zfs_cache_kib(text: &str, total_kib: u64) -> Option<u64> {
-    let kib = |name: &str| {
+    let field_kib = |name: &str| {
         let line = text.lines().find(|line| line.split_whitespace().next() == Some(name))?;
         Some(line.split_whitespace().nth(2)?.parse::<u64>().ok()? >> 10)
     };
     // Under lxcfs, meminfo describes the container while arcstats still describes the whole machine.
-    if kib("memory_all_bytes").is_some_and(|machine_kib| total_kib < machine_kib - machine_kib / 100) {
+    if field_kib("memory_all_bytes").is_some_and(|machine_kib| total_kib < machine_kib - machine_kib / 100) {
         return None;
     }
-    kib("size")?.checked_sub(kib("c_min")?)
+    field_kib("size")?.checked_sub(field_kib("c_min")?)
 }
 
 /// The files that report memory.
@@ -84,8 +84,8 @@ impl Memory {
         // Kernels before 3.14 and WSL 1 lack MemAvailable. Estimate it as `free` used to.
         let estimate_available_kib = || -> Option<u64> {
             let free: u64 = field("MemFree")?;
-            let caches = ["Buffers", "Cached"].into_iter().filter_map(field);
-            Some(caches.fold(free, u64::saturating_add))
+            let cache_sizes_kib = ["Buffers", "Cached"].into_iter().filter_map(field);
+            Some(cache_sizes_kib.fold(free, u64::saturating_add))
         };
         Self {
             total_kib: field("MemTotal"),

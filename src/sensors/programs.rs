@@ -23,10 +23,10 @@ use crate::facts::{CustomFact, CustomFactError};
 use crate::model::parse::duration;
 
 /// A program that takes longer is killed with all its children.
-const RUN_TIMEOUT: Duration = Duration::from_secs(5);
+const PROGRAM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The limit on a program's output.
-const OUTPUT_MAX: usize = 4_096;
+const OUTPUT_BYTES_MAX: usize = 4_096;
 
 /// The default interval, which a line such as `# every: 10s` overrides, and the shortest interval.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(60);
@@ -43,7 +43,7 @@ const BACKUP_SUFFIXES: [&str; 10] =
     ["~", ".bak", ".orig", ".swp", ".rpmnew", ".rpmsave", ".rpmorig", ".pacnew", ".pacsave", ".apk-new"];
 
 /// The mode bits for writable by others and for executable.
-const WRITABLE_BY_OTHERS: u32 = 0o022;
+const GROUP_OTHER_WRITE_BITS: u32 = 0o022;
 const EXECUTABLE_MODE_BITS: u32 = 0o111;
 
 /// A problem with a program or its output.
@@ -56,13 +56,13 @@ pub enum ProgramError {
     #[error("cannot start: {0}")]
     Start(#[from] io::Error),
     /// The program timed out.
-    #[error("timed out after {} s", RUN_TIMEOUT.as_secs())]
+    #[error("timed out after {} s", PROGRAM_TIMEOUT.as_secs())]
     TimedOut,
     /// The program exited with an error.
     #[error("failed ({0})")]
     Failed(ExitStatus),
     /// The end of the output was ignored.
-    #[error("output beyond {OUTPUT_MAX} bytes is ignored")]
+    #[error("output beyond {OUTPUT_BYTES_MAX} bytes is ignored")]
     OutputTooLong,
     /// The output line with this number is invalid.
     #[error("line {0}: {1}")]
@@ -111,7 +111,8 @@ impl FactProgram {
     /// Opens the program at `path` if only root and user `owner` could have written it.
     pub fn open(path: &Path, owner: u32) -> Result<Self, ProgramError> {
         let path = fs::canonicalize(path)?;
-        let is_trusted = |file: &Metadata| [0, owner].contains(&file.uid()) && file.mode() & WRITABLE_BY_OTHERS == 0;
+        let is_trusted =
+            |file: &Metadata| [0, owner].contains(&file.uid()) && file.mode() & GROUP_OTHER_WRITE_BITS == 0;
         for dir in path.ancestors().skip(1) {
             if !is_trusted(&fs::metadata(dir)?) {
                 return Err(ProgramError::WritableByOthers(dir.to_owned()));
@@ -121,7 +122,7 @@ impl FactProgram {
         if !is_trusted(&file.metadata()?) {
             return Err(ProgramError::WritableByOthers(path));
         }
-        let interval = read_interval(&file);
+        let interval = read_run_interval(&file);
         let warning = interval
             .is_none()
             .then(|| format!("invalid '# every:' line; running every {} s", DEFAULT_INTERVAL.as_secs()));
@@ -132,12 +133,12 @@ impl FactProgram {
     pub fn run(&self) -> Result<ProgramOutput, ProgramError> {
         let (status, mut bytes) = self.execute()?;
         let mut output = ProgramOutput::default();
-        if bytes.len() > OUTPUT_MAX {
+        if bytes.len() > OUTPUT_BYTES_MAX {
             // It probably died of the closed pipe.
             if !status.success() {
                 return Err(ProgramError::OutputTooLong);
             }
-            bytes.truncate(bytes[..OUTPUT_MAX].iter().rposition(|byte| *byte == b'\n').unwrap_or(0));
+            bytes.truncate(bytes[..OUTPUT_BYTES_MAX].iter().rposition(|byte| *byte == b'\n').unwrap_or(0));
             output.errors.push(ProgramError::OutputTooLong);
         } else if !status.success() {
             return Err(ProgramError::Failed(status));
@@ -174,7 +175,7 @@ impl FactProgram {
             .spawn();
         fcntl(&self.file, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC)).map_err(io::Error::from)?;
         let mut child = child?;
-        let output = read_with_timeout(&mut child, RUN_TIMEOUT);
+        let output = read_with_timeout(&mut child, PROGRAM_TIMEOUT);
         // Kill any processes that it left behind.
         let _ = i32::try_from(child.id()).map(|group| killpg(Pid::from_raw(group), Signal::SIGKILL));
         let status = child.wait()?;
@@ -188,7 +189,7 @@ fn read_with_timeout(child: &mut Child, timeout: Duration) -> Option<Vec<u8>> {
     let (sender, receiver) = channel::unbounded();
     thread::spawn(move || {
         let mut bytes = Vec::new();
-        let _ = output.take(OUTPUT_MAX as u64 + 1).read_to_end(&mut bytes);
+        let _ = output.take(OUTPUT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes);
         let _ = sender.send(bytes);
     });
     let bytes = receiver.recv_timeout(timeout).ok()?;
@@ -205,15 +206,15 @@ fn read_with_timeout(child: &mut Child, timeout: Duration) -> Option<Vec<u8>> {
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The interval that the program asks for, or the default. `None` if its `# every:` line is invalid.
-fn read_interval(file: &File) -> Option<Duration> {
-    let mut head = Vec::new();
+fn read_run_interval(file: &File) -> Option<Duration> {
+    let mut file_header = Vec::new();
     // The clone shares the file offset, so rewind it: the program must be read from its start.
     let _ = file.try_clone().and_then(|mut file| {
-        Read::by_ref(&mut file).take(HEADER_BYTES_MAX).read_to_end(&mut head)?;
+        Read::by_ref(&mut file).take(HEADER_BYTES_MAX).read_to_end(&mut file_header)?;
         io::Seek::rewind(&mut file)
     });
-    let head = String::from_utf8_lossy(&head).into_owned();
-    let mut comments = head.lines().filter_map(|line| line.strip_prefix('#')?.split_once(':'));
+    let file_header = String::from_utf8_lossy(&file_header).into_owned();
+    let mut comments = file_header.lines().filter_map(|line| line.strip_prefix('#')?.split_once(':'));
     let Some((_, text)) = comments.find(|(key, _)| key.trim().eq_ignore_ascii_case("every")) else {
         return Some(DEFAULT_INTERVAL);
     };

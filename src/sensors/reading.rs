@@ -36,7 +36,7 @@ pub struct Readings {
     users: Option<LoggedInUsers>,
     drain_file: Option<DrainFile>,
     needs_reboot: Option<bool>,
-    throttling: ThermalThrottleTracker,
+    throttle_tracker: ThermalThrottleTracker,
     has_gpus: Option<bool>,
     free_space: BTreeMap<Arc<str>, Option<u64>>,
 }
@@ -67,7 +67,7 @@ impl Readings {
             MetricValue::Condition(HostCondition { needs_reboot, throttle_count: throttles, has_gpus }) => {
                 self.has_gpus = Some(has_gpus);
                 self.needs_reboot = needs_reboot;
-                self.throttling.record(now, throttles);
+                self.throttle_tracker.record(now, throttles);
             }
             MetricValue::FreeSpace(name, bytes) => {
                 self.free_space.insert(name, bytes);
@@ -88,7 +88,7 @@ impl Readings {
             Metric::Users => self.users = None,
             // A drained host stays drained while its disk hangs, and the last known mounts remain in use.
             Metric::DrainFile | Metric::Mounts => {}
-            Metric::Condition => (self.needs_reboot, self.throttling) = (None, ThermalThrottleTracker::default()),
+            Metric::Condition => (self.needs_reboot, self.throttle_tracker) = (None, ThermalThrottleTracker::default()),
             Metric::FreeSpace(name, _) => {
                 self.free_space.insert(Arc::clone(name), None);
             }
@@ -125,7 +125,7 @@ impl Readings {
             reports_pressure: self.pressure.is_some(),
             reports_users: self.users.is_some(),
             needs_reboot: self.needs_reboot,
-            is_throttled: self.throttling.is_throttled(now),
+            is_throttled: self.throttle_tracker.is_throttled(now),
             has_no_gpus: self.has_gpus == Some(false),
         };
         flags.add_to_facts(&mut facts);

@@ -34,7 +34,7 @@ impl RunQueueSamples {
 }
 
 /// The number of runnable tasks, excluding the reader: the value before the slash in `loadavg` (proc(5)).
-pub(super) fn parse_runnable(loadavg: &str) -> Option<u32> {
+pub(super) fn parse_runnable_task_count(loadavg: &str) -> Option<u32> {
     let (running, _) = loadavg.split_whitespace().nth(3)?.split_once('/')?;
     running.parse::<u32>().ok().map(|running| running.saturating_sub(1))
 }
@@ -67,7 +67,7 @@ mod tests {
             ("0.00 0.01 0.05 x/1 1\n", None),
             ("", None),
         ] {
-            assert_eq!(parse_runnable(text), tasks, "{text}");
+            assert_eq!(parse_runnable_task_count(text), tasks, "{text}");
         }
     }
 }

@@ -24,7 +24,7 @@ const MISSING_FILE_RETRY_DELAY: Duration = Duration::from_secs(30);
 const CHUNK_SIZE: usize = 4096;
 
 /// File timestamps are coarse, so a file that changed this recently could change again with the same timestamp.
-const RELIABLE_CTIME_AGE_SECONDS: u64 = 2;
+const CTIME_AGE_SECONDS_MIN: u64 = 2;
 
 /// Limits the number of files that stay open between samples. The default allows none.
 #[derive(Debug, Default)]
@@ -153,10 +153,10 @@ impl CachedFile {
             return None;
         }
         let result = self.open_and_read(cx, read);
-        let is_permanent = |error: &io::Error| {
+        let is_permanent_error = |error: &io::Error| {
             !matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM | libc::EINTR))
         };
-        self.missing_since = (self.is_optional && result.as_ref().is_err_and(is_permanent)).then_some(cx.now);
+        self.missing_since = (self.is_optional && result.as_ref().is_err_and(is_permanent_error)).then_some(cx.now);
         result.ok()
     }
 
@@ -201,7 +201,7 @@ impl FileVersion {
         let file = fs::metadata(path)?;
         let age = clock::wall_seconds().abs_diff(u64::try_from(file.ctime()).unwrap_or(0));
         let version = Self { inode: (file.dev(), file.ino()), ctime: (file.ctime(), file.ctime_nsec()) };
-        Ok((age >= RELIABLE_CTIME_AGE_SECONDS).then_some(version))
+        Ok((age >= CTIME_AGE_SECONDS_MIN).then_some(version))
     }
 }
 

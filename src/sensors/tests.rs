@@ -140,7 +140,7 @@ fn core_count_falls_back_to_stat_and_respects_affinity() {
 }
 
 #[test]
-fn daemon_affinity_is_used_only_if_pid_1_is_hidden() {
+fn core_count_prefers_cpu_affinity_of_pid_1() {
     let (two_cpus, self_status) =
         (("cpuinfo", "processor : 0\nprocessor : 1\n"), ("self/status", "Cpus_allowed_list:\t1\n"));
     assert_sampled_facts(&[two_cpus, self_status], facts_with_cores(1));

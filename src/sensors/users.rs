@@ -29,7 +29,7 @@ pub(super) struct Login {
     /// The user id if known, so that aliases count as one user.
     pub user: String,
     pub name: String,
-    pub at_console: bool,
+    pub is_at_console: bool,
 }
 
 /// Reads the sessions again only after a change, because a login host has hundreds.
@@ -60,7 +60,7 @@ impl LocalMachine {
 
 impl LoggedInUsers {
     fn from_logins(logins: Vec<Login>) -> Self {
-        let is_console_in_use = logins.iter().any(|login| login.at_console);
+        let is_console_in_use = logins.iter().any(|login| login.is_at_console);
         let users: BTreeMap<String, String> = logins.into_iter().map(|login| (login.user, login.name)).collect();
         let mut names: Vec<String> = users.into_values().collect();
         names.sort_unstable();
@@ -100,7 +100,7 @@ fn parse_session(text: &str) -> Option<Login> {
     Some(Login {
         user: user.to_owned(),
         name: value("USER").unwrap_or(user).to_owned(),
-        at_console: is_local && is_active,
+        is_at_console: is_local && is_active,
     })
 }
 

@@ -13,7 +13,7 @@ const ENTRY_SIZE: usize = if cfg!(any(target_arch = "aarch64", target_arch = "s3
 const UTMP_FILE_BYTES_MAX: u64 = 4_000_000;
 
 /// `ut_type` of a login.
-const USER_PROCESS: u16 = 7;
+const UT_TYPE_USER_PROCESS: u16 = 7;
 
 /// Returns `None` if the file does not exist.
 pub(super) fn read_logins(path: &Path) -> Option<Vec<Login>> {
@@ -26,13 +26,13 @@ fn parse_login(entry: &[u8]) -> Option<Login> {
     let kind = u16::from_ne_bytes([entry[0], entry[1]]);
     let (line, name, remote_host) =
         (parse_c_string(&entry[8..40]), parse_c_string(&entry[44..76]), parse_c_string(&entry[76..332]));
-    if kind != USER_PROCESS || name.is_empty() {
+    if kind != UT_TYPE_USER_PROCESS || name.is_empty() {
         return None;
     }
-    let is_display = |location: &str| location.starts_with(':');
-    let at_console =
-        is_display(&line) || line.starts_with("tty") && (remote_host.is_empty() || is_display(&remote_host));
-    Some(Login { user: name.clone(), name, at_console })
+    let is_x11_display = |location: &str| location.starts_with(':');
+    let is_at_console =
+        is_x11_display(&line) || line.starts_with("tty") && (remote_host.is_empty() || is_x11_display(&remote_host));
+    Some(Login { user: name.clone(), name, is_at_console })
 }
 
 fn parse_c_string(bytes: &[u8]) -> String {
@@ -60,14 +60,14 @@ mod tests {
         assert_eq!(read_logins(&path), None);
         let entries = [
             entry(2, "~", "reboot", "6.1.0"),
-            entry(USER_PROCESS, "tty1", "ada", ""),
-            entry(USER_PROCESS, "pts/0", "bob", "192.0.2.7"),
+            entry(UT_TYPE_USER_PROCESS, "tty1", "ada", ""),
+            entry(UT_TYPE_USER_PROCESS, "pts/0", "bob", "192.0.2.7"),
             entry(8, "pts/1", "eve", ""),
             vec![7; 100],
         ];
         std::fs::write(&path, entries.concat()).unwrap();
         let found: Vec<(String, bool)> =
-            read_logins(&path).unwrap().into_iter().map(|login| (login.name, login.at_console)).collect();
+            read_logins(&path).unwrap().into_iter().map(|login| (login.name, login.is_at_console)).collect();
         assert_eq!(found, [("ada".to_owned(), true), ("bob".to_owned(), false)]);
     }
 }

@@ -11,7 +11,7 @@ const DETAILED_CLAIM_FIELD_COUNT: usize = 16;
 const DETAILED_ANSWER_FIELD_COUNT: usize = 5;
 
 pub(super) const CLAIM_LIST_FORMAT: ListFormat<DetailedClaim> =
-    ListFormat { write: write_detailed, keep_together: |_, _| false };
+    ListFormat { write: write_detailed_claim, keep_together: |_, _| false };
 
 pub(super) const ANSWER_LIST_FORMAT: ListFormat<DetailedAnswer> =
     ListFormat { write: write_detailed_answer, keep_together: |_, _| false };
@@ -57,11 +57,11 @@ pub(super) fn read_job_id(reader: &mut Reader<'_>) -> Result<JobId, CborError> {
     JobId::from_u64(reader.uint()?).ok_or(CborError::OutOfRange)
 }
 
-pub(super) fn write_reason(out: &mut Writer, reason: Option<WaitReason>) {
+pub(super) fn write_wait_reason(out: &mut Writer, reason: Option<WaitReason>) {
     out.optional_uint(reason.map(WaitReason::code));
 }
 
-pub(super) fn read_reason(reader: &mut Reader<'_>) -> Result<Option<WaitReason>, CborError> {
+pub(super) fn read_wait_reason(reader: &mut Reader<'_>) -> Result<Option<WaitReason>, CborError> {
     Ok(reader.optional_uint()?.map(WaitReason::from_code))
 }
 
@@ -77,18 +77,18 @@ pub(super) fn read_intent(reader: &mut Reader<'_>) -> Result<ClaimIntent, CborEr
 
 /// Two fields.
 pub(super) fn write_answer_details(out: &mut Writer, details: AnswerDetails) {
-    write_reason(out, details.reason);
+    write_wait_reason(out, details.reason);
     out.optional_uint(details.shortfall);
 }
 
 pub(super) fn read_answer_details(reader: &mut Reader<'_>) -> Result<AnswerDetails, CborError> {
-    Ok(AnswerDetails { reason: read_reason(reader)?, shortfall: reader.optional_uint()? })
+    Ok(AnswerDetails { reason: read_wait_reason(reader)?, shortfall: reader.optional_uint()? })
 }
 
-fn write_detailed(out: &mut Writer, DetailedClaim { claim, details }: &DetailedClaim) {
+fn write_detailed_claim(out: &mut Writer, DetailedClaim { claim, details }: &DetailedClaim) {
     out.array_header(DETAILED_CLAIM_FIELD_COUNT);
     write(out, claim);
-    out.plain_text(&details.user, USER_NAME_BYTES_MAX);
+    out.printable_ascii_text(&details.user, USER_NAME_BYTES_MAX);
     out.uint(details.job.as_u64());
     out.uint(details.cpus);
     out.uint(details.memory_mib);
@@ -101,11 +101,11 @@ fn write_detailed(out: &mut Writer, DetailedClaim { claim, details }: &DetailedC
     write_intent(out, details.intent);
 }
 
-pub(super) fn read_detailed(reader: &mut Reader<'_>) -> Result<DetailedClaim, CborError> {
+pub(super) fn read_detailed_claim(reader: &mut Reader<'_>) -> Result<DetailedClaim, CborError> {
     reader.expect_array(DETAILED_CLAIM_FIELD_COUNT)?;
     let claim = read(reader)?;
     let details = ClaimDetails {
-        user: reader.plain_text(USER_NAME_BYTES_MAX)?.to_owned(),
+        user: reader.printable_ascii_text(USER_NAME_BYTES_MAX)?.to_owned(),
         job: read_job_id(reader)?,
         cpus: reader.uint()?,
         memory_mib: reader.uint()?,

@@ -11,8 +11,8 @@ use crate::model::{
 
 use serde::{Deserialize, Serialize};
 
-use super::limits::{CLIENT_PROTOCOL_VERSION, PLACEMENTS_MAX, REFUSAL_REASON_LEN_MAX, REPLY_MAX, REQUEST_MAX};
-pub use super::table::{EncodedRow, RowWithCurrentValues};
+use super::limits::{CLIENT_PROTOCOL_VERSION, PLACEMENTS_MAX, REFUSAL_REASON_LEN_MAX, REPLY_LEN_MAX, REQUEST_LEN_MAX};
+pub use super::table::{EncodedRow, TimeAdjustedRow};
 use super::{claim, first_release, hold, job_list, queue, table};
 use crate::model::cbor::check_unique;
 use crate::model::cbor::{CborError, Reader, Writer};
@@ -180,56 +180,56 @@ impl From<CborError> for FrameError {
 
 /// The wire codes of the request types. They are never reused.
 mod request {
-    pub const HOSTS: u64 = 0;
-    pub const STATUS: u64 = 1;
-    pub const RECORD_PLACEMENTS: u64 = 2;
-    pub const DIAGNOSTICS: u64 = 3;
-    pub const SUBMIT_FACTS: u64 = 4;
-    pub const DRAIN: u64 = 5;
-    pub const UNDRAIN: u64 = 6;
-    pub const REQUEST_RESERVATION: u64 = 7;
-    pub const HOST_HISTORY: u64 = 8;
-    pub const HISTORY_SNAPSHOT: u64 = 9;
-    pub const EVENTS: u64 = 10;
-    pub const HOLD_RESERVATION: u64 = 16;
-    pub const RELEASE_RESERVATION: u64 = 17;
-    pub const SUBSCRIBE_GPU_SAMPLE_REQUESTS: u64 = 18;
-    pub const SUBSCRIBE_QUEUE_WAKE_UPS: u64 = 19;
-    pub const SUBMIT_GPU_PROCESSES: u64 = 20;
-    pub const GPU_PROCESSES: u64 = 21;
-    pub const SUBSCRIBE_TURNS: u64 = 22;
+    pub const HOSTS_CODE: u64 = 0;
+    pub const STATUS_CODE: u64 = 1;
+    pub const RECORD_PLACEMENTS_CODE: u64 = 2;
+    pub const DIAGNOSTICS_CODE: u64 = 3;
+    pub const SUBMIT_FACTS_CODE: u64 = 4;
+    pub const DRAIN_CODE: u64 = 5;
+    pub const UNDRAIN_CODE: u64 = 6;
+    pub const REQUEST_RESERVATION_CODE: u64 = 7;
+    pub const HOST_HISTORY_CODE: u64 = 8;
+    pub const HISTORY_SNAPSHOT_CODE: u64 = 9;
+    pub const EVENTS_CODE: u64 = 10;
+    pub const HOLD_RESERVATION_CODE: u64 = 16;
+    pub const RELEASE_RESERVATION_CODE: u64 = 17;
+    pub const SUBSCRIBE_GPU_SAMPLE_REQUESTS_CODE: u64 = 18;
+    pub const SUBSCRIBE_QUEUE_WAKE_UPS_CODE: u64 = 19;
+    pub const SUBMIT_GPU_PROCESSES_CODE: u64 = 20;
+    pub const GPU_PROCESSES_CODE: u64 = 21;
+    pub const SUBSCRIBE_ACTIVE_JOBS_CODE: u64 = 22;
     // `queue` defines 23 to 29.
-    pub const JOBS: u64 = 30;
-    pub const PLACE_ON_BEST: u64 = 36;
-    pub const GPU_IDS: u64 = 34;
+    pub const JOBS_CODE: u64 = 30;
+    pub const PLACE_ON_BEST_HOST_CODE: u64 = 36;
+    pub const GPU_IDS_CODE: u64 = 34;
 }
 
 /// The wire codes of the reply types. In every version, a refusal has the same code, followed by its text.
 mod reply {
-    pub const REFUSED: u64 = 0;
-    pub const HOSTS: u64 = 1;
-    pub const STATUS: u64 = 2;
-    pub const PLACEMENTS_RECORDED: u64 = 3;
-    pub const DIAGNOSTICS: u64 = 4;
-    pub const ACK: u64 = 5;
-    pub const RESERVATION_ANSWER: u64 = 6;
-    pub const HISTORY: u64 = 7;
-    pub const HOLD_RESERVATION_ANSWER: u64 = 16;
-    pub const GPU_PROCESSES: u64 = 17;
+    pub const REFUSED_CODE: u64 = 0;
+    pub const HOSTS_CODE: u64 = 1;
+    pub const STATUS_CODE: u64 = 2;
+    pub const PLACEMENTS_RECORDED_CODE: u64 = 3;
+    pub const DIAGNOSTICS_CODE: u64 = 4;
+    pub const ACK_CODE: u64 = 5;
+    pub const RESERVATION_ANSWER_CODE: u64 = 6;
+    pub const HISTORY_CODE: u64 = 7;
+    pub const HOLD_RESERVATION_ANSWER_CODE: u64 = 16;
+    pub const GPU_PROCESSES_CODE: u64 = 17;
     // `queue` defines 22 to 27.
-    pub const JOBS: u64 = 30;
-    pub const PLACED_ON: u64 = 36;
-    pub const GPU_IDS: u64 = 34;
+    pub const JOBS_CODE: u64 = 30;
+    pub const CHOSEN_HOST_CODE: u64 = 36;
+    pub const GPU_IDS_CODE: u64 = 34;
 }
 
 /// The body length in a request's header.
 pub fn request_len(header: [u8; FRAME_HEADER_LEN]) -> Result<usize, FrameError> {
-    frame_len(header, REQUEST_MAX)
+    frame_len(header, REQUEST_LEN_MAX)
 }
 
 /// The body length in a reply's header.
 pub fn reply_len(header: [u8; FRAME_HEADER_LEN]) -> Result<usize, FrameError> {
-    frame_len(header, REPLY_MAX)
+    frame_len(header, REPLY_LEN_MAX)
 }
 
 fn frame_len(header: [u8; FRAME_HEADER_LEN], max: usize) -> Result<usize, FrameError> {
@@ -241,55 +241,61 @@ fn frame_len(header: [u8; FRAME_HEADER_LEN], max: usize) -> Result<usize, FrameE
 #[must_use]
 pub fn encode_request(request: &Request) -> Vec<u8> {
     match request {
-        Request::Hosts => frame(0, request::HOSTS, |_| {}),
-        Request::Status => frame(0, request::STATUS, |_| {}),
-        Request::Checkup => frame(0, request::DIAGNOSTICS, |_| {}),
-        Request::SubmitFacts(facts) => frame(1, request::SUBMIT_FACTS, |out| table::write_optional_facts(out, facts)),
-        Request::Hold(hold_request) => {
-            frame(hold::HOLD_REQUEST_FIELD_COUNT, request::HOLD_RESERVATION, |out| hold::write(out, hold_request))
+        Request::Hosts => frame(0, request::HOSTS_CODE, |_| {}),
+        Request::Status => frame(0, request::STATUS_CODE, |_| {}),
+        Request::Checkup => frame(0, request::DIAGNOSTICS_CODE, |_| {}),
+        Request::SubmitFacts(facts) => {
+            frame(1, request::SUBMIT_FACTS_CODE, |out| table::write_optional_facts(out, facts))
         }
-        Request::Release(number) => frame(1, request::RELEASE_RESERVATION, |out| out.uint(*number)),
-        Request::Subscribe(SubscriptionTopic::Sample) => frame(0, request::SUBSCRIBE_GPU_SAMPLE_REQUESTS, |_| {}),
+        Request::Hold(hold_request) => {
+            frame(hold::HOLD_REQUEST_FIELD_COUNT, request::HOLD_RESERVATION_CODE, |out| hold::write(out, hold_request))
+        }
+        Request::Release(number) => frame(1, request::RELEASE_RESERVATION_CODE, |out| out.uint(*number)),
+        Request::Subscribe(SubscriptionTopic::Sample) => frame(0, request::SUBSCRIBE_GPU_SAMPLE_REQUESTS_CODE, |_| {}),
         Request::Subscribe(SubscriptionTopic::Waiter(id)) => {
-            frame(1, request::SUBSCRIBE_QUEUE_WAKE_UPS, |out| out.uint(*id))
+            frame(1, request::SUBSCRIBE_QUEUE_WAKE_UPS_CODE, |out| out.uint(*id))
         }
         Request::Subscribe(SubscriptionTopic::Queue(ProcessToken(token))) => {
-            frame(1, request::SUBSCRIBE_TURNS, |out| out.uint(*token))
+            frame(1, request::SUBSCRIBE_ACTIVE_JOBS_CODE, |out| out.uint(*token))
         }
-        Request::Jobs { ticket, scope } => frame(2, request::JOBS, |out| {
+        Request::Jobs { ticket, scope } => frame(2, request::JOBS_CODE, |out| {
             out.uint(*ticket);
             job_list::write_scope(out, *scope);
         }),
         Request::Queue(request) => queue::encode_request(request),
         Request::SubmitGpuProcesses(processes) => {
-            frame(1, request::SUBMIT_GPU_PROCESSES, |out| hold::write_processes(out, processes))
+            frame(1, request::SUBMIT_GPU_PROCESSES_CODE, |out| hold::write_processes(out, processes))
         }
-        Request::GpuProcesses => frame(0, request::GPU_PROCESSES, |_| {}),
-        Request::GpuIds => frame(0, request::GPU_IDS, |_| {}),
-        Request::Drain(None) => frame(0, request::UNDRAIN, |_| {}),
-        Request::Claim(host, claim_request) => frame(5, request::REQUEST_RESERVATION, |out| {
+        Request::GpuProcesses => frame(0, request::GPU_PROCESSES_CODE, |_| {}),
+        Request::GpuIds => frame(0, request::GPU_IDS_CODE, |_| {}),
+        Request::Drain(None) => frame(0, request::UNDRAIN_CODE, |_| {}),
+        Request::Claim(host, claim_request) => frame(5, request::REQUEST_RESERVATION_CODE, |out| {
             out.id(*host);
             claim::write(out, claim_request);
         }),
-        Request::History(HistoryQuery::Host(name)) => frame(1, request::HOST_HISTORY, |out| out.text(name.as_str())),
-        Request::History(HistoryQuery::Then(seconds_ago)) => {
-            frame(1, request::HISTORY_SNAPSHOT, |out| out.uint(*seconds_ago))
+        Request::History(HistoryQuery::Host(name)) => {
+            frame(1, request::HOST_HISTORY_CODE, |out| out.text(name.as_str()))
         }
-        Request::History(HistoryQuery::Events) => frame(0, request::EVENTS, |_| {}),
+        Request::History(HistoryQuery::Then(seconds_ago)) => {
+            frame(1, request::HISTORY_SNAPSHOT_CODE, |out| out.uint(*seconds_ago))
+        }
+        Request::History(HistoryQuery::Events) => frame(0, request::EVENTS_CODE, |_| {}),
         Request::Drain(Some(order)) => {
             // The second field must be ASCII. Any other reason is repeated in a fourth, which older daemons skip.
             let reason: String = order.reason.chars().take(REASON_CHARS_MAX).collect();
-            frame(if reason.is_ascii() { 3 } else { 4 }, request::DRAIN, |out| {
-                out.plain_text(&order.by, AUTHOR_LEN_MAX);
-                out.plain_text(&reason, REASON_CHARS_MAX);
+            frame(if reason.is_ascii() { 3 } else { 4 }, request::DRAIN_CODE, |out| {
+                out.printable_ascii_text(&order.by, AUTHOR_LEN_MAX);
+                out.printable_ascii_text(&reason, REASON_CHARS_MAX);
                 out.uint(order.until.unwrap_or(0));
                 if !reason.is_ascii() {
                     out.text(&reason);
                 }
             })
         }
-        Request::PlaceOnBest(candidates) => frame(1, request::PLACE_ON_BEST, |out| write_candidates(out, candidates)),
-        Request::Place(placements) => frame(1, request::RECORD_PLACEMENTS, |out| {
+        Request::PlaceOnBest(candidates) => {
+            frame(1, request::PLACE_ON_BEST_HOST_CODE, |out| write_candidates(out, candidates))
+        }
+        Request::Place(placements) => frame(1, request::RECORD_PLACEMENTS_CODE, |out| {
             let placements = &placements[..placements.len().min(PLACEMENTS_MAX)];
             out.array_header(placements.len());
             for placement in placements {
@@ -303,36 +309,44 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
 
 /// Decodes the body of a request frame.
 pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
-    if body.len() > REQUEST_MAX {
+    if body.len() > REQUEST_LEN_MAX {
         return Err(FrameError::Length);
     }
     let (kind, fields) = parse_body_header(body)?;
     match kind {
-        request::HOSTS => fields.read(0, |_| Ok(Request::Hosts)),
-        request::STATUS => fields.read(0, |_| Ok(Request::Status)),
-        request::DIAGNOSTICS => fields.read(0, |_| Ok(Request::Checkup)),
-        request::SUBMIT_FACTS => fields.read(1, |reader| Ok(Request::SubmitFacts(table::read_optional_facts(reader)?))),
-        request::HOLD_RESERVATION => fields.read(hold::HOLD_REQUEST_FIELD_COUNT, hold::read).map(Request::Hold),
-        request::RELEASE_RESERVATION => fields.read(1, |reader| reader.uint()).map(Request::Release),
-        request::SUBSCRIBE_GPU_SAMPLE_REQUESTS => fields.read(0, |_| Ok(Request::Subscribe(SubscriptionTopic::Sample))),
-        request::SUBSCRIBE_QUEUE_WAKE_UPS => {
+        request::HOSTS_CODE => fields.read(0, |_| Ok(Request::Hosts)),
+        request::STATUS_CODE => fields.read(0, |_| Ok(Request::Status)),
+        request::DIAGNOSTICS_CODE => fields.read(0, |_| Ok(Request::Checkup)),
+        request::SUBMIT_FACTS_CODE => {
+            fields.read(1, |reader| Ok(Request::SubmitFacts(table::read_optional_facts(reader)?)))
+        }
+        request::HOLD_RESERVATION_CODE => fields.read(hold::HOLD_REQUEST_FIELD_COUNT, hold::read).map(Request::Hold),
+        request::RELEASE_RESERVATION_CODE => fields.read(1, |reader| reader.uint()).map(Request::Release),
+        request::SUBSCRIBE_GPU_SAMPLE_REQUESTS_CODE => {
+            fields.read(0, |_| Ok(Request::Subscribe(SubscriptionTopic::Sample)))
+        }
+        request::SUBSCRIBE_QUEUE_WAKE_UPS_CODE => {
             fields.read(1, |reader| Ok(Request::Subscribe(SubscriptionTopic::Waiter(reader.uint()?))))
         }
-        request::SUBMIT_GPU_PROCESSES => fields.read(1, hold::read_processes).map(Request::SubmitGpuProcesses),
-        request::GPU_PROCESSES => fields.read(0, |_| Ok(Request::GpuProcesses)),
-        request::GPU_IDS => fields.read(0, |_| Ok(Request::GpuIds)),
-        request::UNDRAIN => fields.read(0, |_| Ok(Request::Drain(None))),
-        request::REQUEST_RESERVATION => fields.read(5, |reader| Ok(Request::Claim(reader.id()?, claim::read(reader)?))),
-        request::HOST_HISTORY => fields.read(1, |reader| Ok(Request::History(HistoryQuery::Host(reader.name()?)))),
-        request::HISTORY_SNAPSHOT => fields.read(1, |reader| Ok(Request::History(HistoryQuery::Then(reader.uint()?)))),
-        request::EVENTS => fields.read(0, |_| Ok(Request::History(HistoryQuery::Events))),
-        request::DRAIN => fields.read(3, |reader| Ok(Request::Drain(Some(read_drain(reader)?)))),
-        request::PLACE_ON_BEST => fields.read(1, read_candidates).map(Request::PlaceOnBest),
-        request::RECORD_PLACEMENTS => fields.read(1, |reader| Ok(Request::Place(read_placements(reader)?))),
-        request::SUBSCRIBE_TURNS => {
+        request::SUBMIT_GPU_PROCESSES_CODE => fields.read(1, hold::read_processes).map(Request::SubmitGpuProcesses),
+        request::GPU_PROCESSES_CODE => fields.read(0, |_| Ok(Request::GpuProcesses)),
+        request::GPU_IDS_CODE => fields.read(0, |_| Ok(Request::GpuIds)),
+        request::UNDRAIN_CODE => fields.read(0, |_| Ok(Request::Drain(None))),
+        request::REQUEST_RESERVATION_CODE => {
+            fields.read(5, |reader| Ok(Request::Claim(reader.id()?, claim::read(reader)?)))
+        }
+        request::HOST_HISTORY_CODE => fields.read(1, |reader| Ok(Request::History(HistoryQuery::Host(reader.name()?)))),
+        request::HISTORY_SNAPSHOT_CODE => {
+            fields.read(1, |reader| Ok(Request::History(HistoryQuery::Then(reader.uint()?))))
+        }
+        request::EVENTS_CODE => fields.read(0, |_| Ok(Request::History(HistoryQuery::Events))),
+        request::DRAIN_CODE => fields.read(3, |reader| Ok(Request::Drain(Some(read_drain(reader)?)))),
+        request::PLACE_ON_BEST_HOST_CODE => fields.read(1, read_candidates).map(Request::PlaceOnBest),
+        request::RECORD_PLACEMENTS_CODE => fields.read(1, |reader| Ok(Request::Place(read_placements(reader)?))),
+        request::SUBSCRIBE_ACTIVE_JOBS_CODE => {
             fields.read(1, |reader| Ok(Request::Subscribe(SubscriptionTopic::Queue(ProcessToken(reader.uint()?)))))
         }
-        request::JOBS => {
+        request::JOBS_CODE => {
             fields.read(2, |reader| Ok(Request::Jobs { ticket: reader.uint()?, scope: job_list::read_scope(reader)? }))
         }
         kind => queue::decode_request(kind, fields).map(Request::Queue),
@@ -343,71 +357,77 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
 #[must_use]
 pub fn encode_reply(reply: &Reply) -> Vec<u8> {
     match reply {
-        Reply::Refused(reason) => frame(1, reply::REFUSED, |out| out.plain_text(reason, REFUSAL_REASON_LEN_MAX)),
+        Reply::Refused(reason) => {
+            frame(1, reply::REFUSED_CODE, |out| out.printable_ascii_text(reason, REFUSAL_REASON_LEN_MAX))
+        }
         Reply::Hosts(hosts) => {
-            frame(table::TABLE_FIELD_COUNT, reply::HOSTS, |out| table::write(out, hosts, table::write_row))
+            frame(table::TABLE_FIELD_COUNT, reply::HOSTS_CODE, |out| table::write(out, hosts, table::write_row))
         }
-        Reply::Status(status) => frame(1, reply::STATUS, |out| out.serde_value(status)),
-        Reply::PlacedOn(host) => frame(1, reply::PLACED_ON, |out| out.id(*host)),
-        Reply::Placed => frame(0, reply::PLACEMENTS_RECORDED, |_| {}),
+        Reply::Status(status) => frame(1, reply::STATUS_CODE, |out| out.serde_value(status)),
+        Reply::PlacedOn(host) => frame(1, reply::CHOSEN_HOST_CODE, |out| out.id(*host)),
+        Reply::Placed => frame(0, reply::PLACEMENTS_RECORDED_CODE, |_| {}),
         Reply::Held(answer) => {
-            frame(hold::ANSWER_FIELD_COUNT, reply::HOLD_RESERVATION_ANSWER, |out| hold::write_answer(out, *answer))
+            frame(hold::ANSWER_FIELD_COUNT, reply::HOLD_RESERVATION_ANSWER_CODE, |out| hold::write_answer(out, *answer))
         }
-        Reply::GpuProcesses(processes) => frame(1, reply::GPU_PROCESSES, |out| hold::write_processes(out, processes)),
-        Reply::Jobs(list) => frame(1, reply::JOBS, |out| out.serde_value(list)),
+        Reply::GpuProcesses(processes) => {
+            frame(1, reply::GPU_PROCESSES_CODE, |out| hold::write_processes(out, processes))
+        }
+        Reply::Jobs(list) => frame(1, reply::JOBS_CODE, |out| out.serde_value(list)),
         Reply::Queue(reply) => queue::encode_reply(reply),
-        Reply::GpuIds(ids) => frame(1, reply::GPU_IDS, |out| out.bytes(&GpuId::encode_all(ids))),
-        Reply::Ack => frame(0, reply::ACK, |_| {}),
-        Reply::Claimed(answer) => frame(2, reply::RESERVATION_ANSWER, |out| claim::write_answer(out, *answer)),
-        Reply::History(history) => frame(1, reply::HISTORY, |out| out.serde_value(history)),
-        Reply::Checkup(checkup) => frame(1, reply::DIAGNOSTICS, |out| out.serde_value(checkup)),
+        Reply::GpuIds(ids) => frame(1, reply::GPU_IDS_CODE, |out| out.bytes(&GpuId::encode_all(ids))),
+        Reply::Ack => frame(0, reply::ACK_CODE, |_| {}),
+        Reply::Claimed(answer) => frame(2, reply::RESERVATION_ANSWER_CODE, |out| claim::write_answer(out, *answer)),
+        Reply::History(history) => frame(1, reply::HISTORY_CODE, |out| out.serde_value(history)),
+        Reply::Checkup(checkup) => frame(1, reply::DIAGNOSTICS_CODE, |out| out.serde_value(checkup)),
     }
 }
 
 /// Builds the frame of a [`Reply::Hosts`] from rows that are already encoded.
 #[must_use]
-pub fn encode_table(hosts: &HostTable<RowWithCurrentValues<'_>>) -> Vec<u8> {
-    let capacity = hosts.hosts.iter().map(RowWithCurrentValues::max_len).sum::<usize>() + TABLE_HEADER_BUFFER_BYTES;
-    encode_frame_into(Writer::with_capacity(capacity), table::TABLE_FIELD_COUNT, reply::HOSTS, |out| {
+pub fn encode_table(hosts: &HostTable<TimeAdjustedRow<'_>>) -> Vec<u8> {
+    let capacity = hosts.hosts.iter().map(TimeAdjustedRow::max_len).sum::<usize>() + TABLE_HEADER_BUFFER_BYTES;
+    encode_frame_into(Writer::with_capacity(capacity), table::TABLE_FIELD_COUNT, reply::HOSTS_CODE, |out| {
         table::write(out, hosts, |out, row| row.write(out));
     })
 }
 
 /// Decodes the body of a reply frame.
 pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
-    if body.len() > REPLY_MAX {
+    if body.len() > REPLY_LEN_MAX {
         return Err(FrameError::Length);
     }
     let (kind, fields) = parse_body_header(body)?;
     match kind {
-        reply::REFUSED => {
-            fields.read(1, |reader| Ok(Reply::Refused(reader.plain_text(REFUSAL_REASON_LEN_MAX)?.to_owned())))
+        reply::REFUSED_CODE => {
+            fields.read(1, |reader| Ok(Reply::Refused(reader.printable_ascii_text(REFUSAL_REASON_LEN_MAX)?.to_owned())))
         }
-        reply::HOSTS if fields.count == table::FIRST_RELEASE_FIELD_COUNT => {
+        reply::HOSTS_CODE if fields.count == table::FIRST_RELEASE_FIELD_COUNT => {
             fields.read(table::FIRST_RELEASE_FIELD_COUNT, table::read_first_release_table).map(Reply::Hosts)
         }
         // In the first release these two start with a string and a boolean; later releases start with a map.
-        reply::STATUS if fields.reader.clone().text().is_ok() => {
+        reply::STATUS_CODE if fields.reader.clone().text().is_ok() => {
             fields.read(first_release::STATUS_FIELD_COUNT, first_release::read_status).map(Box::new).map(Reply::Status)
         }
-        reply::DIAGNOSTICS if fields.reader.is_bool() => fields
+        reply::DIAGNOSTICS_CODE if fields.reader.is_bool() => fields
             .read(first_release::DIAGNOSTICS_FIELD_COUNT, first_release::read_diagnostics)
             .map(Box::new)
             .map(Reply::Checkup),
-        reply::HOSTS => fields.read(table::TABLE_FIELD_COUNT, |reader| Ok(Reply::Hosts(table::read(reader)?))),
-        reply::STATUS => fields.read(1, |reader| Ok(Reply::Status(reader.serde_value()?))),
-        reply::PLACED_ON => fields.read(1, |reader| Ok(Reply::PlacedOn(reader.id()?))),
-        reply::PLACEMENTS_RECORDED => fields.read(0, |_| Ok(Reply::Placed)),
-        reply::HOLD_RESERVATION_ANSWER => fields.read(hold::ANSWER_FIELD_COUNT, hold::read_answer).map(Reply::Held),
-        reply::GPU_PROCESSES => fields.read(1, hold::read_processes).map(Reply::GpuProcesses),
-        reply::GPU_IDS => {
+        reply::HOSTS_CODE => fields.read(table::TABLE_FIELD_COUNT, |reader| Ok(Reply::Hosts(table::read(reader)?))),
+        reply::STATUS_CODE => fields.read(1, |reader| Ok(Reply::Status(reader.serde_value()?))),
+        reply::CHOSEN_HOST_CODE => fields.read(1, |reader| Ok(Reply::PlacedOn(reader.id()?))),
+        reply::PLACEMENTS_RECORDED_CODE => fields.read(0, |_| Ok(Reply::Placed)),
+        reply::HOLD_RESERVATION_ANSWER_CODE => {
+            fields.read(hold::ANSWER_FIELD_COUNT, hold::read_answer).map(Reply::Held)
+        }
+        reply::GPU_PROCESSES_CODE => fields.read(1, hold::read_processes).map(Reply::GpuProcesses),
+        reply::GPU_IDS_CODE => {
             fields.read(1, |reader| GpuId::decode_all(reader.bytes()?).ok_or(CborError::OutOfRange)).map(Reply::GpuIds)
         }
-        reply::ACK => fields.read(0, |_| Ok(Reply::Ack)),
-        reply::RESERVATION_ANSWER => fields.read(2, |reader| Ok(Reply::Claimed(claim::read_answer(reader)?))),
-        reply::HISTORY => fields.read(1, |reader| Ok(Reply::History(reader.serde_value()?))),
-        reply::DIAGNOSTICS => fields.read(1, |reader| Ok(Reply::Checkup(reader.serde_value()?))),
-        reply::JOBS => fields.read(1, |reader| Ok(Reply::Jobs(reader.serde_value()?))),
+        reply::ACK_CODE => fields.read(0, |_| Ok(Reply::Ack)),
+        reply::RESERVATION_ANSWER_CODE => fields.read(2, |reader| Ok(Reply::Claimed(claim::read_answer(reader)?))),
+        reply::HISTORY_CODE => fields.read(1, |reader| Ok(Reply::History(reader.serde_value()?))),
+        reply::DIAGNOSTICS_CODE => fields.read(1, |reader| Ok(Reply::Checkup(reader.serde_value()?))),
+        reply::JOBS_CODE => fields.read(1, |reader| Ok(Reply::Jobs(reader.serde_value()?))),
         kind => queue::decode_reply(kind, fields).map(Reply::Queue),
     }
 }
@@ -442,7 +462,7 @@ impl<'a> FrameFieldReader<'a> {
         known_field_count: usize,
         read: impl FnOnce(&mut Reader<'a>) -> Result<T, CborError>,
     ) -> Result<T, FrameError> {
-        let value = self.reader.extensible_array_elements(self.count, known_field_count, read)?;
+        let value = self.reader.read_extensible_array_elements(self.count, known_field_count, read)?;
         self.reader.expect_end()?;
         Ok(value)
     }
@@ -460,22 +480,22 @@ fn parse_body_header(body: &[u8]) -> Result<(u64, FrameFieldReader<'_>), FrameEr
 }
 
 fn read_drain(reader: &mut Reader<'_>) -> Result<DrainOrder, CborError> {
-    let author = reader.plain_text(AUTHOR_LEN_MAX)?.to_owned();
-    let ascii = reader.plain_text(REASON_CHARS_MAX)?.to_owned();
+    let author = reader.printable_ascii_text(AUTHOR_LEN_MAX)?.to_owned();
+    let ascii = reader.printable_ascii_text(REASON_CHARS_MAX)?.to_owned();
     let until = Some(reader.uint()?).filter(|until| *until > 0);
     // Peek at the optional fourth field. It counts only if the ASCII reason was derived from it.
     let mask_non_ascii = |char: char| if char == ' ' || char.is_ascii_graphic() { char } else { '?' };
-    let unicode = reader
+    let unicode_reason = reader
         .clone()
         .text()
         .ok()
         .filter(|text| !text.is_ascii() && text.chars().map(mask_non_ascii).eq(ascii.chars()));
-    Ok(DrainOrder { by: author, reason: unicode.map_or(ascii, str::to_owned), until })
+    Ok(DrainOrder { by: author, reason: unicode_reason.map_or(ascii, str::to_owned), until })
 }
 
 fn read_placements(reader: &mut Reader<'_>) -> Result<Vec<Placement>, CborError> {
     let read = |reader: &mut Reader<'_>| Ok(Placement { id: reader.id()?, count: reader.uint()? });
-    let placements = reader.bounded_list(PLACEMENTS_MAX, |reader| reader.extensible_array(2, read))?;
+    let placements = reader.bounded_list(PLACEMENTS_MAX, |reader| reader.read_extensible_array(2, read))?;
     check_unique(placements.iter().map(|placement| placement.id))?;
     Ok(placements)
 }
@@ -500,13 +520,13 @@ fn read_candidates(reader: &mut Reader<'_>) -> Result<Vec<PlacementCandidate>, C
             cores: reader.uint()?,
         })
     };
-    reader.bounded_list(PLACEMENT_CANDIDATES_MAX, |reader| reader.extensible_array(4, read))
+    reader.bounded_list(PLACEMENT_CANDIDATES_MAX, |reader| reader.read_extensible_array(4, read))
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::datagram::check_metadata;
-    use super::super::limits::{CORES_MAX, HOSTS_MAX, REPORT_MAX};
+    use super::super::limits::{CORES_MAX, HOSTS_MAX, REPORT_LEN_MAX};
     use super::super::samples::{self, decode_hex, id};
     use super::*;
     use crate::facts::HostFacts;
@@ -518,8 +538,8 @@ mod tests {
             assert_eq!(request_len(text), Err(FrameError::Length), "{text:?}");
         }
         assert_eq!(request_len(4_096u32.to_be_bytes()), Ok(4_096));
-        let max_len = u32::try_from(REPLY_MAX).unwrap();
-        assert_eq!(reply_len(max_len.to_be_bytes()), Ok(REPLY_MAX));
+        let max_len = u32::try_from(REPLY_LEN_MAX).unwrap();
+        assert_eq!(reply_len(max_len.to_be_bytes()), Ok(REPLY_LEN_MAX));
         assert_eq!(reply_len((max_len + 1).to_be_bytes()), Err(FrameError::Length));
         assert_eq!(decode_request(&[0; 4_097]), Err(FrameError::Length));
     }
@@ -566,7 +586,7 @@ mod tests {
     fn request_is_limited_to_300_placements() {
         let placements = |count| (0..count).map(|host| Placement { id: id(host), count: u32::MAX }).collect::<Vec<_>>();
         let frame = encode_request(&Request::Place(placements(301)));
-        assert!(frame.len() - FRAME_HEADER_LEN <= REQUEST_MAX, "{} bytes", frame.len());
+        assert!(frame.len() - FRAME_HEADER_LEN <= REQUEST_LEN_MAX, "{} bytes", frame.len());
         assert_eq!(decode_request(&frame[FRAME_HEADER_LEN..]), Ok(Request::Place(placements(300))));
         // 301 placements, from an encoder that ignores the limit.
         let mut list = decode_hex("83 01 02 99 012d");
@@ -659,7 +679,7 @@ mod tests {
         }
         // Add a report that is full of other facts.
         let mut optional = OptionalFacts::default();
-        (0..REPORT_MAX / 3).for_each(|number| optional.put(number as u32 + 24, &[]));
+        (0..REPORT_LEN_MAX / 3).for_each(|number| optional.put(number as u32 + 24, &[]));
         let host = HostView { further: optional, ..host };
         let table = |hosts| {
             let local_id = id(0);
@@ -673,7 +693,7 @@ mod tests {
             })
         };
         let row = encode_reply(&table(vec![host])).len() - encode_reply(&table(Vec::new())).len();
-        let spare_bytes_per_host = REPLY_MAX / HOSTS_MAX - row;
+        let spare_bytes_per_host = REPLY_LEN_MAX / HOSTS_MAX - row;
         assert!(spare_bytes_per_host > 9, "{row} bytes a host");
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::model::{Age, Aged, BackfillMessage, Inquiry, KnownVersion, Message, NodeId, Record, Urgency, Verdict};
 
-use super::limits::{GROUP_BITS_MAX, PLAINTEXT_MAX};
+use super::limits::{GROUP_BITS_MAX, PLAINTEXT_LEN_MAX};
 use super::split::{ListFormat, split};
 use super::{claim, job_list, record};
 use crate::model::cbor::check_unique;
@@ -36,34 +36,34 @@ impl From<CborError> for DecodeError {
 
 /// The wire codes of the message types. They are never reused.
 mod kind {
-    pub const RECORDS_TO_RELAY: u64 = 0;
-    pub const RECORD_BATCH: u64 = 1;
-    pub const REQUESTED_RECORDS: u64 = 2;
-    pub const REQUEST_REPORTS: u64 = 3;
-    pub const METADATA_HASH: u64 = 4;
-    pub const DIGESTS_MATCH: u64 = 5;
-    pub const BUSY: u64 = 6;
-    pub const BUCKET_HASHES: u64 = 7;
-    pub const REQUEST_METADATA_RANGE: u64 = 8;
-    pub const REQUEST_METADATA: u64 = 9;
-    pub const HEARTBEAT: u64 = 10;
-    pub const PING: u64 = 11;
-    pub const PONG: u64 = 12;
-    pub const INDIRECT_PROBE_REQUEST: u64 = 13;
-    pub const INDIRECT_PROBE_RESULT: u64 = 14;
-    pub const RECEIVER_RECORD_VERSION: u64 = 15;
+    pub const RECORDS_TO_RELAY_CODE: u64 = 0;
+    pub const RECORD_BATCH_CODE: u64 = 1;
+    pub const REQUESTED_RECORDS_CODE: u64 = 2;
+    pub const REQUEST_REPORTS_CODE: u64 = 3;
+    pub const METADATA_HASH_CODE: u64 = 4;
+    pub const DIGESTS_MATCH_CODE: u64 = 5;
+    pub const BUSY_CODE: u64 = 6;
+    pub const BUCKET_HASHES_CODE: u64 = 7;
+    pub const REQUEST_METADATA_RANGE_CODE: u64 = 8;
+    pub const REQUEST_METADATA_CODE: u64 = 9;
+    pub const HEARTBEAT_CODE: u64 = 10;
+    pub const PING_CODE: u64 = 11;
+    pub const PONG_CODE: u64 = 12;
+    pub const INDIRECT_PROBE_REQUEST_CODE: u64 = 13;
+    pub const INDIRECT_PROBE_RESULT_CODE: u64 = 14;
+    pub const RECEIVER_RECORD_VERSION_CODE: u64 = 15;
     /// [`super::super::notice`]
-    pub const HIGHEST_COUNTER_NOTICE: u64 = 16;
-    pub const RESERVATION_REQUEST: u64 = 17;
-    pub const RESERVATION_ANSWER: u64 = 18;
-    pub const BACKFILL_REQUEST: u64 = 19;
-    pub const BACKFILL_REPLY: u64 = 20;
-    pub const DETAILED_CLAIMS: u64 = 21;
-    pub const DETAILED_ANSWERS: u64 = 22;
-    pub const JOB_LIST_REQUEST: u64 = 23;
-    pub const JOB_LIST_CHUNK: u64 = 24;
+    pub const HIGHEST_COUNTER_NOTICE_CODE: u64 = 16;
+    pub const RESERVATION_REQUEST_CODE: u64 = 17;
+    pub const RESERVATION_ANSWER_CODE: u64 = 18;
+    pub const BACKFILL_REQUEST_CODE: u64 = 19;
+    pub const BACKFILL_REPLY_CODE: u64 = 20;
+    pub const DETAILED_CLAIMS_CODE: u64 = 21;
+    pub const DETAILED_ANSWERS_CODE: u64 = 22;
+    pub const JOB_LIST_REQUEST_CODE: u64 = 23;
+    pub const JOB_LIST_CHUNK_CODE: u64 = 24;
     /// The highest code that this version knows.
-    pub const LAST: u64 = JOB_LIST_CHUNK;
+    pub const HIGHEST_KNOWN_CODE: u64 = JOB_LIST_CHUNK_CODE;
 }
 
 /// Encodes `message` as one or more plaintexts of at most `max` bytes each. Long lists are split, in order, over
@@ -71,92 +71,92 @@ mod kind {
 /// together if they fit.
 ///
 /// Records that every receiver would reject are omitted: those above their size limit or with a non-canonical body. So
-/// is a single record longer than `max`, which cannot happen if `max` is at least [`super::limits::PLAINTEXT_MIN`].
+/// is a single record longer than `max`, which cannot happen if `max` is at least [`super::limits::PLAINTEXT_LEN_MIN`].
 #[must_use]
 pub fn encode(message: &Message, max: usize) -> Vec<Vec<u8>> {
     match message {
         Message::Handover { bits, urgency, records } => {
-            let head = start_message(3, kind::RECORDS_TO_RELAY, |out| {
+            let head = start_message(3, kind::RECORDS_TO_RELAY_CODE, |out| {
                 out.uint(*bits);
                 out.uint(urgency_code(*urgency));
             });
             encode_list(head, max, records, RECORD_LIST_FORMAT)
         }
         Message::Bundle { records } => {
-            encode_list(start_message(1, kind::RECORD_BATCH, |_| {}), max, records, RECORD_LIST_FORMAT)
+            encode_list(start_message(1, kind::RECORD_BATCH_CODE, |_| {}), max, records, RECORD_LIST_FORMAT)
         }
         Message::Found { records } => {
-            encode_list(start_message(1, kind::REQUESTED_RECORDS, |_| {}), max, records, RECORD_LIST_FORMAT)
+            encode_list(start_message(1, kind::REQUESTED_RECORDS_CODE, |_| {}), max, records, RECORD_LIST_FORMAT)
         }
         Message::Look { known } => {
-            encode_list(start_message(1, kind::REQUEST_REPORTS, |_| {}), max, known, VERSION_LIST_FORMAT)
+            encode_list(start_message(1, kind::REQUEST_REPORTS_CODE, |_| {}), max, known, VERSION_LIST_FORMAT)
         }
         Message::WantCards { ids } => {
-            encode_list(start_message(1, kind::REQUEST_METADATA, |_| {}), max, ids, ID_LIST_FORMAT)
+            encode_list(start_message(1, kind::REQUEST_METADATA_CODE, |_| {}), max, ids, ID_LIST_FORMAT)
         }
         Message::AskCards { from, to, known } => encode_range_requests(*from, *to, known, max),
-        Message::CardHash { hash, confirm } => encode_as_single_datagram(2, kind::METADATA_HASH, |out| {
+        Message::CardHash { hash, confirm } => encode_as_single_datagram(2, kind::METADATA_HASH_CODE, |out| {
             out.uint(*hash);
             out.bool(*confirm);
         }),
-        Message::Agree => encode_as_single_datagram(0, kind::DIGESTS_MATCH, |_| {}),
-        Message::Busy => encode_as_single_datagram(0, kind::BUSY, |_| {}),
-        Message::Buckets { hashes } => encode_as_single_datagram(1, kind::BUCKET_HASHES, |out| {
+        Message::Agree => encode_as_single_datagram(0, kind::DIGESTS_MATCH_CODE, |_| {}),
+        Message::Busy => encode_as_single_datagram(0, kind::BUSY_CODE, |_| {}),
+        Message::Buckets { hashes } => encode_as_single_datagram(1, kind::BUCKET_HASHES_CODE, |out| {
             let bytes: Vec<u8> = hashes.iter().flat_map(|hash| hash.to_be_bytes()).collect();
             out.bytes(&bytes);
         }),
-        Message::Heartbeat => encode_as_single_datagram(0, kind::HEARTBEAT, |_| {}),
-        Message::Ping { token } => encode_as_single_datagram(1, kind::PING, |out| out.uint(*token)),
-        Message::Pong { token } => encode_as_single_datagram(1, kind::PONG, |out| out.uint(*token)),
-        Message::Inquire(inquiry) => encode_as_single_datagram(3, kind::INDIRECT_PROBE_REQUEST, |out| {
+        Message::Heartbeat => encode_as_single_datagram(0, kind::HEARTBEAT_CODE, |_| {}),
+        Message::Ping { token } => encode_as_single_datagram(1, kind::PING_CODE, |out| out.uint(*token)),
+        Message::Pong { token } => encode_as_single_datagram(1, kind::PONG_CODE, |out| out.uint(*token)),
+        Message::Inquire(inquiry) => encode_as_single_datagram(3, kind::INDIRECT_PROBE_REQUEST_CODE, |out| {
             out.uint(inquiry.token);
             out.id(inquiry.suspect);
             out.uint(inquiry.silence.as_hundredths());
         }),
         Message::Answer { token, verdict: probe_result } => {
-            encode_as_single_datagram(2, kind::INDIRECT_PROBE_RESULT, |out| {
+            encode_as_single_datagram(2, kind::INDIRECT_PROBE_RESULT_CODE, |out| {
                 out.uint(*token);
                 out.uint(probe_result_code(*probe_result));
             })
         }
         Message::YourVersion { version } => {
-            encode_as_single_datagram(2, kind::RECEIVER_RECORD_VERSION, |out| out.version(*version))
+            encode_as_single_datagram(2, kind::RECEIVER_RECORD_VERSION_CODE, |out| out.version(*version))
         }
         Message::Claim(request) => {
-            encode_as_single_datagram(4, kind::RESERVATION_REQUEST, |out| claim::write(out, request))
+            encode_as_single_datagram(4, kind::RESERVATION_REQUEST_CODE, |out| claim::write(out, request))
         }
-        Message::Claimed { request, answer } => encode_as_single_datagram(3, kind::RESERVATION_ANSWER, |out| {
+        Message::Claimed { request, answer } => encode_as_single_datagram(3, kind::RESERVATION_ANSWER_CODE, |out| {
             out.uint(*request);
             claim::write_answer(out, Some(*answer));
         }),
         Message::DetailedClaims(claims) => {
-            encode_list(start_message(1, kind::DETAILED_CLAIMS, |_| {}), max, claims, claim::CLAIM_LIST_FORMAT)
+            encode_list(start_message(1, kind::DETAILED_CLAIMS_CODE, |_| {}), max, claims, claim::CLAIM_LIST_FORMAT)
         }
         Message::DetailedAnswers(answers) => {
-            encode_list(start_message(1, kind::DETAILED_ANSWERS, |_| {}), max, answers, claim::ANSWER_LIST_FORMAT)
+            encode_list(start_message(1, kind::DETAILED_ANSWERS_CODE, |_| {}), max, answers, claim::ANSWER_LIST_FORMAT)
         }
         Message::JobList(JobListMessage::Request(request)) => {
-            encode_as_single_datagram(job_list::REQUEST_FIELD_COUNT, kind::JOB_LIST_REQUEST, |out| {
+            encode_as_single_datagram(job_list::REQUEST_FIELD_COUNT, kind::JOB_LIST_REQUEST_CODE, |out| {
                 job_list::write_request(out, request)
             })
         }
         Message::JobList(JobListMessage::Reply(chunk)) => {
-            encode_as_single_datagram(job_list::CHUNK_FIELD_COUNT, kind::JOB_LIST_CHUNK, |out| {
+            encode_as_single_datagram(job_list::CHUNK_FIELD_COUNT, kind::JOB_LIST_CHUNK_CODE, |out| {
                 job_list::write_chunk(out, chunk)
             })
         }
         Message::Past(BackfillMessage::Asked(bytes)) => {
-            encode_as_single_datagram(1, kind::BACKFILL_REQUEST, |out| out.bytes(bytes))
+            encode_as_single_datagram(1, kind::BACKFILL_REQUEST_CODE, |out| out.bytes(bytes))
         }
         Message::Past(BackfillMessage::Told(bytes)) => {
-            encode_as_single_datagram(1, kind::BACKFILL_REPLY, |out| out.bytes(bytes))
+            encode_as_single_datagram(1, kind::BACKFILL_REPLY_CODE, |out| out.bytes(bytes))
         }
     }
 }
 
 /// Decodes one plaintext. All of `bytes` is consumed, and encoding the result gives the same bytes.
 pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
-    if bytes.len() > PLAINTEXT_MAX {
+    if bytes.len() > PLAINTEXT_LEN_MAX {
         return Err(DecodeError::OutOfRange);
     }
     let mut reader = Reader::new(bytes);
@@ -164,51 +164,51 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
     let kind: u64 = reader.uint()?;
     let reader = &mut reader;
     let message = match (kind, fields) {
-        (kind::RECORDS_TO_RELAY, 3) => Message::Handover {
+        (kind::RECORDS_TO_RELAY_CODE, 3) => Message::Handover {
             bits: read_group_prefix_bits(reader)?,
             urgency: read_urgency(reader)?,
             records: read_records(reader)?,
         },
-        (kind::RECORD_BATCH, 1) => Message::Bundle { records: read_records(reader)? },
-        (kind::REQUESTED_RECORDS, 1) => Message::Found { records: read_records(reader)? },
-        (kind::REQUEST_REPORTS, 1) => Message::Look { known: read_known_version_set(reader)? },
-        (kind::METADATA_HASH, 2) => Message::CardHash { hash: reader.uint()?, confirm: reader.bool()? },
-        (kind::DIGESTS_MATCH, 0) => Message::Agree,
-        (kind::BUSY, 0) => Message::Busy,
-        (kind::BUCKET_HASHES, 1) => Message::Buckets { hashes: read_bucket_hashes(reader)? },
-        (kind::REQUEST_METADATA_RANGE, 3) => read_range_request(reader)?,
-        (kind::REQUEST_METADATA, 1) => Message::WantCards { ids: read_ids(reader)? },
-        (kind::HEARTBEAT, 0) => Message::Heartbeat,
-        (kind::PING, 1) => Message::Ping { token: reader.uint()? },
-        (kind::PONG, 1) => Message::Pong { token: reader.uint()? },
-        (kind::INDIRECT_PROBE_REQUEST, 3) => {
+        (kind::RECORD_BATCH_CODE, 1) => Message::Bundle { records: read_records(reader)? },
+        (kind::REQUESTED_RECORDS_CODE, 1) => Message::Found { records: read_records(reader)? },
+        (kind::REQUEST_REPORTS_CODE, 1) => Message::Look { known: read_known_version_set(reader)? },
+        (kind::METADATA_HASH_CODE, 2) => Message::CardHash { hash: reader.uint()?, confirm: reader.bool()? },
+        (kind::DIGESTS_MATCH_CODE, 0) => Message::Agree,
+        (kind::BUSY_CODE, 0) => Message::Busy,
+        (kind::BUCKET_HASHES_CODE, 1) => Message::Buckets { hashes: read_bucket_hashes(reader)? },
+        (kind::REQUEST_METADATA_RANGE_CODE, 3) => read_range_request(reader)?,
+        (kind::REQUEST_METADATA_CODE, 1) => Message::WantCards { ids: read_ids(reader)? },
+        (kind::HEARTBEAT_CODE, 0) => Message::Heartbeat,
+        (kind::PING_CODE, 1) => Message::Ping { token: reader.uint()? },
+        (kind::PONG_CODE, 1) => Message::Pong { token: reader.uint()? },
+        (kind::INDIRECT_PROBE_REQUEST_CODE, 3) => {
             let (token, suspect) = (reader.uint()?, reader.id()?);
             Message::Inquire(Inquiry { token, suspect, silence: Age::from_hundredths(reader.uint()?) })
         }
-        (kind::INDIRECT_PROBE_RESULT, 2) => {
+        (kind::INDIRECT_PROBE_RESULT_CODE, 2) => {
             Message::Answer { token: reader.uint()?, verdict: read_probe_result(reader)? }
         }
-        (kind::RECEIVER_RECORD_VERSION, 2) => Message::YourVersion { version: reader.version()? },
-        (kind::RESERVATION_REQUEST, 4) => Message::Claim(claim::read(reader)?),
-        (kind::RESERVATION_ANSWER, 3) => {
+        (kind::RECEIVER_RECORD_VERSION_CODE, 2) => Message::YourVersion { version: reader.version()? },
+        (kind::RESERVATION_REQUEST_CODE, 4) => Message::Claim(claim::read(reader)?),
+        (kind::RESERVATION_ANSWER_CODE, 3) => {
             let request = reader.uint()?;
             Message::Claimed { request, answer: claim::read_answer(reader)?.ok_or(CborError::OutOfRange)? }
         }
-        (kind::DETAILED_CLAIMS, 1) => {
-            Message::DetailedClaims(reader.bounded_list(PLAINTEXT_MAX, claim::read_detailed)?)
+        (kind::DETAILED_CLAIMS_CODE, 1) => {
+            Message::DetailedClaims(reader.bounded_list(PLAINTEXT_LEN_MAX, claim::read_detailed_claim)?)
         }
-        (kind::DETAILED_ANSWERS, 1) => {
-            Message::DetailedAnswers(reader.bounded_list(PLAINTEXT_MAX, claim::read_detailed_answer)?)
+        (kind::DETAILED_ANSWERS_CODE, 1) => {
+            Message::DetailedAnswers(reader.bounded_list(PLAINTEXT_LEN_MAX, claim::read_detailed_answer)?)
         }
-        (kind::JOB_LIST_REQUEST, job_list::REQUEST_FIELD_COUNT) => {
+        (kind::JOB_LIST_REQUEST_CODE, job_list::REQUEST_FIELD_COUNT) => {
             Message::JobList(JobListMessage::Request(job_list::read_request(reader)?))
         }
-        (kind::JOB_LIST_CHUNK, job_list::CHUNK_FIELD_COUNT) => {
+        (kind::JOB_LIST_CHUNK_CODE, job_list::CHUNK_FIELD_COUNT) => {
             Message::JobList(JobListMessage::Reply(job_list::read_chunk(reader)?))
         }
-        (kind::BACKFILL_REQUEST, 1) => Message::Past(BackfillMessage::Asked(reader.bytes()?.into())),
-        (kind::BACKFILL_REPLY, 1) => Message::Past(BackfillMessage::Told(reader.bytes()?.into())),
-        (kind, _) if kind == kind::HIGHEST_COUNTER_NOTICE || kind > kind::LAST => {
+        (kind::BACKFILL_REQUEST_CODE, 1) => Message::Past(BackfillMessage::Asked(reader.bytes()?.into())),
+        (kind::BACKFILL_REPLY_CODE, 1) => Message::Past(BackfillMessage::Told(reader.bytes()?.into())),
+        (kind, _) if kind == kind::HIGHEST_COUNTER_NOTICE_CODE || kind > kind::HIGHEST_KNOWN_CODE => {
             return Err(DecodeError::UnknownKind);
         }
         _ => return Err(DecodeError::Malformed),
@@ -216,18 +216,18 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
     if !reader.is_empty() {
         return Err(DecodeError::Malformed);
     }
-    if is_heartbeat_or_reports(&message) {
+    if has_unique_encoding(&message) {
         return Ok(message);
     }
     // This catches any other value that has two encodings.
-    match encode(&message, PLAINTEXT_MAX).as_slice() {
+    match encode(&message, PLAINTEXT_LEN_MAX).as_slice() {
         [reencoded] if reencoded == bytes => Ok(message),
         _ => Err(DecodeError::Malformed),
     }
 }
 
 /// Whether `message` is a heartbeat or consists of reports, as nearly all do. Their readers accept only one encoding.
-fn is_heartbeat_or_reports(message: &Message) -> bool {
+fn has_unique_encoding(message: &Message) -> bool {
     if let Message::Handover { records, .. } | Message::Bundle { records } = message {
         return records.iter().all(|record| matches!(record.value, Record::Report(_)));
     }
@@ -250,13 +250,13 @@ fn encode_as_single_datagram(fields: usize, kind: u64, write: impl FnOnce(&mut W
 /// Writes `head` and a list of `items`, split over as many messages as necessary.
 fn encode_list<T>(head: Writer, max: usize, items: &[T], list_format: ListFormat<T>) -> Vec<Vec<u8>> {
     let parts = split(items, max.saturating_sub(head.len()), list_format);
-    parts.into_iter().map(|part| [head.as_bytes(), &part.array].concat()).collect()
+    parts.into_iter().map(|part| [head.as_bytes(), &part.encoded_array].concat()).collect()
 }
 
 /// One request per ring range that fits. Each is self-contained, and the next starts at the following id.
 fn encode_range_requests(from: NodeId, to: NodeId, known: &[KnownVersion], max: usize) -> Vec<Vec<u8>> {
     let head = |from: NodeId, to: NodeId| {
-        start_message(3, kind::REQUEST_METADATA_RANGE, |out| {
+        start_message(3, kind::REQUEST_METADATA_RANGE_CODE, |out| {
             out.id(from);
             out.id(to);
         })
@@ -266,7 +266,7 @@ fn encode_range_requests(from: NodeId, to: NodeId, known: &[KnownVersion], max: 
     let mut requests = Vec::with_capacity(parts.len());
     for part in parts {
         let end = if part.end == known.len() { to } else { known[part.end - 1].id };
-        requests.push([head(start, end).as_bytes(), &part.array].concat());
+        requests.push([head(start, end).as_bytes(), &part.encoded_array].concat());
         start = next_id(end);
     }
     requests
@@ -304,24 +304,24 @@ fn read_known_version(reader: &mut Reader<'_>) -> Result<KnownVersion, CborError
 // No list needs a limit of its own: each element is at least a byte, and PLAINTEXT_MAX bounds those.
 
 fn read_records(reader: &mut Reader<'_>) -> Result<Vec<Aged<Record>>, CborError> {
-    reader.bounded_list(PLAINTEXT_MAX, record::read)
+    reader.bounded_list(PLAINTEXT_LEN_MAX, record::read)
 }
 
 fn read_known_version_set(reader: &mut Reader<'_>) -> Result<Vec<KnownVersion>, CborError> {
-    let known = reader.bounded_list(PLAINTEXT_MAX, read_known_version)?;
+    let known = reader.bounded_list(PLAINTEXT_LEN_MAX, read_known_version)?;
     check_unique(known.iter().map(|known| known.id))?;
     Ok(known)
 }
 
 fn read_ids(reader: &mut Reader<'_>) -> Result<Vec<NodeId>, CborError> {
-    let ids = reader.bounded_list(PLAINTEXT_MAX, Reader::id)?;
+    let ids = reader.bounded_list(PLAINTEXT_LEN_MAX, Reader::id)?;
     check_unique(ids.iter().copied())?;
     Ok(ids)
 }
 
 fn read_range_request(reader: &mut Reader<'_>) -> Result<Message, CborError> {
     let (from, to) = (reader.id()?, reader.id()?);
-    let known = reader.bounded_list(PLAINTEXT_MAX, read_known_version)?;
+    let known = reader.bounded_list(PLAINTEXT_LEN_MAX, read_known_version)?;
     let is_ascending = known.windows(2).all(|pair| pair[0].id < pair[1].id);
     let are_ids_in_range = known.iter().all(|known| (from..=to).contains(&known.id));
     if from <= to && is_ascending && are_ids_in_range {
@@ -378,7 +378,8 @@ fn read_probe_result(reader: &mut Reader<'_>) -> Result<Verdict, CborError> {
 #[cfg(test)]
 mod tests {
     use super::super::limits::{
-        ANNOUNCEMENT_MAX, DATAGRAM_MIN, ENCRYPTION_OVERHEAD, METADATA_MAX, PLAINTEXT_MIN, REPORT_MAX,
+        ANNOUNCEMENT_LEN_MAX, DATAGRAM_LEN_MIN, ENCRYPTION_OVERHEAD, METADATA_LEN_MAX, PLAINTEXT_LEN_MIN,
+        REPORT_LEN_MAX,
     };
     use super::super::samples::{self, id, known_versions_for_ids, record_batch_message};
     use super::*;
@@ -394,21 +395,21 @@ mod tests {
             Message::Look { known: Vec::new() },
             Message::WantCards { ids: Vec::new() },
         ] {
-            let plaintexts = encode(&message, PLAINTEXT_MIN);
+            let plaintexts = encode(&message, PLAINTEXT_LEN_MIN);
             assert_eq!((plaintexts.len(), decode(&plaintexts[0])), (1, Ok(message)));
         }
         // This holds even if all its records are omitted.
         let invalid = Report { quick: Body([0xff].into()), ..samples::report() };
-        let plaintexts = encode(&record_batch_message(vec![Record::Report(invalid)]), PLAINTEXT_MIN);
+        let plaintexts = encode(&record_batch_message(vec![Record::Report(invalid)]), PLAINTEXT_LEN_MIN);
         assert_eq!((plaintexts.len(), decode(&plaintexts[0])), (1, Ok(record_batch_message(Vec::new()))));
     }
 
     #[test]
     fn long_id_list_splits_into_fewest_datagrams() {
         let ids: Vec<NodeId> = (0..400).map(id).collect();
-        let plaintexts = encode(&Message::WantCards { ids }, PLAINTEXT_MIN);
+        let plaintexts = encode(&Message::WantCards { ids }, PLAINTEXT_LEN_MIN);
         // [9, list] takes 2 bytes, the list's own head 2, and each id 7.
-        let ids_per_plaintext = (PLAINTEXT_MIN - 4) / 7;
+        let ids_per_plaintext = (PLAINTEXT_LEN_MIN - 4) / 7;
         let counts: Vec<usize> = plaintexts.iter().map(|plaintext| (plaintext.len() - 4) / 7).collect();
         assert_eq!(counts, [ids_per_plaintext, ids_per_plaintext, 400 - 2 * ids_per_plaintext]);
     }
@@ -421,7 +422,7 @@ mod tests {
             [Record::Card(Box::new(metadata)), Record::Report(Report { id: endpoint.id(), ..samples::report() })]
         };
         let message = record_batch_message((1..=40).flat_map(host_records).collect());
-        let plaintexts = encode(&message, PLAINTEXT_MIN);
+        let plaintexts = encode(&message, PLAINTEXT_LEN_MIN);
         for plaintext in &plaintexts {
             let Ok(Message::Bundle { records }) = decode(plaintext) else { panic!("expected a bundle") };
             assert!(records.chunks(2).all(|pair| pair.len() == 2 && pair[0].value.id() == pair[1].value.id()));
@@ -431,21 +432,21 @@ mod tests {
     }
 
     #[test]
-    fn records_of_one_host_split_when_too_large() {
+    fn oversized_record_batch_splits_into_several_datagrams() {
         let unknown = |kind| UnknownRecord { kind, id: id(1), version: Version::MAX, body: Body(vec![0; 500].into()) };
         let message = record_batch_message((4..7).map(|kind| Record::Unknown(unknown(kind))).collect());
-        let plaintexts = encode(&message, PLAINTEXT_MIN);
+        let plaintexts = encode(&message, PLAINTEXT_LEN_MIN);
         assert_eq!(plaintexts.len(), 3);
     }
 
     #[test]
     fn unsplittable_messages_fit_smallest_datagram() {
         // Id and version take 7 + 9 + 5 bytes of it.
-        let body = Body(vec![0; METADATA_MAX - 21].into());
+        let body = Body(vec![0; METADATA_LEN_MAX - 21].into());
         let largest = Record::Unknown(UnknownRecord { kind: u32::MAX, id: id(1), version: Version::MAX, body });
         let records = vec![Aged { age: Age::from_hundredths(u32::MAX), value: largest }];
         let message = Message::Handover { bits: 48, urgency: Urgency::Urgent, records };
-        let plaintexts = encode(&message, PLAINTEXT_MIN);
+        let plaintexts = encode(&message, PLAINTEXT_LEN_MIN);
         assert_eq!((plaintexts.len(), decode(&plaintexts[0])), (1, Ok(message)));
 
         let unsplittable = [
@@ -459,8 +460,8 @@ mod tests {
             },
         ];
         for message in unsplittable {
-            let plaintexts = encode(&message, PLAINTEXT_MIN);
-            assert!(plaintexts.len() == 1 && plaintexts[0].len() <= PLAINTEXT_MIN, "{message:?}");
+            let plaintexts = encode(&message, PLAINTEXT_LEN_MIN);
+            assert!(plaintexts.len() == 1 && plaintexts[0].len() <= PLAINTEXT_LEN_MIN, "{message:?}");
         }
     }
 
@@ -486,7 +487,7 @@ mod tests {
             };
             let content_len = |record: &Record| {
                 let aged = Aged { age: Age::default(), value: record.clone() };
-                let plaintext = encode(&Message::Bundle { records: vec![aged] }, PLAINTEXT_MAX).remove(0);
+                let plaintext = encode(&Message::Bundle { records: vec![aged] }, PLAINTEXT_LEN_MAX).remove(0);
                 let mut reader = Reader::new(&plaintext);
                 (reader.array_header(), reader.uint::<u8>(), reader.array_header()).0.unwrap();
                 if !reader.is_bytes() {
@@ -515,19 +516,22 @@ mod tests {
             version: Version { incarnation: 0, sequence: u32::MAX },
             ..samples::report()
         });
-        let records = vec![padded_record(metadata, METADATA_MAX), padded_record(report, REPORT_MAX)];
+        let records = vec![padded_record(metadata, METADATA_LEN_MAX), padded_record(report, REPORT_LEN_MAX)];
         let message = Message::Handover { bits: 48, urgency: Urgency::Urgent, records };
-        let plaintexts = encode(&message, PLAINTEXT_MIN);
+        let plaintexts = encode(&message, PLAINTEXT_LEN_MIN);
         assert_eq!((plaintexts.len(), decode(&plaintexts[0])), (1, Ok(message)));
         let encrypted_len = plaintexts[0].len() + ENCRYPTION_OVERHEAD;
-        assert!(encrypted_len <= ANNOUNCEMENT_MAX && ANNOUNCEMENT_MAX < DATAGRAM_MIN, "{encrypted_len} bytes");
+        assert!(
+            encrypted_len <= ANNOUNCEMENT_LEN_MAX && ANNOUNCEMENT_LEN_MAX < DATAGRAM_LEN_MIN,
+            "{encrypted_len} bytes"
+        );
     }
 
     #[test]
     fn long_id_range_splits_into_adjacent_ranges() {
         let (from, to) = (id(10), NodeId::from_bytes([0xff; 6]));
         let all_known = known_versions_for_ids((0..100).map(|number| 2 * number + 10));
-        let requests = encode(&Message::AskCards { from, to, known: all_known.clone() }, PLAINTEXT_MIN);
+        let requests = encode(&Message::AskCards { from, to, known: all_known.clone() }, PLAINTEXT_LEN_MIN);
         let mut next = from;
         let mut requested = Vec::new();
         for request in &requests {

@@ -15,7 +15,7 @@ pub(super) const STATUS_FIELD_COUNT: usize = 21;
 pub(super) const DIAGNOSTICS_FIELD_COUNT: usize = 12;
 const HOST_STATE_FIELD_COUNT: usize = 5;
 const REJECT_ROW_FIELD_COUNT: usize = 3;
-const FILE_ROW_FIELD_COUNT: usize = 2;
+const FILE_IN_USE_FIELD_COUNT: usize = 2;
 const INTERVAL_ROW_FIELD_COUNT: usize = 3;
 const PEER_ROW_FIELD_COUNT: usize = 3;
 const SEED_ROW_FIELD_COUNT: usize = 2;
@@ -24,7 +24,7 @@ const SEED_ROW_FIELD_COUNT: usize = 2;
 const NETWORK_NAME_LEN_MAX: usize = 64;
 const REJECT_REASONS_MAX: usize = 64;
 const REJECT_REASON_LEN_MAX: usize = 64;
-const PATH_MAX: usize = 4_096;
+const PATH_BYTES_MAX: usize = 4_096;
 const SEED_ENTRY_LEN_MAX: usize = 260;
 const DIAGNOSTIC_FINDINGS_MAX: usize = 1_000;
 
@@ -34,12 +34,12 @@ pub(super) fn read_status(reader: &mut Reader<'_>) -> Result<DaemonStatus, CborE
         software: reader.software_version()?,
         pid: reader.uint()?,
         up_seconds: reader.uint()?,
-        network: reader.plain_text(NETWORK_NAME_LEN_MAX)?.to_owned(),
+        network: reader.printable_ascii_text(NETWORK_NAME_LEN_MAX)?.to_owned(),
         keyed: reader.bool()?,
         interval_hundredths: reader.uint()?,
         port: reader.port()?,
         address: reader.unvalidated_address()?,
-        hosts: reader.extensible_array(HOST_STATE_FIELD_COUNT, read_state_counts)?,
+        hosts: reader.read_extensible_array(HOST_STATE_FIELD_COUNT, read_state_counts)?,
         last_heard_hundredths: reader.optional_uint()?,
         isolated: reader.bool()?,
         twin: reader.bool()?,
@@ -51,7 +51,7 @@ pub(super) fn read_status(reader: &mut Reader<'_>) -> Result<DaemonStatus, CborE
         kernel_drops: reader.uint()?,
         send_errors: reader.uint()?,
         rejects: reader.bounded_list(REJECT_REASONS_MAX, |reader| {
-            reader.extensible_array(REJECT_ROW_FIELD_COUNT, read_reject_count)
+            reader.read_extensible_array(REJECT_ROW_FIELD_COUNT, read_reject_count)
         })?,
         // That release does not track these conditions.
         core_moved_hundredths: 0,
@@ -74,7 +74,7 @@ fn read_state_counts(reader: &mut Reader<'_>) -> Result<StateCounts, CborError> 
 
 fn read_reject_count(reader: &mut Reader<'_>) -> Result<RejectCount, CborError> {
     Ok(RejectCount {
-        reason: reader.plain_text(REJECT_REASON_LEN_MAX)?.to_owned(),
+        reason: reader.printable_ascii_text(REJECT_REASON_LEN_MAX)?.to_owned(),
         count: reader.uint()?,
         last_sender: if reader.null() { None } else { Some(reader.unvalidated_address()?) },
     })
@@ -82,7 +82,7 @@ fn read_reject_count(reader: &mut Reader<'_>) -> Result<RejectCount, CborError> 
 
 pub(super) fn read_diagnostics(reader: &mut Reader<'_>) -> Result<Checkup, CborError> {
     let read_file = |reader: &mut Reader<'_>| {
-        reader.extensible_array(FILE_ROW_FIELD_COUNT, |reader| {
+        reader.read_extensible_array(FILE_IN_USE_FIELD_COUNT, |reader| {
             Ok(FileInUse { path: read_path(reader)?, named: reader.bool()? })
         })
     };
@@ -95,28 +95,30 @@ pub(super) fn read_diagnostics(reader: &mut Reader<'_>) -> Result<Checkup, CborE
         proc_root: read_path(reader)?,
         bound: if reader.null() { None } else { Some(reader.unvalidated_address()?) },
         intervals: reader.bounded_list(DIAGNOSTIC_FINDINGS_MAX, |reader| {
-            reader.extensible_array(INTERVAL_ROW_FIELD_COUNT, read_interval)
+            reader.read_extensible_array(INTERVAL_ROW_FIELD_COUNT, read_interval)
         })?,
         examined_hundredths: reader.uint()?,
         is_over: reader.bool()?,
-        peers: reader
-            .bounded_list(DIAGNOSTIC_FINDINGS_MAX, |reader| reader.extensible_array(PEER_ROW_FIELD_COUNT, read_peer))?,
-        seeds: reader
-            .bounded_list(DIAGNOSTIC_FINDINGS_MAX, |reader| reader.extensible_array(SEED_ROW_FIELD_COUNT, read_seed))?,
+        peers: reader.bounded_list(DIAGNOSTIC_FINDINGS_MAX, |reader| {
+            reader.read_extensible_array(PEER_ROW_FIELD_COUNT, read_peer_finding)
+        })?,
+        seeds: reader.bounded_list(DIAGNOSTIC_FINDINGS_MAX, |reader| {
+            reader.read_extensible_array(SEED_ROW_FIELD_COUNT, read_seed_finding)
+        })?,
         given: ConfiguredProperties::default(),
     })
 }
 
 fn read_path(reader: &mut Reader<'_>) -> Result<Box<[u8]>, CborError> {
     let path = reader.bytes()?;
-    if path.len() <= PATH_MAX { Ok(path.into()) } else { Err(CborError::OutOfRange) }
+    if path.len() <= PATH_BYTES_MAX { Ok(path.into()) } else { Err(CborError::OutOfRange) }
 }
 
 fn read_interval(reader: &mut Reader<'_>) -> Result<IntervalInUse, CborError> {
     Ok(IntervalInUse { hundredths: reader.uint()?, hosts: reader.uint()?, example: reader.name()? })
 }
 
-fn read_peer(reader: &mut Reader<'_>) -> Result<PeerFinding, CborError> {
+fn read_peer_finding(reader: &mut Reader<'_>) -> Result<PeerFinding, CborError> {
     Ok(PeerFinding {
         name: reader.name()?,
         address: reader.unvalidated_address()?,
@@ -124,8 +126,8 @@ fn read_peer(reader: &mut Reader<'_>) -> Result<PeerFinding, CborError> {
     })
 }
 
-fn read_seed(reader: &mut Reader<'_>) -> Result<SeedFinding, CborError> {
-    let entry = reader.plain_text(SEED_ENTRY_LEN_MAX)?.to_owned();
+fn read_seed_finding(reader: &mut Reader<'_>) -> Result<SeedFinding, CborError> {
+    let entry = reader.printable_ascii_text(SEED_ENTRY_LEN_MAX)?.to_owned();
     Ok(SeedFinding { machine: entry, state: read_variant(reader, &SEED_STATES)? })
 }
 

@@ -17,12 +17,12 @@ pub(super) fn write(out: &mut Writer, hold: &HoldReservationRequest) {
 }
 
 pub(super) fn read(reader: &mut Reader<'_>) -> Result<HoldReservationRequest, CborError> {
-    let hold = read_allowing_job_slot(reader)?;
+    let hold = read_job_hold_request(reader)?;
     if hold.active_gpu_mask < Claim::JOB_SLOT { Ok(hold) } else { Err(CborError::OutOfRange) }
 }
 
 /// Also accepts the job slot, on which a job without GPUs runs.
-pub(super) fn read_allowing_job_slot(reader: &mut Reader<'_>) -> Result<HoldReservationRequest, CborError> {
+pub(super) fn read_job_hold_request(reader: &mut Reader<'_>) -> Result<HoldReservationRequest, CborError> {
     let hold = HoldReservationRequest {
         host: reader.id()?,
         request: reader.uint()?,
@@ -49,14 +49,14 @@ pub(super) fn write_answer(out: &mut Writer, answer: HoldReservationAnswer) {
 }
 
 pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<HoldReservationAnswer, CborError> {
-    match read_answer_allowing_no_gpus(reader)? {
+    match read_job_hold_answer(reader)? {
         HoldReservationAnswer::Held { devices: 0, .. } => Err(CborError::OutOfRange),
         answer => Ok(answer),
     }
 }
 
 /// Also accepts a reservation without GPUs.
-pub(super) fn read_answer_allowing_no_gpus(reader: &mut Reader<'_>) -> Result<HoldReservationAnswer, CborError> {
+pub(super) fn read_job_hold_answer(reader: &mut Reader<'_>) -> Result<HoldReservationAnswer, CborError> {
     match [reader.uint::<u32>()?, reader.uint()?, reader.uint()?] {
         [0, devices @ 0..Claim::JOB_SLOT, idle_seconds] => Ok(HoldReservationAnswer::Held { devices, idle_seconds }),
         [1, 0, 0] => Ok(HoldReservationAnswer::NotReady),
@@ -79,7 +79,7 @@ pub(super) fn write_processes(out: &mut Writer, processes: &[GpuProcess]) {
 pub(super) fn read_processes(reader: &mut Reader<'_>) -> Result<Vec<GpuProcess>, CborError> {
     let read =
         |reader: &mut Reader<'_>| Ok(GpuProcess { pid: reader.uint()?, uid: reader.uint()?, gpu: reader.uint()? });
-    reader.bounded_list(GPU_PROCESSES_MAX, |reader| reader.extensible_array(3, read))
+    reader.bounded_list(GPU_PROCESSES_MAX, |reader| reader.read_extensible_array(3, read))
 }
 
 #[cfg(test)]

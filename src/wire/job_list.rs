@@ -84,9 +84,9 @@ pub fn encode_snapshot(snapshot: &HostJobs) -> Vec<u8> {
         out.uint(user.share_thousandths);
     }
     out.array_header(snapshot.groups.len());
-    for (traits, jobs) in &snapshot.groups {
+    for (attributes, jobs) in &snapshot.groups {
         out.array_header(11);
-        write_job_attributes(&mut out, traits);
+        write_job_attributes(&mut out, attributes);
         out.array_header(jobs.len());
         for job in jobs {
             out.array_header(3);
@@ -102,23 +102,24 @@ pub fn encode_snapshot(snapshot: &HostJobs) -> Vec<u8> {
 #[must_use]
 pub fn decode_snapshot(bytes: &[u8]) -> Option<HostJobs> {
     let mut reader = Reader::new(bytes);
-    let snapshot = reader.extensible_array(7, read_snapshot).ok()?;
-    let has_user =
-        |traits: &JobGroupAttributes| traits.user.is_none_or(|index| (index as usize) < snapshot.users.len());
-    (reader.is_empty() && snapshot.groups.iter().all(|(traits, _)| has_user(traits))).then_some(snapshot)
+    let snapshot = reader.read_extensible_array(7, read_snapshot).ok()?;
+    let has_valid_user_index =
+        |attributes: &JobGroupAttributes| attributes.user.is_none_or(|index| (index as usize) < snapshot.users.len());
+    (reader.is_empty() && snapshot.groups.iter().all(|(attributes, _)| has_valid_user_index(attributes)))
+        .then_some(snapshot)
 }
 
 fn read_snapshot(reader: &mut Reader<'_>) -> Result<HostJobs, CborError> {
     let read_group = |reader: &mut Reader<'_>| {
-        let traits = read_job_attributes(reader)?;
-        Ok((traits, reader.bounded_list(SNAPSHOT_JOBS_MAX, |reader| reader.extensible_array(3, read_job))?))
+        let attributes = read_job_attributes(reader)?;
+        Ok((attributes, reader.bounded_list(SNAPSHOT_JOBS_MAX, |reader| reader.read_extensible_array(3, read_job))?))
     };
     Ok(HostJobs {
         capacity: read_resources(reader)?,
         own_gpus: reader.uint()?,
         omitted_jobs: reader.uint()?,
-        users: reader.bounded_list(SNAPSHOT_JOBS_MAX, |reader| reader.extensible_array(4, read_user))?,
-        groups: reader.bounded_list(SNAPSHOT_JOBS_MAX, |reader| reader.extensible_array(11, read_group))?,
+        users: reader.bounded_list(SNAPSHOT_JOBS_MAX, |reader| reader.read_extensible_array(4, read_user))?,
+        groups: reader.bounded_list(SNAPSHOT_JOBS_MAX, |reader| reader.read_extensible_array(11, read_group))?,
     })
 }
 
@@ -132,15 +133,15 @@ fn read_user(reader: &mut Reader<'_>) -> Result<ListedUser, CborError> {
 }
 
 /// Ten fields.
-fn write_job_attributes(out: &mut Writer, traits: &JobGroupAttributes) {
-    out.optional_uint(traits.user);
-    out.bool(traits.is_running);
-    write_resources(out, traits.resources);
-    out.uint(traits.host_count);
-    out.optional_uint(traits.time_limit_seconds);
-    out.optional_uint(traits.reason.map(WaitReason::code));
-    out.optional_uint(traits.gpu_idle_seconds);
-    out.optional_uint(traits.pid);
+fn write_job_attributes(out: &mut Writer, attributes: &JobGroupAttributes) {
+    out.optional_uint(attributes.user);
+    out.bool(attributes.is_running);
+    write_resources(out, attributes.resources);
+    out.uint(attributes.host_count);
+    out.optional_uint(attributes.time_limit_seconds);
+    out.optional_uint(attributes.reason.map(WaitReason::code));
+    out.optional_uint(attributes.gpu_idle_seconds);
+    out.optional_uint(attributes.pid);
 }
 
 fn read_job_attributes(reader: &mut Reader<'_>) -> Result<JobGroupAttributes, CborError> {
@@ -178,7 +179,7 @@ fn read_resources(reader: &mut Reader<'_>) -> Result<Resources, CborError> {
 fn write_user_name(out: &mut Writer, name: Option<&str>) {
     match name {
         Some(name) if is_valid_user_name(name) => out.text(name),
-        Some(name) => out.plain_text(name, USER_NAME_BYTES_MAX),
+        Some(name) => out.printable_ascii_text(name, USER_NAME_BYTES_MAX),
         None => out.null(),
     }
 }
@@ -201,11 +202,11 @@ mod tests {
     use crate::model::Message;
     use crate::model::job_list::JobListMessage;
     use crate::wire::datagram::{decode, encode};
-    use crate::wire::limits::PLAINTEXT_MIN;
+    use crate::wire::limits::PLAINTEXT_LEN_MIN;
 
     fn encoded_len(message: JobListMessage) -> usize {
         let message = Message::JobList(message);
-        let plaintext = encode(&message, PLAINTEXT_MIN).concat();
+        let plaintext = encode(&message, PLAINTEXT_LEN_MIN).concat();
         assert_eq!(decode(&plaintext), Ok(message));
         plaintext.len()
     }
@@ -217,14 +218,17 @@ mod tests {
                 let request =
                     encoded_len(JobListMessage::Request(ChunkRequest { query, viewer: None, offset, length }));
                 let chunk = Chunk { query, serial: u32::MAX, total: u32::MAX, offset, bytes: vec![1; length.into()] };
-                assert!(encoded_len(JobListMessage::Reply(chunk)) <= request && request <= PLAINTEXT_MIN, "{length}");
+                assert!(
+                    encoded_len(JobListMessage::Reply(chunk)) <= request && request <= PLAINTEXT_LEN_MIN,
+                    "{length}"
+                );
             }
         }
     }
 
     fn snapshot(user: u32, name: &str, label: &str) -> HostJobs {
         let resources = Resources { gpus: 2, cpus: 300, memory_mib: 70_000 };
-        let traits = JobGroupAttributes {
+        let attributes = JobGroupAttributes {
             user: Some(user),
             resources,
             host_count: 2,
@@ -238,7 +242,7 @@ mod tests {
             own_gpus: 5,
             omitted_jobs: 1,
             users: vec![ListedUser { tag: 3, name: Some(name.to_owned()), is_viewer: true, share_thousandths: 250 }],
-            groups: vec![(traits, vec![job])],
+            groups: vec![(attributes, vec![job])],
         }
     }
 

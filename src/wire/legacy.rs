@@ -8,27 +8,28 @@ use std::net::IpAddr;
 use crate::model::{HostState, HostView};
 
 /// The number of words per host.
-const WORDS_PER_HOST: usize = 7;
+const U32_FIELDS_PER_HOST: usize = 7;
 
 /// The TTL of fresh data. Each interval of age subtracts one.
 const TTL_MAX: u64 = 10;
 
 /// The cores and KiB reported for a collector, chosen so that no client selects it.
-const COLLECTOR_CORES_AND_KIB: (u32, u32) = (0, 1);
+const COLLECTOR_PLACEHOLDER_RESOURCES: (u32, u32) = (0, 1);
 
 /// Encodes the eligible hosts and the collectors. A host is omitted if its data is too old, its load or core count is
 /// unknown, or it has no IPv4 address.
 #[must_use]
 pub fn encode(hosts: &[HostView], interval_hundredths: u32) -> Vec<u8> {
-    let rows: Vec<[u8; WORDS_PER_HOST * 4]> = hosts.iter().filter_map(|host| row(host, interval_hundredths)).collect();
+    let rows: Vec<[u8; U32_FIELDS_PER_HOST * 4]> =
+        hosts.iter().filter_map(|host| row(host, interval_hundredths)).collect();
     // At most 16,384 hosts.
-    let length = (rows.len() * WORDS_PER_HOST * 4) as u32;
+    let length = (rows.len() * U32_FIELDS_PER_HOST * 4) as u32;
     let mut bytes = length.to_ne_bytes().to_vec();
     bytes.extend(rows.as_flattened());
     bytes
 }
 
-fn row(host: &HostView, interval_hundredths: u32) -> Option<[u8; WORDS_PER_HOST * 4]> {
+fn row(host: &HostView, interval_hundredths: u32) -> Option<[u8; U32_FIELDS_PER_HOST * 4]> {
     if !matches!(host.state, HostState::Fresh | HostState::Late) || host.not_offered {
         return None;
     }
@@ -36,13 +37,13 @@ fn row(host: &HostView, interval_hundredths: u32) -> Option<[u8; WORDS_PER_HOST 
     let intervals = host.age_hundredths / u64::from(interval_hundredths.max(1));
     let ttl = TTL_MAX.saturating_sub(intervals).max(1) as u32;
     let (cores, memory) = match host.collector {
-        true => COLLECTOR_CORES_AND_KIB,
+        true => COLLECTOR_PLACEHOLDER_RESOURCES,
         false => (host.cores?, host.memory_available_mib.unwrap_or(0).saturating_mul(1024)),
     };
     let load = host.load1_hundredths.map(|load| load.saturating_mul(10));
     let load = if host.collector { load.unwrap_or(0) } else { load? };
     let words = [host.port.into(), ttl, 0, cores, memory, load];
-    let mut row = [0; WORDS_PER_HOST * 4];
+    let mut row = [0; U32_FIELDS_PER_HOST * 4];
     row[..4].copy_from_slice(&address.octets());
     for (chunk, word) in row[4..].chunks_exact_mut(4).zip(words) {
         chunk.copy_from_slice(&u32::to_ne_bytes(word));
@@ -93,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn monitor_only_host_is_encoded_with_0_cores_and_1_kib() {
+    fn monitor_only_host_is_encoded_with_zero_cores() {
         assert_encoded_words(HostView { collector: true, ..host() }, Some([1288, 8, 0, 0, 1, 1_520]));
         assert_encoded_words(
             HostView { collector: true, cores: None, load1_hundredths: None, ..host() },

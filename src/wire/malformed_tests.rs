@@ -1,13 +1,13 @@
 //! Tests that the decoders reject malformed input.
 
 use super::datagram::{DecodeError, decode, encode};
-use super::limits::PLAINTEXT_MAX;
+use super::limits::PLAINTEXT_LEN_MAX;
 use super::samples::{self, decode_hex, id, known_versions_for_ids, record_batch_message};
 use crate::model::{Age, Endpoint, HostMetadata, Message, Record, Urgency};
 
 #[track_caller]
 fn assert_rejected(message: &Message, case: &str) {
-    let plaintexts = encode(message, PLAINTEXT_MAX);
+    let plaintexts = encode(message, PLAINTEXT_LEN_MAX);
     assert_eq!(plaintexts.len(), 1, "{case}");
     assert_eq!(decode(&plaintexts[0]), Err(DecodeError::OutOfRange), "{case}");
 }
@@ -124,7 +124,7 @@ fn malformed_records_are_rejected() {
 fn unsafe_host_names_are_rejected() {
     let metadata = samples::metadata();
     let plaintext =
-        encode(&record_batch_message(vec![Record::Card(Box::new(metadata.clone()))]), PLAINTEXT_MAX).remove(0);
+        encode(&record_batch_message(vec![Record::Card(Box::new(metadata.clone()))]), PLAINTEXT_LEN_MAX).remove(0);
     let name = metadata.name.as_str().as_bytes();
     let offset = plaintext.windows(name.len()).position(|window| window == name).unwrap();
     for unsafe_name in ["-oProxyCommand=x", "a b", "a\n", "a\u{202e}b", "\u{1b}[31m", "a;b"] {
@@ -141,5 +141,5 @@ fn unsafe_host_names_are_rejected() {
 fn oversized_plaintext_is_rejected() {
     let message = record_batch_message(vec![Record::Report(samples::report()); 100]);
     let long = encode(&message, usize::MAX).remove(0);
-    assert_eq!((long.len() > PLAINTEXT_MAX, decode(&long)), (true, Err(DecodeError::OutOfRange)));
+    assert_eq!((long.len() > PLAINTEXT_LEN_MAX, decode(&long)), (true, Err(DecodeError::OutOfRange)));
 }

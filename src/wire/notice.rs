@@ -34,7 +34,7 @@ mod tests {
     use crate::wire::datagram::{self, DecodeError};
 
     #[test]
-    fn counter_notice_round_trips_and_never_decodes_as_gossip() {
+    fn session_counter_message_round_trips_and_is_not_gossip() {
         for counter in [0, 23, 24, 65_536, u32::MAX] {
             let bytes = encode(counter);
             assert_eq!(decode(&bytes), Some(counter));

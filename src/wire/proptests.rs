@@ -7,7 +7,7 @@ use proptest::sample::Index;
 
 use super::client;
 use super::datagram::{decode, encode};
-use super::limits::{PLAINTEXT_MAX, PLAINTEXT_MIN, REPORT_MAX, REQUEST_MAX};
+use super::limits::{PLAINTEXT_LEN_MAX, PLAINTEXT_LEN_MIN, REPORT_LEN_MAX, REQUEST_LEN_MAX};
 use super::samples::*;
 use crate::facts::HostFacts;
 use crate::model::{
@@ -147,13 +147,13 @@ fn heartbeats_and_reports_have_one_valid_encoding() {
     let Message::Bundle { records } = record_batch_message(reports.map(Record::Report).into()) else { unreachable!() };
     let relay_message = Message::Handover { bits: 2, urgency: Urgency::Routine, records: records.clone() };
     for message in [Message::Heartbeat, Message::Bundle { records }, relay_message] {
-        let original = encode(&message, PLAINTEXT_MAX).remove(0);
+        let original = encode(&message, PLAINTEXT_LEN_MAX).remove(0);
         for (position, byte) in (0..original.len()).flat_map(|position| (0..=u8::MAX).map(move |byte| (position, byte)))
         {
             for replaced in [0, 1] {
                 let bytes = [&original[..position], &[byte], &original[position + replaced..]].concat();
                 if let Ok(decoded) = decode(&bytes) {
-                    assert_eq!(encode(&decoded, PLAINTEXT_MAX), [bytes]);
+                    assert_eq!(encode(&decoded, PLAINTEXT_LEN_MAX), [bytes]);
                 }
             }
         }
@@ -178,8 +178,8 @@ fn decoded_datagram_uses_at_most_64_kib() {
         },
         Message::WantCards { ids: (0..300).map(id).collect() },
     ] {
-        let plaintext = encode(&message, PLAINTEXT_MAX).remove(0);
-        assert!(plaintext.len() > PLAINTEXT_MAX - 150, "the plaintext must be nearly full");
+        let plaintext = encode(&message, PLAINTEXT_LEN_MAX).remove(0);
+        assert!(plaintext.len() > PLAINTEXT_LEN_MAX - 150, "the plaintext must be nearly full");
         let bytes = memory_usage(&decode(&plaintext).unwrap());
         assert!(bytes <= 65_536, "{bytes} bytes");
     }
@@ -225,7 +225,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: PROPTEST_CASE_COUNT, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn messages_round_trip(message in messages(), max in PLAINTEXT_MIN..=PLAINTEXT_MAX) {
+    fn messages_round_trip(message in messages(), max in PLAINTEXT_LEN_MIN..=PLAINTEXT_LEN_MAX) {
         let plaintexts = encode(&message, max);
         prop_assert!(plaintexts.iter().all(|plaintext| plaintext.len() <= max));
         let pieces = plaintexts.iter().map(|plaintext| decode(plaintext)).collect::<Result<Vec<_>, _>>();
@@ -234,10 +234,10 @@ proptest! {
 
     #[test]
     fn decoded_message_reencodes_to_same_bytes(message in messages(), piece in any::<Index>(), corruptions in corruptions()) {
-        let plaintexts = encode(&message, PLAINTEXT_MAX);
+        let plaintexts = encode(&message, PLAINTEXT_LEN_MAX);
         let bytes = corrupt(plaintexts[piece.index(plaintexts.len())].clone(), corruptions);
         if let Ok(message) = decode(&bytes) {
-            prop_assert_eq!(encode(&message, PLAINTEXT_MAX), vec![bytes]);
+            prop_assert_eq!(encode(&message, PLAINTEXT_LEN_MAX), vec![bytes]);
             prop_assert!(memory_usage(&message) <= 65_536, "{} bytes", memory_usage(&message));
         }
     }
@@ -254,7 +254,7 @@ proptest! {
 
     #[test]
     fn encoding_matches_independent_cbor_codec(message in messages()) {
-        for plaintext in encode(&message, PLAINTEXT_MAX) {
+        for plaintext in encode(&message, PLAINTEXT_LEN_MAX) {
             prop_assert_eq!(encode_items(&[decode_value(&plaintext)]), plaintext);
         }
     }
@@ -273,7 +273,7 @@ proptest! {
         let content = loop {
             let content = encode_items(&[&head[..], &version, &known, &items].concat());
             match content.len() {
-                ..=REPORT_MAX => break content,
+                ..=REPORT_LEN_MAX => break content,
                 _ => items.truncate(items.len() - 1),
             }
         };
@@ -283,7 +283,7 @@ proptest! {
         };
         let bytes = encode_items(&[Value::Array(vec![Value::from(1), Value::Array(vec![record])])]);
         let message = decode(&bytes);
-        prop_assert_eq!(message.map(|message| encode(&message, PLAINTEXT_MAX)), Ok(vec![bytes]));
+        prop_assert_eq!(message.map(|message| encode(&message, PLAINTEXT_LEN_MAX)), Ok(vec![bytes]));
     }
 
     #[test]
@@ -295,7 +295,7 @@ proptest! {
         let body = with_added_fields(&client::encode_reply(&reply)[4..], &added);
         prop_assert_eq!(client::decode_reply(&body), Ok(reply));
         let body = with_added_fields(&client::encode_request(&request)[4..], &added);
-        if body.len() <= REQUEST_MAX {
+        if body.len() <= REQUEST_LEN_MAX {
             prop_assert_eq!(client::decode_request(&body), Ok(request));
         }
     }
@@ -305,7 +305,7 @@ proptest! {
         let frame = client::encode_request(&request);
         let len = client::request_len(frame[..4].try_into().unwrap());
         prop_assert_eq!(len, Ok(frame.len() - 4));
-        prop_assert!(frame.len() - 4 <= REQUEST_MAX);
+        prop_assert!(frame.len() - 4 <= REQUEST_LEN_MAX);
         prop_assert_eq!(client::decode_request(&frame[4..]), Ok(request));
     }
 

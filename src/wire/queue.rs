@@ -12,22 +12,22 @@ use crate::model::reservation::{
 };
 
 mod request {
-    pub const ENQUEUE: u64 = 23;
-    pub const DEQUEUE: u64 = 24;
-    pub const TURNS: u64 = 25;
-    pub const WAIT: u64 = 26;
-    pub const CLAIM_FOR_JOB: u64 = 27;
-    pub const HOLD_JOB: u64 = 28;
-    pub const RESERVED_GPUS: u64 = 29;
+    pub const ENQUEUE_CODE: u64 = 23;
+    pub const DEQUEUE_CODE: u64 = 24;
+    pub const ACTIVE_JOBS_CODE: u64 = 25;
+    pub const WAIT_CODE: u64 = 26;
+    pub const CLAIM_FOR_JOB_CODE: u64 = 27;
+    pub const HOLD_JOB_CODE: u64 = 28;
+    pub const RESERVED_GPUS_CODE: u64 = 29;
 }
 
 mod reply {
-    pub const TURNS: u64 = 22;
-    pub const POSITION: u64 = 23;
-    pub const DETAILED_ANSWER: u64 = 24;
-    pub const JOB_HELD: u64 = 25;
-    pub const QUEUE_FULL: u64 = 26;
-    pub const RESERVED_GPUS: u64 = 27;
+    pub const ACTIVE_JOBS_CODE: u64 = 22;
+    pub const QUEUE_POSITION_CODE: u64 = 23;
+    pub const DETAILED_ANSWER_CODE: u64 = 24;
+    pub const JOB_HELD_CODE: u64 = 25;
+    pub const QUEUE_FULL_CODE: u64 = 26;
+    pub const RESERVED_GPUS_CODE: u64 = 27;
 }
 
 const JOB_REQUEST_FIELD_COUNT: usize = 10;
@@ -35,60 +35,60 @@ const HELD_JOB_FIELD_COUNT: usize = 8;
 
 pub(super) fn encode_request(request: &QueueRequest) -> Vec<u8> {
     match request {
-        QueueRequest::Enqueue(token, jobs) => frame(2, request::ENQUEUE, |out| {
+        QueueRequest::Enqueue(token, jobs) => frame(2, request::ENQUEUE_CODE, |out| {
             out.uint(token.0);
             out.array_header(jobs.len());
             jobs.iter().for_each(|job| write_job_request(out, job));
         }),
-        QueueRequest::Dequeue(token, ids) => frame(2, request::DEQUEUE, |out| {
+        QueueRequest::Dequeue(token, ids) => frame(2, request::DEQUEUE_CODE, |out| {
             out.uint(token.0);
             write_ids(out, ids);
         }),
-        QueueRequest::Turns(token) => frame(1, request::TURNS, |out| out.uint(token.0)),
-        QueueRequest::Wait(token, job, status) => frame(5, request::WAIT, |out| {
+        QueueRequest::Turns(token) => frame(1, request::ACTIVE_JOBS_CODE, |out| out.uint(token.0)),
+        QueueRequest::Wait(token, job, status) => frame(5, request::WAIT_CODE, |out| {
             out.uint(token.0);
             write_job_request(out, job);
             out.uint(status.submitted_unix_micros);
-            claim::write_reason(out, status.reason);
+            claim::write_wait_reason(out, status.reason);
             out.bool(status.is_avoiding_hosts);
         }),
-        QueueRequest::Claim(host, job_claim, job, intent) => frame(8, request::CLAIM_FOR_JOB, |out| {
+        QueueRequest::Claim(host, job_claim, job, intent) => frame(8, request::CLAIM_FOR_JOB_CODE, |out| {
             out.id(*host);
             claim::write(out, job_claim);
             write_job_request(out, job);
             claim::write_intent(out, *intent);
         }),
-        QueueRequest::Hold(job_hold, job) => frame(hold::HOLD_REQUEST_FIELD_COUNT + 1, request::HOLD_JOB, |out| {
+        QueueRequest::Hold(job_hold, job) => frame(hold::HOLD_REQUEST_FIELD_COUNT + 1, request::HOLD_JOB_CODE, |out| {
             hold::write(out, job_hold);
             write_held_job(out, job);
         }),
-        QueueRequest::ReservedGpus => frame(0, request::RESERVED_GPUS, |_| {}),
+        QueueRequest::ReservedGpus => frame(0, request::RESERVED_GPUS_CODE, |_| {}),
     }
 }
 
 pub(super) fn decode_request(kind: u64, fields: FrameFieldReader<'_>) -> Result<QueueRequest, FrameError> {
     match kind {
-        request::ENQUEUE => fields.read(2, |reader| {
+        request::ENQUEUE_CODE => fields.read(2, |reader| {
             Ok(QueueRequest::Enqueue(read_token(reader)?, reader.bounded_list(JOBS_PER_REQUEST_MAX, read_job_request)?))
         }),
-        request::DEQUEUE => fields.read(2, |reader| {
+        request::DEQUEUE_CODE => fields.read(2, |reader| {
             Ok(QueueRequest::Dequeue(
                 read_token(reader)?,
                 reader.bounded_list(JOBS_PER_REQUEST_MAX, claim::read_job_id)?,
             ))
         }),
-        request::RESERVED_GPUS => fields.read(0, |_| Ok(QueueRequest::ReservedGpus)),
-        request::TURNS => fields.read(1, read_token).map(QueueRequest::Turns),
-        request::WAIT => fields.read(5, |reader| {
+        request::RESERVED_GPUS_CODE => fields.read(0, |_| Ok(QueueRequest::ReservedGpus)),
+        request::ACTIVE_JOBS_CODE => fields.read(1, read_token).map(QueueRequest::Turns),
+        request::WAIT_CODE => fields.read(5, |reader| {
             let (token, job) = (read_token(reader)?, read_job_request(reader)?);
             let status = WaitStatus {
                 submitted_unix_micros: reader.uint()?,
-                reason: claim::read_reason(reader)?,
+                reason: claim::read_wait_reason(reader)?,
                 is_avoiding_hosts: reader.bool()?,
             };
             Ok(QueueRequest::Wait(token, job, status))
         }),
-        request::CLAIM_FOR_JOB => fields.read(8, |reader| {
+        request::CLAIM_FOR_JOB_CODE => fields.read(8, |reader| {
             Ok(QueueRequest::Claim(
                 reader.id()?,
                 claim::read(reader)?,
@@ -96,8 +96,8 @@ pub(super) fn decode_request(kind: u64, fields: FrameFieldReader<'_>) -> Result<
                 claim::read_intent(reader)?,
             ))
         }),
-        request::HOLD_JOB => fields.read(hold::HOLD_REQUEST_FIELD_COUNT + 1, |reader| {
-            Ok(QueueRequest::Hold(hold::read_allowing_job_slot(reader)?, read_held_job(reader)?))
+        request::HOLD_JOB_CODE => fields.read(hold::HOLD_REQUEST_FIELD_COUNT + 1, |reader| {
+            Ok(QueueRequest::Hold(hold::read_job_hold_request(reader)?, read_held_job(reader)?))
         }),
         kind => Err(FrameError::UnknownKind(kind)),
     }
@@ -105,40 +105,40 @@ pub(super) fn decode_request(kind: u64, fields: FrameFieldReader<'_>) -> Result<
 
 pub(super) fn encode_reply(reply: &QueueReply) -> Vec<u8> {
     match reply {
-        QueueReply::Turns(ids) => frame(1, reply::TURNS, |out| write_ids(out, ids)),
-        QueueReply::Position(position) => frame(2, reply::POSITION, |out| {
+        QueueReply::Turns(ids) => frame(1, reply::ACTIVE_JOBS_CODE, |out| write_ids(out, ids)),
+        QueueReply::Position(position) => frame(2, reply::QUEUE_POSITION_CODE, |out| {
             out.bool(position.has_turn);
             out.uint(position.ahead);
         }),
-        QueueReply::Claimed(answer, details) => frame(4, reply::DETAILED_ANSWER, |out| {
+        QueueReply::Claimed(answer, details) => frame(4, reply::DETAILED_ANSWER_CODE, |out| {
             claim::write_answer(out, *answer);
             claim::write_answer_details(out, *details);
         }),
-        QueueReply::Held(answer, max_job_time) => frame(hold::ANSWER_FIELD_COUNT + 1, reply::JOB_HELD, |out| {
+        QueueReply::Held(answer, max_job_time) => frame(hold::ANSWER_FIELD_COUNT + 1, reply::JOB_HELD_CODE, |out| {
             hold::write_answer(out, *answer);
             out.optional_uint(*max_job_time);
         }),
-        QueueReply::ReservedGpus(gpu_mask) => frame(1, reply::RESERVED_GPUS, |out| out.uint(*gpu_mask)),
-        QueueReply::Full(limit) => frame(1, reply::QUEUE_FULL, |out| out.uint(*limit)),
+        QueueReply::ReservedGpus(gpu_mask) => frame(1, reply::RESERVED_GPUS_CODE, |out| out.uint(*gpu_mask)),
+        QueueReply::Full(limit) => frame(1, reply::QUEUE_FULL_CODE, |out| out.uint(*limit)),
     }
 }
 
 pub(super) fn decode_reply(kind: u64, fields: FrameFieldReader<'_>) -> Result<QueueReply, FrameError> {
     match kind {
-        reply::TURNS => fields
+        reply::ACTIVE_JOBS_CODE => fields
             .read(1, |reader| reader.bounded_list(WAITING_JOBS_PER_USER_MAX, claim::read_job_id))
             .map(QueueReply::Turns),
-        reply::POSITION => fields.read(2, |reader| {
+        reply::QUEUE_POSITION_CODE => fields.read(2, |reader| {
             Ok(QueueReply::Position(QueuePosition { has_turn: reader.bool()?, ahead: reader.uint()? }))
         }),
-        reply::DETAILED_ANSWER => fields.read(4, |reader| {
+        reply::DETAILED_ANSWER_CODE => fields.read(4, |reader| {
             Ok(QueueReply::Claimed(claim::read_answer(reader)?, claim::read_answer_details(reader)?))
         }),
-        reply::JOB_HELD => fields.read(hold::ANSWER_FIELD_COUNT + 1, |reader| {
-            Ok(QueueReply::Held(hold::read_answer_allowing_no_gpus(reader)?, reader.optional_uint()?))
+        reply::JOB_HELD_CODE => fields.read(hold::ANSWER_FIELD_COUNT + 1, |reader| {
+            Ok(QueueReply::Held(hold::read_job_hold_answer(reader)?, reader.optional_uint()?))
         }),
-        reply::RESERVED_GPUS => fields.read(1, Reader::uint).map(QueueReply::ReservedGpus),
-        reply::QUEUE_FULL => fields.read(1, Reader::uint).map(QueueReply::Full),
+        reply::RESERVED_GPUS_CODE => fields.read(1, Reader::uint).map(QueueReply::ReservedGpus),
+        reply::QUEUE_FULL_CODE => fields.read(1, Reader::uint).map(QueueReply::Full),
         kind => Err(FrameError::UnknownKind(kind)),
     }
 }
@@ -181,7 +181,7 @@ fn write_job_request(out: &mut Writer, job: &JobRequest) {
 }
 
 fn read_job_request(reader: &mut Reader<'_>) -> Result<JobRequest, CborError> {
-    reader.extensible_array(JOB_REQUEST_FIELD_COUNT, |reader| {
+    reader.read_extensible_array(JOB_REQUEST_FIELD_COUNT, |reader| {
         Ok(JobRequest {
             id: claim::read_job_id(reader)?,
             label: read_label(reader)?,
@@ -206,7 +206,7 @@ fn write_held_job(out: &mut Writer, job: &HeldJob) {
 }
 
 fn read_held_job(reader: &mut Reader<'_>) -> Result<HeldJob, CborError> {
-    reader.extensible_array(HELD_JOB_FIELD_COUNT, |reader| {
+    reader.read_extensible_array(HELD_JOB_FIELD_COUNT, |reader| {
         Ok(HeldJob {
             id: claim::read_job_id(reader)?,
             label: read_label(reader)?,

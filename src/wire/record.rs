@@ -10,7 +10,8 @@ use crate::model::{
 };
 
 use super::limits::{
-    INTERVAL_MAX_HUNDREDTHS, INTERVAL_MIN_HUNDREDTHS, KEY_IDS_MAX, METADATA_GROWTH_MAX, METADATA_MAX, REPORT_MAX,
+    INTERVAL_MAX_HUNDREDTHS, INTERVAL_MIN_HUNDREDTHS, KEY_IDS_MAX, METADATA_GROWTH_BYTES_MAX, METADATA_LEN_MAX,
+    REPORT_LEN_MAX,
 };
 use crate::model::cbor::{CborError, Reader, Writer};
 
@@ -22,8 +23,8 @@ const SUSPICION_KIND: u32 = RecordKind::Suspicion as u32;
 /// The maximum size of such a record, excluding its age.
 fn max_len(kind: u32) -> usize {
     match kind {
-        REPORT_KIND | DEPARTURE_KIND | SUSPICION_KIND => REPORT_MAX,
-        METADATA_KIND.. => METADATA_MAX,
+        REPORT_KIND | DEPARTURE_KIND | SUSPICION_KIND => REPORT_LEN_MAX,
+        METADATA_KIND.. => METADATA_LEN_MAX,
     }
 }
 
@@ -34,7 +35,7 @@ pub(super) fn write(out: &mut Writer, aged: &Aged<Record>) {
     let kind = record.kind();
     let mut content = Writer::with_capacity(super::split::RECORD_BUFFER_BYTES);
     content.uint(aged.age.as_hundredths());
-    let age_len = content.len();
+    let age_field_len = content.len();
     content.id(record.id());
     let tail = match record {
         Record::Report(report) => write_report(&mut content, report),
@@ -57,7 +58,7 @@ pub(super) fn write(out: &mut Writer, aged: &Aged<Record>) {
         }
     };
     content.append_raw_bytes(&tail.0);
-    if content.len() - age_len > max_len(kind) || Reader::new(&tail.0).remaining_items().is_err() {
+    if content.len() - age_field_len > max_len(kind) || Reader::new(&tail.0).remaining_items().is_err() {
         return;
     }
     if kind != REPORT_KIND {
@@ -105,7 +106,7 @@ fn write_metadata<'a>(out: &mut Writer, metadata: &'a HostMetadata) -> &'a Body 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetadataError {
     /// The name, labels and addresses are too large together.
-    #[error("the host's name, labels and addresses are too large ({0} bytes; maximum {METADATA_MAX})")]
+    #[error("the host's name, labels and addresses are too large ({0} bytes; maximum {METADATA_LEN_MAX})")]
     TooLong(usize),
     /// A value is outside its range, or a list is not sorted.
     #[error("a value in the host metadata is out of range")]
@@ -125,13 +126,13 @@ pub fn check_metadata(metadata: &HostMetadata) -> Result<usize, MetadataError> {
     let mut content = Writer::default();
     content.id(largest_metadata.id);
     let body = write_metadata(&mut content, &largest_metadata);
-    let len = content.len() + body.0.len() + METADATA_GROWTH_MAX;
-    if len > METADATA_MAX {
+    let len = content.len() + body.0.len() + METADATA_GROWTH_BYTES_MAX;
+    if len > METADATA_LEN_MAX {
         return Err(MetadataError::TooLong(len));
     }
     let mut list = Writer::default();
     write(&mut list, &Aged { age: Age::default(), value: Record::Card(Box::new(largest_metadata)) });
-    read(&mut Reader::new(list.as_bytes())).map(|_| METADATA_MAX - len).map_err(|_| MetadataError::OutOfRange)
+    read(&mut Reader::new(list.as_bytes())).map(|_| METADATA_LEN_MAX - len).map_err(|_| MetadataError::OutOfRange)
 }
 
 /// Reads one element of a list of records.
@@ -269,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn report_encodes_to_24_bytes_when_idle_and_27_under_load() {
+    fn encoded_report_has_expected_size() {
         let mut report = samples::report();
         assert_eq!(encoded(1_300, Record::Report(report.clone())).len(), 24);
         report.quick = Load { load1_hundredths: Some(1_600), memory_available_mib: Some(31_000) }.into();
@@ -368,7 +369,7 @@ mod tests {
         let labels = (0..8).map(|key| format!("{key}={}", "v".repeat(20)).parse().unwrap()).collect();
         let too_long =
             HostMetadata { slow: HostFacts { labels, ..samples::metadata_facts() }.encode_metadata(), ..long };
-        assert!(matches!(check_metadata(&too_long), Err(MetadataError::TooLong(len)) if len > METADATA_MAX));
+        assert!(matches!(check_metadata(&too_long), Err(MetadataError::TooLong(len)) if len > METADATA_LEN_MAX));
         let mut unsorted = samples::metadata();
         unsorted.more_addresses.reverse();
         assert_eq!(check_metadata(&unsorted), Err(MetadataError::OutOfRange));

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use super::client::{HostTable, Placement, Reply, Request};
 use super::limits::{
-    CORES_MAX, INTERVAL_MAX_HUNDREDTHS, INTERVAL_MIN_HUNDREDTHS, METADATA_MAX, PLACEMENTS_MAX, PORT_MAX,
+    CORES_MAX, INTERVAL_MAX_HUNDREDTHS, INTERVAL_MIN_HUNDREDTHS, METADATA_LEN_MAX, PLACEMENTS_MAX, PORT_MAX,
 };
 use crate::facts::{HostFacts, Load};
 pub(super) use crate::model::cbor::decode_hex;
@@ -138,7 +138,7 @@ fn labels() -> impl Strategy<Value = Vec<Label>> {
 
 /// An item that a later version might add, written by an independent codec.
 pub fn items() -> impl Strategy<Value = Value> {
-    let leaf = prop_oneof![
+    let leaf_strategy = prop_oneof![
         arbitrary_u64().prop_map(Value::from),
         i64::arbitrary().prop_map(Value::from),
         vec(any::<u8>(), 0..6).prop_map(Value::Bytes),
@@ -147,7 +147,7 @@ pub fn items() -> impl Strategy<Value = Value> {
         Just(Value::Null),
     ];
     // Three levels here, which is one below the limit in total.
-    leaf.prop_recursive(3, 12, 4, |inner| vec(inner, 0..4).prop_map(Value::Array))
+    leaf_strategy.prop_recursive(3, 12, 4, |inner| vec(inner, 0..4).prop_map(Value::Array))
 }
 
 pub fn encode_items(items: &[Value]) -> Vec<u8> {
@@ -268,7 +268,7 @@ pub fn records() -> impl Strategy<Value = Record> {
             Record::Suspicion(Suspicion { id, version, by: accuser, signature, tail })
         },
     );
-    let unknown = (4..u32::MAX, ids(), versions(), arbitrary_body(METADATA_MAX / 2))
+    let unknown = (4..u32::MAX, ids(), versions(), arbitrary_body(METADATA_LEN_MAX / 2))
         .prop_map(|(kind, id, version, body)| Record::Unknown(UnknownRecord { kind, id, version, body }));
     let metadata = metadata_records().prop_map(|metadata| Record::Card(Box::new(metadata)));
     prop_oneof![4 => report, 2 => metadata, 1 => departure, 1 => suspicion, 2 => unknown]
@@ -361,8 +361,9 @@ fn arbitrary_job_list_message() -> impl Strategy<Value = JobListMessage> {
 fn arbitrary_host_view() -> impl Strategy<Value = HostView> {
     let states = [HostState::Fresh, HostState::Late, HostState::Suspect, HostState::Left, HostState::Dead];
     let state = prop::sample::select(states.to_vec());
-    let host_data = (metadata_records(), arbitrary_metadata_facts(), arbitrary_load(), any::<bool>(), optional_facts());
-    (host_data, state, arbitrary_u64(), arbitrary_u32()).prop_map(
+    let host_field_strategies =
+        (metadata_records(), arbitrary_metadata_facts(), arbitrary_load(), any::<bool>(), optional_facts());
+    (host_field_strategies, state, arbitrary_u64(), arbitrary_u32()).prop_map(
         |((metadata, facts, load, is_unavailable, optional), state, age_hundredths, pending_hundredths)| HostView {
             id: metadata.id,
             name: metadata.name,
@@ -399,7 +400,7 @@ fn arbitrary_status() -> impl Strategy<Value = DaemonStatus> {
     let numbers = (
         any::<[u32; 3]>(),
         any::<[u64; 8]>(),
-        [arbitrary_option(arbitrary_duration()), arbitrary_option(arbitrary_duration())],
+        [arbitrary_option(arbitrary_duration_hundredths()), arbitrary_option(arbitrary_duration_hundredths())],
         any::<[bool; 3]>(),
     );
     (
@@ -454,12 +455,12 @@ fn arbitrary_status() -> impl Strategy<Value = DaemonStatus> {
 }
 
 /// Hundredths of a second that survive conversion to seconds, covering any daemon's lifetime.
-fn arbitrary_duration() -> impl Strategy<Value = u64> {
+fn arbitrary_duration_hundredths() -> impl Strategy<Value = u64> {
     prop_oneof![0..100u64, 0..=1_u64 << 50]
 }
 
 fn blocked_operations() -> impl Strategy<Value = BlockedOperation> {
-    ("[ -~]{0,40}", arbitrary_duration())
+    ("[ -~]{0,40}", arbitrary_duration_hundredths())
         .prop_map(|(description, since_hundredths)| BlockedOperation { what: description, since_hundredths })
 }
 
@@ -522,7 +523,7 @@ pub fn arbitrary_diagnostics() -> impl Strategy<Value = Checkup> {
         vec((arbitrary_u32(), arbitrary_u32()), 0..3),
         vec(reach(), 0..4),
         vec(("[ -~]{0,260}", state()), 0..4),
-        arbitrary_duration(),
+        arbitrary_duration_hundredths(),
         prop::option::of(metadata_records().prop_map(|metadata| metadata.endpoint.address)),
     );
     (files, findings, metadata_records()).prop_map(

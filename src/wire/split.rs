@@ -16,7 +16,7 @@ pub(super) struct EncodedListPart {
     /// Where in the list the next part begins.
     pub end: usize,
     /// This part as an array.
-    pub array: Vec<u8>,
+    pub encoded_array: Vec<u8>,
 }
 
 /// How to write a list's elements, and which neighbours to keep in one part if possible.
@@ -85,10 +85,10 @@ impl ListSplitter {
 
     /// Ends the current part.
     fn finish_part(&mut self) {
-        let mut array = Writer::with_capacity(header_len(self.count) + self.current_part_bytes.len());
-        array.array_header(self.count);
-        array.append_raw_bytes(self.current_part_bytes.as_bytes());
-        self.parts.push(EncodedListPart { end: self.processed_item_count, array: array.into_bytes() });
+        let mut encoded_array = Writer::with_capacity(header_len(self.count) + self.current_part_bytes.len());
+        encoded_array.array_header(self.count);
+        encoded_array.append_raw_bytes(self.current_part_bytes.as_bytes());
+        self.parts.push(EncodedListPart { end: self.processed_item_count, encoded_array: encoded_array.into_bytes() });
         self.count = 0;
         self.current_part_bytes.clear();
     }

@@ -30,12 +30,12 @@ pub(super) fn write<H>(out: &mut Writer, table: &HostTable<H>, write_row: impl F
 }
 
 pub(super) fn read(reader: &mut Reader<'_>) -> Result<HostTable, CborError> {
-    let table = read_hosts(reader, |reader| reader.extensible_array(ROW_FIELD_COUNT, read_row))?;
+    let table = read_hosts(reader, |reader| reader.read_extensible_array(ROW_FIELD_COUNT, read_row))?;
     Ok(HostTable { hanging: read_blocked_operations(reader)?, ..table })
 }
 
 pub(super) fn read_first_release_table(reader: &mut Reader<'_>) -> Result<HostTable, CborError> {
-    read_hosts(reader, |reader| reader.extensible_array(FIRST_RELEASE_ROW_FIELD_COUNT, read_base_row))
+    read_hosts(reader, |reader| reader.read_extensible_array(FIRST_RELEASE_ROW_FIELD_COUNT, read_base_row))
 }
 
 fn read_hosts<'a>(
@@ -58,7 +58,7 @@ fn write_blocked_operations(out: &mut Writer, operations: &[BlockedOperation]) {
     out.array_header(operations.len());
     for operation in operations {
         out.array_header(BLOCKED_OPERATION_FIELD_COUNT);
-        out.plain_text(&operation.what, BLOCKED_DESCRIPTION_LEN_MAX);
+        out.printable_ascii_text(&operation.what, BLOCKED_DESCRIPTION_LEN_MAX);
         out.uint(operation.since_hundredths);
     }
 }
@@ -66,11 +66,13 @@ fn write_blocked_operations(out: &mut Writer, operations: &[BlockedOperation]) {
 fn read_blocked_operations(reader: &mut Reader<'_>) -> Result<Vec<BlockedOperation>, CborError> {
     let read = |reader: &mut Reader<'_>| {
         Ok(BlockedOperation {
-            what: reader.plain_text(BLOCKED_DESCRIPTION_LEN_MAX)?.to_owned(),
+            what: reader.printable_ascii_text(BLOCKED_DESCRIPTION_LEN_MAX)?.to_owned(),
             since_hundredths: reader.uint()?,
         })
     };
-    reader.bounded_list(BLOCKED_OPERATIONS_MAX, |reader| reader.extensible_array(BLOCKED_OPERATION_FIELD_COUNT, read))
+    reader.bounded_list(BLOCKED_OPERATIONS_MAX, |reader| {
+        reader.read_extensible_array(BLOCKED_OPERATION_FIELD_COUNT, read)
+    })
 }
 
 /// A host's encoded row without its time-dependent values. It is encoded once and copied for each client.
@@ -83,7 +85,7 @@ pub struct EncodedRow {
 
 /// A row with its current values.
 #[derive(Clone, Copy, Debug)]
-pub struct RowWithCurrentValues<'a> {
+pub struct TimeAdjustedRow<'a> {
     /// The values that do not depend on time.
     pub encoded: &'a EncodedRow,
     /// As in [`HostView::age_hundredths`].
@@ -136,7 +138,7 @@ impl EncodedRow {
     }
 }
 
-impl RowWithCurrentValues<'_> {
+impl TimeAdjustedRow<'_> {
     /// An upper bound on the length, including the three inserted numbers.
     pub(super) fn max_len(&self) -> usize {
         self.encoded.bytes.len() + 3 * 9
@@ -157,8 +159,7 @@ impl RowWithCurrentValues<'_> {
 
 pub(super) fn write_row(out: &mut Writer, host: &HostView) {
     let HostView { age_hundredths, pending_hundredths, uptime_seconds, .. } = *host;
-    RowWithCurrentValues { encoded: &EncodedRow::new(host), age_hundredths, pending_hundredths, uptime_seconds }
-        .write(out);
+    TimeAdjustedRow { encoded: &EncodedRow::new(host), age_hundredths, pending_hundredths, uptime_seconds }.write(out);
 }
 
 fn read_row(reader: &mut Reader<'_>) -> Result<HostView, CborError> {
@@ -209,10 +210,10 @@ pub(super) fn read_optional_facts(reader: &mut Reader<'_>) -> Result<OptionalFac
         return Err(CborError::Malformed);
     }
     let mut facts = OptionalFacts::default();
-    let mut last = None;
+    let mut previous_fact_number = None;
     for _ in 0..count / 2 {
         let number: u32 = reader.uint()?;
-        if last.replace(number) >= Some(number) || facts.iter().len() == OPTIONAL_FACTS_MAX {
+        if previous_fact_number.replace(number) >= Some(number) || facts.iter().len() == OPTIONAL_FACTS_MAX {
             return Err(CborError::OutOfRange);
         }
         facts.put(number, reader.bytes()?);

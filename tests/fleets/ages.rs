@@ -23,13 +23,13 @@ fn numbered_fleet(seed: u64, hosts: usize, interval: f64) -> Fleet {
 }
 
 #[test]
-fn table_rows_never_understate_age_or_mix_host_data() {
+fn host_table_rows_are_consistent_and_never_understate_age() {
     for (hosts, interval) in [(3, 20.0), (20, 20.0), (30, 5.0)] {
         let case = |phase: &str| format!("{hosts} hosts, T = {interval} s, {phase}");
         let mut fleet = numbered_fleet(71, hosts, interval);
         check_rows(&mut fleet, interval, &case("steady state"));
         let labels: Vec<Label> = vec!["room=7".parse().expect("a label")];
-        fleet.run(seconds(interval * 0.7)).relabel(1, labels);
+        fleet.run(seconds(interval * 0.7)).reload_labels(1, labels);
         check_rows(&mut fleet, interval, &case("a label changed"));
         (0..hosts / 3).for_each(|host| {
             fleet.kill(host);

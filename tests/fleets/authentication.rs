@@ -235,7 +235,7 @@ fn available_time_after_kill(seed: u64, hosts: usize, interval: f64, delay: f64)
 }
 
 #[test]
-fn withheld_reports_cannot_keep_killed_host_alive() {
+fn delayed_report_replay_cannot_keep_killed_host_available() {
     for (hosts, interval, delay) in [(20, 1.0, 0.0), (20, 20.0, 4.5), (60, 20.0, 0.0), (60, 20.0, 4.5)] {
         let available_for = available_time_after_kill(402, hosts, interval, delay);
         assert!(

@@ -234,7 +234,7 @@ fn invented_hosts_at(endpoint: Endpoint, version: Version) -> Vec<Aged<Record>> 
 }
 
 #[test]
-fn host_rejoins_despite_forged_hosts_at_its_address() {
+fn host_rejoins_despite_forged_records_for_its_address() {
     for attack_continues in [false, true] {
         let mut fleet = converged_fleet(305, 10, 5.0, 0);
         let (endpoint, id) = (endpoint_of(&fleet, 7), fleet.id(7));

@@ -64,7 +64,7 @@ fn hosts_stay_available_despite_one_way_links() {
 }
 
 #[test]
-fn resumed_host_rejoins_without_serving_stale_rows() {
+fn host_rejoins_after_suspend_without_serving_stale_data() {
     let mut fleet = converged_fleet(43, 4, 20.0, 0);
     fleet.suspend(3).run(seconds(2.0 * 86_400.0)).resume(3);
     let stale_rows = fleet.table(3).into_iter().filter(|view| view.id != fleet.id(3) && view.is_available()).count();
@@ -74,7 +74,7 @@ fn resumed_host_rejoins_without_serving_stale_rows() {
 }
 
 #[test]
-fn resumed_process_raises_no_suspicions() {
+fn paused_daemon_suspects_no_peers_after_resuming() {
     for pause in [2.0, 7.0, 40.0] {
         let mut fleet = converged_fleet(44, 30, 5.0, 0);
         let start = fleet.elapsed();
@@ -86,11 +86,11 @@ fn resumed_process_raises_no_suspicions() {
 }
 
 #[test]
-fn host_restored_from_snapshot_rejoins_in_2_intervals() {
+fn host_restored_from_vm_snapshot_rejoins_quickly() {
     for age in [8.0, 30.0, 600.0, 7_200.0] {
         let mut fleet = converged_fleet(45, 12, 5.0, 0);
         let snapshot = fleet.snapshot(6);
-        fleet.run(seconds(age)).set_load(6, 333).restore(6, &snapshot);
+        fleet.run(seconds(age)).set_load(6, 333).restore_snapshot(6, &snapshot);
         let id = fleet.id(6);
         let is_known = |fleet: &Fleet| {
             (0..12).all(|observer| {
@@ -138,7 +138,7 @@ fn check_duplicate_is_reported(add_duplicate: impl Fn(&mut Fleet) -> usize) {
 
 #[test]
 fn clone_with_same_address_is_reported_as_duplicate() {
-    check_duplicate_is_reported(|fleet| fleet.clone_machine_with_address(6));
+    check_duplicate_is_reported(|fleet| fleet.clone_at_same_address(6));
 }
 
 #[test]
@@ -174,7 +174,7 @@ fn address_change_replaces_old_node_id() {
 }
 
 #[test]
-fn narrowing_valid_ips_removes_host_permanently() {
+fn host_removed_from_allowlist_never_reappears() {
     let mut fleet = converged_fleet(50, 12, 5.0, 0);
     let excluded_id = fleet.id(11);
     let lines = (0..11).map(|host| format!("10.0.0.{}", host + 1));

@@ -37,7 +37,7 @@ fn host_survives_arbitrary_messages_from_peers() {
 }
 
 #[test]
-fn message_sequences_never_remove_known_hosts() {
+fn fuzzed_message_sequences_never_remove_known_hosts() {
     check_target("conversation");
 }
 

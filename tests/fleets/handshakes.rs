@@ -7,7 +7,7 @@ use std::time::Duration;
 use peermon::cluster::auth::SessionKeys;
 use peermon::cluster::gossip::{HOSTS_MAX, Identity, NodeInput, Settings};
 use peermon::cluster::membership::{IoAction, Membership, StartParams, TransmitSource};
-use peermon::cluster::session::{DATAGRAM_DEFAULT, DATAGRAM_MIN, Keyring, new_key_file};
+use peermon::cluster::session::{DATAGRAM_LEN_DEFAULT, DATAGRAM_LEN_MIN, Keyring, format_key_file};
 use peermon::facts::{HostFacts, Load};
 use peermon::model::{Body, Endpoint, HostState, NetworkList, Timestamp};
 
@@ -43,7 +43,7 @@ impl Lab {
             in_flight: BTreeMap::new(),
             sent_count: 0,
             captured: Vec::new(),
-            max_datagram: DATAGRAM_DEFAULT,
+            max_datagram: DATAGRAM_LEN_DEFAULT,
             extra_delay: Duration::ZERO,
             session_count: 0,
         }
@@ -52,7 +52,7 @@ impl Lab {
     /// Starts or restarts a host, with the hosts numbered `seeds` as its seeds.
     fn start(&mut self, number: u8, seeds: &[u8]) {
         let address = IpAddr::from([192, 0, 2, number]);
-        let keyring = Keyring::parse(&new_key_file(&std::array::from_fn(|offset| offset as u8))).unwrap();
+        let keyring = Keyring::parse(&format_key_file(&std::array::from_fn(|offset| offset as u8))).unwrap();
         let identity = Identity {
             name: format!("h{number}").parse().unwrap(),
             endpoint: Endpoint { address, port: PORT, salt: 0 },
@@ -173,7 +173,7 @@ fn check_converges(lab: &mut Lab, time_limit: Duration) {
 
 #[test]
 fn two_hosts_converge_within_a_second() {
-    for max_datagram in [DATAGRAM_MIN, DATAGRAM_DEFAULT] {
+    for max_datagram in [DATAGRAM_LEN_MIN, DATAGRAM_LEN_DEFAULT] {
         let mut lab = Lab { max_datagram, ..Lab::new() };
         lab.start(1, &[]);
         lab.run(Duration::from_secs(30));

@@ -54,14 +54,14 @@ fn host_is_excluded_while_inbound_traffic_is_blocked() {
 }
 
 #[test]
-fn isolated_host_is_excluded_within_30s_at_any_report_interval() {
+fn isolated_host_is_excluded_promptly_at_any_report_interval() {
     for interval in [0.5, 1.0, 1.7, 2.0, 5.0, 300.0] {
         check_exclusion(converged_fleet(72, 5, interval, 0), 29.0, 60.0);
     }
 }
 
 #[test]
-fn isolated_host_is_excluded_even_without_signed_records() {
+fn isolated_host_is_excluded_with_signing_disabled() {
     check_exclusion(unsigned_fleet(73, 5, DEFAULT_INTERVAL), 29.0, 150.0);
 }
 
@@ -82,7 +82,7 @@ fn peers_report_isolation_as_the_exclusion_reason() {
     fleet.drop_inbound(0).run(seconds(12.0));
     let view = |fleet: &Fleet| fleet.host_as_seen_by(1, fleet.id(0)).unwrap();
     assert_eq!(
-        SelectionCriteria::allowing_any_host(Policy::Balanced { tie_tolerance: Policy::DEFAULT_CPU_TIE_TOLERANCE })
+        SelectionCriteria::unfiltered(Policy::Balanced { tie_tolerance: Policy::DEFAULT_CPU_TIE_TOLERANCE })
             .exclusion_reason(&view(&fleet)),
         Some(ExclusionReason::Isolated)
     );
@@ -168,7 +168,7 @@ fn survivors_of_mass_failure_stay_eligible() {
 }
 
 #[test]
-fn cleared_isolation_flag_propagates_without_relays() {
+fn peers_quickly_learn_that_isolation_ended() {
     let mut fleet = fleet_after_mass_failure(2);
     let has_outdated_mark = |fleet: &Fleet, observer: usize, peer: usize| {
         !fleet.membership_summary(peer).unwrap().isolated

@@ -90,7 +90,7 @@ fn restarted_daemon_is_available_within_2_seconds() {
 }
 
 #[test]
-fn peers_learn_of_restart_on_low_latency_network() {
+fn low_latency_cluster_converges_after_host_restart() {
     for seed in 1..=30 {
         let fleet = Fleet::new(seed).interval(seconds(20.0)).delay(seconds(0.00003), seconds(0.0002));
         let mut fleet = fleet.start_time_spread(seconds(0.06)).hosts(10);

@@ -54,21 +54,21 @@ enum Fault {
 
 impl Fault {
     fn random(rng: &mut TestRng, hosts: usize) -> Self {
-        let host = rng.below(hosts);
-        match rng.below(14) {
+        let host = rng.number_below(hosts);
+        match rng.number_below(14) {
             0 => Self::Kill(host),
             1 => Self::Crash(host),
             2 => Self::Leave(host),
             3 => Self::Restart(host),
             4 => Self::Stop(host),
             5 => Self::Suspend(host),
-            6 => Self::ClockJump(host, rng.below(7_200) as i64 - 3_600),
+            6 => Self::ClockJump(host, rng.number_below(7_200) as i64 - 3_600),
             7 => Self::LabelStorm(host),
             8 => Self::JobStart,
             9 => Self::KeyRotation,
-            10 => Self::Partition(1 + rng.below(hosts - 1)),
-            11 => Self::CutLink(host, (host + 1 + rng.below(hosts - 1)) % hosts),
-            12 => Self::Loss(1 + rng.below(15) as u32),
+            10 => Self::Partition(1 + rng.number_below(hosts - 1)),
+            11 => Self::CutLink(host, (host + 1 + rng.number_below(hosts - 1)) % hosts),
+            12 => Self::Loss(1 + rng.number_below(15) as u32),
             _ => Self::LossyLink(host),
         }
     }
@@ -120,7 +120,7 @@ impl CheckedFleet {
             Fault::ClockJump(host, seconds) => fleet.step_wall_clock(host, seconds),
             Fault::LabelStorm(host) => (0..10).fold(fleet, |fleet, _| {
                 let label = format!("turn={}", fleet.elapsed().as_millis()).parse().unwrap();
-                fleet.relabel(host, vec![label]).run(seconds(0.1))
+                fleet.reload_labels(host, vec![label]).run(seconds(0.1))
             }),
             Fault::JobStart => fleet.start_job_on_all_hosts(seconds(2.0), 1_600),
             Fault::KeyRotation => return self.rotate_key(),
@@ -217,8 +217,8 @@ impl CheckedFleet {
 fn run(seed: u64) -> Result<(Duration, Duration), String> {
     let mut rng = TestRng::new(seed);
     // Groups and relays start above 20 hosts, and contacts above 32. A check takes quadratic time.
-    let hosts = if seed.is_multiple_of(10) { 21 + rng.below(24) } else { 3 + rng.below(18) };
-    let interval = [1.0, 5.0, 20.0][rng.below(3)];
+    let hosts = if seed.is_multiple_of(10) { 21 + rng.number_below(24) } else { 3 + rng.number_below(18) };
+    let interval = [1.0, 5.0, 20.0][rng.number_below(3)];
     let fleet = Fleet::new(seed).interval(seconds(interval)).keys(keyring(&[1])).with_sample_origin_tracking();
     let mut lab = CheckedFleet {
         fleet: fleet.hosts(hosts),
@@ -229,7 +229,7 @@ fn run(seed: u64) -> Result<(Duration, Duration), String> {
     };
     converge(&mut lab.fleet);
     for episode in 0..EPISODES {
-        let faults: Vec<Fault> = (0..=rng.below(4)).map(|_| Fault::random(&mut rng, hosts)).collect();
+        let faults: Vec<Fault> = (0..=rng.number_below(4)).map(|_| Fault::random(&mut rng, hosts)).collect();
         let affected: Option<Vec<Vec<usize>>> = faults.iter().map(|fault| fault.affected_hosts()).collect();
         let unaffected = affected.map(|affected| {
             let affected = affected.concat();

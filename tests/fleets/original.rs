@@ -15,7 +15,7 @@ fn legacy_gossip_model_matches_independent_simulation() {
 }
 
 #[test]
-fn preferring_new_hosts_causes_thundering_herd() {
+fn legacy_peer_selection_heuristic_causes_thundering_herd() {
     let random = run(1, 300, Duration::from_secs(20), 30, PeerSelection::Random);
     let heuristic = run(1, 300, Duration::from_secs(20), 30, PeerSelection::Heuristic);
     assert!(heuristic.herd_factor > 4.0 * random.herd_factor.max(1.0), "{random:?} {heuristic:?}");

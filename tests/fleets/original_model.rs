@@ -39,7 +39,7 @@ pub fn run(seed: u64, hosts: usize, interval: Duration, rounds: u32, selection: 
         // All hosts start with the same three seeds.
         (0..FANOUT.min(hosts)).chain([host]).for_each(|id| table.record_report(id, 0.0));
     }
-    let phases: Vec<f32> = (0..count).map(|_| rng.below(1_000) as f32 / 1_000.0).collect();
+    let phases: Vec<f32> = (0..count).map(|_| rng.number_below(1_000) as f32 / 1_000.0).collect();
     let mut order: Vec<usize> = (0..hosts).collect();
     order.sort_by(|left, right| phases[*left].total_cmp(&phases[*right]));
     let measured_from = rounds - rounds / 3;
@@ -67,7 +67,7 @@ pub fn run(seed: u64, hosts: usize, interval: Duration, rounds: u32, selection: 
     let seconds = f64::from(rounds - measured_from) * interval.as_secs_f64();
 
     // One more host joins and contacts one peer.
-    let contact = rng.below(hosts);
+    let contact = rng.number_below(hosts);
     tables[new_host].record_report(contact, rounds as f32);
     order.push(new_host);
     order.sort_by(|left, right| phases[*left].total_cmp(&phases[*right]));

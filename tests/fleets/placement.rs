@@ -84,7 +84,7 @@ fn concurrent_claims_never_share_a_gpu() {
 }
 
 #[test]
-fn partitioned_hosts_get_no_gpus() {
+fn claims_across_network_partition_get_no_gpus() {
     let mut fleet = converged_fleet(5, 10, 5.0, 0);
     fleet.broadcast_facts(0, facts_with_gpus(4, 3)).run(seconds(1.0));
     fleet.partition(5);
@@ -122,7 +122,7 @@ fn count_drained(hosts: usize, partition_size: usize) -> usize {
 }
 
 #[test]
-fn fleet_wide_check_failure_drains_only_20_percent_of_hosts() {
+fn failing_health_checks_drain_at_most_20_percent() {
     assert_eq!([1, 3, 5, 20].map(|hosts| count_drained(hosts, 0)), [1, 1, 1, 4]);
     // Each side of a partition counts only the hosts that it can reach.
     assert_eq!(count_drained(20, 10), 4);

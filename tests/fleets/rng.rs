@@ -17,16 +17,16 @@ impl TestRng {
         mixed ^ (mixed >> 31)
     }
 
-    pub fn below(&mut self, bound: usize) -> usize {
+    pub fn number_below(&mut self, bound: usize) -> usize {
         (self.next_u64() % bound as u64) as usize
     }
 
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
-        (1..items.len()).rev().for_each(|last| items.swap(last, self.below(last + 1)));
+        (1..items.len()).rev().for_each(|last| items.swap(last, self.number_below(last + 1)));
     }
 
     /// A random duration shorter than `limit`.
     pub fn duration_below(&mut self, limit: Duration) -> Duration {
-        limit.mul_f64(self.below(1_000) as f64 / 1_000.0)
+        limit.mul_f64(self.number_below(1_000) as f64 / 1_000.0)
     }
 }

@@ -103,7 +103,7 @@ fn simulation_is_deterministic() {
         fleet.run_rounds(4);
         let snapshot = fleet.snapshot(3);
         fleet.crash(4).leave(5).stop_process(6).drop_inbound(7).run_rounds(2);
-        fleet.restore(3, &snapshot).start(4).resume(6).partition(12).run_rounds(4);
+        fleet.restore_snapshot(3, &snapshot).start(4).resume(6).partition(12).run_rounds(4);
         fleet.heal_network().run_rounds(2);
         fleet.simulation_fingerprint()
     };
@@ -123,7 +123,7 @@ fn tolerates_duplication_and_reordering() {
 
 #[test]
 fn monitor_only_hosts_are_listed_but_never_get_jobs() {
-    let mut fleet = Fleet::new(3).interval(seconds(5.0)).hosts(20).monitor_only_hosts(5);
+    let mut fleet = Fleet::new(3).interval(seconds(5.0)).hosts(20).with_monitor_only_hosts(5);
     converge(&mut fleet);
     fleet.run_rounds(4);
     fleet.assert_converged();
@@ -160,21 +160,19 @@ fn host_with_unknown_core_count_is_excluded() {
 fn older_versions_relay_unknown_protocol_extensions() {
     let mut relayed = 0;
     for seed in 11..14 {
-        let mut fleet = Fleet::new(seed).interval(seconds(5.0)).hosts(58).newer_version_hosts(2);
+        let mut fleet = Fleet::new(seed).interval(seconds(5.0)).hosts(58).with_newer_version_hosts(2);
         converge(&mut fleet);
         fleet.run_rounds(6);
         for (observer, peer) in [(58, fleet.id(59)), (59, fleet.id(58))] {
-            let (before, direct) = (
-                fleet.received_newer_protocol_data(observer, peer),
-                fleet.unrelayed_unknown_record_count(observer, peer),
-            );
+            let (before, direct) =
+                (fleet.relayed_extension_payloads(observer, peer), fleet.count_direct_unknown_records(observer, peer));
             fleet.run_rounds(3);
             // A host that the other chose as a first hop gets every record directly.
-            if fleet.unrelayed_unknown_record_count(observer, peer) >= direct + 2 {
+            if fleet.count_direct_unknown_records(observer, peer) >= direct + 2 {
                 continue;
             }
             let [before, after] =
-                [before, fleet.received_newer_protocol_data(observer, peer)].map(|received| received.expect("relayed"));
+                [before, fleet.relayed_extension_payloads(observer, peer)].map(|received| received.expect("relayed"));
             for index in 0..2 {
                 assert!(after[index].0 > before[index].0, "seed {seed}, kept alive: {before:?} {after:?}");
                 assert_eq!(after[index].1, Fleet::newer_protocol_payload(), "the bytes must arrive unchanged");
@@ -188,7 +186,7 @@ fn older_versions_relay_unknown_protocol_extensions() {
 
 #[test]
 fn unknown_facts_are_preserved_by_all_hosts() {
-    let mut fleet = Fleet::new(12).interval(seconds(5.0)).hosts(20).newer_version_hosts(10);
+    let mut fleet = Fleet::new(12).interval(seconds(5.0)).hosts(20).with_newer_version_hosts(10);
     converge(&mut fleet);
     fleet.run_rounds(3);
     let bytes = Fleet::newer_protocol_payload();

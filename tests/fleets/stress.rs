@@ -128,7 +128,7 @@ fn measure_traffic(fleet: &mut Fleet, crashed: &[NodeId], event: impl FnOnce(&mu
 }
 
 #[test]
-fn mass_crash_causes_no_storm_or_false_suspicion() {
+fn mass_crash_causes_no_traffic_storm_or_false_suspicion() {
     let mut fleet = converged_fleet(95, 100, 20.0, 0);
     let crashed: Vec<NodeId> = (0..10).map(|nth| fleet.id(5 + nth * 10)).collect();
     let traffic = measure_traffic(&mut fleet, &crashed, |fleet| {

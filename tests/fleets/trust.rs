@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use peermon::cluster::gossip::HOSTS_MAX;
-use peermon::cluster::session::{Keyring, RejectReason, Session, new_key_file};
+use peermon::cluster::session::{Keyring, RejectReason, Session, format_key_file};
 use peermon::cluster::sim::{Datagram, Fleet};
 use peermon::model::{Destination, Endpoint, KnownVersion, Message, NodeId, Timestamp, Version};
 
@@ -15,7 +15,7 @@ use crate::fleet_ext::FleetExt;
 use crate::forged::{forged_records, invented_records};
 
 pub(super) fn keyring(numbers: &[u8]) -> Keyring {
-    let key = |number: &u8| new_key_file(&std::array::from_fn(|offset| number.wrapping_mul(29) ^ offset as u8));
+    let key = |number: &u8| format_key_file(&std::array::from_fn(|offset| number.wrapping_mul(29) ^ offset as u8));
     Keyring::parse(&numbers.iter().map(key).collect::<String>()).expect("keys with different ids")
 }
 
@@ -75,7 +75,7 @@ fn has_correct_row(fleet: &Fleet, host: usize, load: u32) -> bool {
 }
 
 #[test]
-fn key_rotation_in_any_order_retires_old_key() {
+fn key_rotation_causes_no_outage_and_retires_old_key() {
     let mut fleet = Fleet::new(81).interval(seconds(5.0)).keys(keyring(&[1])).hosts(50);
     converge(&mut fleet);
     let mut old_key_session = fleet.attacker_session();
@@ -310,7 +310,7 @@ fn check_bounded(fleet: &Fleet, hosts: usize) {
 }
 
 #[test]
-fn forged_hosts_do_not_overflow_table_or_evict_real_hosts() {
+fn forged_host_flood_does_not_evict_real_hosts() {
     let mut fleet = converged_fleet(84, 3, 20.0, 0);
     let mut forger = Forger::new(&mut fleet);
     for datagram in 0..6_000u32 {
@@ -362,7 +362,7 @@ fn forged_report_intervals_do_not_exclude_live_hosts() {
 /// A random request about known hosts, of a kind that can cause a large reply.
 fn random_request(rng: &mut TestRng, ids: &[NodeId]) -> Message {
     let known = |id: &NodeId| KnownVersion { id: *id, version: Version::default() };
-    match rng.below(8) {
+    match rng.number_below(8) {
         0 => Message::Ping { token: rng.next_u64() as u32 },
         1 => Message::CardHash { hash: rng.next_u64(), confirm: true },
         2 => Message::Buckets { hashes: (0..Message::BUCKETS).map(|_| rng.next_u64() as u32).collect() },
@@ -391,20 +391,20 @@ fn replies_to_unverified_addresses_are_not_amplified() {
     fleet.start_packet_capture();
     for exchange in 0..100_000u32 {
         let now = Timestamp::ZERO.after(fleet.elapsed());
-        let member = fleet.member(rng.below(6)).unwrap();
-        let datagrams = if rng.below(5) == 0 {
+        let member = fleet.member(rng.number_below(6)).unwrap();
+        let datagrams = if rng.number_below(5) == 0 {
             forger.hello(now, member.address).datagrams
         } else {
             forger.add_member(now, member.clone());
             let request = random_request(&mut rng, &ids);
             forger.seal(now, &Destination::Member(member.id), &request).unwrap().datagrams
         };
-        let source = SocketAddr::from(([10, 200, 0, rng.below(250) as u8], 1289));
+        let source = SocketAddr::from(([10, 200, 0, rng.number_below(250) as u8], 1289));
         for bytes in datagrams {
             count(&mut inbound, source.ip(), &bytes);
             fleet.inject_datagram(Datagram { from: source, to: member.address, bytes });
         }
-        fleet.run(Duration::from_micros(rng.below(2_000) as u64));
+        fleet.run(Duration::from_micros(rng.number_below(2_000) as u64));
         for datagram in fleet.take_captured_datagrams() {
             count(&mut outbound, datagram.to.ip(), &datagram.bytes);
         }

@@ -43,7 +43,7 @@ fn version_includes_git_hash_except_in_dev_builds() {
 
 /// Only an exported archive may hold a hash, or every later archive would name that commit.
 #[test]
-fn commit_file_is_unexpanded_in_git_checkout() {
+fn commit_hash_placeholder_is_unexpanded_in_git_checkout() {
     let project = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
     if project.join(".git").exists() {
         assert_eq!(std::fs::read_to_string(project.join("packaging/COMMIT")).unwrap(), "$Format:%H$\n");

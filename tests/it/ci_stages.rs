@@ -22,7 +22,7 @@ fn run_stage(body: &str) -> (String, Option<i32>, bool) {
 }
 
 #[test]
-fn release_is_approved_only_without_failures_or_skips() {
+fn release_is_approved_only_if_all_tests_pass() {
     if Command::new("git").arg("--version").output().is_err() {
         return skip::because("git is not installed");
     }

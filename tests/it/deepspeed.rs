@@ -53,7 +53,7 @@ fn deepspeed_output_selects_free_gpus() {
 
 #[test]
 fn deepspeed_output_prefers_reserved_gpus() {
-    assert_eq!(GpuSelection::new(&host("10.0.0.1", "..#."), None, Some(2), 0b1100).devices, [2, 3]);
+    assert_eq!(GpuSelection::new(&host("10.0.0.1", "..#."), None, Some(2), 0b1100).device_indices, [2, 3]);
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn warns_if_host_file_cannot_select_gpus() {
 }
 
 #[test]
-fn print_include_option_requires_deepspeed_host_file() {
+fn print_include_option_requires_deepspeed_format() {
     let daemon = FakeDaemon::with_hosts(vec![host("fd00::1", "#.")]);
     for options in ["--format deepspeed -", "/missing/hosts"] {
         let outcome = run_against(&daemon, &format!("mpigen --print-include {options}"));

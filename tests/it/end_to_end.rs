@@ -13,7 +13,7 @@ fn start(mut host: Host, name: &str, load: u8) -> Host {
 }
 
 #[test]
-fn commands_rank_hosts_and_exclude_crashed_host() {
+fn host_selection_ranks_by_load_and_excludes_crashed_host() {
     let seed = Host::new();
     let address = seed.address;
     let seed = start(seed.with_seed(address), "node1", 20);

@@ -26,7 +26,7 @@ fn ansible_inventory_groups_hosts_and_marks_text_unsafe() {
 }
 
 #[test]
-fn metrics_omit_private_users_and_dead_host_load() {
+fn metrics_omit_private_data_and_load_of_dead_hosts() {
     let dead_host =
         peermon::model::HostView { state: peermon::model::HostState::Dead, ..host_with_load("gone", 3.0, 4, 8) };
     let hosts = [with_all_facts(host_with_load("a", 0.5, 4, 8)), dead_host];

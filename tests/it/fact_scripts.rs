@@ -87,7 +87,7 @@ fn script_failures_and_invalid_lines_are_errors() {
 }
 
 #[test]
-fn only_executables_are_listed_with_their_intervals() {
+fn only_executable_scripts_are_listed_and_intervals_parsed() {
     let Some(dir) = trusted::trusted_tempdir() else { return };
     fs::write(dir.path().join("README"), "nothing").unwrap();
     let every_10s = write_script(dir.path(), "b", "# every: 10s\necho a=1");

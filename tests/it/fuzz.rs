@@ -63,7 +63,7 @@ fn libfuzzer_targets_match_built_in_fuzz_targets() {
 
 /// `cargo install --git` searches every directory that is not hidden, and fails if two packages have binaries.
 #[test]
-fn cargo_install_finds_only_one_package() {
+fn repository_has_no_nested_cargo_manifests() {
     let root = glob::Pattern::escape(env!("CARGO_MANIFEST_DIR"));
     let options = glob::MatchOptions { require_literal_leading_dot: true, ..glob::MatchOptions::new() };
     for dir in ["benches", "examples", "packaging", "src", "tests"] {

@@ -120,7 +120,7 @@ fn field_names_are_defined_only_in_facts_module() {
 
 /// An unknown value is shown as null, ? or None. A field that is always known has a non-optional type.
 #[test]
-fn fields_marked_optional_are_those_that_can_be_unknown() {
+fn only_optional_fields_can_be_unknown() {
     let without_metrics = without_metrics(host("a"));
     for field in FIELDS {
         assert_eq!(field.value(&without_metrics) == Value::Unknown, field.may_be_unknown, "{field}");

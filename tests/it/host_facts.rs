@@ -66,7 +66,7 @@ fn peers_receive_pressure_metrics_users_and_host_flags() {
 
 /// With every fact at its maximum size, the report and the metadata still hold all of them.
 #[test]
-fn largest_host_facts_reach_peers_unchanged() {
+fn maximum_size_host_facts_reach_peers_unchanged() {
     let mut facts = sample(std::path::Path::new("/proc"), SystemdSlice::Host);
     recent_load::add_to_facts(&mut facts, u32::MAX);
     Pressure { cpu: 100, memory: 100, io: 100 }.add_to_facts(&mut facts);

@@ -31,7 +31,7 @@ fn run_under_strace(sandbox: &Sandbox, daemon: &FakeDaemon, options: &[&str]) ->
 }
 
 #[test]
-fn kill_at_any_syscall_leaves_old_or_new_file() {
+fn killed_writer_never_leaves_partial_host_file() {
     if Command::new("strace").args(["-o", "/dev/null", "true"]).status().is_ok_and(|status| status.success()) {
         check_kill_at_every_syscall();
     } else {

@@ -118,7 +118,7 @@ fn drain_command_rejects_misspelt_host_name() {
 }
 
 #[test]
-fn unsaved_drain_change_reports_disk_error() {
+fn failure_to_save_drain_state_is_reported() {
     for (error, hint) in [
         ("No space left on device", "free some disk space"),
         ("Disk quota exceeded", "free some disk space"),
@@ -144,7 +144,7 @@ fn wait_option_explains_host_shortage_and_times_out() {
 }
 
 #[test]
-fn writes_distributed_launcher_formats() {
+fn mpigen_writes_distributed_framework_formats() {
     let two_hosts = vec![host_with_load("a", 0.0, 4, 64), host_with_load("b", 2.0, 8, 64)];
     let daemon = FakeDaemon::with_hosts(two_hosts);
     for (format, expected) in [

@@ -88,7 +88,7 @@ fn damaged_drain_file_keeps_host_drained() {
 }
 
 #[test]
-fn drain_keeps_its_age_expiry_and_text() {
+fn drain_times_and_reason_are_preserved() {
     let (mut host, now) = (new_host(), peermon::os::clock::wall_seconds());
     let saved = json!({ "by": "ada", "reason": "disk", "since": now - 5_000, "until": now + 900 });
     fs::write(state_file(&host, "drained"), saved.to_string()).unwrap();
@@ -199,7 +199,7 @@ fn long_fact_output_is_truncated_at_line_boundary() {
 }
 
 #[test]
-fn ninth_custom_fact_is_dropped_and_logged() {
+fn custom_facts_over_limit_are_dropped_and_logged() {
     let script = "#!/bin/sh\nprintf 'k%s=1\\n' 1 2 3 4 5 6 7 8 9\n";
     let Some((mut host, _config)) = host_with_fact_script("many", script) else { return };
     restart(&mut host);
@@ -208,7 +208,7 @@ fn ninth_custom_fact_is_dropped_and_logged() {
 }
 
 #[test]
-fn slot_count_uses_physical_cores_or_warns() {
+fn mpigen_counts_physical_cores_or_warns_about_hyperthreads() {
     let mut host = new_host();
     restart(&mut host);
     for (options, slots, warns) in [
@@ -235,7 +235,7 @@ fn ansible_inventory_keeps_empty_groups_and_omits_reserved_keys() {
 }
 
 #[test]
-fn explain_option_mentions_blocked_tasks() {
+fn explain_option_notes_load_from_blocked_tasks() {
     let mut host = new_host();
     for (running, is_blocked) in [(1, true), (10, false)] {
         host.write("proc/loadavg", format!("9.10 9.00 9.00 {running}/100 7\n"));

@@ -46,7 +46,7 @@ fn host_problems_affect_nagios_state_only_with_checks_flag() {
 }
 
 #[test]
-fn max_down_sets_the_warning_threshold() {
+fn max_down_option_sets_nagios_warning_threshold() {
     let cases = [
         (1, "", 0),
         (1, "--max-down 0", 1),

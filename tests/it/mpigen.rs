@@ -126,7 +126,7 @@ fn option_q_writes_one_slot_per_core() {
 }
 
 #[test]
-fn option_x_counts_slots_and_exact_option_trims_last_host() {
+fn option_x_selects_hosts_by_total_slot_count() {
     check_host_file("-n 20 -q -x", "node1 slots=16\nnode2 slots=8\n");
     check_host_file("-n 20 -q -x --exact", "node1 slots=16\nnode2 slots=4\n");
     check_host_file("-n 16 -q -x", "node1 slots=16\n");
@@ -168,7 +168,7 @@ fn writes_every_launcher_format() {
 }
 
 #[test]
-fn format_is_read_from_settings() {
+fn host_file_format_is_read_from_settings() {
     let sandbox = Sandbox::new().with_settings("[mpigen]\nformat = \"mpich\"\n");
     let daemon = FakeDaemon::with_hosts(lab());
     let run = |sandbox: &Sandbox| sandbox.run_against(&daemon, "mpigen -q -");
@@ -228,7 +228,7 @@ fn explain_option_writes_only_to_stderr() {
 }
 
 #[test]
-fn options_without_effect_cause_warning() {
+fn ineffective_options_cause_warning() {
     for (arguments, warning) in [
         ("mpigen --exclude node1,nod2,10.1.1.1 -", "warning: --exclude: unknown host 10.1.1.1,nod2; "),
         ("ssh -i --exclude nod2", "warning: --exclude: unknown host nod2; "),
@@ -250,7 +250,7 @@ fn options_without_effect_cause_warning() {
 }
 
 #[test]
-fn written_hosts_are_recorded_as_placements() {
+fn mpigen_records_pending_jobs_on_selected_hosts() {
     let ids = lab().into_iter().map(|host| host.id).collect::<Vec<_>>();
     let placements_for = |arguments: &str| {
         let daemon = FakeDaemon::with_hosts(lab());
@@ -266,7 +266,7 @@ fn written_hosts_are_recorded_as_placements() {
 }
 
 #[test]
-fn too_few_hosts_warns_or_fails_with_strict() {
+fn host_shortage_warns_by_default_and_fails_if_strict() {
     let sandbox = Sandbox::new();
     let daemon = FakeDaemon::with_hosts(lab());
     let run = |arguments: &str| sandbox.run_against(&daemon, arguments);
@@ -327,7 +327,7 @@ fn replacing_file_keeps_mode_and_symlink() {
 }
 
 #[test]
-fn fifo_is_written_directly() {
+fn host_file_can_be_written_to_fifo() {
     let sandbox = Sandbox::new();
     let daemon = FakeDaemon::with_hosts(lab());
     let pipe = sandbox.home.path().join("pipe");
@@ -338,7 +338,7 @@ fn fifo_is_written_directly() {
 }
 
 #[test]
-fn inherited_descriptors_are_written_directly() {
+fn host_file_can_be_written_to_inherited_descriptor() {
     let sandbox = Sandbox::new();
     let daemon = FakeDaemon::with_hosts(lab());
     let mpigen = format!("{} mpigen -I --socket {}", binary().display(), daemon.socket().display());

@@ -51,7 +51,7 @@ fn no_dependency_needs_newer_rust() {
 }
 
 #[test]
-fn readme_and_installer_state_minimum_version() {
+fn readme_and_installer_mention_correct_msrv() {
     let combined_text = ["README.md", "install.sh", "packaging/install/build.sh"].map(read_project_file).concat();
     let versions = mentioned_versions(&combined_text);
     assert!(!versions.is_empty() && versions.iter().all(|version| *version == minimum_version()), "{versions:?}");

@@ -93,7 +93,7 @@ fn policy_options_determine_order() {
 }
 
 #[test]
-fn hosts_are_excluded_by_name_address_age_or_self() {
+fn exclude_and_max_age_options_filter_hosts() {
     let address = lab()[3].address;
     check_stdout(&format!("query --exclude c,{address} --exclude b"), "a\n");
     check_stdout("query --exclude-self --exclude c,d", "b\n");
@@ -321,7 +321,7 @@ balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is b
 }
 
 #[test]
-fn explain_option_shows_capped_cores_of_large_host() {
+fn explain_option_shows_when_core_count_is_capped() {
     let hosts =
         vec![host_with_load("a", 0.0, 8, 64), host_with_load("b", 0.0, 8, 64), host_with_load("liar", 0.0, 65_536, 64)];
     let explanation = run_against(&FakeDaemon::with_hosts(hosts), "query --explain").stderr;
@@ -346,7 +346,7 @@ fn explain_option_shows_matching_exclude_pattern() {
 }
 
 #[test]
-fn too_few_hosts_fails_only_with_strict_or_min() {
+fn host_shortage_fails_only_with_strict_or_min_option() {
     let two_hosts = || vec![host_with_load("a", 0.0, 4, 8), host_with_load("b", 2.0, 4, 8)];
     let outcome = run_against(&FakeDaemon::with_hosts(two_hosts()), "query -n 5");
     assert_eq!(outcome, Outcome { stdout: "a\nb\n".to_owned(), stderr: String::new(), code: Some(0) });

@@ -24,7 +24,7 @@ fn check_orders(hosts: &[HostView], policy: Policy, expected: &[&str]) {
 }
 
 fn ranked_names(hosts: &[HostView], policy: Policy, seed: u64) -> String {
-    pick_best_hosts(hosts, &SelectionCriteria::allowing_any_host(policy), usize::MAX, seed)
+    pick_best_hosts(hosts, &SelectionCriteria::unfiltered(policy), usize::MAX, seed)
         .iter()
         .map(|host| host.name.as_str())
         .collect()
@@ -64,7 +64,7 @@ fn pending_jobs_increase_balanced_cost() {
 }
 
 #[test]
-fn cpu_cost_is_load_plus_pending_per_core() {
+fn cpu_policy_cost_includes_pending_jobs() {
     // 1.5/4 = 0.375; (1.0 + 1.0)/4 = 0.5; 0.39/1 = 0.39. a and c are tied; b is not within 0.1 of the best.
     let pending = HostView { pending_hundredths: 100, ..host_with_load("b", 1.0, 4, 8) };
     check_orders(&[host_with_load("a", 1.5, 4, 8), pending, host_with_load("c", 0.39, 1, 8)], CPU, &["acb", "cab"]);
@@ -109,7 +109,7 @@ fn classic_policy_ranks_hosts_like_peermon_1_1() {
 }
 
 #[test]
-fn hosts_with_overdue_reports_rank_last_among_ties() {
+fn hosts_with_overdue_reports_lose_ties() {
     let hosts = [
         as_late(host_with_load("a", 0.0, 1, 8)),
         host_with_load("b", 0.05, 1, 8),
@@ -129,8 +129,7 @@ fn unknown_memory_ranks_last() {
 
 /// Counts how often, over 1000 seeds, a host whose name starts with `prefix` ranks first.
 fn count_first_ranked(hosts: &[HostView], policy: Policy, prefix: &str) -> usize {
-    let first_name =
-        |seed| rank(hosts, &SelectionCriteria::allowing_any_host(policy), seed).eligible[0].host.name.to_string();
+    let first_name = |seed| rank(hosts, &SelectionCriteria::unfiltered(policy), seed).eligible[0].host.name.to_string();
     (0..1_000).filter(|seed| first_name(*seed).starts_with(prefix)).count()
 }
 
@@ -140,10 +139,10 @@ fn identical_hosts(prefix: &str, count: usize, load: f64, cores: u32, memory_gib
 }
 
 #[test]
-fn cores_are_capped_at_8_times_median() {
+fn core_count_is_capped_at_8_times_median() {
     let hosts = [identical_hosts("node", 3, 0.0, 8, 64), identical_hosts("liar", 1, 0.0, 65_536, 64)].concat();
     let inflated_cores_and_cost = |policy| {
-        let ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(policy), 1);
+        let ranking = rank(&hosts, &SelectionCriteria::unfiltered(policy), 1);
         let inflated = *ranking.eligible.iter().find(|ranked| ranked.host.name.as_str() == "liar0").unwrap();
         (inflated.cores, inflated.cost.total())
     };
@@ -154,7 +153,7 @@ fn cores_are_capped_at_8_times_median() {
     assert_eq!(inflated_cores_and_cost(classic).0, 65_536);
     // A capped host keeps its real utilisation, here 32 of 128 cores: (32 * 64/128 + 1) / 64 + 1/64
     let hosts = [identical_hosts("node", 3, 0.0, 8, 64), identical_hosts("server", 1, 32.0, 128, 64)].concat();
-    let ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(BALANCED), 1);
+    let ranking = rank(&hosts, &SelectionCriteria::unfiltered(BALANCED), 1);
     assert_eq!(ranking.eligible[3].cost.total(), 0.281_25);
 }
 
@@ -217,7 +216,7 @@ fn excluded_hosts_are_listed_with_reasons() {
             .to_vec(),
         exclude_self: Some(local_host.id),
         max_age: Some(Duration::from_secs(60)),
-        ..SelectionCriteria::allowing_any_host(BALANCED)
+        ..SelectionCriteria::unfiltered(BALANCED)
     };
     let ranking = rank(&hosts, &criteria, 1);
     assert_eq!(ranking.eligible.iter().map(|ranked| ranked.host.name.as_str()).collect::<Vec<_>>(), ["good"]);
@@ -251,12 +250,12 @@ fn host_with_unusable_address_is_excluded() {
     for address in ["127.0.0.1", "127.0.1.1", "::1", "169.254.9.9", "fe80::1", "0.0.0.0", "::", "224.0.0.1", "ff02::1"]
     {
         let hosts = [host("good"), host_at("odd", address)];
-        let ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(BALANCED), 1);
+        let ranking = rank(&hosts, &SelectionCriteria::unfiltered(BALANCED), 1);
         assert_eq!(ranking.excluded, [(&hosts[1], ExclusionReason::UnusableAddress)], "{address}");
     }
     // Loopback addresses are usable if the whole network runs on one machine, as in the demo.
     let hosts = [host_at("a", "127.0.0.1"), host_at("b", "127.0.0.2"), host_at("c", "::1")];
-    assert_eq!(rank(&hosts, &SelectionCriteria::allowing_any_host(BALANCED), 1).excluded, []);
+    assert_eq!(rank(&hosts, &SelectionCriteria::unfiltered(BALANCED), 1).excluded, []);
 }
 
 fn any_policy() -> impl Strategy<Value = Policy> {
@@ -299,7 +298,7 @@ proptest! {
     fn every_host_is_ranked_or_excluded_exactly_once(
         hosts in prop::collection::vec(any_host(), 0..40), policy in any_policy(), seed: u64,
     ) {
-        let ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(policy), seed);
+        let ranking = rank(&hosts, &SelectionCriteria::unfiltered(policy), seed);
         let mut classified: Vec<*const HostView> = ranking.eligible.iter().map(|ranked| std::ptr::from_ref(ranked.host)).collect();
         prop_assert!(ranking.eligible.iter().all(|ranked| ranked.host.is_available()));
         prop_assert!(ranking.excluded.iter().all(|(host, _)| !host.is_available()));
@@ -315,9 +314,9 @@ proptest! {
         hosts in prop::collection::btree_map(0u32..1000, any_host(), 0..40), policy in any_policy(), seed: u64,
     ) {
         let mut hosts: Vec<HostView> = hosts.into_iter().map(|(number, row)| HostView { id: host(&format!("n{number}")).id, ..row }).collect();
-        let forwards: Vec<_> = rank(&hosts, &SelectionCriteria::allowing_any_host(policy), seed).eligible.iter().map(|ranked| ranked.host.id).collect();
+        let forwards: Vec<_> = rank(&hosts, &SelectionCriteria::unfiltered(policy), seed).eligible.iter().map(|ranked| ranked.host.id).collect();
         hosts.reverse();
-        let backwards: Vec<_> = rank(&hosts, &SelectionCriteria::allowing_any_host(policy), seed).eligible.iter().map(|ranked| ranked.host.id).collect();
+        let backwards: Vec<_> = rank(&hosts, &SelectionCriteria::unfiltered(policy), seed).eligible.iter().map(|ranked| ranked.host.id).collect();
         prop_assert_eq!(forwards, backwards);
     }
 
@@ -325,7 +324,7 @@ proptest! {
     fn ranking_follows_cost_within_tie_tolerance(
         hosts in prop::collection::vec(any_host(), 0..40), policy in any_policy(), seed: u64,
     ) {
-        let ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(policy), seed);
+        let ranking = rank(&hosts, &SelectionCriteria::unfiltered(policy), seed);
         for (position, current) in ranking.eligible.iter().enumerate() {
             let remaining = &ranking.eligible[position..];
             let best = remaining.iter().min_by(|a, b| a.cost.total().total_cmp(&b.cost.total())).unwrap();
@@ -346,7 +345,7 @@ proptest! {
     fn selected_hosts_are_the_highest_ranked(
         hosts in prop::collection::vec(any_host(), 0..40), policy in any_policy(), seed: u64, count in 0usize..50,
     ) {
-        let criteria = SelectionCriteria::allowing_any_host(policy);
+        let criteria = SelectionCriteria::unfiltered(policy);
         let ranked = rank(&hosts, &criteria, seed).eligible;
         let picked = pick_best_hosts(&hosts, &criteria, count, seed);
         prop_assert_eq!(picked.len(), count.min(ranked.len()));
@@ -399,12 +398,12 @@ fn console_user_adds_cost_except_in_classic_policy() {
     Drain::new("ada", "new disk", 0, None).add_to_facts(&mut facts);
     let drained = HostView { not_offered: facts.refuses_new_jobs, further: facts.metadata_facts, ..occupied.clone() };
     assert_eq!(
-        rank(&[drained], &SelectionCriteria::allowing_any_host(BALANCED), 1).excluded[0].1,
+        rank(&[drained], &SelectionCriteria::unfiltered(BALANCED), 1).excluded[0].1,
         ExclusionReason::Drained("new disk".to_owned())
     );
     let unavailable = HostView { not_offered: true, ..occupied };
     assert_eq!(
-        rank(&[unavailable], &SelectionCriteria::allowing_any_host(BALANCED), 1).excluded[0].1,
+        rank(&[unavailable], &SelectionCriteria::unfiltered(BALANCED), 1).excluded[0].1,
         ExclusionReason::ConsoleInUse
     );
 }
@@ -417,10 +416,10 @@ fn thrashing_host_is_excluded_except_in_classic_policy() {
         HostView { further: facts.report_facts, ..host(name) }
     };
     let hosts = [with_pressure("waits", 19), with_pressure("swaps", 20)];
-    let ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(BALANCED), 1);
+    let ranking = rank(&hosts, &SelectionCriteria::unfiltered(BALANCED), 1);
     assert_eq!((ranking.eligible[0].host.name.as_str(), ranking.eligible.len()), ("waits", 1));
     let reason = ranking.excluded[0].1.to_string();
     assert_eq!(reason, "short of memory: all tasks are stalled 20% of the time");
     let classic = Policy::Classic { key: ClassicPolicySortKey::Cpu, memory_step_kib: 1 };
-    assert_eq!(rank(&hosts, &SelectionCriteria::allowing_any_host(classic), 1).eligible.len(), 2);
+    assert_eq!(rank(&hosts, &SelectionCriteria::unfiltered(classic), 1).eligible.len(), 2);
 }

@@ -19,7 +19,7 @@ fn run_on_terminal(sandbox: &Sandbox, daemon: &FakeDaemon, arguments: &str) -> S
 }
 
 #[test]
-fn open_network_warning_is_shown_once_per_day() {
+fn keyless_network_warning_is_shown_once_per_day() {
     let daemon_with = |status: DaemonStatus| {
         FakeDaemon::with_behavior(Behavior::OldDaemon(Box::new((table(vec![host("a")]), status))))
     };

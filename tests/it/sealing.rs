@@ -3,7 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use peermon::cluster::session::{DATAGRAM_DEFAULT, DecryptedDatagram, Keyring, RejectReason, Session, new_key_file};
+use peermon::cluster::session::{
+    DATAGRAM_LEN_DEFAULT, DecryptedDatagram, Keyring, RejectReason, Session, format_key_file,
+};
 use peermon::facts::Load;
 use peermon::model::{
     Age, Aged, Destination, KnownVersion, Member, Message, NetworkList, NodeId, Record, Report, SessionId, Timestamp,
@@ -27,7 +29,7 @@ struct Host {
 
 /// Returns the key file for test key `number`.
 fn key_file(number: u8) -> String {
-    new_key_file(&std::array::from_fn(|index| number.wrapping_mul(31).wrapping_add(index as u8)))
+    format_key_file(&std::array::from_fn(|index| number.wrapping_mul(31).wrapping_add(index as u8)))
 }
 
 fn test_keyring(keys: &[u8]) -> Keyring {
@@ -45,7 +47,7 @@ impl Host {
         let id = NodeId::derive(address.ip(), address.port(), 0);
         let member = Member { id, address, session, key_ids: keyring.key_ids(), key: None };
         let allowlist = NetworkList::default();
-        Self { session: Session::new(NOW, network, keyring, allowlist, DATAGRAM_DEFAULT, session), member }
+        Self { session: Session::new(NOW, network, keyring, allowlist, DATAGRAM_LEN_DEFAULT, session), member }
     }
 
     fn with_peer(mut self, other: &Self) -> Self {
@@ -123,7 +125,7 @@ fn check_message(
 }
 
 #[test]
-fn datagrams_from_known_and_unknown_peers_are_told_apart() {
+fn received_datagram_indicates_whether_sender_is_known() {
     let (mut a, mut b) = connected_pair();
     let mut unknown_peer = Host::new(3, 0xc);
     let message = Message::Ping { token: 7 };
@@ -142,7 +144,11 @@ fn handshake_exchanges_session_id_in_76_byte_datagrams() {
     let opened = a.receive(&b.member, &welcome);
     assert_eq!(
         opened,
-        Ok(DecryptedDatagram::Welcome { address: b.member.address, session: b.member.session, verified: Vec::new() })
+        Ok(DecryptedDatagram::Welcome {
+            address: b.member.address,
+            session: b.member.session,
+            verified_members: Vec::new()
+        })
     );
 }
 
@@ -203,7 +209,7 @@ fn every_bit_flip_is_rejected_without_side_effects() {
 }
 
 #[test]
-fn datagram_is_bound_to_receiver_session_network_and_key() {
+fn datagram_decrypts_only_for_intended_receiver() {
     let (mut a, b) = connected_pair();
     let data = a.seal_for(&b.member, &Message::Heartbeat);
     let hello = a.hello_to(&b.member);
@@ -253,7 +259,7 @@ fn keyed_and_open_networks_reject_each_other() {
 }
 
 #[test]
-fn first_failed_check_determines_reject_reason() {
+fn reject_reason_comes_from_first_failing_check() {
     let (mut a, mut b) = connected_pair();
     let datagram = a.seal_for(&b.member, &Message::Heartbeat);
     let with_byte = |index: usize, byte: u8| {
@@ -338,7 +344,7 @@ fn replayed_traffic_is_never_accepted() {
 }
 
 #[test]
-fn replaced_session_counts_as_unknown_after_grace_period() {
+fn restarted_peers_old_session_expires_after_grace_period() {
     let (mut a, mut b) = connected_pair();
     let mut restarted = Host::new(1, 0xaa);
     b.session.add_member(NOW, restarted.member.clone());
@@ -352,7 +358,7 @@ fn replaced_session_counts_as_unknown_after_grace_period() {
 }
 
 #[test]
-fn members_sharing_session_are_identified_by_address() {
+fn peers_with_same_session_id_are_distinguished_by_address() {
     let (mut a, mut b) = connected_pair();
     let duplicate = Host::new(4, 0xa);
     b.session.add_member(NOW, duplicate.member.clone());
@@ -457,7 +463,7 @@ fn reply_to_unknown_peer_uses_same_key_as_request() {
 }
 
 #[test]
-fn replies_to_unknown_peers_do_not_amplify() {
+fn reply_to_unknown_peer_never_exceeds_request_size() {
     let (mut host, mut initiator) = (Host::new(1, 0xa), Host::new(2, 0xb));
     let large_reply = Message::Found { records: (0..200).map(report).collect() };
     let request = initiator.seal_for(&host.member, &Message::Look { known: Vec::new() });
@@ -469,7 +475,7 @@ fn replies_to_unknown_peers_do_not_amplify() {
     host.session.add_member(NOW, initiator.member.clone());
     let sealed = host.session.seal(NOW, &Destination::Member(initiator.member.id), &large_reply).unwrap();
     assert!(sealed.datagrams.len() > 1);
-    assert!(sealed.datagrams.iter().all(|datagram| datagram.len() <= DATAGRAM_DEFAULT));
+    assert!(sealed.datagrams.iter().all(|datagram| datagram.len() <= DATAGRAM_LEN_DEFAULT));
     assert!(sealed.datagrams.iter().all(|datagram| initiator.receive(&host.member, datagram).is_ok()));
 }
 
@@ -497,7 +503,7 @@ fn ciphertext_hides_id_load_and_network_name() {
 fn version_2_datagram_bytes_are_stable() {
     let bytes: [u8; 32] = std::array::from_fn(|index| index as u8);
     let host =
-        |number, session| Host::in_network("lab", Keyring::parse(&new_key_file(&bytes)).unwrap(), number, session);
+        |number, session| Host::in_network("lab", Keyring::parse(&format_key_file(&bytes)).unwrap(), number, session);
     let (mut a, mut b) = (host(1, 0x0102_0304_0506_0708), host(2, 0x1112_1314_1516_1718));
     let hello = a.hello_to(&b.member);
     let welcome = b.reply_to_hello(&a.member, &hello);

@@ -14,7 +14,7 @@ fn read_config_file(sandbox: &Sandbox, name: &str) -> Option<String> {
 }
 
 #[test]
-fn first_install_creates_private_key_and_keeps_it() {
+fn cluster_key_is_created_once_with_mode_600() {
     let sandbox = Sandbox::new();
     let silent_success = Outcome { stdout: String::new(), stderr: String::new(), code: Some(0) };
     assert_eq!(setup_network(&sandbox, ""), silent_success);
@@ -66,7 +66,7 @@ fn open_network_warns_and_accepts_only_local_subnets() {
 }
 
 #[test]
-fn upgrade_stays_keyless_until_key_is_requested() {
+fn upgrade_creates_key_only_on_request() {
     let sandbox = Sandbox::new();
     let outcome = setup_network(&sandbox, "--upgrade");
     assert_eq!((read_config_file(&sandbox, "gossip.key"), read_config_file(&sandbox, "valid_ips.txt")), (None, None));

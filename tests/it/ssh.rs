@@ -174,7 +174,7 @@ fn option_h_prints_help() {
 }
 
 #[test]
-fn print_option_quotes_command_and_records_no_job() {
+fn print_option_quotes_command_without_recording_pending_job() {
     let daemon = FakeDaemon::with_hosts(lab());
     let outcome = run_smarter_ssh(&daemon, 22, &["--no-probe", "--print", "--", "echo", "it's", "$HOME"]);
     assert!(outcome.stdout.ends_with(&format!("ssh {NODE1_SSH_ARGS} echo 'it'\\''s' '$HOME'\n")), "{outcome:?}");
@@ -246,7 +246,7 @@ fn start_fake_sshd(last_octet: u8) -> u16 {
 }
 
 #[test]
-fn sshd_probe_uses_ssh_config_of_each_host_and_user() {
+fn sshd_probe_honors_per_host_ssh_config() {
     let daemon = FakeDaemon::with_hosts(lab());
     let (refusing_port, open_port) = (free_port(), start_fake_sshd(2));
     let run = |settings: &[(&str, String)], arguments: &[&str]| -> Outcome {
@@ -421,7 +421,7 @@ fn ssh_program_is_read_from_settings() {
 }
 
 #[test]
-fn missing_daemon_exits_125_for_login_and_3_for_listing() {
+fn missing_daemon_exit_code_depends_on_mode() {
     let sandbox = Sandbox::new();
     let outcome: Outcome = smarter_ssh_command(&sandbox).output().unwrap().into();
     check_failure(&outcome, 125, "no daemon answers", "daemon is running");
@@ -449,7 +449,7 @@ fn error_lists_every_host_that_refused_connection() {
 }
 
 #[test]
-fn connects_after_seven_best_hosts_refuse() {
+fn falls_back_past_seven_hosts_that_refuse_connections() {
     // Seven hosts claim to be idle, and one is half busy.
     let mut hosts: Vec<HostView> =
         (1..=7).map(|last_octet| loopback_host(&format!("liar{last_octet}"), last_octet, 0.0)).collect();
@@ -469,7 +469,7 @@ fn tries_at_most_64_hosts_and_lists_eight_failures() {
 }
 
 #[test]
-fn error_mentions_recently_started_daemon() {
+fn no_eligible_host_error_mentions_recent_daemon_start() {
     let local_host = HostView { load1_hundredths: None, ..host("node1") };
     let just_started = HostTable { up_seconds: 1, ..table(vec![local_host]) };
     let daemon = FakeDaemon::with_behavior(Behavior::Table(Box::new(just_started)));
@@ -477,7 +477,7 @@ fn error_mentions_recently_started_daemon() {
 }
 
 #[test]
-fn missing_ssh_exits_127_and_unexecutable_126() {
+fn unrunnable_ssh_client_exits_126_or_127() {
     let sandbox = Sandbox::new();
     let daemon = FakeDaemon::with_hosts(lab());
     let run = |ssh: &str| -> Outcome {

@@ -210,7 +210,7 @@ fn installed_files_are_private() {
 }
 
 #[test]
-fn invalid_install_changes_nothing() {
+fn invalid_install_options_leave_files_unchanged() {
     for (arguments, code, message) in [
         ("install --name -x", 2, "'-x'"),
         ("install --name *", 2, "only letters, digits"),
@@ -231,7 +231,7 @@ fn invalid_install_changes_nothing() {
 }
 
 #[test]
-fn alias_resolves_to_best_host_and_sets_host_key_alias() {
+fn ssh_alias_resolves_to_best_host() {
     let Some(home) = Home::with_config(b"Host lab\n    User bob\n").install_or_skip("--no-probe") else { return };
     let daemon =
         FakeDaemon::with_hosts(vec![host_with_load("idle", 0.0, 8, 64), host_with_load("crowded", 24.0, 8, 64)]);
@@ -281,7 +281,7 @@ fn alias_connection_records_exactly_one_pending_job() {
 }
 
 #[test]
-fn alias_warns_and_stays_unresolved_if_no_host_is_chosen() {
+fn ssh_alias_warns_if_no_host_is_chosen() {
     let Some(home) = Home::new().install_or_skip("") else { return };
     let daemon = FakeDaemon::with_hosts(vec![host("idle")]);
     let mut ssh = home.ssh_command(&daemon, "-G lab");
@@ -333,7 +333,7 @@ fn stale_host_choice_files_are_removed() {
 }
 
 #[test]
-fn host_chosen_by_another_process_is_ignored() {
+fn ssh_alias_ignores_other_processes_host_choices() {
     let Some(home) = Home::new().install_or_skip("--no-probe") else { return };
     let stale = "Match originalhost lab exec \"exec sh -c 'read s </proc/$PPID/stat; set -- $s; shift 21; test $PPID.$1 = 1.1'\"\n    HostName 192.0.2.1\n";
     let path: &Path = &home.ssh_path("peermon/picks/lab:1.1");
@@ -377,7 +377,7 @@ print('lab' if subprocess.run(command, shell=True).returncode else 'picked')"#,
 ];
 
 #[test]
-fn third_party_ssh_config_parsers_do_not_trigger_host_selection() {
+fn third_party_config_parsers_trigger_no_host_selection() {
     let home = Home::with_config(b"Host *\n    User ada\n");
     home.run_ssh_config("install --no-probe");
     let daemon = FakeDaemon::with_hosts(vec![host("idle")]);

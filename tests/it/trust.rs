@@ -176,7 +176,7 @@ fn peermon_user_is_trusted() {
 }
 
 #[test]
-fn socket_in_untrusted_dir_is_never_connected() {
+fn client_refuses_socket_in_untrusted_directory() {
     let Some((sandbox, executable)) = client_sandbox() else { return };
     let dir = sandbox.home.path().join("run/peermon");
     let port = free_port();
@@ -246,7 +246,7 @@ wait $asked
 "#;
 
 #[test]
-fn replaced_daemon_files_cannot_hang_doctor_command() {
+fn doctor_survives_config_file_swapped_for_fifo() {
     let Some((sandbox, executable)) = client_sandbox() else { return };
     let passwd_file = sandbox.home.path().join("passwd");
     fs::write(

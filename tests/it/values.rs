@@ -47,7 +47,7 @@ fn normalized_stdout(arguments: &str) -> String {
 }
 
 #[test]
-fn options_accept_common_spellings() {
+fn option_values_accept_alternative_spellings() {
     for (options, expected) in [
         ("--mem-free '33 gb' --policy CPU --max-age 2m --output NAMES", "node2"),
         ("--exclude 'node[1-2], NODE3'", "node10"),
@@ -111,7 +111,7 @@ fn drain_command_rejects_ambiguous_or_invalid_arguments() {
 }
 
 #[test]
-fn system_drain_uses_sudo_on_every_listed_host() {
+fn remote_drain_uses_sudo_on_every_listed_host() {
     let sandbox = Sandbox::new();
     sandbox.write_script("ssh", r#"[ "$2" != node10 ] || exit 255; HOST=$2 sh -c "$3""#);
     sandbox.write_script("id", "echo 1000");
@@ -184,7 +184,7 @@ fn utf16_input_files_are_accepted() {
 }
 
 #[test]
-fn huge_files_get_short_error() {
+fn huge_input_files_produce_concise_errors() {
     let sandbox = Sandbox::new();
     let write = |name: &str, text: String| fs::write(sandbox.home.path().join(name), text).unwrap();
     write("keys", (0..50_000).map(|number| format!("k{number} = 1\n")).collect());

@@ -78,7 +78,7 @@ fn pool_acts_as_named_filter() {
 }
 
 #[test]
-fn unknown_value_fails_condition_and_its_negation() {
+fn missing_metric_matches_neither_condition_nor_its_negation() {
     let daemon = FakeDaemon::with_hosts(vec![HostView {
         load1_hundredths: Some(0),
         cores: Some(4),

@@ -24,16 +24,16 @@ use peermon::wire::client::{
     reply_len, request_len,
 };
 use peermon::wire::datagram::{decode, encode};
-use peermon::wire::limits::{DATAGRAM_DEFAULT, PLAINTEXT_MIN};
+use peermon::wire::limits::{DATAGRAM_LEN_DEFAULT, PLAINTEXT_LEN_MIN};
 
 #[test]
 fn v2_plaintexts_match_golden_files() {
     let mut kinds = BTreeSet::new();
     for (name, message) in messages() {
-        let bytes = read_golden(name, &encode(&message, PLAINTEXT_MIN).concat());
+        let bytes = read_golden(name, &encode(&message, PLAINTEXT_LEN_MIN).concat());
         assert_eq!(decode(&bytes), Ok(message.clone()), "{name}");
         kinds.insert(bytes[1]);
-        assert_eq!(encode(&message, PLAINTEXT_MIN), [bytes], "{name}");
+        assert_eq!(encode(&message, PLAINTEXT_LEN_MIN), [bytes], "{name}");
     }
     // Kind 16 is a notice, not a message.
     assert_eq!(kinds, (0..21).filter(|kind| *kind != 16).collect(), "one of every kind");
@@ -304,7 +304,7 @@ fn sealed_datagrams() -> Vec<(&'static str, SealedDatagram)> {
     let unsigned_keys =
         [0x0123_4567_89ab_cdef, 0x7edc_ba98_7654_3210].map(|session| SessionId::from_entropy(session).into());
     let host = |keyring: &Keyring, keys: &SessionKeys| {
-        Session::new(now, "lab", keyring.clone(), NetworkList::default(), DATAGRAM_DEFAULT, keys.clone())
+        Session::new(now, "lab", keyring.clone(), NetworkList::default(), DATAGRAM_LEN_DEFAULT, keys.clone())
     };
     let data = |keyring: Keyring, keys: &[SessionKeys; 2]| {
         let (mut sender, mut receiver) = (host(&keyring, &keys[0]), host(&keyring, &keys[1]));
@@ -338,7 +338,7 @@ fn sealed_datagrams() -> Vec<(&'static str, SealedDatagram)> {
     let expected_welcome = DecryptedDatagram::Welcome {
         address: host_endpoint(7).socket(),
         session: host7_keys.session(),
-        verified: Vec::new(),
+        verified_members: Vec::new(),
     };
     vec![
         ("sealed-data", data(keyring.clone(), &keys)),

@@ -209,7 +209,7 @@ fn commands_suggested_by_demo_work() {
 }
 
 #[test]
-fn demo_has_gpu_reservation_queue_and_seat_labels() {
+fn demo_includes_queued_gpu_request_and_seat_labels() {
     let demo = Demo::start(4);
     let run = |arguments: &str| {
         String::from_utf8(demo.shell(&format!("'{}' {arguments}", binary().display())).stdout).unwrap()
@@ -302,7 +302,7 @@ fn demo_cleans_up_after_any_signal() {
 }
 
 #[test]
-fn demo_cleans_up_stopped_daemon() {
+fn demo_cleans_up_suspended_daemon() {
     let demo = Demo::start(3);
     kill(demo.victim_pid(), Signal::SIGSTOP).unwrap();
     demo.stop();
@@ -369,7 +369,7 @@ fn demo_redraws_on_terminal_until_ctrl_c() {
 }
 
 #[test]
-fn demos_are_isolated_from_each_other_and_settings() {
+fn demo_ignores_other_demos_and_user_settings() {
     let home = tempfile::tempdir().unwrap();
     let settings = home.path().join(".config/peermon");
     fs::create_dir_all(&settings).unwrap();

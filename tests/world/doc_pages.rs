@@ -83,7 +83,7 @@ fn dns_page_has_valid_commands_and_links() {
 }
 
 #[test]
-fn user_pages_have_valid_commands() {
+fn user_docs_mention_only_valid_commands() {
     for name in [
         "quickstart",
         "gpu-group",

@@ -218,7 +218,7 @@ fn wait_for_two_hosts(machine: &Machine) {
 }
 
 #[test]
-fn second_machine_joins_with_printed_command_and_code() {
+fn second_machine_joins_with_printed_command_and_invite_code() {
     let Some(first) = Machine::new("ada") else { return };
     let second = first.new_sibling("grace");
     first.connect(&second);
@@ -298,7 +298,7 @@ fn zsh_users_get_fpath_hint() {
 }
 
 #[test]
-fn unreachable_seed_only_warns() {
+fn install_succeeds_with_warning_if_seed_is_unreachable() {
     let Some(machine) = Machine::new("ada") else { return };
     // A host that already has the key file needs no invitation code.
     machine.stdout_of("mkdir -p ~/.config/peermon && /mnt/peermon keygen ~/.config/peermon/gossip.key");
@@ -361,7 +361,7 @@ esac
 "#;
 
 #[test]
-fn user_systemd_runs_daemon_if_available() {
+fn user_install_uses_systemd_if_available() {
     let Some(machine) = Machine::new("ada") else { return };
     machine.install_stub("systemctl", SYSTEMCTL_STUB);
     fs::create_dir_all(machine.path("/run/user/0")).unwrap();

@@ -119,7 +119,7 @@ fn insufficient_disk_space_is_reported() {
 }
 
 #[test]
-fn foreign_installation_is_not_overwritten() {
+fn installer_refuses_to_overwrite_other_installation() {
     let Some(machine) = Machine::new_for_admin("ada") else { return };
     for path in [
         "/usr/local/bin/peermon",
@@ -222,7 +222,7 @@ fn busy_port_error_suggests_alternative() {
 }
 
 #[test]
-fn exposed_key_file_is_refused_with_chmod_hint() {
+fn insecure_key_file_is_refused_with_chmod_hint() {
     let Some(machine) = Machine::new_for_admin("ada") else { return };
     let check = |setup_script: &str, message: &str, hint: &str| {
         check_install_fails(&machine, setup_script, "--key-file /mnt/k", 1, message, hint)

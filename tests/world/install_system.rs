@@ -80,7 +80,7 @@ fn system_install_starts_daemon_and_prints_next_steps() {
 }
 
 #[test]
-fn usr_bin_links_survive_upgrade_but_not_uninstall() {
+fn usr_bin_symlinks_persist_until_uninstall() {
     let Some(machine) = fresh_machine() else { return };
     let before = machine.list_files("/usr/bin");
     machine.stdout_of("echo mine >/usr/bin/autoMPIgen");
@@ -174,7 +174,7 @@ fn upgrade_keeps_open_network_and_warns() {
 }
 
 #[test]
-fn copied_key_file_joins_network() {
+fn second_machine_joins_with_copied_key_file() {
     let Some(first) = fresh_machine() else { return };
     let second = first.new_sibling("grace");
     first.connect(&second);
@@ -210,7 +210,7 @@ fn copied_key_file_joins_network() {
 }
 
 #[test]
-fn only_system_keys_are_readable_by_daemon_group() {
+fn keygen_makes_only_system_keys_group_readable() {
     let Some(machine) = fresh_machine() else { return };
     install(&machine, "--no-start");
     machine.stdout_of("rm /etc/peermon/gossip.key; ln -s /etc/peermon /mnt/link; mkdir /etc/keys; echo '[gossip]\nkey_file = \"/etc/keys/lab\"' >/etc/peermon/peermon.toml");
@@ -260,7 +260,7 @@ fn install_options_are_saved_and_applied() {
 }
 
 #[test]
-fn settings_are_updated_in_any_toml_style() {
+fn installer_edits_settings_regardless_of_toml_layout() {
     let Some(machine) = fresh_machine() else { return };
     for (original, expected) in [
         ("gossip.interval = 5 # slow\n", "gossip.interval = 7 # slow\ngossip.port = 2288\n"),
@@ -578,7 +578,7 @@ fn destdir_install_stays_in_destdir_and_needs_no_root() {
 }
 
 #[test]
-fn custom_prefix_is_used_by_unit_init_script_and_daemon() {
+fn service_files_and_daemon_use_custom_prefix() {
     let Some(machine) = fresh_machine() else { return };
     machine.stdout_of("mount -t tmpfs tmpfs /opt");
     let Outcome { stdout, stderr, code } =

@@ -67,7 +67,7 @@ fn glibc_build_runs_on_debian_11() {
 }
 
 #[test]
-fn musl_build_runs_on_busybox_and_reports_its_c_library() {
+fn musl_build_runs_on_busybox() {
     let Some(executable) = shipped_executable(MUSL) else { return };
     let Some(guest) = Guest::busybox() else { return };
     guest.copy_in(&executable, "/usr/bin/peermon");

@@ -88,7 +88,7 @@ PeermonNotFound 127 cannot run /nowhere True
 }
 
 #[test]
-fn python_watch_method_and_example_client_query_real_daemons() {
+fn python_watch_and_example_work_with_real_daemons() {
     let demo = Demo::start(4);
     let socket = demo.socket().to_str().unwrap().to_owned();
     let daemon_env = [("PEERMON_SOCKET", socket.as_str())];

@@ -41,7 +41,7 @@ pub fn check_example(machine: &Machine, command_prefix: &str) {
 }
 
 #[test]
-fn system_install_is_importable_and_uninstalls_cleanly() {
+fn system_install_adds_and_removes_python_library() {
     let Some(machine) = Machine::new_for_admin("ada") else { return };
     if !has_python(&machine) {
         return;
@@ -62,7 +62,7 @@ fn system_install_is_importable_and_uninstalls_cleanly() {
 }
 
 #[test]
-fn user_install_is_importable() {
+fn user_install_provides_importable_python_library() {
     let Some(machine) = Machine::new("ada") else { return };
     if !has_python(&machine) {
         return;

@@ -224,7 +224,7 @@ fn check_unexecuted_command(line: &str, install_script: &str) {
 }
 
 #[test]
-fn unexecuted_examples_use_existing_commands() {
+fn examples_marked_not_run_use_valid_commands() {
     let install = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("install.sh")).unwrap();
     let text = [readme(), read_page("quickstart.md"), read_page("user-guide.md"), read_page("performance.md")].concat();
     let is_not_run = |block: &Block| block.kind.ends_with(" not run");

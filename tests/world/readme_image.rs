@@ -63,7 +63,7 @@ for element in root.iter():
 }
 
 #[test]
-fn readme_recording_matches_current_output() {
+fn readme_screenshot_matches_current_output() {
     let recorded = strip_colours(&read_doc("picture/session.txt"));
     // With this many hosts some user is always logged in, so the users column is shown.
     let demo = Demo::start(12);
@@ -84,7 +84,7 @@ fn readme_recording_matches_current_output() {
 }
 
 #[test]
-fn recording_script_works() {
+fn readme_screenshot_script_generates_svg() {
     // Record in a temporary directory, so that the committed files stay unchanged.
     let dir = tempfile::tempdir().unwrap();
     let script_dir = dir.path().join("docs/picture");

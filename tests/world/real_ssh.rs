@@ -273,7 +273,7 @@ fn concurrent_alias_logins_verify_each_host_key() {
 }
 
 #[test]
-fn every_connection_to_sshd_completes_a_login() {
+fn sshd_sees_no_aborted_connections() {
     let Some(lab) = Lab::new() else { return };
     lab.stop_sshd(1);
     lab.stdout_of("peermon ssh-config install --exclude node1");

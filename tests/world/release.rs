@@ -74,7 +74,7 @@ impl ReleaseSource {
 }
 
 #[test]
-fn release_needs_matching_versions_and_passed_tests() {
+fn release_requires_matching_versions_and_passing_ci() {
     let Some(source) = ReleaseSource::new() else { return };
     let refusal = |version: &str| {
         let outcome = source.shell(&format!("source/packaging/release {version}"));

@@ -73,7 +73,7 @@ impl Workstation {
 }
 
 #[test]
-fn hung_gpu_driver_is_reported_and_does_not_block_daemon() {
+fn daemon_reports_hung_gpu_driver_without_blocking() {
     let Some(mut machine) = Workstation::start() else { return };
     machine.wait_until("all facts are reported", Duration::from_secs(20), |row| {
         row["gpus_free"] == 1 && row["gpu_model"] == "A100" && row["facts"]["licences"] == 12.0
@@ -111,7 +111,7 @@ fn drain_survives_restart_until_undrain_or_expiry() {
 }
 
 #[test]
-fn failed_health_check_drains_host_but_hung_one_does_not() {
+fn failed_health_check_drains_host_until_it_passes() {
     let Some(machine) = Workstation::start() else { return };
     let path_of = |name: &str| machine.config_dir.path().join(name);
     let checks_dir = path_of("peermon/checks.d");
@@ -145,7 +145,7 @@ fn failed_health_check_drains_host_but_hung_one_does_not() {
 }
 
 #[test]
-fn gpu_users_follow_privacy_settings() {
+fn gpu_user_reporting_respects_privacy_settings() {
     for (settings, user_count, name_count) in
         [("", Some(1), 0), ("share_users = true", Some(1), 1), ("share_users = true\nshare_presence = false", None, 0)]
     {

@@ -33,7 +33,7 @@ const FORBIDDEN_SETTINGS: [&str; 7] =
     ["ProcSubset", "IPAddressDeny", "PrivateNetwork", "CPUQuota", "AllowedCPUs", "MemoryMax", "MemoryHigh"];
 
 #[test]
-fn units_are_sandboxed_without_distorting_metrics() {
+fn unit_sandboxing_does_not_distort_metrics() {
     for unit in system_units() {
         // The GPU reader needs no network.
         let is_exempt =

@@ -154,7 +154,7 @@ fn expected_bash_replies(line: &str, completions: &str) -> String {
 }
 
 #[test]
-fn bash_completes_commands_options_values_lists_hosts_and_files() {
+fn bash_offers_expected_completions() {
     let fixture = ShellFixture::with_hosts();
     let script = r#"COMP_LINE=$1; shift; source "$0/$1.bash"; function=_$1; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1))
         "$function" "$1" "${COMP_WORDS[COMP_CWORD]}" "${COMP_WORDS[COMP_CWORD - 1]}"; echo "${COMPREPLY[*]}""#;
@@ -232,7 +232,7 @@ fn bash_tab_completes_line_on_terminal() {
 }
 
 #[test]
-fn fish_completes_commands_options_values_lists_hosts_and_files() {
+fn fish_offers_expected_completions() {
     if !is_installed("fish") {
         return skip::because("fish is not installed");
     }
@@ -279,7 +279,7 @@ zpty -d shell
 "#;
 
 #[test]
-fn zsh_completes_commands_options_values_lists_hosts_and_files() {
+fn zsh_offers_expected_completions() {
     if !is_installed("zsh") {
         return skip::because("zsh is not installed");
     }

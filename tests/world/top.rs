@@ -154,7 +154,7 @@ fn sorts_and_filters_500_hosts_on_small_terminal() {
 }
 
 #[test]
-fn enter_key_opens_ssh_and_w_key_saves_tagged_hosts() {
+fn keyboard_shortcuts_open_ssh_and_save_tagged_hosts() {
     let daemon = lab(20);
     let Some(pane) = Pane::open(100, 24, &daemon.socket(), "--sort name --readonly") else { return };
     pane.wait_for_screen("a table", |lines| screen_contains(lines, "node001"));
@@ -305,7 +305,7 @@ fn expired_hosts_stay_listed() {
 }
 
 #[test]
-fn name_of_expired_host_is_not_parsed_as_drain_reason() {
+fn drain_command_recognizes_expired_host_name() {
     let (code, text) = run(&example::lab(12), "drain node9");
     assert!(code == 2 && text.contains("a reason is required to drain 'node9'"), "{text}");
 }
@@ -315,7 +315,7 @@ fn loopback_host_stays_eligible_when_a_peer_expires() {
     let local = HostView { address: [127, 0, 0, 2].into(), ..host_with_load("node1", 0.0, 8, 64) };
     let expired = HostView { address: [0; 4].into(), state: HostState::Dead, ..host_with_load("node2", 0.0, 8, 64) };
     assert_eq!(
-        rank(&[local, expired], &SelectionCriteria::allowing_any_host(Policy::Balanced { tie_tolerance: 0.0 }), 0)
+        rank(&[local, expired], &SelectionCriteria::unfiltered(Policy::Balanced { tie_tolerance: 0.0 }), 0)
             .eligible
             .len(),
         1
@@ -330,7 +330,7 @@ fn show_command_prints_labels_and_drain_expiry() {
 }
 
 #[test]
-fn top_options_limit_the_listed_hosts() {
+fn top_applies_and_validates_filter_options() {
     let daemon = example::lab(12);
     let (_, text) = run(&daemon, "top --view gpus --gpu a100");
     assert_eq!((text.matches("A100").count(), text.lines().count()), (8, 10), "{text}");

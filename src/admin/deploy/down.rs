@@ -39,18 +39,18 @@ pub(crate) fn run(
     }
     let request = RemoteRequest::new(&AgentRequest::Down { client_port: network.client_port() }, REQUEST_TIMEOUT);
     let outcomes = send_to_all_hosts(&hosts, &request, &transport, "stopping", console)?;
-    let failed = failed_hosts_with_errors(&outcomes);
-    for (host, error) in &failed {
+    let failed_hosts = failed_hosts_with_errors(&outcomes);
+    for (host, error) in &failed_hosts {
         report_failure(console, host, error);
     }
-    let has_failed = |host: &SshHost| failed.iter().any(|(other, _)| *other == host);
+    let has_failed = |host: &SshHost| failed_hosts.iter().any(|(other, _)| *other == host);
     if !selected_hosts.is_empty() {
         network.hosts.retain(|host| !hosts.contains(host) || has_failed(host));
         data_dir.save_network(&network)?;
     }
     let was_stopped = |reply: &RemoteReply| reply.agent_reply == Some(AgentReply::Ended(true));
     let stopped_count = outcomes.iter().filter(|(_, reply)| reply.as_ref().is_ok_and(was_stopped)).count();
-    let already_down_count = hosts.len() - failed.len() - stopped_count;
+    let already_down_count = hosts.len() - failed_hosts.len() - stopped_count;
     let already_down_text = if already_down_count == 0 {
         String::new()
     } else {
@@ -60,11 +60,11 @@ pub(crate) fn run(
         "stopped {stopped_count} {}{already_down_text}",
         if stopped_count == 1 { "daemon" } else { "daemons" }
     ));
-    let hint = match failed.len() == hosts.len() {
+    let hint = match failed_hosts.len() == hosts.len() {
         true => "fix the errors above and try again; nothing was stopped",
         false => "fix the errors above and try again; the other hosts are down",
     };
-    if let Some(failure) = summarise_failures(&failed, hosts.len(), hint) {
+    if let Some(failure) = summarise_failures(&failed_hosts, hosts.len(), hint) {
         return Err(failure);
     }
     if purge {
@@ -76,11 +76,13 @@ pub(crate) fn run(
             "removing files",
             console,
         )?;
-        let failed = failed_hosts_with_errors(&outcomes);
-        if let Some(failure) =
-            summarise_failures(&failed, hosts.len(), "try again to remove the remaining files; the daemons are down")
-        {
-            failed.iter().for_each(|(host, error)| report_failure(console, host, error));
+        let failed_hosts = failed_hosts_with_errors(&outcomes);
+        if let Some(failure) = summarise_failures(
+            &failed_hosts,
+            hosts.len(),
+            "try again to remove the remaining files; the daemons are down",
+        ) {
+            failed_hosts.iter().for_each(|(host, error)| report_failure(console, host, error));
             return Err(failure);
         }
         data_dir.remove_network_and_key();

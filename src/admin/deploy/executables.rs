@@ -41,7 +41,7 @@ impl Executables {
     /// Loads the executables that `hosts` need.
     pub fn for_hosts<'a>(hosts: impl Iterator<Item = &'a HostProfile>) -> Result<Self, Failure> {
         let local_executable = read_current_exe()?;
-        let required_glibc_minor = find_required_glibc(&local_executable);
+        let required_glibc_minor = find_required_glibc_minor(&local_executable);
         let (os_and_arch, build_ids) = (local_platform()?, BTreeSet::from([build_id(&local_executable)]));
         let mut executables = Self {
             local_executable: Arc::new(local_executable),
@@ -88,18 +88,22 @@ impl Executables {
             return Ok(Arc::clone(&self.local_executable));
         }
         let suffix = portable_build_suffix(host);
-        let find_portable = |suffix: &String| {
+        let find_portable_executable = |suffix: &String| {
             self.portable_executables
                 .get(suffix)
                 .or_else(|| self.portable_executables.get(&suffix.replace("-gnu", "-musl")))
         };
-        if let Some(executable) = suffix.as_ref().and_then(find_portable) {
+        if let Some(executable) = suffix.as_ref().and_then(find_portable_executable) {
             return Ok(Arc::clone(executable));
         }
         let (remote, required) = match self.required_glibc_minor {
             Some(required_minor) if host.os_and_architecture == self.os_and_arch => {
-                let library = host.glibc_minor.map_or("no glibc".to_owned(), |minor| format!("glibc 2.{minor}"));
-                (format!("{} with {library}", host.os_and_architecture), format!("glibc 2.{required_minor} or newer"))
+                let libc_description =
+                    host.glibc_minor.map_or("no glibc".to_owned(), |minor| format!("glibc 2.{minor}"));
+                (
+                    format!("{} with {libc_description}", host.os_and_architecture),
+                    format!("glibc 2.{required_minor} or newer"),
+                )
             }
             Some(_) | None => (host.os_and_architecture.clone(), self.os_and_arch.clone()),
         };
@@ -126,8 +130,9 @@ pub(crate) fn build_id(executable: &[u8]) -> String {
 /// The file name suffix of the portable build for `host`.
 fn portable_build_suffix(host: &HostProfile) -> Option<String> {
     let arch = host.os_and_architecture.strip_prefix("Linux ").filter(|arch| PORTABLE_ARCHITECTURES.contains(arch))?;
-    let library = if host.glibc_minor.is_some_and(|host_minor| host_minor >= GLIBC_MINOR_MIN) { "gnu" } else { "musl" };
-    Some(format!("{arch}-linux-{library}"))
+    let target_env =
+        if host.glibc_minor.is_some_and(|host_minor| host_minor >= GLIBC_MINOR_MIN) { "gnu" } else { "musl" };
+    Some(format!("{arch}-linux-{target_env}"))
 }
 
 /// Search path for portable builds: the package location, then this executable's directory.
@@ -150,7 +155,7 @@ fn read_file_if_trusted(path: &Path) -> Option<Vec<u8>> {
 }
 
 /// The highest glibc minor version among the NUL-terminated symbol versions in `executable`.
-fn find_required_glibc(executable: &[u8]) -> Option<u32> {
+fn find_required_glibc_minor(executable: &[u8]) -> Option<u32> {
     const GLIBC_SYMBOL_PREFIX: &[u8] = b"GLIBC_";
     /// Longest text after "2.", as in 2.17.1.
     const VERSION_LEN_MAX: usize = 5;
@@ -264,9 +269,9 @@ mod tests {
     #[test]
     fn required_glibc_is_read_from_symbol_versions() {
         assert_eq!(
-            find_required_glibc(b"..GLIBC_2.2.5\0GLIBC_2.17\0GLIBC_2.9\0GLIBC_2.99 GLIBC_2.x GLIBC_PRIVATE\0"),
+            find_required_glibc_minor(b"..GLIBC_2.2.5\0GLIBC_2.17\0GLIBC_2.9\0GLIBC_2.99 GLIBC_2.x GLIBC_PRIVATE\0"),
             Some(17)
         );
-        assert_eq!(find_required_glibc(b"GLIBC_"), None);
+        assert_eq!(find_required_glibc_minor(b"GLIBC_"), None);
     }
 }

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn seed_address_is_ssh_server_address_if_routable() {
+    fn seed_address_comes_from_ssh_connection_if_routable() {
         let seed_for = |ssh_connection: &str| seed_address(Some(ssh_connection), Some("node1")).unwrap();
         assert_eq!(seed_for("10.9.0.254 50000 10.9.0.1 22"), "10.9.0.1");
         assert_eq!(seed_for("::1 50000 2001:db8::1 22"), "2001:db8::1");

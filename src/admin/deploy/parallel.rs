@@ -7,12 +7,12 @@ use std::thread;
 
 use crate::cli::console::Console;
 
-/// Maps `work` over `items`, `jobs` at a time, preserving order. `label` names the progress line.
+/// Maps `map_item` over `items`, `jobs` at a time, preserving order. `label` names the progress line.
 pub(crate) fn map<T: Sync, R: Send>(
     items: &[T],
     jobs: usize,
     (console, label): (&Console, &str),
-    work: impl Fn(&T) -> R + Sync,
+    map_item: impl Fn(&T) -> R + Sync,
 ) -> Vec<R> {
     let next_index = AtomicUsize::new(0);
     let results: Mutex<Vec<(usize, R)>> = Mutex::new(Vec::with_capacity(items.len()));
@@ -24,7 +24,7 @@ pub(crate) fn map<T: Sync, R: Send>(
                 loop {
                     let index = next_index.fetch_add(1, Ordering::Relaxed);
                     let Some(item) = items.get(index) else { return };
-                    let result = work(item);
+                    let result = map_item(item);
                     let mut results = results.lock().unwrap_or_else(PoisonError::into_inner);
                     results.push((index, result));
                     progress.show(results.len());

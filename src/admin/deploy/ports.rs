@@ -55,7 +55,8 @@ impl Ports {
         }
         let uid = hosts.first().map_or(0, |profile| profile.uid);
         let is_usable = |ports: &Self| {
-            !ports.client_port_overlaps_gossip() && hosts.iter().all(|profile| ports.are_free_on(profile, requested))
+            !ports.client_port_overlaps_gossip()
+                && hosts.iter().all(|profile| ports.are_free_on_host(profile, requested))
         };
         (0..PORT_BLOCK_ATTEMPTS_MAX)
             .map(|attempt| apply_requested_ports(Self::candidate_port_block(uid, attempt)))
@@ -82,16 +83,18 @@ impl Ports {
 
     /// Why the daemon running on a host could not move to these ports.
     pub(crate) fn find_port_conflict(&self, profile: &HostProfile) -> Option<String> {
-        let current = profile.daemon.as_ref()?.ports;
-        let current_udp = [current.gossip.get(), current.gossip.next_port()];
-        let new_udp = [self.gossip.get(), self.gossip.next_port()];
-        if let Some(port) =
-            new_udp.iter().find(|port| !current_udp.contains(port) && profile.udp_ports_in_use.contains(port))
+        let current_ports = profile.daemon.as_ref()?.ports;
+        let current_udp_ports = [current_ports.gossip.get(), current_ports.gossip.next_port()];
+        let new_udp_ports = [self.gossip.get(), self.gossip.next_port()];
+        if let Some(port) = new_udp_ports
+            .iter()
+            .find(|port| !current_udp_ports.contains(port) && profile.udp_ports_in_use.contains(port))
         {
             Some(format!("UDP port {port} is in use"))
-        } else if self.client != current.client && profile.tcp_ports_in_use.contains(&self.client.get()) {
+        } else if self.client != current_ports.client && profile.tcp_ports_in_use.contains(&self.client.get()) {
             Some(format!("TCP port {} is in use", self.client))
-        } else if self.gossip != current.gossip && self.gossip.get() < FIRST_UNPRIVILEGED_PORT && profile.uid != 0 {
+        } else if self.gossip != current_ports.gossip && self.gossip.get() < FIRST_UNPRIVILEGED_PORT && profile.uid != 0
+        {
             Some(format!("only root can bind UDP port {}", self.gossip))
         } else {
             None
@@ -99,7 +102,7 @@ impl Ports {
     }
 
     /// Requested ports are not checked here; the daemon reports a conflict itself.
-    fn are_free_on(&self, profile: &HostProfile, requested: RequestedPorts) -> bool {
+    fn are_free_on_host(&self, profile: &HostProfile, requested: RequestedPorts) -> bool {
         let are_gossip_ports_free =
             || [self.gossip.get(), self.gossip.next_port()].iter().all(|port| !profile.udp_ports_in_use.contains(port));
         (requested.gossip.is_some() || are_gossip_ports_free())

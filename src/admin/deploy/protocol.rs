@@ -104,9 +104,10 @@ pub(crate) struct StatusSummary {
 impl StatusSummary {
     /// Summarises a daemon on this host.
     pub fn new(status: DaemonStatus, share: Vec<String>) -> Self {
-        let is_unknown = |entry: &&String| !entry.parse().is_ok_and(|colleagues: UserOrGroup| colleagues.exists());
+        let is_unknown_account =
+            |entry: &&String| !entry.parse().is_ok_and(|colleagues: UserOrGroup| colleagues.exists());
         Self {
-            unknown_share: share.iter().filter(is_unknown).cloned().collect(),
+            unknown_share: share.iter().filter(is_unknown_account).cloned().collect(),
             share,
             member: NamedHost { name: status.name.to_string(), address: status.address.to_string() },
             version: status.software.into(),

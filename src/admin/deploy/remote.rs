@@ -92,7 +92,7 @@ pub(crate) struct RemoteRequest {
 /// The bootstrap script's keyword lines and the agent's reply, if any.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RemoteReply {
-    lines: Vec<(String, String)>,
+    keyword_value_pairs: Vec<(String, String)>,
     pub agent_reply: Option<AgentReply>,
 }
 
@@ -147,14 +147,17 @@ impl RemoteReply {
             let (keyword, rest) = line.split_once(' ').unwrap_or((line, ""));
             (keyword.to_owned(), rest.to_owned())
         };
-        let lines: Vec<(String, String)> = reply_lines.map(split_keyword_and_value).collect();
-        let agent_reply = lines.iter().find(|(keyword, _)| keyword == "answer");
-        Self { agent_reply: agent_reply.and_then(|(_, json)| serde_json::from_str(json).ok()), lines }
+        let keyword_value_pairs: Vec<(String, String)> = reply_lines.map(split_keyword_and_value).collect();
+        let agent_reply = keyword_value_pairs.iter().find(|(keyword, _)| keyword == "answer");
+        Self { agent_reply: agent_reply.and_then(|(_, json)| serde_json::from_str(json).ok()), keyword_value_pairs }
     }
 
     /// The values of all lines with `keyword`.
     pub fn values_for_keyword<'a>(&'a self, keyword: &'a str) -> impl Iterator<Item = &'a str> {
-        self.lines.iter().filter(move |(line_keyword, _)| line_keyword == keyword).map(|(_, rest)| rest.as_str())
+        self.keyword_value_pairs
+            .iter()
+            .filter(move |(line_keyword, _)| line_keyword == keyword)
+            .map(|(_, rest)| rest.as_str())
     }
 
     /// The first non-empty value for `keyword`.

@@ -13,7 +13,7 @@ use super::host_profile::HostProfile;
 use super::parallel;
 use super::protocol::AgentRequest;
 use super::remote::RemoteRequest;
-use super::store::{SavedNetwork, write_failure};
+use super::store::{SavedNetwork, failure_from_write_error};
 use super::up::START_TIMEOUT;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
@@ -31,10 +31,10 @@ use crate::os::shell;
 
 /// Makes the network of `owner` this user's default, and copies this executable to `hosts`.
 pub(crate) fn join(owner: &str, hosts: &[SshHost], ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> {
-    check_owner(owner)?;
+    validate_network_owner(owner)?;
     let (settings, socket) = (LoadedSettings::load(console)?, shared_socket::path(owner));
     let file = UserSettingsFile::read(&settings.environment)?;
-    if let Some(other) = file.socket()?.filter(|other| shared_socket::owner(other.as_ref()).is_none()) {
+    if let Some(other) = file.configured_socket()?.filter(|other| shared_socket::owner(other.as_ref()).is_none()) {
         let message = format!("{} already sets [client] socket = {other}", file.path.display());
         return Err(Failure::new(Exit::Usage, message, "remove that line, then try again"));
     }
@@ -44,7 +44,7 @@ pub(crate) fn join(owner: &str, hosts: &[SshHost], ssh: &SshOptions, console: &C
         "{owner}'s daemon chooses the hosts that receive your jobs and their environment variables, including any secrets \
          in them; if you do not trust {owner} with those, run 'peermon net leave'"
     ));
-    file.write(edit::set(&file.path, &file.text, &socket_setting(), &[socket.display().to_string()]))?;
+    file.write(edit::set(&file.path, &file.text, &socket_setting_name(), &[socket.display().to_string()]))?;
     console.info(format_args!("your commands now use the network of {owner}"));
     if let Some(variable) = settings.environment.daemon_env_var_name() {
         console.warn(format_args!("{variable} overrides this choice; unset it"));
@@ -68,9 +68,13 @@ pub(crate) fn join(owner: &str, hosts: &[SshHost], ssh: &SshOptions, console: &C
 /// Undoes [`join`]. Copies of the executable stay, because running jobs and the user's own network may use them.
 pub(crate) fn leave(console: &Console) -> Result<Exit, Failure> {
     let file = UserSettingsFile::read(&Environment::of_process())?;
-    match file.socket()?.as_deref().and_then(|socket| shared_socket::owner(socket.as_ref())) {
+    match file
+        .configured_socket()?
+        .as_deref()
+        .and_then(|configured_socket| shared_socket::owner(configured_socket.as_ref()))
+    {
         Some(owner) => {
-            file.write(edit::remove(&file.path, &file.text, &socket_setting()))?;
+            file.write(edit::remove(&file.path, &file.text, &socket_setting_name()))?;
             console.info(format_args!("left the network of {owner}; jobs that you have already submitted continue"));
         }
         None => console.info("you have not joined a shared network"),
@@ -79,7 +83,7 @@ pub(crate) fn leave(console: &Console) -> Result<Exit, Failure> {
 }
 
 /// Rejects an owner who does not exist, is this user, or could change the executable that this user runs.
-fn check_owner(owner: &str) -> Result<(), Failure> {
+fn validate_network_owner(owner: &str) -> Result<(), Failure> {
     let Some(uid) = privileges::uid_of_user(owner) else {
         let hint = "give the login name of the user who ran peermon net up";
         return Err(Failure::new(Exit::Usage, format_args!("this host has no user {owner}"), hint));
@@ -137,7 +141,7 @@ fn install_executable(hosts: &[SshHost], ssh: &SshOptions, console: &Console) ->
     Ok(Exit::Success)
 }
 
-fn socket_setting() -> SettingName {
+fn socket_setting_name() -> SettingName {
     "client.socket".parse().expect("this setting exists")
 }
 
@@ -163,15 +167,15 @@ impl UserSettingsFile {
         }
     }
 
-    fn socket(&self) -> Result<Option<String>, Failure> {
-        Ok(edit::get(&self.path, &self.text, &socket_setting()).map_err(invalid_file_failure)?.pop())
+    fn configured_socket(&self) -> Result<Option<String>, Failure> {
+        Ok(edit::get(&self.path, &self.text, &socket_setting_name()).map_err(invalid_file_failure)?.pop())
     }
 
     fn write(&self, edited: Result<String, FileWarning>) -> Result<(), Failure> {
         let text = edited.map_err(invalid_file_failure)?;
         atomic_file::create_parent_dirs(&self.path)
             .and_then(|()| atomic_file::replace(&self.path, &text))
-            .map_err(|error| write_failure(&self.path, &error))
+            .map_err(|error| failure_from_write_error(&self.path, &error))
     }
 }
 

@@ -46,8 +46,8 @@ pub(crate) fn run(ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> 
         outcomes.iter().map(|(host, result)| status_row(host, result, outcomes.len() == 1)).collect();
     console.print(&table(&rows, console.colour_style()))?;
 
-    let count = |state| rows.iter().filter(|row| row.state == state).count();
-    let (up, down) = (count(DeployState::Up), count(DeployState::Down));
+    let count_in_state = |state| rows.iter().filter(|row| row.state == state).count();
+    let (up, down) = (count_in_state(DeployState::Up), count_in_state(DeployState::Down));
     if up == rows.len() {
         return Ok(Exit::Success);
     }

@@ -11,7 +11,7 @@ use nix::libc;
 
 use super::ports::Ports;
 use crate::cli::exit::{Exit, Failure};
-use crate::cluster::session::{Keyring, new_key_file};
+use crate::cluster::session::{Keyring, format_key_file};
 use crate::config::deployment;
 use crate::config::sharing::UserOrGroup;
 use crate::config::ssh_hosts::SshHost;
@@ -44,7 +44,7 @@ pub(crate) struct SavedNetwork {
     /// The saved `--ssh-arg` values.
     pub ssh_args: Vec<String>,
     /// The other accounts that may use the network, sorted.
-    pub colleagues: Vec<UserOrGroup>,
+    pub shared_accounts: Vec<UserOrGroup>,
 }
 
 /// The format of `network.json`.
@@ -75,14 +75,14 @@ impl DataDir {
             .recursive(true)
             .mode(0o700)
             .create(self.config_dir())
-            .map_err(|error| write_failure(&self.0, &error))?;
+            .map_err(|error| failure_from_write_error(&self.0, &error))?;
         let path = self.0.join("lock");
         let start = Instant::now();
         loop {
             match lock::try_acquire(&path) {
                 Ok(Some(lock)) => return Ok(Some(lock)),
                 Err(error) if matches!(error.raw_os_error(), Some(libc::ENOLCK | libc::EOPNOTSUPP)) => return Ok(None),
-                Err(error) => return Err(write_failure(&path, &error)),
+                Err(error) => return Err(failure_from_write_error(&path, &error)),
                 Ok(None) if start.elapsed() < LOCK_TIMEOUT => thread::sleep(POLL_INTERVAL),
                 Ok(None) => {
                     let message =
@@ -125,7 +125,7 @@ impl DataDir {
         if fs::read_to_string(&path).is_ok_and(|old| old == text) {
             return Ok(());
         }
-        atomic_file::replace(&path, &text).map_err(|error| write_failure(&path, &error))
+        atomic_file::replace(&path, &text).map_err(|error| failure_from_write_error(&path, &error))
     }
 
     /// Reads the key file, creating it if necessary. Concurrent callers get the same key.
@@ -147,14 +147,14 @@ impl DataDir {
                     }
                 };
             }
-            match atomic_file::create_secret_file(&path, &new_key_file(&entropy::random_bytes()), None) {
+            match atomic_file::create_secret_file(&path, &format_key_file(&entropy::random_bytes()), None) {
                 Ok(()) => {}
                 // Another host with the same home has just created it.
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => thread::sleep(POLL_INTERVAL),
-                Err(error) => return Err(write_failure(&path, &error)),
+                Err(error) => return Err(failure_from_write_error(&path, &error)),
             }
         }
-        Err(write_failure(&path, &io::ErrorKind::AlreadyExists.into()))
+        Err(failure_from_write_error(&path, &io::ErrorKind::AlreadyExists.into()))
     }
 
     /// Removes the saved network and key. The lock file stays because other processes may be waiting on it.
@@ -201,25 +201,25 @@ impl SavedNetwork {
     fn from_json(text: &str) -> Option<Self> {
         let NetworkFile { hosts, ports, ssh_args, share } = serde_json::from_str(text).ok()?;
         let hosts = hosts.iter().map(|host| host.parse().ok()).collect::<Option<_>>()?;
-        let colleagues = share.iter().map(|entry| entry.parse().ok()).collect::<Option<_>>()?;
-        Some(Self { hosts, ports: Some(ports), ssh_args, colleagues })
+        let shared_accounts = share.iter().map(|entry| entry.parse().ok()).collect::<Option<_>>()?;
+        Some(Self { hosts, ports: Some(ports), ssh_args, shared_accounts })
     }
 
     /// `None` if the network has never been deployed.
     fn to_json(&self) -> Option<String> {
         let hosts = self.hosts.iter().map(ToString::to_string).collect();
-        let saved_json = NetworkFile {
+        let file_contents = NetworkFile {
             hosts,
             ports: self.ports?,
             ssh_args: self.ssh_args.clone(),
             share: self.shared_account_names(),
         };
-        Some(serde_json::to_string_pretty(&saved_json).ok()? + "\n")
+        Some(serde_json::to_string_pretty(&file_contents).ok()? + "\n")
     }
 
     /// The colleagues as text.
     pub fn shared_account_names(&self) -> Vec<String> {
-        self.colleagues.iter().map(ToString::to_string).collect()
+        self.shared_accounts.iter().map(ToString::to_string).collect()
     }
 
     /// The client port, once it has been chosen.
@@ -229,8 +229,8 @@ impl SavedNetwork {
 
     /// Resolves `host` to a saved entry; a bare host name also matches `user@host`.
     pub fn resolve_saved_host(&self, host: &SshHost) -> SshHost {
-        let match_by_name = || self.hosts.iter().find(|known| known.host() == host.to_string());
-        self.hosts.iter().find(|known| *known == host).or_else(match_by_name).unwrap_or(host).clone()
+        let find_by_host_name = || self.hosts.iter().find(|known| known.host() == host.to_string());
+        self.hosts.iter().find(|known| *known == host).or_else(find_by_host_name).unwrap_or(host).clone()
     }
 }
 
@@ -240,7 +240,7 @@ fn remove_files_and_empty_dirs(files: &[PathBuf], dirs: &[PathBuf]) {
     dirs.iter().for_each(|dir| drop(fs::remove_dir(dir)));
 }
 
-pub(super) fn write_failure(path: &Path, error: &io::Error) -> Failure {
+pub(super) fn failure_from_write_error(path: &Path, error: &io::Error) -> Failure {
     let message = format!("cannot write {} ({error})", path.display());
     Failure::new(Exit::Failed, message, "check the directory's permissions and free space")
 }
@@ -260,8 +260,8 @@ mod tests {
         let guard = data_dir.lock().unwrap();
         let hosts = ["node1", "ada@node2"].map(|host| host.parse().unwrap()).to_vec();
         let ports = Some(Ports { gossip: "13000".parse().unwrap(), client: "13002".parse().unwrap() });
-        let colleagues = ["bob", "@lab"].map(|entry| entry.parse().unwrap()).to_vec();
-        let network = SavedNetwork { hosts, ports, ssh_args: vec!["-p".into(), "2222".into()], colleagues };
+        let shared_accounts = ["bob", "@lab"].map(|entry| entry.parse().unwrap()).to_vec();
+        let network = SavedNetwork { hosts, ports, ssh_args: vec!["-p".into(), "2222".into()], shared_accounts };
         data_dir.save_network(&network).unwrap();
         assert_eq!(data_dir.load_network().unwrap(), network);
         assert_eq!(network.resolve_saved_host(&"node2".parse().unwrap()).to_string(), "ada@node2");

@@ -39,11 +39,11 @@ const SEEDS_MAX: usize = 32;
 /// The default remote data directory.
 const DEFAULT_DATA_DIR: &str = "$HOME/.local/share/peermon/net";
 
-/// `peermon net up`. Without `colleagues`, the saved ones apply.
+/// `peermon net up`. Without `shared_accounts`, the saved ones apply.
 pub(crate) fn up(
     hosts: &[SshHost],
     ports: RequestedPorts,
-    colleagues: Option<&[UserOrGroup]>,
+    shared_accounts: Option<&[UserOrGroup]>,
     ssh: &SshOptions,
     console: &Console,
 ) -> Result<Exit, Failure> {
@@ -51,11 +51,11 @@ pub(crate) fn up(
     if hosts.is_empty() && data_dir.load_network()?.hosts.is_empty() {
         return Err(no_hosts_error("no hosts specified, and there is no network yet"));
     }
-    bring_up_network(&data_dir, hosts, ports, colleagues, ssh, console)
+    bring_up_network(&data_dir, hosts, ports, shared_accounts, ssh, console)
 }
 
 /// `peermon net add`
-pub(crate) fn add(hosts: &[SshHost], ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> {
+pub(crate) fn add_hosts(hosts: &[SshHost], ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> {
     let data_dir = DataDir::for_current_user()?;
     load_existing_network(&data_dir)?;
     bring_up_network(&data_dir, hosts, RequestedPorts::default(), None, ssh, console)
@@ -99,8 +99,8 @@ struct DeploymentPlan<'a> {
 fn bring_up_network(
     data_dir: &DataDir,
     new_hosts: &[SshHost],
-    requested: RequestedPorts,
-    colleagues: Option<&[UserOrGroup]>,
+    requested_ports: RequestedPorts,
+    shared_accounts: Option<&[UserOrGroup]>,
     ssh: &SshOptions,
     console: &Console,
 ) -> Result<Exit, Failure> {
@@ -111,8 +111,8 @@ fn bring_up_network(
     if !ssh.ssh_args.is_empty() {
         network.ssh_args = args_to_strings(&ssh.ssh_args)?;
     }
-    if let Some(colleagues) = colleagues {
-        network.colleagues = colleagues.iter().cloned().collect::<BTreeSet<_>>().into_iter().collect();
+    if let Some(shared_accounts) = shared_accounts {
+        network.shared_accounts = shared_accounts.iter().cloned().collect::<BTreeSet<_>>().into_iter().collect();
     }
     let mut failed: Vec<(SshHost, HostError)> = Vec::new();
 
@@ -129,7 +129,7 @@ fn bring_up_network(
     let mut members = Vec::new();
     if !candidates.is_empty() {
         let profiles: Vec<&HostProfile> = candidates.iter().map(|candidate| &candidate.profile).collect();
-        let ports = Ports::choose(requested, network.ports, &profiles).ok_or_else(no_free_ports_error)?;
+        let ports = Ports::choose(requested_ports, network.ports, &profiles).ok_or_else(no_free_ports_error)?;
         validate_ports(ports)?;
         // Never stop a running daemon if its replacement could not bind the new ports.
         for InspectedHost { host, profile } in &candidates {
@@ -267,8 +267,8 @@ fn validate_ports(ports: Ports) -> Result<(), Failure> {
 
 /// The text of machines.txt.
 fn seed_file_text(hosts: &[&HostProfile], ports: Ports) -> String {
-    let seed = |profile: &&HostProfile| HostAddress::parse(profile.seed_address.as_deref()?, ports.gossip).ok();
-    let lines = hosts.iter().filter_map(seed).take(SEEDS_MAX).map(|seed| format!("{seed}\n"));
+    let seed_entry = |profile: &&HostProfile| HostAddress::parse(profile.seed_address.as_deref()?, ports.gossip).ok();
+    let lines = hosts.iter().filter_map(seed_entry).take(SEEDS_MAX).map(|seed_entry| format!("{seed_entry}\n"));
     format!("# Made by peermon net up.\n{}", lines.collect::<String>())
 }
 
@@ -283,12 +283,13 @@ fn start_all_daemons(
     plan: &DeploymentPlan<'_>,
     candidates: Vec<InspectedHost>,
 ) -> Vec<(InspectedHost, Result<StatusSummary, HostError>)> {
-    let (up_to_date, outdated): (Vec<InspectedHost>, Vec<InspectedHost>) =
+    let (up_to_date_hosts, outdated): (Vec<InspectedHost>, Vec<InspectedHost>) =
         candidates.into_iter().partition(|candidate| plan.is_up_to_date(&candidate.profile));
-    let mut homes = BTreeSet::new();
-    let (first_per_home, rest): (Vec<InspectedHost>, Vec<InspectedHost>) = outdated
-        .into_iter()
-        .partition(|candidate| candidate.profile.shared_home_id.as_ref().is_none_or(|home| homes.insert(home.clone())));
+    let mut seen_home_ids = BTreeSet::new();
+    let (first_per_home, rest): (Vec<InspectedHost>, Vec<InspectedHost>) =
+        outdated.into_iter().partition(|candidate| {
+            candidate.profile.shared_home_id.as_ref().is_none_or(|home| seen_home_ids.insert(home.clone()))
+        });
     let outcomes = parallel::map(&first_per_home, plan.transport.jobs, (plan.console, "starting"), |candidate| {
         plan.start(candidate, UploadPayload::Executable)
     });
@@ -303,13 +304,13 @@ fn start_all_daemons(
             candidate.profile.shared_home_id.as_ref().is_some_and(|home| homes_with_executable.contains(home));
         plan.start(candidate, if home_has_executable { UploadPayload::Nothing } else { UploadPayload::Executable })
     });
-    let up_to_date = up_to_date.into_iter().map(|candidate| {
+    let up_to_date_hosts = up_to_date_hosts.into_iter().map(|candidate| {
         let daemon = candidate.profile.daemon.as_ref();
         let status =
             daemon.and_then(|daemon| daemon.saying.clone()).ok_or(HostError::BadReply("the daemon is not responding"));
         (candidate, status)
     });
-    up_to_date
+    up_to_date_hosts
         .chain(first_per_home.into_iter().zip(outcomes))
         .chain(rest.into_iter().zip(remaining_host_outcomes))
         .collect()
@@ -415,9 +416,9 @@ fn wait_for_convergence(
 /// it has no shell metacharacters.
 fn shell_safe_common_dir<'a>(mut reported_dirs: impl Iterator<Item = &'a str>) -> &'a str {
     let is_shell_safe_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte);
-    let is_safe =
+    let is_shell_safe_dir =
         |dir: &&str| dir.starts_with('/') && dir.len() <= EXCERPT_CHARS_MAX && dir.bytes().all(is_shell_safe_byte);
-    let first_safe_dir = reported_dirs.next().filter(is_safe);
+    let first_safe_dir = reported_dirs.next().filter(is_shell_safe_dir);
     first_safe_dir.filter(|dir| reported_dirs.all(|other| other == *dir)).unwrap_or(DEFAULT_DATA_DIR)
 }
 
@@ -426,8 +427,8 @@ fn check_and_describe_sharing(members: &[(InspectedHost, StatusSummary)], consol
     let (first, StatusSummary { share, .. }) = members.first().filter(|(_, status)| !status.share.is_empty())?;
     let owner = first.profile.user.as_deref()?;
     let format_matching_hosts = |condition: &dyn Fn(&HostProfile, &StatusSummary) -> bool| {
-        let matching = members.iter().filter(|(member, status)| condition(&member.profile, status));
-        let names: Vec<String> = matching.map(|(member, _)| member.host.host()).collect();
+        let matching_members = members.iter().filter(|(member, status)| condition(&member.profile, status));
+        let names: Vec<String> = matching_members.map(|(member, _)| member.host.host()).collect();
         (!names.is_empty()).then(|| fold_host_names(names.iter().map(String::as_str)))
     };
     for entry in share {
@@ -464,7 +465,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn displayed_data_dir_is_default_if_unsafe_or_hosts_differ() {
+    fn unsafe_or_differing_data_dirs_display_as_default() {
         let ada_data_dir = "/home/ada/.local/share/peermon/net";
         for (reported, expected) in [
             (&[ada_data_dir][..], ada_data_dir),

@@ -34,16 +34,16 @@ const BRIDGE_ADDRESS_FIX: &str = "set interface = \"NAME\" under [host] in peerm
 
 /// The address that the daemon advertises or would advertise; `None` if the settings are unreadable.
 pub(crate) fn advertised_address(input: &DoctorInput, config_files: &ConfigFiles) -> Option<Result<IpAddr, String>> {
-    match (&input.running, &input.settings) {
-        (Ok(running), _) => Some(Ok(running.status.address)),
+    match (&input.running_daemon, &input.settings) {
+        (Ok(running_daemon), _) => Some(Ok(running_daemon.status.address)),
         (Err(_), Ok(settings)) => Some(predict_advertised_address(settings, config_files)),
         (Err(_), Err(_)) => None,
     }
 }
 
 pub(crate) fn check_address(input: &DoctorInput, config_files: &ConfigFiles) -> Finding {
-    if let Ok(running) = &input.running
-        && let Some(reason) = &running.status.waits_for
+    if let Ok(running_daemon) = &input.running_daemon
+        && let Some(reason) = &running_daemon.status.waits_for
     {
         return DoctorCheck::Address.fail(
             format!("no address is advertised yet: {reason}"),
@@ -62,8 +62,8 @@ pub(crate) fn check_address(input: &DoctorInput, config_files: &ConfigFiles) -> 
     if demo::is_demo(&input.selected_daemon) {
         return DoctorCheck::Address.ok(format!("{address}, a loopback address of the demo"));
     }
-    let bound_address = match (&input.running, &input.settings) {
-        (Ok(running), _) => running.checkup.as_ref().and_then(|checkup| checkup.bound),
+    let bound_address = match (&input.running_daemon, &input.settings) {
+        (Ok(running_daemon), _) => running_daemon.checkup.as_ref().and_then(|checkup| checkup.bound),
         (Err(_), Ok(settings)) => settings.advertise.filter(IpAddr::is_loopback),
         (Err(_), Err(_)) => None,
     };
@@ -90,20 +90,20 @@ fn predict_advertised_address(settings: &DaemonSettings, config_files: &ConfigFi
         allowlist: allowed_networks,
         ..AddressRequirements::default()
     };
-    let advertised = addresses::choose_advertised_addresses(
+    let chosen_addresses = addresses::choose_advertised_addresses(
         &daemon::address_preference(settings),
         &address_requirements,
         settings.port.get(),
     );
-    let advertised = advertised.map_err(|error| error.to_string())?;
-    Ok(advertised.address)
+    let chosen_addresses = chosen_addresses.map_err(|error| error.to_string())?;
+    Ok(chosen_addresses.address)
 }
 
 fn evaluate_address(
     address_info: &AdvertisedAddressInfo<'_>,
-    valid_ips: &Path,
-    reload: &str,
-    restart: &str,
+    valid_ips_path: &Path,
+    reload_command: &str,
+    restart_command: &str,
 ) -> Finding {
     let AdvertisedAddressInfo { address, is_address_configured, interface, allowed_networks } = address_info;
     if address.is_unspecified() {
@@ -112,26 +112,28 @@ fn evaluate_address(
     if address.is_loopback() && *is_address_configured {
         return DoctorCheck::Address.warn(
             format!("configured to use loopback address {address}: other hosts cannot connect"),
-            format!("to reach other hosts, remove the advertise setting or option, then {restart}"),
+            format!("to reach other hosts, remove the advertise setting or option, then {restart_command}"),
         );
     }
     if address.is_loopback() {
         return DoctorCheck::Address.fail(
             format!("advertises loopback address {address} because no other address was available at startup"),
-            format!("set advertise = \"IP\" under [host] in peermon.toml (see ip address), then {restart}"),
+            format!("set advertise = \"IP\" under [host] in peermon.toml (see ip address), then {restart_command}"),
         );
     }
     let Some(interface) = interface else {
         return DoctorCheck::Address.fail(
             format!("advertises {address}, but no interface of this host has it"),
-            format!("correct --advertise, or advertise under [host] in peermon.toml (see ip address), then {restart}"),
+            format!("correct --advertise, or advertise under [host] in peermon.toml (see ip address), then {restart_command}"),
         );
     };
     if allowed_networks.is_some_and(|list| !list.accepts(*address)) {
-        let valid_ips = shell::quote_path(valid_ips);
+        let valid_ips_path = shell::quote_path(valid_ips_path);
         return DoctorCheck::Address.fail(
-            format!("this host's own address {address} is not in {valid_ips}, so peers with the same file reject it"),
-            format!("echo {address} >> {valid_ips} && {reload}; repeat on the other hosts"),
+            format!(
+                "this host's own address {address} is not in {valid_ips_path}, so peers with the same file reject it"
+            ),
+            format!("echo {address} >> {valid_ips_path} && {reload_command}; repeat on the other hosts"),
         );
     }
     let name = &interface.interface;
@@ -143,7 +145,7 @@ fn evaluate_address(
     if let Some(link_problem) = link_problem {
         return DoctorCheck::Address.warn(
             format!("{address} is on {name}, {link_problem}; peers may be unable to reach it"),
-            format!("{BRIDGE_ADDRESS_FIX} {restart}"),
+            format!("{BRIDGE_ADDRESS_FIX} {restart_command}"),
         );
     }
     let allowlist_note = match allowed_networks {

@@ -36,7 +36,8 @@ const LOG_TAIL_BYTES: u64 = 64 << 10;
 
 pub(crate) fn check_daemon(input: &DoctorInput) -> Finding {
     let mut finding = diagnose_daemon(input);
-    if let (Err(ClientError::NoDaemon(_)), DaemonSelector::OfPort(port)) = (&input.running, &input.selected_daemon)
+    if let (Err(ClientError::NoDaemon(_)), DaemonSelector::OfPort(port)) =
+        (&input.running_daemon, &input.selected_daemon)
         && let Some(deployed_port) =
             deployment::client_port(&input.environment).filter(|deployed_port| deployed_port != port)
     {
@@ -58,8 +59,8 @@ fn missing_deployed_daemon_finding(input: &DoctorInput) -> Finding {
 }
 
 fn diagnose_daemon(input: &DoctorInput) -> Finding {
-    match &input.running {
-        Ok(running) => check_running_daemon(input, running),
+    match &input.running_daemon {
+        Ok(running_daemon) => check_running_daemon(input, running_daemon),
         // The user named a socket, so the default daemon's files and ports are irrelevant.
         Err(error @ ClientError::NoDaemon(_)) if matches!(input.selected_daemon, DaemonSelector::At(_)) => {
             DoctorCheck::Daemon.fail(error.to_string(), "specify the socket or HOST:PORT of a running daemon")
@@ -87,8 +88,8 @@ fn diagnose_daemon(input: &DoctorInput) -> Finding {
     }
 }
 
-fn check_running_daemon(input: &DoctorInput, running: &RunningDaemon) -> Finding {
-    let RunningDaemon { endpoint, status, checkup, .. } = running;
+fn check_running_daemon(input: &DoctorInput, running_daemon: &RunningDaemon) -> Finding {
+    let RunningDaemon { endpoint, status, checkup, .. } = running_daemon;
     if status.is_gossip_stalled() {
         return DoctorCheck::Daemon.fail(
             format!(
@@ -101,7 +102,7 @@ fn check_running_daemon(input: &DoctorInput, running: &RunningDaemon) -> Finding
     let is_name_configured = checkup.as_ref().map(|checkup| checkup.given.name);
     if let (Some(false), Some(name)) = (is_name_configured, system_host_name())
         && name != status.name
-        && running.table.hosts.iter().any(|host| host.id == running.table.own)
+        && running_daemon.table.hosts.iter().any(|host| host.id == running_daemon.table.own)
     {
         return DoctorCheck::Daemon.warn(
             format!("answers at {endpoint} and advertises the name {}, but the host name is now {name}", status.name),
@@ -122,7 +123,7 @@ fn check_running_daemon(input: &DoctorInput, running: &RunningDaemon) -> Finding
     }
     // The location of another user's private state is unknown.
     let is_state_dir_known = input.daemon_scope == DaemonScope::System || input.uid == privileges::current_uid();
-    if running.is_trusted
+    if running_daemon.is_trusted
         && checkup.is_some()
         && is_state_dir_known
         && let Some((problem, fix)) = state_dir::find_state_dir_problem(input)
@@ -223,7 +224,8 @@ fn diagnose_missing_daemon(input: &DoctorInput, symptom: &str) -> Finding {
 fn port_conflict_finding(symptom: &str, socket: &UdpSocket) -> Finding {
     let user = processes::user_name(socket.uid);
     let port = socket.port;
-    let is_owned_by_other_user = ![0, privileges::current_uid()].contains(&socket.uid) && user != privileges::USER;
+    let is_owned_by_other_user =
+        ![0, privileges::current_uid()].contains(&socket.uid) && user != privileges::DAEMON_USER;
     match processes::find_socket_holder(socket.inode) {
         Some(process) if process.name == "peermon" && is_owned_by_other_user => DoctorCheck::Daemon.fail(
             format!("{symptom}, but a private daemon of {user} (process {}) holds UDP port {port}", process.pid),
@@ -278,9 +280,10 @@ fn unit_state(scope: DaemonScope) -> SystemdUnitState {
 }
 
 fn parse_unit_state(output: &str) -> SystemdUnitState {
-    let value = |name: &str| output.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')).unwrap_or("");
-    match (value("LoadState"), value("ActiveState")) {
-        ("loaded", "failed") => SystemdUnitState::Failed(value("Result").to_owned()),
+    let property_value =
+        |name: &str| output.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')).unwrap_or("");
+    match (property_value("LoadState"), property_value("ActiveState")) {
+        ("loaded", "failed") => SystemdUnitState::Failed(property_value("Result").to_owned()),
         ("loaded", "active" | "activating" | "reloading") => SystemdUnitState::Running,
         ("loaded", _) => SystemdUnitState::Stopped,
         _ => SystemdUnitState::Unknown,
@@ -350,7 +353,7 @@ pub(crate) fn check_client_port(input: &DoctorInput) -> Finding {
     let is_trusted = |uid: u32| {
         uid == 0
             || uid == privileges::current_uid()
-            || (input.running.is_ok() && uid == input.uid)
+            || (input.running_daemon.is_ok() && uid == input.uid)
             || privileges::daemon_account().is_some_and(|account| account.uid == uid)
     };
     let listener_uids =
@@ -367,7 +370,7 @@ pub(crate) fn check_client_port(input: &DoctorInput) -> Finding {
             ),
         );
     }
-    if let Err(ClientError::Untrusted(attempts)) = &input.running
+    if let Err(ClientError::Untrusted(attempts)) = &input.running_daemon
         && let Some(attempt) = attempts.iter().find(|attempt| attempt.why.is_untrusted())
     {
         return DoctorCheck::ClientPort.fail(

@@ -14,7 +14,7 @@ use crate::config::seeds::HostAddress;
 use crate::config::valid_ips::ValidIpsError;
 use crate::config::values::Port;
 use crate::config::{AllowedFileTypes, DefaultOrExplicitPath, FileWarning, NotRegularFile};
-use crate::daemon::{self, FilesError, files_hint, settings_hint};
+use crate::daemon::{self, ConfigFileError, file_error_hint, settings_error_hint};
 use crate::model::NetworkList;
 use crate::os::fs::fuse;
 use crate::os::fs::secret::{SecretError, TrustedOwners};
@@ -27,9 +27,9 @@ const PER_PROCESS_PATHS: [&str; 4] = ["/dev/fd", "/dev/stdin", "/proc/self", "/p
 /// The configuration files, parsed by the daemon's own readers.
 #[derive(Debug)]
 pub(crate) struct ConfigFiles {
-    pub seeds: Result<(Option<Vec<HostAddress>>, Vec<FileWarning>), FilesError>,
-    pub valid_ips: Result<(NetworkList, Vec<FileWarning>), FilesError>,
-    pub key: Result<KeyStatus, FilesError>,
+    pub seeds: Result<(Option<Vec<HostAddress>>, Vec<FileWarning>), ConfigFileError>,
+    pub valid_ips: Result<(NetworkList, Vec<FileWarning>), ConfigFileError>,
+    pub key: Result<KeyStatus, ConfigFileError>,
     /// A pipe or device that was skipped.
     pub skipped_path: Option<PathBuf>,
     /// Describes the blocked read, if reading timed out.
@@ -51,12 +51,16 @@ pub(crate) enum KeyStatus {
 pub(crate) fn read(input: &DoctorInput) -> ConfigFiles {
     let FilePaths { settings, seed_file, valid_ips, key } = &input.files;
     let paths = [settings, seed_file.path(), valid_ips.path(), key.path()];
-    let find_blocked_read =
-        |running: &RunningDaemon| paths.iter().find_map(|path| running.describe_blocked_reads_under(path));
-    let blocked_read_description = input.running.as_ref().ok().and_then(find_blocked_read);
+    let find_blocked_read = |running_daemon: &RunningDaemon| {
+        paths.iter().find_map(|path| running_daemon.describe_blocked_reads_under(path))
+    };
+    let blocked_read_description = input.running_daemon.as_ref().ok().and_then(find_blocked_read);
     let (files, scope, uid) = (input.files.clone(), input.daemon_scope, input.uid);
-    let result =
-        if blocked_read_description.is_some() { None } else { with_timeout(move || read_all(&files, scope, uid)) };
+    let result = if blocked_read_description.is_some() {
+        None
+    } else {
+        with_timeout(move || read_config_files(&files, scope, uid))
+    };
     result.unwrap_or_else(|| {
         let dir = seed_file.path().parent().unwrap_or(Path::new("/")).display();
         ConfigFiles {
@@ -70,7 +74,7 @@ pub(crate) fn read(input: &DoctorInput) -> ConfigFiles {
     })
 }
 
-fn read_all(files: &FilePaths, scope: DaemonScope, uid: u32) -> ConfigFiles {
+fn read_config_files(files: &FilePaths, scope: DaemonScope, uid: u32) -> ConfigFiles {
     for path in [files.seed_file.path(), files.valid_ips.path(), files.key.path()] {
         fuse::wait_until_readable_if_fuse(path);
     }
@@ -83,10 +87,12 @@ fn read_all(files: &FilePaths, scope: DaemonScope, uid: u32) -> ConfigFiles {
     };
     let FilePaths { seed_file, valid_ips, .. } = files;
     let mut skipped_path = None;
-    let seeds_result =
-        read_if_regular_file(seed_file, &mut skipped_path, |source| daemon::load_seeds(seed_file, source, port));
-    let valid_ips_result =
-        read_if_regular_file(valid_ips, &mut skipped_path, |source| daemon::load_valid_ips(valid_ips, source));
+    let seeds_result = read_if_regular_file(seed_file, &mut skipped_path, |allowed_file_types| {
+        daemon::load_seeds(seed_file, allowed_file_types, port)
+    });
+    let valid_ips_result = read_if_regular_file(valid_ips, &mut skipped_path, |allowed_file_types| {
+        daemon::load_valid_ips(valid_ips, allowed_file_types)
+    });
     ConfigFiles { seeds: seeds_result, valid_ips: valid_ips_result, key, skipped_path, blocked_read_description: None }
 }
 
@@ -94,14 +100,15 @@ fn read_all(files: &FilePaths, scope: DaemonScope, uid: u32) -> ConfigFiles {
 /// daemon's input.
 fn read_if_regular_file<T: Default>(
     file: &DefaultOrExplicitPath,
-    skipped: &mut Option<PathBuf>,
-    read: impl FnOnce(AllowedFileTypes) -> Result<T, FilesError>,
-) -> Result<T, FilesError> {
+    skipped_path: &mut Option<PathBuf>,
+    read: impl FnOnce(AllowedFileTypes) -> Result<T, ConfigFileError>,
+) -> Result<T, ConfigFileError> {
     let path = file.path();
     // /dev/null explicitly means an empty list.
-    let source = if path == Path::new("/dev/null") { AllowedFileTypes::Any } else { AllowedFileTypes::RegularOnly };
-    let is_per_process = PER_PROCESS_PATHS.iter().any(|dir| path.starts_with(dir));
-    let result = if is_per_process { None } else { Some(read(source)) };
+    let allowed_file_types =
+        if path == Path::new("/dev/null") { AllowedFileTypes::Any } else { AllowedFileTypes::RegularOnly };
+    let is_per_process_path = PER_PROCESS_PATHS.iter().any(|dir| path.starts_with(dir));
+    let result = if is_per_process_path { None } else { Some(read(allowed_file_types)) };
     match result {
         Some(result)
             if !result.as_ref().err().and_then(underlying_io_error).is_some_and(NotRegularFile::is_cause_of) =>
@@ -109,43 +116,43 @@ fn read_if_regular_file<T: Default>(
             result
         }
         Some(_) | None => {
-            skipped.get_or_insert_with(|| path.to_owned());
+            skipped_path.get_or_insert_with(|| path.to_owned());
             Ok(T::default())
         }
     }
 }
 
 /// The underlying I/O error, if any.
-fn underlying_io_error(error: &FilesError) -> Option<&io::Error> {
+fn underlying_io_error(error: &ConfigFileError) -> Option<&io::Error> {
     match error {
-        FilesError::KeyFileAccess(SecretError::Unreadable { error, .. })
-        | FilesError::SeedFile { error, .. }
-        | FilesError::ValidIps(ValidIpsError::Unreadable { error, .. }) => Some(error),
-        FilesError::KeyFileAccess(_)
-        | FilesError::ValidIps(_)
-        | FilesError::NoKeyFile(_)
-        | FilesError::Key { .. }
-        | FilesError::KeyRequired(_) => None,
+        ConfigFileError::KeyFileAccess(SecretError::Unreadable { error, .. })
+        | ConfigFileError::SeedFile { error, .. }
+        | ConfigFileError::ValidIps(ValidIpsError::Unreadable { error, .. }) => Some(error),
+        ConfigFileError::KeyFileAccess(_)
+        | ConfigFileError::ValidIps(_)
+        | ConfigFileError::NoKeyFile(_)
+        | ConfigFileError::Key { .. }
+        | ConfigFileError::KeyRequired(_) => None,
     }
 }
 
 /// Whether the error is an expected denial: only root and the daemon's user need access.
-fn is_expected_permission_error(error: &FilesError, uid: u32) -> bool {
+fn is_expected_permission_error(error: &ConfigFileError, uid: u32) -> bool {
     let is_other_user = privileges::current_uid() != 0 && privileges::current_uid() != uid;
     is_other_user && underlying_io_error(error).is_some_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
 }
 
 /// The problem and its fix, if root can read a file but the daemon's user cannot.
-fn diagnose_unreadable_file(path: &Path, is_key: bool, trusted: TrustedOwners) -> Option<(String, String)> {
+fn diagnose_unreadable_file(path: &Path, is_key: bool, trusted_ids: TrustedOwners) -> Option<(String, String)> {
     let lacks_permission = |file: &fs::Metadata, bit: u32| {
-        let shift = match file {
-            file if file.uid() == trusted.uid => 6,
-            file if trusted.gid == Some(file.gid()) => 3,
+        let mode_bit_shift = match file {
+            file if file.uid() == trusted_ids.uid => 6,
+            file if trusted_ids.gid == Some(file.gid()) => 3,
             _ => 0,
         };
-        file.mode() >> shift & bit == 0
+        file.mode() >> mode_bit_shift & bit == 0
     };
-    if privileges::current_uid() != 0 || trusted.uid == 0 {
+    if privileges::current_uid() != 0 || trusted_ids.uid == 0 {
         return None;
     }
     let file = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
@@ -154,10 +161,10 @@ fn diagnose_unreadable_file(path: &Path, is_key: bool, trusted: TrustedOwners) -
     let fix = match inaccessible_dir {
         Some(dir) => format!("chmod o+x {}", shell::quote_path(dir)),
         None if !lacks_permission(&file, 4) => return None,
-        None if is_key => format!("chown {} {}", trusted.uid, shell::quote_path(path)),
+        None if is_key => format!("chown {} {}", trusted_ids.uid, shell::quote_path(path)),
         None => format!("chmod o+r {}", shell::quote_path(path)),
     };
-    let user = crate::os::process::processes::user_name(trusted.uid);
+    let user = crate::os::process::processes::user_name(trusted_ids.uid);
     Some((format!("{} cannot be read by {user}, the daemon's user", path.display()), fix))
 }
 
@@ -171,7 +178,7 @@ pub(crate) fn check_files(input: &DoctorInput, config_files: &ConfigFiles) -> Fi
     }
     // Report errors that would prevent a restart first.
     if let Err(error) = &input.settings {
-        return DoctorCheck::Files.fail(error.to_string(), settings_hint(error));
+        return DoctorCheck::Files.fail(error.to_string(), settings_error_hint(error));
     }
     if let Err(error) = &input.client_settings_result {
         return DoctorCheck::Files.fail(
@@ -184,14 +191,14 @@ pub(crate) fn check_files(input: &DoctorInput, config_files: &ConfigFiles) -> Fi
     if let Some(error) = errors.into_iter().flatten().next() {
         return match is_expected_permission_error(error, input.uid) {
             true => DoctorCheck::Files.skip(format!("{error}; run sudo peermon doctor to check it")),
-            false => DoctorCheck::Files.fail(error.to_string(), files_hint(error)),
+            false => DoctorCheck::Files.fail(error.to_string(), file_error_hint(error)),
         };
     }
-    let trusted = daemon::trusted_owners(input.daemon_scope, input.uid);
+    let trusted_ids = daemon::trusted_owners(input.daemon_scope, input.uid);
     let check_readable =
-        |source: &DefaultOrExplicitPath, is_key| diagnose_unreadable_file(source.path(), is_key, trusted);
+        |source: &DefaultOrExplicitPath, is_key| diagnose_unreadable_file(source.path(), is_key, trusted_ids);
     let FilePaths { seed_file, valid_ips, key, settings } = &input.files;
-    let check_settings_readable = || diagnose_unreadable_file(settings, false, trusted);
+    let check_settings_readable = || diagnose_unreadable_file(settings, false, trusted_ids);
     if let Some((problem, fix)) = check_settings_readable()
         .or_else(|| check_readable(seed_file, false))
         .or_else(|| check_readable(valid_ips, false))
@@ -202,8 +209,8 @@ pub(crate) fn check_files(input: &DoctorInput, config_files: &ConfigFiles) -> Fi
     if let (Ok(KeyStatus::None), Ok(settings)) = (&config_files.key, &input.settings)
         && settings.require_key
     {
-        let error = FilesError::KeyRequired(input.files.key.path().into());
-        return DoctorCheck::Files.fail(error.to_string(), files_hint(&error));
+        let error = ConfigFileError::KeyRequired(input.files.key.path().into());
+        return DoctorCheck::Files.fail(error.to_string(), file_error_hint(&error));
     }
     let files = &input.files;
     let protected_paths = [&files.settings, files.seed_file.path(), files.valid_ips.path()];
@@ -272,11 +279,11 @@ fn summarize_config_files(input: &DoctorInput, config_files: &ConfigFiles) -> St
 
 /// The problem and its fix, if other users can modify or replace the file.
 fn diagnose_writable_by_others(path: &Path, uid: u32) -> Option<(String, String)> {
-    let is_untrusted = |owner: u32| owner != 0 && owner != uid && owner != privileges::current_uid();
+    let is_untrusted_owner = |owner: u32| owner != 0 && owner != uid && owner != privileges::current_uid();
     let display_path = path.display();
     // World-writable devices such as /dev/null are harmless.
     let file = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
-    if is_untrusted(file.uid()) {
+    if is_untrusted_owner(file.uid()) {
         let owner = crate::os::process::processes::user_name(file.uid());
         return Some((
             format!("{display_path} is owned by {owner}, who can therefore control which hosts join"),
@@ -302,32 +309,34 @@ pub(crate) fn check_key(input: &DoctorInput, config_files: &ConfigFiles) -> Find
     let key_path = shell::quote_path(input.files.key.path());
     let keygen_fix =
         || format!("peermon keygen {key_path}; copy that file to every host; then {} on each", input.reload_command());
-    match (&input.running, &config_files.key) {
-        (Ok(running), _) if running.status.keyed && running.status.lacking_first_key > 0 => DoctorCheck::Key.warn(
-            format!("{} peers do not have this host's primary key", running.status.lacking_first_key),
-            format!(
-                "before removing an older key, copy {key_path} to them and reload each one ({})",
-                input.reload_command()
-            ),
-        ),
-        (Ok(running), _) if running.status.keyed => {
+    match (&input.running_daemon, &config_files.key) {
+        (Ok(running_daemon), _) if running_daemon.status.keyed && running_daemon.status.lacking_first_key > 0 => {
+            DoctorCheck::Key.warn(
+                format!("{} peers do not have this host's primary key", running_daemon.status.lacking_first_key),
+                format!(
+                    "before removing an older key, copy {key_path} to them and reload each one ({})",
+                    input.reload_command()
+                ),
+            )
+        }
+        (Ok(running_daemon), _) if running_daemon.status.keyed => {
             DoctorCheck::Key.ok("traffic is encrypted and authenticated with a cluster key")
         }
         (_, Ok(KeyStatus::Unreadable)) if config_files.blocked_read_description.is_some() => {
             DoctorCheck::Key.skip("cannot read the key file (see files)")
         }
-        (Ok(running), Ok(KeyStatus::Keys(_) | KeyStatus::Unreadable)) => DoctorCheck::Key.warn(
+        (Ok(running_daemon), Ok(KeyStatus::Keys(_) | KeyStatus::Unreadable)) => DoctorCheck::Key.warn(
             format!(
                 "the network {} is open: a key file exists, but the daemon has not loaded it",
-                running.status.network
+                running_daemon.status.network
             ),
             input.reload_command(),
         ),
-        (Ok(running), Ok(KeyStatus::None) | Err(_)) => DoctorCheck::Key.warn(
+        (Ok(running_daemon), Ok(KeyStatus::None) | Err(_)) => DoctorCheck::Key.warn(
             format!(
                 "the network {} is open: anyone who can reach UDP port {} can join it, read metrics and forge \
                  them",
-                running.status.network, running.status.port
+                running_daemon.status.network, running_daemon.status.port
             ),
             keygen_fix(),
         ),

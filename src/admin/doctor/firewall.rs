@@ -30,11 +30,11 @@ pub(crate) fn open_ports_command(port: u16, scope: DaemonScope) -> String {
         return format!("nft insert rule {chain} {accept_rule}");
     }
     // nft does not list legacy iptables rules. Only root can list either kind.
-    let iptables = IPTABLES_PROGRAMS.iter().filter(|_| privileges::current_uid() == 0);
-    let iptables = iptables
+    let iptables_variants = IPTABLES_PROGRAMS.iter().filter(|_| privileges::current_uid() == 0);
+    let iptables_variants = iptables_variants
         .filter_map(|program| Some((program, tool::capture_output(program, &["-S"], FIREWALL_COMMAND_TIMEOUT)?)));
     let mut has_listed_rules = rules.is_some();
-    for (program, output) in iptables {
+    for (program, output) in iptables_variants {
         if iptables_blocks_input(&output) {
             return format!("{program} -I INPUT -p udp --dport {port}:{second_port} -j ACCEPT");
         }
@@ -69,7 +69,7 @@ struct FirewallChain<'a> {
     /// Has a drop or reject rule or policy.
     drops_packets: bool,
     /// Targets of its jump and goto rules.
-    jumps: Vec<&'a str>,
+    jump_targets: Vec<&'a str>,
 }
 
 /// The first input chain that drops packets, directly or through a jump.
@@ -79,7 +79,7 @@ fn find_chain_blocking_input<'a, 'b>(chains: &'b [FirewallChain<'a>]) -> Option<
         let mut next_index = 0;
         while let Some(chain) = reachable_chains.get(next_index).copied() {
             let targets =
-                chains.iter().filter(|target| target.table == chain.table && chain.jumps.contains(&target.name));
+                chains.iter().filter(|target| target.table == chain.table && chain.jump_targets.contains(&target.name));
             let targets: Vec<_> =
                 targets.filter(|target| reachable_chains.iter().all(|visited| visited.name != target.name)).collect();
             reachable_chains.extend(targets);
@@ -103,13 +103,13 @@ fn find_blocking_nft_chain(rules: &str) -> Option<String> {
             chains.push(FirewallChain { table, ..FirewallChain::default() });
         } else if let Some(chain) = chains.last_mut() {
             chain.is_input_hook |= line.contains("hook input") && line.contains("type filter");
-            let unquoted = line.split('"').step_by(2);
-            let tokens: Vec<&str> = unquoted.flat_map(|text| text.split([' ', ';', ',', ':'])).collect();
+            let unquoted_parts = line.split('"').step_by(2);
+            let tokens: Vec<&str> = unquoted_parts.flat_map(|text| text.split([' ', ';', ',', ':'])).collect();
             // TCP-only rules, such as fail2ban's, do not affect gossip.
             let is_tcp_only = tokens.contains(&"tcp") && !tokens.contains(&"udp");
             chain.drops_packets |= !is_tcp_only && tokens.iter().any(|token| matches!(*token, "drop" | "reject"));
-            let jumps = tokens.windows(2).filter(|pair| !is_tcp_only && matches!(pair[0], "jump" | "goto"));
-            chain.jumps.extend(jumps.map(|pair| pair[1]));
+            let jump_targets = tokens.windows(2).filter(|pair| !is_tcp_only && matches!(pair[0], "jump" | "goto"));
+            chain.jump_targets.extend(jump_targets.map(|pair| pair[1]));
         }
     }
     find_chain_blocking_input(&chains).map(|chain| format!("{} {}", chain.table, chain.name))
@@ -131,10 +131,10 @@ fn iptables_blocks_input(rules: &str) -> bool {
             }
             ["-N", name] => chains.push(FirewallChain { name, ..FirewallChain::default() }),
             ["-A", name, ..] if !line.contains(" -p tcp ") => {
-                let jumps = tokens.windows(2).filter(|pair| matches!(pair[0], "-j" | "-g")).map(|pair| pair[1]);
+                let jump_targets = tokens.windows(2).filter(|pair| matches!(pair[0], "-j" | "-g")).map(|pair| pair[1]);
                 let Some(chain) = chains.iter_mut().find(|chain| chain.name == name) else { continue };
-                chain.jumps.extend(jumps);
-                chain.drops_packets |= ["DROP", "REJECT"].iter().any(|target| chain.jumps.contains(target));
+                chain.jump_targets.extend(jump_targets);
+                chain.drops_packets |= ["DROP", "REJECT"].iter().any(|target| chain.jump_targets.contains(target));
             }
             _ => {}
         }

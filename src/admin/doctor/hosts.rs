@@ -16,17 +16,17 @@ const LISTED_ITEMS_MAX: usize = 3;
 const RESTART_GRACE_SECONDS: u64 = 10;
 
 pub(crate) fn check_duplicate_hosts(input: &DoctorInput) -> Finding {
-    let Ok(running) = &input.running else { return DoctorCheck::Duplicates.skip(NO_DAEMON_MESSAGE) };
-    match find_peer_with_session_mismatch(running).filter(|_| !running.status.twin) {
+    let Ok(running_daemon) = &input.running_daemon else { return DoctorCheck::Duplicates.skip(NO_DAEMON_MESSAGE) };
+    match find_peer_with_session_mismatch(running_daemon).filter(|_| !running_daemon.status.twin) {
         Some(peer) => DoctorCheck::Duplicates.fail(
             format!(
                 "{peer} sends traffic here that is meant for another daemon at {}: a cloned machine or a \
                  duplicate address",
-                running.status.address
+                running_daemon.status.address
             ),
             CLONED_MACHINE_FIX,
         ),
-        None => evaluate_duplicate_hosts(running.status.twin, &running.table.hosts),
+        None => evaluate_duplicate_hosts(running_daemon.status.twin, &running_daemon.table.hosts),
     }
 }
 
@@ -36,13 +36,13 @@ const CLONED_MACHINE_FIX: &str =
 
 /// A peer whose datagrams are encrypted for a different session, which means that it is talking to another daemon with
 /// this host's address.
-pub(crate) fn find_peer_with_session_mismatch(running: &RunningDaemon) -> Option<&HostName> {
-    let peers = &running.checkup.as_ref()?.peers;
+pub(crate) fn find_peer_with_session_mismatch(running_daemon: &RunningDaemon) -> Option<&HostName> {
+    let peers = &running_daemon.checkup.as_ref()?.peers;
     let failure_count_before_probe =
-        decryption_failures(&running.reject_counts_before_probe).map_or(0, |reject| reject.count);
-    let failures_after_probe =
-        decryption_failures(&running.status.rejects).filter(|reject| reject.count > failure_count_before_probe)?;
-    let is_past_grace_period = running.status.up_seconds >= RESTART_GRACE_SECONDS;
+        decryption_failures(&running_daemon.reject_counts_before_probe).map_or(0, |reject| reject.count);
+    let failures_after_probe = decryption_failures(&running_daemon.status.rejects)
+        .filter(|reject| reject.count > failure_count_before_probe)?;
+    let is_past_grace_period = running_daemon.status.up_seconds >= RESTART_GRACE_SECONDS;
     let is_undecryptable_peer = |peer: &&PeerFinding| {
         peer.reach == Reachability::OnlyAnswers && failures_after_probe.last_sender == Some(peer.address)
     };
@@ -69,13 +69,13 @@ fn evaluate_duplicate_hosts(has_duplicate: bool, hosts: &[HostView]) -> Finding 
             CLONED_MACHINE_FIX,
         );
     }
-    let mut by_name: BTreeMap<&str, Vec<&HostView>> = BTreeMap::new();
-    let mut by_address: BTreeMap<_, Vec<&HostView>> = BTreeMap::new();
+    let mut hosts_by_name: BTreeMap<&str, Vec<&HostView>> = BTreeMap::new();
+    let mut hosts_by_address: BTreeMap<_, Vec<&HostView>> = BTreeMap::new();
     for host in &live_hosts {
-        by_name.entry(host.name.as_str()).or_default().push(host);
-        by_address.entry(host.address).or_default().push(host);
+        hosts_by_name.entry(host.name.as_str()).or_default().push(host);
+        hosts_by_address.entry(host.address).or_default().push(host);
     }
-    if let Some((name, duplicates)) = by_name.iter().find(|(_, duplicates)| has_distinct_addresses(duplicates)) {
+    if let Some((name, duplicates)) = hosts_by_name.iter().find(|(_, duplicates)| has_distinct_addresses(duplicates)) {
         let endpoints: Vec<String> = duplicates.iter().map(|host| format_endpoint(host)).collect();
         let last_address = duplicates.last().map_or(String::new(), |host| host.address.to_string());
         return DoctorCheck::Duplicates.fail(
@@ -86,7 +86,7 @@ fn evaluate_duplicate_hosts(has_duplicate: bool, hosts: &[HostView]) -> Finding 
             ),
         );
     }
-    if let Some((address, duplicates)) = by_address.iter().find(|(_, duplicates)| duplicates.len() > 1) {
+    if let Some((address, duplicates)) = hosts_by_address.iter().find(|(_, duplicates)| duplicates.len() > 1) {
         let endpoints: Vec<String> =
             duplicates.iter().map(|host| format!("{} at {}", host.name, format_endpoint(host))).collect();
         return DoctorCheck::Duplicates.warn(
@@ -122,19 +122,19 @@ fn abbreviated_list(items: &[String]) -> String {
 }
 
 pub(crate) fn check_mixed_versions(input: &DoctorInput) -> Finding {
-    let Ok(running) = &input.running else { return DoctorCheck::MixedVersions.skip(NO_DAEMON_MESSAGE) };
+    let Ok(running_daemon) = &input.running_daemon else { return DoctorCheck::MixedVersions.skip(NO_DAEMON_MESSAGE) };
     let own_version = env!("CARGO_PKG_VERSION");
-    if &*running.status.software != own_version {
+    if &*running_daemon.status.software != own_version {
         return DoctorCheck::MixedVersions.warn(
-            format!("this is peermon {own_version}, but the daemon is running {}", running.status.software),
+            format!("this is peermon {own_version}, but the daemon is running {}", running_daemon.status.software),
             input.restart_command(),
         );
     }
-    if let Some(finding) = check_traffic_from_old_version(&running.status.rejects, &running.table.hosts) {
+    if let Some(finding) = check_traffic_from_old_version(&running_daemon.status.rejects, &running_daemon.table.hosts) {
         return finding;
     }
-    match &running.checkup {
-        Some(checkup) => evaluate_versions_and_intervals(&running.table.hosts, &checkup.intervals),
+    match &running_daemon.checkup {
+        Some(checkup) => evaluate_versions_and_intervals(&running_daemon.table.hosts, &checkup.intervals),
         None => DoctorCheck::MixedVersions.skip(OLD_DAEMON_MESSAGE),
     }
 }
@@ -177,21 +177,21 @@ fn evaluate_versions_and_intervals(hosts: &[HostView], intervals: &[IntervalInUs
         );
     }
     if intervals.len() > 1 {
-        let seconds = |interval: &IntervalInUse| f64::from(interval.hundredths) / 100.0;
+        let interval_seconds = |interval: &IntervalInUse| f64::from(interval.hundredths) / 100.0;
         let descriptions: Vec<String> = intervals
             .iter()
             .map(|interval| {
                 let hosts = format_host_count(usize::try_from(interval.hosts).unwrap_or(usize::MAX));
-                format!("{} s on {hosts} (e.g. {})", seconds(interval), interval.example)
+                format!("{} s on {hosts} (e.g. {})", interval_seconds(interval), interval.example)
             })
             .collect();
-        let most_common =
+        let most_common_interval =
             intervals.iter().max_by_key(|interval| interval.hosts).expect("the list has more than one entry");
         return DoctorCheck::MixedVersions.warn(
             format!("hosts report at different intervals: {}", abbreviated_list(&descriptions)),
             format!(
                 "set interval = {} under [gossip] in peermon.toml on every host, then restart the daemons",
-                seconds(most_common)
+                interval_seconds(most_common_interval)
             ),
         );
     }
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn duplicate_names_and_addresses_give_different_findings() {
+    fn duplicate_host_name_fails_but_duplicate_address_warns() {
         assert_duplicates_finding(&[host(1, "a"), host(2, "b")], CheckVerdict::Ok, "2 hosts");
         assert_duplicates_finding(&[host(1, "a")], CheckVerdict::Ok, "the only host");
         assert_duplicates_finding(
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn old_version_warning_is_omitted_if_sender_is_member() {
+    fn old_version_warning_is_omitted_for_cluster_members() {
         let rejects = [RejectCount {
             reason: OLDER_VERSION_REJECT_REASON.into(),
             count: 4,

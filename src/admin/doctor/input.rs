@@ -42,7 +42,7 @@ pub(crate) struct DoctorInput {
     pub selected_daemon: DaemonSelector,
     /// The owner of the network that the user's settings select, if it is a shared one.
     pub joined_network_owner: Option<String>,
-    pub running: Result<RunningDaemon, ClientError>,
+    pub running_daemon: Result<RunningDaemon, ClientError>,
     /// The daemon's settings, or those that it would start with.
     pub settings: Result<DaemonSettings, DaemonSettingsError>,
     pub daemon_scope: DaemonScope,
@@ -77,17 +77,18 @@ pub(crate) struct RunningDaemon {
 /// Reads the settings with a timeout, unless the daemon already reports that the file blocks.
 fn read_settings(
     source: &DaemonConfigSources,
-    running: Option<&RunningDaemon>,
+    running_daemon: Option<&RunningDaemon>,
 ) -> Result<DaemonSettings, DaemonSettingsError> {
     let path =
         DaemonPaths::for_scope(source.scope, &source.environment).map(|paths| paths.settings).unwrap_or_default();
-    let is_stalled = running.is_some_and(|running| running.describe_blocked_reads_under(&path).is_some());
+    let is_read_blocked =
+        running_daemon.is_some_and(|running_daemon| running_daemon.describe_blocked_reads_under(&path).is_some());
     let (sources_for_thread, settings_path) = (source.clone(), path.clone());
     let read = move || {
         fuse::wait_until_readable_if_fuse(&settings_path);
         sources_for_thread.read()
     };
-    let result = if is_stalled { None } else { with_timeout(read) };
+    let result = if is_read_blocked { None } else { with_timeout(read) };
     result.unwrap_or_else(|| {
         let error = io::Error::new(io::ErrorKind::TimedOut, "read timed out");
         Err(DaemonSettingsError::File(SettingsFileError::Unreadable { path, error }))
@@ -128,7 +129,7 @@ impl DoctorInput {
     /// Queries the daemon, which starts its connectivity probe, and locates its files.
     pub fn collect(
         target: DaemonPortOrSocket,
-        private: bool,
+        is_private_requested: bool,
         console: &Console,
     ) -> Result<(Self, Option<Client>), EnvVariableError> {
         let environment = Environment::of_process();
@@ -141,29 +142,29 @@ impl DoctorInput {
         let configured_daemon = client_files.client.socket.map(DaemonSelector::At);
         let joined_network_owner =
             configured_daemon.and_then(|daemon| daemon.shared_network_owner().map(str::to_owned));
-        let (running, client) = match query_daemon(&selected_daemon, &environment) {
-            Ok((running, client)) => (Ok(running), Some(client)),
+        let (running_daemon, client) = match query_daemon(&selected_daemon, &environment) {
+            Ok((running_daemon, client)) => (Ok(running_daemon), Some(client)),
             Err(error) => (Err(error), None),
         };
         // A daemon named with --socket may be untrusted and must not choose which files root opens.
-        let trusted_daemon = running.as_ref().ok().filter(|running| running.is_trusted);
-        let checkup = trusted_daemon.and_then(|running| running.checkup.as_ref());
+        let trusted_daemon = running_daemon.as_ref().ok().filter(|running_daemon| running_daemon.is_trusted);
+        let checkup = trusted_daemon.and_then(|running_daemon| running_daemon.checkup.as_ref());
         let deployment = deployment::deployment_dir(&environment).filter(|directory| match checkup {
             Some(checkup) => Path::new(OsStr::from_bytes(&checkup.settings.path)).starts_with(directory),
             None => {
-                running.is_err()
+                running_daemon.is_err()
                     && directory.join("peermon").exists()
                     && targets_deployed_daemon(&selected_daemon, &environment)
             }
         });
-        let daemon_scope = match (checkup, &running) {
+        let daemon_scope = match (checkup, &running_daemon) {
             _ if deployment.is_some() || selected_daemon.shared_network_owner().is_some() => DaemonScope::User,
             (Some(checkup), _) if checkup.private => DaemonScope::User,
             (Some(_), _) => DaemonScope::System,
-            (None, Ok(running)) => daemon_scope_of(&running.endpoint),
-            (None, Err(_)) => fallback_daemon_scope(private, &selected_daemon, &environment),
+            (None, Ok(running_daemon)) => daemon_scope_of(&running_daemon.endpoint),
+            (None, Err(_)) => fallback_daemon_scope(is_private_requested, &selected_daemon, &environment),
         };
-        let uid = trusted_daemon.and_then(|running| processes::uid_of(running.status.pid));
+        let uid = trusted_daemon.and_then(|running_daemon| processes::process_uid(running_daemon.status.pid));
         let default_uid = || match daemon_scope {
             DaemonScope::System => privileges::daemon_account().map_or(0, |account| account.uid),
             DaemonScope::User => privileges::current_uid(),
@@ -175,7 +176,7 @@ impl DoctorInput {
             scope: daemon_scope,
             environment: environment.clone(),
         };
-        let settings = read_settings(&source, running.as_ref().ok());
+        let settings = read_settings(&source, running_daemon.as_ref().ok());
         let files = FilePaths::resolve_paths(checkup, settings.as_ref().ok(), daemon_scope, &environment);
         let configured_files = FilePaths::resolve_paths(None, settings.as_ref().ok(), daemon_scope, &environment);
         let uid = uid.unwrap_or_else(default_uid);
@@ -184,7 +185,7 @@ impl DoctorInput {
                 environment,
                 selected_daemon,
                 joined_network_owner,
-                running,
+                running_daemon,
                 settings,
                 daemon_scope,
                 deployment,
@@ -199,9 +200,9 @@ impl DoctorInput {
 
     /// Waits for the connectivity probe to finish.
     pub fn wait_for_probe(&mut self, client: Option<Client>) {
-        let (Ok(running), Some(mut client)) = (&mut self.running, client) else { return };
-        if let Some(checkup) = &mut running.checkup
-            && running.is_probe_stale
+        let (Ok(running_daemon), Some(mut client)) = (&mut self.running_daemon, client) else { return };
+        if let Some(checkup) = &mut running_daemon.checkup
+            && running_daemon.is_probe_stale
         {
             std::thread::sleep(CONNECTIVITY_TEST_COOLDOWN.saturating_sub(probe_age(checkup)) + POLL_INTERVAL);
             match client.checkup() {
@@ -210,7 +211,7 @@ impl DoctorInput {
             }
         }
         let start = clock::now();
-        while let Some(checkup) = &mut running.checkup
+        while let Some(checkup) = &mut running_daemon.checkup
             && !checkup.is_over
             && clock::now().since(start) < PROBE_TIMEOUT
         {
@@ -222,14 +223,14 @@ impl DoctorInput {
             }
         }
         if let Ok(status) = client.status() {
-            running.status = status;
+            running_daemon.status = status;
         }
     }
 
     /// Whether socket ownership proves that the daemon is this user's. A TCP port proves nothing, because root binds it
     /// before dropping privileges.
     pub fn is_current_users_daemon(&self) -> bool {
-        match self.running.as_ref().map(|running| &running.endpoint) {
+        match self.running_daemon.as_ref().map(|running_daemon| &running_daemon.endpoint) {
             Ok(DaemonEndpoint::Unix(socket)) => {
                 privileges::is_owned_by_current_user(socket)
                     && socket.parent().is_some_and(privileges::is_owned_by_current_user)
@@ -240,8 +241,8 @@ impl DoctorInput {
 
     /// The gossip port.
     pub fn port(&self) -> u16 {
-        match (&self.running, &self.settings) {
-            (Ok(running), _) => running.status.port,
+        match (&self.running_daemon, &self.settings) {
+            (Ok(running_daemon), _) => running_daemon.status.port,
             (Err(_), Ok(settings)) => settings.port.get(),
             (Err(_), Err(_)) => Port::GOSSIP.get(),
         }
@@ -281,27 +282,29 @@ impl DoctorInput {
 
     /// The command that reloads the daemon.
     pub fn reload_command(&self) -> String {
-        match (self.daemon_scope, &self.running) {
+        match (self.daemon_scope, &self.running_daemon) {
             (DaemonScope::System, _) if is_system_service_installed() => services::service_command("reload", "peermon"),
-            (DaemonScope::System | DaemonScope::User, Ok(running)) if !running.is_trusted => {
+            (DaemonScope::System | DaemonScope::User, Ok(running_daemon)) if !running_daemon.is_trusted => {
                 ASK_OWNER_TO_RESTART_HINT.to_owned()
             }
-            (DaemonScope::System | DaemonScope::User, Ok(running)) => format!("kill -HUP {}", running.status.pid),
+            (DaemonScope::System | DaemonScope::User, Ok(running_daemon)) => {
+                format!("kill -HUP {}", running_daemon.status.pid)
+            }
             (DaemonScope::System | DaemonScope::User, Err(_)) => "start the daemon".to_owned(),
         }
     }
 
     /// The command that restarts the daemon.
     pub fn restart_command(&self) -> String {
-        match (self.daemon_scope, &self.running) {
+        match (self.daemon_scope, &self.running_daemon) {
             (DaemonScope::System, _) if is_system_service_installed() => {
                 services::service_command("restart", "peermon")
             }
-            (DaemonScope::System | DaemonScope::User, Ok(running)) if !running.is_trusted => {
+            (DaemonScope::System | DaemonScope::User, Ok(running_daemon)) if !running_daemon.is_trusted => {
                 ASK_OWNER_TO_RESTART_HINT.to_owned()
             }
-            (DaemonScope::System | DaemonScope::User, Ok(running)) => {
-                format!("kill {} and start the daemon again", running.status.pid)
+            (DaemonScope::System | DaemonScope::User, Ok(running_daemon)) => {
+                format!("kill {} and start the daemon again", running_daemon.status.pid)
             }
             (_, Err(_)) if self.deployment.is_some() => "peermon net up".to_owned(),
             (DaemonScope::System, Err(_)) => "sudo peermon daemon --detach".to_owned(),
@@ -377,7 +380,11 @@ fn has_user_scope_key(environment: &Environment) -> bool {
 }
 
 /// The realm to check if no daemon answers: the system's, unless a private one is selected or the only one configured.
-fn fallback_daemon_scope(private: bool, selected_daemon: &DaemonSelector, environment: &Environment) -> DaemonScope {
+fn fallback_daemon_scope(
+    is_private_requested: bool,
+    selected_daemon: &DaemonSelector,
+    environment: &Environment,
+) -> DaemonScope {
     let has_config_dir = |daemon_scope| {
         let paths = DaemonPaths::for_scope(daemon_scope, environment);
         paths.is_some_and(|paths| paths.settings.parent().is_some_and(Path::exists))
@@ -385,7 +392,11 @@ fn fallback_daemon_scope(private: bool, selected_daemon: &DaemonSelector, enviro
     let has_only_user_config =
         privileges::current_uid() != 0 && !has_config_dir(DaemonScope::System) && has_config_dir(DaemonScope::User);
     let selects_user_daemon = || *selected_daemon != DaemonSelector::default() && has_user_scope_key(environment);
-    if private || has_only_user_config || selects_user_daemon() { DaemonScope::User } else { DaemonScope::System }
+    if is_private_requested || has_only_user_config || selects_user_daemon() {
+        DaemonScope::User
+    } else {
+        DaemonScope::System
+    }
 }
 
 impl FilePaths {

@@ -47,35 +47,41 @@ const PLAUSIBLE_MEMORY_MIN_MIB: u32 = 32;
 const SSHD_ACCEPT_TIMEOUT: Duration = Duration::from_millis(250);
 
 pub(crate) fn check_dropped_datagrams(input: &DoctorInput) -> Finding {
-    let Ok(running) = &input.running else { return DoctorCheck::Drops.skip(NO_DAEMON_MESSAGE) };
-    let port = running.status.port;
-    let bound_address = running.checkup.as_ref().and_then(|checkup| checkup.bound);
+    let Ok(running_daemon) = &input.running_daemon else { return DoctorCheck::Drops.skip(NO_DAEMON_MESSAGE) };
+    let port = running_daemon.status.port;
+    let bound_address = running_daemon.checkup.as_ref().and_then(|checkup| checkup.bound);
     let is_gossip_socket = |socket: &udp::UdpSocket| {
         (socket.port == port || socket.port == port + 1)
             && bound_address.is_none_or(|bound_address| bound_address == socket.address)
     };
-    let dropped: u64 = udp::list_sockets()
+    let dropped_count: u64 = udp::list_sockets()
         .iter()
         .filter(|socket| is_gossip_socket(socket))
         .map(|socket| socket.dropped_datagrams)
         .sum();
-    let dropped = dropped.max(running.status.kernel_drops);
+    let dropped_count = dropped_count.max(running_daemon.status.kernel_drops);
     evaluate_dropped_datagrams(
-        dropped,
-        running.status.datagrams_in,
-        running.status.send_errors,
-        running.status.datagrams_out,
+        dropped_count,
+        running_daemon.status.datagrams_in,
+        running_daemon.status.send_errors,
+        running_daemon.status.datagrams_out,
         udp::read_counters(),
     )
 }
 
-fn evaluate_dropped_datagrams(dropped: u64, received: u64, send_errors: u64, sent: u64, host: UdpCounters) -> Finding {
-    let is_significant =
+fn evaluate_dropped_datagrams(
+    dropped_count: u64,
+    received: u64,
+    send_errors: u64,
+    sent: u64,
+    host: UdpCounters,
+) -> Finding {
+    let is_significant_loss =
         |lost: u64, total: u64| lost >= SIGNIFICANT_LOSS_COUNT_MIN && lost > total / DATAGRAMS_PER_TOLERATED_LOSS;
-    if is_significant(dropped, received) {
+    if is_significant_loss(dropped_count, received) {
         return DoctorCheck::Drops.warn(
             format!(
-                "the kernel dropped {dropped} datagrams because the daemon did not read in time ({received} \
+                "the kernel dropped {dropped_count} datagrams because the daemon did not read in time ({received} \
              received): the host is overloaded or the port is being flooded"
             ),
             "sysctl -w net.core.rmem_max=1048576 and restart the daemon; check peermon status for \
@@ -92,7 +98,7 @@ fn evaluate_dropped_datagrams(dropped: u64, received: u64, send_errors: u64, sen
             "check ip route and nft list ruleset",
         );
     }
-    if is_significant(host.checksum_errors, host.received) {
+    if is_significant_loss(host.checksum_errors, host.received) {
         return DoctorCheck::Drops.warn(
             format!(
                 "{} of {} UDP datagrams arrived damaged: suspect a cable or checksum offloading",
@@ -101,7 +107,7 @@ fn evaluate_dropped_datagrams(dropped: u64, received: u64, send_errors: u64, sen
             "check ethtool -S INTERFACE; disable offloading with ethtool -K INTERFACE rx off",
         );
     }
-    let dropped_text = if dropped == 0 { "none".to_owned() } else { format!("only {dropped}") };
+    let dropped_text = if dropped_count == 0 { "none".to_owned() } else { format!("only {dropped_count}") };
     let system_wide_text = match host.receive_buffer_drops {
         0 => String::new(),
         total => format!("; {total} system-wide since boot"),
@@ -110,48 +116,55 @@ fn evaluate_dropped_datagrams(dropped: u64, received: u64, send_errors: u64, sen
 }
 
 pub(crate) fn check_metrics(input: &DoctorInput) -> Finding {
-    let running = input.running.as_ref().ok();
-    let checkup = running.and_then(|running| running.checkup.as_ref());
-    let root = checkup.map_or_else(|| "/proc".into(), |checkup| PathBuf::from(OsStr::from_bytes(&checkup.proc_root)));
-    let is_custom_root = root != Path::new("/proc");
+    let running_daemon = input.running_daemon.as_ref().ok();
+    let checkup = running_daemon.and_then(|running_daemon| running_daemon.checkup.as_ref());
+    let proc_dir =
+        checkup.map_or_else(|| "/proc".into(), |checkup| PathBuf::from(OsStr::from_bytes(&checkup.proc_root)));
+    let is_custom_proc_dir = proc_dir != Path::new("/proc");
     let skip = |reason: &str| {
-        DoctorCheck::Metrics.skip(format!("the daemon reads metrics from {}, which {reason}", root.display()))
+        DoctorCheck::Metrics.skip(format!("the daemon reads metrics from {}, which {reason}", proc_dir.display()))
     };
-    if is_custom_root && running.is_some_and(|running| !running.is_trusted) {
+    if is_custom_proc_dir && running_daemon.is_some_and(|running_daemon| !running_daemon.is_trusted) {
         return skip("is not checked because the daemon is untrusted");
     }
     // Hold the directory open so that it cannot be swapped for one that contains FIFOs or devices.
-    let open_root = || OpenOptions::new().read(true).custom_flags(libc::O_PATH | libc::O_DIRECTORY).open(&root).ok();
-    let root_dir = if is_custom_root { open_root() } else { None };
-    if let Some(reason) = root_dir.as_ref().and_then(|root_dir| unsafe_dir_reason(&root_dir.metadata().ok()?)) {
+    let open_proc_dir =
+        || OpenOptions::new().read(true).custom_flags(libc::O_PATH | libc::O_DIRECTORY).open(&proc_dir).ok();
+    let proc_dir_handle = if is_custom_proc_dir { open_proc_dir() } else { None };
+    if let Some(reason) =
+        proc_dir_handle.as_ref().and_then(|proc_dir_handle| unsafe_dir_reason(&proc_dir_handle.metadata().ok()?))
+    {
         return skip(&reason);
     }
-    let slice = match input.daemon_scope {
+    let systemd_slice = match input.daemon_scope {
         DaemonScope::System => SystemdSlice::Host,
         DaemonScope::User => SystemdSlice::User,
     };
-    let blocked_reads = running.and_then(|running| running.describe_blocked_reads_under(&root));
-    let root_path = root.clone();
-    let take_sample = move || match &root_dir {
-        Some(root_dir) => sensors::sample(Path::new(&format!("/proc/self/fd/{}", root_dir.as_raw_fd())), slice),
-        None => sensors::sample(&root_path, slice),
+    let blocked_reads =
+        running_daemon.and_then(|running_daemon| running_daemon.describe_blocked_reads_under(&proc_dir));
+    let proc_dir_for_thread = proc_dir.clone();
+    let take_sample = move || match &proc_dir_handle {
+        Some(proc_dir_handle) => {
+            sensors::sample(Path::new(&format!("/proc/self/fd/{}", proc_dir_handle.as_raw_fd())), systemd_slice)
+        }
+        None => sensors::sample(&proc_dir_for_thread, systemd_slice),
     };
     let result = if blocked_reads.is_some() { None } else { with_timeout(take_sample) };
     let Some(sample) = result else {
-        let blocked_reads = blocked_reads.unwrap_or_else(|| format!("reading {} timed out", root.display()));
+        let blocked_reads = blocked_reads.unwrap_or_else(|| format!("reading {} timed out", proc_dir.display()));
         return DoctorCheck::Metrics.fail(
             format!("{blocked_reads}: a host with unknown load or core count receives no work"),
             format!(
                 "check grep {} /proc/self/mounts; if it shows lxcfs, restart lxcfs outside the container",
-                shell::quote_path(&root)
+                shell::quote_path(&proc_dir)
             ),
         );
     };
     let configured_properties = checkup.map(|checkup| checkup.given).unwrap_or_default();
     evaluate_metrics(
         &sample,
-        running.and_then(local_host_view).map(|host_view| (host_view, configured_properties)),
-        &shell::quote_path(&root),
+        running_daemon.and_then(local_host_view).map(|host_view| (host_view, configured_properties)),
+        &shell::quote_path(&proc_dir),
     )
 }
 
@@ -163,12 +176,16 @@ fn unsafe_dir_reason(dir: &Metadata) -> Option<String> {
     (dir.mode() & 0o002 != 0).then(|| "is world-writable".to_owned())
 }
 
-fn local_host_view(running: &RunningDaemon) -> Option<&HostView> {
-    running.table.hosts.iter().find(|host| host.id == running.table.own)
+fn local_host_view(running_daemon: &RunningDaemon) -> Option<&HostView> {
+    running_daemon.table.hosts.iter().find(|host| host.id == running_daemon.table.own)
 }
 
 /// Compares this process's `sample` with the metrics that the daemon advertises.
-fn evaluate_metrics(sample: &HostFacts, advertised: Option<(&HostView, ConfiguredProperties)>, root: &str) -> Finding {
+fn evaluate_metrics(
+    sample: &HostFacts,
+    advertised: Option<(&HostView, ConfiguredProperties)>,
+    proc_dir: &str,
+) -> Finding {
     let host_view = advertised.map(|(host_view, _)| host_view);
     // Configured values need not be readable from /proc.
     let configured_properties = advertised.map(|(_, configured_properties)| configured_properties).unwrap_or_default();
@@ -208,15 +225,15 @@ fn evaluate_metrics(sample: &HostFacts, advertised: Option<(&HostView, Configure
         match (is_readable, is_advertised) {
             (false, _) => {
                 return DoctorCheck::Metrics.fail(
-                    format!("{root}/{file} does not report this host's {metric}: {consequence}"),
-                    format!("cat {root}/{file} to inspect it; in a container, mount /proc or lxcfs"),
+                    format!("{proc_dir}/{file} does not report this host's {metric}: {consequence}"),
+                    format!("cat {proc_dir}/{file} to inspect it; in a container, mount /proc or lxcfs"),
                 );
             }
             (true, Some(false)) => {
                 return DoctorCheck::Metrics.fail(
                     format!("the daemon cannot read this host's {metric}, although you can: {consequence}"),
                     format!(
-                        "give it access to {root}/{file}: check for hidepid on the /proc mount and ProcSubset=pid in \
+                        "give it access to {proc_dir}/{file}: check for hidepid on the /proc mount and ProcSubset=pid in \
                      its unit"
                     ),
                 );
@@ -227,19 +244,19 @@ fn evaluate_metrics(sample: &HostFacts, advertised: Option<(&HostView, Configure
     let (Some(load), Some(cores)) = (sample.load.load1_hundredths, sample.cores) else {
         return DoctorCheck::Metrics.skip("unknown");
     };
-    let memory = |mib: Option<u32>| mib.map_or("unknown".to_owned(), units::format_mib);
+    let format_memory = |mib: Option<u32>| mib.map_or("unknown".to_owned(), units::format_mib);
     let (available, total) = (sample.load.memory_available_mib, sample.memory_total_mib);
     let summary = format!(
         "load {}, {cores} cores, {} of {} available",
         units::format_hundredths(load.into()),
-        memory(available),
-        memory(total)
+        format_memory(available),
+        format_memory(total)
     );
     if let Some(message) = advertised
         .and_then(|(host_view, configured_properties)| find_metric_mismatch(sample, host_view, configured_properties))
     {
         return DoctorCheck::Metrics.fail(
-            format!("{message}: the daemon sees a different {root}, so this host may be ranked wrongly"),
+            format!("{message}: the daemon sees a different {proc_dir}, so this host may be ranked wrongly"),
             if has_systemd() {
                 "with lxcfs, check that BindReadOnlyPaths in systemctl cat peermon lists its files; then restart \
                  the daemon"
@@ -251,8 +268,8 @@ fn evaluate_metrics(sample: &HostFacts, advertised: Option<(&HostView, Configure
     // Such a host is still eligible.
     if available.is_none() {
         return DoctorCheck::Metrics.warn(
-            format!("{summary}: {root}/meminfo does not report available memory, so the host ranks last by memory"),
-            format!("check {root}/meminfo, or set the size with memory = \"16G\" under [host] in peermon.toml"),
+            format!("{summary}: {proc_dir}/meminfo does not report available memory, so the host ranks last by memory"),
+            format!("check {proc_dir}/meminfo, or set the size with memory = \"16G\" under [host] in peermon.toml"),
         );
     }
     let total = total.unwrap_or(0);
@@ -279,7 +296,7 @@ fn evaluate_metrics(sample: &HostFacts, advertised: Option<(&HostView, Configure
 }
 
 /// Tolerated relative difference in total memory, which can change at runtime.
-const MEMORY_MISMATCH_FRACTION: f64 = 0.1;
+const MEMORY_RELATIVE_TOLERANCE: f64 = 0.1;
 
 /// Describes an advertised metric that is inconsistent with the local sample.
 fn find_metric_mismatch(
@@ -294,7 +311,7 @@ fn find_metric_mismatch(
     }
     if let (Some(advertised), Some(measured), false) =
         (host_view.memory_total_mib, sample.memory_total_mib, configured_properties.memory)
-        && f64::from(advertised.abs_diff(measured)) > MEMORY_MISMATCH_FRACTION * f64::from(advertised.max(measured))
+        && f64::from(advertised.abs_diff(measured)) > MEMORY_RELATIVE_TOLERANCE * f64::from(advertised.max(measured))
     {
         return Some(format!(
             "the daemon reports {} of memory, but doctor sees {}",
@@ -325,14 +342,15 @@ fn min_load_after_decay(advertised_hundredths: u32, age_hundredths: u64) -> f64 
 /// Looks for a listener on the advertised address and ssh's port for this host. It does not connect, because sshd
 /// penalises sources that disconnect without logging in (PerSourcePenalties in sshd_config(5)).
 pub(crate) fn check_sshd(input: &DoctorInput, config_files: &ConfigFiles) -> Finding {
-    let running = input.running.as_ref().ok();
-    if running.and_then(local_host_view).is_some_and(|host_view| host_view.collector) {
+    let running_daemon = input.running_daemon.as_ref().ok();
+    if running_daemon.and_then(local_host_view).is_some_and(|host_view| host_view.collector) {
         return DoctorCheck::Sshd.ok("not required on a collector");
     }
     let address = address::advertised_address(input, config_files)
         .and_then(Result::ok)
         .filter(|address| !address.is_unspecified());
-    let name = running.map_or_else(|| "localhost".to_owned(), |running| running.status.name.to_string());
+    let name =
+        running_daemon.map_or_else(|| "localhost".to_owned(), |running_daemon| running_daemon.status.name.to_string());
     let port = EffectiveConfig::for_destination(OsStr::new("ssh"), &[], &name).port;
     let address = SocketAddr::new(address.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)), port);
     let find_listener = || Some(listeners::find_listeners(address).ok()?.first().copied());
@@ -388,9 +406,9 @@ mod tests {
 
     #[test]
     fn warns_only_about_significant_datagram_loss() {
-        let evaluate = |dropped, received, send_errors, damaged| {
+        let evaluate = |dropped_count, received, send_errors, damaged| {
             let host = UdpCounters { received: 100_000, receive_buffer_drops: 3, checksum_errors: damaged };
-            evaluate_dropped_datagrams(dropped, received, send_errors, 100_000, host)
+            evaluate_dropped_datagrams(dropped_count, received, send_errors, 100_000, host)
         };
         assert_eq!(evaluate(0, 0, 0, 0).verdict, CheckVerdict::Ok);
         assert_eq!(evaluate(9, 10, 0, 0).verdict, CheckVerdict::Ok);
@@ -456,7 +474,7 @@ mod tests {
         assert_metrics_finding(|sample| sample.memory_total_mib = Some(8), CheckVerdict::Warn, "little memory");
     }
     #[test]
-    fn daemon_metrics_must_match_local_sample_unless_overridden() {
+    fn metrics_check_compares_daemon_values_with_local_sample() {
         let sample = HostFacts {
             load: Load { load1_hundredths: Some(725), memory_available_mib: Some(3_072) },
             cores: Some(4),

@@ -51,7 +51,7 @@ pub(crate) fn diagnose(
     let (mut input, client) = DoctorInput::collect(target, private, console)?;
     // Run the slow checks while the daemon probes its peers.
     let config_files = files::read(&input);
-    let sshd = metrics::check_sshd(&input, &config_files);
+    let sshd_finding = metrics::check_sshd(&input, &config_files);
     let client_port = daemon::check_client_port(&input);
     input.wait_for_probe(client);
     let run_check = |check| match check {
@@ -65,12 +65,12 @@ pub(crate) fn diagnose(
         DoctorCheck::Drops => metrics::check_dropped_datagrams(&input),
         DoctorCheck::Metrics => metrics::check_metrics(&input),
         DoctorCheck::Sensors => sensors::check_sensors(&input),
-        DoctorCheck::Sshd => sshd.clone(),
+        DoctorCheck::Sshd => sshd_finding.clone(),
         DoctorCheck::Key => files::check_key(&input, &config_files),
         DoctorCheck::ClientPort => client_port.clone(),
     };
     let findings = DoctorCheck::ALL
         .map(|check| sharing::shared_network_finding(&input, check).unwrap_or_else(|| run_check(check)));
     let findings = findings.into_iter().chain(sharing::check_membership(&input)).chain(libc::check_libc()).collect();
-    Ok(DoctorReport { host: input.running.ok().map(|running| running.status.name), findings })
+    Ok(DoctorReport { host: input.running_daemon.ok().map(|running_daemon| running_daemon.status.name), findings })
 }

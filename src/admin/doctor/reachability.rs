@@ -19,13 +19,13 @@ const JOIN_GRACE_SECONDS: u64 = 3;
 const LISTED_ITEMS_MAX: usize = 3;
 
 pub(crate) fn check_reachability(input: &DoctorInput) -> Finding {
-    let Ok(running) = &input.running else { return DoctorCheck::Reachability.skip(NO_DAEMON_MESSAGE) };
-    if let Some(peer) = hosts::find_peer_with_session_mismatch(running) {
+    let Ok(running_daemon) = &input.running_daemon else { return DoctorCheck::Reachability.skip(NO_DAEMON_MESSAGE) };
+    if let Some(peer) = hosts::find_peer_with_session_mismatch(running_daemon) {
         return DoctorCheck::Reachability
             .skip(format!("traffic from {peer} arrives but is meant for another daemon (see duplicates)"));
     }
-    match &running.checkup {
-        Some(checkup) => evaluate_reachability(checkup, &running.status, |port| {
+    match &running_daemon.checkup {
+        Some(checkup) => evaluate_reachability(checkup, &running_daemon.status, |port| {
             firewall::open_ports_command(port, input.daemon_scope)
         }),
         None => DoctorCheck::Reachability.skip(OLD_DAEMON_MESSAGE),
@@ -41,10 +41,10 @@ fn evaluate_reachability(
     let (port, peers) = (status.port, &checkup.peers);
     let peers_with_reachability = |reach| peers.iter().filter(move |peer| peer.reach == reach);
     let names = |reach| abbreviated_list(peers_with_reachability(reach).map(|peer| peer.name.to_string()).collect());
-    let [reachable_count, responding_count, silent] =
+    let [reachable_count, responding_count, silent_peers] =
         [Reachability::Reaches, Reachability::OnlyAnswers, Reachability::Silent]
             .map(|reach| peers_with_reachability(reach).count());
-    match (reachable_count, responding_count, silent) {
+    match (reachable_count, responding_count, silent_peers) {
         (0, 0, 0) => match status.last_heard_hundredths {
             Some(age) if status.isolated => DoctorCheck::Reachability.fail(
                 format!("isolated: the last datagram from a peer arrived {} ago", units::format_age(age)),
@@ -80,12 +80,12 @@ fn evaluate_reachability(
             )
         }
         (_, 0, _) => {
-            let silent = match silent {
+            let silent_peers = match silent_peers {
                 0 => String::new(),
                 _ => format!(" ({} did not answer)", names(Reachability::Silent)),
             };
             DoctorCheck::Reachability.ok(format!(
-                "{} of {} probed peers can reach UDP port {port}{silent}",
+                "{} of {} probed peers can reach UDP port {port}{silent_peers}",
                 reachable_count,
                 peers.len()
             ))
@@ -117,8 +117,8 @@ fn is_seed_with_closed_port(peer: &PeerFinding, seeds: &[SeedFinding]) -> bool {
 }
 
 pub(crate) fn check_seeds(input: &DoctorInput) -> Finding {
-    let Ok(running) = &input.running else { return DoctorCheck::Seeds.skip(NO_DAEMON_MESSAGE) };
-    let Some(checkup) = &running.checkup else { return DoctorCheck::Seeds.skip(OLD_DAEMON_MESSAGE) };
+    let Ok(running_daemon) = &input.running_daemon else { return DoctorCheck::Seeds.skip(NO_DAEMON_MESSAGE) };
+    let Some(checkup) = &running_daemon.checkup else { return DoctorCheck::Seeds.skip(OLD_DAEMON_MESSAGE) };
     let context = SeedFixContext {
         file: input.files.seed_file.path(),
         reload_daemon_command: &input.reload_command(),
@@ -127,7 +127,9 @@ pub(crate) fn check_seeds(input: &DoctorInput) -> Finding {
         is_private_network: checkup.private,
         is_deployed_network: input.deployment.is_some(),
     };
-    evaluate_seeds(checkup, &running.status, &context, |port| firewall::open_ports_command(port, input.daemon_scope))
+    evaluate_seeds(checkup, &running_daemon.status, &context, |port| {
+        firewall::open_ports_command(port, input.daemon_scope)
+    })
 }
 
 /// The paths and commands used in suggested fixes.
@@ -397,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn blocked_port_is_reported_if_only_replies_arrive() {
+    fn port_is_reported_blocked_if_only_replies_arrive() {
         let answered = checkup(Vec::new(), &[("a:1", SeedState::Answers)]);
         let evaluate = |up_seconds, checkup: &Checkup| {
             evaluate_reachability(checkup, &DaemonStatus { up_seconds, ..status() }, |port| format!("open {port}"))

@@ -39,13 +39,14 @@ struct SensorState {
 }
 
 pub(crate) fn check_sensors(input: &DoctorInput) -> Finding {
-    let Ok(running) = &input.running else { return DoctorCheck::Sensors.skip(NO_DAEMON_MESSAGE) };
-    let local_host = running.table.hosts.iter().find(|host| host.id == running.table.own);
+    let Ok(running_daemon) = &input.running_daemon else { return DoctorCheck::Sensors.skip(NO_DAEMON_MESSAGE) };
+    let local_host = running_daemon.table.hosts.iter().find(|host| host.id == running_daemon.table.own);
     let machine = LocalMachine::new(Path::new("/proc"), SystemdSlice::Host);
     let dir = input.files.settings.with_file_name("facts.d");
     let check_script =
         |path: PathBuf| FactProgram::open(&path, input.uid).err().map(|reason| (path, reason.to_string()));
-    let is_custom_root = running.checkup.as_ref().is_some_and(|checkup| checkup.proc_root != b"/proc"[..].into());
+    let is_custom_root =
+        running_daemon.checkup.as_ref().is_some_and(|checkup| checkup.proc_root != b"/proc"[..].into());
     evaluate_sensors(&SensorState {
         has_gpus: gpu::has_discrete_gpu(&machine) && !is_custom_root,
         advertised_gpus: local_host.and_then(Gpus::from_host),
@@ -116,10 +117,12 @@ fn evaluate_sensors(state: &SensorState) -> Finding {
     if advertised_gpus.list.is_empty() {
         return check.ok("no GPUs detected");
     }
-    let asleep = advertised_gpus.list.iter().filter(|gpu| gpu.asleep).count();
-    let asleep = if asleep > 0 { format!(", {asleep} suspended") } else { String::new() };
-    let free = advertised_gpus.free_count().map_or("an unknown number".to_owned(), |free| free.to_string());
-    check.ok(format!("{free} of {} GPUs free{asleep}", advertised_gpus.list.len()))
+    let suspended_count = advertised_gpus.list.iter().filter(|gpu| gpu.asleep).count();
+    let suspended_note = if suspended_count > 0 { format!(", {suspended_count} suspended") } else { String::new() };
+    let free_gpu_count = advertised_gpus
+        .free_count()
+        .map_or("an unknown number".to_owned(), |free_gpu_count| free_gpu_count.to_string());
+    check.ok(format!("{free_gpu_count} of {} GPUs free{suspended_note}", advertised_gpus.list.len()))
 }
 
 #[cfg(test)]
@@ -145,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn sense_command_is_suggested_only_for_system_daemon() {
+    fn only_system_daemon_gets_peermon_sense_hint() {
         let fix = |is_user_daemon| {
             evaluate_sensors(&SensorState { advertised_gpus: None, is_user_daemon, ..healthy_state() }).fix.unwrap()
         };

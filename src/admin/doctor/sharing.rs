@@ -9,7 +9,7 @@ use crate::os::process::privileges;
 /// The finding that replaces `check`, if a shared network is selected and the check assumes control of the daemon.
 pub(crate) fn shared_network_finding(input: &DoctorInput, check: DoctorCheck) -> Option<Finding> {
     let owner = input.selected_daemon.shared_network_owner()?;
-    match (check, &input.running) {
+    match (check, &input.running_daemon) {
         (DoctorCheck::Daemon, Err(error)) => {
             let hint = shared_network_hint(error, owner);
             Some(check.fail(error.to_string(), hint.unwrap_or_else(|| format!("ask {owner} to run peermon doctor"))))

@@ -9,13 +9,13 @@ use crate::model::HostView;
 pub fn hosts(hosts: &[&HostView], fields: &[Field]) -> String {
     let mut text = format_line(fields.iter().map(|field| field.name.to_owned()));
     for host in hosts {
-        text += &format_line(fields.iter().map(|field| cell(field, host)));
+        text += &format_line(fields.iter().map(|field| format_cell(field, host)));
     }
     text
 }
 
 /// The machine-readable value of `field` on `host`.
-pub(super) fn cell(field: &Field, host: &HostView) -> String {
+pub(super) fn format_cell(field: &Field, host: &HostView) -> String {
     match field.value(host) {
         Value::Unknown => String::new(),
         // A reason may be in any script; other text is ASCII unless a peer is faulty.
@@ -60,8 +60,8 @@ pub(super) fn format_name_value_pairs(
 }
 
 fn format_line(cells: impl Iterator<Item = String>) -> String {
-    let quoted: Vec<String> = cells.map(escape_spreadsheet_formula).map(quote_if_needed).collect();
-    quoted.join(",") + "\n"
+    let quoted_cells: Vec<String> = cells.map(escape_spreadsheet_formula).map(quote_if_needed).collect();
+    quoted_cells.join(",") + "\n"
 }
 
 /// Keeps a spreadsheet from evaluating the cell as a formula. Numeric fields are never negative, so only text is affected.

@@ -10,7 +10,7 @@ use crate::model::HostView;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GpuSelection {
     /// Device numbers in ascending order.
-    pub devices: Vec<usize>,
+    pub device_indices: Vec<usize>,
     /// Why they may not be the free GPUs.
     pub selection_warning: Option<&'static str>,
 }
@@ -36,35 +36,35 @@ impl GpuSelection {
             // On a host without GPUs, the slots are CPU processes.
             let selection_warning =
                 (!gpus.is_empty()).then_some("it has fewer free GPUs than slots; use -s gpus or --gpu N");
-            return Self { devices: (0..count).collect(), selection_warning };
+            return Self { device_indices: (0..count).collect(), selection_warning };
         }
-        let mut devices: Vec<usize> = usable_gpus[..count].iter().map(|gpu| gpu.index).collect();
-        devices.sort_unstable();
+        let mut device_indices: Vec<usize> = usable_gpus[..count].iter().map(|gpu| gpu.index).collect();
+        device_indices.sort_unstable();
         let has_uncertain_gpu_numbering = vendor == Some(GpuVendor::Nvidia)
             && gpus.iter().any(|gpu| gpu.vendor == GpuVendor::Nvidia && (gpu.mig || gpu.unusable.is_some()));
         let selection_warning =
             "MIG or an unusable card changes CUDA's device numbers; use 'peermon run -n' with torchrun";
-        Self { devices, selection_warning: has_uncertain_gpu_numbering.then_some(selection_warning) }
+        Self { device_indices, selection_warning: has_uncertain_gpu_numbering.then_some(selection_warning) }
     }
 
     /// The slot count for the host file.
     #[must_use]
     pub fn slot_count(&self) -> u32 {
-        self.devices.last().map_or(0, |last| *last as u32 + 1)
+        self.device_indices.last().map_or(0, |last| *last as u32 + 1)
     }
 
     /// Whether the host file alone would select other devices too.
     #[must_use]
     pub fn needs_include_argument(&self) -> bool {
-        self.devices.len() != self.slot_count() as usize
+        self.device_indices.len() != self.slot_count() as usize
     }
 }
 
 /// The value of `--include`, such as `a:2,3@b:1`. Fails with the first name that this syntax cannot express.
 pub fn include_argument<'a>(names: &'a [String], selections: &[GpuSelection]) -> Result<String, &'a str> {
     let entry = |(name, selection): (&'a String, &GpuSelection)| {
-        let devices: Vec<String> = selection.devices.iter().map(usize::to_string).collect();
-        if name.contains(':') { Err(name.as_str()) } else { Ok(format!("{name}:{}", devices.join(","))) }
+        let device_indices: Vec<String> = selection.device_indices.iter().map(usize::to_string).collect();
+        if name.contains(':') { Err(name.as_str()) } else { Ok(format!("{name}:{}", device_indices.join(","))) }
     };
     Ok(names.iter().zip(selections).map(entry).collect::<Result<Vec<_>, _>>()?.join("@"))
 }

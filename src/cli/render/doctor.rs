@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_check_prints_one_line_with_fix_below() {
+    fn findings_are_printed_with_suggested_fix_below() {
         let finding = |check, verdict, message: &str, fix: Option<&str>| Finding {
             check,
             verdict,

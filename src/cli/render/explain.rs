@@ -17,8 +17,8 @@ pub fn ranking(
     naming: HostNamingMode,
     style: ColourStyle,
 ) -> String {
-    let heading = |text: &str| Cell { text: text.to_owned(), emphasis: Emphasis::Heading };
-    let mut rows = vec![["RANK", "NAME", "COST", "WHY"].map(heading).to_vec()];
+    let heading_cell = |text: &str| Cell { text: text.to_owned(), emphasis: Emphasis::Heading };
+    let mut rows = vec![["RANK", "NAME", "COST", "WHY"].map(heading_cell).to_vec()];
     for (index, ranked) in ranking.eligible.iter().enumerate() {
         let core_cap_note = reported_cores_if_capped(ranked)
             .map(|reported_cores| format!("; {reported_cores} cores capped at {} (8 times the median)", ranked.cores));
@@ -63,10 +63,10 @@ pub(super) fn format_cost_terms(ranked: &RankedHost<'_>, policy: &Policy) -> Str
     let memory = host.memory_available_mib;
     match *cost {
         Cost::Balanced { load_cost: crowding, memory_cost: scarcity } => {
-            let gib =
+            let memory_formula =
                 memory.map_or("memory unknown: 1".to_owned(), |mib| format!("1 / {:.2}", f64::from(mib) / 1024.0));
             format!(
-                "crowding {crowding:.3} = ({load} + {pending_load} + 1) / {cores}{console_penalty}; memory {scarcity:.3} = {gib}"
+                "crowding {crowding:.3} = ({load} + {pending_load} + 1) / {cores}{console_penalty}; memory {scarcity:.3} = {memory_formula}"
             )
         }
         Cost::Cpu { load_per_core } => {

@@ -36,29 +36,29 @@ fn is_digit(character: char) -> bool {
 #[must_use]
 pub fn fold_host_names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let names: BTreeSet<&str> = names.into_iter().collect();
-    let mut folded = Vec::new();
+    let mut folded_parts = Vec::new();
     let mut groups: BTreeMap<&str, Vec<NumberedName<'_>>> = BTreeMap::new();
     for name in names {
         match NumberedName::parse(name) {
             Some(numbered) => groups.entry(numbered.prefix).or_default().push(numbered),
-            None => folded.push(name.to_owned()),
+            None => folded_parts.push(name.to_owned()),
         }
     }
-    folded.extend(groups.into_iter().flat_map(|(prefix, numbers)| compress_names_with_prefix(prefix, &numbers)));
-    folded.join(",")
+    folded_parts.extend(groups.into_iter().flat_map(|(prefix, numbers)| compress_names_with_prefix(prefix, &numbers)));
+    folded_parts.join(",")
 }
 
 /// One folded name for each width.
 fn compress_names_with_prefix(prefix: &str, names: &[NumberedName<'_>]) -> Vec<String> {
     let widths: BTreeSet<usize> = names.iter().filter_map(NumberedName::zero_padded_width).collect();
-    let mut by_width: BTreeMap<usize, BTreeSet<u64>> = BTreeMap::new();
+    let mut numbers_by_width: BTreeMap<usize, BTreeSet<u64>> = BTreeMap::new();
     for name in names {
         // 10 belongs with 01 to 09. Width 0 means unpadded.
         let width = if widths.contains(&name.digits.len()) { name.digits.len() } else { 0 };
         let number = name.digits.parse().expect("the digits fit in 64 bits");
-        by_width.entry(width).or_default().insert(number);
+        numbers_by_width.entry(width).or_default().insert(number);
     }
-    let folded = by_width.into_iter().map(|(width, numbers)| {
+    let folded_parts = numbers_by_width.into_iter().map(|(width, numbers)| {
         let ranges = format_ranges(&numbers, width);
         let can_omit_brackets = !prefix.ends_with(is_digit);
         if numbers.len() == 1 && can_omit_brackets {
@@ -67,7 +67,7 @@ fn compress_names_with_prefix(prefix: &str, names: &[NumberedName<'_>]) -> Vec<S
             format!("{prefix}[{ranges}]")
         }
     });
-    folded.collect()
+    folded_parts.collect()
 }
 
 /// `1-3,7`

@@ -126,12 +126,12 @@ impl GpuRow {
     pub fn cells(&self) -> [String; HEADINGS.len()] {
         let text_or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
         let gib = |bytes: u64| format!("{:.1}", bytes as f64 / f64::from(1 << 30));
-        let used = text_or_dash(self.memory_used_bytes.map(gib));
+        let used_gib_text = text_or_dash(self.memory_used_bytes.map(gib));
         [
             self.host.clone(),
             self.index.to_string(),
             self.model.clone(),
-            text_or_dash(self.memory_total_bytes.map(|total| format!("{used}/{} GiB", gib(total)))),
+            text_or_dash(self.memory_total_bytes.map(|total| format!("{used_gib_text}/{} GiB", gib(total)))),
             text_or_dash(self.utilization_percent.map(|percent| format!("{percent}%"))),
             text_or_dash(self.temperature_celsius.map(|celsius| format!("{celsius} C"))),
             self.state_label().to_owned(),
@@ -155,11 +155,11 @@ pub fn format_table(rows: &[GpuRow], style: ColourStyle) -> String {
         }
         cells
     };
-    let alignment = |heading: &str| match heading {
+    let alignment_for_heading = |heading: &str| match heading {
         "HOST" | "MODEL" | "STATE" | "USER" | "NOTE" => Alignment::Left,
         _ => Alignment::Right,
     };
-    format_nonempty_columns(HEADINGS, rows.iter().map(styled_cells).collect(), alignment, style)
+    format_nonempty_columns(HEADINGS, rows.iter().map(styled_cells).collect(), alignment_for_heading, style)
 }
 
 fn state_emphasis(state: GpuState) -> Emphasis {

@@ -34,12 +34,14 @@ fn heading_and_unit(metric: &str) -> (&'static str, &'static str) {
 /// The part of a span within the given number of seconds.
 #[must_use]
 pub fn trim_to_last_seconds(span: &HistorySpan, seconds: u64) -> HistorySpan {
-    let steps = seconds.saturating_sub(span.ended_seconds).div_ceil(u64::from(span.step_seconds.max(1))).max(1);
-    let tail = |values: &Vec<Option<u16>>| values[values.len().saturating_sub(steps as usize)..].to_vec();
+    let kept_step_count =
+        seconds.saturating_sub(span.ended_seconds).div_ceil(u64::from(span.step_seconds.max(1))).max(1);
+    let keep_last_steps =
+        |values: &Vec<Option<u16>>| values[values.len().saturating_sub(kept_step_count as usize)..].to_vec();
     let trim_series = |full_series: &MetricSeries| MetricSeries {
         figure: full_series.figure.clone(),
-        mean: tail(&full_series.mean),
-        max: tail(&full_series.max),
+        mean: keep_last_steps(&full_series.mean),
+        max: keep_last_steps(&full_series.max),
     };
     HistorySpan { figures: span.figures.iter().map(trim_series).collect(), ..*span }
 }
@@ -56,7 +58,7 @@ fn downsample(values: &[Option<u16>], max_points: usize) -> Vec<Option<u16>> {
 /// One sparkline of the means per metric. A percentage fills its bar at 100 %, and a count at its maximum.
 #[must_use]
 pub fn sparklines(span: &HistorySpan, is_ascii: bool) -> String {
-    let line = |series: &MetricSeries| {
+    let format_series_line = |series: &MetricSeries| {
         let peak_values = if series.max.is_empty() { &series.mean } else { &series.max };
         let max_value = peak_values.iter().flatten().max().copied()?;
         let mean_values: Vec<u64> = series.mean.iter().flatten().map(|value| (*value).into()).collect();
@@ -72,7 +74,7 @@ pub fn sparklines(span: &HistorySpan, is_ascii: bool) -> String {
         let mean = mean_values.iter().sum::<u64>() / (mean_values.len() as u64).max(1);
         Some(format!("{heading:<9} {sparkline}  mean {mean}{unit}, max {max_value}{unit}\n"))
     };
-    span.figures.iter().filter_map(line).collect()
+    span.figures.iter().filter_map(format_series_line).collect()
 }
 
 /// The age of the last sample.
@@ -92,7 +94,7 @@ pub fn format_host(
     format_time: TimeFormatter<'_>,
     is_ascii: bool,
 ) -> String {
-    let length = span.figures.iter().map(|series| series.mean.len()).max().unwrap_or(0);
+    let step_count = span.figures.iter().map(|series| series.mean.len()).max().unwrap_or(0);
     let mut text = format!("{}: {}", history.name, history.state);
     if !matches!(&*history.state, "up" | "drained")
         && let Some(last_seen) = last_sample_age(&history.recent).or_else(|| last_sample_age(span))
@@ -101,14 +103,14 @@ pub fn format_host(
     }
     text.push('\n');
     text += &sparklines(span, is_ascii);
-    let steps_per_row = length.div_ceil(ROWS_MAX).max(1);
+    let steps_per_row = step_count.div_ceil(ROWS_MAX).max(1);
     let mut rows = vec![vec!["TIME".to_owned()]];
     rows[0].extend(span.figures.iter().flat_map(|series| {
         let heading = heading_and_unit(&series.figure).0;
         if series.max.is_empty() { vec![heading.to_owned()] } else { vec![heading.to_owned(), "MAX".to_owned()] }
     }));
-    for first_step in (0..length).step_by(steps_per_row) {
-        let age_seconds = span.ended_seconds + (length - 1 - first_step) as u64 * u64::from(span.step_seconds);
+    for first_step in (0..step_count).step_by(steps_per_row) {
+        let age_seconds = span.ended_seconds + (step_count - 1 - first_step) as u64 * u64::from(span.step_seconds);
         let mut row = vec![format_time(age_seconds)];
         for series in &span.figures {
             let unit = heading_and_unit(&series.figure).1;
@@ -169,15 +171,15 @@ fn first_mean_value(host: &HostHistory, metric: &str) -> Option<u16> {
 
 /// One line per step: its age in seconds, then the means and maxima.
 #[must_use]
-pub fn csv(span: &HistorySpan) -> String {
-    let length = span.figures.iter().map(|series| series.mean.len()).max().unwrap_or(0);
+pub fn format_csv(span: &HistorySpan) -> String {
+    let step_count = span.figures.iter().map(|series| series.mean.len()).max().unwrap_or(0);
     let heading = |series: &MetricSeries| match series.max.is_empty() {
         true => format!(",{}", series.figure),
         false => format!(",{0}_mean,{0}_max", series.figure),
     };
     let mut text = "seconds_ago".to_owned() + &span.figures.iter().map(heading).collect::<String>() + "\n";
-    for step in 0..length {
-        text += &(span.ended_seconds + (length - 1 - step) as u64 * u64::from(span.step_seconds)).to_string();
+    for step in 0..step_count {
+        text += &(span.ended_seconds + (step_count - 1 - step) as u64 * u64::from(span.step_seconds)).to_string();
         for values in span.figures.iter().flat_map(|series| [&series.mean, &series.max]) {
             if !values.is_empty() {
                 text.push(',');
@@ -229,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn dead_host_history_has_sparkline_table_and_events() {
+    fn host_history_output_has_sparkline_table_and_events() {
         let (host_history, day) = sample_history();
         let event =
             LabEvent { ago_seconds: 9, name: "node7".parse().unwrap(), what: "dead".to_owned(), reason: String::new() };
@@ -259,7 +261,7 @@ mod tests {
 
     #[test]
     fn history_csv_has_one_line_per_time_step() {
-        let text = csv(&sample_history().1);
+        let text = format_csv(&sample_history().1);
         assert_eq!(text, "seconds_ago,load_percent_mean,load_percent_max\n902,0,0\n602,,\n302,50,100\n2,100,200\n");
     }
 }

@@ -29,7 +29,7 @@ pub fn host(
     format_date: fn(u64) -> String,
     style: ColourStyle,
 ) -> String {
-    let section = |title: &str, body: String| {
+    let format_section = |title: &str, body: String| {
         let title = format_rows(
             &[vec![Cell { text: title.to_owned(), emphasis: Emphasis::Heading }]],
             &[Alignment::Left],
@@ -55,14 +55,17 @@ pub fn host(
     };
     let problems = Problem::list(host).into_iter().map(problem_row).collect();
     let mut sections = vec![
-        section(host.name.as_str(), summary),
-        section("Problems", problems),
-        section("GPUs", gpus::format_table(&gpus::rows(host), style)),
-        section("Jobs", scheduling_rows(host).into_iter().map(|(label, text)| row(label, text.into())).collect()),
+        format_section(host.name.as_str(), summary),
+        format_section("Problems", problems),
+        format_section("GPUs", gpus::format_table(&gpus::rows(host), style)),
+        format_section(
+            "Jobs",
+            scheduling_rows(host).into_iter().map(|(label, text)| row(label, text.into())).collect(),
+        ),
     ];
     // A host without an address comes from the history, which has none of these fields.
     if !host.address.is_unspecified() {
-        sections.extend(SECTIONS.iter().map(|(kind, title)| section(title, fields(*kind))));
+        sections.extend(SECTIONS.iter().map(|(kind, title)| format_section(title, fields(*kind))));
     }
     sections.into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
@@ -106,12 +109,12 @@ fn value_cell(host: &HostView, field: &Field, format_date: fn(u64) -> String) ->
 
 fn describe_eligibility(host: &HostView, ranking: &Ranking<'_>, policy: &Policy) -> String {
     if let Some(index) = ranking.eligible.iter().position(|ranked| ranked.host.id == host.id) {
-        let terms = explain::format_cost_terms(&ranking.eligible[index], policy);
+        let cost_terms = explain::format_cost_terms(&ranking.eligible[index], policy);
         return format!(
             "yes, rank {} of {}: {}",
             index + 1,
             ranking.eligible.len(),
-            terms.trim_end_matches([';', ' '])
+            cost_terms.trim_end_matches([';', ' '])
         );
     }
     let excluded = ranking.excluded.iter().find(|(other, _)| other.id == host.id);

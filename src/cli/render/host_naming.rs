@@ -136,9 +136,9 @@ pub fn host_entries(
             HostNamingMode::Names => find_name_syntax_problem(host, format)
                 .or_else(|| find_name_resolution_problem(host, known_hosts, format, context)),
         };
-        let use_host_name = problem.is_none() || format == HostfileFormat::Slurm;
+        let should_use_host_name = problem.is_none() || format == HostfileFormat::Slurm;
         let text = match naming {
-            HostNamingMode::Names if use_host_name => Some(name_without_trailing_dot(host).to_owned()),
+            HostNamingMode::Names if should_use_host_name => Some(name_without_trailing_dot(host).to_owned()),
             HostNamingMode::Names => best_address_for(host, format),
             HostNamingMode::Addresses => advertised_address_for(host, format),
         };
@@ -148,10 +148,10 @@ pub fn host_entries(
 }
 
 fn find_name_syntax_problem(host: &HostView, format: HostfileFormat) -> Option<HostNameProblem> {
-    let normalized = normalized_name(name_without_trailing_dot(host), format);
+    let normalized_host_name = normalized_name(name_without_trailing_dot(host), format);
     // Open MPI's node list encoding (regx) does not support underscores.
     let is_unsupported = format == HostfileFormat::OpenMpi
-        && (OPEN_MPI_KEYWORDS.contains(&name_without_trailing_dot(host)) || normalized.contains('_'));
+        && (OPEN_MPI_KEYWORDS.contains(&name_without_trailing_dot(host)) || normalized_host_name.contains('_'));
     is_unsupported.then_some(HostNameProblem::Unsupported)
 }
 
@@ -162,14 +162,14 @@ fn find_name_resolution_problem(
     context: &NameResolutionContext,
 ) -> Option<HostNameProblem> {
     let name = name_without_trailing_dot(host);
-    let same_name = |a: &str, b: &str| a.eq_ignore_ascii_case(b);
+    let is_same_name = |a: &str, b: &str| a.eq_ignore_ascii_case(b);
     let is_local_host = context.local_ids.contains(&host.id);
-    let is_loopback_name = LOOPBACK_NAMES.iter().any(|local| same_name(short_name(name), local))
+    let is_loopback_name = LOOPBACK_NAMES.iter().any(|local| is_same_name(short_name(name), local))
         || name.to_ascii_lowercase().ends_with(".localhost");
     if is_loopback_name && !host.address.is_loopback() {
         return Some(HostNameProblem::RefersToLocalHost);
     }
-    if same_name(short_name(name), short_name(&context.local_name)) {
+    if is_same_name(short_name(name), short_name(&context.local_name)) {
         return (!is_local_host).then_some(HostNameProblem::RefersToLocalHost);
     }
     let is_host_address = |address: &IpAddr| host.address == *address || host.addresses.contains(address);

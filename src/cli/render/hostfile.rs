@@ -114,10 +114,10 @@ fn torchrun_args(slots_per_host: &[HostSlots<'_>], host_names: &[String]) -> Str
     let Some(first) = host_names.first() else { return String::new() };
     let first = if first.contains(':') { format!("[{first}]") } else { first.clone() };
     // torchrun needs the same number of processes on each host.
-    let processes = slots_per_host.iter().map(|host_slots| host_slots.slots.unwrap_or(1)).min().unwrap_or(1);
+    let processes_per_node = slots_per_host.iter().map(|host_slots| host_slots.slots.unwrap_or(1)).min().unwrap_or(1);
     let count = host_names.len();
     format!(
-        "--nnodes={count} --nproc-per-node={processes} --rdzv-backend=c10d --rdzv-endpoint={first}:{TORCHRUN_PORT}\n"
+        "--nnodes={count} --nproc-per-node={processes_per_node} --rdzv-backend=c10d --rdzv-endpoint={first}:{TORCHRUN_PORT}\n"
     )
 }
 

@@ -40,9 +40,9 @@ pub fn format_inventory_json(hosts: &[HostView]) -> String {
             groups.entry(group).or_default().push(host.name.as_str());
         }
     }
-    let variables: Map<String, Value> =
-        hosts.iter().map(|host| (host.name.to_string(), variables(host).into())).collect();
-    let mut inventory = Map::from_iter([("_meta".to_owned(), json!({ "hostvars": variables }))]);
+    let host_variables: Map<String, Value> =
+        hosts.iter().map(|host| (host.name.to_string(), host_variables(host).into())).collect();
+    let mut inventory = Map::from_iter([("_meta".to_owned(), json!({ "hostvars": host_variables }))]);
     inventory.extend(groups.into_iter().map(|(name, hosts)| (name, json!({ "hosts": hosts }))));
     Value::from(inventory).to_string() + "\n"
 }
@@ -50,10 +50,10 @@ pub fn format_inventory_json(hosts: &[HostView]) -> String {
 /// The variables of one host, or none if the host is unknown.
 #[must_use]
 pub fn host(host: Option<&HostView>) -> String {
-    Value::from(host.map(variables).unwrap_or_default()).to_string() + "\n"
+    Value::from(host.map(host_variables).unwrap_or_default()).to_string() + "\n"
 }
 
-fn variables(host: &HostView) -> Map<String, Value> {
+fn host_variables(host: &HostView) -> Map<String, Value> {
     host_json_object(host)
         .into_iter()
         .map(|(name, value)| (VARIABLE_PREFIX.to_owned() + &name, mark_ansible_unsafe(value)))

@@ -157,10 +157,10 @@ pub struct UserTotals<'a> {
 /// The totals of each user, largest first.
 #[must_use]
 pub fn totals_by_user<'a>(rows: &[JobRow<'a>]) -> Vec<UserTotals<'a>> {
-    let mut by_user: BTreeMap<Option<&str>, UserTotals<'a>> = BTreeMap::new();
+    let mut totals_per_user: BTreeMap<Option<&str>, UserTotals<'a>> = BTreeMap::new();
     for job in rows.iter().map(|row| row.summary) {
         let (user, Resources { gpus, cpus, memory_mib }) = (job.user.as_deref(), job.resources);
-        let totals = by_user.entry(user).or_insert_with(|| UserTotals { user, ..UserTotals::default() });
+        let totals = totals_per_user.entry(user).or_insert_with(|| UserTotals { user, ..UserTotals::default() });
         let hosts = u64::from(job.host_count.max(1));
         if job.state == JobState::Running {
             totals.running += 1;
@@ -173,7 +173,7 @@ pub fn totals_by_user<'a>(rows: &[JobRow<'a>]) -> Vec<UserTotals<'a>> {
             totals.gpus_waiting += hosts * u64::from(gpus);
         }
     }
-    let mut totals: Vec<UserTotals<'a>> = by_user.into_values().collect();
+    let mut totals: Vec<UserTotals<'a>> = totals_per_user.into_values().collect();
     totals.sort_by_key(|totals| (totals.user.is_none(), Reverse((totals.gpus, totals.cpus, totals.running))));
     totals
 }
@@ -181,16 +181,16 @@ pub fn totals_by_user<'a>(rows: &[JobRow<'a>]) -> Vec<UserTotals<'a>> {
 /// A table of [`totals_by_user`].
 #[must_use]
 pub fn format_totals(totals: &[UserTotals<'_>], style: ColourStyle) -> String {
-    let amount = |amount: u64| if amount == 0 { String::new() } else { amount.to_string() };
+    let format_nonzero = |amount: u64| if amount == 0 { String::new() } else { amount.to_string() };
     let cells = |totals: &UserTotals<'_>| {
         [
             escape_to_one_line(totals.user.unwrap_or(HIDDEN_USER)),
             totals.running.to_string(),
-            amount(totals.gpus),
-            amount(totals.cpus),
+            format_nonzero(totals.gpus),
+            format_nonzero(totals.cpus),
             if totals.memory_bytes == 0 { String::new() } else { units::format_bytes(totals.memory_bytes) },
             totals.waiting.to_string(),
-            amount(totals.gpus_waiting),
+            format_nonzero(totals.gpus_waiting),
         ]
         .map(Cell::from)
     };

@@ -63,13 +63,13 @@ pub fn history(history: &HistoryReply) -> String {
 #[must_use]
 pub fn event(time: &str, event: &LabEvent) -> String {
     #[derive(serde::Serialize)]
-    struct EventObject<'a> {
+    struct EventJson<'a> {
         schema: u32,
         time: &'a str,
         #[serde(flatten)]
         event: &'a LabEvent,
     }
-    to_json_line(&EventObject { schema: JSON_SCHEMA_VERSION, time, event })
+    to_json_line(&EventJson { schema: JSON_SCHEMA_VERSION, time, event })
 }
 
 /// The output of `peermon doctor --json`: `{"schema":1,"self":NAME,"ok":…,"checks":[…]}`. `ok` is false if a check

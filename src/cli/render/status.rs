@@ -8,9 +8,9 @@ use crate::model::{DaemonStatus, RejectCount, StateCounts};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeySetupCommands {
     /// Generates the key.
-    pub generate_key: String,
+    pub generate_key_command: String,
     /// Reloads the daemon.
-    pub reload_daemon: String,
+    pub reload_daemon_command: String,
 }
 
 /// Renders the status. `explain_rejection` describes a rejection reason, given its name.
@@ -164,8 +164,8 @@ fn network_rows(status: &DaemonStatus, key_setup: &KeySetupCommands) -> Vec<Vec<
                 emphasis: Emphasis::Warning,
             },
         ],
-        row("", &format!("  {}    run once, then copy the file to every host", key_setup.generate_key)),
-        row("", &format!("  {}    reload the daemon; repeat on every host", key_setup.reload_daemon)),
+        row("", &format!("  {}    run once, then copy the file to every host", key_setup.generate_key_command)),
+        row("", &format!("  {}    reload the daemon; repeat on every host", key_setup.reload_daemon_command)),
     ]
 }
 

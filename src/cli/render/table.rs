@@ -11,7 +11,7 @@ use crate::model::{HostState, HostView};
 
 /// The selected columns, or the defaults for these `hosts`. With `-I`, addresses replace names.
 #[must_use]
-pub fn columns(selected: &[Field], naming: HostNamingMode, hosts: &[HostView]) -> Vec<Field> {
+pub fn columns_to_show(selected: &[Field], naming: HostNamingMode, hosts: &[HostView]) -> Vec<Field> {
     let mut columns = if selected.is_empty() { default_columns(hosts) } else { selected.to_vec() };
     if naming == HostNamingMode::Addresses {
         columns.iter_mut().filter(|field| field.name == Field::NAME.name).for_each(|field| *field = Field::ADDRESS);
@@ -219,7 +219,7 @@ pub(super) fn cell(field: &Field, host: &HostView) -> Cell {
             csv::format_name_value_pairs(amounts, |bytes| units::format_bytes(bytes).replace(' ', ""))
         }
         Value::GpuList(_) => format_gpu_counts(host),
-        Value::Text(_) | Value::TextList(_) | Value::Labels(_) => csv::cell(field, host),
+        Value::Text(_) | Value::TextList(_) | Value::Labels(_) => csv::format_cell(field, host),
         Value::Facts(_) => custom_text_of(host).iter().map(csv::format_custom_metric).collect::<Vec<_>>().join(" "),
     };
     text.into()
@@ -248,7 +248,7 @@ fn state_cell(host: &HostView) -> Cell {
         HostState::Suspect => Emphasis::Error,
         HostState::Left | HostState::Dead => Emphasis::Dim,
     };
-    let (text, emphasis) = match (host.state.is_available(), Severity::of_host(host)) {
+    let (text, emphasis) = match (host.state.is_available(), Severity::worst_on_host(host)) {
         (true, None) if host.collector => ("collector", emphasis),
         (true, _) if !host.collector && drain_of(host).is_some() => ("drained", Emphasis::Warning),
         (_, Some(severity)) => (severity.as_str(), severity_emphasis(severity)),

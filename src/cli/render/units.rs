@@ -43,14 +43,18 @@ pub fn format_age(hundredths: u64) -> String {
 
 /// A span, from seconds, in its two largest units: `45 s`, `2 min 5 s`, `3 h 12 min`, `12 d 4 h`.
 pub fn format_duration(seconds: u64) -> String {
-    const MINUTE: u64 = 60;
-    const HOUR: u64 = 60 * MINUTE;
-    const DAY: u64 = 24 * HOUR;
+    const SECONDS_PER_MINUTE: u64 = 60;
+    const SECONDS_PER_HOUR: u64 = 60 * SECONDS_PER_MINUTE;
+    const SECONDS_PER_DAY: u64 = 24 * SECONDS_PER_HOUR;
     match seconds {
-        0..MINUTE => format!("{seconds} s"),
-        MINUTE..HOUR => format!("{} min {} s", seconds / MINUTE, seconds % MINUTE),
-        HOUR..DAY => format!("{} h {} min", seconds / HOUR, seconds % HOUR / MINUTE),
-        _ => format!("{} d {} h", seconds / DAY, seconds % DAY / HOUR),
+        0..SECONDS_PER_MINUTE => format!("{seconds} s"),
+        SECONDS_PER_MINUTE..SECONDS_PER_HOUR => {
+            format!("{} min {} s", seconds / SECONDS_PER_MINUTE, seconds % SECONDS_PER_MINUTE)
+        }
+        SECONDS_PER_HOUR..SECONDS_PER_DAY => {
+            format!("{} h {} min", seconds / SECONDS_PER_HOUR, seconds % SECONDS_PER_HOUR / SECONDS_PER_MINUTE)
+        }
+        _ => format!("{} d {} h", seconds / SECONDS_PER_DAY, seconds % SECONDS_PER_DAY / SECONDS_PER_HOUR),
     }
 }
 

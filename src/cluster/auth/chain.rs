@@ -41,8 +41,8 @@ impl HashChain {
     pub fn hashes_for_sequence(&self, sequence: u32) -> Option<(HashLink, HashLink)> {
         let index = sequence.checked_sub(self.first_sequence).filter(|index| *index > 0)? as usize;
         // The last link is reserved for the departure.
-        let next = self.hashes.get(index + 1).filter(|_| index + 2 < self.hashes.len())?;
-        Some((self.hashes[index], *next))
+        let next_hash = self.hashes.get(index + 1).filter(|_| index + 2 < self.hashes.len())?;
+        Some((self.hashes[index], *next_hash))
     }
 
     /// The last link.
@@ -70,31 +70,31 @@ impl DisclosedChainHash {
 
     /// The number of hashes needed to verify `sequence` from here, or `None` if it is out of range.
     #[must_use]
-    pub fn distance(&self, sequence: u64) -> Option<u32> {
-        let distance = sequence.checked_sub(self.sequence.into())?;
-        u32::try_from(distance).ok().filter(|distance| *distance <= HASH_CHAIN_LENGTH)
+    pub fn hash_distance(&self, sequence: u64) -> Option<u32> {
+        let hash_distance = sequence.checked_sub(self.sequence.into())?;
+        u32::try_from(hash_distance).ok().filter(|hash_distance| *hash_distance <= HASH_CHAIN_LENGTH)
     }
 
     /// Verifies that `link` belongs to `sequence` in the chain of `session`. If so, returns the link that follows this
     /// one.
     #[must_use]
     pub fn verify(&self, session: SessionId, sequence: u64, link: &HashLink) -> Option<HashLink> {
-        self.distance(sequence)?;
-        let (mut current, mut next) = (*link, *link);
+        self.hash_distance(sequence)?;
+        let (mut current, mut next_hash) = (*link, *link);
         for sequence in (u64::from(self.sequence) + 1..=sequence).rev() {
-            next = current;
+            next_hash = current;
             current = previous_chain_hash(session, sequence, &current);
         }
-        (current == self.link).then_some(next)
+        (current == self.link).then_some(next_hash)
     }
 }
 
 /// A report's MAC, keyed with the next link, which only the owner knows so far.
 #[must_use]
-pub fn report_mac(next: &HashLink, report: &Report) -> [u8; 2] {
+pub fn report_mac(next_hash: &HashLink, report: &Report) -> [u8; 2] {
     let header = [report.card.to_be_bytes(), report.version.sequence.to_be_bytes()].concat();
     let flags = [u8::from(report.not_offered)];
-    let mac = hash(&[b"peermon report 1", next, report.id.as_bytes(), &header, &flags, &report.quick.0]);
+    let mac = hash(&[b"peermon report 1", next_hash, report.id.as_bytes(), &header, &flags, &report.quick.0]);
     [mac[0], mac[1]]
 }
 
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn chain_hash_is_valid_only_for_its_report_and_session() {
+    fn chain_hash_is_bound_to_sequence_and_session() {
         let keys = SessionKeys::generate([7; 32], true);
         let chain = HashChain::new(&keys, 5, 100);
         let (sequence, link) = chain.anchor_sequence_and_hash();

@@ -64,7 +64,7 @@ impl SessionKeys {
     #[must_use]
     pub fn shared_secret(&self, key: &PublicKey) -> Option<SharedSecret> {
         let signing_key = self.secret.ed25519_key.as_ref()?;
-        let shared = sim_cache::cached_secret(signing_key.verifying_key().as_bytes(), key, || {
+        let secret_bytes = sim_cache::cached_secret(signing_key.verifying_key().as_bytes(), key, || {
             match VerifyingKey::from_bytes(key) {
                 // This gives the same point as the Montgomery ladder, is also constant-time, and uses vector instructions
                 // if available.
@@ -75,7 +75,7 @@ impl SessionKeys {
             }
         });
         // An invalid or small-order key would make the secret public.
-        (shared != [0; 32]).then_some(SharedSecret(shared))
+        (secret_bytes != [0; 32]).then_some(SharedSecret(secret_bytes))
     }
 
     pub(super) fn sign(&self, message: &[u8]) -> Option<Signature> {

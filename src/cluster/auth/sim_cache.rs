@@ -16,9 +16,9 @@ const CACHED_RESULTS_MAX: usize = 1 << 21;
 
 #[derive(Default)]
 struct CryptoResultCache {
-    signatures: BTreeMap<[u8; 32], bool>,
+    signature_validity: BTreeMap<[u8; 32], bool>,
     /// Keyed by both public keys, the smaller first.
-    secrets: BTreeMap<[PublicKey; 2], [u8; 32]>,
+    shared_secrets: BTreeMap<[PublicKey; 2], [u8; 32]>,
 }
 
 thread_local! {
@@ -33,11 +33,11 @@ pub fn enable_cache() {
 /// Whether the signature is valid. Calls `check` unless the result is cached.
 pub(super) fn signature(key: &PublicKey, message: &[u8], signature: &Signature, check: impl FnOnce() -> bool) -> bool {
     CRYPTO_RESULT_CACHE.with_borrow_mut(|results| {
-        let Some(CryptoResultCache { signatures, .. }) = results else { return check() };
-        if signatures.len() >= CACHED_RESULTS_MAX {
-            signatures.clear();
+        let Some(CryptoResultCache { signature_validity, .. }) = results else { return check() };
+        if signature_validity.len() >= CACHED_RESULTS_MAX {
+            signature_validity.clear();
         }
-        *signatures.entry(hash(&[key, signature, message])).or_insert_with(check)
+        *signature_validity.entry(hash(&[key, signature, message])).or_insert_with(check)
     })
 }
 
@@ -48,11 +48,11 @@ pub(super) fn cached_secret(
     compute_secret: impl FnOnce() -> [u8; 32],
 ) -> [u8; 32] {
     CRYPTO_RESULT_CACHE.with_borrow_mut(|results| {
-        let Some(CryptoResultCache { secrets, .. }) = results else { return compute_secret() };
-        if secrets.len() >= CACHED_RESULTS_MAX {
-            secrets.clear();
+        let Some(CryptoResultCache { shared_secrets, .. }) = results else { return compute_secret() };
+        if shared_secrets.len() >= CACHED_RESULTS_MAX {
+            shared_secrets.clear();
         }
-        *secrets.entry([*local_key.min(peer_key), *local_key.max(peer_key)]).or_insert_with(compute_secret)
+        *shared_secrets.entry([*local_key.min(peer_key), *local_key.max(peer_key)]).or_insert_with(compute_secret)
     })
 }
 

@@ -18,7 +18,11 @@ const DIRECT_PEERS_PER_GROUP: usize = 2;
 const SINGLE_GROUP_HOSTS_MAX: usize = 32;
 
 /// Whether to handshake with `id` immediately. `is_handshake_pending` identifies handshakes in progress.
-pub(crate) fn should_handshake(cx: &GossipContext, id: NodeId, is_handshake_pending: impl Fn(NodeId) -> bool) -> bool {
+pub(crate) fn should_handshake_immediately(
+    cx: &GossipContext,
+    id: NodeId,
+    is_handshake_pending: impl Fn(NodeId) -> bool,
+) -> bool {
     let mut direct_peers = group_members(cx, id)
         .filter(|(other, host)| is_verified_direct_peer(host) || !host.is_verified() && is_handshake_pending(*other));
     in_same_group(cx, id, cx.local_id) || direct_peers.nth(DIRECT_PEERS_PER_GROUP - 1).is_none()
@@ -93,8 +97,8 @@ mod tests {
     fn complete_handshakes(fixture: &mut Fixture) -> Vec<NodeId> {
         let mut contacted = Vec::new();
         for host in 1..fixture.roster.len() {
-            if should_handshake(&fixture.context(), fixture.id(host), |_| false) {
-                fixture.mark_host_as_heard(host);
+            if should_handshake_immediately(&fixture.context(), fixture.id(host), |_| false) {
+                fixture.simulate_datagram_from_host(host);
                 contacted.push(fixture.id(host));
             }
         }
@@ -102,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn new_host_contacts_own_group_and_two_peers_per_other_group() {
+    fn new_host_contacts_two_peers_per_remote_group() {
         assert_eq!(complete_handshakes(&mut cluster_without_direct_peers(32)).len(), 31);
         let mut fixture = cluster_without_direct_peers(160);
         let local_group_peers = groups::group_members(&fixture.live_set.live_ids, fixture.id(0), 4).len() - 1;
@@ -110,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn peer_chosen_for_id_range_is_in_range_and_not_suspect() {
+    fn random_peer_in_id_range_excludes_suspects() {
         let (mut fixture, mut rng) = (cluster_without_direct_peers(160), SeededRng::new(1));
         let (range_start, range_end) = groups::group_id_bounds(fixture.id(100), 4);
         assert_eq!(random_direct_peer_in_id_range(&fixture.context(), &mut rng, range_start, range_end), None);

@@ -65,9 +65,9 @@ impl GossipContext<'_> {
 
     /// The age thresholds for `id`, which need not be in the table.
     pub fn expiry_thresholds_of(&self, id: NodeId) -> ExpiryThresholds {
-        self.roster
-            .get(id)
-            .map_or(ExpiryThresholds { interval: self.live_set.median_interval }, |host| self.live_set.expiry(host))
+        self.roster.get(id).map_or(ExpiryThresholds { interval: self.live_set.median_interval }, |host| {
+            self.live_set.expiry_thresholds(host)
+        })
     }
 
     /// Hosts at `address`, excluding `id` and the local host.
@@ -192,7 +192,7 @@ pub(crate) mod fixture {
             fixture.live_set.responsive_ids.clone_from(&fixture.live_set.live_ids);
             for host in 0..usize::from(hosts) {
                 fixture.publish_report(host);
-                fixture.mark_host_as_heard(host);
+                fixture.simulate_datagram_from_host(host);
             }
             fixture
         }
@@ -212,7 +212,7 @@ pub(crate) mod fixture {
         }
 
         /// Records a datagram from `host`.
-        pub fn mark_host_as_heard(&mut self, host: usize) {
+        pub fn simulate_datagram_from_host(&mut self, host: usize) {
             let (id, now) = (self.id(host), self.now);
             self.roster.get_mut(id).unwrap().last_heard = Some(now);
         }

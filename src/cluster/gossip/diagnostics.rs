@@ -30,14 +30,14 @@ const HELLO_BATCH_SIZE: usize = 12;
 const HELLO_BATCH_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Attempts per target and their spacing. A peer pings for half a second before it gives up.
-const ATTEMPTS_MAX: u8 = 2;
+const ATTEMPTS_PER_TARGET_MAX: u8 = 2;
 const RETRY_INTERVAL: Duration = Duration::from_millis(700);
 
 /// State of the latest connectivity check.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ConnectivityTester {
     started_at: Option<Timestamp>,
-    next_tick: Option<Timestamp>,
+    next_tick_at: Option<Timestamp>,
     peers: Vec<PeerCheck>,
     seeds: Vec<SeedCheck>,
 }
@@ -63,7 +63,7 @@ struct SeedCheck {
 
 impl PeerCheck {
     fn is_due(&self, now: Timestamp) -> bool {
-        self.reachability != Reachability::Reaches && self.attempts < ATTEMPTS_MAX && self.deadline <= now
+        self.reachability != Reachability::Reaches && self.attempts < ATTEMPTS_PER_TARGET_MAX && self.deadline <= now
     }
 }
 
@@ -73,13 +73,13 @@ impl SeedCheck {
     }
 
     fn is_due(&self, now: Timestamp) -> bool {
-        !self.has_result() && self.attempts < ATTEMPTS_MAX && self.deadline <= now
+        !self.has_result() && self.attempts < ATTEMPTS_PER_TARGET_MAX && self.deadline <= now
     }
 }
 
 impl ConnectivityTester {
     pub fn deadline(&self) -> Option<Timestamp> {
-        self.next_tick
+        self.next_tick_at
     }
 
     fn is_finished(&self, now: Timestamp) -> bool {
@@ -116,16 +116,16 @@ impl ConnectivityTester {
             state: SeedState::Silent,
         };
         self.seeds = seeds.iter().take(SEEDS_MAX).map(new_seed_check).collect();
-        (self.started_at, self.next_tick) = (Some(cx.now), Some(cx.now));
+        (self.started_at, self.next_tick_at) = (Some(cx.now), Some(cx.now));
         self.tick(cx, out);
     }
 
     pub fn tick(&mut self, cx: &GossipContext, out: &mut Effects) {
-        if self.next_tick.is_none_or(|next_tick| next_tick > cx.now) {
+        if self.next_tick_at.is_none_or(|next_tick_at| next_tick_at > cx.now) {
             return;
         }
         if self.is_finished(cx.now) {
-            self.next_tick = None;
+            self.next_tick_at = None;
             return;
         }
         for peer in self.peers.iter_mut().filter(|peer| peer.is_due(cx.now)) {
@@ -142,7 +142,8 @@ impl ConnectivityTester {
             out.push(Effect::SendHello(seed.address));
         }
         let has_more_seeds_due = self.seeds.iter().any(|seed| seed.is_due(cx.now));
-        self.next_tick = Some(cx.now.after(if has_more_seeds_due { HELLO_BATCH_INTERVAL } else { RETRY_INTERVAL / 2 }));
+        self.next_tick_at =
+            Some(cx.now.after(if has_more_seeds_due { HELLO_BATCH_INTERVAL } else { RETRY_INTERVAL / 2 }));
     }
 
     /// Results so far of the latest connectivity check, if any.
@@ -158,7 +159,7 @@ impl ConnectivityTester {
     /// Handles a ping. One that we requested shows that unsolicited traffic arrives.
     pub fn handle_ping(&mut self, id: NodeId, token: u32) {
         for peer in self.peers.iter_mut().filter(|peer| peer.id == id) {
-            if token.wrapping_sub(peer.token) < u32::from(ATTEMPTS_MAX) {
+            if token.wrapping_sub(peer.token) < u32::from(ATTEMPTS_PER_TARGET_MAX) {
                 peer.reachability = Reachability::Reaches;
             }
         }
@@ -215,7 +216,7 @@ mod tests {
             diagnostics.tick(&fixture.context(), &mut out);
             fixture.advance_millis(10);
         }
-        assert_eq!(count_hellos(&out), 3 * usize::from(ATTEMPTS_MAX) * seeds.len());
+        assert_eq!(count_hellos(&out), 3 * usize::from(ATTEMPTS_PER_TARGET_MAX) * seeds.len());
     }
 
     #[test]
@@ -234,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn connectivity_test_finishes_with_state_of_each_seed() {
+    fn connectivity_test_reports_state_of_each_seed() {
         let (mut fixture, seeds) = (Fixture::new(1), seeds(3));
         assert_eq!(ConnectivityTester::default().results(fixture.now), None);
         let (mut diagnostics, _) = start_test(&fixture, &seeds);
@@ -270,7 +271,7 @@ mod tests {
         diagnostics.handle_hello_reply(address);
         assert_eq!(reachability(&diagnostics), Reachability::OnlyAnswers);
         // An unrelated ping from the peer's failure detector.
-        diagnostics.handle_ping(fixture.id(1), token.wrapping_add(u32::from(ATTEMPTS_MAX)));
+        diagnostics.handle_ping(fixture.id(1), token.wrapping_add(u32::from(ATTEMPTS_PER_TARGET_MAX)));
         assert_eq!(reachability(&diagnostics), Reachability::OnlyAnswers);
         // The response to the retry.
         diagnostics.handle_ping(fixture.id(1), token.wrapping_add(1));

@@ -21,19 +21,19 @@ use super::{Event, Identity};
 const SAMPLE_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
 /// With a short T, the longest time between samples as a percentage of T. It leaves one sample between two reports.
-const SAMPLE_PERIOD_PERCENT_OF_INTERVAL: u32 = 60;
+const SAMPLE_TO_REPORT_INTERVAL_PERCENT: u32 = 60;
 
 /// Burst limit for early reports, refilled at one per T.
-const EARLY_REPORT_BURST: u32 = 3;
+const EARLY_REPORT_BURST_MAX: u32 = 3;
 
 /// Rate limit for refutations and incarnation increases. The burst covers several accusers; the rate stops a forger
 /// from forcing continuous broadcasts.
-const REFUTATION_BURST: u32 = 3;
+const REFUTATION_BURST_MAX: u32 = 3;
 const REFUTATION_REFILL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// This many forced incarnation increases within [`DUPLICATE_ID_WINDOW_INTERVALS`] indicate another host with our id.
+/// This many forced incarnation increases within [`DUPLICATE_ID_WINDOW_IN_INTERVALS`] indicate another host with our id.
 const DUPLICATE_ID_THRESHOLD: usize = 3;
-const DUPLICATE_ID_WINDOW_INTERVALS: u32 = 10;
+const DUPLICATE_ID_WINDOW_IN_INTERVALS: u32 = 10;
 
 /// Minimum window for duplicate detection. Two machines at one address are heard alternately, and the unheard one
 /// resumes contact only once it detects isolation.
@@ -62,7 +62,7 @@ pub(crate) struct LocalHost {
     /// See [`LocalHost::set_advertises_isolation`].
     advertises_isolation: bool,
     /// See [`LocalHost::end_isolation`].
-    isolation_ending_peer: Option<NodeId>,
+    first_peer_after_isolation: Option<NodeId>,
     identity: Identity,
     /// Version of the latest report.
     version: Version,
@@ -70,7 +70,7 @@ pub(crate) struct LocalHost {
     metadata_version: Version,
     /// Contents of the latest report and metadata.
     last_sample: Option<LocalSample>,
-    pending_sample: Option<SampleReason>,
+    pending_sample_reason: Option<SampleReason>,
     /// The metadata changed and will be broadcast with the next sample.
     is_metadata_pending: bool,
     next_report_at: Timestamp,
@@ -88,25 +88,31 @@ pub(crate) struct LocalHost {
 }
 
 impl LocalHost {
-    pub fn new(now: Timestamp, identity: Identity, keys: SessionKeys, wall_seconds: u64, interval: Duration) -> Self {
+    pub fn new(
+        now: Timestamp,
+        identity: Identity,
+        keys: SessionKeys,
+        wall_clock_seconds: u64,
+        interval: Duration,
+    ) -> Self {
         Self {
             id: identity.endpoint.id(),
             keys,
             hash_chain: None,
             has_duplicate_id: false,
             advertises_isolation: false,
-            isolation_ending_peer: None,
+            first_peer_after_isolation: None,
             identity,
-            version: Version { incarnation: wall_seconds, sequence: 0 },
-            metadata_version: Version { incarnation: wall_seconds, sequence: 0 },
+            version: Version { incarnation: wall_clock_seconds, sequence: 0 },
+            metadata_version: Version { incarnation: wall_clock_seconds, sequence: 0 },
             last_sample: None,
-            pending_sample: None,
+            pending_sample_reason: None,
             is_metadata_pending: false,
             next_report_at: now,
             sample_window_start: now,
             sample_window_end: now,
-            early_report_rate_limit: TokenBucket::new(now, EARLY_REPORT_BURST, interval),
-            refutation_rate_limit: TokenBucket::new(now, REFUTATION_BURST, REFUTATION_REFILL_INTERVAL),
+            early_report_rate_limit: TokenBucket::new(now, EARLY_REPORT_BURST_MAX, interval),
+            refutation_rate_limit: TokenBucket::new(now, REFUTATION_BURST_MAX, REFUTATION_REFILL_INTERVAL),
             liveness_requests: PendingLivenessRequests::new(now),
             refutation_deadline: None,
             incarnation_increase_times: VecDeque::new(),
@@ -116,7 +122,7 @@ impl LocalHost {
     }
 
     /// From this time, any tick takes a sample.
-    pub fn earliest_tick_time(&self) -> Timestamp {
+    pub fn tick_window_start(&self) -> Timestamp {
         self.sample_window_start
     }
 
@@ -176,7 +182,7 @@ impl LocalHost {
             self.refutation_deadline = None;
             self.request_sample(SampleReason::Refutation, out);
         }
-        let window = (interval * DUPLICATE_ID_WINDOW_INTERVALS).max(DUPLICATE_ID_WINDOW_MIN);
+        let window = (interval * DUPLICATE_ID_WINDOW_IN_INTERVALS).max(DUPLICATE_ID_WINDOW_MIN);
         while self.incarnation_increase_times.front().is_some_and(|bumped_at| cx.now.since(*bumped_at) > window) {
             self.incarnation_increase_times.pop_front();
         }
@@ -187,12 +193,15 @@ impl LocalHost {
 
     /// Schedules the next sample. It may be up to a quarter early, unless that adds a sample before the next report.
     fn schedule_sample(&mut self, cx: &GossipContext) {
-        let sample_interval = (cx.settings.interval * SAMPLE_PERIOD_PERCENT_OF_INTERVAL / 100).min(SAMPLE_INTERVAL_MAX);
+        let sample_interval = (cx.settings.interval * SAMPLE_TO_REPORT_INTERVAL_PERCENT / 100).min(SAMPLE_INTERVAL_MAX);
         let micros_until_report = self.next_report_at.since(cx.now).as_micros();
-        let remainder = micros_until_report.saturating_sub(1) % sample_interval.as_micros().max(1) + 1;
-        let remainder = u64::try_from(remainder).map_or(sample_interval, Duration::from_micros);
-        (self.sample_window_start, self.sample_window_end) =
-            (cx.now.after(remainder.max(sample_interval - sample_interval / 4)), cx.now.after(sample_interval));
+        let time_until_aligned_sample = micros_until_report.saturating_sub(1) % sample_interval.as_micros().max(1) + 1;
+        let time_until_aligned_sample =
+            u64::try_from(time_until_aligned_sample).map_or(sample_interval, Duration::from_micros);
+        (self.sample_window_start, self.sample_window_end) = (
+            cx.now.after(time_until_aligned_sample.max(sample_interval - sample_interval / 4)),
+            cx.now.after(sample_interval),
+        );
     }
 
     /// Samples and broadcasts immediately because the local state changed.
@@ -216,21 +225,21 @@ impl LocalHost {
     /// Stops marking reports because `member` was heard, and also sends it the next report directly. It may have got the
     /// marked report in a handshake, and all relays may be down.
     pub fn end_isolation(&mut self, member: NodeId, out: &mut Effects) {
-        self.isolation_ending_peer = Some(member);
+        self.first_peer_after_isolation = Some(member);
         self.set_advertises_isolation(false, out);
     }
 
     fn request_sample(&mut self, reason: SampleReason, out: &mut Effects) {
-        if self.pending_sample.is_none() {
+        if self.pending_sample_reason.is_none() {
             out.push(Effect::TakeSample);
         }
-        self.pending_sample = self.pending_sample.max(Some(reason));
+        self.pending_sample_reason = self.pending_sample_reason.max(Some(reason));
     }
 
     /// Handles a completed sample.
     pub fn handle_sample(&mut self, cx: &GossipContext, sample: LocalSample, out: &mut Effects) {
         let is_urgent = sample.is_urgent;
-        match self.pending_sample.take() {
+        match self.pending_sample_reason.take() {
             Some(SampleReason::Routine) => {
                 // A routine sample can also reveal an urgent change.
                 let should_report_early =
@@ -259,7 +268,7 @@ impl LocalHost {
             }
             Some(SampleReason::BetweenReports) | None => {}
         }
-        let has_current_sample = self.last_sample.is_some() && self.pending_sample.is_none();
+        let has_current_sample = self.last_sample.is_some() && self.pending_sample_reason.is_none();
         if has_current_sample && std::mem::take(&mut self.is_metadata_pending) {
             out.push(Effect::BroadcastLocalRecord(RecordKind::Card));
         }
@@ -274,7 +283,7 @@ impl LocalHost {
             self.is_metadata_pending |= !is_first_sample;
         }
         self.build_report(cx, out);
-        out.extend(self.isolation_ending_peer.take().map(|member| Effect::SendReport(vec![member])));
+        out.extend(self.first_peer_after_isolation.take().map(|member| Effect::SendReport(vec![member])));
     }
 
     /// Builds a report from the latest sample. The version increases even if the metrics are unchanged, because it
@@ -475,7 +484,7 @@ impl LocalHost {
             self.version = Version::default();
         }
         self.identity.endpoint.salt = self.identity.endpoint.salt.wrapping_add(1);
-        self.adopt_endpoint_id(cx, out);
+        self.update_id_from_endpoint(cx, out);
         // The new session shows peers validating this address that the old id is gone.
         out.push(Effect::GenerateSession);
     }
@@ -504,7 +513,7 @@ impl LocalHost {
     }
 
     /// Adopts the id derived from the current endpoint.
-    fn adopt_endpoint_id(&mut self, cx: &GossipContext, out: &mut Effects) {
+    fn update_id_from_endpoint(&mut self, cx: &GossipContext, out: &mut Effects) {
         let old_id = std::mem::replace(&mut self.id, self.identity.endpoint.id());
         out.push(Effect::LocalIdChanged(old_id));
         self.renew_and_broadcast_metadata(cx, out);
@@ -525,7 +534,7 @@ impl LocalHost {
             return out.push(Effect::BroadcastLocalRecord(RecordKind::Card));
         }
         self.identity = identity;
-        self.adopt_endpoint_id(cx, out);
+        self.update_id_from_endpoint(cx, out);
         // A clone that moves would share its session with the original, and their counters would look like replays.
         out.push(Effect::GenerateSession);
     }

@@ -10,7 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use super::metric::MISSING_SAMPLE;
 use super::ring::{HostRingBuffers, ring_index};
-use super::{HOSTS_MAX, History, Metric, RecordedState, STEP_DURATION, STEPS_PER_AGGREGATE, StateChange, push_event};
+use super::{
+    HOSTS_MAX, History, Metric, RecordedHostState, STEP_DURATION, STEPS_PER_AGGREGATE, StateChange, push_event,
+};
 use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::{BackfillMessage, BackfilledPeriod, HostName, NodeId, Timestamp};
 
@@ -25,7 +27,7 @@ const UNANSWERED_REQUESTS_MAX: u8 = 3;
 const UNRESPONSIVE_PEERS_MAX: u8 = 5;
 
 /// Complete answers after which backfill stops. A gap that is still open then was probably a cluster-wide outage.
-const COMPLETE_REPLIES_MAX: usize = 32;
+const FINISHED_PEERS_MAX: usize = 32;
 
 /// Maximum number of backfilled ranges. Further gaps stay unfilled.
 const BACKFILLED_RANGES_MAX: usize = 16;
@@ -54,7 +56,7 @@ pub(super) struct HistoryGap {
     unanswered_requests: u8,
     unresponsive_peer_count: u8,
     /// Peers that have sent all they have.
-    complete_reply_count: usize,
+    finished_peer_count: usize,
 }
 
 /// A backfilled range of steps and its source.
@@ -92,7 +94,7 @@ impl BackfilledRange {
         self.from
     }
 
-    pub fn ends_after(&self, step: u64) -> bool {
+    pub fn ends_after_step(&self, step: u64) -> bool {
         self.to > step
     }
 }
@@ -111,7 +113,7 @@ impl HistoryGap {
             is_finished: false,
             unanswered_requests: 0,
             unresponsive_peer_count: 0,
-            complete_reply_count: 0,
+            finished_peer_count: 0,
         })
     }
 }
@@ -144,7 +146,7 @@ impl History {
         }
         self.gap = Some(gap).filter(|gap| {
             gap.unresponsive_peer_count <= UNRESPONSIVE_PEERS_MAX
-                && gap.complete_reply_count < live_peers.len().min(COMPLETE_REPLIES_MAX)
+                && gap.finished_peer_count < live_peers.len().min(FINISHED_PEERS_MAX)
         });
         self.gap?;
         let mut out = Writer::default();
@@ -188,11 +190,11 @@ impl History {
     }
 
     fn encode_reply_chunks(&self, now: Timestamp, request: &BackfillRequest, max_chunks: usize) -> Vec<Vec<u8>> {
-        let current_aggregate = self.step / STEPS_PER_AGGREGATE as u64;
+        let current_aggregate_index = self.step / STEPS_PER_AGGREGATE as u64;
         let from = self.step_at_seconds_ago(now, request.from_seconds_ago).div_ceil(STEPS_PER_AGGREGATE as u64);
-        let from = from.max((current_aggregate + 1).saturating_sub(self.aggregate_count as u64));
+        let from = from.max((current_aggregate_index + 1).saturating_sub(self.aggregate_count as u64));
         let until = (self.step_at_seconds_ago(now, request.until_seconds_ago) / STEPS_PER_AGGREGATE as u64)
-            .min(current_aggregate);
+            .min(current_aggregate_index);
         let (mut next, mut chunks) = (Some(request.cursor), Vec::new());
         while let Some(cursor) = next.filter(|_| chunks.len() < max_chunks) {
             let (columns, next_cursor) = self.encode_columns(now, cursor, from..until);
@@ -242,26 +244,28 @@ impl History {
         aggregates: std::ops::Range<u64>,
     ) -> Option<Vec<u8>> {
         let stored = &host_buffers.columns[metric as usize].as_ref()?.aggregates;
-        let is_backfilled = |cell: u64| {
+        let is_backfilled = |aggregate_index: u64| {
             self.backfilled_ranges
                 .iter()
-                .any(|range| (range.from..range.to).contains(&(cell * STEPS_PER_AGGREGATE as u64)))
+                .any(|range| (range.from..range.to).contains(&(aggregate_index * STEPS_PER_AGGREGATE as u64)))
         };
-        let local_aggregate = |cell: u64| {
-            stored
-                .get(ring_index(cell, self.aggregate_count.max(1)))
-                .copied()
-                .filter(|_| cell >= host_buffers.first_step / STEPS_PER_AGGREGATE as u64 && !is_backfilled(cell))
+        let local_aggregate = |aggregate_index: u64| {
+            stored.get(ring_index(aggregate_index, self.aggregate_count.max(1))).copied().filter(|_| {
+                aggregate_index >= host_buffers.first_step / STEPS_PER_AGGREGATE as u64
+                    && !is_backfilled(aggregate_index)
+            })
         };
-        let has_local_value = |cell: &u64| local_aggregate(*cell).is_some_and(|(mean, _)| mean != MISSING_SAMPLE);
+        let has_local_value =
+            |aggregate_index: &u64| local_aggregate(*aggregate_index).is_some_and(|(mean, _)| mean != MISSING_SAMPLE);
         let (first, last) = (aggregates.clone().find(has_local_value)?, aggregates.rev().find(has_local_value)?);
         let departure_code = match host_buffers.state {
-            RecordedState::Left => 1_u8,
-            RecordedState::Dead => 2,
-            RecordedState::Up | RecordedState::Drained(_) | RecordedState::Suspected => 0,
+            RecordedHostState::Left => 1_u8,
+            RecordedHostState::Dead => 2,
+            RecordedHostState::Up | RecordedHostState::Drained(_) | RecordedHostState::Suspected => 0,
         };
-        let aggregate_bytes =
-            |cell| local_aggregate(cell).map_or([MISSING_SAMPLE, MISSING_SAMPLE], |(mean, max)| [mean, max]);
+        let aggregate_bytes = |aggregate_index| {
+            local_aggregate(aggregate_index).map_or([MISSING_SAMPLE, MISSING_SAMPLE], |(mean, max)| [mean, max])
+        };
         let bytes: Vec<u8> = (first..=last).flat_map(aggregate_bytes).collect();
         let mut out = Writer::default();
         out.array_header(7);
@@ -315,7 +319,7 @@ impl History {
             remaining.map(|remaining| HistoryGap {
                 is_finished: true,
                 unresponsive_peer_count: gap.unresponsive_peer_count.saturating_sub(1),
-                complete_reply_count: gap.complete_reply_count + 1,
+                finished_peer_count: gap.finished_peer_count + 1,
                 ..remaining
             })
         } else {
@@ -328,14 +332,14 @@ impl History {
     /// cell boundaries of two daemons differ.
     fn remaining_gap(&self, gap: HistoryGap) -> Option<HistoryGap> {
         const STEPS: u64 = STEPS_PER_AGGREGATE as u64;
-        let oldest_aggregate = (self.step / STEPS + 1).saturating_sub(self.aggregate_count as u64);
-        let aggregates = gap.from.div_ceil(STEPS).max(oldest_aggregate) + 1..(gap.to / STEPS).saturating_sub(1);
-        let is_empty = |cell: &u64| {
+        let oldest_aggregate_index = (self.step / STEPS + 1).saturating_sub(self.aggregate_count as u64);
+        let aggregates = gap.from.div_ceil(STEPS).max(oldest_aggregate_index) + 1..(gap.to / STEPS).saturating_sub(1);
+        let is_empty = |aggregate_index: &u64| {
             let mut columns = self.hosts.values().flat_map(|host_buffers| host_buffers.columns.iter().flatten());
             columns.all(|column| {
                 column
                     .aggregates
-                    .get(ring_index(*cell, self.aggregate_count))
+                    .get(ring_index(*aggregate_index, self.aggregate_count))
                     .is_none_or(|(mean, _)| *mean == MISSING_SAMPLE)
             })
         };
@@ -346,7 +350,7 @@ impl History {
 
     /// Fills gaps from `column`. Returns the first step covered, or `None` if nothing was new.
     fn fill_gap_from_column(&mut self, now: Timestamp, gap: HistoryGap, column: &ReceivedMetricColumn) -> Option<u64> {
-        let (current_aggregate, aggregates) = (self.step / STEPS_PER_AGGREGATE as u64, self.aggregate_count);
+        let (current_aggregate_index, aggregates) = (self.step / STEPS_PER_AGGREGATE as u64, self.aggregate_count);
         let half_aggregate_seconds = STEP_DURATION.as_secs() as u32 * STEPS_PER_AGGREGATE as u32 / 2;
         let step = |aggregates_back: u32| {
             self.step_at_seconds_ago(
@@ -362,18 +366,22 @@ impl History {
             .map(|(aggregates_back, cell)| (step(aggregates_back), (cell[0], cell[1])))
             .filter(|(step, _)| (gap.from..gap.to).contains(step))
             .map(|(step, cell)| (step / STEPS_PER_AGGREGATE as u64, cell))
-            .filter(|(cell, _)| *cell < current_aggregate && cell + aggregates as u64 > current_aggregate)
+            .filter(|(aggregate_index, _)| {
+                *aggregate_index < current_aggregate_index
+                    && aggregate_index + aggregates as u64 > current_aggregate_index
+            })
             .collect();
-        let first = new_aggregates.iter().map(|(cell, _)| cell * STEPS_PER_AGGREGATE as u64).min()?;
+        let first =
+            new_aggregates.iter().map(|(aggregate_index, _)| aggregate_index * STEPS_PER_AGGREGATE as u64).min()?;
         if !self.hosts.contains_key(&column.host) && !self.add_departed_host(now, column) {
             return None;
         }
         let host_buffers = self.hosts.get_mut(&column.host)?;
         host_buffers.first_step = host_buffers.first_step.min(first);
         let (stored, mut is_new) = (host_buffers.aggregates_mut(column.metric, self.step, aggregates), false);
-        for (cell, (mean, max)) in new_aggregates {
+        for (aggregate_index, (mean, max)) in new_aggregates {
             if let Some(stored) =
-                stored.get_mut(ring_index(cell, aggregates)).filter(|stored| stored.0 == MISSING_SAMPLE)
+                stored.get_mut(ring_index(aggregate_index, aggregates)).filter(|stored| stored.0 == MISSING_SAMPLE)
             {
                 (*stored, is_new) = ((mean, max.max(mean)), true);
             }
@@ -388,13 +396,13 @@ impl History {
         if column.departure_code == 0 || departed_count * 2 >= self.hosts.len() || self.hosts.len() >= HOSTS_MAX / 2 {
             return false;
         }
-        let state = if column.departure_code == 1 { RecordedState::Left } else { RecordedState::Dead };
+        let state = if column.departure_code == 1 { RecordedHostState::Left } else { RecordedHostState::Dead };
         let step = self.step_at_seconds_ago(now, column.last_sample_age_seconds).min(self.step);
         self.hosts.insert(column.host, HostRingBuffers::new(column.name.clone(), step, state.clone()));
         let (host, name) = (column.host, column.name.clone());
         push_event(
             &mut self.events,
-            StateChange { step, host, name, old_state: Some(RecordedState::Up), new_state: state },
+            StateChange { step, host, name, old_state: Some(RecordedHostState::Up), new_state: state },
         );
         self.events.make_contiguous().sort_by_key(|event| event.step);
         true
@@ -403,11 +411,11 @@ impl History {
     /// The backfilled ranges and their sources.
     pub(super) fn backfilled_periods(&self, now: Timestamp) -> Vec<BackfilledPeriod> {
         let seconds_ago = |step: u64| now.since(self.time_of_step(step)).as_secs();
-        let to_period = |to_period: &BackfilledRange| {
+        let to_period = |range: &BackfilledRange| {
             Some(BackfilledPeriod {
-                name: to_period.by.parse().ok()?,
-                from_seconds: seconds_ago(to_period.from),
-                until_seconds: seconds_ago(to_period.to),
+                name: range.by.parse().ok()?,
+                from_seconds: seconds_ago(range.from),
+                until_seconds: seconds_ago(range.to),
             })
         };
         self.backfilled_ranges.iter().filter_map(to_period).collect()

@@ -93,11 +93,11 @@ impl Metric {
     /// Decodes a value.
     pub(super) fn decode(self, byte: u8) -> Option<f64> {
         let byte = Some(byte).filter(|byte| *byte != MISSING_SAMPLE)?;
-        let scaled = f64::from(byte);
+        let encoded_value = f64::from(byte);
         Some(match self {
             Self::Load => decode_load(byte),
-            Self::Memory | Self::Gpus => scaled / 2.0,
-            Self::Users => scaled,
+            Self::Memory | Self::Gpus => encoded_value / 2.0,
+            Self::Users => encoded_value,
         })
     }
 

@@ -52,7 +52,7 @@ const STARTUP_STEPS: u64 = 6;
 
 /// The recorded state of a host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum RecordedState {
+enum RecordedHostState {
     Up,
     /// Drained for this reason.
     Drained(String),
@@ -61,7 +61,7 @@ enum RecordedState {
     Dead,
 }
 
-impl RecordedState {
+impl RecordedHostState {
     fn from_host(host: &HostView) -> Self {
         match host.state {
             HostState::Fresh | HostState::Late => drain_of(host).map_or(Self::Up, |drain| Self::Drained(drain.reason)),
@@ -92,8 +92,8 @@ struct StateChange {
     host: NodeId,
     name: HostName,
     /// `None` if the host is new.
-    old_state: Option<RecordedState>,
-    new_state: RecordedState,
+    old_state: Option<RecordedHostState>,
+    new_state: RecordedHostState,
 }
 
 /// An entry in one of the event logs.
@@ -111,8 +111,8 @@ impl StateChange {
     fn event_name(&self) -> &'static str {
         match (&self.old_state, &self.new_state) {
             (None, _) => "joined",
-            (Some(RecordedState::Drained(_)), RecordedState::Up) => "undrained",
-            (Some(_), RecordedState::Up) => "back",
+            (Some(RecordedHostState::Drained(_)), RecordedHostState::Up) => "undrained",
+            (Some(_), RecordedHostState::Up) => "back",
             (Some(_), new_state) => new_state.as_str(),
         }
     }
@@ -184,13 +184,14 @@ impl History {
         // Short-lived hosts may be fake, so they expire early.
         let recent_start_step = self.step.saturating_sub(RECENT_SAMPLE_COUNT as u64);
         self.hosts.retain(|_, ring| {
-            ring.last_step >= if ring.is_old_enough_to_aggregate() { retention_start_step } else { recent_start_step }
+            ring.last_step
+                >= if ring.has_enough_history_to_aggregate() { retention_start_step } else { recent_start_step }
         });
         while self.events.front().is_some_and(|event| event.step < retention_start_step) {
             self.events.pop_front();
         }
         self.problem_events.retain(|event| event.step >= retention_start_step);
-        self.backfilled_ranges.retain(|range| range.ends_after(retention_start_step));
+        self.backfilled_ranges.retain(|range| range.ends_after_step(retention_start_step));
     }
 
     /// Marks hosts as dead that vanished while this daemon was down.
@@ -202,11 +203,11 @@ impl History {
         for (id, ring) in
             self.hosts.iter_mut().filter(|(_, ring)| ring.state.is_alive() && ring.last_step < last_seen_cutoff)
         {
-            let old_state = std::mem::replace(&mut ring.state, RecordedState::Dead);
+            let old_state = std::mem::replace(&mut ring.state, RecordedHostState::Dead);
             let (step, name) = (self.step, ring.name.clone());
             push_event(
                 &mut self.events,
-                StateChange { step, host: *id, name, old_state: Some(old_state), new_state: RecordedState::Dead },
+                StateChange { step, host: *id, name, old_state: Some(old_state), new_state: RecordedHostState::Dead },
             );
         }
     }
@@ -223,7 +224,7 @@ impl History {
     }
 
     fn record_host(&mut self, host: &HostView) {
-        let state = RecordedState::from_host(host);
+        let state = RecordedHostState::from_host(host);
         let has_room = self.hosts.len() < HOSTS_MAX;
         let ring = match self.hosts.entry(host.id) {
             Entry::Occupied(ring) => ring.into_mut(),
@@ -334,7 +335,7 @@ impl History {
                 .iter()
                 .find(|event| event.host == *id)
                 .and_then(|event| event.old_state.as_ref())
-                .map(RecordedState::as_str);
+                .map(RecordedHostState::as_str);
             let state =
                 last_event(id).map(|event| event.new_state.as_str()).or(earliest_state).unwrap_or(ring.state.as_str());
             let series = ring.values_at_step(step, self.step, self.aggregate_count);
@@ -367,7 +368,7 @@ fn push_event<E: HostEvent>(events: &mut VecDeque<E>, event: E) {
 
 fn to_lab_event(event: &StateChange, ago_seconds: u64) -> LabEvent {
     let reason = match &event.new_state {
-        RecordedState::Drained(reason) => reason.clone(),
+        RecordedHostState::Drained(reason) => reason.clone(),
         _ => String::new(),
     };
     LabEvent { ago_seconds, name: event.name.clone(), what: event.event_name().to_owned(), reason }

@@ -9,7 +9,7 @@ use super::backfill::{BackfilledRange, HistoryGap};
 use super::metric::MISSING_SAMPLE;
 use super::problems::{OpenProblem, ProblemChange};
 use super::ring::{HostRingBuffers, MetricRingBuffer, ring_index};
-use super::{History, Metric, RECENT_SAMPLE_COUNT, RecordedState, STEP_DURATION, STEPS_PER_AGGREGATE, StateChange};
+use super::{History, Metric, RECENT_SAMPLE_COUNT, RecordedHostState, STEP_DURATION, STEPS_PER_AGGREGATE, StateChange};
 use crate::facts::Severity;
 use crate::model::cbor::{Reader, Writer};
 use crate::model::{NodeId, Timestamp};
@@ -55,7 +55,7 @@ struct SavedHost {
     name: String,
     since: u64,
     heard: u64,
-    condition: RecordedState,
+    condition: RecordedHostState,
     /// For each metric: the recent samples, then two bytes per cell.
     columns: Vec<Option<SavedColumn>>,
     #[serde(default)]
@@ -70,8 +70,8 @@ struct SavedEvent {
     step: u64,
     host: [u8; 6],
     name: String,
-    before: Option<RecordedState>,
-    now: RecordedState,
+    before: Option<RecordedHostState>,
+    now: RecordedHostState,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -106,14 +106,14 @@ impl History {
             columns: host_buffers.columns.iter().map(|metric_ring| metric_ring.as_deref().map(column)).collect(),
             problems: host_buffers.problems.iter().map(|(name, problem)| (name.clone(), problem.severity)).collect(),
         };
-        let event = |event: &StateChange| SavedEvent {
+        let to_saved_event = |event: &StateChange| SavedEvent {
             step: event.step,
             host: *event.host.as_bytes(),
             name: event.name.to_string(),
             before: event.old_state.clone(),
             now: event.new_state.clone(),
         };
-        let problem_event = |event: &ProblemChange| SavedProblemEvent {
+        let to_saved_problem_event = |event: &ProblemChange| SavedProblemEvent {
             step: event.step,
             host: *event.host.as_bytes(),
             name: event.name.to_string(),
@@ -126,11 +126,11 @@ impl History {
             step: self.step,
             cells: self.aggregate_count,
             hosts: self.hosts.iter().map(host).collect(),
-            events: self.events.iter().map(event).collect(),
+            events: self.events.iter().map(to_saved_event).collect(),
             first: self.first_step,
             absent_from: self.gap.map(|gap| gap.from),
             hearsay: self.backfilled_ranges.clone(),
-            problem_events: self.problem_events.iter().map(problem_event).collect(),
+            problem_events: self.problem_events.iter().map(to_saved_problem_event).collect(),
         });
         out.into_bytes()
     }
@@ -159,7 +159,7 @@ impl History {
             has_expected_length
                 .then(|| Some(Box::new(MetricRingBuffer { recent: recent.try_into().ok()?, aggregates: cells })))?
         };
-        let host = |host: SavedHost| {
+        let restore_host = |host: SavedHost| {
             let mut host_buffers =
                 HostRingBuffers::new(host.name.parse().ok()?, host.since.min(saved.step), host.condition);
             host_buffers.last_step = host.heard.clamp(host_buffers.first_step, saved.step);
@@ -175,7 +175,7 @@ impl History {
             }
             Some((NodeId::from_bytes(host.id), host_buffers))
         };
-        let event = |event: SavedEvent| {
+        let restore_event = |event: SavedEvent| {
             let name = event.name.parse().ok()?;
             Some(StateChange {
                 step: event.step,
@@ -185,13 +185,14 @@ impl History {
                 new_state: event.now,
             })
         };
-        let problem_event = |SavedProblemEvent { step, host, name, severity, reason }| {
+        let to_problem_change = |SavedProblemEvent { step, host, name, severity, reason }| {
             Some(ProblemChange { step, host: NodeId::from_bytes(host), name: name.parse().ok()?, severity, reason })
         };
         self.problem_events =
-            saved.problem_events.into_iter().take(super::EVENTS_MAX).map(problem_event).collect::<Option<_>>()?;
-        self.hosts = saved.hosts.into_iter().take(super::HOSTS_MAX).map(host).collect::<Option<BTreeMap<_, _>>>()?;
-        self.events = saved.events.into_iter().take(super::EVENTS_MAX).map(event).collect::<Option<_>>()?;
+            saved.problem_events.into_iter().take(super::EVENTS_MAX).map(to_problem_change).collect::<Option<_>>()?;
+        self.hosts =
+            saved.hosts.into_iter().take(super::HOSTS_MAX).map(restore_host).collect::<Option<BTreeMap<_, _>>>()?;
+        self.events = saved.events.into_iter().take(super::EVENTS_MAX).map(restore_event).collect::<Option<_>>()?;
         (self.step, self.first_step, self.backfilled_ranges) = (saved.step, saved.first, saved.hearsay);
         self.step_zero_time = now.before(age + STEP_DURATION * u32::try_from(saved.step).ok()?);
         // Hosts in the first samples after a restart have not newly joined.

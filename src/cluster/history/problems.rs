@@ -24,13 +24,13 @@ const OPEN_PROBLEMS_MAX: usize = 32;
 pub(super) struct OpenProblem {
     pub severity: Severity,
     /// The step at which it ends unless it is reported again.
-    ends_at: u64,
+    expiry_step: u64,
 }
 
 impl OpenProblem {
     /// A problem whose state has been unknown until `step`.
     pub fn after_outage(severity: Severity, step: u64) -> Self {
-        Self { severity, ends_at: step.saturating_add(RECOVERY_STEPS_AFTER_OUTAGE) }
+        Self { severity, expiry_step: step.saturating_add(RECOVERY_STEPS_AFTER_OUTAGE) }
     }
 }
 
@@ -70,7 +70,7 @@ pub(super) fn record_problem_changes(
         push_event(log, ProblemChange { step, host: host.id, name: host.name.clone(), severity, reason })
     };
     for problem in Problem::list(host) {
-        let current = OpenProblem { severity: problem.severity, ends_at: step + RECOVERY_STEPS };
+        let current = OpenProblem { severity: problem.severity, expiry_step: step + RECOVERY_STEPS };
         // A hostile host could otherwise fill the memory with new names.
         if open_problems.len() >= OPEN_PROBLEMS_MAX && !open_problems.contains_key(&problem.name) {
             continue;
@@ -83,7 +83,7 @@ pub(super) fn record_problem_changes(
         }
     }
     open_problems.retain(|name, problem| {
-        let has_ended = step >= problem.ends_at;
+        let has_ended = step >= problem.expiry_step;
         if has_ended {
             log_change(None, name.clone());
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::metric::MISSING_SAMPLE;
 use super::problems::OpenProblem;
-use super::{Metric, RECENT_SAMPLE_COUNT, RecordedState, STEP_DURATION, STEPS_PER_AGGREGATE};
+use super::{Metric, RECENT_SAMPLE_COUNT, RecordedHostState, STEP_DURATION, STEPS_PER_AGGREGATE};
 use crate::model::{HistorySpan, HostHistory, HostName, MetricSeries};
 
 /// Steps before a host gets cells, which limits the cost of fake hosts. Until then, the recent samples hold all its
@@ -34,7 +34,7 @@ pub(super) struct HostRingBuffers {
     /// The steps of the first and the latest sample.
     pub first_step: u64,
     pub last_step: u64,
-    pub state: RecordedState,
+    pub state: RecordedHostState,
     /// By name.
     pub problems: BTreeMap<String, OpenProblem>,
     /// In the order of [`Metric::ALL`]; `None` for metrics that the host never reported.
@@ -46,22 +46,22 @@ pub(super) fn ring_index(step: u64, ring_len: usize) -> usize {
 }
 
 impl HostRingBuffers {
-    pub fn new(name: HostName, step: u64, state: RecordedState) -> Self {
+    pub fn new(name: HostName, step: u64, state: RecordedHostState) -> Self {
         Self { name, first_step: step, last_step: step, state, problems: BTreeMap::new(), columns: Default::default() }
     }
 
     /// Whether the host has lived long enough to get cells.
-    pub fn is_old_enough_to_aggregate(&self) -> bool {
+    pub fn has_enough_history_to_aggregate(&self) -> bool {
         self.last_step - self.first_step >= STEPS_BEFORE_FIRST_AGGREGATE
     }
 
     /// Starts an empty step. At a cell boundary, aggregates the finished cell.
     pub fn start_step(&mut self, step: u64, aggregates: usize) {
-        let is_old_enough_to_aggregate = self.is_old_enough_to_aggregate();
+        let has_enough_history_to_aggregate = self.has_enough_history_to_aggregate();
         for (metric, column) in Metric::ALL.into_iter().zip(&mut self.columns) {
             let Some(column) = column else { continue };
             if step.is_multiple_of(STEPS_PER_AGGREGATE as u64) && aggregates > 0 {
-                let needs_aggregate_buffer = column.aggregates.is_empty() && is_old_enough_to_aggregate;
+                let needs_aggregate_buffer = column.aggregates.is_empty() && has_enough_history_to_aggregate;
                 if needs_aggregate_buffer {
                     column.aggregates = vec![(MISSING_SAMPLE, MISSING_SAMPLE); aggregates].into();
                 }
@@ -109,9 +109,9 @@ impl HostRingBuffers {
     /// The full history up to `step`.
     pub fn to_host_history(&self, step: u64, aggregates: usize, seconds_ago: impl Fn(u64) -> u64) -> HostHistory {
         let first = self.first_step.max((step + 1).saturating_sub(RECENT_SAMPLE_COUNT as u64));
-        let current_aggregate = step / STEPS_PER_AGGREGATE as u64;
-        let first_aggregate = (self.first_step / STEPS_PER_AGGREGATE as u64)
-            .max((current_aggregate + 1).saturating_sub(aggregates as u64));
+        let current_aggregate_index = step / STEPS_PER_AGGREGATE as u64;
+        let first_aggregate_index = (self.first_step / STEPS_PER_AGGREGATE as u64)
+            .max((current_aggregate_index + 1).saturating_sub(aggregates as u64));
         HostHistory {
             name: self.name.clone(),
             state: self.state.as_str().to_owned(),
@@ -129,7 +129,7 @@ impl HostRingBuffers {
                 seconds_ago(step),
                 |metric, column| {
                     let cell = |cell: u64| column.decode_aggregate(metric, cell, step, aggregates);
-                    let (mean, max) = (first_aggregate..=current_aggregate).map(cell).unzip();
+                    let (mean, max) = (first_aggregate_index..=current_aggregate_index).map(cell).unzip();
                     MetricSeries { figure: metric.name().to_owned(), mean, max }
                 },
             ),

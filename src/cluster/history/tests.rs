@@ -214,7 +214,7 @@ fn events_are_kept_when_host_is_renamed() {
 }
 
 #[test]
-fn backfill_continues_until_the_gap_is_covered() {
+fn backfill_queries_peers_until_history_is_complete() {
     let mut hosts = ["a", "b", "c", "d", "e", "f", "g", "h", "i"].map(|name| host(name, 0.5));
     hosts.sort_by_key(|host| host.id);
     // Seven peers have the last ten minutes; the eighth has the whole hour, so the ninth is not needed.
@@ -293,7 +293,7 @@ fn run_backfill(
 }
 
 #[test]
-fn new_host_backfills_history_and_records_source() {
+fn new_host_backfills_history_and_remembers_source_peer() {
     let mut responder = History::new(START, 24, false);
     let hosts_with_load = |load| vec![host("a", load), host("b", 0.0), host("cc", load)];
     let dead = HostView { state: HostState::Dead, ..host("ddd", 1.0) };
@@ -335,7 +335,7 @@ fn new_host_backfills_history_and_records_source() {
 }
 
 #[test]
-fn backfill_fills_downtime_and_keeps_local_data() {
+fn backfill_covers_downtime_without_overwriting_local_samples() {
     let (mut responder, mut earlier_history) = (History::new(START, 24, false), History::new(START, 24, false));
     let hosts_with_load = |load| vec![host("a", load), host("b", 0.0)];
     record_steps(&mut earlier_history, 0..=600, &hosts_with_load(0.5));
@@ -426,7 +426,7 @@ fn backfilled_dead_hosts_cannot_outnumber_live_hosts() {
 }
 
 #[test]
-fn query_lists_newest_series_first_after_address_change() {
+fn query_returns_newest_history_first_after_address_change() {
     let mut history = History::new(START, 24, false);
     record_steps(&mut history, 1..=10, &[host("a", 0.5)]);
     let moved = |id: u8| HostView { id: NodeId::from_bytes([id; 6]), ..host("a", 2.0) };

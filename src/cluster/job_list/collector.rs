@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::Snapshots;
+use super::EncodedSnapshotsByHost;
 use crate::model::job_list::{CHUNK_BYTES_MAX, Chunk, ChunkRequest, Viewer};
 use crate::model::{NodeId, Timestamp};
 
@@ -16,9 +16,9 @@ pub const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The size of the first chunk, which holds the whole snapshot of a host with a few jobs.
 const FIRST_CHUNK_BYTES: u16 = 256;
 
-/// Silence for this long causes a probe. A host that ignores [`PROBES_MAX`] in a row counts as silent.
+/// Silence for this long causes a probe. A host that ignores [`UNANSWERED_PROBES_MAX`] in a row counts as silent.
 const PROBE_INTERVAL: Duration = Duration::from_millis(80);
-const PROBES_MAX: u8 = 19;
+const UNANSWERED_PROBES_MAX: u8 = 19;
 
 /// The wait after the rate limit has held back a request.
 const RATE_LIMIT_RETRY_INTERVAL: Duration = Duration::from_millis(10);
@@ -34,8 +34,8 @@ const QUERY_BYTES_MAX: usize = 4 << 20;
 pub(super) struct Query {
     pub number: u64,
     /// The complete snapshots.
-    pub snapshots: Snapshots,
-    pub next_poll: Timestamp,
+    pub snapshots: EncodedSnapshotsByHost,
+    pub next_poll_at: Timestamp,
     viewer: Viewer,
     unqueried_hosts: Vec<NodeId>,
     transfers: BTreeMap<NodeId, Transfer>,
@@ -52,7 +52,7 @@ struct Transfer {
     /// The first byte that has not been requested.
     next_offset: u32,
     /// The offsets of the unanswered requests, in the order in which they were last sent.
-    in_flight: Vec<u32>,
+    in_flight_offsets: Vec<u32>,
     /// The offsets to request again.
     lost_offsets: Vec<u32>,
     /// Counted since the host's latest reply.
@@ -76,7 +76,7 @@ impl Transfer {
         if self.lost_offsets.pop().is_none() {
             self.next_offset += u32::from(chunk_length(offset));
         }
-        self.in_flight.push(offset);
+        self.in_flight_offsets.push(offset);
         self.next_probe_at = now.after(PROBE_INTERVAL);
         true
     }
@@ -86,8 +86,8 @@ impl Query {
     pub fn new(now: Timestamp, number: u64, viewer: Viewer, hosts: Vec<NodeId>) -> Self {
         Self {
             number,
-            snapshots: Snapshots::new(),
-            next_poll: now,
+            snapshots: EncodedSnapshotsByHost::new(),
+            next_poll_at: now,
             viewer,
             unqueried_hosts: hosts,
             transfers: BTreeMap::new(),
@@ -103,7 +103,7 @@ impl Query {
     /// Stores a chunk, unless it was not requested or belongs to another snapshot.
     pub fn receive(&mut self, now: Timestamp, host: NodeId, chunk: &Chunk) {
         let Some(transfer) = self.transfers.get_mut(&host) else { return };
-        if !transfer.in_flight.contains(&chunk.offset) && !transfer.lost_offsets.contains(&chunk.offset) {
+        if !transfer.in_flight_offsets.contains(&chunk.offset) && !transfer.lost_offsets.contains(&chunk.offset) {
             return;
         }
         let (start, total) = (chunk.offset as usize, chunk.total as usize);
@@ -120,12 +120,15 @@ impl Query {
             return;
         }
         transfer.bytes[start..end].copy_from_slice(&chunk.bytes);
-        if let Some(position) = transfer.in_flight.iter().position(|offset| *offset == chunk.offset) {
-            transfer.lost_offsets.extend(transfer.in_flight.drain(..=position));
+        if let Some(position) = transfer.in_flight_offsets.iter().position(|offset| *offset == chunk.offset) {
+            transfer.lost_offsets.extend(transfer.in_flight_offsets.drain(..=position));
         }
         transfer.lost_offsets.retain(|offset| *offset != chunk.offset);
         (transfer.probes, transfer.next_probe_at) = (0, now.after(PROBE_INTERVAL));
-        if transfer.in_flight.is_empty() && transfer.lost_offsets.is_empty() && !transfer.has_unrequested_bytes() {
+        if transfer.in_flight_offsets.is_empty()
+            && transfer.lost_offsets.is_empty()
+            && !transfer.has_unrequested_bytes()
+        {
             self.snapshots.extend(self.transfers.remove(&host).map(|transfer| (host, transfer.bytes)));
         }
     }
@@ -145,16 +148,21 @@ impl Query {
             is_rate_limited |= !is_sent;
             is_sent
         };
-        self.transfers.retain(|_, transfer| transfer.probes < PROBES_MAX || transfer.next_probe_at > now);
+        self.transfers.retain(|_, transfer| transfer.probes < UNANSWERED_PROBES_MAX || transfer.next_probe_at > now);
 
         // A host that needs probes leaves the window, so that silent hosts do not delay the others for long.
         let mut free_window_slots = window;
         for (host, transfer) in &mut self.transfers {
-            if transfer.next_probe_at <= now && transfer.in_flight.last().is_some_and(|offset| send(*host, *offset)) {
+            if transfer.next_probe_at <= now
+                && transfer.in_flight_offsets.last().is_some_and(|offset| send(*host, *offset))
+            {
                 (transfer.probes, transfer.next_probe_at) = (transfer.probes + 1, now.after(PROBE_INTERVAL));
             }
-            free_window_slots =
-                free_window_slots.saturating_sub(if transfer.probes == 0 { transfer.in_flight.len() } else { 0 });
+            free_window_slots = free_window_slots.saturating_sub(if transfer.probes == 0 {
+                transfer.in_flight_offsets.len()
+            } else {
+                0
+            });
         }
         while free_window_slots > 0
             && let Some(host) = self.unqueried_hosts.pop()
@@ -164,7 +172,7 @@ impl Query {
         }
         for (host, transfer) in self.transfers.iter_mut().filter(|(_, transfer)| transfer.probes == 0) {
             while free_window_slots > 0
-                && transfer.in_flight.len() < IN_FLIGHT_PER_HOST_MAX
+                && transfer.in_flight_offsets.len() < IN_FLIGHT_PER_HOST_MAX
                 && transfer.request_chunk(now, |offset| send(*host, offset))
             {
                 free_window_slots -= 1;
@@ -173,6 +181,7 @@ impl Query {
 
         let probes = self.transfers.values().map(|transfer| transfer.next_probe_at);
         let rate_limit_retry_at = is_rate_limited.then(|| now.after(RATE_LIMIT_RETRY_INTERVAL));
-        self.next_poll = probes.filter(|at| *at > now).chain(rate_limit_retry_at).fold(self.deadline, Timestamp::min);
+        self.next_poll_at =
+            probes.filter(|at| *at > now).chain(rate_limit_retry_at).fold(self.deadline, Timestamp::min);
     }
 }

@@ -16,7 +16,7 @@ use crate::model::parse::hostlist::natural_order;
 const LISTED_JOBS_MAX: usize = 2 * SNAPSHOT_JOBS_MAX;
 
 /// Shares are counted in millionths of a host.
-const SHARE_UNITS_PER_HOST: f64 = 1e6;
+const FAIR_SHARE_UNITS_PER_HOST: f64 = 1e6;
 
 /// A user's tag, or `None` for anonymous jobs.
 type UserKey = Option<u32>;
@@ -26,10 +26,10 @@ type UserKey = Option<u32>;
 pub struct JobListBuilder {
     list: JobList,
     /// The user of each job in `list`.
-    users: Vec<UserKey>,
+    job_owners: Vec<UserKey>,
     /// The position of each job in `list`. A user cannot change another's row by using the same id.
-    positions: BTreeMap<(JobId, UserKey), usize>,
-    shares: BTreeMap<UserKey, u64>,
+    job_indices: BTreeMap<(JobId, UserKey), usize>,
+    fair_share_by_user: BTreeMap<UserKey, u64>,
     /// For GPUs, CPUs and memory, the total amount and the number of hosts that have any.
     capacity: [(f64, f64); 3],
 }
@@ -45,27 +45,27 @@ impl JobListBuilder {
             (*total, *hosts) = (*total + amount, *hosts + amount.min(1.0));
         }
         for user in &snapshot.users {
-            *self.shares.entry(Some(user.tag)).or_default() += u64::from(user.share_thousandths) * 1_000;
+            *self.fair_share_by_user.entry(Some(user.tag)).or_default() += u64::from(user.share_thousandths) * 1_000;
         }
         self.list.omitted_jobs = self.list.omitted_jobs.saturating_add(snapshot.omitted_jobs);
         self.list.own_gpus.extend((snapshot.own_gpus != 0).then(|| (host.clone(), snapshot.own_gpus)));
-        for (traits, jobs) in snapshot.groups {
-            let user = traits.user.and_then(|index| snapshot.users.get(index as usize));
+        for (attributes, jobs) in snapshot.groups {
+            let user = attributes.user.and_then(|index| snapshot.users.get(index as usize));
             for job in jobs {
-                self.add_job(user.map(|user| user.tag), to_job_summary(host, user, &traits, job));
+                self.add_job(user.map(|user| user.tag), to_job_summary(host, user, &attributes, job));
             }
         }
     }
 
     fn add_job(&mut self, user: UserKey, job: JobSummary) {
-        match self.positions.entry((job.id, user)) {
-            Entry::Occupied(position) => merge_into(&mut self.list.jobs[*position.get()], job),
-            Entry::Vacant(_) if self.users.len() >= LISTED_JOBS_MAX => {
+        match self.job_indices.entry((job.id, user)) {
+            Entry::Occupied(position) => merge_job_summaries(&mut self.list.jobs[*position.get()], job),
+            Entry::Vacant(_) if self.job_owners.len() >= LISTED_JOBS_MAX => {
                 self.list.omitted_jobs = self.list.omitted_jobs.saturating_add(1);
             }
             Entry::Vacant(position) => {
-                position.insert(self.users.len());
-                self.users.push(user);
+                position.insert(self.job_owners.len());
+                self.job_owners.push(user);
                 self.list.jobs.push(job);
             }
         }
@@ -74,7 +74,8 @@ impl JobListBuilder {
     /// Orders the jobs.
     #[must_use]
     pub fn finish(mut self) -> JobList {
-        let mut jobs: Vec<(UserKey, JobSummary)> = self.users.iter().copied().zip(self.list.jobs.drain(..)).collect();
+        let mut jobs: Vec<(UserKey, JobSummary)> =
+            self.job_owners.iter().copied().zip(self.list.jobs.drain(..)).collect();
         self.list.hides_names = jobs.iter().any(|(user, job)| user.is_some() && job.user.is_none());
         // The sort is stable, so jobs that were submitted within one second keep their host's order.
         jobs.sort_by_key(|(_, job)| {
@@ -97,7 +98,7 @@ impl JobListBuilder {
         let to_heap_entry = |share: u64, user: UserKey, queue: &[JobSummary]| {
             queue.last().map(|next| Reverse((share, Reverse(next.age_seconds), next.id, user)))
         };
-        let share_of = |user: &UserKey| self.shares.get(user).copied().unwrap_or(0);
+        let share_of = |user: &UserKey| self.fair_share_by_user.get(user).copied().unwrap_or(0);
         let mut user_heap: BinaryHeap<_> =
             queues.iter().filter_map(|(user, queue)| to_heap_entry(share_of(user), *user, queue)).collect();
         while let Some(Reverse((share, _, _, user))) = user_heap.pop()
@@ -114,14 +115,14 @@ impl JobListBuilder {
     fn dominant_share(&self, job: &JobSummary) -> u64 {
         let fractions = resource_amounts(job.resources).into_iter().zip(self.capacity);
         let fractions = fractions.map(|(amount, (total, hosts))| amount * hosts / total.max(1.0));
-        (fractions.fold(0.0, f64::max) * f64::from(job.host_count) * SHARE_UNITS_PER_HOST) as u64
+        (fractions.fold(0.0, f64::max) * f64::from(job.host_count) * FAIR_SHARE_UNITS_PER_HOST) as u64
     }
 }
 
 fn to_job_summary(
     host: &HostName,
     user: Option<&ListedUser>,
-    traits: &JobGroupAttributes,
+    attributes: &JobGroupAttributes,
     job: ListedJob,
 ) -> JobSummary {
     JobSummary {
@@ -129,21 +130,21 @@ fn to_job_summary(
         user: user.and_then(|user| user.name.clone()),
         is_own: user.is_some_and(|user| user.is_viewer),
         label: Some(job.label).filter(|label| !label.is_empty()),
-        state: if traits.is_running { JobState::Running } else { JobState::Waiting },
-        origin: (!traits.is_running).then(|| host.clone()),
-        hosts: traits.is_running.then(|| host.clone()).into_iter().collect(),
-        host_count: traits.host_count,
-        resources: traits.resources,
+        state: if attributes.is_running { JobState::Running } else { JobState::Waiting },
+        origin: (!attributes.is_running).then(|| host.clone()),
+        hosts: attributes.is_running.then(|| host.clone()).into_iter().collect(),
+        host_count: attributes.host_count,
+        resources: attributes.resources,
         age_seconds: job.age_seconds,
-        gpu_idle_seconds: traits.gpu_idle_seconds,
-        reason: traits.reason,
-        time_limit_seconds: traits.time_limit_seconds,
-        pids: traits.pid.map(|pid| (host.clone(), pid)).into_iter().collect(),
+        gpu_idle_seconds: attributes.gpu_idle_seconds,
+        reason: attributes.reason,
+        time_limit_seconds: attributes.time_limit_seconds,
+        pids: attributes.pid.map(|pid| (host.clone(), pid)).into_iter().collect(),
     }
 }
 
 /// Combines two reports of one job: two ranks, or a job that is held while it is still queued.
-fn merge_into(job: &mut JobSummary, mut other: JobSummary) {
+fn merge_job_summaries(job: &mut JobSummary, mut other: JobSummary) {
     if job.state != other.state {
         if other.state == JobState::Running {
             *job = other;

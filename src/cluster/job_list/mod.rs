@@ -28,7 +28,7 @@ use collector::Query;
 use responder::Responder;
 
 /// The results of queries, by their numbers.
-pub type EndedQueries = Vec<(u64, Snapshots)>;
+pub type EndedQueries = Vec<(u64, EncodedSnapshotsByHost)>;
 
 /// The datagrams to one host: five eighths of the rate of a member. The burst carries 10,000 jobs with short names.
 const PER_HOST_DATAGRAM_RATE: Rate = Rate { burst: 384, refill_interval: Duration::from_micros(6_250) };
@@ -43,7 +43,7 @@ const REQUEST_RATE: Rate = Rate { burst: 4_096, refill_interval: Duration::from_
 const IN_FLIGHT_REQUESTS_MAX: usize = 64;
 
 /// The encoded snapshots of the hosts that answered a query.
-pub type Snapshots = BTreeMap<NodeId, Vec<u8>>;
+pub type EncodedSnapshotsByHost = BTreeMap<NodeId, Vec<u8>>;
 
 /// One daemon's part in the protocol.
 #[derive(Clone, Debug)]
@@ -52,7 +52,7 @@ pub struct JobListEndpoint {
     responder: Responder,
     budget: SendBudget,
     /// The earliest time at which a query needs attention.
-    next_poll: Option<Timestamp>,
+    next_poll_at: Option<Timestamp>,
 }
 
 impl JobListEndpoint {
@@ -60,13 +60,13 @@ impl JobListEndpoint {
     #[must_use]
     pub fn new(now: Timestamp) -> Self {
         let budget = SendBudget { hosts: BTreeMap::new(), requests: TokenBucket::with_rate(now, REQUEST_RATE) };
-        Self { queries: Vec::new(), responder: Responder::new(now), budget, next_poll: None }
+        Self { queries: Vec::new(), responder: Responder::new(now), budget, next_poll_at: None }
     }
 
     /// Starts to ask `hosts`. `number` must be random.
     pub fn start_query(&mut self, now: Timestamp, number: u64, viewer: Viewer, hosts: Vec<NodeId>) {
         self.queries.push(Query::new(now, number, viewer, hosts));
-        self.next_poll = Some(now);
+        self.next_poll_at = Some(now);
     }
 
     /// Handles a message and returns the reply, if any. `take_snapshot` is given the viewer and the query's number, and
@@ -80,12 +80,12 @@ impl JobListEndpoint {
     ) -> Option<JobListMessage> {
         match message {
             JobListMessage::Request(request) if self.budget.host_bucket(now, sender).try_take(now) => {
-                self.responder.answer(now, sender, &request, take_snapshot).map(JobListMessage::Reply)
+                self.responder.handle_chunk_request(now, sender, &request, take_snapshot).map(JobListMessage::Reply)
             }
             JobListMessage::Request(_) => None,
             JobListMessage::Reply(chunk) => {
                 self.queries.iter_mut().find(|query| query.number == chunk.query)?.receive(now, sender, &chunk);
-                self.next_poll = Some(now);
+                self.next_poll_at = Some(now);
                 None
             }
         }
@@ -94,7 +94,7 @@ impl JobListEndpoint {
     /// When [`JobListEndpoint::poll`] is next due.
     #[must_use]
     pub fn deadline(&self) -> Option<Timestamp> {
-        self.next_poll.into_iter().chain(self.responder.deadline()).min()
+        self.next_poll_at.into_iter().chain(self.responder.deadline()).min()
     }
 
     /// Runs the timers. Returns the requests to send, and the queries that have ended.
@@ -114,7 +114,7 @@ impl JobListEndpoint {
         }
         let ended_queries = self.queries.extract_if(.., |query| query.has_ended(now));
         let ended_queries: Vec<_> = ended_queries.map(|query| (query.number, query.snapshots)).collect();
-        self.next_poll = self.queries.iter().map(|query| query.next_poll).min();
+        self.next_poll_at = self.queries.iter().map(|query| query.next_poll_at).min();
         (requests, ended_queries)
     }
 }
@@ -128,10 +128,10 @@ struct SendBudget {
 
 impl SendBudget {
     /// Full buckets are dropped each time the table has grown by this many hosts.
-    const HOSTS_BETWEEN_PRUNES: usize = 256;
+    const PRUNE_EVERY_N_HOSTS: usize = 256;
 
     fn host_bucket(&mut self, now: Timestamp, host: NodeId) -> &mut TokenBucket {
-        if self.hosts.len().is_multiple_of(Self::HOSTS_BETWEEN_PRUNES) && !self.hosts.contains_key(&host) {
+        if self.hosts.len().is_multiple_of(Self::PRUNE_EVERY_N_HOSTS) && !self.hosts.contains_key(&host) {
             self.hosts.retain(|_, bucket| !bucket.is_full(now));
         }
         self.hosts.entry(host).or_insert_with(|| TokenBucket::with_rate(now, PER_HOST_DATAGRAM_RATE))

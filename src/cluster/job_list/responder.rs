@@ -16,7 +16,7 @@ const SNAPSHOTS_MAX: usize = 256;
 const STORED_BYTES_MAX: usize = 8 << 20;
 
 /// The jobs that may be examined for other hosts, which keeps the work to a small part of one core.
-const EXAMINED_JOBS_RATE: Rate = Rate { burst: 200_000, refill_interval: Duration::from_micros(10) };
+const JOB_SCAN_RATE_LIMIT: Rate = Rate { burst: 200_000, refill_interval: Duration::from_micros(10) };
 
 /// The fixed cost of a snapshot, in jobs.
 const SNAPSHOT_BASE_COST: u32 = 20;
@@ -26,7 +26,7 @@ pub(super) struct Responder {
     /// The least recently used is first.
     snapshots: VecDeque<StoredSnapshot>,
     next_serial: u32,
-    examined_jobs_rate_limit: TokenBucket,
+    job_scan_budget: TokenBucket,
     /// The jobs examined for the latest snapshot, as an estimate for the next.
     job_count: u32,
 }
@@ -42,12 +42,12 @@ struct StoredSnapshot {
 
 impl Responder {
     pub fn new(now: Timestamp) -> Self {
-        let examined_jobs_rate_limit = TokenBucket::with_rate(now, EXAMINED_JOBS_RATE);
-        Self { snapshots: VecDeque::new(), next_serial: 0, examined_jobs_rate_limit, job_count: 0 }
+        let job_scan_budget = TokenBucket::with_rate(now, JOB_SCAN_RATE_LIMIT);
+        Self { snapshots: VecDeque::new(), next_serial: 0, job_scan_budget, job_count: 0 }
     }
 
     /// Returns `None` if the snapshot is gone, or a new one would exceed the limit on work.
-    pub fn answer(
+    pub fn handle_chunk_request(
         &mut self,
         now: Timestamp,
         requester: NodeId,
@@ -60,8 +60,7 @@ impl Responder {
             Some(stored) => stored,
             None => {
                 let cost = self.job_count.saturating_add(SNAPSHOT_BASE_COST);
-                let viewer =
-                    request.viewer.as_ref().filter(|_| self.examined_jobs_rate_limit.try_take_many(now, cost))?;
+                let viewer = request.viewer.as_ref().filter(|_| self.job_scan_budget.try_take_many(now, cost))?;
                 let (snapshot, job_count) = take_snapshot(viewer, query);
                 self.job_count = u32::try_from(job_count).unwrap_or(u32::MAX);
                 self.next_serial = self.next_serial.wrapping_add(1);

@@ -22,7 +22,7 @@ pub struct LocalJob<'a> {
     /// Time since it was submitted or, if it runs, since it started.
     pub age_seconds: u32,
     /// Everything else. The snapshot sets `user`.
-    pub traits: JobGroupAttributes,
+    pub attributes: JobGroupAttributes,
 }
 
 /// All that this host knows about jobs.
@@ -56,17 +56,18 @@ impl LocalJobs<'_> {
         names.dedup();
         // The order of hidden users must not follow their names.
         names.sort_by_cached_key(|name| user_tag(query, name));
-        let indices: BTreeMap<&str, u32> = names.iter().copied().zip(0..).collect();
+        let user_index_by_name: BTreeMap<&str, u32> = names.iter().copied().zip(0..).collect();
 
         let is_visible = |user: Option<&str>| self.shares_user_names || is_own(user);
         let mut groups: BTreeMap<JobGroupAttributes, Vec<ListedJob>> = BTreeMap::new();
         for job in &self.jobs {
-            let (user, pid) = (job.user.map(|name| indices[name]), job.traits.pid.filter(|_| is_own(job.user)));
+            let (user, pid) =
+                (job.user.map(|name| user_index_by_name[name]), job.attributes.pid.filter(|_| is_own(job.user)));
             let label = if is_visible(job.user) { job.label.to_owned() } else { String::new() };
-            let group = groups.entry(JobGroupAttributes { user, pid, ..job.traits }).or_default();
+            let group = groups.entry(JobGroupAttributes { user, pid, ..job.attributes }).or_default();
             group.push(ListedJob { id: job.id, age_seconds: job.age_seconds, label });
         }
-        let describe_user = |name: &str| ListedUser {
+        let to_listed_user = |name: &str| ListedUser {
             tag: user_tag(query, name),
             name: is_visible(Some(name)).then(|| name.to_owned()),
             is_viewer: is_own(Some(name)),
@@ -77,7 +78,7 @@ impl LocalJobs<'_> {
             capacity: self.capacity,
             own_gpus: own_gpus.fold(0, |all, (_, mask)| all | mask),
             omitted_jobs,
-            users: names.into_iter().map(describe_user).collect(),
+            users: names.into_iter().map(to_listed_user).collect(),
             groups: groups.into_iter().collect(),
         }
     }
@@ -95,7 +96,7 @@ fn truncate_jobs(jobs: &mut Vec<LocalJob<'_>>, is_own: impl Fn(Option<&str>) -> 
             .map(|job| {
                 let position = counts.entry(job.user).or_default();
                 *position += 1;
-                ((!job.traits.is_running, !is_own(job.user), *position), job)
+                ((!job.attributes.is_running, !is_own(job.user), *position), job)
             })
             .collect();
         ranked_jobs.sort_by_key(|(rank, _)| *rank);

@@ -20,14 +20,14 @@ fn viewer(name: &str, scope: JobScope) -> Viewer {
 }
 
 fn waiting<'a>(id: u64, user: &'a str, label: &'a str, age_seconds: u32) -> LocalJob<'a> {
-    let traits =
+    let attributes =
         JobGroupAttributes { resources: ONE_GPU, host_count: 1, pid: Some(4242), ..JobGroupAttributes::default() };
-    LocalJob { id: JobId::from_random(id), user: Some(user), label, age_seconds, traits }
+    LocalJob { id: JobId::from_random(id), user: Some(user), label, age_seconds, attributes }
 }
 
 fn running<'a>(id: u64, user: &'a str, label: &'a str, age_seconds: u32) -> LocalJob<'a> {
     let job = waiting(id, user, label, age_seconds);
-    LocalJob { traits: JobGroupAttributes { is_running: true, ..job.traits }, ..job }
+    LocalJob { attributes: JobGroupAttributes { is_running: true, ..job.attributes }, ..job }
 }
 
 fn host(jobs: Vec<LocalJob<'_>>) -> LocalJobs<'_> {
@@ -76,7 +76,7 @@ impl Network {
     }
 
     /// Runs until all queries have ended, and checks every datagram against the receiver's budget.
-    fn run(&mut self) -> (Vec<Snapshots>, Duration) {
+    fn run(&mut self) -> (Vec<EncodedSnapshotsByHost>, Duration) {
         let (start, mut results) = (self.now, Vec::new());
         let mut in_transit: Vec<(usize, usize, JobListMessage)> = Vec::new();
         loop {
@@ -86,7 +86,7 @@ impl Network {
                 let budget = self.member_budgets.entry((from, to)).or_insert(TokenBucket::with_rate(now, MEMBER_RATE));
                 assert!(budget.try_take(now), "{from} exceeded its budget at {to}");
                 if let (endpoint, Some(snapshot)) = &mut self.hosts[to]
-                    && self.rng.below(100) >= self.loss_percent
+                    && self.rng.number_below(100) >= self.loss_percent
                 {
                     let reply =
                         endpoint.receive(now, NodeId::from_u64(from as u64), message, |_, _| (snapshot.clone(), 0));
@@ -108,7 +108,7 @@ impl Network {
         }
     }
 
-    fn list(&mut self) -> (Snapshots, Duration) {
+    fn list(&mut self) -> (EncodedSnapshotsByHost, Duration) {
         self.ask_others(0);
         let (mut results, elapsed) = self.run();
         (results.remove(0), elapsed)
@@ -120,7 +120,7 @@ fn pair(snapshot: &HostJobs, loss_percent: usize) -> Network {
 }
 
 #[track_caller]
-fn assert_only_snapshot(snapshots: &Snapshots, expected: &HostJobs) {
+fn assert_only_snapshot(snapshots: &EncodedSnapshotsByHost, expected: &HostJobs) {
     assert!(snapshots.values().eq([&encode_snapshot(expected)]), "{} snapshots", snapshots.len());
 }
 
@@ -148,7 +148,7 @@ fn listing_10000_jobs_succeeds_despite_high_latency() {
 }
 
 #[test]
-fn repeated_two_way_listings_stay_within_rate_limit() {
+fn hosts_listing_each_others_jobs_stay_within_rate_limit() {
     let snapshot = sweep(10_000, "sweep-1234");
     let mut network = pair(&snapshot, 0);
     for _ in 0..4 {
@@ -158,7 +158,7 @@ fn repeated_two_way_listings_stay_within_rate_limit() {
 }
 
 #[test]
-fn listing_300_hosts_limits_burst_size() {
+fn listing_300_hosts_limits_concurrent_requests() {
     let hosts = || (0..300).map(|number| Some(sweep(number % 20, "job")));
     let mut network = Network::new(hosts(), 0);
     let (snapshots, elapsed) = network.list();
@@ -191,19 +191,21 @@ fn chunks_of_different_snapshots_are_not_mixed() {
     for label in ["old", "new"] {
         let [(_, JobListMessage::Request(request))] = &asker.poll(now).0[..] else { panic!("expected one request") };
         responder.expire_snapshots(now.after(QUERY_TIMEOUT));
-        responder.answer(now, id, &first_request(5), |_, _| (sweep(70, label), 0));
-        let chunk = responder.answer(now, id, request, |_, _| panic!("the snapshot is stored")).unwrap();
+        responder.handle_chunk_request(now, id, &first_request(5), |_, _| (sweep(70, label), 0));
+        let chunk = responder.handle_chunk_request(now, id, request, |_, _| panic!("the snapshot is stored")).unwrap();
         asker.receive(now, id, JobListMessage::Reply(chunk), |_, _| panic!("a reply takes no snapshot"));
     }
-    assert_eq!(asker.poll(now.after(QUERY_TIMEOUT)).1, [(5, Snapshots::new())]);
+    assert_eq!(asker.poll(now.after(QUERY_TIMEOUT)).1, [(5, EncodedSnapshotsByHost::new())]);
 }
 
 #[test]
-fn responder_bounds_its_memory_and_work() {
+fn responder_limits_request_rate_and_snapshot_memory() {
     let (now, snapshot) = (Timestamp::ZERO, sweep(5_000, &"x".repeat(48)));
     let mut responder = Responder::new(now);
-    let mut answer =
-        |query| responder.answer(now, NodeId::from_u64(1), &first_request(query), |_, _| (snapshot.clone(), 5_000));
+    let mut answer = |query| {
+        responder
+            .handle_chunk_request(now, NodeId::from_u64(1), &first_request(query), |_, _| (snapshot.clone(), 5_000))
+    };
     assert_eq!((0..100).filter_map(&mut answer).count(), 40);
     assert!((7 << 20..=8 << 20).contains(&responder.stored_bytes()), "{}", responder.stored_bytes());
     responder.expire_snapshots(responder.deadline().unwrap());
@@ -230,7 +232,7 @@ fn two_users(shares_user_names: bool) -> LocalJobs<'static> {
 }
 
 #[test]
-fn hidden_names_and_labels_never_leave_the_host() {
+fn snapshot_omits_hidden_user_names_and_labels() {
     let bytes = encode_snapshot(&two_users(false).into_snapshot(&viewer("alice", JobScope::All), 9));
     let text = String::from_utf8_lossy(&bytes);
     assert!(text.contains("alice") && text.contains("bert") && !text.contains("bobby") && !text.contains("secret"));
@@ -256,7 +258,7 @@ fn job_visibility_depends_on_scope_and_name_sharing() {
 }
 
 #[test]
-fn job_without_user_is_not_owned_by_anonymous_viewer() {
+fn anonymous_viewer_does_not_own_anonymous_jobs() {
     let jobs = vec![LocalJob { user: None, ..running(1, "", "", 5) }];
     let list = list(vec![host(jobs)], &Viewer { name: None, scope: JobScope::All });
     assert_eq!((list.jobs[0].is_own, list.jobs[0].pids.len(), list.hides_names), (false, 0, false));
@@ -281,9 +283,9 @@ fn jobs_of_different_users_with_same_id_stay_separate() {
 }
 
 #[test]
-fn waiting_jobs_sort_by_fair_share_despite_hidden_names() {
+fn fair_share_order_holds_with_hidden_user_names() {
     let mut starting = waiting(3, "ada", "", 50);
-    starting.traits.reason = Some(WaitReason::Starting);
+    starting.attributes.reason = Some(WaitReason::Starting);
     let ada = [12, 11, 10].map(|id| waiting(id, "ada", "", 1_000 - id as u32));
     let bob = [20, 21, 22, 23].map(|id| waiting(id, "bob", "", 30 - id as u32));
     let login = host([&ada[..], &bob, &[starting]].concat());

@@ -142,7 +142,7 @@ pub struct Membership {
     reservations: ReservationEndpoint,
     gpus: GpuPublisher,
     /// The GPUs that other networks on this machine have reserved.
-    foreign_reservations: Vec<GpuReservation>,
+    other_network_reservations: Vec<GpuReservation>,
 }
 
 impl Membership {
@@ -177,7 +177,7 @@ impl Membership {
             unresponsive_ip_family: None,
             reservations: ReservationEndpoint::new(now),
             gpus: GpuPublisher::default(),
-            foreign_reservations: Vec::new(),
+            other_network_reservations: Vec::new(),
         }
     }
 
@@ -196,7 +196,7 @@ impl Membership {
     /// The latest time for the next [`Membership::tick`].
     #[must_use]
     pub fn deadline(&self) -> Timestamp {
-        self.unsent.due().into_iter().fold(self.node.next_deadline(), Timestamp::min)
+        self.unsent.hello_deadline().into_iter().fold(self.node.next_deadline(), Timestamp::min)
     }
 
     /// Handles the deadline. Receive all queued datagrams first, so that they are not mistaken for silence.
@@ -225,7 +225,9 @@ impl Membership {
                 Err(reason) => ReceiveOutcome::Rejected(reason),
             };
         }
-        let notice = |(to, notice)| transmit(TransmitSource::NextPort, to, vec![notice], TransmitContent::ReplayNotice);
+        let notice = |(to, notice)| {
+            transmission_action(TransmitSource::NextPort, to, vec![notice], TransmitContent::ReplayNotice)
+        };
         self.queue.extend(notices.into_iter().map(notice));
         let outcome = match decrypted {
             Ok(DecryptedDatagram::Message { sender, message }) => {
@@ -237,9 +239,9 @@ impl Membership {
                 );
                 ReceiveOutcome::Accepted
             }
-            Ok(DecryptedDatagram::Welcome { address, session, verified }) => {
+            Ok(DecryptedDatagram::Welcome { address, session, verified_members }) => {
                 self.handle_input_at_local_address(now, to, NodeInput::WelcomeReceived { address, session });
-                for id in verified {
+                for id in verified_members {
                     let queued_messages = self.unsent.take_messages_for(now, id).into_iter();
                     let send = |message| NodeOutput::Send { to: Destination::Member(id), message };
                     self.queue.extend(
@@ -250,7 +252,12 @@ impl Membership {
                 ReceiveOutcome::Accepted
             }
             Ok(DecryptedDatagram::Hello { reply }) => {
-                self.queue.push_back(transmit(TransmitSource::Reply(to), from, vec![reply], TransmitContent::Welcome));
+                self.queue.push_back(transmission_action(
+                    TransmitSource::Reply(to),
+                    from,
+                    vec![reply],
+                    TransmitContent::Welcome,
+                ));
                 ReceiveOutcome::Hello
             }
             Err(reason) => {
@@ -282,22 +289,23 @@ impl Membership {
         }
         self.queue_state().add_to_facts(&mut facts);
         let ledger = &self.reservations.ledger;
-        let reserved = ledger.reservations().map(|(gpus, since, user)| GpuReservation {
+        let gpu_reservations = ledger.reservations().map(|(gpus, since, user)| GpuReservation {
             gpus,
             since,
             user: user.map(str::to_owned),
         });
-        let reserved: Vec<GpuReservation> = reserved.chain(self.foreign_reservations.iter().cloned()).collect();
-        self.gpus.add_reservations_to_facts(now, &mut facts, &reserved, ledger.waiting_count());
-        let published = self.node.last_sample().map(|last_sample| {
+        let gpu_reservations: Vec<GpuReservation> =
+            gpu_reservations.chain(self.other_network_reservations.iter().cloned()).collect();
+        self.gpus.add_reservations_to_facts(now, &mut facts, &gpu_reservations, ledger.waiting_count());
+        let published_facts = self.node.last_sample().map(|last_sample| {
             // Compare with the published values, not the last sample, so that gradual changes are noticed.
-            let (published, _) = HostFacts::decode(
+            let (published_facts, _) = HostFacts::decode(
                 Some(&last_sample.quick),
                 self.node.advertised_metadata().unwrap_or(&last_sample.slow),
             );
-            HostFacts { refuses_new_jobs: last_sample.not_offered, ..published }
+            HostFacts { refuses_new_jobs: last_sample.not_offered, ..published_facts }
         });
-        self.handle_input(now, NodeInput::SampleTaken(facts.to_sample(&published.unwrap_or_default())));
+        self.handle_input(now, NodeInput::SampleTaken(facts.to_sample(&published_facts.unwrap_or_default())));
     }
 
     /// What this host reports about its queue and its reserved amounts.
@@ -316,10 +324,10 @@ impl Membership {
     }
 
     /// Replaces the reservations of other networks on this machine. Their GPUs are not granted, and are published as reserved.
-    pub fn set_foreign_reservations(&mut self, now: Timestamp, reservations: Vec<GpuReservation>) {
+    pub fn set_other_network_reservations(&mut self, now: Timestamp, reservations: Vec<GpuReservation>) {
         let gpu_mask = reservations.iter().fold(0, |mask, reservation| mask | reservation.gpus);
-        self.foreign_reservations = reservations;
-        self.update_reservations(now, |endpoint| endpoint.ledger.set_foreign_gpus(now, gpu_mask));
+        self.other_network_reservations = reservations;
+        self.update_reservations(now, |endpoint| endpoint.ledger.set_other_network_gpus(now, gpu_mask));
     }
 
     /// Records a sample from the GPU sensor. Unlike [`Membership::publish_metrics`], it must not be given a cached one.
@@ -459,8 +467,8 @@ impl Membership {
     ) -> Option<IoAction> {
         loop {
             match self.queue.pop_front()? {
-                QueuedAction::Transmission(transmit) if !self.is_messaging_disabled => {
-                    return Some(IoAction::Transmission(transmit));
+                QueuedAction::Transmission(transmission) if !self.is_messaging_disabled => {
+                    return Some(IoAction::Transmission(transmission));
                 }
                 QueuedAction::Transmission(_) => {}
                 QueuedAction::SessionExhausted => self.handle_input(now, NodeInput::SessionExhausted),
@@ -552,6 +560,11 @@ fn hello_transmission(encrypted: EncryptedDatagrams) -> Transmission {
     }
 }
 
-fn transmit(source: TransmitSource, to: SocketAddr, datagrams: Vec<Vec<u8>>, content: TransmitContent) -> QueuedAction {
+fn transmission_action(
+    source: TransmitSource,
+    to: SocketAddr,
+    datagrams: Vec<Vec<u8>>,
+    content: TransmitContent,
+) -> QueuedAction {
     QueuedAction::Transmission(Transmission { source, to, datagrams, content })
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::cluster::gossip::HOSTS_MAX;
-use crate::cluster::session::DATAGRAM_DEFAULT;
+use crate::cluster::session::DATAGRAM_LEN_DEFAULT;
 use crate::facts::{HostFacts, Load};
 use crate::model::{Body, Endpoint};
 
@@ -47,7 +47,7 @@ impl HostPair {
                 allowed_networks: NetworkList::default(),
                 hosts_max: HOSTS_MAX,
                 disabled_mechanism: None,
-                max_datagram_bytes: DATAGRAM_DEFAULT,
+                max_datagram_bytes: DATAGRAM_LEN_DEFAULT,
             };
             let seed = host as u64 + 1;
             let params =

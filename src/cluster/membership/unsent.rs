@@ -22,7 +22,7 @@ pub(super) struct UnsentMessages {
     hosts: BTreeMap<NodeId, HostQueue>,
     queued_bytes: usize,
     /// The earliest time at which a hello is due.
-    due: Option<Timestamp>,
+    hello_deadline: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug)]
@@ -47,23 +47,24 @@ impl UnsentMessages {
             return false;
         }
         self.queued_bytes += queued_bytes;
-        let is_first = !self.hosts.contains_key(&id);
+        let is_first_message = !self.hosts.contains_key(&id);
         let next_hello_time = now.after(HELLO_RETRY_INTERVAL);
-        self.due = Some(self.due.map_or(next_hello_time, |due| due.min(next_hello_time)));
+        self.hello_deadline =
+            Some(self.hello_deadline.map_or(next_hello_time, |hello_deadline| hello_deadline.min(next_hello_time)));
         let host = self.hosts.entry(id).or_insert(HostQueue { messages: Vec::new(), next_hello_time });
         host.messages.push(QueuedMessage { queued_at: now, local_address, message });
-        is_first
+        is_first_message
     }
 
-    pub fn due(&self) -> Option<Timestamp> {
-        self.due
+    pub fn hello_deadline(&self) -> Option<Timestamp> {
+        self.hello_deadline
     }
 
     /// Returns the members that need another hello, and drops expired messages.
     pub fn take_hosts_needing_hello(&mut self, now: Timestamp) -> Vec<NodeId> {
-        let mut due = Vec::new();
-        if self.due.is_none_or(|due| due > now) {
-            return due;
+        let mut due_hosts = Vec::new();
+        if self.hello_deadline.is_none_or(|hello_deadline| hello_deadline > now) {
+            return due_hosts;
         }
         let mut queued_bytes = 0;
         self.hosts.retain(|id, host| {
@@ -71,13 +72,13 @@ impl UnsentMessages {
             queued_bytes += host.messages.iter().map(|queued| queued.message.memory_usage()).sum::<usize>();
             if host.next_hello_time <= now && !host.messages.is_empty() {
                 host.next_hello_time = now.after(HELLO_RETRY_INTERVAL);
-                due.push(*id);
+                due_hosts.push(*id);
             }
             !host.messages.is_empty()
         });
         self.queued_bytes = queued_bytes;
-        self.due = self.hosts.values().map(|host| host.next_hello_time).min();
-        due
+        self.hello_deadline = self.hosts.values().map(|host| host.next_hello_time).min();
+        due_hosts
     }
 
     /// Returns the messages for `id`, which has now responded, with their ages updated.
@@ -113,7 +114,7 @@ mod tests {
             .collect();
         assert_eq!(hello_times, [150, 300, 450, 600, 750, 900]);
         assert_eq!(
-            (unsent.due(), unsent.queued_bytes, unsent.take_messages_for(at_millis(2_000), id).len()),
+            (unsent.hello_deadline(), unsent.queued_bytes, unsent.take_messages_for(at_millis(2_000), id).len()),
             (None, 0, 0),
             "expired messages are dropped"
         );

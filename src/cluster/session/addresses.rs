@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::lru::LruMap;
 use crate::cluster::rate_limit::{Rate, TokenBucket};
 use crate::model::Timestamp;
-use crate::wire::limits::DATAGRAM_MAX;
+use crate::wire::limits::DATAGRAM_LEN_MAX;
 
 /// Maximum addresses tracked, enough for a mass join of a large network. An evicted address gets fresh budgets, but
 /// must send again before anything is sent to it.
@@ -24,7 +24,7 @@ const REPLY_ALLOWANCE_MAX: ReplyAllowance = ReplyAllowance { datagrams: 128, byt
 
 /// The credit of an address that answered our hello: enough for our metadata, our digest and one request. The welcome
 /// proves that the peer receives traffic there and wants it.
-const REPLY_ALLOWANCE_AFTER_HANDSHAKE: ReplyAllowance = ReplyAllowance { datagrams: 4, bytes: 2 * DATAGRAM_MAX };
+const REPLY_ALLOWANCE_AFTER_HANDSHAKE: ReplyAllowance = ReplyAllowance { datagrams: 4, bytes: 2 * DATAGRAM_LEN_MAX };
 
 /// The addresses from which a non-member's datagram was decrypted.
 #[derive(Clone, Debug)]
@@ -103,13 +103,13 @@ impl AddressLimits {
     fn state_mut(&mut self, now: Timestamp, address: IpAddr) -> &mut AddressState {
         let address = address.to_canonical();
         if self.0.get(address).is_none() {
-            let initial = AddressState {
+            let initial_state = AddressState {
                 hello_rate_limit: TokenBucket::with_rate(now, HELLO_RATE),
                 request_rate_limit: TokenBucket::with_rate(now, REQUEST_RATE),
                 reply_allowance: ReplyAllowance::default(),
                 key_id: 0,
             };
-            self.0.insert(address, initial);
+            self.0.insert(address, initial_state);
         }
         self.0.touch(address).expect("inserted above")
     }

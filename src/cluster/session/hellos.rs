@@ -27,10 +27,10 @@ pub(super) const ANSWERED_HELLOS_MAX: usize = 4_096;
 #[derive(Clone, Debug, Default)]
 pub(super) struct HelloTracker {
     /// Keyed by our counter, which increases over time.
-    outstanding: BTreeMap<u32, SentHello>,
+    outstanding_hellos: BTreeMap<u32, SentHello>,
     /// Keyed by the last bytes of the tag, because any key holder could send a hello with another host's counter first.
-    answered: BTreeSet<HelloTag>,
-    answered_order: VecDeque<HelloTag>,
+    answered_hello_tags: BTreeSet<HelloTag>,
+    answered_tags_oldest_first: VecDeque<HelloTag>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -43,54 +43,54 @@ struct SentHello {
 impl HelloTracker {
     /// Records a sent hello with `counter`.
     pub fn record_sent(&mut self, now: Timestamp, counter: u32, destination: SocketAddr, challenge: Challenge) {
-        while let Some(oldest) = self.outstanding.first_entry()
+        while let Some(oldest) = self.outstanding_hellos.first_entry()
             && (now.since(oldest.get().sent_at) > HELLO_REPLY_TIMEOUT
-                || self.outstanding.len() >= OUTSTANDING_HELLOS_MAX)
+                || self.outstanding_hellos.len() >= OUTSTANDING_HELLOS_MAX)
         {
-            self.outstanding.pop_first();
+            self.outstanding_hellos.pop_first();
         }
-        self.outstanding.insert(counter, SentHello { destination, challenge, sent_at: now });
+        self.outstanding_hellos.insert(counter, SentHello { destination, challenge, sent_at: now });
     }
 
     /// The outstanding challenge for a welcome from `from` to the hello with `counter`, if any.
     pub fn challenge(&self, now: Timestamp, counter: u32, from: SocketAddr) -> Option<Challenge> {
-        let hello = self.outstanding.get(&counter)?;
-        let canonical = |address: SocketAddr| (address.ip().to_canonical(), address.port());
-        let is_expected =
-            canonical(hello.destination) == canonical(from) && now.since(hello.sent_at) <= HELLO_REPLY_TIMEOUT;
+        let hello = self.outstanding_hellos.get(&counter)?;
+        let to_canonical_address = |address: SocketAddr| (address.ip().to_canonical(), address.port());
+        let is_expected = to_canonical_address(hello.destination) == to_canonical_address(from)
+            && now.since(hello.sent_at) <= HELLO_REPLY_TIMEOUT;
         is_expected.then_some(hello.challenge)
     }
 
     /// Completes the handshake after a correct answer, and returns the hello's destination.
     pub fn complete_handshake(&mut self, counter: u32) -> Option<SocketAddr> {
-        self.outstanding.remove(&counter).map(|hello| hello.destination)
+        self.outstanding_hellos.remove(&counter).map(|hello| hello.destination)
     }
 
     /// Discards the outstanding hellos after a session change, since their welcomes can no longer be decrypted.
     pub fn clear_outstanding(&mut self) {
-        self.outstanding.clear();
+        self.outstanding_hellos.clear();
     }
 
     /// Whether this hello is a replay.
     pub fn has_answered(&self, tag: HelloTag) -> bool {
-        self.answered.contains(&tag)
+        self.answered_hello_tags.contains(&tag)
     }
 
     /// Records a decrypted hello.
     pub fn record_answered(&mut self, tag: HelloTag) {
-        if self.answered_order.len() >= ANSWERED_HELLOS_MAX
-            && let Some(oldest) = self.answered_order.pop_front()
+        if self.answered_tags_oldest_first.len() >= ANSWERED_HELLOS_MAX
+            && let Some(oldest) = self.answered_tags_oldest_first.pop_front()
         {
-            self.answered.remove(&oldest);
+            self.answered_hello_tags.remove(&oldest);
         }
-        if self.answered.insert(tag) {
-            self.answered_order.push_back(tag);
+        if self.answered_hello_tags.insert(tag) {
+            self.answered_tags_oldest_first.push_back(tag);
         }
     }
 
     #[cfg(test)]
     pub fn len(&self) -> usize {
-        assert_eq!(self.answered.len(), self.answered_order.len());
-        self.outstanding.len() + self.answered_order.len()
+        assert_eq!(self.answered_hello_tags.len(), self.answered_tags_oldest_first.len());
+        self.outstanding_hellos.len() + self.answered_tags_oldest_first.len()
     }
 }

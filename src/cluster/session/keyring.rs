@@ -97,12 +97,12 @@ pub enum KeyError {
     #[error("no key found; expected a line of {KEY_HEX_DIGITS} hex digits")]
     Empty,
     /// A line has the wrong length.
-    #[error("line {line}: expected {KEY_HEX_DIGITS} hex digits, found {found} characters")]
+    #[error("line {line}: expected {KEY_HEX_DIGITS} hex digits, found {actual_length} characters")]
     WrongLength {
         /// The line number, from 1.
         line: usize,
         /// The number of characters found.
-        found: usize,
+        actual_length: usize,
     },
     /// A line has the right length but is not hexadecimal.
     #[error("line {line}: expected {KEY_HEX_DIGITS} hex digits, found a non-hex character")]
@@ -234,7 +234,7 @@ impl fmt::Debug for Keyring {
 
 /// The text of a new key file with one key. The bytes must come from system entropy.
 #[must_use]
-pub fn new_key_file(entropy: &[u8; KEY_BYTES]) -> String {
+pub fn format_key_file(entropy: &[u8; KEY_BYTES]) -> String {
     let digits: String = entropy.iter().map(|byte| format!("{byte:02x}")).collect();
     format!(
         "# peermon cluster key. Anyone who has it can join the network, so keep it secret (mode 0600, or\n\
@@ -244,9 +244,9 @@ pub fn new_key_file(entropy: &[u8; KEY_BYTES]) -> String {
 }
 
 fn parse_key_bytes(line: usize, digits: &str) -> Result<Zeroizing<[u8; KEY_BYTES]>, KeyError> {
-    let found = digits.chars().count();
-    if found != KEY_HEX_DIGITS {
-        return Err(KeyError::WrongLength { line, found });
+    let actual_length = digits.chars().count();
+    if actual_length != KEY_HEX_DIGITS {
+        return Err(KeyError::WrongLength { line, actual_length });
     }
     let mut bytes = Zeroizing::new([0; KEY_BYTES]);
     let mut values = digits.chars().map(|digit| digit.to_digit(16).and_then(|value| u8::try_from(value).ok()));
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn key_file_accepts_comments_mixed_case_and_four_keys() {
+    fn parses_key_file_with_comments_and_multiple_keys() {
         let text = format!("# lab\n\n  {} # new\r\n\t{}\n", digits(1).to_uppercase(), digits(2));
         let ring = Keyring::parse(&text).unwrap();
         assert!(ring.has_secret_key());
@@ -294,9 +294,9 @@ mod tests {
         let key = digits(1);
         assert_rejected("", KeyError::Empty, "no key");
         assert_rejected("# nothing\n\n", KeyError::Empty, "64 hex digits");
-        assert_rejected(&key[1..], KeyError::WrongLength { line: 1, found: 63 }, "found 63");
-        assert_rejected(&format!("#\n{key}00"), KeyError::WrongLength { line: 2, found: 66 }, "line 2");
-        assert_rejected("{\"k\": 1}", KeyError::WrongLength { line: 1, found: 8 }, "hex digits");
+        assert_rejected(&key[1..], KeyError::WrongLength { line: 1, actual_length: 63 }, "found 63");
+        assert_rejected(&format!("#\n{key}00"), KeyError::WrongLength { line: 2, actual_length: 66 }, "line 2");
+        assert_rejected("{\"k\": 1}", KeyError::WrongLength { line: 1, actual_length: 8 }, "hex digits");
         assert_rejected(&format!("{}g", &key[1..]), KeyError::InvalidDigit { line: 1 }, "non-hex");
         assert_rejected(&format!("{}é", &key[1..]), KeyError::InvalidDigit { line: 1 }, "non-hex");
         assert_rejected(&"0".repeat(64), KeyError::Guessable { line: 1 }, "not random");
@@ -326,7 +326,7 @@ mod tests {
     fn generated_key_file_parses() {
         let mut entropy = [0; KEY_BYTES];
         entropy.iter_mut().zip(1..).for_each(|(byte, number)| *byte = number);
-        let ring = Keyring::parse(&new_key_file(&entropy)).unwrap();
+        let ring = Keyring::parse(&format_key_file(&entropy)).unwrap();
         assert_eq!(ring.key_ids(), [Key::new(&entropy).id]);
     }
 

@@ -48,8 +48,8 @@ use seal::{DatagramEncryptor, DatagramKind, Header, UNKNOWN_RECEIVER};
 use senders::SenderTable;
 use strays::StaleSessionSenders;
 
-pub use crate::wire::limits::{DATAGRAM_DEFAULT, DATAGRAM_MAX, DATAGRAM_MIN};
-pub use keyring::{KEYS_MAX, KeyError, Keyring, new_key_file};
+pub use crate::wire::limits::{DATAGRAM_LEN_DEFAULT, DATAGRAM_LEN_MAX, DATAGRAM_LEN_MIN};
+pub use keyring::{KEYS_MAX, KeyError, Keyring, format_key_file};
 pub use rejects::RejectReason;
 
 /// A session is exhausted above this counter, which leaves a million for the change to the next one.
@@ -82,7 +82,7 @@ pub enum DecryptedDatagram {
         /// The session to encrypt for.
         session: SessionId,
         /// The members whose metadata has this address and session.
-        verified: Vec<NodeId>,
+        verified_members: Vec<NodeId>,
     },
 }
 
@@ -105,7 +105,7 @@ pub struct Session {
     encryptor: DatagramEncryptor,
     keyring: Keyring,
     allowlist: NetworkList,
-    max_datagram: usize,
+    max_datagram_bytes: usize,
     senders: SenderTable,
     hellos: HelloTracker,
     addresses: AddressLimits,
@@ -130,7 +130,7 @@ impl Session {
         network: &str,
         keyring: Keyring,
         allowlist: NetworkList,
-        max_datagram: usize,
+        max_datagram_bytes: usize,
         keys: impl Into<SessionKeys>,
     ) -> Self {
         let keys = keys.into();
@@ -139,7 +139,7 @@ impl Session {
             keys,
             keyring,
             allowlist,
-            max_datagram: max_datagram.clamp(DATAGRAM_MIN, DATAGRAM_MAX),
+            max_datagram_bytes: max_datagram_bytes.clamp(DATAGRAM_LEN_MIN, DATAGRAM_LEN_MAX),
             senders: SenderTable::new(),
             hellos: HelloTracker::default(),
             addresses: AddressLimits::new(),
@@ -193,7 +193,7 @@ impl Session {
     /// amplification limit allows no reply, or this session is exhausted. A reply to a non-member is cut to the amount
     /// received from it.
     pub fn seal(&mut self, now: Timestamp, to: &Destination, message: &Message) -> Option<EncryptedDatagrams> {
-        let mut plaintexts = datagram::encode(message, self.max_datagram - ENCRYPTION_OVERHEAD);
+        let mut plaintexts = datagram::encode(message, self.max_datagram_bytes - ENCRYPTION_OVERHEAD);
         let (to, session, key_ids) = match to {
             Destination::Member(id) => {
                 let peer = self.senders.member(*id)?;
@@ -314,7 +314,7 @@ impl Session {
 
     /// Whether the network uses a key file.
     #[must_use]
-    pub fn is_keyed(&self) -> bool {
+    pub fn uses_cluster_key(&self) -> bool {
         self.keyring.has_secret_key()
     }
 
@@ -376,9 +376,10 @@ impl Session {
         let challenge = self.store_peer_key(header.session, &plaintext)?;
         let secret = self.shared_secret_with(now, header.session)?;
         let answer = challenge_response(secret, challenge);
-        let welcome =
+        let reply_plaintext =
             [&header.counter.to_be_bytes()[..], &answer, &self.keys.public_key().unwrap_or_default()].concat();
-        let reply = self.encryptor.encrypt_datagram(&cipher, DatagramKind::Welcome, header.session.get(), &welcome);
+        let reply =
+            self.encryptor.encrypt_datagram(&cipher, DatagramKind::Welcome, header.session.get(), &reply_plaintext);
         reply.map(|reply| DecryptedDatagram::Hello { reply }).ok_or(RejectReason::SessionTableFull)
     }
 
@@ -400,8 +401,8 @@ impl Session {
         let address = self.hellos.complete_handshake(counter).ok_or(RejectReason::UnsolicitedWelcome)?;
         self.addresses.record_hello_reply(now, from.ip(), header.key_id);
         self.verified_sessions.insert(address, header.session);
-        let verified = self.senders.mark_verified(address, header.session);
-        Ok(DecryptedDatagram::Welcome { address, session: header.session, verified })
+        let verified_members = self.senders.mark_verified(address, header.session);
+        Ok(DecryptedDatagram::Welcome { address, session: header.session, verified_members })
     }
 
     fn decrypt_data(
@@ -461,7 +462,7 @@ impl Session {
         if let Some(counter) = notice::decode(&plaintext) {
             return self.handle_replay_notice(counter);
         }
-        let Some(highest) = self.senders.record_rejected_counter(now, header.session, header.counter) else {
+        let Some(highest_counter) = self.senders.record_rejected_counter(now, header.session, header.counter) else {
             return RejectReason::Replay;
         };
         let owner = self.senders.session_owner(now, header.session, from.ip()).and_then(|id| self.senders.member(id));
@@ -470,7 +471,7 @@ impl Session {
             &cipher,
             DatagramKind::Data,
             header.session.get(),
-            &notice::encode(highest),
+            &notice::encode(highest_counter),
         );
         // A non-member never gets more than it sent.
         let encrypted_notice =

@@ -30,7 +30,7 @@ pub const KEY_CONFIRMATION_LEN: usize = 32;
 const CODE_DIGITS: usize = 9;
 
 /// The number of possible codes. Three guesses succeed once in 33 million invitations.
-const JOIN_CODE_COUNT: u64 = 100_000_000;
+const POSSIBLE_JOIN_CODE_COUNT: u64 = 100_000_000;
 
 /// An invitation code. By design, only [`fmt::Display`] prints it.
 #[derive(Clone, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl JoinCode {
     /// Generates a code from system entropy.
     #[must_use]
     pub fn generate(entropy: u64) -> Self {
-        let payload = format!("{:08}", entropy % JOIN_CODE_COUNT);
+        let payload = format!("{:08}", entropy % POSSIBLE_JOIN_CODE_COUNT);
         let check = check_digit(&payload);
         Self(format!("{payload}{check}"))
     }
@@ -105,7 +105,7 @@ pub enum PairingRole {
 }
 
 impl PairingRole {
-    fn other(self) -> Self {
+    fn opposite_role(self) -> Self {
         match self {
             Self::Inviter => Self::Joiner,
             Self::Joiner => Self::Inviter,
@@ -183,7 +183,7 @@ impl PairingSecret {
     /// Whether the peer knows the code. The timing reveals nothing, because each secret is checked only once.
     #[must_use]
     pub fn verify_key_confirmation(&self, key_confirmation: &[u8; KEY_CONFIRMATION_LEN]) -> bool {
-        *key_confirmation == self.derive_key(self.role.other(), b"knows the code")
+        *key_confirmation == self.derive_key(self.role.opposite_role(), b"knows the code")
     }
 
     /// Encrypts `text` for the peer. Each direction has its own single-use key, so send only one message.
@@ -196,7 +196,7 @@ impl PairingSecret {
     /// Decrypts the peer's message, or returns `None` if it was altered.
     #[must_use]
     pub fn decrypt_message(&self, ciphertext: &[u8]) -> Option<Vec<u8>> {
-        self.cipher(self.role.other()).decrypt(&Nonce::default(), ciphertext).ok()
+        self.cipher(self.role.opposite_role()).decrypt(&Nonce::default(), ciphertext).ok()
     }
 
     fn cipher(&self, sender: PairingRole) -> Aes256GcmSiv {

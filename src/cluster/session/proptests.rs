@@ -22,7 +22,7 @@ const NOW: Timestamp = Timestamp::ZERO;
 /// Host number `number`, with no peers.
 fn session(number: u64) -> Session {
     let keyring = Keyring::for_open_network("lab");
-    Session::new(NOW, "lab", keyring, NetworkList::default(), DATAGRAM_DEFAULT, SessionId::from_entropy(number))
+    Session::new(NOW, "lab", keyring, NetworkList::default(), DATAGRAM_LEN_DEFAULT, SessionId::from_entropy(number))
 }
 
 fn address(number: u32) -> SocketAddr {
@@ -214,7 +214,7 @@ fn member_is_limited_to_256_datagrams_per_second() {
 }
 
 #[test]
-fn unverified_members_share_address_rate_limit() {
+fn unverified_members_at_one_address_share_rate_limit() {
     let mut host = session(1);
     let host_member = member(1, host.id());
     let mut forged_members: Vec<Session> = (2..42).map(session).collect();
@@ -236,14 +236,14 @@ fn unverified_members_share_address_rate_limit() {
 /// Requests and replies of many lengths.
 fn any_message(rng: &mut SeededRng) -> Message {
     let known = |rng: &mut SeededRng| KnownVersion { id: node_id(rng), version: Version::default() };
-    match rng.below(7) {
+    match rng.number_below(7) {
         0 => Message::Heartbeat,
         1 => Message::Ping { token: rng.next_u64() as u32 },
         2 => Message::CardHash { hash: rng.next_u64(), confirm: true },
         3 => Message::Buckets { hashes: (0..Message::BUCKETS).map(|_| rng.next_u64() as u32).collect() },
-        4 => Message::Look { known: (0..rng.below(200)).map(|_| known(rng)).collect() },
-        5 => Message::WantCards { ids: (0..rng.below(64)).map(|_| node_id(rng)).collect() },
-        _ => Message::Found { records: (0..rng.below(200)).map(|_| any_record(rng)).collect() },
+        4 => Message::Look { known: (0..rng.number_below(200)).map(|_| known(rng)).collect() },
+        5 => Message::WantCards { ids: (0..rng.number_below(64)).map(|_| node_id(rng)).collect() },
+        _ => Message::Found { records: (0..rng.number_below(200)).map(|_| any_record(rng)).collect() },
     }
 }
 
@@ -274,10 +274,10 @@ fn unverified_address_gets_no_more_bytes_than_it_sent() {
     let mut now = NOW;
     let (mut received_bytes, mut sent_bytes): (BTreeMap<IpAddr, usize>, BTreeMap<IpAddr, usize>) = Default::default();
     for _ in 0..100_000 {
-        now = now.after(Duration::from_micros(rng.below(2_000) as u64));
-        let requester = &mut requesters[rng.below(38)];
-        let from = address(100 + rng.below(10) as u32);
-        let request = match rng.below(4) {
+        now = now.after(Duration::from_micros(rng.number_below(2_000) as u64));
+        let requester = &mut requesters[rng.number_below(38)];
+        let from = address(100 + rng.number_below(10) as u32);
+        let request = match rng.number_below(4) {
             0 => requester.hello(now, host_member.address).datagrams.remove(0),
             _ => message_to(requester, &host_member, &any_message(&mut rng)),
         };
@@ -286,7 +286,7 @@ fn unverified_address_gets_no_more_bytes_than_it_sent() {
             Ok(DecryptedDatagram::Hello { reply }) => *sent_bytes.entry(from.ip()).or_default() += reply.len(),
             Ok(DecryptedDatagram::Message { sender, .. }) => {
                 let to = Destination::Stranger { address: sender.address, session: sender.session };
-                for _ in 0..rng.below(4) {
+                for _ in 0..rng.number_below(4) {
                     let reply = host.seal(now, &to, &any_message(&mut rng));
                     let bytes: usize = reply.iter().flat_map(|sealed| &sealed.datagrams).map(Vec::len).sum();
                     *sent_bytes.entry(from.ip()).or_default() += bytes;
@@ -331,7 +331,7 @@ proptest! {
     }
 
     #[test]
-    fn malformed_plaintext_is_rejected_and_consumes_counter(
+    fn malformed_plaintext_is_rejected_but_updates_replay_window(
         text in proptest::collection::vec(any::<u8>(), 0..200),
     ) {
         prop_assume!(datagram::decode(&text).is_err());
@@ -348,7 +348,7 @@ proptest! {
 /// A host that signs its records.
 fn signing_session(seed: u8) -> Session {
     let keys = SessionKeys::generate([seed; 32], true);
-    Session::new(NOW, "lab", Keyring::for_open_network("lab"), NetworkList::default(), DATAGRAM_DEFAULT, keys)
+    Session::new(NOW, "lab", Keyring::for_open_network("lab"), NetworkList::default(), DATAGRAM_LEN_DEFAULT, keys)
 }
 
 fn member_with_key(number: u32, session: &Session) -> Member {

@@ -6,7 +6,7 @@ use aes_gcm_siv::{Nonce, Tag};
 use super::keyring::Cipher;
 use super::rejects::RejectReason;
 use crate::model::SessionId;
-use crate::wire::limits::{DATAGRAM_MAX, ENCRYPTION_OVERHEAD};
+use crate::wire::limits::{DATAGRAM_LEN_MAX, ENCRYPTION_OVERHEAD};
 
 /// The first byte of every datagram. It cannot start any text, so text protocols are rejected.
 const MAGIC: u8 = 0xb5;
@@ -15,7 +15,7 @@ const MAGIC: u8 = 0xb5;
 const VERSION: u8 = 2;
 
 /// The highest version that is attributed to a newer peermon. Higher values are noise.
-const VERSIONS_AHEAD_MAX: u8 = 16;
+const NEWER_VERSION_GAP_MAX: u8 = 16;
 
 /// Magic, version, kind, key id, session, counter.
 const HEADER_LEN: usize = 16;
@@ -53,7 +53,8 @@ pub(super) struct Header {
 impl Header {
     /// Parses the header of `datagram` if it is well-formed.
     pub fn read(datagram: &[u8]) -> Result<Self, RejectReason> {
-        let (Some((header, _)), true) = (datagram.split_first_chunk::<HEADER_LEN>(), datagram.len() <= DATAGRAM_MAX)
+        let (Some((header, _)), true) =
+            (datagram.split_first_chunk::<HEADER_LEN>(), datagram.len() <= DATAGRAM_LEN_MAX)
         else {
             return Err(RejectReason::NotPeermon);
         };
@@ -65,7 +66,7 @@ impl Header {
             return Err(RejectReason::OlderVersion);
         }
         if version != VERSION {
-            let is_newer = (VERSION + 1..=VERSION + VERSIONS_AHEAD_MAX).contains(&version);
+            let is_newer = (VERSION + 1..=VERSION + NEWER_VERSION_GAP_MAX).contains(&version);
             return Err(if is_newer { RejectReason::NewerVersion } else { RejectReason::NotPeermon });
         }
         let kind = match kind {

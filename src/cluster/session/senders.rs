@@ -64,8 +64,8 @@ pub(super) struct SenderTable {
     /// The windows of other sessions.
     non_member_replay_windows: LruMap<SessionId, ReplayWindow>,
     /// The highest counter of each session evicted from `non_member_replay_windows`.
-    evicted_counters: BTreeMap<SessionId, u32>,
-    /// Whether `evicted_counters` has overflowed, so that an unknown session may have been heard before.
+    evicted_session_counters: BTreeMap<SessionId, u32>,
+    /// Whether `evicted_session_counters` has overflowed, so that an unknown session may have been heard before.
     is_session_table_full: bool,
     replay_rejections: LruMap<SessionId, ReplayRejectionState>,
 }
@@ -77,7 +77,7 @@ pub(super) struct Peer {
     pub session: SessionId,
     previous: Option<PreviousSession>,
     key_ids: [u8; KEYS_MAX],
-    key_count: u8,
+    key_id_count: u8,
     /// The pairwise secret of its current session.
     pub pairwise_key: Option<PairwiseKeyState>,
     datagram_rate_limit: TokenBucket,
@@ -96,10 +96,10 @@ struct PreviousSession {
 impl Peer {
     /// The keys that it holds, in its order of preference.
     pub fn key_ids(&self) -> &[u8] {
-        &self.key_ids[..usize::from(self.key_count)]
+        &self.key_ids[..usize::from(self.key_id_count)]
     }
 
-    fn has_address_and_session(&self, member: &Member) -> bool {
+    fn matches_address_and_session(&self, member: &Member) -> bool {
         (self.address, self.session) == (member.address, member.session)
     }
 
@@ -120,7 +120,7 @@ impl SenderTable {
             advertised_sessions: BTreeSet::new(),
             member_replay_windows: BTreeMap::new(),
             non_member_replay_windows: LruMap::new(NON_MEMBER_SESSIONS_MAX),
-            evicted_counters: BTreeMap::new(),
+            evicted_session_counters: BTreeMap::new(),
             is_session_table_full: false,
             replay_rejections: LruMap::new(REJECTED_SESSIONS_MAX),
         }
@@ -136,11 +136,15 @@ impl SenderTable {
         let mut owners = advertised_sessions
             .filter(|id| self.members.get(*id).is_some_and(|peer| peer.is_valid_session(now, session)));
         let first = owners.next()?;
-        let has_address = |id: &NodeId| {
+        let advertises_sender_address = |id: &NodeId| {
             let advertised_ip = self.members.get(*id).map(|peer| peer.address.ip().to_canonical());
             advertised_ip == Some(address.to_canonical())
         };
-        if has_address(&first) { Some(first) } else { owners.find(has_address).or(Some(first)) }
+        if advertises_sender_address(&first) {
+            Some(first)
+        } else {
+            owners.find(advertises_sender_address).or(Some(first))
+        }
     }
 
     /// Whether a member's rate limit allows another datagram.
@@ -152,7 +156,9 @@ impl SenderTable {
     pub fn has_seen(&self, session: SessionId, counter: u32) -> bool {
         match self.member_replay_windows.get(&session).or_else(|| self.non_member_replay_windows.get(session)) {
             Some(window) => window.has_seen(counter),
-            None => self.evicted_counters.get(&session).is_some_and(|highest| counter <= *highest),
+            None => {
+                self.evicted_session_counters.get(&session).is_some_and(|highest_counter| counter <= *highest_counter)
+            }
         }
     }
 
@@ -180,13 +186,14 @@ impl SenderTable {
     /// its own.
     pub fn record_rejected_counter(&mut self, now: Timestamp, session: SessionId, counter: u32) -> Option<u32> {
         let window = self.member_replay_windows.get(&session).or_else(|| self.non_member_replay_windows.get(session));
-        let highest = window.map_or_else(|| self.evicted_counters.get(&session).copied(), ReplayWindow::highest)?;
+        let highest_counter = window
+            .map_or_else(|| self.evicted_session_counters.get(&session).copied(), ReplayWindow::highest_counter)?;
         if self.replay_rejections.touch(session).is_none() {
             self.replay_rejections.insert(session, ReplayRejectionState::default());
         }
         let replay_rejections = self.replay_rejections.get_mut(session)?;
         replay_rejections.consecutive_rejections += 1;
-        let is_duplicate = u64::from(counter) + REPLAY_WINDOW_SIZE > u64::from(highest)
+        let is_duplicate = u64::from(counter) + REPLAY_WINDOW_SIZE > u64::from(highest_counter)
             && replay_rejections.consecutive_rejections < CONSECUTIVE_DUPLICATES_MAX;
         if is_duplicate
             || replay_rejections.notified_at.is_some_and(|notified_at| now.since(notified_at) < REPLAY_NOTICE_INTERVAL)
@@ -194,7 +201,7 @@ impl SenderTable {
             return None;
         }
         replay_rejections.notified_at = Some(now);
-        Some(highest)
+        Some(highest_counter)
     }
 
     /// Whether a hello may be sent to an unverified member.
@@ -204,13 +211,13 @@ impl SenderTable {
 
     /// Records that `address` answered our hello in `session`. Returns the members that this verifies.
     pub fn mark_verified(&mut self, address: SocketAddr, session: SessionId) -> Vec<NodeId> {
-        let advertising_members: Vec<NodeId> =
+        let session_member_ids: Vec<NodeId> =
             self.members_advertising_session(session).take(MEMBERS_PER_SESSION_MAX).collect();
-        let mut try_verify = |id: &NodeId| {
+        let mut verify_if_matching = |id: &NodeId| {
             let peer = self.members.get_mut(*id).filter(|peer| (peer.address, peer.session) == (address, session));
             peer.map(|peer| peer.is_verified = true).is_some()
         };
-        advertising_members.into_iter().filter(|id| try_verify(id)).collect()
+        session_member_ids.into_iter().filter(|id| verify_if_matching(id)).collect()
     }
 
     /// Adds or updates `member`. `is_verified` means that its address has answered our hello.
@@ -220,8 +227,8 @@ impl SenderTable {
             return;
         }
         let mut key_ids = [0; KEYS_MAX];
-        let key_count = member.key_ids.len().min(KEYS_MAX);
-        key_ids[..key_count].copy_from_slice(&member.key_ids[..key_count]);
+        let key_id_count = member.key_ids.len().min(KEYS_MAX);
+        key_ids[..key_id_count].copy_from_slice(&member.key_ids[..key_id_count]);
         let previous = match existing {
             Some(peer) if peer.session != member.session => {
                 Some(PreviousSession { session: peer.session, until: now.after(PREVIOUS_SESSION_GRACE) })
@@ -234,7 +241,7 @@ impl SenderTable {
             session: member.session,
             previous,
             key_ids,
-            key_count: u8::try_from(key_count).unwrap_or_default(),
+            key_id_count: u8::try_from(key_id_count).unwrap_or_default(),
             pairwise_key: existing
                 .filter(|peer| peer.session == member.session)
                 .and_then(|peer| peer.pairwise_key)
@@ -242,7 +249,7 @@ impl SenderTable {
             datagram_rate_limit: existing
                 .map_or_else(|| TokenBucket::with_rate(now, MEMBER_DATAGRAM_RATE), |peer| peer.datagram_rate_limit),
             is_verified: is_verified
-                || existing.is_some_and(|peer| peer.is_verified && peer.has_address_and_session(member)),
+                || existing.is_some_and(|peer| peer.is_verified && peer.matches_address_and_session(member)),
             hello_rate_limit: existing
                 .map_or_else(|| TokenBucket::with_rate(now, HELLO_RATE), |peer| peer.hello_rate_limit),
         };
@@ -273,7 +280,7 @@ impl SenderTable {
             self.advertised_sessions.iter().map(|(session, _)| (*session, ReplayWindow::EMPTY)).collect();
         self.non_member_replay_windows.clear();
         self.replay_rejections.clear();
-        self.evicted_counters.clear();
+        self.evicted_session_counters.clear();
         self.is_session_table_full = false;
     }
 
@@ -312,11 +319,11 @@ impl SenderTable {
 
     /// Removes and returns the window of an unclaimed session. `None` means that its state may have been forgotten.
     fn take_non_member_replay_window(&mut self, session: SessionId) -> Option<ReplayWindow> {
-        let known_window = self
+        let existing_replay_window = self
             .non_member_replay_windows
             .remove(session)
-            .or_else(|| self.evicted_counters.remove(&session).map(ReplayWindow::from_highest));
-        known_window.or_else(|| (!self.is_session_table_full).then_some(ReplayWindow::EMPTY))
+            .or_else(|| self.evicted_session_counters.remove(&session).map(ReplayWindow::from_highest_counter));
+        existing_replay_window.or_else(|| (!self.is_session_table_full).then_some(ReplayWindow::EMPTY))
     }
 
     fn remove_advertised_session(&mut self, session: SessionId, id: NodeId) {
@@ -329,26 +336,29 @@ impl SenderTable {
     }
 
     fn store_non_member_window(&mut self, session: SessionId, window: ReplayWindow) {
-        if window.highest().is_none() {
+        if window.highest_counter().is_none() {
             return;
         }
         let evicted = self.non_member_replay_windows.insert(session, window);
-        let Some((session, Some(highest))) = evicted.map(|(session, window)| (session, window.highest())) else {
+        let Some((session, Some(highest_counter))) =
+            evicted.map(|(session, window)| (session, window.highest_counter()))
+        else {
             return;
         };
-        if self.evicted_counters.len() < EVICTED_SESSIONS_MAX {
-            self.evicted_counters.insert(session, highest);
+        if self.evicted_session_counters.len() < EVICTED_SESSIONS_MAX {
+            self.evicted_session_counters.insert(session, highest_counter);
         }
         // After an overflow, an entry may be missing.
-        self.is_session_table_full |= self.evicted_counters.len() >= EVICTED_SESSIONS_MAX;
+        self.is_session_table_full |= self.evicted_session_counters.len() >= EVICTED_SESSIONS_MAX;
     }
 
     /// The usage of each table. Exactly the members' sessions must be claimed.
     #[cfg(test)]
     pub fn table_sizes(&self) -> [usize; 5] {
-        let sessions = |peer: &Peer| peer.previous.map(|previous| previous.session).into_iter().chain([peer.session]);
+        let peer_sessions =
+            |peer: &Peer| peer.previous.map(|previous| previous.session).into_iter().chain([peer.session]);
         let expected_sessions =
-            self.members.iter().flat_map(|(id, peer)| sessions(peer).map(move |session| (session, id)));
+            self.members.iter().flat_map(|(id, peer)| peer_sessions(peer).map(move |session| (session, id)));
         assert_eq!(self.advertised_sessions, expected_sessions.collect());
         assert!(
             self.member_replay_windows
@@ -360,7 +370,7 @@ impl SenderTable {
             self.advertised_sessions.len(),
             self.member_replay_windows.len(),
             self.non_member_replay_windows.len(),
-            self.evicted_counters.len(),
+            self.evicted_session_counters.len(),
         ]
     }
 }

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replies_to_old_session_datagrams_are_rate_and_size_limited() {
+    fn replies_to_stale_sessions_are_rate_limited() {
         let at_millis = |millis| Timestamp::ZERO.after(Duration::from_millis(millis));
         let mut stale_senders = StaleSessionSenders::new();
         let mut receive =

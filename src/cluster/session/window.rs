@@ -22,13 +22,16 @@ impl ReplayWindow {
     pub const EMPTY: Self = Self { next_counter: 0, seen_counters: None };
 
     /// The window of a sender for which only the highest counter is known.
-    pub fn from_highest(highest: u32) -> Self {
-        Self { next_counter: u64::from(highest) + 1, seen_counters: Some(Box::new([u64::MAX; BITMAP_WORD_COUNT])) }
+    pub fn from_highest_counter(highest_counter: u32) -> Self {
+        Self {
+            next_counter: u64::from(highest_counter) + 1,
+            seen_counters: Some(Box::new([u64::MAX; BITMAP_WORD_COUNT])),
+        }
     }
 
     /// The highest counter seen.
-    pub fn highest(&self) -> Option<u32> {
-        self.next_counter.checked_sub(1).and_then(|highest| u32::try_from(highest).ok())
+    pub fn highest_counter(&self) -> Option<u32> {
+        self.next_counter.checked_sub(1).and_then(|highest_counter| u32::try_from(highest_counter).ok())
     }
 
     /// Whether `counter` was already seen or is too old to check.
@@ -108,7 +111,7 @@ mod tests {
                 window.mark_seen(counter);
                 prop_assert!(window.has_seen(counter));
                 seen_counters.insert(counter);
-                prop_assert_eq!(window.highest(), seen_counters.last().copied());
+                prop_assert_eq!(window.highest_counter(), seen_counters.last().copied());
             }
         }
     }
@@ -123,11 +126,11 @@ mod tests {
 
     #[test]
     fn restored_replay_window_accepts_only_higher_counters() {
-        let mut window = ReplayWindow::from_highest(7);
+        let mut window = ReplayWindow::from_highest_counter(7);
         assert!((0..=7).all(|counter| window.has_seen(counter)));
         assert!(!window.has_seen(8));
         window.mark_seen(9);
         assert!(!window.has_seen(8) && window.has_seen(7));
-        assert!(ReplayWindow::from_highest(u32::MAX).has_seen(u32::MAX));
+        assert!(ReplayWindow::from_highest_counter(u32::MAX).has_seen(u32::MAX));
     }
 }

@@ -22,7 +22,7 @@ pub(super) struct SampleOrigin {
 impl World {
     /// Records a sample that `host` takes now.
     pub fn assign_sample_id(&mut self, facts: HostFacts, host: &SimHost) -> HostFacts {
-        let Some(samples) = &mut self.load_sample_origins else { return facts };
+        let Some(samples) = &mut self.sample_origins else { return facts };
         let sample_id = u32::try_from(samples.len()).unwrap_or(u32::MAX);
         samples.push(SampleOrigin { taken_at: self.now, host: host.name() });
         HostFacts { load: Load { memory_available_mib: Some(sample_id), ..facts.load }, ..facts }
@@ -33,7 +33,7 @@ impl Fleet {
     /// Starts numbering the samples of all hosts.
     #[must_use]
     pub fn with_sample_origin_tracking(mut self) -> Self {
-        self.world.load_sample_origins.get_or_insert_default();
+        self.world.sample_origins.get_or_insert_default();
         self
     }
 
@@ -41,7 +41,7 @@ impl Fleet {
     /// of each error.
     #[must_use]
     pub fn find_sample_mismatches(&self, transit_time: Duration) -> Vec<String> {
-        let Some(samples) = &self.world.load_sample_origins else { return Vec::new() };
+        let Some(samples) = &self.world.sample_origins else { return Vec::new() };
         let mut errors = Vec::new();
         for observer in self.live_hosts() {
             for row in self.table(observer) {

@@ -130,8 +130,8 @@ impl Fleet {
     #[must_use]
     pub fn forged_record_stats(&self, host: usize) -> Option<(u64, IpAddr)> {
         let rejects = self.hosts[host].daemon.as_ref()?.session().reject_counts();
-        let forged = rejects.into_iter().find(|reject| reject.reason == RejectReason::Forged.as_str())?;
-        Some((forged.count, forged.last_sender?))
+        let forgery_rejects = rejects.into_iter().find(|reject| reject.reason == RejectReason::Forged.as_str())?;
+        Some((forgery_rejects.count, forgery_rejects.last_sender?))
     }
 
     /// The number of entries in a host's table, including those without metadata.

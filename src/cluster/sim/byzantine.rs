@@ -20,7 +20,7 @@ impl RelayBehaviour {
         match self {
             Self::Honest => |_, message| message,
             Self::ForgesIdleReports => forge_idle_reports,
-            Self::DropsRecords => drop_foreign_records,
+            Self::DropsRecords => keep_only_own_records,
         }
     }
 }
@@ -41,7 +41,7 @@ fn forge_idle_reports(local_id: NodeId, mut message: Message) -> Message {
 }
 
 /// Rewrites a message as a relay that does not forward handovers.
-fn drop_foreign_records(local_id: NodeId, mut message: Message) -> Message {
+fn keep_only_own_records(local_id: NodeId, mut message: Message) -> Message {
     if let Message::Bundle { records } = &mut message {
         records.retain(|record| record.value.id() == local_id);
     }

@@ -42,7 +42,7 @@ impl Fleet {
     /// The machine loses power or its cable. If another machine has the same address, it gets all traffic from now on.
     pub fn crash(&mut self, host: usize) -> &mut Self {
         self.hosts[host].kill_daemon();
-        self.hosts[host].power = PowerState::Off;
+        self.hosts[host].power_state = PowerState::Off;
         if let Some(hosts_at_ip) = self.world.hosts_by_address.get_mut(&self.hosts[host].address.ip())
             && hosts_at_ip.len() > 1
         {
@@ -60,7 +60,7 @@ impl Fleet {
 
     /// The machine is suspended; its boot clock goes on.
     pub fn suspend(&mut self, host: usize) -> &mut Self {
-        self.hosts[host].power = PowerState::Suspended;
+        self.hosts[host].power_state = PowerState::Suspended;
         self
     }
 
@@ -72,7 +72,7 @@ impl Fleet {
 
     /// The machine wakes, or the process is continued.
     pub fn resume(&mut self, host: usize) -> &mut Self {
-        self.hosts[host].power = PowerState::On;
+        self.hosts[host].power_state = PowerState::On;
         self.hosts[host].resume(&mut self.world);
         self
     }
@@ -86,11 +86,11 @@ impl Fleet {
 
     /// Restores a snapshot, including the boot clock. The wall clock is corrected immediately, and the daemon soon
     /// notices the jump.
-    pub fn restore(&mut self, host: usize, snapshot: &VmSnapshot) -> &mut Self {
+    pub fn restore_snapshot(&mut self, host: usize, snapshot: &VmSnapshot) -> &mut Self {
         let clock_before = self.hosts[host].clock(self.world.now);
         let machine = &mut self.hosts[host];
         machine.kill_daemon();
-        machine.power = PowerState::On;
+        machine.power_state = PowerState::On;
         machine.daemon = snapshot.daemon.clone();
         machine.boot_clock_offset = snapshot.clock.as_micros() - self.world.now.as_micros();
         let rewind_seconds = (clock_before.as_micros() - snapshot.clock.as_micros()) / 1_000_000;
@@ -111,7 +111,7 @@ impl Fleet {
 
     /// Clones a running machine at the same address. Each datagram for that address reaches one of the two. Returns the
     /// clone's number.
-    pub fn clone_machine_with_address(&mut self, host: usize) -> usize {
+    pub fn clone_at_same_address(&mut self, host: usize) -> usize {
         let clone_index = self.add_host();
         let address = self.hosts[host].address;
         self.copy_host_into(host, clone_index);
@@ -131,7 +131,7 @@ impl Fleet {
     fn copy_host_into(&mut self, host: usize, clone_index: usize) -> &mut SimHost {
         let machine = self.hosts[host].clone();
         let target = &mut self.hosts[clone_index];
-        target.become_copy_of(machine);
+        target.copy_state_from(machine);
         target
     }
 
@@ -289,7 +289,7 @@ impl Fleet {
     }
 
     /// Reloads the machine's labels, as on SIGHUP.
-    pub fn relabel(&mut self, host: usize, labels: Vec<Label>) -> &mut Self {
+    pub fn reload_labels(&mut self, host: usize, labels: Vec<Label>) -> &mut Self {
         self.hosts[host].labels = labels;
         self.hosts[host].reload(&mut self.world);
         self

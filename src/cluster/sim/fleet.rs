@@ -88,7 +88,7 @@ impl Fleet {
 
     /// Disables this mechanism on new hosts.
     #[must_use]
-    pub fn without_mechanism(mut self, mechanism: ProtocolMechanism) -> Self {
+    pub fn without_protocol_mechanism(mut self, mechanism: ProtocolMechanism) -> Self {
         self.new_host_config.disabled_mechanism = Some(mechanism);
         self
     }
@@ -106,7 +106,7 @@ impl Fleet {
 
     /// Adds collectors, as [`Fleet::hosts`] does.
     #[must_use]
-    pub fn monitor_only_hosts(mut self, count: usize) -> Self {
+    pub fn with_monitor_only_hosts(mut self, count: usize) -> Self {
         self.new_host_config.is_monitor_only = true;
         self = self.hosts(count);
         self.new_host_config.is_monitor_only = false;
@@ -115,7 +115,7 @@ impl Fleet {
 
     /// Adds hosts of a newer version, which send data that the others do not understand.
     #[must_use]
-    pub fn newer_version_hosts(mut self, count: usize) -> Self {
+    pub fn with_newer_version_hosts(mut self, count: usize) -> Self {
         self.new_host_config.is_newer_version = true;
         self = self.hosts(count);
         self.new_host_config.is_newer_version = false;

@@ -8,7 +8,7 @@ use crate::cluster::gossip::{HOSTS_MAX, Identity, NodeInput, ProtocolMechanism, 
 use crate::cluster::membership::{
     IoAction, Membership, ReceiveOutcome, StartParams, Transmission, TransmitContent, TransmitSource,
 };
-use crate::cluster::session::{DATAGRAM_DEFAULT, DecryptedDatagram, Keyring};
+use crate::cluster::session::{DATAGRAM_LEN_DEFAULT, DecryptedDatagram, Keyring};
 use crate::facts::{HostFacts, Load};
 use crate::model::{
     Age, Aged, Body, Claim, ClaimAnswer, Destination, Endpoint, HostName, Label, Message, NetworkList, NodeId, Record,
@@ -67,9 +67,9 @@ pub(super) struct NewerVersionData {
     /// The version and the unknown fact of its relayed report.
     pub report: Option<(Version, Body)>,
     /// The same for its relayed record of the unknown kind.
-    pub unknown: Option<(Version, Body)>,
+    pub unknown_kind_record: Option<(Version, Body)>,
     /// How many records of the unknown kind came from that host itself.
-    pub unrelayed_record_count: u32,
+    pub direct_unknown_record_count: u32,
 }
 
 /// One machine.
@@ -79,7 +79,7 @@ pub(super) struct SimHost {
     pub address: SocketAddr,
     pub config: HostConfig,
     pub daemon: Option<Membership>,
-    pub power: PowerState,
+    pub power_state: PowerState,
     /// Its process is stopped (SIGSTOP): datagrams wait in the socket.
     pub is_process_stopped: bool,
     /// A SIGHUP arrived while it was stopped or suspended.
@@ -95,7 +95,7 @@ pub(super) struct SimHost {
     pub newer_version_data: BTreeMap<NodeId, NewerVersionData>,
     socket_queue: VecDeque<(Timestamp, SocketAddr, SocketAddr, Vec<u8>)>,
     /// The earliest scheduled deadline event.
-    scheduled_at: Option<Timestamp>,
+    next_deadline_at: Option<Timestamp>,
 }
 
 impl SimHost {
@@ -116,7 +116,7 @@ impl SimHost {
             address,
             config,
             daemon: None,
-            power: PowerState::On,
+            power_state: PowerState::On,
             is_process_stopped: false,
             is_sighup_pending: false,
             facts,
@@ -126,24 +126,24 @@ impl SimHost {
             wall_clock_offset: 0,
             newer_version_data: BTreeMap::new(),
             socket_queue: VecDeque::new(),
-            scheduled_at: None,
+            next_deadline_at: None,
         }
     }
 
     /// Copies the memory, settings and clocks of another machine, keeping the number and address.
-    pub fn become_copy_of(&mut self, machine: Self) {
+    pub fn copy_state_from(&mut self, machine: Self) {
         *self = Self {
             index: self.index,
             address: self.address,
             socket_queue: VecDeque::new(),
-            scheduled_at: None,
+            next_deadline_at: None,
             ..machine
         };
     }
 
     /// Whether its daemon is running and able to send.
     pub fn is_up(&self) -> bool {
-        self.daemon.is_some() && self.power == PowerState::On && !self.is_process_stopped
+        self.daemon.is_some() && self.power_state == PowerState::On && !self.is_process_stopped
     }
 
     /// This machine's clock.
@@ -193,7 +193,7 @@ impl SimHost {
         let identity = self.identity(&keys);
         let start_params =
             StartParams { keys: session, wall_seconds: self.wall_seconds(world.now), seed: world.rng.next_u64() };
-        self.power = PowerState::On;
+        self.power_state = PowerState::On;
         self.is_process_stopped = false;
         self.daemon = Some(Membership::new(now, settings, identity, &self.config.network, keys, start_params));
         let seeds = self.config.seeds.iter().copied().filter(|seed| *seed != self.address).collect();
@@ -242,8 +242,8 @@ impl SimHost {
     }
 
     fn handle_deadline(&mut self, world: &mut World) {
-        if self.scheduled_at.is_some_and(|deadline| deadline <= world.now) {
-            self.scheduled_at = None;
+        if self.next_deadline_at.is_some_and(|deadline| deadline <= world.now) {
+            self.next_deadline_at = None;
         }
         if !self.is_up() {
             return;
@@ -257,7 +257,7 @@ impl SimHost {
     }
 
     fn handle_arrival(&mut self, world: &mut World, from: SocketAddr, to: SocketAddr, bytes: Vec<u8>) {
-        if self.power != PowerState::On || to.ip() != self.address.ip() {
+        if self.power_state != PowerState::On || to.ip() != self.address.ip() {
             return;
         }
         if self.daemon.is_none() {
@@ -391,8 +391,8 @@ impl SimHost {
         let Some(daemon) = &self.daemon else { return };
         let deadline = Timestamp::from_micros(daemon.deadline().as_micros().saturating_sub(self.boot_clock_offset));
         let deadline = deadline.max(world.now);
-        if self.scheduled_at.is_none_or(|scheduled_at| deadline < scheduled_at) {
-            self.scheduled_at = Some(deadline);
+        if self.next_deadline_at.is_none_or(|next_deadline_at| deadline < next_deadline_at) {
+            self.next_deadline_at = Some(deadline);
             world.schedule(deadline, self.index, SimEvent::Deadline);
         }
     }
@@ -407,7 +407,7 @@ impl SimHost {
         for Aged { value, .. } in message.records() {
             if sender.member == Some(value.id()) {
                 if matches!(value, Record::Unknown(_)) {
-                    self.newer_version_data.entry(value.id()).or_default().unrelayed_record_count += 1;
+                    self.newer_version_data.entry(value.id()).or_default().direct_unknown_record_count += 1;
                 }
                 continue;
             }
@@ -419,9 +419,9 @@ impl SimHost {
                             Some((report.version, Body(bytes.into())));
                     }
                 }
-                Record::Unknown(unknown) if unknown.kind == NEWER_VERSION_EXTENSION_ID => {
-                    self.newer_version_data.entry(unknown.id).or_default().unknown =
-                        Some((unknown.version, unknown.body.clone()));
+                Record::Unknown(unknown_kind_record) if unknown_kind_record.kind == NEWER_VERSION_EXTENSION_ID => {
+                    self.newer_version_data.entry(unknown_kind_record.id).or_default().unknown_kind_record =
+                        Some((unknown_kind_record.version, unknown_kind_record.body.clone()));
                 }
                 Record::Unknown(_) | Record::Card(_) | Record::Departure(_) | Record::Suspicion(_) => {}
             }
@@ -505,7 +505,7 @@ impl HostConfig {
             allowed_networks: NetworkList::default(),
             network: "peermon".to_owned(),
             keys: None,
-            max_datagram: DATAGRAM_DEFAULT,
+            max_datagram: DATAGRAM_LEN_DEFAULT,
             disabled_mechanism: None,
             signs_records: true,
             relay_behaviour: RelayBehaviour::Honest,

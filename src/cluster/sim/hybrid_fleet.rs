@@ -29,7 +29,7 @@ use super::network::{HostTraffic, Network};
 use super::world::{SimEvent, World};
 
 /// The relay's batching delay, and the heartbeat period at T >= 2.4 s, as in `gossip`.
-const BATCH_DELAY_DIVISOR: u32 = 4;
+const ROUTINE_BATCHES_PER_INTERVAL: u32 = 4;
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(2_400);
 const WATCHERS_PER_HOST: usize = 3;
 
@@ -50,7 +50,7 @@ struct ClusterTopology {
     interval: Duration,
     prefix_bits: u8,
     /// The host numbers of each group that has a complete host.
-    groups: Vec<Group>,
+    groups: Vec<PrefixGroup>,
     group_index_by_host: BTreeMap<usize, usize>,
     ids: Vec<NodeId>,
     host_number_by_id: BTreeMap<NodeId, usize>,
@@ -62,7 +62,7 @@ struct ClusterTopology {
 }
 
 #[derive(Debug, Default)]
-struct Group {
+struct PrefixGroup {
     members: Vec<usize>,
     fully_simulated_hosts: Vec<usize>,
 }
@@ -80,7 +80,7 @@ struct TrafficGenerator {
     fully_simulated_watchers: Vec<NodeId>,
     next_heartbeat_at: Timestamp,
     /// The earliest scheduled deadline event.
-    scheduled_at: Option<Timestamp>,
+    next_deadline_at: Option<Timestamp>,
 }
 
 impl HybridFleet {
@@ -150,7 +150,7 @@ impl HybridFleet {
             queue: Vec::new(),
             fully_simulated_watchers: self.topology.fully_simulated_watchers(number),
             next_heartbeat_at: next_report_at,
-            scheduled_at: Some(next_report_at),
+            next_deadline_at: Some(next_report_at),
         };
         self.generators.push(generator);
         HostMetadata {
@@ -222,7 +222,7 @@ impl HybridFleet {
     pub fn traffic(&self) -> HostTraffic {
         (0..self.topology.fully_simulated_count)
             .map(|host| self.fleet.traffic(host))
-            .fold(HostTraffic::default(), |sum, traffic| sum.plus(&traffic))
+            .fold(HostTraffic::default(), |sum, traffic| sum.sum_with(&traffic))
     }
 
     pub(super) fn network_mut(&mut self) -> &mut Network {
@@ -254,8 +254,8 @@ impl HybridFleet {
                 }
             }
             SimEvent::Deadline => {
-                if generators[index].scheduled_at.is_some_and(|deadline| deadline <= world.now) {
-                    generators[index].scheduled_at = None;
+                if generators[index].next_deadline_at.is_some_and(|deadline| deadline <= world.now) {
+                    generators[index].next_deadline_at = None;
                 }
                 if generators[index].next_report_at <= world.now {
                     publish_report(generators, index, world, topology);
@@ -305,7 +305,7 @@ impl TrafficGenerator {
     fn queue_report_for_relay(&mut self, world: &mut World, topology: &ClusterTopology, id: NodeId) {
         self.queue.push(id);
         if self.next_batch_at.is_none() {
-            self.next_batch_at = Some(world.now.after(topology.interval / BATCH_DELAY_DIVISOR));
+            self.next_batch_at = Some(world.now.after(topology.interval / ROUTINE_BATCHES_PER_INTERVAL));
             self.schedule(world);
         }
     }
@@ -345,8 +345,8 @@ impl TrafficGenerator {
         let deadline =
             [self.next_batch_at, heartbeat_deadline].into_iter().flatten().fold(self.next_report_at, Timestamp::min);
         let deadline = deadline.max(world.now);
-        if self.scheduled_at.is_none_or(|scheduled_at| deadline < scheduled_at) {
-            self.scheduled_at = Some(deadline);
+        if self.next_deadline_at.is_none_or(|next_deadline_at| deadline < next_deadline_at) {
+            self.next_deadline_at = Some(deadline);
             world.schedule(deadline, self.number, SimEvent::Deadline);
         }
     }
@@ -415,15 +415,15 @@ impl TrafficGenerator {
 
 impl ClusterTopology {
     fn form_groups(&mut self) {
-        let mut by_prefix: BTreeMap<u64, Group> = BTreeMap::new();
+        let mut groups_by_prefix: BTreeMap<u64, PrefixGroup> = BTreeMap::new();
         for (number, id) in self.ids.iter().enumerate() {
-            let group = by_prefix.entry(id.as_u64() >> (48 - self.prefix_bits)).or_default();
+            let group = groups_by_prefix.entry(id.as_u64() >> (48 - self.prefix_bits)).or_default();
             group.members.push(number);
             if number < self.fully_simulated_count {
                 group.fully_simulated_hosts.push(number);
             }
         }
-        self.groups = by_prefix.into_values().filter(|group| !group.fully_simulated_hosts.is_empty()).collect();
+        self.groups = groups_by_prefix.into_values().filter(|group| !group.fully_simulated_hosts.is_empty()).collect();
         for (index, group) in self.groups.iter().enumerate() {
             self.group_index_by_host.extend(group.members.iter().map(|member| (*member, index)));
         }

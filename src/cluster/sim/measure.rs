@@ -91,12 +91,12 @@ impl HostTableStatistics {
         let mut availability = AvailabilityCache::default();
         for host in observers {
             let local_id = fleet.id(host);
-            let mut listed_count = 0;
+            let mut listed_peer_count = 0;
             let (now, rows) = fleet.rows(host);
             for row in rows {
                 let id = row.card.id;
                 let Some(is_monitor_only_host) = live_hosts.get(&id).filter(|_| id != local_id) else { continue };
-                listed_count += 1;
+                listed_peer_count += 1;
                 let age =
                     (f64::from(Age::between(now, row.measured).as_hundredths()) / age_bucket_width).ceil() as usize;
                 self.age_histogram[age.min(LAST_AGE_BUCKET_INDEX)] += 1;
@@ -105,7 +105,7 @@ impl HostTableStatistics {
             }
             let peer_count = live_hosts.len() as u64 - 1;
             self.sampled_pair_count += peer_count;
-            self.unavailable_pair_count += peer_count - listed_count;
+            self.unavailable_pair_count += peer_count - listed_peer_count;
         }
     }
 
@@ -143,10 +143,10 @@ impl HostTableStatistics {
     #[must_use]
     pub fn age_percentile(&self, percent: f64) -> f64 {
         let rank = (self.age_sample_count() as f64 * percent / 100.0).ceil() as u64;
-        let mut cumulative = 0;
+        let mut cumulative_count = 0;
         let age = self.age_histogram.iter().position(|count| {
-            cumulative += count;
-            cumulative >= rank
+            cumulative_count += count;
+            cumulative_count >= rank
         });
         age.unwrap_or(LAST_AGE_BUCKET_INDEX) as f64 / 100.0
     }
@@ -280,7 +280,7 @@ impl Fleet {
     /// The total traffic of all hosts.
     #[must_use]
     pub fn total_traffic(&self) -> HostTraffic {
-        self.world.traffic.iter().fold(HostTraffic::default(), |sum, traffic| sum.plus(traffic))
+        self.world.traffic.iter().fold(HostTraffic::default(), |sum, traffic| sum.sum_with(traffic))
     }
 
     /// A host's neighbour lookups since it was added.
@@ -346,17 +346,17 @@ impl Fleet {
     /// The extra data that a newer host has received from another through relays: the versions of the report with an
     /// unknown fact and of the record of an unknown kind.
     #[must_use]
-    pub fn received_newer_protocol_data(&self, observer: usize, subject: NodeId) -> Option<[(Version, Body); 2]> {
+    pub fn relayed_extension_payloads(&self, observer: usize, subject: NodeId) -> Option<[(Version, Body); 2]> {
         let received_data = self.hosts[observer].newer_version_data.get(&subject)?.clone();
-        Some([received_data.report?, received_data.unknown?])
+        Some([received_data.report?, received_data.unknown_kind_record?])
     }
 
     /// How many records of the unknown kind `observer` received directly from `subject`.
     #[must_use]
-    pub fn unrelayed_unknown_record_count(&self, observer: usize, subject: NodeId) -> u32 {
+    pub fn count_direct_unknown_records(&self, observer: usize, subject: NodeId) -> u32 {
         self.hosts[observer]
             .newer_version_data
             .get(&subject)
-            .map_or(0, |received_data| received_data.unrelayed_record_count)
+            .map_or(0, |received_data| received_data.direct_unknown_record_count)
     }
 }

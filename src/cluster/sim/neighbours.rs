@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::model::Timestamp;
 
 /// `gc_thresh1`: with fewer entries none is ever dropped.
-const GC_START_ENTRY_COUNT: usize = 128;
+const GC_THRESHOLD_ENTRIES: usize = 128;
 
 /// `gc_thresh2`: above it, a new entry triggers garbage collection, at most once per [`EVICTION_AGE_MIN`].
 const GC_SOFT_LIMIT_ENTRIES: usize = 512;
@@ -121,7 +121,7 @@ impl NeighbourTable {
     fn remove_stale_entries(&mut self, now: Timestamp) {
         if now.since(self.last_stale_scan_time) >= STALE_SCAN_INTERVAL {
             self.last_stale_scan_time = now;
-            if self.entries.len() >= GC_START_ENTRY_COUNT {
+            if self.entries.len() >= GC_THRESHOLD_ENTRIES {
                 self.entries.retain(|_, entry| now.since(entry.used_at) <= STALE_ENTRY_TIMEOUT);
             }
         }
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn full_arp_table_overflows_until_entries_are_evictable() {
+    fn full_arp_table_rejects_entries_until_old_ones_expire() {
         let mut table = NeighbourTable::default();
         assert_eq!(count_broadcasts(&mut table, 1..1_101, 0), 1_024);
         assert_eq!(table.arp_lookup_counts.table_overflows, 76);

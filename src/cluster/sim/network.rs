@@ -30,7 +30,7 @@ pub struct HostTraffic {
 impl HostTraffic {
     /// The sum of two counters.
     #[must_use]
-    pub fn plus(&self, other: &Self) -> Self {
+    pub fn sum_with(&self, other: &Self) -> Self {
         Self {
             sent_datagrams: self.sent_datagrams + other.sent_datagrams,
             sent_bytes: self.sent_bytes + other.sent_bytes,
@@ -110,9 +110,9 @@ impl Network {
                 return [None, None];
             }
         }
-        let copies = if occurs_with_probability(rng, self.duplicate_percent) { 2 } else { 1 };
+        let copy_count = if occurs_with_probability(rng, self.duplicate_percent) { 2 } else { 1 };
         [0, 1].map(|copy| {
-            (copy < copies && !occurs_with_probability(rng, self.loss_percent)).then(|| self.random_delay(rng))
+            (copy < copy_count && !occurs_with_probability(rng, self.loss_percent)).then(|| self.random_delay(rng))
         })
     }
 
@@ -129,5 +129,5 @@ impl Network {
 
 /// True with the given probability. Zero consumes no random number.
 fn occurs_with_probability(rng: &mut SeededRng, percent: u32) -> bool {
-    percent > 0 && rng.below(100) < percent as usize
+    percent > 0 && rng.number_below(100) < percent as usize
 }

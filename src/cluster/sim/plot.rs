@@ -123,8 +123,9 @@ pub fn render_svg(runs: &[PlottedRun<'_>]) -> String {
 
 fn render_chart(chart: &Chart<'_>, left: f64) -> String {
     let points = || chart.series.iter().flatten();
-    let max_of = |coordinate: fn(&(f64, f64)) -> f64| points().map(coordinate).fold(0.0, f64::max);
-    let (x_max, y_max) = (round_up_axis_limit(max_of(|point| point.0)), round_up_axis_limit(max_of(|point| point.1)));
+    let max_coordinate = |coordinate: fn(&(f64, f64)) -> f64| points().map(coordinate).fold(0.0, f64::max);
+    let (x_max, y_max) =
+        (round_up_axis_limit(max_coordinate(|point| point.0)), round_up_axis_limit(max_coordinate(|point| point.1)));
     let x = |value: f64| left + LEFT_MARGIN + CHART_WIDTH * value / x_max;
     let y = |value: f64| TOP_MARGIN + CHART_HEIGHT * (1.0 - value / y_max);
     let text = |x: f64, y: f64, anchor: &str, text: &str| {

@@ -164,7 +164,7 @@ pub struct SimulationResults {
 }
 
 /// The operations that a scenario needs from hosts of any protocol.
-pub(super) trait SimulatedLab {
+pub(super) trait SimulatedCluster {
     /// Advances time by `duration`.
     fn run(&mut self, duration: Duration);
     /// The total traffic of the fully simulated hosts.
@@ -179,7 +179,7 @@ pub(super) trait SimulatedLab {
     fn stall_host(&mut self, host: usize);
     fn resume_host(&mut self, host: usize);
     /// The pairs in which a live host lists one of these as available.
-    fn count_stale_listings(&self, absent_hosts: &[usize]) -> u64;
+    fn count_undetected_absences(&self, absent_hosts: &[usize]) -> u64;
     fn network(&mut self) -> &mut Network;
     /// The count so far, or `None` if it is not tracked.
     fn false_suspicion_count(&self) -> Option<u64>;
@@ -208,7 +208,7 @@ impl Scenario {
         (self.interval * 2).max(Duration::from_secs(10))
     }
 
-    fn build_lab(&self) -> Box<dyn SimulatedLab> {
+    fn build_cluster(&self) -> Box<dyn SimulatedCluster> {
         let Self { hosts, interval, delay: (min, max), .. } = *self;
         match self.system {
             SystemModel::Peermon if self.is_fully_simulated() => {
@@ -250,27 +250,28 @@ impl Scenario {
     #[must_use]
     pub fn run(&self, mut progress: impl FnMut(f64)) -> SimulationResults {
         let fully_simulated_count = if self.is_fully_simulated() { self.hosts } else { HYBRID_FULLY_SIMULATED_HOSTS };
-        let warm_up = (self.interval * 3).max(Duration::from_secs(30));
+        let warm_up_duration = (self.interval * 3).max(Duration::from_secs(30));
         let final_phase_duration =
             if self.is_fully_simulated() { self.recovery_time() + DETECTION_TIME_ESTIMATE } else { Duration::ZERO };
         let (planned_duration, mut simulated_duration) =
-            (warm_up + self.duration + final_phase_duration, Duration::ZERO);
+            (warm_up_duration + self.duration + final_phase_duration, Duration::ZERO);
         progress(0.0);
         let mut on_advance = |duration: Duration| {
             simulated_duration += duration;
             progress(simulated_duration.div_duration_f64(planned_duration).min(0.99));
         };
         let mut simulation = SimulatedRun {
-            lab: self.build_lab(),
+            cluster: self.build_cluster(),
             rng: SeededRng::new(self.seed ^ 0x5eed),
             scenario: self,
             pending_restarts: Vec::new(),
             on_advance: &mut on_advance,
         };
-        simulation.advance(warm_up);
+        simulation.advance(warm_up_duration);
         simulation.cut_links();
         let slow_hosts = simulation.choose_random_hosts(self.slow_host_fraction);
-        let (before, suspicion_counts) = (simulation.lab.traffic(), simulation.lab.false_suspicion_count());
+        let (before, false_suspicion_counts) =
+            (simulation.cluster.traffic(), simulation.cluster.false_suspicion_count());
         let step = if slow_hosts.is_empty() && self.partition.is_none() {
             (self.duration / STEPS_PER_RUN).clamp(STEP_DURATION_MIN, self.interval.max(STEP_DURATION_MIN))
         } else {
@@ -283,25 +284,28 @@ impl Scenario {
             simulation.inject_faults(elapsed, step, &slow_hosts);
             simulation.advance(step);
             elapsed += step;
-            let total_sent = simulation.lab.traffic().sent_bytes;
-            bytes.push((total_sent - sent) as f64 / fully_simulated_count as f64 / step.as_secs_f64());
-            sent = total_sent;
+            let total_sent_bytes = simulation.cluster.traffic().sent_bytes;
+            bytes.push((total_sent_bytes - sent) as f64 / fully_simulated_count as f64 / step.as_secs_f64());
+            sent = total_sent_bytes;
             if elapsed - last_sampled >= self.interval / 4 {
                 last_sampled = elapsed;
-                simulation.lab.sample_data_ages(&mut statistics, max_observers);
+                simulation.cluster.sample_data_ages(&mut statistics, max_observers);
             }
         }
-        let traffic = simulation.lab.traffic().since(&before);
+        let traffic = simulation.cluster.traffic().since(&before);
         let seconds = elapsed.as_secs_f64();
         let ages = statistics.age_distribution(10);
         let age = |age: f64| (!ages.is_empty()).then_some(age * self.interval.as_secs_f64());
         let to_rate_per_host = |number: u64| number as f64 / fully_simulated_count as f64 / seconds;
-        let suspicion_counts =
-            simulation.lab.false_suspicion_count().zip(suspicion_counts).filter(|_| self.crashes_per_hour == 0.0);
+        let false_suspicion_counts = simulation
+            .cluster
+            .false_suspicion_count()
+            .zip(false_suspicion_counts)
+            .filter(|_| self.crashes_per_hour == 0.0);
         let (crashed, crash_seconds, detection_curve) =
             if self.is_fully_simulated() { simulation.measure_crash_detection() } else { (0, None, Vec::new()) };
         let leave_seconds = if self.is_fully_simulated() { simulation.measure_departure_detection() } else { None };
-        let fingerprint = format!("{:016x}", simulation.lab.fingerprint());
+        let fingerprint = format!("{:016x}", simulation.cluster.fingerprint());
         progress(1.0);
         SimulationResults {
             system: self.system,
@@ -319,7 +323,7 @@ impl Scenario {
             crashed,
             crash_seconds,
             leave_seconds,
-            wrong_suspicions: suspicion_counts
+            wrong_suspicions: false_suspicion_counts
                 .map(|(after, before)| (after - before) as f64 / self.hosts as f64 / (seconds / 86_400.0)),
             fingerprint,
             ages: ages.clone(),
@@ -331,7 +335,7 @@ impl Scenario {
 
 /// A run in progress.
 struct SimulatedRun<'a> {
-    lab: Box<dyn SimulatedLab>,
+    cluster: Box<dyn SimulatedCluster>,
     rng: SeededRng,
     scenario: &'a Scenario,
     /// The pending restarts and their times.
@@ -344,7 +348,7 @@ impl SimulatedRun<'_> {
     fn advance(&mut self, mut duration: Duration) {
         while !duration.is_zero() {
             let step = duration.min(PROGRESS_REPORT_INTERVAL);
-            self.lab.run(step);
+            self.cluster.run(step);
             (self.on_advance)(step);
             duration -= step;
         }
@@ -361,11 +365,11 @@ impl SimulatedRun<'_> {
     fn cut_links(&mut self) {
         let hosts = self.scenario.hosts;
         let pairs = (self.scenario.cut_link_fraction * (hosts * hosts.saturating_sub(1) / 2) as f64).round() as usize;
-        let count_blocked_links = |lab: &mut dyn SimulatedLab| lab.network().blocked_links.len() / 2;
-        while count_blocked_links(&mut *self.lab) < pairs {
-            let (first, second) = (self.rng.below(hosts), self.rng.below(hosts));
+        let count_blocked_links = |cluster: &mut dyn SimulatedCluster| cluster.network().blocked_links.len() / 2;
+        while count_blocked_links(&mut *self.cluster) < pairs {
+            let (first, second) = (self.rng.number_below(hosts), self.rng.number_below(hosts));
             if first != second {
-                self.lab.network().blocked_links.extend([(first, second), (second, first)]);
+                self.cluster.network().blocked_links.extend([(first, second), (second, first)]);
             }
         }
     }
@@ -375,29 +379,29 @@ impl SimulatedRun<'_> {
         let Scenario { hosts, partition, crashes_per_hour, .. } = *self.scenario;
         if let Some(Partition { count, from, to }) = partition {
             let is_partitioned = (from..to).contains(&elapsed);
-            for (host, partition_id) in self.lab.network().partition_by_host.iter_mut().enumerate() {
+            for (host, partition_id) in self.cluster.network().partition_by_host.iter_mut().enumerate() {
                 *partition_id = u32::from(is_partitioned && host < count);
             }
         }
         let (due_restarts, still_down): (Vec<_>, Vec<_>) =
             self.pending_restarts.iter().partition(|(deadline, _)| *deadline <= elapsed);
         self.pending_restarts = still_down;
-        due_restarts.into_iter().for_each(|(_, host)| self.lab.start(host));
+        due_restarts.into_iter().for_each(|(_, host)| self.cluster.start(host));
         let expected_crashes = crashes_per_hour * step.as_secs_f64() / 3_600.0;
-        let random_fraction = self.rng.below(1_000_000) as f64 / 1e6;
+        let random_fraction = self.rng.number_below(1_000_000) as f64 / 1e6;
         for _ in 0..(expected_crashes + random_fraction) as usize {
-            let host = self.rng.below(hosts);
+            let host = self.rng.number_below(hosts);
             if self.pending_restarts.iter().all(|(_, down_host)| *down_host != host) {
-                self.lab.crash(host);
+                self.cluster.crash(host);
                 self.pending_restarts.push((elapsed + RESTART_DELAY, host));
             }
         }
         for host in slow_hosts {
-            self.lab.resume_host(*host);
-            if self.rng.below(MEAN_STEPS_PER_STALL) == 0
+            self.cluster.resume_host(*host);
+            if self.rng.number_below(MEAN_STEPS_PER_STALL) == 0
                 && self.pending_restarts.iter().all(|(_, down_host)| down_host != host)
             {
-                self.lab.stall_host(*host);
+                self.cluster.stall_host(*host);
             }
         }
     }
@@ -406,14 +410,14 @@ impl SimulatedRun<'_> {
     fn measure_detection_time(&mut self, absent_hosts: &[usize]) -> (Option<f64>, Vec<(f64, f64)>) {
         let pairs = (absent_hosts.len() * (self.scenario.hosts - absent_hosts.len())).max(1) as f64;
         let (mut elapsed, mut detection_curve) = (Duration::ZERO, Vec::new());
-        if self.lab.count_stale_listings(absent_hosts) == 0 {
+        if self.cluster.count_undetected_absences(absent_hosts) == 0 {
             // No host ever knew them.
             return (None, detection_curve);
         }
         while elapsed < DETECTION_TIMEOUT + self.scenario.interval * 6 {
             self.advance(POLL_INTERVAL);
             elapsed += POLL_INTERVAL;
-            let remaining = self.lab.count_stale_listings(absent_hosts);
+            let remaining = self.cluster.count_undetected_absences(absent_hosts);
             detection_curve.push((elapsed.as_secs_f64(), remaining as f64 / pairs));
             if remaining == 0 {
                 return (Some(elapsed.as_secs_f64()), detection_curve);
@@ -425,15 +429,15 @@ impl SimulatedRun<'_> {
     fn measure_crash_detection(&mut self) -> (usize, Option<f64>, Vec<(f64, f64)>) {
         let hosts_to_restart: Vec<usize> =
             std::mem::take(&mut self.pending_restarts).into_iter().map(|(_, host)| host).collect();
-        hosts_to_restart.into_iter().for_each(|host| self.lab.start(host));
-        self.lab.network().partition_by_host.fill(0);
-        (0..self.scenario.hosts).for_each(|host| self.lab.resume_host(host));
+        hosts_to_restart.into_iter().for_each(|host| self.cluster.start(host));
+        self.cluster.network().partition_by_host.fill(0);
+        (0..self.scenario.hosts).for_each(|host| self.cluster.resume_host(host));
         self.advance(self.scenario.recovery_time());
         let mut absent_hosts =
             self.choose_random_hosts(self.scenario.crashed_host_fraction.max(1.0 / self.scenario.hosts as f64));
         // At least one host must remain to notice it.
         absent_hosts.truncate(self.scenario.hosts - 1);
-        absent_hosts.iter().for_each(|host| self.lab.crash(*host));
+        absent_hosts.iter().for_each(|host| self.cluster.crash(*host));
         let (seconds, detection_curve) = self.measure_detection_time(&absent_hosts);
         self.pending_restarts = absent_hosts.iter().map(|host| (Duration::MAX, *host)).collect();
         (absent_hosts.len(), seconds.filter(|_| !absent_hosts.is_empty()), detection_curve)
@@ -442,14 +446,14 @@ impl SimulatedRun<'_> {
     fn measure_departure_detection(&mut self) -> Option<f64> {
         let live_host = (0..self.scenario.hosts)
             .find(|host| self.pending_restarts.iter().all(|(_, down_host)| down_host != host))?;
-        if self.scenario.hosts - self.pending_restarts.len() < 2 || !self.lab.shut_down_host(live_host) {
+        if self.scenario.hosts - self.pending_restarts.len() < 2 || !self.cluster.shut_down_host(live_host) {
             return None;
         }
         self.measure_detection_time(&[live_host]).0
     }
 }
 
-impl SimulatedLab for Fleet {
+impl SimulatedCluster for Fleet {
     fn run(&mut self, duration: Duration) {
         Fleet::run(self, duration);
     }
@@ -483,7 +487,7 @@ impl SimulatedLab for Fleet {
         Fleet::resume(self, host);
     }
 
-    fn count_stale_listings(&self, absent_hosts: &[usize]) -> u64 {
+    fn count_undetected_absences(&self, absent_hosts: &[usize]) -> u64 {
         absent_hosts.iter().map(|host| self.count_observers_seeing_available(self.initial_host_id(*host)) as u64).sum()
     }
 
@@ -501,7 +505,7 @@ impl SimulatedLab for Fleet {
 }
 
 /// No faults are injected, because traffic generators would not react.
-impl SimulatedLab for HybridFleet {
+impl SimulatedCluster for HybridFleet {
     fn run(&mut self, duration: Duration) {
         HybridFleet::run(self, duration);
     }
@@ -526,7 +530,7 @@ impl SimulatedLab for HybridFleet {
 
     fn resume_host(&mut self, _: usize) {}
 
-    fn count_stale_listings(&self, _: &[usize]) -> u64 {
+    fn count_undetected_absences(&self, _: &[usize]) -> u64 {
         0
     }
 

@@ -62,7 +62,7 @@ pub(super) struct World {
     /// The rejected datagrams of all hosts, by reason.
     pub rejected_datagram_counts: BTreeMap<RejectReason, u64>,
     /// The samples taken, if they are numbered; see [`super::ages`].
-    pub load_sample_origins: Option<Vec<SampleOrigin>>,
+    pub sample_origins: Option<Vec<SampleOrigin>>,
     /// The suspicions raised: time, accuser and suspect.
     pub suspicions: BTreeSet<(Timestamp, usize, NodeId)>,
     /// All datagrams sent, if capturing is enabled.
@@ -86,7 +86,7 @@ impl World {
             traffic_by_kind: BTreeMap::new(),
             events: Vec::new(),
             rejected_datagram_counts: BTreeMap::new(),
-            load_sample_origins: None,
+            sample_origins: None,
             suspicions: BTreeSet::new(),
             captured_datagrams: None,
             queue: BinaryHeap::new(),

@@ -14,7 +14,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 
 /// `peermon cancel`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct CancelArgs {
     /// Cancel these jobs: ids, unique starts of ids, or names
     #[arg(id = "unfinished_job", value_name = "ID", required_unless_present = "all")]

@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::jobs::select::{candidates, select};
 use super::jobs::session::{ActionReply, JobLocation, JobSession, JobSnapshot};
 use super::jobs::survey::{Job, survey};
-use super::jobs::watch::{describe_end, require_record};
+use super::jobs::watch::{describe_job_end, require_record};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::jobs::notices;
 use crate::launch::job::control::{Action, Outcome, TargetJob, host};
-use crate::launch::job::records::{End, JobProgress, SshArgs, StoredJob};
+use crate::launch::job::records::{EndRecord, JobProgress, SshArgs, StoredJob};
 use crate::model::HostName;
 use crate::model::job::{JobId, JobState};
 use args::CancelArgs;
@@ -27,8 +27,8 @@ pub fn run(args: &CancelArgs, console: &Console) -> Result<Exit, Failure> {
         session: &session,
         ssh,
         cancels_all_jobs: args.all,
-        pending: BTreeSet::new(),
-        cancelled: 0,
+        pending_job_ids: BTreeSet::new(),
+        cancelled_jobs: 0,
         exit: Exit::Success,
     };
     if args.all {
@@ -36,18 +36,18 @@ pub fn run(args: &CancelArgs, console: &Console) -> Result<Exit, Failure> {
     }
     for selected in select(&session, &snapshot, &args.jobs, true) {
         match selected {
-            Ok(id) => drop(canceller.pending.insert(id)),
+            Ok(id) => drop(canceller.pending_job_ids.insert(id)),
             Err(failure) => canceller.record_failure(&failure),
         }
     }
-    snapshot.retain(&canceller.pending);
+    snapshot.retain_jobs(&canceller.pending_job_ids);
     // Waiting jobs go first, or they would start in the place of the running ones. Some may have started meanwhile.
-    if canceller.cancel_waiting_jobs(&snapshot) && !canceller.pending.is_empty() {
-        snapshot = session.snapshot_for_jobs(&canceller.pending);
+    if canceller.cancel_waiting_jobs(&snapshot) && !canceller.pending_job_ids.is_empty() {
+        snapshot = session.snapshot_for_jobs(&canceller.pending_job_ids);
     }
     canceller.cancel_remaining_jobs(&snapshot);
     session.resume_stalled_jobs();
-    match canceller.cancelled {
+    match canceller.cancelled_jobs {
         0 if args.all && canceller.exit == Exit::Success => console.info("you have no waiting or running jobs"),
         0 => {}
         1 => console.info("cancelled 1 job"),
@@ -62,8 +62,8 @@ struct Canceller<'a> {
     ssh: SshArgs,
     cancels_all_jobs: bool,
     /// The jobs that have no result yet.
-    pending: BTreeSet<JobId>,
-    cancelled: usize,
+    pending_job_ids: BTreeSet<JobId>,
+    cancelled_jobs: usize,
     /// The code of the first failure.
     exit: Exit,
 }
@@ -79,8 +79,8 @@ impl Canceller<'_> {
     }
 
     fn select_all(&mut self, snapshot: &JobSnapshot) {
-        self.pending.extend(candidates(snapshot).iter().filter(|job| job.is_unfinished).map(|job| job.id));
-        self.pending.extend(snapshot.list.jobs.iter().map(|job| job.id));
+        self.pending_job_ids.extend(candidates(snapshot).iter().filter(|job| job.is_unfinished).map(|job| job.id));
+        self.pending_job_ids.extend(snapshot.list.jobs.iter().map(|job| job.id));
         for (id, error) in &snapshot.unusable_records {
             self.session.console.warn(format_args!("skipped the record of job {id}: {error}"));
         }
@@ -101,12 +101,12 @@ impl Canceller<'_> {
             snapshot.stored.iter().filter(|job| job.progress == JobProgress::Waiting).collect();
         // The newest first, so that no job moves to the front of the queue.
         waiting_jobs.sort_by_key(|job| Reverse(job.record.submitted_at));
-        let cancel = |StoredJob { record, .. }: &StoredJob| ActionReply {
+        let cancel_waiting_job = |StoredJob { record, .. }: &StoredJob| ActionReply {
             id: record.id,
             place: JobLocation::Local,
             outcome: Ok(host::cancel_before_start(&self.session.store, record)),
         };
-        let mut answers: Vec<ActionReply> = waiting_jobs.into_iter().map(cancel).collect();
+        let mut replies: Vec<ActionReply> = waiting_jobs.into_iter().map(cancel_waiting_job).collect();
         let recorded_ids: BTreeSet<JobId> = snapshot.stored.iter().map(|job| job.record.id).collect();
         let mut requests = JobsByHost::new();
         for job in
@@ -114,11 +114,11 @@ impl Canceller<'_> {
         {
             self.add_cancel_requests(job.id, &job.pids, &self.ssh.clone(), snapshot, &mut requests);
         }
-        answers.extend(self.session.act(Action::Cancel, requests, snapshot, true));
-        let has_answers = !answers.is_empty();
-        answers.retain(|answer| answer.outcome != Ok(Outcome::Running));
-        self.report_outcomes(answers);
-        has_answers
+        replies.extend(self.session.perform_job_action(Action::Cancel, requests, snapshot, true));
+        let has_replies = !replies.is_empty();
+        replies.retain(|reply| reply.outcome != Ok(Outcome::Running));
+        self.report_outcomes(replies);
+        has_replies
     }
 
     fn cancel_remaining_jobs(&mut self, snapshot: &JobSnapshot) {
@@ -128,7 +128,7 @@ impl Canceller<'_> {
         for job in &jobs {
             let id = job.summary.id;
             match &job.stored {
-                _ if !self.pending.contains(&id) => {}
+                _ if !self.pending_job_ids.contains(&id) => {}
                 Some(StoredJob { record, progress: JobProgress::Started(start) }) => {
                     let subject = TargetJob { id, owner: Some(start.owner.clone()) };
                     requests.entry(snapshot.owner_process_location(record, start)).or_default().push(subject);
@@ -147,10 +147,10 @@ impl Canceller<'_> {
                 }
             }
         }
-        let mut answers = self.session.act(Action::Cancel, requests, snapshot, true);
-        answers.retain(|answer| !presumed_lost_jobs.iter().any(|job| self.record_loss_if_unreachable(job, answer)));
-        self.report_outcomes(answers);
-        for id in std::mem::take(&mut self.pending) {
+        let mut replies = self.session.perform_job_action(Action::Cancel, requests, snapshot, true);
+        replies.retain(|reply| !presumed_lost_jobs.iter().any(|job| self.record_loss_if_unreachable(job, reply)));
+        self.report_outcomes(replies);
+        for id in std::mem::take(&mut self.pending_job_ids) {
             if snapshot.unusable_records.iter().any(|(unusable_records, _)| *unusable_records == id)
                 && let Err(failure) = require_record(snapshot, id, "state")
             {
@@ -162,21 +162,21 @@ impl Canceller<'_> {
     }
 
     /// Records the loss of a job whose host is gone for good. Otherwise the job would stay in the list for ever.
-    fn record_loss_if_unreachable(&mut self, job: &Job, answer: &ActionReply) -> bool {
-        let end = End::now(JobState::Lost, None, job.note.clone());
-        let is_recorded = answer.id == job.summary.id
-            && answer.outcome.as_ref().is_err_and(|error| error.is_unreachable())
-            && self.session.store.end(answer.id, &end).is_ok();
-        if is_recorded {
-            self.report_already_ended(answer.id, &end);
+    fn record_loss_if_unreachable(&mut self, job: &Job, reply: &ActionReply) -> bool {
+        let end = EndRecord::now(JobState::Lost, None, job.note.clone());
+        let is_loss_recorded = reply.id == job.summary.id
+            && reply.outcome.as_ref().is_err_and(|error| error.is_unreachable())
+            && self.session.store.end(reply.id, &end).is_ok();
+        if is_loss_recorded {
+            self.report_already_ended(reply.id, &end);
         }
-        is_recorded
+        is_loss_recorded
     }
 
-    fn report_already_ended(&mut self, id: JobId, end: &End) {
-        self.pending.remove(&id);
+    fn report_already_ended(&mut self, id: JobId, end: &EndRecord) {
+        self.pending_job_ids.remove(&id);
         if !self.cancels_all_jobs || end.state == JobState::Lost {
-            self.session.console.info(format_args!("already ended: {}", describe_end(id, end)));
+            self.session.console.info(format_args!("already ended: {}", describe_job_end(id, end)));
         }
     }
 
@@ -197,7 +197,7 @@ impl Canceller<'_> {
                 JobLocation::Remote { host: host.to_string(), ssh: ssh.clone() }
             } else {
                 let message = format!("cannot cancel job {id}: {host} is not listed in [ssh] names");
-                self.pending.remove(&id);
+                self.pending_job_ids.remove(&id);
                 self.record_failure(&Failure::new(Exit::Refused, message, format_args!("run this on {host}")));
                 continue;
             };
@@ -206,12 +206,12 @@ impl Canceller<'_> {
     }
 
     /// A job on several hosts has several answers. Jobs that fail for one reason share a message.
-    fn report_outcomes(&mut self, answers: Vec<ActionReply>) {
+    fn report_outcomes(&mut self, replies: Vec<ActionReply>) {
         let mut failures: BTreeMap<(String, String, Exit), Vec<String>> = BTreeMap::new();
-        let (mut cancelled, mut stopping, mut failed) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-        let unreported_ids = self.pending.clone();
-        for ActionReply { id, place, outcome } in answers {
-            self.pending.remove(&id);
+        let (mut cancelled_jobs, mut stopping, mut failed) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let unreported_ids = self.pending_job_ids.clone();
+        for ActionReply { id, place, outcome } in replies {
+            self.pending_job_ids.remove(&id);
             let host = match &place {
                 JobLocation::Local => "this host",
                 JobLocation::Remote { host, .. } => host.as_str(),
@@ -223,7 +223,7 @@ impl Canceller<'_> {
                     continue;
                 }
                 Ok(outcome @ (Outcome::Ended(_) | Outcome::Gone | Outcome::Running)) => {
-                    cancelled.insert(id);
+                    cancelled_jobs.insert(id);
                     stopping.extend((outcome == Outcome::Running).then_some(id));
                     continue;
                 }
@@ -233,7 +233,7 @@ impl Canceller<'_> {
             failed.insert(id);
             failures.entry(failure).or_default().push(id.to_string());
         }
-        self.cancelled += cancelled.difference(&failed).count();
+        self.cancelled_jobs += cancelled_jobs.difference(&failed).count();
         for id in stopping {
             self.session.console.info(format_args!("job {id} is still stopping; it is killed after its --grace"));
         }

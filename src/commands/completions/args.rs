@@ -14,7 +14,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 
 /// `peermon completions`
 #[derive(Clone, Copy, Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct CompletionsArgs {
     /// Generate completions for this shell
     #[arg(value_name = "SHELL", value_enum)]

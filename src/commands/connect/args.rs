@@ -12,7 +12,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 
 /// `peermon connect`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct ConnectArgs {
     /// Choose the best host again, and keep that one
     #[arg(long)]

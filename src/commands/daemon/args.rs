@@ -20,7 +20,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 /// `peermon daemon`
 #[derive(Debug, Args)]
 #[command(version, display_name = "peermon", disable_version_flag = true)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct DaemonArgs {
     /// Listen for gossip on this UDP port; PORT+1 is used too [default: 1288]
     #[arg(short, long, value_name = "PORT", allow_hyphen_values = true)]

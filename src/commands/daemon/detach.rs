@@ -70,7 +70,7 @@ pub(crate) fn run(source: &DaemonConfigSources, client_port: Port) -> Result<Exi
             runtime_dirs.iter().filter(is_trusted_dir).map(|dir| DaemonLocation::Socket(socket_path(dir, client_port)));
         sockets.chain([DaemonLocation::Tcp(tcp_address.clone())]).map(DaemonSelector::At)
     };
-    let started = Instant::now();
+    let start_time = Instant::now();
     loop {
         if let Some(status) = daemon.try_wait().map_err(to_failure)? {
             // The daemon has printed its own error.
@@ -81,7 +81,7 @@ pub(crate) fn run(source: &DaemonConfigSources, client_port: Port) -> Result<Exi
         if is_responding(endpoints(), source, &daemon) {
             return Ok(Exit::Success);
         }
-        if started.elapsed() > STARTUP_TIMEOUT {
+        if start_time.elapsed() > STARTUP_TIMEOUT {
             let message =
                 format!("the daemon (process {}) did not respond within {} s", daemon.id(), STARTUP_TIMEOUT.as_secs());
             return Err(Failure::new(Exit::NoDaemon, message, "check it again with peermon status"));

@@ -18,7 +18,9 @@ use crate::config::daemon::DaemonSettingsError;
 use crate::config::file::{Client, FileSettings, Gossip, Host};
 use crate::config::paths::DaemonScope;
 use crate::config::{DaemonConfigSources, Environment};
-use crate::daemon::{self, EXIT_ON_STDIN_EOF_VAR, IdentityError, StartError, StartOptions, files_hint, settings_hint};
+use crate::daemon::{
+    self, EXIT_ON_STDIN_EOF_VAR, IdentityError, StartError, StartOptions, file_error_hint, settings_error_hint,
+};
 use crate::os::process::privileges;
 use crate::os::process::restarts::FailedStartCounter;
 use crate::os::{journal, shell};
@@ -45,7 +47,7 @@ pub(super) fn run(args: &DaemonArgs, console: &Console) -> Result<Exit, Failure>
         source,
         settings,
         proc_root: args.proc_root.clone(),
-        colleagues: args.share.clone(),
+        shared_accounts: args.share.clone(),
         detached: detach::is_detached(),
         logs_to_journal: journal::is_stderr_journal_stream(env::var_os("JOURNAL_STREAM").as_deref()),
     };
@@ -111,14 +113,14 @@ fn settings_from_args(args: &DaemonArgs) -> FileSettings {
 
 /// Adds a hint to a settings error.
 pub(super) fn settings_failure(error: DaemonSettingsError) -> Failure {
-    let hint = settings_hint(&error);
+    let hint = settings_error_hint(&error);
     Failure::new(Exit::Usage, error, hint)
 }
 
 fn start_failure(error: StartError) -> Failure {
     let (exit, hint) = match &error {
         StartError::DaemonUserMissing => {
-            let adduser_command = format!("adduser --system --group {}", privileges::USER);
+            let adduser_command = format!("adduser --system --group {}", privileges::DAEMON_USER);
             (Exit::Usage, format!("{adduser_command}; or peermon daemon -u for a private network"))
         }
         StartError::NotRoot => (Exit::Usage, "use peermon daemon -u to run a private network as yourself".to_owned()),
@@ -133,7 +135,7 @@ fn start_failure(error: StartError) -> Failure {
             "check whether a daemon has the port (peermon status), or choose another one with -l or --legacy-clients"
                 .to_owned(),
         ),
-        StartError::ClientSocket(socket_error) => socket_setup_exit_and_hint(socket_error),
+        StartError::ClientSocket(socket_error) => classify_socket_setup_error(socket_error),
         StartError::OwnerHasNoUserName(_) => {
             (Exit::Failed, "check the account with 'id'; a musl build cannot look up users in LDAP or NIS".to_owned())
         }
@@ -147,7 +149,7 @@ fn start_failure(error: StartError) -> Failure {
         StartError::Identity(IdentityError::Advertise(_)) => {
             (Exit::Usage, "run ip address to list the interfaces and their addresses".to_owned())
         }
-        StartError::Files(files) => (Exit::Usage, files_hint(files)),
+        StartError::Files(files) => (Exit::Usage, file_error_hint(files)),
         StartError::DropPrivileges(_) => (
             Exit::Failed,
             "grant CAP_SETUID and CAP_SETGID (see capabilities(7)), or start the daemon as user peermon".to_owned(),
@@ -157,7 +159,7 @@ fn start_failure(error: StartError) -> Failure {
     Failure::new(exit, error, hint)
 }
 
-fn socket_setup_exit_and_hint(error: &crate::os::fs::runtime::SocketSetupError) -> (Exit, String) {
+fn classify_socket_setup_error(error: &crate::os::fs::runtime::SocketSetupError) -> (Exit, String) {
     use crate::os::fs::runtime::SocketSetupError;
     match error {
         SocketSetupError::InUse(_) => {

@@ -18,7 +18,7 @@ use super::jobs;
 use super::simulated_host::DemoMachine;
 use crate::cli::demo::{DIRECTORY_PREFIX, MARKER_FILE};
 use crate::client::{Client, ClientError, DaemonLocation, DaemonSelector, HostTable};
-use crate::cluster::session::new_key_file;
+use crate::cluster::session::format_key_file;
 use crate::config::Environment;
 use crate::config::paths::socket_path;
 use crate::config::values::{DaemonCount, Port};
@@ -114,7 +114,7 @@ impl DemoFleet {
         create_private_dir(&self.dir.path.join("log"))?;
         atomic_file::create_secret_file(
             &settings_dir.join("gossip.key"),
-            &new_key_file(&entropy::random_bytes()),
+            &format_key_file(&entropy::random_bytes()),
             None,
         )?;
         fs::write(settings_dir.join("peermon.toml"), "[host]\nshare_users = true\n")?;
@@ -200,8 +200,9 @@ impl DemoFleet {
         // The user may have killed a daemon, and one that is still starting gets the next renewal.
         let mut host_ids = Vec::new();
         for (index, member) in self.members.iter().enumerate() {
-            let hold_jobs = |mut client: Client| jobs::hold_running_jobs(&mut client, index, self.members.len());
-            host_ids.push(member.connect().and_then(hold_jobs).ok());
+            let hold_job_reservations =
+                |mut client: Client| jobs::hold_running_jobs(&mut client, index, self.members.len());
+            host_ids.push(member.connect().and_then(hold_job_reservations).ok());
         }
         if let Some(member) = self.first_running_daemon() {
             let _ = member.connect().and_then(|mut client| jobs::queue_waiting_jobs(&mut client, &host_ids));
@@ -326,13 +327,13 @@ fn loopback_address(index: usize) -> Ipv4Addr {
 
 /// Finds two consecutive ports that are free at the addresses of `count` daemons.
 fn find_free_port(count: usize) -> Result<Port, FleetError> {
-    let is_free = |port: u16| (0..count).all(|index| UdpSocket::bind((loopback_address(index), port)).is_ok());
+    let is_port_free = |port: u16| (0..count).all(|index| UdpSocket::bind((loopback_address(index), port)).is_ok());
     let bind_ephemeral_port = || UdpSocket::bind((loopback_address(0), 0)).and_then(|socket| socket.local_addr());
     for _ in 0..MAX_PORT_ATTEMPTS {
         // Let the kernel choose, so that concurrent demos rarely collide.
         let Ok(local_address) = bind_ephemeral_port() else { continue };
         let Ok(port) = local_address.port().to_string().parse::<Port>() else { continue };
-        if is_free(port.get()) && is_free(port.next_port()) {
+        if is_port_free(port.get()) && is_port_free(port.next_port()) {
             return Ok(port);
         }
     }

@@ -10,17 +10,17 @@ use crate::os::clock;
 
 /// The demo's daemons choose among these by a job's id.
 pub(super) const USERS: [&str; 4] = ["ada", "bob", "carol", "dan"];
-const ADA: u64 = 0;
-const BOB: u64 = 1;
-const CAROL: u64 = 2;
-const DAN: u64 = 3;
+const USER_ADA: u64 = 0;
+const USER_BOB: u64 = 1;
+const USER_CAROL: u64 = 2;
+const USER_DAN: u64 = 3;
 
 const MINUTE: u32 = 60;
 const HOUR: u32 = 60 * MINUTE;
 
 /// What a job is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Activity {
+enum JobActivity {
     Computing,
     /// It runs, but does not use its GPUs.
     Idle,
@@ -32,7 +32,7 @@ enum Activity {
 struct DemoJob {
     user_index: u64,
     label: String,
-    activity: Activity,
+    activity: JobActivity,
     /// The number of each of its hosts, and the GPUs there.
     gpus_by_host: Vec<(usize, Range<u32>)>,
     cpus: u16,
@@ -44,7 +44,7 @@ struct DemoJob {
 
 /// A demo has those jobs whose hosts all exist.
 fn all_jobs() -> Vec<DemoJob> {
-    use Activity::{Computing, Idle, Waiting};
+    use JobActivity::{Computing, Idle, Waiting};
     let job = |user_index, label: &str, activity, gpus_by_host: &[(usize, Range<u32>)], age_seconds| DemoJob {
         user_index,
         label: label.to_owned(),
@@ -56,19 +56,23 @@ fn all_jobs() -> Vec<DemoJob> {
         time_limit_seconds: None,
     };
     let mut jobs = vec![
-        DemoJob { time_limit_seconds: Some(8 * HOUR), ..job(ADA, "bert", Computing, &[(2, 0..1)], 47 * MINUTE) },
-        job(BOB, "evaluate", Waiting, &[(2, 0..1)], 4 * MINUTE),
-        job(CAROL, "plots", Computing, &[(1, 0..0)], 2 * MINUTE),
-        DemoJob { cpus: 8, memory_gib: 16, ..job(BOB, "assembly", Computing, &[(4, 0..0)], 5 * HOUR + 20 * MINUTE) },
-        job(CAROL, "resnet-ddp", Computing, &[(5, 4..6), (11, 0..2)], 9 * HOUR + 5 * MINUTE),
-        job(BOB, "diffusion", Computing, &[(8, 0..2)], 26 * HOUR),
-        job(DAN, "notebook", Idle, &[(8, 2..3)], 3 * HOUR + 12 * MINUTE),
-        job(CAROL, "llm-finetune", Waiting, &[(8, 0..4)], 35 * MINUTE),
+        DemoJob { time_limit_seconds: Some(8 * HOUR), ..job(USER_ADA, "bert", Computing, &[(2, 0..1)], 47 * MINUTE) },
+        job(USER_BOB, "evaluate", Waiting, &[(2, 0..1)], 4 * MINUTE),
+        job(USER_CAROL, "plots", Computing, &[(1, 0..0)], 2 * MINUTE),
+        DemoJob {
+            cpus: 8,
+            memory_gib: 16,
+            ..job(USER_BOB, "assembly", Computing, &[(4, 0..0)], 5 * HOUR + 20 * MINUTE)
+        },
+        job(USER_CAROL, "resnet-ddp", Computing, &[(5, 4..6), (11, 0..2)], 9 * HOUR + 5 * MINUTE),
+        job(USER_BOB, "diffusion", Computing, &[(8, 0..2)], 26 * HOUR),
+        job(USER_DAN, "notebook", Idle, &[(8, 2..3)], 3 * HOUR + 12 * MINUTE),
+        job(USER_CAROL, "llm-finetune", Waiting, &[(8, 0..4)], 35 * MINUTE),
     ];
     for number in 0..10 {
         let (activity, gpu) = (if number < 4 { Computing } else { Waiting }, number % 4);
         let age_seconds = if number < 4 { (95 - 20 * number) * MINUTE } else { 2 * HOUR - number };
-        jobs.push(job(ADA, &format!("sweep-{number}"), activity, &[(5, gpu..gpu + 1)], age_seconds));
+        jobs.push(job(USER_ADA, &format!("sweep-{number}"), activity, &[(5, gpu..gpu + 1)], age_seconds));
     }
     jobs
 }
@@ -77,7 +81,7 @@ fn all_jobs() -> Vec<DemoJob> {
 pub(super) fn is_gpu_busy(host: usize, gpu: u32) -> Option<bool> {
     let includes_gpu =
         |job: &DemoJob| job.gpus_by_host.iter().any(|(number, gpus)| *number == host && gpus.contains(&gpu));
-    all_jobs().into_iter().filter(includes_gpu).map(|job| job.activity == Activity::Computing).max()
+    all_jobs().into_iter().filter(includes_gpu).map(|job| job.activity == JobActivity::Computing).max()
 }
 
 /// Renews the jobs of host number `host` at its daemon, and returns the host's id.
@@ -85,7 +89,7 @@ pub(super) fn hold_running_jobs(client: &mut Client, host: usize, host_count: us
     let host_id = client.hosts()?.own;
     for (job, number) in all_jobs().into_iter().zip(1..) {
         let Some((_, gpus)) = job.gpus_by_host.iter().find(|(place, _)| *place == host) else { continue };
-        if job.activity == Activity::Waiting || job.gpus_by_host.iter().any(|(place, _)| *place >= host_count) {
+        if job.activity == JobActivity::Waiting || job.gpus_by_host.iter().any(|(place, _)| *place >= host_count) {
             continue;
         }
         let JobRequest { id, label, resources, hosts, time_limit_seconds, age_seconds, .. } = job.request(number);
@@ -107,7 +111,7 @@ pub(super) fn hold_running_jobs(client: &mut Client, host: usize, host_count: us
 
 /// Renews the waiting jobs and their claims. `host_ids` has the id of each host that is up, by its number.
 pub(super) fn queue_waiting_jobs(client: &mut Client, host_ids: &[Option<NodeId>]) -> Result<(), ClientError> {
-    for (job, number) in all_jobs().into_iter().zip(1..).filter(|(job, _)| job.activity == Activity::Waiting) {
+    for (job, number) in all_jobs().into_iter().zip(1..).filter(|(job, _)| job.activity == JobActivity::Waiting) {
         let ((host, gpus), request) = (&job.gpus_by_host[0], job.request(number));
         let Some(host_id) = host_ids.get(*host) else { continue };
         let status = WaitStatus {

@@ -54,7 +54,7 @@ pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
     let mut fleet = DemoFleet::start(args.daemons).map_err(to_failure)?;
     let started = Instant::now();
     while !has_converged(&fleet) && started.elapsed() < CONVERGENCE_TIMEOUT {
-        if shutdown.arrives_within(CONVERGENCE_POLL_INTERVAL) {
+        if shutdown.wait_for_signal(CONVERGENCE_POLL_INTERVAL) {
             return Ok(Exit::Success);
         }
         fleet.check_all_running().map_err(to_failure)?;
@@ -63,7 +63,7 @@ pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
     loop {
         fleet.renew_job_reservations();
         view.refresh(&fleet, console)?;
-        if shutdown.arrives_within(REFRESH_INTERVAL) {
+        if shutdown.wait_for_signal(REFRESH_INTERVAL) {
             if console.is_terminal() {
                 // The terminal has written ^C where the next prompt belongs.
                 console.print("\n")?;
@@ -76,14 +76,14 @@ pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
 
 /// Whether the queried daemon has the metrics of every host.
 fn has_converged(fleet: &DemoFleet) -> bool {
-    let is_complete = |table: &HostTable| {
+    let has_all_host_metrics = |table: &HostTable| {
         let has_gpus = |host: &&HostView| Gpus::from_host(host).is_some_and(|gpus| gpus.free_count().is_some());
         let hosts_with_metrics =
             table.hosts.iter().filter(|host| host.load1_hundredths.is_some() && host.cores.is_some());
         let hosts_with_metrics = hosts_with_metrics.filter(has_gpus);
         hosts_with_metrics.count() == fleet.members().len()
     };
-    matches!(fleet.fetch_host_table(), Some(Ok(table)) if is_complete(&table))
+    matches!(fleet.fetch_host_table(), Some(Ok(table)) if has_all_host_metrics(&table))
 }
 
 fn to_failure(error: FleetError) -> Failure {
@@ -119,12 +119,12 @@ impl ShutdownSignal {
         Ok(Self { signal_receiver, ack_sender })
     }
 
-    fn arrives_within(&self, timeout: Duration) -> bool {
-        let is_received = !matches!(self.signal_receiver.recv_timeout(timeout), Err(RecvTimeoutError::Timeout));
-        if is_received {
+    fn wait_for_signal(&self, timeout: Duration) -> bool {
+        let is_signal_received = !matches!(self.signal_receiver.recv_timeout(timeout), Err(RecvTimeoutError::Timeout));
+        if is_signal_received {
             let _ = self.ack_sender.send(());
         }
-        is_received
+        is_signal_received
     }
 }
 
@@ -143,9 +143,7 @@ impl DemoView {
         let hosts = reply.map(|table| table.hosts).unwrap_or_default();
         let ranking = rank(
             &hosts,
-            &SelectionCriteria::allowing_any_host(Policy::Balanced {
-                tie_tolerance: Policy::DEFAULT_CPU_TIE_TOLERANCE,
-            }),
+            &SelectionCriteria::unfiltered(Policy::Balanced { tie_tolerance: Policy::DEFAULT_CPU_TIE_TOLERANCE }),
             0,
         );
         if console.is_terminal() {
@@ -178,7 +176,7 @@ fn title(fleet: &DemoFleet) -> String {
 fn render_table(hosts: &[HostView], style: ColourStyle) -> String {
     let mut rows: Vec<&HostView> = hosts.iter().collect();
     rows.sort_by_key(|host| (host.address, host.port));
-    table::hosts(&rows, &table::columns(&[], HostNamingMode::Names, hosts), style)
+    table::hosts(&rows, &table::columns_to_show(&[], HostNamingMode::Names, hosts), style)
 }
 
 fn best_host_names(ranking: &Ranking<'_>) -> String {
@@ -209,10 +207,10 @@ fn suggested_commands(fleet: &DemoFleet, ranking: &Ranking<'_>) -> Vec<String> {
 fn executable_name() -> Cow<'static, str> {
     let Ok(executable) = env::current_exe() else { return "peermon".into() };
     let path = env::var_os("PATH").unwrap_or_default();
-    let has_this_executable =
+    let contains_current_executable =
         |dir: &Path| dir.join("peermon").canonicalize().is_ok_and(|resolved| resolved == executable);
     let first_match = env::split_paths(&path).find(|dir| dir.join("peermon").is_file());
-    if first_match.is_some_and(|dir| has_this_executable(&dir)) {
+    if first_match.is_some_and(|dir| contains_current_executable(&dir)) {
         "peermon".into()
     } else {
         crate::os::shell::quote_path(&executable).into()

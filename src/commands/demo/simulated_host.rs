@@ -67,8 +67,8 @@ impl DemoMachine {
     /// Creates a machine. `index` determines its model.
     pub fn generate(index: usize, rng: &mut SeededRng) -> Self {
         let model = HARDWARE_MODELS[index % HARDWARE_MODELS.len()];
-        let days = 1 + rng.below(90) as u64;
-        let uptime = Duration::from_secs(days * 86_400 + rng.below(86_400) as u64);
+        let uptime_days = 1 + rng.number_below(90) as u64;
+        let uptime = Duration::from_secs(uptime_days * 86_400 + rng.number_below(86_400) as u64);
         let mut machine =
             Self { model, index, runnable_processes: 0, job_time_left: Duration::ZERO, load: 0.0, uptime };
         for _ in 0..WARM_UP_STEPS {
@@ -103,10 +103,10 @@ impl DemoMachine {
     /// Of five hosts, two are idle, two are up to half busy and one is overloaded.
     fn start_jobs(&mut self, rng: &mut SeededRng) {
         let cores = self.model.cores as usize;
-        let runnable_processes = match rng.below(5) {
+        let runnable_processes = match rng.number_below(5) {
             0 | 1 => 0,
-            2 | 3 => 1 + rng.below(cores / 2),
-            _ => cores + rng.below(cores / 4 + 1),
+            2 | 3 => 1 + rng.number_below(cores / 2),
+            _ => cores + rng.number_below(cores / 4 + 1),
         };
         self.runnable_processes = u32::try_from(runnable_processes).expect("a machine has few cores");
         self.job_time_left = MIN_JOB_DURATION + rng.duration_below(MAX_JOB_DURATION - MIN_JOB_DURATION);
@@ -114,13 +114,13 @@ impl DemoMachine {
 
     /// The static files, by path relative to the machine's `/proc`.
     pub fn static_proc_files(&self) -> Vec<(String, String)> {
-        let mut processors = String::new();
+        let mut cpuinfo_text = String::new();
         for core in 0..self.model.cores {
-            write!(processors, "processor\t: {core}\nmodel name\t: invented\n\n")
+            write!(cpuinfo_text, "processor\t: {core}\nmodel name\t: invented\n\n")
                 .expect("writing to a String cannot fail");
         }
         let mut files =
-            vec![("cpuinfo".to_owned(), processors), ("run/systemd/sessions/none".to_owned(), String::new())];
+            vec![("cpuinfo".to_owned(), cpuinfo_text), ("run/systemd/sessions/none".to_owned(), String::new())];
         for core in 0..self.model.cores {
             let path = format!("sysfs/devices/system/cpu/cpu{core}/topology/thread_siblings_list");
             files.push((path, format!("{core}\n")));

@@ -46,7 +46,7 @@ pub enum FamilyArg {
 
 /// `peermon dns-update`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct DnsUpdateArgs {
     /// Update a name in ZONE
     #[arg(long, value_name = "ZONE")]

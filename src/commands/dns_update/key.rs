@@ -23,8 +23,9 @@ pub(super) fn load_tsig_key(args: &DnsUpdateArgs, settings: &LoadedSettings) -> 
         (None, None) => return Ok(None),
     };
     reject_inline_key(path)?;
-    let is_key = |text: &str| TsigKey::parse(text).is_ok();
-    let text = secret::read(path, TrustedOwners { uid, gid: None }, is_key).map_err(|error| read_failure(&error))?;
+    let is_valid_tsig_key = |text: &str| TsigKey::parse(text).is_ok();
+    let text = secret::read(path, TrustedOwners { uid, gid: None }, is_valid_tsig_key)
+        .map_err(|error| read_failure(&error))?;
     let Some(text) = text else {
         let message = format!("key file {} does not exist", path.display());
         let hint = if args.local_key.is_some() {

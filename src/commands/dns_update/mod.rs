@@ -46,7 +46,7 @@ const MAX_HOST_COUNT: usize = 500;
 const DEFAULT_SERVER: &str = "127.0.0.1";
 
 /// Attempts at an update that conflicts with another updater.
-const MAX_ATTEMPTS: usize = 2;
+const UPDATE_ATTEMPTS_MAX: usize = 2;
 
 /// NAME_MAX. Longer lock file names are truncated.
 const FILE_NAME_LENGTH_MAX: usize = 255;
@@ -96,7 +96,7 @@ pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
         });
         options.host_selection.networks = networks;
     }
-    options.host_selection.exclude_unpublishable(&mut ranking);
+    options.host_selection.exclude_unpublishable_hosts(&mut ranking);
     console.print_stderr(&query.explanation(&ranking, HostNamingMode::Addresses));
     if let Some(problem) = daemon_health(&table).unreliable_table_reason(&ranking.eligible) {
         return Err(unreliable_table_error(problem));
@@ -132,9 +132,9 @@ fn update_dns_records(
             }
             return Ok(Exit::Success);
         }
-        if attempts == MAX_ATTEMPTS {
+        if attempts == UPDATE_ATTEMPTS_MAX {
             let message =
-                format!("the update of {} conflicted with another change {MAX_ATTEMPTS} times", options.owner);
+                format!("the update of {} conflicted with another change {UPDATE_ATTEMPTS_MAX} times", options.owner);
             let hint = "check that --server is the primary and whether another host updates the same name";
             return Err(Failure::new(Exit::Failed, message, hint));
         }
@@ -206,8 +206,9 @@ impl DnsUpdateOptions {
 /// The lab's networks: those in `valid_ips` and those of this host's interfaces.
 fn known_networks(settings: &LoadedSettings, console: &Console) -> NetworkList {
     let default_path = |scope| Some(DaemonPaths::for_scope(scope, &settings.environment)?.valid_ips);
-    let user_path = default_path(DaemonScope::User).filter(|path| path.exists());
-    let path = settings.files.gossip.valid_ips.clone().or(user_path).or_else(|| default_path(DaemonScope::System));
+    let user_allowlist_path = default_path(DaemonScope::User).filter(|path| path.exists());
+    let path =
+        settings.files.gossip.valid_ips.clone().or(user_allowlist_path).or_else(|| default_path(DaemonScope::System));
     let allowed_networks = path.map(|path| valid_ips::read(&path, AllowedFileTypes::Any)).transpose();
     let allowed_networks = allowed_networks.unwrap_or_else(|error| {
         console.warn(format_args!("publishing only hosts on this host's networks: {error}"));

@@ -16,7 +16,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 
 /// `peermon doctor`
 #[derive(Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct DoctorArgs {
     /// Print the results as one JSON object
     #[arg(long)]

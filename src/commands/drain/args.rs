@@ -18,7 +18,7 @@ const UNDRAIN_EXAMPLES: &[(&str, &str)] = &[
 
 /// `peermon drain`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(DRAIN_EXAMPLES))]
+#[command(after_long_help = help::format_examples(DRAIN_EXAMPLES))]
 #[command(override_usage = "peermon drain [OPTIONS] [HOSTS]... [REASON]")]
 pub struct DrainArgs {
     /// Hosts such as node7 or 'node[1-3]' [default: this host]. Without --reason, the last argument is the reason
@@ -43,7 +43,7 @@ pub struct DrainArgs {
 
 /// `peermon undrain`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(UNDRAIN_EXAMPLES))]
+#[command(after_long_help = help::format_examples(UNDRAIN_EXAMPLES))]
 pub struct UndrainArgs {
     /// Hosts such as node7, root@node7 or 'node[1-3]' [default: this host]
     #[arg(value_name = "HOSTS")]

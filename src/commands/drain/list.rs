@@ -13,15 +13,15 @@ pub(super) fn render(hosts: &[&HostView]) -> String {
     let mut groups: BTreeMap<_, (u64, Vec<&str>)> = BTreeMap::new();
     for host in hosts.iter().filter(|host| host.state.is_available()) {
         let Some(drain) = drain_of(host) else { continue };
-        let seconds = drain.elapsed_seconds(host).unwrap_or(0);
+        let seconds = drain.seconds_since_drained(host).unwrap_or(0);
         let (longest_seconds, names) =
-            groups.entry((drain.reason, drain.author, drain.until.map(time::format_local))).or_default();
+            groups.entry((drain.reason, drain.author, drain.until.map(time::format_local_time))).or_default();
         *longest_seconds = seconds.max(*longest_seconds);
         names.push(host.name.as_str());
     }
     let mut rows = vec![["REASON", "USER", "TIMESTAMP", "UNTIL", "NODELIST"].map(str::to_owned).to_vec()];
     for ((reason, user, until), (seconds, names)) in groups {
-        let since = time::format_local(clock::wall_seconds().saturating_sub(seconds));
+        let since = time::format_local_time(clock::wall_seconds().saturating_sub(seconds));
         rows.push(vec![
             escape_to_one_line(&reason),
             user,

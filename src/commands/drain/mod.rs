@@ -104,9 +104,9 @@ fn apply_drain_change(
     console: &Console,
 ) -> Result<Exit, Failure> {
     let local_id = table.map(|table| table.own);
-    let find_id = |host: &SshHost| Some(targets::find_host(&host.host(), table?)?.id);
+    let find_host_id = |host: &SshHost| Some(targets::find_host(&host.host(), table?)?.id);
     let (mut remote_hosts, mut updated_hosts): (Vec<_>, Vec<_>) =
-        hosts.iter().partition(|host| local_id.is_none() || find_id(host) != local_id);
+        hosts.iter().partition(|host| local_id.is_none() || find_host_id(host) != local_id);
     // A real host may have the same name as a simulated one.
     if !remote_hosts.is_empty() && demo::is_demo(&local_daemon.daemon) {
         return Err(Failure::new(Exit::Failed, demo::NO_SSH_MESSAGE, ""));
@@ -130,7 +130,10 @@ fn apply_drain_change(
         ("this host".to_owned(), local_id.into_iter().collect())
     } else {
         let names: Vec<String> = updated_hosts.iter().map(|host| host.host()).collect();
-        (fold_host_names(names.iter().map(String::as_str)), updated_hosts.into_iter().filter_map(find_id).collect())
+        (
+            fold_host_names(names.iter().map(String::as_str)),
+            updated_hosts.into_iter().filter_map(find_host_id).collect(),
+        )
     };
     if !names.is_empty() {
         let unconfirmed_hosts = local_daemon.wait_until_drain_propagates(&changed_ids, drain_request);
@@ -155,7 +158,7 @@ fn print_drain_result(
 ) {
     match drain_request {
         Some(DrainOrder { reason, until: Some(until), .. }) => {
-            console.info(format_args!("drained {names} until {}: {reason}", time::format_local(*until)));
+            console.info(format_args!("drained {names} until {}: {reason}", time::format_local_time(*until)));
         }
         Some(DrainOrder { reason, .. }) if is_verbose => console.info(format_args!("drained {names}: {reason}")),
         None if !unconfirmed_hosts.is_empty() => console.warn(format_args!(

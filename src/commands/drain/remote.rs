@@ -38,12 +38,12 @@ impl SshDrainClient {
             return Err(Failure::new(Exit::Refused, message, format_args!("ask {owner}")));
         }
         let deployed_port = deployment::client_port(&settings.environment);
-        let is_selected_port = |port: Port| match daemon {
+        let is_selected_daemon_port = |port: Port| match daemon {
             DaemonSelector::OfPort(selected) => *selected == port,
             DaemonSelector::At(DaemonLocation::Socket(path)) => path.ends_with(format!("{port}.sock")),
             DaemonSelector::At(DaemonLocation::Tcp(_)) => false,
         };
-        if deployed_port.is_some_and(is_selected_port) {
+        if deployed_port.is_some_and(is_selected_daemon_port) {
             let (ssh, saved_network) =
                 (crate::launch::ssh::command::program(settings), DataDir::for_current_user()?.load_network()?);
             return Ok(Self {
@@ -105,8 +105,9 @@ impl SshDrainClient {
             r#"p=/usr/local/bin/peermon; [ -x $p ] || p=peermon; [ "$(id -u)" = 0 ] || exec sudo -n $p {action}; "#
         );
         let sudo_script = if self.is_private_daemon { "" } else { &sudo_script };
-        let search_script = remote_shell::script_trying_each_executable(&format!(r#"exec "$peermon" {action}"#));
-        remote_shell::command_line(&format!("{sudo_script}{search_script}; exit {EXIT_NOT_FOUND}"), [])
+        let executable_search_script =
+            remote_shell::script_trying_each_executable(&format!(r#"exec "$peermon" {action}"#));
+        remote_shell::command_line(&format!("{sudo_script}{executable_search_script}; exit {EXIT_NOT_FOUND}"), [])
     }
 
     fn failure_hint(&self, host: &SshHost, result: io::Result<ExitStatus>) -> String {

@@ -26,12 +26,12 @@ const WRONG_SUBCOMMAND_HINTS: [(&[&str], &str); 4] = [
 
 /// Expands host lists and removes duplicates.
 pub(super) fn parse_hosts(args: &[String]) -> Result<Vec<SshHost>, Failure> {
-    let lists: Result<Vec<HostList<SshHost>>, _> = args.iter().map(|arg| arg.parse()).collect();
+    let host_lists: Result<Vec<HostList<SshHost>>, _> = args.iter().map(|arg| arg.parse()).collect();
     let hint = "put quotes around a reason or time that has spaces";
     let hint = if args.iter().any(|arg| arg.contains('[')) { "" } else { hint };
-    let mut hosts = HostList::flatten(&lists.map_err(|error| Failure::new(Exit::Usage, error, hint))?);
-    let mut seen = BTreeSet::new();
-    hosts.retain(|host| seen.insert(host.clone()));
+    let mut hosts = HostList::flatten(&host_lists.map_err(|error| Failure::new(Exit::Usage, error, hint))?);
+    let mut seen_hosts = BTreeSet::new();
+    hosts.retain(|host| seen_hosts.insert(host.clone()));
     Ok(hosts)
 }
 
@@ -127,10 +127,10 @@ fn is_host_list(text: &str, names: &[&str]) -> bool {
     }
     let has_range = text.split(['[', '{']).skip(1).any(|bracketed| bracketed.starts_with(is_digit));
     let is_numbered_list = entries.len() > 1 && entries.iter().all(|entry| entry.contains(is_digit));
-    let are_all_parts_hosts = text.split(['-', ';', ':', '/', '+', '&']).all(|part| resembles_host(part, names));
+    let is_delimited_host_list = text.split(['-', ';', ':', '/', '+', '&']).all(|part| resembles_host(part, names));
     has_range
         || is_numbered_list
-        || are_all_parts_hosts
+        || is_delimited_host_list
         || text.contains('*')
         || entries.iter().any(|entry| resembles_host(entry, names))
 }
@@ -148,13 +148,15 @@ fn short_name(word: &str) -> &str {
 /// Whether `word` is an address, one of `names`, or one of them with another number or a typo.
 fn resembles_host(word: &str, names: &[&str]) -> bool {
     let host = word.rsplit('@').next().unwrap_or(word);
-    let short = short_name(word);
+    let short_host_name = short_name(word);
     let strip_digits = |name: &str| name.replace(is_digit, "").trim_end_matches('-').to_ascii_lowercase();
-    let is_similar =
-        || closest_match(short, names).is_some() || names.iter().any(|name| strip_digits(name) == strip_digits(short));
+    let resembles_known_name = || {
+        closest_match(short_host_name, names).is_some()
+            || names.iter().any(|name| strip_digits(name) == strip_digits(short_host_name))
+    };
     host.parse::<IpAddr>().is_ok()
-        || names.iter().any(|name| name.eq_ignore_ascii_case(short))
-        || (short.contains(is_digit) && is_similar())
+        || names.iter().any(|name| name.eq_ignore_ascii_case(short_host_name))
+        || (short_host_name.contains(is_digit) && resembles_known_name())
 }
 
 fn is_digit(char: char) -> bool {
@@ -166,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn drain_reason_may_resemble_but_not_equal_host_name() {
+    fn drain_reason_equal_to_host_name_is_rejected() {
         let hosts = parse_hosts(&["node3".to_owned(), "gpu1".to_owned()]).unwrap();
         assert!(reject_implausible_reason("gpu", &hosts, None).is_ok());
         assert!(reject_implausible_reason("gpu1", &hosts, None).is_err());

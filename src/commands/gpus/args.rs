@@ -15,7 +15,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 
 /// `peermon gpus`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 #[command(mut_arg("gpu", |arg| arg.help("List only GPUs of this model or size, free or not, such as a100 or 24G")))]
 #[command(mut_arg("strict", |arg| arg.hide(true)))]
 pub struct GpusArgs {

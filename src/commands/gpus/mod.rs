@@ -6,7 +6,7 @@ use crate::cli::args::ChooseArgs;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
-use crate::cli::job_list::OwnGpus;
+use crate::cli::job_list::OwnGpuCache;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::names::HostNamingMode;
 use crate::facts::{GpuState, Gpus, gpu_inventory};
@@ -22,7 +22,7 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
     let query = HostQuery::from_args(&host_filters, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     let mut table = query.fetch_and_print_warnings(console)?.table;
     if !args.free {
-        OwnGpus::add_user_name_or_warn(&query, &mut table, console);
+        OwnGpuCache::annotate_own_gpus_or_warn(&query, &mut table, console);
     }
     let ranking = query.rank(&table);
     console.print_stderr(&query.explanation(&ranking, HostNamingMode::Names));

@@ -34,7 +34,7 @@ pub enum HistoryField {
 
 /// `peermon history`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(HISTORY_EXAMPLES))]
+#[command(after_long_help = help::format_examples(HISTORY_EXAMPLES))]
 pub struct HistoryArgs {
     /// Host name or IP address
     #[arg(value_name = "HOST")]
@@ -58,7 +58,7 @@ pub struct HistoryArgs {
 
 /// `peermon events`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(EVENTS_EXAMPLES))]
+#[command(after_long_help = help::format_examples(EVENTS_EXAMPLES))]
 pub struct EventsArgs {
     /// Start at TIME, such as 3h (ago), 03:00 or 'yesterday 22:00'
     #[arg(long, value_name = "TIME")]

@@ -82,15 +82,19 @@ struct NewEventFilter {
     /// The times of the events in the previous reply, oldest first.
     seen_event_times: BTreeMap<EventContent, Vec<i64>>,
     /// The last event printed for each host and problem. A daemon that has crashed finds the same changes again.
-    last_printed: BTreeMap<(HostName, Option<String>), EventContent>,
+    last_printed_events: BTreeMap<(HostName, Option<String>), EventContent>,
 }
 
 impl NewEventFilter {
     /// Treats the events of `log` as known, except those of the last `since` seconds.
     fn new(start: Timestamp, now: Timestamp, since: Option<u64>, log: &[LabEvent]) -> Self {
         let earliest_new_event_time = 0_i64.saturating_sub_unsigned(since.unwrap_or(0) + TIME_TOLERANCES_SECONDS[1]);
-        let mut filter =
-            Self { start, earliest_new_event_time, seen_event_times: BTreeMap::new(), last_printed: BTreeMap::new() };
+        let mut filter = Self {
+            start,
+            earliest_new_event_time,
+            seen_event_times: BTreeMap::new(),
+            last_printed_events: BTreeMap::new(),
+        };
         filter.mark_events_seen(now, log.iter().filter(|event| since.is_none_or(|since| event.ago_seconds > since)));
         filter
     }
@@ -121,7 +125,7 @@ impl NewEventFilter {
         new_events.retain(|event| {
             let host_and_problem = (event.name.clone(), problem_name(event));
             self.event_time(now, event) >= self.earliest_new_event_time
-                && self.last_printed.insert(host_and_problem, event_content(event)) != Some(event_content(event))
+                && self.last_printed_events.insert(host_and_problem, event_content(event)) != Some(event_content(event))
         });
         new_events
     }
@@ -164,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn new_events_are_found_when_old_ones_leave_the_log() {
+    fn new_events_are_detected_after_old_events_expire() {
         let mut filter = NewEventFilter::new(START, START, None, &log(&[(15, "dead"), (10, "back"), (5, "dead")]));
         assert_eq!(poll(&mut filter, 1, &[(11, "back"), (6, "dead"), (1, "back")]), ["back"]);
         assert_eq!(poll(&mut filter, 6, &[(11, "dead"), (6, "back"), (1, "dead")]), ["dead"]);

@@ -58,7 +58,7 @@ pub fn run(args: &HistoryArgs, console: &Console) -> Result<Exit, Failure> {
     let text = if args.json {
         json::history(&history)
     } else if args.csv {
-        history::csv(span)
+        history::format_csv(span)
     } else {
         history::format_host(host, span, &history.events, &time::past_time_formatter(), is_ascii_only(console))
     };

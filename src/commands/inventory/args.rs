@@ -16,7 +16,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 
 /// `peermon inventory`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct InventoryArgs {
     /// Print all groups, hosts and variables (the default)
     #[arg(long)]

@@ -6,7 +6,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::inventory;
-use crate::scheduler::placement::hosts_named;
+use crate::scheduler::placement::find_hosts_by_name;
 use args::InventoryArgs;
 
 /// Prints what Ansible asks for.
@@ -17,7 +17,7 @@ pub fn run(args: &InventoryArgs, console: &Console) -> Result<Exit, Failure> {
         console.warn(format_args!("{}: omitting keys that start with __ansible, which Ansible reserves", host.name));
     }
     let text = match &args.host {
-        Some(name) => inventory::host(hosts_named(&hosts, name).first().copied()),
+        Some(name) => inventory::host(find_hosts_by_name(&hosts, name).first().copied()),
         None => inventory::format_inventory_json(&hosts),
     };
     console.print(&text).map(|()| Exit::Success)

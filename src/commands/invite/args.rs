@@ -24,7 +24,7 @@ const JOIN_EXAMPLES: &[(&str, &str)] = &[
 
 /// `peermon invite`
 #[derive(Debug, Args)]
-#[command(after_long_help = help::examples(INVITE_EXAMPLES))]
+#[command(after_long_help = help::format_examples(INVITE_EXAMPLES))]
 pub struct InviteArgs {
     /// Allow N hosts to join with the code
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..=1000))]
@@ -49,7 +49,7 @@ fn parse_expiry(text: &str) -> Result<u32, String> {
 
 /// `peermon join`
 #[derive(Debug, Args)]
-#[command(after_long_help = help::examples(JOIN_EXAMPLES))]
+#[command(after_long_help = help::format_examples(JOIN_EXAMPLES))]
 pub struct JoinArgs {
     /// Connect to the host running peermon invite; prompts for the code if CODE@ is omitted
     #[arg(value_name = "[CODE@]HOST[:PORT]")]

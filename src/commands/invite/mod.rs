@@ -18,7 +18,7 @@ use crate::client::{HostTable, Port};
 use crate::cluster::session::Keyring;
 use crate::cluster::session::pairing::JoinCode;
 use crate::config::paths::DaemonScope;
-use crate::daemon::{self, FilesError, files_hint};
+use crate::daemon::{self, ConfigFileError, file_error_hint};
 use crate::model::{Checkup, DaemonStatus, HostState};
 use crate::os::fs::secret::{self, SecretError};
 use crate::os::process::privileges;
@@ -84,7 +84,7 @@ fn read_keys(status: &DaemonStatus, diagnostics: &Checkup) -> Result<Vec<String>
     let allowed_key_owners = daemon::trusted_owners(scope, privileges::current_uid());
     let text = match secret::read(path, allowed_key_owners, |text| Keyring::parse(text).is_ok()) {
         Ok(Some(text)) => text,
-        Ok(None) => return Err(key_file_failure(&FilesError::NoKeyFile(path.to_owned()))),
+        Ok(None) => return Err(key_file_failure(&ConfigFileError::NoKeyFile(path.to_owned()))),
         Err(error @ SecretError::Unreadable { .. }) => {
             return Err(Failure::new(
                 Exit::Refused,
@@ -94,13 +94,13 @@ fn read_keys(status: &DaemonStatus, diagnostics: &Checkup) -> Result<Vec<String>
         }
         Err(error) => return Err(key_file_failure(&error.into())),
     };
-    Keyring::parse(&text).map_err(|error| key_file_failure(&FilesError::Key { path: path.to_owned(), error }))?;
+    Keyring::parse(&text).map_err(|error| key_file_failure(&ConfigFileError::Key { path: path.to_owned(), error }))?;
     let keys = text.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
     Ok(keys.filter(|key| !key.is_empty()).map(str::to_owned).collect())
 }
 
-fn key_file_failure(error: &FilesError) -> Failure {
-    Failure::new(Exit::Failed, error, files_hint(error))
+fn key_file_failure(error: &ConfigFileError) -> Failure {
+    Failure::new(Exit::Failed, error, file_error_hint(error))
 }
 
 /// Listens on the gossip port number, or the next one if another invitation uses it. A loopback network listens only on
@@ -131,14 +131,14 @@ fn join_instructions(args: &InviteArgs, diagnostics: &Checkup, address: SocketAd
         SocketAddr::V4(v4) => v4.ip().to_string(),
     };
     let (sudo, user) = if diagnostics.private { ("", " --user") } else { ("sudo ", "") };
-    let intro =
+    let target_hosts_phrase =
         if args.uses == 1 { "On the new host".to_owned() } else { format!("On each of the {} new hosts", args.uses) };
     let expiry_text = match (args.expire / 60, args.expire % 60) {
         (minutes @ 2.., 0) => format!("{minutes} minutes"),
         _ => format!("{} seconds", args.expire),
     };
     format!(
-        "{intro}, run one of these commands within {expiry_text} and enter the code below:\n    {sudo}peermon join {host}\n    \
+        "{target_hosts_phrase}, run one of these commands within {expiry_text} and enter the code below:\n    {sudo}peermon join {host}\n    \
          {sudo}./install.sh{user} --join {host}      # if peermon is not installed yet\n"
     )
 }

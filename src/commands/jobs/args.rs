@@ -13,7 +13,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 
 /// `peermon jobs`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct JobsArgs {
     /// List the running and waiting jobs of all users
     #[arg(short, long)]

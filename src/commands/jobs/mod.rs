@@ -85,7 +85,7 @@ fn record_details(job: &Job) -> Option<DetachedJobDetails> {
 /// Ids and names, one per line. Nothing here may be slow or change a job.
 fn completion_words(session: &JobSession, kind: CompletionKind) -> Result<String, Failure> {
     let mut snapshot = match kind {
-        CompletionKind::Detached => session.add_records(JobSnapshot::default())?,
+        CompletionKind::Detached => session.add_stored_jobs(JobSnapshot::default())?,
         CompletionKind::Unfinished => session.snapshot(true)?,
     };
     snapshot.stored.retain(is_recent);

@@ -31,7 +31,7 @@ enum SelectError {
 pub(crate) fn candidates(snapshot: &JobSnapshot) -> Vec<JobCandidate<'_>> {
     let unusable_records =
         snapshot.unusable_records.iter().map(|(id, _)| JobCandidate { id: *id, name: "", is_unfinished: false });
-    let listed = snapshot.list.jobs.iter().filter(|job| job.is_own).map(|job| JobCandidate {
+    let daemon_jobs = snapshot.list.jobs.iter().filter(|job| job.is_own).map(|job| JobCandidate {
         id: job.id,
         name: job.label.as_deref().unwrap_or_default(),
         is_unfinished: true,
@@ -41,27 +41,27 @@ pub(crate) fn candidates(snapshot: &JobSnapshot) -> Vec<JobCandidate<'_>> {
         name: &record.name,
         is_unfinished: !matches!(progress, JobProgress::Ended(..)),
     });
-    let by_id: BTreeMap<JobId, JobCandidate> =
-        unusable_records.chain(listed).chain(stored).map(|job| (job.id, job)).collect();
-    by_id.into_values().collect()
+    let candidates_by_id: BTreeMap<JobId, JobCandidate> =
+        unusable_records.chain(daemon_jobs).chain(stored).map(|job| (job.id, job)).collect();
+    candidates_by_id.into_values().collect()
 }
 
 /// Resolves each word. With `prefers_unfinished`, a name that one unfinished job shares with ended ones means that job.
 pub(crate) fn select(
     session: &JobSession,
     snapshot: &JobSnapshot,
-    words: &[String],
+    job_args: &[String],
     prefers_unfinished: bool,
 ) -> Vec<Result<JobId, Failure>> {
     let candidates = candidates(snapshot);
     let mut all_users_jobs = None;
-    let mut to_failure = |word: &str, error| {
-        let quoted = excerpt(word, 2 * JOB_LABEL_BYTES_MAX);
+    let mut to_failure = |job_arg: &str, error| {
+        let quoted = excerpt(job_arg, 2 * JOB_LABEL_BYTES_MAX);
         let suggestion = match error {
             SelectError::Ambiguous(ids) => {
-                let listed: Vec<String> = ids.iter().take(LISTED_MATCHES_MAX).map(JobId::to_string).collect();
-                let ellipsis = if ids.len() > listed.len() { ", ..." } else { "" };
-                let message = format!("'{quoted}' matches {} jobs: {}{ellipsis}", ids.len(), listed.join(", "));
+                let shown_ids: Vec<String> = ids.iter().take(LISTED_MATCHES_MAX).map(JobId::to_string).collect();
+                let ellipsis = if ids.len() > shown_ids.len() { ", ..." } else { "" };
+                let message = format!("'{quoted}' matches {} jobs: {}{ellipsis}", ids.len(), shown_ids.join(", "));
                 return Failure::new(Exit::Failed, message, "give the id; 'peermon jobs' lists your jobs");
             }
             SelectError::Unknown(suggestion) => suggestion,
@@ -72,7 +72,7 @@ pub(crate) fn select(
                 ..failure.clone()
             };
         }
-        if let Ok(id) = word.parse::<JobId>()
+        if let Ok(id) = job_arg.parse::<JobId>()
             && all_users_jobs
                 .get_or_insert_with(|| session.fetch_daemon_snapshot(false).list.jobs)
                 .iter()
@@ -86,48 +86,48 @@ pub(crate) fn select(
         );
         Failure::new(Exit::Failed, format_args!("none of your jobs matches '{quoted}'"), hint)
     };
-    words
+    job_args
         .iter()
-        .map(|word| find_job(word, &candidates, prefers_unfinished).map_err(|error| to_failure(word, error)))
+        .map(|job_arg| find_job(job_arg, &candidates, prefers_unfinished).map_err(|error| to_failure(job_arg, error)))
         .collect()
 }
 
 /// `candidates` are sorted by id.
-fn find_job(word: &str, candidates: &[JobCandidate], prefers_unfinished: bool) -> Result<JobId, SelectError> {
-    let word = word.trim();
-    if let Ok(id) = word.parse()
+fn find_job(job_arg: &str, candidates: &[JobCandidate], prefers_unfinished: bool) -> Result<JobId, SelectError> {
+    let job_arg = job_arg.trim();
+    if let Ok(id) = job_arg.parse()
         && candidates.binary_search_by_key(&id, |job| job.id).is_ok()
     {
         return Ok(id);
     }
     let mut matches: Vec<&JobCandidate> =
-        candidates.iter().filter(|job| !word.is_empty() && job.name.trim() == word).collect();
-    let lower_case = word.to_lowercase();
-    if matches.is_empty() && word.len() >= PREFIX_CHARS_MIN {
-        matches = candidates.iter().filter(|job| job.id.to_string().starts_with(&lower_case)).collect();
+        candidates.iter().filter(|job| !job_arg.is_empty() && job.name.trim() == job_arg).collect();
+    let lowercase_arg = job_arg.to_lowercase();
+    if matches.is_empty() && job_arg.len() >= PREFIX_CHARS_MIN {
+        matches = candidates.iter().filter(|job| job.id.to_string().starts_with(&lowercase_arg)).collect();
     }
     if prefers_unfinished && matches.iter().any(|job| job.is_unfinished) {
         matches.retain(|job| job.is_unfinished);
     }
     match matches[..] {
         [job] => Ok(job.id),
-        [] => Err(SelectError::Unknown(closest_id_or_name(&lower_case, candidates))),
+        [] => Err(SelectError::Unknown(closest_id_or_name(&lowercase_arg, candidates))),
         _ => Err(SelectError::Ambiguous(matches.iter().map(|job| job.id).collect())),
     }
 }
 
 /// The closest id or name, if it differs in at most a quarter of its characters or contains the word.
-fn closest_id_or_name(word: &str, candidates: &[JobCandidate]) -> Option<String> {
+fn closest_id_or_name(job_arg: &str, candidates: &[JobCandidate]) -> Option<String> {
     let known =
         candidates.iter().flat_map(|job| [job.id.to_string(), job.name.to_owned()]).filter(|known| !known.is_empty());
-    let similar = known.filter_map(|known| {
-        let lower_case = known.to_lowercase();
-        let distance = strsim::osa_distance(word, &lower_case);
-        let is_partial_match = !word.is_empty() && lower_case.starts_with(word)
-            || known.len() > PREFIX_CHARS_MIN && word.contains(&lower_case);
+    let close_matches = known.filter_map(|known| {
+        let lowercase_candidate = known.to_lowercase();
+        let distance = strsim::osa_distance(job_arg, &lowercase_candidate);
+        let is_partial_match = !job_arg.is_empty() && lowercase_candidate.starts_with(job_arg)
+            || known.len() > PREFIX_CHARS_MIN && job_arg.contains(&lowercase_candidate);
         (distance <= known.len().div_ceil(4) || is_partial_match).then_some((distance, known))
     });
-    similar.min().map(|(_, known)| known)
+    close_matches.min().map(|(_, known)| known)
 }
 
 #[cfg(test)]
@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn job_lookup_prefers_id_then_name_then_id_prefix() {
-        for (word, id) in [
+        for (job_arg, id) in [
             ("kq3vx7ab", "kq3vx7ab"),
             ("bert", "kq3vx7ab"),
             ("berta", "bertaaaa"),
@@ -155,7 +155,7 @@ mod tests {
             ("MZ2HD5RT", "mz2hd5rt"),
             ("mz2hd5rt\r", "mz2hd5rt"),
         ] {
-            assert_eq!(find_job(word, &jobs(), false), Ok(id.parse().unwrap()), "{word}");
+            assert_eq!(find_job(job_arg, &jobs(), false), Ok(id.parse().unwrap()), "{job_arg}");
         }
     }
 
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn mistyped_job_argument_fails_with_suggestion() {
-        for (word, suggestion) in [
+        for (job_arg, suggestion) in [
             ("mz2hd5tr", Some("mz2hd5rt")),
             ("Bert2", Some("bert")),
             ("mz", Some("mz2hd5rt")),
@@ -178,9 +178,9 @@ mod tests {
             ("", None),
         ] {
             assert_eq!(
-                find_job(word, &jobs(), true),
+                find_job(job_arg, &jobs(), true),
                 Err(SelectError::Unknown(suggestion.map(str::to_owned))),
-                "{word}"
+                "{job_arg}"
             );
         }
     }

@@ -12,7 +12,7 @@ use crate::client::{Client, DaemonSelector, HostTable};
 use crate::launch::job::control::remote::{RemoteError, RemoteHost};
 use crate::launch::job::control::{Action, Outcome, TargetJob, host};
 use crate::launch::job::detached;
-use crate::launch::job::records::{JobRecord, JobStore, RecordError, SshArgs, Start, StoredJob, local_hostname};
+use crate::launch::job::records::{JobRecord, JobStore, RecordError, SshArgs, StartRecord, StoredJob, local_hostname};
 use crate::model::HostView;
 use crate::model::job::{JobId, JobList};
 
@@ -70,19 +70,19 @@ impl<'a> JobSession<'a> {
 
     /// The records are read after the list, so that a job that has left the list has its end in them.
     pub fn snapshot(&self, own_only: bool) -> Result<JobSnapshot, Failure> {
-        self.add_records(self.fetch_daemon_snapshot(own_only))
+        self.add_stored_jobs(self.fetch_daemon_snapshot(own_only))
     }
 
     /// Like [`JobSession::snapshot`], for some of the user's jobs.
     pub fn snapshot_for_jobs(&self, ids: &BTreeSet<JobId>) -> JobSnapshot {
         let mut snapshot = self.fetch_daemon_snapshot(true);
-        snapshot.retain(ids);
-        snapshot.extend(ids.iter().map(|id| (*id, self.store.load(*id))));
+        snapshot.retain_jobs(ids);
+        snapshot.add_loaded_records(ids.iter().map(|id| (*id, self.store.load(*id))));
         snapshot
     }
 
-    pub fn add_records(&self, mut snapshot: JobSnapshot) -> Result<JobSnapshot, Failure> {
-        snapshot.extend(self.store.load_all().map_err(|error| {
+    pub fn add_stored_jobs(&self, mut snapshot: JobSnapshot) -> Result<JobSnapshot, Failure> {
+        snapshot.add_loaded_records(self.store.load_all().map_err(|error| {
             Failure::new(Exit::Failed, format_args!("cannot read {}: {error}", self.store.path().display()), "")
         })?);
         Ok(snapshot)
@@ -107,7 +107,7 @@ impl<'a> JobSession<'a> {
 
     /// Performs `action` in each place, and caches the ends that hosts report. Logins run concurrently, except those for
     /// which ssh has to prompt.
-    pub fn act(
+    pub fn perform_job_action(
         &self,
         action: Action,
         mut jobs: BTreeMap<JobLocation, Vec<TargetJob>>,
@@ -116,12 +116,16 @@ impl<'a> JobSession<'a> {
     ) -> Vec<ActionReply> {
         let (settings, store, daemon) = (&self.settings, &self.store, &self.daemon);
         let run_at_location = &|place: &JobLocation, subjects: &[TargetJob], may_prompt: bool| match place {
-            JobLocation::Local => {
-                Ok(host::act(action, subjects, store, daemon, snapshot.table.as_ref().map(|table| table.own)))
-            }
+            JobLocation::Local => Ok(host::perform_job_action(
+                action,
+                subjects,
+                store,
+                daemon,
+                snapshot.table.as_ref().map(|table| table.own),
+            )),
             JobLocation::Remote { host, ssh } => {
                 RemoteHost::new(settings, daemon, host, snapshot.host(host), ssh, may_prompt)
-                    .act(action, subjects, store, daemon)
+                    .perform_job_action(action, subjects, store, daemon)
             }
         };
         let mut replies = Vec::new();
@@ -141,16 +145,19 @@ impl<'a> JobSession<'a> {
                 threads.into_iter().map(|thread| thread.join().expect("a panic ends the process")).collect()
             });
             for ((place, subjects), mut result) in batch.iter().zip(results) {
-                if may_prompt && !may_prompt_immediately && result.as_ref().is_err_and(RemoteError::needs_prompt) {
+                if may_prompt
+                    && !may_prompt_immediately
+                    && result.as_ref().is_err_and(RemoteError::needs_interactive_login)
+                {
                     result = run_at_location(place, subjects, true);
                 }
-                if let Some(error) = result.as_ref().err().filter(|error| error.needs_prompt()) {
+                if let Some(error) = result.as_ref().err().filter(|error| error.needs_interactive_login()) {
                     self.cached_login_failures.borrow_mut().insert(place.clone(), error.clone());
                 }
                 replies.push(((place.clone(), subjects.clone()), result));
             }
         }
-        let mut answers = Vec::new();
+        let mut action_replies = Vec::new();
         for ((place, subjects), result) in replies {
             let outcomes = result.map(BTreeMap::from_iter);
             for TargetJob { id, owner } in subjects {
@@ -163,15 +170,15 @@ impl<'a> JobSession<'a> {
                     // Without this copy the next command asks again.
                     let _ = self.store.end(id, end);
                 }
-                answers.push(ActionReply { id, place: place.clone(), outcome });
+                action_replies.push(ActionReply { id, place: place.clone(), outcome });
             }
         }
-        answers
+        action_replies
     }
 }
 
 impl JobSnapshot {
-    fn extend(&mut self, records: impl IntoIterator<Item = (JobId, Result<StoredJob, RecordError>)>) {
+    fn add_loaded_records(&mut self, records: impl IntoIterator<Item = (JobId, Result<StoredJob, RecordError>)>) {
         for (id, result) in records {
             match result {
                 Ok(job) => self.stored.push(job),
@@ -181,7 +188,7 @@ impl JobSnapshot {
         }
     }
 
-    pub fn retain(&mut self, ids: &BTreeSet<JobId>) {
+    pub fn retain_jobs(&mut self, ids: &BTreeSet<JobId>) {
         self.list.jobs.retain(|job| ids.contains(&job.id));
         self.stored.retain(|job| ids.contains(&job.record.id));
         self.unusable_records.retain(|(id, _)| ids.contains(id));
@@ -213,7 +220,7 @@ impl JobSnapshot {
     }
 
     /// The host of the job's owner.
-    pub fn owner_process_host(&self, record: &JobRecord, start: &Start) -> String {
+    pub fn owner_process_host(&self, record: &JobRecord, start: &StartRecord) -> String {
         match &start.hosts[..] {
             [host] => host.to_string(),
             _ => self.submit_host_name(record),
@@ -221,7 +228,7 @@ impl JobSnapshot {
     }
 
     /// Where the job's owner and log are. A coordinator runs as the submitting user, whatever `-l` said.
-    pub fn owner_process_location(&self, record: &JobRecord, start: &Start) -> JobLocation {
+    pub fn owner_process_location(&self, record: &JobRecord, start: &StartRecord) -> JobLocation {
         let ssh = SshArgs { login: record.ssh.login.clone().filter(|_| start.hosts.len() == 1), ..record.ssh.clone() };
         if ssh.login.is_none() && start.owner.host == local_hostname() && start.owner.is_running().is_some() {
             JobLocation::Local

@@ -62,7 +62,7 @@ mod tests {
     use crate::launch::ssh::login_error::LoginError;
 
     #[test]
-    fn job_missing_from_queue_is_stalled_unless_just_submitted() {
+    fn old_job_missing_from_queue_is_reported_stalled() {
         for (status, age, expected) in [
             (HostStatus::JobsReported, 1, JobState::Waiting),
             (HostStatus::JobsReported, 60, JobState::Stalled),

@@ -8,7 +8,7 @@ use super::state::{self, HostStatus, StateWithNote};
 use crate::launch::job::control::remote::RemoteError;
 use crate::launch::job::control::{Action, Outcome, TargetJob};
 use crate::launch::job::detached;
-use crate::launch::job::records::{End, JobProgress, Start, StoredJob, local_hostname};
+use crate::launch::job::records::{EndRecord, JobProgress, StartRecord, StoredJob, local_hostname};
 use crate::model::job::{JobId, JobState, JobSummary};
 use crate::os::clock;
 use crate::os::process::{privileges, processes};
@@ -27,14 +27,14 @@ pub(crate) struct Job {
 }
 
 impl Job {
-    pub fn start(&self) -> Option<&Start> {
+    pub fn start(&self) -> Option<&StartRecord> {
         match &self.stored.as_ref()?.progress {
             JobProgress::Started(start) | JobProgress::Ended(Some(start), _) => Some(start),
             JobProgress::Waiting | JobProgress::Ended(None, _) => None,
         }
     }
 
-    pub fn end(&self) -> Option<&End> {
+    pub fn end(&self) -> Option<&EndRecord> {
         match &self.stored.as_ref()?.progress {
             JobProgress::Ended(_, end) => Some(end),
             JobProgress::Waiting | JobProgress::Started(_) => None,
@@ -49,7 +49,7 @@ impl Job {
 
     fn has_leftover_processes(&self) -> bool {
         let is_past_release_grace =
-            |end: &End| clock::wall_seconds().saturating_sub(end.at) >= JOB_RELEASE_GRACE_SECONDS;
+            |end: &EndRecord| clock::wall_seconds().saturating_sub(end.at) >= JOB_RELEASE_GRACE_SECONDS;
         !self.summary.pids.is_empty() && self.start().is_some() && self.end().is_some_and(is_past_release_grace)
     }
 }
@@ -60,7 +60,7 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
     let positions: BTreeMap<JobId, usize> =
         snapshot.list.jobs.iter().enumerate().map(|(index, job)| (job.id, index)).collect();
     let listed = |id: JobId| positions.get(&id).map(|index| &snapshot.list.jobs[*index]);
-    let mut ends_by_job = check_started_jobs(session, snapshot, listed, may_prompt);
+    let mut end_results_by_job = check_started_jobs(session, snapshot, listed, may_prompt);
     let (user, local_host) = (processes::user_name(privileges::current_uid()), local_hostname());
     let mut stalled_jobs_by_origin = BTreeMap::new();
     let mut jobs = BTreeMap::new();
@@ -69,16 +69,16 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
     }
     for mut stored in snapshot.stored.iter().cloned() {
         let (id, origin) = (stored.record.id, stored.record.origin.clone());
-        let end_result = ends_by_job.remove(&id);
-        if let (JobProgress::Started(start), Some(Ok(Some(end)))) = (&stored.progress, &end_result) {
+        let job_end_result = end_results_by_job.remove(&id);
+        if let (JobProgress::Started(start), Some(Ok(Some(end)))) = (&stored.progress, &job_end_result) {
             stored.progress = JobProgress::Ended(Some(start.clone()), end.clone());
         }
         let mut stall_reason = None;
         if stored.progress == JobProgress::Waiting {
-            let stalled = stalled_jobs_by_origin
+            let stalled_jobs = stalled_jobs_by_origin
                 .entry(origin.clone())
                 .or_insert_with(|| detached::stalled(&session.store, &origin));
-            stall_reason = stalled.reason(id);
+            stall_reason = stalled_jobs.reason(id);
         }
         // The runner exits when the last job has started, which may have been after the snapshot.
         if stall_reason.is_some()
@@ -86,7 +86,7 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
         {
             stored.progress = progress;
         }
-        let state_with_note: StateWithNote = match (&stored.progress, end_result) {
+        let state_with_note: StateWithNote = match (&stored.progress, job_end_result) {
             (JobProgress::Ended(_, end), _) => (end.state, end.message.clone()),
             (JobProgress::Started(start), Some(Err(error))) => {
                 let host = snapshot.owner_process_host(&stored.record, start);
@@ -128,31 +128,31 @@ fn check_started_jobs<'a>(
     snapshot: &JobSnapshot,
     listed: impl Fn(JobId) -> Option<&'a JobSummary>,
     may_prompt: bool,
-) -> BTreeMap<JobId, Result<Option<End>, RemoteError>> {
+) -> BTreeMap<JobId, Result<Option<EndRecord>, RemoteError>> {
     let mut jobs_by_location: BTreeMap<JobLocation, Vec<TargetJob>> = BTreeMap::new();
     for StoredJob { record, progress } in &snapshot.stored {
         let JobProgress::Started(start) = progress else { continue };
         let place = snapshot.owner_process_location(record, start);
         // What a supervisor leaves behind is listed under the holder's process id. A coordinator is never listed.
-        let lists_owner_process = |job: &JobSummary| {
+        let is_owner_process_listed = |job: &JobSummary| {
             start.hosts.len() > 1
                 || job.state == JobState::Waiting
                 || job.pids.iter().any(|(_, pid)| pid.cast_signed() == start.owner.pid)
         };
-        if place == JobLocation::Local || !listed(record.id).is_some_and(lists_owner_process) {
+        if place == JobLocation::Local || !listed(record.id).is_some_and(is_owner_process_listed) {
             jobs_by_location
                 .entry(place)
                 .or_default()
                 .push(TargetJob { id: record.id, owner: Some(start.owner.clone()) });
         }
     }
-    let outcome_to_end = |outcome| match outcome {
+    let outcome_to_job_end = |outcome| match outcome {
         Outcome::Ended(end) => Ok(Some(end)),
         Outcome::Running | Outcome::Gone => Ok(None),
         Outcome::Failed(reason) => Err(RemoteError::Failed(reason)),
     };
-    let answers = session.act(Action::Check, jobs_by_location, snapshot, may_prompt);
-    answers.into_iter().map(|answer| (answer.id, answer.outcome.and_then(outcome_to_end))).collect()
+    let replies = session.perform_job_action(Action::Check, jobs_by_location, snapshot, may_prompt);
+    replies.into_iter().map(|reply| (reply.id, reply.outcome.and_then(outcome_to_job_end))).collect()
 }
 
 fn host_status(snapshot: &JobSnapshot, name: &str) -> HostStatus {

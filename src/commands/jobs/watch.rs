@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::session::{JobSession, JobSnapshot};
 use super::survey::{Job, survey};
 use crate::cli::exit::{Exit, Failure};
-use crate::launch::job::records::{End, JobProgress, JobRecord, RecordError, local_hostname};
+use crate::launch::job::records::{EndRecord, JobProgress, JobRecord, RecordError, local_hostname};
 use crate::model::Timestamp;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
@@ -71,12 +71,12 @@ impl<'a> JobWatcher<'a> {
         if !matches!(state, JobState::Lost | JobState::Stalled) {
             self.lost_or_stalled_since.remove(&id);
         }
-        let mut is_confirmed =
+        let mut has_grace_period_elapsed =
             || now.since(*self.lost_or_stalled_since.entry(id).or_insert(now)) >= LOST_OR_STALLED_GRACE;
         let end = match (job.end(), state) {
             (Some(end), _) => end.clone(),
-            (None, JobState::Lost) if is_confirmed() => End::now(state, None, job.note.clone()),
-            (None, JobState::Stalled) if is_confirmed() && !self.has_warned_of_stall => {
+            (None, JobState::Lost) if has_grace_period_elapsed() => EndRecord::now(state, None, job.note.clone()),
+            (None, JobState::Stalled) if has_grace_period_elapsed() && !self.has_warned_of_stall => {
                 self.has_warned_of_stall = true;
                 // The note of another host's job already says how to resume it.
                 let is_local = job.stored.as_ref().is_some_and(|stored| stored.record.origin == local_hostname());
@@ -91,11 +91,11 @@ impl<'a> JobWatcher<'a> {
     }
 }
 
-/// Returns the record of a job that `snapshot` knows, or explains why it has none. `needed_item` is what the record would give.
+/// Returns the record of a job that `snapshot` knows, or explains why it has none. `data_name` is what the record would give.
 pub(crate) fn require_record<'a>(
     snapshot: &'a JobSnapshot,
     id: JobId,
-    needed_item: &str,
+    data_name: &str,
 ) -> Result<&'a JobRecord, Failure> {
     if let Some(job) = snapshot.stored.iter().find(|job| job.record.id == id) {
         return Ok(&job.record);
@@ -105,7 +105,7 @@ pub(crate) fn require_record<'a>(
     }
     Err(Failure::new(
         Exit::Failed,
-        format_args!("job {id} has no record here, so its {needed_item} is not available"),
+        format_args!("job {id} has no record here, so its {data_name} is not available"),
         "only 'peermon run --detach' keeps one; without a shared home directory, run this on the submitting host",
     ))
 }
@@ -129,6 +129,6 @@ pub(crate) fn describe_job_state(id: JobId, state: JobState, exit_code: Option<i
     note.map_or_else(|| format!("job {id} {state_phrase}"), |note| format!("job {id} {state_phrase}: {note}"))
 }
 
-pub(crate) fn describe_end(id: JobId, end: &End) -> String {
+pub(crate) fn describe_job_end(id: JobId, end: &EndRecord) -> String {
     describe_job_state(id, end.state, end.exit_code, end.message.as_deref())
 }

@@ -15,7 +15,7 @@ use super::daemon::settings_failure;
 use super::invite::args::{Inviter, JoinArgs};
 use super::keygen;
 use super::settings::args::SettingsFileArgs;
-use super::settings::{SettingsFile, write_failure};
+use super::settings::{SettingsFile, failure_from_write_error};
 use super::setup::append_missing_lines;
 use crate::admin::deploy::invitation::JoinTicket;
 use crate::admin::deploy::invitation::client::fetch_join_ticket;
@@ -39,7 +39,7 @@ const PEER_DISCOVERY_TIMEOUT: Duration = Duration::from_secs(6);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Maximum number of prompts for the code.
-const MAX_PROMPTS: u32 = 5;
+const CODE_PROMPTS_MAX: u32 = 5;
 
 /// Joins the network and reloads the daemon.
 pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
@@ -131,12 +131,12 @@ impl LocalDaemonConfig {
             None => prompt_for_code()?,
         };
         let (mut connection, session_keys, ticket, peer_address) = fetch_join_ticket(&inviter.address, &code)?;
-        let network_changed = self.save_join_ticket(&ticket, &inviter.address, peer_address)?;
+        let has_network_changed = self.save_join_ticket(&ticket, &inviter.address, peer_address)?;
         let name = gethostname().unwrap_or_default();
         // The confirmation is only informational; the key is already saved.
         let _ = connection.send_encrypted(&session_keys, name.to_string_lossy().as_bytes());
         console.info(format_args!("saved the cluster key in {}", self.key_path().display()));
-        Ok(network_changed)
+        Ok(has_network_changed)
     }
 
     fn check_writable(&self, replace_key: bool) -> Result<(), Failure> {
@@ -153,8 +153,8 @@ impl LocalDaemonConfig {
         }
         for file in [key_path, self.seeds_path()] {
             let dir = file.parent().unwrap_or(Path::new("/"));
-            fs::create_dir_all(dir).map_err(|error| write_failure(file, &error))?;
-            access(dir, AccessFlags::W_OK).map_err(|errno| write_failure(file, &errno.into()))?;
+            fs::create_dir_all(dir).map_err(|error| failure_from_write_error(file, &error))?;
+            access(dir, AccessFlags::W_OK).map_err(|errno| failure_from_write_error(file, &errno.into()))?;
         }
         Ok(())
     }
@@ -166,16 +166,16 @@ impl LocalDaemonConfig {
         inviter: &HostAddress,
         peer_address: SocketAddr,
     ) -> Result<bool, Failure> {
-        let invalid_ticket = || {
+        let invalid_ticket_error = || {
             Failure::new(
                 Exit::Failed,
                 "received an invalid key or network name",
                 "compare peermon --version on both hosts",
             )
         };
-        let network: NetworkName = ticket.network.parse().map_err(|_| invalid_ticket())?;
+        let network: NetworkName = ticket.network.parse().map_err(|_| invalid_ticket_error())?;
         let keys: String = ticket.keys.iter().map(|key| format!("{key}\n")).collect();
-        let keyring = Keyring::parse(&keys).map_err(|_| invalid_ticket())?;
+        let keyring = Keyring::parse(&keys).map_err(|_| invalid_ticket_error())?;
         debug_assert!(keyring.has_secret_key());
         let mut seeds: Vec<String> = ticket.machines.iter().map(ToString::to_string).collect();
         // If the inviter was reached at an address that it does not advertise, prefer that address.
@@ -190,15 +190,15 @@ impl LocalDaemonConfig {
         }
         append_missing_lines(self.seeds_path(), &seeds, || Ok(()))?;
         let mut file = SettingsFile::open(&SettingsFileArgs { user: self.scope == DaemonScope::User, file: None })?;
-        let network_changed = network != self.settings.network;
-        if network_changed {
+        let has_network_changed = network != self.settings.network;
+        if has_network_changed {
             file.set(&"gossip.network".parse().expect("the setting exists"), &[network.as_str().to_owned()])?;
         }
         let key_path = self.key_path();
-        atomic_file::replace_secret(key_path, &keys, keygen::key_file_group(key_path))
-            .map_err(|error| write_failure(key_path, &error))?;
+        atomic_file::replace_secret_file(key_path, &keys, keygen::key_file_group(key_path))
+            .map_err(|error| failure_from_write_error(key_path, &error))?;
         file.set(&"gossip.require_key".parse().expect("the setting exists"), &["true".to_owned()])?;
-        Ok(network_changed)
+        Ok(has_network_changed)
     }
 
     /// Connects to the daemon that uses this configuration.
@@ -249,7 +249,7 @@ fn prompt_for_code() -> Result<JoinCode, Failure> {
     let hint = "run peermon invite on a member to get a code; for a network without a key, use ./install.sh --open --join \
      HOST";
     let mut input = io::stdin().lock();
-    for _ in 0..MAX_PROMPTS {
+    for _ in 0..CODE_PROMPTS_MAX {
         let _ = io::stderr().write_all(b"Enter the code shown by peermon invite: ");
         let mut line = String::new();
         let bytes_read = input.read_line(&mut line).unwrap_or(0);

@@ -13,7 +13,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 
 /// `peermon keygen`
 #[derive(Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct KeygenArgs {
     /// Write the key to FILE, which must not exist; `-` means stdout
     #[arg(value_name = "FILE", default_value = "-")]

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cluster::session::{Keyring, new_key_file};
+use crate::cluster::session::{Keyring, format_key_file};
 use crate::config::paths::DaemonScope;
 use crate::config::{DaemonConfigSources, DefaultOrExplicitPath, Environment, FileSettings};
-use crate::daemon::{self, FilesError, files_hint};
+use crate::daemon::{self, ConfigFileError, file_error_hint};
 use crate::os::entropy;
 use crate::os::fs::atomic_file;
 use crate::os::fs::secret::SecretError;
@@ -23,15 +23,16 @@ pub fn run(args: &KeygenArgs, console: &Console) -> Result<Exit, Failure> {
     if !args.check.is_empty() {
         return check_key_files(&args.check);
     }
-    let text = new_key_file(&entropy::random_bytes());
+    let text = format_key_file(&entropy::random_bytes());
     if args.file == Path::new("-") {
         console.print(&text)?;
     } else {
         if Environment::of_process().is_in_own_folder(&args.file) {
-            atomic_file::create_parent_dirs(&args.file).map_err(|error| write_failure(&args.file, &error))?;
+            atomic_file::create_parent_dirs(&args.file)
+                .map_err(|error| failure_from_write_error(&args.file, &error))?;
         }
         atomic_file::create_secret_file(&args.file, &text, key_file_group(&args.file))
-            .map_err(|error| write_failure(&args.file, &error))?;
+            .map_err(|error| failure_from_write_error(&args.file, &error))?;
     }
     Ok(Exit::Success)
 }
@@ -55,16 +56,16 @@ fn check_key_files(paths: &[PathBuf]) -> Result<Exit, Failure> {
 }
 
 /// Explains an unusable key file. Never suggests chmod for a file that holds no key, such as /etc/passwd.
-fn unusable_key_failure(path: &Path, error: &FilesError) -> Failure {
+fn unusable_key_failure(path: &Path, error: &ConfigFileError) -> Failure {
     let invalid_key_detail = match error {
-        FilesError::Key { error, .. } => Some(format!(" ({error})")),
-        FilesError::KeyFileAccess(
+        ConfigFileError::Key { error, .. } => Some(format!(" ({error})")),
+        ConfigFileError::KeyFileAccess(
             SecretError::TooPermissive { contains_key: false, .. }
             | SecretError::WrongOwner { contains_key: false, .. },
         ) => Some(String::new()),
         _ => None,
     };
-    let Some(detail) = invalid_key_detail else { return Failure::new(Exit::Failed, error, files_hint(error)) };
+    let Some(detail) = invalid_key_detail else { return Failure::new(Exit::Failed, error, file_error_hint(error)) };
     let hint = "a key file has one to four lines of 64 hex digits; create one with peermon keygen FILE";
     Failure::new(Exit::Failed, format_args!("{} is not a key file{detail}", path.display()), hint)
 }
@@ -92,7 +93,7 @@ fn is_system_key_path(path: &Path) -> bool {
     configured_path.is_some_and(|configured_path| std::path::absolute(path).is_ok_and(|path| path == configured_path))
 }
 
-fn write_failure(path: &Path, error: &io::Error) -> Failure {
+fn failure_from_write_error(path: &Path, error: &io::Error) -> Failure {
     let is_dir = path.is_dir();
     let path = path.display();
     if is_dir {

@@ -12,7 +12,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 
 /// `peermon logs`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct LogsArgs {
     /// Print the output of this job: an id, the unique start of one, or a name
     #[arg(id = "detached_job", value_name = "ID")]

@@ -7,12 +7,12 @@ use std::{fs, io, slice, thread};
 use super::jobs::select::select;
 use super::jobs::session::{JobLocation, JobSession, JobSnapshot};
 use super::jobs::survey::survey;
-use super::jobs::watch::{JobWatcher, POLL_INTERVAL, describe_end, describe_job_state, require_record};
+use super::jobs::watch::{JobWatcher, POLL_INTERVAL, describe_job_end, describe_job_state, require_record};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::control::log;
 use crate::launch::job::control::remote::{RemoteError, RemoteHost};
-use crate::launch::job::records::{JobProgress, JobRecord, Start};
+use crate::launch::job::records::{JobProgress, JobRecord, StartRecord};
 use crate::model::job::JobState;
 use args::LogsArgs;
 
@@ -22,7 +22,7 @@ pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
     session.resume_stalled_jobs();
     let mut snapshot = session.snapshot(true)?;
     let id = select(&session, &snapshot, slice::from_ref(&args.job), true).remove(0)?;
-    snapshot.retain(&[id].into());
+    snapshot.retain_jobs(&[id].into());
     let record = require_record(&snapshot, id, "output")?;
     let mut watcher = JobWatcher::new(&session, [id]);
     let mut progress = snapshot.stored[0].progress.clone();
@@ -36,7 +36,7 @@ pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
         match progress {
             JobProgress::Started(start) | JobProgress::Ended(Some(start), _) => break start,
             JobProgress::Ended(None, end) => {
-                return Err(Failure::new(Exit::Failed, format_args!("no output: {}", describe_end(id, &end)), ""));
+                return Err(Failure::new(Exit::Failed, format_args!("no output: {}", describe_job_end(id, &end)), ""));
             }
             JobProgress::Waiting if !args.follow => return Ok(Exit::Success),
             JobProgress::Waiting => thread::sleep(POLL_INTERVAL),
@@ -50,7 +50,7 @@ pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
         && let JobProgress::Ended(_, end) = JobWatcher::new(&session, [id]).progress(id)?
         && end.state != JobState::Done
     {
-        console.info(describe_end(id, &end));
+        console.info(describe_job_end(id, &end));
     }
     Ok(Exit::Success)
 }
@@ -59,7 +59,7 @@ struct JobLog<'a> {
     session: &'a JobSession<'a>,
     snapshot: &'a JobSnapshot,
     record: &'a JobRecord,
-    start: &'a Start,
+    start: &'a StartRecord,
 }
 
 impl JobLog<'_> {
@@ -97,7 +97,7 @@ impl JobLog<'_> {
                 .as_mut()
                 .is_some_and(|watcher| matches!(watcher.progress(self.record.id), Ok(JobProgress::Started(_))))
         };
-        match log::copy(&self.record.log, &mut io::stdout(), is_job_running) {
+        match log::copy_and_follow(&self.record.log, &mut io::stdout(), is_job_running) {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
             Err(error) if error.raw_os_error().is_some() => {

@@ -57,7 +57,7 @@ impl FromStr for SlotsArg {
 
 /// `peermon mpigen`, `autoMPIgen`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct MpigenArgs {
     /// Write the host file here (- for stdout)
     #[arg(value_name = "HOSTFILE", required_unless_present = "info")]

@@ -84,7 +84,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     }
     let rows: Vec<&HostView> = slots_by_host.iter().map(|host_slots| host_slots.host).collect();
     if args.verbose {
-        let fields = table::columns(&[], naming, &host_table.hosts);
+        let fields = table::columns_to_show(&[], naming, &host_table.hosts);
         if args.info {
             console.print(&table::hosts(&rows, &fields, console.colour_style()))?;
             return Ok(Exit::Success);
@@ -103,7 +103,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     if writes_to_stdout {
         console.print(&text)?;
     } else {
-        atomic_file::replace(path, &text).map_err(|error| write_failure(path, &error))?;
+        atomic_file::replace(path, &text).map_err(|error| failure_from_write_error(path, &error))?;
         if let (None, Ok(count)) = (args.num, path.to_string_lossy().parse::<u32>()) {
             let name = path.display();
             console.warn(format_args!("wrote one host to a file named '{name}'; did you mean -n {count} HOSTFILE?"));
@@ -138,7 +138,7 @@ fn select_gpus(
     console: &Console,
 ) -> Result<Option<String>, Failure> {
     let request = args.choose.gpu.as_ref();
-    let mut selections = Vec::new();
+    let mut gpu_selections = Vec::new();
     for host_slots in slots_by_host {
         let count = host_slots.slots.map_or(request.map_or(1, |request| request.count), |slots| slots as usize);
         let count = (args.slots != Some(SlotsArg::Gpus)).then_some(count);
@@ -148,12 +148,12 @@ fn select_gpus(
             console.warn(format_args!("DeepSpeed may use the wrong GPUs on {}: {caveat}", host_slots.host.name));
         }
         host_slots.slots = Some(selection.slot_count());
-        selections.push(selection);
+        gpu_selections.push(selection);
     }
-    if !args.print_include && !selections.iter().any(GpuSelection::needs_include_argument) {
+    if !args.print_include && !gpu_selections.iter().any(GpuSelection::needs_include_argument) {
         return Ok(None);
     }
-    deepspeed::include_argument(names, &selections).map(Some).map_err(|address| {
+    deepspeed::include_argument(names, &gpu_selections).map(Some).map_err(|address| {
         let message = format!("deepspeed --include cannot hold the IPv6 address {address}");
         Failure::new(Exit::Usage, message, "omit -I, and add the host's name to DNS or /etc/hosts")
     })
@@ -240,11 +240,11 @@ fn hostfile_entries(
     args: &MpigenArgs,
     console: &Console,
 ) -> Result<Vec<String>, Failure> {
-    let name_context = match naming {
+    let name_resolution_context = match naming {
         HostNamingMode::Names => resolve_host_names(hosts, format),
         HostNamingMode::Addresses => NameResolutionContext::default(),
     };
-    let entries = host_naming::host_entries(hosts, &table.hosts, format, naming, &name_context);
+    let entries = host_naming::host_entries(hosts, &table.hosts, format, naming, &name_resolution_context);
     let mut hosts_by_problem: BTreeMap<HostNameProblem, Vec<&HostView>> = BTreeMap::new();
     let mut unsupported_hosts = Vec::new();
     let mut hosts_by_entry: BTreeMap<&str, Vec<&HostView>> = BTreeMap::new();
@@ -322,8 +322,8 @@ fn unsupported_address_error(hosts: &[&HostView], format: HostfileFormat, proble
 /// A list of host names, truncated if it is long.
 fn list_names(hosts: &[&HostView]) -> String {
     let names: Vec<String> = hosts.iter().take(MAX_NAMES_IN_MESSAGE).map(|host| host.name.to_string()).collect();
-    let omitted = hosts.len() - names.len();
-    let suffix = if omitted > 0 { format!(" and {omitted} more") } else { String::new() };
+    let omitted_count = hosts.len() - names.len();
+    let suffix = if omitted_count > 0 { format!(" and {omitted_count} more") } else { String::new() };
     names.join(", ") + &suffix
 }
 
@@ -338,7 +338,7 @@ fn shortfall_error(slots_by_host: &[HostSlots<'_>], missing_count: u32, request:
     (missing_count > 0).then(|| Failure::new(Exit::Partial, message, "omit --strict to write the available hosts"))
 }
 
-fn write_failure(path: &Path, error: &io::Error) -> Failure {
+fn failure_from_write_error(path: &Path, error: &io::Error) -> Failure {
     let hint = match error.kind() {
         io::ErrorKind::IsADirectory => "specify a file, not a directory",
         io::ErrorKind::NotFound => "create the directory first (mkdir -p)",

@@ -37,7 +37,7 @@ pub struct NetArgs {
 #[derive(Clone, Debug, Subcommand)]
 pub enum NetAction {
     /// Install and start a private daemon on each host
-    #[command(after_long_help = help::examples(EXAMPLES))]
+    #[command(after_long_help = help::format_examples(EXAMPLES))]
     Up(UpArgs),
     /// Show each host's state, version, uptime and peer count
     Status(StatusArgs),
@@ -48,7 +48,7 @@ pub enum NetAction {
     /// Print the end of a host's daemon log
     Logs(LogsArgs),
     /// Use a network that another user shares with you
-    #[command(after_long_help = help::examples(JOIN_EXAMPLES))]
+    #[command(after_long_help = help::format_examples(JOIN_EXAMPLES))]
     Join(JoinArgs),
     /// Stop using another user's network
     Leave,

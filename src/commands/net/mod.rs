@@ -19,10 +19,10 @@ pub(super) fn run(action: &NetAction, console: &Console) -> Result<Exit, Failure
     match action {
         NetAction::Up(args) => {
             let ports = RequestedPorts { gossip: args.port, client: args.client_port };
-            let colleagues = (args.no_share || !args.share.is_empty()).then_some(&args.share[..]);
-            up::up(&requested_hosts(args)?, ports, colleagues, &ssh(&args.access)?, console)
+            let shared_accounts = (args.no_share || !args.share.is_empty()).then_some(&args.share[..]);
+            up::up(&requested_hosts(args)?, ports, shared_accounts, &ssh(&args.access)?, console)
         }
-        NetAction::Add(args) => up::add(&HostList::flatten(&args.hosts), &ssh(&args.access)?, console),
+        NetAction::Add(args) => up::add_hosts(&HostList::flatten(&args.hosts), &ssh(&args.access)?, console),
         NetAction::Status(args) => status::run(&ssh(&args.access)?, console),
         NetAction::Down(args) => down::run(&HostList::flatten(&args.hosts), args.purge, &ssh(&args.access)?, console),
         NetAction::Logs(args) => logs::run(&args.host, args.num.0, &ssh(&args.access)?, console),
@@ -48,9 +48,9 @@ fn ssh_options(args: &SshAccessArgs, console: &Console) -> Result<SshOptions, Fa
 fn requested_hosts(args: &UpArgs) -> Result<Vec<SshHost>, Failure> {
     let mut hosts = HostList::flatten(&args.hosts);
     if let Some(file) = &args.file {
-        let file_hosts = ssh_hosts::read(file);
+        let hosts_from_file = ssh_hosts::read(file);
         hosts.extend(
-            file_hosts.map_err(|error| {
+            hosts_from_file.map_err(|error| {
                 Failure::new(Exit::Usage, error, "list one host per line, such as node1 or ada@node1")
             })?,
         );

@@ -68,20 +68,20 @@ pub enum FieldArg {
 }
 
 fn field_parser() -> ValueParser {
-    const HELP: &str = "help";
+    const HELP_FIELD_NAME: &str = "help";
     let fields = FIELDS.iter().map(|field| {
         let aliases = [Some(field.short_name()), field.name.strip_suffix("_bytes")].into_iter().flatten();
         PossibleValue::new(field.name).aliases(aliases.filter(|alias| *alias != field.name))
     });
-    PossibleValuesParser::new(fields.chain([PossibleValue::new(HELP)]))
+    PossibleValuesParser::new(fields.chain([PossibleValue::new(HELP_FIELD_NAME)]))
         .map(|name| name.to_ascii_lowercase())
-        .try_map(|name| if name == HELP { Ok(FieldArg::Help) } else { name.parse().map(FieldArg::Field) })
+        .try_map(|name| if name == HELP_FIELD_NAME { Ok(FieldArg::Help) } else { name.parse().map(FieldArg::Field) })
         .into()
 }
 
 /// `peermon query`
 #[derive(Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct QueryArgs {
     /// List at most N hosts
     #[arg(short, long, visible_alias = "n", value_name = "N", allow_hyphen_values = true)]

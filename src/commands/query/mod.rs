@@ -206,7 +206,7 @@ impl HostListPrinter {
         rows.truncate(self.count.unwrap_or(usize::MAX));
         let text = match &self.format {
             Format::Table(fields) => {
-                table::hosts(&rows, &table::columns(fields, self.naming, &table.hosts), self.style)
+                table::hosts(&rows, &table::columns_to_show(fields, self.naming, &table.hosts), self.style)
             }
             Format::Names(naming) => render::names::hosts(&rows, *naming),
             Format::Folded(naming) => folded_host_list(&rows, *naming),
@@ -217,7 +217,7 @@ impl HostListPrinter {
             Format::Csv(fields) => render::csv::hosts(&rows, fields),
             Format::Count => format!("{}\n", rows.len()),
         };
-        let isolated_warning =
+        let no_peers_warning =
             "the daemon has no contact with any peer, so its metrics may be stale; run 'peermon status'";
         let format_blocked_io_warning = |blocked: &BlockedOperation| {
             format!(
@@ -226,7 +226,7 @@ impl HostListPrinter {
                 render::units::format_age(blocked.since_hundredths)
             )
         };
-        warnings.extend(table.isolated.then(|| isolated_warning.to_owned()));
+        warnings.extend(table.isolated.then(|| no_peers_warning.to_owned()));
         warnings.extend(table.hanging.iter().map(format_blocked_io_warning));
         let explanation = self.query.explanation(&ranking, self.naming);
         let shortfall = self.shortfall_error(rows.len(), eligible, &ranking, &table);

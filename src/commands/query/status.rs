@@ -86,5 +86,8 @@ fn key_setup_instructions(daemon: &DaemonEndpoint, pid: u32, environment: &Envir
     };
     let paths = DaemonPaths::for_scope(daemon_scope, environment);
     let key = paths.as_ref().map_or(Path::new("~/.config/peermon/gossip.key"), |paths| &paths.key);
-    KeySetupCommands { generate_key: format!("peermon keygen {}", key.display()), reload_daemon: reload_command }
+    KeySetupCommands {
+        generate_key_command: format!("peermon keygen {}", key.display()),
+        reload_daemon_command: reload_command,
+    }
 }

@@ -10,7 +10,7 @@ use crate::cli::args::{ChooseArgs, ClientArgs};
 use crate::commands::help;
 use crate::config::export::Export;
 use crate::config::values::{Count, TimeLimit, WaitTime};
-use crate::launch::job::caller::environment::Variable;
+use crate::launch::job::caller::environment::EnvVarArg;
 use crate::model::job::{JOB_LABEL_BYTES_MAX, is_valid_label};
 use crate::model::parse::size;
 
@@ -33,7 +33,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 
 /// `peermon run`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 #[command(mut_arg("command", |command| command.required(false).required_unless_present("terminal")))]
 pub struct RunArgs {
     /// Allocate a terminal; without COMMAND, run your shell
@@ -92,8 +92,8 @@ pub struct JobArgs {
     #[arg(long, value_name = "DIR")]
     pub chdir: Option<PathBuf>,
     /// Pass or set an environment variable; may be repeated
-    #[arg(long, value_name = "NAME[=VALUE]", value_parser = OsStringValueParser::new().try_map(|text| Variable::parse(&text)))]
-    pub env: Vec<Variable>,
+    #[arg(long, value_name = "NAME[=VALUE]", value_parser = OsStringValueParser::new().try_map(|text| EnvVarArg::parse(&text)))]
+    pub env: Vec<EnvVarArg>,
     /// Pass all of the environment, or a minimal set: auto, all or minimal [default: auto]
     #[arg(long, value_name = "MODE")]
     pub export: Option<Export>,
@@ -138,8 +138,8 @@ fn parse_memory_mib(text: &str) -> Result<u32, String> {
 }
 
 fn parse_name(text: &str) -> Result<String, String> {
-    let is_valid = !text.trim().is_empty() && is_valid_label(text);
-    is_valid
+    let is_valid_name = !text.trim().is_empty() && is_valid_label(text);
+    is_valid_name
         .then(|| text.to_owned())
         .ok_or_else(|| format!("expected 1 to {JOB_LABEL_BYTES_MAX} bytes of printable text"))
 }

@@ -13,7 +13,7 @@ use crate::commands::invocation::Invocation;
 use crate::launch::job::caller::foreground::{self, JobRankMode, NoopLaunchObserver};
 use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::caller::signals::SignalRelay;
-use crate::launch::job::caller::status::io_failure;
+use crate::launch::job::caller::status::io_error_mapper;
 use crate::launch::job::caller::terminal;
 use crate::launch::job::detached::launch::DetachedLaunch;
 use crate::launch::job::detached::submit;
@@ -38,11 +38,11 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     plan.port_forwards.clone_from(&args.forwards);
     plan.prints_host_name = args.job.verbose || console.is_stderr_terminal();
     if args.terminal {
-        let is_shell = plan.spec.command.is_empty();
-        if is_shell {
+        let is_interactive_shell = plan.spec.command.is_empty();
+        if is_interactive_shell {
             plan.spec.command.push(env::var_os("SHELL").filter(|shell| !shell.is_empty()).unwrap_or("/bin/sh".into()));
         }
-        plan.spec.terminal = terminal::local_terminal_spec(is_shell);
+        plan.spec.terminal = terminal::local_terminal_spec(is_interactive_shell);
         if plan.spec.terminal.is_none() {
             console.warn("-t: the job gets no terminal, because standard input is not one");
         }
@@ -91,5 +91,5 @@ fn build_requester(args: &RunArgs, plan: &JobPlan, wait_limit: WaitLimit) -> Res
 }
 
 fn install_signal_relay(plan: &JobPlan) -> Result<SignalRelay, Failure> {
-    SignalRelay::install(exit_timeout_after_signal(plan), &plan.console).map_err(io_failure("handle signals"))
+    SignalRelay::install(exit_timeout_after_signal(plan), &plan.console).map_err(io_error_mapper("handle signals"))
 }

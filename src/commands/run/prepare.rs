@@ -12,7 +12,7 @@ use crate::cli::host_query::HostQuery;
 use crate::config::values::{Count, MemorySize, TimeLimit, WaitTime};
 use crate::launch::job::caller::environment::{self, CallerEnvironment};
 use crate::launch::job::caller::plan::JobPlan;
-use crate::launch::job::caller::status::io_failure;
+use crate::launch::job::caller::status::io_error_mapper;
 use crate::launch::job::frames::{self, JobRole, JobSpec};
 use crate::launch::launcher::Launcher;
 use crate::launch::reserve::request_constraints_hash;
@@ -47,7 +47,7 @@ pub(crate) fn prepare_run<'a>(args: &RunArgs, console: &'a Console) -> Result<(J
     let (mut plan, mut launcher) = prepare_job(&args.job, args.lost_after, launch_mode, console)?;
     // Reservations spread the jobs that ask for GPUs or CPUs.
     let Resources { gpus, cpus, .. } = plan.request.resources;
-    launcher.should_spread_bursts = plan.request.hosts == 1 && gpus == 0 && cpus == 0;
+    launcher.should_use_daemon_placement = plan.request.hosts == 1 && gpus == 0 && cpus == 0;
     // A forwarded port would outlive the job.
     launcher.reuse.take_if(|_| !args.forwards.is_empty());
     plan.spec.nice = args.nice;
@@ -69,7 +69,7 @@ pub(crate) fn prepare_job<'a>(
     console: &'a Console,
 ) -> Result<(JobPlan, Launcher<'a>), Failure> {
     environment::reexec_without_env_values(&args.env, args.command.len())
-        .map_err(io_failure("hide the values of --env"))?;
+        .map_err(io_error_mapper("hide the values of --env"))?;
     if lost_after < MIN_HOST_LOST_TIMEOUT {
         return Err(Failure::new(
             Exit::Usage,
@@ -87,7 +87,7 @@ pub(crate) fn prepare_job<'a>(
             )
         })?;
     let directory =
-        environment::working_directory(args.chdir.as_deref()).map_err(io_failure("find the current directory"))?;
+        environment::working_directory(args.chdir.as_deref()).map_err(io_error_mapper("find the current directory"))?;
     let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     let uses_concurrent_logins = !matches!(launch_mode, JobLaunchMode::Single | JobLaunchMode::Ranks(1));
     if uses_concurrent_logins {
@@ -167,9 +167,9 @@ fn reject_ranking_flag_value(args: &JobArgs) -> Result<(), Failure> {
     else {
         return Ok(());
     };
-    let is_count = value.parse::<u32>().is_ok();
+    let is_numeric_value = value.parse::<u32>().is_ok();
     let (flag, reserve_option, filter_option) = match (args.choose.mem, args.choose.cpu) {
-        (_, true) if is_count || !args.choose.mem => ("--cpu (-c)", "--cpus", "--cores"),
+        (_, true) if is_numeric_value || !args.choose.mem => ("--cpu (-c)", "--cpus", "--cores"),
         (true, _) => ("--mem (-m)", "--memory", "--mem-free"),
         (false, _) => return Ok(()),
     };

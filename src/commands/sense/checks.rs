@@ -36,10 +36,10 @@ enum CheckSource {
 #[derive(Debug)]
 struct HealthCheckState {
     source: CheckSource,
-    next_run: Timestamp,
-    /// The latest problem, found in the last `runs_at_same_level` runs.
+    next_run_at: Timestamp,
+    /// The latest problem, found in the last `runs_at_same_severity` runs.
     problem: Option<(HealthCheckLevel, String)>,
-    runs_at_same_level: u32,
+    runs_at_same_severity: u32,
     /// The last problem that was logged, so that it is not repeated on every run.
     last_logged_problem: Option<String>,
     /// The state that a [`CheckSource::Dir`] keeps between runs.
@@ -81,27 +81,28 @@ impl HealthChecks {
             if self.checks.iter().all(|check| check.source != source) {
                 self.checks.push(HealthCheckState {
                     source,
-                    next_run: Timestamp::default(),
+                    next_run_at: Timestamp::default(),
                     problem: None,
-                    runs_at_same_level: 0,
+                    runs_at_same_severity: 0,
                     last_logged_problem: None,
                     dir_check: None,
                 });
             }
         }
-        let due_checks = self.checks.iter_mut().filter(|check| check.next_run <= clock::now());
+        let due_checks = self.checks.iter_mut().filter(|check| check.next_run_at <= clock::now());
         let finished_checks: Vec<_> = due_checks.map(|check| (check.run(machine, reporter), check)).collect();
         // Counting from one instant lets checks with the same interval share a wake-up and a report.
         let now = clock::now();
         for (interval, check) in finished_checks {
-            check.next_run = now.after(interval);
+            check.next_run_at = now.after(interval);
         }
-        self.checks.iter().map(|check| check.next_run).min()
+        self.checks.iter().map(|check| check.next_run_at).min()
     }
 
     /// Adds the confirmed problems to `facts`.
     pub fn add_problems_to_facts(&mut self, facts: &mut HostFacts) {
-        let confirmed_checks = self.checks.iter().filter(|check| check.runs_at_same_level >= RUNS_TO_CONFIRM_PROBLEM);
+        let confirmed_checks =
+            self.checks.iter().filter(|check| check.runs_at_same_severity >= RUNS_TO_CONFIRM_PROBLEM);
         let problems = confirmed_checks.filter_map(|check| Some((check.problem.as_ref()?, check.source.name())));
         let mut results: Vec<_> =
             problems.map(|((level, message), name)| HealthCheckResult::new(*level, &name, message)).collect();
@@ -146,9 +147,10 @@ impl HealthCheckState {
             // A check that cannot run keeps its previous result.
             Err(error) => warning = Some(error),
             Ok(problem) => {
-                let is_same_level =
+                let is_same_severity =
                     self.problem.as_ref().map(|(level, _)| level) == problem.as_ref().map(|(level, _)| level);
-                self.runs_at_same_level = if is_same_level { self.runs_at_same_level.saturating_add(1) } else { 1 };
+                self.runs_at_same_severity =
+                    if is_same_severity { self.runs_at_same_severity.saturating_add(1) } else { 1 };
                 self.problem = problem;
             }
         }

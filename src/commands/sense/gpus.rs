@@ -45,7 +45,7 @@ const READING_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The additional time for each NVIDIA card. Without nvidia-persistenced, initialising one takes up to 3 s, and a
 /// reading through `nvidia-smi` does so three times.
-const TIMEOUT_PER_GPU: Duration = Duration::from_secs(9);
+const EXTRA_TIMEOUT_PER_GPU: Duration = Duration::from_secs(9);
 
 /// The bounds of the exponential backoff after a reader has failed.
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(60);
@@ -102,8 +102,8 @@ impl IdleTimer {
 
 /// The supervisor: reports readings to the daemon for as long as the machine has GPUs.
 pub(super) fn supervise_gpu_reader(machine: &LocalMachine, proc_root: &Path, reporter: &FactReporter) {
-    let use_integrated = reporter.settings.files.sense.gpu_integrated.unwrap_or(false);
-    let has_gpus = if use_integrated { gpu::has_any_gpu } else { gpu::has_discrete_gpu };
+    let includes_integrated_gpus = reporter.settings.files.sense.gpu_integrated.unwrap_or(false);
+    let has_gpus = if includes_integrated_gpus { gpu::has_any_gpu } else { gpu::has_discrete_gpu };
     let (sender, events) = channel::unbounded();
     let request_sender = sender.clone();
     spawn_sample_request_listener(reporter.daemon.clone(), reporter.settings.environment.clone(), move || {
@@ -165,7 +165,7 @@ impl GpuReaderSupervisor<'_> {
         let mut reader = self.start_reader(exit_if_idle)?;
         let mut input = reader.stdin.take().expect("stdin is piped");
         let gpu_count = u8::try_from(gpu::nvidia_card_count(self.machine)).unwrap_or(u8::MAX);
-        let timeout = ACTIVE_READING_INTERVAL + READING_TIMEOUT + TIMEOUT_PER_GPU * u32::from(gpu_count);
+        let timeout = ACTIVE_READING_INTERVAL + READING_TIMEOUT + EXTRA_TIMEOUT_PER_GPU * u32::from(gpu_count);
         let (mut last_reading_at, mut was_requested, mut is_request_forwarded) = (clock::now(), false, false);
         loop {
             let remaining = timeout.checked_sub(clock::now().since(last_reading_at));

@@ -48,7 +48,7 @@ pub fn run(args: &SenseArgs, console: &Console) -> Result<Exit, Failure> {
 /// The enabled built-in checks and their actions.
 fn enabled_checks(settings: &Sense) -> Vec<(BuiltInCheck, CheckAction)> {
     let Some(configured) = &settings.checks else { return Vec::new() };
-    let action_for = |check: BuiltInCheck| match check {
+    let action_for_check = |check: BuiltInCheck| match check {
         BuiltInCheck::Sshd => configured.sshd,
         BuiltInCheck::Disk => configured.disk,
         BuiltInCheck::ReadOnly => configured.readonly,
@@ -58,7 +58,7 @@ fn enabled_checks(settings: &Sense) -> Vec<(BuiltInCheck, CheckAction)> {
         // A pending reboot never drains a host.
         BuiltInCheck::Reboot => configured.reboot.map(|_| CheckAction::Warn),
     };
-    BuiltInCheck::ALL.into_iter().filter_map(|check| Some((check, action_for(check)?))).collect()
+    BuiltInCheck::ALL.into_iter().filter_map(|check| Some((check, action_for_check(check)?))).collect()
 }
 
 /// The helper's access to the daemon.
@@ -70,13 +70,13 @@ struct FactReporter {
 impl FactReporter {
     /// Sends `facts`, replacing those sent before. A daemon that is restarting gets them with the next call.
     fn send_facts(&self, facts: &HostFacts) {
-        let mut encoded = facts.metadata_facts.clone();
-        facts.report_facts.iter().for_each(|(fact_id, bytes)| encoded.put(fact_id, bytes));
-        if encoded.iter().len() == 0 {
+        let mut encoded_facts = facts.metadata_facts.clone();
+        facts.report_facts.iter().for_each(|(fact_id, bytes)| encoded_facts.put(fact_id, bytes));
+        if encoded_facts.iter().len() == 0 {
             return;
         }
         let result = Client::connect(&self.daemon, &self.settings.environment)
-            .and_then(|mut client| client.submit_facts(&encoded));
+            .and_then(|mut client| client.submit_facts(&encoded_facts));
         result.unwrap_or_else(log);
     }
 

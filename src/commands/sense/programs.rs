@@ -25,7 +25,7 @@ const MAX_PROBLEMS_PER_PROGRAM: usize = 8;
 
 #[derive(Debug, Default)]
 struct ProgramState {
-    next_run: Timestamp,
+    next_run_at: Timestamp,
     consecutive_failures: u32,
     facts: Vec<CustomFact>,
     /// What went wrong in the last run.
@@ -42,14 +42,14 @@ pub(super) fn run(dir: &Path, mut checks: HealthChecks, machine: &LocalMachine, 
         for path in paths {
             programs.entry(path).or_default();
         }
-        let due_programs = programs.iter_mut().filter(|(_, state)| state.next_run <= clock::now());
+        let due_programs = programs.iter_mut().filter(|(_, state)| state.next_run_at <= clock::now());
         let finished_programs: Vec<_> = due_programs.map(|(path, state)| (state.run(path), state)).collect();
         // Counting from one instant lets programs with the same interval share a wake-up and a report.
         let now = clock::now();
         for (interval, state) in finished_programs {
-            state.next_run = now.after(interval);
+            state.next_run_at = now.after(interval);
         }
-        let next_check = checks.run(machine, reporter);
+        let next_check_at = checks.run(machine, reporter);
         let (mut facts, problems) = merge_program_facts(&programs);
         for problem in problems.iter().filter(|problem| !logged_problems.contains(*problem)) {
             super::log(format_args!("{}/{problem}", dir.display()));
@@ -66,8 +66,12 @@ pub(super) fn run(dir: &Path, mut checks: HealthChecks, machine: &LocalMachine, 
             return;
         }
         let now = clock::now();
-        let delay =
-            programs.values().map(|state| state.next_run).chain(next_check).min().map(|next_run| next_run.since(now));
+        let delay = programs
+            .values()
+            .map(|state| state.next_run_at)
+            .chain(next_check_at)
+            .min()
+            .map(|next_run_at| next_run_at.since(now));
         thread::sleep(delay.unwrap_or(SCAN_INTERVAL).min(SCAN_INTERVAL));
     }
 }

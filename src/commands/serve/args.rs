@@ -18,7 +18,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 
 /// `peermon serve`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct ServeArgs {
     /// Listen on PORT (loopback only), ADDRESS:PORT or unix:PATH
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9180")]

@@ -18,7 +18,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 
 /// `peermon settings`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct SettingsArgs {
     /// The subcommand.
     #[command(subcommand)]

@@ -59,7 +59,7 @@ mod tests {
     use crate::config::{DaemonConfigSources, Environment, edit};
 
     #[test]
-    fn explicit_defaults_give_same_settings_as_empty_file() {
+    fn file_listing_all_defaults_is_equivalent_to_empty_file() {
         let (flags, environment) = (FileSettings::default(), Environment::default());
         let source = DaemonConfigSources { flags, scope: DaemonScope::System, environment };
         let paths = source.paths().unwrap();

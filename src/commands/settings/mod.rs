@@ -123,32 +123,33 @@ impl SettingsFile {
         let create_result = if is_in_user_dir { atomic_file::create_parent_dirs(&self.path) } else { Ok(()) };
         create_result
             .and_then(|()| atomic_file::replace(&self.path, &self.text))
-            .map_err(|error| write_failure(&self.path, &error))
+            .map_err(|error| failure_from_write_error(&self.path, &error))
     }
 }
 
 /// The settings that `mpigen` or `dns-update` would reject, and why. The daemon ignores them, so they do not make the
 /// file invalid.
 fn mpigen_and_dns_setting_errors(FileSettings { mpigen, dns, .. }: &FileSettings) -> Vec<(&'static str, String)> {
-    let format_problem = |text: &str| Some(format!("'{}' is {}", excerpt(text), text.parse::<HostfileFormat>().err()?));
-    let server_problem = |text: &str| Some(HostAddress::parse(text, Port::DNS).err()?.to_string());
+    let hostfile_format_error =
+        |text: &str| Some(format!("'{}' is {}", excerpt(text), text.parse::<HostfileFormat>().err()?));
+    let dns_server_error = |text: &str| Some(HostAddress::parse(text, Port::DNS).err()?.to_string());
     let zone = dns.zone.as_deref().map(str::parse::<Zone>);
-    let name_problem = match (&dns.name, &zone) {
+    let dns_name_error = match (&dns.name, &zone) {
         (Some(name), Some(Ok(zone))) => OwnerName::parse(name, zone).err(),
         // Without a zone, only the syntax can be checked.
         (Some(name), _) => name.parse::<Zone>().err(),
         (None, _) => None,
     };
     let problems = [
-        ("mpigen.format", mpigen.format.as_deref().and_then(format_problem)),
+        ("mpigen.format", mpigen.format.as_deref().and_then(hostfile_format_error)),
         ("dns.zone", zone.and_then(Result::err).map(|error| error.to_string())),
-        ("dns.name", name_problem.map(|error| error.to_string())),
-        ("dns.server", dns.server.as_deref().and_then(server_problem)),
+        ("dns.name", dns_name_error.map(|error| error.to_string())),
+        ("dns.server", dns.server.as_deref().and_then(dns_server_error)),
     ];
     problems.into_iter().filter_map(|(name, problem)| Some((name, problem?))).collect()
 }
 
-pub(super) fn write_failure(path: &Path, error: &io::Error) -> Failure {
+pub(super) fn failure_from_write_error(path: &Path, error: &io::Error) -> Failure {
     let hint = match error.kind() {
         io::ErrorKind::NotFound => "create the directory first (mkdir -p)",
         io::ErrorKind::PermissionDenied => "run this as root, or use --user to change your own settings",

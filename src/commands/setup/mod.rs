@@ -19,7 +19,7 @@ use super::args::{Cli, Command};
 use super::daemon::settings_failure;
 use super::query;
 use super::settings::args::SettingsFileArgs;
-use super::settings::{SettingsFile, write_failure};
+use super::settings::{SettingsFile, failure_from_write_error};
 use crate::admin::deploy::ports::Ports;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
@@ -88,10 +88,10 @@ const SEEDS_TEMPLATE: &str = "# Seed hosts, one NAME or ADDRESS:PORT per line. L
 fn create_private_network_files() -> Result<(), Failure> {
     let settings = SettingsFile::open(&SettingsFileArgs { user: true, file: None })?.path;
     fs::create_dir_all(settings.parent().unwrap_or(Path::new("/")))
-        .map_err(|error| write_failure(&settings, &error))?;
+        .map_err(|error| failure_from_write_error(&settings, &error))?;
     for (path, text) in [(&settings, SETTINGS_TEMPLATE), (&settings.with_file_name("machines.txt"), SEEDS_TEMPLATE)] {
         if !path.exists() {
-            atomic_file::replace(path, text).map_err(|error| write_failure(path, &error))?;
+            atomic_file::replace(path, text).map_err(|error| failure_from_write_error(path, &error))?;
         }
     }
     Ok(())
@@ -105,7 +105,7 @@ pub(super) fn append_missing_lines(
 ) -> Result<(), Failure> {
     let original = match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        result => result.map_err(|error| write_failure(path, &error))?,
+        result => result.map_err(|error| failure_from_write_error(path, &error))?,
     };
     let mut text = original.clone();
     for new_line in lines {
@@ -121,7 +121,7 @@ pub(super) fn append_missing_lines(
         return Ok(());
     }
     before_write()?;
-    atomic_file::replace(path, text).map_err(|error| write_failure(path, &error))
+    atomic_file::replace(path, text).map_err(|error| failure_from_write_error(path, &error))
 }
 
 /// Chooses ports for a private daemon, which must not be running.
@@ -141,10 +141,10 @@ fn choose_ports(console: &Console) -> Result<Exit, Failure> {
         None => save_port("gossip.port", Port::GOSSIP)?,
     };
     // A different client port keeps the system daemon reachable.
-    let has_socket = || socket_path(Path::new(SYSTEM_RUNTIME_DIR), Port::CLIENT).exists();
+    let has_system_daemon_socket = || socket_path(Path::new(SYSTEM_RUNTIME_DIR), Port::CLIENT).exists();
     let client_port = match client.port {
         Some(port) => port,
-        None if ports_in_use.tcp.contains(&Port::CLIENT.get()) || has_socket() => {
+        None if ports_in_use.tcp.contains(&Port::CLIENT.get()) || has_system_daemon_socket() => {
             save_port("client.port", user_ports.client)?
         }
         None => save_port("client.port", Port::CLIENT)?,
@@ -184,8 +184,8 @@ fn print_next_steps(daemon_scope: DaemonScope, seeds: &[String], console: &Conso
     }
     let address = local_address(latest_table.as_ref());
     let steps = match daemon_scope {
-        DaemonScope::System => system_next_steps(&settings, &address),
-        DaemonScope::User => user_next_steps(&environment, &settings, &address),
+        DaemonScope::System => system_install_next_steps(&settings, &address),
+        DaemonScope::User => user_install_next_steps(&environment, &settings, &address),
     };
     console.print(&steps)?;
     Ok(Exit::Success)
@@ -210,7 +210,7 @@ fn local_address(table: Option<&HostTable>) -> String {
     }
 }
 
-fn system_next_steps(settings: &DaemonSettings, address: &str) -> String {
+fn system_install_next_steps(settings: &DaemonSettings, address: &str) -> String {
     let port = settings.port;
     let port_option = if port == Port::GOSSIP { String::new() } else { format!(" --port {port}") };
     let mut steps = zsh_completion_hint(&install_prefix().join("share"));
@@ -230,7 +230,7 @@ fn system_next_steps(settings: &DaemonSettings, address: &str) -> String {
     steps
 }
 
-fn user_next_steps(environment: &Environment, settings: &DaemonSettings, address: &str) -> String {
+fn user_install_next_steps(environment: &Environment, settings: &DaemonSettings, address: &str) -> String {
     let (port, key) = (settings.port, settings.key.path());
     let bin_dir = install_prefix().join("bin");
     let is_on_path = env::var_os("PATH").is_some_and(|path| env::split_paths(&path).any(|dir| dir == bin_dir));

@@ -9,11 +9,11 @@ use super::args::NetworkArgs;
 use super::{append_missing_lines, create_private_network_files};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cluster::session::new_key_file;
+use crate::cluster::session::format_key_file;
 use crate::commands::join::LocalDaemonConfig;
 use crate::commands::keygen;
 use crate::commands::settings::args::SettingsFileArgs;
-use crate::commands::settings::{SettingsFile, write_failure};
+use crate::commands::settings::{SettingsFile, failure_from_write_error};
 use crate::config::paths::DaemonScope;
 use crate::config::seeds::HostAddress;
 use crate::config::values::Port;
@@ -77,7 +77,7 @@ pub(super) fn configure_network(args: &NetworkArgs, console: &Console) -> Result
             return Err(Failure::new(Exit::Usage, message, hint));
         }
         KeySource::Open => files.allow_keyless_local_networks()?,
-        KeySource::NewKey => files.write_key(&new_key_file(&entropy::random_bytes()))?,
+        KeySource::NewKey => files.write_key(&format_key_file(&entropy::random_bytes()))?,
         KeySource::CopiedKey(file) => {
             files.write_key(&text_file::read(file).map_err(|error| read_failure(file, &error))?)?;
         }
@@ -134,7 +134,7 @@ impl<'a> NetworkFiles<'a> {
     fn mark_restart_needed(&self) -> Result<(), Failure> {
         match &self.args.mark {
             Some(marker) if marker.parent().is_some_and(Path::is_dir) => {
-                fs::write(marker, "").map_err(|error| write_failure(marker, &error))
+                fs::write(marker, "").map_err(|error| failure_from_write_error(marker, &error))
             }
             Some(_) | None => Ok(()),
         }
@@ -153,8 +153,8 @@ impl<'a> NetworkFiles<'a> {
         self.require_key(false)?;
         let is_allowlist_empty =
             valid_ips::read(self.valid_ips_path, AllowedFileTypes::Any).is_ok_and(|(list, _)| list.is_empty());
-        let interfaces = is_allowlist_empty.then(|| INTERFACES.to_owned());
-        append_missing_lines(self.valid_ips_path, interfaces.as_slice(), || self.mark_restart_needed())
+        let interfaces_allowlist_line = is_allowlist_empty.then(|| INTERFACES.to_owned());
+        append_missing_lines(self.valid_ips_path, interfaces_allowlist_line.as_slice(), || self.mark_restart_needed())
     }
 
     fn write_key(&self, text: &str) -> Result<(), Failure> {
@@ -163,7 +163,8 @@ impl<'a> NetworkFiles<'a> {
         }
         self.mark_restart_needed()?;
         let group = if self.args.image { None } else { keygen::key_file_group(self.key_path) };
-        atomic_file::replace_secret(self.key_path, text, group).map_err(|error| write_failure(self.key_path, &error))
+        atomic_file::replace_secret_file(self.key_path, text, group)
+            .map_err(|error| failure_from_write_error(self.key_path, &error))
     }
 
     /// Gives group `peermon` read access to a key that root created before the group existed.
@@ -179,7 +180,7 @@ impl<'a> NetworkFiles<'a> {
         let Some(group) = keygen::key_file_group(self.key_path) else { return Ok(()) };
         chown(self.key_path, None, Some(group))
             .and_then(|()| fs::set_permissions(self.key_path, Permissions::from_mode(0o640)))
-            .map_err(|error| write_failure(self.key_path, &error))
+            .map_err(|error| failure_from_write_error(self.key_path, &error))
     }
 }
 

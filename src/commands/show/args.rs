@@ -13,7 +13,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 
 /// `peermon show`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct ShowArgs {
     /// Show the host with this name or address
     #[arg(value_name = "HOST")]

@@ -5,7 +5,7 @@ pub mod args;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::{HostQuery, unknown_host_hint};
-use crate::cli::job_list::OwnGpus;
+use crate::cli::job_list::OwnGpuCache;
 use crate::cli::render::{host_details, json};
 use crate::cli::{down_hosts, time};
 use crate::facts::FIELDS;
@@ -17,7 +17,7 @@ pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
     let query = HostQuery::with_defaults(&args.client, console)?;
     let mut table = query.fetch_and_print_warnings(console)?.table;
     if !args.json {
-        OwnGpus::add_user_name_or_warn(&query, &mut table, console);
+        OwnGpuCache::annotate_own_gpus_or_warn(&query, &mut table, console);
     }
     down_hosts::append_expired_hosts(&query, &mut table);
     let matching_hosts: Vec<&HostView> = table.hosts.iter().filter(|host| args.host.matches(host)).collect();
@@ -34,7 +34,7 @@ pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
     let ranking = query.rank(&table);
     let host_reports: Vec<String> = matching_hosts
         .into_iter()
-        .map(|host| host_details::host(host, &ranking, query.policy(), time::format_local, console.colour_style()))
+        .map(|host| host_details::host(host, &ranking, query.policy(), time::format_local_time, console.colour_style()))
         .collect();
     console.print(&host_reports.join("\n"))?;
     Ok(Exit::Success)

@@ -44,11 +44,11 @@ impl FromStr for DelayRange {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (min, max) = text.split_once("..").unwrap_or((text, text));
-        let millis = |text: &str| match parse::number(text) {
+        let parse_delay = |text: &str| match parse::number(text) {
             Some(millis) => Duration::try_from_secs_f64(millis / 1_000.0).ok(),
             None => parse::duration::parse(text).ok(),
         };
-        let range = millis(min).zip(millis(max)).filter(|(min, max)| min <= max);
+        let range = parse_delay(min).zip(parse_delay(max)).filter(|(min, max)| min <= max);
         range
             .map(|(min, max)| Self(min, max))
             .ok_or_else(|| format!("invalid value '{text}': expected milliseconds or a range, such as 5 or 1..20"))
@@ -70,7 +70,7 @@ impl FromStr for PartitionSpec {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let try_parse = || {
+        let parse_partition_spec = || {
             let (ratio, times) = text.split_once(',')?;
             let (first_size, second_size) = ratio.split_once(':')?;
             let (first_size, second_size) = (first_size.parse::<u32>().ok()?, second_size.parse::<u32>().ok()?);
@@ -79,7 +79,7 @@ impl FromStr for PartitionSpec {
             let fraction = f64::from(first_size) / f64::from(first_size.checked_add(second_size)?);
             (first_size > 0 && second_size > 0 && start < end).then_some(Self { fraction, start, end })
         };
-        try_parse().ok_or_else(|| {
+        parse_partition_spec().ok_or_else(|| {
             format!("invalid value '{text}': expected a size ratio and a time range, such as 50:50,2m..4m")
         })
     }
@@ -102,7 +102,7 @@ impl FromStr for Hours {
 
 /// `peermon simulate`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct SimulateArgs {
     /// Simulate this many hosts (2 to 16,384)
     #[arg(short = 'n', value_name = "HOSTS", default_value = "100")]
@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn range_arguments_parse_only_when_valid() {
+    fn parses_valid_ranges_and_rejects_invalid_ones() {
         let millis = Duration::from_millis;
         assert_eq!("1..20".parse(), Ok(DelayRange(millis(1), millis(20))));
         assert_eq!("0.5".parse(), Ok(DelayRange(Duration::from_micros(500), Duration::from_micros(500))));

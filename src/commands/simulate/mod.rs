@@ -16,7 +16,7 @@ use crate::os::fs::atomic_file;
 use args::{Hours, SimulateArgs, SystemArg};
 
 /// A longer run would not finish in practice.
-const MAX_HOURS: f64 = 24.0 * 366.0;
+const SIMULATED_HOURS_MAX: f64 = 24.0 * 366.0;
 
 /// Runs the scenario for each system and prints the results.
 pub fn run(args: &SimulateArgs, console: &Console) -> Result<Exit, Failure> {
@@ -62,7 +62,7 @@ fn build_scenario(args: &SimulateArgs, system: SystemArg) -> Result<Scenario, Fa
         false => Err(Failure::new(Exit::Usage, format_args!("{option} {percent} is out of range"), "use 0 to 100")),
     };
     let interval = args.interval.get();
-    if !(interval.as_secs_f64() / 3_600.0..=MAX_HOURS).contains(&hours) {
+    if !(interval.as_secs_f64() / 3_600.0..=SIMULATED_HOURS_MAX).contains(&hours) {
         let message = format!("--hours {} is out of range", hours);
         return Err(Failure::new(
             Exit::Usage,

@@ -26,7 +26,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 
 /// `peermon ssh`, `smarterSSH`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct SshArgs {
     /// List the best hosts instead of logging in
     #[arg(short, long)]
@@ -95,8 +95,11 @@ impl FromStr for LoginTarget {
 
     /// Splits at the last `@`, as ssh does, because domain user names contain one.
     fn from_str(input: &str) -> Result<Self, &'static str> {
-        let non_empty = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
-        match input.rsplit_once('@').map(|(user, pool)| Self { user: non_empty(user), pool: non_empty(pool) }) {
+        let string_if_non_empty = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
+        match input
+            .rsplit_once('@')
+            .map(|(user, pool)| Self { user: string_if_non_empty(user), pool: string_if_non_empty(pool) })
+        {
             None => Err("expected USER@ or @POOL; the host is chosen for you, and a command goes after --"),
             Some(Self { user: None, pool: None }) => Err("expected a user name before the @ or a pool after it"),
             Some(target) => Ok(target),

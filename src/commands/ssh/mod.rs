@@ -16,7 +16,7 @@ use crate::launch::gpu_env::SelectedGpus;
 use crate::launch::job::caller::bootstrap;
 use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::ticket::{ReservationTicket, default_held_job};
-use crate::launch::launcher::{Connection, HostSelection, Launcher, add_port_hint};
+use crate::launch::launcher::{Connection, HostSelectionMode, Launcher, add_port_hint};
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
 use crate::launch::ssh::candidates::exclude_untrusted_host_names;
 use crate::launch::ssh::command::{LoginSettings, SshCommand};
@@ -43,10 +43,10 @@ fn host_mistaken_for_pool_error(args: &SshArgs, console: &Console) -> Option<Fai
     let name = target.pool.as_ref()?;
     let query = HostQuery::with_defaults(&args.client, console).ok()?;
     let hosts = query.fetch_host_table().ok()?.table.hosts;
-    let is_host = hosts.iter().any(|host| [host.name.as_str(), host.name.short()].contains(&name.as_str()));
+    let is_known_host = hosts.iter().any(|host| [host.name.as_str(), host.name.short()].contains(&name.as_str()));
     let user = target.user.as_ref().map_or_else(String::new, |user| format!("{user}@"));
     let hint = format!("use 'ssh {user}{name}' for that host, or omit its name to get the best host");
-    (is_host && !query.settings.files.pool.0.contains_key(name))
+    (is_known_host && !query.settings.files.pool.0.contains_key(name))
         .then(|| Failure::new(Exit::Usage, format_args!("'{name}' is a host, not a pool"), hint))
 }
 
@@ -63,7 +63,7 @@ fn list_best_hosts(args: &SshArgs, query: &HostQuery, console: &Console) -> Resu
     query.check_enough_hosts(&ranking, &table, requested_count)?;
     let rows = ranking.best(requested_count.unwrap_or(1));
     let text = if args.verbose {
-        table::hosts(&rows, &table::columns(&[], host_naming(args), &table.hosts), console.colour_style())
+        table::hosts(&rows, &table::columns_to_show(&[], host_naming(args), &table.hosts), console.colour_style())
     } else {
         render::names::hosts(&rows, host_naming(args))
     };
@@ -77,10 +77,10 @@ fn build_launcher<'a>(args: &SshArgs, query: HostQuery, console: &'a Console) ->
         LoginSettings { user, host_naming: host_naming(args), ..LoginSettings::new(&query.settings, args.ssh.clone()) };
     let mut launcher = Launcher::new(query, login, console);
     launcher.selection = match &args.host {
-        Some(name) => HostSelection::Named(name.clone()),
-        None if args.back => HostSelection::Last,
-        None if args.sticky || launcher.query.settings.files.ssh.sticky == Some(true) => HostSelection::Sticky,
-        None => HostSelection::Best,
+        Some(name) => HostSelectionMode::Named(name.clone()),
+        None if args.back => HostSelectionMode::Last,
+        None if args.sticky || launcher.query.settings.files.ssh.sticky == Some(true) => HostSelectionMode::Sticky,
+        None => HostSelectionMode::Best,
     };
     launcher.max_candidates = args.num;
     launcher.should_probe &= !args.no_probe;
@@ -90,8 +90,8 @@ fn build_launcher<'a>(args: &SshArgs, query: HostQuery, console: &'a Console) ->
 }
 
 fn print_ssh_command(args: &SshArgs, launcher: &Launcher<'_>, console: &Console) -> Result<Exit, Failure> {
-    let Connection { host, ssh, .. } = launcher.preview_connection()?;
-    let devices = args.choose.gpu.as_ref().and_then(|request| SelectedGpus::first_free(&host, request));
+    let Connection { host, ssh, .. } = launcher.plan_connection()?;
+    let devices = args.choose.gpu.as_ref().and_then(|request| SelectedGpus::from_first_free_gpus(&host, request));
     let gpu_command_wrapper = devices.map(|devices| move |command: &[OsString]| devices.remote_command(command));
     let command = append_remote_command(ssh, args, gpu_command_wrapper, console);
     console.print(&format!("{command}\n"))?;

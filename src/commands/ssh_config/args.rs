@@ -38,7 +38,7 @@ const SSH_CONFIG_KEYS_EXAMPLES: &[(&str, &str)] =
 
 /// `peermon ssh-config`
 #[derive(Debug, Args)]
-#[command(after_long_help = help::examples(SSH_CONFIG_EXAMPLES))]
+#[command(after_long_help = help::format_examples(SSH_CONFIG_EXAMPLES))]
 pub struct SshConfigArgs {
     /// The subcommand.
     #[command(subcommand)]
@@ -49,18 +49,18 @@ pub struct SshConfigArgs {
 #[derive(Debug, Subcommand)]
 pub enum SshConfigAction {
     /// Add an alias to ~/.ssh/config
-    #[command(after_long_help = help::examples(SSH_CONFIG_EXAMPLES))]
+    #[command(after_long_help = help::format_examples(SSH_CONFIG_EXAMPLES))]
     Install(Box<AliasOptions>),
     /// Remove aliases
     Remove(RemoveArgs),
     /// Record unknown host keys and test a login to every host
-    #[command(after_long_help = help::examples(SSH_CONFIG_PREPARE_EXAMPLES))]
+    #[command(after_long_help = help::format_examples(SSH_CONFIG_PREPARE_EXAMPLES))]
     Prepare(Box<PrepareArgs>),
     /// Print an alias for a laptop that connects through this host
-    #[command(after_long_help = help::examples(SSH_CONFIG_PRINT_EXAMPLES))]
+    #[command(after_long_help = help::format_examples(SSH_CONFIG_PRINT_EXAMPLES))]
     Print(Box<PrintArgs>),
     /// Print the known-hosts lines for a laptop's alias
-    #[command(after_long_help = help::examples(SSH_CONFIG_KEYS_EXAMPLES))]
+    #[command(after_long_help = help::format_examples(SSH_CONFIG_KEYS_EXAMPLES))]
     Keys(Box<LaptopArgs>),
     /// Make a sticky alias choose its host again
     Forget(Box<ForgetArgs>),

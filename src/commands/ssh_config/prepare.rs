@@ -23,7 +23,7 @@ use crate::model::HostView;
 use crate::scheduler::placement::Policy;
 
 /// Stays below the ten unauthenticated connections that a jump host's sshd accepts by default (MaxStartups).
-const PARALLEL_LOGINS: usize = 8;
+const CONCURRENT_LOGINS_MAX: usize = 8;
 
 /// The result for one host.
 enum LoginCheckResult {
@@ -45,7 +45,7 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
         LoginSettings::new(&query.settings, SshOptions { login, options, jump, config, ..SshOptions::default() });
     let agent = SshAgentState::detect();
     let check_logins = |hosts: Vec<_>| {
-        let outcomes = parallel::map(&hosts, PARALLEL_LOGINS, (console, "logging in"), |host: &&HostView| {
+        let outcomes = parallel::map(&hosts, CONCURRENT_LOGINS_MAX, (console, "logging in"), |host: &&HostView| {
             check_login(&login, host, agent).unwrap_or_else(|error| LoginCheckResult::OtherFailure {
                 cause: format!("cannot try the login ({error})"),
                 fix: format!("check that 'ssh {} true' works", host.name),
@@ -92,9 +92,9 @@ fn select_hosts<'t>(query: &HostQuery, table: &'t HostTable, console: &Console) 
 
 fn check_login(login: &LoginSettings, host: &HostView, agent: SshAgentState) -> io::Result<LoginCheckResult> {
     let ssh = SshCommand::for_route(login, &Route::resolve(login, host));
-    let is_forwarded = agent == SshAgentState::Forwarded;
-    let Some(mut messages) = try_login(&ssh, !is_forwarded)? else { return Ok(LoginCheckResult::Succeeded) };
-    if is_forwarded && LoginError::from_messages(&messages) == LoginError::Denied {
+    let is_agent_forwarded = agent == SshAgentState::Forwarded;
+    let Some(mut messages) = try_login(&ssh, !is_agent_forwarded)? else { return Ok(LoginCheckResult::Succeeded) };
+    if is_agent_forwarded && LoginError::from_messages(&messages) == LoginError::Denied {
         let Some(with_agent) = try_login(&ssh, true)? else { return Ok(LoginCheckResult::NeedsForwardedAgent) };
         messages = with_agent;
     }

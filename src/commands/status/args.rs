@@ -9,7 +9,7 @@ const EXAMPLES: &[(&str, &str)] = &[("peermon status", "Check the daemon and see
 
 /// `peermon status`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct StatusArgs {
     /// Print the daemon's status as JSON
     #[arg(long)]

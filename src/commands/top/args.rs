@@ -18,7 +18,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 
 /// `peermon top`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct TopArgs {
     /// Sort hosts by KEY
     #[arg(long, value_name = "KEY", default_value = "best", ignore_case = true)]

@@ -7,7 +7,7 @@ use crate::cli::console::Console;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
-use crate::cli::job_list::{JobListCache, OwnGpus};
+use crate::cli::job_list::{JobListCache, OwnGpuCache};
 use crate::cli::render::ColourStyle;
 use crate::cli::trends::TrendCache;
 use crate::dashboard::tui::app;
@@ -30,20 +30,20 @@ pub fn run(args: &TopArgs, console: &Console) -> Result<Exit, Failure> {
     let mut query = HostQuery::from_args(&choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     let mut hosts = query.fetch_and_print_warnings(console)?.table;
     if args.view == View::Gpus {
-        OwnGpus::add_user_name_or_warn(&query, &mut hosts, console);
+        OwnGpuCache::annotate_own_gpus_or_warn(&query, &mut hosts, console);
     }
     down_hosts::append_expired_hosts(&query, &mut hosts);
     let mut listing = Listing::new(clock::now(), hosts, args.sort, args.view, query.take_filters());
     if let Some(label) = &args.group {
         listing.group_by(label).map_err(|error| Failure::new(Exit::Usage, error, ""))?;
     }
-    let theme = Theme { colours: console.colour_style() == ColourStyle::Colour, ascii: args.ascii };
-    let is_snapshot = args.once || !console.is_terminal();
-    if is_snapshot && args.view == View::Jobs {
+    let theme = Theme { has_colours: console.colour_style() == ColourStyle::Colour, ascii: args.ascii };
+    let should_print_once = args.once || !console.is_terminal();
+    if should_print_once && args.view == View::Jobs {
         let mut jobs = JobsView::default();
         jobs.update(Ok(JobListCache::new(JobScope::All).fetch(&query)?));
         console.print(&jobs.render_as_text(&listing))?;
-    } else if is_snapshot {
+    } else if should_print_once {
         let width = terminal_size::terminal_size().map_or(DEFAULT_WIDTH, |(width, _)| width.0);
         if usize::from(width) >= table::WIDE_LAYOUT_WIDTH_MIN {
             listing.trends = TrendCache::new().fetch(&query).unwrap_or_default();

@@ -12,7 +12,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 
 /// `peermon upgrade-check`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct UpgradeCheckArgs {
     /// Print the versions and their hosts as JSON
     #[arg(long)]

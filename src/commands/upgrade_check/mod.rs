@@ -37,7 +37,7 @@ pub fn run(args: &UpgradeCheckArgs, console: &Console) -> Result<Exit, Failure> 
     if outdated_count == 0 {
         return Ok(Exit::Success);
     }
-    let incomplete_metrics_count = hosts.iter().filter(|host| !HostFlags::is_supported_by_host(host)).count();
+    let incomplete_metrics_count = hosts.iter().filter(|host| !HostFlags::are_reported_by_host(host)).count();
     let missing_metrics_note = if incomplete_metrics_count > 0 {
         format!("; {incomplete_metrics_count} do not report GPUs, users or free disk space")
     } else {

@@ -13,7 +13,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 
 /// `peermon wait`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct WaitArgs {
     /// Wait for these jobs: ids, unique starts of ids, or names
     #[arg(id = "detached_job", value_name = "ID", required = true)]

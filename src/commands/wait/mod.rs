@@ -6,11 +6,11 @@ use std::{process, thread};
 
 use super::jobs::select::select;
 use super::jobs::session::JobSession;
-use super::jobs::watch::{JobWatcher, POLL_INTERVAL, describe_end, require_record};
+use super::jobs::watch::{JobWatcher, POLL_INTERVAL, describe_job_end, require_record};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::values::WaitTime;
-use crate::launch::job::records::{End, JobProgress};
+use crate::launch::job::records::{EndRecord, JobProgress};
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
@@ -50,7 +50,7 @@ fn wait(args: &WaitArgs, console: &Console) -> Result<i32, Failure> {
             thread::sleep(POLL_INTERVAL);
         };
         if end.state != JobState::Done {
-            console.info(describe_end(id, &end));
+            console.info(describe_job_end(id, &end));
         }
         if status == 0 {
             status = exit_code(&end);
@@ -66,7 +66,7 @@ fn select_detached_jobs(session: &JobSession, words: &[String]) -> Result<Vec<Jo
 }
 
 /// Only a job that is done gives 0, even if a stopped command exited with 0.
-fn exit_code(end: &End) -> i32 {
+fn exit_code(end: &EndRecord) -> i32 {
     let command_exit_code = end.exit_code.filter(|code| (1..=255).contains(code));
     match end.state {
         JobState::Done => 0,
@@ -96,7 +96,7 @@ mod tests {
             (JobState::Lost, None, 255),
         ] {
             assert_eq!(
-                exit_code(&End::now(state, command_exit_code, None)),
+                exit_code(&EndRecord::now(state, command_exit_code, None)),
                 expected,
                 "{state:?}, {command_exit_code:?}"
             );

@@ -18,7 +18,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 
 /// `peermon workers`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct WorkersArgs {
     /// Keep one worker on each of N hosts
     #[arg(short, long, value_name = "N", allow_hyphen_values = true, value_parser = parse_count)]

@@ -8,7 +8,7 @@ use super::run::prepare::{JobLaunchMode, exit_timeout_after_signal, prepare_job}
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::signals::SignalRelay;
-use crate::launch::job::caller::status::io_failure;
+use crate::launch::job::caller::status::io_error_mapper;
 use crate::launch::job::workers::{self, PoolConfig};
 use crate::launch::launcher::add_port_hint;
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
@@ -41,7 +41,7 @@ fn run_pool(args: &WorkersArgs, console: &'static Console) -> Result<i32, Failur
     // Reports a missing daemon or a mistyped filter now, even with `-n 0`.
     gpu_requester.await_daemon(&launcher.query, console)?;
     let signals =
-        SignalRelay::install(exit_timeout_after_signal(&plan), console).map_err(io_failure("handle signals"))?;
+        SignalRelay::install(exit_timeout_after_signal(&plan), console).map_err(io_error_mapper("handle signals"))?;
     let config = PoolConfig {
         worker_count: count,
         plan,

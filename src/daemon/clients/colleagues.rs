@@ -40,13 +40,13 @@ pub(in crate::daemon) struct SharedSocketListener {
 
 impl SharedSocketListener {
     /// Binds the shared socket `path` and starts the thread, which ends with the process.
-    pub fn start(path: &Path, colleagues: Vec<UserOrGroup>) -> io::Result<Self> {
+    pub fn start(path: &Path, shared_accounts: Vec<UserOrGroup>) -> io::Result<Self> {
         let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
         socket.bind(&shared_socket::address(path)?)?;
         socket.listen(LISTEN_BACKLOG)?;
         let ((sender, connections), waker) = (channel::bounded(ACCEPT_BATCH_SIZE), Arc::new(Waker::new()?));
         let sender = WakingSender { sender, waker: Arc::clone(&waker) };
-        let access = AccessList { colleagues, cached_decisions: BTreeMap::new() };
+        let access = AccessList { shared_accounts, cached_decisions: BTreeMap::new() };
         thread::Builder::new()
             .name("colleagues".to_owned())
             .spawn(move || accept_loop(&socket.into(), access, &sender))?;
@@ -84,7 +84,7 @@ fn accept_loop(listener: &UnixListener, mut access: AccessList, sender: &WakingS
 }
 
 struct AccessList {
-    colleagues: Vec<UserOrGroup>,
+    shared_accounts: Vec<UserOrGroup>,
     /// When each user was last looked up, and the result.
     cached_decisions: BTreeMap<u32, (Timestamp, bool)>,
 }
@@ -113,8 +113,8 @@ impl AccessList {
     fn look_up_membership(&self, uid: u32) -> nix::Result<bool> {
         let Some(user) = User::from_uid(Uid::from_raw(uid))? else { return Ok(false) };
         let mut result = Ok(false);
-        for colleagues in &self.colleagues {
-            match colleagues.includes(&user) {
+        for shared_accounts in &self.shared_accounts {
+            match shared_accounts.includes_user(&user) {
                 Ok(true) => return Ok(true),
                 Ok(false) => {}
                 Err(error) => result = Err(error),

@@ -19,17 +19,17 @@ use crate::os::process::processes;
 use crate::scheduler::placement::pending::UserId;
 use crate::wire::client::{Reply, encode_reply};
 use crate::wire::job_list::decode_snapshot;
-use crate::wire::limits::REPLY_MAX;
+use crate::wire::limits::REPLY_LEN_MAX;
 
 /// Limits on concurrent listings. Further clients keep polling until there is room.
 const CONCURRENT_LISTINGS_MAX: usize = 32;
 const LISTINGS_PER_USER_MAX: usize = 8;
 
 /// A result is dropped if its client has not fetched it within this time.
-const RESULT_LIFETIME: Duration = Duration::from_secs(2);
+const JOB_LIST_FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How much longer than a query the core thread may take.
-const CORE_THREAD_DELAY_MAX: Duration = Duration::from_secs(1);
+const CORE_REPLY_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// A listing's thread, and the receiver of its encoded reply.
 type ListingTask = (JoinHandle<()>, Receiver<Vec<u8>>);
@@ -51,7 +51,7 @@ impl JobListingTasks {
             return pending();
         }
         let ((sender, result), core) = (channel::bounded(0), core.clone());
-        let send_job_list = move || drop(sender.send_timeout(list_jobs(user, scope, &core), RESULT_LIFETIME));
+        let send_job_list = move || drop(sender.send_timeout(list_jobs(user, scope, &core), JOB_LIST_FETCH_TIMEOUT));
         match thread::Builder::new().name("jobs".to_owned()).spawn(send_job_list) {
             Ok(thread) => {
                 self.0.insert((user, ticket), (thread, result));
@@ -67,11 +67,15 @@ fn list_jobs(user: UserId, scope: JobScope, core: &WakingSender<CoreCommand>) ->
     let (reply, replies) = channel::bounded(1);
     // The core thread ends only with the process.
     let _ = core.send(CoreCommand::ListJobs(JobListingRequest { viewer: Viewer { name, scope }, reply }));
-    let Ok(collected) = replies.recv_timeout(QUERY_TIMEOUT + CORE_THREAD_DELAY_MAX) else {
+    let Ok(collected_jobs) = replies.recv_timeout(QUERY_TIMEOUT + CORE_REPLY_GRACE_PERIOD) else {
         return encode_reply(&Reply::Refused(CoreThreadBusyError.to_string()));
     };
-    let frame = encode_reply(&Reply::Jobs(Some(Box::new(merge(collected)))));
-    if frame.len() <= REPLY_MAX { frame } else { encode_reply(&Reply::Refused("the job list is too long".to_owned())) }
+    let frame = encode_reply(&Reply::Jobs(Some(Box::new(merge(collected_jobs)))));
+    if frame.len() <= REPLY_LEN_MAX {
+        frame
+    } else {
+        encode_reply(&Reply::Refused("the job list is too long".to_owned()))
+    }
 }
 
 fn merge(CollectedJobs { local, mut peers, older_hosts }: CollectedJobs) -> JobList {

@@ -157,7 +157,7 @@ struct Connection {
     subscription: Option<SubscriptionTopic>,
     reply: Option<(SharedReply, usize)>,
     /// Close after this reply.
-    close_after_reply: bool,
+    should_close_after_reply: bool,
     deadline: Timestamp,
 }
 
@@ -177,7 +177,7 @@ impl Connection {
             request: Vec::new(),
             subscription: None,
             reply: None,
-            close_after_reply: false,
+            should_close_after_reply: false,
             deadline: now.after(IDLE_TIMEOUT),
         }
     }
@@ -185,7 +185,7 @@ impl Connection {
     /// A connection that is sent one reply and then closed.
     fn with_final_reply(now: Timestamp, stream: Stream, reply: SharedReply) -> Self {
         let deadline = now.after(REPLY_TIMEOUT);
-        Self { reply: Some((reply, 0)), close_after_reply: true, deadline, ..Self::new(now, stream) }
+        Self { reply: Some((reply, 0)), should_close_after_reply: true, deadline, ..Self::new(now, stream) }
     }
 
     fn poll_flags(&self) -> PollFlags {
@@ -238,8 +238,8 @@ impl Connection {
             }
             Err(error) => Err(error),
         };
-        self.close_after_reply = reply.is_err();
-        self.reply = Some((reply.unwrap_or_else(RequestHandler::malformed_reply), 0));
+        self.should_close_after_reply = reply.is_err();
+        self.reply = Some((reply.unwrap_or_else(RequestHandler::malformed_request_reply), 0));
         self.request.clear();
         self.deadline = now.after(REPLY_TIMEOUT);
         self.write(now)
@@ -255,7 +255,7 @@ impl Connection {
         if *written == bytes.len() {
             self.reply = None;
             self.deadline = now.after(IDLE_TIMEOUT);
-            if self.close_after_reply {
+            if self.should_close_after_reply {
                 return ConnectionAction::Close;
             }
         }
@@ -294,7 +294,7 @@ pub(super) fn serve(
         let active_listeners: &[ClientListener<'_>] = if accept_paused_until <= now { listeners } else { &[] };
         handler.record_history(now);
         let watchdog_deadline = max_wait.map(|max_wait| now.after(max_wait));
-        let ready = match poll_descriptors(
+        let ready_fds = match poll_descriptors(
             now,
             active_listeners,
             handler.reservations.waker.as_fd(),
@@ -302,7 +302,7 @@ pub(super) fn serve(
             accept_paused_until,
             watchdog_deadline,
         ) {
-            Ok(ready) => ready,
+            Ok(ready_fds) => ready_fds,
             Err(Errno::EINTR) => continue,
             Err(_) => ReadyDescriptors::default(),
         };
@@ -310,21 +310,21 @@ pub(super) fn serve(
         let now = clock::now();
         let mut index = 0;
         connections.retain_mut(|connection| {
-            let is_ready = ready.connections.get(index).copied().unwrap_or(false);
+            let is_ready = ready_fds.connections.get(index).copied().unwrap_or(false);
             index += 1;
             let action =
                 if is_ready { connection.handle_ready_socket(now, &mut handler) } else { ConnectionAction::KeepOpen };
             action == ConnectionAction::KeepOpen && connection.deadline > now
         });
-        if ready.events {
+        if ready_fds.events {
             notify_subscribers(&mut connections, &handler.reservations.take_events());
         }
         enforce_unsent_bytes_limit(&mut connections);
-        for listener in ready.listeners.iter().filter_map(|index| active_listeners.get(*index)) {
+        for listener in ready_fds.listeners.iter().filter_map(|index| active_listeners.get(*index)) {
             if let Err(error) = accept_clients(now, listener, &mut connections, &mut handler, max_clients)
                 && matches!(error.raw_os_error(), Some(nix::libc::EMFILE | nix::libc::ENFILE))
             {
-                close_connection_nearest_timeout(&mut connections);
+                evict_soonest_expiring_connection(&mut connections);
                 accept_paused_until = now.after(ACCEPT_RETRY_DELAY);
             }
         }
@@ -364,16 +364,16 @@ fn poll_descriptors(
     let to_timeout_millis =
         |deadline: Timestamp| u16::try_from(deadline.since(now).as_millis() + 1).unwrap_or(u16::MAX);
     poll(&mut poll_fds, PollTimeout::from(deadline.map(to_timeout_millis)))?;
-    let mut ready = poll_fds.iter().map(|fd| fd.any().unwrap_or(true));
+    let mut ready_flags = poll_fds.iter().map(|fd| fd.any().unwrap_or(true));
     Ok(ReadyDescriptors {
-        events: ready.next().unwrap_or(false),
-        listeners: ready
+        events: ready_flags.next().unwrap_or(false),
+        listeners: ready_flags
             .by_ref()
             .take(listeners.len())
             .enumerate()
             .filter_map(|(index, ready)| ready.then_some(index))
             .collect(),
-        connections: ready.collect(),
+        connections: ready_flags.collect(),
     })
 }
 
@@ -388,7 +388,7 @@ fn accept_clients(
         match listener.accept() {
             Ok(stream) => {
                 if connections.len() >= max_clients {
-                    close_connection_nearest_timeout(connections);
+                    evict_soonest_expiring_connection(connections);
                 }
                 match listener {
                     ClientListener::Unix(_) | ClientListener::Shared(_) | ClientListener::Tcp(_) => {
@@ -416,11 +416,11 @@ fn accept_clients(
 /// Closes connections while too many reply bytes are unsent.
 fn enforce_unsent_bytes_limit(connections: &mut Vec<Connection>) {
     while connections.iter().map(Connection::unsent_bytes).sum::<usize>() > UNSENT_BYTES_MAX {
-        close_connection_nearest_timeout(connections);
+        evict_soonest_expiring_connection(connections);
     }
 }
 
-fn close_connection_nearest_timeout(connections: &mut Vec<Connection>) {
+fn evict_soonest_expiring_connection(connections: &mut Vec<Connection>) {
     let earliest_deadline_index =
         connections.iter().enumerate().min_by_key(|(_, connection)| connection.deadline).map(|(index, _)| index);
     if let Some(index) = earliest_deadline_index {

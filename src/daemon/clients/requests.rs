@@ -155,8 +155,8 @@ impl RequestHandler {
             Request::Status => Reply::Status(Box::new(self.status(now))),
             Request::Place(placements) => self.record_job_placements(now, client, &placements),
             Request::PlaceOnBest(candidates) => self.place_on_best_host(now, client, &candidates),
-            Request::SubmitFacts(facts) => self.accept_facts(client.user, facts),
-            Request::SubmitGpuProcesses(processes) => self.accept_gpu_processes(client.user, processes),
+            Request::SubmitFacts(facts) => self.handle_submitted_facts(client.user, facts),
+            Request::SubmitGpuProcesses(processes) => self.handle_submitted_gpu_processes(client.user, processes),
             Request::GpuProcesses => Reply::GpuProcesses(
                 self.gpu_processes.iter().copied().filter(|process| UserId(process.uid) == client.user).collect(),
             ),
@@ -207,7 +207,7 @@ impl RequestHandler {
     }
 
     /// The reply to a malformed request.
-    pub fn malformed_reply(error: FrameError) -> SharedReply {
+    pub fn malformed_request_reply(error: FrameError) -> SharedReply {
         encode_reply(&Reply::Refused(error.to_string())).into()
     }
 
@@ -217,7 +217,7 @@ impl RequestHandler {
             return table;
         }
         let hosts = self.snapshots.current().hosts(clock::now());
-        let table: SharedReply = legacy::encode(&hosts, to_hundredths_u32(self.info.interval)).into();
+        let table: SharedReply = legacy::encode(&hosts, to_centiseconds_u32(self.info.interval)).into();
         self.cached_legacy_table = Some((now, Arc::clone(&table)));
         table
     }
@@ -239,12 +239,12 @@ impl RequestHandler {
         let remote_jobs_by_host = self.rows.remote_pending_jobs(clock::now(), snapshot.local_id);
         let user = user.unwrap_or(UserId::UNKNOWN);
         let pending = |id, cores| {
-            let remote_jobs = remote_jobs_by_host.get(&id).copied().unwrap_or(0.0);
-            self.pending.pending_load_hundredths(now, user, id, cores, remote_jobs)
+            let remote_pending_job_count = remote_jobs_by_host.get(&id).copied().unwrap_or(0.0);
+            self.pending.pending_load_hundredths(now, user, id, cores, remote_pending_job_count)
         };
         encode_table(&HostTable {
             own: snapshot.local_id,
-            interval_hundredths: to_hundredths_u32(self.info.interval),
+            interval_hundredths: to_centiseconds_u32(self.info.interval),
             isolated: snapshot.is_isolated(),
             up_seconds: now.since(self.info.started_at).as_secs(),
             // Read the clock again, because the snapshot may have taken time.
@@ -284,8 +284,14 @@ impl RequestHandler {
         self.rows.update(&snapshot.rows);
         let remote_jobs_by_host = self.rows.remote_pending_jobs(clock::now(), snapshot.local_id);
         let pending = |candidate: &PlacementCandidate| {
-            let remote_jobs = remote_jobs_by_host.get(&candidate.id).copied().unwrap_or(0.0);
-            self.pending.pending_load_hundredths(now, client.user, candidate.id, Some(candidate.cores), remote_jobs)
+            let remote_pending_job_count = remote_jobs_by_host.get(&candidate.id).copied().unwrap_or(0.0);
+            self.pending.pending_load_hundredths(
+                now,
+                client.user,
+                candidate.id,
+                Some(candidate.cores),
+                remote_pending_job_count,
+            )
         };
         let Some(id) = choose_candidate(candidates, pending) else { return Reply::Refused("no candidates".to_owned()) };
         // This has a rate limit of its own, so that the client can still report that it had to use another host.
@@ -317,12 +323,12 @@ impl RequestHandler {
         if *request_count > RESERVATION_REQUESTS_MAX {
             return Reply::Refused("too many reservation requests per second".to_owned());
         }
-        self.reservations.call(client, operation)
+        self.reservations.call_core_thread(client, operation)
     }
 
     /// Accepts facts from a helper. Root and the daemon's user may submit any; the facts.d user only custom facts and
     /// checks.
-    fn accept_facts(&mut self, user: UserId, facts: OptionalFacts) -> Reply {
+    fn handle_submitted_facts(&mut self, user: UserId, facts: OptionalFacts) -> Reply {
         let fact_programs_source = [FactSource::Programs]
             .into_iter()
             .find(|source| facts.iter().any(|(number, _)| permitted_fact_kind(*source, number).is_some()));
@@ -343,7 +349,7 @@ impl RequestHandler {
         Reply::Ack
     }
 
-    fn accept_gpu_processes(&mut self, user: UserId, processes: Vec<GpuProcess>) -> Reply {
+    fn handle_submitted_gpu_processes(&mut self, user: UserId, processes: Vec<GpuProcess>) -> Reply {
         if ![self.info.daemon_user, UserId(0)].contains(&user) {
             return Reply::Refused("only this host's own sensors may submit GPU processes".to_owned());
         }
@@ -378,11 +384,11 @@ impl RequestHandler {
             up_seconds: now.since(self.info.started_at).as_secs(),
             network: self.info.network.clone(),
             keyed: snapshot.has_cluster_key,
-            interval_hundredths: to_hundredths_u32(self.info.interval),
+            interval_hundredths: to_centiseconds_u32(self.info.interval),
             port: self.info.port,
             address: local_row.map_or(std::net::Ipv4Addr::UNSPECIFIED.into(), |row| row.card.endpoint.address),
             hosts: summary.hosts,
-            last_heard_hundredths: summary.last_heard.map(to_hundredths),
+            last_heard_hundredths: summary.last_heard.map(to_centiseconds),
             isolated: snapshot.is_isolated(),
             twin: summary.has_duplicate_id,
             lacking_first_key: summary.members_without_preferred_key,
@@ -398,7 +404,7 @@ impl RequestHandler {
                 .cloned()
                 .chain(count_undecodable_facts(&snapshot.rows))
                 .collect(),
-            core_moved_hundredths: to_hundredths(self.shared.time_since_core_loop(now)),
+            core_moved_hundredths: to_centiseconds(self.shared.time_since_core_loop(now)),
             hanging: self.shared.stalls.stalled_calls(now),
             log_lines_dropped: self.shared.log.dropped_line_count(),
             waits_for: snapshot.no_address_reason.clone(),
@@ -411,7 +417,7 @@ impl RequestHandler {
         let snapshot = self.snapshots.run_connectivity_test()?;
         let NetworkDiagnostics { connectivity_test, gossip_intervals_in_use: intervals } =
             snapshot.network_diagnostics.clone().ok_or(CoreThreadBusyError)?;
-        let diagnose_peer = |(id, reach): (NodeId, Reachability)| {
+        let to_peer_finding = |(id, reach): (NodeId, Reachability)| {
             let metadata = &snapshot.row(id)?.card;
             Some(PeerFinding { name: metadata.name.clone(), address: metadata.endpoint.address, reach })
         };
@@ -436,7 +442,7 @@ impl RequestHandler {
             intervals: intervals.into_iter().take(DISTINCT_GOSSIP_INTERVALS_MAX).map(to_interval_in_use).collect(),
             examined_hundredths: connectivity_test.age_hundredths,
             is_over: connectivity_test.is_over,
-            peers: connectivity_test.peers.into_iter().filter_map(diagnose_peer).collect(),
+            peers: connectivity_test.peers.into_iter().filter_map(to_peer_finding).collect(),
             seeds,
             given: configured_properties,
         })
@@ -445,10 +451,12 @@ impl RequestHandler {
 
 /// The probe result for a line of machines.txt. One responding address is enough.
 fn diagnose_seed(line: &ResolvedSeedEntry, connectivity_test: &ConnectivityTest) -> SeedFinding {
-    let find_result = |address: &SocketAddr| connectivity_test.seeds.iter().find(|(probed, _)| probed == address);
-    let states =
-        line.addresses.iter().map(|address| find_result(address).map_or(SeedState::NotAsked, |(_, state)| *state));
-    let state = if line.is_local { SeedState::Own } else { states.min().unwrap_or(SeedState::Unresolved) };
+    let find_probe_result = |address: &SocketAddr| connectivity_test.seeds.iter().find(|(probed, _)| probed == address);
+    let address_states = line
+        .addresses
+        .iter()
+        .map(|address| find_probe_result(address).map_or(SeedState::NotAsked, |(_, state)| *state));
+    let state = if line.is_local { SeedState::Own } else { address_states.min().unwrap_or(SeedState::Unresolved) };
     SeedFinding { machine: line.host.to_string(), state }
 }
 
@@ -457,12 +465,12 @@ fn cached_table_if_fresh(now: Timestamp, cached: Option<&(Timestamp, SharedReply
     cached.filter(|(created_at, _)| now.since(*created_at) < TABLE_CACHE_AGE_MAX).map(|(_, table)| Arc::clone(table))
 }
 
-fn to_hundredths(duration: Duration) -> u64 {
+fn to_centiseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis() / 10).unwrap_or(u64::MAX)
 }
 
-fn to_hundredths_u32(interval: Duration) -> u32 {
-    u32::try_from(to_hundredths(interval)).unwrap_or(u32::MAX)
+fn to_centiseconds_u32(interval: Duration) -> u32 {
+    u32::try_from(to_centiseconds(interval)).unwrap_or(u32::MAX)
 }
 
 /// Counts the facts in the table that cannot be decoded, and names one sender.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::facts::{self, PlacedJobs};
 use crate::model::{Age, NodeId, Row, Timestamp};
 use crate::scheduler::placement::pending;
-use crate::wire::client::{EncodedRow, RowWithCurrentValues};
+use crate::wire::client::{EncodedRow, TimeAdjustedRow};
 
 /// All rows of the last snapshot.
 #[derive(Debug, Default)]
@@ -39,15 +39,15 @@ impl RowCache {
     pub fn update(&mut self, rows: &[Arc<Row>]) {
         if self.0.iter().map(|host| host.row.card.id).eq(rows.iter().map(|row| row.card.id)) {
             // Same hosts: update in place, which saves a megabyte for 10,000 hosts.
-            let changed = self.0.iter_mut().zip(rows).filter(|(host, row)| !Arc::ptr_eq(&host.row, row));
-            return changed.for_each(|(host, row)| *host = CachedRow::new(row));
+            let changed_rows = self.0.iter_mut().zip(rows).filter(|(host, row)| !Arc::ptr_eq(&host.row, row));
+            return changed_rows.for_each(|(host, row)| *host = CachedRow::new(row));
         }
         let mut old_rows = std::mem::take(&mut self.0).into_iter().peekable();
-        let updated = rows.iter().map(|row| {
+        let updated_rows = rows.iter().map(|row| {
             while old_rows.next_if(|old| old.row.card.id < row.card.id).is_some() {}
             old_rows.next_if(|old| Arc::ptr_eq(&old.row, row)).unwrap_or_else(|| CachedRow::new(row))
         });
-        self.0 = updated.collect();
+        self.0 = updated_rows.collect();
     }
 
     /// Pending jobs per host, as advertised by peers other than `own`.
@@ -67,11 +67,11 @@ impl RowCache {
         &self,
         now: Timestamp,
         pending: impl Fn(NodeId, Option<u32>) -> u32,
-    ) -> Vec<RowWithCurrentValues<'_>> {
+    ) -> Vec<TimeAdjustedRow<'_>> {
         let rows = self.0.iter().map(|host| {
             let CachedRow { row, cores, uptime_seconds, encoded, .. } = host;
             let age = now.since(row.introduced).as_secs();
-            RowWithCurrentValues {
+            TimeAdjustedRow {
                 encoded,
                 age_hundredths: Age::between(now, row.measured).as_hundredths().into(),
                 pending_hundredths: pending(row.card.id, *cores),

@@ -172,11 +172,11 @@ impl RejectedDatagramLogger {
             |reason: &str| self.previous.iter().find(|reject| reject.reason == reason).map_or(0, |reject| reject.count);
         let mut parts = Vec::new();
         for current in &rejects {
-            let increase = current.count.saturating_sub(previous_count(&current.reason));
-            if increase > 0 {
+            let new_rejection_count = current.count.saturating_sub(previous_count(&current.reason));
+            if new_rejection_count > 0 {
                 let sender_suffix =
                     current.last_sender.map_or(String::new(), |sender| format!(" (last from {sender})"));
-                parts.push(format!("{increase} {}{sender_suffix}", current.reason));
+                parts.push(format!("{new_rejection_count} {}{sender_suffix}", current.reason));
             }
         }
         if !parts.is_empty() {

@@ -143,7 +143,7 @@ fn writer_loop(shared: &LogQueueState, stalls: &StallTracker) {
         let is_written = match &mut item {
             LogItem::Redirect(_) => true,
             LogItem::Line(line) => {
-                let _writing = stalls.track_call(&description);
+                let _stall_guard = stalls.track_call(&description);
                 target.write(line).is_ok()
             }
         };

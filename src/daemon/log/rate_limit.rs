@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn log_lines_over_20_per_minute_are_suppressed_and_counted() {
+    fn excess_log_lines_are_suppressed_and_counted() {
         let mut line_limit = LogRateLimiter::default();
         assert_eq!((0..1_000).filter(|_| line_limit.try_admit_line(40)).count(), 20);
         assert_eq!((line_limit.reset(), line_limit.reset()), (980, 0));

@@ -38,9 +38,9 @@ pub enum IdentityError {
     Metadata(#[from] MetadataError),
 }
 
-/// Scan interval while the address is missing or unroutable, and for [`ADDRESS_SETTLING_TIME`] after a change.
+/// Scan interval while the address is missing or unroutable, and for [`FAST_SCAN_DURATION`] after a change.
 const FAST_SCAN_INTERVAL: Duration = Duration::from_millis(250);
-const ADDRESS_SETTLING_TIME: Duration = Duration::from_secs(10);
+const FAST_SCAN_DURATION: Duration = Duration::from_secs(10);
 
 /// If the seed names take longer to resolve, local clients see this host at its only address, provided it has just one.
 const SEED_RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -116,7 +116,7 @@ impl AddressTracker {
         let port = settings.port.get();
         let identity = Identity {
             name,
-            endpoint: Endpoint { address: NO_ADDRESS, port, salt: 0 },
+            endpoint: Endpoint { address: UNSPECIFIED_ADDRESS, port, salt: 0 },
             extra_addresses: Vec::new(),
             encoded_metadata: encode_configured_metadata(settings.labels.clone()),
             key_ids,
@@ -235,7 +235,7 @@ impl AddressTracker {
             return *capacity;
         }
         let mut identity = self.identity.clone();
-        if identity.endpoint.address == NO_ADDRESS {
+        if identity.endpoint.address == UNSPECIFIED_ADDRESS {
             // Assume the longest kind of address.
             identity.endpoint.address = Ipv6Addr::LOCALHOST.into();
         }
@@ -272,7 +272,7 @@ impl AddressTracker {
         let is_address_stable = match self.state {
             AdvertisingState::WaitingForAddress(_) => false,
             AdvertisingState::AdvertisedSince(since) => {
-                self.unconfirmed_identity.is_none() && !self.is_address_lost && now.since(since) > ADDRESS_SETTLING_TIME
+                self.unconfirmed_identity.is_none() && !self.is_address_lost && now.since(since) > FAST_SCAN_DURATION
             }
         };
         if is_address_stable { normal_interval } else { FAST_SCAN_INTERVAL.min(normal_interval) }
@@ -295,7 +295,7 @@ impl AddressTracker {
         }
         let chosen_addresses = match self.choose_addresses(&activity.known_peers) {
             Ok(chosen_addresses) => chosen_addresses,
-            Err(error) => return self.handle_no_address(uptime, error),
+            Err(error) => return self.handle_missing_address(uptime, error),
         };
         self.is_address_lost = false;
         let identity = self.identity_with_addresses(chosen_addresses).ok()?;
@@ -328,7 +328,7 @@ impl AddressTracker {
     }
 
     /// Handles a scan that found no address. The old one is kept, because a cable or lease often comes back.
-    fn handle_no_address(&mut self, uptime: Duration, error: AdvertiseError) -> Option<Identity> {
+    fn handle_missing_address(&mut self, uptime: Duration, error: AdvertiseError) -> Option<Identity> {
         self.unconfirmed_identity = None;
         match &mut self.state {
             AdvertisingState::WaitingForAddress(previous_error) => *previous_error = error,
@@ -352,7 +352,7 @@ impl AddressTracker {
         }
         let sole_address = addresses::sole_usable_address()
             .filter(|_| self.seeds.has_unresolved_names && uptime >= SEED_RESOLVE_TIMEOUT);
-        sole_address.unwrap_or(NO_ADDRESS)
+        sole_address.unwrap_or(UNSPECIFIED_ADDRESS)
     }
 
     fn choose_addresses(&self, known_peers: &[SocketAddr]) -> Result<AdvertisedAddresses, AdvertiseError> {
@@ -404,7 +404,7 @@ impl AddressTracker {
 }
 
 /// Placeholder for a host without an address.
-const NO_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+const UNSPECIFIED_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 /// The configured choice of address.
 pub fn address_preference(settings: &DaemonSettings) -> AddressPreference {

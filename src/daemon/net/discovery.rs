@@ -27,9 +27,9 @@ pub(crate) fn discovery_seed_host(port: u16) -> Option<HostAddress> {
 
 /// Candidate peer addresses.
 pub(crate) fn discover_peers(port: u16) -> Vec<SocketAddr> {
-    let resolved = resolve(DISCOVERY_HOST_NAME, port);
-    if !resolved.is_empty() {
-        return resolved;
+    let resolved_addresses = resolve(DISCOVERY_HOST_NAME, port);
+    if !resolved_addresses.is_empty() {
+        return resolved_addresses;
     }
     let resolvers = fs::read_to_string(RESOLV_CONF).map(|text| Resolvers::parse(&text)).unwrap_or_default();
     let srv_targets = resolvers.lookup_srv(SRV_SERVICE, entropy::random_u64() as u16);

@@ -6,7 +6,7 @@ use crossbeam::channel::Sender;
 
 use super::transport::Transport;
 use crate::cluster::job_list::snapshot::{LocalJob, LocalJobs};
-use crate::cluster::job_list::{JobListEndpoint, Snapshots};
+use crate::cluster::job_list::{EncodedSnapshotsByHost, JobListEndpoint};
 use crate::cluster::membership::Membership;
 use crate::config::daemon::UserSharingSettings;
 use crate::daemon::gpu_locks::GpuLocks;
@@ -38,28 +38,28 @@ pub(crate) struct CollectedJobs {
 
 /// What the core thread knows about this host's users besides the ledger.
 #[derive(Debug)]
-pub(in crate::daemon) struct HostUserSources<'a> {
+pub(in crate::daemon) struct LocalUserContext<'a> {
     pub sharing: UserSharingSettings,
     pub gpu_locks: &'a mut GpuLocks,
-    pub sensor: &'a mut ExternalFacts,
+    pub helper_facts: &'a mut ExternalFacts,
 }
 
-impl HostUserSources<'_> {
+impl LocalUserContext<'_> {
     /// The users of GPUs that this network has not reserved, with slot masks. None without `share_presence`.
     fn unreserved_gpu_users(&mut self, now: Timestamp) -> Vec<(String, u32)> {
-        if !self.sharing.share_count {
+        if !self.sharing.publishes_user_count {
             return Vec::new();
         }
         let mut sensor_facts = HostFacts::default();
-        self.sensor.add_to_facts(now, &mut sensor_facts);
-        self.gpu_locks.foreign_users().chain(Gpus::gpu_masks_by_user(&sensor_facts)).collect()
+        self.helper_facts.add_to_facts(now, &mut sensor_facts);
+        self.gpu_locks.other_network_gpu_users().chain(Gpus::gpu_masks_by_user(&sensor_facts)).collect()
     }
 }
 
 #[derive(Debug)]
 struct PendingListing {
     reply: Sender<CollectedJobs>,
-    collected: CollectedJobs,
+    collected_jobs: CollectedJobs,
     queried_hosts: Vec<(NodeId, HostName)>,
 }
 
@@ -85,42 +85,43 @@ impl JobListService {
         &mut self,
         membership: &Membership,
         JobListingRequest { viewer, reply }: JobListingRequest,
-        users: &mut HostUserSources<'_>,
+        users: &mut LocalUserContext<'_>,
     ) {
         let (now, number) = (clock::now(), entropy::random_u64());
-        let mut collected = CollectedJobs { local: None, peers: Vec::new(), older_hosts: Vec::new() };
+        let mut collected_jobs = CollectedJobs { local: None, peers: Vec::new(), older_hosts: Vec::new() };
         let mut queried_hosts = Vec::new();
         for row in membership.node().host_table_rows(now, &[]) {
             let host = host_view_from_row(&row, now);
             if host.id == membership.node().id() {
-                collected.local = Some((host.name, snapshot_local_jobs(now, membership, &viewer, number, users).0));
+                collected_jobs.local =
+                    Some((host.name, snapshot_local_jobs(now, membership, &viewer, number, users).0));
             } else if viewer.scope == JobScope::OwnGpus && !Gpus::has_unidentified_user(&host) {
                 continue;
             } else if SchedulingPolicy::from_host(&host).is_none() {
-                collected.older_hosts.extend(host.state.is_available().then_some(host.name));
+                collected_jobs.older_hosts.extend(host.state.is_available().then_some(host.name));
             } else if host.state.is_available() {
                 queried_hosts.push((host.id, host.name));
             } else {
-                collected.peers.push((host.name, None));
+                collected_jobs.peers.push((host.name, None));
             }
         }
-        collected.older_hosts.sort();
+        collected_jobs.older_hosts.sort();
         self.endpoint.start_query(now, number, viewer, queried_hosts.iter().map(|(id, _)| *id).collect());
-        self.listings.insert(number, PendingListing { reply, collected, queried_hosts });
+        self.listings.insert(number, PendingListing { reply, collected_jobs, queried_hosts });
     }
 
     /// Handles the messages that have arrived, and runs the timers.
-    pub fn run(&mut self, transport: &mut Transport, users: &mut HostUserSources<'_>) {
+    pub fn run(&mut self, transport: &mut Transport, users: &mut LocalUserContext<'_>) {
         let now = clock::now();
         if transport.job_list_messages.is_empty() && self.deadline().is_none_or(|deadline| deadline > now) {
             return;
         }
         let membership = &mut transport.membership;
         for (host, message) in std::mem::take(&mut transport.job_list_messages) {
-            verify_peer_if_multi_chunk(now, membership, host, &message);
+            verify_peer_for_large_reply(now, membership, host, &message);
             let snapshot = |viewer: &Viewer, number| snapshot_local_jobs(now, membership, viewer, number, users);
             if let Some(reply) = self.endpoint.receive(now, host, message, snapshot) {
-                verify_peer_if_multi_chunk(now, membership, host, &reply);
+                verify_peer_for_large_reply(now, membership, host, &reply);
                 membership.send(Destination::Member(host), Message::JobList(reply));
             }
         }
@@ -138,15 +139,17 @@ impl JobListService {
 }
 
 impl PendingListing {
-    fn finish(mut self, mut snapshots: Snapshots) {
-        self.collected.peers.extend(self.queried_hosts.into_iter().map(|(id, name)| (name, snapshots.remove(&id))));
+    fn finish(mut self, mut snapshots: EncodedSnapshotsByHost) {
+        self.collected_jobs
+            .peers
+            .extend(self.queried_hosts.into_iter().map(|(id, name)| (name, snapshots.remove(&id))));
         // The listing's thread may have stopped waiting.
-        let _ = self.reply.send(self.collected);
+        let _ = self.reply.send(self.collected_jobs);
     }
 }
 
 /// A member that has not completed a handshake has only the small budget of a stranger, which a long transfer exceeds.
-fn verify_peer_if_multi_chunk(now: Timestamp, membership: &mut Membership, host: NodeId, message: &JobListMessage) {
+fn verify_peer_for_large_reply(now: Timestamp, membership: &mut Membership, host: NodeId, message: &JobListMessage) {
     if matches!(message, JobListMessage::Reply(chunk) if chunk.offset == 0 && chunk.total as usize > chunk.bytes.len())
     {
         membership.verify_member(now, host);
@@ -159,22 +162,22 @@ fn snapshot_local_jobs(
     membership: &Membership,
     viewer: &Viewer,
     query: u64,
-    users: &mut HostUserSources<'_>,
+    users: &mut LocalUserContext<'_>,
 ) -> (HostJobs, usize) {
     let (node, reservations) = (membership.node(), membership.reservations());
     let ledger = &reservations.ledger;
-    let mut jobs: Vec<LocalJob<'_>> = ledger.held_jobs().map(|held| running_job(now, held, viewer)).collect();
+    let mut jobs: Vec<LocalJob<'_>> = ledger.held_jobs().map(|held| running_to_local_job(now, held, viewer)).collect();
     let mut unreserved_gpu_users = Vec::new();
     if viewer.scope == JobScope::OwnGpus {
         unreserved_gpu_users = users.unreserved_gpu_users(now);
     } else {
-        jobs.extend(reservations.queue.waiting_jobs(now).map(waiting_job));
+        jobs.extend(reservations.queue.waiting_jobs(now).map(waiting_to_local_job));
     }
     let gpu_holders = ledger.held_jobs().filter_map(|held| Some((user_shown_to_viewer(&held, viewer)?, held.gpu_mask)));
     let job_count = jobs.len();
     let local_jobs = LocalJobs {
         capacity: node.row(now, node.id()).map(|row| capacity(&host_view_from_row(&row, now))).unwrap_or_default(),
-        shares_user_names: users.sharing.share_count && users.sharing.share_names,
+        shares_user_names: users.sharing.publishes_user_count && users.sharing.publishes_user_names,
         jobs,
         gpu_users: gpu_holders.chain(unreserved_gpu_users.iter().map(|(name, mask)| (name.as_str(), *mask))).collect(),
         user_shares: ledger.user_shares().collect(),
@@ -192,12 +195,12 @@ fn capacity(host: &HostView) -> Resources {
 
 /// A job that runs under another account (`-l`) belongs to both. Others see the user who submitted it.
 fn user_shown_to_viewer<'a>(held: &RunningJob<'a>, viewer: &Viewer) -> Option<&'a str> {
-    let account = held.owner.name.as_deref();
-    account.filter(|account| viewer.name.as_deref() == Some(account)).or(held.submitter).or(account)
+    let owner_name = held.owner.name.as_deref();
+    owner_name.filter(|owner_name| viewer.name.as_deref() == Some(owner_name)).or(held.submitter).or(owner_name)
 }
 
-fn running_job<'a>(now: Timestamp, held: RunningJob<'a>, viewer: &Viewer) -> LocalJob<'a> {
-    let traits = JobGroupAttributes {
+fn running_to_local_job<'a>(now: Timestamp, held: RunningJob<'a>, viewer: &Viewer) -> LocalJob<'a> {
+    let attributes = JobGroupAttributes {
         is_running: true,
         resources: held.resources,
         host_count: held.job.map_or(1, |job| job.hosts),
@@ -212,13 +215,13 @@ fn running_job<'a>(now: Timestamp, held: RunningJob<'a>, viewer: &Viewer) -> Loc
         user: held.job.and(user_shown_to_viewer(&held, viewer)),
         label: held.job.map_or("", |job| &job.label),
         age_seconds: u32::try_from(now.since(held.started_at).as_secs()).unwrap_or(u32::MAX),
-        traits,
+        attributes,
     }
 }
 
-fn waiting_job(waiting: WaitingJob<'_>) -> LocalJob<'_> {
+fn waiting_to_local_job(waiting: WaitingJob<'_>) -> LocalJob<'_> {
     let WaitingJob { user, request, age_seconds, reason, pid, .. } = waiting;
-    let traits = JobGroupAttributes {
+    let attributes = JobGroupAttributes {
         resources: request.resources,
         host_count: request.hosts,
         time_limit_seconds: request.time_limit_seconds,
@@ -231,6 +234,6 @@ fn waiting_job(waiting: WaitingJob<'_>) -> LocalJob<'_> {
         user: Some(user).filter(|user| !user.is_empty()),
         label: &request.label,
         age_seconds,
-        traits,
+        attributes,
     }
 }

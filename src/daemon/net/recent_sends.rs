@@ -9,7 +9,7 @@ use crate::model::Timestamp;
 use crate::wire::limits::ENCRYPTION_OVERHEAD;
 
 /// An ICMP error arrives within one round trip.
-const RETENTION_PERIOD: Duration = Duration::from_secs(1);
+const SENT_DATAGRAM_RETENTION: Duration = Duration::from_secs(1);
 
 /// One second of datagrams during a mass start. Beyond this, a closed port is detected by timeout.
 const ENTRIES_MAX: usize = 1_024;
@@ -26,7 +26,7 @@ impl SentDatagrams {
     pub fn record(&mut self, now: Timestamp, destination: SocketAddr, datagram: &[u8]) {
         let Some(prefix) = datagram.first_chunk() else { return };
         while self.0.len() >= ENTRIES_MAX
-            || self.0.front().is_some_and(|(sent_at, ..)| now.since(*sent_at) > RETENTION_PERIOD)
+            || self.0.front().is_some_and(|(sent_at, ..)| now.since(*sent_at) > SENT_DATAGRAM_RETENTION)
         {
             self.0.pop_front();
         }
@@ -36,7 +36,7 @@ impl SentDatagrams {
     /// Whether `quoted` matches a datagram recently sent to `destination`.
     pub fn contains(&self, now: Timestamp, destination: SocketAddr, icmp_quoted_bytes: &[u8]) -> bool {
         let Some(icmp_quoted_bytes) = icmp_quoted_bytes.first_chunk::<COMPARED_PREFIX_BYTES>() else { return false };
-        let recent = self.0.iter().rev().take_while(|(sent_at, ..)| now.since(*sent_at) <= RETENTION_PERIOD);
+        let recent = self.0.iter().rev().take_while(|(sent_at, ..)| now.since(*sent_at) <= SENT_DATAGRAM_RETENTION);
         recent.into_iter().any(|(_, address, prefix)| *address == destination && prefix == icmp_quoted_bytes)
     }
 }
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn icmp_error_must_quote_recent_datagram_to_same_address() {
+    fn icmp_error_must_match_recently_sent_datagram() {
         let at = |millis| Timestamp::ZERO.after(Duration::from_millis(millis));
         let [destination, other_destination] =
             [1, 2].map(|last_octet| SocketAddr::from(([10, 0, 0, last_octet], 1288)));
@@ -73,7 +73,7 @@ mod tests {
         }
         assert_eq!(sent.0.len(), ENTRIES_MAX);
         assert!(sent.contains(Timestamp::ZERO, destination, &9_999u32.to_be_bytes().repeat(8)));
-        sent.record(Timestamp::ZERO.after(RETENTION_PERIOD * 2), destination, &[1; COMPARED_PREFIX_BYTES]);
+        sent.record(Timestamp::ZERO.after(SENT_DATAGRAM_RETENTION * 2), destination, &[1; COMPARED_PREFIX_BYTES]);
         assert_eq!(sent.0.len(), 1);
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tracing::info;
 
-use crate::daemon::file_limit::SPARE_FDS_THRESHOLD;
+use crate::daemon::file_limit::LOW_FILE_LIMIT_THRESHOLD;
 use crate::model::Timestamp;
 use crate::os::net::netlink::NetworkChangeMonitor;
 
@@ -29,7 +29,7 @@ pub(crate) struct InterfaceScanThrottle {
 impl InterfaceScanThrottle {
     /// Subscribes to changes, or logs why that is not possible. `file_limit` is the limit on open files.
     pub fn with_change_monitor(file_limit: u64) -> Self {
-        let change_monitor = if file_limit < SPARE_FDS_THRESHOLD {
+        let change_monitor = if file_limit < LOW_FILE_LIMIT_THRESHOLD {
             Err(format!("the limit of {file_limit} open files leaves none for netlink"))
         } else {
             NetworkChangeMonitor::subscribe().map_err(|error| format!("cannot use AF_NETLINK: {error}"))

@@ -98,12 +98,12 @@ impl LocalEndpoint {
 }
 
 /// Resolves seed lists until the request channel closes, and sends the core all addresses except this host's.
-/// `on_seeds_resolved` receives the result for each line. If `use_discovery` is set, an empty list triggers DNS discovery.
+/// `on_seeds_resolved` receives the result for each line. If `is_discovery_enabled` is set, an empty list triggers DNS discovery.
 pub(crate) fn resolver_loop(
     requests: &Receiver<ResolverRequest>,
     commands: &WakingSender<CoreCommand>,
     local: LocalEndpoint,
-    use_discovery: bool,
+    is_discovery_enabled: bool,
     has_no_peer_contact: impl Fn() -> bool,
     on_seeds_resolved: impl Fn(Vec<ResolvedSeedEntry>),
 ) {
@@ -111,7 +111,7 @@ pub(crate) fn resolver_loop(
     let mut retry_delay = RETRY_DELAY_MIN;
     let mut had_unresolved_names = false;
     let mut last_sent_seeds = None;
-    let mut publish = |seed_entries: &[ResolvedSeedEntry], force: bool| {
+    let mut publish_seeds = |seed_entries: &[ResolvedSeedEntry], force: bool| {
         let seeds = local.remote_seeds(seed_entries);
         on_seeds_resolved(seed_entries.to_vec());
         let should_send = force || last_sent_seeds.as_ref() != Some(&seeds);
@@ -126,50 +126,50 @@ pub(crate) fn resolver_loop(
         // Deliver literal addresses before any lookup.
         if std::mem::take(&mut is_new_seed_list) {
             seed_entries = seed_hosts.iter().map(unresolved_entry).collect();
-            if !publish(&seed_entries, true) {
+            if !publish_seeds(&seed_entries, true) {
                 return;
             }
         }
         let mut is_core_thread_running = true;
-        resolve_all(&seed_hosts, |batch| {
+        resolve_seed_names(&seed_hosts, |batch| {
             for (index, addresses) in batch {
                 // Keep the last known addresses if a lookup fails.
                 if !addresses.is_empty() {
                     seed_entries[*index] = local.resolved_entry(&seed_hosts[*index], addresses.clone());
                 }
             }
-            is_core_thread_running &= publish(&seed_entries, false);
+            is_core_thread_running &= publish_seeds(&seed_entries, false);
         });
-        let needs_discovery = use_discovery && seed_hosts.is_empty();
+        let needs_discovery = is_discovery_enabled && seed_hosts.is_empty();
         if needs_discovery && has_no_peer_contact() {
-            let discovered = discovery::discover_peers(local.port);
-            if let Some(host) = discovery::discovery_seed_host(local.port).filter(|_| !discovered.is_empty()) {
-                seed_entries = vec![local.resolved_entry(&host, discovered)];
-                is_core_thread_running &= publish(&seed_entries, false);
+            let discovered_peers = discovery::discover_peers(local.port);
+            if let Some(host) = discovery::discovery_seed_host(local.port).filter(|_| !discovered_peers.is_empty()) {
+                seed_entries = vec![local.resolved_entry(&host, discovered_peers)];
+                is_core_thread_running &= publish_seeds(&seed_entries, false);
             }
         }
         if !is_core_thread_running {
             return;
         }
-        let has_unresolved = seed_entries.iter().any(|resolved_entry| resolved_entry.addresses.is_empty());
-        if has_unresolved && !had_unresolved_names {
+        let has_unresolved_seeds = seed_entries.iter().any(|resolved_entry| resolved_entry.addresses.is_empty());
+        if has_unresolved_seeds && !had_unresolved_names {
             info!("some seed host names do not resolve yet; retrying");
         }
-        had_unresolved_names = has_unresolved;
+        had_unresolved_names = has_unresolved_seeds;
         let has_names_to_resolve =
             needs_discovery || seed_hosts.iter().any(|host| matches!(host, HostAddress::Name(..)));
-        let should_retry = has_unresolved || has_no_peer_contact();
+        let should_retry = has_unresolved_seeds || has_no_peer_contact();
         let delay = match (has_names_to_resolve, should_retry) {
             (true, true) => retry_delay,
             (true, false) => REFRESH_INTERVAL,
             (false, _) => Duration::MAX,
         };
         retry_delay = if should_retry { (retry_delay + retry_delay / 4).min(RETRY_DELAY_MAX) } else { RETRY_DELAY_MIN };
-        let received = match delay {
+        let recv_result = match delay {
             Duration::MAX => requests.recv().map_err(|_| RecvTimeoutError::Disconnected),
             delay => requests.recv_timeout(delay),
         };
-        match received {
+        match recv_result {
             Ok(ResolverRequest::SetSeeds(list)) => {
                 (seed_hosts, retry_delay, is_new_seed_list) = (list, RETRY_DELAY_MIN, true);
             }
@@ -187,7 +187,7 @@ pub fn resolve_with_timeout(seed_hosts: Vec<HostAddress>, timeout: Duration) -> 
     let (results, receiver) = channel::unbounded();
     let mut unresolved_count = seed_hosts.iter().filter(|host| matches!(host, HostAddress::Name(..))).count();
     if is_unresolved {
-        thread::spawn(move || resolve_all(&seed_hosts, |batch| drop(results.send(batch.to_vec()))));
+        thread::spawn(move || resolve_seed_names(&seed_hosts, |batch| drop(results.send(batch.to_vec()))));
     }
     let deadline = clock::now().after(timeout);
     while unresolved_count > 0
@@ -202,7 +202,7 @@ pub fn resolve_with_timeout(seed_hosts: Vec<HostAddress>, timeout: Duration) -> 
 }
 
 /// Resolves all names, a few at a time, and passes batches of results to `on_batch` as they arrive.
-fn resolve_all(seed_hosts: &[HostAddress], mut on_batch: impl FnMut(&[(usize, Vec<SocketAddr>)])) {
+fn resolve_seed_names(seed_hosts: &[HostAddress], mut on_batch: impl FnMut(&[(usize, Vec<SocketAddr>)])) {
     let names: Vec<(usize, &HostName, u16)> = (0..)
         .zip(seed_hosts)
         .filter_map(|(index, host)| match host {
@@ -220,10 +220,10 @@ fn resolve_all(seed_hosts: &[HostAddress], mut on_batch: impl FnMut(&[(usize, Ve
     };
     thread::scope(|scope| {
         let worker = &worker;
-        let spawn =
+        let spawn_worker =
             |results| thread::Builder::new().name("look-up".into()).spawn_scoped(scope, move || worker(results));
         let worker_count =
-            (0..CONCURRENT_LOOKUPS_MAX.min(names.len())).filter(|_| spawn(results.clone()).is_ok()).count();
+            (0..CONCURRENT_LOOKUPS_MAX.min(names.len())).filter(|_| spawn_worker(results.clone()).is_ok()).count();
         match worker_count {
             0 => worker(results),
             _ => drop(results),
@@ -231,9 +231,9 @@ fn resolve_all(seed_hosts: &[HostAddress], mut on_batch: impl FnMut(&[(usize, Ve
         let mut batch = Vec::new();
         let mut last_batch_time = clock::now();
         loop {
-            let received = receiver.recv_timeout(RESULT_BATCH_INTERVAL);
-            let is_done = received == Err(RecvTimeoutError::Disconnected);
-            batch.extend(received);
+            let recv_result = receiver.recv_timeout(RESULT_BATCH_INTERVAL);
+            let is_done = recv_result == Err(RecvTimeoutError::Disconnected);
+            batch.extend(recv_result);
             if is_done || !batch.is_empty() && clock::now().since(last_batch_time) >= RESULT_BATCH_INTERVAL {
                 on_batch(&batch);
                 batch.clear();

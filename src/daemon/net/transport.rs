@@ -188,7 +188,7 @@ impl Transport {
 
     /// Whether this host is isolated or has had no contact since its last address change.
     pub fn has_no_peer_contact(&self) -> bool {
-        self.membership.node().is_alone_since(self.address_changed_at)
+        self.membership.node().has_heard_no_member_since(self.address_changed_at)
     }
 
     /// The observations that affect the choice of address.

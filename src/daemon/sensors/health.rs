@@ -20,13 +20,13 @@ pub(crate) struct HealthState {
 }
 
 impl HealthState {
-    /// Adds a drain to `facts` if their check result calls for one and the cluster-wide limit, `may_drain`, allows it.
+    /// Adds a drain to `facts` if their check result calls for one and the cluster-wide limit, `is_drain_allowed`, allows it.
     pub fn drain_if_check_failing(
         &mut self,
         now: Timestamp,
         interval: Duration,
         facts: &mut HostFacts,
-        may_drain: impl FnOnce() -> bool,
+        is_drain_allowed: impl FnOnce() -> bool,
     ) {
         let Some(result) =
             HealthCheckResult::from_facts(facts).filter(|result| result.level >= HealthCheckLevel::Failing)
@@ -36,7 +36,7 @@ impl HealthState {
         };
         let since = *self.failing_since.get_or_insert(now);
         let has_drain_delay_elapsed = now.since(since) >= (interval * DRAIN_DELAY_IN_INTERVALS).max(DRAIN_DELAY_MIN);
-        if self.drained_since.is_none() && has_drain_delay_elapsed && may_drain() {
+        if self.drained_since.is_none() && has_drain_delay_elapsed && is_drain_allowed() {
             self.drained_since = Some(now);
         }
         let Some(drained_since) = self.drained_since else { return };
@@ -60,11 +60,11 @@ mod tests {
     }
 
     #[test]
-    fn failed_check_drains_host_after_delay_unless_already_drained() {
+    fn failing_health_check_drains_host_after_delay() {
         let at = |seconds: u64| Timestamp::from_micros(1).after(Duration::from_secs(seconds));
         let (mut health, second) = (HealthState::default(), Duration::from_secs(1));
-        let drain_if_check_failing = |health: &mut HealthState, seconds, mut facts: HostFacts, may_drain| {
-            health.drain_if_check_failing(at(seconds), second, &mut facts, || may_drain);
+        let drain_if_check_failing = |health: &mut HealthState, seconds, mut facts: HostFacts, is_drain_allowed| {
+            health.drain_if_check_failing(at(seconds), second, &mut facts, || is_drain_allowed);
             (facts.refuses_new_jobs, HealthCheckResult::from_facts(&facts).map(|result| result.level))
         };
         assert_eq!(

@@ -24,7 +24,7 @@ use crate::sensors::{LocalMachine, Metric, MetricProbe, OpenFileLimit, ReadConte
 const FIRST_SAMPLE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Time allowed for a replacement thread to read the remaining metrics.
-const REPLACEMENT_THREAD_TIMEOUT: Duration = Duration::from_millis(250);
+const REPLACEMENT_SAMPLER_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The most files that stay open between samples.
 const CACHED_OPEN_FILES_MAX: usize = 32;
@@ -66,7 +66,7 @@ struct SamplingState {
     metric_readings: Readings,
     sampler_thread_count: usize,
     /// Whether the core is waiting for a sample.
-    is_sample_awaited: bool,
+    is_core_awaiting_sample: bool,
 }
 
 /// The progress of one metric.
@@ -201,7 +201,7 @@ impl Sensors {
             return;
         }
         state.request_mount_table_read();
-        state.is_sample_awaited = true;
+        state.is_core_awaiting_sample = true;
         drop(state);
         self.pending_sample = Some((now.after(STALL_THRESHOLD), false));
         self.shared.work_available.notify_one();
@@ -220,7 +220,7 @@ impl Sensors {
             return None;
         }
         if !state.all_reads_done_or_stalled(now) && !has_replacement_thread {
-            self.pending_sample = Some((now.after(REPLACEMENT_THREAD_TIMEOUT), true));
+            self.pending_sample = Some((now.after(REPLACEMENT_SAMPLER_TIMEOUT), true));
             state.request_mount_table_read();
             // At most one thread per stalled metric, plus one for the rest.
             if state.sampler_thread_count <= self.shared.metrics.len() && spawn_sampler_thread(&self.shared).is_ok() {
@@ -274,7 +274,7 @@ fn sampler_loop(shared: &SharedSamplerContext) {
         if !has_stalled && *state.metric_readings.mounts() != mounts {
             state.request_due_metrics(|_| false);
         }
-        if state.all_reads_done_or_stalled(now) && std::mem::take(&mut state.is_sample_awaited) {
+        if state.all_reads_done_or_stalled(now) && std::mem::take(&mut state.is_core_awaiting_sample) {
             // The core takes the lock as soon as it wakes.
             drop(state);
             shared.sample_ready_waker.wake();

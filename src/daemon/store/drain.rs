@@ -49,8 +49,8 @@ impl DrainRecord {
 pub(crate) fn read(path: &Path) -> Option<DrainRecord> {
     load(path).unwrap_or_else(|error| {
         warn!("cannot read {}: {error}; this host stays drained until you run 'peermon undrain'", path.display());
-        let modified = fs::metadata(path).ok().and_then(|file| u64::try_from(file.mtime()).ok());
-        let since = modified.unwrap_or_else(clock::wall_seconds);
+        let mtime_seconds = fs::metadata(path).ok().and_then(|file| u64::try_from(file.mtime()).ok());
+        let since = mtime_seconds.unwrap_or_else(clock::wall_seconds);
         Some(DrainRecord {
             by: "peermon".to_owned(),
             reason: "the drain file is unreadable".to_owned(),

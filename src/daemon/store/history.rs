@@ -39,7 +39,7 @@ pub(crate) struct HistoryStore {
     history: History,
     /// `None` if saving would overwrite an unreadable file that could not be moved.
     path: Option<PathBuf>,
-    last_saved: Timestamp,
+    last_save_time: Timestamp,
     /// Incoming backfill messages.
     backfill_receiver: Receiver<(NodeId, BackfillMessage)>,
     samples: Receiver<HistorySample>,
@@ -51,11 +51,11 @@ impl HistoryStore {
         now: Timestamp,
         path: PathBuf,
         hours: u8,
-        include_users: bool,
+        should_record_users: bool,
         backfill_receiver: Receiver<(NodeId, BackfillMessage)>,
         samples: Receiver<HistorySample>,
     ) -> Self {
-        let new_history = || History::new(now, hours, include_users);
+        let new_history = || History::new(now, hours, should_record_users);
         let (history, can_save) = match restore_history(now, &path, new_history()) {
             Ok(history) => (history, true),
             Err(error) => {
@@ -65,7 +65,7 @@ impl HistoryStore {
                 (new_history(), rename_result.is_ok())
             }
         };
-        Self { history, path: can_save.then_some(path), last_saved: now, backfill_receiver, samples }
+        Self { history, path: can_save.then_some(path), last_save_time: now, backfill_receiver, samples }
     }
 
     pub fn next_sample_deadline(&self) -> Timestamp {
@@ -76,8 +76,8 @@ impl HistoryStore {
     pub fn record_pending_sample(&mut self, now: Timestamp) -> Vec<(NodeId, BackfillMessage)> {
         let Ok(HistorySample { taken_at, local_id, rows }) = self.samples.try_recv() else { return Vec::new() };
         self.history.record_host_samples(taken_at, rows.iter().map(|row| facts::host_view_from_row(row, taken_at)));
-        if now.since(self.last_saved) >= SAVE_INTERVAL {
-            self.last_saved = now;
+        if now.since(self.last_save_time) >= SAVE_INTERVAL {
+            self.last_save_time = now;
             drop(self.save_in_background());
         }
         let fresh_host_ids = rows.iter().filter(|row| row.state == HostState::Fresh).map(|row| row.card.id);
@@ -151,8 +151,8 @@ fn restore_history(now: Timestamp, path: &Path, empty_history: History) -> io::R
     let Some(file) = load(path)? else { return Ok(empty_history) };
     let now_seconds = clock::wall_seconds();
     if now_seconds < file.wall_seconds {
-        let seconds_behind = file.wall_seconds - now_seconds;
-        warn!("the clock is {seconds_behind} s behind {}; treating that history as just saved", path.display());
+        let clock_lag_seconds = file.wall_seconds - now_seconds;
+        warn!("the clock is {clock_lag_seconds} s behind {}; treating that history as just saved", path.display());
     }
     empty_history
         .restore_from_bytes(now, &file.past, Duration::from_secs(now_seconds.saturating_sub(file.wall_seconds)))

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn state_files_move_when_host_name_gains_or_loses_domain() {
+    fn state_files_migrate_between_short_host_name_and_fqdn() {
         for (old, new, should_move) in
             [("n1", "n1.a.edu", true), ("n1.a.edu", "n1", true), ("n1.a.edu", "n1.b.edu", false), ("n1", "n10", false)]
         {

@@ -17,7 +17,7 @@ use super::terminal::RawTerminal;
 use crate::cli::args::ClientArgs;
 use crate::cli::exit::Failure;
 use crate::cli::host_query::HostQuery;
-use crate::cli::job_list::{JobListCache, OwnGpus};
+use crate::cli::job_list::{JobListCache, OwnGpuCache};
 use crate::cli::render::{ColourStyle, history, host_details};
 use crate::cli::trends::{LoadTrendByHost, TrendCache};
 use crate::cli::{down_hosts, time};
@@ -82,11 +82,12 @@ fn start_polling(
 ) -> io::Result<(Receiver<PollResult>, Sender<View>)> {
     let (sender, updates) = channel::bounded(1);
     let (refresh_sender, requests) = channel::unbounded();
-    let (mut trends, mut own_gpus, mut jobs) = (TrendCache::new(), OwnGpus::new(), JobListCache::new(JobScope::All));
+    let (mut trends, mut own_gpus, mut jobs) =
+        (TrendCache::new(), OwnGpuCache::new(), JobListCache::new(JobScope::All));
     let mut fetch = move |view: View| -> PollResult {
         let mut table = query.fetch_host_table()?.table;
         if view == View::Gpus {
-            own_gpus.add_user_name(&query, &mut table)?;
+            own_gpus.annotate_own_gpus(&query, &mut table)?;
         }
         down_hosts::append_expired_hosts(&query, &mut table);
         Ok((table, trends.fetch(&query).unwrap_or_default(), (view == View::Jobs).then(|| jobs.fetch(&query))))
@@ -134,7 +135,7 @@ impl App<'_> {
         let table = &self.screen.listing.table;
         let ranking = self.query.rank(table);
         let render = |host| {
-            host_details::host(host, &ranking, self.query.policy(), time::format_local, ColourStyle::Plain) + "\n"
+            host_details::host(host, &ranking, self.query.policy(), time::format_local_time, ColourStyle::Plain) + "\n"
         };
         let text: String = table.hosts.iter().filter(|host| host.name == *name).map(render).collect();
         self.screen.set_details(text + &self.host_history_text);

@@ -18,13 +18,13 @@ pub(super) struct GpuBars<'a> {
 impl<'a> GpuBars<'a> {
     pub fn new(listing: &'a Listing, available_width: usize) -> Self {
         let heading = listing.gpu_heading.as_str();
-        let lengths = listing.rows.iter().map(|row| if let Row::Gpu { text, .. } = row { text.len() } else { 0 });
-        let table_width = lengths.fold(heading.len(), usize::max);
-        let bars_fit = |width: &usize| table_width + 2 * (width + 1) <= available_width;
+        let row_lengths = listing.rows.iter().map(|row| if let Row::Gpu { text, .. } = row { text.len() } else { 0 });
+        let table_width = row_lengths.fold(heading.len(), usize::max);
+        let has_room_for_bars = |width: &usize| table_width + 2 * (width + 1) <= available_width;
         // Both columns are aligned to the right.
         let column_end_offsets =
             ["MEMORY", "UTIL"].map(|title| heading.find(title).map_or(0, |start| start + title.len()));
-        Self { heading, column_end_offsets, width: [BAR_WIDTH, NARROW_BAR_WIDTH].into_iter().find(bars_fit) }
+        Self { heading, column_end_offsets, width: [BAR_WIDTH, NARROW_BAR_WIDTH].into_iter().find(has_room_for_bars) }
     }
 
     pub fn heading(&self) -> String {
@@ -41,7 +41,7 @@ impl<'a> GpuBars<'a> {
             gpu.utilization_percent.map(|percent| f64::from(percent) / 100.0),
         ];
         self.insert_bars(text, |column, width| match fractions[column] {
-            Some(fraction) => Span::styled(theme.bar(fraction, width), usage_colour_style(fraction, theme)),
+            Some(fraction) => Span::styled(theme.usage_bar(fraction, width), usage_colour_style(fraction, theme)),
             None => Span::raw(" ".repeat(width)),
         })
     }

@@ -9,7 +9,7 @@ use ratatui::layout::Rect;
 use ratatui::style::{Color, Modifier, Style};
 
 use super::listing::Listing;
-use super::pager::{scroll_delta, wrap};
+use super::pager::{scroll_delta, wrap_text};
 use super::table::{Theme, draw_text};
 use crate::cli::render::ColourStyle;
 use crate::cli::render::jobs::{self, JobRow};
@@ -17,7 +17,7 @@ use crate::model::HostName;
 use crate::model::job::{JobList, JobState, JobSummary};
 
 /// The totals take at most this part of the screen.
-const TOTALS_PANE_HEIGHT_DIVISOR: usize = 3;
+const SCREEN_TO_TOTALS_HEIGHT_RATIO: usize = 3;
 
 /// The columns by which Left and Right move the jobs.
 const HORIZONTAL_SCROLL_STEP: usize = 20;
@@ -34,7 +34,7 @@ pub(crate) struct JobsView {
     jobs: Vec<String>,
     table_width: usize,
     /// For each job, whether it waits.
-    is_waiting: Vec<bool>,
+    job_waiting_flags: Vec<bool>,
     /// The typed filter and the number of host filters for which the text was made.
     last_rendered_filters: Option<(String, usize)>,
     first_row: usize,
@@ -75,20 +75,20 @@ impl JobsView {
         let first_column = self.first_column;
         let (plain, bold) = (Style::new(), Style::new().add_modifier(Modifier::BOLD));
         let mut lines = vec![(self.title.as_str(), plain)];
-        lines.extend(wrap(&self.notices, width).into_iter().map(|line| (line, theme.foreground(Color::Yellow))));
-        let visible_total_lines = self.totals.len().min((height / TOTALS_PANE_HEIGHT_DIVISOR).max(2));
-        let more_users_text = format!("({} more users)", self.totals.len() - visible_total_lines);
+        lines.extend(wrap_text(&self.notices, width).into_iter().map(|line| (line, theme.foreground(Color::Yellow))));
+        let totals_pane_height = self.totals.len().min((height / SCREEN_TO_TOTALS_HEIGHT_RATIO).max(2));
+        let more_users_text = format!("({} more users)", self.totals.len() - totals_pane_height);
         if let (Some((heading, totals)), Some(jobs_heading)) =
-            (self.totals[..visible_total_lines].split_first(), self.jobs.first())
+            (self.totals[..totals_pane_height].split_first(), self.jobs.first())
         {
             lines.extend([("", plain), (heading.as_str(), bold)]);
             lines.extend(totals.iter().map(|line| (line.as_str(), plain)));
-            lines.push((if visible_total_lines < self.totals.len() { &more_users_text } else { "" }, plain));
+            lines.push((if totals_pane_height < self.totals.len() { &more_users_text } else { "" }, plain));
             lines.push((skip_chars(jobs_heading, first_column), bold));
         }
         self.page_height = height.saturating_sub(lines.len());
-        self.first_row = self.first_row.min(self.is_waiting.len().saturating_sub(self.page_height));
-        let rows = self.jobs.iter().skip(1).zip(&self.is_waiting).skip(self.first_row).take(self.page_height);
+        self.first_row = self.first_row.min(self.job_waiting_flags.len().saturating_sub(self.page_height));
+        let rows = self.jobs.iter().skip(1).zip(&self.job_waiting_flags).skip(self.first_row).take(self.page_height);
         let waiting = theme.foreground(Color::Cyan);
         lines.extend(
             rows.map(|(line, is_waiting)| (skip_chars(line, first_column), if *is_waiting { waiting } else { plain })),
@@ -122,9 +122,9 @@ impl JobsView {
         self.totals = lines(jobs::format_totals(&jobs::totals_by_user(&rows), ColourStyle::Plain));
         self.jobs = lines(jobs::format_table(&rows, true, ColourStyle::Plain));
         self.table_width = self.jobs.iter().map(|line| line.chars().count()).max().unwrap_or(0);
-        self.is_waiting = rows.iter().map(|row| row.summary.state == JobState::Waiting).collect();
+        self.job_waiting_flags = rows.iter().map(|row| row.summary.state == JobState::Waiting).collect();
         self.notices = jobs::notices(&list).iter().map(|notice| format!("Note: {notice}\n")).collect();
-        let waiting = self.is_waiting.iter().filter(|is_waiting| **is_waiting).count();
+        let waiting = self.job_waiting_flags.iter().filter(|is_waiting| **is_waiting).count();
         let counts = format!("{} running, {waiting} waiting", rows.len() - waiting);
         self.title = match &self.list {
             None => "Asking the hosts for their jobs...".to_owned(),

@@ -81,7 +81,7 @@ pub(crate) struct Listing {
     pub search: String,
     pub search_error: Option<String>,
     /// For each host, whether the typed filter selects all of its GPUs.
-    search_matches: Vec<bool>,
+    host_match_flags: Vec<bool>,
     /// The indices of all hosts in name order.
     host_indices_by_name: Vec<usize>,
     /// The indices of the hosts that match the filters.
@@ -108,7 +108,7 @@ impl Listing {
             filters,
             search: String::new(),
             search_error: None,
-            search_matches: Vec::new(),
+            host_match_flags: Vec::new(),
             host_indices_by_name: Vec::new(),
             matching_host_indices: Vec::new(),
             rows: Vec::new(),
@@ -191,11 +191,11 @@ impl Listing {
             _ => row,
         };
         self.selection_anchor = self
-            .selected()
+            .selected_host()
             .map(|host| (host.id, self.row_indices_of_host(host.id).take_while(|row| *row < self.cursor).count()));
     }
 
-    pub fn selected(&self) -> Option<&HostView> {
+    pub fn selected_host(&self) -> Option<&HostView> {
         self.host(self.cursor)
     }
 
@@ -203,7 +203,7 @@ impl Listing {
     pub fn tagged_or_selected_host_names(&self) -> Vec<String> {
         let tagged_hosts = self.table.hosts.iter().filter(|host| self.tagged_hosts.contains(&host.id));
         tagged_hosts
-            .chain(self.selected().filter(|_| self.tagged_hosts.is_empty()))
+            .chain(self.selected_host().filter(|_| self.tagged_hosts.is_empty()))
             .map(|host| host.name.to_string())
             .collect()
     }
@@ -251,29 +251,28 @@ impl Listing {
                 && gpus::rows(host).iter().any(|gpu| matches_gpu_state_or_user(gpu, &text))
         };
         // As an expression, `free` would mean the hosts that have free disk space.
-        let search_matches = if hosts.iter().any(has_matching_gpu) {
-            Ok(search::match_text(&text, hosts))
+        let host_match_flags = if hosts.iter().any(has_matching_gpu) {
+            Ok(search::match_hosts_to_text(&text, hosts))
         } else {
-            search::match_hosts(&self.search, &self.table, true)
+            search::match_hosts_to_search(&self.search, &self.table, true)
         };
-        self.search_error = search_matches.as_ref().err().cloned();
-        let search_matches = search_matches.unwrap_or_else(|_| vec![true; hosts.len()]);
+        self.search_error = host_match_flags.as_ref().err().cloned();
+        let host_match_flags = host_match_flags.unwrap_or_else(|_| vec![true; hosts.len()]);
         let is_match = |index: &usize| {
-            (search_matches[*index] || has_matching_gpu(&hosts[*index]))
+            (host_match_flags[*index] || has_matching_gpu(&hosts[*index]))
                 && self.filters.iter().all(|filter| filter.evaluate(&hosts[*index]) == Some(true))
         };
         self.matching_host_indices = self.host_indices_by_name.iter().copied().filter(is_match).collect();
-        self.search_matches = search_matches;
+        self.host_match_flags = host_match_flags;
         // The sorts are stable, so names break ties.
         let keys: Vec<f64> = hosts.iter().map(|host| sort_value(self.sort, host)).collect();
         self.matching_host_indices.sort_by(|a, b| keys[*b].total_cmp(&keys[*a]));
         if self.sort == SortKey::Best {
-            let ranking =
-                rank(hosts, &SelectionCriteria::allowing_any_host(Policy::Balanced { tie_tolerance: 0.0 }), 0);
-            let ranks: BTreeMap<NodeId, usize> =
+            let ranking = rank(hosts, &SelectionCriteria::unfiltered(Policy::Balanced { tie_tolerance: 0.0 }), 0);
+            let rank_by_host: BTreeMap<NodeId, usize> =
                 ranking.eligible.iter().map(|ranked| ranked.host.id).zip(0..).collect();
             self.matching_host_indices
-                .sort_by_cached_key(|index| ranks.get(&hosts[*index].id).copied().unwrap_or(usize::MAX));
+                .sort_by_cached_key(|index| rank_by_host.get(&hosts[*index].id).copied().unwrap_or(usize::MAX));
         }
         if self.is_reversed {
             self.matching_host_indices.reverse();
@@ -285,7 +284,7 @@ impl Listing {
         let text = self.search.trim().to_lowercase();
         let gpu_rows = |index: &usize| {
             let mut rows = if self.view == View::Gpus { gpus::rows(&hosts[*index]) } else { Vec::new() };
-            rows.retain(|gpu| self.search_matches[*index] || matches_gpu_state_or_user(gpu, &text));
+            rows.retain(|gpu| self.host_match_flags[*index] || matches_gpu_state_or_user(gpu, &text));
             rows
         };
         let group_label_value = |index: &usize| {

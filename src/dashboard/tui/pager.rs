@@ -26,7 +26,7 @@ impl Pager {
 
     /// Draws the visible lines and returns the footer.
     pub fn draw(&mut self, area: Rect, buffer: &mut Buffer) -> String {
-        let lines = wrap(&self.text, area.width.into());
+        let lines = wrap_text(&self.text, area.width.into());
         self.height = area.height.into();
         self.first_line = self.first_line.min(lines.len().saturating_sub(self.height));
         for (y, line) in (area.y..area.bottom()).zip(&lines[self.first_line..]) {
@@ -51,7 +51,7 @@ pub(super) fn scroll_delta(key: KeyCode, page_height: usize) -> Option<isize> {
 }
 
 /// Breaks lines at spaces, or within a word that is wider than `width`.
-pub(super) fn wrap(text: &str, width: usize) -> Vec<&str> {
+pub(super) fn wrap_text(text: &str, width: usize) -> Vec<&str> {
     let mut lines = Vec::new();
     for mut rest in text.lines() {
         while let Some(end) = line_break_offset(rest, width) {

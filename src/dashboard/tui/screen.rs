@@ -7,17 +7,17 @@ use ratatui::style::{Modifier, Style};
 
 use super::jobs::JobsView;
 use super::listing::{Listing, SortKey, View};
-use super::pager::{Pager, scroll_delta, wrap};
+use super::pager::{Pager, scroll_delta, wrap_text};
 use super::table::{self, Theme};
 use crate::cli::render::fold::fold_host_names;
 use crate::model::{HostName, Timestamp};
 use crate::scheduler::placement::Filter;
 
 /// At most one in this many hosts can be drained at once, which limits the damage of a mistake.
-const DRAIN_LIMIT_DIVISOR: usize = 5;
+const HOSTS_PER_ALLOWED_DRAIN: usize = 5;
 
 /// The totals and the column headings.
-const HEADER_LINES: u16 = 2;
+const HEADER_HEIGHT: u16 = 2;
 
 /// The keys, for the help screen and the manual.
 pub const KEY_HELP: &[(&str, &str)] = &[
@@ -158,8 +158,8 @@ impl Screen {
     }
 
     fn handle_table_key(&mut self, key: KeyCode) -> EventLoopAction {
-        let (selected, targets) =
-            (self.listing.selected().map(|host| host.name.clone()), self.listing.tagged_or_selected_host_names());
+        let (selected_host, targets) =
+            (self.listing.selected_host().map(|host| host.name.clone()), self.listing.tagged_or_selected_host_names());
         match key {
             KeyCode::Char('/' | '\\') | KeyCode::F(4) => self.mode = InputMode::Filter,
             KeyCode::Tab | KeyCode::BackTab => {
@@ -183,15 +183,15 @@ impl Screen {
             KeyCode::Char('<') => self.sort_by_adjacent_column(-1),
             KeyCode::Char('>') => self.sort_by_adjacent_column(1),
             KeyCode::Char(' ') => {
-                let id = self.listing.selected().map(|host| host.id);
+                let id = self.listing.selected_host().map(|host| host.id);
                 if let Some(id) = id.filter(|id| !self.listing.tagged_hosts.remove(id)) {
                     self.listing.tagged_hosts.insert(id);
                 }
                 self.scroll(KeyCode::Down);
             }
-            KeyCode::Enter => return selected.map_or(EventLoopAction::None, EventLoopAction::Login),
+            KeyCode::Enter => return selected_host.map_or(EventLoopAction::None, EventLoopAction::Login),
             KeyCode::Char('s') => {
-                if let Some(name) = selected {
+                if let Some(name) = selected_host {
                     self.mode = InputMode::Pager(Pager::default(), Some(name.clone()));
                     return EventLoopAction::ShowDetails(name);
                 }
@@ -201,7 +201,7 @@ impl Screen {
                 self.status_message = "no host is selected".to_owned()
             }
             KeyCode::Char('w') => self.mode = InputMode::Write(targets, "hosts".to_owned()),
-            KeyCode::Char('d') if targets.len() > (self.listing.table.hosts.len() / DRAIN_LIMIT_DIVISOR).max(1) => {
+            KeyCode::Char('d') if targets.len() > (self.listing.table.hosts.len() / HOSTS_PER_ALLOWED_DRAIN).max(1) => {
                 self.status_message = "use 'peermon drain' to drain more than a fifth of all hosts".to_owned();
             }
             KeyCode::Char('d') => self.mode = InputMode::Drain(targets, String::new()),
@@ -255,7 +255,7 @@ impl Screen {
             {
                 if (self.area.y..self.area.bottom()).contains(&mouse.row) {
                     self.listing.select(self.first_row + usize::from(mouse.row - self.area.y));
-                } else if mouse.row == HEADER_LINES - 1 && self.listing.view == View::Hosts {
+                } else if mouse.row == HEADER_HEIGHT - 1 && self.listing.view == View::Hosts {
                     let columns = table::columns(&self.listing, self.area.width.into());
                     if let Some(key) = table::column_at(&columns, mouse.column.into()).and_then(table::Column::sort_key)
                     {
@@ -283,9 +283,9 @@ impl Screen {
             draw_line(buffer, body.bottom(), &footer, Modifier::REVERSED);
         } else {
             let footer = self.filter_status_text() + &self.prompt_text();
-            let footer = wrap(&footer, width);
-            let height = usize::from(area.height.saturating_sub(HEADER_LINES)).saturating_sub(footer.len());
-            self.area = Rect { y: area.y + HEADER_LINES, height: height as u16, ..area };
+            let footer = wrap_text(&footer, width);
+            let height = usize::from(area.height.saturating_sub(HEADER_HEIGHT)).saturating_sub(footer.len());
+            self.area = Rect { y: area.y + HEADER_HEIGHT, height: height as u16, ..area };
             let body = Rect { y: area.y + 1, height: self.area.height + 1, ..area };
             if self.listing.view == View::Jobs {
                 self.jobs.draw(&self.listing, Rect { height: body.height + 1, ..area }, self.theme, buffer);

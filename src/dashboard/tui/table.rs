@@ -16,26 +16,26 @@ use crate::model::{HostState, HostView, Timestamp};
 /// The terminal's capabilities.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Theme {
-    pub colours: bool,
+    pub has_colours: bool,
     /// Bars of # and .
     pub ascii: bool,
 }
 
 impl Theme {
     pub(super) fn foreground(self, colour: Color) -> Style {
-        if self.colours { Style::new().fg(colour) } else { Style::new() }
+        if self.has_colours { Style::new().fg(colour) } else { Style::new() }
     }
 
     fn sparkline_char(self, percent: Option<u16>) -> char {
-        let levels = if self.ascii {
+        let bar_glyphs = if self.ascii {
             ['_', '.', ':', '-', '=', '+', '*', '#']
         } else {
             ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█']
         };
-        percent.map_or(' ', |percent| levels[usize::from(percent.min(100)) * (levels.len() - 1) / 100])
+        percent.map_or(' ', |percent| bar_glyphs[usize::from(percent.min(100)) * (bar_glyphs.len() - 1) / 100])
     }
 
-    pub(super) fn bar(self, fraction: f64, width: usize) -> String {
+    pub(super) fn usage_bar(self, fraction: f64, width: usize) -> String {
         let (full, empty) = if self.ascii { ("#", ".") } else { ("█", "░") };
         let filled_width = ((fraction * width as f64).round() as usize).min(width);
         full.repeat(filled_width) + &empty.repeat(width - filled_width)
@@ -114,11 +114,11 @@ const TAG_MARKER_WIDTH: usize = 2;
 /// The columns that fit `width`, with their widths. Empty columns are omitted.
 pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, usize)> {
     let hosts = &listing.table.hosts;
-    let longest_name = hosts.iter().map(|host| host.name.as_str().len()).max().unwrap_or(0);
+    let longest_name_len = hosts.iter().map(|host| host.name.as_str().len()).max().unwrap_or(0);
     let max_text_width =
         |text: fn(&HostView) -> String| hosts.iter().map(|host| Span::raw(text(host)).width()).max().unwrap_or(0);
     let (reason, labels) = (max_text_width(drain_reason), max_text_width(labels));
-    let bar = if width < MAIN_COLUMNS_WIDTH + longest_name.clamp(NAME_WIDTH_MIN, NAME_WIDTH_MAX) {
+    let bar_width = if width < MAIN_COLUMNS_WIDTH + longest_name_len.clamp(NAME_WIDTH_MIN, NAME_WIDTH_MAX) {
         NARROW_BAR_WIDTH
     } else {
         BAR_WIDTH
@@ -127,11 +127,11 @@ pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, usize)> {
     let has_users = hosts.iter().any(|host| UserPresence::from_host(host).is_some_and(|presence| presence.users > 0));
     // Most important first.
     let candidates = [
-        (Column::Name, longest_name.clamp(NAME_WIDTH_MIN, NAME_WIDTH_MAX), true),
+        (Column::Name, longest_name_len.clamp(NAME_WIDTH_MIN, NAME_WIDTH_MAX), true),
         (Column::State, 9, true),
-        (Column::Load, bar + 11, true),
+        (Column::Load, bar_width + 11, true),
         (Column::Age, 4, true),
-        (Column::Memory, bar + 5, true),
+        (Column::Memory, bar_width + 5, true),
         (Column::Gpus, 9, has_gpus),
         (Column::Users, 5, has_users),
         (Column::LoadTrend, TREND_POINTS, width >= WIDE_LAYOUT_WIDTH_MIN && !listing.trends.is_empty()),
@@ -191,8 +191,8 @@ pub(super) fn format_totals(listing: &Listing, indices: &[usize]) -> String {
         (_, 0) => format!(", {free} of {total} GPUs"),
         _ => format!(", {free} of {total} GPUs ({set_aside} set aside)"),
     };
-    let plural = if cores == 1 { "" } else { "s" };
-    format!("{text}; free: {cores} core{plural}, {}{gpus}", units::format_bytes(memory << 20))
+    let plural_suffix = if cores == 1 { "" } else { "s" };
+    format!("{text}; free: {cores} core{plural_suffix}, {}{gpus}", units::format_bytes(memory << 20))
 }
 
 /// Draws the headings, and below them the rows from `first_row` on.
@@ -217,8 +217,8 @@ pub(super) fn draw(listing: &Listing, now: Timestamp, first_row: usize, area: Re
             draw_text(buffer, left, area.y, &gpu_bars.heading(), width, bold);
         }
         (View::Hosts, false) => draw_cells(buffer, area.y, &|column, _| {
-            let is_sorted = column.sort_key() == Some(listing.sort);
-            (column.heading().to_owned(), if is_sorted { bold.add_modifier(Modifier::UNDERLINED) } else { bold })
+            let is_sort_column = column.sort_key() == Some(listing.sort);
+            (column.heading().to_owned(), if is_sort_column { bold.add_modifier(Modifier::UNDERLINED) } else { bold })
         }),
     }
     for (y, (index, row)) in (area.y + 1..area.bottom()).zip(listing.rows.iter().enumerate().skip(first_row)) {
@@ -263,7 +263,7 @@ fn line_to_text(buffer: &Buffer, y: u16, theme: Theme) -> String {
     let (mut text, mut last_ansi_code) = (String::new(), "");
     for cell in cells.take(used_width) {
         let code = match (cell.fg, cell.modifier.contains(Modifier::BOLD)) {
-            _ if !theme.colours || cell.symbol() == " " => "",
+            _ if !theme.has_colours || cell.symbol() == " " => "",
             (Color::Green, _) => "32",
             (Color::Yellow, _) => "33",
             (Color::Red, _) => "31",
@@ -304,56 +304,60 @@ fn cell(
     theme: Theme,
 ) -> (String, Style) {
     let is_down = !host.state.is_available();
-    let plain = |text: String| (text, Style::new());
+    let unstyled_cell = |text: String| (text, Style::new());
     match column {
-        Column::Name => plain(host.name.to_string()),
+        Column::Name => unstyled_cell(host.name.to_string()),
         Column::State => state_cell(host, theme),
         Column::LoadTrend => {
             let loads = listing.trends.get(host.name.as_str()).into_iter().flatten();
-            plain(loads.map(|load| theme.sparkline_char(*load)).collect())
+            unstyled_cell(loads.map(|load| theme.sparkline_char(*load)).collect())
         }
-        Column::DrainReason => plain(drain_reason(host)),
-        Column::Load if is_down => plain(format!("seen {} ago", format_short_duration(listing.age_seconds(now, host)))),
+        Column::DrainReason => unstyled_cell(drain_reason(host)),
+        Column::Load if is_down => {
+            unstyled_cell(format!("seen {} ago", format_short_duration(listing.age_seconds(now, host))))
+        }
         Column::Memory | Column::Gpus | Column::Users | Column::PendingJobs | Column::Uptime if is_down => {
-            plain(String::new())
+            unstyled_cell(String::new())
         }
         Column::Load => {
-            let Some((load, cores)) = host.load1_hundredths.zip(host.cores) else { return plain("?".to_owned()) };
+            let Some((load, cores)) = host.load1_hundredths.zip(host.cores) else {
+                return unstyled_cell("?".to_owned());
+            };
             let fraction = f64::from(load) / 100.0 / f64::from(cores.max(1));
             (
-                format!("{} {:.1}/{cores}", theme.bar(fraction, width - 11), f64::from(load) / 100.0),
+                format!("{} {:.1}/{cores}", theme.usage_bar(fraction, width - 11), f64::from(load) / 100.0),
                 usage_colour_style(fraction, theme),
             )
         }
         Column::Memory => {
             let Some((free, total)) = host.memory_available_mib.zip(host.memory_total_mib) else {
-                return plain("?".to_owned());
+                return unstyled_cell("?".to_owned());
             };
             let fraction = 1.0 - f64::from(free) / f64::from(total.max(1));
             (
-                format!("{} {:3.0}%", theme.bar(fraction, width - 5), fraction * 100.0),
+                format!("{} {:3.0}%", theme.usage_bar(fraction, width - 5), fraction * 100.0),
                 usage_colour_style(fraction, theme),
             )
         }
         Column::Gpus => match Gpus::from_host(host) {
-            None => plain("?".to_owned()),
-            Some(gpus) if gpus.list.is_empty() && Gpus::failure_message(host).is_none() => plain(String::new()),
+            None => unstyled_cell("?".to_owned()),
+            Some(gpus) if gpus.list.is_empty() && Gpus::failure_message(host).is_none() => unstyled_cell(String::new()),
             Some(gpus) if gpus.trouble.is_some() || gpus.list.is_empty() => {
                 ("failed".to_owned(), theme.foreground(Color::Red))
             }
             Some(gpus) => {
                 let free = gpus.free_count().map_or("?".to_owned(), |free| free.to_string());
-                plain(format!("{free}/{}", gpus.list.len()))
+                unstyled_cell(format!("{free}/{}", gpus.list.len()))
             }
         },
-        Column::Users => plain(UserPresence::from_host(host).map_or("?".to_owned(), |presence| {
+        Column::Users => unstyled_cell(UserPresence::from_host(host).map_or("?".to_owned(), |presence| {
             let console = if presence.console { "@" } else { "" };
             format!("{console}{}", presence.users)
         })),
-        Column::Age => plain(format_short_duration(listing.age_seconds(now, host))),
-        Column::PendingJobs => plain(units::format_hundredths(host.pending_hundredths.into())),
-        Column::Uptime => plain(host.uptime_seconds.map_or("?".to_owned(), units::format_duration)),
-        Column::Labels => plain(labels(host)),
+        Column::Age => unstyled_cell(format_short_duration(listing.age_seconds(now, host))),
+        Column::PendingJobs => unstyled_cell(units::format_hundredths(host.pending_hundredths.into())),
+        Column::Uptime => unstyled_cell(host.uptime_seconds.map_or("?".to_owned(), units::format_duration)),
+        Column::Labels => unstyled_cell(labels(host)),
     }
 }
 
@@ -366,7 +370,7 @@ fn drain_reason(host: &HostView) -> String {
 }
 
 fn state_cell(host: &HostView, theme: Theme) -> (String, Style) {
-    let severity = Severity::of_host(host);
+    let severity = Severity::worst_on_host(host);
     let (text, colour) = match host.state {
         HostState::Fresh | HostState::Late if host.collector && severity.is_none() => ("collector", None),
         HostState::Fresh | HostState::Late if drain_of(host).is_some() => ("drained", Some(Color::Yellow)),

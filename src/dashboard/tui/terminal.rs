@@ -14,7 +14,7 @@ use signal_hook::consts::{SIGHUP, SIGTERM};
 use signal_hook::iterator::Signals;
 
 /// The longest time until a hangup is noticed.
-const HANGUP_POLL_MS: u16 = 500;
+const HANGUP_POLL_INTERVAL_MS: u16 = 500;
 
 /// The terminal in raw mode. It is restored on drop and on panic.
 pub(super) struct RawTerminal(pub Terminal<CrosstermBackend<Stdout>>);
@@ -69,7 +69,7 @@ fn exit_on_hangup_or_signal() -> io::Result<()> {
     })?;
     thread::Builder::new().name("hangup".to_owned()).spawn(|| {
         // With no events requested, poll reports only hangups and errors.
-        while poll(&mut [PollFd::new(io::stdout().as_fd(), PollFlags::empty())], HANGUP_POLL_MS) != Ok(1) {}
+        while poll(&mut [PollFd::new(io::stdout().as_fd(), PollFlags::empty())], HANGUP_POLL_INTERVAL_MS) != Ok(1) {}
         process::exit(0);
     })?;
     Ok(())

@@ -27,7 +27,7 @@ impl AccessPolicy {
         let read = |path: &str| text_file::read(Path::new(path)).unwrap_or_default();
         let mut names = [extra_names, &["localhost".to_owned()]].concat();
         if let Ok(name) = gethostname() {
-            names.extend(local_names(&name.to_string_lossy(), &read("/etc/hosts"), &read("/etc/resolv.conf")));
+            names.extend(local_host_names(&name.to_string_lossy(), &read("/etc/hosts"), &read("/etc/resolv.conf")));
         }
         Self { networks, names }
     }
@@ -80,7 +80,7 @@ fn request_authority(request: &Parts) -> Result<Option<Authority>, Reply> {
 }
 
 /// The short, fully qualified and mDNS forms of `name`. They come from local files, so startup never waits for DNS.
-fn local_names(name: &str, hosts: &str, resolv_conf: &str) -> Vec<String> {
+fn local_host_names(name: &str, hosts: &str, resolv_conf: &str) -> Vec<String> {
     fn tokens(line: &str) -> Vec<&str> {
         line.split(['#', ';']).next().unwrap_or_default().split_whitespace().collect()
     }
@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn host_header_must_name_this_server() {
         let hosts = "10.0.0.1 node1.lab.example node1 # old.example\n10.0.0.2 node2.lab.example node2\n";
-        let names = local_names("node1", hosts, "search cs.example\n");
+        let names = local_host_names("node1", hosts, "search cs.example\n");
         let access = AccessPolicy { networks: NetworkList::new(Vec::new()), names };
         for host in ["node1", "NODE1.lab.example.", "node1.cs.example", "node1.local", "127.0.0.1", "[::1]"] {
             assert!(access.is_local_name(host), "{host}");

@@ -12,7 +12,7 @@ const TABLE_PLACEHOLDER: &str = "@TABLE@";
 const SCRIPT_CONTENT_TYPE: &str = "text/javascript; charset=utf-8";
 
 /// The name, content type and content of each file below `/assets/`.
-const FILES: &[(&str, &str, &str)] = &[
+const STATIC_FILES: &[(&str, &str, &str)] = &[
     ("icon.svg", "image/svg+xml", include_str!("assets/icon.svg")),
     ("style.css", "text/css; charset=utf-8", include_str!("assets/style.css")),
     ("api.js", SCRIPT_CONTENT_TYPE, include_str!("assets/api.js")),
@@ -34,11 +34,11 @@ const FILES: &[(&str, &str, &str)] = &[
 
 /// A hash of all files.
 pub(super) static ASSETS_HASH: LazyLock<String> = LazyLock::new(|| {
-    entity_tag(FILES.iter().map(|(_, _, content)| *content).chain([INDEX_HTML]).collect::<String>().as_bytes())
+    entity_tag(STATIC_FILES.iter().map(|(_, _, content)| *content).chain([INDEX_HTML]).collect::<String>().as_bytes())
 });
 
 pub(super) fn static_file_reply(name: &str) -> Option<Reply> {
-    FILES
+    STATIC_FILES
         .iter()
         .find(|(file_name, ..)| *file_name == name)
         .map(|&(_, content_type, content)| Reply::ok(content_type, content))

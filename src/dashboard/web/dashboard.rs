@@ -68,14 +68,14 @@ fn note(host: &HostView, problems: &[Problem]) -> Option<String> {
 }
 
 /// A JSON summary of every host. If `filter` is invalid, all hosts match and the error is included.
-pub(super) fn overview(
+pub(super) fn overview_json(
     table: &HostTable,
     ranking: &Ranking<'_>,
     filter: &str,
     rooms: &[Room],
     show_users: bool,
 ) -> String {
-    let search_matches = search::match_hosts(filter, table, show_users);
+    let search_matches = search::match_hosts_to_search(filter, table, show_users);
     let ranks: BTreeMap<NodeId, usize> = ranking.eligible.iter().map(|ranked| ranked.host.id).zip(1..).collect();
     let hosts = table.hosts.iter().enumerate().map(|(index, host)| {
         // The last metrics of a host that is down would look current.

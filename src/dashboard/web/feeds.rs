@@ -7,7 +7,7 @@ use super::http::Reply;
 use crate::client::HostTable;
 use crate::facts::drain_of;
 use crate::model::{HostState, HostView};
-use crate::scheduler::placement::hosts_named;
+use crate::scheduler::placement::find_hosts_by_name;
 
 /// The default port of node_exporter.
 const NODE_EXPORTER_PORT: u16 = 9100;
@@ -51,7 +51,7 @@ pub(super) fn prometheus_targets_reply(table: &HostTable, port: Option<&str>, st
 /// A drain is sent as weight 0. Undoing `drain` would need `ready`, which also cancels an operator's maintenance.
 pub(super) fn haproxy_agent_reply(table: &HostTable, name: &str) -> Option<String> {
     // A host that changed its address is listed twice for a while.
-    let matching_hosts = hosts_named(&table.hosts, name).into_iter();
+    let matching_hosts = find_hosts_by_name(&table.hosts, name).into_iter();
     let host = matching_hosts.min_by_key(|host| host.age_hundredths).filter(|_| is_in_majority_partition(table))?;
     if !host.state.is_available() {
         return Some(format!("down #{}\n", host.state.as_str()));

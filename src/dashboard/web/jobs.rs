@@ -50,7 +50,7 @@ impl JobSource {
     /// The data of the dashboard's jobs view.
     pub(super) fn dashboard_json(&mut self, show_users: bool) -> Result<String, String> {
         #[derive(Serialize)]
-        struct Jobs<'a> {
+        struct JobsResponse<'a> {
             jobs: Vec<JobJson<'a>>,
             users: Vec<UserTotals<'a>>,
             notices: Vec<String>,
@@ -60,8 +60,12 @@ impl JobSource {
         if list.hides_names && !show_users {
             notices[0] = "this server hides the names of users and jobs (see peermon serve --people)".to_owned();
         }
-        let data = Jobs { jobs: rows.iter().map(JobJson::from).collect(), users: jobs::totals_by_user(&rows), notices };
-        Ok(serde_json::to_string(&data).expect("plain data serialises"))
+        let response = JobsResponse {
+            jobs: rows.iter().map(JobJson::from).collect(),
+            users: jobs::totals_by_user(&rows),
+            notices,
+        };
+        Ok(serde_json::to_string(&response).expect("plain data serialises"))
     }
 
     /// A fetch that takes too long goes on. A later request gets its result from the cache.

@@ -18,7 +18,7 @@ use crate::facts::{FIELDS, Field, UserPresence};
 use crate::model::parse::hostlist::natural_order;
 use crate::model::parse::{excerpt, parse_boolean};
 use crate::model::{HistoryQuery, HistoryReply, HostView};
-use crate::scheduler::placement::{Policy, SelectionCriteria, hosts_named, rank};
+use crate::scheduler::placement::{Policy, SelectionCriteria, find_hosts_by_name, rank};
 
 /// The API rejects other parameters, so that a misspelt one is not silently ignored.
 const API_PARAMETERS: [&str; 3] = ["all", "port", "state"];
@@ -52,7 +52,7 @@ impl WebApp {
         let reply = match path[..] {
             [""] => Ok(self.index_page_reply()),
             ["assets", name] => Ok(assets::static_file_reply(name).unwrap_or_else(not_found)),
-            ["data", name] => self.dashboard_data(name, &query),
+            ["data", name] => self.dashboard_data_reply(name, &query),
             _ => self.api_reply(&path, &query, request),
         };
         reply.unwrap_or_else(Reply::unavailable)
@@ -64,20 +64,20 @@ impl WebApp {
 
     fn index_page_reply(&mut self) -> Reply {
         let text = self.source.snapshot().map(|snapshot| {
-            let mut columns = render::table::columns(&[], HostNamingMode::Names, &snapshot.table.hosts);
-            columns.retain(|field| self.is_field_visible(field.name));
-            render::table::hosts(&ranked_hosts(&snapshot.table, true), &columns, ColourStyle::Plain)
+            let mut columns_to_show = render::table::columns_to_show(&[], HostNamingMode::Names, &snapshot.table.hosts);
+            columns_to_show.retain(|field| self.is_field_visible(field.name));
+            render::table::hosts(&ranked_hosts(&snapshot.table, true), &columns_to_show, ColourStyle::Plain)
         });
         assets::index_page_reply(&text.unwrap_or_else(|error| error))
     }
 
     /// History is `null` if the daemon cannot provide it; the page then says so and shows the rest.
-    fn dashboard_data(&mut self, name: &str, query: &Query) -> Result<Reply, String> {
+    fn dashboard_data_reply(&mut self, name: &str, query: &Query) -> Result<Reply, String> {
         Ok(Reply::json(match name {
             "overview" => {
                 let table = self.source.table_with_down_hosts()?;
                 let filter = query.get("q").unwrap_or_default();
-                dashboard::overview(&table, &self.source.query.rank(&table), filter, &self.rooms, self.show_users)
+                dashboard::overview_json(&table, &self.source.query.rank(&table), filter, &self.rooms, self.show_users)
             }
             "host" => self.host_details(query.get("name").unwrap_or_default())?.to_string(),
             "jobs" => self.jobs.dashboard_json(self.show_users)?,
@@ -89,7 +89,7 @@ impl WebApp {
 
     fn host_details(&mut self, name: &str) -> Result<Value, String> {
         let snapshot = self.source.snapshot()?;
-        let matching_hosts = hosts_named(&snapshot.table.hosts, name).into_iter();
+        let matching_hosts = find_hosts_by_name(&snapshot.table.hosts, name).into_iter();
         let mut fields = matching_hosts.min_by_key(|host| host.age_hundredths).map(render::json::host_json_object);
         if let Some(fields) = &mut fields {
             fields.retain(|name, _| self.is_field_visible(name));
@@ -101,7 +101,7 @@ impl WebApp {
         let snapshot = self.source.snapshot()?;
         let table = &snapshot.table;
         let unknown_parameter = query.0.iter().find(|(key, _)| !API_PARAMETERS.contains(&key.as_str()));
-        let include_all = query.get("all").is_some_and(|all| all != "0" && parse_boolean(all) != Some(false));
+        let include_all_hosts = query.get("all").is_some_and(|all| all != "0" && parse_boolean(all) != Some(false));
         Ok(match (path, unknown_parameter) {
             (["api", "v1", "hosts", name, "history"], _) => match self.host_history(name, table) {
                 Some(history) => Reply::json(render::json::history(&history)),
@@ -111,9 +111,9 @@ impl WebApp {
                 let message = format!("unknown parameter '{}'; expected {}", excerpt(key), API_PARAMETERS.join(", "));
                 Reply::error(StatusCode::BAD_REQUEST, &message)
             }
-            (["api", "v1", "hosts"], _) => self.hosts(table, &ranked_hosts(table, include_all)),
+            (["api", "v1", "hosts"], _) => self.hosts(table, &ranked_hosts(table, include_all_hosts)),
             (["api", "v1", "hosts", name], _) => {
-                let matching_hosts = hosts_named(&table.hosts, name);
+                let matching_hosts = find_hosts_by_name(&table.hosts, name);
                 if matching_hosts.is_empty() {
                     Reply::error(StatusCode::NOT_FOUND, "unknown host")
                 } else {
@@ -130,7 +130,7 @@ impl WebApp {
             (["api", "v1", "events"], _) => {
                 Reply::json(render::json::history(&self.source.history(&HistoryQuery::Events)?))
             }
-            (["metrics"], _) => self.metrics_reply(&snapshot, include_all, request)?,
+            (["metrics"], _) => self.metrics_reply(&snapshot, include_all_hosts, request)?,
             (["sd"], _) => feeds::prometheus_targets_reply(table, query.get("port"), query.get("state")),
             (["healthz"], _) if table.isolated => Reply::unavailable("the daemon has lost contact with all peers"),
             (["healthz"], _) => Reply::ok(TEXT_CONTENT_TYPE, "ok\n"),
@@ -150,7 +150,7 @@ impl WebApp {
 
     fn host_history(&self, name: &str, table: &HostTable) -> Option<HistoryReply> {
         // The history may also know a host that has expired from the table.
-        let name = hosts_named(&table.hosts, name).first().map_or(name, |host| host.name.as_str());
+        let name = find_hosts_by_name(&table.hosts, name).first().map_or(name, |host| host.name.as_str());
         let mut history = self.source.history(&HistoryQuery::Host(name.parse().ok()?)).ok()?;
         for span in history.hosts.iter_mut().flat_map(|host| [&mut host.recent, &mut host.day]) {
             span.figures.retain(|series| self.is_field_visible(&series.figure));
@@ -161,7 +161,7 @@ impl WebApp {
     fn metrics_reply(
         &mut self,
         Snapshot { table, status }: &Snapshot,
-        include_all: bool,
+        include_all_hosts: bool,
         request: &Parts,
     ) -> Result<Reply, String> {
         let is_open_metrics = header_accepts_token(&request.headers, ACCEPT, "application/openmetrics-text");
@@ -171,12 +171,13 @@ impl WebApp {
             "text/plain; version=0.0.4; charset=utf-8"
         };
         // Dead hosts expire from the table within an hour, which must not clear an alert.
-        let full_table = include_all.then(|| self.source.table_with_down_hosts()).transpose()?;
+        let full_table = include_all_hosts.then(|| self.source.table_with_down_hosts()).transpose()?;
         let hosts = &full_table.as_ref().unwrap_or(table).hosts;
-        let exported_hosts: Vec<&HostView> = hosts.iter().filter(|host| include_all || host.id == table.own).collect();
+        let exported_hosts: Vec<&HostView> =
+            hosts.iter().filter(|host| include_all_hosts || host.id == table.own).collect();
         let text = render::metrics::text(
             &exported_hosts,
-            include_all,
+            include_all_hosts,
             self.show_users,
             &table.hosts,
             status.as_ref(),
@@ -190,10 +191,10 @@ fn not_found() -> Reply {
     Reply::error(StatusCode::NOT_FOUND, &format!("not found; the paths are {KNOWN_PATHS_TEXT}"))
 }
 
-/// The eligible hosts in rank order, followed by the others if `include_all`.
-fn ranked_hosts(table: &HostTable, include_all: bool) -> Vec<&HostView> {
-    let ranking = rank(&table.hosts, &SelectionCriteria::allowing_any_host(Policy::Balanced { tie_tolerance: 0.0 }), 0);
+/// The eligible hosts in rank order, followed by the others if `include_all_hosts`.
+fn ranked_hosts(table: &HostTable, include_all_hosts: bool) -> Vec<&HostView> {
+    let ranking = rank(&table.hosts, &SelectionCriteria::unfiltered(Policy::Balanced { tie_tolerance: 0.0 }), 0);
     let eligible = ranking.eligible.iter().map(|ranked| ranked.host);
-    let excluded = ranking.excluded.iter().filter(|_| include_all).map(|(host, _)| *host);
+    let excluded = ranking.excluded.iter().filter(|_| include_all_hosts).map(|(host, _)| *host);
     eligible.chain(excluded).collect()
 }

@@ -17,7 +17,7 @@ pub(crate) struct Room {
 }
 
 /// What spreadsheets put between cells.
-const SEPARATORS: [char; 3] = ['\t', ',', ';'];
+const CELL_SEPARATORS: [char; 3] = ['\t', ',', ';'];
 
 /// A parsed plan.
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ pub(crate) struct SeatPlan {
 /// with no row between them, the first names the room.
 pub(crate) fn parse(text: &str) -> Result<SeatPlan, String> {
     let mut warnings = Vec::new();
-    let is_padding = |char: char| char.is_whitespace() || char == '"' || SEPARATORS.contains(&char);
+    let is_padding = |char: char| char.is_whitespace() || char == '"' || CELL_SEPARATORS.contains(&char);
     let (mut rooms, mut room, mut seat_count) = (Vec::new(), Room::default(), 0);
     for (number, line) in (1..).zip(text.lines()) {
         let line = line.trim_end_matches(is_padding);
@@ -57,10 +57,10 @@ pub(crate) fn parse(text: &str) -> Result<SeatPlan, String> {
 
 /// An empty cell or `-` is an empty place.
 fn parse_row(line: &str, seats_left: usize) -> Result<Vec<Option<String>>, String> {
-    let mut in_brackets = false;
+    let mut is_in_brackets = false;
     let is_cell_separator = |char: char| {
-        in_brackets = char == '[' || (in_brackets && char != ']');
-        !in_brackets && SEPARATORS.contains(&char)
+        is_in_brackets = char == '[' || (is_in_brackets && char != ']');
+        !is_in_brackets && CELL_SEPARATORS.contains(&char)
     };
     let mut row = Vec::new();
     for cell in line.split(is_cell_separator).map(|cell| cell.trim().trim_matches('"').trim()) {
@@ -87,7 +87,7 @@ mod tests {
     use super::parse;
 
     #[test]
-    fn csv_cells_and_host_ranges_give_the_same_seating_plan() {
+    fn seating_plan_accepts_csv_and_host_ranges() {
         let expected = json!([{ "name": "B12, east", "rows": [[null, "n1", "n3", null, "n4"]] }]);
         for text in [
             "# B12, east\n- n1 n3 - n4",
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn first_heading_names_the_room() {
+    fn room_name_comes_from_first_heading() {
         let plan = parse("#\n# B12\n# Exported: today\n#\n\n# Source: wiki\nn1\n# B13\nn2").unwrap();
         assert_eq!(
             json!(plan.rooms),

@@ -20,9 +20,9 @@ pub(super) struct Snapshot {
     pub status: Option<DaemonStatus>,
 }
 
-struct Cached<T>(Option<(Instant, T)>);
+struct CachedValue<T>(Option<(Instant, T)>);
 
-impl<T> Cached<T> {
+impl<T> CachedValue<T> {
     fn get(&mut self, max_age: Duration, fetch: impl FnOnce() -> T) -> &T {
         self.0.take_if(|(fetched_at, _)| fetched_at.elapsed() >= max_age);
         let entry = self.0.get_or_insert_with(|| {
@@ -37,14 +37,14 @@ impl<T> Cached<T> {
 /// The connection settings of the daemon, and its latest replies. Errors are messages for the client.
 pub(crate) struct DataSource {
     pub(super) query: HostQuery,
-    snapshot: Cached<Result<Arc<Snapshot>, String>>,
-    down_hosts_cache: Cached<Vec<HostView>>,
+    snapshot: CachedValue<Result<Arc<Snapshot>, String>>,
+    down_hosts_cache: CachedValue<Vec<HostView>>,
     trends: TrendCache,
 }
 
 impl DataSource {
     pub fn new(query: HostQuery) -> Self {
-        Self { query, snapshot: Cached(None), down_hosts_cache: Cached(None), trends: TrendCache::new() }
+        Self { query, snapshot: CachedValue(None), down_hosts_cache: CachedValue(None), trends: TrendCache::new() }
     }
 
     pub(super) fn snapshot(&mut self) -> Result<Arc<Snapshot>, String> {

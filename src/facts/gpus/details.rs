@@ -35,7 +35,7 @@ pub(super) struct GpuStatus {
 }
 
 /// The status of every possible slot.
-pub(super) fn statuses(report: &OptionalFacts) -> impl Iterator<Item = GpuStatus> {
+pub(super) fn decode_gpu_statuses(report: &OptionalFacts) -> impl Iterator<Item = GpuStatus> {
     let entries = report.get(STATUS_FACT_NUMBER).and_then(|bytes| bytes.get(1..)).unwrap_or_default();
     (0..GPUS_MAX).map(move |slot| {
         let [byte] = unpack_entry(entries, slot).unwrap_or([0]);
@@ -49,19 +49,19 @@ pub(super) fn decode_details_into_gpus(report: &OptionalFacts, gpus: &mut [Gpu])
         .map(|number| report.get(number).unwrap_or_default());
     let users = read_users(users).unwrap_or_default();
     let set_aside_gpus = QueueState::from_facts(report).set_aside_gpus;
-    for (gpu, status) in gpus.iter_mut().zip(statuses(report)) {
+    for (gpu, status) in gpus.iter_mut().zip(decode_gpu_statuses(report)) {
         let slot = gpu.slot;
         (gpu.reserved, gpu.unusable) = (status.reserved, status.unusable);
         gpu.set_aside = set_aside_gpus & (1 << slot) != 0 && !status.reserved && status.unusable.is_none();
         gpu.temperature_celsius =
             unpack_entry(temperatures, slot).map(|[byte]| byte).filter(|byte| *byte != NO_TEMPERATURE);
-        gpu.state_seconds = unpack_entry(durations, slot).map(read_duration);
+        gpu.state_seconds = unpack_entry(durations, slot).map(decode_duration);
         let gpu_users = users.iter().filter(|(mask, _)| mask & (1 << slot) != 0);
         gpu.user_names = gpu_users.map(|(_, name)| (*name).to_owned()).collect();
     }
 }
 
-pub(super) fn write_status(gpus: &[Gpu], waiting: usize, report: &mut OptionalFacts) {
+pub(super) fn write_gpu_statuses(gpus: &[Gpu], waiting: usize, report: &mut OptionalFacts) {
     let status =
         |gpu: &Gpu| [gpu.unusable.map_or(0, |reason| reason as u8) | (u8::from(gpu.reserved) * GPU_RESERVED_BIT)];
     let mut bytes = vec![u8::try_from(waiting).unwrap_or(u8::MAX)];
@@ -79,10 +79,10 @@ pub(super) fn write_temperatures(gpus: &[Gpu], report: &mut OptionalFacts) {
 }
 
 pub(super) fn write_state_durations(seconds: impl Iterator<Item = u64>, report: &mut OptionalFacts) {
-    report.put(STATE_DURATIONS_FACT_NUMBER, &pack_entries(seconds.map(write_duration)));
+    report.put(STATE_DURATIONS_FACT_NUMBER, &pack_entries(seconds.map(encode_duration)));
 }
 
-fn write_duration(seconds: u64) -> [u8; 2] {
+fn encode_duration(seconds: u64) -> [u8; 2] {
     let encoded = (0_u16..).zip(DURATION_UNIT_SECONDS).find_map(|(code, unit)| {
         let count = u16::try_from(seconds / unit).ok().filter(|count| *count <= DURATION_VALUE_MAX)?;
         Some((code << DURATION_VALUE_BITS) | count)
@@ -90,22 +90,22 @@ fn write_duration(seconds: u64) -> [u8; 2] {
     encoded.unwrap_or(u16::MAX).to_be_bytes()
 }
 
-fn read_duration(bytes: [u8; 2]) -> u64 {
+fn decode_duration(bytes: [u8; 2]) -> u64 {
     let encoded = u16::from_be_bytes(bytes);
     u64::from(encoded & DURATION_VALUE_MAX) * DURATION_UNIT_SECONDS[usize::from(encoded >> DURATION_VALUE_BITS)]
 }
 
 /// Writes a slot mask, a length and a name for as many users as fit into `max_len` bytes.
 pub(super) fn write_users(gpus: &[Gpu], max_len: usize, report: &mut OptionalFacts) {
-    let mut masks: BTreeMap<Vec<u8>, u16> = BTreeMap::new();
+    let mut gpu_masks_by_user: BTreeMap<Vec<u8>, u16> = BTreeMap::new();
     for (slot, gpu) in gpus.iter().enumerate() {
         for name in gpu.user_names.iter().filter(|name| !name.is_empty()) {
             let sanitized_name = name.chars().map(|char| if char.is_ascii_graphic() { char as u8 } else { b'_' });
-            *masks.entry(sanitized_name.take(USER_NAME_LEN_MAX).collect()).or_default() |= 1 << slot;
+            *gpu_masks_by_user.entry(sanitized_name.take(USER_NAME_LEN_MAX).collect()).or_default() |= 1 << slot;
         }
     }
     let mut bytes = Vec::new();
-    for (name, mask) in masks {
+    for (name, mask) in gpu_masks_by_user {
         let entry = [&mask.to_be_bytes()[..], &[name.len() as u8], &name].concat();
         if bytes.len() + entry.len() <= max_len.min(USER_LIST_BYTES_MAX) {
             bytes.extend(entry);

@@ -107,9 +107,9 @@ impl Gpu {
         if self.unified_memory {
             return Some(total);
         }
-        let size_before_ecc = total.checked_next_multiple_of(4 * GIB)?;
-        let has_ecc = (0.92..0.945).contains(&(total as f64 / size_before_ecc as f64));
-        Some(if has_ecc { size_before_ecc } else { total.max((total + GIB * 3 / 4) / GIB * GIB) })
+        let capacity_without_ecc = total.checked_next_multiple_of(4 * GIB)?;
+        let has_ecc = (0.92..0.945).contains(&(total as f64 / capacity_without_ecc as f64));
+        Some(if has_ecc { capacity_without_ecc } else { total.max((total + GIB * 3 / 4) / GIB * GIB) })
     }
 }
 

@@ -6,11 +6,11 @@ use crate::model::OptionalFacts;
 pub(super) const FACT_NUMBER: u32 = 35;
 
 /// The unit of an entry. Drivers keep less than the 2 GiB that a byte can then express.
-const ENCODING_UNIT_BYTES: u64 = 8 << 20;
+const DRIVER_MEMORY_UNIT_BYTES: u64 = 8 << 20;
 
 pub(super) fn write(gpus: &[Gpu], metadata: &mut OptionalFacts) {
     let encode_driver_memory =
-        |gpu: &Gpu| [u8::try_from(gpu.memory_driver_bytes.unwrap_or(0) / ENCODING_UNIT_BYTES).unwrap_or(u8::MAX)];
+        |gpu: &Gpu| [u8::try_from(gpu.memory_driver_bytes.unwrap_or(0) / DRIVER_MEMORY_UNIT_BYTES).unwrap_or(u8::MAX)];
     let bytes = pack_entries(gpus.iter().map(encode_driver_memory));
     if bytes != [0] {
         metadata.put(FACT_NUMBER, &bytes);
@@ -20,8 +20,7 @@ pub(super) fn write(gpus: &[Gpu], metadata: &mut OptionalFacts) {
 pub(super) fn decode_into_gpus(metadata: &OptionalFacts, gpus: &mut [Gpu]) {
     let entries = metadata.get(FACT_NUMBER).unwrap_or_default();
     for (slot, gpu) in gpus.iter_mut().enumerate() {
-        let bytes = unpack_entry(entries, slot)
-            .map(|[encode_driver_memory]| u64::from(encode_driver_memory) * ENCODING_UNIT_BYTES);
+        let bytes = unpack_entry(entries, slot).map(|[unit_count]| u64::from(unit_count) * DRIVER_MEMORY_UNIT_BYTES);
         gpu.memory_driver_bytes = bytes.filter(|bytes| *bytes > 0);
     }
 }

@@ -12,7 +12,7 @@ const VENDOR_MASK: u8 = 0x0f;
 const MIG_BIT: u8 = 0x10;
 const UNIFIED_MEMORY_BIT: u8 = 0x20;
 const MPS_BIT: u8 = 0x40;
-const NO_INDEX: u8 = u8::MAX;
+const UNKNOWN_DRIVER_INDEX: u8 = u8::MAX;
 
 pub(super) fn write(gpus: &[Gpu], omitted_gpu_count: usize, metadata: &mut OptionalFacts) {
     let mut run_length_entries: Vec<[u8; 3]> = Vec::new();
@@ -21,7 +21,7 @@ pub(super) fn write(gpus: &[Gpu], omitted_gpu_count: usize, metadata: &mut Optio
             | (u8::from(gpu.mig) * MIG_BIT)
             | (u8::from(gpu.unified_memory) * UNIFIED_MEMORY_BIT)
             | (u8::from(gpu.mps) * MPS_BIT);
-        let index = gpu.driver_index.unwrap_or(NO_INDEX);
+        let index = gpu.driver_index.unwrap_or(UNKNOWN_DRIVER_INDEX);
         match run_length_entries.last_mut() {
             Some([len, run_flags, first])
                 if *run_flags == flags && driver_index_in_run(flags, *first, *len) == index =>
@@ -61,7 +61,7 @@ pub(super) fn decode_layout_into_gpus(metadata: &OptionalFacts, gpus: &mut [Gpu]
         gpu.mig = flags & MIG_BIT != 0;
         gpu.mps = flags & MPS_BIT != 0;
         gpu.unified_memory = flags & UNIFIED_MEMORY_BIT != 0;
-        gpu.driver_index = (index != NO_INDEX).then_some(index);
+        gpu.driver_index = (index != UNKNOWN_DRIVER_INDEX).then_some(index);
     }
 }
 

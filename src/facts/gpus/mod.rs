@@ -85,7 +85,9 @@ pub(super) const STATUS_FACT: Fact = Fact::optional(
     &[],
     |bytes| (2..=1 + GPUS_MAX).contains(&bytes.len()),
     // The queue length can wait for the next regular report.
-    |published, current| !details::statuses(&published.report_facts).eq(details::statuses(&current.report_facts)),
+    |published, current| {
+        !details::decode_gpu_statuses(&published.report_facts).eq(details::decode_gpu_statuses(&current.report_facts))
+    },
 );
 
 pub(super) const TEMPERATURES_FACT: Fact =
@@ -127,7 +129,7 @@ fn total_and_free_counts(host: &HostView) -> Option<(u64, Option<u64>)> {
     };
     let usage = usage::Usage::from_report(&host.further);
     let (mut count, mut free) = (0, None);
-    for (slot, status) in details::statuses(&host.further).take(slots).enumerate() {
+    for (slot, status) in details::decode_gpu_statuses(&host.further).take(slots).enumerate() {
         if status.unusable.is_none_or(GpuUnusableReason::counts_toward_gpu_total) {
             count += 1;
             if let Some(is_free) = usage.is_free(slot) {
@@ -224,7 +226,7 @@ impl Gpus {
         layout::write(list, omitted_gpus.len(), &mut facts.metadata_facts);
         driver_memory::write(list, &mut facts.metadata_facts);
         usage::write(self.trouble, list, &mut facts.report_facts);
-        details::write_status(list, 0, &mut facts.report_facts);
+        details::write_gpu_statuses(list, 0, &mut facts.report_facts);
         if self.trouble.is_none() {
             details::write_temperatures(list, &mut facts.report_facts);
             details::write_users(list, usize::MAX, &mut facts.report_facts);
@@ -253,9 +255,9 @@ impl Gpus {
     #[must_use]
     pub fn queued_request_count(host: &HostView) -> Option<u32> {
         // Older versions report only this byte, which stops at 255.
-        let legacy_count = host.further.get(details::STATUS_FACT_NUMBER).and_then(|bytes| bytes.first().copied());
-        let legacy_count = legacy_count.or_else(|| host.further.get(layout::FACT_NUMBER).map(|_| 0))?;
-        Some(QueueState::from_host(host).waiting.max(legacy_count.into()))
+        let legacy_queue_len = host.further.get(details::STATUS_FACT_NUMBER).and_then(|bytes| bytes.first().copied());
+        let legacy_queue_len = legacy_queue_len.or_else(|| host.further.get(layout::FACT_NUMBER).map(|_| 0))?;
+        Some(QueueState::from_host(host).waiting.max(legacy_queue_len.into()))
     }
 
     /// The users in a sensor reading, each with a slot mask.

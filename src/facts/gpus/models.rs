@@ -76,7 +76,7 @@ impl Model {
     }
 
     /// A description that overstates neither of two models of one vendor.
-    fn common_model(&self, other: &Self) -> Self {
+    fn merge_with_model(&self, other: &Self) -> Self {
         let name = self.name[..common_prefix_len(&self.name, &other.name)].to_owned();
         Self { name, memory_mib: self.memory_mib.min(other.memory_mib) }
             .with_vendor_and_mig_markers(self.vendor(), self.is_mig() || other.is_mig())
@@ -133,23 +133,23 @@ fn write_short_names(models: &[Model]) -> Vec<u8> {
         match mergeable_indices.min_by_key(|index| runs[index - 1].1.memory_mib.abs_diff(runs[*index].1.memory_mib)) {
             Some(index) => {
                 let (count, model) = runs.remove(index);
-                runs[index - 1] = (runs[index - 1].0 + count, runs[index - 1].1.common_model(&model));
+                runs[index - 1] = (runs[index - 1].0 + count, runs[index - 1].1.merge_with_model(&model));
             }
             // The sensor groups GPUs by vendor, so its readings never get here.
             None => drop(runs.pop()),
         }
     }
     while runs.iter().map(|(_, model)| ENTRY_HEADER_LEN + model.name.len()).sum::<usize>() > SHORT_NAMES_BYTES_MAX {
-        let most_shrinkable_run = runs.iter_mut().max_by_key(|(_, model)| model.name.len() - model.min_name_len());
-        most_shrinkable_run.expect("an empty list fits").1.drop_last_name_char();
+        let entry_to_truncate = runs.iter_mut().max_by_key(|(_, model)| model.name.len() - model.min_name_len());
+        entry_to_truncate.expect("an empty list fits").1.drop_last_name_char();
     }
-    runs.iter().flat_map(|(count, model)| write_entry(*count, model.memory_mib, &model.name)).collect()
+    runs.iter().flat_map(|(count, model)| encode_model_entry(*count, model.memory_mib, &model.name)).collect()
 }
 
 pub(super) fn read_short_names(mut bytes: &[u8]) -> Option<Vec<Model>> {
     let mut models = Vec::new();
     while !bytes.is_empty() {
-        let (count, model) = read_entry(&mut bytes)?;
+        let (count, model) = decode_model_entry(&mut bytes)?;
         if count == 0 || models.len() + count > GPUS_MAX {
             return None;
         }
@@ -173,7 +173,7 @@ fn write_full_names(models: &[Model]) -> Vec<u8> {
     let mut previous = "";
     for model in distinct_models {
         let shared_prefix_len = common_prefix_len(previous, &model.name);
-        bytes.extend(write_entry(shared_prefix_len, model.memory_mib, &model.name[shared_prefix_len..]));
+        bytes.extend(encode_model_entry(shared_prefix_len, model.memory_mib, &model.name[shared_prefix_len..]));
         previous = &model.name;
     }
     bytes
@@ -184,18 +184,18 @@ pub(super) fn read_full_names(bytes: &[u8]) -> Option<Vec<Model>> {
     let (numbers, mut rest) = rest.split_at_checked(usize::from(*slots))?;
     let mut distinct_models: Vec<Model> = Vec::new();
     while !rest.is_empty() {
-        let (shared_prefix_len, mut model) = read_entry(&mut rest)?;
+        let (shared_prefix_len, mut model) = decode_model_entry(&mut rest)?;
         model.name.insert_str(0, distinct_models.last().map_or("", |last| &last.name).get(..shared_prefix_len)?);
         distinct_models.push(model);
     }
     numbers.iter().map(|number| distinct_models.get(usize::from(*number)).cloned()).collect()
 }
 
-fn write_entry(tag: usize, memory_mib: u32, name: &str) -> Vec<u8> {
+fn encode_model_entry(tag: usize, memory_mib: u32, name: &str) -> Vec<u8> {
     [&[tag as u8], &memory_mib.to_be_bytes()[..], &[name.len() as u8], name.as_bytes()].concat()
 }
 
-fn read_entry(bytes: &mut &[u8]) -> Option<(usize, Model)> {
+fn decode_model_entry(bytes: &mut &[u8]) -> Option<(usize, Model)> {
     let (&[tag, a, b, c, d, len], rest) = bytes.split_first_chunk::<ENTRY_HEADER_LEN>()?;
     let (name, rest) = rest.split_at_checked(len.into()).filter(|(name, _)| name.iter().all(is_printable))?;
     *bytes = rest;

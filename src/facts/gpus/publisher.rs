@@ -3,10 +3,10 @@
 use super::{GpuState, Gpus, details, usage};
 use crate::facts::HostFacts;
 use crate::model::Timestamp;
-use crate::model::cbor::limits::REPORT_MAX;
+use crate::model::cbor::limits::REPORT_LEN_MAX;
 
 /// The room in a report after its largest header: id, chain link, sequence, flag and metadata version.
-const REPORT_BODY_BYTES_MAX: usize = REPORT_MAX - 32;
+const REPORT_BODY_BYTES_MAX: usize = REPORT_LEN_MAX - 32;
 
 /// The encoded number and length of the user names fact.
 const FACT_HEADER_BYTES: usize = 4;
@@ -59,7 +59,7 @@ impl GpuPublisher {
         }
         let report = &mut facts.report_facts;
         usage::mark_reserved(&gpus, report);
-        details::write_status(&gpus, queue_len, report);
+        details::write_gpu_statuses(&gpus, queue_len, report);
         details::write_state_durations(
             self.slot_states_with_start_times.iter().map(|(_, since)| now.since(*since).as_secs()),
             report,

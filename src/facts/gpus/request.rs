@@ -18,7 +18,7 @@ pub struct GpuRequest {
     pub count: usize,
     kind: GpuKind,
     /// Whether busy and reserved GPUs match too, because the caller will wait for them.
-    includes_busy: bool,
+    includes_busy_gpus: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -63,12 +63,12 @@ impl FromStr for GpuRequest {
                 Ok(1..1_000) => GpuRequestError::AmbiguousCountOrSize(request.to_owned()),
                 _ => error,
             })?;
-            return Ok(Self { count, kind: GpuKind::Any, includes_busy: false });
+            return Ok(Self { count, kind: GpuKind::Any, includes_busy_gpus: false });
         }
         // In "7900xtx" the x belongs to the model.
-        let count_prefix_split =
+        let count_and_kind =
             request.split_once(['x', 'X']).filter(|(count, _)| is_number(count.trim()) && count.trim().len() < 4);
-        let (count, kind) = match (count_prefix_split, request.split_once(':')) {
+        let (count, kind) = match (count_and_kind, request.split_once(':')) {
             (Some((count, kind)), None) | (None, Some((kind, count))) => (parse_count(count.trim())?, kind.trim()),
             (None, None) => (1, request),
             (Some(_), Some(_)) => return Err(syntax_error()),
@@ -76,7 +76,7 @@ impl FromStr for GpuRequest {
         if is_number(kind) && kind.len() < 3 {
             return Err(GpuRequestError::MissingSizeUnit(kind.to_owned()));
         }
-        Ok(Self { count, kind: parse_kind(kind).ok_or_else(syntax_error)?, includes_busy: false })
+        Ok(Self { count, kind: parse_gpu_kind(kind).ok_or_else(syntax_error)?, includes_busy_gpus: false })
     }
 }
 
@@ -89,7 +89,7 @@ fn parse_count(text: &str) -> Result<usize, GpuRequestError> {
     count.ok_or_else(|| GpuRequestError::Count(text.escape_debug().to_string()))
 }
 
-fn parse_kind(text: &str) -> Option<GpuKind> {
+fn parse_gpu_kind(text: &str) -> Option<GpuKind> {
     let model = text.to_ascii_lowercase();
     // "3080ti" is a model, not 3,080 TiB.
     if text.ends_with(|char: char| char.is_ascii_alphabetic())
@@ -119,18 +119,18 @@ impl GpuRequest {
     pub fn is_satisfiable_on(&self, host: &HostView) -> Option<bool> {
         let gpus = Gpus::from_host_including_unusable(host)?.list;
         let is_usable =
-            |gpu: &Gpu| if self.includes_busy { self.can_use_when_free(gpu) } else { self.can_use_now(gpu) };
-        let has_enough_usable = |if_unknown: bool| {
-            let masks = masks_by_vendor(&gpus, |gpu| is_usable(gpu).unwrap_or(if_unknown));
+            |gpu: &Gpu| if self.includes_busy_gpus { self.can_use_when_free(gpu) } else { self.can_use_now(gpu) };
+        let has_enough_usable_gpus = |is_unknown_usable: bool| {
+            let masks = masks_by_vendor(&gpus, |gpu| is_usable(gpu).unwrap_or(is_unknown_usable));
             masks.iter().any(|mask| self.has_enough_gpus(*mask))
         };
-        if has_enough_usable(false) { Some(true) } else { (!has_enough_usable(true)).then_some(false) }
+        if has_enough_usable_gpus(false) { Some(true) } else { (!has_enough_usable_gpus(true)).then_some(false) }
     }
 
     /// The same request, but matching busy and reserved GPUs too.
     #[must_use]
     pub fn including_busy(self) -> Self {
-        Self { includes_busy: true, ..self }
+        Self { includes_busy_gpus: true, ..self }
     }
 
     /// The mask of the matching slots of `host`. All belong to one vendor, because a job cannot mix vendors.
@@ -139,14 +139,14 @@ impl GpuRequest {
         let gpus = Gpus::from_host_including_unusable(host).unwrap_or_default().list;
         let is_ready = |gpu: &Gpu| self.can_use_now(gpu) == Some(true);
         // A free GPU that is short of memory must not be asked for: the host would grant it at once.
-        let is_worth_waiting_for =
-            |gpu: &Gpu| self.includes_busy && gpu.free != Some(true) && self.can_use_when_free(gpu) == Some(true);
+        let is_usable_after_waiting =
+            |gpu: &Gpu| self.includes_busy_gpus && gpu.free != Some(true) && self.can_use_when_free(gpu) == Some(true);
         let ready_masks = masks_by_vendor(&gpus, is_ready);
-        let matching = masks_by_vendor(&gpus, |gpu| is_ready(gpu) || is_worth_waiting_for(gpu));
-        let best = ready_masks.into_iter().zip(matching).min_by_key(|(ready_masks, matching)| {
+        let matching = masks_by_vendor(&gpus, |gpu| is_ready(gpu) || is_usable_after_waiting(gpu));
+        let best_vendor_masks = ready_masks.into_iter().zip(matching).min_by_key(|(ready_masks, matching)| {
             (!self.has_enough_gpus(*ready_masks), self.count.saturating_sub(matching.count_ones() as usize))
         });
-        best.map_or(0, |(_, matching)| matching)
+        best_vendor_masks.map_or(0, |(_, matching)| matching)
     }
 
     /// Whether `gpu` has the requested model or size, whatever its state. `None` if its size is unknown.
@@ -182,8 +182,12 @@ impl GpuRequest {
             GpuKind::Memory(bytes, _) => available_memory(gpu).map(|available| available >= *bytes),
             GpuKind::Any | GpuKind::Model(_) => Some(true),
         };
-        let conditions = [self.can_use_when_free(gpu), gpu.free, Some(!gpu.closed), has_enough_memory];
-        if conditions.contains(&Some(false)) { Some(false) } else { (!conditions.contains(&None)).then_some(true) }
+        let usability_checks = [self.can_use_when_free(gpu), gpu.free, Some(!gpu.closed), has_enough_memory];
+        if usability_checks.contains(&Some(false)) {
+            Some(false)
+        } else {
+            (!usability_checks.contains(&None)).then_some(true)
+        }
     }
 }
 
@@ -210,7 +214,7 @@ fn matches_model(pattern: &str, vendor: GpuVendor, model: &str) -> bool {
     let name = format!("{} {model}", vendor.as_str()).to_ascii_lowercase().into_bytes();
     let (offsets, letters): (Vec<usize>, Vec<u8>) =
         name.iter().copied().enumerate().filter(|(_, byte)| byte.is_ascii_alphanumeric()).unzip();
-    let is_number_boundary = |index: usize| {
+    let is_valid_match_boundary = |index: usize| {
         let adjacent_bytes = index.checked_sub(1).and_then(|previous| name.get(previous..=index));
         pattern.contains('*') || !adjacent_bytes.is_some_and(|pair| pair.iter().all(u8::is_ascii_digit))
     };
@@ -218,8 +222,8 @@ fn matches_model(pattern: &str, vendor: GpuVendor, model: &str) -> bool {
     let end = words.try_fold(0, |start, word| {
         let is_match = |index: &usize| {
             letters[*index..].starts_with(word.as_bytes())
-                && is_number_boundary(offsets[*index])
-                && is_number_boundary(offsets[index + word.len() - 1] + 1)
+                && is_valid_match_boundary(offsets[*index])
+                && is_valid_match_boundary(offsets[index + word.len() - 1] + 1)
         };
         (start..letters.len()).find(is_match).map(|index| index + word.len())
     });

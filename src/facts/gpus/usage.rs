@@ -13,7 +13,7 @@ const NOT_FREE_BIT: u8 = 0x20;
 const REJECTS_NEW_PROCESSES_BIT: u8 = 0x40;
 
 /// Memory use is a fraction with this denominator.
-const MEMORY_FRACTION_DENOMINATOR: u64 = 254;
+const TOTAL_MEMORY_UNITS: u64 = 254;
 const UNKNOWN_VALUE: u8 = u8::MAX;
 
 /// A validated view of the fact.
@@ -52,11 +52,11 @@ impl<'a> Usage<'a> {
     /// Fills in a GPU whose slot and total memory are set.
     pub fn read_into_gpu(self, gpu: &mut Gpu) {
         let Some([flags, memory, utilization]) = unpack_entry(self.entries, gpu.slot) else { return };
-        let free_numerator = MEMORY_FRACTION_DENOMINATOR.checked_sub(memory.into());
+        let free_memory_units = TOTAL_MEMORY_UNITS.checked_sub(memory.into());
         gpu.memory_free_bytes = gpu
             .memory_total_bytes
-            .zip(free_numerator)
-            .map(|(total, free_numerator)| total * free_numerator / MEMORY_FRACTION_DENOMINATOR);
+            .zip(free_memory_units)
+            .map(|(total, free_memory_units)| total * free_memory_units / TOTAL_MEMORY_UNITS);
         gpu.utilization_percent = (utilization != UNKNOWN_VALUE).then_some(utilization);
         gpu.users = Some(flags & USER_COUNT_MASK).filter(|users| *users != USER_COUNT_MASK);
         gpu.free = self.is_free(gpu.slot);
@@ -86,11 +86,8 @@ fn encode_entry(gpu: &Gpu) -> [u8; 3] {
         | flag(gpu.closed, REJECTS_NEW_PROCESSES_BIT);
     let used = gpu.memory_total_bytes.zip(gpu.memory_free_bytes).map_or(UNKNOWN_VALUE, |(total, free)| {
         // Rounded up, so that free memory is never overstated.
-        total
-            .saturating_sub(free)
-            .saturating_mul(MEMORY_FRACTION_DENOMINATOR)
-            .div_ceil(total.max(1))
-            .min(MEMORY_FRACTION_DENOMINATOR) as u8
+        total.saturating_sub(free).saturating_mul(TOTAL_MEMORY_UNITS).div_ceil(total.max(1)).min(TOTAL_MEMORY_UNITS)
+            as u8
     });
     [flags, used, gpu.utilization_percent.map_or(UNKNOWN_VALUE, |percent| percent.min(100))]
 }
@@ -107,9 +104,9 @@ pub(super) fn hide_user_counts(report: &mut OptionalFacts) {
 }
 
 /// Edits the flags in place, because decoding and encoding again would round the memory twice.
-fn update_gpu_flags(slots: usize, report: &mut OptionalFacts, map: impl Fn(usize, u8) -> u8) {
+fn update_gpu_flags(slot_count: usize, report: &mut OptionalFacts, map: impl Fn(usize, u8) -> u8) {
     let usage = Usage::from_report(report);
-    let entries = pack_entries((0..slots).filter_map(|slot| {
+    let entries = pack_entries((0..slot_count).filter_map(|slot| {
         let [flags, memory, utilization] = unpack_entry(usage.entries, slot)?;
         Some([map(slot, flags), memory, utilization])
     }));

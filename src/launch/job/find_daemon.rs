@@ -68,12 +68,12 @@ impl DaemonLocator {
         let configured_client = iter::once_with(Client::find).flatten();
         let mut clients =
             port_client.into_iter().chain(configured_client).chain(other_clients.filter(Client::is_trusted));
-        clients.find_map(|client| self.match_target_daemon(client).ok().flatten()).ok_or(error)
+        clients.find_map(|client| self.accept_if_target_daemon(client).ok().flatten()).ok_or(error)
     }
 
     /// The socket's name pins the network's owner, so the user need not have joined on this host too.
     fn verify_shared_daemon(&self, client: Result<Client, ClientError>) -> Result<(Client, HostView), FindDaemonError> {
-        match client.and_then(|client| self.match_target_daemon(client)) {
+        match client.and_then(|client| self.accept_if_target_daemon(client)) {
             Ok(Some(found)) => Ok(found),
             Err(error @ (ClientError::Refused(_) | ClientError::Untrusted(_))) => {
                 Err(FindDaemonError::SharedNetwork(error))
@@ -83,7 +83,7 @@ impl DaemonLocator {
     }
 
     /// Returns `None` if `client` is connected to another daemon.
-    fn match_target_daemon(&self, mut client: Client) -> Result<Option<(Client, HostView)>, ClientError> {
+    fn accept_if_target_daemon(&self, mut client: Client) -> Result<Option<(Client, HostView)>, ClientError> {
         let table = client.hosts()?;
         let local_host = table.hosts.into_iter().find(|host| host.id == table.own && host.id == self.host());
         Ok(local_host.map(|local_host| (client, local_host)))

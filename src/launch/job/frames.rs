@@ -25,7 +25,7 @@ pub(super) const SUPERVISOR_BANNER: &str = "peermon-supervisor-1";
 pub(crate) const PROTOCOL_VERSION: u8 = 2;
 
 /// The exit code of a job that reached its time limit, as with timeout(1).
-pub(crate) const EXIT_TIME_LIMIT: i32 = 124;
+pub(crate) const TIME_LIMIT_EXIT_CODE: i32 = 124;
 
 /// Asks the owner of a detached job to cancel it. `TERM` cannot, because a host that shuts down sends it too.
 pub(crate) const CANCEL_SIGNAL: Signal = Signal::SIGUSR1;
@@ -43,7 +43,7 @@ const CHUNK_BYTES: usize = 32 << 10;
 const OUTPUT_CHUNK_BYTES: usize = 64 << 10;
 
 /// Room for the largest argument list that Linux accepts.
-const MAX_FRAME_BYTES: u32 = 32 << 20;
+const FRAME_BYTES_MAX: u32 = 32 << 20;
 
 /// What to run, and how.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -244,7 +244,7 @@ pub(super) fn read<T: DeserializeOwned>(mut reader: impl Read) -> io::Result<T> 
     let mut header = [0; 4];
     reader.read_exact(&mut header)?;
     let length = u32::from_be_bytes(header);
-    if length > MAX_FRAME_BYTES {
+    if length > FRAME_BYTES_MAX {
         return Err(io::ErrorKind::InvalidData.into());
     }
     let mut body = vec![0; length as usize];

@@ -53,14 +53,14 @@ pub(super) fn check_log(log: &Path) -> Result<(), String> {
         Err(Errno::ENOENT) => access(log.parent().unwrap_or(log), AccessFlags::W_OK),
         result => result,
     };
-    result.map_err(|error| log_error(log, &error.into()))
+    result.map_err(|error| format_log_write_error(log, &error.into()))
 }
 
 /// Opens a job's log. It appends, so that jobs can share a file and none destroys an earlier result.
 pub(super) fn open_log(log: &Path) -> Result<File, String> {
-    OpenOptions::new().append(true).create(true).open(log).map_err(|error| log_error(log, &error))
+    OpenOptions::new().append(true).create(true).open(log).map_err(|error| format_log_write_error(log, &error))
 }
 
-fn log_error(log: &Path, error: &io::Error) -> String {
+fn format_log_write_error(log: &Path, error: &io::Error) -> String {
     format!("cannot write the log {}: {error}", log.display())
 }

@@ -75,9 +75,9 @@ fn has_explicit_master_address(command: &Command) -> bool {
     let words: Vec<&str> =
         arguments.iter().flat_map(|text| text.split([' ', '='])).filter(|word| !word.is_empty()).collect();
     let option = words.windows(2).find(|pair| ["--master-addr", "--master_addr"].contains(&pair[0]));
-    let master_from_env =
+    let master_address_from_env =
         || job_env_value(command, "PET_MASTER_ADDR").or_else(|| job_env_value(command, "MASTER_ADDR"));
-    let master = option.map(|pair| OsString::from(pair[1])).or_else(master_from_env);
+    let master = option.map(|pair| OsString::from(pair[1])).or_else(master_address_from_env);
     master.is_some_and(|host| !["localhost", "127.0.0.1", "::1"].iter().any(|local| host == *local))
 }
 

@@ -60,7 +60,7 @@ impl ReservationTicket {
     }
 
     /// Stands in for the ticket that an older caller sends only with GPUs.
-    pub(super) fn for_older_caller(daemon: DaemonLocator) -> Self {
+    pub(super) fn default_for_older_caller(daemon: DaemonLocator) -> Self {
         Self::new(daemon, job_of_older_caller(), None, false)
     }
 
@@ -90,12 +90,12 @@ impl ReservationTicket {
     }
 
     /// Lowers the time limit to `seconds`. Returns false if it is already that low.
-    pub(super) fn lower_time_limit(&mut self, seconds: u32) -> bool {
-        let is_lower = self.job.time_limit_seconds.is_none_or(|limit| seconds < limit);
-        if is_lower {
+    pub(super) fn reduce_time_limit(&mut self, seconds: u32) -> bool {
+        let is_below_current_limit = self.job.time_limit_seconds.is_none_or(|limit| seconds < limit);
+        if is_below_current_limit {
             self.job.time_limit_seconds = Some(seconds);
         }
-        is_lower
+        is_below_current_limit
     }
 
     pub fn to_json(&self) -> String {

@@ -26,12 +26,12 @@ impl ReservationRequester {
     pub fn order_candidates<'a>(&self, ranked: Vec<&'a HostView>) -> Vec<&'a HostView> {
         let appears_to_have_capacity = |host: &&HostView| {
             let (reserved, wanted) = (QueueState::from_host(host), self.job.resources);
-            let fits = |wanted: u32, reserved: u32, total: Option<u32>| {
+            let has_capacity_for = |wanted: u32, reserved: u32, total: Option<u32>| {
                 wanted == 0 || total >= Some(wanted.saturating_add(reserved))
             };
             self.gpus.as_ref().is_none_or(|request| request.is_satisfiable_on(host) == Some(true))
-                && fits(wanted.cpus.into(), reserved.reserved_cpus, host.cores)
-                && fits(wanted.memory_mib, reserved.reserved_memory_mib, host.memory_total_mib)
+                && has_capacity_for(wanted.cpus.into(), reserved.reserved_cpus, host.cores)
+                && has_capacity_for(wanted.memory_mib, reserved.reserved_memory_mib, host.memory_total_mib)
         };
         let (mut hosts, busy): (Vec<_>, Vec<_>) = ranked.into_iter().partition(appears_to_have_capacity);
         let shortlist = self.waiter.choose_hosts_to_queue_at(busy.iter().map(|host| host.id).collect());
@@ -65,7 +65,7 @@ impl ReservationRequester {
                 Some(ClaimOutcome::Granted(gpu_mask)) => {
                     return Some(GrantedReservation { claim, gpu_mask, resources: self.resources_granted_by(host.id) });
                 }
-                Some(ClaimOutcome::Unreserved) => return self.grant_without_reservation(host, claim, console),
+                Some(ClaimOutcome::Unreserved) => return self.fall_back_to_unreserved_grant(host, claim, console),
                 Some(ClaimOutcome::Blocked(_)) => return None,
                 None if self.connection_error.is_some() => return None,
                 None => thread::sleep(poll_interval),
@@ -89,7 +89,7 @@ impl ReservationRequester {
     }
 
     /// Whether a host asked in this round may grant the request later.
-    pub fn may_be_granted_later(&self) -> bool {
+    pub fn may_get_grant_later(&self) -> bool {
         self.waiter.most_promising_host().is_some()
     }
 
@@ -99,7 +99,7 @@ impl ReservationRequester {
             return Failure::new(Exit::NoEligibleHost, format_args!("cannot reserve: {error}"), "try again");
         }
         let name = |id| host_name(table, id);
-        let reserved_message = match (self.waiter.wait_reason(), &self.gpus) {
+        let wait_reason_text = match (self.waiter.wait_reason(), &self.gpus) {
             (Some(WaitReason::Cpus), _) => "too few CPUs are free on the matching hosts",
             (Some(WaitReason::Memory), _) => "too little memory is free on the matching hosts",
             (Some(WaitReason::UserLimit), _) => "max_gpus_per_user allows you no more GPUs at present",
@@ -122,15 +122,15 @@ impl ReservationRequester {
                 (format!("{} does not answer reservation requests", name(id)), doctor_hint)
             }
             Some((BlockReason::Queued(ahead), id)) if self.wait_limit != WaitLimit::None => {
-                let hosts_setting_aside = fold_host_names(self.waiter.set_aside_hosts().map(name));
-                let note = if hosts_setting_aside.is_empty() {
-                    hosts_setting_aside
+                let set_aside_host_names = fold_host_names(self.waiter.set_aside_hosts().map(name));
+                let note = if set_aside_host_names.is_empty() {
+                    set_aside_host_names
                 } else {
-                    format!("; collecting resources on {hosts_setting_aside}")
+                    format!("; collecting resources on {set_aside_host_names}")
                 };
-                (format!("{reserved_message} (queue position {} on {}){note}", ahead + 1, name(id)), hint)
+                (format!("{wait_reason_text} (queue position {} on {}){note}", ahead + 1, name(id)), hint)
             }
-            Some((BlockReason::Queued(_), _)) | None => (reserved_message.to_owned(), hint),
+            Some((BlockReason::Queued(_), _)) | None => (wait_reason_text.to_owned(), hint),
         };
         Failure::new(Exit::NoEligibleHost, message, hint)
     }
@@ -149,14 +149,14 @@ impl ReservationRequester {
         let ranked = |host: &HostView| ranking.eligible.iter().find(|ranked| ranked.host.id == host.id).copied();
         let mut hosts: Vec<_> =
             self.order_candidates(ranking.best(usize::MAX)).into_iter().filter_map(ranked).collect();
-        if self.got_too_few_hosts {
+        if self.has_had_partial_grant {
             hosts.sort_by_key(|ranked| ranked.host.id);
         }
         let mut remaining = &hosts[..];
         while let [next, rest @ ..] = remaining {
             remaining = rest;
             let Some(grant) = self.request_reservation(client, next.host, console) else {
-                if self.got_too_few_hosts
+                if self.has_had_partial_grant
                     && !self.waiter.is_probing()
                     && !has_enough_hosts(&[&reserved[..], remaining].concat())
                 {
@@ -171,13 +171,13 @@ impl ReservationRequester {
                 return Ok(grants);
             }
         }
-        self.got_too_few_hosts |= !reserved.is_empty();
+        self.has_had_partial_grant |= !reserved.is_empty();
         for (host, claim) in self.waiter.cancel_partial_grants() {
             self.send_claim(client, host, claim);
         }
-        let hosts_setting_aside: Vec<NodeId> = self.waiter.set_aside_hosts().collect();
+        let set_aside_host_ids: Vec<NodeId> = self.waiter.set_aside_hosts().collect();
         let was_skipped =
-            |host| remaining.iter().any(|ranked| ranked.host.id == host) && !hosts_setting_aside.contains(&host);
+            |host| remaining.iter().any(|ranked| ranked.host.id == host) && !set_aside_host_ids.contains(&host);
         self.release_keeping_queue_position(client, was_skipped);
         Err(self.refusal_error(table))
     }
@@ -185,9 +185,9 @@ impl ReservationRequester {
     /// Returns the next claim for `host`, and decides whether it and its cancellation carry details.
     pub(super) fn build_claim(&mut self, host: &HostView, acceptable_gpus: u32) -> Claim {
         if self.has_local_queue && !runs_older_version(host) {
-            self.detailed_claim_hosts.insert(host.id);
+            self.hosts_sent_claim_details.insert(host.id);
         } else {
-            self.detailed_claim_hosts.remove(&host.id);
+            self.hosts_sent_claim_details.remove(&host.id);
         }
         self.waiter.build_claim(clock::now(), host.id, acceptable_gpus)
     }
@@ -198,7 +198,7 @@ impl ReservationRequester {
         host: NodeId,
         claim: Claim,
     ) -> Option<(ClaimAnswer, Option<AnswerDetails>)> {
-        let has_details = self.detailed_claim_hosts.contains(&host);
+        let has_details = self.hosts_sent_claim_details.contains(&host);
         if let Some(error) = &self.connection_error {
             // The first release has no reservations at all.
             return (error.is_unsupported_request() && !self.has_local_queue).then_some((ClaimAnswer::Open, None));
@@ -218,7 +218,7 @@ impl ReservationRequester {
     /// A claim without details reserves only GPUs.
     fn resources_granted_by(&self, host: NodeId) -> Resources {
         let resources = self.job.resources;
-        if self.detailed_claim_hosts.contains(&host) {
+        if self.hosts_sent_claim_details.contains(&host) {
             resources
         } else {
             Resources { gpus: resources.gpus, ..Resources::default() }
@@ -226,7 +226,7 @@ impl ReservationRequester {
     }
 
     /// Chooses from the host's metrics if an older daemon makes no reservation.
-    fn grant_without_reservation(
+    fn fall_back_to_unreserved_grant(
         &self,
         host: &HostView,
         claim: Claim,

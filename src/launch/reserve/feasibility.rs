@@ -44,8 +44,8 @@ impl ReservationRequester {
         let candidate_hosts =
             || table.hosts.iter().filter(|host| !host.collector && query.could_become_eligible(host, table));
         let matching_hosts: Vec<_> = table.hosts.iter().filter(|host| self.could_run_job(query, table, host)).collect();
-        let capable_count = matching_hosts.iter().filter(|host| self.exceeded_limit(host).is_none()).count();
-        self.is_feasibility_known = capable_count >= self.host_count;
+        let capable_host_count = matching_hosts.iter().filter(|host| self.exceeded_limit(host).is_none()).count();
+        self.is_feasibility_known = capable_host_count >= self.host_count;
         let will_wait = self.wait_limit != WaitLimit::None;
         let are_gpu_metrics_pending = self.gpus.is_some()
             && clock::now().since(self.started) < SENSOR_STARTUP_GRACE
@@ -58,7 +58,7 @@ impl ReservationRequester {
         if matching_hosts.len() >= self.host_count
             && let Some(limits) = self.describe_exceeded_limits(matching_hosts.into_iter())
         {
-            let message_prefix = if capable_count == 0 { "no host accepts" } else { "too few hosts accept" };
+            let message_prefix = if capable_host_count == 0 { "no host accepts" } else { "too few hosts accept" };
             return Err(Failure::new(
                 Exit::NoEligibleHost,
                 format_args!("{message_prefix} this request: {limits}"),
@@ -67,8 +67,11 @@ impl ReservationRequester {
         }
         self.is_feasibility_known = true;
         let (message, hint) = match self.gpus.as_ref().filter(|_| candidate_hosts().next().is_some()) {
-            _ if capable_count > 0 => (
-                format!("-n {}: only {capable_count} of the known hosts can satisfy this request", self.host_count),
+            _ if capable_host_count > 0 => (
+                format!(
+                    "-n {}: only {capable_host_count} of the known hosts can satisfy this request",
+                    self.host_count
+                ),
                 "'peermon query --all' lists the hosts",
             ),
             Some(request) => match gpu_inventory(candidate_hosts()) {

@@ -115,9 +115,9 @@ pub(crate) struct ReservationRequester {
     is_registered: bool,
     /// Why the last round failed.
     wait_reason: Option<WaitReason>,
-    host_avoidance_start: Option<Timestamp>,
+    avoiding_hosts_since: Option<Timestamp>,
     /// The hosts whose last claim was sent with details.
-    detailed_claim_hosts: BTreeSet<NodeId>,
+    hosts_sent_claim_details: BTreeSet<NodeId>,
     should_skip_older_hosts: bool,
     has_reported_older_hosts: bool,
     has_waited: bool,
@@ -125,7 +125,7 @@ pub(crate) struct ReservationRequester {
     /// Whether a round has failed for lack of an eligible host.
     has_seen_host_shortage: bool,
     /// Whether a round has brought some hosts, but too few.
-    got_too_few_hosts: bool,
+    has_had_partial_grant: bool,
     is_feasibility_known: bool,
     /// Why this round's connection is unusable. After a timeout its next reply could belong to an earlier claim.
     connection_error: Option<ClientError>,
@@ -174,14 +174,14 @@ impl ReservationRequester {
             has_local_queue: false,
             is_registered: false,
             wait_reason: None,
-            host_avoidance_start: None,
-            detailed_claim_hosts: BTreeSet::new(),
+            avoiding_hosts_since: None,
+            hosts_sent_claim_details: BTreeSet::new(),
             should_skip_older_hosts: false,
             has_reported_older_hosts: false,
             has_waited: false,
             is_first_round: true,
             has_seen_host_shortage: false,
-            got_too_few_hosts: false,
+            has_had_partial_grant: false,
             is_feasibility_known: false,
             connection_error: None,
             subscription: None,
@@ -268,7 +268,7 @@ impl ReservationRequester {
     ) -> Result<(T, HostTableReply), Failure> {
         if self.purpose == ReservationPurpose::Worker {
             // A pool avoids the hosts that it already uses.
-            self.use_own_queue_group();
+            self.use_separate_queue();
         } else if self.job.shape == 0 {
             self.job.shape = request_constraints_hash(query, self.job.resources, self.job.hosts);
         }
@@ -315,7 +315,7 @@ impl ReservationRequester {
             };
             self.check_request_is_feasible(query, &reply.table, console)?;
             self.has_local_queue = self.expects_local_queue(&reply.table);
-            match self.has_turn(&mut reply.client) {
+            match self.enqueue_and_check_turn(&mut reply.client) {
                 Ok(true) => return Ok(reply),
                 Err(error) if error.is_queue_full() => return Err(turns::queue_full_error(&error)),
                 Err(error) if error.is_unsupported_request() => {
@@ -406,9 +406,10 @@ impl ReservationRequester {
         if lacks_hosts && self.wait_limit != WaitLimit::None && self.purpose != ReservationPurpose::Worker {
             let could_match_later =
                 |host: &&HostView| self.has_requested_gpus(host) == Some(true) && self.is_suitable(host);
-            let filtered_out: Vec<_> = ranking.hosts_excluded_by_filters().filter(could_match_later).collect();
-            let shortlist = self.waiter.choose_hosts_to_queue_at(filtered_out.iter().map(|host| host.id).collect());
-            for host in filtered_out.into_iter().filter(|host| shortlist.contains(&host.id)) {
+            let filtered_out_hosts: Vec<_> = ranking.hosts_excluded_by_filters().filter(could_match_later).collect();
+            let shortlist =
+                self.waiter.choose_hosts_to_queue_at(filtered_out_hosts.iter().map(|host| host.id).collect());
+            for host in filtered_out_hosts.into_iter().filter(|host| shortlist.contains(&host.id)) {
                 let claim = self.build_claim(host, 0);
                 // The first call may only collect the previous round's answer.
                 self.send_claim(client, host.id, claim).and_then(|_| self.send_claim(client, host.id, claim));
@@ -418,31 +419,31 @@ impl ReservationRequester {
         result.inspect_err(|_| self.cancel_claims(client, |_| true))
     }
 
-    /// Waits until at least `host_count` hosts have agreed and `missing_cpus` returns zero, and limits `query` to them.
+    /// Waits until at least `host_count` hosts have agreed and `count_missing_cpus` returns zero, and limits `query` to them.
     /// The returned table predates the grants, so it does not show them as taken.
     pub fn wait_for_hosts(
         &mut self,
         query: &mut HostQuery,
         host_count: usize,
-        missing_cpus: impl Fn(&[RankedHost<'_>]) -> u32,
+        count_missing_cpus: impl Fn(&[RankedHost<'_>]) -> u32,
         console: &Console,
     ) -> Result<HostTableReply, Failure> {
         let min_hosts = query.min.map_or(1, |min| min.0 as usize).max(host_count);
         self.job.hosts = u16::try_from(min_hosts).unwrap_or(u16::MAX);
         self.waiter = self.waiter.clone().with_job(self.job.hosts, false);
-        if missing_cpus(&[]) > 0 {
-            self.use_own_queue_group();
+        if count_missing_cpus(&[]) > 0 {
+            self.use_separate_queue();
         }
-        let has_enough_hosts = |hosts: &[RankedHost<'_>]| hosts.len() >= min_hosts && missing_cpus(hosts) == 0;
-        let (grants, reply) = self.retry_until_hosts_acquired(query, console, |reserver, round| {
+        let has_enough_hosts = |hosts: &[RankedHost<'_>]| hosts.len() >= min_hosts && count_missing_cpus(hosts) == 0;
+        let (grants, reply) = self.retry_until_hosts_acquired(query, console, |requester, round| {
             query.require_requested_host_count(&round.ranking, round.table, host_count)?;
-            if let shortfall @ 1.. = missing_cpus(&round.ranking.eligible) {
-                let requested = missing_cpus(&[]);
+            if let shortfall @ 1.. = count_missing_cpus(&round.ranking.eligible) {
+                let requested = count_missing_cpus(&[]);
                 let message = format!("{} of {requested} CPUs are eligible", requested.saturating_sub(shortfall));
                 let hint = "run with --explain and without --wait to see why";
                 return Err(Failure::new(Exit::NoEligibleHost, message, hint));
             }
-            reserver.reserve_enough_hosts_or_none(round, has_enough_hosts, console)
+            requester.reserve_enough_hosts_or_none(round, has_enough_hosts, console)
         })?;
         *query = query.clone().including_busy_gpus();
         query.limit_to_hosts(grants.iter().map(|(host, _)| *host).collect());
@@ -473,7 +474,7 @@ impl ReservationRequester {
         let topic = SubscriptionTopic::Waiter(self.waiter_id);
         let open = || Subscription::open(&query.daemon, &query.settings.environment, topic).ok();
         let subscription = self.subscription.take().or_else(open);
-        self.subscription = subscription.and_then(|mut events| events.wait(delay).is_ok().then_some(events));
+        self.subscription = subscription.and_then(|mut events| events.wait_for_event(delay).is_ok().then_some(events));
         if self.subscription.is_none() {
             thread::sleep(now.after(delay).since(clock::now()));
         }

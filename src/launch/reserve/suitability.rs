@@ -72,13 +72,13 @@ impl ReservationRequester {
             ranking.exclude(&ExclusionReason::FilterMismatch(format!("the request: {limit}")), |host| host.id == id);
         }
         let Some(options) = self.options_unknown_to_older_hosts() else { return };
-        let is_capable_newer_host = |host: &&HostView| {
+        let is_up_to_date_candidate = |host: &&HostView| {
             host.is_available()
                 && !runs_older_version(host)
                 && self.could_run_job(query, table, host)
                 && self.exceeded_limit(host).is_none()
         };
-        self.should_skip_older_hosts |= table.hosts.iter().filter(is_capable_newer_host).count() >= self.host_count;
+        self.should_skip_older_hosts |= table.hosts.iter().filter(is_up_to_date_candidate).count() >= self.host_count;
         let mut older_hosts =
             ranking.eligible.iter().map(|ranked| ranked.host).filter(|host| runs_older_version(host)).peekable();
         if !self.should_skip_older_hosts || older_hosts.peek().is_none() {

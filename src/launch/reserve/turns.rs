@@ -32,16 +32,16 @@ const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(16);
 impl ReservationRequester {
     /// Notes that the request avoids a host that an equal request might be able to use.
     pub fn record_avoided_host(&mut self) {
-        self.host_avoidance_start.get_or_insert_with(clock::now);
+        self.avoiding_hosts_since.get_or_insert_with(clock::now);
     }
 
     /// Keeps the request from waiting behind others, because it can use hosts that they cannot, or the reverse.
-    pub fn use_own_queue_group(&mut self) {
+    pub fn use_separate_queue(&mut self) {
         self.job.shape = self.job.id.as_u64();
     }
 
     /// Registers the request if it has to queue. Returns whether it may ask hosts now.
-    pub(super) fn has_turn(&mut self, client: &mut Client) -> Result<bool, ClientError> {
+    pub(super) fn enqueue_and_check_turn(&mut self, client: &mut Client) -> Result<bool, ClientError> {
         let must_queue = self.needs_reservation() || self.purpose == ReservationPurpose::Job && self.has_waited;
         // A request whose time is up gets a last round, so that a short wait does not fail where no wait would succeed.
         if !(self.has_local_queue && must_queue && self.may_wait()) {
@@ -57,7 +57,7 @@ impl ReservationRequester {
         (self.subscription, self.has_waited, self.wait_reason) = (None, true, None);
         while self.may_wait() {
             let subscribed_at = clock::now();
-            let (mut subscription, position) = match self.subscribe_to_turns(query) {
+            let (mut subscription, position) = match self.subscribe_to_queue_updates(query) {
                 Ok((_, QueuePosition { has_turn: true, .. })) => break,
                 Ok(subscribed) => subscribed,
                 Err(error) if error.is_unsupported_request() || error.is_queue_full() => break,
@@ -68,7 +68,7 @@ impl ReservationRequester {
             };
             let mut event = Ok(false);
             if !has_reported {
-                event = subscription.wait(self.clamp_to_wait_limit(message_due_at.since(clock::now())));
+                event = subscription.wait_for_event(self.clamp_to_wait_limit(message_due_at.since(clock::now())));
                 has_reported = matches!(event, Ok(false));
                 if has_reported {
                     let queue_position = position.ahead + 1;
@@ -79,7 +79,7 @@ impl ReservationRequester {
                 }
             }
             if matches!(event, Ok(false)) {
-                event = subscription.wait(self.clamp_to_wait_limit(SUBSCRIPTION_LIFETIME_MAX));
+                event = subscription.wait_for_event(self.clamp_to_wait_limit(SUBSCRIPTION_LIFETIME_MAX));
             }
             if event.is_err() && clock::now().since(subscribed_at) < SUBSCRIPTION_LIFETIME_MIN {
                 thread::sleep(self.clamp_to_wait_limit(reconnect_delay));
@@ -105,7 +105,7 @@ impl ReservationRequester {
     }
 
     /// Subscribes first, so that no change after the returned position is missed.
-    fn subscribe_to_turns(&mut self, query: &HostQuery) -> Result<(Subscription, QueuePosition), ClientError> {
+    fn subscribe_to_queue_updates(&mut self, query: &HostQuery) -> Result<(Subscription, QueuePosition), ClientError> {
         let subscription = Subscription::subscribe_to_queue(&query.daemon, &query.settings.environment)?;
         let position = self.report_waiting(&mut Client::connect(&query.daemon, &query.settings.environment)?)?;
         Ok((subscription, position))
@@ -119,7 +119,7 @@ impl ReservationRequester {
             submitted_unix_micros: self.started_unix_micros.saturating_sub(u64::from(self.job.age_seconds) * 1_000_000),
             reason: self.wait_reason,
             is_avoiding_hosts: self
-                .host_avoidance_start
+                .avoiding_hosts_since
                 .is_some_and(|since| now.since(since) >= HOST_AVOIDANCE_TIMEOUT),
         };
         self.is_registered = true;

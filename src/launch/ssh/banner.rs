@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use super::candidates::report_retry;
 use crate::cli::console::Console;
 use crate::model::HostView;
-use crate::os::net::probe::{self, ProbeOutcome, ProbeResult, ProbeTarget};
+use crate::os::net::probe::{self, ProbeResult, ProbeSummary, ProbeTarget};
 
 /// Extra time for a busy sshd to send its banner.
 const BANNER_TIMEOUT: Duration = Duration::from_secs(4);
@@ -24,7 +24,7 @@ pub(crate) fn first_host_with_ssh_banner(
     hosts: &[&HostView],
     mut target: impl FnMut(usize) -> ProbeTarget,
     console: &Console,
-) -> ProbeOutcome {
+) -> ProbeSummary {
     let start = Instant::now();
     let mut results = Vec::new();
     while results.len() < hosts.len() {
@@ -35,20 +35,20 @@ pub(crate) fn first_host_with_ssh_banner(
             |index| target(tried_count + index),
             |partial_results| report_retry(rest, partial_results, console),
         );
-        let should_retry_only_host =
+        let should_retry_single_host =
             hosts.len() == 1 && matches!(outcome.results[0], ProbeResult::Refused | ProbeResult::TimedOut);
-        if should_retry_only_host && start.elapsed() < RETRY_TIMEOUT {
+        if should_retry_single_host && start.elapsed() < RETRY_TIMEOUT {
             thread::sleep(RETRY_INTERVAL);
             continue;
         }
         if outcome.connection.as_ref().is_none_or(has_banner) {
             results.extend(outcome.results);
-            return ProbeOutcome { results, connection: outcome.connection };
+            return ProbeSummary { results, connection: outcome.connection };
         }
         let failed = outcome.results.into_iter().take_while(|result| *result != ProbeResult::NotTried);
         results.extend(failed.map(|result| if result == ProbeResult::Chosen { ProbeResult::NoBanner } else { result }));
     }
-    ProbeOutcome { results, connection: None }
+    ProbeSummary { results, connection: None }
 }
 
 fn has_banner(connection: &TcpStream) -> bool {

@@ -14,10 +14,10 @@ use crate::scheduler::placement::{ExclusionReason, Ranking};
 const EXTRA_CANDIDATES: usize = 5;
 
 /// Bounds the delay to a few seconds if every host is silent.
-const MAX_CANDIDATES: usize = 64;
+const CANDIDATES_MAX: usize = 64;
 
 /// Number of skipped hosts that are reported individually.
-const MAX_REPORTED_HOSTS: usize = 8;
+const REPORTED_HOSTS_MAX: usize = 8;
 
 /// Excludes hosts that do not match `[ssh] names`: a host chooses its own name, and ssh applies settings by name.
 /// Reports excluded hosts that ranked first.
@@ -45,7 +45,7 @@ pub(crate) fn select_candidates<'a>(
 ) -> Result<Vec<&'a HostView>, Failure> {
     let count = |Count(count)| count as usize;
     query.check_enough_hosts(ranking, table, max_candidates.map(count))?;
-    let default_count = || (ranking.count_tied_for_best(query.policy()) + EXTRA_CANDIDATES).min(MAX_CANDIDATES);
+    let default_count = || (ranking.count_tied_for_best(query.policy()) + EXTRA_CANDIDATES).min(CANDIDATES_MAX);
     Ok(ranking.best(max_candidates.or(query.settings.files.ssh.tries).map_or_else(default_count, count)))
 }
 
@@ -56,11 +56,11 @@ pub(crate) fn is_probing_enabled(settings: &LoadedSettings) -> bool {
 
 /// Reports that hosts which closed the connection are being retried.
 pub(crate) fn report_retry(candidates: &[&HostView], results: &[ProbeResult], console: &Console) {
-    let closed_connection = candidates.iter().zip(results).find_map(|(host, result)| match result {
+    let first_closed_probe = candidates.iter().zip(results).find_map(|(host, result)| match result {
         ProbeResult::Closed(server_message) => Some((host, server_message)),
         _ => None,
     });
-    if let Some((host, server_message)) = closed_connection {
+    if let Some((host, server_message)) = first_closed_probe {
         let detail = if server_message.is_empty() { String::new() } else { format!(" ('{server_message}')") };
         console.info(format_args!("{} closed the connection{detail}; retrying", host.name));
     }
@@ -94,18 +94,18 @@ impl ProbeResults<'_> {
                 ProbeResult::Chosen | ProbeResult::NotTried => continue,
             };
             skipped_count += 1;
-            if skipped_count <= MAX_REPORTED_HOSTS {
+            if skipped_count <= REPORTED_HOSTS_MAX {
                 console.info(format_args!("skipped {}: {reason}", self.candidates[index].name));
             }
         }
-        if skipped_count > MAX_REPORTED_HOSTS {
-            console.info(format_args!("skipped {} more", skipped_count - MAX_REPORTED_HOSTS));
+        if skipped_count > REPORTED_HOSTS_MAX {
+            console.info(format_args!("skipped {} more", skipped_count - REPORTED_HOSTS_MAX));
         }
-        chosen.ok_or_else(|| self.no_answer_failure())
+        chosen.ok_or_else(|| self.no_host_answered_error())
     }
 
     /// The error to report if no host answered.
-    pub fn no_answer_failure(&self) -> Failure {
+    pub fn no_host_answered_error(&self) -> Failure {
         let mut ports: Vec<u16> = self.ports.iter().copied().filter(|port| *port != 0).collect();
         ports.sort_unstable();
         ports.dedup();

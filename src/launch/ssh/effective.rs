@@ -36,7 +36,7 @@ pub(crate) struct EffectiveConfig {
     /// The keywords of the sensitive forwardings that are enabled.
     pub sensitive_forwardings: Vec<&'static str>,
     /// Why ssh must open the connection itself, which rules out a probe.
-    pub no_probe_reason: Option<String>,
+    pub skip_probe_reason: Option<String>,
     /// Whether ssh will use a running ControlMaster.
     pub has_control_master: bool,
     /// Whether ssh would share its connection without `ControlPersist`, and so serve other sessions itself.
@@ -87,7 +87,7 @@ impl EffectiveConfig {
         match result {
             Ok(output) if output.status.success() => Self::parse(&String::from_utf8_lossy(&output.stdout)),
             // The real ssh invocation will report the error.
-            Ok(_) | Err(_) => Self { no_probe_reason: Some("ssh -G failed".to_owned()), ..Self::parse("") },
+            Ok(_) | Err(_) => Self { skip_probe_reason: Some("ssh -G failed".to_owned()), ..Self::parse("") },
         }
     }
 
@@ -104,22 +104,22 @@ impl EffectiveConfig {
         };
         let port = value("port").and_then(|port| port.parse().ok()).filter(|port| *port != 0);
         let is_set = |keyword: &str| value(keyword).is_some();
-        let is_on = |keyword: &str| value(keyword).is_some_and(|value| value != "no");
-        let proxy_reason = |name: &str| Some(format!("the connection uses {name}"));
-        let direct_connection_reason = |name: &str| Some(format!("{name} requires ssh to connect by itself"));
+        let is_option_enabled = |keyword: &str| value(keyword).is_some_and(|value| value != "no");
+        let format_proxy_reason = |name: &str| Some(format!("the connection uses {name}"));
+        let format_direct_connection_reason = |name: &str| Some(format!("{name} requires ssh to connect by itself"));
         // A killed master leaves its socket behind.
         let has_control_master = !matches!(value("controlmaster"), Some("true" | "yes" | "ask"))
             && value("controlpath").is_some_and(|path| UnixStream::connect(path).is_ok());
-        let no_probe_reason = if is_set("proxyjump") {
-            proxy_reason("ProxyJump")
+        let skip_probe_reason = if is_set("proxyjump") {
+            format_proxy_reason("ProxyJump")
         } else if is_set("proxycommand") {
-            proxy_reason("ProxyCommand")
+            format_proxy_reason("ProxyCommand")
         } else if is_set("bindaddress") {
-            direct_connection_reason("BindAddress")
+            format_direct_connection_reason("BindAddress")
         } else if is_set("bindinterface") {
-            direct_connection_reason("BindInterface")
+            format_direct_connection_reason("BindInterface")
         } else if value("canonicalizehostname").is_some_and(|value| !matches!(value, "no" | "false")) {
-            direct_connection_reason("CanonicalizeHostname")
+            format_direct_connection_reason("CanonicalizeHostname")
         } else if has_control_master {
             Some("ssh reuses an existing connection (ControlPath)".to_owned())
         } else if !is_set("hostname") && !is_set("port") {
@@ -145,13 +145,13 @@ impl EffectiveConfig {
             keep_alive: value("tcpkeepalive") != Some("no"),
             sensitive_forwardings: SENSITIVE_FORWARDINGS
                 .into_iter()
-                .filter(|keyword| is_on(&keyword.to_ascii_lowercase()))
+                .filter(|keyword| is_option_enabled(&keyword.to_ascii_lowercase()))
                 .collect(),
-            no_probe_reason,
+            skip_probe_reason,
             has_control_master,
             is_foreground_master: is_set("controlpath")
                 && value("controlmaster").is_some_and(|value| !matches!(value, "no" | "false"))
-                && !is_on("controlpersist"),
+                && !is_option_enabled("controlpersist"),
             known_hosts_files: ["userknownhostsfile", "globalknownhostsfile"]
                 .into_iter()
                 .filter_map(value)
@@ -166,11 +166,11 @@ impl EffectiveConfig {
 
 /// Splits a list of files. ssh prints them unquoted, so a space separates two only before `/` or `~`.
 fn split_paths(list: &str) -> Vec<PathBuf> {
-    let expand = |path: &str| match path.strip_prefix("~/").zip(dirs::home_dir()) {
+    let expand_tilde = |path: &str| match path.strip_prefix("~/").zip(dirs::home_dir()) {
         Some((rest, home)) => home.join(rest),
         None => PathBuf::from(path),
     };
-    list.replace(" /", "\n/").replace(" ~", "\n~").lines().map(expand).collect()
+    list.replace(" /", "\n/").replace(" ~", "\n~").lines().map(expand_tilde).collect()
 }
 
 #[cfg(test)]
@@ -178,9 +178,9 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn assert_parsed_config(text: &str, port: u16, no_probe_reason: Option<&str>) {
+    fn assert_parsed_config(text: &str, port: u16, skip_probe_reason: Option<&str>) {
         let effective = EffectiveConfig::parse(text);
-        assert_eq!((effective.port, effective.no_probe_reason.as_deref()), (port, no_probe_reason), "{text:?}");
+        assert_eq!((effective.port, effective.skip_probe_reason.as_deref()), (port, skip_probe_reason), "{text:?}");
     }
 
     #[test]
@@ -236,8 +236,8 @@ mod tests {
     #[test]
     fn probing_is_disabled_if_ssh_config_query_fails() {
         let effective = EffectiveConfig::for_destination(OsStr::new("false"), &[], "node1");
-        assert_eq!(effective.no_probe_reason.as_deref(), Some("ssh -G failed"));
+        assert_eq!(effective.skip_probe_reason.as_deref(), Some("ssh -G failed"));
         let effective = EffectiveConfig::for_destination(OsStr::new("/nonexistent/ssh"), &[], "node1");
-        assert_eq!(effective.no_probe_reason.as_deref(), Some("ssh -G failed"));
+        assert_eq!(effective.skip_probe_reason.as_deref(), Some("ssh -G failed"));
     }
 }

@@ -19,13 +19,14 @@ use crate::os::net::handover;
 use crate::os::net::probe::{self, ProbeTarget};
 
 /// Shells that read no startup file with `-c`, and so print nothing.
-const SILENT_SHELLS: [&str; 10] = ["sh", "bash", "dash", "ash", "busybox", "ksh", "ksh93", "mksh", "posh", "yash"];
+const SHELLS_WITHOUT_STARTUP_OUTPUT: [&str; 10] =
+    ["sh", "bash", "dash", "ash", "busybox", "ksh", "ksh93", "mksh", "posh", "yash"];
 
 /// Time allowed for other shells to start. A slower one would delay every login.
 const SHELL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Limit on the output read from a shell under test.
-const MAX_OUTPUT_BYTES: u64 = 1 << 10;
+const SHELL_OUTPUT_BYTES_MAX: u64 = 1 << 10;
 
 /// Used if SHELL is not set.
 const DEFAULT_SHELL: &str = "/bin/sh";
@@ -33,7 +34,7 @@ const DEFAULT_SHELL: &str = "/bin/sh";
 /// A channel for passing one connection to ssh.
 pub(crate) struct SshSocketPasser {
     helper: handover::SocketPassingHelper,
-    helper_parent_shell: Child,
+    shell_process: Child,
     program: String,
 }
 
@@ -52,7 +53,7 @@ impl SshSocketPasser {
     fn spawn_helper(program: String) -> io::Result<Self> {
         let (helper, listener) = handover::SocketPassingHelper::new()?;
         // The shell exits at once, so the helper is not a child of ssh. Its own process group shields it from Ctrl-C.
-        let helper_parent_shell = Command::new(DEFAULT_SHELL)
+        let shell_process = Command::new(DEFAULT_SHELL)
             .args(["-c", "\"$0\" ssh-config keep &", &program])
             .stdin(Stdio::null())
             .stdout(Stdio::from(listener))
@@ -60,7 +61,7 @@ impl SshSocketPasser {
             .current_dir("/")
             .process_group(0)
             .spawn()?;
-        Ok(Self { helper, helper_parent_shell, program })
+        Ok(Self { helper, shell_process, program })
     }
 
     /// Passes `connection` to the helper and returns the ssh options that fetch it.
@@ -78,7 +79,7 @@ impl SshSocketPasser {
 impl Drop for SshSocketPasser {
     /// Reaps the shell, which ssh would leave as a zombie.
     fn drop(&mut self) {
-        let _ = self.helper_parent_shell.wait();
+        let _ = self.shell_process.wait();
     }
 }
 
@@ -99,7 +100,7 @@ fn executable_for_proxy_command() -> Option<String> {
 /// Whether `shell` adds no output of its own to a ProxyCommand.
 fn is_shell_silent(shell: &Path, program: &str) -> bool {
     let name = shell.file_name().and_then(OsStr::to_str).unwrap_or_default();
-    if SILENT_SHELLS.contains(&name) && !(name == "bash" && bash_reads_startup_file()) {
+    if SHELLS_WITHOUT_STARTUP_OUTPUT.contains(&name) && !(name == "bash" && bash_reads_startup_file()) {
         return shell.exists();
     }
     run_as_proxy_command(shell, &format!("exec '{program}' --version")).is_some_and(|output| output == version_line())
@@ -130,7 +131,7 @@ fn run_as_proxy_command(shell: &Path, command: &str) -> Option<String> {
         .ok()?;
     parent_end.set_read_timeout(Some(SHELL_TIMEOUT)).ok()?;
     let mut output = String::new();
-    let read_result = parent_end.by_ref().take(MAX_OUTPUT_BYTES).read_to_string(&mut output);
+    let read_result = parent_end.by_ref().take(SHELL_OUTPUT_BYTES_MAX).read_to_string(&mut output);
     if read_result.is_err() {
         let _ = child.kill();
     }

@@ -52,7 +52,7 @@ pub(crate) enum LoginError {
 impl LoginError {
     pub fn from_messages(messages: &str) -> Self {
         let contains = |text| messages.contains(text);
-        let network_line = messages
+        let network_error_line = messages
             .lines()
             .filter(|line| MESSAGE_PREFIXES.iter().any(|prefix| line.starts_with(prefix)))
             .find(|line| NETWORK_ERROR_MESSAGES.iter().any(|text| line.contains(text)));
@@ -65,7 +65,7 @@ impl LoginError {
         } else if contains("administratively prohibited") || contains("not found") {
             // A jump host or a ProxyCommand that can never work.
             Self::Other
-        } else if let Some(line) = network_line {
+        } else if let Some(line) = network_error_line {
             Self::Network(line.trim().to_owned())
         } else if contains("Connection closed by") || messages.trim().is_empty() {
             Self::Closed
@@ -76,10 +76,10 @@ impl LoginError {
 
     /// Names the cause and the remedy. `could_prompt` says whether ssh was allowed to ask the user.
     pub fn hint(&self, host: &str, could_prompt: bool) -> String {
-        let prepare_hint = "run 'peermon ssh-config prepare'";
+        let prepare_command_hint = "run 'peermon ssh-config prepare'";
         match self {
             Self::UnknownHostKey => {
-                format!("the host key of {host} is not known; {prepare_hint} once to record all hosts' keys")
+                format!("the host key of {host} is not known; {prepare_command_hint} once to record all hosts' keys")
             }
             Self::ChangedHostKey => {
                 format!("the host key of {host} has changed; ask the administrator, then run 'ssh-keygen -R {host}'")
@@ -91,10 +91,10 @@ impl LoginError {
             }
             Self::Denied if !could_prompt => {
                 format!(
-                    "ssh cannot ask for a password here, so it needs a key or an agent; {prepare_hint} to check all hosts"
+                    "ssh cannot ask for a password here, so it needs a key or an agent; {prepare_command_hint} to check all hosts"
                 )
             }
-            Self::Denied => format!("{host} refused the login; {prepare_hint} to check all hosts"),
+            Self::Denied => format!("{host} refused the login; {prepare_command_hint} to check all hosts"),
             Self::Network(_) | Self::Closed | Self::Other => format!("check that 'ssh {host} true' works"),
         }
     }

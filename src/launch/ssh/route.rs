@@ -28,7 +28,7 @@ pub(crate) struct Route {
     /// Whether the name resolves to the host, or the ssh configuration maps it.
     pub is_name_verified: bool,
     /// The forwardings configured for a host whose name could not be verified.
-    pub unverified_host_forwardings: Vec<&'static str>,
+    pub forwardings_to_unverified_host: Vec<&'static str>,
     /// The addresses to probe, or why ssh must connect by itself.
     pub probe_addresses: Result<Vec<IpAddr>, String>,
     /// The configuration for this destination and these options, if ssh has been asked for it.
@@ -75,14 +75,14 @@ impl Route {
             let destination =
                 if login.host_naming == HostNamingMode::Addresses { host.address.to_string() } else { name.to_owned() };
             let destination = destination_with_user(login, &destination);
-            let (unverified_host_forwardings, probe_addresses) = (Vec::new(), Ok(Vec::new()));
+            let (forwardings_to_unverified_host, probe_addresses) = (Vec::new(), Ok(Vec::new()));
             return Self {
                 options,
                 destination,
                 port: 0,
                 keep_alive: true,
                 is_name_verified: true,
-                unverified_host_forwardings,
+                forwardings_to_unverified_host,
                 probe_addresses,
                 config: None,
             };
@@ -127,11 +127,11 @@ impl Route {
         if effective.host_key_alias.is_none() {
             options.extend(["-o".into(), host_key_alias_option(name)]);
         }
-        let unverified_host_forwardings = effective.sensitive_forwardings.clone();
+        let forwardings_to_unverified_host = effective.sensitive_forwardings.clone();
         Self {
             options,
             is_name_verified: false,
-            unverified_host_forwardings,
+            forwardings_to_unverified_host,
             // The address may select other `Match` blocks.
             config: None,
             ..Self::from_config(login, name, effective, address.into_iter().collect())
@@ -146,15 +146,15 @@ impl Route {
     ) -> Self {
         let EffectiveConfig { port, family, keep_alive, .. } = effective;
         let addresses = addresses.into_iter().filter(|address| family.contains(address)).collect();
-        let no_probe_reason = effective.no_probe_reason.clone().or_else(|| option_that_prevents_probing(login));
+        let skip_probe_reason = effective.skip_probe_reason.clone().or_else(|| option_that_prevents_probing(login));
         Self {
             options: Vec::new(),
             destination: destination_with_user(login, destination),
             port,
             keep_alive,
             is_name_verified: true,
-            unverified_host_forwardings: Vec::new(),
-            probe_addresses: no_probe_reason.map_or(Ok(addresses), Err),
+            forwardings_to_unverified_host: Vec::new(),
+            probe_addresses: skip_probe_reason.map_or(Ok(addresses), Err),
             config: Some(effective),
         }
     }
@@ -167,12 +167,12 @@ pub(crate) fn address_in_family(host: &HostView, family: AddressFamily) -> Optio
 
 /// Finds options that rule out a handover: -J conflicts with ProxyCommand, and -O, -G, -Q and -V do not connect.
 fn option_that_prevents_probing(login: &LoginSettings) -> Option<String> {
-    let is_non_connecting = |arg: &OsString| {
+    let is_query_or_control_option = |arg: &OsString| {
         ["-O", "-G", "-Q", "-V"].iter().any(|option| arg.as_encoded_bytes().starts_with(option.as_bytes()))
     };
-    let non_connecting_option = login.options.others.iter().find(|arg| is_non_connecting(arg));
+    let query_or_control_option = login.options.others.iter().find(|arg| is_query_or_control_option(arg));
     let jump = login.options.jump.as_ref().map(|_| "-J requires ssh to connect by itself".to_owned());
-    non_connecting_option.map(|arg| format!("ssh {} does not connect", arg.to_string_lossy())).or(jump)
+    query_or_control_option.map(|arg| format!("ssh {} does not connect", arg.to_string_lossy())).or(jump)
 }
 
 fn host_key_alias_option(name: &str) -> OsString {

@@ -83,11 +83,11 @@ impl Writer {
     }
 
     pub fn text(&mut self, text: &str) {
-        self.text_from_parts(&[text]);
+        self.write_concatenated_text(&[text]);
     }
 
     /// Writes several strings as one.
-    pub fn text_from_parts(&mut self, parts: &[&str]) {
+    pub fn write_concatenated_text(&mut self, parts: &[&str]) {
         self.write_header(Header::Text(Some(parts.iter().map(|part| part.len()).sum())));
         parts.iter().for_each(|part| self.append_raw_bytes(part.as_bytes()));
     }
@@ -171,17 +171,17 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads the first `known_count` elements of an array with `read`, and skips any that newer versions have appended.
-    pub fn extensible_array<T>(
+    pub fn read_extensible_array<T>(
         &mut self,
         known_count: usize,
         read: impl FnOnce(&mut Self) -> Result<T, CborError>,
     ) -> Result<T, CborError> {
         let count = self.array_header()?;
-        self.extensible_array_elements(count, known_count, read)
+        self.read_extensible_array_elements(count, known_count, read)
     }
 
     /// Does the same for an array of `count` elements whose head has been read.
-    pub fn extensible_array_elements<T>(
+    pub fn read_extensible_array_elements<T>(
         &mut self,
         count: usize,
         known_count: usize,

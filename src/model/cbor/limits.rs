@@ -2,38 +2,38 @@
 
 /// Largest UDP payload unless `--max-datagram` says otherwise. Fits the IPv6 minimum MTU of 1280 after all
 /// headers, so it is never fragmented; a lost fragment would lose every record in it.
-pub const DATAGRAM_DEFAULT: usize = 1200;
+pub const DATAGRAM_LEN_DEFAULT: usize = 1200;
 
 /// The lowest `--max-datagram`: a host's own records in one encrypted datagram, with room for encapsulation. It fits
 /// every link that carries IPv6.
-pub const DATAGRAM_MIN: usize = 1000;
+pub const DATAGRAM_LEN_MIN: usize = 1000;
 
 /// The highest `--max-datagram`, and the largest datagram that is read: an Ethernet frame with room for tunnels.
-pub const DATAGRAM_MAX: usize = 1400;
+pub const DATAGRAM_LEN_MAX: usize = 1400;
 
 /// The encryption overhead: a 16-byte header and a 16-byte tag.
 pub const ENCRYPTION_OVERHEAD: usize = 32;
 
 /// Room for a message in the smallest datagram. A test checks that the largest record and the bucket digests fit.
-pub const PLAINTEXT_MIN: usize = DATAGRAM_MIN - ENCRYPTION_OVERHEAD;
+pub const PLAINTEXT_LEN_MIN: usize = DATAGRAM_LEN_MIN - ENCRYPTION_OVERHEAD;
 
 /// Longest plaintext that is decoded. It also bounds every list: no element is shorter than 7 bytes.
-pub const PLAINTEXT_MAX: usize = DATAGRAM_MAX - ENCRYPTION_OVERHEAD;
+pub const PLAINTEXT_LEN_MAX: usize = DATAGRAM_LEN_MAX - ENCRYPTION_OVERHEAD;
 
 /// Maximum size of a report, departure or suspicion, excluding its age: twenty times what a host without optional facts
-/// needs. With the largest metadata and all headers it stays within [`ANNOUNCEMENT_MAX`].
-pub const REPORT_MAX: usize = 240;
+/// needs. With the largest metadata and all headers it stays within [`ANNOUNCEMENT_LEN_MAX`].
+pub const REPORT_LEN_MAX: usize = 240;
 
 /// Maximum size of a metadata record or a record of an unknown kind, excluding its age. The age grows in transit, and
 /// whatever one host may send, the next must be able to relay.
-pub const METADATA_MAX: usize = 600;
+pub const METADATA_LEN_MAX: usize = 600;
 
 /// Maximum size of a message with a host's metadata and report, including all headers. It fits the smallest datagram,
 /// so peers learn of a new host atomically.
-pub const ANNOUNCEMENT_MAX: usize = 900;
+pub const ANNOUNCEMENT_LEN_MAX: usize = 900;
 
 /// How many bytes the metrics in the metadata can grow: cores, memory and uptime each start at one byte.
-pub const METADATA_GROWTH_MAX: usize = 12;
+pub const METADATA_GROWTH_BYTES_MAX: usize = 12;
 
 /// Maximum array nesting in fields added by newer versions. It is ample, and bounds stack use.
 pub const NESTING_MAX: usize = 4;
@@ -64,20 +64,20 @@ pub const PORT_MAX: u16 = 65_534;
 pub const CLIENT_PROTOCOL_VERSION: u64 = 1;
 
 /// Maximum size of a request body, enough for 300 placements. No peermon client sends more.
-pub const REQUEST_MAX: usize = 4_096;
+pub const REQUEST_LEN_MAX: usize = 4_096;
 
-/// Maximum hosts in one placement request. At up to 13 bytes each, they fit [`REQUEST_MAX`].
+/// Maximum hosts in one placement request. At up to 13 bytes each, they fit [`REQUEST_LEN_MAX`].
 pub const PLACEMENTS_MAX: usize = 300;
 
 /// Maximum hosts in a table, equal to `gossip::HOSTS_MAX`.
 pub const HOSTS_MAX: usize = 16_384;
 
 /// Maximum optional facts per host. Each takes at least two bytes of the metadata or a report.
-pub const OPTIONAL_FACTS_MAX: usize = (METADATA_MAX + REPORT_MAX) / 2;
+pub const OPTIONAL_FACTS_MAX: usize = (METADATA_LEN_MAX + REPORT_LEN_MAX) / 2;
 
-/// Maximum size of a reply body: [`HOSTS_MAX`] rows of at most 1,024 bytes, which covers [`METADATA_MAX`] bytes of
+/// Maximum size of a reply body: [`HOSTS_MAX`] rows of at most 1,024 bytes, which covers [`METADATA_LEN_MAX`] bytes of
 /// metadata and a report.
-pub const REPLY_MAX: usize = HOSTS_MAX * 1024;
+pub const REPLY_LEN_MAX: usize = HOSTS_MAX * 1024;
 
 /// Maximum blocked operations in a reply, several times as many as can occur.
 pub const BLOCKED_OPERATIONS_MAX: usize = 32;

@@ -37,14 +37,15 @@ impl Writer {
     pub fn labels(&mut self, labels: &[Label]) {
         self.array_header(labels.len());
         for label in labels {
-            self.text_from_parts(&[label.key(), "=", label.value()]);
+            self.write_concatenated_text(&[label.key(), "=", label.value()]);
         }
     }
 
     /// Text that is safe on a terminal. Other characters become question marks, and overlong text is truncated.
-    pub fn plain_text(&mut self, text: &str, max: usize) {
-        let is_plain = |char: char| char == ' ' || char.is_ascii_graphic();
-        let plain: String = text.chars().take(max).map(|char| if is_plain(char) { char } else { '?' }).collect();
+    pub fn printable_ascii_text(&mut self, text: &str, max: usize) {
+        let is_printable_ascii = |char: char| char == ' ' || char.is_ascii_graphic();
+        let plain: String =
+            text.chars().take(max).map(|char| if is_printable_ascii(char) { char } else { '?' }).collect();
         self.text(&plain);
     }
 }
@@ -99,11 +100,11 @@ impl Reader<'_> {
     }
 
     pub fn software_version(&mut self) -> Result<Box<str>, CborError> {
-        self.plain_text(SOFTWARE_VERSION_LEN_MAX).map(Into::into)
+        self.printable_ascii_text(SOFTWARE_VERSION_LEN_MAX).map(Into::into)
     }
 
     /// Printable ASCII.
-    pub fn plain_text(&mut self, max: usize) -> Result<&str, CborError> {
+    pub fn printable_ascii_text(&mut self, max: usize) -> Result<&str, CborError> {
         let text = self.text()?;
         let is_plain = text.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic());
         if is_plain && text.len() <= max { Ok(text) } else { Err(CborError::OutOfRange) }

@@ -28,8 +28,8 @@ pub fn parse(text: &str) -> Result<Duration, ValueError> {
 
 /// Adds up the parts in seconds. Each needs a unit, because `1h30` could mean 30 minutes or 30 seconds more than an hour.
 fn sum_parts_in_seconds(text: &str) -> Option<f64> {
-    let lower = text.trim().to_ascii_lowercase();
-    let mut rest = lower.strip_prefix('+').unwrap_or(&lower);
+    let lowercase_text = text.trim().to_ascii_lowercase();
+    let mut rest = lowercase_text.strip_prefix('+').unwrap_or(&lowercase_text);
     let mut seconds = 0.0;
     loop {
         let (digits, remainder) = split_leading_chars(rest, |char| char.is_ascii_digit() || char == '.');
@@ -79,7 +79,7 @@ mod tests {
         }
 
         #[test]
-        fn text_without_digits_is_rejected(text in "[^0-9]{0,12}") {
+        fn duration_without_digits_is_rejected(text in "[^0-9]{0,12}") {
             prop_assert!(parse(&text).is_err());
         }
     }

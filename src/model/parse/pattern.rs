@@ -49,15 +49,15 @@ impl FromStr for Pattern {
         // The glob crate gives `**` a meaning for paths, and knows only `!` for negation.
         let mut chars: Vec<char> = text.to_lowercase().replace("[^", "[!").chars().collect();
         chars.dedup_by(|a, b| *a == '*' && *b == '*');
-        let compile = |glob: &str| {
+        let compile_glob = |glob: &str| {
             glob::Pattern::new(glob)
                 .map_err(|_| ValueError::expected(text, "a valid pattern (such as gpu* or node[1-4])"))
         };
         let (mut globs_with_ranges, mut glob, mut hosts) = (Vec::new(), String::new(), 1);
         for piece in String::from_iter(chars).split_inclusive(']') {
-            let brackets = piece.strip_suffix(']').and_then(|piece| piece.split_once('['));
+            let prefix_and_bracket_contents = piece.strip_suffix(']').and_then(|piece| piece.split_once('['));
             let Some((prefix, bracket_contents)) =
-                brackets.filter(|(_, bracket_contents)| is_number_list(bracket_contents))
+                prefix_and_bracket_contents.filter(|(_, bracket_contents)| is_number_list(bracket_contents))
             else {
                 glob += piece;
                 continue;
@@ -67,9 +67,9 @@ impl FromStr for Pattern {
             if hosts > HOSTS_MAX {
                 return Err(hostlist::too_many_hosts_error(text));
             }
-            globs_with_ranges.push((compile(&(std::mem::take(&mut glob) + prefix))?, ranges));
+            globs_with_ranges.push((compile_glob(&(std::mem::take(&mut glob) + prefix))?, ranges));
         }
-        Ok(Self { globs_with_ranges: globs_with_ranges.into(), trailing_glob: compile(&glob)?.into() })
+        Ok(Self { globs_with_ranges: globs_with_ranges.into(), trailing_glob: compile_glob(&glob)?.into() })
     }
 }
 

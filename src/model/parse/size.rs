@@ -12,14 +12,14 @@ const BYTES_MAX: f64 = 9e18;
 const UNITLESS_MEMORY_BYTES_MIN: f64 = 1_048_576.0;
 
 /// From here up, a number without a unit was more likely meant as MiB than as GiB.
-const LIKELY_MIB_NUMBER_MIN: f64 = 1000.0;
+const MIB_SUGGESTION_THRESHOLD: f64 = 1000.0;
 
 /// Parses a size in bytes. A number without a unit is bytes.
 pub fn bytes(text: &str) -> Result<u64, ValueError> {
     let invalid_size_error = || ValueError::expected(text, "a size (such as 512M or 2G)");
-    let upper = text.trim().to_ascii_uppercase();
-    let digits = upper.trim_end_matches(|char: char| char.is_ascii_alphabetic());
-    let unit = &upper[digits.len()..];
+    let uppercase_text = text.trim().to_ascii_uppercase();
+    let digits = uppercase_text.trim_end_matches(|char: char| char.is_ascii_alphabetic());
+    let unit = &uppercase_text[digits.len()..];
     let power = match unit.strip_suffix('B').unwrap_or(unit) {
         "" => 0,
         unit => {
@@ -35,7 +35,7 @@ pub fn bytes(text: &str) -> Result<u64, ValueError> {
 pub fn parse_memory(text: &str) -> Result<u64, ValueError> {
     match number(text) {
         Some(bare) if bare > 0.0 && bare < UNITLESS_MEMORY_BYTES_MIN => {
-            let unit = if bare < LIKELY_MIB_NUMBER_MIN { 'G' } else { 'M' };
+            let unit = if bare < MIB_SUGGESTION_THRESHOLD { 'G' } else { 'M' };
             Err(ValueError::with_problem(
                 text,
                 format_args!("has no unit; did you mean {}{unit}?", excerpt(text.trim())),
@@ -90,12 +90,12 @@ mod tests {
         }
 
         #[test]
-        fn exactly_formatted_size_parses_to_the_same_value(count in 0..1_u64 << 20, shift in 0..42) {
+        fn size_round_trips_through_exact_format(count in 0..1_u64 << 20, shift in 0..42) {
             prop_assert_eq!(parse_memory(&format_exact(count << shift)), Ok(count << shift));
         }
 
         #[test]
-        fn text_without_digits_is_rejected(text in "[^0-9]{0,12}") {
+        fn size_without_digits_is_rejected(text in "[^0-9]{0,12}") {
             prop_assert!(bytes(&text).is_err());
         }
     }

@@ -8,15 +8,15 @@
 pub fn decode(bytes: &[u8]) -> String {
     // Large enough never to grow: that would leave a copy of a key in freed memory.
     let mut text = String::with_capacity(2 * bytes.len() + 2);
-    let mut after_cr = false;
+    let mut is_after_carriage_return = false;
     let push = |char: char| {
         match char {
             '\u{feff}' => {}
-            '\n' if after_cr => {}
+            '\n' if is_after_carriage_return => {}
             '\r' => text.push('\n'),
             char => text.push(char),
         }
-        after_cr = char == '\r';
+        is_after_carriage_return = char == '\r';
     };
     match bytes {
         [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => decode_utf16_bytes(bytes, u16::from_le_bytes).for_each(push),

@@ -66,9 +66,11 @@ fn candidate_times(text: &str, now: &Zoned, direction: TimeDirection) -> Option<
 /// `2h`, `in 2h`, `now+2h`, `2h ago`, `-2h`. A bare number could be seconds or an hour of the day, so it is rejected.
 fn parse_relative(text: &str, now: Timestamp, direction: TimeDirection) -> Option<Timestamp> {
     let text = text.strip_prefix("now").unwrap_or(text).trim_start();
-    let earlier = text.strip_prefix('-').or_else(|| text.strip_suffix("ago")).map(|text| (text, TimeDirection::Past));
-    let later = text.strip_prefix('+').or_else(|| text.strip_prefix("in ")).map(|text| (text, TimeDirection::Future));
-    let (text, direction) = earlier.or(later).unwrap_or((text, direction));
+    let past_offset =
+        text.strip_prefix('-').or_else(|| text.strip_suffix("ago")).map(|text| (text, TimeDirection::Past));
+    let future_offset =
+        text.strip_prefix('+').or_else(|| text.strip_prefix("in ")).map(|text| (text, TimeDirection::Future));
+    let (text, direction) = past_offset.or(future_offset).unwrap_or((text, direction));
     let span = duration::parse(text).ok().filter(|_| number(text).is_none())?;
     match direction {
         TimeDirection::Future => now.checked_add(span).ok(),
@@ -150,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn future_time_handles_daylight_saving_change() {
+    fn future_times_parse_correctly_across_dst_change() {
         let saturday = utc_to_berlin_time("03-27T20:00");
         for (texts, expected) in [
             (

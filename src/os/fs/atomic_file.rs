@@ -13,9 +13,9 @@ use crate::os::process::privileges::current_uid;
 /// [`io::ErrorKind::AlreadyExists`] if anything exists there. No failure, even a full disk, leaves a new file behind.
 pub fn create_secret_file(path: &Path, text: &str, group: Option<u32>) -> io::Result<()> {
     // Write a temporary file and hard-link it, which fails if the name exists.
-    let temporary = TempFile::create_with_secret(path, text, group)?;
-    fs::hard_link(&temporary.path, path)?;
-    drop(temporary);
+    let temp_file = TempFile::create_with_secret(path, text, group)?;
+    fs::hard_link(&temp_file.path, path)?;
+    drop(temp_file);
     sync_parent_dir(path);
     Ok(())
 }
@@ -27,9 +27,9 @@ pub fn create_parent_dirs(path: &Path) -> io::Result<()> {
 }
 
 /// Like [`create_secret_file`], but replaces any existing file without keeping its permissions, which may be too wide.
-pub fn replace_secret(path: &Path, text: &str, group: Option<u32>) -> io::Result<()> {
-    let temporary = TempFile::create_with_secret(path, text, group)?;
-    fs::rename(&temporary.path, path)?;
+pub fn replace_secret_file(path: &Path, text: &str, group: Option<u32>) -> io::Result<()> {
+    let temp_file = TempFile::create_with_secret(path, text, group)?;
+    fs::rename(&temp_file.path, path)?;
     sync_parent_dir(path);
     Ok(())
 }
@@ -53,25 +53,25 @@ pub fn replace(path: &Path, text: impl AsRef<[u8]>) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => return Err(error),
     };
-    let temporary = TempFile::create_next_to(&target)?;
+    let temp_file = TempFile::create_next_to(&target)?;
     if let Some(old_metadata) = &old_metadata {
         // Only root can preserve the owner. For other users the file is theirs already or becomes theirs.
-        let _ = fchown(&temporary.file, Some(old_metadata.uid()), Some(old_metadata.gid()));
-        temporary.file.set_permissions(Permissions::from_mode(old_metadata.mode() & 0o7777))?;
+        let _ = fchown(&temp_file.file, Some(old_metadata.uid()), Some(old_metadata.gid()));
+        temp_file.file.set_permissions(Permissions::from_mode(old_metadata.mode() & 0o7777))?;
     } else {
-        temporary.file.set_permissions(Permissions::from_mode(0o666 & !umask()))?;
+        temp_file.file.set_permissions(Permissions::from_mode(0o666 & !umask()))?;
     }
-    temporary.write(text)?;
-    fs::rename(&temporary.path, &target)?;
+    temp_file.write(text)?;
+    fs::rename(&temp_file.path, &target)?;
     sync_parent_dir(&target);
     Ok(())
 }
 
 /// Writes `text` to `path` with mode 0600, atomically for readers but without syncing. For short-lived files.
 pub fn write_unsynced(path: &Path, text: impl AsRef<[u8]>) -> io::Result<()> {
-    let temporary = TempFile::create_next_to(path)?;
-    (&temporary.file).write_all(text.as_ref())?;
-    fs::rename(&temporary.path, path)
+    let temp_file = TempFile::create_next_to(path)?;
+    (&temp_file.file).write_all(text.as_ref())?;
+    fs::rename(&temp_file.path, path)
 }
 
 /// Whether `path` names this process's standard output, as `/dev/stdout` and `/proc/self/fd/1` do.
@@ -119,8 +119,8 @@ fn descriptor_number(path: &Path) -> Option<u32> {
 fn check_symlink_is_trusted(link: &Path) -> io::Result<()> {
     const STICKY_WORLD_WRITABLE: u32 = 0o1002;
     let (link_metadata, dir) = (fs::symlink_metadata(link)?, fs::metadata(parent_dir(link))?);
-    let is_world_writable = dir.mode() & STICKY_WORLD_WRITABLE == STICKY_WORLD_WRITABLE;
-    if is_world_writable && link_metadata.uid() != current_uid() && link_metadata.uid() != dir.uid() {
+    let is_sticky_world_writable = dir.mode() & STICKY_WORLD_WRITABLE == STICKY_WORLD_WRITABLE;
+    if is_sticky_world_writable && link_metadata.uid() != current_uid() && link_metadata.uid() != dir.uid() {
         return Err(io::ErrorKind::PermissionDenied.into());
     }
     Ok(())
@@ -164,13 +164,13 @@ impl TempFile {
 
     /// Creates it with `text`, accessible only to its owner and the given group.
     fn create_with_secret(path: &Path, text: &str, group: Option<u32>) -> io::Result<Self> {
-        let temporary = Self::create_next_to(path)?;
+        let temp_file = Self::create_next_to(path)?;
         if let Some(group) = group {
-            fchown(&temporary.file, None, Some(group))?;
-            temporary.file.set_permissions(Permissions::from_mode(0o640))?;
+            fchown(&temp_file.file, None, Some(group))?;
+            temp_file.file.set_permissions(Permissions::from_mode(0o640))?;
         }
-        temporary.write(text.as_bytes())?;
-        Ok(temporary)
+        temp_file.write(text.as_bytes())?;
+        Ok(temp_file)
     }
 
     fn write(&self, text: &[u8]) -> io::Result<()> {
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn creates_private_file_without_leftovers() {
+    fn creates_private_file_and_leaves_no_temp_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("key");
         create_secret_file(&path, "secret", None).unwrap();
@@ -215,7 +215,7 @@ mod tests {
         let path = dir.path().join("key");
         fs::write(&path, "open to all").unwrap();
         fs::set_permissions(&path, Permissions::from_mode(0o644)).unwrap();
-        replace_secret(&path, "secret", None).unwrap();
+        replace_secret_file(&path, "secret", None).unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "secret");
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o7777, 0o600);
         assert_eq!(file_names(dir.path()), ["key"]);
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn replacing_follows_dangling_symlink_but_rejects_a_loop() {
+    fn replace_follows_dangling_symlink_but_rejects_symlink_loop() {
         let dir = tempfile::tempdir().unwrap();
         let link = dir.path().join("link");
         symlink("there", &link).unwrap();
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn replacing_fails_for_directories_but_writes_to_devices() {
+    fn replace_rejects_directories_but_writes_to_devices() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(replace(dir.path(), "text").unwrap_err().kind(), io::ErrorKind::IsADirectory);
         replace(Path::new("/dev/null"), "text").unwrap();

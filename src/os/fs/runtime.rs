@@ -192,14 +192,14 @@ pub fn listen_tcp(address: std::net::SocketAddr) -> io::Result<std::net::TcpList
 
 /// Cleaners of /tmp (systemd-tmpfiles, tmpreaper, tmpwatch) remove files that are untouched for a day or more. Without
 /// the pid file scripts cannot find the daemon, and without the lock a second daemon would take its socket.
-const TOUCH_INTERVAL: Duration = Duration::from_secs(3600);
+const FILE_TOUCH_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Periodically touches the files next to `socket`, on a separate thread because the file system may hang.
 pub fn spawn_timestamp_refresh_thread(socket: &Path) {
     let socket = socket.to_owned();
     thread::spawn(move || {
         loop {
-            thread::sleep(TOUCH_INTERVAL);
+            thread::sleep(FILE_TOUCH_INTERVAL);
             touch_runtime_files(&socket);
         }
     });
@@ -209,8 +209,8 @@ pub fn spawn_timestamp_refresh_thread(socket: &Path) {
 fn touch_runtime_files(socket: &Path) {
     let sibling_files = ["sock", "lock", "pid", "log", "log.old"].map(|extension| socket.with_extension(extension));
     let dir = socket.parent().map(Path::to_owned);
-    let net_file = dir.as_ref().map(|dir| dir.join("net"));
-    for path in sibling_files.into_iter().chain(net_file).chain(dir) {
+    let pid_and_ports_file = dir.as_ref().map(|dir| dir.join("net"));
+    for path in sibling_files.into_iter().chain(pid_and_ports_file).chain(dir) {
         let now = TimeSpec::UTIME_NOW;
         // Missing files are ignored.
         let _ = utimensat(AT_FDCWD, &path, &now, &now, UtimensatFlags::NoFollowSymlink);
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn touches_only_this_daemons_runtime_files() {
+    fn updates_mtime_of_own_runtime_files_only() {
         let dir = tempfile::tempdir().unwrap();
         let socket = ClientListenSocket::bind_exclusive(dir.path(), "1981", SocketAccess::Private).unwrap();
         let _pid = PidFile::create(&socket).unwrap();

@@ -136,9 +136,9 @@ pub fn read(
     if !metadata.is_file() {
         return Err(SecretError::NotAFile(path.into()));
     }
-    let holds_key = || read_content(path, &file).is_ok_and(|text| contains_key(&text));
+    let file_contains_key = || read_content(path, &file).is_ok_and(|text| contains_key(&text));
     if metadata.uid() != 0 && metadata.uid() != trusted.uid {
-        let (owner, user, contains_key) = (metadata.uid(), trusted.uid, holds_key());
+        let (owner, user, contains_key) = (metadata.uid(), trusted.uid, file_contains_key());
         return Err(SecretError::WrongOwner { path: path.into(), owner, user, contains_key });
     }
     let mode = metadata.mode() & 0o7777;
@@ -152,7 +152,7 @@ pub fn read(
             mode,
             required_mode,
             new_owner,
-            contains_key: holds_key(),
+            contains_key: file_contains_key(),
         });
     }
     match read_content(path, &file) {
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn no_chmod_hint_for_file_without_key() {
+    fn chmod_hint_is_omitted_if_file_contains_no_key() {
         let error =
             read_text_with_mode("root:x:0:0:root:/root:/bin/bash", 0o644, current_user()).expect_err("too open");
         assert!(matches!(error, SecretError::TooPermissive { contains_key: false, .. }), "{error}");
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn rejects_symlink_directory_pipe_and_huge_file() {
+    fn rejects_non_regular_or_oversized_key_file() {
         let dir = tempfile::tempdir().unwrap();
         let link = dir.path().join("link");
         symlink("/etc/hostname", &link).unwrap();

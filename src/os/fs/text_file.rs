@@ -37,7 +37,7 @@ impl NotRegularFile {
 
 /// Reads and decodes the file at `path` if its kind is `allowed`.
 pub fn read_text(path: &Path, allowed: AllowedFileTypes) -> io::Result<String> {
-    read_from(match allowed {
+    read_text_from(match allowed {
         AllowedFileTypes::Any => File::open(path)?,
         AllowedFileTypes::RegularOnly => open_regular_file(path)?,
     })
@@ -49,7 +49,7 @@ pub fn read(path: &Path) -> io::Result<String> {
 }
 
 /// Reads and decodes an open file, such as standard input.
-pub fn read_from(file: impl Read) -> io::Result<String> {
+pub fn read_text_from(file: impl Read) -> io::Result<String> {
     let mut bytes = Vec::new();
     file.take(TEXT_FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if u64::try_from(bytes.len()).unwrap_or(u64::MAX) > TEXT_FILE_BYTES_MAX {

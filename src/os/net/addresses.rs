@@ -145,7 +145,7 @@ pub fn choose_advertised_addresses(
         AddressPreference::Any => {
             let peers: Vec<SocketAddr> =
                 requirements.peers.iter().copied().filter(|peer| !is_own_endpoint(*peer, port)).collect();
-            choose_automatically(
+            auto_select_address(
                 &interface_ips,
                 &AddressRequirements { peers: &peers, ..requirements.clone() },
                 source_address_for,
@@ -158,10 +158,10 @@ pub fn choose_advertised_addresses(
 /// This host's usable address, if it has exactly one.
 #[must_use]
 pub fn sole_usable_address() -> Option<IpAddr> {
-    let usable =
+    let usable_addresses =
         local_addresses().into_iter().filter(|local| local.is_usable() && local.link_state == LinkState::External);
-    let by_family = usable.partition::<Vec<_>, _>(|local| local.address.is_ipv4());
-    match (&by_family.0[..], &by_family.1[..]) {
+    let addresses_by_family = usable_addresses.partition::<Vec<_>, _>(|local| local.address.is_ipv4());
+    match (&addresses_by_family.0[..], &addresses_by_family.1[..]) {
         ([only], _) | ([], [only]) => Some(only.address),
         _ => None,
     }
@@ -183,10 +183,13 @@ fn interface_address(
     if interface_addresses.is_empty() {
         return Err(AdvertiseError::NoSuchInterface(name.to_owned()));
     }
-    let mut usable =
+    let mut usable_addresses =
         interface_addresses.iter().filter(|local| is_advertisable(local.address) || local.address.is_loopback());
-    let preferred = if unresponsive_family == Some(Family::V4) { Family::V6 } else { Family::V4 };
-    let first = usable.clone().find(|local| Family::from_address(local.address) == preferred).or_else(|| usable.next());
+    let preferred_family = if unresponsive_family == Some(Family::V4) { Family::V6 } else { Family::V4 };
+    let first = usable_addresses
+        .clone()
+        .find(|local| Family::from_address(local.address) == preferred_family)
+        .or_else(|| usable_addresses.next());
     first.map(|local| local.address).ok_or_else(|| AdvertiseError::NoAddress(name.to_owned()))
 }
 
@@ -195,18 +198,18 @@ const DEFAULT_ROUTE_PROBE_ADDRESSES: [&str; 2] = ["192.0.2.1:9", "[2001:db8::1]:
 
 /// The source address for the first peer, or the current address if it routes to any peer. Without peers, the address
 /// of the default route. Unsuitable addresses are never chosen, even if no other exists.
-fn choose_automatically(
+fn auto_select_address(
     interface_ips: &[LocalAddress],
     requirements: &AddressRequirements<'_>,
     source: impl Fn(SocketAddr) -> Option<IpAddr>,
 ) -> Result<IpAddr, AdvertiseError> {
     let AddressRequirements { peers, has_unresolved_seeds, allowlist, current_address, unresponsive_family } =
         requirements;
-    let is_single_host = allowlist.is_loopback_only()
+    let is_loopback_only_cluster = allowlist.is_loopback_only()
         || !has_unresolved_seeds
             && !peers.is_empty()
             && peers.iter().all(|peer| peer.ip().to_canonical().is_loopback());
-    if is_single_host {
+    if is_loopback_only_cluster {
         return Ok(peers.iter().find_map(|peer| source(*peer)).unwrap_or(Ipv4Addr::LOCALHOST.into()));
     }
     let link_state_of =
@@ -228,10 +231,10 @@ fn choose_automatically(
     if let Some(address) = local_ips_toward_peers.first() {
         return Ok(*address);
     }
-    let usable = || interface_ips.iter().filter(|local| local.is_usable());
+    let usable_addresses = || interface_ips.iter().filter(|local| local.is_usable());
     match (has_unresolved_seeds, peers.first()) {
-        (true, _) if usable().next().is_some() => return Err(AdvertiseError::Unresolved),
-        (false, Some(peer)) if usable().next().is_some() => return Err(AdvertiseError::NoRoute(*peer)),
+        (true, _) if usable_addresses().next().is_some() => return Err(AdvertiseError::Unresolved),
+        (false, Some(peer)) if usable_addresses().next().is_some() => return Err(AdvertiseError::NoRoute(*peer)),
         (true, _) | (false, Some(_)) => return Err(AdvertiseError::NoNetwork),
         (false, None) => {}
     }
@@ -240,11 +243,11 @@ fn choose_automatically(
     let external_ips_on_default_route =
         local_ips_on_default_route.filter(|address| link_state_of(*address) == Some(LinkState::External));
     let external_addresses =
-        usable().filter(|local| local.link_state == LinkState::External).map(|local| local.address);
+        usable_addresses().filter(|local| local.link_state == LinkState::External).map(|local| local.address);
     let mut candidates: Vec<IpAddr> = external_ips_on_default_route.chain(external_addresses).collect();
     // A host that had a better address waits for it, since a lost lease usually returns.
     if current_address.is_none() {
-        candidates.extend(usable().map(|local| local.address));
+        candidates.extend(usable_addresses().map(|local| local.address));
     }
     candidates.sort_by_key(|address| !allowlist.accepts(*address));
     candidates.first().copied().ok_or(AdvertiseError::NoNetwork)
@@ -254,8 +257,8 @@ fn secondary_addresses(interface_ips: &[LocalAddress], advertised: IpAddr) -> Ve
     if advertised.is_loopback() {
         return Vec::new(); // Only that one is bound.
     }
-    let usable = interface_ips.iter().filter(|local| local.is_usable() && local.address != advertised);
-    let mut secondary: Vec<IpAddr> = usable.map(|local| local.address).collect();
+    let usable_addresses = interface_ips.iter().filter(|local| local.is_usable() && local.address != advertised);
+    let mut secondary: Vec<IpAddr> = usable_addresses.map(|local| local.address).collect();
     secondary.sort();
     secondary.dedup();
     secondary.truncate(NETWORK_ADDRESSES_MAX);
@@ -299,7 +302,7 @@ mod tests {
         };
         let expected = expected.map(|address| address.parse::<IpAddr>().unwrap());
         assert_eq!(
-            choose_automatically(&parse_local_addresses(interfaces), requirements, source),
+            auto_select_address(&parse_local_addresses(interfaces), requirements, source),
             expected,
             "{requirements:?}"
         );
@@ -419,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn keeps_current_address_while_it_reaches_a_peer() {
+    fn keeps_current_address_while_it_has_route_to_peer() {
         let routes = [("10.0.", "10.0.0.5"), ("10.1.", "10.1.0.5"), ("[fd00:", "fd00::5")];
         let peers = parse_addresses(&["10.0.0.9:1288", "10.1.0.9:1288", "[fd00::9]:1288"]);
         let with_current = |address: &str| AddressRequirements {
@@ -457,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn advertises_other_address_family_if_one_gets_no_replies() {
+    fn switches_address_family_if_current_one_is_unresponsive() {
         let peers = parse_addresses(&["10.0.0.9:1288", "[fd00::9]:1288"]);
         let current_address = "10.0.0.5".parse().ok();
         let with_silent_family = |with_silent_family| AddressRequirements {
@@ -512,7 +515,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_loopback_range_is_local() {
+    fn all_loopback_addresses_are_local() {
         for (address, expected) in [("127.0.0.1", true), ("127.9.9.9", true), ("192.0.2.1", false), ("0.0.0.0", false)]
         {
             assert_eq!(is_local(address.parse().unwrap()), expected, "{address}");

@@ -58,7 +58,7 @@ pub fn relay_connection_descriptor(listener: OwnedFd) -> io::Result<()> {
 /// Fetches the connection from the named keeper and passes it on through the socket `destination`.
 pub fn forward_connection_from_helper(name: &str, destination: BorrowedFd<'_>) -> io::Result<()> {
     let helper = UnixStream::connect_addr(&socket_address(name)?)?;
-    if !is_same_user(&helper)? {
+    if !is_peer_current_user(&helper)? {
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, "the socket belongs to another user"));
     }
     send_descriptor(destination, receive_descriptor(helper.as_fd())?)
@@ -74,7 +74,7 @@ fn socket_address(name: &str) -> io::Result<SocketAddr> {
 }
 
 /// Whether the other end is a process of the same user.
-fn is_same_user(stream: &UnixStream) -> io::Result<bool> {
+fn is_peer_current_user(stream: &UnixStream) -> io::Result<bool> {
     Ok(getsockopt(stream, sockopt::PeerCredentials)?.uid() == privileges::current_uid())
 }
 
@@ -83,7 +83,7 @@ fn accept(listener: &UnixListener) -> io::Result<UnixStream> {
     let deadline = Instant::now() + SOCKET_PASSING_TIMEOUT;
     loop {
         match listener.accept() {
-            Ok((stream, _)) if is_same_user(&stream)? => return Ok(stream),
+            Ok((stream, _)) if is_peer_current_user(&stream)? => return Ok(stream),
             Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 let remaining = deadline.saturating_duration_since(Instant::now());

@@ -31,7 +31,7 @@ pub struct Link {
 }
 
 /// The name of the loopback interface.
-pub(super) const LOOPBACK: &str = "lo";
+pub(super) const LOOPBACK_INTERFACE_NAME: &str = "lo";
 
 /// The bridge names that container and virtual machine managers use.
 const BRIDGE_PREFIXES: [&str; 12] = [
@@ -174,7 +174,7 @@ mod tests {
     #[test]
     fn lists_loopback_interface() {
         let links = list_links();
-        let loopback = links.iter().find(|link| link.name == LOOPBACK).unwrap();
+        let loopback = links.iter().find(|link| link.name == LOOPBACK_INTERFACE_NAME).unwrap();
         assert_eq!((loopback.index, loopback.has_carrier, loopback.is_bridge), (1, true, false));
     }
 }

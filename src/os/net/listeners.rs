@@ -60,8 +60,8 @@ pub fn parse_listening_port(line: &str) -> Option<u16> {
 /// Only the listener's own entry shows its user: a connection that has not been accepted yet is listed as root's.
 fn find_listeners_in(sockets: &[TcpNetEntry], address: SocketAddr) -> Vec<Listener> {
     let matching_bind_scope = |socket: &TcpNetEntry| {
-        let is_candidate = socket.state == TcpState::Listen && socket.local_address.port() == address.port();
-        BindScope::for_target(socket.local_address.ip().to_canonical(), address.ip()).filter(|_| is_candidate)
+        let is_listening_on_port = socket.state == TcpState::Listen && socket.local_address.port() == address.port();
+        BindScope::for_target(socket.local_address.ip().to_canonical(), address.ip()).filter(|_| is_listening_on_port)
     };
     let Some(narrowest_scope) = sockets.iter().filter_map(matching_bind_scope).min() else { return Vec::new() };
     sockets
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn reports_uid_of_real_listener() {
+    fn reports_uid_of_listening_socket() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         assert_eq!(listener_uids(listener.local_addr().unwrap()).unwrap(), [current_uid()]);
         assert!(listening_ports().contains(&listener.local_addr().unwrap().port()));

@@ -24,7 +24,7 @@ const MULTICAST_GROUPS: [u32; 7] = [
 const RECEIVE_BUFFER_SIZE: usize = 4 << 10;
 
 /// Notifications discarded per call, which bounds the work on a host whose routes never stop changing.
-const READS_PER_CALL_MAX: usize = 64;
+const NOTIFICATIONS_PER_CALL_MAX: usize = 64;
 
 /// A subscription to changes of the network configuration. The messages are not parsed.
 #[derive(Debug)]
@@ -45,6 +45,6 @@ impl NetworkChangeMonitor {
     #[must_use]
     pub fn take_change_notifications(&self) -> bool {
         let read = || recv(self.0.as_raw_fd(), &mut [0], MsgFlags::MSG_DONTWAIT);
-        (0..READS_PER_CALL_MAX).take_while(|_| read() != Err(Errno::EAGAIN)).count() > 0
+        (0..NOTIFICATIONS_PER_CALL_MAX).take_while(|_| read() != Err(Errno::EAGAIN)).count() > 0
     }
 }

@@ -87,7 +87,7 @@ pub enum ProbeResult {
 
 /// The results for all hosts.
 #[derive(Debug)]
-pub struct ProbeOutcome {
+pub struct ProbeSummary {
     /// One result per host, in order; at most one is [`ProbeResult::Chosen`].
     pub results: Vec<ProbeResult>,
     /// The connection to the chosen host, unless it was chosen without a probe.
@@ -102,15 +102,15 @@ pub fn find_first_responsive(
     count: usize,
     mut target: impl FnMut(usize) -> ProbeTarget,
     on_retry: impl FnOnce(&[ProbeResult]),
-) -> ProbeOutcome {
-    let mut race = ParallelProbes::new(count);
+) -> ProbeSummary {
+    let mut probes = ParallelProbes::new(count);
     let indices: Vec<usize> = (0..count).collect();
-    let mut connection = race.run(&indices, &mut target);
+    let mut connection = probes.run(&indices, &mut target);
     let started = Instant::now();
     let mut on_retry = Some(on_retry);
     let mut pause = INITIAL_RETRY_PAUSE;
-    while race.is_no_host_chosen() && started.elapsed() < RETRY_TIME_LIMIT {
-        let was_closed = |index: &usize| matches!(race.results[*index], ProbeResult::Closed(_));
+    while probes.is_choice_pending() && started.elapsed() < RETRY_TIME_LIMIT {
+        let was_closed = |index: &usize| matches!(probes.results[*index], ProbeResult::Closed(_));
         let retry_indices: Vec<usize> = indices.iter().copied().filter(was_closed).collect();
         if retry_indices.is_empty() {
             break;
@@ -118,17 +118,17 @@ pub fn find_first_responsive(
         if started.elapsed() > RETRY_NOTICE_DELAY
             && let Some(on_retry) = on_retry.take()
         {
-            on_retry(&race.results);
+            on_retry(&probes.results);
         }
-        thread::sleep(jittered(pause));
+        thread::sleep(with_jitter(pause));
         pause = (pause * 2).min(RETRY_PAUSE_MAX);
-        connection = race.run(&retry_indices, &mut target);
+        connection = probes.run(&retry_indices, &mut target);
     }
-    ProbeOutcome { results: race.results, connection }
+    ProbeSummary { results: probes.results, connection }
 }
 
 /// A random duration between 0.5 and 1.5 times `pause`.
-fn jittered(pause: Duration) -> Duration {
+fn with_jitter(pause: Duration) -> Duration {
     pause / 2 + pause * (entropy::random_u64() % 1_000) as u32 / 1_000
 }
 
@@ -162,7 +162,7 @@ impl ParallelProbes {
     }
 
     /// Whether no host has been chosen yet.
-    fn is_no_host_chosen(&self) -> bool {
+    fn is_choice_pending(&self) -> bool {
         !self.results.contains(&ProbeResult::Chosen)
     }
 
@@ -183,10 +183,10 @@ impl ParallelProbes {
                 }
                 return None;
             } else {
-                let has_alternative = !queue.is_empty()
+                let has_alternative_host = !queue.is_empty()
                     || queue.fallback_host_index.is_some()
                     || self.attempts.iter().any(|attempt| attempt.is_connected);
-                let connect_timeout = if has_alternative { ATTEMPT_TIMEOUT } else { LAST_ATTEMPT_TIMEOUT };
+                let connect_timeout = if has_alternative_host { ATTEMPT_TIMEOUT } else { LAST_ATTEMPT_TIMEOUT };
                 self.wait_for_next_event(queue.is_empty(), connect_timeout);
                 if let Some(attempt) = self.choose_responsive_connection(queue.is_empty(), connect_timeout) {
                     self.attempts.clear();
@@ -329,7 +329,7 @@ impl ProbeConnection {
 
     fn check_progress(&mut self) -> ConnectionProgress {
         if self.is_connected {
-            return self.peek_banner().unwrap_or_else(|_| self.progress_after_close());
+            return self.peek_banner().unwrap_or_else(|_| self.connection_closed_result());
         }
         match self.stream.take_error() {
             Ok(Some(_)) | Err(_) => ConnectionProgress::Ended(ProbeResult::Refused),
@@ -343,32 +343,32 @@ impl ProbeConnection {
     fn peek_banner(&mut self) -> io::Result<ConnectionProgress> {
         self.has_partial_banner = false;
         loop {
-            let mut peeked = [0; 256];
-            let length = match self.stream.peek(&mut peeked) {
+            let mut peeked_bytes = [0; 256];
+            let length = match self.stream.peek(&mut peeked_bytes) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(ConnectionProgress::Pending),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 length => length?,
             };
-            let peeked = &peeked[..length];
-            if peeked.is_empty() || self.pre_banner_bytes.len() > PRE_BANNER_BYTES_MAX {
-                return Ok(self.progress_after_close());
+            let peeked_bytes = &peeked_bytes[..length];
+            if peeked_bytes.is_empty() || self.pre_banner_bytes.len() > PRE_BANNER_BYTES_MAX {
+                return Ok(self.connection_closed_result());
             }
             let is_line_start = self.pre_banner_bytes.last().is_none_or(|last| *last == b'\n');
-            if is_line_start && peeked.starts_with(BANNER_PREFIX) {
+            if is_line_start && peeked_bytes.starts_with(BANNER_PREFIX) {
                 return Ok(ConnectionProgress::BannerReceived);
             }
-            if is_line_start && BANNER_PREFIX.starts_with(peeked) {
+            if is_line_start && BANNER_PREFIX.starts_with(peeked_bytes) {
                 self.has_partial_banner = true;
                 return Ok(ConnectionProgress::Pending);
             }
-            let line_length = peeked.iter().position(|byte| *byte == b'\n').map_or(length, |end| end + 1);
+            let line_length = peeked_bytes.iter().position(|byte| *byte == b'\n').map_or(length, |end| end + 1);
             let mut line = vec![0; line_length];
             self.stream.read_exact(&mut line)?;
             self.pre_banner_bytes.extend(line);
         }
     }
 
-    fn progress_after_close(&self) -> ConnectionProgress {
+    fn connection_closed_result(&self) -> ConnectionProgress {
         let pre_banner_bytes = String::from_utf8_lossy(&self.pre_banner_bytes);
         let line = pre_banner_bytes.lines().next().unwrap_or_default().trim();
         ConnectionProgress::Ended(ProbeResult::Closed(line.chars().take(SERVER_MESSAGE_LEN_MAX).collect()))
@@ -424,7 +424,7 @@ mod tests {
         (socket, backlog, address)
     }
 
-    fn race(targets: &[ProbeTarget]) -> ProbeOutcome {
+    fn race(targets: &[ProbeTarget]) -> ProbeSummary {
         find_first_responsive(targets.len(), |index| targets[index].clone(), |_| {})
     }
 
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn chooses_first_ssh_server_without_consuming_its_banner() {
+    fn probe_leaves_ssh_banner_of_chosen_server_unread() {
         let outcome = race(&to_targets(&[spawn_server_that_sends(1, &["SSH-2.0-x\r\n"]), closed_port()]));
         assert_eq!(outcome.results, [ProbeResult::Chosen, ProbeResult::NotTried]);
         let mut banner = [0; 11];
@@ -444,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts_fragmented_banner_after_other_lines() {
+    fn accepts_fragmented_ssh_banner_preceded_by_other_text() {
         for text in [&["SS", "H-2.0-x\r\n"][..], &["hello\r\nSSH", "-2.0-x\r\n"], &["half a ", "line\n", "SSH-2.0-x\n"]]
         {
             let outcome = race(&to_targets(&[spawn_server_that_sends(1, text)]));
@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn host_without_ssh_banner_is_chosen_only_as_last_resort() {
+    fn host_without_ssh_banner_is_last_resort() {
         let outcome =
             race(&to_targets(&[spawn_server_that_sends(1, &[]), spawn_server_that_sends(2, &["SSH-2.0-x\r\n"])]));
         assert_eq!(outcome.results, [ProbeResult::NoBanner, ProbeResult::Chosen]);
@@ -512,7 +512,7 @@ mod tests {
     }
 
     #[test]
-    fn host_exempt_from_probing_is_chosen_if_better_hosts_fail() {
+    fn unprobed_host_is_chosen_if_preferred_hosts_fail() {
         let outcome = race(&[ProbeTarget::SkipProbe, ProbeTarget::Addresses(vec![closed_port()])]);
         assert_eq!(
             (outcome.results, outcome.connection.is_none()),
@@ -534,7 +534,7 @@ mod tests {
     }
 
     #[test]
-    fn only_remaining_host_is_chosen_despite_a_lost_syn_packet() {
+    fn last_candidate_is_chosen_despite_lost_syn() {
         let (listener, backlog, address) = silent_server();
         let server = thread::spawn(move || {
             // The full backlog drops the first SYN.

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn resolves_names_and_returns_empty_list_for_unknown() {
+    fn resolver_returns_addresses_only_for_known_names() {
         let names = ["localhost", "127.0.0.7", "no-such-name.invalid"].map(str::to_owned);
         let resolved = resolve_all(names.into(), Duration::from_secs(60));
         assert!(resolved["localhost"].iter().all(IpAddr::is_loopback), "{resolved:?}");

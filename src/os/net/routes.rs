@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use socket2::{Domain, Socket, Type};
 
-use super::links::LOOPBACK;
+use super::links::LOOPBACK_INTERFACE_NAME;
 
 /// No interface's subnet is larger. A VPN's route for half of the internet would otherwise look like one.
 const PREFIX_LENGTH_MIN: u32 = 8;
@@ -51,11 +51,11 @@ impl Route {
     fn source_address(&self) -> Option<Ipv4Addr> {
         let first_host_address =
             if self.mask.is_broadcast() { self.network.to_bits() } else { self.network.to_bits() + 1 };
-        let neighbour = if self.gateway.is_unspecified() { first_host_address.into() } else { self.gateway };
+        let probe_destination = if self.gateway.is_unspecified() { first_host_address.into() } else { self.gateway };
         let socket = Socket::new(Domain::IPV4, Type::DGRAM, None).ok()?;
         // Before Linux 5.7 only root may do this. Without it, two interfaces in one subnet are treated as one.
         let _ = socket.bind_device(Some(self.interface.as_bytes()));
-        socket.connect(&SocketAddr::from((neighbour, 9)).into()).ok()?;
+        socket.connect(&SocketAddr::from((probe_destination, 9)).into()).ok()?;
         Some(*socket.local_addr().ok()?.as_socket_ipv4()?.ip())
     }
 }
@@ -65,7 +65,8 @@ impl Route {
 pub(super) fn interface_addresses() -> Vec<(String, IpAddr)> {
     let routes: Vec<Route> = read_proc_net_file("route").lines().filter_map(Route::parse).collect();
     let source_addresses: Vec<Option<Ipv4Addr>> = routes.iter().map(Route::source_address).collect();
-    let v4 = assign_interfaces(parse_local_v4(&read_proc_net_file("fib_trie")), &routes, &source_addresses).into_iter();
+    let v4 = assign_interfaces(parse_local_ipv4_addresses(&read_proc_net_file("fib_trie")), &routes, &source_addresses)
+        .into_iter();
     let v6 = read_proc_net_file("if_inet6");
     let v6 = v6.lines().filter_map(parse_inet6_line).map(|(interface, address, _)| (interface, address.into()));
     v4.map(|(interface, address)| (interface, address.into())).chain(v6).collect()
@@ -75,7 +76,7 @@ pub(super) fn interface_addresses() -> Vec<(String, IpAddr)> {
 #[must_use]
 pub fn interface_subnets() -> Vec<(IpAddr, u8)> {
     parse_networks(
-        &parse_local_v4(&read_proc_net_file("fib_trie")),
+        &parse_local_ipv4_addresses(&read_proc_net_file("fib_trie")),
         &read_proc_net_file("route"),
         &read_proc_net_file("if_inet6"),
     )
@@ -86,7 +87,7 @@ pub fn interface_subnets() -> Vec<(IpAddr, u8)> {
 pub fn has_only_loopback() -> bool {
     let table = read_proc_net_file("dev");
     let mut names = table.lines().filter_map(|line| Some(line.split_once(':')?.0.trim()));
-    !table.is_empty() && names.all(|name| name == LOOPBACK)
+    !table.is_empty() && names.all(|name| name == LOOPBACK_INTERFACE_NAME)
 }
 
 fn read_proc_net_file(name: &str) -> String {
@@ -115,7 +116,7 @@ fn parse_inet6_line(line: &str) -> Option<(String, Ipv6Addr, u8)> {
 }
 
 /// The local addresses in `/proc/net/fib_trie`, where each address is followed by a line with its type.
-fn parse_local_v4(trie: &str) -> Vec<Ipv4Addr> {
+fn parse_local_ipv4_addresses(trie: &str) -> Vec<Ipv4Addr> {
     let mut local_addresses = Vec::new();
     let mut last_leaf_address = None;
     for line in trie.lines().map(str::trim) {
@@ -135,27 +136,28 @@ fn assign_interfaces(
     routes: &[Route],
     source_addresses: &[Option<Ipv4Addr>],
 ) -> Vec<(String, Ipv4Addr)> {
-    let mut assigned: Vec<(bool, String, Ipv4Addr)> = Vec::new();
+    let mut assignments: Vec<(bool, String, Ipv4Addr)> = Vec::new();
     for address in local_addresses {
-        let score = |route: &Route, source| {
+        let route_score = |route: &Route, source| {
             (source == Some(address), route.is_directly_connected_to(address), route.prefix_length())
         };
-        let scored = routes.iter().zip(source_addresses).map(|(route, source)| (score(route, *source), route));
+        let scored_routes =
+            routes.iter().zip(source_addresses).map(|(route, source)| (route_score(route, *source), route));
         // Among equals, the first wins.
-        let best = scored
+        let best = scored_routes
             .rev()
             .filter(|((is_source, is_in_subnet, _), _)| *is_source || *is_in_subnet)
-            .max_by_key(|(score, _)| *score);
+            .max_by_key(|(route_score, _)| *route_score);
         let (is_source, interface) = match best {
             Some(((is_source, ..), route)) => (is_source, &*route.interface),
-            None if address.is_loopback() => (false, LOOPBACK),
+            None if address.is_loopback() => (false, LOOPBACK_INTERFACE_NAME),
             // Its interface is down, or it is on loopback and is not a source address.
             None => continue,
         };
-        assigned.push((!is_source, interface.to_owned(), address));
+        assignments.push((!is_source, interface.to_owned(), address));
     }
-    assigned.sort_by_key(|(is_secondary, ..)| *is_secondary);
-    assigned.into_iter().map(|(_, interface, address)| (interface, address)).collect()
+    assignments.sort_by_key(|(is_secondary, ..)| *is_secondary);
+    assignments.into_iter().map(|(_, interface, address)| (interface, address)).collect()
 }
 
 #[cfg(test)]
@@ -185,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn interface_of_address_is_found_by_route_source_or_subnet() {
+    fn local_addresses_map_to_interfaces_via_routes() {
         let route = |interface: &str, network: [u8; 4], gateway: [u8; 4], mask: [u8; 4]| Route {
             interface: interface.to_owned(),
             network: network.into(),
@@ -217,6 +219,6 @@ mod tests {
     fn parses_local_addresses_from_fib_trie() {
         let trie = "Main:\n  +-- 0.0.0.0/0 3 0 5\n     |-- 0.0.0.0\n        /0 universe UNICAST\n     |-- 10.0.0.5\n        /32 host LOCAL\n\
                     Local:\n     |-- 10.0.0.5\n        /32 host LOCAL\n     |-- 127.0.0.0\n        /8 host LOCAL\n     |-- 10.0.0.255\n        /32 link BROADCAST\n";
-        assert_eq!(parse_local_v4(trie), [Ipv4Addr::new(10, 0, 0, 5)]);
+        assert_eq!(parse_local_ipv4_addresses(trie), [Ipv4Addr::new(10, 0, 0, 5)]);
     }
 }

@@ -9,18 +9,18 @@ use std::path::{Path, PathBuf};
 
 use socket2::SockAddr;
 
-const PATH_PREFIX: &str = "@peermon/net/";
+const ABSTRACT_SOCKET_PREFIX: &str = "@peermon/net/";
 
 /// The socket of the network that `owner` shares.
 #[must_use]
 pub fn path(owner: &str) -> PathBuf {
-    format!("{PATH_PREFIX}{owner}").into()
+    format!("{ABSTRACT_SOCKET_PREFIX}{owner}").into()
 }
 
 /// The account that must be listening, if `path` names a shared socket.
 #[must_use]
 pub fn owner(path: &Path) -> Option<&str> {
-    path.to_str()?.strip_prefix(PATH_PREFIX)
+    path.to_str()?.strip_prefix(ABSTRACT_SOCKET_PREFIX)
 }
 
 /// The address of `path`, which is a shared socket or an ordinary file.

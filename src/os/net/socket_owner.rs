@@ -10,7 +10,7 @@ use crate::os::clock;
 
 /// Reading a table of this many connections takes 10 ms. Reads may use at most a tenth of the time, so that a user with
 /// ten thousand connections cannot starve other clients.
-const LARGE_TCP_TABLE_ENTRIES: usize = 5_000;
+const LARGE_TCP_TABLE_THRESHOLD: usize = 5_000;
 const TABLE_READ_BACKOFF_FACTOR: u32 = 10;
 
 /// No table is read before this time on the process's clock.
@@ -37,7 +37,7 @@ pub fn peer_uid(peer: SocketAddr, local: SocketAddr) -> Option<u32> {
     let entries = tcp_sockets().ok()?;
     let user =
         entries.iter().filter(|entry| entry.inode != 0).find(|entry| is_peer_socket(entry)).map(|entry| entry.uid);
-    if entries.len() >= LARGE_TCP_TABLE_ENTRIES {
+    if entries.len() >= LARGE_TCP_TABLE_THRESHOLD {
         let now = clock::now();
         NEXT_TABLE_READ_TIME
             .store(now.after(now.since(started) * TABLE_READ_BACKOFF_FACTOR).as_micros(), Ordering::Relaxed);
@@ -53,7 +53,7 @@ mod tests {
     use crate::os::process::privileges::current_uid;
 
     #[test]
-    fn finds_peer_uid_until_socket_is_closed() {
+    fn peer_uid_is_available_only_while_socket_is_open() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (server, peer) = listener.accept().unwrap();

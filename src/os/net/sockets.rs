@@ -18,7 +18,7 @@ use nix::sys::socket::{
 };
 use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::os::clock::wall_micros;
+use crate::os::clock::wall_clock_micros;
 
 /// The receive buffer, which covers a brief stall of this process: half a second at 2,000 datagrams.
 const RECEIVE_BUFFER_SIZE: usize = 1 << 20;
@@ -36,7 +36,7 @@ const DATAGRAM_BUFFER_SIZE: usize = 2048;
 
 /// A datagram that was queued for less than this shows that there is no backlog, so another read would probably find
 /// nothing.
-const BACKLOG_QUEUE_DELAY_MIN: Duration = Duration::from_millis(1);
+const BACKLOG_DELAY_THRESHOLD: Duration = Duration::from_millis(1);
 
 /// Where to listen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,15 +143,15 @@ impl GossipSockets {
             ListenAddress::All => wildcards.to_vec(),
         };
         let mut sockets = Vec::new();
-        let mut family_error = None;
+        let mut unsupported_family_error = None;
         for address in addresses {
             match GossipSocket::bind((address, port).into()) {
                 Ok(socket) => sockets.push(socket),
-                Err(error) if is_address_family_unsupported(&error) => family_error = Some(error),
+                Err(error) if is_address_family_unsupported(&error) => unsupported_family_error = Some(error),
                 Err(error) => return Err(error),
             }
         }
-        match family_error {
+        match unsupported_family_error {
             Some(error) if sockets.is_empty() => Err(error),
             Some(_) | None => Ok(sockets),
         }
@@ -189,12 +189,12 @@ impl GossipSockets {
 
     /// Sends a reply from the gossip port, and from `source` if that is known.
     pub fn send_reply(&self, source: Option<IpAddr>, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
-        GossipSocket::for_family(&self.request_sockets, to)?.send(source, to, bytes)
+        GossipSocket::find_by_address_family(&self.request_sockets, to)?.send(source, to, bytes)
     }
 
     /// Sends an unsolicited datagram from the next port up.
     pub fn send(&self, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
-        GossipSocket::for_family(&self.outgoing_sockets, to)?.send(None, to, bytes)
+        GossipSocket::find_by_address_family(&self.outgoing_sockets, to)?.send(None, to, bytes)
     }
 
     /// The socket options that this kernel rejects, as old kernels and emulators (gVisor, qemu-user) do. Without them,
@@ -252,7 +252,7 @@ impl GossipSocket {
         Ok(Self { socket, is_v6: address.is_ipv6(), unsupported_options, dropped_datagrams: AtomicU32::new(0) })
     }
 
-    fn for_family(sockets: &[Self], to: SocketAddr) -> io::Result<&Self> {
+    fn find_by_address_family(sockets: &[Self], to: SocketAddr) -> io::Result<&Self> {
         let family = sockets.iter().find(|socket| socket.is_v6 == to.is_ipv6());
         family.ok_or_else(|| io::Error::from_raw_os_error(libc::EAFNOSUPPORT))
     }
@@ -260,7 +260,7 @@ impl GossipSocket {
     fn receive_datagrams(&self, buffer: &mut ReceiveBuffer, limit: usize, on_event: &mut impl FnMut(SocketEvent<'_>)) {
         for _ in 0..limit {
             match self.receive_one_datagram(buffer, on_event) {
-                Ok(Some(queue_delay)) if queue_delay < BACKLOG_QUEUE_DELAY_MIN => return,
+                Ok(Some(queue_delay)) if queue_delay < BACKLOG_DELAY_THRESHOLD => return,
                 Err(Errno::EAGAIN) => return,
                 // Other errors are interruptions, or concern an earlier send and are also in the error queue.
                 Ok(_) | Err(_) => {}
@@ -286,7 +286,7 @@ impl GossipSocket {
             match control {
                 ControlMessageOwned::ScmTimestampns(stamp) => {
                     let arrival_micros = stamp.tv_sec() * 1_000_000 + stamp.tv_nsec() / 1000;
-                    queue_delay = u64::try_from(wall_micros() - arrival_micros).ok().map(Duration::from_micros);
+                    queue_delay = u64::try_from(wall_clock_micros() - arrival_micros).ok().map(Duration::from_micros);
                 }
                 ControlMessageOwned::Ipv4PacketInfo(info) => {
                     to = Some(IpAddr::from(Ipv4Addr::from(info.ipi_addr.s_addr.to_ne_bytes())));
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn reply_is_sent_from_the_address_that_received_the_request() {
+    fn reply_source_address_matches_request_destination() {
         let (sockets, port) = bind_free_ports(ListenAddress::All);
         let peer = UdpSocket::bind("127.0.0.1:0").unwrap();
         peer.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn closed_port_is_reported_and_sending_continues() {
+    fn port_unreachable_error_is_reported_without_breaking_socket() {
         let (sockets, _) = bind_free_ports(ListenAddress::Only(Ipv4Addr::LOCALHOST.into()));
         let closed = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         sockets.send(closed, b"anybody?").unwrap();

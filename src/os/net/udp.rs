@@ -105,7 +105,7 @@ mod tests {
     use crate::os::process::privileges::current_uid;
 
     #[test]
-    fn reports_socket_owner_and_drops() {
+    fn reports_socket_owner_and_dropped_datagrams() {
         let socket = Socket::bind("127.0.0.1:0").unwrap();
         // Overflow the socket, whatever its buffer size.
         socket2::SockRef::from(&socket).set_recv_buffer_size(4_096).unwrap();
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn parses_counters_by_column_name() {
+    fn parses_udp_counters_by_column_name() {
         let text = "Tcp: InErrs InCsumErrors\nTcp: 7 7\n\
                     Udp: InDatagrams NoPorts InErrors OutDatagrams RcvbufErrors SndbufErrors InCsumErrors\n\
                     Udp: 1000 2 3 4 5 6 8\nUdpLite: InDatagrams\nUdpLite: 9\n";

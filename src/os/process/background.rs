@@ -11,7 +11,7 @@ use nix::fcntl::{FcntlArg, fcntl};
 use procfs::process::{FDInfo, FDTarget, Process};
 
 /// Set in every job. Its value identifies the job.
-pub const JOB_ENV_VAR: &str = "PEERMON_JOB";
+pub const JOB_MARKER_VAR: &str = "PEERMON_JOB";
 
 /// Set in every job and GPU login. Its value is the id that `peermon jobs` shows.
 pub const JOB_ID_VAR: &str = "PEERMON_JOB_ID";
@@ -20,14 +20,18 @@ pub const JOB_ID_VAR: &str = "PEERMON_JOB_ID";
 pub const RESERVATION_VAR: &str = "PEERMON_RESERVATION";
 
 /// Set to 1 in a background process. Neither it nor its descendants belong to a job.
-pub const BACKGROUND_VAR: &str = "PEERMON_BACKGROUND";
+pub const BACKGROUND_MARKER_VAR: &str = "PEERMON_BACKGROUND";
 
 /// A job inherits its holder's pipe at or above this number, out of the way of shell redirections.
 pub const RESERVATION_PIPE_FD_MIN: RawFd = 100;
 
 /// Marks `command` as a background process. That process should call [`close_reservation_pipes`].
 pub fn set_background_process_env(command: &mut Command) -> &mut Command {
-    command.env_remove(JOB_ENV_VAR).env_remove(JOB_ID_VAR).env_remove(RESERVATION_VAR).env(BACKGROUND_VAR, "1")
+    command
+        .env_remove(JOB_MARKER_VAR)
+        .env_remove(JOB_ID_VAR)
+        .env_remove(RESERVATION_VAR)
+        .env(BACKGROUND_MARKER_VAR, "1")
 }
 
 /// Grows the table of descriptors. Once a process has threads, the kernel needs about 10 ms for that.

@@ -12,7 +12,7 @@ use nix::unistd::{
 };
 
 /// The user that the system daemon runs as.
-pub const USER: &str = "peermon";
+pub const DAEMON_USER: &str = "peermon";
 
 /// A user that exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub struct Account {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PrivilegeDropError {
     /// The kernel refused a step.
-    #[error("cannot become user {USER}: {step}: {errno}")]
+    #[error("cannot become user {DAEMON_USER}: {step}: {errno}")]
     Refused {
         /// Which step.
         step: &'static str,
@@ -35,7 +35,7 @@ pub enum PrivilegeDropError {
         errno: Errno,
     },
     /// All steps succeeded, but some privilege remains.
-    #[error("became user {USER}, but {0}")]
+    #[error("became user {DAEMON_USER}, but {0}")]
     Incomplete(&'static str),
 }
 
@@ -72,7 +72,7 @@ pub fn name_of_user(uid: u32) -> Option<String> {
 /// User `peermon`, or `None` if it does not exist.
 #[must_use]
 pub fn daemon_account() -> Option<Account> {
-    let user = User::from_name(USER).ok().flatten()?;
+    let user = User::from_name(DAEMON_USER).ok().flatten()?;
     Some(Account { uid: user.uid.as_raw(), gid: user.gid.as_raw() })
 }
 
@@ -88,7 +88,7 @@ pub fn fact_scripts_uid() -> Option<u32> {
 /// Group `peermon`, whose members may read the host's key.
 #[must_use]
 pub fn daemon_gid() -> Option<u32> {
-    Group::from_name(USER).ok().flatten().map(|group| group.gid.as_raw())
+    Group::from_name(DAEMON_USER).ok().flatten().map(|group| group.gid.as_raw())
 }
 
 /// The group whose members may drain this host. It exists only if an administrator creates it.
@@ -104,14 +104,14 @@ pub fn admin_gid() -> Option<u32> {
 /// starting any thread.
 pub fn drop_privileges_to(account: Account) -> Result<(), PrivilegeDropError> {
     let (uid, gid) = (Uid::from_raw(account.uid), Gid::from_raw(account.gid));
-    let step_error = |step| move |errno| PrivilegeDropError::Refused { step, errno };
+    let error_for_step = |step| move |errno| PrivilegeDropError::Refused { step, errno };
     // Keep the administrators' group, for which the daemon creates a socket.
     let admin_group = admin_gid().map(Gid::from_raw);
     let groups: Vec<Gid> = std::iter::once(gid).chain(admin_group).collect();
-    setgroups(&groups).map_err(step_error("setgroups"))?;
-    setresgid(gid, gid, gid).map_err(step_error("setresgid"))?;
-    setresuid(uid, uid, uid).map_err(step_error("setresuid"))?;
-    prctl::set_no_new_privs().map_err(step_error("no_new_privs"))?;
+    setgroups(&groups).map_err(error_for_step("setgroups"))?;
+    setresgid(gid, gid, gid).map_err(error_for_step("setresgid"))?;
+    setresuid(uid, uid, uid).map_err(error_for_step("setresuid"))?;
+    prctl::set_no_new_privs().map_err(error_for_step("no_new_privs"))?;
     verify_privileges_dropped(uid, gid, &groups)
 }
 
@@ -142,12 +142,12 @@ pub fn protect_memory(protection: MemoryProtection) {
 fn verify_privileges_dropped(uid: Uid, gid: Gid, allowed: &[Gid]) -> Result<(), PrivilegeDropError> {
     let uids = getresuid().map_err(|errno| PrivilegeDropError::Refused { step: "getresuid", errno })?;
     let groups = getresgid().map_err(|errno| PrivilegeDropError::Refused { step: "getresgid", errno })?;
-    let supplementary = getgroups().map_err(|errno| PrivilegeDropError::Refused { step: "getgroups", errno })?;
+    let supplementary_groups = getgroups().map_err(|errno| PrivilegeDropError::Refused { step: "getgroups", errno })?;
     if [uids.real, uids.effective, uids.saved] != [uid; 3] {
         return Err(PrivilegeDropError::Incomplete("a previous user id remains"));
     }
     if [groups.real, groups.effective, groups.saved] != [gid; 3]
-        || supplementary.iter().any(|group| !allowed.contains(group))
+        || supplementary_groups.iter().any(|group| !allowed.contains(group))
     {
         return Err(PrivilegeDropError::Incomplete("a previous group id remains"));
     }

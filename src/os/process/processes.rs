@@ -56,7 +56,7 @@ pub(super) fn command_name(process: &proc::Process) -> Option<String> {
 
 /// The user that a process runs as. The owner of its `/proc` files is no guide: it is root for a non-dumpable process.
 #[must_use]
-pub fn uid_of(pid: u32) -> Option<u32> {
+pub fn process_uid(pid: u32) -> Option<u32> {
     Some(proc::Process::new(pid.cast_signed()).ok()?.status().ok()?.euid)
 }
 
@@ -118,7 +118,7 @@ mod tests {
         let holder = find_socket_holder(udp_socket.unwrap().inode).unwrap();
         assert_eq!(holder.pid, std::process::id());
         assert!(!holder.name.is_empty() && !is_stopped(holder.pid));
-        assert_eq!(uid_of(holder.pid), Some(crate::os::process::privileges::current_uid()));
+        assert_eq!(process_uid(holder.pid), Some(crate::os::process::privileges::current_uid()));
         assert_eq!(user_name(0), "root");
     }
 }

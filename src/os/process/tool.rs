@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn captures_stdout() {
+    fn captures_stdout_only_if_command_succeeds() {
         let timeout = Duration::from_secs(10);
         assert_eq!(capture_output("echo", &["well"], timeout).as_deref(), Some("well\n"));
         assert_eq!(capture_output("false", &[], timeout), None);

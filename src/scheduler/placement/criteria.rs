@@ -37,12 +37,9 @@ impl HostPattern {
                 let (pattern_name, name) =
                     (strip_trailing_dot(pattern_name.as_str()), strip_trailing_dot(host.name.as_str()));
                 let first_label = |name| str::split(name, '.').next().unwrap_or_default();
-                let are_both_qualified = pattern_name.contains('.') && name.contains('.');
-                let (pattern_name, name) = if are_both_qualified {
-                    (pattern_name, name)
-                } else {
-                    (first_label(pattern_name), first_label(name))
-                };
+                let are_both_fqdns = pattern_name.contains('.') && name.contains('.');
+                let (pattern_name, name) =
+                    if are_both_fqdns { (pattern_name, name) } else { (first_label(pattern_name), first_label(name)) };
                 pattern_name.eq_ignore_ascii_case(name)
             }
         }
@@ -51,7 +48,7 @@ impl HostPattern {
 
 /// The hosts called exactly `name` or, failing that, those that it matches as a [`HostPattern`] if they share one name.
 #[must_use]
-pub fn hosts_named<'a>(hosts: &'a [HostView], name: &str) -> Vec<&'a HostView> {
+pub fn find_hosts_by_name<'a>(hosts: &'a [HostView], name: &str) -> Vec<&'a HostView> {
     let mut found: Vec<&HostView> = hosts.iter().filter(|host| host.name.as_str() == name).collect();
     if found.is_empty()
         && let Ok(pattern) = name.parse::<HostPattern>()
@@ -70,8 +67,8 @@ impl FromStr for HostPattern {
     type Err = HostNameError;
 
     fn from_str(text: &str) -> Result<Self, HostNameError> {
-        let unbracketed = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
-        match unbracketed.parse::<IpAddr>() {
+        let text_without_brackets = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
+        match text_without_brackets.parse::<IpAddr>() {
             Ok(address) => Ok(Self::Address(address.to_canonical())),
             Err(_) => strip_trailing_dot(text).parse().map(Self::Name),
         }
@@ -105,7 +102,7 @@ pub struct SelectionCriteria {
 impl SelectionCriteria {
     /// Ranks all available hosts by `policy`.
     #[must_use]
-    pub fn allowing_any_host(policy: Policy) -> Self {
+    pub fn unfiltered(policy: Policy) -> Self {
         Self { policy, exclude: Vec::new(), exclude_self: None, max_age: None, filters: Vec::new() }
     }
 
@@ -141,12 +138,12 @@ impl SelectionCriteria {
         if stall_percent >= MEMORY_STALL_PERCENT_MAX && !self.policy.is_classic_policy() {
             return Some(ExclusionReason::Thrashing(stall_percent));
         }
-        self.filter_exclusion_reason(host)
+        self.exclusion_reason_from_filters(host)
     }
 
     /// Why the request's filters exclude `host`, regardless of its state, or `None` if they do not.
     #[must_use]
-    pub fn filter_exclusion_reason(&self, host: &HostView) -> Option<ExclusionReason> {
+    pub fn exclusion_reason_from_filters(&self, host: &HostView) -> Option<ExclusionReason> {
         if self.exclude_self == Some(host.id) {
             return Some(ExclusionReason::LocalHost);
         }
@@ -156,8 +153,8 @@ impl SelectionCriteria {
         if self.max_age.is_some_and(|max| Duration::from_millis(host.age_hundredths.saturating_mul(10)) > max) {
             return Some(ExclusionReason::TooOld);
         }
-        let failing = self.filters.iter().find(|filter| filter.evaluate(host) != Some(true));
-        failing.map(|filter| ExclusionReason::FilterMismatch(filter.explain_mismatch(host)))
+        let failing_filter = self.filters.iter().find(|filter| filter.evaluate(host) != Some(true));
+        failing_filter.map(|filter| ExclusionReason::FilterMismatch(filter.explain_mismatch(host)))
     }
 }
 

@@ -42,12 +42,12 @@ impl DnsSelection {
     /// because the others may belong to host-internal bridges.
     #[must_use]
     pub fn addresses(&self, host: &HostView) -> Vec<IpAddr> {
-        let suitable: Vec<IpAddr> = std::iter::once(host.address)
+        let publishable_addresses: Vec<IpAddr> = std::iter::once(host.address)
             .chain(host.addresses.iter().copied())
             .map(|address| address.to_canonical())
             .filter(|address| is_advertisable(*address) && self.networks.accepts(*address))
             .collect();
-        let first = |is_wanted: fn(&IpAddr) -> bool| suitable.iter().copied().find(is_wanted);
+        let first = |is_wanted: fn(&IpAddr) -> bool| publishable_addresses.iter().copied().find(is_wanted);
         let (v4, v6) = match self.families {
             AddressFamilies::V4 => (first(IpAddr::is_ipv4), None),
             AddressFamilies::V6 => (None, first(IpAddr::is_ipv6)),
@@ -57,7 +57,7 @@ impl DnsSelection {
     }
 
     /// Excludes the hosts that have no address to publish.
-    pub fn exclude_unpublishable(&self, ranking: &mut Ranking<'_>) {
+    pub fn exclude_unpublishable_hosts(&self, ranking: &mut Ranking<'_>) {
         // An unusable address cannot be published either, so both cases get the same reason.
         for (_, reason) in ranking.excluded.iter_mut().filter(|(_, reason)| *reason == ExclusionReason::UnusableAddress)
         {
@@ -76,24 +76,24 @@ impl DnsSelection {
         published: &BTreeSet<IpAddr>,
     ) -> Vec<RankedHost<'a>> {
         let mut seen = BTreeSet::new();
-        let distinct: Vec<RankedHost<'a>> = eligible
+        let deduplicated_hosts: Vec<RankedHost<'a>> = eligible
             .iter()
             .filter(|ranked| {
-                let count_before = seen.len();
+                let previous_address_count = seen.len();
                 seen.extend(self.addresses(ranked.host));
-                seen.len() > count_before
+                seen.len() > previous_address_count
             })
             .copied()
             .collect();
         let is_published = |ranked: &RankedHost<'_>| {
             ranked.host.addresses.iter().chain([&ranked.host.address]).any(|address| published.contains(address))
         };
-        let (best, rest) = distinct.split_at(self.count.min(distinct.len()));
+        let (best, rest) = deduplicated_hosts.split_at(self.count.min(deduplicated_hosts.len()));
         let (mut chosen, mut additions): (Vec<_>, Vec<_>) = best.iter().copied().partition(is_published);
         let mut published_hosts_to_remove: Vec<RankedHost<'a>> = rest.iter().copied().filter(is_published).collect();
-        let by_cost = |a: &RankedHost<'_>, b: &RankedHost<'_>| a.cost.total().total_cmp(&b.cost.total());
-        additions.sort_by(by_cost);
-        published_hosts_to_remove.sort_by(by_cost);
+        let compare_by_cost = |a: &RankedHost<'_>, b: &RankedHost<'_>| a.cost.total().total_cmp(&b.cost.total());
+        additions.sort_by(compare_by_cost);
+        published_hosts_to_remove.sort_by(compare_by_cost);
         for removal in published_hosts_to_remove {
             match additions.last() {
                 Some(worst) if self.should_keep_published_host(policy, removal.cost.total(), worst.cost.total()) => {
@@ -167,8 +167,8 @@ impl DaemonHealth {
         }
         // The daemon's own metrics are always fresh, so they do not show that it hears its peers.
         let mut others = eligible.iter().filter(|ranked| ranked.host.id != self.local_id).peekable();
-        let are_all_others_late = others.peek().is_some() && others.all(|ranked| ranked.host.state == HostState::Late);
-        are_all_others_late.then_some(UnreliableTableReason::AllStale)
+        let are_all_peers_late = others.peek().is_some() && others.all(|ranked| ranked.host.state == HostState::Late);
+        are_all_peers_late.then_some(UnreliableTableReason::AllStale)
     }
 }
 
@@ -228,7 +228,7 @@ mod tests {
     #[track_caller]
     fn check(policy: Policy, loads: &[f64], published: &[u8], count: usize, expected: &[u8]) {
         let hosts: Vec<HostView> = (1..).zip(loads).map(|(number, load)| host(number, *load)).collect();
-        let ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(policy), 1);
+        let ranking = rank(&hosts, &SelectionCriteria::unfiltered(policy), 1);
         let published = published.iter().map(|number| IpAddr::from([192, 0, 2, *number])).collect();
         let chosen = selection(count).choose(&policy, &ranking.eligible, &published);
         let expected = expected.iter().map(|number| format!("h{number}")).collect();
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn published_host_is_kept_within_15_percent_cost_margin() {
+    fn dns_selection_keeps_current_host_within_cost_margin() {
         let balanced = Policy::Balanced { tie_tolerance: 0.0 };
         // The costs are 2, 2.2, 2.3 and 3. A published host may cost up to 2.3 against host 1, and up to 2.53 against
         // host 2.
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn cpu_and_random_policies_keep_published_host_if_tied() {
+    fn dns_selection_keeps_current_host_on_tie() {
         check(Policy::Cpu { tie_tolerance: 0.5 }, &[1.0, 1.5], &[2], 1, &[2]);
         check(Policy::Cpu { tie_tolerance: 0.5 }, &[1.0, 1.51], &[2], 1, &[1]);
         check(Policy::Random, &[1.0, 1.5, 100.0], &[3], 1, &[3]);
@@ -286,8 +286,8 @@ mod tests {
     fn host_without_publishable_address_is_excluded() {
         let loopback = addresses(&["127.0.0.1"]);
         let hosts = [host(1, 1.0), HostView { address: loopback[0], addresses: loopback, ..host(2, 0.0) }];
-        let mut ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(POLICY), 1);
-        selection(2).exclude_unpublishable(&mut ranking);
+        let mut ranking = rank(&hosts, &SelectionCriteria::unfiltered(POLICY), 1);
+        selection(2).exclude_unpublishable_hosts(&mut ranking);
         assert_eq!(names(&ranking.eligible), ["h1".to_owned()].into());
         assert_eq!(ranking.excluded, [(&hosts[1], ExclusionReason::NoPublishableAddress)]);
     }
@@ -296,7 +296,7 @@ mod tests {
     fn daemons_that_share_an_address_count_as_one_host() {
         let second = HostView { name: "twin".parse().unwrap(), port: 1300, ..host(1, 0.0) };
         let hosts = [host(1, 0.0), second, host(2, 1.0), host(3, 2.0)];
-        let ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(Policy::Balanced { tie_tolerance: 0.0 }), 1);
+        let ranking = rank(&hosts, &SelectionCriteria::unfiltered(Policy::Balanced { tie_tolerance: 0.0 }), 1);
         let chosen = selection(2).choose(&POLICY, &ranking.eligible, &BTreeSet::new());
         let chosen: BTreeSet<IpAddr> = chosen.iter().map(|ranked| ranked.host.address).collect();
         assert_eq!(Vec::from_iter(chosen), addresses(&["192.0.2.1", "192.0.2.2"]));
@@ -312,7 +312,7 @@ mod tests {
             interval: Duration::from_secs(20),
         };
         let check_health = |health: DaemonHealth, hosts: &[HostView]| {
-            health.unreliable_table_reason(&rank(hosts, &SelectionCriteria::allowing_any_host(POLICY), 1).eligible)
+            health.unreliable_table_reason(&rank(hosts, &SelectionCriteria::unfiltered(POLICY), 1).eligible)
         };
         assert_eq!(check_health(health, &[host(1, 0.0), late(2)]), None);
         assert_eq!(
@@ -344,7 +344,7 @@ mod tests {
             let policy = Policy::Balanced { tie_tolerance: delta };
             let dns_selection = DnsSelection { hysteresis, ..selection(count) };
             let hosts: Vec<HostView> = (1..).zip(&loads).map(|(number, load)| host(number, *load)).collect();
-            let ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(policy), seed);
+            let ranking = rank(&hosts, &SelectionCriteria::unfiltered(policy), seed);
             let published: BTreeSet<IpAddr> = published.iter().map(|number| [192, 0, 2, *number].into()).collect();
             let chosen = dns_selection.choose(&policy, &ranking.eligible, &published);
             prop_assert_eq!(chosen.len(), count.min(hosts.len()));

@@ -13,7 +13,7 @@ mod rank;
 mod slots;
 mod ties;
 
-pub use criteria::{ExclusionReason, HostPattern, SelectionCriteria, hosts_named};
+pub use criteria::{ExclusionReason, HostPattern, SelectionCriteria, find_hosts_by_name};
 pub use filter::{Filter, FilterError, SortKey};
 pub use policy::{ClassicPolicySortKey, Cost, Policy};
 pub use rank::{RankedHost, Ranking, pick_best_hosts, rank};

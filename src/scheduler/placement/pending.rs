@@ -125,7 +125,7 @@ struct UserJobs {
 #[derive(Clone, Debug, Default)]
 struct UserState {
     clients: BTreeMap<u64, Timestamp>,
-    last_request: Timestamp,
+    last_request_at: Timestamp,
     /// A token bucket: how many more jobs may count for other users, and when it was last updated.
     job_tokens: f64,
     refilled_at: Timestamp,
@@ -138,9 +138,9 @@ impl UserState {
 
     /// The part of `jobs` that counts for other users.
     fn take_job_tokens(&mut self, now: Timestamp, jobs: f64) -> f64 {
-        let refilled = now.since(self.refilled_at).as_secs_f64() / JOB_TOKEN_REFILL_PERIOD.as_secs_f64()
+        let refilled_tokens = now.since(self.refilled_at).as_secs_f64() / JOB_TOKEN_REFILL_PERIOD.as_secs_f64()
             * JOB_TOKEN_BUCKET_CAPACITY;
-        self.job_tokens = (self.job_tokens + refilled).min(JOB_TOKEN_BUCKET_CAPACITY);
+        self.job_tokens = (self.job_tokens + refilled_tokens).min(JOB_TOKEN_BUCKET_CAPACITY);
         self.refilled_at = now;
         let tokens_taken = jobs.min(self.job_tokens);
         self.job_tokens -= tokens_taken;
@@ -166,17 +166,17 @@ impl PendingJobs {
         let ClientProcess { user, process } = client;
         self.enforce_user_limit(user);
         let user_state = self.users.entry(user).or_insert_with(|| UserState::new(now));
-        user_state.clients.retain(|_, last_request| now.since(*last_request) < REQUEST_INTERVAL_MIN);
+        user_state.clients.retain(|_, last_request_at| now.since(*last_request_at) < REQUEST_INTERVAL_MIN);
         if user_state.clients.contains_key(&process) || user_state.clients.len() >= CLIENTS_PER_USER_MAX {
             return Err(RateLimited);
         }
         user_state.clients.insert(process, now);
-        user_state.last_request = now;
+        user_state.last_request_at = now;
         // Other users never see more than one job per core.
         let placements: Vec<PlacedJobs> = placements.into_iter().collect();
         let capped_count = |placed: &PlacedJobs| f64::from(placed.count).min(job_cap_for_other_users(placed.cores));
         let allowed_fraction = user_state.take_job_tokens(now, placements.iter().map(capped_count).sum());
-        self.prune_decayed(now);
+        self.prune_negligible_job_counts(now);
         for placed in &placements {
             let jobs = self.jobs.entry(placed.id).or_default().entry(user).or_default();
             let own_jobs_max = OWN_JOBS_PER_CORE_MAX * f64::from(placed.cores.unwrap_or(1));
@@ -220,7 +220,7 @@ impl PendingJobs {
         self.jobs.is_empty()
     }
 
-    fn prune_decayed(&mut self, now: Timestamp) {
+    fn prune_negligible_job_counts(&mut self, now: Timestamp) {
         self.jobs.retain(|_, users| {
             users.retain(|_, jobs| jobs.count_seen_by_owner.remaining(now) >= NEGLIGIBLE_JOB_COUNT);
             !users.is_empty()
@@ -233,7 +233,7 @@ impl PendingJobs {
             return;
         }
         if let Some(oldest) =
-            self.users.iter().min_by_key(|(_, user_state)| user_state.last_request).map(|(user, _)| *user)
+            self.users.iter().min_by_key(|(_, user_state)| user_state.last_request_at).map(|(user, _)| *user)
         {
             self.users.remove(&oldest);
         }
@@ -261,14 +261,14 @@ pub fn choose_candidate(
     candidates: &[PlacementCandidate],
     pending_hundredths: impl Fn(&PlacementCandidate) -> u32,
 ) -> Option<NodeId> {
-    let added_hundredths =
+    let added_load_hundredths =
         |candidate: &PlacementCandidate| pending_hundredths(candidate).saturating_sub(candidate.pending_hundredths);
     let cost = |candidate: &&PlacementCandidate| {
-        let added_cost = u64::from(added_hundredths(candidate)) * 10 / u64::from(candidate.cores.max(1));
+        let added_cost = u64::from(added_load_hundredths(candidate)) * 10 / u64::from(candidate.cores.max(1));
         u64::from(candidate.cost_thousandths) + added_cost
     };
-    let first_if_unchanged = candidates.first().filter(|first| added_hundredths(first) == 0);
-    first_if_unchanged.or_else(|| candidates.iter().min_by_key(cost)).map(|candidate| candidate.id)
+    let unchanged_first_candidate = candidates.first().filter(|first| added_load_hundredths(first) == 0);
+    unchanged_first_candidate.or_else(|| candidates.iter().min_by_key(cost)).map(|candidate| candidate.id)
 }
 
 fn job_cap_for_other_users(cores: Option<u32>) -> f64 {
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn pending_load_cap_is_higher_for_submitter_than_other_users() {
+    fn pending_load_cap_is_higher_for_own_jobs() {
         let mut pending = PendingJobs::default();
         pending.record_placements(START, CLIENT, placed(u32::MAX, 2)).unwrap();
         assert_pending_load(&pending, START, ADA, 2, 800);
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn all_other_users_together_add_at_most_one_job_per_core() {
+    fn other_users_pending_load_is_capped_per_core() {
         let mut pending = PendingJobs::default();
         for number in 0..50 {
             pending
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn single_job_is_not_redirected_to_larger_host() {
+    fn single_job_goes_to_first_choice_host() {
         assert_eq!(place_burst([4, 8, 2], 1), [1, 0, 0]);
     }
 
@@ -446,7 +446,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn measured_plus_pending_load_stays_constant_as_job_starts(elapsed_seconds in 0u64..600) {
+        fn pending_load_falls_as_measured_load_rises(elapsed_seconds in 0u64..600) {
             let mut pending = PendingJobs::default();
             pending.record_placements(START, CLIENT, placed(1, 1)).unwrap();
             let load = 1.0 - (-(elapsed_seconds as f64) / 60.0).exp(); // The kernel's average of one job that began at 0.
@@ -455,7 +455,7 @@ mod tests {
         }
 
         #[test]
-        fn pending_jobs_of_other_users_stay_within_one_per_core(
+        fn other_users_pending_load_never_exceeds_core_count(
             requests in proptest::collection::vec((0u32..6, 0u16..4, any::<u32>(), 0u64..100), 0..60),
             cores in 1u32..65,
         ) {

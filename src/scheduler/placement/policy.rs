@@ -10,7 +10,7 @@ const KIB_PER_MIB: u64 = 1024;
 const MIB_PER_GIB: f64 = 1024.0;
 
 /// PeerMon 1.1's `DEFAULT_CPU_TIE_TOLERANCE`.
-const CLASSIC_CPU_DELTA: f64 = 100.0;
+const CLASSIC_CPU_MULTIPLIER: f64 = 100.0;
 
 /// The divisor that PeerMon 1.1 derives from `DEFAULT_CPU_TIE_TOLERANCE` to quantise the load.
 const CLASSIC_CPU_DIVISOR: f64 = 11.0;
@@ -120,18 +120,18 @@ impl Policy {
 
     /// The cost with a capped core count, and with the load scaled in proportion.
     pub(super) fn cost_with_cores(&self, host: &HostView, cores: u32) -> Cost {
-        let scale = f64::from(cores) / f64::from(host.cores.unwrap_or(0).max(1));
-        let load = from_hundredths(host.load1_hundredths.unwrap_or(0)) * if cores > 0 { scale } else { 1.0 };
+        let core_count_ratio = f64::from(cores) / f64::from(host.cores.unwrap_or(0).max(1));
+        let load = from_hundredths(host.load1_hundredths.unwrap_or(0)) * if cores > 0 { core_count_ratio } else { 1.0 };
         // A console user counts as one more job on each core.
         let console_penalty = if UserPresence::has_console_user_penalty(host) { f64::from(cores) } else { 0.0 };
         let expected_load = load + from_hundredths(host.pending_hundredths) + console_penalty;
         match *self {
             Self::Balanced { .. } => Cost::Balanced {
-                load_cost: per_core(expected_load + 1.0, cores),
+                load_cost: divide_by_cores(expected_load + 1.0, cores),
                 // Unknown memory counts as 1 GiB, so the host beats only those that report less.
                 memory_cost: host.memory_available_mib.map_or(1.0, |mib| MIB_PER_GIB / f64::from(mib)),
             },
-            Self::Cpu { .. } => Cost::Cpu { load_per_core: per_core(expected_load, cores) },
+            Self::Cpu { .. } => Cost::Cpu { load_per_core: divide_by_cores(expected_load, cores) },
             Self::Memory { .. } => Cost::Memory { available_mib: host.memory_available_mib.unwrap_or(0) },
             Self::Random => Cost::Random,
             Self::Classic { key, memory_step_kib } => {
@@ -162,7 +162,7 @@ fn from_hundredths(number: u32) -> f64 {
 }
 
 /// A host without a usable CPU ranks last, even if it is idle.
-fn per_core(load: f64, cores: u32) -> f64 {
+fn divide_by_cores(load: f64, cores: u32) -> f64 {
     if cores == 0 { f64::INFINITY } else { load / f64::from(cores) }
 }
 
@@ -170,7 +170,7 @@ fn per_core(load: f64, cores: u32) -> f64 {
 fn classic_policy_cost(key: ClassicPolicySortKey, step_kib: u64, load: f64, cores: u32, memory_kib: u64) -> Cost {
     let cpu = match cores {
         0 => load,
-        _ => (load / f64::from(cores) * CLASSIC_CPU_DELTA / CLASSIC_CPU_DIVISOR).trunc(),
+        _ => (load / f64::from(cores) * CLASSIC_CPU_MULTIPLIER / CLASSIC_CPU_DIVISOR).trunc(),
     };
     let steps = (memory_kib + step_kib / 2) / step_kib;
     let memory = match steps {

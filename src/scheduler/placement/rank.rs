@@ -9,7 +9,7 @@ use crate::model::{HostState, HostView, SeededRng, is_advertisable};
 
 /// The number of top ranks in which hosts that lead only by size share with smaller ones. This exceeds typical requests
 /// in a large network, and each further rank costs a search.
-const TOP_RANKS_WEIGHTED_BY_CORES: usize = 100;
+const CORE_WEIGHTED_RANKS_MAX: usize = 100;
 
 /// The extra cost that a sticky choice tolerates: half a job per core.
 const STICKY_HOST_EXTRA_COST_MAX: f64 = 0.5;
@@ -102,7 +102,7 @@ pub fn rank<'a>(hosts: &'a [HostView], criteria: &SelectionCriteria, seed: u64) 
         }
     }
     let median_core_count = median_cores(eligible.iter().filter_map(|host| host.cores));
-    let to_ranked = |host: &'a HostView| {
+    let to_ranked_host = |host: &'a HostView| {
         let reported_cores = host.cores.unwrap_or(0);
         let cores = if criteria.policy.is_classic_policy() {
             reported_cores
@@ -111,13 +111,18 @@ pub fn rank<'a>(hosts: &'a [HostView], criteria: &SelectionCriteria, seed: u64) 
         };
         RankedHost { host, cost: criteria.policy.cost_with_cores(host, cores), cores }
     };
-    let mut sorted: Vec<RankedHost<'a>> = eligible.into_iter().map(to_ranked).collect();
+    let mut sorted_hosts: Vec<RankedHost<'a>> = eligible.into_iter().map(to_ranked_host).collect();
     // The id breaks ties, so that the result does not depend on the input order.
-    sorted.sort_by(|a, b| a.cost.total().total_cmp(&b.cost.total()).then(a.host.id.cmp(&b.host.id)));
+    sorted_hosts.sort_by(|a, b| a.cost.total().total_cmp(&b.cost.total()).then(a.host.id.cmp(&b.host.id)));
     excluded
         .sort_by(|(a, _), (b, _)| (a.state, &a.name, a.address, a.port).cmp(&(b.state, &b.name, b.address, b.port)));
     Ranking {
-        eligible: shuffle_ties(&sorted, criteria.policy.tie_tolerance(), median_core_count, &mut SeededRng::new(seed)),
+        eligible: shuffle_ties(
+            &sorted_hosts,
+            criteria.policy.tie_tolerance(),
+            median_core_count,
+            &mut SeededRng::new(seed),
+        ),
         excluded,
     }
 }
@@ -127,8 +132,8 @@ fn rendezvous_hash(user: &str, host: &HostView) -> u64 {
     let bytes = user.bytes().chain([0]).chain(*host.id.as_bytes());
     let hash =
         bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
-    let mixed = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb)
+    let mixed_hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    (mixed_hash ^ (mixed_hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb)
 }
 
 /// Decides which addresses are usable. Loopback is usable only in a single-machine network. Otherwise it means that a
@@ -153,42 +158,42 @@ pub fn pick_best_hosts<'a>(
 
 /// The hosts that would be tied except for their size.
 #[derive(Debug, Default)]
-struct SmallerEquallyIdleHosts {
+struct SmallerHostCache {
     /// The best host of the tie, the tie's end in cost order, and whether all its hosts are late.
     cache_key: Option<(usize, usize, bool)>,
     indices: Vec<usize>,
 }
 
-/// Picks from ties at random. `sorted` is in cost order, and the tie is a sliding window whose ends only move forward.
+/// Picks from ties at random. `sorted_hosts` is in cost order, and the tie is a sliding window whose ends only move forward.
 fn shuffle_ties<'a>(
-    sorted: &[RankedHost<'a>],
+    sorted_hosts: &[RankedHost<'a>],
     tie_tolerance: f64,
     median_core_count: u32,
     rng: &mut SeededRng,
 ) -> Vec<RankedHost<'a>> {
-    let is_late = |index: usize| sorted[index].host.state == HostState::Late;
-    let mut is_picked = vec![false; sorted.len()];
+    let is_late = |index: usize| sorted_hosts[index].host.state == HostState::Late;
+    let mut picked_flags = vec![false; sorted_hosts.len()];
     let (mut best, mut tied_range_end) = (0, 0);
     let (mut fresh, mut late) = (Vec::new(), Vec::new());
-    let mut order = Vec::with_capacity(sorted.len());
+    let mut order = Vec::with_capacity(sorted_hosts.len());
     // The hosts that may be as good as a tie that leads only by size.
     let mut indices_by_load: Vec<usize> =
-        (0..sorted.len()).filter(|index| load_per_core(&sorted[*index]).is_finite()).collect();
-    indices_by_load.sort_by(|a, b| load_per_core(&sorted[*a]).total_cmp(&load_per_core(&sorted[*b])));
+        (0..sorted_hosts.len()).filter(|index| load_per_core(&sorted_hosts[*index]).is_finite()).collect();
+    indices_by_load.sort_by(|a, b| load_per_core(&sorted_hosts[*a]).total_cmp(&load_per_core(&sorted_hosts[*b])));
     let mut indices_by_load = &indices_by_load[..];
-    let mut smaller_hosts = SmallerEquallyIdleHosts::default();
-    while order.len() < sorted.len() {
-        if order.len() == TOP_RANKS_WEIGHTED_BY_CORES {
-            (indices_by_load, smaller_hosts) = (&[], SmallerEquallyIdleHosts::default());
+    let mut smaller_hosts = SmallerHostCache::default();
+    while order.len() < sorted_hosts.len() {
+        if order.len() == CORE_WEIGHTED_RANKS_MAX {
+            (indices_by_load, smaller_hosts) = (&[], SmallerHostCache::default());
         }
-        while is_picked[best] {
+        while picked_flags[best] {
             best += 1;
         }
-        let thresholds = TieThresholds::new(&sorted[best], tie_tolerance, median_core_count);
-        while tied_range_end < sorted.len()
-            && (tied_range_end <= best || thresholds.is_tied_by_cost(&sorted[tied_range_end]))
+        let thresholds = TieThresholds::new(&sorted_hosts[best], tie_tolerance, median_core_count);
+        while tied_range_end < sorted_hosts.len()
+            && (tied_range_end <= best || thresholds.is_tied_by_cost(&sorted_hosts[tied_range_end]))
         {
-            if !is_picked[tied_range_end] {
+            if !picked_flags[tied_range_end] {
                 if is_late(tied_range_end) { late.push(tied_range_end) } else { fresh.push(tied_range_end) }
             }
             tied_range_end += 1;
@@ -199,22 +204,22 @@ fn shuffle_ties<'a>(
             &indices_by_load[indices_by_load.iter().take_while(|index| **index < tied_range_end).count()..];
         // While the best host is unchanged, the set only loses the hosts that were picked.
         if smaller_hosts.cache_key != Some((best, tied_range_end, are_tied_hosts_late)) {
-            let equally_idle =
-                indices_by_load.iter().copied().take_while(|index| thresholds.is_equally_idle(&sorted[*index]));
+            let equally_idle_indices =
+                indices_by_load.iter().copied().take_while(|index| thresholds.is_equally_idle(&sorted_hosts[*index]));
             let is_candidate =
-                |index: usize| index >= tied_range_end && !is_picked[index] && is_late(index) == are_tied_hosts_late;
+                |index: usize| index >= tied_range_end && !picked_flags[index] && is_late(index) == are_tied_hosts_late;
             smaller_hosts.cache_key = Some((best, tied_range_end, are_tied_hosts_late));
-            smaller_hosts.indices = equally_idle
-                .filter(|index| is_candidate(*index) && thresholds.is_tied_except_for_size(&sorted[*index]))
+            smaller_hosts.indices = equally_idle_indices
+                .filter(|index| is_candidate(*index) && thresholds.is_tied_except_for_size(&sorted_hosts[*index]))
                 .collect();
             smaller_hosts.indices.sort_unstable();
         }
-        let next = pick_among_tied_hosts(sorted, tied_indices, &smaller_hosts.indices, rng);
+        let next = pick_among_tied_hosts(sorted_hosts, tied_indices, &smaller_hosts.indices, rng);
         if let Ok(index) = smaller_hosts.indices.binary_search(&next) {
             smaller_hosts.indices.remove(index);
         }
-        is_picked[next] = true;
-        order.push(sorted[next]);
+        picked_flags[next] = true;
+        order.push(sorted_hosts[next]);
     }
     order
 }

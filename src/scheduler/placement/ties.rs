@@ -15,7 +15,7 @@ const MEMORY_COST_AT_4_GIB_FREE: f64 = 0.25;
 
 /// An order is acceptable if it gives no host more than this many quarters of its share. The best of a few very
 /// different hosts therefore stays first.
-const PICK_SHARE_QUARTERS_MAX: u64 = 5;
+const OVERSELECTION_QUARTERS_MAX: u64 = 5;
 
 /// The median core count of the hosts that have any. With an even number of hosts it is the lower value, which a single
 /// misreporting host cannot raise.
@@ -40,21 +40,21 @@ pub(super) struct TieThresholds {
     /// The maximum load per core of such a host.
     max_load_per_core: f64,
     /// The maximum memory scarcity of such a host.
-    memory_scarcity: f64,
+    max_memory_cost: f64,
 }
 
 impl TieThresholds {
     /// The thresholds for `best`. A delta of zero requests the exact order.
     pub fn new(best: &RankedHost<'_>, tie_tolerance: f64, median_core_count: u32) -> Self {
-        let (max_load_per_core, memory_scarcity) = match best.cost {
-            Cost::Balanced { memory_cost: memory_scarcity, .. } if tie_tolerance > 0.0 => {
-                (load_per_core(best) + tie_tolerance, memory_scarcity.max(MEMORY_COST_AT_4_GIB_FREE))
+        let (max_load_per_core, max_memory_cost) = match best.cost {
+            Cost::Balanced { memory_cost, .. } if tie_tolerance > 0.0 => {
+                (load_per_core(best) + tie_tolerance, memory_cost.max(MEMORY_COST_AT_4_GIB_FREE))
             }
             Cost::Balanced { .. } | Cost::Cpu { .. } | Cost::Memory { .. } | Cost::Random | Cost::Classic { .. } => {
                 (f64::NEG_INFINITY, 0.0)
             }
         };
-        Self { max_cost: best.cost.total() + tie_tolerance, median_core_count, max_load_per_core, memory_scarcity }
+        Self { max_cost: best.cost.total() + tie_tolerance, median_core_count, max_load_per_core, max_memory_cost }
     }
 
     /// Whether the host is tied by cost alone.
@@ -69,8 +69,8 @@ impl TieThresholds {
 
     /// Whether the host ranks lower only because of its size.
     pub fn is_tied_except_for_size(&self, host: &RankedHost<'_>) -> bool {
-        let Cost::Balanced { memory_cost: memory_scarcity, .. } = host.cost else { return false };
-        host.cores >= self.median_core_count && self.is_equally_idle(host) && memory_scarcity <= self.memory_scarcity
+        let Cost::Balanced { memory_cost, .. } = host.cost else { return false };
+        host.cores >= self.median_core_count && self.is_equally_idle(host) && memory_cost <= self.max_memory_cost
     }
 }
 
@@ -103,17 +103,17 @@ pub(super) fn pick_among_tied_hosts(
         total_cores += smaller_host_indices.iter().map(cores).sum::<u64>();
     }
     if smaller_host_indices.is_empty()
-        || total_cores * 4 <= largest_core_count * tied_indices.len() as u64 * PICK_SHARE_QUARTERS_MAX
+        || total_cores * 4 <= largest_core_count * tied_indices.len() as u64 * OVERSELECTION_QUARTERS_MAX
     {
-        return tied_indices.swap_remove(rng.below(tied_indices.len()));
+        return tied_indices.swap_remove(rng.number_below(tied_indices.len()));
     }
-    let mut random_core_index = rng.below(usize::try_from(total_cores).unwrap_or(usize::MAX)) as u64;
-    let contains_random_core = |index: &usize| {
-        let contains_random_core = random_core_index < cores(index);
+    let mut random_core_index = rng.number_below(usize::try_from(total_cores).unwrap_or(usize::MAX)) as u64;
+    let is_selected_host = |index: &usize| {
+        let is_selected_host = random_core_index < cores(index);
         random_core_index = random_core_index.saturating_sub(cores(index));
-        contains_random_core
+        is_selected_host
     };
-    match tied_indices.iter().chain(smaller_host_indices).position(contains_random_core) {
+    match tied_indices.iter().chain(smaller_host_indices).position(is_selected_host) {
         Some(index) if index < tied_indices.len() => tied_indices.swap_remove(index),
         Some(index) => smaller_host_indices[index - tied_indices.len()],
         None => tied_indices.swap_remove(0),
@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_outlier_does_not_raise_median_cores() {
+    fn median_core_count_ignores_single_outlier() {
         for (cores, median_core_count) in
             [(&[8, 8, 65_536][..], 8), (&[8, 65_536], 8), (&[0, 0, 0, 4], 4), (&[2, 4, 16, 32], 4), (&[0], 0), (&[], 0)]
         {

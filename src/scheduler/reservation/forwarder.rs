@@ -55,7 +55,7 @@ struct ForwardedClaim {
     /// Whether the host has ever granted this request.
     was_granted: bool,
     /// Whether a wake-up has arrived since the claim was sent.
-    was_woken: bool,
+    has_received_wake_up: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,22 +94,22 @@ impl ClaimForwarder {
     ) -> Option<(ClaimAnswer, AnswerDetails)> {
         let (key, is_full) = ((outgoing.host, outgoing.claim.request), self.claims.len() >= CLAIMS_MAX);
         match self.claims.get_mut(&key) {
-            Some(tracked) if tracked.outgoing.is_same_request_as(outgoing) => {
-                let age = now.since(tracked.sent_at);
+            Some(tracked_claim) if tracked_claim.outgoing.is_same_request_as(outgoing) => {
+                let age = now.since(tracked_claim.sent_at);
                 let is_old_client = RequestId::decode(outgoing.claim.request).is_none();
-                match tracked.state {
+                match tracked_claim.state {
                     ClaimState::Answered(ClaimAnswer::NotNow(_), _)
                         if is_old_client && age > OLD_CLIENT_REFUSAL_LIFETIME => {}
                     ClaimState::Answered(answer, details) if age <= ANSWER_LIFETIME => {
                         let is_grant = matches!(answer, ClaimAnswer::Given(_));
-                        tracked.state =
+                        tracked_claim.state =
                             if is_grant { ClaimState::Granted } else { ClaimState::Refused(answer, details) };
                         return Some((answer, details));
                     }
                     ClaimState::Refused(answer, details)
                         if age < REFUSAL_LIFETIME
-                            && !tracked.was_woken
-                            && tracked.outgoing == *outgoing
+                            && !tracked_claim.has_received_wake_up
+                            && tracked_claim.outgoing == *outgoing
                             && outgoing.is_cacheable_refusal(answer, details) =>
                     {
                         return Some((answer, details));
@@ -124,73 +124,74 @@ impl ClaimForwarder {
             }
             Some(_) | None => {}
         }
-        let was_granted = self.claims.get(&key).is_some_and(|tracked| tracked.was_granted);
-        let tracked = ForwardedClaim {
+        let was_granted = self.claims.get(&key).is_some_and(|tracked_claim| tracked_claim.was_granted);
+        let tracked_claim = ForwardedClaim {
             outgoing: outgoing.clone(),
             pid,
             sent_at: now,
             state: ClaimState::Sent,
             was_granted,
-            was_woken: false,
+            has_received_wake_up: false,
         };
-        self.claims.insert(key, tracked);
+        self.claims.insert(key, tracked_claim);
         self.outbox.push(outgoing.clone());
         None
     }
 
     /// Records an answer from `host`. `Given(0)` acknowledges a cancellation and is never passed to a client.
     pub fn receive_answer(&mut self, host: NodeId, request: u64, answer: ClaimAnswer, details: AnswerDetails) {
-        let Some(tracked) = self.claims.get_mut(&(host, request)) else { return };
+        let Some(tracked_claim) = self.claims.get_mut(&(host, request)) else { return };
         let is_grant = matches!(answer, ClaimAnswer::Given(1..));
-        tracked.was_granted |= is_grant;
-        match (tracked.outgoing.claim.count == 0, answer == ClaimAnswer::Given(0)) {
+        tracked_claim.was_granted |= is_grant;
+        match (tracked_claim.outgoing.claim.count == 0, answer == ClaimAnswer::Given(0)) {
             (true, true) => drop(self.claims.remove(&(host, request))),
-            (false, false) if tracked.state == ClaimState::Sent => {
-                tracked.state = ClaimState::Answered(answer, details)
+            (false, false) if tracked_claim.state == ClaimState::Sent => {
+                tracked_claim.state = ClaimState::Answered(answer, details)
             }
             // A repeated claim has been granted after the first was refused.
-            _ => tracked.was_woken |= is_grant,
+            _ => tracked_claim.has_received_wake_up |= is_grant,
         }
     }
 
     /// Records a wake-up from `host`. Returns whether a local client has this claim there.
     pub fn receive_wake_up(&mut self, host: NodeId, request: u64) -> bool {
-        self.claims.get_mut(&(host, request)).map(|tracked| tracked.was_woken = true).is_some()
+        self.claims.get_mut(&(host, request)).map(|tracked_claim| tracked_claim.has_received_wake_up = true).is_some()
     }
 
     /// Forgets old claims and repeats unacknowledged cancellations. That of a grant is repeated for as long as the grant can
     /// last, so that it arrives when a partition ends.
     pub fn tick(&mut self, now: Timestamp) {
-        self.claims.retain(|(_, request), tracked| {
-            let is_awaiting_holder = tracked.state == ClaimState::Granted && expects_holder(*request);
-            let is_releasing_grant = tracked.was_granted && tracked.outgoing.claim.count == 0;
-            now.since(tracked.sent_at)
+        self.claims.retain(|(_, request), tracked_claim| {
+            let is_awaiting_holder = tracked_claim.state == ClaimState::Granted && expects_holder(*request);
+            let is_releasing_grant = tracked_claim.was_granted && tracked_claim.outgoing.claim.count == 0;
+            now.since(tracked_claim.sent_at)
                 <= if is_awaiting_holder || is_releasing_grant { JOB_START_TIMEOUT } else { CLAIM_LIFETIME }
         });
-        let cancelled = self.claims.values().filter(|tracked| tracked.outgoing.claim.count == 0);
-        self.outbox.extend(cancelled.map(|tracked| tracked.outgoing.clone()));
+        let cancelled = self.claims.values().filter(|tracked_claim| tracked_claim.outgoing.claim.count == 0);
+        self.outbox.extend(cancelled.map(|tracked_claim| tracked_claim.outgoing.clone()));
     }
 
     /// Cancels the claims of dead clients. A grant is first left for its minimum lifetime, because the client may have
     /// started a background job without a holder.
     pub fn cancel_dead_client_claims(&mut self, now: Timestamp, is_alive: impl Fn(u32) -> bool) {
-        let mut is_alive_by_pid = BTreeMap::new();
-        for tracked in self.claims.values_mut() {
+        let mut liveness_by_pid = BTreeMap::new();
+        for tracked_claim in self.claims.values_mut() {
             let is_recent_grant =
-                tracked.state == ClaimState::Granted && now.since(tracked.sent_at) < UNUSED_GRANT_LIFETIME;
-            let Some(pid) = tracked.pid.filter(|_| tracked.outgoing.claim.count > 0 && !is_recent_grant) else {
+                tracked_claim.state == ClaimState::Granted && now.since(tracked_claim.sent_at) < UNUSED_GRANT_LIFETIME;
+            let Some(pid) = tracked_claim.pid.filter(|_| tracked_claim.outgoing.claim.count > 0 && !is_recent_grant)
+            else {
                 continue;
             };
             // An older client starts its job after 200 ms of silence, without collecting the grant.
-            if RequestId::decode(tracked.outgoing.claim.request).is_some()
-                && !*is_alive_by_pid.entry(pid).or_insert_with(|| is_alive(pid))
+            if RequestId::decode(tracked_claim.outgoing.claim.request).is_some()
+                && !*liveness_by_pid.entry(pid).or_insert_with(|| is_alive(pid))
             {
-                tracked.outgoing.claim = tracked.outgoing.claim.cancellation();
-                if let Some(details) = &mut tracked.outgoing.details {
+                tracked_claim.outgoing.claim = tracked_claim.outgoing.claim.cancellation();
+                if let Some(details) = &mut tracked_claim.outgoing.details {
                     details.intent = ClaimIntent::default();
                 }
-                (tracked.pid, tracked.sent_at, tracked.state) = (None, now, ClaimState::Sent);
-                self.outbox.push(tracked.outgoing.clone());
+                (tracked_claim.pid, tracked_claim.sent_at, tracked_claim.state) = (None, now, ClaimState::Sent);
+                self.outbox.push(tracked_claim.outgoing.clone());
             }
         }
     }
@@ -266,7 +267,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn claim_is_resent_immediately_after_change_or_wakeup() {
+    fn refused_claim_is_resent_immediately_if_changed_or_woken() {
         let outgoing = detailed(details());
         let intent = ClaimIntent { set_aside: true, is_probe: false };
         for changed in [ClaimDetails { intent, ..details() }, ClaimDetails { followers: 7, ..details() }] {
@@ -291,7 +292,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn cancellation_ack_is_not_returned_as_gpu_grant() {
+    fn cancellation_ack_is_not_mistaken_for_gpu_grant() {
         let mut forwarder = ClaimForwarder::default();
         forwarder.claim(NOW, &plain(CLAIM.cancellation()), None);
         for _ in 0..2 {

@@ -29,7 +29,7 @@ use measurements::Measurements;
 use plan::{Plan, Pool};
 use queue::Queue;
 use request::Demand;
-use set_aside::{SetAsideLimit, SetAsideRequest};
+use set_aside::{SetAsideRequest, SetAsideTimeLimiter};
 use usage::UsageAccounts;
 pub use views::RunningJob;
 
@@ -46,7 +46,7 @@ pub const JOB_START_TIMEOUT: Duration = Duration::from_secs(120);
 pub const RESTART_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// A job is assumed to have allocated its memory this long after its start.
-const MEMORY_ALLOCATION_PERIOD: Duration = Duration::from_secs(60);
+const MEMORY_RAMP_UP_TIME: Duration = Duration::from_secs(60);
 
 /// Number of finished requests remembered, so that a delayed claim does not revive one.
 const FINISHED_REQUESTS_MAX: usize = 256;
@@ -69,7 +69,7 @@ pub struct ReservationLedger {
     needs_sample: bool,
     started_at: Timestamp,
     updated_at: Timestamp,
-    late_job_priority_end: Timestamp,
+    late_holder_priority_until: Timestamp,
     grants: Vec<Grant>,
     queue: Queue,
     /// Refers to `queue` by index, so it is outdated between `advance` and `replan`.
@@ -77,7 +77,7 @@ pub struct ReservationLedger {
     finished_requests: VecDeque<u64>,
     usage: UsageAccounts,
     credits: GpuTimeCredits,
-    set_aside_limit: SetAsideLimit,
+    set_aside_limiter: SetAsideTimeLimiter,
 }
 
 impl ReservationLedger {
@@ -91,14 +91,14 @@ impl ReservationLedger {
             needs_sample: false,
             started_at: now,
             updated_at: now,
-            late_job_priority_end: now,
+            late_holder_priority_until: now,
             grants: Vec::new(),
             queue: Queue::default(),
             plan: Plan::default(),
             finished_requests: VecDeque::new(),
             usage: UsageAccounts::default(),
             credits: GpuTimeCredits::default(),
-            set_aside_limit: SetAsideLimit::default(),
+            set_aside_limiter: SetAsideTimeLimiter::default(),
         }
     }
 
@@ -114,17 +114,17 @@ impl ReservationLedger {
     }
 
     /// Decides whether [`ReservationLedger::reservations`] names the holders.
-    pub fn set_shares_user_names(&mut self, shares_user_names: bool) {
+    pub fn set_user_name_sharing(&mut self, shares_user_names: bool) {
         self.shares_user_names = shares_user_names;
     }
 
     /// Records a sample: the GPUs that exist and those that are idle.
-    pub fn record_gpu_sample(&mut self, now: Timestamp, (all_gpus, idle_gpus): (u32, u32)) {
+    pub fn record_gpu_sample(&mut self, now: Timestamp, (installed_gpu_mask, idle_gpu_mask): (u32, u32)) {
         self.advance(now);
-        self.measured.record_gpus(now, all_gpus, idle_gpus);
+        self.measured.record_gpus(now, installed_gpu_mask, idle_gpu_mask);
         self.needs_sample = false;
-        for grant in self.grants.iter_mut().filter(|grant| grant.devices & all_gpus & !idle_gpus != 0) {
-            grant.last_busy = Some(now);
+        for grant in self.grants.iter_mut().filter(|grant| grant.devices & installed_gpu_mask & !idle_gpu_mask != 0) {
+            grant.last_busy_at = Some(now);
         }
         self.replan(now);
     }
@@ -134,7 +134,7 @@ impl ReservationLedger {
         self.advance(now);
         self.measured.record_host(now, sample);
         for grant in &mut self.grants {
-            if grant.holder.as_ref().is_some_and(|holder| now.since(holder.arrived_at) >= MEMORY_ALLOCATION_PERIOD) {
+            if grant.holder.as_ref().is_some_and(|holder| now.since(holder.arrived_at) >= MEMORY_RAMP_UP_TIME) {
                 grant.pending_allocation_mib = 0;
             }
         }
@@ -142,9 +142,9 @@ impl ReservationLedger {
     }
 
     /// Records the GPUs that other networks on this machine have reserved. They displace unclaimed grants.
-    pub fn set_foreign_gpus(&mut self, now: Timestamp, gpu_mask: u32) {
+    pub fn set_other_network_gpus(&mut self, now: Timestamp, gpu_mask: u32) {
         self.advance(now);
-        let unlocked_gpu_mask = std::mem::replace(&mut self.measured.foreign_gpus, gpu_mask) & !gpu_mask;
+        let unlocked_gpu_mask = std::mem::replace(&mut self.measured.other_network_gpu_mask, gpu_mask) & !gpu_mask;
         if unlocked_gpu_mask != 0 {
             self.measured.record_release(now, unlocked_gpu_mask);
             self.needs_sample = true;
@@ -190,30 +190,30 @@ impl ReservationLedger {
     fn account_elapsed_time(&mut self, elapsed: Duration) {
         self.usage.advance(elapsed);
         self.measured.advance(elapsed, self.reserved_resources().cpus.into());
-        let first_set_aside = self.plan.allotments.iter().find(|(_, allotment)| allotment.is_set_aside);
-        let set_aside_request = first_set_aside.map(|(index, allotment)| {
+        let first_set_aside_allotment = self.plan.allotments.iter().find(|(_, allotment)| allotment.is_set_aside);
+        let set_aside_request = first_set_aside_allotment.map(|(index, allotment)| {
             let demand = &self.queue.entries[*index].request.demand;
-            let busy_gpus = demand.fitting & self.measured.all_gpus & !self.plan.free.devices;
+            let busy_gpus = demand.fitting & self.measured.installed_gpu_mask & !self.plan.free.devices;
             SetAsideRequest {
-                share: self.missing_share(Pool::default(), demand),
-                awaited_gpus: if allotment.available.lacks_devices(demand) { busy_gpus } else { 0 },
+                share: self.missing_resource_share(Pool::default(), demand),
+                awaited_gpu_mask: if allotment.available.lacks_devices(demand) { busy_gpus } else { 0 },
             }
         });
-        if let Some((index, _)) = first_set_aside {
+        if let Some((index, _)) = first_set_aside_allotment {
             self.queue.entries[*index].set_aside_time += elapsed;
         }
-        self.set_aside_limit.advance(elapsed, set_aside_request);
+        self.set_aside_limiter.advance(elapsed, set_aside_request);
         for (index, allotment) in &self.plan.allotments {
             let entry = &mut self.queue.entries[*index];
             if allotment.is_set_aside && entry.request.user.name().is_none() {
-                let gpu_seconds = f64::from(allotment.withheld.devices.count_ones()) * elapsed.as_secs_f64();
+                let gpu_seconds = f64::from(allotment.withheld_resources.devices.count_ones()) * elapsed.as_secs_f64();
                 entry.charged_gpu_seconds += gpu_seconds;
                 self.credits.charge(self.updated_at, &entry.request.user, gpu_seconds);
             }
-            let is_set_aside_unmet = entry.request.intent.set_aside && !allotment.is_set_aside;
-            entry.unmet_set_aside_time =
-                if is_set_aside_unmet { entry.unmet_set_aside_time + elapsed } else { Duration::ZERO };
-            if self.set_aside_limit.is_paused() {
+            let is_waiting_for_set_aside = entry.request.intent.set_aside && !allotment.is_set_aside;
+            entry.set_aside_wait_time =
+                if is_waiting_for_set_aside { entry.set_aside_wait_time + elapsed } else { Duration::ZERO };
+            if self.set_aside_limiter.is_paused() {
                 entry.set_aside_time = Duration::ZERO;
             }
         }
@@ -223,8 +223,8 @@ impl ReservationLedger {
         let grants = self.grants.iter().filter(|grant| !grant.is_empty());
         let holdings = grants.flat_map(|grant| grant.charged_users().map(|user| (user, grant.holdings())));
         self.usage.set_holdings(holdings, |held| self.measured.dominant_share(held));
-        self.set_aside_limit.record_free_gpus(self.free_pool(self.measured.idle_gpus).devices);
-        self.plan = self.make_plan(now, self.measured.idle_gpus);
+        self.set_aside_limiter.record_free_gpus(self.free_pool(self.measured.idle_gpu_mask).devices);
+        self.plan = self.make_plan(now, self.measured.idle_gpu_mask);
     }
 
     /// Whether the holders have had time to return after a restart, and the samples that `demand` needs are there.
@@ -236,9 +236,9 @@ impl ReservationLedger {
 
     /// Whether a waiter with `demand` can be served now, if it fits.
     fn is_ready_for(&self, now: Timestamp, demand: &Demand) -> bool {
-        let yields_to_late_job =
-            now < self.late_job_priority_end && (demand.has_gpus() || demand.needs_cpus_or_memory());
-        self.has_fresh_data_for(now, demand) && !yields_to_late_job
+        let has_late_holder_priority =
+            now < self.late_holder_priority_until && (demand.has_gpus() || demand.needs_cpus_or_memory());
+        self.has_fresh_data_for(now, demand) && !has_late_holder_priority
     }
 
     fn mark_request_finished(&mut self, request: u64) {
@@ -250,13 +250,13 @@ impl ReservationLedger {
     }
 
     fn end_grants(&mut self, now: Timestamp, has_ended: impl Fn(&Grant) -> bool) {
-        let ended: Vec<Grant> = self.grants.extract_if(.., |grant| has_ended(grant)).collect();
-        for grant in ended {
+        let ended_grants: Vec<Grant> = self.grants.extract_if(.., |grant| has_ended(grant)).collect();
+        for grant in ended_grants {
             if grant.holder.is_some() {
                 self.measured.record_release(now, grant.gpu_mask());
                 self.needs_sample |= grant.gpu_mask() != 0 || grant.memory_mib > 0;
                 self.mark_request_finished(grant.request);
-            } else if let Some(user) = grant.claimant.as_ref().filter(|_| grant.last_busy.is_none()) {
+            } else if let Some(user) = grant.claimant.as_ref().filter(|_| grant.last_busy_at.is_none()) {
                 let seconds = now.min(grant.expires_at).since(grant.granted_at).as_secs_f64();
                 self.credits.charge(now, user, f64::from(grant.gpu_mask().count_ones()) * seconds);
             }

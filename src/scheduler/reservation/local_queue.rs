@@ -20,7 +20,7 @@ const ACTIVE_JOBS_PER_GROUP_MAX: usize = 3;
 const ACTIVE_JOBS_PER_USER_MAX: usize = 32;
 
 /// A process that is silent for this long has been stopped. Sleeping ones renew their subscription every 30 s.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(45);
+const PROCESS_INACTIVITY_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Each tick checks this many living processes of a user in rotation, besides those that have a turn.
 const PROCESS_CHECKS_PER_TICK: usize = 32;
@@ -88,7 +88,7 @@ struct UserQueue {
     submission_times: BTreeMap<JobId, u64>,
     processes: BTreeMap<ProcessToken, Process>,
     last_checked_process: Option<ProcessToken>,
-    are_turns_outdated: bool,
+    needs_rescheduling: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -107,7 +107,7 @@ struct Entry {
     reason: Option<WaitReason>,
     is_avoiding_hosts: bool,
     position: QueuePosition,
-    first_turn_unix_seconds: Option<u64>,
+    first_active_unix_seconds: Option<u64>,
     followers: u32,
 }
 
@@ -143,9 +143,9 @@ impl LocalQueue {
         if let Some(entry) = user.entries.get_mut(&key) {
             let before = (entry.is_starting(), entry.is_avoiding_hosts);
             (entry.reason, entry.is_avoiding_hosts) = (status.reason, status.is_avoiding_hosts);
-            user.are_turns_outdated |= before != (entry.is_starting(), entry.is_avoiding_hosts);
+            user.needs_rescheduling |= before != (entry.is_starting(), entry.is_avoiding_hosts);
         }
-        user.assign_turns(time, &mut self.processes_to_wake);
+        user.select_active_jobs(time, &mut self.processes_to_wake);
         Ok(user.entries[&key].position)
     }
 
@@ -153,7 +153,7 @@ impl LocalQueue {
     pub fn dequeue(&mut self, time: ClockReadings, client: QueueClient, ids: &[JobId]) {
         let Some(user) = self.users.get_mut(&client.uid) else { return };
         user.withdraw(|id, token| token == client.token && ids.contains(&id));
-        user.assign_turns(time, &mut self.processes_to_wake);
+        user.select_active_jobs(time, &mut self.processes_to_wake);
     }
 
     /// The client's jobs that have their turn, oldest first.
@@ -170,7 +170,7 @@ impl LocalQueue {
     pub fn record_activity(&mut self, time: ClockReadings, client: QueueClient) {
         let Some(user) = self.users.get_mut(&client.uid) else { return };
         user.record_activity(time.now, client.token);
-        user.assign_turns(time, &mut self.processes_to_wake);
+        user.select_active_jobs(time, &mut self.processes_to_wake);
     }
 
     /// Describes a job to a target host. A job that is not in the queue counts as submitted now.
@@ -187,7 +187,7 @@ impl LocalQueue {
             let submitted = *queue.submission_times.get(&job.id)?;
             Some((submitted, queue.entries.get(&(submitted, job.id))?))
         });
-        let first_turn = queued.and_then(|(_, entry)| entry.first_turn_unix_seconds);
+        let first_active_time = queued.and_then(|(_, entry)| entry.first_active_unix_seconds);
         ClaimDetails {
             user,
             job: job.id,
@@ -197,7 +197,7 @@ impl LocalQueue {
             hosts: job.hosts,
             time_limit_seconds: job.time_limit_seconds,
             submitted_unix_micros: queued.map_or(time.unix_micros, |(submitted, _)| submitted),
-            turn_unix_seconds: first_turn.unwrap_or(time.unix_micros / MICROS_PER_SECOND),
+            turn_unix_seconds: first_active_time.unwrap_or(time.unix_micros / MICROS_PER_SECOND),
             followers: queued.map_or(0, |(_, entry)| entry.followers),
             intent,
         }
@@ -207,13 +207,13 @@ impl LocalQueue {
     pub fn tick(&mut self, time: ClockReadings, is_alive: impl Fn(u32) -> bool) {
         self.users.retain(|_, user| {
             user.remove_dead_processes(time.now, &is_alive);
-            user.assign_turns(time, &mut self.processes_to_wake);
+            user.select_active_jobs(time, &mut self.processes_to_wake);
             !user.entries.is_empty()
         });
     }
 
     /// Fills in the names of users that have none yet.
-    pub fn resolve_names(&mut self, mut name_of: impl FnMut(u32) -> Option<String>) {
+    pub fn resolve_user_names(&mut self, mut name_of: impl FnMut(u32) -> Option<String>) {
         for (uid, user) in self.users.iter_mut().filter(|(_, user)| user.name.is_empty()) {
             user.name = name_of(*uid).unwrap_or_default();
         }
@@ -246,8 +246,8 @@ impl LocalQueue {
 
     fn check_user_job_limit(&self, uid: u32, jobs: &[JobRequest]) -> Result<(), QueueFull> {
         let Some(user) = self.users.get(&uid) else { return Ok(()) };
-        let new_count = jobs.iter().filter(|job| !user.submission_times.contains_key(&job.id)).count();
-        if user.entries.len() + new_count <= WAITING_JOBS_PER_USER_MAX { Ok(()) } else { Err(QueueFull) }
+        let new_job_count = jobs.iter().filter(|job| !user.submission_times.contains_key(&job.id)).count();
+        if user.entries.len() + new_job_count <= WAITING_JOBS_PER_USER_MAX { Ok(()) } else { Err(QueueFull) }
     }
 }
 
@@ -265,13 +265,13 @@ impl UserQueue {
             reason: None,
             is_avoiding_hosts: false,
             position: QueuePosition { has_turn: false, ahead: 0 },
-            first_turn_unix_seconds: None,
+            first_active_unix_seconds: None,
             followers: 0,
         });
         if !entry.processes.contains(&client.token) {
             entry.processes.truncate(PROCESSES_PER_JOB_MAX - 1);
             entry.processes.push(client.token);
-            self.are_turns_outdated = true;
+            self.needs_rescheduling = true;
         }
         key
     }
@@ -279,36 +279,36 @@ impl UserQueue {
     fn record_activity(&mut self, now: Timestamp, token: ProcessToken) {
         if let Some(process) = self.processes.get_mut(&token) {
             process.last_heard = now;
-            self.are_turns_outdated |= std::mem::take(&mut process.is_silent);
+            self.needs_rescheduling |= std::mem::take(&mut process.is_silent);
         }
     }
 
     /// Removes the selected registrations, and the jobs and processes that have none left.
     fn withdraw(&mut self, is_selected: impl Fn(JobId, ProcessToken) -> bool) {
-        let mut registered = BTreeSet::new();
+        let mut registered_processes = BTreeSet::new();
         self.entries.retain(|(_, id), entry| {
             entry.processes.retain(|token| !is_selected(*id, *token));
-            registered.extend(entry.processes.iter().copied());
+            registered_processes.extend(entry.processes.iter().copied());
             if entry.processes.is_empty() {
                 self.submission_times.remove(id);
             }
             !entry.processes.is_empty()
         });
-        self.processes.retain(|token, _| registered.contains(token));
-        self.are_turns_outdated = true;
+        self.processes.retain(|token, _| registered_processes.contains(token));
+        self.needs_rescheduling = true;
     }
 
     /// A process that cannot be watched counts as dead once it is silent.
     fn remove_dead_processes(&mut self, now: Timestamp, is_alive: impl Fn(u32) -> bool) {
         for process in self.processes.values_mut() {
-            let is_silent = now.since(process.last_heard) > SILENCE_TIMEOUT;
-            self.are_turns_outdated |= std::mem::replace(&mut process.is_silent, is_silent) != is_silent;
+            let is_silent = now.since(process.last_heard) > PROCESS_INACTIVITY_TIMEOUT;
+            self.needs_rescheduling |= std::mem::replace(&mut process.is_silent, is_silent) != is_silent;
         }
         let (mut dead, mut checks_left) = (BTreeSet::new(), PROCESS_CHECKS_PER_TICK);
-        let last_checked = self.last_checked_process;
-        let processes_after_cursor = self.processes.iter().filter(|(token, _)| Some(**token) > last_checked);
+        let last_checked_token = self.last_checked_process;
+        let processes_after_cursor = self.processes.iter().filter(|(token, _)| Some(**token) > last_checked_token);
         for (token, process) in
-            processes_after_cursor.chain(self.processes.iter().filter(|(token, _)| Some(**token) <= last_checked))
+            processes_after_cursor.chain(self.processes.iter().filter(|(token, _)| Some(**token) <= last_checked_token))
         {
             if checks_left == 0 && !process.has_turn {
                 continue;
@@ -327,8 +327,8 @@ impl UserQueue {
 
     /// Gives turns to the oldest request of every shape, then to the second oldest, and so on. Stuck requests count as
     /// another shape. A request that is starting keeps its turn without using one up.
-    fn assign_turns(&mut self, time: ClockReadings, processes_to_wake: &mut BTreeSet<ProcessToken>) {
-        if !std::mem::take(&mut self.are_turns_outdated) {
+    fn select_active_jobs(&mut self, time: ClockReadings, processes_to_wake: &mut BTreeSet<ProcessToken>) {
+        if !std::mem::take(&mut self.needs_rescheduling) {
             return;
         }
         let is_running = |token: &ProcessToken| self.processes.get(token).is_some_and(|process| !process.is_silent);
@@ -359,7 +359,7 @@ impl UserQueue {
             entry.position = QueuePosition { has_turn, ahead: index as u32 };
             entry.followers = followers.get(&index).map_or(0, |count| *count as u32);
             if has_turn {
-                entry.first_turn_unix_seconds.get_or_insert(time.unix_micros / MICROS_PER_SECOND);
+                entry.first_active_unix_seconds.get_or_insert(time.unix_micros / MICROS_PER_SECOND);
                 for token in &entry.processes {
                     self.processes.entry(*token).and_modify(|process| process.has_turn = true);
                 }

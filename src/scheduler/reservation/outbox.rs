@@ -24,7 +24,7 @@ pub(super) struct ClaimOutbox {
 struct Backlog {
     claims: VecDeque<OutgoingClaim>,
     /// When the datagrams so far would have been sent at the sustained rate.
-    paced_until: Timestamp,
+    virtual_finish_time: Timestamp,
 }
 
 impl ClaimOutbox {
@@ -45,10 +45,10 @@ impl ClaimOutbox {
             while backlog.next_send_time() <= now
                 && let Some(message) = backlog.take_message()
             {
-                backlog.paced_until = backlog.paced_until.max(now).after(SEND_INTERVAL);
+                backlog.virtual_finish_time = backlog.virtual_finish_time.max(now).after(SEND_INTERVAL);
                 messages.push((*host, message));
             }
-            !backlog.claims.is_empty() || now < backlog.paced_until
+            !backlog.claims.is_empty() || now < backlog.virtual_finish_time
         });
     }
 
@@ -60,7 +60,7 @@ impl ClaimOutbox {
 
 impl Backlog {
     fn next_send_time(&self) -> Timestamp {
-        self.paced_until.before(BURST_DURATION)
+        self.virtual_finish_time.before(BURST_DURATION)
     }
 
     fn take_message(&mut self) -> Option<Message> {

@@ -22,7 +22,7 @@ pub const QUEUED_HOSTS_MAX: usize = 16;
 
 /// Resources stay set aside while the waiter and the host cannot reach each other for this long, because it may have taken
 /// hours to collect them.
-pub const SET_ASIDE_SILENCE_MAX: Duration = Duration::from_secs(120);
+pub const SET_ASIDE_INACTIVITY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A host that is silent for this long is skipped until the next round.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(250);
@@ -132,10 +132,10 @@ impl Waiter {
     /// Describes the job: its number of hosts, and whether it asks for CPUs or memory.
     #[must_use]
     pub fn with_job(self, hosts: u16, needs_cpus_or_memory: bool) -> Self {
-        let is_large = hosts > 1 || self.gpus_per_host > 1 || needs_cpus_or_memory;
+        let is_large_request = hosts > 1 || self.gpus_per_host > 1 || needs_cpus_or_memory;
         Self {
             host_count: hosts.max(1).into(),
-            needs_set_aside: is_large && self.wait_limit != WaitLimit::None,
+            needs_set_aside: is_large_request && self.wait_limit != WaitLimit::None,
             ..self
         }
     }
@@ -286,12 +286,12 @@ impl Waiter {
     /// Ends an unsuccessful round. Returns the pause before the next one, or `None` if the time is up.
     pub fn end_round(&mut self, now: Timestamp) -> Option<Duration> {
         let is_best_host_not_ready = matches!(self.most_promising_host(), Some((BlockReason::Settling, _)));
-        let no_wait_retry_timeout = self.block_reasons.drain(..).map(|(block_reason, _)| match block_reason {
+        let retry_timeout_without_wait = self.block_reasons.drain(..).map(|(block_reason, _)| match block_reason {
             BlockReason::Settling => HOST_NOT_READY_TIMEOUT,
             BlockReason::Queued(_) => RETRY_TIMEOUT_AFTER_REFUSAL,
             BlockReason::Silent => RETRY_TIMEOUT_WITHOUT_ANSWER,
         });
-        let no_wait_retry_timeout = no_wait_retry_timeout.max().unwrap_or_default();
+        let retry_timeout_without_wait = retry_timeout_without_wait.max().unwrap_or_default();
         if !is_best_host_not_ready {
             self.hosts_last_ready_at = now;
         }
@@ -303,7 +303,7 @@ impl Waiter {
         };
         let delay = if self.plan_next_round(now) { Duration::ZERO } else { delay };
         let (limit, delay) = match self.wait_limit {
-            WaitLimit::None => (no_wait_retry_timeout, HOST_NOT_READY_POLL_INTERVAL),
+            WaitLimit::None => (retry_timeout_without_wait, HOST_NOT_READY_POLL_INTERVAL),
             // A short wait must not fail where no wait would succeed.
             WaitLimit::For(limit) if is_best_host_not_ready => (limit.max(HOST_NOT_READY_TIMEOUT), delay),
             WaitLimit::For(limit) => (limit, delay),
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn unqueued_request_is_retried_while_gpu_state_is_unknown() {
+    fn non_waiting_request_retries_while_gpu_state_is_unknown() {
         for (flags, second, retries) in [(RETRY_SOON_BIT, 10, true), (RETRY_SOON_BIT, 20, false), (0, 1, false)] {
             let mut waiter = waiter(WaitLimit::None);
             waiter.interpret_answer(at_seconds(second), HOST, Some(ClaimAnswer::NotNow(flags)));
@@ -380,8 +380,8 @@ mod tests {
     fn request_stays_queued_when_host_ranking_changes() {
         let mut waiter = waiter(WaitLimit::Forever);
         waiter.build_claim(at_seconds(0), HOST, 1);
-        let choose_hosts_to_queue_at = waiter.choose_hosts_to_queue_at((0..100).map(NodeId::from_u64).collect());
-        assert!(choose_hosts_to_queue_at.contains(&HOST) && choose_hosts_to_queue_at.len() == QUEUED_HOSTS_MAX);
+        let chosen_hosts = waiter.choose_hosts_to_queue_at((0..100).map(NodeId::from_u64).collect());
+        assert!(chosen_hosts.contains(&HOST) && chosen_hosts.len() == QUEUED_HOSTS_MAX);
     }
 
     /// Plays a round in which host `n` refuses with the `n`th shortfall. Returns the pause and the chosen hosts.
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn waiter_keeps_host_until_it_stops_setting_resources_aside() {
+    fn waiter_sticks_with_host_that_sets_resources_aside() {
         let mut waiter = waiter(WaitLimit::Forever).with_job(1, true);
         assert_eq!(refuse_all(&mut waiter, 0, &[Some(50), Some(25), None]).1, [1]);
         assert_eq!(refuse_all(&mut waiter, 1, &[Some(5), Some(25), None]).1, [1]);
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn unresponsive_set_aside_host_is_replaced_after_two_minutes() {
+    fn waiter_abandons_unresponsive_host_after_two_minutes() {
         let mut waiter = waiter(WaitLimit::Forever).with_job(1, true);
         assert_eq!(refuse_all(&mut waiter, 0, &[Some(50), Some(25)]).1, [1]);
         assert_eq!(refuse_all(&mut waiter, 120, &[Some(50)]).1, [1]);
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_set_aside_if_too_few_hosts_accept() {
+    fn setting_resources_aside_requires_enough_hosts() {
         let mut waiter = waiter(WaitLimit::Forever).with_job(2, false);
         assert_eq!(refuse_all(&mut waiter, 0, &[Some(0), None]).1, [0]);
         assert_eq!(refuse_all(&mut waiter, 10, &[Some(0), None]).1, [0_u64; 0]);
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn small_or_no_wait_request_sets_nothing_aside() {
+    fn small_or_non_waiting_request_sets_no_resources_aside() {
         for (wait_limit, needs_cpus_or_memory) in [(WaitLimit::Forever, false), (WaitLimit::None, true)] {
             assert_eq!(
                 refuse_all(&mut waiter(wait_limit).with_job(1, needs_cpus_or_memory), 0, &[Some(25)]).1,

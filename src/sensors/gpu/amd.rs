@@ -35,31 +35,31 @@ pub(super) fn read_amd_gpus(
     machine: &LocalMachine,
     cards: &[PathBuf],
     thresholds: FreeGpuThresholds,
-    use_integrated: bool,
+    includes_integrated_gpus: bool,
 ) -> Vec<Gpu> {
     let cards: Vec<&Path> = cards.iter().map(PathBuf::as_path).filter(|card| is_amd_card(card)).collect();
-    let nodes = kfd::read_gpu_nodes(machine);
-    let node_cards: Vec<Option<&Path>> = nodes.iter().map(|node| node.card(&cards)).collect();
+    let kfd_nodes = kfd::read_gpu_nodes(machine);
+    let card_by_kfd_node: Vec<Option<&Path>> = kfd_nodes.iter().map(|node| node.card(&cards)).collect();
     let read_gpu = |card: &Path, node: Option<&kfd::KfdTopologyNode>| {
         let card_uuid = card.file_name().map(|name| name.to_string_lossy().into_owned());
         let gpu = Gpu { card_uuid, ..gpu_with_model(model(machine, &card.join("device"))) };
-        if !use_integrated && !is_discrete(card) {
+        if !includes_integrated_gpus && !is_discrete(card) {
             gpu.into_unusable(GpuUnusableReason::Integrated)
-        } else if node.is_none() && !nodes.is_empty() {
+        } else if node.is_none() && !kfd_nodes.is_empty() {
             gpu.into_unusable(GpuUnusableReason::ComputeDisabled)
         } else {
-            let partitions = node_cards.iter().filter(|other| **other == Some(card)).count().max(1);
-            read_gpu_usage(machine, card, node, partitions as u64, gpu, thresholds)
+            let partition_count = card_by_kfd_node.iter().filter(|other| **other == Some(card)).count().max(1);
+            read_gpu_usage(machine, card, node, partition_count as u64, gpu, thresholds)
         }
     };
     let mut list = Vec::new();
-    for (node, card) in nodes.iter().zip(&node_cards) {
+    for (node, card) in kfd_nodes.iter().zip(&card_by_kfd_node) {
         list.push(match card {
             Some(card) => read_gpu(card, Some(node)),
             None => gpu_with_model("AMD GPU".to_owned()),
         });
     }
-    list.extend(cards.iter().filter(|card| !node_cards.contains(&Some(**card))).map(|card| read_gpu(card, None)));
+    list.extend(cards.iter().filter(|card| !card_by_kfd_node.contains(&Some(**card))).map(|card| read_gpu(card, None)));
     while list.last().is_some_and(|gpu| gpu.unusable == Some(GpuUnusableReason::Integrated)) {
         list.pop();
     }
@@ -74,20 +74,20 @@ fn read_gpu_usage(
     machine: &LocalMachine,
     card: &Path,
     node: Option<&kfd::KfdTopologyNode>,
-    partitions: u64,
+    partition_count: u64,
     mut gpu: Gpu,
     thresholds: FreeGpuThresholds,
 ) -> Gpu {
     let device = card.join("device");
     // An APU also computes in system memory (GTT).
     let memory_pools: &[&str] = if is_integrated(&device) { &["vram", "gtt"] } else { &["vram"] };
-    let read_memory = |field: &str| {
+    let read_memory_bytes = |field: &str| {
         memory_pools.iter().try_fold(0_u64, |sum, pool| {
-            sum.checked_add(read_number(&device.join(format!("mem_info_{pool}_{field}")))? / partitions)
+            sum.checked_add(read_number(&device.join(format!("mem_info_{pool}_{field}")))? / partition_count)
         })
     };
     // Reading the size does not wake the card.
-    gpu.memory_total_bytes = read_memory("total");
+    gpu.memory_total_bytes = read_memory_bytes("total");
     if is_runtime_suspended(&device) {
         return mark_suspended(gpu);
     }
@@ -96,7 +96,7 @@ fn read_gpu_usage(
     let activity = GpuActivity {
         compute_pids: node.and_then(|node| node.process_ids(machine)),
         graphics: if has_display { GraphicsUsage::Desktop } else { GraphicsUsage::Unreported },
-        used_bytes: read_memory("used"),
+        used_bytes: read_memory_bytes("used"),
         is_exclusive: false,
     };
     gpu.memory_free_bytes =
@@ -115,16 +115,18 @@ fn read_gpu_usage(
 
 /// The product name from the card or from libdrm's table, or else the PCI device id.
 fn model(machine: &LocalMachine, device: &Path) -> String {
-    let read_id = |file: &str| Some(read_text(&device.join(file))?.trim_start_matches("0x").to_ascii_uppercase());
-    let (device_id, revision) = (read_id("device").unwrap_or_default(), read_id("revision").unwrap_or_default());
+    let read_pci_id = |file: &str| Some(read_text(&device.join(file))?.trim_start_matches("0x").to_ascii_uppercase());
+    let (device_id, revision) =
+        (read_pci_id("device").unwrap_or_default(), read_pci_id("revision").unwrap_or_default());
     // A line is: 7448, 00, AMD Radeon Pro W7900
-    let matching_name = |line: &str| {
+    let model_name_if_matching = |line: &str| {
         let mut columns = line.splitn(3, ',').map(str::trim);
         let is_match = columns.next()? == device_id
             && u8::from_str_radix(columns.next()?, 16) == u8::from_str_radix(&revision, 16);
         is_match.then(|| columns.next()).flatten().map(str::to_owned)
     };
-    let name_from_libdrm = || read(&machine.usr_share.join("libdrm/amdgpu.ids"))?.lines().find_map(matching_name);
+    let name_from_libdrm =
+        || read(&machine.usr_share.join("libdrm/amdgpu.ids"))?.lines().find_map(model_name_if_matching);
     let full_name = read_text(&device.join("product_name")).or_else(name_from_libdrm);
     full_name.map_or_else(|| format!("AMD {device_id}"), |full_name| full_name.trim_start_matches("AMD ").to_owned())
 }

@@ -18,7 +18,7 @@ const ASSUMED_DESKTOP_VRAM_BYTES: u64 = 1 << 30;
 const RENDERING_UTILIZATION_MIN: u8 = 50;
 
 /// With less memory in use nothing renders, and a high utilisation is a stale sample of a job that just ended.
-const RENDERING_BYTES_MIN: u64 = 128 << 20;
+const RENDERING_VRAM_BYTES_MIN: u64 = 128 << 20;
 
 /// The limits up to which a GPU counts as free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,7 +87,7 @@ impl FreeGpuThresholds {
         // Utilisation caused by a tolerated compute process does not count.
         let is_rendering = activity.graphics != GraphicsUsage::Absent
             && activity.compute_pids.as_ref().is_none_or(Vec::is_empty)
-            && activity.used_bytes.is_none_or(|used| used >= RENDERING_BYTES_MIN)
+            && activity.used_bytes.is_none_or(|used| used >= RENDERING_VRAM_BYTES_MIN)
             && gpu.utilization_percent.is_some_and(|percent| percent >= RENDERING_UTILIZATION_MIN);
         if gpu.closed || is_rendering || has_compute_jobs == Some(true) {
             return Some(false);

@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn gpu_id_is_stable_when_cards_are_hidden_or_suspended() {
+    fn gpu_ids_are_derived_from_uuid_and_pci_address() {
         assert_eq!(names(&[card(0, Some("a")), card(1, Some("b"))]), ["0=a/0", "0=01:00/0", "1=b/0", "1=02:00/0"]);
         assert_eq!(names(&[card(0, Some("b"))]), ["0=b/0"]);
         assert_eq!(names(&[card(0, None), card(1, None)]), ["0=01:00/0", "1=02:00/0"]);

@@ -11,20 +11,20 @@ use crate::sensors::machine::LocalMachine;
 
 const PCI_VENDOR: u64 = 0x8086;
 
-fn total_memory(card: &Path) -> Option<u64> {
+fn total_vram_bytes(card: &Path) -> Option<u64> {
     let xe_driver_vram_bytes = read_number(&card.join("device/tile0/physical_vram_size_bytes"));
     xe_driver_vram_bytes.or_else(|| read_number(&card.join("lmem_total_bytes"))).filter(|bytes| *bytes > 0)
 }
 
 pub(super) fn is_intel_card(card: &Path) -> bool {
-    read_number(&card.join("device/vendor")) == Some(PCI_VENDOR) && total_memory(card).is_some()
+    read_number(&card.join("device/vendor")) == Some(PCI_VENDOR) && total_vram_bytes(card).is_some()
 }
 
 pub(super) fn read_card(machine: &LocalMachine, card: &Path, thresholds: FreeGpuThresholds) -> Option<Gpu> {
     if !is_intel_card(card) {
         return None;
     }
-    let (device, total) = (card.join("device"), total_memory(card)?);
+    let (device, total) = (card.join("device"), total_vram_bytes(card)?);
     let model = format!("Intel {}", read_text(&device.join("device")).unwrap_or_default().trim_start_matches("0x"));
     let gpu = Gpu { model, vendor: GpuVendor::Intel, memory_total_bytes: Some(total), ..Gpu::default() };
     if is_runtime_suspended(&device) {

@@ -49,12 +49,13 @@ impl KfdTopologyNode {
     /// The processes that have memory or a queue on this node, if the kernel lists processes.
     pub fn process_ids(&self, machine: &LocalMachine) -> Option<Vec<u32>> {
         let directory = machine.sys.join(KFD_DIR).join("proc");
-        let uses_node = |process: &Path| {
+        let process_uses_gpu = |process: &Path| {
             read_number(&process.join(format!("vram_{}", self.gpu_id))).is_some_and(|bytes| bytes > 0)
                 || directory_entries(&process.join("queues"))
                     .any(|queue| read_number(&queue.join("gpuid")) == Some(self.gpu_id))
         };
-        let pids = numbered_entries(&directory, "").into_iter().filter(|(_, path)| uses_node(path)).map(|(pid, _)| pid);
+        let pids =
+            numbered_entries(&directory, "").into_iter().filter(|(_, path)| process_uses_gpu(path)).map(|(pid, _)| pid);
         directory.is_dir().then(|| pids.collect())
     }
 }

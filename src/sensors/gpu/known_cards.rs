@@ -36,13 +36,13 @@ impl KnownCards {
         let (nvidia_gpus, others): (Vec<Gpu>, Vec<Gpu>) =
             list.into_iter().partition(|gpu| gpu.vendor == GpuVendor::Nvidia);
         let current: Vec<&[Gpu]> = nvidia_gpus.chunk_by(|a, b| a.mig && a.driver_index == b.driver_index).collect();
-        let is_same = |a: &[Gpu], b: &[Gpu]| a[0].card_uuid.is_some() && a[0].card_uuid == b[0].card_uuid;
-        let is_known_or_failed =
-            |card: &&[Gpu]| has_failed(card) || self.cards.iter().any(|known| is_same(known, card));
+        let is_same_card = |a: &[Gpu], b: &[Gpu]| a[0].card_uuid.is_some() && a[0].card_uuid == b[0].card_uuid;
+        let is_known_or_failed_card =
+            |card: &&[Gpu]| has_failed(card) || self.cards.iter().any(|known| is_same_card(known, card));
         self.cards = if current.len() == self.cards.len() {
             self.cards.iter().zip(current).map(|(known, card)| merge_card(known, Some(card))).collect()
-        } else if current.len() < self.cards.len() && current.iter().all(is_known_or_failed) {
-            let find_current_card = |known: &GpusOnCard| current.iter().copied().find(|card| is_same(known, card));
+        } else if current.len() < self.cards.len() && current.iter().all(is_known_or_failed_card) {
+            let find_current_card = |known: &GpusOnCard| current.iter().copied().find(|card| is_same_card(known, card));
             self.cards.iter().map(|known| merge_card(known, find_current_card(known))).collect()
         } else {
             current.into_iter().map(<[Gpu]>::to_vec).collect()
@@ -68,10 +68,10 @@ fn merge_card(known: &[Gpu], current: Option<&[Gpu]>) -> GpusOnCard {
         ..Gpu::default()
     };
     // Suspending a card neither repairs nor enables it.
-    let suspended =
+    let to_suspended_gpu =
         |gpu: &Gpu| gpu.unusable.into_iter().fold(mark_suspended(copy_static_properties(gpu)), Gpu::into_unusable);
     match current {
-        Some(card) if card[0].asleep => known.iter().map(suspended).collect(),
+        Some(card) if card[0].asleep => known.iter().map(to_suspended_gpu).collect(),
         Some(card) if !has_failed(card) => card.to_vec(),
         Some(_) | None => {
             known.iter().map(|gpu| copy_static_properties(gpu).into_unusable(GpuUnusableReason::Failed)).collect()
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn failed_card_keeps_its_entries_in_gpu_list() {
+    fn failed_gpu_stays_in_gpu_list() {
         let instance = Gpu { mig: true, ..card(0, "a") };
         let healthy = vec![instance.clone(), instance, card(1, "b")];
         let mut known = KnownCards::default();
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn suspended_card_keeps_its_memory_size() {
+    fn suspended_gpu_reports_last_known_memory_size() {
         let mut known = KnownCards::default();
         known.merge_with_known_cards(vec![card(0, "a")]);
         let list = known.merge_with_known_cards(vec![mark_suspended(Gpu::default())]);

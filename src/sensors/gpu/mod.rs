@@ -52,10 +52,15 @@ pub struct GpuReader {
 
 impl GpuReader {
     /// All GPUs, grouped by vendor and in each vendor's device order.
-    pub fn read_all(&mut self, machine: &LocalMachine, thresholds: FreeGpuThresholds, use_integrated: bool) -> Gpus {
+    pub fn read_all(
+        &mut self,
+        machine: &LocalMachine,
+        thresholds: FreeGpuThresholds,
+        includes_integrated_gpus: bool,
+    ) -> Gpus {
         let cards = drm_cards(machine);
         let mut gpus = self.nvidia.read_all(machine, thresholds);
-        gpus.list.extend(amd::read_amd_gpus(machine, &cards, thresholds, use_integrated));
+        gpus.list.extend(amd::read_amd_gpus(machine, &cards, thresholds, includes_integrated_gpus));
         gpus.list.extend(cards.iter().filter_map(|card| intel::read_card(machine, card, thresholds)));
         gpus
     }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use nvml_wrapper::Nvml;
 use nvml_wrapper::error::NvmlError;
 
-use super::processes::MPS_NAME;
+use super::processes::MPS_PROCESS_NAME_PREFIX;
 use super::{
     FreeGpuThresholds, directory_entries, is_runtime_suspended, mark_suspended, nvml, read_number, read_text,
     read_value_for_key, smi,
@@ -61,7 +61,7 @@ impl NvidiaDriver {
             return Gpus { trouble: None, list: cards };
         }
         let library = library.filter(|(_, count)| *count == cards.len() && !nvml::was_library_replaced());
-        let reading = library.map_or_else(nvml::open_library, |(library, _)| Ok(library)).and_then(|library| {
+        let nvml_result = library.map_or_else(nvml::open_library, |(library, _)| Ok(library)).and_then(|library| {
             let list = nvml::read_all(&library, machine, &cards, thresholds)?;
             // An open library would keep an administrator from resetting the card or changing its MIG mode.
             let needs_reset_or_reconfiguration =
@@ -69,7 +69,7 @@ impl NvidiaDriver {
             self.library = (!list.iter().any(needs_reset_or_reconfiguration)).then_some((library, cards.len()));
             Ok(list)
         });
-        let mut list = match reading {
+        let mut list = match nvml_result {
             Ok(list) => list,
             Err(NvmlError::LibRmVersionMismatch) => {
                 return Gpus { trouble: Some(DriverFault::NeedsReboot), list: cards };
@@ -90,21 +90,25 @@ impl NvidiaDriver {
 
     /// The control daemon has no GPU context, so the driver does not list it.
     fn is_mps_running(&mut self, machine: &LocalMachine) -> bool {
-        let is_mps = |process: PathBuf| read_text(&process.join("comm")).as_deref() == Some(MPS_NAME);
+        let is_mps_process =
+            |process: PathBuf| read_text(&process.join("comm")).as_deref() == Some(MPS_PROCESS_NAME_PREFIX);
         self.last_mps_scan.take_if(|(time, _)| time.elapsed() >= MPS_SCAN_INTERVAL);
-        self.last_mps_scan.get_or_insert_with(|| (Instant::now(), directory_entries(&machine.proc).any(is_mps))).1
+        self.last_mps_scan
+            .get_or_insert_with(|| (Instant::now(), directory_entries(&machine.proc).any(is_mps_process)))
+            .1
     }
 }
 
 /// The cards that NVIDIA's driver controls, in bus order. A card bound to vfio-pci or nouveau is not among them.
 pub(super) fn devices_bound_to_driver(machine: &LocalMachine) -> Vec<PathBuf> {
-    let is_bound = |device: &PathBuf| {
+    let is_bound_to_driver = |device: &PathBuf| {
         read_number(&device.join("vendor")) == Some(PCI_VENDOR)
             && read_number(&device.join("class")).is_some_and(|class| class >> 16 == PCI_CLASS_DISPLAY)
             && read_value_for_key(&device.join("uevent"), "DRIVER=")
                 .map_or_else(|| gpu_information_file(machine, device).exists(), |driver| driver == "nvidia")
     };
-    let mut devices: Vec<PathBuf> = directory_entries(&machine.sys.join("bus/pci/devices")).filter(is_bound).collect();
+    let mut devices: Vec<PathBuf> =
+        directory_entries(&machine.sys.join("bus/pci/devices")).filter(is_bound_to_driver).collect();
     devices.sort_unstable();
     devices
 }
@@ -135,7 +139,7 @@ pub(super) fn failed_gpu(card: Option<&Gpu>) -> Gpu {
 }
 
 /// Gives a GPU without memory of its own, such as a GB10, the machine's.
-pub(super) fn use_system_memory(machine: &LocalMachine, gpu: &mut Gpu) {
+pub(super) fn set_unified_memory(machine: &LocalMachine, gpu: &mut Gpu) {
     let memory = Memory::parse(&read(&machine.proc.join("meminfo")).unwrap_or_default());
     gpu.unified_memory = true;
     gpu.memory_total_bytes = memory.total_kib.map(|kib| kib << 10);
@@ -145,6 +149,6 @@ pub(super) fn use_system_memory(machine: &LocalMachine, gpu: &mut Gpu) {
 /// Sets the memory of `gpu` from the driver's figures. What is neither used nor free is the driver's own.
 pub(super) fn set_memory(gpu: &mut Gpu, total: Option<u64>, used: Option<u64>, free: Option<u64>) {
     (gpu.memory_total_bytes, gpu.memory_free_bytes) = (total, free);
-    let driver_bytes = || total?.checked_sub(used?)?.checked_sub(free?);
-    gpu.memory_driver_bytes = driver_bytes().filter(|bytes| *bytes > 0);
+    let driver_reserved_bytes = || total?.checked_sub(used?)?.checked_sub(free?);
+    gpu.memory_driver_bytes = driver_reserved_bytes().filter(|bytes| *bytes > 0);
 }

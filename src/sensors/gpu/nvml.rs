@@ -13,7 +13,7 @@ use nvml_wrapper::sys_exports::field_id::{NVML_FI_DEV_GET_GPU_RECOVERY_ACTION, N
 use nvml_wrapper::{Device, Nvml};
 
 use super::idle::{GpuActivity, GraphicsUsage};
-use super::processes::{self, MPS_NAME, Process};
+use super::processes::{self, MPS_PROCESS_NAME_PREFIX, Process};
 use super::{FreeGpuThresholds, nvidia, smi};
 use crate::facts::{Gpu, GpuUnusableReason};
 use crate::sensors::machine::{LocalMachine, read};
@@ -25,7 +25,7 @@ pub(super) const NVML_LIBRARY_NAME: &str = "libnvidia-ml.so.1";
 const RESET_REQUIRED_ACTION_CODES: [u64; 3] = [1, 2, 4];
 
 /// Room for the path of a process's executable.
-const PROCESS_NAME_MAX: usize = 4_096;
+const PROCESS_NAME_BYTES_MAX: usize = 4_096;
 
 pub(super) fn open_library() -> Result<Nvml, NvmlError> {
     Nvml::builder().lib_path(OsStr::new(NVML_LIBRARY_NAME)).init()
@@ -152,7 +152,7 @@ impl NvmlReader<'_> {
                 used
             }
             Err(NvmlError::NotSupported) => {
-                nvidia::use_system_memory(self.machine, &mut gpu);
+                nvidia::set_unified_memory(self.machine, &mut gpu);
                 None
             }
             Err(NvmlError::NoPermission) => None,
@@ -196,7 +196,7 @@ impl NvmlReader<'_> {
         match self.can_list_processes.then(|| device.running_compute_processes()) {
             Some(Ok(list)) => {
                 let to_compute_process = |info: &ProcessInfo| Process {
-                    name: device.nvml().sys_process_name(info.pid, PROCESS_NAME_MAX).unwrap_or_default(),
+                    name: device.nvml().sys_process_name(info.pid, PROCESS_NAME_BYTES_MAX).unwrap_or_default(),
                     is_compute: true,
                     is_graphics: graphics.iter().any(|process| process.pid == info.pid),
                     ..to_process(info)
@@ -225,7 +225,7 @@ fn to_process(info: &ProcessInfo) -> Process {
 
 /// Adds the clients of an MPS server in `list`. If the driver cannot list them, the server stands for them.
 fn with_mps_clients(device: &Device<'_>, mut list: Vec<Process>) -> Vec<Process> {
-    if !list.iter().any(|process| process.name.contains(MPS_NAME)) {
+    if !list.iter().any(|process| process.name.contains(MPS_PROCESS_NAME_PREFIX)) {
         return list;
     }
     match device.mps_running_compute_processes() {
@@ -235,9 +235,10 @@ fn with_mps_clients(device: &Device<'_>, mut list: Vec<Process>) -> Vec<Process>
         }
         // Before Volta, the server's size shows whether it has clients.
         Err(NvmlError::NotSupported) => {}
-        Err(_) => {
-            list.iter_mut().filter(|process| process.name.contains(MPS_NAME)).for_each(|server| server.bytes = None)
-        }
+        Err(_) => list
+            .iter_mut()
+            .filter(|process| process.name.contains(MPS_PROCESS_NAME_PREFIX))
+            .for_each(|server| server.bytes = None),
     }
     list
 }

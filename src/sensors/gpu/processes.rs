@@ -3,7 +3,7 @@
 use super::idle::{DESKTOP_VRAM_BYTES_MAX, GraphicsUsage};
 
 /// The start of the names of the MPS server and its control daemon. The kernel cuts command names to this length.
-pub(super) const MPS_NAME: &str = "nvidia-cuda-mps";
+pub(super) const MPS_PROCESS_NAME_PREFIX: &str = "nvidia-cuda-mps";
 
 /// An MPS server holds about 30 MiB. Before Volta it also holds the memory of its clients, which are not listed.
 const IDLE_MPS_SERVER_BYTES_MAX: u64 = 64 << 20;
@@ -28,7 +28,8 @@ impl Process {
 
     /// The server outlives its clients, which are listed as processes of their own.
     fn is_idle_mps_server(&self) -> bool {
-        self.name_starts_with(MPS_NAME) && self.bytes.is_some_and(|bytes| bytes <= IDLE_MPS_SERVER_BYTES_MAX)
+        self.name_starts_with(MPS_PROCESS_NAME_PREFIX)
+            && self.bytes.is_some_and(|bytes| bytes <= IDLE_MPS_SERVER_BYTES_MAX)
     }
 
     /// Compositors and browsers open a compute context too. So does training that renders its own scenes.

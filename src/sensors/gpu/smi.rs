@@ -28,10 +28,10 @@ const COLUMNS: [&str; 12] = [
 const OPTIONAL_COLUMN_COUNT: usize = 2;
 const EXIT_INVALID_ARGUMENT: i32 = 2;
 
-const CSV_FORMAT: &str = "--format=csv,noheader,nounits";
+const CSV_FORMAT_ARG: &str = "--format=csv,noheader,nounits";
 
 /// The start of the line that replaces the row of a failed card.
-const FAILED_CARD_PREFIX: &str = "Unable to ";
+const CARD_ERROR_LINE_PREFIX: &str = "Unable to ";
 
 /// Values that mean a failed card. Other values in brackets are merely unknown.
 const FAILED_CARD_VALUES: [&str; 3] = ["[GPU is lost]", "[GPU requires reset]", "[Unknown Error]"];
@@ -40,21 +40,21 @@ const FAILED_CARD_VALUES: [&str; 3] = ["[GPU is lost]", "[GPU requires reset]", 
 const RESET_REQUIRED_ACTIONS: [&str; 2] = ["Reset", "Reboot"];
 
 /// Where WSL 2 mounts the program. A service's `PATH` lacks that directory.
-const WSL_PROGRAM: &str = "/usr/lib/wsl/lib/nvidia-smi";
+const WSL_NVIDIA_SMI_PATH: &str = "/usr/lib/wsl/lib/nvidia-smi";
 
 /// Reads every card. `pci_cards` is what the kernel lists.
 pub(super) fn read_all(machine: &LocalMachine, pci_cards: &[Gpu], thresholds: FreeGpuThresholds) -> Vec<Gpu> {
     let text = query_gpus(&[]);
     let processes = ComputeProcesses::read();
-    let remap_failed_uuids = uuids_with_remap_failure();
+    let remap_failure_uuids = uuids_with_remap_failure();
     let parse = |line: &str| {
         let gpu = parse_row(machine, line, processes.as_ref(), thresholds)?;
-        let has_remap_failure = gpu.card_uuid.as_ref().is_some_and(|uuid| remap_failed_uuids.contains(uuid));
+        let has_remap_failure = gpu.card_uuid.as_ref().is_some_and(|uuid| remap_failure_uuids.contains(uuid));
         Some(if has_remap_failure { gpu.into_unusable(GpuUnusableReason::Failed) } else { gpu })
     };
     let rows = (0..=u8::MAX).zip(text.lines().filter_map(parse));
     let mut rows: BTreeMap<u8, Gpu> = rows.map(|(position, gpu)| (gpu.driver_index.unwrap_or(position), gpu)).collect();
-    let failures = text.lines().filter(|line| line.starts_with(FAILED_CARD_PREFIX)).count();
+    let failures = text.lines().filter(|line| line.starts_with(CARD_ERROR_LINE_PREFIX)).count();
     let listed_count = rows.last_key_value().map_or(0, |(index, _)| usize::from(*index) + 1).max(rows.len() + failures);
     // Some versions stop at the first failed card, but still answer for the others one by one.
     let count = if failures > 0 { listed_count.max(pci_cards.len()) } else { listed_count };
@@ -72,7 +72,7 @@ pub(super) fn read_all(machine: &LocalMachine, pci_cards: &[Gpu], thresholds: Fr
 fn query_gpus(selection: &[&str]) -> String {
     let query_first_columns = |count: usize| {
         let (code, text) = run_nvidia_smi(
-            &[&[&format!("--query-gpu={}", COLUMNS[..count].join(",")), CSV_FORMAT], selection].concat(),
+            &[&[&format!("--query-gpu={}", COLUMNS[..count].join(",")), CSV_FORMAT_ARG], selection].concat(),
         );
         (code != Some(EXIT_INVALID_ARGUMENT)).then_some(text)
     };
@@ -81,14 +81,14 @@ fn query_gpus(selection: &[&str]) -> String {
 
 /// The UUIDs of the cards that have run out of spare memory rows.
 fn uuids_with_remap_failure() -> Vec<String> {
-    let (_, text) = run_nvidia_smi(&["--query-remapped-rows=gpu_uuid,remapped_rows.failure", CSV_FORMAT]);
+    let (_, text) = run_nvidia_smi(&["--query-remapped-rows=gpu_uuid,remapped_rows.failure", CSV_FORMAT_ARG]);
     let rows = text.lines().filter_map(|line| line.split_once(','));
     rows.filter(|(_, failure)| matches!(failure.trim(), "1" | "Yes")).map(|(uuid, _)| uuid.trim().to_owned()).collect()
 }
 
 /// The exit code and standard output of `nvidia-smi`.
 fn run_nvidia_smi(args: &[&str]) -> (Option<i32>, String) {
-    let program = if Path::new(WSL_PROGRAM).exists() { WSL_PROGRAM } else { "nvidia-smi" };
+    let program = if Path::new(WSL_NVIDIA_SMI_PATH).exists() { WSL_NVIDIA_SMI_PATH } else { "nvidia-smi" };
     let output = Command::new(program).args(args).stdin(Stdio::null()).stderr(Stdio::null()).output();
     output
         .map(|output| (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned()))
@@ -101,7 +101,7 @@ pub(super) struct ComputeProcesses(Vec<(String, u32)>);
 
 impl ComputeProcesses {
     pub fn read() -> Option<Self> {
-        let (code, text) = run_nvidia_smi(&["--query-compute-apps=gpu_uuid,pid", CSV_FORMAT]);
+        let (code, text) = run_nvidia_smi(&["--query-compute-apps=gpu_uuid,pid", CSV_FORMAT_ARG]);
         let rows = text.lines().filter_map(|line| line.split_once(','));
         // A process whose id is hidden still occupies the card.
         let rows: Vec<_> = rows.map(|(uuid, pid)| (uuid.trim().to_owned(), pid.trim().parse().unwrap_or(0))).collect();
@@ -179,7 +179,7 @@ fn parse_row(
         return Some(if has_mig_instances(uuid) { gpu } else { gpu.into_unusable(GpuUnusableReason::NoMigInstances) });
     }
     if ["[N/A]", "[Not Supported]"].contains(&total) {
-        nvidia::use_system_memory(machine, &mut gpu);
+        nvidia::set_unified_memory(machine, &mut gpu);
     }
     let is_exclusive = mode.starts_with("Exclusive");
     let list = processes.map(|processes| processes.processes_on_card(uuid));

@@ -9,7 +9,7 @@ use crate::model::reservation::{
 use crate::model::{Claim, ClaimAnswer, Message, NodeId};
 use crate::wire::client::{FrameError, Reply, Request, decode_reply, decode_request, encode_reply, encode_request};
 use crate::wire::datagram::{DecodeError, decode, encode};
-use crate::wire::limits::PLAINTEXT_MIN;
+use crate::wire::limits::PLAINTEXT_LEN_MIN;
 use crate::wire::samples::decode_hex;
 
 const TOKEN: ProcessToken = ProcessToken(9);
@@ -155,7 +155,7 @@ fn detailed_claim_and_answer_encoding_is_stable() {
         (Message::DetailedAnswers(vec![answer]), "82 16 81 85 07 01 04 02 05"),
     ] {
         let bytes = decode_hex(text);
-        assert_eq!(encode(&message, PLAINTEXT_MIN), std::slice::from_ref(&bytes));
+        assert_eq!(encode(&message, PLAINTEXT_LEN_MIN), std::slice::from_ref(&bytes));
         assert_eq!(decode(&bytes), Ok(message));
         assert!((1..bytes.len()).all(|len| decode(&bytes[..len]).is_err()));
     }
@@ -191,6 +191,6 @@ fn batch_of_longest_claims_fits_one_datagram() {
     };
     let claim = Claim { request: u64::MAX, fitting: Claim::ALL, ..CLAIM };
     let message = Message::DetailedClaims(vec![DetailedClaim { claim, details }; CLAIMS_PER_DATAGRAM]);
-    let plaintexts = encode(&message, PLAINTEXT_MIN);
+    let plaintexts = encode(&message, PLAINTEXT_LEN_MIN);
     assert_eq!((plaintexts.len(), decode(&plaintexts[0])), (1, Ok(message)));
 }

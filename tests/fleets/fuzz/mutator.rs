@@ -88,7 +88,7 @@ impl<'a> Mutator<'a> {
     /// A corpus entry with a few mutations.
     pub fn next_input(&mut self) -> Vec<u8> {
         let mut input = self.pick(self.corpus).clone();
-        for _ in 0..=self.below(MAX_MUTATIONS) {
+        for _ in 0..=self.number_below(MAX_MUTATIONS) {
             self.mutate(&mut input);
         }
         input.truncate(MAX_INPUT_LEN);
@@ -96,10 +96,10 @@ impl<'a> Mutator<'a> {
     }
 
     fn mutate(&mut self, input: &mut Vec<u8>) {
-        match self.below(12) {
+        match self.number_below(12) {
             0 | 1 => {
                 if let Some(index) = self.random_index(input) {
-                    input[index] ^= 1 << self.below(8);
+                    input[index] ^= 1 << self.number_below(8);
                 }
             }
             2 => {
@@ -109,10 +109,10 @@ impl<'a> Mutator<'a> {
             }
             3 => {
                 if let Some(index) = self.random_index(input) {
-                    input[index] = input[index].wrapping_add([1, 255, 2, 254][self.below(4)]);
+                    input[index] = input[index].wrapping_add([1, 255, 2, 254][self.number_below(4)]);
                 }
             }
-            4 => input.truncate(self.below(input.len() + 1)),
+            4 => input.truncate(self.number_below(input.len() + 1)),
             5 => drop(input.drain(self.random_range(input.len()))),
             6 => {
                 let repeated = input[self.random_range(input.len())].to_vec();
@@ -126,8 +126,8 @@ impl<'a> Mutator<'a> {
             8 => {
                 // Join the head of this input to the tail of another.
                 let other = self.pick(self.corpus);
-                input.truncate(self.below(input.len() + 1));
-                input.extend_from_slice(&other[self.below(other.len() + 1)..]);
+                input.truncate(self.number_below(input.len() + 1));
+                input.extend_from_slice(&other[self.number_below(other.len() + 1)..]);
             }
             9 => {
                 let fragment = self.pick(&DICTIONARY).to_vec();
@@ -135,12 +135,12 @@ impl<'a> Mutator<'a> {
             }
             10 => {
                 let bytes = self.pick(&BOUNDARY_VALUES).to_be_bytes();
-                let fragment = bytes[8 - [1, 2, 4, 8][self.below(4)]..].to_vec();
+                let fragment = bytes[8 - [1, 2, 4, 8][self.number_below(4)]..].to_vec();
                 self.overwrite_or_insert(input, &fragment);
             }
             _ => {
                 // Replace a decimal number with a boundary value.
-                let start = self.below(input.len() + 1);
+                let start = self.number_below(input.len() + 1);
                 let is_digit = |byte: &u8| byte.is_ascii_digit();
                 if let Some(first) = input[start..].iter().position(is_digit).map(|offset| start + offset) {
                     let len = input[first..].iter().take_while(|byte| is_digit(byte)).count();
@@ -152,8 +152,8 @@ impl<'a> Mutator<'a> {
     }
 
     fn overwrite_or_insert(&mut self, input: &mut Vec<u8>, fragment: &[u8]) {
-        let offset = self.below(input.len() + 1);
-        if self.below(2) == 0 || offset + fragment.len() > input.len() {
+        let offset = self.number_below(input.len() + 1);
+        if self.number_below(2) == 0 || offset + fragment.len() > input.len() {
             self.insert(input, fragment);
         } else {
             input[offset..offset + fragment.len()].copy_from_slice(fragment);
@@ -161,28 +161,28 @@ impl<'a> Mutator<'a> {
     }
 
     fn insert(&mut self, input: &mut Vec<u8>, fragment: &[u8]) {
-        let offset = self.below(input.len() + 1);
+        let offset = self.number_below(input.len() + 1);
         input.splice(offset..offset, fragment.iter().copied());
     }
 
     /// A random index into `input`, unless it is empty.
     fn random_index(&mut self, input: &[u8]) -> Option<usize> {
-        (!input.is_empty()).then(|| self.below(input.len()))
+        (!input.is_empty()).then(|| self.number_below(input.len()))
     }
 
     /// A random range, usually short.
     fn random_range(&mut self, len: usize) -> std::ops::Range<usize> {
-        let start = self.below(len + 1);
-        let longest = if self.below(4) == 0 { len } else { 16 };
-        let end = start + self.below(longest.min(len - start) + 1);
+        let start = self.number_below(len + 1);
+        let longest = if self.number_below(4) == 0 { len } else { 16 };
+        let end = start + self.number_below(longest.min(len - start) + 1);
         start..end
     }
 
     fn pick<'b, T>(&mut self, items: &'b [T]) -> &'b T {
-        &items[self.below(items.len())]
+        &items[self.number_below(items.len())]
     }
 
-    fn below(&mut self, bound: usize) -> usize {
+    fn number_below(&mut self, bound: usize) -> usize {
         ((u128::from(self.next_u64()) * bound as u128) >> 64) as usize
     }
 

@@ -49,7 +49,7 @@ pub struct Job {
     was_woken: bool,
     /// The hosts still to ask in this round, last first.
     remaining_hosts: Vec<usize>,
-    got_too_few_hosts: bool,
+    has_had_partial_grant: bool,
     /// `active_gpu_mask` is set once the hold has been accepted.
     holds: Vec<(usize, HoldReservationRequest)>,
 }
@@ -84,7 +84,7 @@ impl Job {
             phase: Phase::Paused,
             was_woken: false,
             remaining_hosts: Vec::new(),
-            got_too_few_hosts: false,
+            has_had_partial_grant: false,
             holds: Vec::new(),
         }
     }
@@ -102,7 +102,7 @@ impl Job {
     /// Returns the time until the next step, or `None` if the process has been killed.
     pub fn step(&mut self, lab: &mut Lab) -> Option<Duration> {
         Some(match self.phase {
-            Phase::Paused if lab.scenario.has_unreliable_clients && lab.rng.below(200) == 0 => {
+            Phase::Paused if lab.scenario.has_unreliable_clients && lab.rng.number_below(200) == 0 => {
                 lab.outcome.killed_waiters += 1;
                 lab.submit(self.stream_index);
                 return None;
@@ -123,7 +123,7 @@ impl Job {
     pub fn end(&mut self, lab: &mut Lab) {
         self.account(lab.time(), &mut lab.outcome);
         // One holder in ten is killed with its job.
-        let releases = lab.rng.below(10) != 0;
+        let releases = lab.rng.number_below(10) != 0;
         self.vacate(lab, releases);
     }
 
@@ -161,7 +161,7 @@ impl Job {
             return SUBSCRIPTION_LIFETIME;
         }
         self.remaining_hosts = (0..lab.scenario.gpu_hosts).rev().collect();
-        if !self.got_too_few_hosts {
+        if !self.has_had_partial_grant {
             lab.rng.shuffle(&mut self.remaining_hosts);
         }
         self.ask_next_host(lab)
@@ -201,7 +201,7 @@ impl Job {
             }
             Some(ClaimOutcome::Blocked(_)) => {
                 let is_hopeless = self.holds.len() + self.remaining_hosts.len() < host_count;
-                if self.got_too_few_hosts && !self.waiter.is_probing() && is_hopeless {
+                if self.has_had_partial_grant && !self.waiter.is_probing() && is_hopeless {
                     return self.end_failed_round(lab);
                 }
                 self.ask_next_host(lab)
@@ -210,7 +210,7 @@ impl Job {
     }
 
     fn end_failed_round(&mut self, lab: &mut Lab) -> Duration {
-        self.got_too_few_hosts |= !std::mem::take(&mut self.holds).is_empty();
+        self.has_had_partial_grant |= !std::mem::take(&mut self.holds).is_empty();
         for (host, claim) in self.waiter.cancel_partial_grants() {
             self.send_claim(lab, host.as_u64() as usize, claim);
         }
@@ -228,7 +228,7 @@ impl Job {
         let time = lab.queue_time();
         lab.with_daemon(self.origin, |daemon| daemon.queue.dequeue(time, self.queue_client(), &[self.request.id]));
         self.phase = Phase::LoggingIn;
-        let is_slow = lab.scenario.has_unreliable_clients && lab.rng.below(1_000) == 0;
+        let is_slow = lab.scenario.has_unreliable_clients && lab.rng.number_below(1_000) == 0;
         let duration =
             lab.rng.duration_below(LOGIN_TIME_MAX) + if is_slow { JOB_START_TIMEOUT } else { Duration::ZERO };
         lab.note_change(duration);

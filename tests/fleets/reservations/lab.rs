@@ -217,8 +217,8 @@ impl Lab {
     }
 
     fn send(&mut self, from: usize, to: usize, message: Message) {
-        if self.is_reachable(from, to) && self.rng.below(100) >= self.scenario.loss_percent {
-            let millis = if self.rng.below(50) == 0 { self.rng.below(900) } else { 1 };
+        if self.is_reachable(from, to) && self.rng.number_below(100) >= self.scenario.loss_percent {
+            let millis = if self.rng.number_below(50) == 0 { self.rng.number_below(900) } else { 1 };
             self.schedule(Duration::from_millis(millis as u64), Event::Deliver { from, to, message });
         }
     }
@@ -323,8 +323,8 @@ impl Lab {
     }
 
     fn inject_fault(&mut self) {
-        let host = self.rng.below(self.hosts.len());
-        if self.rng.below(2) == 0 {
+        let host = self.rng.number_below(self.hosts.len());
+        if self.rng.number_below(2) == 0 {
             let duration = self.rng.duration_below(self.scenario.partition_max);
             self.hosts[host].partitioned_until = self.now.after(duration);
             self.outcome.partitions += 1;

@@ -90,12 +90,12 @@ fn assert_fair_and_busy(outcome: &Outcome) {
 }
 
 #[test]
-fn four_hosts_are_shared_fairly() {
+fn users_share_gpus_fairly_on_four_hosts() {
     assert_fair_and_busy(&run("4 x 4", &shared_lab(4, 4, 14)));
 }
 
 #[test]
-fn sixteen_hosts_are_shared_fairly() {
+fn users_share_gpus_fairly_on_sixteen_hosts() {
     assert_fair_and_busy(&run("16 x 1", &shared_lab(16, 1, 14)));
 }
 
@@ -118,7 +118,7 @@ fn large_requests_start_within_six_hours() {
 }
 
 #[test]
-fn large_requests_starve_without_setting_aside() {
+fn large_requests_starve_unless_resources_are_set_aside() {
     for size in [FOUR_GPUS, TWO_HOSTS] {
         let scenario = Scenario { policy: Policy::NoSettingAside, ..with_large_requests(shared_lab(4, 4, 5), size) };
         assert!(!large_requests_start_soon(&run(&format!("large {size:?} without setting aside"), &scenario)));
@@ -138,7 +138,7 @@ fn large_requests_are_not_starved_by_48_hour_jobs() {
 }
 
 #[test]
-fn long_job_idles_gpus_at_most_half_the_time() {
+fn setting_gpus_aside_wastes_bounded_share_of_time() {
     let four_gpus = |user| Stream { gpus: 4, ..Stream::new(user, Arrivals::Once(HOUR)) };
     let streams = vec![
         Stream { length: Length::Between(31 * DAY, 31 * DAY), ..Stream::new(1, Arrivals::Once(Duration::ZERO)) },

@@ -12,7 +12,7 @@ use peermon::scheduler::placement::{
     ClassicPolicySortKey, Policy, SelectionCriteria, SlotRequest, SlotsPerHost, assign_slots, rank,
 };
 use peermon::wire::client::{self, FRAME_HEADER_LEN, HostTable, Reply};
-use peermon::wire::limits::{REPLY_MAX, REQUEST_MAX};
+use peermon::wire::limits::{REPLY_LEN_MAX, REQUEST_LEN_MAX};
 
 use super::cbor::check_canonical;
 use super::printable::check_one_line;
@@ -20,7 +20,7 @@ use super::printable::check_one_line;
 /// Fuzzes a request body. A decoded request must round-trip without growing.
 pub fn request(bytes: &[u8]) -> bool {
     if let Some(Ok(len)) = bytes.first_chunk().map(|header| client::request_len(*header)) {
-        assert!((1..=REQUEST_MAX).contains(&len));
+        assert!((1..=REQUEST_LEN_MAX).contains(&len));
     }
     let request = match client::decode_request(bytes) {
         Ok(request) => request,
@@ -36,7 +36,7 @@ pub fn request(bytes: &[u8]) -> bool {
 /// Fuzzes a reply body. A decoded reply must round-trip, and its contents must rank and render in every format.
 pub fn reply(bytes: &[u8]) -> bool {
     if let Some(Ok(len)) = bytes.first_chunk().map(|header| client::reply_len(*header)) {
-        assert!((1..=REPLY_MAX).contains(&len));
+        assert!((1..=REPLY_LEN_MAX).contains(&len));
     }
     let reply = match client::decode_reply(bytes) {
         Ok(reply) => reply,
@@ -108,7 +108,7 @@ fn check_ranking(hosts: &[HostView]) {
         Policy::Classic { key: ClassicPolicySortKey::Both, memory_step_kib: Policy::CLASSIC_MEMORY_STEP_KIB },
     ];
     for policy in policies {
-        let ranking = rank(hosts, &SelectionCriteria::allowing_any_host(policy), 1);
+        let ranking = rank(hosts, &SelectionCriteria::unfiltered(policy), 1);
         assert_eq!(ranking.eligible.len() + ranking.excluded.len(), hosts.len());
         let explained = explain::ranking(&ranking, &policy, 1, HostNamingMode::Names, ColourStyle::Plain);
         explained.lines().for_each(check_one_line);
@@ -142,7 +142,8 @@ fn check_rendering(host_table: &HostTable) {
 }
 
 fn check_status(daemon_status: &DaemonStatus) {
-    let key_setup_hint = KeySetupCommands { generate_key: "keygen".to_owned(), reload_daemon: "restart".to_owned() };
+    let key_setup_hint =
+        KeySetupCommands { generate_key_command: "keygen".to_owned(), reload_daemon_command: "restart".to_owned() };
     let explain_reject = |name: &str| RejectReason::from_name(name).map(RejectReason::explanation);
     status::status(daemon_status, &key_setup_hint, explain_reject, ColourStyle::Plain).lines().for_each(check_one_line);
     check_json(&json::status(daemon_status));

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 
-use peermon::cluster::session::{DATAGRAM_MAX, DATAGRAM_MIN, Keyring};
+use peermon::cluster::session::{DATAGRAM_LEN_MAX, DATAGRAM_LEN_MIN, Keyring};
 use peermon::config::client::DaemonLocation;
 use peermon::config::policy_name::PolicyName;
 use peermon::config::seeds::{self, HostAddress, SEEDS_MAX};
@@ -109,7 +109,7 @@ fn check_values(line: &str) -> bool {
         assert!((Duration::from_millis(200)..=Duration::from_secs(300)).contains(&interval.get()));
     }));
     note_accepted(check_value::<MaxDatagramSize>(line, |max| {
-        assert!((DATAGRAM_MIN..=DATAGRAM_MAX).contains(&max.get()));
+        assert!((DATAGRAM_LEN_MIN..=DATAGRAM_LEN_MAX).contains(&max.get()));
     }));
     note_accepted(check_value::<NetworkName>(line, |name| check_one_line(name.as_str())));
     note_accepted(check_round_trip::<PolicyName>(line, |_| {}));

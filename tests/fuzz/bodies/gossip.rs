@@ -11,7 +11,7 @@ use peermon::model::{
     Timestamp, UnknownRecord, Urgency, Version,
 };
 use peermon::wire::datagram;
-use peermon::wire::limits::{DATAGRAM_DEFAULT, ENCRYPTION_OVERHEAD, PLAINTEXT_MAX};
+use peermon::wire::limits::{DATAGRAM_LEN_DEFAULT, ENCRYPTION_OVERHEAD, PLAINTEXT_LEN_MAX};
 
 use super::cbor::check_canonical;
 use super::lab;
@@ -40,7 +40,7 @@ const WAIT_UNIT: Duration = Duration::from_micros(400);
 /// the message from a member and from an unknown peer; see [`FuzzedHost`].
 pub fn opened(bytes: &[u8]) -> bool {
     let Ok(message) = datagram::decode(bytes) else { return false };
-    assert_eq!(datagram::encode(&message, PLAINTEXT_MAX), [bytes]);
+    assert_eq!(datagram::encode(&message, PLAINTEXT_LEN_MAX), [bytes]);
     check_canonical(bytes);
     let mut fuzzed_host = FuzzedHost::new();
     fuzzed_host.receive(Some(1), message.clone());
@@ -90,7 +90,7 @@ impl FuzzedHost {
             allowed_networks: NetworkList::default(),
             hosts_max: HOSTS_MAX,
             disabled_mechanism: None,
-            max_datagram_bytes: DATAGRAM_DEFAULT,
+            max_datagram_bytes: DATAGRAM_LEN_DEFAULT,
         };
         let (session, now) = (lab::session(lab::LOCAL_HOST), lab::START_TIME);
         let node = Node::new(now, settings, lab::identity(lab::LOCAL_HOST), session.into(), 3, 1);
@@ -217,7 +217,7 @@ impl FuzzedHost {
 
 /// Checks that peers can decode a message that the host sends.
 fn check_sent(message: &Message) {
-    let max_len = DATAGRAM_DEFAULT - ENCRYPTION_OVERHEAD;
+    let max_len = DATAGRAM_LEN_DEFAULT - ENCRYPTION_OVERHEAD;
     let plaintexts = datagram::encode(message, max_len);
     assert!(!plaintexts.is_empty(), "nothing is left of {message:?}");
     for plaintext in plaintexts {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use peermon::cluster::session::{DATAGRAM_DEFAULT, DecryptedDatagram, Keyring, Session};
+use peermon::cluster::session::{DATAGRAM_LEN_DEFAULT, DecryptedDatagram, Keyring, Session};
 use peermon::model::{Destination, Member, Message, NetworkList, SessionId, Timestamp};
 use peermon::wire::datagram;
 use peermon::wire::limits::ENCRYPTION_OVERHEAD;
@@ -36,7 +36,7 @@ fn keyring(keys: &[&str]) -> Keyring {
 /// Returns the initial session of `host`.
 fn new_session(host: u8) -> Session {
     let (keys, allowlist) = (keyring(&[KEY, NEXT_KEY]), NetworkList::default());
-    Session::new(lab::START_TIME, "fuzz", keys, allowlist, DATAGRAM_DEFAULT, lab::session(host))
+    Session::new(lab::START_TIME, "fuzz", keys, allowlist, DATAGRAM_LEN_DEFAULT, lab::session(host))
 }
 
 fn member(host: u8, session: SessionId) -> Member {
@@ -71,7 +71,7 @@ pub fn sealed(bytes: &[u8]) -> bool {
         Ok(DecryptedDatagram::Welcome { address, .. }) => assert_eq!(address, source),
         Ok(DecryptedDatagram::Message { sender, message }) => {
             assert_eq!(sender.address, source);
-            assert!(!datagram::encode(&message, DATAGRAM_DEFAULT).is_empty());
+            assert!(!datagram::encode(&message, DATAGRAM_LEN_DEFAULT).is_empty());
         }
         Err(_) => {
             let counts: Vec<_> =
@@ -215,10 +215,10 @@ impl Exchange {
         let peer = usize::from(host - 1);
         let destination = Destination::Member(lab::endpoint(lab::LOCAL_HOST).id());
         let Some(sealed) = self.peers[peer].seal(self.now, &destination, message) else { return };
-        let plaintexts = datagram::encode(message, DATAGRAM_DEFAULT - ENCRYPTION_OVERHEAD);
+        let plaintexts = datagram::encode(message, DATAGRAM_LEN_DEFAULT - ENCRYPTION_OVERHEAD);
         assert_eq!(sealed.datagrams.len(), plaintexts.len());
         for (bytes, plaintext) in sealed.datagrams.into_iter().zip(plaintexts) {
-            assert!(bytes.len() <= DATAGRAM_DEFAULT);
+            assert!(bytes.len() <= DATAGRAM_LEN_DEFAULT);
             let fragment = datagram::decode(&plaintext).expect("an encoded message must decode");
             let payload = Payload::Message(Box::new(fragment), self.known_sessions[peer]);
             self.sent.push(InFlight { source: lab::endpoint(host).socket(), bytes, payload, is_opened: false });

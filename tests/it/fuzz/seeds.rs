@@ -15,7 +15,7 @@ use peermon::model::{
 };
 use peermon::wire::client::{FRAME_HEADER_LEN, HostTable, Placement, Reply, Request, encode_reply, encode_request};
 use peermon::wire::datagram;
-use peermon::wire::limits::PLAINTEXT_MAX;
+use peermon::wire::limits::PLAINTEXT_LEN_MAX;
 
 use super::bodies::lab::{self, endpoint};
 use super::bodies::{receiver, sender};
@@ -68,7 +68,7 @@ fn golden_seeds() -> Vec<Seed> {
 }
 
 fn plaintext(message: &Message) -> Vec<u8> {
-    datagram::encode(message, PLAINTEXT_MAX).swap_remove(0)
+    datagram::encode(message, PLAINTEXT_LEN_MAX).swap_remove(0)
 }
 
 /// Newer than the records that the fuzzed host starts with.

@@ -252,7 +252,7 @@ fn integrated_graphics_is_opt_in() {
 }
 
 #[test]
-fn radeon_listed_after_integrated_gpu_keeps_its_index() {
+fn discrete_amd_gpu_keeps_index_if_igpu_is_skipped() {
     let machine = Workstation::new();
     machine.add_amd_card(0, 512, &[]).add_amd_card(
         1,
@@ -290,7 +290,7 @@ fn kfd_provides_gpu_order_and_processes() {
 }
 
 #[test]
-fn suspended_or_vfio_cards_do_not_hide_busy_gpu() {
+fn busy_gpu_is_detected_alongside_suspended_or_vfio_gpus() {
     let machine = Workstation::with_nvidia("gpu NVIDIA_T4 16384 15000 97 1 0\n");
     machine.add_pci_card(1, "vfio-pci", "suspended").add_pci_card(2, "nvidia", "active");
     assert_eq!(states(&machine.read_gpus()), [Busy]);

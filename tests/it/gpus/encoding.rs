@@ -121,7 +121,7 @@ fn truncated_gpu_list_is_warning_not_failure() {
 }
 
 #[test]
-fn stuck_driver_reports_only_gpu_models() {
+fn stuck_driver_makes_free_gpu_count_unknown() {
     let mut facts = HostFacts::default();
     Gpus { trouble: Some(DriverFault::Stuck), list: vec![idle_gpu("A100", 40_960)] }.add_to_facts(&mut facts);
     let host = peer_view("node1", &with_reservation(facts, 1));
@@ -130,7 +130,7 @@ fn stuck_driver_reports_only_gpu_models() {
 }
 
 #[test]
-fn state_duration_resets_on_state_change() {
+fn time_in_gpu_state_resets_on_state_change() {
     let mut publisher = GpuPublisher::default();
     let mut state_seconds = |now, reservations: &[GpuReservation]| {
         let mut facts = gpu_facts(vec![idle_gpu("T4", 15_360)]);

@@ -73,7 +73,7 @@ fn desktop_process_makes_exclusive_mode_gpu_unavailable() {
 }
 
 #[test]
-fn gpu_with_mps_server_is_busy_only_if_it_has_clients() {
+fn mps_server_without_clients_leaves_gpu_free() {
     for (processes, expected) in [
         (&[MPS_SERVER][..], Free),
         (&[MPS_SERVER, ("M", 200, "solver")], Busy),
@@ -106,7 +106,7 @@ fn driver_reserved_memory_counts_as_neither_free_nor_used() {
 }
 
 #[test]
-fn nvml_stays_initialised_unless_a_card_failed() {
+fn nvml_is_reinitialised_only_after_gpu_failure() {
     for (second_card, expected) in [("", 1), ("lost\n", 3)] {
         let machine = Workstation::with_nvidia(&format!("gpu T4 16384 9000 0 1 0\n{second_card}"));
         let mut reader = machine.spawn_reader();
@@ -139,7 +139,7 @@ fn gpus_needing_reset_or_repair_are_reported_as_failed() {
 }
 
 #[test]
-fn smi_omits_columns_that_the_driver_rejects() {
+fn nvidia_smi_query_drops_unsupported_columns() {
     let mut machine = Workstation::with_nvidia("");
     machine.with_library = false;
     machine.install_smi(

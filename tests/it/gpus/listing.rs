@@ -116,7 +116,7 @@ fn filter_options_limit_the_listed_gpus() {
 }
 
 #[test]
-fn empty_listing_exits_4_and_explains() {
+fn empty_gpu_listing_exits_4_with_reason() {
     let (lab, no_gpus) = (lab(), FakeDaemon::with_hosts(vec![crate::rows::host("login")]));
     for (daemon, line, message) in [
         (&lab, "gpus --gpu h100", "3 x A100 (40G)"),

@@ -36,7 +36,7 @@ fn mixed_vendors_get_distinct_gpu_labels() {
 }
 
 #[test]
-fn set_aside_gpu_and_long_queue_are_exported() {
+fn metrics_include_set_aside_gpus_and_queue_length() {
     let host = super::listing::host_with_set_aside_gpu();
     let gpus_with_1 = |name: &str, label: &str| -> Vec<String> {
         let lines = samples(&host, name).into_iter().filter(|line| line.contains(label) && line.ends_with(" 1"));

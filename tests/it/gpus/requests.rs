@@ -62,7 +62,7 @@ fn idle_gpu_matches_request_for_its_nominal_memory() {
 }
 
 #[test]
-fn multi_gpu_request_matches_mig_instances_only_explicitly() {
+fn multi_gpu_request_excludes_mig_unless_specified() {
     let host =
         host_with_gpus([vec![idle_gpu("A100 MIG 3g.20gb", 19_968); 2], vec![idle_gpu("A100", 40_960); 2]].concat());
     let masks = ["1", "2", "2xa100", "3", "2xmig", "3g.20gb:2"].map(|request| matching_slots(&host, request));
@@ -94,7 +94,7 @@ fn waiting_request_ignores_failed_gpus() {
 }
 
 #[test]
-fn multi_gpu_error_explains_gpus_must_be_on_one_host() {
+fn multi_gpu_error_mentions_single_host_requirement() {
     let single_gpu_host = host_with_gpus(vec![idle_gpu("RTX 4090", 24_564)]);
     let filter: peermon::scheduler::placement::Filter = "gpu(2x24G)".parse().unwrap();
     assert!(filter.mismatch_summaries(&[&single_gpu_host, &single_gpu_host])[0].contains("on one host"));

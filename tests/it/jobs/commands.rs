@@ -32,7 +32,7 @@ fn states(outcome: &Outcome) -> Value {
 }
 
 #[test]
-fn records_are_listed_without_a_daemon() {
+fn saved_jobs_are_listed_without_a_daemon() {
     let (sandbox, records) = home();
     records.add("aaaaaaaa", "older").start("node3").end("done", Some(0), 6 * DAY);
     records.add("bbbbbbbb", "\x1b[2Jnewer").start("node3").end("failed", Some(3), DAY);
@@ -135,7 +135,7 @@ fn run_on(cluster: &Cluster, host: usize, arguments: &str) -> Outcome {
 }
 
 #[test]
-fn detached_jobs_are_read_cancelled_and_awaited() {
+fn logs_cancel_and_wait_work_on_detached_jobs() {
     let cluster = Cluster::start(&[0, 1]);
     let submit = |name: &str, script: &str| {
         let outcome = cluster.run(&format!("run --detach --gpu 1 --name {name}"), script);

@@ -36,7 +36,7 @@ fn queued_jobs_start_after_their_submitters_exit() {
 }
 
 #[test]
-fn coordinator_writes_the_log_of_all_ranks() {
+fn detached_job_log_contains_output_of_all_ranks() {
     let cluster = Cluster::start(&[0, 0]);
     submit(&cluster, "-n 2 --log log", "echo hello");
     wait_for_file(&cluster, "log", |log| log.contains("node1: hello\n") && log.contains("node2: hello\n"));

@@ -79,7 +79,7 @@ fn legacy_reservation_shows_owner_only_in_gpu_listing() {
 }
 
 #[test]
-fn gpu_listing_shows_current_user_on_unreserved_busy_gpu() {
+fn gpu_listing_shows_own_name_for_unreserved_use() {
     let mut host = Host::new().with_gpus(1);
     host.write("proc/nvml", "gpu NVIDIA_A100 40960 9000 90 0 0\nprocess C 4242 9000 train\n");
     host.write("proc/4242/comm", "train\n");

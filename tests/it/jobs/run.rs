@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 use super::fixture::{Caller, Cluster};
 
 #[test]
-fn arguments_arrive_byte_for_byte() {
+fn arguments_reach_job_unchanged() {
     let cluster = Cluster::start(&[0]);
     let arguments: [&[u8]; 8] =
         [b"two  words", b"'single' \"double\"", b"", b"$HOME `id` * ; \\", b"line\nbreak", b"\xff\xfe", b"--gpu", b""];
@@ -19,7 +19,7 @@ fn arguments_arrive_byte_for_byte() {
 }
 
 #[test]
-fn streams_stay_separate_and_binary_safe() {
+fn job_stdout_and_stderr_are_separate_and_binary_safe() {
     let cluster = Cluster::start(&[0]);
     // Larger than a pipe's buffer, so that flow control is needed.
     let input: Vec<u8> = (0..=250).cycle().take(300_000).collect();

@@ -46,14 +46,14 @@ fn check_wildcards_and_aliases(server: &Server, arguments: &str) {
 }
 
 #[test]
-fn bind_allows_wildcard_names_and_rejects_aliases() {
+fn bind_update_overrides_wildcard_but_not_cname() {
     let zone = r#"zone "lab.test" { type primary; file "{D}/lab.test.db"; allow-update { 127.0.0.1; }; };"#;
     let Some(server) = Server::bind(zone, &["lab.test"]) else { return skip::because("named is not installed") };
     check_wildcards_and_aliases(&server, "");
 }
 
 #[test]
-fn knot_allows_wildcard_names_and_rejects_aliases() {
+fn knot_update_overrides_wildcard_but_not_cname() {
     let zone = "acl:\n  - id: all\n    action: [update, transfer]\n    address: 127.0.0.1\nzone:\n  - domain: lab.test\n    \
                 file: {D}/lab.test.db\n    acl: all\n";
     let Some(server) = Server::knot(zone, &["lab.test"]) else { return skip::because("knotd is not installed") };
@@ -61,7 +61,7 @@ fn knot_allows_wildcard_names_and_rejects_aliases() {
 }
 
 #[test]
-fn powerdns_allows_wildcard_names_and_rejects_aliases() {
+fn powerdns_update_overrides_wildcard_but_not_cname() {
     let Some(server) = Server::powerdns(("peermon-key", SECRET), &["lab.test"]) else {
         return skip::because("pdns_server is not installed");
     };

@@ -127,7 +127,7 @@ fn signs_with_all_algorithms_and_key_formats() {
 }
 
 #[test]
-fn honors_family_ttl_and_name_options() {
+fn honors_address_family_ttl_and_name_options() {
     let dual_stack_host = |number: u8| {
         let host = lab_host(number, f64::from(number) * 2.0);
         let v6 = format!("2001:db8::{number}").parse().unwrap();
@@ -300,7 +300,7 @@ fn update_is_atomic_when_server_is_killed() {
 }
 
 #[test]
-fn unusable_host_table_never_empties_records() {
+fn dns_records_are_kept_if_host_table_is_unusable() {
     let Some((server, updater)) = start_open_zone(lab_hosts()) else { return skip::because(NO_BIND) };
     check_changed(&updater.run(&zone_args(&server)), "added 10.0.0.1");
     let before = server.records("open.test");

@@ -30,7 +30,7 @@ fn code_blocks(language: &str) -> Vec<String> {
 }
 
 #[test]
-fn documented_commands_publish_five_addresses() {
+fn documented_dns_setup_commands_work() {
     if !is_installed("tsig-keygen") {
         return skip::because("tsig-keygen is not installed");
     }

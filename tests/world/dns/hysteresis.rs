@@ -81,7 +81,7 @@ fn simulate_day(seed: u64, retention: Option<Policy>) -> DayStats {
     for run in 0..RUNS {
         walk.step();
         let hosts = walk.hosts();
-        let ranking = rank(&hosts, &SelectionCriteria::allowing_any_host(POLICY), run);
+        let ranking = rank(&hosts, &SelectionCriteria::unfiltered(POLICY), run);
         let chosen = match &retention {
             Some(policy) => rules.choose(policy, &ranking.eligible, &published),
             None => rules.choose(&POLICY, &ranking.eligible, &BTreeSet::new()),
@@ -96,7 +96,7 @@ fn simulate_day(seed: u64, retention: Option<Policy>) -> DayStats {
 }
 
 #[test]
-fn hysteresis_reduces_dns_updates_at_little_extra_cost() {
+fn dns_records_change_less_often_with_hysteresis() {
     for seed in 1..=5 {
         let baseline = simulate_day(seed, None);
         let print = |label: &str, stats: &DayStats| {

@@ -138,7 +138,7 @@ fn unreadable_key_file_is_rejected() {
 }
 
 #[test]
-fn sends_no_query_without_daemon() {
+fn sends_no_dns_query_without_daemon() {
     let server = FakeServer::start(Behavior::correct());
     let sandbox = Sandbox::new();
     let outcome = sandbox.run(&format!("dns-update --zone lab.test --server {} --socket none.sock", server.address));

@@ -102,7 +102,7 @@ fn unverifiable_responses_are_rejected() {
 }
 
 #[test]
-fn unsigned_rcode_is_fatal_unless_signed_response_follows() {
+fn unsigned_error_is_fatal_unless_signed_response_follows() {
     for (code, exit_code, hint) in [
         (Rcode::NOTAUTH, 6, "same key name and secret"),
         (Rcode::REFUSED, 6, "same key name and secret"),

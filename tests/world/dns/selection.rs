@@ -27,7 +27,7 @@ fn hosts() -> Vec<HostView> {
 }
 
 #[test]
-fn selection_options_match_other_commands() {
+fn dns_update_supports_common_host_selection_options() {
     let server = FakeServer::start(Behavior::correct());
     let updater = Updater::with_hosts(hosts());
     for (arguments, expected_hosts) in [
@@ -75,7 +75,7 @@ fn explain_option_prints_ranking_and_still_updates_dns() {
 }
 
 #[test]
-fn hosts_in_unknown_networks_are_excluded_by_default() {
+fn hosts_outside_known_subnets_are_excluded_by_default() {
     let server = FakeServer::start(Behavior::correct());
     let foreign_address = "198.51.100.7".parse().unwrap();
     // This host also advertises an address in the lab's network, which it may not own.

@@ -83,7 +83,7 @@ fn workflow_snakemake_retries_and_orders_jobs() {
 }
 
 #[test]
-fn user_settings_override_rendezvous_defaults() {
+fn user_settings_override_default_nccl_and_pytorch_variables() {
     run_on_network(include_str!("rendezvous.bash"));
 }
 
@@ -93,7 +93,7 @@ fn gnu_parallel_survives_power_loss_and_console_login() {
 }
 
 #[test]
-fn ansible_does_not_expand_templates_in_user_text() {
+fn ansible_does_not_expand_templates_in_drain_reason() {
     if !skip::unless_installed(&["/usr/bin/ansible"]) {
         run_on_network(include_str!("ansible.bash"));
     }

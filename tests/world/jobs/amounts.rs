@@ -166,7 +166,7 @@ peermon run -n 2 --cpus 2 --wait 20 -- true
 }
 
 #[test]
-fn job_without_reservation_starts_despite_hung_target_daemon() {
+fn unreserved_job_starts_despite_hung_remote_daemon() {
     run(r#"
 start_sized_lab 2
 kill -STOP "$(<"$LAB_DIR/3/pid")"

@@ -33,7 +33,7 @@ exits 125 'auto, all or minimal' peermon run --export TOKEN -- true
 }
 
 #[test]
-fn secrets_go_only_to_same_account_on_trusted_hosts() {
+fn environment_is_withheld_from_other_accounts_and_unverified_hosts() {
     run(r#"
 mount -t tmpfs tmpfs /home
 start_lab 0
@@ -129,7 +129,7 @@ exits 0 'standard input is not one' peermon run -t -- true
 }
 
 #[test]
-fn ssh_prompts_only_in_the_foreground() {
+fn only_foreground_jobs_show_ssh_prompts() {
     run(&format!(
         "start_lab 1 1{TERMINAL_SCRIPT}{}",
         r#"
@@ -166,7 +166,7 @@ same "$(peermon workers -n 1 --nice 0 --exclude node4 -- yes | head -n 1)" 'node
 }
 
 #[test]
-fn value_after_ranking_flag_is_a_usage_error() {
+fn value_after_sort_flag_suggests_matching_filter_option() {
     run(r#"
 start_lab 0
 exits 125 "'--mem-free 8G'" peermon run --mem 8G -- hostname

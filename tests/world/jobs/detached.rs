@@ -30,7 +30,7 @@ eventually has_no ' hold '
 }
 
 #[test]
-fn queued_jobs_keep_their_order_through_an_outage() {
+fn queued_jobs_keep_order_across_daemon_crash() {
     run(r#"
 start_ada_network 1
 blocker=$(submit --gpu 1 -- ./job)
@@ -48,7 +48,7 @@ same "$(<order)" "$(seq 12)"
 }
 
 #[test]
-fn queued_job_runs_edited_script_with_saved_environment() {
+fn queued_job_uses_current_script_and_saved_environment() {
     run(r#"
 start_ada_network 1
 blocker=$(submit --gpu 1 -- ./job)
@@ -85,7 +85,7 @@ same "$(on 2 peermon logs bert)" started
 }
 
 #[test]
-fn waiting_jobs_stall_when_submitting_host_reboots() {
+fn queued_jobs_are_resumable_after_submitting_host_reboots() {
     run(r#"
 start_ada_network 1
 running=$(submit --gpu 1 -- ./job)
@@ -106,7 +106,7 @@ ran_once $running $first $second
 }
 
 #[test]
-fn job_that_starts_during_listing_is_not_stalled() {
+fn job_starting_during_listing_is_not_shown_as_stalled() {
     run(r#"
 start_ada_network 1
 blocker=$(submit --gpu 1 -- ./job) killed=$(submit -- ./job)
@@ -209,7 +209,7 @@ grep -q 'timed out' $LAB_DIR/stderr.log
 }
 
 #[test]
-fn job_needing_ssh_password_stays_in_foreground_until_started() {
+fn detach_waits_for_job_start_if_ssh_needs_password() {
     run(r#"
 start_ada_network 1
 log_in_for_each_job
@@ -264,7 +264,7 @@ for id in $(cat single ranks); do ends_with 0 $id; done
 }
 
 #[test]
-fn refused_login_stalls_queue_until_next_jobs_command() {
+fn jobs_command_resumes_queue_stalled_by_refused_login() {
     run(r#"
 start_ada_network 1
 eval "$(as_ada ssh-agent)"
@@ -357,7 +357,7 @@ test ! -e /tmp/older-was-used
 }
 
 #[test]
-fn multi_host_job_depends_on_its_coordinator() {
+fn detached_multi_host_job_reports_each_final_state() {
     run(r#"
 start_ada_network 1 1
 # Each rank has its own files.
@@ -389,7 +389,7 @@ grep -qx 'node4: started' peermon-$id.out
 }
 
 #[test]
-fn full_disk_at_submission_queues_nothing() {
+fn submission_on_full_disk_leaves_no_job() {
     run(r#"
 start_ada_network 0
 as_ada mkdir -p $RECORDS

@@ -89,12 +89,12 @@ available
 }
 
 #[test]
-fn job_survives_helpers_killed_during_ssh_login() {
+fn job_survives_helper_crash_during_ssh_login() {
     run(&format!("{KILL_SCRIPT}{}", "kill_each login done 'hold runner' 'hold launch' 'bin/relay'"));
 }
 
 #[test]
-fn job_survives_helpers_killed_before_start_is_recorded() {
+fn helper_crash_before_start_never_runs_job_twice() {
     run(&format!(
         "{KILL_SCRIPT}{}",
         "kill_each Ready done 'hold runner' 'hold launch' 'bin/relay' 'hold watch'
@@ -113,7 +113,7 @@ fn job_never_restarts_after_its_start_is_recorded() {
 }
 
 #[test]
-fn started_job_depends_only_on_its_supervisor() {
+fn started_job_is_lost_only_if_supervisor_dies() {
     run(&format!(
         "{KILL_SCRIPT}{}",
         "kill_each Started done 'hold runner|hold launch' 'bin/relay' 'hold watch'
@@ -122,7 +122,7 @@ fn started_job_depends_only_on_its_supervisor() {
 }
 
 #[test]
-fn killed_submission_runs_once_or_never() {
+fn killed_submit_command_runs_job_at_most_once() {
     run(r#"
 start_ada_network 0
 touch finish

@@ -22,7 +22,7 @@ exits 137 'killed by signal 9 (SIGKILL) on node3' peermon run -- sh -c 'kill -KI
 }
 
 #[test]
-fn job_failure_kills_only_children_holding_its_output_pipes() {
+fn failed_job_kills_only_children_holding_output_pipes() {
     run(r#"
 start_lab 1
 exits 3 'ending sleep' timeout 60 peermon run --gpu 1 -- \
@@ -42,7 +42,7 @@ same "$(<output)" last
 }
 
 #[test]
-fn daemon_started_in_a_job_is_not_part_of_the_job() {
+fn daemon_started_inside_job_outlives_the_job() {
     run(r#"
 start_lab 1
 mkdir /tmp/private
@@ -57,7 +57,7 @@ peermon query --status -p 50 >/dev/null
 }
 
 #[test]
-fn job_keeps_running_on_sigint_if_caller_ignores_it() {
+fn job_inherits_ignored_sigint_from_caller() {
     run(r#"
 start_lab 0
 (trap '' INT; exec peermon run -- sh -c 'touch started; until [ -e finish ]; do sleep 0.1; done') &
@@ -107,7 +107,7 @@ done
 }
 
 #[test]
-fn target_death_warns_and_target_reboot_ends_run() {
+fn run_warns_if_host_dies_and_exits_on_reboot() {
     run_on_network(
         r#"
 start_network 0

@@ -96,7 +96,7 @@ exits 7 'cannot get the log from node3' ada 1 logs short
 }
 
 #[test]
-fn cancel_ends_foreground_jobs_and_logins() {
+fn cancel_ends_foreground_jobs_and_ssh_sessions() {
     run(r#"
 start_group 1 1 1
 ada 1 run --gpu 1 --name foreground -- sh -c 'echo $$ >foreground; exec sleep 300' &

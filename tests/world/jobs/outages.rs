@@ -74,7 +74,7 @@ sweep_during hang
 }
 
 #[test]
-fn job_queues_again_if_the_targets_daemon_is_down() {
+fn job_is_requeued_if_remote_daemon_is_down() {
     run(r#"
 start_lab 1
 echo 'rm ~/.bashrc; kill -9 $(cat /tmp/lab/3/pid)' >~/.bashrc
@@ -169,7 +169,7 @@ wait $!
 }
 
 #[test]
-fn refused_logins_stop_after_three_hosts() {
+fn gives_up_after_three_hosts_refuse_login() {
     run(r#"
 start_lab 0 0 0 0 0 0 0
 printf '%s\n' 'PubkeyAuthentication no' 'LogLevel QUIET' >>~/.ssh/config

@@ -136,7 +136,7 @@ waits later 'behind your earlier requests'
 }
 
 #[test]
-fn gpu_limit_applies_per_user_and_reloads() {
+fn per_user_gpu_limit_is_enforced_and_reloadable() {
     run(r#"
 start_gpu_lab 4
 set_limits 3 'max_gpus_per_user = 2'
@@ -152,7 +152,7 @@ eventually started job 3
 }
 
 #[test]
-fn small_jobs_do_not_overtake_job_blocked_by_gpu_quota() {
+fn job_blocked_by_gpu_quota_keeps_queue_position() {
     run(r#"
 start_gpu_lab 4
 set_limits 3 'max_gpus_per_user = 2'
@@ -175,7 +175,7 @@ same "$(xargs <starts)" 'small small pair later'
 }
 
 #[test]
-fn idle_host_without_sshd_does_not_starve_multi_host_job() {
+fn host_without_sshd_cannot_starve_multi_host_job() {
     run(r#"
 start_gpu_lab 2 2 2
 stop_sshd 5
@@ -191,7 +191,7 @@ eventually started ranks 2
 }
 
 #[test]
-fn job_reaches_17th_host_when_best_16_are_full() {
+fn job_falls_back_beyond_16_best_hosts() {
     run(r#"
 start_sized_lab $(yes 64 | head -n 17)
 set_etc_hosts "$(seq 3 19 | sed "s/.*/$NET.& node&/")"
@@ -238,7 +238,7 @@ exits 125 '--memory exceeds the total memory' peermon run --memory 17G -- true
 }
 
 #[test]
-fn timing_thousand_waiters_stay_within_budget() {
+fn timing_thousand_queued_jobs_stay_within_rate_limit() {
     run(r#"
 start_gpu_lab 1 1
 for _ in $(seq 1002); do queue sweep peermon run --gpu 1; done

@@ -56,7 +56,7 @@ wait $waiter
 }
 
 #[test]
-fn slow_login_never_shares_a_gpu_with_another_job() {
+fn login_fails_if_its_gpu_reservation_expired() {
     run(r#"
 start_lab 1
 printf '#!/bin/sh\ntouch prompt; until [ -e password ]; do sleep 0.1; done; exec ssh "$@"' >slow-ssh
@@ -76,7 +76,7 @@ grep -q expired late
 }
 
 #[test]
-fn only_idle_logins_lose_their_reservation() {
+fn only_idle_ssh_sessions_lose_gpu_reservation() {
     run(r#"
 start_lab 2
 printf '[ssh]\ngpu_idle_timeout = "2s"\n' >~/.config/peermon/peermon.toml
@@ -106,7 +106,7 @@ reserved
 }
 
 #[test]
-fn queue_order_holds_while_gpu_is_used_externally() {
+fn queue_keeps_order_during_unreserved_gpu_use() {
     run(r#"
 start_lab 1
 use_gpu 3 0 90
@@ -135,7 +135,7 @@ same "$(grep -c slots=4 hosts)" 2
 }
 
 #[test]
-fn drained_host_gives_no_reservation() {
+fn drained_host_refuses_reservations() {
     run(r#"
 start_lab 1
 smarterSSH -- true
@@ -149,7 +149,7 @@ smarterSSH --back -- true
 }
 
 #[test]
-fn configured_remote_command_runs_under_the_reservation() {
+fn ssh_config_remote_command_gets_reserved_gpu() {
     run(r#"
 start_lab 1
 echo 'RemoteCommand echo %n $PEERMON_GPUS ${PEERMON_RESERVATION:+held} 100%%' >>~/.ssh/config

@@ -149,7 +149,7 @@ exits 1 '' grep -i -e MaxStartups -e 'no more sessions' "$LAB_DIR/sshd-3.log"
 }
 
 #[test]
-fn ending_one_job_leaves_the_others_running() {
+fn ending_one_job_does_not_break_shared_connection() {
     run(r#"
 start_lab 0
 set -m
@@ -221,7 +221,7 @@ same "$(masters | wc -l)" 1
 }
 
 #[test]
-fn logout_ends_no_job_of_another_session() {
+fn logout_does_not_kill_jobs_of_other_sessions() {
     run(r#"
 start_lab 1
 # in_session NUMBER COMMAND...: the command sees that session's control group, and its processes are in the session's namespace.
@@ -246,7 +246,7 @@ logins 2
 }
 
 #[test]
-fn unattended_login_check_opens_new_connection() {
+fn ssh_login_check_bypasses_reused_connection() {
     run(r#"
 start_lab 1
 first=$(connection)

@@ -3,7 +3,7 @@
 use super::lab::run;
 
 #[test]
-fn passes_directory_environment_and_streams() {
+fn job_receives_working_directory_environment_and_stdio() {
     run(r#"
 start_lab 1
 echo 'echo Welcome' >~/.bashrc
@@ -92,7 +92,7 @@ fn signals_reach_job_over_multiplexed_ssh_connection() {
 }
 
 #[test]
-fn finished_job_leaves_other_sessions_alone() {
+fn finishing_job_does_not_disconnect_other_jobs() {
     run(r#"
 start_lab 1
 share_connections no

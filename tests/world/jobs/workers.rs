@@ -211,7 +211,7 @@ stop
 }
 
 #[test]
-fn worker_returns_to_best_host_once_it_is_free_again() {
+fn worker_returns_to_best_host_after_console_logout() {
     run(r#"
 start_network 0 0 0
 set_load 4 4
@@ -233,7 +233,7 @@ stop
 }
 
 #[test]
-fn tolerates_host_without_working_directory() {
+fn worker_pool_survives_host_missing_working_directory() {
     run(r#"
 start_network 0 0
 mkdir -p local/data

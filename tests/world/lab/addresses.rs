@@ -190,7 +190,7 @@ fn multihomed_host_advertises_address_on_seed_network() {
 }
 
 #[test]
-fn address_is_advertised_once_a_seed_or_peer_is_found() {
+fn advertises_address_only_after_finding_seed_or_peer() {
     in_lab(|| {
         let mut lab = Lab::new(3);
         for index in [1, 2] {

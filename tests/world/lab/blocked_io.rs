@@ -342,7 +342,7 @@ fn full_log_pipe_drops_lines_without_blocking() {
 }
 
 #[test]
-fn stopped_terminal_does_not_block_daemon() {
+fn paused_terminal_output_does_not_block_daemon() {
     in_lab(|| {
         let lab = lab_with_running_peer();
         let terminal = openpty(None, None).unwrap();
@@ -429,7 +429,7 @@ fn expect_name(lab: &Lab, name: &str, time_limit: Duration) {
 }
 
 #[test]
-fn follows_host_name_changes_unless_name_is_set() {
+fn daemon_tracks_hostname_changes_unless_name_is_configured() {
     in_lab(|| {
         let mut lab = lab_with_host_name("localhost", &[], false);
         expect_name(&lab, "localhost", SECOND * 3);

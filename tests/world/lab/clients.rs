@@ -89,7 +89,7 @@ fn raw_exchange(host: &Host, payload: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn invalid_requests_are_refused_without_leaks() {
+fn invalid_requests_are_refused_without_resource_leaks() {
     in_lab(|| {
         let mut lab = Lab::converged(3, 1);
         let oversized_frame = |length: u32| [&length.to_be_bytes()[..], &vec![0x80; 100_000][..]].concat();

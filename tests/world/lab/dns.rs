@@ -18,7 +18,7 @@ fn stderr_text(output: &Output) -> String {
 }
 
 #[test]
-fn records_follow_live_hosts_and_are_never_emptied() {
+fn dns_records_track_live_hosts_but_never_become_empty() {
     in_exclusive_lab(|| {
         let mut lab = Lab::new(COLLECTOR + 1);
         lab.set_seeds(1);
@@ -132,7 +132,7 @@ fn nsupdate(lab: &Lab, server: &Server, commands: &str) {
 }
 
 #[test]
-fn new_host_discovers_peers_through_published_name() {
+fn new_host_discovers_peers_through_published_dns_name() {
     in_exclusive_lab(|| {
         let Some((mut lab, server)) = lab_with_unseeded_host() else { return skip::because("named is not installed") };
         // A new daemon publishes nothing for two intervals.

@@ -215,7 +215,7 @@ fn reports_last_error_from_detached_daemon_log() {
 }
 
 #[test]
-fn distinguishes_stopped_daemon_from_missing_one() {
+fn distinguishes_suspended_daemon_from_missing_one() {
     in_lab(|| {
         let (mut lab, _sshd) = running_lab(|_| {});
         lab[0].daemon().signal(Signal::SIGSTOP);
@@ -460,7 +460,7 @@ fn detects_duplicate_names_and_duplicate_daemons() {
 }
 
 #[test]
-fn detects_clone_using_local_address() {
+fn detects_cloned_machine_with_same_address() {
     in_lab(|| {
         let (mut lab, _sshd) = prepared_lab(|lab| {
             lab.set_seeds(2);
@@ -638,7 +638,7 @@ fn warns_about_network_without_key() {
 }
 
 #[test]
-fn users_need_no_access_to_system_key() {
+fn doctor_works_without_read_access_to_system_key() {
     with_system_daemon(|mut lab| {
         let file = lab[0].dir.join("etc/peermon/gossip.key");
         write_group_file(&file, &key_file_text(1), 0o640);
@@ -680,7 +680,7 @@ fn users_need_no_access_to_system_key() {
 }
 
 #[test]
-fn doctor_as_root_never_prints_files_named_by_daemon() {
+fn doctor_as_root_hides_contents_of_daemon_specified_files() {
     with_system_daemon(|mut lab| {
         let file = |name: &str| lab[0].dir.join("etc/peermon").join(name);
         let (default_file, custom_file) = (file("machines.txt"), file("named.txt"));

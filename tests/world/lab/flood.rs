@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use peermon::cluster::session::{DATAGRAM_DEFAULT, DecryptedDatagram, Keyring, Session};
+use peermon::cluster::session::{DATAGRAM_LEN_DEFAULT, DecryptedDatagram, Keyring, Session};
 use peermon::model::{
     Destination, Endpoint, KnownVersion, Member, Message, NetworkList, NodeId, Record, SessionId, Timestamp, Urgency,
     Version,
@@ -126,7 +126,7 @@ impl UnknownPeer {
 }
 
 #[test]
-fn replies_to_unknown_peers_are_not_amplified() {
+fn unknown_peers_cannot_cause_traffic_amplification() {
     in_lab(|| {
         let (lab, socket, target) = lab_with_outside_socket(5);
         let ids: Vec<NodeId> = lab[0].table().unwrap().hosts.iter().map(|host| host.id).collect();
@@ -248,7 +248,7 @@ fn memory_stays_bounded_under_forged_gossip_messages() {
 /// A session for the default network, which needs no key.
 fn new_session(entropy: u64) -> Session {
     let (keyring, id) = (Keyring::for_open_network("default"), SessionId::from_entropy(entropy));
-    Session::new(Timestamp::ZERO, "default", keyring, NetworkList::default(), DATAGRAM_DEFAULT, id)
+    Session::new(Timestamp::ZERO, "default", keyring, NetworkList::default(), DATAGRAM_LEN_DEFAULT, id)
 }
 
 fn unix_seconds() -> u64 {

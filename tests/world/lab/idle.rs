@@ -48,7 +48,7 @@ fn check_follows_address(lab: &Lab) {
 }
 
 #[test]
-fn idle_daemon_reads_only_ready_sockets() {
+fn idle_daemon_avoids_reading_empty_sockets() {
     in_lab(|| {
         let quiet = quiet_trace(&start_traced_lab(&["-e", "trace=socket,sendmsg,recvmsg"]));
         let reads = quiet.lines().filter(|line| line.contains("recvmsg") && line.contains(" = "));

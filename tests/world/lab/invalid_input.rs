@@ -223,7 +223,7 @@ fn missing_seed_file_is_fatal_only_if_specified() {
 }
 
 #[test]
-fn read_only_runtime_dir_falls_back_to_tcp() {
+fn clients_use_tcp_if_runtime_dir_is_unwritable() {
     in_lab(|| {
         let make_read_only = |host: &mut Host| {
             fs::set_permissions(host.dir.join("run"), Permissions::from_mode(0o500)).unwrap();
@@ -275,7 +275,7 @@ fn datagram_size_must_be_between_1000_and_1400() {
 }
 
 #[test]
-fn unknown_address_or_interface_flag_is_rejected() {
+fn nonexistent_address_or_interface_is_rejected() {
     in_lab(|| {
         let hint = "hint: run ip address to list the interfaces and their addresses\n";
         check_rejected(

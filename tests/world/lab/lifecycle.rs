@@ -361,7 +361,7 @@ fn detached_daemon_dir(lab: &Lab) -> PathBuf {
 }
 
 #[test]
-fn detach_waits_for_startup_and_relays_errors() {
+fn detach_option_waits_for_startup_and_reports_errors() {
     in_lab(|| {
         let mut lab = Lab::new(1);
         lab[0].add_args(&["--detach"]);
@@ -396,7 +396,7 @@ fn detach_waits_for_startup_and_relays_errors() {
 }
 
 #[test]
-fn daemon_detaches_even_if_another_user_owns_its_tmp_directory() {
+fn daemon_detaches_despite_squatted_tmp_directory() {
     in_multi_user_lab(|| {
         let mut lab = Lab::new(1);
         let user = (1_000_000 + process::id()).to_string();

@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use peermon::cluster::session::{DATAGRAM_DEFAULT, DecryptedDatagram, Keyring, Session};
+use peermon::cluster::session::{DATAGRAM_LEN_DEFAULT, DecryptedDatagram, Keyring, Session};
 use peermon::model::{NetworkList, SessionId, Timestamp};
 
 use super::harness::{Host, Lab, key_file_text, retry_on_eintr};
@@ -101,7 +101,7 @@ pub fn send_hello(socket: &UdpSocket, target: &str) -> SocketAddr {
     static NEXT_SESSION: AtomicU64 = AtomicU64::new(4711);
     let (now, id) = (Timestamp::default(), SessionId::from_entropy(NEXT_SESSION.fetch_add(1, Ordering::Relaxed)));
     let keyring = Keyring::for_open_network("default");
-    let mut session = Session::new(now, "default", keyring, NetworkList::default(), DATAGRAM_DEFAULT, id);
+    let mut session = Session::new(now, "default", keyring, NetworkList::default(), DATAGRAM_LEN_DEFAULT, id);
     for datagram in session.hello(now, target.parse().unwrap()).datagrams {
         socket.send_to(&datagram, target).unwrap();
     }
@@ -196,7 +196,7 @@ fn read_legacy_dump(host: &Host, port: u16) -> Option<Vec<(Ipv4Addr, [u32; 6])>>
 }
 
 #[test]
-fn option_legacy_clients_serves_host_table_in_v1_1_format() {
+fn option_legacy_clients_serves_old_host_table_format() {
     in_lab(|| {
         let serves_dump =
             |lab: &Lab| lab[0].status().is_ok() && read_legacy_dump(&lab[0], 1990).is_some_and(|rows| !rows.is_empty());
@@ -245,7 +245,7 @@ fn option_interval_sets_report_interval() {
 }
 
 #[test]
-fn option_user_creates_private_socket() {
+fn user_mode_daemon_creates_private_socket() {
     in_lab(|| {
         let mut lab = Lab::new(1);
         assert_eq!(lab[0].arguments.remove(0), "-u");
@@ -475,7 +475,7 @@ fn option_proc_root_sets_metrics_directory() {
 }
 
 #[test]
-fn option_log_and_environment_set_log_level() {
+fn log_level_is_set_by_option_or_environment() {
     in_lab(|| {
         let is_quiet = |lab: &Lab| lab[0].status().is_ok() && !lab[0].log().contains("started: host-1");
         check_option(&["--log", "error"], "log = \"error\"\n", is_quiet);

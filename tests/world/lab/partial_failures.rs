@@ -137,7 +137,7 @@ fn resumed_daemon_rejoins_without_serving_stale_data() {
 }
 
 #[test]
-fn peers_follow_address_change() {
+fn peers_learn_changed_host_address() {
     in_lab(|| {
         let lab = Lab::converged(4, 2);
         lab[3].network.ip("address del 10.77.0.4/16 dev eth0\naddress add 10.77.9.9/16 dev eth0\n");

@@ -100,7 +100,7 @@ fn system_daemon_reloads_only_group_readable_keys() {
 }
 
 #[test]
-fn daemon_disables_core_dumps_and_inspection() {
+fn daemon_process_is_not_dumpable() {
     in_multi_user_lab(|| {
         let mut lab = Lab::new(2);
         // A system daemon that starts as user peermon, as under systemd, and a private daemon.

@@ -123,7 +123,7 @@ fn serves_over_tcp_when_disk_is_full() {
 }
 
 #[test]
-fn survives_rejected_socket_options() {
+fn daemon_tolerates_setsockopt_failures() {
     in_lab(|| {
         // gVisor, qemu-user and old kernels reject some socket options.
         for errno in ["ENOPROTOOPT", "EINVAL", "EPERM"] {

@@ -36,7 +36,7 @@ fn has_rejected(lab: &Lab, index: usize, reasons: &[&str], sender: usize) -> Res
 }
 
 #[test]
-fn host_outside_valid_ips_is_rejected_even_if_relayed() {
+fn host_outside_valid_ips_is_ignored_in_relayed_gossip() {
     in_lab(|| {
         let mut lab = Lab::seeded(3, 3);
         lab[0].write_config("valid_ips.txt", "10.77.0.1\n10.77.0.2/32\n");

@@ -148,7 +148,7 @@ same "$(ssh lab hostname)" node2
 }
 
 #[test]
-fn damaged_state_does_not_block_login() {
+fn corrupt_sticky_host_file_does_not_block_login() {
     run(r#"
 set_up_alias
 # The stored form, which later versions must still find and read.
@@ -169,7 +169,7 @@ exits 0 'may reach different hosts' ssh lab true
 }
 
 #[test]
-fn exported_keys_match_gateway_known_hosts() {
+fn ssh_alias_trusts_only_host_keys_known_to_gateway() {
     run(r#"
 known=$GATE_HOME/.ssh/known_hosts
 start_sshd gate -p 2200
@@ -216,7 +216,7 @@ same "$(gate ssh-config keys | grep -v ^@)" "lab $(host_key node2) node2"
 }
 
 #[test]
-fn connect_command_forwards_or_rejects_each_option() {
+fn connect_command_applies_valid_options_and_rejects_others() {
     run(r#"
 eventually matches 'gpus_free == 1'
 set_up_alias --gpu 24G --cores 2 --mem-free 1.5G --max-age 1m --min 1 --seed 3 --policy cpu --cpu-delta 0.5 --exclude-self

@@ -96,7 +96,7 @@ fn concurrent_down_commands_remove_both_hosts() {
 }
 
 #[test]
-fn up_command_applies_and_saves_host_file_and_ssh_options() {
+fn up_command_remembers_hosts_and_ssh_options() {
     let Some(lab) = SshLab::new(2, Homes::Separate) else { return };
     // Ada may also log in as bob, with a key that her ssh config does not name.
     lab.stdout_as(

@@ -5,7 +5,7 @@ use super::ssh_lab::{Homes, SshLab};
 const EXECUTABLE: &str = ".local/share/peermon/net/bin/peermon";
 
 #[test]
-fn drain_and_doctor_find_the_private_network() {
+fn drain_and_doctor_commands_work_on_private_network() {
     let Some(lab) = SshLab::new(3, Homes::Separate) else { return };
     let check = |line: &str, code: i32, parts: &[&str]| {
         let outcome = lab.run_as("ada", line);
@@ -41,7 +41,7 @@ fn drain_and_doctor_find_the_private_network() {
 }
 
 #[test]
-fn private_network_is_used_only_if_no_other_daemon_runs() {
+fn clients_fall_back_to_private_network_daemon() {
     // The shared home directory holds the ssh key that `run` needs.
     let Some(lab) = SshLab::new(2, Homes::Shared) else { return };
     lab.stdout_as("ada", "peermon net up node1 node2");

@@ -56,7 +56,7 @@ fn conflicting_ssh_config_is_reported_with_workaround() {
 }
 
 #[test]
-fn ignores_invalid_settings_of_other_network() {
+fn net_commands_ignore_invalid_user_settings() {
     let Some(lab) = SshLab::new(1, Homes::Separate) else { return };
     lab.stdout_as("ada", "ssh node1 'mkdir -p ~/.config/peermon; echo nonsense = [ >~/.config/peermon/peermon.toml'");
     lab.stdout_as("ada", "peermon net up node1");
@@ -106,7 +106,7 @@ fn works_with_noexec_tmp() {
 }
 
 #[test]
-fn busy_port_is_skipped_unless_requested() {
+fn busy_port_is_fatal_only_if_explicitly_requested() {
     let Some(lab) = SshLab::new(2, Homes::Separate) else { return };
     let python = "import socket, time; s = socket.socket(socket.AF_INET, socket.SOCK_DGRAM); s.bind((\"\", 22726)); time.sleep(600)";
     if lab.workstation.shell("python3 -V").code != Some(0) {
@@ -201,7 +201,7 @@ fn set_login_shell(lab: &SshLab, shell: &str) {
 }
 
 #[test]
-fn shell_startup_files_are_tolerated_or_diagnosed() {
+fn disruptive_shell_rc_files_are_handled_or_reported() {
     let Some(lab) = SshLab::new(1, Homes::Separate) else { return };
     for shell in ["/bin/bash", "/bin/tcsh", "/usr/bin/fish", "/usr/bin/zsh"] {
         if !std::fs::exists(shell).unwrap() {
@@ -267,7 +267,7 @@ fn ssh_banner_does_not_hide_errors() {
 }
 
 #[test]
-fn truncated_executable_is_discarded() {
+fn truncated_executable_upload_is_discarded() {
     let Some(lab) = SshLab::new(1, Homes::Separate) else { return };
     lab.workstation.install_stub("cut-ssh", "head -c 500000 | ssh \"$@\"\n");
     let up = lab.run_as("ada", "PEERMON_SSH=cut-ssh peermon net up node1");

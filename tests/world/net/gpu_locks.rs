@@ -46,7 +46,7 @@ for user in ada bob carol; do eventually sees $user 'free free'; done
 "#;
 
 #[test]
-fn three_networks_never_share_a_gpu() {
+fn jobs_from_different_networks_never_share_a_gpu() {
     // The jobs leave their GPUs idle, so only the locks keep them apart.
     let script = r#"
 job='mkdir lock.$ROCR_VISIBLE_DEVICES || touch collision; sleep 0.3; rmdir lock.$ROCR_VISIBLE_DEVICES; touch done.$PEERMON_JOB_ID'

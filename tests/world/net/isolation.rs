@@ -87,7 +87,7 @@ mount --bind . /usr/local/bin
 "#;
 
 #[test]
-fn key_stays_out_of_arguments_and_ssh_never_prompts() {
+fn up_command_uses_batch_ssh_without_key_in_argv() {
     let Some(lab) = SshLab::new(1, Homes::Separate) else { return };
     for shell in ["/bin/dash", "/bin/bash"] {
         if !fs::exists(shell).unwrap() {

@@ -5,7 +5,7 @@ use super::ssh_lab::{Homes, SshLab};
 const NET_DIR: &str = "/home/ada/.local/share/peermon/net";
 
 #[test]
-fn shared_home_has_one_executable_and_one_key() {
+fn hosts_with_shared_home_share_executable_and_key() {
     let Some(lab) = SshLab::new(3, Homes::Shared) else { return };
     let up = lab.run_as("ada", "peermon net up node1 node2 node3");
     assert_eq!(up.code, Some(0), "{up:?}");
@@ -61,7 +61,7 @@ fn concurrent_up_commands_start_one_daemon_per_host() {
 }
 
 #[test]
-fn starts_and_stops_twenty_hosts() {
+fn starts_and_stops_daemons_on_twenty_hosts() {
     let Some(lab) = SshLab::new(20, Homes::Shared) else { return };
     let names = lab.host_names();
     let up = lab.run_as("ada", &format!("peermon net up {names}"));

@@ -151,7 +151,7 @@ exits 1 'ada shares no network on this host' as carol peermon doctor
 }
 
 #[test]
-fn listener_of_another_account_is_not_trusted() {
+fn shared_network_socket_with_wrong_owner_is_rejected() {
     run(r#"
 as ada peermon net up node1 --share bob
 as bob peermon net join ada

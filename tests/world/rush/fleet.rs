@@ -59,9 +59,9 @@ pub fn random_fleet(seed: u64) -> Vec<HostView> {
     let mut rng = SplitMix64(seed);
     (0..100)
         .map(|number| {
-            let cores = 2 << rng.below(6);
-            let load = f64::from(cores) * rng.below(15_001) as f64 / 10_000.0;
-            let memory_gib = 4 + rng.below(253) as u32;
+            let cores = 2 << rng.number_below(6);
+            let load = f64::from(cores) * rng.number_below(15_001) as f64 / 10_000.0;
+            let memory_gib = 4 + rng.number_below(253) as u32;
             host_with_load(&format!("node{number}"), load, cores, memory_gib)
         })
         .collect()
@@ -89,7 +89,7 @@ pub fn place_users(
         let tie_seed = seed << 32 | u64::from(user);
         // The most that one member can report, given the limits on placements in `facts`.
         let false_placements: BTreeMap<NodeId, f64> = if strategy == Strategy::WithDishonestPeer {
-            let best = rank(&hosts, &SelectionCriteria::allowing_any_host(BALANCED), tie_seed);
+            let best = rank(&hosts, &SelectionCriteria::unfiltered(BALANCED), tie_seed);
             best.best(PLACEMENT_TARGETS_MAX)
                 .iter()
                 .map(|host| (host.id, f64::from(PLACED_JOBS_MAX) / PLACEMENT_TARGETS_MAX as f64))
@@ -124,7 +124,7 @@ pub fn place_users(
         };
         update_pending(&mut hosts, &pending);
         if strategy == Strategy::WithDishonestUser {
-            let best = rank(&hosts, &SelectionCriteria::allowing_any_host(BALANCED), tie_seed).eligible[0].host;
+            let best = rank(&hosts, &SelectionCriteria::unfiltered(BALANCED), tie_seed).eligible[0].host;
             let false_placement = PlacedJobs { id: best.id, count: u32::MAX, cores: best.cores };
             let client = ClientProcess { user: DISHONEST_USER, process: user.into() };
             pending.record_placements(now, client, [false_placement]).expect("each report comes from a new process");
@@ -142,7 +142,7 @@ pub fn place_users(
             }
             Strategy::Uniform => Policy::Random,
         };
-        let best = rank(&hosts, &SelectionCriteria::allowing_any_host(policy), tie_seed).eligible[0].host.clone();
+        let best = rank(&hosts, &SelectionCriteria::unfiltered(policy), tie_seed).eligible[0].host.clone();
         let placed_count = users_per_host.entry(best.id).or_default();
         let actual = HostView { pending_hundredths: *placed_count * 100, ..best.clone() };
         cost += BALANCED.cost(&actual).total();
@@ -159,7 +159,7 @@ pub fn place_users(
 struct SplitMix64(u64);
 
 impl SplitMix64 {
-    fn below(&mut self, bound: u64) -> u64 {
+    fn number_below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut bits = self.0;
         bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

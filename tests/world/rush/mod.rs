@@ -11,7 +11,7 @@ use crate::rows::host_with_load;
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=20;
 
 #[test]
-fn single_daemon_assigns_users_to_hosts_almost_optimally() {
+fn placement_with_single_daemon_is_near_optimal() {
     for seed in SEEDS {
         let (optimal, actual) = (simulate(Strategy::Greedy, seed), simulate(Strategy::OneDaemon, seed));
         assert!(actual.mean_cost <= optimal.mean_cost * 1.15, "seed {seed}: {actual:?} vs {optimal:?}");
@@ -20,7 +20,7 @@ fn single_daemon_assigns_users_to_hosts_almost_optimally() {
 }
 
 #[test]
-fn dishonest_user_raises_placement_cost_by_at_most_10_percent() {
+fn dishonest_user_has_bounded_effect_on_placement() {
     let mut ratio_sum = 0.0;
     for seed in SEEDS {
         let (optimal, actual) = (simulate(Strategy::Greedy, seed), simulate(Strategy::WithDishonestUser, seed));
@@ -80,7 +80,7 @@ fn placement_with_gossip_is_within_20_percent_of_optimal() {
 }
 
 #[test]
-fn dishonest_peer_raises_placement_cost_by_at_most_10_percent() {
+fn dishonest_peer_has_bounded_effect_on_placement() {
     let mean = |strategy| SEEDS.map(|seed| simulate(strategy, seed).mean_cost).sum::<f64>();
     let (honest, with_dishonest_peer) = (mean(Strategy::GossipingDaemons), mean(Strategy::WithDishonestPeer));
     assert!(with_dishonest_peer <= honest * 1.1, "{}", with_dishonest_peer / honest);

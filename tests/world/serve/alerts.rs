@@ -57,7 +57,7 @@ fn daemon() -> FakeDaemon {
 }
 
 #[test]
-fn prometheus_fires_alerts_and_fills_every_panel() {
+fn prometheus_alerts_fire_and_dashboard_queries_return_data() {
     if skip::unless_installed(&["/usr/bin/prometheus", "/usr/bin/promtool"]) {
         return;
     }

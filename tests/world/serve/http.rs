@@ -43,7 +43,7 @@ fn header<'a>(head: &'a str, name: &str) -> Option<&'a str> {
 }
 
 #[test]
-fn headers_follow_rfcs() {
+fn http_response_headers_conform_to_rfcs() {
     let daemon = FakeDaemon::with_hosts(vec![host("node1")]);
     let server = Server::start(&daemon, "");
     let (get_head, gzipped) = request(&server, "GET /assets/main.js", "Accept-Encoding: br, gzip\r\n");
@@ -87,7 +87,7 @@ fn requests_get_correct_status_codes() {
 }
 
 #[test]
-fn assets_are_served_and_small() {
+fn assets_are_served_within_size_budget() {
     let daemon = FakeDaemon::with_hosts(vec![host("node1")]);
     let server = Server::start(&daemon, "");
     let mut total = 0;
@@ -102,7 +102,7 @@ fn assets_are_served_and_small() {
 }
 
 #[test]
-fn discovery_and_haproxy_agent_work_after_most_hosts_leave() {
+fn service_discovery_and_haproxy_agent_handle_departed_hosts() {
     let mut hosts = vec![host_with_load("a", 1.0, 4, 8), HostView { not_offered: true, ..host("b") }];
     hosts.extend(["c", "d", "e"].map(|name| HostView { state: HostState::Left, ..host(name) }));
     let (daemon, agent_port) = (FakeDaemon::with_hosts(hosts), free_port());
@@ -171,7 +171,7 @@ fn option_no_people_hides_job_names_and_owners() {
 }
 
 #[test]
-fn many_viewers_share_one_job_listing() {
+fn job_listing_is_cached_across_requests() {
     let daemon = example::lab_with_jobs();
     let server = Server::start(&daemon, "");
     let start = std::time::Instant::now();
@@ -209,7 +209,7 @@ fn option_no_people_hides_users_everywhere() {
 }
 
 #[test]
-fn filter_accepts_text_lists_and_expressions() {
+fn host_filter_accepts_keywords_ranges_and_expressions() {
     let daemon = example::lab(12);
     let server = Server::start(&daemon, "");
     for (filter, expected) in [

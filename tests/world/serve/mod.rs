@@ -111,7 +111,7 @@ fn http_request(port: u16, request: &str) -> (String, String) {
 }
 
 #[test]
-fn serves_table_and_rejects_bad_requests() {
+fn serves_host_table_and_rejects_bad_requests() {
     let server = DemoServer::start();
     assert_eq!(server.host_names("/api/v1/hosts?all=1").len(), 4);
     assert_eq!(server.host_names("/api/v1/hosts").len(), 3, "the collector is not eligible");

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failed_poll_keeps_last_list_of_missing_hosts() {
+    fn convergence_wait_reports_missing_hosts_despite_failed_polls() {
         let unreachable_hosts = vec![NamedHost { name: "node2".into(), address: "10.9.0.2".into() }];
         let mut responses = vec![Err("busy"), Ok(unreachable_hosts.clone()), Err("busy")].into_iter();
         let missing =

@@ -61,13 +61,13 @@ impl HostDirs {
     }
 
     /// The stored record, which may be stale.
-    pub fn record(&self) -> Option<DaemonRecord> {
+    pub fn stored_record(&self) -> Option<DaemonRecord> {
         fs::read_to_string(self.daemon_record_file()?).ok().and_then(|line| DaemonRecord::parse(&line))
     }
 
     /// The deployed daemon, if it is running.
     pub fn running_daemon(&self, client_port: Option<Port>) -> Option<DaemonRecord> {
-        match self.record() {
+        match self.stored_record() {
             Some(record) => Some(record).filter(DaemonRecord::is_alive),
             None if self.daemon_record_file().is_some() => None,
             None => self.recover_daemon_record(client_port?),
@@ -122,8 +122,8 @@ impl HostDirs {
     /// Like [`Self::query_status`], for `peermon net` to display.
     pub fn summarise_status(&self, client_port: Port) -> Result<StatusSummary, ClientError> {
         let status = self.query_status(client_port)?;
-        let share = shared_accounts_of_process(status.pid);
-        Ok(StatusSummary::new(status, share))
+        let shared_accounts = shared_accounts_of_process(status.pid);
+        Ok(StatusSummary::new(status, shared_accounts))
     }
 
     /// Removes a stopped daemon's runtime files, unless another daemon now holds the lock.

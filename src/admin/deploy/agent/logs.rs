@@ -10,14 +10,14 @@ use crate::client::Port;
 const LOG_TAIL_BYTES_MAX: usize = 2 << 20;
 
 pub(crate) fn read_tail(host_dirs: &HostDirs, client_port: Option<Port>, lines: usize) -> Result<String, AgentError> {
-    let port = host_dirs.record().map(|record| record.daemon.ports.client).or(client_port);
+    let port = host_dirs.stored_record().map(|stored_record| stored_record.daemon.ports.client).or(client_port);
     let name = port.map_or_else(|| "0.log".to_owned(), |port| format!("{port}.log"));
     let not_found = || AgentError::new("log", format_args!("log file {name} not found"));
     let path = host_dirs.find_owned_runtime_files(name.clone()).next().ok_or_else(not_found)?;
     let log = fs::read(&path).map_err(|error| AgentError::new("log", format_args!("{}: {error}", path.display())))?;
     // The rotated log comes first.
-    let rotated = fs::read(path.with_extension("log.old")).unwrap_or_default();
-    Ok(tail_lines(&String::from_utf8_lossy(&[rotated, log].concat()), lines, LOG_TAIL_BYTES_MAX))
+    let rotated_log = fs::read(path.with_extension("log.old")).unwrap_or_default();
+    Ok(tail_lines(&String::from_utf8_lossy(&[rotated_log, log].concat()), lines, LOG_TAIL_BYTES_MAX))
 }
 
 /// The last `lines` complete lines that fit in `max_bytes`.

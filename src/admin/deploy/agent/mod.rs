@@ -72,8 +72,8 @@ fn handle_request(host_dirs: &HostDirs, request: AgentRequest) -> Result<AgentRe
         AgentRequest::Down { client_port } => {
             let live_record = host_dirs.running_daemon(client_port);
             live_record.as_ref().map_or(Ok(()), DaemonRecord::stop)?;
-            if let Some(record) = live_record.as_ref().or(host_dirs.record().as_ref()) {
-                host_dirs.remove_runtime_files(record.daemon.ports.client);
+            if let Some(stored_record) = live_record.as_ref().or(host_dirs.stored_record().as_ref()) {
+                host_dirs.remove_runtime_files(stored_record.daemon.ports.client);
             }
             AgentReply::Ended(live_record.is_some())
         }

@@ -16,28 +16,28 @@ use crate::admin::deploy::protocol::{DaemonSpec, DeployedDaemon, StatusSummary};
 use crate::os::logind::{self, LogoutPolicy};
 
 /// Time for a concurrent agent of the same user to record the daemon that it started.
-const WAIT_FOR_CONCURRENT_START: Duration = Duration::from_secs(1);
+const CONCURRENT_START_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
-pub(crate) fn start(host_dirs: &HostDirs, desired: DaemonSpec) -> Result<StatusSummary, AgentError> {
-    write_if_changed(&host_dirs.data_dir.seed_file(), &desired.machines)?;
-    write_if_changed(&host_dirs.data_dir.key_file(), &desired.key)?;
+pub(crate) fn start(host_dirs: &HostDirs, spec: DaemonSpec) -> Result<StatusSummary, AgentError> {
+    write_if_changed(&host_dirs.data_dir.seed_file(), &spec.machines)?;
+    write_if_changed(&host_dirs.data_dir.key_file(), &spec.key)?;
     fs::set_permissions(host_dirs.data_dir.key_file(), Permissions::from_mode(0o600))
         .map_err(|error| AgentError::new("write", error))?;
-    let (port, share) = (desired.ports.client, desired.share);
+    let (port, share) = (spec.ports.client, spec.share);
     let build = build_id_of_process(process::id());
-    let desired =
-        DeployedDaemon { version: VERSION.to_owned(), ports: desired.ports, files: desired.files, saying: None, build };
+    let desired_daemon =
+        DeployedDaemon { version: VERSION.to_owned(), ports: spec.ports, files: spec.files, saying: None, build };
     let matches_desired = |DaemonRecord { daemon, process, .. }: &DaemonRecord| {
-        daemon.version == desired.version
-            && daemon.ports == desired.ports
-            && build_id_of_process(process.pid) == desired.build
+        daemon.version == desired_daemon.version
+            && daemon.ports == desired_daemon.ports
+            && build_id_of_process(process.pid) == desired_daemon.build
             && shared_accounts_of_process(process.pid) == share
     };
     match host_dirs.running_daemon(Some(port)) {
         Some(record) if matches_desired(&record) => {
-            if record.daemon.files != desired.files {
+            if record.daemon.files != desired_daemon.files {
                 record.signal(Signal::SIGHUP);
-                host_dirs.save_daemon_record(&DaemonRecord { daemon: desired, ..record })?;
+                host_dirs.save_daemon_record(&DaemonRecord { daemon: desired_daemon, ..record })?;
             }
         }
         outdated => {
@@ -47,8 +47,8 @@ pub(crate) fn start(host_dirs: &HostDirs, desired: DaemonSpec) -> Result<StatusS
                     host_dirs.remove_runtime_files(record.daemon.ports.client);
                 }
             }
-            if let Err(launch_error) = launch_daemon(host_dirs, &desired, &share) {
-                thread::sleep(WAIT_FOR_CONCURRENT_START);
+            if let Err(launch_error) = launch_daemon(host_dirs, &desired_daemon, &share) {
+                thread::sleep(CONCURRENT_START_GRACE_PERIOD);
                 host_dirs.running_daemon(Some(port)).filter(matches_desired).ok_or(launch_error)?;
             }
         }
@@ -58,8 +58,8 @@ pub(crate) fn start(host_dirs: &HostDirs, desired: DaemonSpec) -> Result<StatusS
 
 /// Starts and records a daemon. One that cannot be queried or recorded is stopped, because it could not be managed
 /// later.
-fn launch_daemon(host_dirs: &HostDirs, desired: &DeployedDaemon, share: &[String]) -> Result<(), AgentError> {
-    let (port, client_port) = (desired.ports.gossip.to_string(), desired.ports.client.to_string());
+fn launch_daemon(host_dirs: &HostDirs, desired_daemon: &DeployedDaemon, share: &[String]) -> Result<(), AgentError> {
+    let (port, client_port) = (desired_daemon.ports.gossip.to_string(), desired_daemon.ports.client.to_string());
     let output = command_surviving_logout(host_dirs)?
         .args(["daemon", "-u", "--detach", "-p", &port, "-l", &client_port])
         .args(share.iter().map(|entry| format!("{SHARE_FLAG_PREFIX}{entry}")))
@@ -68,7 +68,7 @@ fn launch_daemon(host_dirs: &HostDirs, desired: &DeployedDaemon, share: &[String
     if !output.status.success() {
         return Err(AgentError::new("daemon", String::from_utf8_lossy(&output.stderr)));
     }
-    let reported_pid = host_dirs.query_status(desired.ports.client).map(|status| status.pid);
+    let reported_pid = host_dirs.query_status(desired_daemon.ports.client).map(|status| status.pid);
     let pid_file_text =
         host_dirs.find_owned_runtime_files(format!("{client_port}.pid")).find_map(|path| fs::read_to_string(path).ok());
     let pid_file_text = pid_file_text.unwrap_or_default();
@@ -77,7 +77,7 @@ fn launch_daemon(host_dirs: &HostDirs, desired: &DeployedDaemon, share: &[String
         .ok()
         .copied()
         .or_else(|| pid_file_text.trim().parse().ok().filter(|pid| host_dirs.runs_deployed_executable(*pid)));
-    let record = known_pid.and_then(|pid| DaemonRecord::from_pid(pid, desired.clone()));
+    let record = known_pid.and_then(|pid| DaemonRecord::from_pid(pid, desired_daemon.clone()));
     let save_result = match (&record, reported_pid) {
         (_, Err(error)) => Err(AgentError::new("daemon", error)),
         (None, Ok(_)) => Err(AgentError::new("daemon", "the daemon exited immediately")),
@@ -95,7 +95,7 @@ fn command_surviving_logout(host_dirs: &HostDirs) -> Result<Command, AgentError>
         LogoutPolicy::Survives => Ok(host_dirs.command(host_dirs.data_dir.executable())),
         LogoutPolicy::SurvivesInUserScope => {
             let mut command = host_dirs.command("systemd-run");
-            logind::run_in_user_scope(&mut command, &host_dirs.data_dir.executable());
+            logind::add_user_scope_args(&mut command, &host_dirs.data_dir.executable());
             Ok(command)
         }
         LogoutPolicy::Killed => {

@@ -24,7 +24,7 @@ pub(crate) fn fetch_join_ticket(
     };
     let (pairing, greeting) = Pairing::start(PairingRole::Joiner, code, entropy::system_rng());
     connection.send(&greeting).map_err(no_invitation_failure)?;
-    let session = pairing.finish(&connection.receive().map_err(no_invitation_failure)?).map_err(|error| {
+    let pairing_secret = pairing.finish(&connection.receive().map_err(no_invitation_failure)?).map_err(|error| {
         let hint = match error {
             PairingError::ProtocolMismatch => "check the port, and compare peermon --version on both hosts",
             PairingError::InvalidGroupElement => REJECTED_CODE_HINT,
@@ -37,12 +37,12 @@ pub(crate) fn fetch_join_ticket(
         }
         _ => Failure::new(Exit::Refused, format_args!("{inviter} rejected the code"), REJECTED_CODE_HINT),
     };
-    connection.send(&session.key_confirmation()).map_err(to_failure)?;
-    if !session.verify_key_confirmation(&connection.receive().map_err(to_failure)?) {
+    connection.send(&pairing_secret.key_confirmation()).map_err(to_failure)?;
+    if !pairing_secret.verify_key_confirmation(&connection.receive().map_err(to_failure)?) {
         let message = format!("{inviter} could not prove that it knows the code");
         return Err(Failure::new(Exit::Refused, message, REJECTED_CODE_HINT));
     }
-    let ticket = connection.receive_encrypted(&session).map_err(to_failure)?;
+    let ticket = connection.receive_encrypted(&pairing_secret).map_err(to_failure)?;
     let ticket = serde_json::from_slice(&ticket).map_err(|_| {
         Failure::new(
             Exit::Failed,
@@ -50,7 +50,7 @@ pub(crate) fn fetch_join_ticket(
             "install the same version of peermon on both hosts",
         )
     })?;
-    Ok((connection, session, ticket, peer_address))
+    Ok((connection, pairing_secret, ticket, peer_address))
 }
 
 /// The hint for a well-formed code that fails authentication.

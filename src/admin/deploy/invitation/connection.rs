@@ -39,21 +39,21 @@ impl Connection {
     }
 
     /// Sends an encrypted message.
-    pub fn send_encrypted(&mut self, session: &PairingSecret, plaintext: &[u8]) -> io::Result<()> {
-        let ciphertext = session.encrypt_message(plaintext);
+    pub fn send_encrypted(&mut self, pairing_secret: &PairingSecret, plaintext: &[u8]) -> io::Result<()> {
+        let ciphertext = pairing_secret.encrypt_message(plaintext);
         let len = u16::try_from(ciphertext.len()).map_err(io::Error::other)?;
         self.send(&[&len.to_be_bytes()[..], &ciphertext].concat())
     }
 
     /// Receives and decrypts a message.
-    pub fn receive_encrypted(&mut self, session: &PairingSecret) -> io::Result<Vec<u8>> {
+    pub fn receive_encrypted(&mut self, pairing_secret: &PairingSecret) -> io::Result<Vec<u8>> {
         let len = usize::from(u16::from_be_bytes(self.receive()?));
         if len > CIPHERTEXT_BYTES_MAX {
             return Err(io::ErrorKind::InvalidData.into());
         }
         let mut ciphertext = vec![0; len];
         self.read_exact(&mut ciphertext)?;
-        session.decrypt_message(&ciphertext).ok_or(io::ErrorKind::InvalidData.into())
+        pairing_secret.decrypt_message(&ciphertext).ok_or(io::ErrorKind::InvalidData.into())
     }
 
     fn read_exact(&mut self, mut bytes: &mut [u8]) -> io::Result<()> {

@@ -67,8 +67,9 @@ impl Invitation<'_> {
                 if !has_pending_connection(listener) {
                     continue;
                 }
-                let accepted = listener.accept().and_then(|(stream, peer)| Ok((stream.try_clone()?, stream, peer)));
-                let Ok((stream, worker_stream, peer)) = accepted else {
+                let accept_result =
+                    listener.accept().and_then(|(stream, peer)| Ok((stream.try_clone()?, stream, peer)));
+                let Ok((stream, worker_stream, peer)) = accept_result else {
                     thread::sleep(ERROR_BACKOFF);
                     continue;
                 };
@@ -101,21 +102,21 @@ impl Invitation<'_> {
         // Do no cryptographic work until the client has sent something.
         let client_greeting = connection.receive()?;
         let (pairing, own_greeting) = Pairing::start(PairingRole::Inviter, &self.code, entropy::system_rng());
-        let session = match pairing.finish(&client_greeting) {
-            Ok(session) => session,
+        let pairing_secret = match pairing.finish(&client_greeting) {
+            Ok(pairing_secret) => pairing_secret,
             // Reply anyway, so that the client can detect the version mismatch.
             Err(PairingError::ProtocolMismatch) => return connection.send(&own_greeting),
             Err(PairingError::InvalidGroupElement) => return Ok(()),
         };
         connection.send(&own_greeting)?;
         let join_code_proof = connection.receive()?;
-        if !self.try_admit_client(session.verify_key_confirmation(&join_code_proof), peer, attempts) {
+        if !self.try_admit_client(pairing_secret.verify_key_confirmation(&join_code_proof), peer, attempts) {
             return Ok(());
         }
         let send_result = connection
-            .send(&session.key_confirmation())
-            .and_then(|()| connection.send_encrypted(&session, &self.ticket));
-        let name = send_result.and_then(|()| connection.receive_encrypted(&session));
+            .send(&pairing_secret.key_confirmation())
+            .and_then(|()| connection.send_encrypted(&pairing_secret, &self.ticket));
+        let name = send_result.and_then(|()| connection.receive_encrypted(&pairing_secret));
         let name = name.ok().and_then(|name| String::from_utf8(name).ok()?.parse::<HostName>().ok());
         // The host has joined even if printing fails.
         let _ = self.console.print(&match name {

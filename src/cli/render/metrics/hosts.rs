@@ -21,9 +21,13 @@ pub(super) const METRICS: &[Metric] = &[
     Metric {
         name: "peermon_memory_available_bytes",
         help: "Available memory",
-        samples: |host| mib(host.memory_available_mib),
+        samples: |host| bytes_sample_from_mib(host.memory_available_mib),
     },
-    Metric { name: "peermon_memory_total_bytes", help: "Total memory", samples: |host| mib(host.memory_total_mib) },
+    Metric {
+        name: "peermon_memory_total_bytes",
+        help: "Total memory",
+        samples: |host| bytes_sample_from_mib(host.memory_total_mib),
+    },
     Metric {
         name: "peermon_pressure_waiting_ratio",
         help: "Fraction of the last 10 seconds in which tasks stalled (PSI); values below 0.05 are reported as 0",
@@ -132,7 +136,7 @@ pub(super) const METRICS: &[Metric] = &[
         help: "1 for each health check that does not pass; the level is warning or failing",
         samples: |host| {
             let sample = |check: &Problem| info_sample(&[("check", &check.name), ("level", check.severity.as_str())]);
-            Problem::from_checks(host).iter().map(sample).collect()
+            Problem::from_health_checks(host).iter().map(sample).collect()
         },
     },
     Metric {
@@ -158,7 +162,7 @@ pub(super) const METRICS: &[Metric] = &[
     Metric {
         name: "peermon_drain_duration_seconds",
         help: "Time since the host was drained",
-        samples: |host| single_sample(drain_of(host).and_then(|drain| Some(drain.elapsed_seconds(host)? as f64))),
+        samples: |host| single_sample(drain_of(host).and_then(|drain| Some(drain.seconds_since_drained(host)? as f64))),
     },
     Metric {
         name: "peermon_drain_end_timestamp_seconds",
@@ -208,7 +212,7 @@ fn single_sample(value: Option<impl Into<f64>>) -> Vec<Sample> {
     value.map(|value| (String::new(), value.into())).into_iter().collect()
 }
 
-fn mib(mib: Option<u32>) -> Vec<Sample> {
+fn bytes_sample_from_mib(mib: Option<u32>) -> Vec<Sample> {
     single_sample(mib.map(|mib| f64::from(mib) * 1_048_576.0))
 }
 

@@ -66,8 +66,9 @@ pub fn text(
     let mut text = String::new();
     let mut write_family = |name: &str, kind: &str, help: &str, samples: &[Sample]| {
         // OpenMetrics names a counter family without the suffix of its samples.
-        let family = if is_openmetrics { name.trim_end_matches("_total") } else { name };
-        write!(text, "# HELP {family} {help}\n# TYPE {family} {kind}\n").expect("writing to a String cannot fail");
+        let family_name = if is_openmetrics { name.trim_end_matches("_total") } else { name };
+        write!(text, "# HELP {family_name} {help}\n# TYPE {family_name} {kind}\n")
+            .expect("writing to a String cannot fail");
         // A peer can report the same name twice, and a duplicate series can fail the whole scrape.
         let mut written_labels = BTreeSet::new();
         for (labels, value) in samples.iter().filter(|(labels, _)| written_labels.insert(labels)) {
@@ -82,7 +83,7 @@ pub fn text(
     let is_shown = |metric: &&Metric| include_user_presence || !USER_PRESENCE_METRICS.contains(&metric.name);
     for metric in all_metrics().filter(is_shown) {
         let host_samples = |host: &&HostView| {
-            let instance = match (with_instance_label, name_counts[&host.name]) {
+            let instance_labels = match (with_instance_label, name_counts[&host.name]) {
                 (false, _) => String::new(),
                 (true, 1) => format!("instance=\"{}\"", host.name),
                 // Hosts that share a name would otherwise produce duplicate series.
@@ -90,7 +91,7 @@ pub fn text(
             };
             let add_instance = move |(labels, value): Sample| {
                 let parts: Vec<String> =
-                    [instance.clone(), labels].into_iter().filter(|part| !part.is_empty()).collect();
+                    [instance_labels.clone(), labels].into_iter().filter(|part| !part.is_empty()).collect();
                 (parts.join(","), value)
             };
             (metric.samples)(host).into_iter().map(add_instance)

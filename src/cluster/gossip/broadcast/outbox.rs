@@ -33,19 +33,19 @@ struct MessageQueue {
 }
 
 impl MessageQueue {
-    fn push(&mut self, queued: QueuedMessage) {
-        let size = queued.message.memory_usage();
+    fn push(&mut self, queued_message: QueuedMessage) {
+        let size = queued_message.message.memory_usage();
         if self.size_bytes + size <= QUEUE_BYTES_MAX {
             self.size_bytes += size;
-            self.messages.push_back(queued);
+            self.messages.push_back(queued_message);
         }
     }
 
     fn pop(&mut self) -> Option<(usize, QueuedMessage)> {
-        let queued = self.messages.pop_front()?;
-        let size = queued.message.memory_usage();
+        let queued_message = self.messages.pop_front()?;
+        let size = queued_message.message.memory_usage();
         self.size_bytes = self.size_bytes.saturating_sub(size);
-        Some((size, queued))
+        Some((size, queued_message))
     }
 }
 
@@ -58,8 +58,8 @@ impl QueuedMessage {
 /// Messages waiting for the next burst.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outbox {
-    urgent: MessageQueue,
-    routine: MessageQueue,
+    urgent_queue: MessageQueue,
+    routine_queue: MessageQueue,
     /// Earliest time of the next burst.
     next_burst_at: Timestamp,
     first_enqueued_at: Timestamp,
@@ -70,18 +70,18 @@ impl Outbox {
         if self.is_empty() {
             self.first_enqueued_at = now;
         }
-        let queued = QueuedMessage { enqueued_at: now, destination, message };
+        let queued_message = QueuedMessage { enqueued_at: now, destination, message };
         match urgency {
-            Urgency::Urgent => self.urgent.push(queued),
-            Urgency::Routine => self.routine.push(queued),
+            Urgency::Urgent => self.urgent_queue.push(queued_message),
+            Urgency::Routine => self.routine_queue.push(queued_message),
         }
     }
 
     /// Whether the queue is over 90% full.
     pub fn is_full(&self, urgency: Urgency) -> bool {
         let queue = match urgency {
-            Urgency::Urgent => &self.urgent,
-            Urgency::Routine => &self.routine,
+            Urgency::Urgent => &self.urgent_queue,
+            Urgency::Routine => &self.routine_queue,
         };
         queue.size_bytes > QUEUE_BYTES_MAX * 9 / 10
     }
@@ -98,21 +98,29 @@ impl Outbox {
         self.next_burst_at = now.after(BURST_INTERVAL);
         let (mut burst, mut size) = (Vec::new(), 0);
         while burst.len() < BURST_MESSAGES_MAX && size < BURST_BYTES_MAX {
-            let Some((message_size, queued)) = self.urgent.pop().or_else(|| self.routine.pop()) else { break };
+            let Some((message_size, queued_message)) = self.urgent_queue.pop().or_else(|| self.routine_queue.pop())
+            else {
+                break;
+            };
             size += message_size;
-            burst.push(queued.into_outgoing(now));
+            burst.push(queued_message.into_outgoing(now));
         }
         burst
     }
 
     /// Flushes both queues at shutdown.
     pub fn take_all(&mut self, now: Timestamp) -> Vec<(Destination, Message)> {
-        let Self { urgent, routine, .. } = std::mem::take(self);
-        urgent.messages.into_iter().chain(routine.messages).map(|queued| queued.into_outgoing(now)).collect()
+        let Self { urgent_queue, routine_queue, .. } = std::mem::take(self);
+        urgent_queue
+            .messages
+            .into_iter()
+            .chain(routine_queue.messages)
+            .map(|queued_message| queued_message.into_outgoing(now))
+            .collect()
     }
 
     fn is_empty(&self) -> bool {
-        self.urgent.messages.is_empty() && self.routine.messages.is_empty()
+        self.urgent_queue.messages.is_empty() && self.routine_queue.messages.is_empty()
     }
 }
 

@@ -19,7 +19,7 @@ use crate::cluster::gossip::state::groups;
 use crate::cluster::rate_limit::TokenBucket;
 
 /// A routine report is batched for T divided by this.
-const BATCH_DELAY_DIVISOR: u32 = 4;
+const ROUTINE_BATCHES_PER_INTERVAL: u32 = 4;
 
 /// Batching delay for urgent records, so that simultaneous events share a datagram.
 const URGENT_BATCH_DELAY: Duration = Duration::from_millis(100);
@@ -106,7 +106,7 @@ type DedupKey = (u8, u32, NodeId);
 
 /// What a relay needs to choose recipients and queue messages.
 #[derive(Debug)]
-pub(crate) struct BroadcastSender<'a> {
+pub(crate) struct BroadcastContext<'a> {
     pub rng: &'a mut SeededRng,
     pub relay_selector: &'a RelaySelector,
     pub reachability: &'a Reachability,
@@ -130,11 +130,11 @@ pub(crate) struct Relay {
     retransmissions: Vec<Retransmission>,
     retransmit_deadline: Timestamp,
     /// Relays already used for these retransmissions.
-    used_relays: Vec<NodeId>,
+    already_tried_relays: Vec<NodeId>,
     /// Relays that were sent our last report.
     last_report_relays: Vec<NodeId>,
     /// The last session whose metadata record was broadcast.
-    announced_session: Option<SessionId>,
+    last_broadcast_session: Option<SessionId>,
 }
 
 #[derive(Clone, Debug)]
@@ -156,9 +156,9 @@ impl Relay {
             rate_limits_by_source: BTreeMap::new(),
             retransmissions: Vec::new(),
             retransmit_deadline: now,
-            used_relays: Vec::new(),
+            already_tried_relays: Vec::new(),
             last_report_relays: Vec::new(),
-            announced_session: None,
+            last_broadcast_session: None,
         }
     }
 
@@ -225,9 +225,9 @@ impl Relay {
     }
 
     /// Sends the local report to one relay in each group.
-    pub fn send_report_to_relays(&mut self, cx: &GossipContext, broadcast_sender: &mut BroadcastSender) {
+    pub fn send_report_to_relays(&mut self, cx: &GossipContext, broadcast_context: &mut BroadcastContext) {
         self.last_report_relays.clear();
-        broadcast_sender.send_to_relays(
+        broadcast_context.send_to_relays(
             cx,
             Urgency::Routine,
             &cx.roster.latest_records(cx.now, cx.local_id),
@@ -247,33 +247,33 @@ impl Relay {
         &mut self,
         cx: &GossipContext,
         record: &Record,
-        broadcast_sender: &mut BroadcastSender,
+        broadcast_context: &mut BroadcastContext,
     ) {
         let record_ref = RecordRef::from_record(record);
         let records = resolve_records(cx, record_ref);
         match record {
             Record::Suspicion(_) | Record::Departure(_) => {
                 if self.retransmissions.is_empty() {
-                    self.used_relays.clear();
+                    self.already_tried_relays.clear();
                 }
-                broadcast_sender.send_to_relays(cx, Urgency::Urgent, &records, &mut self.used_relays);
+                broadcast_context.send_to_relays(cx, Urgency::Urgent, &records, &mut self.already_tried_relays);
                 self.schedule_retransmission(cx.now, record_ref, TRANSMISSIONS_PER_RECORD - 1);
             }
             Record::Report(_) | Record::Card(_) | Record::Unknown(_) => {
                 let mut relays = Vec::new();
-                broadcast_sender.send_to_relays(cx, Urgency::Urgent, &records, &mut relays);
+                broadcast_context.send_to_relays(cx, Urgency::Urgent, &records, &mut relays);
                 if let Record::Card(metadata) = record
                     && cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS
                 {
-                    if self.announced_session.replace(metadata.session) != Some(metadata.session) {
+                    if self.last_broadcast_session.replace(metadata.session) != Some(metadata.session) {
                         // Two relays corroborate a new session, so receivers need not validate its address.
-                        broadcast_sender.send_to_relays(cx, Urgency::Urgent, &records, &mut relays);
+                        broadcast_context.send_to_relays(cx, Urgency::Urgent, &records, &mut relays);
                     } else {
                         // Retransmit once: the change may be important, such as a drain.
                         if self.retransmissions.is_empty() {
-                            self.used_relays.clear();
+                            self.already_tried_relays.clear();
                         }
-                        self.used_relays.append(&mut relays);
+                        self.already_tried_relays.append(&mut relays);
                         self.schedule_retransmission(cx.now, record_ref, 1);
                     }
                 }
@@ -290,13 +290,18 @@ impl Relay {
         &mut self,
         cx: &GossipContext,
         record: &Record,
-        broadcast_sender: &mut BroadcastSender,
+        broadcast_context: &mut BroadcastContext,
     ) {
         let record_ref = RecordRef::from_record(record);
         if self.retransmissions.is_empty() {
-            self.used_relays.clear();
+            self.already_tried_relays.clear();
         }
-        broadcast_sender.send_to_relays(cx, Urgency::Urgent, &resolve_records(cx, record_ref), &mut self.used_relays);
+        broadcast_context.send_to_relays(
+            cx,
+            Urgency::Urgent,
+            &resolve_records(cx, record_ref),
+            &mut self.already_tried_relays,
+        );
         if cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS {
             self.enqueue_urgent_record(cx.now, record_ref, cx.live_set.prefix_bits);
             self.schedule_retransmission(cx.now, record_ref, 1);
@@ -308,7 +313,7 @@ impl Relay {
         &mut self,
         cx: &GossipContext,
         failed_relay: NodeId,
-        broadcast_sender: &mut BroadcastSender,
+        broadcast_context: &mut BroadcastContext,
     ) {
         let prefix_bits = cx.live_set.prefix_bits;
         let Some(index) = self.last_report_relays.iter().position(|id| *id == failed_relay) else { return };
@@ -318,9 +323,9 @@ impl Relay {
         }
         let group = groups::group_members(&cx.live_set.live_ids, failed_relay, prefix_bits);
         let other_members = group.iter().copied().filter(|id| *id != failed_relay && *id != cx.local_id);
-        if let Some(relay) = broadcast_sender.relay_selector.best_relay(cx, other_members) {
+        if let Some(relay) = broadcast_context.relay_selector.best_relay(cx, other_members) {
             let records = cx.roster.latest_records(cx.now, cx.local_id);
-            broadcast_sender.send(
+            broadcast_context.send(
                 cx,
                 Urgency::Routine,
                 relay,
@@ -373,13 +378,13 @@ impl Relay {
         }
     }
 
-    /// Sends due bundles and retransmissions. `is_validating` identifies hosts with a metadata record awaiting address
+    /// Sends due bundles and retransmissions. `is_awaiting_address_validation` identifies hosts with a metadata record awaiting address
     /// validation.
     pub fn tick(
         &mut self,
         cx: &GossipContext,
-        is_validating: impl Fn(NodeId) -> bool,
-        broadcast_sender: &mut BroadcastSender,
+        is_awaiting_address_validation: impl Fn(NodeId) -> bool,
+        broadcast_context: &mut BroadcastContext,
     ) {
         if self.routine_flush_at.is_some_and(|deadline| deadline <= cx.now) {
             self.routine_flush_at = None;
@@ -388,16 +393,16 @@ impl Relay {
                 .map(|(id, prefix_bits)| (*prefix_bits, cx.roster.latest_records(cx.now, *id)))
                 .collect();
             self.routine_report_queue.clear();
-            broadcast_sender.send_batches_to_group(cx, Urgency::Routine, &record_batch);
+            broadcast_context.send_batches_to_group(cx, Urgency::Routine, &record_batch);
         }
         if self.urgent_flush_at.is_some_and(|deadline| deadline <= cx.now) {
-            self.flush_urgent_records(cx, is_validating, broadcast_sender);
+            self.flush_urgent_records(cx, is_awaiting_address_validation, broadcast_context);
         }
         if self.retransmit_deadline <= cx.now && !self.retransmissions.is_empty() {
             self.retransmit_deadline = cx.now.after(RETRANSMIT_INTERVAL);
             let records: Vec<Aged<Record>> =
                 self.retransmissions.iter().flat_map(|pending| resolve_records(cx, pending.record_ref)).collect();
-            broadcast_sender.send_to_relays(cx, Urgency::Urgent, &records, &mut self.used_relays);
+            broadcast_context.send_to_relays(cx, Urgency::Urgent, &records, &mut self.already_tried_relays);
             self.retransmissions.iter_mut().for_each(|pending| pending.transmissions_left -= 1);
             self.retransmissions.retain(|pending| pending.transmissions_left > 0);
         }
@@ -406,18 +411,19 @@ impl Relay {
     fn flush_urgent_records(
         &mut self,
         cx: &GossipContext,
-        is_validating: impl Fn(NodeId) -> bool,
-        broadcast_sender: &mut BroadcastSender,
+        is_awaiting_address_validation: impl Fn(NodeId) -> bool,
+        broadcast_context: &mut BroadcastContext,
     ) {
         self.urgent_queue.retain(|_, (record_ref, _)| cx.roster.get(record_ref.id).is_some());
         // Hold back unverified hosts, and metadata records under validation, which would resolve to their old version.
-        let is_held_back = |record_ref: &RecordRef| {
-            record_ref.is_metadata() && is_validating(record_ref.id) || !cx.roster.is_verified(record_ref.id)
+        let should_defer_record = |record_ref: &RecordRef| {
+            record_ref.is_metadata() && is_awaiting_address_validation(record_ref.id)
+                || !cx.roster.is_verified(record_ref.id)
         };
         let sendable_records: BTreeMap<DedupKey, (RecordRef, u8)> = self
             .urgent_queue
             .iter()
-            .filter(|(_, (record_ref, _))| !is_held_back(record_ref))
+            .filter(|(_, (record_ref, _))| !should_defer_record(record_ref))
             .map(|(key, entry)| (*key, *entry))
             .collect();
         self.urgent_flush_at =
@@ -454,11 +460,11 @@ impl Relay {
             .filter(|(record_ref, prefix_bits)| !is_sent_with_metadata(record_ref, *prefix_bits));
         let record_batch: Vec<(u8, Vec<Aged<Record>>)> =
             records_to_send.map(|(record_ref, prefix_bits)| (*prefix_bits, resolve_records(cx, *record_ref))).collect();
-        broadcast_sender.send_batches_to_group(cx, Urgency::Urgent, &record_batch);
+        broadcast_context.send_batches_to_group(cx, Urgency::Urgent, &record_batch);
     }
 }
 
-impl BroadcastSender<'_> {
+impl BroadcastContext<'_> {
     fn send(&mut self, cx: &GossipContext, urgency: Urgency, id: NodeId, message: Message) {
         self.outbox.push(cx.now, urgency, Destination::Member(id), message);
     }
@@ -466,9 +472,9 @@ impl BroadcastSender<'_> {
     /// Queues all transmissions of our departure immediately, through different relays.
     pub fn send_departure_to_relays(&mut self, cx: &GossipContext, record: &Record) {
         let records = vec![Aged { age: Age::default(), value: record.clone() }];
-        let mut used_relays = Vec::new();
+        let mut already_tried_relays = Vec::new();
         for _ in 0..TRANSMISSIONS_PER_RECORD {
-            self.send_to_relays(cx, Urgency::Urgent, &records, &mut used_relays);
+            self.send_to_relays(cx, Urgency::Urgent, &records, &mut already_tried_relays);
         }
         for id in groups::group_members(&cx.live_set.live_ids, cx.local_id, cx.live_set.prefix_bits)
             .iter()
@@ -478,29 +484,29 @@ impl BroadcastSender<'_> {
         }
     }
 
-    /// Sends `records` to the best relay of each group, preferring those not in `used_relays`. The local host is its
+    /// Sends `records` to the best relay of each group, preferring those not in `already_tried_relays`. The local host is its
     /// own group's relay except on retransmission.
     fn send_to_relays(
         &mut self,
         cx: &GossipContext,
         urgency: Urgency,
         records: &[Aged<Record>],
-        used_relays: &mut Vec<NodeId>,
+        already_tried_relays: &mut Vec<NodeId>,
     ) {
         if records.is_empty() {
             return;
         }
         let prefix_bits = cx.live_set.prefix_bits;
-        let is_retransmission = !used_relays.is_empty();
+        let is_retransmission = !already_tried_relays.is_empty();
         for range in groups::group_index_ranges(&cx.live_set.live_ids, prefix_bits) {
             let group = &cx.live_set.live_ids[range];
             if !is_retransmission && group.contains(&cx.local_id) {
                 continue;
             }
             let mut candidates: Vec<NodeId> =
-                group.iter().copied().filter(|id| *id != cx.local_id && !used_relays.contains(id)).collect();
+                group.iter().copied().filter(|id| *id != cx.local_id && !already_tried_relays.contains(id)).collect();
             if candidates.is_empty() {
-                used_relays.retain(|id| !group.contains(id));
+                already_tried_relays.retain(|id| !group.contains(id));
                 candidates = group.iter().copied().filter(|id| *id != cx.local_id).collect();
             }
             // Unreachable and suspect peers are the last resort: they may have recovered.
@@ -509,7 +515,7 @@ impl BroadcastSender<'_> {
                 candidates.retain(is_usable);
             }
             if let Some(relay) = self.relay_selector.best_relay(cx, candidates.into_iter()) {
-                used_relays.push(relay);
+                already_tried_relays.push(relay);
                 self.send(
                     cx,
                     urgency,
@@ -568,25 +574,25 @@ fn batch_delay(cx: &GossipContext, interval: Duration) -> Duration {
     if cx.settings.is_disabled(ProtocolMechanism::RelayBatching) {
         Duration::ZERO
     } else {
-        interval / BATCH_DELAY_DIVISOR
+        interval / ROUTINE_BATCHES_PER_INTERVAL
     }
 }
 
 /// Resolves `record_ref` to the latest stored records.
 fn resolve_records(cx: &GossipContext, record_ref: RecordRef) -> Vec<Aged<Record>> {
-    const REPORT: u32 = RecordKind::Report as u32;
-    const METADATA: u32 = RecordKind::Card as u32;
-    const DEPARTURE: u32 = RecordKind::Departure as u32;
-    const SUSPICION: u32 = RecordKind::Suspicion as u32;
+    const REPORT_KIND: u32 = RecordKind::Report as u32;
+    const METADATA_KIND: u32 = RecordKind::Card as u32;
+    const DEPARTURE_KIND: u32 = RecordKind::Departure as u32;
+    const SUSPICION_KIND: u32 = RecordKind::Suspicion as u32;
     let latest_records = || cx.roster.latest_records(cx.now, record_ref.id);
     match record_ref.kind {
-        METADATA => cx.roster.metadata_of(cx.now, record_ref.id).into_iter().chain(latest_records()).collect(),
-        DEPARTURE => cx.roster.departure_of(cx.now, record_ref.id).into_iter().collect(),
+        METADATA_KIND => cx.roster.metadata_of(cx.now, record_ref.id).into_iter().chain(latest_records()).collect(),
+        DEPARTURE_KIND => cx.roster.departure_of(cx.now, record_ref.id).into_iter().collect(),
         // Include the last report. If it arrived later with an understated age, it would look like a refutation.
-        SUSPICION => cx.roster.suspicion_of(cx.now, record_ref.id).map_or_else(Vec::new, |suspicion| {
+        SUSPICION_KIND => cx.roster.suspicion_of(cx.now, record_ref.id).map_or_else(Vec::new, |suspicion| {
             cx.roster.report_of(cx.now, record_ref.id).into_iter().chain([suspicion]).collect()
         }),
-        REPORT.. => latest_records(),
+        REPORT_KIND.. => latest_records(),
     }
 }
 

@@ -21,17 +21,17 @@ use crate::cluster::gossip::state::groups;
 /// Lifetime of a rank. Ranks expire at staggered times, so a relay lasts about half as long.
 const RELAY_RANK_LIFETIME: Duration = Duration::from_secs(3_600);
 
-/// A relay has failed if this many members of its group miss our reports within [`MISSED_DELIVERY_WINDOW_INTERVALS`]. A
+/// A relay has failed if this many members of its group miss our reports within [`MISSED_DELIVERY_WINDOW_IN_INTERVALS`]. A
 /// single complaint may be packet loss.
 const MISSED_DELIVERY_THRESHOLD: usize = 2;
-const MISSED_DELIVERY_WINDOW_INTERVALS: u32 = 2;
+const MISSED_DELIVERY_WINDOW_IN_INTERVALS: u32 = 2;
 
 /// One repair request in this many goes to an arbitrary member, the rest to our relays. This covers every host while
 /// keeping the set of active peers small.
-const REPAIRS_PER_RANDOM_PEER: usize = 12;
+const RANDOM_PEER_ONE_IN_N: usize = 12;
 
 /// At most one group member in this many is demoted as a failed relay, which limits the effect of false complaints.
-const MEMBERS_PER_DEMOTED_RELAY: usize = 3;
+const GROUP_MEMBERS_PER_DEMOTION_MIN: usize = 3;
 
 /// Why a peer is demoted as a relay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,12 +49,12 @@ pub(crate) struct RelaySelector {
     /// Demoted peers, with expiry time and reason.
     demoted_relays: BTreeMap<NodeId, (Timestamp, RelayDemotionReason)>,
     /// Peers that recently missed our reports, and when.
-    missed_deliveries: BTreeMap<NodeId, Timestamp>,
+    missed_delivery_times: BTreeMap<NodeId, Timestamp>,
 }
 
 impl RelaySelector {
     pub fn new(rng: &mut SeededRng) -> Self {
-        Self { ranking_secret: rng.next_u64(), demoted_relays: BTreeMap::new(), missed_deliveries: BTreeMap::new() }
+        Self { ranking_secret: rng.next_u64(), demoted_relays: BTreeMap::new(), missed_delivery_times: BTreeMap::new() }
     }
 
     /// The best relay among `members`. A demoted peer is the last resort.
@@ -67,7 +67,7 @@ impl RelaySelector {
     /// Drops the state of a host that was removed from the table.
     pub fn remove_host(&mut self, id: NodeId) {
         self.demoted_relays.remove(&id);
-        self.missed_deliveries.remove(&id);
+        self.missed_delivery_times.remove(&id);
     }
 
     fn demotion_reason(&self, now: Timestamp, id: NodeId) -> Option<RelayDemotionReason> {
@@ -88,16 +88,16 @@ impl RelaySelector {
 
     /// Records that `requester` requested our report directly because its relay did not deliver it.
     pub fn record_missed_delivery(&mut self, cx: &GossipContext, requester: NodeId) {
-        let window = cx.settings.interval * MISSED_DELIVERY_WINDOW_INTERVALS;
-        self.missed_deliveries.retain(|_, complained_at| cx.now.since(*complained_at) < window);
+        let window = cx.settings.interval * MISSED_DELIVERY_WINDOW_IN_INTERVALS;
+        self.missed_delivery_times.retain(|_, complained_at| cx.now.since(*complained_at) < window);
         self.demoted_relays.retain(|_, (demoted_until, _)| *demoted_until > cx.now);
         if cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS || !cx.live_set.is_live(requester) {
             return;
         }
-        self.missed_deliveries.insert(requester, cx.now);
+        self.missed_delivery_times.insert(requester, cx.now);
         let group = groups::group_members(&cx.live_set.live_ids, requester, cx.live_set.prefix_bits);
         let hosts_missing_reports: Vec<NodeId> =
-            group.iter().copied().filter(|id| self.missed_deliveries.contains_key(id)).collect();
+            group.iter().copied().filter(|id| self.missed_delivery_times.contains_key(id)).collect();
         if hosts_missing_reports.len() < MISSED_DELIVERY_THRESHOLD || group.contains(&cx.local_id) {
             return;
         }
@@ -108,12 +108,12 @@ impl RelaySelector {
             .count();
         if let Some(relay) = self
             .best_relay(cx, group.iter().copied())
-            .filter(|_| (demoted_count + 1) * MEMBERS_PER_DEMOTED_RELAY <= group.len())
+            .filter(|_| (demoted_count + 1) * GROUP_MEMBERS_PER_DEMOTION_MIN <= group.len())
         {
             self.demoted_relays.insert(relay, (demoted_until, RelayDemotionReason::NotForwarding));
         }
         for id in hosts_missing_reports {
-            self.missed_deliveries.remove(&id);
+            self.missed_delivery_times.remove(&id);
             self.demoted_relays.entry(id).or_insert((demoted_until, RelayDemotionReason::ReportedAnotherRelay));
         }
     }
@@ -135,7 +135,7 @@ impl PeerSelector<'_> {
     /// Usually one of our relays. `None` means that the caller should pick any member.
     pub fn preferred_peer(&self, cx: &GossipContext, rng: &mut SeededRng) -> Option<NodeId> {
         let use_random_peer =
-            cx.settings.is_disabled(ProtocolMechanism::StableRelays) || rng.below(REPAIRS_PER_RANDOM_PEER) == 0;
+            cx.settings.is_disabled(ProtocolMechanism::StableRelays) || rng.number_below(RANDOM_PEER_ONE_IN_N) == 0;
         if cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS || use_random_peer {
             return None;
         }
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn false_loss_reports_exclude_at_most_a_third_of_relays() {
+    fn false_loss_complaints_demote_limited_number_of_relays() {
         let fixture = fixture();
         let mut selector = RelaySelector::new(&mut SeededRng::new(1));
         let (group, _) = last_group_and_best_relay(&fixture, &selector);
@@ -259,7 +259,7 @@ mod tests {
             .iter()
             .filter(|id| selector.demotion_reason(fixture.now, **id) == Some(RelayDemotionReason::NotForwarding))
             .count();
-        assert!(demoted_count * MEMBERS_PER_DEMOTED_RELAY <= group.len(), "{demoted_count} of {}", group.len());
+        assert!(demoted_count * GROUP_MEMBERS_PER_DEMOTION_MIN <= group.len(), "{demoted_count} of {}", group.len());
         selector.remove_host(falsely_complaining_hosts[0]);
         assert_eq!(selector.demotion_reason(fixture.now, falsely_complaining_hosts[0]), None);
     }

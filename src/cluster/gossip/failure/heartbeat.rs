@@ -17,7 +17,7 @@ use crate::cluster::gossip::state::roster::Host;
 pub(crate) const WATCHERS_PER_HOST: usize = 3;
 
 /// The alternative in the ablation benchmark.
-const BENCHMARK_WATCHERS_PER_HOST: usize = 5;
+const ABLATION_WATCHERS_PER_HOST: usize = 5;
 
 /// The heartbeat period is T clamped to this range, which bounds both traffic and detection time.
 const HEARTBEAT_PERIOD_MIN: Duration = Duration::from_millis(500);
@@ -25,7 +25,7 @@ const HEARTBEAT_PERIOD_MAX: Duration = Duration::from_millis(2_400);
 
 /// With groups and T up to this, bundles arrive about every second. A restarted host rejoins from those, so heartbeats
 /// need not rotate.
-const ROTATION_EXEMPT_INTERVAL_MAX: Duration = Duration::from_secs(5);
+const FREQUENT_REPORT_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// Allowed lateness of a rotating heartbeat.
 const HEARTBEAT_LATENESS_MAX: Duration = Duration::from_millis(250);
@@ -55,10 +55,10 @@ const SILENT_WATCHER_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A peer silent for this long is not expected to help. This exceeds the isolation timeout, so a disconnected host
 /// suspects no peer.
-const SILENT_PROBER_TIMEOUT: Duration = Duration::from_secs(20);
+const INDIRECT_PROBER_SILENCE_MAX: Duration = Duration::from_secs(20);
 
 /// An extended timeout is kept for this many intervals, and as many again per doubling.
-const BACKOFF_RETENTION_INTERVALS: u32 = 10;
+const BACKOFF_LIFETIME_IN_INTERVALS: u32 = 10;
 
 /// Sends heartbeats to our watchers and probes the hosts that we watch.
 #[derive(Clone, Debug)]
@@ -68,7 +68,7 @@ pub(crate) struct FailureDetector {
     watchers: Vec<Watcher>,
     /// Position in the heartbeat rotation.
     next_watcher_index: usize,
-    next_rotating_heartbeat_at: Timestamp,
+    next_round_robin_heartbeat_at: Timestamp,
     /// Hosts that send us heartbeats but are not our ring neighbours, because they reach fewer peers.
     watched_non_neighbours: BTreeSet<NodeId>,
     timeout_backoffs: BTreeMap<NodeId, TimeoutBackoff>,
@@ -123,7 +123,7 @@ fn heartbeat_period(interval: Duration) -> Duration {
 
 fn watcher_count(cx: &GossipContext) -> usize {
     if cx.settings.is_disabled(ProtocolMechanism::ReducedWatcherCount) {
-        BENCHMARK_WATCHERS_PER_HOST
+        ABLATION_WATCHERS_PER_HOST
     } else {
         WATCHERS_PER_HOST
     }
@@ -131,15 +131,15 @@ fn watcher_count(cx: &GossipContext) -> usize {
 
 /// Spacing of rotating heartbeats. One watcher expects a heartbeat every 0.8 s regardless of other traffic, so a host
 /// that restarts with an empty table is soon missed and sent a hello.
-fn heartbeat_rotation_interval(cx: &GossipContext) -> Duration {
+fn round_robin_heartbeat_interval(cx: &GossipContext) -> Duration {
     HEARTBEAT_PERIOD_MAX / watcher_count(cx) as u32
 }
 
 /// Whether a host with this interval rotates its heartbeats.
-fn rotates_heartbeats(cx: &GossipContext, interval: Duration) -> bool {
+fn uses_round_robin_heartbeats(cx: &GossipContext, interval: Duration) -> bool {
     let receives_frequent_reports =
-        cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS && interval <= ROTATION_EXEMPT_INTERVAL_MAX;
-    heartbeat_period(interval) > heartbeat_rotation_interval(cx) && !receives_frequent_reports
+        cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS && interval <= FREQUENT_REPORT_INTERVAL_MAX;
+    heartbeat_period(interval) > round_robin_heartbeat_interval(cx) && !receives_frequent_reports
 }
 
 impl Probe {
@@ -172,9 +172,9 @@ impl WatchedHost {
     /// When the next rotating heartbeat becomes overdue.
     fn heartbeat_overdue_at(&self, cx: &GossipContext) -> Option<Timestamp> {
         let active_watchers = cx.live_set.live_ids.len().saturating_sub(1).clamp(1, watcher_count(cx));
-        let rotation_period =
-            heartbeat_rotation_interval(cx) * u32::try_from(active_watchers).unwrap_or(1) + HEARTBEAT_LATENESS_MAX;
-        self.last_heartbeat.map(|received_at| received_at.after(rotation_period))
+        let round_robin_period =
+            round_robin_heartbeat_interval(cx) * u32::try_from(active_watchers).unwrap_or(1) + HEARTBEAT_LATENESS_MAX;
+        self.last_heartbeat.map(|received_at| received_at.after(round_robin_period))
     }
 }
 
@@ -185,7 +185,7 @@ impl FailureDetector {
             watched: Vec::new(),
             watchers: Vec::new(),
             next_watcher_index: 0,
-            next_rotating_heartbeat_at: Timestamp::ZERO,
+            next_round_robin_heartbeat_at: Timestamp::ZERO,
             watched_non_neighbours: BTreeSet::new(),
             timeout_backoffs: BTreeMap::new(),
             deadline: None,
@@ -197,7 +197,7 @@ impl FailureDetector {
     }
 
     /// Moves the deadline back if traffic has made it unnecessary.
-    pub fn postpone_deadline(&mut self, cx: &GossipContext) {
+    pub fn recompute_deadline_if_not_due(&mut self, cx: &GossipContext) {
         if self.deadline.is_some_and(|deadline| deadline > cx.now) {
             self.update_deadline(cx);
         }
@@ -233,7 +233,7 @@ impl FailureDetector {
             WatchedHost { is_neighbour, ..existing }
         });
         self.watched = watched.collect();
-        let backoff_retention = cx.live_set.median_interval * BACKOFF_RETENTION_INTERVALS;
+        let backoff_retention = cx.live_set.median_interval * BACKOFF_LIFETIME_IN_INTERVALS;
         self.timeout_backoffs
             .retain(|_, backoff| cx.now.since(backoff.changed_at) < backoff_retention * (backoff.doublings + 1));
         self.update_deadline(cx);
@@ -264,7 +264,7 @@ impl FailureDetector {
 
     /// Probes a neighbour that another host reports silent. Returns whether its heartbeat is overdue here too, or
     /// `None` if `id` is not a neighbour.
-    pub fn handle_silence_report(&mut self, cx: &GossipContext, id: NodeId) -> Option<bool> {
+    pub fn probe_suspected_neighbour(&mut self, cx: &GossipContext, id: NodeId) -> Option<bool> {
         let probe = Probe::new(cx.now, &mut self.rng);
         let watched = self.watched.iter_mut().find(|watched| watched.id == id && watched.is_neighbour)?;
         let interval = cx.roster.get(id).map_or(cx.settings.interval, Host::interval);
@@ -276,8 +276,11 @@ impl FailureDetector {
 
     /// Records a heartbeat, or a ping sent in place of one.
     pub fn record_heartbeat(&mut self, cx: &GossipContext, sender: NodeId) {
-        let received_at =
-            cx.roster.get(sender).is_some_and(|host| rotates_heartbeats(cx, host.interval())).then_some(cx.now);
+        let received_at = cx
+            .roster
+            .get(sender)
+            .is_some_and(|host| uses_round_robin_heartbeats(cx, host.interval()))
+            .then_some(cx.now);
         self.watched
             .iter_mut()
             .filter(|watched| watched.id == sender)
@@ -308,31 +311,34 @@ impl FailureDetector {
     fn update_deadline(&mut self, cx: &GossipContext) {
         let period = heartbeat_period(cx.settings.interval);
         let heartbeat_deadlines = self.watchers.iter().map(|watcher| watcher.last_sent.after(period));
-        let next_rotating_heartbeat_at =
-            rotates_heartbeats(cx, cx.settings.interval).then_some(self.next_rotating_heartbeat_at);
+        let next_round_robin_heartbeat_at =
+            uses_round_robin_heartbeats(cx, cx.settings.interval).then_some(self.next_round_robin_heartbeat_at);
         let probe_deadlines = self.watched.iter().map(|watched| match &watched.probe {
             Some(probe) => probe.next_ping_at,
             None => {
                 watched.heartbeat_overdue_at(cx).into_iter().fold(self.probe_start_time(cx, watched), Timestamp::min)
             }
         });
-        self.deadline = heartbeat_deadlines.chain(next_rotating_heartbeat_at).chain(probe_deadlines).min();
+        self.deadline = heartbeat_deadlines.chain(next_round_robin_heartbeat_at).chain(probe_deadlines).min();
     }
 
     /// When a watched host's silence triggers a probe.
     fn probe_start_time(&self, cx: &GossipContext, watched: &WatchedHost) -> Timestamp {
         let interval = cx.roster.get(watched.id).map_or(cx.settings.interval, Host::interval);
-        let silence = heartbeat_period(interval) + HEARTBEAT_GRACE_PERIOD;
+        let base_timeout = heartbeat_period(interval) + HEARTBEAT_GRACE_PERIOD;
         let doublings = self.timeout_backoffs.get(&watched.id).map_or(0, |backoff| backoff.doublings);
         let max_timeout = interval.max(HEARTBEAT_PERIOD_MAX + HEARTBEAT_GRACE_PERIOD);
-        watched.silent_since(cx).after((silence * 2u32.saturating_pow(doublings)).min(max_timeout))
+        watched.silent_since(cx).after((base_timeout * 2u32.saturating_pow(doublings)).min(max_timeout))
     }
 
     pub fn tick(&mut self, cx: &GossipContext, out: &mut Effects) {
-        if rotates_heartbeats(cx, cx.settings.interval) && self.next_rotating_heartbeat_at <= cx.now {
-            let next_rotation = self.next_rotating_heartbeat_at.after(heartbeat_rotation_interval(cx));
-            self.next_rotating_heartbeat_at =
-                if next_rotation > cx.now { next_rotation } else { cx.now.after(heartbeat_rotation_interval(cx)) };
+        if uses_round_robin_heartbeats(cx, cx.settings.interval) && self.next_round_robin_heartbeat_at <= cx.now {
+            let next_heartbeat_at = self.next_round_robin_heartbeat_at.after(round_robin_heartbeat_interval(cx));
+            self.next_round_robin_heartbeat_at = if next_heartbeat_at > cx.now {
+                next_heartbeat_at
+            } else {
+                cx.now.after(round_robin_heartbeat_interval(cx))
+            };
             self.next_watcher_index += 1;
             let watcher_index = self.next_watcher_index.checked_rem(self.watchers.len());
             if let Some(id) = watcher_index.map(|watcher_index| self.watchers[watcher_index].id) {
@@ -413,12 +419,12 @@ impl FailureDetector {
             return;
         }
         out.push(Effect::PingsUnanswered(id, probe.started_at));
-        let is_long_silent = |other: &NodeId| cx.is_silent_for(*other, SILENT_PROBER_TIMEOUT);
+        let is_presumed_unreachable = |other: &NodeId| cx.is_silent_for(*other, INDIRECT_PROBER_SILENCE_MAX);
         let has_no_indirect_probers = cx
             .live_set
             .responsive_ids
             .iter()
-            .all(|other| *other == cx.local_id || *other == id || is_long_silent(other));
+            .all(|other| *other == cx.local_id || *other == id || is_presumed_unreachable(other));
         let confirmation_deadline =
             probe.reported_alive_at.map(|reported_alive_at| reported_alive_at.after(ALIVE_CONFIRMATION_TIMEOUT));
         if let Some(until) = confirmation_deadline.filter(|until| *until > cx.now) {

@@ -95,7 +95,7 @@ impl IndirectProbes {
     }
 
     /// Forwards a new report of `id` to the requesters as evidence for our positive verdict.
-    pub fn handle_new_report(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
+    pub fn forward_report_to_requesters(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let newest_record_at = cx.roster.get(id).and_then(Host::newest_record_at);
         for probe in self.probes.iter_mut().filter(|probe| probe.probe_request.suspect == id) {
             let proves_suspect_alive =
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn recently_seen_probe_target_is_reported_alive_and_notified() {
+    fn indirect_probe_reports_recently_seen_host_as_alive() {
         let mut fixture = Fixture::new(4);
         fixture.advance_millis(119);
         let out = request_probe(&fixture, &mut IndirectProbes::default(), 1);
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn suspect_is_reported_silent_after_five_unanswered_pings() {
+    fn indirect_probe_fails_after_five_unanswered_pings() {
         let mut fixture = Fixture::new(4);
         fixture.advance_millis(5_000);
         let (start, mut indirect_probes) = (fixture.now, IndirectProbes::default());
@@ -216,20 +216,20 @@ mod tests {
         let mut indirect_probes = IndirectProbes::default();
         let mut out = request_probe(&fixture, &mut indirect_probes, 1);
         fixture.advance_millis(1);
-        fixture.mark_host_as_heard(2);
+        fixture.simulate_datagram_from_host(2);
         indirect_probes.handle_datagram(&fixture.context(), fixture.id(2), &mut out);
         assert_eq!(sent_probe_results(&out), [Verdict::Alive]);
     }
 
     #[test]
-    fn new_report_from_probe_target_is_forwarded_once() {
+    fn indirect_probe_forwards_new_report_to_requester_once() {
         let mut fixture = Fixture::new(4);
         fixture.advance_millis(119);
         let mut indirect_probes = IndirectProbes::default();
         request_probe(&fixture, &mut indirect_probes, 1);
         let mut forwarded_to = |fixture: &Fixture| {
             let mut out = Effects::new();
-            indirect_probes.handle_new_report(&fixture.context(), fixture.id(2), &mut out);
+            indirect_probes.forward_report_to_requesters(&fixture.context(), fixture.id(2), &mut out);
             recipients(&out, |message| matches!(message, Message::Bundle { .. }))
         };
         assert_eq!(forwarded_to(&fixture), [], "a report older than the probe is no evidence");

@@ -14,11 +14,11 @@ use crate::cluster::gossip::state::roster::Host;
 
 /// One unreachable peer is pinged every T / 4, clamped to this range, in rotation.
 const RECHECKS_PER_REPORT_INTERVAL: u32 = 4;
-const PING_INTERVAL_MIN: Duration = Duration::from_secs(1);
-const PING_INTERVAL_MAX: Duration = Duration::from_secs(5);
+const RECHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
+const RECHECK_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// Minimum spacing of extra pings to an unreachable peer whose datagrams still arrive.
-const UNREACHABLE_RECHECK_INTERVAL: Duration = Duration::from_secs(3);
+const EXTRA_PING_INTERVAL_MIN: Duration = Duration::from_secs(3);
 
 /// Lower bound of the silence threshold when T is short.
 const SILENCE_THRESHOLD_MIN: Duration = Duration::from_secs(2);
@@ -29,7 +29,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum pings per check. A false result stops us watching the peer and triggers 64 more checks, so it must be rare:
 /// at 30% loss all eight fail once in 200.
 const PINGS_PER_CHECK: u8 = 8;
-const CHECK_PING_INTERVAL: Duration = Duration::from_millis(125);
+const PING_RETRY_INTERVAL: Duration = Duration::from_millis(125);
 
 /// Frequency and size limits of a reachability sweep, which skips peers that were just heard.
 const SILENT_PEER_SCAN_INTERVAL_MIN: Duration = Duration::from_secs(10);
@@ -110,8 +110,8 @@ impl Reachability {
     fn mark_unreachable(&mut self, now: Timestamp, id: NodeId, out: &mut Effects) {
         self.unanswered_since.remove(&id);
         self.reply_deadlines.remove(&id);
-        self.unreachable_peers.insert(id, now.before(UNREACHABLE_RECHECK_INTERVAL));
-        self.next_ping_at.get_or_insert(now.after(PING_INTERVAL_MIN));
+        self.unreachable_peers.insert(id, now.before(EXTRA_PING_INTERVAL_MIN));
+        self.next_ping_at.get_or_insert(now.after(RECHECK_INTERVAL_MIN));
         out.push(Effect::InvalidateLiveSet);
     }
 
@@ -157,7 +157,7 @@ impl Reachability {
     /// Starts a check: `id` is unreachable if it publishes later without having answered.
     pub fn start_ping_check(&mut self, now: Timestamp, id: NodeId, out: &mut Effects) {
         if !self.is_unresponsive(id) {
-            self.active_ping_checks.insert(id, (now.after(CHECK_PING_INTERVAL), PINGS_PER_CHECK - 1));
+            self.active_ping_checks.insert(id, (now.after(PING_RETRY_INTERVAL), PINGS_PER_CHECK - 1));
         }
         self.record_missing_reply(id, now.after(PING_TIMEOUT));
         self.ping(id, out);
@@ -166,12 +166,9 @@ impl Reachability {
     /// Handles a datagram from `id`, which need not be a response, and rechecks the path.
     pub fn handle_datagram(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         self.record_peer_alive(cx, id, cx.now, out);
-        if self
-            .unreachable_peers
-            .get(&id)
-            .is_some_and(|pinged_at| cx.now.since(*pinged_at) >= UNREACHABLE_RECHECK_INTERVAL)
+        if self.unreachable_peers.get(&id).is_some_and(|pinged_at| cx.now.since(*pinged_at) >= EXTRA_PING_INTERVAL_MIN)
         {
-            self.ping_unreachable(cx.now, id, out);
+            self.ping_unreachable_peer(cx.now, id, out);
         }
     }
 
@@ -187,7 +184,7 @@ impl Reachability {
         if self.deadline().is_none() {
             return;
         }
-        self.send_due_check_pings(cx.now, out);
+        self.send_due_ping_retries(cx.now, out);
         let overdue_peers: Vec<NodeId> =
             self.reply_deadlines.iter().filter(|(_, deadline)| **deadline <= cx.now).map(|(id, _)| *id).collect();
         for id in overdue_peers {
@@ -203,25 +200,26 @@ impl Reachability {
         let least_recently_pinged =
             self.unreachable_peers.iter().min_by_key(|(_, pinged_at)| **pinged_at).map(|(id, _)| *id);
         if let Some(id) = least_recently_pinged {
-            self.ping_unreachable(cx.now, id, out);
+            self.ping_unreachable_peer(cx.now, id, out);
         }
-        let delay = (cx.settings.interval / RECHECKS_PER_REPORT_INTERVAL).clamp(PING_INTERVAL_MIN, PING_INTERVAL_MAX);
+        let delay =
+            (cx.settings.interval / RECHECKS_PER_REPORT_INTERVAL).clamp(RECHECK_INTERVAL_MIN, RECHECK_INTERVAL_MAX);
         self.next_ping_at = least_recently_pinged.map(|_| cx.now.after(delay));
     }
 
-    fn send_due_check_pings(&mut self, now: Timestamp, out: &mut Effects) {
+    fn send_due_ping_retries(&mut self, now: Timestamp, out: &mut Effects) {
         let mut due_ids = Vec::new();
         for (id, (next_ping, remaining)) in
             self.active_ping_checks.iter_mut().filter(|(_, (next_ping, _))| *next_ping <= now)
         {
-            (*next_ping, *remaining) = (now.after(CHECK_PING_INTERVAL), *remaining - 1);
+            (*next_ping, *remaining) = (now.after(PING_RETRY_INTERVAL), *remaining - 1);
             due_ids.push(*id);
         }
         self.active_ping_checks.retain(|_, (_, remaining)| *remaining > 0);
         due_ids.into_iter().for_each(|id| self.ping(id, out));
     }
 
-    fn ping_unreachable(&mut self, now: Timestamp, id: NodeId, out: &mut Effects) {
+    fn ping_unreachable_peer(&mut self, now: Timestamp, id: NodeId, out: &mut Effects) {
         self.unreachable_peers.insert(id, now);
         self.ping(id, out);
     }
@@ -285,11 +283,11 @@ mod tests {
     }
 
     #[test]
-    fn first_unreachable_peer_triggers_pings_to_silent_peers() {
+    fn silent_peers_are_pinged_when_one_becomes_unreachable() {
         let (mut fixture, mut reachability, mut out) = (Fixture::new(6), reachability(), Effects::new());
         reachability.record_missing_reply(fixture.id(2), fixture.now);
         fixture.advance_millis(1_500);
-        fixture.mark_host_as_heard(3);
+        fixture.simulate_datagram_from_host(3);
         reachability.record_peer_alive(&fixture.context(), fixture.id(2), fixture.now, &mut out);
         let mut pinged_ids = recipients(&out, is_ping);
         pinged_ids.sort_unstable();
@@ -320,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn peer_without_new_reports_is_not_marked_unreachable() {
+    fn possibly_dead_peer_is_not_marked_unreachable() {
         let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
         let id = fixture.id(1);
         reachability.check_outbound_reachability(&fixture.context(), id, &mut out);
@@ -341,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn relayed_report_of_silent_peer_starts_reachability_check() {
+    fn receiving_only_relayed_reports_triggers_reachability_check() {
         let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
         fixture.advance_millis(25_000);
         reachability.handle_relayed_report(&fixture.context(), fixture.id(2), &mut out);
@@ -357,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn unreachable_peer_is_pinged_periodically_and_on_contact() {
+    fn unreachable_peer_is_pinged_periodically_and_when_heard() {
         let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
         let id = fixture.id(2);
         reachability.record_missing_reply(id, fixture.now);

@@ -21,12 +21,12 @@ const PING_INTERVAL: Duration = Duration::from_millis(150);
 
 /// A suspect heard within its T, plus some slack, is presumed reachable. This covers every peer in direct mode, and
 /// otherwise relays, neighbours and watchers.
-const RECENTLY_HEARD_INTERVAL_PERCENT: u32 = 125;
+const RECENTLY_HEARD_WINDOW_PERCENT: u32 = 125;
 const RECENTLY_HEARD_WINDOW_MIN: Duration = Duration::from_secs(5);
 
 /// Rate limit for checks. Suspicions above the limit are accepted unchecked.
-const CHECK_BURST_MAX: u32 = 32;
-const CHECKS_REFILL_INTERVAL: Duration = Duration::from_millis(100);
+const SUSPICION_CHECK_BURST_MAX: u32 = 32;
+const SUSPICION_CHECK_REFILL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Lifetime of a check. Broadcast and refutation take about a second each.
 const CHECK_LIFETIME: Duration = Duration::from_secs(10);
@@ -54,7 +54,7 @@ pub(crate) struct SuspicionChecks {
 #[derive(Clone, Debug)]
 struct SuspicionCheck {
     /// The accusers, possibly including us, and whether each has been sent the refutation.
-    suspecting_hosts: BTreeMap<NodeId, bool>,
+    accuser_notified_flags: BTreeMap<NodeId, bool>,
     /// When the suspicion was raised, according to its first copy.
     raised_at: Timestamp,
     pings_sent: u8,
@@ -68,7 +68,7 @@ impl SuspicionCheck {
     fn new(now: Timestamp, raised_at: Timestamp) -> Self {
         let expires_at = now.after(CHECK_LIFETIME);
         Self {
-            suspecting_hosts: BTreeMap::new(),
+            accuser_notified_flags: BTreeMap::new(),
             raised_at,
             pings_sent: 0,
             next_ping_at: now,
@@ -82,7 +82,7 @@ impl SuspicionChecks {
     pub fn new(now: Timestamp, rng: SeededRng) -> Self {
         Self {
             checks: BTreeMap::new(),
-            rate_limit: TokenBucket::new(now, CHECK_BURST_MAX, CHECKS_REFILL_INTERVAL),
+            rate_limit: TokenBucket::new(now, SUSPICION_CHECK_BURST_MAX, SUSPICION_CHECK_REFILL_INTERVAL),
             stale_suspicion_rate_limit: TokenBucket::new(
                 now,
                 STALE_SUSPICION_BURST_MAX,
@@ -110,8 +110,8 @@ impl SuspicionChecks {
 
     /// Whether `host` was heard recently enough to be presumed reachable.
     fn was_recently_heard(cx: &GossipContext, host: &Host) -> bool {
-        let interval = cx.live_set.expiry(host).interval;
-        let recently_heard_window = (interval * RECENTLY_HEARD_INTERVAL_PERCENT / 100).max(RECENTLY_HEARD_WINDOW_MIN);
+        let interval = cx.live_set.expiry_thresholds(host).interval;
+        let recently_heard_window = (interval * RECENTLY_HEARD_WINDOW_PERCENT / 100).max(RECENTLY_HEARD_WINDOW_MIN);
         host.last_heard.is_some_and(|last_heard| cx.now.since(last_heard) <= recently_heard_window)
     }
 
@@ -133,17 +133,17 @@ impl SuspicionChecks {
         }
         let was_recently_heard = Self::was_recently_heard(cx, host);
         let (is_alive, is_refuted) = (host.last_heard > Some(raised_at), !host.has_unrefuted_suspicion());
-        let is_new =
+        let is_new_suspicion =
             self.checks.get(&id).is_none_or(|check| raised_at > check.raised_at.after(DUPLICATE_SUSPICION_WINDOW));
-        if is_new && !(was_recently_heard && self.rate_limit.try_take(cx.now)) {
+        if is_new_suspicion && !(was_recently_heard && self.rate_limit.try_take(cx.now)) {
             return;
         }
-        if is_new {
+        if is_new_suspicion {
             self.checks.insert(id, SuspicionCheck::new(cx.now, raised_at));
         }
         let Some(check) = self.checks.get_mut(&id) else { return };
-        if check.suspecting_hosts.len() < SUSPECTING_HOSTS_MAX {
-            check.suspecting_hosts.entry(accuser).or_insert(false);
+        if check.accuser_notified_flags.len() < SUSPECTING_HOSTS_MAX {
+            check.accuser_notified_flags.entry(accuser).or_insert(false);
         }
         if is_refuted {
             self.forward_refutation(cx, id, out);
@@ -169,14 +169,14 @@ impl SuspicionChecks {
     }
 
     /// Takes a token for renewing a stale suspicion.
-    pub fn try_take_renewal_token(&mut self, now: Timestamp) -> bool {
+    pub fn allow_stale_suspicion_renewal(&mut self, now: Timestamp) -> bool {
         self.stale_suspicion_rate_limit.try_take(now)
     }
 
     /// Records our own suspicion, so that `id` is notified if it is heard again.
     pub fn record_local_suspicion(&mut self, cx: &GossipContext, id: NodeId) {
         let check = self.checks.entry(id).or_insert_with(|| SuspicionCheck::new(cx.now, cx.now));
-        check.suspecting_hosts.insert(cx.local_id, false);
+        check.accuser_notified_flags.insert(cx.local_id, false);
         check.pings_sent = PINGS_PER_CHECK;
         self.update_deadline();
     }
@@ -186,7 +186,7 @@ impl SuspicionChecks {
             self.deadline = None;
             return;
         }
-        let retention = (cx.live_set.median_interval * RECENTLY_HEARD_INTERVAL_PERCENT / 100).max(CHECK_LIFETIME);
+        let retention = (cx.live_set.median_interval * RECENTLY_HEARD_WINDOW_PERCENT / 100).max(CHECK_LIFETIME);
         let expired_ids: Vec<NodeId> =
             self.checks.iter().filter(|(_, check)| check.expires_at <= cx.now).map(|(id, _)| *id).collect();
         for id in expired_ids {
@@ -236,7 +236,7 @@ impl SuspicionChecks {
             return;
         }
         let Some(check) = self.checks.get_mut(&id) else { return };
-        if check.suspecting_hosts.remove(&cx.local_id).is_some() {
+        if check.accuser_notified_flags.remove(&cx.local_id).is_some() {
             retract_suspicion(cx, id, out);
         }
         if check.is_suspect_notified {
@@ -247,7 +247,8 @@ impl SuspicionChecks {
     fn forward_refutation(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let Some(check) = self.checks.get_mut(&id) else { return };
         check.is_suspect_notified = true;
-        for (accuser, is_notified) in check.suspecting_hosts.iter_mut().filter(|(accuser, _)| **accuser != cx.local_id)
+        for (accuser, is_notified) in
+            check.accuser_notified_flags.iter_mut().filter(|(accuser, _)| **accuser != cx.local_id)
         {
             if !std::mem::replace(is_notified, true) {
                 let records = cx.roster.latest_records(cx.now, id);
@@ -316,14 +317,14 @@ mod tests {
     }
 
     #[test]
-    fn live_suspect_is_notified_and_its_refutation_forwarded() {
+    fn refutation_from_live_suspect_is_forwarded_to_accuser() {
         let mut fixture = Fixture::new(5);
         let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
         fixture.advance_millis(5_000);
         let id = add_suspicion(&mut fixture);
         suspicions.handle_suspicion(&fixture.context(), id, &mut out);
         fixture.advance_millis(1);
-        fixture.mark_host_as_heard(2);
+        fixture.simulate_datagram_from_host(2);
         suspicions.handle_datagram(&fixture.context(), id, &mut out);
         suspicions.handle_datagram(&fixture.context(), id, &mut out);
         assert_eq!(recipients(&out, is_record_batch), [id], "once");
@@ -335,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn accuser_broadcasts_report_that_refutes_suspicion() {
+    fn host_that_raised_suspicion_broadcasts_its_refutation() {
         let mut fixture = Fixture::new(5);
         let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
         fixture.advance_millis(5_000);
@@ -349,14 +350,14 @@ mod tests {
     }
 
     #[test]
-    fn contact_with_suspect_expires_without_refutation() {
+    fn last_heard_time_is_cleared_for_unrefuted_suspect() {
         let mut fixture = Fixture::new(5);
         let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
         fixture.advance_millis(5_000);
         let id = add_suspicion(&mut fixture);
         suspicions.handle_suspicion(&fixture.context(), id, &mut out);
         fixture.advance_millis(1);
-        fixture.mark_host_as_heard(2);
+        fixture.simulate_datagram_from_host(2);
         suspicions.handle_datagram(&fixture.context(), id, &mut out);
         let mut elapsed_secs = 0;
         while !out.contains(&Effect::ClearLastHeard(id)) {
@@ -388,6 +389,6 @@ mod tests {
             fixture.add_suspicion(id, accuser);
             suspicions.handle_suspicion(&fixture.context(), id, &mut out);
         }
-        assert_eq!(recipients(&out, is_ping).len(), CHECK_BURST_MAX as usize);
+        assert_eq!(recipients(&out, is_ping).len(), SUSPICION_CHECK_BURST_MAX as usize);
     }
 }

@@ -23,14 +23,14 @@ const HELLO_INTERVAL_SLOW: Duration = Duration::from_secs(10);
 const ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Healing waits up to T divided by this for another event to wake the process.
-const PARTITION_HEAL_SLACK_DIVISOR: u32 = 20;
+const PARTITION_HEAL_TIMER_SLACK_DIVISOR: u32 = 20;
 
 /// Discovery timers and isolation state.
 #[derive(Clone, Debug)]
 pub(crate) struct Discovery {
     seeds: Seeds,
     /// Addresses that recently responded. They get no further hello for [`HELLO_INTERVAL`].
-    hello_suppression_times: BTreeMap<SocketAddr, Timestamp>,
+    last_reply_times: BTreeMap<SocketAddr, Timestamp>,
     next_hello_at: Timestamp,
     next_partition_heal_at: Timestamp,
     partition_heal_round: u64,
@@ -44,7 +44,7 @@ impl Discovery {
     pub fn new(now: Timestamp, interval: Duration) -> Self {
         Self {
             seeds: Seeds::new(now),
-            hello_suppression_times: BTreeMap::new(),
+            last_reply_times: BTreeMap::new(),
             next_hello_at: now,
             next_partition_heal_at: now.after(interval),
             partition_heal_round: 0,
@@ -64,7 +64,7 @@ impl Discovery {
     }
 
     /// From this time, any tick tries to heal partitions.
-    pub fn earliest_tick_time(&self) -> Timestamp {
+    pub fn tick_window_start(&self) -> Timestamp {
         self.next_partition_heal_at
     }
 
@@ -76,7 +76,8 @@ impl Discovery {
         } else {
             self.next_hello_at
         };
-        let heal_deadline = self.next_partition_heal_at.after(cx.settings.interval / PARTITION_HEAL_SLACK_DIVISOR);
+        let heal_deadline =
+            self.next_partition_heal_at.after(cx.settings.interval / PARTITION_HEAL_TIMER_SLACK_DIVISOR);
         self.seeds.deadline().into_iter().fold(heal_deadline.min(hello_deadline), Timestamp::min)
     }
 
@@ -103,7 +104,7 @@ impl Discovery {
     }
 
     /// Records a datagram from a member. Returns whether this ends isolation.
-    pub fn record_heard_from_member(&mut self, now: Timestamp) -> bool {
+    pub fn record_datagram_from_member(&mut self, now: Timestamp) -> bool {
         (self.last_heard, self.has_heard_from_member) = (now, true);
         std::mem::replace(&mut self.isolated, false)
     }
@@ -115,8 +116,8 @@ impl Discovery {
 
     /// Briefly suppresses hellos to a peer that is already syncing with us.
     pub fn suppress_hellos(&mut self, now: Timestamp, address: SocketAddr) {
-        self.hello_suppression_times.retain(|_, received_at| now.since(*received_at) < HELLO_INTERVAL);
-        self.hello_suppression_times.insert(address, now);
+        self.last_reply_times.retain(|_, received_at| now.since(*received_at) < HELLO_INTERVAL);
+        self.last_reply_times.insert(address, now);
     }
 
     /// Updates the isolation state. Returns whether isolation has just begun.
@@ -174,9 +175,9 @@ impl Discovery {
         out: &mut Effects,
     ) {
         self.seeds.start_contacting_seeds(cx.now, rng);
-        let mut addresses: Vec<SocketAddr> = self.seeds.responsive().collect();
-        addresses.extend(absent_hosts.absent_address_at_index(rng.below(absent_hosts.len())));
-        let random_id = cx.roster.iter().nth(rng.below(cx.roster.len())).map(|(id, _)| id);
+        let mut addresses: Vec<SocketAddr> = self.seeds.responsive_seeds().collect();
+        addresses.extend(absent_hosts.absent_address_at_index(rng.number_below(absent_hosts.len())));
+        let random_id = cx.roster.iter().nth(rng.number_below(cx.roster.len())).map(|(id, _)| id);
         addresses.extend(random_id.filter(|id| *id != cx.local_id).and_then(|id| cx.roster.socket_of(id)));
         addresses.dedup();
         addresses.into_iter().for_each(|address| self.send_hello(cx.now, address, out));
@@ -184,11 +185,7 @@ impl Discovery {
 
     /// Sends a hello unless the address has just responded.
     fn send_hello(&self, now: Timestamp, address: SocketAddr, out: &mut Effects) {
-        if self
-            .hello_suppression_times
-            .get(&address)
-            .is_none_or(|received_at| now.since(*received_at) >= HELLO_INTERVAL)
-        {
+        if self.last_reply_times.get(&address).is_none_or(|received_at| now.since(*received_at) >= HELLO_INTERVAL) {
             out.push(Effect::SendHello(address));
         }
     }
@@ -205,11 +202,11 @@ impl Discovery {
         self.partition_heal_round += 1;
         let seeds = self.seeds.addresses().iter().copied();
         let absent_seeds: Vec<SocketAddr> = seeds.filter(|seed| cx.live_host_at(*seed).is_none()).collect();
-        let use_most_recent = self.partition_heal_round.is_multiple_of(2);
-        let absent_address = if use_most_recent {
+        let should_retry_most_recent_host = self.partition_heal_round.is_multiple_of(2);
+        let absent_address = if should_retry_most_recent_host {
             absent_hosts.most_recently_absent_address()
         } else {
-            absent_hosts.absent_address_at_index(rng.below(absent_hosts.len()))
+            absent_hosts.absent_address_at_index(rng.number_below(absent_hosts.len()))
         };
         let seed = rng.choose(&absent_seeds).copied();
         out.extend(seed.into_iter().chain(absent_address).map(Effect::SendHello));
@@ -283,7 +280,7 @@ mod tests {
     fn host_is_isolated_after_ten_seconds_without_traffic() {
         let mut fixture = Fixture::new(2);
         let (mut discovery, mut out) = (Discovery::new(fixture.now, HOUR), Effects::new());
-        assert!(!discovery.record_heard_from_member(fixture.now));
+        assert!(!discovery.record_datagram_from_member(fixture.now));
         fixture.advance_millis(9_999);
         discovery.detect_isolation(&fixture.context(), &mut out);
         assert_eq!((&out[..], discovery.is_isolated()), (&[][..], false));
@@ -291,7 +288,9 @@ mod tests {
         discovery.detect_isolation(&fixture.context(), &mut out);
         discovery.detect_isolation(&fixture.context(), &mut out);
         assert_eq!(out, [Effect::LogEvent(Event::Isolated), Effect::SessionMayBeExhausted]);
-        assert!(discovery.is_isolated() && discovery.record_heard_from_member(fixture.now) && !discovery.is_isolated());
+        assert!(
+            discovery.is_isolated() && discovery.record_datagram_from_member(fixture.now) && !discovery.is_isolated()
+        );
     }
 
     #[test]
@@ -302,7 +301,7 @@ mod tests {
         discovery.set_seeds(vec![live_seed, seed()], fixture.now);
         let mut out = Effects::new();
         for _ in 0..100 {
-            discovery.record_heard_from_member(fixture.now);
+            discovery.record_datagram_from_member(fixture.now);
             discovery.tick(&fixture.context(), &mut SeededRng::new(1), &Reconnector::new(fixture.now), &mut out);
             fixture.advance_millis(1_000);
         }

@@ -52,12 +52,12 @@ pub(crate) struct InitialSync {
 #[derive(Clone, Copy, Debug)]
 struct SyncProgress {
     rounds_left: u8,
-    matching_digests: u8,
+    matching_digest_count: u8,
     next_round_at: Timestamp,
     /// Bitmap of the buckets requested in this round.
     requested_buckets: u64,
     /// Whether this round brought many metadata records.
-    has_received_many_records: bool,
+    is_round_expedited: bool,
 }
 
 /// What to do when a round is due.
@@ -73,10 +73,10 @@ impl SyncProgress {
     fn new(now: Timestamp) -> Self {
         Self {
             rounds_left: ROUNDS_MAX,
-            matching_digests: 0,
+            matching_digest_count: 0,
             next_round_at: now,
             requested_buckets: 0,
-            has_received_many_records: false,
+            is_round_expedited: false,
         }
     }
 }
@@ -119,8 +119,10 @@ impl InitialSync {
         let Some(host) = cx.roster.get(record_ref.id).filter(|host| host.session_first_seen() < sync_end_time) else {
             return false;
         };
-        let first_metadata = host.metadata.as_ref().filter(|metadata| metadata.created_at <= host.session_first_seen());
-        record_ref.is_metadata() && first_metadata.is_some_and(|metadata| metadata.record.version == record_ref.version)
+        let first_metadata_of_session =
+            host.metadata.as_ref().filter(|metadata| metadata.created_at <= host.session_first_seen());
+        record_ref.is_metadata()
+            && first_metadata_of_session.is_some_and(|metadata| metadata.record.version == record_ref.version)
     }
 
     /// Records a newly discovered host as a sync candidate.
@@ -147,7 +149,7 @@ impl InitialSync {
     pub fn start_round_if_due(&mut self, cx: &GossipContext) -> Option<SyncRoundAction> {
         let progress = self.progress.as_mut().filter(|progress| progress.next_round_at <= cx.now)?;
         (progress.next_round_at, progress.requested_buckets) = (cx.now.after(ROUND_INTERVAL), 0);
-        if !std::mem::take(&mut progress.has_received_many_records) {
+        if !std::mem::take(&mut progress.is_round_expedited) {
             // Our metadata may have been lost.
             self.peers_with_our_metadata.clear();
         }
@@ -209,7 +211,7 @@ impl InitialSync {
     ) {
         let should_distribute = requests.len() > MATCHING_DIGESTS_REQUIRED as usize;
         // After a partition, `responder` may be the only peer that has the missing metadata records.
-        let responder_index = rng.below(requests.len());
+        let responder_index = rng.number_below(requests.len());
         for (index, request) in requests.into_iter().enumerate() {
             let target_peer = match request {
                 Message::AskCards { from, to, .. } if should_distribute && index != responder_index => {
@@ -252,23 +254,23 @@ impl InitialSync {
 
     /// Counts an agreement from one of `peer_count` peers. Returns whether the sync is complete.
     pub fn record_matching_digest(&mut self, peer_count: usize) -> bool {
-        let required = u8::try_from(peer_count).unwrap_or(u8::MAX).min(MATCHING_DIGESTS_REQUIRED);
+        let required_matches = u8::try_from(peer_count).unwrap_or(u8::MAX).min(MATCHING_DIGESTS_REQUIRED);
         self.progress.as_mut().is_some_and(|progress| {
-            progress.matching_digests += 1;
-            progress.matching_digests >= required
+            progress.matching_digest_count += 1;
+            progress.matching_digest_count >= required_matches
         })
     }
 
     /// Resets the count of consecutive agreements.
     pub fn reset_matching_digests(&mut self) {
-        self.progress.iter_mut().for_each(|progress| progress.matching_digests = 0);
+        self.progress.iter_mut().for_each(|progress| progress.matching_digest_count = 0);
     }
 
     /// Brings the next round forward after a response with many new metadata records.
     pub fn expedite_next_round(&mut self, now: Timestamp) {
         let expedited_round_at = now.after(FAST_ROUND_INTERVAL);
         if let Some(progress) = self.progress.as_mut().filter(|progress| progress.next_round_at > expedited_round_at) {
-            (progress.next_round_at, progress.has_received_many_records) = (expedited_round_at, true);
+            (progress.next_round_at, progress.is_round_expedited) = (expedited_round_at, true);
             progress.rounds_left = (progress.rounds_left + 1).min(ROUNDS_MAX);
         }
     }
@@ -310,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn initial_sync_ends_after_three_matching_digests_in_a_row() {
+    fn initial_sync_ends_after_three_consecutive_matching_digests() {
         let now = Timestamp::ZERO;
         let mut initial_sync = InitialSync::new(now);
         assert_eq!([(); 2].map(|()| initial_sync.record_matching_digest(9)), [false, false]);

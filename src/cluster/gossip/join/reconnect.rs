@@ -11,7 +11,7 @@ use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
 use crate::cluster::rate_limit::TokenBucket;
 
 /// Peers that retry each absent host. One of them may be unreachable or absent too.
-const RETRYING_PEERS_PER_ABSENT_HOST: usize = 2;
+const RECONNECTORS_PER_ABSENT_HOST: usize = 2;
 
 /// Retry period. Two peers half a period apart leave over a second of the two-second rejoin target for the sync.
 const RETRY_INTERVAL: Duration = Duration::from_millis(900);
@@ -24,15 +24,15 @@ const ABSENCE_TO_RETRY_DELAY_RATIO: u32 = 4_000;
 const RETRY_ASSIGNMENT_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Overall rate limit. If many hosts are absent, each is retried less often.
-const HELLOS_BURST: u32 = 10;
-const HELLOS_REFILL_INTERVAL: Duration = Duration::from_millis(100);
+const HELLO_BURST_MAX: u32 = 10;
+const HELLO_TOKEN_REFILL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Maximum remembered addresses, enough for a large lab that lost its network.
 const ABSENT_HOSTS_MAX: usize = 1_024;
 
 /// Rate limit for hellos in response to datagrams for a previous session.
-const UNKNOWN_SENDER_REPLY_BURST: u32 = 4;
-const UNKNOWN_SENDER_REFILL_INTERVAL: Duration = Duration::from_millis(250);
+const UNKNOWN_SENDER_REPLY_BURST_MAX: u32 = 4;
+const UNKNOWN_SENDER_REPLY_REFILL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Addresses of suspect, dead and departed hosts, kept longer than their table entries.
 #[derive(Clone, Debug)]
@@ -56,11 +56,11 @@ impl Reconnector {
     pub fn new(now: Timestamp) -> Self {
         Self {
             absent_hosts: BTreeMap::new(),
-            rate_limit: TokenBucket::new(now, HELLOS_BURST, HELLOS_REFILL_INTERVAL),
+            rate_limit: TokenBucket::new(now, HELLO_BURST_MAX, HELLO_TOKEN_REFILL_INTERVAL),
             unknown_sender_rate_limit: TokenBucket::new(
                 now,
-                UNKNOWN_SENDER_REPLY_BURST,
-                UNKNOWN_SENDER_REFILL_INTERVAL,
+                UNKNOWN_SENDER_REPLY_BURST_MAX,
+                UNKNOWN_SENDER_REPLY_REFILL_INTERVAL,
             ),
             deadline: None,
         }
@@ -90,7 +90,7 @@ impl Reconnector {
     }
 
     /// Stops retrying a host that has returned.
-    pub fn mark_returned(&mut self, address: SocketAddr) {
+    pub fn remove_absent_host(&mut self, address: SocketAddr) {
         self.absent_hosts.remove(&address);
     }
 
@@ -121,7 +121,7 @@ impl Reconnector {
         for (address, absent) in overdue_hosts {
             let absence_duration = cx.now.since(absent.absent_since);
             let delay = RETRY_INTERVAL.max(absence_duration / ABSENCE_TO_RETRY_DELAY_RATIO);
-            let next_retry_at = match position_among_retrying_peers(cx, absent) {
+            let next_retry_at = match local_rank_among_reconnectors(cx, absent) {
                 // The second peer runs half a period behind the first.
                 Some(1) if !absent.is_first_retry_staggered => cx.now.after(delay / 2),
                 Some(_) if self.rate_limit.try_take(cx.now) => {
@@ -156,14 +156,14 @@ impl Reconnector {
 
 /// Our position among the peers responsible for `absent`, if any. Only peers that were present when it disappeared can
 /// remember it.
-fn position_among_retrying_peers(cx: &GossipContext, absent: AbsentHost) -> Option<usize> {
+fn local_rank_among_reconnectors(cx: &GossipContext, absent: AbsentHost) -> Option<usize> {
     let ring = &cx.live_set.responsive_ids;
     let first_successor_index = ring.partition_point(|id| *id < absent.id);
     let successors = ring[first_successor_index..].iter().chain(&ring[..first_successor_index]).copied();
     let joined_before_absence = |id: &NodeId| {
         *id == cx.local_id || cx.roster.get(*id).is_some_and(|host| host.session_first_seen() <= absent.absent_since)
     };
-    successors.filter(joined_before_absence).take(RETRYING_PEERS_PER_ABSENT_HOST).position(|id| id == cx.local_id)
+    successors.filter(joined_before_absence).take(RECONNECTORS_PER_ABSENT_HOST).position(|id| id == cx.local_id)
 }
 
 #[cfg(test)]
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn two_ring_successors_alternate_hellos_to_absent_host() {
+    fn two_ring_successors_take_turns_contacting_absent_host() {
         assert_eq!(collect_hello_times(Fixture::new(6), 5, 3), [0, 900, 1_800, 2_700]);
         assert_eq!(collect_hello_times(Fixture::new(6), 4, 3), [450, 1_350, 2_250]);
         assert_eq!(collect_hello_times(Fixture::new(6), 3, 30), []);
@@ -233,13 +233,13 @@ mod tests {
         let fixture = Fixture::new(2);
         let (mut reconnect, mut out) = (Reconnector::new(fixture.now), Effects::new());
         reconnect.mark_absent(fixture.now, fixture.id(1), address(1));
-        reconnect.mark_returned(address(1));
+        reconnect.remove_absent_host(address(1));
         reconnect.tick(&fixture.context(), &mut out);
         assert_eq!((out, reconnect.deadline(), reconnect.len()), (Effects::new(), None, 0));
     }
 
     #[test]
-    fn lone_host_sends_rate_limited_hellos_to_unknown_senders() {
+    fn host_without_peers_contacts_unknown_senders_at_limited_rate() {
         let (single_host, two_hosts) = (Fixture::new(1), Fixture::new(2));
         let (mut reconnect, mut out) = (Reconnector::new(single_host.now), Effects::new());
         reconnect.handle_unknown_sender(&two_hosts.context(), address(1), &mut out);
@@ -248,6 +248,6 @@ mod tests {
         reconnect.handle_unknown_sender(&single_host.context(), ([10, 0, 0, 2], 1289).into(), &mut out);
         assert_eq!(out, [Effect::SendHello(address(1)), Effect::SendHello(address(2))]);
         (3..9).for_each(|host| reconnect.handle_unknown_sender(&single_host.context(), address(host), &mut out));
-        assert_eq!(out.len(), UNKNOWN_SENDER_REPLY_BURST as usize);
+        assert_eq!(out.len(), UNKNOWN_SENDER_REPLY_BURST_MAX as usize);
     }
 }

@@ -18,15 +18,15 @@ const BATCH_INTERVAL: Duration = Duration::from_millis(50);
 /// Rate limit for sweeps: 64 a second after the burst, so 300 seeds take 1.5 s. While ARP is unresolved, the kernel
 /// holds each hello for three seconds in about 0.75 KiB of the send buffer (usually 416 KiB), which must leave room for
 /// other traffic.
-const HELLOS_BURST: u32 = 256;
-const HELLOS_REFILL_INTERVAL: Duration = Duration::from_micros(15_625);
+const HELLO_BURST_MAX: u32 = 256;
+const HELLO_TOKEN_REFILL_INTERVAL: Duration = Duration::from_micros(15_625);
 
 /// The resolved entries of machines.txt.
 #[derive(Clone, Debug)]
 pub(crate) struct Seeds {
     addresses: Vec<SocketAddr>,
     /// Seeds that have ever responded.
-    responsive: BTreeSet<SocketAddr>,
+    responsive_seeds: BTreeSet<SocketAddr>,
     /// Seeds remaining in the current sweep.
     uncontacted_seeds: Vec<SocketAddr>,
     deadline: Option<Timestamp>,
@@ -37,10 +37,10 @@ impl Seeds {
     pub fn new(now: Timestamp) -> Self {
         Self {
             addresses: Vec::new(),
-            responsive: BTreeSet::new(),
+            responsive_seeds: BTreeSet::new(),
             uncontacted_seeds: Vec::new(),
             deadline: None,
-            rate_limit: TokenBucket::new(now, HELLOS_BURST, HELLOS_REFILL_INTERVAL),
+            rate_limit: TokenBucket::new(now, HELLO_BURST_MAX, HELLO_TOKEN_REFILL_INTERVAL),
         }
     }
 
@@ -50,7 +50,7 @@ impl Seeds {
 
     /// Replaces the list.
     pub fn set_addresses(&mut self, seeds: Vec<SocketAddr>) {
-        self.responsive.retain(|seed| seeds.contains(seed));
+        self.responsive_seeds.retain(|seed| seeds.contains(seed));
         (self.uncontacted_seeds, self.deadline) = (Vec::new(), None);
         self.addresses = seeds;
     }
@@ -58,20 +58,20 @@ impl Seeds {
     /// Records a welcome from `address`.
     pub fn record_hello_reply(&mut self, address: SocketAddr) {
         if self.addresses.contains(&address) {
-            self.responsive.insert(address);
+            self.responsive_seeds.insert(address);
         }
     }
 
     /// Seeds that have ever responded.
-    pub fn responsive(&self) -> impl Iterator<Item = SocketAddr> + '_ {
-        self.responsive.iter().copied()
+    pub fn responsive_seeds(&self) -> impl Iterator<Item = SocketAddr> + '_ {
+        self.responsive_seeds.iter().copied()
     }
 
     /// Starts a sweep of the unresponsive seeds unless one is running.
     pub fn start_contacting_seeds(&mut self, now: Timestamp, rng: &mut SeededRng) {
         if self.uncontacted_seeds.is_empty() {
             self.uncontacted_seeds =
-                self.addresses.iter().copied().filter(|seed| !self.responsive.contains(seed)).collect();
+                self.addresses.iter().copied().filter(|seed| !self.responsive_seeds.contains(seed)).collect();
             rng.shuffle(&mut self.uncontacted_seeds);
             self.deadline = Some(now).filter(|_| !self.uncontacted_seeds.is_empty());
         }
@@ -148,15 +148,15 @@ mod tests {
     }
 
     #[test]
-    fn up_to_16_unanswered_seeds_are_contacted_at_once() {
+    fn up_to_16_seeds_are_contacted_without_delay() {
         let mut list = Seeds::new(at_millis(0));
         list.set_addresses(seeds(16));
         assert!(contact_all_seeds(&mut list, 0).iter().all(|(millis, _)| *millis == 0));
         list.record_hello_reply(seeds(16)[3]);
         list.record_hello_reply(seeds(17)[16]);
-        assert_eq!(list.responsive().collect::<Vec<_>>(), [seeds(16)[3]]);
+        assert_eq!(list.responsive_seeds().collect::<Vec<_>>(), [seeds(16)[3]]);
         assert_eq!(contact_all_seeds(&mut list, 5_000).len(), 15);
         list.set_addresses(seeds(2));
-        assert_eq!((list.responsive().count(), list.addresses().len(), list.deadline()), (0, 2, None));
+        assert_eq!((list.responsive_seeds().count(), list.addresses().len(), list.deadline()), (0, 2, None));
     }
 }

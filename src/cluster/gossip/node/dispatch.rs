@@ -7,7 +7,7 @@ use crate::model::{Destination, Message, Record, RecordKind, SeededRng, Timestam
 
 use super::Node;
 use crate::cluster::gossip::broadcast::outbox::Outbox;
-use crate::cluster::gossip::broadcast::relay::{BroadcastSender, Relay};
+use crate::cluster::gossip::broadcast::relay::{BroadcastContext, Relay};
 use crate::cluster::gossip::broadcast::relay_selector::RelaySelector;
 use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
 use crate::cluster::gossip::diagnostics::ConnectivityTester;
@@ -87,11 +87,11 @@ impl NodeComponents {
     }
 
     /// The earliest time at which a timer may run ahead of its deadline.
-    pub fn earliest_tick_time(&self) -> Timestamp {
+    pub fn tick_window_start(&self) -> Timestamp {
         self.local_host
-            .earliest_tick_time()
-            .min(self.report_repair.earliest_tick_time())
-            .min(self.discovery.earliest_tick_time())
+            .tick_window_start()
+            .min(self.report_repair.tick_window_start())
+            .min(self.discovery.tick_window_start())
     }
 
     /// The earliest deadline of any component except the failure detector, whose deadline may be out of date.
@@ -162,13 +162,13 @@ impl Node {
     }
 
     /// Runs a broadcast operation.
-    pub(super) fn with_broadcast_sender(
+    pub(super) fn with_broadcast_context(
         &mut self,
         now: Timestamp,
-        action: impl FnOnce(&mut Relay, &GossipContext<'_>, &mut BroadcastSender<'_>),
+        action: impl FnOnce(&mut Relay, &GossipContext<'_>, &mut BroadcastContext<'_>),
     ) {
         self.with_components(now, |NodeComponents { relay, rng, relay_selector, reachability, outbox, .. }, cx, _| {
-            action(relay, cx, &mut BroadcastSender { rng, relay_selector, reachability, outbox });
+            action(relay, cx, &mut BroadcastContext { rng, relay_selector, reachability, outbox });
         });
     }
 
@@ -178,7 +178,7 @@ impl Node {
             Effect::SendResponse(destination, records) => self.queue_response(now, destination, records),
             Effect::SendHello(destination) => self.out.push(NodeOutput::Hello { to: destination }),
             Effect::Broadcast(record) => {
-                self.with_broadcast_sender(now, |relay, cx, fanout| relay.send_urgent_to_relays(cx, &record, fanout))
+                self.with_broadcast_context(now, |relay, cx, fanout| relay.send_urgent_to_relays(cx, &record, fanout))
             }
             Effect::LogEvent(event) => self.out.push(NodeOutput::Event(event)),
             Effect::SessionMayBeExhausted => self
@@ -192,20 +192,20 @@ impl Node {
             Effect::CheckReachability(id) => self
                 .with_components(now, |components, cx, out| components.reachability.start_ping_check(cx.now, id, out)),
             Effect::MarkAlive(id) => self.record_host_alive(now, id, now),
-            Effect::ClearLastHeard(id) => self.discard_contact_since_suspicion(id),
+            Effect::ClearLastHeard(id) => self.rewind_last_heard_to_suspicion(id),
             Effect::CheckOutboundReachability(id) => self.with_components(now, |components, cx, out| {
                 components.reachability.check_outbound_reachability(cx, id, out)
             }),
             Effect::TakeSample => self.out.push(NodeOutput::TakeSample),
             Effect::GenerateSession => self.out.push(NodeOutput::GenerateSession),
             Effect::StoreLocalRecord(record) => self.store_local_record(now, record),
-            Effect::BroadcastRoutineReport => self.with_broadcast_sender(now, Relay::send_report_to_relays),
+            Effect::BroadcastRoutineReport => self.with_broadcast_context(now, Relay::send_report_to_relays),
             Effect::BroadcastLocalRecord(kind) => self.broadcast_local_record(now, kind),
             Effect::BroadcastRefutation => {
                 let id = self.components.local_host.id();
                 let report = self.roster.get(id).and_then(|host| host.report.as_ref());
                 if let Some(record) = report.map(|stored| Record::Report(stored.record.clone())) {
-                    self.with_broadcast_sender(now, |relay, cx, fanout| {
+                    self.with_broadcast_context(now, |relay, cx, fanout| {
                         relay.broadcast_refutation(cx, &record, fanout)
                     });
                 }
@@ -221,7 +221,7 @@ impl Node {
             }
             Effect::BroadcastDeparture(departure) => {
                 let record = Record::Departure(departure);
-                self.with_broadcast_sender(now, |_, cx, fanout| fanout.send_departure_to_relays(cx, &record));
+                self.with_broadcast_context(now, |_, cx, fanout| fanout.send_departure_to_relays(cx, &record));
             }
             Effect::LocalIdChanged(old_id) => {
                 self.remove_host(old_id);
@@ -262,7 +262,7 @@ impl Node {
         let report = host.report.as_ref().filter(|_| kind == RecordKind::Report);
         let metadata = metadata.map(|stored| Record::Card(Box::new(stored.record.as_ref().clone())));
         if let Some(record) = metadata.or_else(|| report.map(|stored| Record::Report(stored.record.clone()))) {
-            self.with_broadcast_sender(now, |relay, cx, fanout| relay.send_urgent_to_relays(cx, &record, fanout));
+            self.with_broadcast_context(now, |relay, cx, fanout| relay.send_urgent_to_relays(cx, &record, fanout));
         }
     }
 }

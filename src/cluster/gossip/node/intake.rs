@@ -79,7 +79,7 @@ impl Node {
                     self.out.push(NodeOutput::ReportForgery(forger));
                     self.roster.get_mut(id).into_iter().for_each(|host| host.report = None);
                 }
-                Authenticity::FromNonNeighbour | Authenticity::Stale if self.probe_if_monitored_host(now, id) => {
+                Authenticity::FromNonNeighbour | Authenticity::Stale if self.probe_if_watched_neighbour(now, id) => {
                     continue;
                 }
                 Authenticity::Stale => {
@@ -140,7 +140,7 @@ impl Node {
             if is_suspicion {
                 self.drop_non_neighbour_suspicion(now, id);
             }
-            let active_suspicion = self.roster.suspected_by(id);
+            let previous_accuser = self.roster.suspected_by(id);
             let incarnation = value.version().incarnation;
             let advertised_session = if let Record::Card(metadata) = &value { Some(metadata.session) } else { None };
             let merge_result = self.roster.merge(now, created_at, value);
@@ -162,7 +162,7 @@ impl Node {
             }
             match merge_result {
                 MergeResult::New => {
-                    self.handle_new_record(now, &record_ref, active_suspicion, &mut outcome);
+                    self.handle_new_record(now, &record_ref, previous_accuser, &mut outcome);
                     if self.roster.session_of(id) != session {
                         self.handle_session_change(now, id);
                     }
@@ -188,7 +188,7 @@ impl Node {
             // An accuser may retract its suspicion by broadcasting the suspect's report.
             let is_retraction = is_report
                 && origin.is_some()
-                && active_suspicion == origin
+                && previous_accuser == origin
                 && self.roster.active_suspicion(id).is_none();
             if (is_from_origin || is_retraction) && !matches!(merge_result, MergeResult::Outdated(_)) {
                 outcome.records_to_relay.push(record_ref);
@@ -198,7 +198,7 @@ impl Node {
             } else if merge_result == MergeResult::New {
                 // The report may have been withheld. It must not make every watcher classify the suspect as merely
                 // unreachable.
-                if active_suspicion.is_none_or(|accuser| accuser == self.components.local_host.id()) {
+                if previous_accuser.is_none_or(|accuser| accuser == self.components.local_host.id()) {
                     self.record_host_alive(now, id, created_at);
                 }
                 if is_report && sender.member != Some(id) {

@@ -9,7 +9,7 @@ use super::Node;
 use crate::cluster::gossip::context::Effect;
 use crate::cluster::gossip::join::initial_sync::SyncRoundAction;
 use crate::cluster::gossip::repair::digests::{
-    SMALL_RESPONSE_RECORDS, buckets_with_new_records, differing_buckets, needs_full_resync, table_digest,
+    SMALL_RESPONSE_RECORDS_MAX, buckets_with_new_records, differing_buckets, needs_full_resync, table_digest,
 };
 use crate::cluster::gossip::{Event, NodeOutput};
 
@@ -42,11 +42,11 @@ impl Node {
     }
 
     /// Records contact with a member, and resyncs if that ends isolation.
-    pub(super) fn record_heard_from_member(&mut self, now: Timestamp, member: NodeId) {
+    pub(super) fn record_datagram_from_member(&mut self, now: Timestamp, member: NodeId) {
         if self.advertises_isolation() {
             self.with_components(now, |components, _, out| components.local_host.end_isolation(member, out));
         }
-        if self.components.discovery.record_heard_from_member(now) {
+        if self.components.discovery.record_datagram_from_member(now) {
             self.out.push(NodeOutput::Event(Event::Reconnected));
             self.components.initial_sync.start(now);
         }
@@ -76,7 +76,7 @@ impl Node {
 
     /// Updates the sync state after a response.
     pub(super) fn record_sync_response(&mut self, now: Timestamp, sender: &Sender, new_metadata_count: usize) {
-        if new_metadata_count >= SMALL_RESPONSE_RECORDS / 2 {
+        if new_metadata_count >= SMALL_RESPONSE_RECORDS_MAX / 2 {
             self.components.initial_sync.expedite_next_round(now);
         }
         if new_metadata_count > 0 {
@@ -116,7 +116,7 @@ impl Node {
         let known_host = hosts_at_address.find(|id| cx.roster.session_of(*id) == Some(session) && is_alive(id));
         drop(hosts_at_address);
         if let Some(id) = known_host {
-            self.record_heard_from_host(now, id);
+            self.record_datagram_from_host(now, id);
             self.record_reply(id);
             if !self.components.discovery.is_isolated() {
                 return;

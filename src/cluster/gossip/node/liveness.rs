@@ -2,7 +2,7 @@
 
 use super::Node;
 use crate::cluster::gossip::context::Effect;
-use crate::cluster::gossip::validate::signatures::{is_suspicion_accepted_by_all, should_reissue_suspicion};
+use crate::cluster::gossip::validate::signatures::{is_eligible_accuser, should_reissue_suspicion};
 use crate::model::{Age, Aged, Destination, Inquiry, Message, NodeId, Record, Timestamp};
 
 impl Node {
@@ -10,7 +10,7 @@ impl Node {
     pub(super) fn raise_suspicion(&mut self, now: Timestamp, id: NodeId) {
         let cx = self.context(now);
         if !self.roster.suspected_by(id).is_some_and(|suspecting_host| {
-            suspecting_host == cx.local_id || is_suspicion_accepted_by_all(&cx, id, suspecting_host)
+            suspecting_host == cx.local_id || is_eligible_accuser(&cx, id, suspecting_host)
         }) {
             self.broadcast_suspicion(now, id);
         }
@@ -25,7 +25,7 @@ impl Node {
         let records = vec![Aged { age: Age::default(), value: record.clone() }];
         self.send(now, Destination::Member(id), Message::Bundle { records });
         self.with_components(now, |components, cx, _| components.suspicions.record_local_suspicion(cx, id));
-        self.with_broadcast_sender(now, |relay, cx, fanout| relay.send_urgent_to_relays(cx, &record, fanout));
+        self.with_broadcast_context(now, |relay, cx, fanout| relay.send_urgent_to_relays(cx, &record, fanout));
     }
 
     /// Whether this host can verify a suspicion of `id` directly.
@@ -35,8 +35,10 @@ impl Node {
 
     /// Handles a stale or non-neighbour suspicion. If we watch `id`, probes it, suspects it immediately if its
     /// heartbeat is overdue, and returns true.
-    pub(super) fn probe_if_monitored_host(&mut self, now: Timestamp, id: NodeId) -> bool {
-        match self.with_components(now, |components, cx, _| components.failure_detector.handle_silence_report(cx, id)) {
+    pub(super) fn probe_if_watched_neighbour(&mut self, now: Timestamp, id: NodeId) -> bool {
+        match self
+            .with_components(now, |components, cx, _| components.failure_detector.probe_suspected_neighbour(cx, id))
+        {
             Some(true) => self.raise_suspicion(now, id),
             Some(false) => {}
             None => return false,
@@ -48,8 +50,7 @@ impl Node {
     pub(super) fn drop_non_neighbour_suspicion(&mut self, now: Timestamp, id: NodeId) {
         let suspecting_host =
             self.roster.suspected_by(id).filter(|suspecting_host| *suspecting_host != self.components.local_host.id());
-        if suspecting_host
-            .is_some_and(|suspecting_host| !is_suspicion_accepted_by_all(&self.context(now), id, suspecting_host))
+        if suspecting_host.is_some_and(|suspecting_host| !is_eligible_accuser(&self.context(now), id, suspecting_host))
             && let Some(host) = self.roster.get_mut(id)
         {
             host.suspicion = None;
@@ -57,7 +58,7 @@ impl Node {
     }
 
     /// Discards contact made since the suspicion, so that the suspect must be heard again.
-    pub(super) fn discard_contact_since_suspicion(&mut self, id: NodeId) {
+    pub(super) fn rewind_last_heard_to_suspicion(&mut self, id: NodeId) {
         let Some(host) = self.roster.get_mut(id).filter(|host| host.has_unrefuted_suspicion()) else { return };
         let raised_at = host.suspicion.as_ref().map(|stored| stored.created_at);
         if host.last_heard > raised_at {
@@ -67,7 +68,7 @@ impl Node {
     }
 
     /// Records an authenticated datagram from `id`.
-    pub(super) fn record_heard_from_host(&mut self, now: Timestamp, id: NodeId) {
+    pub(super) fn record_datagram_from_host(&mut self, now: Timestamp, id: NodeId) {
         let suspected_by = self.roster.suspected_by(id);
         if let Some(host) = self.roster.get_mut(id) {
             host.last_heard = Some(now);
@@ -129,12 +130,14 @@ impl Node {
 
     /// Reassesses a suspicion after a newer record of `id`, which may refute or predate it.
     pub(super) fn reassess_suspicion(&mut self, now: Timestamp, id: NodeId) {
-        if should_reissue_suspicion(&self.context(now), id) && self.components.suspicions.try_take_renewal_token(now) {
+        if should_reissue_suspicion(&self.context(now), id)
+            && self.components.suspicions.allow_stale_suspicion_renewal(now)
+        {
             self.broadcast_suspicion(now, id);
         }
         self.with_components(now, |components, cx, out| {
             components.suspicions.handle_new_record(cx, id, out);
-            components.indirect_probes.handle_new_report(cx, id, out);
+            components.indirect_probes.forward_report_to_requesters(cx, id, out);
         });
     }
 

@@ -26,17 +26,17 @@ impl Node {
             is_unreachable,
         );
         let previous = std::mem::replace(&mut self.live_set, live_set);
-        for id in changes.expired {
+        for id in changes.expired_hosts {
             self.remove_host_and_session(id);
         }
         self.out.extend(changes.events.into_iter().map(NodeOutput::Event));
-        for (id, is_absent) in changes.absent_or_returned_hosts {
+        for (id, is_absent) in changes.absence_changes {
             let Some(address) = self.roster.socket_of(id) else { continue };
             // Retry absent hosts until they return.
             if is_absent {
                 self.components.reconnector.mark_absent(now, id, address);
             } else {
-                self.components.reconnector.mark_returned(address);
+                self.components.reconnector.remove_absent_host(address);
             }
         }
         if previous.live_ids != self.live_set.live_ids {

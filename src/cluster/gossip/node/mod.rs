@@ -16,7 +16,7 @@ use std::time::Duration;
 use crate::cluster::auth::SessionKeys;
 use crate::model::{Aged, Destination, Message, Record, Sender, SessionId, Timestamp, Urgency};
 
-use super::broadcast::relay::BroadcastSender;
+use super::broadcast::relay::BroadcastContext;
 use super::broadcast::relay_selector::PeerSelector;
 use super::context::Effect;
 use super::local::LocalHost;
@@ -54,14 +54,14 @@ impl Node {
         settings: Settings,
         identity: Identity,
         keys: SessionKeys,
-        wall_seconds: u64,
+        wall_clock_seconds: u64,
         seed: u64,
     ) -> Self {
         let interval = settings.interval;
-        let local_host = LocalHost::new(now, identity, keys, wall_seconds, interval);
+        let local_host = LocalHost::new(now, identity, keys, wall_clock_seconds, interval);
         let mut node = Self {
             settings,
-            clock: IncarnationClock::new(now, wall_seconds),
+            clock: IncarnationClock::new(now, wall_clock_seconds),
             roster: Roster::default(),
             live_set: LiveSet::new(now, interval),
             components: NodeComponents::new(now, local_host, interval, seed),
@@ -125,8 +125,8 @@ impl Node {
                 }
                 self.with_components(now, |components, cx, out| components.local_host.set_identity(cx, identity, out));
             }
-            NodeInput::ClockJumped { unix_seconds: wall_seconds } => {
-                let min_incarnation = self.clock.handle_clock_jump(now, wall_seconds).unwrap_or_default();
+            NodeInput::ClockJumped { unix_seconds: wall_clock_seconds } => {
+                let min_incarnation = self.clock.handle_clock_jump(now, wall_clock_seconds).unwrap_or_default();
                 self.with_components(now, |components, _, out| {
                     components.local_host.begin_incarnation(min_incarnation, out)
                 });
@@ -162,12 +162,14 @@ impl Node {
     /// Chooses the time of the next tick. Waking costs more than most timers' work, so a timer that may already run
     /// does so now, while the process is awake.
     fn schedule_tick(&mut self, now: Timestamp) -> Timestamp {
-        if self.components.earliest_tick_time() <= now {
+        if self.components.tick_window_start() <= now {
             return now;
         }
         let non_heartbeat_deadline = self.components.deadline(&self.context(now)).min(self.live_set.deadline());
         if self.components.failure_detector.deadline().is_some_and(|deadline| deadline < non_heartbeat_deadline) {
-            self.with_components(now, |components, cx, _| components.failure_detector.postpone_deadline(cx));
+            self.with_components(now, |components, cx, _| {
+                components.failure_detector.recompute_deadline_if_not_due(cx)
+            });
         }
         // A deadline in the past would make the next step look like a stall.
         self.components
@@ -196,7 +198,7 @@ impl Node {
             relay.tick(
                 cx,
                 |id| validator.has_pending_metadata(id),
-                &mut BroadcastSender { rng, relay_selector, reachability, outbox },
+                &mut BroadcastContext { rng, relay_selector, reachability, outbox },
             );
         });
         self.tick_cluster_join(now);
@@ -217,10 +219,10 @@ impl Node {
             components.report_repair.tick(cx, &mut components.rng, &peer_selector, out);
         });
         self.with_components(now, |components, cx, out| {
-            let wants_reply_on_match = !components.host_verifier.is_empty();
+            let wants_digest_match_reply = !components.host_verifier.is_empty();
             let peer_selector =
                 PeerSelector { relay_selector: &components.relay_selector, reachability: &components.reachability };
-            components.digest_sync.tick(cx, &mut components.rng, &peer_selector, wants_reply_on_match, out);
+            components.digest_sync.tick(cx, &mut components.rng, &peer_selector, wants_digest_match_reply, out);
         });
         self.with_components(now, |components, cx, out| components.diagnostics.tick(cx, out));
     }
@@ -231,8 +233,8 @@ impl Node {
             if matches!(message, Message::Pong { .. }) {
                 self.record_reply(id);
             }
-            self.record_heard_from_member(now, id);
-            self.record_heard_from_host(now, id);
+            self.record_datagram_from_member(now, id);
+            self.record_datagram_from_host(now, id);
         }
         match message {
             Message::Handover { bits, urgency, records } => {
@@ -264,8 +266,8 @@ impl Node {
                 let requester = self.context(now).reply_destination(sender);
                 self.with_components(now, |_, cx, out| handle_report_request(cx, requester, &known, out));
             }
-            Message::CardHash { hash, confirm: wants_reply_on_match } => {
-                self.with_components(now, |_, cx, out| handle_digest(cx, sender, hash, wants_reply_on_match, out));
+            Message::CardHash { hash, confirm: wants_digest_match_reply } => {
+                self.with_components(now, |_, cx, out| handle_digest(cx, sender, hash, wants_digest_match_reply, out));
             }
             Message::Agree => {
                 self.confirm_hosts_in_digest(now, sender);
@@ -329,7 +331,7 @@ impl Node {
     fn handle_port_unreachable(&mut self, now: Timestamp, address: SocketAddr) {
         self.components.diagnostics.handle_port_unreachable(address);
         if let Some(id) = self.context(now).live_host_at(address) {
-            self.with_broadcast_sender(now, |relay, cx, fanout| relay.retry_with_other_relay(cx, id, fanout));
+            self.with_broadcast_context(now, |relay, cx, fanout| relay.retry_with_other_relay(cx, id, fanout));
             self.components.failure_detector.handle_port_unreachable(now, id);
         }
     }

@@ -117,7 +117,7 @@ impl Node {
 
     /// Whether the node is isolated or has heard no member since `since`.
     #[must_use]
-    pub fn is_alone_since(&self, since: Timestamp) -> bool {
+    pub fn has_heard_no_member_since(&self, since: Timestamp) -> bool {
         self.components.discovery.is_isolated()
             || self.components.discovery.last_heard().is_none_or(|last_heard| last_heard < since)
     }

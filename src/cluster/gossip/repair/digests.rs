@@ -27,25 +27,25 @@ const FAST_SYNC_DURATION: Duration = Duration::from_secs(10);
 const FAST_SYNC_SPEEDUP: u32 = 10;
 
 /// If more than one bucket in this many differs, as after a partition, the initial sync restarts.
-const FULL_RESYNC_THRESHOLD_DIVISOR: usize = 8;
+const FULL_RESYNC_BUCKET_DIVISOR: usize = 8;
 
 /// Metadata records per full response, which spans several datagrams.
-const FULL_RESPONSE_RECORDS: usize = 28;
+const FULL_RESPONSE_RECORDS_MAX: usize = 28;
 
 /// Metadata records per response to a non-member, or under load.
-pub(crate) const SMALL_RESPONSE_RECORDS: usize = 7;
+pub(crate) const SMALL_RESPONSE_RECORDS_MAX: usize = 7;
 
 /// Rate limits for full and small responses. Excess requesters are sent elsewhere. Small responses bypass the outbox
 /// because a cold start waits on the seeds' first responses; 500 a second are about 600 kB.
-const FULL_RESPONSE_BURST: u32 = 8;
+const FULL_RESPONSE_BURST_MAX: u32 = 8;
 const FULL_RESPONSE_REFILL_INTERVAL: Duration = Duration::from_millis(50);
-const SMALL_RESPONSE_BURST: u32 = 40;
+const SMALL_RESPONSE_BURST_MAX: u32 = 40;
 const SMALL_RESPONSE_REFILL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Peers suggested to a new host when we are overloaded, so that a cold start spreads out instead of queueing at the
 /// seeds.
 const SUGGESTED_PEERS_PER_REPLY: usize = 2;
-const PEER_SUGGESTION_BURST: u32 = 500;
+const PEER_SUGGESTION_BURST_MAX: u32 = 500;
 const PEER_SUGGESTION_REFILL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Maximum ids remembered as rejected by `valid_ips` or for lack of room.
@@ -67,8 +67,8 @@ enum ResponseSize {
 impl ResponseSize {
     fn max_records(self) -> usize {
         match self {
-            Self::Full => FULL_RESPONSE_RECORDS,
-            Self::Small => SMALL_RESPONSE_RECORDS,
+            Self::Full => FULL_RESPONSE_RECORDS_MAX,
+            Self::Small => SMALL_RESPONSE_RECORDS_MAX,
         }
     }
 
@@ -115,7 +115,7 @@ pub(crate) struct MetadataRequest<'a> {
 }
 
 /// The bucket of an id: its first six bits.
-fn bucket(id: NodeId) -> usize {
+fn bucket_index(id: NodeId) -> usize {
     usize::from(id.as_bytes()[0] >> 2)
 }
 
@@ -146,7 +146,7 @@ fn metadata_digest(id: NodeId, (version, session): (Version, u64)) -> u64 {
 
 /// Whether `id` is in one of these buckets.
 pub(crate) fn is_in_buckets(id: NodeId, buckets: &[usize]) -> bool {
-    buckets.contains(&bucket(id))
+    buckets.contains(&bucket_index(id))
 }
 
 /// Which metadata records are compared.
@@ -173,7 +173,7 @@ fn bucket_hashes(cx: &GossipContext, scope: DigestScope) -> [u64; Message::BUCKE
             DigestScope::VerifiedAndRequester(requester) => host.is_verified() || requester == Some(id),
         };
         if is_in_scope && is_in_digest(cx, id, host) {
-            let hash = &mut hashes[bucket(id)];
+            let hash = &mut hashes[bucket_index(id)];
             *hash = hash.wrapping_add(metadata_digest(id, host.metadata_fingerprint()));
         }
     }
@@ -203,7 +203,7 @@ fn differing_buckets_in_scope(cx: &GossipContext, scope: DigestScope, hashes: &[
 
 /// Whether enough buckets differ to restart the initial sync.
 pub(crate) fn needs_full_resync(differing: &[usize]) -> bool {
-    differing.len() > Message::BUCKETS / FULL_RESYNC_THRESHOLD_DIVISOR
+    differing.len() > Message::BUCKETS / FULL_RESYNC_BUCKET_DIVISOR
 }
 
 /// Responds to a peer's digest.
@@ -211,14 +211,14 @@ pub(crate) fn handle_digest(
     cx: &GossipContext,
     sender: &Sender,
     hash: u64,
-    wants_reply_on_match: bool,
+    wants_digest_match_reply: bool,
     out: &mut Effects,
 ) {
     let requester = cx.reply_destination(sender);
     let local_hashes = bucket_hashes(cx, DigestScope::VerifiedAndRequester(sender.member));
     if combine_hashes(&local_hashes) != hash {
         out.push(Effect::Send(requester, Message::Buckets { hashes: truncate_hashes(&local_hashes) }));
-    } else if wants_reply_on_match {
+    } else if wants_digest_match_reply {
         out.push(Effect::Send(requester, Message::Agree));
     }
 }
@@ -229,9 +229,13 @@ impl DigestSync {
             peer_order: PeerOrder::default(),
             deadline: now,
             fast_sync_until: now,
-            full_response_rate_limit: TokenBucket::new(now, FULL_RESPONSE_BURST, FULL_RESPONSE_REFILL_INTERVAL),
-            small_response_rate_limit: TokenBucket::new(now, SMALL_RESPONSE_BURST, SMALL_RESPONSE_REFILL_INTERVAL),
-            peer_suggestion_rate_limit: TokenBucket::new(now, PEER_SUGGESTION_BURST, PEER_SUGGESTION_REFILL_INTERVAL),
+            full_response_rate_limit: TokenBucket::new(now, FULL_RESPONSE_BURST_MAX, FULL_RESPONSE_REFILL_INTERVAL),
+            small_response_rate_limit: TokenBucket::new(now, SMALL_RESPONSE_BURST_MAX, SMALL_RESPONSE_REFILL_INTERVAL),
+            peer_suggestion_rate_limit: TokenBucket::new(
+                now,
+                PEER_SUGGESTION_BURST_MAX,
+                PEER_SUGGESTION_REFILL_INTERVAL,
+            ),
             rejected_hosts: BTreeMap::new(),
             backoffs: BTreeMap::new(),
         }
@@ -277,7 +281,7 @@ impl DigestSync {
         cx: &GossipContext,
         rng: &mut SeededRng,
         peer_selector: &PeerSelector,
-        wants_reply_on_match: bool,
+        wants_digest_match_reply: bool,
         out: &mut Effects,
     ) {
         if self.deadline > cx.now {
@@ -296,7 +300,7 @@ impl DigestSync {
                 let hash = table_digest(cx);
                 return out.push(Effect::Send(
                     Destination::Member(peer),
-                    Message::CardHash { hash, confirm: wants_reply_on_match },
+                    Message::CardHash { hash, confirm: wants_digest_match_reply },
                 ));
             }
         }
@@ -403,7 +407,7 @@ impl DigestSync {
             // The initial sync is about to fetch other groups anyway.
             .filter(|known| !cx.is_joining || contacts::in_same_group(cx, known.id, cx.local_id))
             .map(|known| known.id)
-            .take(FULL_RESPONSE_RECORDS)
+            .take(FULL_RESPONSE_RECORDS_MAX)
             .collect();
         if !outdated_ids.is_empty() {
             out.push(Effect::Send(requester, Message::WantCards { ids: outdated_ids }));

@@ -11,23 +11,23 @@ const SKIPPED_PEERS_MAX: usize = 64;
 /// A shuffled member list and a cursor.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PeerOrder {
-    order: Vec<NodeId>,
+    shuffled_peers: Vec<NodeId>,
     cursor: usize,
 }
 
 impl PeerOrder {
     /// Removes departed members and inserts new ones at random positions. `live_ids` must be sorted.
     fn update_members(&mut self, live_ids: &[NodeId], local_id: NodeId, rng: &mut SeededRng) {
-        self.order.retain(|id| *id != local_id && live_ids.binary_search(id).is_ok());
-        if self.order.len() + 1 >= live_ids.len() {
+        self.shuffled_peers.retain(|id| *id != local_id && live_ids.binary_search(id).is_ok());
+        if self.shuffled_peers.len() + 1 >= live_ids.len() {
             return;
         }
-        let mut sorted_ids = self.order.clone();
+        let mut sorted_ids = self.shuffled_peers.clone();
         sorted_ids.sort_unstable();
         for id in live_ids.iter().filter(|id| **id != local_id && sorted_ids.binary_search(id).is_err()) {
-            self.order.push(*id);
-            let (last, index) = (self.order.len() - 1, rng.below(self.order.len()));
-            self.order.swap(last, index);
+            self.shuffled_peers.push(*id);
+            let (last, index) = (self.shuffled_peers.len() - 1, rng.number_below(self.shuffled_peers.len()));
+            self.shuffled_peers.swap(last, index);
         }
     }
 
@@ -46,11 +46,11 @@ impl PeerOrder {
 
     /// The next member, reshuffling after each pass.
     fn next(&mut self, rng: &mut SeededRng) -> Option<NodeId> {
-        if self.cursor >= self.order.len() {
-            rng.shuffle(&mut self.order);
+        if self.cursor >= self.shuffled_peers.len() {
+            rng.shuffle(&mut self.shuffled_peers);
             self.cursor = 0;
         }
-        let id = self.order.get(self.cursor).copied();
+        let id = self.shuffled_peers.get(self.cursor).copied();
         self.cursor += 1;
         id
     }

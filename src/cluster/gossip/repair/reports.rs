@@ -23,7 +23,7 @@ pub(crate) const METADATA_REQUEST_IDS_MAX: usize = 64;
 const SCANS_PER_INTERVAL: u32 = 12;
 
 /// A report is overdue at this percentage of T, which covers jitter and the relay's batching delay.
-const OVERDUE_PERCENT_OF_INTERVAL: u32 = 135;
+const OVERDUE_THRESHOLD_PERCENT: u32 = 135;
 
 /// Maximum percentage of hosts per request, so that one peer does not send the whole table after an outage.
 const REQUESTED_HOSTS_PERCENT_MAX: usize = 40;
@@ -63,10 +63,10 @@ struct MissedReport {
 #[derive(Clone, Debug)]
 pub(crate) struct ReportRepair {
     peer_order: PeerOrder,
-    earliest_tick_time: Timestamp,
+    tick_window_start: Timestamp,
     deadline: Timestamp,
     /// Recent metadata requests.
-    metadata_requests: BTreeMap<NodeId, MetadataBackoff>,
+    metadata_request_backoffs: BTreeMap<NodeId, MetadataBackoff>,
     /// Hosts whose last report was missed.
     missed_reports: BTreeMap<NodeId, MissedReport>,
 }
@@ -75,16 +75,16 @@ impl ReportRepair {
     pub fn new(now: Timestamp) -> Self {
         Self {
             peer_order: PeerOrder::default(),
-            earliest_tick_time: now,
+            tick_window_start: now,
             deadline: now,
-            metadata_requests: BTreeMap::new(),
+            metadata_request_backoffs: BTreeMap::new(),
             missed_reports: BTreeMap::new(),
         }
     }
 
     /// From this time, any tick scans the table.
-    pub fn earliest_tick_time(&self) -> Timestamp {
-        self.earliest_tick_time
+    pub fn tick_window_start(&self) -> Timestamp {
+        self.tick_window_start
     }
 
     /// When a scan needs a tick of its own, because it may find something.
@@ -94,7 +94,7 @@ impl ReportRepair {
 
     /// Drops the state of a host that was removed from the table.
     pub fn remove_host(&mut self, id: NodeId) {
-        self.metadata_requests.remove(&id);
+        self.metadata_request_backoffs.remove(&id);
         self.missed_reports.remove(&id);
     }
 
@@ -106,9 +106,11 @@ impl ReportRepair {
 
     /// Like [`Self::try_request_metadata`], after a record that does not match the stored metadata record.
     pub fn try_request_newer_metadata(&mut self, now: Timestamp, id: NodeId) -> bool {
-        self.deadline = self.earliest_tick_time;
-        let backoff =
-            self.metadata_requests.get(&id).filter(|backoff| now.since(backoff.last_request_at) <= BACKOFF_RESET_DELAY);
+        self.deadline = self.tick_window_start;
+        let backoff = self
+            .metadata_request_backoffs
+            .get(&id)
+            .filter(|backoff| now.since(backoff.last_request_at) <= BACKOFF_RESET_DELAY);
         let doublings = match backoff {
             Some(backoff)
                 if now.since(backoff.last_request_at) < REQUEST_BACKOFF_BASE * 2u32.pow(backoff.doublings) =>
@@ -118,63 +120,64 @@ impl ReportRepair {
             Some(backoff) => (backoff.doublings + 1).min(BACKOFF_DOUBLINGS_MAX),
             None => 0,
         };
-        if backoff.is_none() && self.metadata_requests.len() >= TRACKED_REQUESTS_MAX {
+        if backoff.is_none() && self.metadata_request_backoffs.len() >= TRACKED_REQUESTS_MAX {
             return false;
         }
-        self.metadata_requests.insert(id, MetadataBackoff { last_request_at: now, doublings });
+        self.metadata_request_backoffs.insert(id, MetadataBackoff { last_request_at: now, doublings });
         true
     }
 
     pub fn tick(&mut self, cx: &GossipContext, rng: &mut SeededRng, peer_selector: &PeerSelector, out: &mut Effects) {
-        if self.earliest_tick_time > cx.now {
+        if self.tick_window_start > cx.now {
             return;
         }
         let delay = rng.jitter(cx.settings.interval / SCANS_PER_INTERVAL, 5);
         let next_overdue_at = next_overdue_at(cx);
-        self.earliest_tick_time = cx.now.after(delay);
+        self.tick_window_start = cx.now.after(delay);
         // Half a period is the mean delay of a periodic scan.
-        self.deadline = next_overdue_at.after(delay / 2).max(self.earliest_tick_time);
-        self.metadata_requests.retain(|_, backoff| cx.now.since(backoff.last_request_at) <= BACKOFF_RESET_DELAY);
+        self.deadline = next_overdue_at.after(delay / 2).max(self.tick_window_start);
+        self.metadata_request_backoffs
+            .retain(|_, backoff| cx.now.since(backoff.last_request_at) <= BACKOFF_RESET_DELAY);
         if next_overdue_at > cx.now {
             return;
         }
-        let mut overdue = if cx.settings.is_disabled(ProtocolMechanism::OverdueReportRequests) {
+        let mut overdue_versions = if cx.settings.is_disabled(ProtocolMechanism::OverdueReportRequests) {
             Vec::new()
         } else {
             overdue_reports(cx, rng)
         };
         let missing_metadata = self.hosts_without_metadata(cx);
-        if overdue.is_empty() && missing_metadata.is_empty() {
+        if overdue_versions.is_empty() && missing_metadata.is_empty() {
             return;
         }
-        if let Some(owner) = self.take_repeatedly_missed_host(cx, &mut overdue, peer_selector) {
+        if let Some(owner) = self.take_repeatedly_missed_host(cx, &mut overdue_versions, peer_selector) {
             let to = Destination::Member(owner.id);
             out.push(Effect::Send(to, Message::Look { known: vec![owner] }));
         }
         let Some(peer) = self.peer_order.next_peer(cx, rng, peer_selector) else { return };
-        if !overdue.is_empty() {
-            out.push(Effect::Send(Destination::Member(peer), Message::Look { known: overdue }));
+        if !overdue_versions.is_empty() {
+            out.push(Effect::Send(Destination::Member(peer), Message::Look { known: overdue_versions }));
         }
         if !missing_metadata.is_empty() {
             out.push(Effect::Send(Destination::Member(peer), Message::WantCards { ids: missing_metadata }));
         }
     }
 
-    /// Removes from `overdue` one host whose reports are repeatedly missed, to be asked directly.
+    /// Removes from `overdue_versions` one host whose reports are repeatedly missed, to be asked directly.
     fn take_repeatedly_missed_host(
         &mut self,
         cx: &GossipContext,
-        overdue: &mut Vec<KnownVersion>,
+        overdue_versions: &mut Vec<KnownVersion>,
         peer_selector: &PeerSelector,
     ) -> Option<KnownVersion> {
-        self.missed_reports.retain(|id, missed| {
+        self.missed_reports.retain(|id, missed_report| {
             let stored = cx.roster.get(*id).map(Host::version);
-            stored == Some(missed.version) || stored == missed.version.next()
+            stored == Some(missed_report.version) || stored == missed_report.version.next()
         });
         if cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS {
             return None;
         }
-        for KnownVersion { id, version } in overdue.iter().copied() {
+        for KnownVersion { id, version } in overdue_versions.iter().copied() {
             let previous = self.missed_reports.get(&id).copied();
             if previous.is_none_or(|previous| previous.version != version) {
                 let consecutive_misses = previous.map_or(1, |previous| previous.consecutive_misses.saturating_add(1));
@@ -182,14 +185,18 @@ impl ReportRepair {
                     .insert(id, MissedReport { version, consecutive_misses, was_requested_from_origin: false });
             }
         }
-        let index = overdue.iter().position(|known| {
-            let missed = self.missed_reports.get(&known.id);
-            missed.is_some_and(|missed| {
-                missed.consecutive_misses >= CONSECUTIVE_MISS_THRESHOLD && !missed.was_requested_from_origin
+        let index = overdue_versions.iter().position(|known| {
+            let missed_report = self.missed_reports.get(&known.id);
+            missed_report.is_some_and(|missed_report| {
+                missed_report.consecutive_misses >= CONSECUTIVE_MISS_THRESHOLD
+                    && !missed_report.was_requested_from_origin
             }) && peer_selector.is_responsive(known.id)
         })?;
-        let known = overdue.swap_remove(index);
-        self.missed_reports.get_mut(&known.id).into_iter().for_each(|missed| missed.was_requested_from_origin = true);
+        let known = overdue_versions.swap_remove(index);
+        self.missed_reports
+            .get_mut(&known.id)
+            .into_iter()
+            .for_each(|missed_report| missed_report.was_requested_from_origin = true);
         Some(known)
     }
 
@@ -203,7 +210,7 @@ impl ReportRepair {
 
 /// The age at which the report of `host` is overdue.
 fn overdue_age_threshold(cx: &GossipContext, host: &Host) -> Duration {
-    cx.live_set.expiry(host).interval * OVERDUE_PERCENT_OF_INTERVAL / 100
+    cx.live_set.expiry_thresholds(host).interval * OVERDUE_THRESHOLD_PERCENT / 100
 }
 
 /// The earliest time at which there can be something to request if nothing arrives, at most T from now.
@@ -224,20 +231,20 @@ fn next_overdue_at(cx: &GossipContext) -> Timestamp {
 
 /// Live, unsuspected hosts with overdue reports; a random subset if there are too many.
 fn overdue_reports(cx: &GossipContext, rng: &mut SeededRng) -> Vec<KnownVersion> {
-    let mut overdue = Vec::new();
+    let mut overdue_versions = Vec::new();
     for (id, host) in cx.roster.iter() {
         let is_overdue =
             host.report.as_ref().is_none_or(|stored| cx.now.since(stored.created_at) > overdue_age_threshold(cx, host));
         if is_overdue && id != cx.local_id && cx.live_set.is_live(id) && !host.is_suspected() {
-            overdue.push(KnownVersion { id, version: host.version() });
+            overdue_versions.push(KnownVersion { id, version: host.version() });
         }
     }
     let max_count = (cx.live_set.live_ids.len() * REQUESTED_HOSTS_PERCENT_MAX / 100).max(1);
-    if overdue.len() > max_count {
-        rng.shuffle(&mut overdue);
-        overdue.truncate(max_count);
+    if overdue_versions.len() > max_count {
+        rng.shuffle(&mut overdue_versions);
+        overdue_versions.truncate(max_count);
     }
-    overdue
+    overdue_versions
 }
 
 /// Responds with newer reports, departures and suspicions.
@@ -280,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn report_older_than_135_percent_of_interval_is_requested() {
+    fn overdue_report_is_requested_from_peer() {
         let mut fixture = Fixture::new(2);
         fixture.advance_millis(27_000);
         assert_eq!(first_scan_effects(&fixture), []);
@@ -364,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn repair_response_has_newer_reports_and_suspicions() {
+    fn repair_response_contains_newer_reports_and_suspicions() {
         let mut fixture = Fixture::new(4);
         let requester = Destination::Member(fixture.id(3));
         let stored_version = |fixture: &Fixture, host| fixture.roster.get(fixture.id(host)).map(Host::version).unwrap();

@@ -65,7 +65,7 @@ mod tests {
     use crate::model::{Record, SessionId};
 
     #[test]
-    fn host_with_outdated_record_is_notified_once_per_second() {
+    fn outdated_version_notices_are_rate_limited() {
         let mut fixture = Fixture::new(3);
         let id = fixture.id(1);
         let record_ref = RecordRef::from_record(&Record::Report(

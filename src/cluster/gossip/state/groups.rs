@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn group_count_is_about_sqrt_of_three_times_host_count() {
+    fn group_count_grows_with_sqrt_of_host_count() {
         for (count, expected) in [(2, 48), (20, 48), (32, 3), (100, 4), (500, 5), (2000, 6), (10_000, 7)] {
             assert_eq!(choose_prefix_bits(&evenly_spaced_ids(count)), expected, "{count} hosts");
         }

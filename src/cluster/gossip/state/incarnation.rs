@@ -17,27 +17,27 @@ const EARLIEST_VALID_UNIX_SECONDS: u64 = 1_796_083_200;
 /// The wall clock, extrapolated from its last reading.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct IncarnationClock {
-    read_at: Timestamp,
-    wall_seconds: u64,
+    wall_clock_read_at: Timestamp,
+    wall_clock_seconds: u64,
 }
 
 impl IncarnationClock {
-    pub fn new(read_at: Timestamp, wall_seconds: u64) -> Self {
-        Self { read_at, wall_seconds }
+    pub fn new(wall_clock_read_at: Timestamp, wall_clock_seconds: u64) -> Self {
+        Self { wall_clock_read_at, wall_clock_seconds }
     }
 
-    fn wall_seconds(self, now: Timestamp) -> u64 {
-        self.wall_seconds.saturating_add(now.since(self.read_at).as_secs())
+    fn wall_clock_seconds(self, now: Timestamp) -> u64 {
+        self.wall_clock_seconds.saturating_add(now.since(self.wall_clock_read_at).as_secs())
     }
 
     fn is_wall_clock_set(self, now: Timestamp) -> bool {
-        self.wall_seconds(now) >= EARLIEST_VALID_UNIX_SECONDS
+        self.wall_clock_seconds(now) >= EARLIEST_VALID_UNIX_SECONDS
     }
 
     /// The highest acceptable incarnation.
     pub fn max_incarnation(self, now: Timestamp) -> u64 {
         if self.is_wall_clock_set(now) {
-            self.wall_seconds(now).saturating_add(CLOCK_SKEW_MAX.as_secs())
+            self.wall_clock_seconds(now).saturating_add(CLOCK_SKEW_MAX.as_secs())
         } else {
             u64::MAX
         }
@@ -55,11 +55,11 @@ impl IncarnationClock {
 
     /// Handles a clock jump and returns the new time if it is a plausible incarnation. A backward jump never lowers the
     /// limit, since the old time may have been right.
-    pub fn handle_clock_jump(&mut self, now: Timestamp, wall_seconds: u64) -> Option<u64> {
-        let plausible_limit = self.wall_seconds(now).saturating_add(CLOCK_SKEW_MAX.as_secs() / 2);
-        let is_plausible = !self.is_wall_clock_set(now) || wall_seconds <= plausible_limit;
-        *self = Self::new(now, wall_seconds.max(self.wall_seconds(now)));
-        is_plausible.then_some(wall_seconds)
+    pub fn handle_clock_jump(&mut self, now: Timestamp, wall_clock_seconds: u64) -> Option<u64> {
+        let plausible_limit = self.wall_clock_seconds(now).saturating_add(CLOCK_SKEW_MAX.as_secs() / 2);
+        let is_plausible = !self.is_wall_clock_set(now) || wall_clock_seconds <= plausible_limit;
+        *self = Self::new(now, wall_clock_seconds.max(self.wall_clock_seconds(now)));
+        is_plausible.then_some(wall_clock_seconds)
     }
 }
 
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn incarnation_limit_is_one_year_ahead_of_valid_clock() {
+    fn incarnation_may_exceed_clock_by_at_most_one_year() {
         let (start, year) = (Timestamp::ZERO, 365 * 86_400);
         let later = start.after(Duration::from_secs(100));
         assert_eq!(

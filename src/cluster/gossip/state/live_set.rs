@@ -54,10 +54,10 @@ struct TrackedState {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MembershipChanges {
     /// Expired hosts to remove from the table.
-    pub expired: Vec<NodeId>,
+    pub expired_hosts: Vec<NodeId>,
     pub events: Vec<Event>,
     /// Hosts that became absent (true) or returned (false).
-    pub absent_or_returned_hosts: Vec<(NodeId, bool)>,
+    pub absence_changes: Vec<(NodeId, bool)>,
 }
 
 impl LiveSet {
@@ -91,13 +91,13 @@ impl LiveSet {
     }
 
     /// The age thresholds for `host`.
-    pub fn expiry(&self, host: &Host) -> ExpiryThresholds {
+    pub fn expiry_thresholds(&self, host: &Host) -> ExpiryThresholds {
         ExpiryThresholds { interval: host.interval().max(self.median_interval) }
     }
 
     /// The state of `host`. The local host is always fresh.
     pub fn state_of(&self, now: Timestamp, host: &Host, is_local: bool) -> HostState {
-        if is_local { HostState::Fresh } else { host.state(now, self.expiry(host)) }
+        if is_local { HostState::Fresh } else { host.state(now, self.expiry_thresholds(host)) }
     }
 
     pub fn is_live(&self, id: NodeId) -> bool {
@@ -120,8 +120,8 @@ impl LiveSet {
         let mut intervals = Vec::with_capacity(self.live_ids.len());
         let mut earliest_grace_deadline = Timestamp::from_micros(i64::MAX);
         for (id, host) in roster.iter() {
-            if id != local_id && host.expires_at(self.expiry(host)) < now && !is_isolated {
-                changes.expired.push(id);
+            if id != local_id && host.expires_at(self.expiry_thresholds(host)) < now && !is_isolated {
+                changes.expired_hosts.push(id);
                 continue;
             }
             while previous.next_if(|(other, _)| *other < id).is_some() {}
@@ -150,7 +150,7 @@ impl LiveSet {
             let is_absent = matches!(state, HostState::Suspect | HostState::Left | HostState::Dead);
             if tracked_state.is_absent != is_absent && id != local_id {
                 tracked_state.is_absent = is_absent;
-                changes.absent_or_returned_hosts.push((id, is_absent));
+                changes.absence_changes.push((id, is_absent));
             }
             live_set.tracked_states.push((id, tracked_state));
             if matches!(state, HostState::Fresh | HostState::Late | HostState::Suspect) {

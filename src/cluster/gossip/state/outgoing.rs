@@ -68,8 +68,8 @@ pub(crate) fn limit_unknown_records(records: &mut Vec<Aged<Record>>) {
     let mut bytes_left = UNKNOWN_RECORD_BYTES_MAX;
     records.retain(|record| {
         let Record::Unknown(_) = record.value else { return true };
-        let bytes_after = bytes_left.checked_sub(record.value.wire_bytes());
-        bytes_left = bytes_after.unwrap_or(bytes_left);
-        bytes_after.is_some()
+        let bytes_left_after_record = bytes_left.checked_sub(record.value.wire_bytes());
+        bytes_left = bytes_left_after_record.unwrap_or(bytes_left);
+        bytes_left_after_record.is_some()
     });
 }

@@ -239,34 +239,34 @@ impl Host {
             // supersedes the rest.
             Record::Report(report) => {
                 let departure_version = self.departure.as_ref().map(|stored| stored.record.version);
-                let outdated_result = departure_version
+                let result_if_outdated = departure_version
                     .filter(|departure_version| *departure_version >= report.version)
                     .map(MergeResult::Outdated);
                 let merge_result = merge_stored_record(&mut self.report, created_at, report, |report| report.version);
                 if merge_result == MergeResult::New {
                     self.report_received_at = Some(now);
                 }
-                outdated_result.unwrap_or(merge_result)
+                result_if_outdated.unwrap_or(merge_result)
             }
             Record::Card(metadata) => {
                 let departure_version = self.departure.as_ref().map(|stored| stored.record.version);
-                let outdated_result = departure_version
+                let result_if_outdated = departure_version
                     .filter(|departure_version| departure_version.incarnation >= metadata.version.incarnation)
                     .map(MergeResult::Outdated);
                 let merge_result =
                     merge_stored_record(&mut self.metadata, created_at, Arc::from(metadata), |metadata| {
                         metadata.version
                     });
-                outdated_result.unwrap_or(merge_result)
+                result_if_outdated.unwrap_or(merge_result)
             }
             Record::Departure(departure) => {
                 let report_version = self.report.as_ref().map(|stored| stored.record.version);
-                let outdated_result = report_version
+                let result_if_outdated = report_version
                     .filter(|report_version| *report_version > departure.version)
                     .map(MergeResult::Outdated);
                 let merge_result =
                     merge_stored_record(&mut self.departure, created_at, departure, |departure| departure.version);
-                outdated_result.unwrap_or(merge_result)
+                result_if_outdated.unwrap_or(merge_result)
             }
             Record::Suspicion(suspicion) => {
                 // The latest suspicion wins, and content breaks ties.

@@ -14,7 +14,7 @@ use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
 use crate::cluster::gossip::state::roster::StoredRecord;
 
 /// Attempts per validation. At 30% loss all three fail once in eight, and the address is treated as unresponsive.
-const HELLO_ATTEMPTS: u8 = 3;
+const HELLO_ATTEMPTS_MAX: u8 = 3;
 const HELLO_INTERVAL: Duration = Duration::from_millis(150);
 
 /// How long a result is cached. No metadata record triggers another hello during this time.
@@ -28,7 +28,7 @@ const VALIDATIONS_MAX: usize = 4_096;
 const PENDING_METADATA_MAX: usize = 1_024;
 
 /// Ring neighbours on each side that echo a third-party metadata record to its owner.
-const METADATA_ECHO_RING_DISTANCE_MAX: usize = 3;
+const ECHOING_NEIGHBOURS_PER_SIDE: usize = 3;
 
 /// Pending validations and cached results.
 #[derive(Clone, Debug, Default)]
@@ -270,7 +270,7 @@ impl AddressValidator {
             if std::mem::take(&mut validation.needs_revalidation) {
                 (validation.result, validation.hellos_sent) = (None, 0);
             }
-            if validation.result.is_none() && validation.hellos_sent < HELLO_ATTEMPTS {
+            if validation.result.is_none() && validation.hellos_sent < HELLO_ATTEMPTS_MAX {
                 validation.hellos_sent += 1;
                 validation.next_step_at = cx.now.after(HELLO_INTERVAL);
                 out.push(Effect::SendHello(*address));
@@ -345,7 +345,7 @@ fn should_echo_metadata_of(cx: &GossipContext, id: NodeId) -> bool {
         return false;
     };
     let distance = index.abs_diff(local_index);
-    distance.min(ring.len() - distance) <= METADATA_ECHO_RING_DISTANCE_MAX && !cx.is_joining
+    distance.min(ring.len() - distance) <= ECHOING_NEIGHBOURS_PER_SIDE && !cx.is_joining
 }
 
 #[cfg(test)]
@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn six_ring_neighbours_echo_metadata_to_its_origin() {
+    fn only_ring_neighbours_echo_metadata_to_its_owner() {
         let fixture = Fixture::new(9);
         let is_echoed = |host: &usize| {
             let mut out = Effects::new();

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn rejects_local_address_and_departure_of_unknown_host() {
+    fn records_for_local_address_and_unknown_departures_are_rejected() {
         let fixture = Fixture::new(3);
         let local_address_record =
             Record::Card(Box::new(metadata(fixture.host_number(0), NEXT_VERSION, Body::default())));

@@ -22,12 +22,12 @@ const SECOND_CONFIRMATION_WAIT: Duration = Duration::from_secs(1);
 /// Rate limit for handshakes with indirectly reported hosts. The burst is half the kernel's neighbour table and exceeds
 /// the contacts needed among 10,000 hosts. A host that contacts us directly is exempt, since it has already sent more
 /// than a hello.
-const HANDSHAKE_BURST: u32 = 512;
+const HANDSHAKE_BURST_MAX: u32 = 512;
 const HANDSHAKE_REFILL_INTERVAL: Duration = Duration::from_millis(15);
 
 /// With fewer unverified hosts than this, a joining host handshakes immediately. The last hosts to start are too little
 /// known to find a second voucher.
-const IMMEDIATE_HANDSHAKE_HOST_LIMIT: usize = 4;
+const IMMEDIATE_HANDSHAKE_BACKLOG_THRESHOLD: usize = 4;
 
 /// Retry delay. At 30% loss one validation in eight fails.
 const HANDSHAKE_RETRY_DELAY: Duration = Duration::from_secs(3);
@@ -40,7 +40,7 @@ const DIGEST_SEND_DELAY_MARGIN: Duration = Duration::from_millis(10);
 
 /// Per minute, a member may vouch for an eighth of the live hosts, and at least eight. An honest relay needs less even
 /// if half the cluster returns at once, and a few colluders cannot fill the table. Further hosts need a handshake.
-const CONFIRMATION_QUOTA_DIVISOR: usize = 8;
+const LIVE_HOSTS_PER_ALLOWED_CONFIRMATION: usize = 8;
 const CONFIRMATION_QUOTA_MIN: usize = 8;
 const CONFIRMATION_QUOTA_PERIOD: Duration = Duration::from_secs(60);
 
@@ -52,12 +52,12 @@ const DIGEST_COMPARISONS_MAX: usize = 256;
 pub(crate) struct HostVerifier {
     unverified: BTreeMap<NodeId, VerificationTimers>,
     /// The same hosts, ordered by deadline.
-    schedule: BTreeSet<(Timestamp, NodeId)>,
+    hosts_by_deadline: BTreeSet<(Timestamp, NodeId)>,
     rate_limit: TokenBucket,
     /// When the rate limit next allows a handshake.
     next_handshake_time: Timestamp,
     /// For each peer session, the time up to which our digest covered the table.
-    digest_comparisons: BTreeMap<SessionId, Timestamp>,
+    digest_times_by_session: BTreeMap<SessionId, Timestamp>,
     /// For each member address, the start of its quota period and the remaining quota.
     confirmation_quotas: BTreeMap<IpAddr, (Timestamp, usize)>,
 }
@@ -74,16 +74,16 @@ impl HostVerifier {
     pub fn new(now: Timestamp) -> Self {
         Self {
             unverified: BTreeMap::new(),
-            schedule: BTreeSet::new(),
-            rate_limit: TokenBucket::new(now, HANDSHAKE_BURST, HANDSHAKE_REFILL_INTERVAL),
+            hosts_by_deadline: BTreeSet::new(),
+            rate_limit: TokenBucket::new(now, HANDSHAKE_BURST_MAX, HANDSHAKE_REFILL_INTERVAL),
             next_handshake_time: now,
-            digest_comparisons: BTreeMap::new(),
+            digest_times_by_session: BTreeMap::new(),
             confirmation_quotas: BTreeMap::new(),
         }
     }
 
     pub fn deadline(&self) -> Option<Timestamp> {
-        self.schedule.first().map(|(next_step_at, _)| *next_step_at.max(&self.next_handshake_time))
+        self.hosts_by_deadline.first().map(|(next_step_at, _)| *next_step_at.max(&self.next_handshake_time))
     }
 
     /// Starts verifying a new host or session. `was_heard_directly` means that the host contacted us directly.
@@ -101,8 +101,8 @@ impl HostVerifier {
         let is_handshake_pending =
             |other| self.unverified.get(&other).is_some_and(|timers| timers.is_handshake_started);
         let is_urgent = (cx.is_joining || cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS)
-            && (self.unverified.len() < IMMEDIATE_HANDSHAKE_HOST_LIMIT
-                || contacts::should_handshake(cx, id, is_handshake_pending));
+            && (self.unverified.len() < IMMEDIATE_HANDSHAKE_BACKLOG_THRESHOLD
+                || contacts::should_handshake_immediately(cx, id, is_handshake_pending));
         let is_handshake_started = was_heard_directly || is_urgent && self.rate_limit.try_take(cx.now);
         if is_handshake_started {
             start_handshake(cx, validator, id, out);
@@ -158,10 +158,10 @@ impl HostVerifier {
     pub fn tick(&mut self, cx: &GossipContext, validator: &mut AddressValidator, out: &mut Effects) -> Vec<NodeId> {
         let mut timed_out_ids = Vec::new();
         while let Some((next_step_at, id)) =
-            self.schedule.first().copied().filter(|(next_step_at, _)| *next_step_at <= cx.now)
+            self.hosts_by_deadline.first().copied().filter(|(next_step_at, _)| *next_step_at <= cx.now)
         {
             let Some(timers) = self.unverified.get(&id).copied() else {
-                self.schedule.remove(&(next_step_at, id));
+                self.hosts_by_deadline.remove(&(next_step_at, id));
                 continue;
             };
             self.remove_host(id);
@@ -193,7 +193,7 @@ impl HostVerifier {
     /// Stops tracking a host that was verified or removed.
     pub fn remove_host(&mut self, id: NodeId) {
         if let Some(timers) = self.unverified.remove(&id) {
-            self.schedule.remove(&(timers.next_step_at, id));
+            self.hosts_by_deadline.remove(&(timers.next_step_at, id));
         }
     }
 
@@ -207,7 +207,7 @@ impl HostVerifier {
             self.confirmation_quotas.retain(|_, (period_start, _)| !is_expired(*period_start));
         }
         // The quota is fixed at the start of the period, so fake hosts cannot increase it.
-        let quota = (cx.live_set.live_ids.len() / CONFIRMATION_QUOTA_DIVISOR).max(CONFIRMATION_QUOTA_MIN);
+        let quota = (cx.live_set.live_ids.len() / LIVE_HOSTS_PER_ALLOWED_CONFIRMATION).max(CONFIRMATION_QUOTA_MIN);
         let (period_start, remaining) = self.confirmation_quotas.entry(confirming_peer).or_insert((cx.now, quota));
         if is_expired(*period_start) {
             (*period_start, *remaining) = (cx.now, quota);
@@ -224,20 +224,20 @@ impl HostVerifier {
 
     /// The host with the earliest deadline, which is evicted first from a full table.
     pub fn eviction_candidate(&self) -> Option<NodeId> {
-        self.schedule.first().map(|(_, id)| *id)
+        self.hosts_by_deadline.first().map(|(_, id)| *id)
     }
 
     /// Records that our digest was sent to `session`.
     pub fn record_digest_comparison(&mut self, now: Timestamp, session: SessionId) {
-        if self.digest_comparisons.len() >= DIGEST_COMPARISONS_MAX {
-            self.digest_comparisons.clear();
+        if self.digest_times_by_session.len() >= DIGEST_COMPARISONS_MAX {
+            self.digest_times_by_session.clear();
         }
-        self.digest_comparisons.insert(session, now.before(DIGEST_SEND_DELAY_MARGIN));
+        self.digest_times_by_session.insert(session, now.before(DIGEST_SEND_DELAY_MARGIN));
     }
 
     /// Ends the comparison with `session`, returning the time up to which our digest covered the table.
     pub fn take_digest_comparison(&mut self, session: SessionId) -> Option<Timestamp> {
-        self.digest_comparisons.remove(&session)
+        self.digest_times_by_session.remove(&session)
     }
 
     /// The hosts awaiting verification, sorted by id.
@@ -247,7 +247,7 @@ impl HostVerifier {
 
     fn insert(&mut self, id: NodeId, timers: VerificationTimers) {
         self.unverified.insert(id, timers);
-        self.schedule.insert((timers.next_step_at, id));
+        self.hosts_by_deadline.insert((timers.next_step_at, id));
     }
 }
 

@@ -19,15 +19,15 @@ use crate::cluster::rate_limit::TokenBucket;
 
 /// Ring successors whose suspicions are accepted. This is twice the number of watchers, because views of the ring
 /// differ.
-const ACCUSING_SUCCESSORS_MAX: usize = 6;
+const ELIGIBLE_ACCUSERS_MAX: usize = 6;
 
 /// Maximum reports that an accuser may be behind, which prevents replay of old suspicions.
 const SUSPICION_SEQUENCE_LAG_MAX: u32 = 4;
 
 /// Per-member limit on hash operations: a burst of about a sixth of a CPU second, needed to join a large cluster, then
 /// a sixtieth of a core. Unverified senders share one limit.
-const HASH_RATE_LIMIT_BURST: u32 = 1 << 20;
-const HASHES_REFILL_INTERVAL: Duration = Duration::from_micros(10);
+const HASH_BUDGET_MAX: u32 = 1 << 20;
+const HASH_BUDGET_REFILL_INTERVAL: Duration = Duration::from_micros(10);
 
 /// The cost of a signature check, in hashes.
 const TOKENS_PER_SIGNATURE_CHECK: u32 = 300;
@@ -43,7 +43,7 @@ const AGE_ROUNDING_ERROR_MAX: Duration = Duration::from_millis(500);
 pub(crate) struct RecordVerifier {
     hash_chains: IdMap<HashChainState>,
     /// Rate limits by verified sender address.
-    rate_limits: BTreeMap<Option<IpAddr>, TokenBucket>,
+    hash_budgets_by_sender: BTreeMap<Option<IpAddr>, TokenBucket>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -146,7 +146,9 @@ impl RecordVerifier {
     ) -> Authenticity {
         let host = cx.roster.get(report.id);
         let has_inflated_age = |report: &Report| {
-            host.is_some_and(|host| host.is_report_implausibly_old(created_at, report, cx.live_set.expiry(host)))
+            host.is_some_and(|host| {
+                host.is_report_implausibly_old(created_at, report, cx.live_set.expiry_thresholds(host))
+            })
         };
         let signed = metadata.and_then(|metadata| Some((metadata, metadata.signed.as_ref()?)));
         let ((metadata, signed), chain_link) = match (signed, &report.link) {
@@ -163,8 +165,10 @@ impl RecordVerifier {
         } else {
             (revealed_hash, last_revealed_hash)
         };
-        let Some(distance) = older.distance(newer.sequence.into()) else { return Authenticity::MetadataMismatch };
-        if !self.try_consume_hash_budget(cx.now, source, distance) {
+        let Some(hash_distance) = older.hash_distance(newer.sequence.into()) else {
+            return Authenticity::MetadataMismatch;
+        };
+        if !self.try_consume_hash_budget(cx.now, source, hash_distance) {
             return Authenticity::Dropped;
         }
         let Some(next_link) = older.verify(metadata.session, newer.sequence.into(), &newer.link) else {
@@ -186,10 +190,10 @@ impl RecordVerifier {
         if revealed_hash.sequence > last_revealed_hash.sequence {
             let previous_report =
                 stored.filter(|stored| known_chain.is_some() && stored.version.sequence == last_revealed_hash.sequence);
-            let is_altered = |stored: &&Report| {
+            let has_wrong_mac = |stored: &&Report| {
                 stored.link.is_some_and(|revealed_hash| revealed_hash.mac != report_mac(&next_link, stored))
             };
-            let forger = previous_report.filter(is_altered).and(known_chain).map(|chain| chain.delivered_by);
+            let forger = previous_report.filter(has_wrong_mac).and(known_chain).map(|chain| chain.delivered_by);
             self.hash_chains.insert(report.id, chain);
             return Authenticity::Genuine { forger };
         }
@@ -232,8 +236,8 @@ impl RecordVerifier {
         let last_revealed_hash =
             last_revealed_hash.map_or(DisclosedChainHash::from_signed_metadata(signed), |chain| chain.revealed_hash);
         if !last_revealed_hash
-            .distance(sequence)
-            .is_some_and(|distance| self.try_consume_hash_budget(cx.now, source, distance))
+            .hash_distance(sequence)
+            .is_some_and(|hash_distance| self.try_consume_hash_budget(cx.now, source, hash_distance))
         {
             return Authenticity::Dropped;
         }
@@ -282,20 +286,24 @@ impl RecordVerifier {
     }
 
     fn try_consume_hash_budget(&mut self, now: Timestamp, source: RecordSource<'_>, hashes: u32) -> bool {
-        if self.rate_limits.len() >= RATE_LIMITED_MEMBERS_MAX && !self.rate_limits.contains_key(&source.confirming_peer)
+        if self.hash_budgets_by_sender.len() >= RATE_LIMITED_MEMBERS_MAX
+            && !self.hash_budgets_by_sender.contains_key(&source.confirming_peer)
         {
-            self.rate_limits.retain(|_, rate_limit| !rate_limit.is_full(now));
-            if self.rate_limits.len() >= RATE_LIMITED_MEMBERS_MAX {
+            self.hash_budgets_by_sender.retain(|_, rate_limit| !rate_limit.is_full(now));
+            if self.hash_budgets_by_sender.len() >= RATE_LIMITED_MEMBERS_MAX {
                 return false;
             }
         }
-        let new_bucket = || TokenBucket::new(now, HASH_RATE_LIMIT_BURST, HASHES_REFILL_INTERVAL);
-        self.rate_limits.entry(source.confirming_peer).or_insert_with(new_bucket).try_take_many(now, hashes + 1)
+        let new_bucket = || TokenBucket::new(now, HASH_BUDGET_MAX, HASH_BUDGET_REFILL_INTERVAL);
+        self.hash_budgets_by_sender
+            .entry(source.confirming_peer)
+            .or_insert_with(new_bucket)
+            .try_take_many(now, hashes + 1)
     }
 }
 
 /// Whether all hosts accept a suspicion of `id` raised by `accuser`.
-pub(crate) fn is_suspicion_accepted_by_all(cx: &GossipContext, id: NodeId, suspecting_host: NodeId) -> bool {
+pub(crate) fn is_eligible_accuser(cx: &GossipContext, id: NodeId, suspecting_host: NodeId) -> bool {
     !host_signs_records(cx, id) || is_close_ring_successor(cx, id, suspecting_host)
 }
 
@@ -316,14 +324,14 @@ fn host_signs_records(cx: &GossipContext, id: NodeId) -> bool {
     cx.roster.get(id).and_then(|host| host.metadata.as_ref()).is_some_and(|stored| stored.record.signed.is_some())
 }
 
-/// Whether `accuser` is among the first [`ACCUSING_SUCCESSORS_MAX`] unsuspected successors of `id`.
+/// Whether `accuser` is among the first [`ELIGIBLE_ACCUSERS_MAX`] unsuspected successors of `id`.
 fn is_close_ring_successor(cx: &GossipContext, id: NodeId, suspecting_host: NodeId) -> bool {
     let live_ids = &cx.live_set.live_ids;
     let index = live_ids.partition_point(|other| *other <= id);
     let successors = live_ids[index..].iter().chain(&live_ids[..index]).copied().filter(|other| *other != id);
     let is_eligible_successor =
         |other: &NodeId| *other == suspecting_host || cx.roster.get(*other).is_some_and(|host| !host.is_suspected());
-    successors.filter(is_eligible_successor).take(ACCUSING_SUCCESSORS_MAX).any(|other| other == suspecting_host)
+    successors.filter(is_eligible_successor).take(ELIGIBLE_ACCUSERS_MAX).any(|other| other == suspecting_host)
 }
 
 fn is_suspicion_stale(cx: &GossipContext, suspicion: &Suspicion) -> bool {

@@ -12,7 +12,7 @@ use crate::model::{SeededRng, Timestamp};
 
 use super::measure::HostTableStatistics;
 use super::network::{FRAMING_BYTES, HostTraffic, Network};
-use super::scenario::{Scenario, SimulatedLab};
+use super::scenario::{Scenario, SimulatedCluster};
 
 /// The size of a CBOR report with its age, and the encryption overhead of a datagram.
 pub const REPORT_BYTES: u64 = 26;
@@ -66,7 +66,7 @@ pub(super) struct BaselineSimulator<P: Protocol> {
     queue: BTreeMap<(Timestamp, u64), HostEvent<P::Message>>,
     sequence: u64,
     interval: Duration,
-    fingerprint: u64,
+    event_hash: u64,
 }
 
 impl<P: Protocol> BaselineSimulator<P> {
@@ -86,7 +86,7 @@ impl<P: Protocol> BaselineSimulator<P> {
             queue: BTreeMap::new(),
             sequence: 0,
             interval: scenario.interval,
-            fingerprint: scenario.seed,
+            event_hash: scenario.seed,
         };
         for host in 0..scenario.hosts {
             let time = simulator.rng.duration_below(scenario.interval);
@@ -107,7 +107,7 @@ impl<P: Protocol> BaselineSimulator<P> {
         if let Some(stalled_events) = &mut self.stalled_events[host] {
             return stalled_events.push(event);
         }
-        self.fingerprint = (self.fingerprint ^ self.now.as_micros() as u64 ^ host as u64)
+        self.event_hash = (self.event_hash ^ self.now.as_micros() as u64 ^ host as u64)
             .wrapping_mul(0x9e37_79b9_7f4a_7c15)
             .rotate_left(29);
         let mut context = HostEventContext { now: self.now, rng: &mut self.rng, outbox: Vec::new() };
@@ -134,7 +134,7 @@ impl<P: Protocol> BaselineSimulator<P> {
     }
 }
 
-impl<P: Protocol> SimulatedLab for BaselineSimulator<P> {
+impl<P: Protocol> SimulatedCluster for BaselineSimulator<P> {
     fn run(&mut self, duration: Duration) {
         let end = self.now.after(duration);
         while let Some(entry) = self.queue.first_entry().filter(|next| next.key().0 <= end) {
@@ -188,7 +188,7 @@ impl<P: Protocol> SimulatedLab for BaselineSimulator<P> {
         }
     }
 
-    fn count_stale_listings(&self, absent_hosts: &[usize]) -> u64 {
+    fn count_undetected_absences(&self, absent_hosts: &[usize]) -> u64 {
         let live_hosts = (0..self.hosts.len()).filter(|host| self.is_up[*host]);
         live_hosts
             .map(|observer| {
@@ -209,7 +209,7 @@ impl<P: Protocol> SimulatedLab for BaselineSimulator<P> {
     }
 
     fn fingerprint(&self) -> u64 {
-        self.fingerprint
+        self.event_hash
     }
 }
 

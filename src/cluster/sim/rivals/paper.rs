@@ -39,7 +39,7 @@ impl PaperModelHost {
     }
 
     /// The table counts time in rounds.
-    fn round(&self, now: Timestamp) -> f32 {
+    fn time_in_rounds(&self, now: Timestamp) -> f32 {
         (now.since(Timestamp::ZERO).as_secs_f64() / self.interval.as_secs_f64()) as f32
     }
 }
@@ -49,15 +49,15 @@ impl Protocol for PaperModelHost {
     type Message = Vec<(usize, f32)>;
 
     fn tick(&mut self, context: &mut HostEventContext<'_, Self::Message>) -> Timestamp {
-        let round = self.round(context.now);
-        self.table.record_report(self.local_index, round);
-        self.table.remove_expired(round);
+        let time_in_rounds = self.time_in_rounds(context.now);
+        self.table.record_report(self.local_index, time_in_rounds);
+        self.table.remove_expired(time_in_rounds);
         let peers = match self.peers {
             PaperModelPeerSelection::AsPublished(selection) => {
                 self.table.choose_gossip_targets(self.local_index, selection, context.rng)
             }
             PaperModelPeerSelection::SameTargetsForAllHosts => {
-                (0..3).map(|index| (3 * round as usize + index) % self.host_count).collect()
+                (0..3).map(|index| (3 * time_in_rounds as usize + index) % self.host_count).collect()
             }
         };
         for peer in peers.into_iter().filter(|peer| *peer != self.local_index) {
@@ -75,7 +75,7 @@ impl Protocol for PaperModelHost {
         let created_at = self
             .table
             .created_at(subject)
-            .filter(|created_at| !ReportTimeTable::is_expired(*created_at, self.round(now)))?;
+            .filter(|created_at| !ReportTimeTable::is_expired(*created_at, self.time_in_rounds(now)))?;
         Some(Timestamp::ZERO.after(self.interval.mul_f32(created_at.max(0.0))))
     }
 

@@ -18,7 +18,7 @@ const RETRANSMIT_MULTIPLIER: u32 = 4;
 
 /// A suspicion lasts this many periods per power of ten, and up to six times as long until two others confirm it.
 const SUSPICION_MULTIPLIER: f64 = 4.0;
-const SUSPICION_MAX_MULTIPLIER: f64 = 6.0;
+const SUSPICION_TIMEOUT_MULTIPLIER_MAX: f64 = 6.0;
 const SUSPICION_CONFIRMATIONS_MAX: u32 = 2;
 
 /// The maximum local health multiplier, which scales all of a host's timeouts.
@@ -119,7 +119,8 @@ impl SwimHost {
     fn suspicion_timeout(&self, confirmations: u32) -> Duration {
         let min_periods = SUSPICION_MULTIPLIER * approx_log10(self.entries.len()).max(1.0);
         let extra_timeout_fraction = [1.0, 0.369, 0.0][confirmations.min(SUSPICION_CONFIRMATIONS_MAX) as usize];
-        PROTOCOL_PERIOD.mul_f64(min_periods + extra_timeout_fraction * min_periods * (SUSPICION_MAX_MULTIPLIER - 1.0))
+        PROTOCOL_PERIOD
+            .mul_f64(min_periods + extra_timeout_fraction * min_periods * (SUSPICION_TIMEOUT_MULTIPLIER_MAX - 1.0))
     }
 
     /// The updates to send: dead and suspect hosts first, then loads in rotation.
@@ -184,7 +185,7 @@ impl SwimHost {
             return;
         }
         let is_newer = update.incarnation > entry.incarnation;
-        let supersedes = match (update.state, entry.state) {
+        let update_supersedes_entry = match (update.state, entry.state) {
             (MemberState::Alive, _) => {
                 is_newer || entry.state == MemberState::Alive && update.created_at > entry.created_at
             }
@@ -204,7 +205,7 @@ impl SwimHost {
             (MemberState::Suspect { .. }, _) => is_newer,
             (MemberState::Dead, state) => state != MemberState::Dead && update.incarnation >= entry.incarnation,
         };
-        if supersedes {
+        if update_supersedes_entry {
             let state = match update.state {
                 MemberState::Suspect { .. } => MemberState::Suspect {
                     since: now,

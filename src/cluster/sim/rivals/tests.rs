@@ -40,7 +40,7 @@ fn peermon_1_1_model_matches_real_missing_host_rate() {
 }
 
 #[test]
-fn published_design_model_has_expected_traffic_and_data_age() {
+fn peermon_paper_model_has_expected_traffic_and_data_age() {
     // Expected: 1,708 B/s, and 1.75 T if all three peers are random. Two of them are, once all hosts know each other.
     let results = run_fault_free_lab(SystemModel::Paper, 100, 10, 1);
     assert!((1_600.0..1_800.0).contains(&results.bytes_per_second), "{}", results.bytes_per_second);

@@ -47,14 +47,14 @@ pub(crate) fn reserved_gpu_shell_command(
 
 /// Starts a supervisor, which reads the job from its standard input.
 pub(crate) fn supervisor_command(spec: &JobSpec) -> String {
-    let wrapper = if spec.nice == 0 { String::new() } else { format!("nice -n {} ", spec.nice) };
+    let command_prefix = if spec.nice == 0 { String::new() } else { format!("nice -n {} ", spec.nice) };
     let (version, action) = if spec.detachment.is_some() {
         (DETACH_PROTOCOL_VERSION, "supervise-detached")
     } else {
         (required_protocol_version(spec.shared_network_owner()), "supervise")
     };
-    let fallback = format!("echo {PEERMON_NOT_FOUND_MARKER}");
-    build_remote_launch_script(version, spec.shared_network_owner(), &wrapper, action, &fallback, &[])
+    let fallback_script = format!("echo {PEERMON_NOT_FOUND_MARKER}");
+    build_remote_launch_script(version, spec.shared_network_owner(), &command_prefix, action, &fallback_script, &[])
 }
 
 /// Starts `peermon hold job`. It prints nothing if no suitable program is found.
@@ -68,7 +68,7 @@ fn required_protocol_version(shared_network_owner: Option<&str>) -> &'static str
 }
 
 /// The `stat` format and the expected output that identify user `uid` on another host, where that id may be someone else's.
-fn stat_format_and_owner(uid: u32) -> (&'static str, String) {
+fn stat_owner_check(uid: u32) -> (&'static str, String) {
     let is_shell_safe =
         |name: &String| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-@".contains(&byte));
     privileges::name_of_user(uid).filter(is_shell_safe).map_or_else(|| ("%u", uid.to_string()), |name| ("%U", name))
@@ -78,23 +78,22 @@ fn stat_format_and_owner(uid: u32) -> (&'static str, String) {
 fn build_remote_launch_script(
     version: &str,
     shared_network_owner: Option<&str>,
-    wrapper: &str,
+    command_prefix: &str,
     action: &str,
-    fallback: &str,
+    fallback_script: &str,
     arguments: &[&[u8]],
 ) -> String {
     let local_executable = peermon_executable().unwrap_or_default();
-    let (owner_format, owner) =
-        stat_format_and_owner(fs::metadata(&local_executable).map_or(0, |metadata| metadata.uid()));
-    let try_executable_script = format!(
-        r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{version}*) exec {wrapper}"$peermon" hold {action};; esac"#
+    let (owner_format, owner) = stat_owner_check(fs::metadata(&local_executable).map_or(0, |metadata| metadata.uid()));
+    let exec_if_compatible_script = format!(
+        r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{version}*) exec {command_prefix}"$peermon" hold {action};; esac"#
     );
-    let search_script = remote_shell::script_trying_each_executable(r#"attempt "$@""#);
+    let executable_search_script = remote_shell::script_trying_each_executable(r#"attempt "$@""#);
     let (read_owner_script, skip) = shared_network_owner
         .map_or(("", ""), |_| (r#"owner=$(printf %b "$1"); shift; "#, SKIP_UNTRUSTED_EXECUTABLE_SCRIPT));
     let script = format!(
-        "{read_owner_script}attempt() {{ {skip}{try_executable_script}; }}; {search_script}; \
-         peermon=$(printf %b \"$0\"); [ \"$(stat -Lc {owner_format} \"$peermon\" 2>&1)\" = {owner} ] && attempt \"$@\"; {fallback}"
+        "{read_owner_script}attempt() {{ {skip}{exec_if_compatible_script}; }}; {executable_search_script}; \
+         peermon=$(printf %b \"$0\"); [ \"$(stat -Lc {owner_format} \"$peermon\" 2>&1)\" = {owner} ] && attempt \"$@\"; {fallback_script}"
     );
     let leading_arguments =
         [local_executable.as_os_str().as_bytes()].into_iter().chain(shared_network_owner.map(str::as_bytes));

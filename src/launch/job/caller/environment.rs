@@ -13,7 +13,7 @@ use nix::sys::stat::{Mode, umask};
 
 use crate::launch::gpu_env::GPU_SELECTOR_VARS;
 use crate::launch::job::frames::ProcessSettings;
-use crate::os::process::background::JOB_ENV_VAR;
+use crate::os::process::background::JOB_MARKER_VAR;
 
 // In these lists, a final `*` matches any ending.
 
@@ -54,16 +54,16 @@ const THREAD_COUNT_VARS: [(&str, bool); 7] = [
 ];
 
 /// Prefix of the variables into which [`reexec_without_env_values`] moves values. With it they cannot affect peermon or ssh.
-const RELOCATED_ENV_VAR_PREFIX: &str = "PEERMON_JOB_ENV_";
+const JOB_ENV_VAR_PREFIX: &str = "PEERMON_JOB_ENV_";
 
 /// The value of `--env`: `NAME` or `NAME=VALUE`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Variable {
+pub struct EnvVarArg {
     name: String,
     value: Option<OsString>,
 }
 
-impl Variable {
+impl EnvVarArg {
     pub(crate) fn parse(text: &OsStr) -> Result<Self, &'static str> {
         let mut parts = text.as_bytes().splitn(2, |byte| *byte == b'=');
         let name = parts.next().unwrap_or_default();
@@ -78,22 +78,23 @@ impl Variable {
 
 /// If any `--env` has a value, executes this program again with the values moved into its environment, where `ps` does not
 /// show them to other users. The last `command_len` arguments are left alone.
-pub(crate) fn reexec_without_env_values(variables: &[Variable], command_len: usize) -> io::Result<()> {
+pub(crate) fn reexec_without_env_values(variables: &[EnvVarArg], command_len: usize) -> io::Result<()> {
     let mut args: Vec<OsString> = env::args_os().collect();
-    let mut relocated_vars = Vec::new();
+    let mut prefixed_vars = Vec::new();
     for index in 1..args.len().saturating_sub(command_len) {
         let prefix = if args[index - 1] == "--env" { "" } else { "--env=" };
         let text = args[index].as_bytes().strip_prefix(prefix.as_bytes()).map(OsStr::from_bytes);
-        let variable = text.and_then(|text| Variable::parse(text).ok()).filter(|variable| variables.contains(variable));
-        if let Some(Variable { name, value: Some(value) }) = variable {
+        let variable =
+            text.and_then(|text| EnvVarArg::parse(text).ok()).filter(|variable| variables.contains(variable));
+        if let Some(EnvVarArg { name, value: Some(value) }) = variable {
             args[index] = format!("{prefix}{name}").into();
-            relocated_vars.push((format!("{RELOCATED_ENV_VAR_PREFIX}{name}"), value));
+            prefixed_vars.push((format!("{JOB_ENV_VAR_PREFIX}{name}"), value));
         }
     }
-    if relocated_vars.is_empty() {
+    if prefixed_vars.is_empty() {
         return Ok(());
     }
-    Err(Command::new(env::current_exe()?).arg0(&args[0]).args(&args[1..]).envs(relocated_vars).exec())
+    Err(Command::new(env::current_exe()?).arg0(&args[0]).args(&args[1..]).envs(prefixed_vars).exec())
 }
 
 /// How much of the caller's context a job gets.
@@ -108,7 +109,7 @@ pub(crate) enum EnvInheritance {
 
 /// The caller's environment and process settings.
 pub(crate) struct CallerEnvironment {
-    inherited: Vec<(OsString, OsString)>,
+    inherited_vars: Vec<(OsString, OsString)>,
     /// The values of `--env`, which every job gets.
     requested: Vec<(OsString, OsString)>,
     pub process: ProcessSettings,
@@ -117,8 +118,8 @@ pub(crate) struct CallerEnvironment {
 impl CallerEnvironment {
     /// Reads the context of this process, which must not have started threads or changed its limits yet. Fails with the name
     /// of a requested variable that is not set.
-    pub fn capture(requested: &[Variable], is_multi_host_job: bool) -> Result<Self, &str> {
-        let overrides_training_vars = is_multi_host_job || env::var_os(JOB_ENV_VAR).is_some();
+    pub fn capture(requested: &[EnvVarArg], is_multi_host_job: bool) -> Result<Self, &str> {
+        let overrides_training_vars = is_multi_host_job || env::var_os(JOB_MARKER_VAR).is_some();
         let is_forwardable = |name: &OsStr| {
             let is_host_specific = matches_variable_list(LOGIN_SESSION_VARS, name)
                 || GPU_SELECTOR_VARS.iter().any(|selector| name == *selector);
@@ -130,14 +131,14 @@ impl CallerEnvironment {
         let is_set_by_enclosing_job = |name: &OsStr, value: &OsString| {
             enclosing_job_cpus.as_ref() == Some(value) && THREAD_COUNT_VARS.iter().any(|(known, _)| name == *known)
         };
-        let inherited = env::vars_os()
+        let inherited_vars = env::vars_os()
             .filter(|(name, value)| is_forwardable(name) && !is_set_by_enclosing_job(name, value))
             .collect();
         let mut values = Vec::new();
-        for Variable { name, value } in requested {
+        for EnvVarArg { name, value } in requested {
             let value = value
                 .clone()
-                .or_else(|| env::var_os(format!("{RELOCATED_ENV_VAR_PREFIX}{name}")))
+                .or_else(|| env::var_os(format!("{JOB_ENV_VAR_PREFIX}{name}")))
                 .or_else(|| env::var_os(name));
             values.push((name.into(), value.ok_or(name.as_str())?));
         }
@@ -151,12 +152,12 @@ impl CallerEnvironment {
             open_files: limit(Resource::RLIMIT_NOFILE),
             core: limit(Resource::RLIMIT_CORE),
         };
-        Ok(Self { inherited, requested: values, process })
+        Ok(Self { inherited_vars, requested: values, process })
     }
 
     /// The variables of a job with `cpus` reserved CPUs. A later entry overrides an earlier one.
     pub fn variables(&self, inheritance: EnvInheritance, cpus: u16) -> Vec<(OsString, OsString)> {
-        let inherited = self.inherited.iter().filter(|(name, _)| match inheritance {
+        let inherited_vars = self.inherited_vars.iter().filter(|(name, _)| match inheritance {
             EnvInheritance::Minimal => matches_variable_list(ALWAYS_FORWARDED_VARS, name),
             EnvInheritance::SearchPaths => {
                 matches_variable_list(ALWAYS_FORWARDED_VARS, name) || matches_variable_list(SEARCH_PATH_VARS, name)
@@ -164,14 +165,14 @@ impl CallerEnvironment {
             EnvInheritance::All => true,
         });
         let mut variables = if cpus > 0 { self.thread_count_variables(cpus) } else { Vec::new() };
-        variables.extend(inherited.chain(&self.requested).cloned());
+        variables.extend(inherited_vars.chain(&self.requested).cloned());
         variables
     }
 
     /// Limits each library to `cpus` threads, unless the user has chosen its number.
     fn thread_count_variables(&self, cpus: u16) -> Vec<(OsString, OsString)> {
         let caller_env_value = |name: &str| {
-            let mut variables = self.inherited.iter().chain(&self.requested);
+            let mut variables = self.inherited_vars.iter().chain(&self.requested);
             variables.rfind(|(key, _)| key == name).map(|(_, value)| value.clone())
         };
         let is_omp_num_threads_set = caller_env_value(THREAD_COUNT_VARS[0].0).is_some();

@@ -11,7 +11,7 @@ use super::ranks;
 use super::remote::{JobNotice, JobOutcome, RemoteJob};
 use super::retry::{FAILED_LOGINS_MAX, StartFailure, StartFailureTracker};
 use super::signals::SignalRelay;
-use super::status::{JobStatus, describe_signal, io_failure, print_notice};
+use super::status::{JobStatus, describe_signal, io_error_mapper, print_notice};
 use super::streams::Streams;
 use super::terminal;
 use crate::cli::console::Console;
@@ -36,7 +36,7 @@ pub(crate) enum JobRankMode {
 pub(crate) trait LaunchObserver {
     /// Called when `hosts` are ready, with the supervisor that will keep the job, if any. The command starts only if it returns
     /// true.
-    fn permit_start(&self, hosts: &[HostView], supervisor: Option<HostProcess>) -> bool;
+    fn try_authorize_start(&self, hosts: &[HostView], supervisor: Option<HostProcess>) -> bool;
 
     /// The logins that were refused to other launches, and must not be repeated.
     fn refused_logins(&self) -> Vec<(NodeId, Failure)>;
@@ -48,7 +48,7 @@ pub(crate) trait LaunchObserver {
 pub(crate) struct NoopLaunchObserver;
 
 impl LaunchObserver for NoopLaunchObserver {
-    fn permit_start(&self, _: &[HostView], _: Option<HostProcess>) -> bool {
+    fn try_authorize_start(&self, _: &[HostView], _: Option<HostProcess>) -> bool {
         true
     }
 
@@ -64,7 +64,7 @@ pub(crate) fn run(
     plan: &JobPlan,
     rank_mode: JobRankMode,
     mut launcher: Launcher<'_>,
-    mut reserver: ReservationRequester,
+    mut requester: ReservationRequester,
     signals: &SignalRelay,
     observer: &dyn LaunchObserver,
 ) -> Result<JobStatus, Failure> {
@@ -76,13 +76,13 @@ pub(crate) fn run(
             if !failed_logins.contains(&failure) {
                 failed_logins.push(failure.clone());
                 if failed_logins.len() >= FAILED_LOGINS_MAX {
-                    launcher.cancel_reservations(&mut reserver);
+                    launcher.cancel_reservations(&mut requester);
                     return Ok(JobStatus { code: EXIT_SSH_FAILED, failure: Some(failure) });
                 }
                 launcher.exclude_host(host, failure);
             }
         }
-        let mut connections = match launcher.connect_to_best_hosts(&mut reserver) {
+        let mut connections = match launcher.connect_to_best_hosts(&mut requester) {
             // No other host is eligible.
             Err(failure) if failed_logins.contains(&failure) => {
                 return Ok(JobStatus { code: EXIT_SSH_FAILED, failure: Some(failure) });
@@ -94,7 +94,7 @@ pub(crate) fn run(
         };
         // Another launch may have been refused while this one waited.
         if observer.refused_logins().iter().any(|(_, failure)| !failed_logins.contains(failure)) {
-            launcher.release_reservations(&mut reserver);
+            launcher.release_reservations(&mut requester);
             continue;
         }
         let names = fold_host_names(connections.iter().map(|connection| connection.host.name.as_str()));
@@ -113,11 +113,12 @@ pub(crate) fn run(
             }
         };
         signals.set_job_description(None);
-        let mut outcomes =
-            result.map_err(io_failure("start ssh")).inspect_err(|_| launcher.cancel_reservations(&mut reserver))?;
+        let mut outcomes = result
+            .map_err(io_error_mapper("start ssh"))
+            .inspect_err(|_| launcher.cancel_reservations(&mut requester))?;
         let (host, outcome) = outcomes.remove(0);
         let start_failure = start_failures.record_and_classify_outcome(host.id, &outcome);
-        let has_run = matches!(outcome, JobOutcome::Detached)
+        let has_command_run = matches!(outcome, JobOutcome::Detached)
             || matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_) | JobEnd::TimeLimit));
         let is_failed_login = matches!(outcome, JobOutcome::NotConnected { .. } | JobOutcome::LoginTimedOut);
         let is_stale_connection = matches!(outcome, JobOutcome::StaleConnection);
@@ -127,7 +128,7 @@ pub(crate) fn run(
             && missing_dir_failures.len() + 1 < FAILED_LOGINS_MAX;
         let mut status = match outcome {
             // With several hosts, the rank that failed first has been reported.
-            JobOutcome::Ended(JobEnd::Signalled(signal)) if reserver.host_count() == 1 => {
+            JobOutcome::Ended(JobEnd::Signalled(signal)) if requester.host_count() == 1 => {
                 status_for_killed_job(plan, &host, signal, signals.first_received_signal())
             }
             outcome => JobStatus::from_outcome(outcome, &host.name, &plan.spec),
@@ -146,7 +147,7 @@ pub(crate) fn run(
                 missing_dir_failures.push(failure.clone());
                 launcher.exclude_host(host.id, failure);
             }
-            (Some(StartFailure::Temporary), Some(failure)) if reserver.may_wait() => {
+            (Some(StartFailure::Temporary), Some(failure)) if requester.may_wait() => {
                 launcher.postpone_host(host.id, failure)
             }
             (Some(StartFailure::NoUsablePeermon), Some(failure)) => launcher.exclude_host(host.id, failure),
@@ -156,13 +157,13 @@ pub(crate) fn run(
             }
             _ => {
                 // An older supervisor never takes over a grant without GPUs. That of a detached job is never older.
-                let may_have_orphaned_grant = plan.request.resources.gpus == 0 && plan.spec.detachment.is_none();
-                if reserver.host_count() > 1
-                    || !has_run
-                    || may_have_orphaned_grant
+                let may_have_unheld_grant = plan.request.resources.gpus == 0 && plan.spec.detachment.is_none();
+                if requester.host_count() > 1
+                    || !has_command_run
+                    || may_have_unheld_grant
                     || signals.first_received_signal().is_some()
                 {
-                    launcher.cancel_reservations(&mut reserver);
+                    launcher.cancel_reservations(&mut requester);
                 }
                 return Ok(status);
             }
@@ -174,14 +175,14 @@ pub(crate) fn run(
                 status.failure.iter().for_each(|failure| observer.record_refused_login(host.id, failure));
                 let Some(failure) = status.failure.clone().filter(|_| failed_logins.len() + 1 < FAILED_LOGINS_MAX)
                 else {
-                    launcher.cancel_reservations(&mut reserver);
+                    launcher.cancel_reservations(&mut requester);
                     return Ok(status);
                 };
                 failed_logins.push(failure.clone());
                 launcher.exclude_host(host.id, failure);
             }
         }
-        launcher.release_reservations(&mut reserver);
+        launcher.release_reservations(&mut requester);
     }
 }
 
@@ -200,25 +201,25 @@ fn status_for_killed_job(plan: &JobPlan, host: &HostView, signal: i32, received:
 }
 
 fn run_single_host_job(
-    placed: &PlacedJob,
+    placed_job: &PlacedJob,
     monitor: &HostMonitor,
     signals: &SignalRelay,
     observer: &dyn LaunchObserver,
     console: &Console,
 ) -> io::Result<(HostView, JobOutcome)> {
-    let job = placed.start(Streams::inherited())?;
+    let job = placed_job.start(Streams::inherited())?;
     let handle = job.handle();
     signals.forward_to(move |signal| handle.stop(signal));
     let handle = job.handle();
-    let outcome = wait_for_job(job, placed, monitor, console, |_, supervisor| {
-        if observer.permit_start(std::slice::from_ref(&placed.host), supervisor) {
+    let outcome = wait_for_job(job, placed_job, monitor, console, |_, supervisor| {
+        if observer.try_authorize_start(std::slice::from_ref(&placed_job.host), supervisor) {
             handle.start(0);
         } else {
             handle.stop(Signal::SIGTERM);
         }
     });
     terminal::leave_raw_mode();
-    Ok((placed.host.clone(), outcome))
+    Ok((placed_job.host.clone(), outcome))
 }
 
 /// Waits for the end of a job and prints its notices. `on_ready` gets the port that a rank offers, and the supervisor

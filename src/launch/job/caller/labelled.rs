@@ -25,11 +25,11 @@ pub(crate) struct LabelledOutput {
 
 impl LabelledOutput {
     pub fn new(host: &HostName, all_to_stderr: bool) -> Self {
-        let writer = |to_stderr| {
+        let new_writer = |to_stderr| {
             let lines = LineBuffer { label: format!("{host}: "), ..LineBuffer::default() };
             Writer { lines: Arc::new(Mutex::new(lines)), to_stderr }
         };
-        Self { output: writer(all_to_stderr), stderr_writer: writer(true) }
+        Self { output: new_writer(all_to_stderr), stderr_writer: new_writer(true) }
     }
 
     /// Streams for the job, with this process's input or none.
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_line_gets_one_host_prefix_for_any_chunk_size() {
+    fn lines_get_one_host_prefix_regardless_of_chunking() {
         let text = b"one\n\ntwo\r\n10%\r20%\n\xff";
         for size in 1..=text.len() {
             let mut lines = LineBuffer { label: "a: ".to_owned(), ..LineBuffer::default() };

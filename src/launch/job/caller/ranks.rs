@@ -87,7 +87,7 @@ fn supervise_ranks(
     observer: &dyn LaunchObserver,
     console: &Console,
 ) -> Vec<(usize, JobOutcome)> {
-    let stop_all = |signal| jobs.iter().for_each(|job| _ = job.stop(signal));
+    let stop_all_ranks = |signal| jobs.iter().for_each(|job| _ = job.stop(signal));
     let (mut unready_rank_count, mut running_rank_count) = (jobs.len(), jobs.len());
     let (mut port, mut failures, mut has_started, mut is_stopping) = (None, Vec::new(), false, false);
     while running_rank_count > 0 {
@@ -95,18 +95,18 @@ fn supervise_ranks(
             Event::Ready(offered_port, owner) => {
                 (unready_rank_count, port) = (unready_rank_count - 1, port.or(offered_port));
                 if let Some(port) = port.filter(|_| unready_rank_count == 0 && !is_stopping) {
-                    has_started = observer.permit_start(hosts, owner);
+                    has_started = observer.try_authorize_start(hosts, owner);
                     if has_started {
                         jobs.iter().for_each(|job| job.start(port));
                     } else {
                         is_stopping = true;
-                        stop_all(Signal::SIGTERM);
+                        stop_all_ranks(Signal::SIGTERM);
                     }
                 }
             }
             Event::Signal(signal) => {
                 is_stopping = true;
-                stop_all(signal);
+                stop_all_ranks(signal);
                 if unready_rank_count > 0 {
                     failures.insert(0, (0, JobOutcome::Cancelled(signal)));
                 }
@@ -115,7 +115,7 @@ fn supervise_ranks(
             Event::Finished(rank, outcome) => {
                 running_rank_count -= 1;
                 if !std::mem::replace(&mut is_stopping, true) && jobs.len() > 1 {
-                    stop_all(Signal::SIGTERM);
+                    stop_all_ranks(Signal::SIGTERM);
                     let report_failure = |description: String| {
                         console.info(format_args!("rank {rank} on {} {description}; ending the job", hosts[rank].name))
                     };
@@ -149,7 +149,7 @@ mod tests {
             for event in [Event::Ready(Some(29_500), None)].into_iter().chain(last_ready).chain(finished) {
                 assert!(sender.send(event).is_ok());
             }
-            let jobs = [JobHandle::disconnected(), JobHandle::disconnected()];
+            let jobs = [JobHandle::for_finished_job(), JobHandle::for_finished_job()];
             supervise_ranks(&jobs, &[], &events, &foreground::NoopLaunchObserver, &Console::new("test")).remove(0).1
         };
         assert!(matches!(first_outcome(None), JobOutcome::Interrupted));

@@ -25,7 +25,7 @@ pub(super) struct ReaderActivity {
 }
 
 impl ReaderActivity {
-    pub fn contacted_now() -> Self {
+    pub fn with_last_contact_now() -> Self {
         Self { last_contact_time: clock::now(), is_writing: false }
     }
 }
@@ -48,7 +48,7 @@ impl SupervisorMessageReader {
     }
 
     fn read_supervisor_messages(&self, mut ssh: BufReader<PipeReader>, on_start: impl FnOnce(u8)) -> JobOutcome {
-        self.activity.store(ReaderActivity::contacted_now());
+        self.activity.store(ReaderActivity::with_last_contact_now());
         let _ = self.events.send(Event::BannerReceived);
         let (mut version, mut on_start) = (1, Some(on_start));
         let notify = |notice| drop(self.events.send(Event::JobNotice(notice)));
@@ -75,7 +75,7 @@ impl SupervisorMessageReader {
                 SupervisorMessage::Leaving(reason) => notify(JobNotice::Leaving(reason)),
                 SupervisorMessage::Ended(end) => return JobOutcome::Ended(end),
             }
-            self.activity.store(ReaderActivity::contacted_now());
+            self.activity.store(ReaderActivity::with_last_contact_now());
         }
         JobOutcome::Disconnected
     }
@@ -98,7 +98,7 @@ impl SupervisorMessageReader {
     }
 
     fn write(&self, writer: &SharedWriter, bytes: &[u8]) {
-        self.activity.store(ReaderActivity { is_writing: true, ..ReaderActivity::contacted_now() });
+        self.activity.store(ReaderActivity { is_writing: true, ..ReaderActivity::with_last_contact_now() });
         if let Err(error) = lock_and_write(writer, bytes) {
             let _ = self.events.send(Event::StreamFailed(error));
         }

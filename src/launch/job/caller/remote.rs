@@ -118,7 +118,7 @@ pub(crate) struct JobHandle(Sender<Event>);
 impl JobHandle {
     /// The handle of a job that is over.
     #[cfg(test)]
-    pub(super) fn disconnected() -> Self {
+    pub(super) fn for_finished_job() -> Self {
         Self(channel::unbounded().0)
     }
 
@@ -188,7 +188,7 @@ impl RemoteJob {
         let Streams { input, is_terminal, output, stderr_writer: errors } = streams;
         let (output, errors) = (Arc::new(Mutex::new(output)), Arc::new(Mutex::new(errors)));
         let ssh_messages = SshMessages::relay(stderr, Arc::clone(&errors), transport.may_prompt);
-        let reader_activity = Arc::new(AtomicCell::new(ReaderActivity::contacted_now()));
+        let reader_activity = Arc::new(AtomicCell::new(ReaderActivity::with_last_contact_now()));
         let reader = SupervisorMessageReader {
             activity: Arc::clone(&reader_activity),
             events: sender.clone(),
@@ -226,7 +226,7 @@ impl RemoteJob {
     pub fn wait(mut self, notify: impl FnMut(JobNotice)) -> JobOutcome {
         let (is_reused, is_open) = (self.ssh.is_reused(), self.ssh.wait_until_open());
         let outcome = if is_open { self.monitor_until_job_ends(notify) } else { None };
-        let is_abandoned = !is_open
+        let should_force_close = !is_open
             || matches!(
                 outcome,
                 Some(
@@ -237,7 +237,7 @@ impl RemoteJob {
                         | JobOutcome::Rebooted
                 )
             );
-        let code = self.ssh.close(is_abandoned, || self.ssh_messages.wait_for_stderr_eof(SSH_EXIT_TIMEOUT));
+        let code = self.ssh.close(should_force_close, || self.ssh_messages.wait_for_stderr_eof(SSH_EXIT_TIMEOUT));
         let outcome = match outcome {
             None | Some(JobOutcome::Interrupted) if is_reused => JobOutcome::StaleConnection,
             Some(outcome) => outcome,
@@ -275,7 +275,7 @@ impl RemoteJob {
                 Ok(Event::JobNotice(notice)) => notify(notice),
                 Ok(Event::Send(message)) => self.send(message),
                 Ok(Event::AbandonIfUnresponsive(outcome)) if is_heartbeat_overdue => break outcome,
-                Ok(Event::AbandonLogin) if is_heartbeat_overdue && self.is_known_not_started() => {
+                Ok(Event::AbandonLogin) if is_heartbeat_overdue && self.is_command_certainly_unstarted() => {
                     break JobOutcome::Interrupted;
                 }
                 Err(_) if is_heartbeat_overdue => notify(JobNotice::HeartbeatOverdue),
@@ -325,7 +325,7 @@ impl RemoteJob {
         Some(match (failure, outcome) {
             (Some(error), _) => JobOutcome::StreamFailed(error),
             (None, JobOutcome::Disconnected | JobOutcome::TimedOut | JobOutcome::HostDown | JobOutcome::Rebooted)
-                if self.is_known_not_started() =>
+                if self.is_command_certainly_unstarted() =>
             {
                 JobOutcome::Interrupted
             }
@@ -333,7 +333,7 @@ impl RemoteJob {
         })
     }
 
-    fn is_known_not_started(&self) -> bool {
+    fn is_command_certainly_unstarted(&self) -> bool {
         self.is_awaiting_start_command || self.pending_control_channel.is_some()
     }
 
@@ -343,11 +343,11 @@ impl RemoteJob {
     }
 
     fn login_timeout(&self) -> Duration {
-        let login_allowance = match self.spec.role {
+        let base_timeout = match self.spec.role {
             JobRole::Worker { .. } => WORKER_LOGIN_TIMEOUT,
             JobRole::Single | JobRole::Rank { .. } => JOB_START_TIMEOUT,
         };
-        self.spec.lost_after + login_allowance
+        self.spec.lost_after + base_timeout
     }
 
     fn open_control_channel(&mut self) {

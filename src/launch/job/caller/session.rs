@@ -8,7 +8,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::launch::ssh::reuse::control::ControlClient;
-use crate::launch::ssh::reuse::pool::Slot;
+use crate::launch::ssh::reuse::pool::ConnectionSlot;
 
 /// The local ends of the remote command's standard streams.
 pub(super) struct SessionStreams {
@@ -19,13 +19,13 @@ pub(super) struct SessionStreams {
 
 pub(super) enum SshSession {
     /// With a slot, ssh leaves its connection there.
-    Login(Child, Option<Slot>),
-    Reused(ControlClient, Slot),
+    Login(Child, Option<ConnectionSlot>),
+    Reused(ControlClient, ConnectionSlot),
 }
 
 impl SshSession {
     /// All three streams of `ssh` must be piped.
-    pub fn from_ssh_process(mut ssh: Child, slot: Option<Slot>) -> (Self, SessionStreams) {
+    pub fn from_ssh_process(mut ssh: Child, slot: Option<ConnectionSlot>) -> (Self, SessionStreams) {
         let pipes = ssh.stdin.take().zip(ssh.stdout.take()).zip(ssh.stderr.take());
         let ((stdin, stdout), stderr) = pipes.expect("all three are piped");
         let streams = SessionStreams {
@@ -39,7 +39,7 @@ impl SshSession {
     /// Runs `command` over an idle connection.
     pub fn reuse(
         master: ControlClient,
-        slot: Slot,
+        slot: ConnectionSlot,
         command: &str,
         variables: &[Vec<u8>],
     ) -> io::Result<(Self, SessionStreams)> {

@@ -15,7 +15,7 @@ use super::terminal;
 use crate::cli::console::Console;
 
 /// How long a signalled caller waits for its last messages to be accepted. The reader may have stopped.
-const PRINT_TIMEOUT: Duration = Duration::from_secs(1);
+const EXIT_MESSAGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Forwards INT and TERM to a receiver. Without one they have their default effect, as HUP and QUIT always do. A signal that
 /// was ignored at startup stays ignored.
@@ -29,7 +29,7 @@ struct RelayState {
     job_description: Option<String>,
     first_signal: Option<Signal>,
     /// Disconnects when the signal has been announced.
-    signal_notice_done: Option<Receiver<()>>,
+    message_printed_receiver: Option<Receiver<()>>,
 }
 
 impl SignalRelay {
@@ -69,8 +69,8 @@ impl SignalRelay {
         let (code, console) = (status.code, console.clone());
         let Some(signal) = self.first_received_signal() else { return status.print_error_and_get_exit_code(&console) };
         self.wait_for_signal_message();
-        let _ =
-            run_in_background(move || _ = status.print_error_and_get_exit_code(&console)).recv_timeout(PRINT_TIMEOUT);
+        let _ = run_in_background(move || _ = status.print_error_and_get_exit_code(&console))
+            .recv_timeout(EXIT_MESSAGE_TIMEOUT);
         // A shell leaves a loop on Ctrl-C only if its child died of the signal.
         if signal == Signal::SIGINT && code == 128 + signal as i32 {
             let _ = emulate_default_handler(signal as i32);
@@ -84,7 +84,7 @@ impl SignalRelay {
             state.first_signal = Some(signal);
             if let Some(job_description) = state.job_description.clone() {
                 let console = console.clone();
-                state.signal_notice_done = Some(run_in_background(move || {
+                state.message_printed_receiver = Some(run_in_background(move || {
                     terminal::leave_raw_mode();
                     console.info(format_args!("received {signal}; stopping {job_description}"));
                 }));
@@ -106,8 +106,9 @@ impl SignalRelay {
     }
 
     fn wait_for_signal_message(&self) {
-        let signal_notice_done = self.state().signal_notice_done.take();
-        let _ = signal_notice_done.map(|signal_notice_done| signal_notice_done.recv_timeout(PRINT_TIMEOUT));
+        let message_printed_receiver = self.state().message_printed_receiver.take();
+        let _ = message_printed_receiver
+            .map(|message_printed_receiver| message_printed_receiver.recv_timeout(EXIT_MESSAGE_TIMEOUT));
     }
 
     fn state(&self) -> MutexGuard<'_, RelayState> {

@@ -8,7 +8,7 @@ use signal_hook::consts::SIGPIPE;
 use super::remote::{JobNotice, JobOutcome, NO_RESPONSE_WARNING_DELAY};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::launch::job::frames::{EXIT_TIME_LIMIT, JobEnd, JobSpec};
+use crate::launch::job::frames::{JobEnd, JobSpec, TIME_LIMIT_EXIT_CODE};
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::launch::ssh::login_error::LoginError;
 use crate::model::HostName;
@@ -36,7 +36,7 @@ impl From<Failure> for JobStatus {
 impl JobStatus {
     pub fn from_outcome(outcome: JobOutcome, host: &HostName, spec: &JobSpec) -> Self {
         let fail = |exit, message: String, hint: &str| Self::from(Failure::new(exit, message, hint));
-        let connection_lost =
+        let connection_failure_status =
             |message: String| Self { code: EXIT_SSH_FAILED, failure: Some(Failure::new(Exit::Network, message, "")) };
         let program = spec.command[0].to_string_lossy();
         match outcome {
@@ -45,7 +45,7 @@ impl JobStatus {
             JobOutcome::Ended(JobEnd::TimeLimit) => {
                 let message = format!("{program} was ended on {host}, because it reached its time limit");
                 let hint = "--time sets the limit, up to the host's max_job_time";
-                Self { code: EXIT_TIME_LIMIT, failure: Some(Failure::new(Exit::Failed, message, hint)) }
+                Self { code: TIME_LIMIT_EXIT_CODE, failure: Some(Failure::new(Exit::Failed, message, hint)) }
             }
             JobOutcome::Cancelled(signal) => Self::from(128 + signal as i32),
             JobOutcome::Ended(JobEnd::NoDirectory(reason)) => {
@@ -83,16 +83,17 @@ impl JobStatus {
                 error,
                 was_ssh_prompt_allowed: could_prompt,
             } => {
-                let detail =
+                let network_error_suffix =
                     if let LoginError::Network(message) = &error { format!(" ({message})") } else { String::new() };
                 let hint = error.hint(host.as_str(), could_prompt);
-                let failure = Failure::new(Exit::Network, format_args!("ssh to {host} failed{detail}"), hint);
+                let failure =
+                    Failure::new(Exit::Network, format_args!("ssh to {host} failed{network_error_suffix}"), hint);
                 Self { code: EXIT_SSH_FAILED, failure: Some(failure) }
             }
             JobOutcome::Interrupted | JobOutcome::StaleConnection => {
-                connection_lost(format!("the connection to {host} broke before the job started"))
+                connection_failure_status(format!("the connection to {host} broke before the job started"))
             }
-            JobOutcome::LoginTimedOut => connection_lost(format!("the login to {host} timed out")),
+            JobOutcome::LoginTimedOut => connection_failure_status(format!("the login to {host} timed out")),
             JobOutcome::NotConnected { code: Some(code), .. } => {
                 let message = format!("ssh exited with status {code} before the job started on {host}");
                 fail(Exit::Failed, message, &format!("check that 'ssh {host} peermon --version' works"))
@@ -102,14 +103,14 @@ impl JobStatus {
                 Self { code: 128 + SIGPIPE, failure: Some(Failure::new(Exit::Failed, message, "")) }
             }
             JobOutcome::StreamFailed(error) => {
-                io_failure(&format!("relay the input or output of the job on {host}"))(error).into()
+                io_error_mapper(&format!("relay the input or output of the job on {host}"))(error).into()
             }
             JobOutcome::Disconnected => {
-                connection_lost(format!("the connection to {host} closed before the job ended"))
+                connection_failure_status(format!("the connection to {host} closed before the job ended"))
             }
-            JobOutcome::Rebooted => connection_lost(format!("{host} has rebooted, which ended the job")),
+            JobOutcome::Rebooted => connection_failure_status(format!("{host} has rebooted, which ended the job")),
             JobOutcome::TimedOut | JobOutcome::HostDown => {
-                connection_lost(format!("lost contact with {host}; if it is still up, it will end the job"))
+                connection_failure_status(format!("lost contact with {host}; if it is still up, it will end the job"))
             }
         }
     }
@@ -126,7 +127,7 @@ pub(super) fn describe_signal(number: i32) -> String {
     Signal::try_from(number).map_or_else(|_| format!("signal {number}"), |name| format!("signal {number} ({name})"))
 }
 
-pub(crate) fn io_failure(action: &str) -> impl Fn(io::Error) -> Failure {
+pub(crate) fn io_error_mapper(action: &str) -> impl Fn(io::Error) -> Failure {
     move |error| Failure::new(Exit::Failed, format_args!("cannot {action}: {error}"), "")
 }
 

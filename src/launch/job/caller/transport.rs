@@ -22,7 +22,7 @@ pub(super) struct Transport {
     ssh: SshCommand,
     config: EffectiveConfig,
     /// Taken by the session.
-    pooled: Cell<Option<PooledConnection>>,
+    pooled_connection: Cell<Option<PooledConnection>>,
     /// Whether ssh may ask for a password or about a host key.
     pub may_prompt: bool,
     /// The account that ssh will log in to, if it says so.
@@ -34,7 +34,7 @@ impl Transport {
     pub fn new(
         ssh: SshCommand,
         config: Option<EffectiveConfig>,
-        pooled: Option<PooledConnection>,
+        pooled_connection: Option<PooledConnection>,
         forwards: &[OsString],
         has_concurrent_logins: bool,
     ) -> Self {
@@ -47,9 +47,9 @@ impl Transport {
         }
         let may_prompt = !has_concurrent_logins && can_prompt_user();
         let has_forwards = !forwards.is_empty() || has_forward_option(&ssh);
-        let pooled = pooled.filter(|_| !has_forwards);
-        if let Some(pooled) = &pooled {
-            ssh = ssh.with_options(&pooled.master_options());
+        let pooled_connection = pooled_connection.filter(|_| !has_forwards);
+        if let Some(pooled_connection) = &pooled_connection {
+            ssh = ssh.with_options(&pooled_connection.master_options());
         }
         // These come after the user's -o options, and so override only the configuration files.
         let overrides = [
@@ -72,17 +72,17 @@ impl Transport {
         for forward in forwards {
             ssh = ssh.with_flag("-L").with_flag(forward);
         }
-        Self { ssh, may_prompt, user: config.user.clone(), config, pooled: Cell::new(pooled) }
+        Self { ssh, may_prompt, user: config.user.clone(), config, pooled_connection: Cell::new(pooled_connection) }
     }
 
     /// Starts a supervisor. All three streams are piped: ssh would make a shared stderr non-blocking.
     pub fn spawn_supervisor_over_ssh(&self, spec: &JobSpec) -> io::Result<(SshSession, SessionStreams)> {
         let remote_command = bootstrap::supervisor_command(spec);
-        let slot = match self.pooled.take() {
+        let slot = match self.pooled_connection.take() {
             Some(PooledConnection { slot, master: Some(master) }) => {
                 return SshSession::reuse(master, slot, &remote_command, &reuse::variables_to_send(&self.config));
             }
-            pooled => pooled.map(|pooled| pooled.slot),
+            pooled_connection => pooled_connection.map(|pooled_connection| pooled_connection.slot),
         };
         // ssh stays in the foreground process group to prompt for passwords, but must survive Ctrl-C to relay it.
         let mut command = Command::new("/bin/sh");

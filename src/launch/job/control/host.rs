@@ -11,7 +11,7 @@ use crate::launch::job::detached;
 use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::frames::CANCEL_SIGNAL;
 use crate::launch::job::records::{
-    End, HostProcess, JobProgress, JobRecord, JobStore, RecordError, StoredJob, local_hostname,
+    EndRecord, HostProcess, JobProgress, JobRecord, JobStore, RecordError, StoredJob, local_hostname,
 };
 use crate::model::NodeId;
 use crate::model::job::{JobId, JobState};
@@ -28,7 +28,7 @@ pub(crate) fn serve() -> io::Result<()> {
     match request {
         Request::Jobs { action, jobs, store, daemon } => {
             let stores = [JobStore::at(store.into()), JobStore::open(&Environment::of_process())?];
-            let outcomes = LocalJobs { stores: &stores, daemon }.act(action, &jobs);
+            let outcomes = LocalJobs { stores: &stores, daemon }.perform_job_action(action, &jobs);
             writeln!(stdout, "{}", serde_json::to_string(&outcomes)?)
         }
         Request::Log { path, writer } => {
@@ -38,13 +38,13 @@ pub(crate) fn serve() -> io::Result<()> {
                 !stdin_eof_watcher.is_finished()
                     && writer.as_ref().is_some_and(|writer| writer.is_running() == Some(true))
             };
-            log::copy(Path::new(&path), &mut stdout, should_keep_following)
+            log::copy_and_follow(Path::new(&path), &mut stdout, should_keep_following)
         }
     }
 }
 
 /// Acts on jobs of this host. `local_daemon_id` is the id of the local daemon, if it answers.
-pub(crate) fn act(
+pub(crate) fn perform_job_action(
     action: Action,
     jobs: &[TargetJob],
     store: &JobStore,
@@ -52,12 +52,12 @@ pub(crate) fn act(
     local_daemon_id: Option<NodeId>,
 ) -> Outcomes {
     let daemon = local_daemon_id.map(|id| DaemonLocator::new(id, daemon));
-    LocalJobs { stores: std::slice::from_ref(store), daemon }.act(action, jobs)
+    LocalJobs { stores: std::slice::from_ref(store), daemon }.perform_job_action(action, jobs)
 }
 
 /// Cancels a detached job unless it has started, and returns its end. This works on any host that has the record.
 pub(crate) fn cancel_before_start(store: &JobStore, record: &JobRecord) -> Outcome {
-    let end = End::now(JobState::Cancelled, None, None);
+    let end = EndRecord::now(JobState::Cancelled, None, None);
     match store.end_before_start(record.id, &end) {
         Ok(true) => {
             detached::remove_from_queue(store, record);
@@ -75,7 +75,7 @@ struct LocalJobs<'a> {
 }
 
 impl LocalJobs<'_> {
-    fn act(&self, action: Action, jobs: &[TargetJob]) -> Outcomes {
+    fn perform_job_action(&self, action: Action, jobs: &[TargetJob]) -> Outcomes {
         match action {
             Action::Check => jobs.iter().map(|job| (job.id, self.check(job))).collect(),
             Action::Cancel => self.cancel(jobs),
@@ -99,7 +99,7 @@ impl LocalJobs<'_> {
                 Outcome::Failed(format!("the login reached {} instead of {}", local_hostname(), owner.host))
             }
             _ => {
-                let end = End::now(JobState::Lost, None, Some(lost_job_reason(owner)));
+                let end = EndRecord::now(JobState::Lost, None, Some(lost_job_reason(owner)));
                 // If this fails, the next check reaches the same conclusion.
                 let _ = store.end(*id, &end);
                 Outcome::Ended(end)
@@ -126,7 +126,7 @@ impl LocalJobs<'_> {
             }
             jobs_with_owner.extend(owner.filter(|owner| owner.host == local_hostname()).map(|owner| (id, owner)));
         }
-        let mut stop_outcomes = stop::stop_jobs_via_daemon_list(self.daemon.as_ref(), &jobs_without_owner, deadline);
+        let mut stop_outcomes = stop::stop_jobs_listed_by_daemon(self.daemon.as_ref(), &jobs_without_owner, deadline);
         stop::wait_for_exit(jobs_with_owner.iter().map(|(_, owner)| owner), deadline);
         for (id, owner) in jobs_with_owner {
             stop_outcomes.insert(id, self.check(&TargetJob { id, owner: Some(owner) }));

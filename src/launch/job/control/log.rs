@@ -10,7 +10,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Copies the file at `path`, and what is appended to it until `should_keep_following` returns false. A file that has been truncated
 /// is read from its start again.
-pub(crate) fn copy(
+pub(crate) fn copy_and_follow(
     path: &Path,
     output: &mut impl Write,
     mut should_keep_following: impl FnMut() -> bool,
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn follows_creation_truncation_and_growth() {
+    fn log_is_followed_through_creation_truncation_and_growth() {
         let dir = tempfile::tempdir().unwrap();
         let (path, mut output) = (dir.path().join("log"), Vec::new());
         let mut contents = [None, Some("first\n"), Some("2\n"), Some("2\nlast")].into_iter();
@@ -58,14 +58,14 @@ mod tests {
             }
             contents.len() > 0
         };
-        copy(&path, &mut output, should_keep_following).unwrap();
+        copy_and_follow(&path, &mut output, should_keep_following).unwrap();
         assert_eq!(output, b"first\n2\nlast");
     }
 
     #[test]
-    fn missing_or_special_log_is_an_error() {
+    fn missing_or_non_regular_log_file_is_an_error() {
         for (path, expected) in [("/nowhere/log", "No such file"), ("/dev/zero", "not a regular file")] {
-            let message = copy(Path::new(path), &mut Vec::new(), || false).unwrap_err().to_string();
+            let message = copy_and_follow(Path::new(path), &mut Vec::new(), || false).unwrap_err().to_string();
             assert!(message.contains(path) && message.contains(expected), "{message}");
         }
     }

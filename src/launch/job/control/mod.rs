@@ -14,7 +14,7 @@ use std::ffi::OsString;
 use serde::{Deserialize, Serialize};
 
 use super::find_daemon::DaemonLocator;
-use super::records::{End, HostProcess};
+use super::records::{EndRecord, HostProcess};
 use crate::model::job::JobId;
 
 /// Separates the reply from whatever the login shell prints.
@@ -47,7 +47,7 @@ pub(crate) struct TargetJob {
 pub(crate) enum Outcome {
     /// It still has processes.
     Running,
-    Ended(End),
+    Ended(EndRecord),
     /// It has no record, and nothing of it is left on the host.
     Gone,
     /// The action failed, for this reason.

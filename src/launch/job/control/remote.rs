@@ -62,7 +62,7 @@ impl RemoteError {
     }
 
     /// Whether the login might succeed if ssh could ask the user.
-    pub fn needs_prompt(&self) -> bool {
+    pub fn needs_interactive_login(&self) -> bool {
         matches!(self, Self::Login { cause: LoginError::Denied | LoginError::UnknownHostKey, .. })
     }
 
@@ -108,7 +108,7 @@ impl RemoteHost {
         Self { ssh, id: view.map(|view| view.id), may_prompt, shared_network_owner }
     }
 
-    pub fn act(
+    pub fn perform_job_action(
         self,
         action: Action,
         jobs: &[TargetJob],
@@ -152,13 +152,13 @@ impl RemoteHost {
             // BatchMode does not reach the ssh that connects to a jump host.
             command.env("SSH_ASKPASS_REQUIRE", "force").env("SSH_ASKPASS", "false");
         }
-        let ssh_run_error = |error: io::Error| RemoteError::Failed(format!("cannot run ssh: {error}"));
+        let to_remote_error = |error: io::Error| RemoteError::Failed(format!("cannot run ssh: {error}"));
         let mut child = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .map_err(ssh_run_error)?;
+            .map_err(to_remote_error)?;
         let (Some(mut stdin), Some(stdout), Some(mut stderr)) =
             (child.stdin.take(), child.stdout.take(), child.stderr.take())
         else {
@@ -186,7 +186,7 @@ impl RemoteHost {
             }
             Ok(reply) => reply,
         };
-        let code = child.wait().map_err(ssh_run_error)?.code();
+        let code = child.wait().map_err(to_remote_error)?.code();
         let ssh_stderr = || ssh_stderr.recv_timeout(STDERR_READ_TIMEOUT).unwrap_or_default();
         match (reply, code) {
             (Some(Ok(reply)), Some(0)) => Ok(reply),

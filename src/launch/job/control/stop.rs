@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const JOB_LIST_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns an outcome for each job.
-pub(super) fn stop_jobs_via_daemon_list(
+pub(super) fn stop_jobs_listed_by_daemon(
     daemon: Option<&DaemonLocator>,
     ids: &[JobId],
     deadline: Timestamp,

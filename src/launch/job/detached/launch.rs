@@ -23,9 +23,9 @@ use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::foreground::LaunchObserver;
 use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::caller::status::JobStatus;
-use crate::launch::job::frames::{CANCEL_SIGNAL, Detachment, EXIT_TIME_LIMIT};
+use crate::launch::job::frames::{CANCEL_SIGNAL, Detachment, TIME_LIMIT_EXIT_CODE};
 use crate::launch::job::paths;
-use crate::launch::job::records::{End, HostProcess, JobStore, Start};
+use crate::launch::job::records::{EndRecord, HostProcess, JobStore, StartRecord};
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::model::job::JobState;
 use crate::model::{HostView, NodeId};
@@ -46,7 +46,7 @@ struct State {
     /// The start is recorded, so the job is never tried again.
     has_started: bool,
     /// The parent no longer wants the job to start.
-    is_withdrawn: bool,
+    is_launch_aborted: bool,
     is_cancelled: bool,
     /// Why the start could not be recorded.
     failure: Option<Failure>,
@@ -73,7 +73,7 @@ impl DetachedLaunch {
         let shared = Arc::clone(&launch);
         thread::spawn(move || {
             let _ = io::copy(&mut parent, &mut io::sink());
-            shared.withdraw();
+            shared.abort_unless_started();
         });
         Ok(launch)
     }
@@ -118,32 +118,34 @@ impl DetachedLaunch {
             );
         if state.has_started && self.submission.has_coordinator() {
             let end = match signal {
-                _ if state.is_cancelled => End::now(JobState::Cancelled, Some(status.code), None),
-                Some(signal) => End::now(JobState::Lost, None, Some(format!("its coordinator received {signal}"))),
+                _ if state.is_cancelled => EndRecord::now(JobState::Cancelled, Some(status.code), None),
+                Some(signal) => {
+                    EndRecord::now(JobState::Lost, None, Some(format!("its coordinator received {signal}")))
+                }
                 None => multi_host_job_end(&status, message),
             };
             if let Err(error) = self.store.end(id, &end) {
                 console.warn(format_args!("cannot record the end of the job: {error}"));
             }
-        } else if !(state.has_started || self.submission.is_attended || state.is_withdrawn || signal.is_some()) {
+        } else if !(state.has_started || self.submission.is_attended || state.is_launch_aborted || signal.is_some()) {
             // What the job's host has rejected is a mistake in the job. Anything else may be repaired.
             let is_rejected_by_host = was_host_found && status.code != EXIT_SSH_FAILED;
             let has_wait_expired =
                 self.submission.wait_limit.is_some_and(|limit| age(self.submission.submitted) >= limit);
             if is_rejected_by_host || has_wait_expired {
-                self.end_before_start(&End::now(JobState::Failed, Some(status.code), message));
+                self.record_end_before_start(&EndRecord::now(JobState::Failed, Some(status.code), message));
             } else {
-                self.queue.stall(id, &message.unwrap_or_default());
+                self.queue.mark_job_stalled(id, &message.unwrap_or_default());
             }
         }
         status
     }
 
-    fn end_before_start(&self, end: &End) {
+    fn record_end_before_start(&self, end: &EndRecord) {
         let id = self.submission.record.id;
         match self.store.end_before_start(id, end) {
             Ok(_) => self.queue.remove(id),
-            Err(error) => self.queue.stall(id, &format!("cannot write its record: {error}")),
+            Err(error) => self.queue.mark_job_stalled(id, &format!("cannot write its record: {error}")),
         }
     }
 
@@ -151,16 +153,16 @@ impl DetachedLaunch {
         let mut state = self.state();
         state.is_cancelled = true;
         if !state.has_started && !self.submission.is_attended {
-            self.end_before_start(&End::now(JobState::Cancelled, None, None));
+            self.record_end_before_start(&EndRecord::now(JobState::Cancelled, None, None));
         }
-        state.is_withdrawn = true;
+        state.is_launch_aborted = true;
         let _ = kill(Pid::this(), Signal::SIGTERM);
     }
 
-    fn withdraw(&self) {
+    fn abort_unless_started(&self) {
         let mut state = self.state();
         if !state.has_started {
-            state.is_withdrawn = true;
+            state.is_launch_aborted = true;
             let _ = kill(Pid::this(), Signal::SIGTERM);
         }
     }
@@ -170,7 +172,7 @@ impl DetachedLaunch {
         let (record, record_start_error) =
             (&self.submission.record, |error: io::Error| format!("cannot record the job's start: {error}"));
         let log = supervisor.is_none().then(|| paths::open_log(&record.log)).transpose()?;
-        let start = Start {
+        let start = StartRecord {
             at: clock::wall_seconds(),
             hosts: hosts.iter().map(|host| host.name.clone()).collect(),
             owner: supervisor.map_or_else(HostProcess::this_process, Ok).map_err(record_start_error)?,
@@ -198,13 +200,15 @@ impl DetachedLaunch {
 }
 
 impl LaunchObserver for DetachedLaunch {
-    fn permit_start(&self, hosts: &[HostView], supervisor: Option<HostProcess>) -> bool {
+    fn try_authorize_start(&self, hosts: &[HostView], supervisor: Option<HostProcess>) -> bool {
         let mut state = self.state();
-        if state.has_started || state.is_withdrawn {
+        if state.has_started || state.is_launch_aborted {
             return false;
         }
         match self.record_start(hosts, supervisor) {
-            Ok(is_first_to_start) => (state.has_started, state.is_withdrawn) = (is_first_to_start, !is_first_to_start),
+            Ok(is_first_to_start) => {
+                (state.has_started, state.is_launch_aborted) = (is_first_to_start, !is_first_to_start)
+            }
             Err(message) => state.failure = Some(Failure::new(Exit::Failed, message, "")),
         }
         self.queue.wake_runner();
@@ -215,7 +219,7 @@ impl LaunchObserver for DetachedLaunch {
         if self.submission.is_attended {
             return Vec::new();
         }
-        LoginHistory::for_queue(&self.queue).refusals(&self.submission.record.ssh)
+        LoginHistory::for_queue(&self.queue).refused_logins(&self.submission.record.ssh)
     }
 
     fn record_refused_login(&self, host: NodeId, failure: &Failure) {
@@ -226,11 +230,11 @@ impl LaunchObserver for DetachedLaunch {
 }
 
 /// The end of a job on several hosts. A status without a failure is the command's own.
-fn multi_host_job_end(status: &JobStatus, message: Option<String>) -> End {
+fn multi_host_job_end(status: &JobStatus, message: Option<String>) -> EndRecord {
     match (status.code, &status.failure) {
-        (0, _) => End::now(JobState::Done, Some(0), None),
-        (EXIT_SSH_FAILED, Some(_)) => End::now(JobState::Lost, None, message),
-        (EXIT_TIME_LIMIT, Some(_)) => End::now(JobState::Timeout, Some(EXIT_TIME_LIMIT), message),
-        (code, _) => End::now(JobState::Failed, Some(code), message),
+        (0, _) => EndRecord::now(JobState::Done, Some(0), None),
+        (EXIT_SSH_FAILED, Some(_)) => EndRecord::now(JobState::Lost, None, message),
+        (TIME_LIMIT_EXIT_CODE, Some(_)) => EndRecord::now(JobState::Timeout, Some(TIME_LIMIT_EXIT_CODE), message),
+        (code, _) => EndRecord::now(JobState::Failed, Some(code), message),
     }
 }

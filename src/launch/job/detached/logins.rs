@@ -21,8 +21,8 @@ use crate::os::fs::atomic_file;
 /// How long a check stays valid, and a refusal counts as recent.
 const LOGIN_RESULT_LIFETIME: Duration = Duration::from_secs(10 * 60);
 
-const CHECK_PREFIX: &str = "checked-";
-const REFUSAL_PREFIX: &str = "refused-";
+const PASSED_CHECK_FILE_PREFIX: &str = "checked-";
+const REFUSED_LOGIN_FILE_PREFIX: &str = "refused-";
 const SSH_AGENT_FILE: &str = "agent";
 
 pub(super) struct LoginHistory(PathBuf);
@@ -33,18 +33,18 @@ impl LoginHistory {
     }
 
     /// Whether a check of `check_key` has passed recently.
-    pub fn has_recent_check(&self, check_key: &impl Debug) -> bool {
-        self.is_recent(&format!("{CHECK_PREFIX}{}", digest(check_key)))
+    pub fn has_check_passed_recently(&self, check_key: &impl Debug) -> bool {
+        self.is_recent(&format!("{PASSED_CHECK_FILE_PREFIX}{}", digest(check_key)))
     }
 
     pub fn record_passed_check(&self, check_key: &impl Debug) {
-        self.remove(|name| name.starts_with(CHECK_PREFIX) && !self.is_recent(name));
-        self.write(&format!("{CHECK_PREFIX}{}", digest(check_key)), b"");
+        self.remove(|name| name.starts_with(PASSED_CHECK_FILE_PREFIX) && !self.is_recent(name));
+        self.write(&format!("{PASSED_CHECK_FILE_PREFIX}{}", digest(check_key)), b"");
     }
 
     /// The hosts that have refused a login with these options.
-    pub fn refusals(&self, ssh: &SshArgs) -> Vec<(NodeId, Failure)> {
-        let prefix = format!("{REFUSAL_PREFIX}{}-", digest(ssh));
+    pub fn refused_logins(&self, ssh: &SshArgs) -> Vec<(NodeId, Failure)> {
+        let prefix = format!("{REFUSED_LOGIN_FILE_PREFIX}{}-", digest(ssh));
         let read = |name: String| {
             let host = NodeId::from_u64(name.strip_prefix(&prefix)?.parse().ok()?);
             Some((host, self.read_refusal(&name)?))
@@ -53,8 +53,8 @@ impl LoginHistory {
     }
 
     /// Every refusal, and whether it is recent.
-    pub fn all_refusals(&self) -> Vec<(Failure, bool)> {
-        let names = self.names().filter(|name| name.starts_with(REFUSAL_PREFIX));
+    pub fn all_refused_logins(&self) -> Vec<(Failure, bool)> {
+        let names = self.names().filter(|name| name.starts_with(REFUSED_LOGIN_FILE_PREFIX));
         names.filter_map(|name| Some((self.read_refusal(&name)?, self.is_recent(&name)))).collect()
     }
 
@@ -67,12 +67,12 @@ impl LoginHistory {
     /// Also forgets the checks, so that the next submission notices the refusal.
     pub fn record_refusal(&self, ssh: &SshArgs, host: NodeId, failure: &Failure) {
         let text = format!("{}\n{}", failure.message, failure.hint);
-        self.write(&format!("{REFUSAL_PREFIX}{}-{}", digest(ssh), host.as_u64()), text.as_bytes());
-        self.remove(|name| name.starts_with(CHECK_PREFIX));
+        self.write(&format!("{REFUSED_LOGIN_FILE_PREFIX}{}-{}", digest(ssh), host.as_u64()), text.as_bytes());
+        self.remove(|name| name.starts_with(PASSED_CHECK_FILE_PREFIX));
     }
 
     pub fn forget_refusals(&self) {
-        self.remove(|name| name.starts_with(REFUSAL_PREFIX));
+        self.remove(|name| name.starts_with(REFUSED_LOGIN_FILE_PREFIX));
     }
 
     /// Allows new attempts, with this process's ssh agent for the jobs that have lost theirs.
@@ -127,12 +127,12 @@ mod tests {
         let (history, ssh, host) = (LoginHistory(dir.path().join("logins")), SshArgs::default(), NodeId::from_u64(7));
         let failure = Failure::new(Exit::Network, "ssh to node7 failed", "");
         history.record_passed_check(&"node7");
-        assert!(history.has_recent_check(&"node7") && !history.has_recent_check(&"node8"));
+        assert!(history.has_check_passed_recently(&"node7") && !history.has_check_passed_recently(&"node8"));
         history.record_refusal(&ssh, host, &failure);
-        assert_eq!(history.refusals(&ssh), [(host, failure)]);
-        assert_eq!(history.refusals(&SshArgs { login: Some("ada".into()), ..ssh.clone() }), []);
-        assert!(!history.has_recent_check(&"node7"));
+        assert_eq!(history.refused_logins(&ssh), [(host, failure)]);
+        assert_eq!(history.refused_logins(&SshArgs { login: Some("ada".into()), ..ssh.clone() }), []);
+        assert!(!history.has_check_passed_recently(&"node7"));
         history.forget_refusals();
-        assert_eq!(history.refusals(&ssh), []);
+        assert_eq!(history.refused_logins(&ssh), []);
     }
 }

@@ -85,7 +85,7 @@ pub(crate) fn resume_local_jobs(store: &JobStore, console: &Console) {
 /// a recent refusal is not repeated.
 fn retry_refused_logins(queue: &Queue, console: &Console) {
     let history = LoginHistory::for_queue(queue);
-    let refusals = history.all_refusals();
+    let refusals = history.all_refused_logins();
     for (Failure { message, hint, .. }, _) in &refusals {
         let separator = if hint.is_empty() { "" } else { "; " };
         console.warn(format_args!("waiting jobs have been avoiding a host: {message}{separator}{hint}"));
@@ -105,7 +105,7 @@ fn retry_refused_logins(queue: &Queue, console: &Console) {
 
 /// Makes the stalled jobs wait again, and returns their number. The caller then wakes or starts the runner.
 fn requeue_stalled_jobs(store: &JobStore, queue: &Queue, listing: &QueueListing) -> Result<usize, Failure> {
-    let can_start = |id: &&JobId| queue.check_waiting_or_remove(store, **id).unwrap_or(false);
+    let can_start = |id: &&JobId| queue.retain_if_waiting(store, **id).unwrap_or(false);
     let stalled: Vec<JobId> = listing.stalled.iter().filter(can_start).copied().collect();
     let orphaned_count = if queue.has_runner() { 0 } else { listing.waiting.iter().filter(can_start).count() };
     if stalled.len() + orphaned_count > 0 {

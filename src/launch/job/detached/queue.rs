@@ -101,7 +101,7 @@ impl Queue {
     pub fn check_writable(&self) -> io::Result<()> {
         let path = self.0.join("probe");
         atomic_file::create_parent_dirs(&path)?;
-        atomic_file::replace_secret(&path, "\n", None)?;
+        atomic_file::replace_secret_file(&path, "\n", None)?;
         let _ = fs::remove_file(path);
         Ok(())
     }
@@ -122,7 +122,7 @@ impl Queue {
     }
 
     /// Whether the job's record says that it waits. A job that can never start is removed, with its saved environment.
-    pub fn check_waiting_or_remove(&self, store: &JobStore, id: JobId) -> Result<bool, RecordError> {
+    pub fn retain_if_waiting(&self, store: &JobStore, id: JobId) -> Result<bool, RecordError> {
         match store.read(id).and_then(|_| store.progress(id)) {
             Ok(JobProgress::Waiting) => return Ok(true),
             Ok(JobProgress::Started(_) | JobProgress::Ended(..)) => self.remove(id),
@@ -138,7 +138,7 @@ impl Queue {
     }
 
     /// Sets a waiting job aside. On a full disk only the reason is lost.
-    pub fn stall(&self, id: JobId, reason: &str) {
+    pub fn mark_job_stalled(&self, id: JobId, reason: &str) {
         let _ = atomic_file::write_unsynced(&self.file(id, REASON_SUFFIX), reason);
         if fs::rename(self.file(id, ""), self.file(id, STALLED_SUFFIX)).is_err() {
             let _ = fs::remove_file(self.file(id, REASON_SUFFIX));

@@ -19,13 +19,13 @@ use signal_hook::iterator::Signals;
 use super::logins::LoginHistory;
 use super::queue::{Queue, RELAUNCH_SIGNAL, WAKE_SIGNAL};
 use super::slots::{self, LaunchCandidate};
-use super::submission::{SavedDaemon, age, request_with_current_age};
+use super::submission::{SavedDaemonSelector, age, request_with_current_age};
 use crate::cli::exit::{Exit, Failure};
 use crate::client::notifications::Subscription;
 use crate::client::{Client, DaemonSelector};
 use crate::config::Environment;
-use crate::launch::job::caller::status::io_failure;
-use crate::launch::job::records::{End, HostProcess, JobProgress, JobStore, local_hostname};
+use crate::launch::job::caller::status::io_error_mapper;
+use crate::launch::job::records::{EndRecord, HostProcess, JobProgress, JobStore, local_hostname};
 use crate::model::Timestamp;
 use crate::model::job::{JobId, JobRequest, JobState};
 use crate::os::process::background;
@@ -56,7 +56,7 @@ pub(super) fn wake_or_start_runner(store: &JobStore, queue: &Queue) -> Result<()
     if queue.wake_runner() {
         return Ok(());
     }
-    let to_failure = io_failure("start the process that launches waiting jobs");
+    let to_failure = io_error_mapper("start the process that launches waiting jobs");
     LoginHistory::for_queue(queue).forget_refusals();
     let mut command = command_surviving_logout(&env::current_exe().map_err(&to_failure)?)?;
     let (mut reader, writer) = io::pipe().map_err(&to_failure)?;
@@ -88,8 +88,8 @@ pub(crate) fn run(store: JobStore) -> io::Result<()> {
     let (sender, events) = unbounded();
     let mut signals = Signals::new([WAKE_SIGNAL as i32, RELAUNCH_SIGNAL as i32, Signal::SIGCHLD as i32])?;
     let signal_sender = sender.clone();
-    let to_event = |signal| if signal == RELAUNCH_SIGNAL as i32 { Event::Relaunch } else { Event::Wake };
-    thread::spawn(move || signals.forever().map(to_event).try_for_each(|event| signal_sender.send(event)));
+    let signal_to_event = |signal| if signal == RELAUNCH_SIGNAL as i32 { Event::Relaunch } else { Event::Wake };
+    thread::spawn(move || signals.forever().map(signal_to_event).try_for_each(|event| signal_sender.send(event)));
     let mut runner = Runner {
         queue: Queue::of_host(&store, &local_hostname()),
         store,
@@ -97,7 +97,7 @@ pub(crate) fn run(store: JobStore) -> io::Result<()> {
         environment: Environment::of_process(),
         jobs: BTreeMap::new(),
         registrations: BTreeMap::new(),
-        released_processes: Vec::new(),
+        children_to_reap: Vec::new(),
         sender,
     };
     if !runner.queue.has_runner() {
@@ -128,7 +128,7 @@ pub(crate) fn run(store: JobStore) -> io::Result<()> {
                 Event::Wake => {}
                 Event::Relaunch => {
                     for id in runner.jobs.keys().copied().collect::<Vec<_>>() {
-                        runner.release_launch_process(id);
+                        runner.stop_launch_process(id);
                     }
                 }
                 Event::Subscribed(daemon) => runner.registrations.entry(daemon).or_default().is_stale = true,
@@ -142,7 +142,7 @@ enum Event {
     Wake,
     Relaunch,
     /// The daemon may have restarted.
-    Subscribed(SavedDaemon),
+    Subscribed(SavedDaemonSelector),
 }
 
 struct Runner {
@@ -151,9 +151,9 @@ struct Runner {
     process: HostProcess,
     environment: Environment,
     jobs: BTreeMap<JobId, WaitingJob>,
-    registrations: BTreeMap<SavedDaemon, DaemonRegistration>,
+    registrations: BTreeMap<SavedDaemonSelector, DaemonRegistration>,
     /// Launch processes that are ending, or that coordinate a running job.
-    released_processes: Vec<Child>,
+    children_to_reap: Vec<Child>,
     sender: Sender<Event>,
 }
 
@@ -161,7 +161,7 @@ struct WaitingJob {
     request: JobRequest,
     submitted: SystemTime,
     wait_limit: Option<Duration>,
-    daemon: SavedDaemon,
+    daemon: SavedDaemonSelector,
     launch: Option<Child>,
     last_launch_time: Option<Timestamp>,
     crash_count: u8,
@@ -185,7 +185,7 @@ impl Runner {
     }
 
     fn reap_launch_processes(&mut self) {
-        self.released_processes.retain_mut(|child| matches!(child.try_wait(), Ok(None)));
+        self.children_to_reap.retain_mut(|child| matches!(child.try_wait(), Ok(None)));
         for (id, job) in &mut self.jobs {
             let Some(status) = job.launch.as_mut().and_then(|child| child.try_wait().ok().flatten()) else { continue };
             job.launch = None;
@@ -194,7 +194,8 @@ impl Runner {
                 self.queue.remove(*id);
             } else if job.crash_count >= LAUNCH_CRASHES_MAX && self.queue.file(*id, "").exists() {
                 let messages = self.store.dir(*id).join(MESSAGES_FILE);
-                self.queue.stall(*id, &format!("its launch keeps failing ({status}); see {}", messages.display()));
+                self.queue
+                    .mark_job_stalled(*id, &format!("its launch keeps failing ({status}); see {}", messages.display()));
             }
         }
     }
@@ -203,14 +204,14 @@ impl Runner {
         let waiting = self.queue.list()?.waiting;
         let removed_ids: Vec<JobId> = self.jobs.keys().filter(|id| !waiting.contains(id)).copied().collect();
         for id in removed_ids {
-            self.release_launch_process(id);
+            self.stop_launch_process(id);
             self.jobs.remove(&id);
         }
         for id in waiting {
             if !self.jobs.contains_key(&id) {
                 match self.load(id) {
                     Ok(job) => self.jobs.extend(job.map(|job| (id, job))),
-                    Err(reason) => self.queue.stall(id, &reason),
+                    Err(reason) => self.queue.mark_job_stalled(id, &reason),
                 }
             }
         }
@@ -219,7 +220,7 @@ impl Runner {
 
     /// Returns `None` if the job is not waiting, or not yet.
     fn load(&self, id: JobId) -> Result<Option<WaitingJob>, String> {
-        if !self.queue.check_waiting_or_remove(&self.store, id).map_err(|error| error.to_string())? {
+        if !self.queue.retain_if_waiting(&self.store, id).map_err(|error| error.to_string())? {
             return Ok(None);
         }
         let saved_submission =
@@ -240,10 +241,10 @@ impl Runner {
         for (id, job) in self.jobs.iter().filter(|(_, job)| job.launch.is_none()) {
             let Some(limit) = job.wait_limit.filter(|limit| age(job.submitted) >= *limit) else { continue };
             let message = format!("timed out after {limit:?} in the queue");
-            let end = End::now(JobState::Failed, Some(Exit::WrapperFailed as i32), Some(message));
+            let end = EndRecord::now(JobState::Failed, Some(Exit::WrapperFailed as i32), Some(message));
             match self.store.end_before_start(*id, &end) {
                 Ok(_) => self.queue.remove(*id),
-                Err(error) => self.queue.stall(*id, &format!("cannot write its record: {error}")),
+                Err(error) => self.queue.mark_job_stalled(*id, &format!("cannot write its record: {error}")),
             }
             let _ = self.sender.send(Event::Wake);
         }
@@ -290,14 +291,14 @@ impl Runner {
         let chosen = slots::choose(&candidates, clock::now());
         for LaunchCandidate { id, has_process, .. } in candidates {
             match (has_process, chosen.contains(&id)) {
-                (true, false) => self.release_launch_process(id),
+                (true, false) => self.stop_launch_process(id),
                 (false, true) => match self.spawn_launch_process(id) {
                     Ok(child) => {
                         let job = self.jobs.get_mut(&id).expect("candidates are waiting jobs");
                         (job.launch, job.last_launch_time) = (Some(child), Some(clock::now()));
                     }
                     Err(error) => {
-                        self.queue.stall(id, &format!("cannot launch it: {error}"));
+                        self.queue.mark_job_stalled(id, &format!("cannot launch it: {error}"));
                         let _ = self.sender.send(Event::Wake);
                     }
                 },
@@ -309,7 +310,7 @@ impl Runner {
     fn spawn_launch_process(&self, id: JobId) -> io::Result<Child> {
         let mut submission = self.queue.read(id)?;
         if let Some(agent) = LoginHistory::for_queue(&self.queue).latest_agent_socket() {
-            submission.replace_lost_agent(agent);
+            submission.replace_unreachable_ssh_agent(agent);
         }
         let path = self.store.dir(id).join(MESSAGES_FILE);
         let messages = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
@@ -317,10 +318,10 @@ impl Runner {
     }
 
     /// Stops the job's launch process, unless the job has started.
-    fn release_launch_process(&mut self, id: JobId) {
+    fn stop_launch_process(&mut self, id: JobId) {
         if let Some(mut child) = self.jobs.get_mut(&id).and_then(|job| job.launch.take()) {
             child.stdin = None;
-            self.released_processes.push(child);
+            self.children_to_reap.push(child);
         }
     }
 }
@@ -347,13 +348,13 @@ impl DaemonRegistration {
     }
 }
 
-fn relay_queue_events(daemon: &SavedDaemon, environment: &Environment, sender: &Sender<Event>) {
+fn relay_queue_events(daemon: &SavedDaemonSelector, environment: &Environment, sender: &Sender<Event>) {
     let Some(selector) = daemon.selector() else { return };
     loop {
         let next_attempt = clock::now().after(RECONNECT_INTERVAL);
         if let Ok(mut subscription) = Subscription::subscribe_to_queue(&selector, environment) {
             let _ = sender.send(Event::Subscribed(daemon.clone()));
-            while subscription.wait(DAEMON_SILENCE_TIMEOUT).is_ok_and(|has_event| has_event) {
+            while subscription.wait_for_event(DAEMON_SILENCE_TIMEOUT).is_ok_and(|has_event| has_event) {
                 let _ = sender.send(Event::Wake);
             }
         }

@@ -28,12 +28,12 @@ pub(super) struct LaunchCandidate {
 pub(super) fn choose(candidates: &[LaunchCandidate], now: Timestamp) -> Vec<JobId> {
     // The first job of each shape comes before the second of any.
     let mut counts = BTreeMap::<u64, usize>::new();
-    let mut ranked: Vec<(usize, &LaunchCandidate)> = candidates
+    let mut ranked_candidates: Vec<(usize, &LaunchCandidate)> = candidates
         .iter()
         .map(|job| (*counts.entry(job.shape).and_modify(|count| *count += 1).or_default(), job))
         .collect();
-    ranked.sort_by_key(|(rank, _)| *rank);
-    let mut sort_keys: Vec<_> = ranked
+    ranked_candidates.sort_by_key(|(rank, _)| *rank);
+    let mut sort_keys: Vec<_> = ranked_candidates
         .into_iter()
         .enumerate()
         .map(|(position, (_, job))| {
@@ -84,13 +84,13 @@ mod tests {
     }
 
     #[test]
-    fn launch_processes_are_not_rotated_without_contention() {
+    fn launcher_assignment_is_stable_within_process_limit() {
         let mut jobs = jobs(0..8);
         assert_eq!(apply(&mut jobs, 0), apply(&mut jobs, 1000));
     }
 
     #[test]
-    fn launch_processes_are_spread_across_distinct_job_requirements() {
+    fn launchers_are_shared_among_jobs_with_different_requirements() {
         assert_eq!(apply(&mut jobs([1, 1, 1, 1, 2, 2, 2, 2, 3, 3]), 0), [0, 1, 2, 4, 5, 6, 8, 9]);
     }
 }

@@ -16,7 +16,7 @@ use crate::launch::job::records::{JobRecord, JobStore};
 use crate::launch::ssh::handover::peermon_executable;
 use crate::launch::ssh::unattended::{AGENT_VAR, SshAgentState};
 use crate::model::job::JobRequest;
-use crate::os::process::background::{BACKGROUND_VAR, RESERVATION_VAR};
+use crate::os::process::background::{BACKGROUND_MARKER_VAR, RESERVATION_VAR};
 
 /// The first byte of an encoded submission.
 const FORMAT_VERSION: u8 = 1;
@@ -33,7 +33,7 @@ pub(crate) struct Submission {
     pub(super) wait_limit: Option<Duration>,
     /// Whether the submitter stays until the job has started. Such a job is not in the queue, and has no record until then.
     pub(super) is_attended: bool,
-    pub(super) daemon: SavedDaemon,
+    pub(super) daemon: SavedDaemonSelector,
     pub(super) process: ProcessSettings,
     pub(super) job_directory: OsString,
     pub(super) current_directory: Option<OsString>,
@@ -44,12 +44,12 @@ pub(crate) struct Submission {
 
 /// A [`DaemonSelector`], in the syntax of its options.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) enum SavedDaemon {
+pub(super) enum SavedDaemonSelector {
     Port(String),
     Address(String),
 }
 
-impl SavedDaemon {
+impl SavedDaemonSelector {
     pub fn selector(&self) -> Option<DaemonSelector> {
         match self {
             Self::Port(port) => port.parse().ok().map(DaemonSelector::OfPort),
@@ -69,12 +69,14 @@ impl Submission {
             wait_limit,
             is_attended: true,
             daemon: match &plan.daemon {
-                DaemonSelector::OfPort(port) => SavedDaemon::Port(port.to_string()),
+                DaemonSelector::OfPort(port) => SavedDaemonSelector::Port(port.to_string()),
                 // The runner has another directory.
                 DaemonSelector::At(DaemonLocation::Socket(socket)) if plan.daemon.shared_network_owner().is_none() => {
-                    SavedDaemon::Address(path::absolute(socket).as_ref().unwrap_or(socket).display().to_string())
+                    SavedDaemonSelector::Address(
+                        path::absolute(socket).as_ref().unwrap_or(socket).display().to_string(),
+                    )
                 }
-                DaemonSelector::At(location) => SavedDaemon::Address(location.to_string()),
+                DaemonSelector::At(location) => SavedDaemonSelector::Address(location.to_string()),
             },
             process: plan.context.process,
             job_directory: plan.spec.directory.clone(),
@@ -94,7 +96,7 @@ impl Submission {
     }
 
     /// Uses `agent` if the submitter's own is gone, as after a reboot.
-    pub(super) fn replace_lost_agent(&mut self, agent: OsString) {
+    pub(super) fn replace_unreachable_ssh_agent(&mut self, agent: OsString) {
         if !self.environment.iter().any(|(name, path)| name == AGENT_VAR && SshAgentState::is_listening(path)) {
             self.environment.push((AGENT_VAR.into(), agent));
         }
@@ -144,7 +146,7 @@ impl Submission {
     pub(super) fn spawn_launch_process(&self, peermon: &mut Command) -> io::Result<Child> {
         let bytes = self.encode()?;
         peermon.args(["hold", "launch", &self.record.id.to_string()]).stdin(Stdio::piped());
-        let mut child = peermon.env_remove(RESERVATION_VAR).env(BACKGROUND_VAR, "1").spawn()?;
+        let mut child = peermon.env_remove(RESERVATION_VAR).env(BACKGROUND_MARKER_VAR, "1").spawn()?;
         // If this fails, the child has ended, which its parent notices.
         let _ = child.stdin.as_mut().expect("stdin is piped").write_all(&bytes);
         Ok(child)

@@ -12,8 +12,8 @@ use super::{Submission, report_resumed_jobs, requeue_stalled_jobs, runner};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::plan::JobPlan;
-use crate::launch::job::caller::status::io_failure;
-use crate::launch::job::records::{End, JobRecord, JobStore, SshArgs, local_hostname};
+use crate::launch::job::caller::status::io_error_mapper;
+use crate::launch::job::records::{EndRecord, JobRecord, JobStore, SshArgs, local_hostname};
 use crate::launch::launcher::Launcher;
 use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::options::SshOptions;
@@ -29,15 +29,16 @@ const QUEUED_JOBS_MAX: usize = 10_000;
 pub(crate) fn submit(
     mut plan: JobPlan,
     mut launcher: Launcher<'_>,
-    mut reserver: ReservationRequester,
+    mut requester: ReservationRequester,
     wait_limit: WaitLimit,
     log: Option<&Path>,
 ) -> Result<i32, Failure> {
     let console = plan.console.clone();
-    let store = JobStore::open(&launcher.query.settings.environment).map_err(io_failure("find the job records"))?;
+    let store =
+        JobStore::open(&launcher.query.settings.environment).map_err(io_error_mapper("find the job records"))?;
     let record = build_record(&plan, &launcher.login.options, log);
     let queue = Queue::of_host(&store, &record.origin);
-    let table = reserver.check_request(&launcher.query, &console)?.table;
+    let table = requester.check_request(&launcher.query, &console)?.table;
     let limit = if let WaitLimit::For(limit) = wait_limit { Some(limit) } else { None };
     let submission = Submission::capture(record, &plan, limit, &store);
     if submission.has_coordinator() {
@@ -51,10 +52,10 @@ pub(crate) fn submit(
             }
             PrecheckOutcome::NeedsInteractiveLogin(host) => {
                 let is_forwarded = SshAgentState::detect() == SshAgentState::Forwarded;
-                let required_input =
+                let login_requirement_text =
                     if is_forwarded { "your forwarded ssh agent or a password" } else { "a password or an answer" };
                 console.info(format_args!(
-                    "the login to {host} needs {required_input}, so this command waits until the job has started; \
+                    "the login to {host} needs {login_requirement_text}, so this command waits until the job has started; \
                      'peermon ssh-config prepare' shows how to allow unattended logins"
                 ));
             }
@@ -101,7 +102,7 @@ fn enqueue(submission: &Submission, store: &JobStore, queue: &Queue, console: &C
     store.create(&submission.record, None).map_err(queue.failure("write to")).inspect_err(|_| queue.remove(id))?;
     if let Err(failure) = runner::wake_or_start_runner(store, queue) {
         // Another submission's runner may have started the job.
-        if store.end_before_start(id, &End::now(JobState::Failed, None, None)).unwrap_or(true) {
+        if store.end_before_start(id, &EndRecord::now(JobState::Failed, None, None)).unwrap_or(true) {
             let _ = store.remove(id);
             queue.remove(id);
             return Err(failure);
@@ -119,15 +120,15 @@ fn launch_interactively(submission: &Submission, console: &Console) -> Result<i3
         submission.command()
     };
     let mut child =
-        submission.spawn_launch_process(command.stdout(Stdio::piped())).map_err(io_failure("launch the job"))?;
+        submission.spawn_launch_process(command.stdout(Stdio::piped())).map_err(io_error_mapper("launch the job"))?;
     let mut id = String::new();
-    child.stdout.take().expect("stdout is piped").read_to_string(&mut id).map_err(io_failure("launch the job"))?;
+    child.stdout.take().expect("stdout is piped").read_to_string(&mut id).map_err(io_error_mapper("launch the job"))?;
     console.print(&id)?;
     if submission.has_coordinator() && !id.is_empty() {
         return Ok(0);
     }
     // `wait` would close it, which stops the child.
-    let _input = child.stdin.take();
-    let status = child.wait().map_err(io_failure("launch the job"))?;
+    let _child_stdin = child.stdin.take();
+    let status = child.wait().map_err(io_error_mapper("launch the job"))?;
     Ok(status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0)))
 }

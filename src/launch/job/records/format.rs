@@ -30,7 +30,7 @@ pub(crate) struct JobRecord {
     pub time_limit_seconds: Option<u32>,
     /// For display only.
     pub command: Vec<String>,
-    /// An absolute path on the host of the job's [`Start::owner`].
+    /// An absolute path on the host of the job's [`StartRecord::owner`].
     #[serde(with = "os_text")]
     pub log: PathBuf,
     pub ssh: SshArgs,
@@ -76,19 +76,19 @@ impl From<SshArgs> for StoredSshArgs {
 
 /// Where and when a job started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Start {
+pub(crate) struct StartRecord {
     /// Unix time, in seconds.
     pub at: u64,
     #[serde(deserialize_with = "at_least_one_host")]
     pub hosts: Vec<HostName>,
-    /// The process that writes the log and the [`End`]: the supervisor or, for several hosts, the coordinator on the
+    /// The process that writes the log and the [`EndRecord`]: the supervisor or, for several hosts, the coordinator on the
     /// submitting host.
     pub owner: HostProcess,
 }
 
 /// How a job ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct End {
+pub(crate) struct EndRecord {
     /// Unix time, in seconds.
     pub at: u64,
     pub state: JobState,
@@ -97,7 +97,7 @@ pub(crate) struct End {
     pub message: Option<String>,
 }
 
-impl End {
+impl EndRecord {
     pub fn now(state: JobState, exit_code: Option<i32>, message: Option<String>) -> Self {
         Self { at: clock::wall_seconds(), state, exit_code, message }
     }
@@ -111,16 +111,16 @@ impl End {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum JobProgress {
     Waiting,
-    Started(Start),
-    Ended(Option<Start>, End),
+    Started(StartRecord),
+    Ended(Option<StartRecord>, EndRecord),
 }
 
 /// The contents of `start.json`.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "lowercase", tag = "event")]
-pub(super) enum Decision {
-    Started(Start),
-    Ended(End),
+pub(super) enum StartOrEndRecord {
+    Started(StartRecord),
+    Ended(EndRecord),
 }
 
 /// Why a record cannot be used.
@@ -151,10 +151,10 @@ pub(super) fn decode<T: DeserializeOwned>(text: &str, path: &Path) -> Result<T, 
     struct Header {
         version: std::num::NonZeroU64,
     }
-    let to_damaged_error =
+    let to_damaged_record_error =
         |error: serde_json::Error| RecordError::Damaged { path: path.to_owned(), reason: error.to_string() };
-    match serde_json::from_str::<Header>(text).map_err(to_damaged_error)?.version.get() {
-        FORMAT_VERSION => serde_json::from_str(text).map_err(to_damaged_error),
+    match serde_json::from_str::<Header>(text).map_err(to_damaged_record_error)?.version.get() {
+        FORMAT_VERSION => serde_json::from_str(text).map_err(to_damaged_record_error),
         version => Err(RecordError::NewerFormat { path: path.to_owned(), version }),
     }
 }
@@ -168,7 +168,7 @@ mod os_text {
 
     #[derive(Serialize, Deserialize)]
     #[serde(untagged, expecting = "expected a string or an array of bytes")]
-    enum Stored {
+    enum TextOrBytes {
         Text(String),
         Bytes(Vec<u8>),
     }
@@ -176,14 +176,14 @@ mod os_text {
     pub fn serialize<S: Serializer>(value: &impl AsRef<OsStr>, serializer: S) -> Result<S::Ok, S::Error> {
         let bytes = value.as_ref().as_bytes().to_vec();
         String::from_utf8(bytes)
-            .map_or_else(|error| Stored::Bytes(error.into_bytes()), Stored::Text)
+            .map_or_else(|error| TextOrBytes::Bytes(error.into_bytes()), TextOrBytes::Text)
             .serialize(serializer)
     }
 
     pub fn deserialize<'de, T: From<OsString>, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
-        Ok(T::from(match Stored::deserialize(deserializer)? {
-            Stored::Text(text) => text.into(),
-            Stored::Bytes(bytes) => OsString::from_vec(bytes),
+        Ok(T::from(match TextOrBytes::deserialize(deserializer)? {
+            TextOrBytes::Text(text) => text.into(),
+            TextOrBytes::Bytes(bytes) => OsString::from_vec(bytes),
         }))
     }
 }

@@ -5,8 +5,8 @@
 //! | File | Contents |
 //! | --- | --- |
 //! | `job.json` | the [`JobRecord`], which never changes |
-//! | `start.json` | the [`Start`], or the [`End`] of a job that never started |
-//! | `end.json` | the [`End`] of a job that started |
+//! | `start.json` | the [`StartRecord`], or the [`EndRecord`] of a job that never started |
+//! | `end.json` | the [`EndRecord`] of a job that started |
 //!
 //! Hosts may share the directory over NFS, so nothing is locked. Files appear complete, through link(2), which fails if
 //! the name exists. The process that creates `start.json` therefore decides, once, whether the job starts.
@@ -17,6 +17,6 @@ mod store;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub(crate) use format::{End, JobProgress, JobRecord, RecordError, SshArgs, Start};
+pub(crate) use format::{EndRecord, JobProgress, JobRecord, RecordError, SshArgs, StartRecord};
 pub(crate) use process::{HostProcess, local_hostname};
 pub(crate) use store::{JobStore, StoredJob};

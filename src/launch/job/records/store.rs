@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::format::{Decision, End, JobProgress, JobRecord, RecordError, Start, decode, encode};
+use super::format::{EndRecord, JobProgress, JobRecord, RecordError, StartOrEndRecord, StartRecord, decode, encode};
 use crate::config::Environment;
 use crate::model::job::{JobId, JobState};
 use crate::os::fs::{atomic_file, text_file};
@@ -24,10 +24,10 @@ const END_FILE: &str = "end.json";
 const RETENTION_SECONDS: u64 = 30 * 24 * 3600;
 
 /// Starts the name of a record that is being created or removed.
-const SCRATCH_PREFIX: &str = ".scratch-";
+const TEMP_DIR_PREFIX: &str = ".scratch-";
 
 /// A scratch directory of this age was left by a process that died.
-const SCRATCH_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
+const TEMP_DIR_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// On NFS every file costs a round trip, so up to this many threads read, each at least this many records.
 const READER_THREADS_MAX: usize = 8;
@@ -64,17 +64,17 @@ impl JobStore {
     }
 
     /// Adds a record, atomically and durably. A failure, such as a full disk or an id in use, leaves nothing behind.
-    pub fn create(&self, record: &JobRecord, start: Option<&Start>) -> io::Result<()> {
-        let scratch = self.scratch_path();
-        DirBuilder::new().recursive(true).mode(0o700).create(&scratch)?;
+    pub fn create(&self, record: &JobRecord, start: Option<&StartRecord>) -> io::Result<()> {
+        let temp_dir = self.temp_dir_path();
+        DirBuilder::new().recursive(true).mode(0o700).create(&temp_dir)?;
         let write = || {
-            create_file(&scratch.join(JOB_FILE), record)?;
+            create_file(&temp_dir.join(JOB_FILE), record)?;
             if let Some(start) = start {
-                create_file(&scratch.join(START_FILE), &Decision::Started(start.clone()))?;
+                create_file(&temp_dir.join(START_FILE), &StartOrEndRecord::Started(start.clone()))?;
             }
-            fs::rename(&scratch, self.dir(record.id))
+            fs::rename(&temp_dir, self.dir(record.id))
         };
-        write().inspect_err(|_| drop(fs::remove_dir_all(&scratch)))?;
+        write().inspect_err(|_| drop(fs::remove_dir_all(&temp_dir)))?;
         // Some file systems cannot sync a directory.
         let _ = File::open(&self.0).and_then(|dir| dir.sync_all());
         Ok(())
@@ -96,8 +96,8 @@ impl JobStore {
         let (start, end, path) = match read_file(&start_path)? {
             None if self.dir(id).exists() => return Ok(JobProgress::Waiting),
             None => return Err(RecordError::Missing),
-            Some(Decision::Ended(end)) => (None, end, start_path),
-            Some(Decision::Started(start)) => match read_file::<End>(&end_path)? {
+            Some(StartOrEndRecord::Ended(end)) => (None, end, start_path),
+            Some(StartOrEndRecord::Started(start)) => match read_file::<EndRecord>(&end_path)? {
                 None => return Ok(JobProgress::Started(start)),
                 Some(end) => (Some(start), end, end_path),
             },
@@ -132,33 +132,33 @@ impl JobStore {
     }
 
     /// Permits the job to start. Returns false if it has already started or ended.
-    pub fn start(&self, id: JobId, start: &Start) -> io::Result<bool> {
-        create_file(&self.dir(id).join(START_FILE), &Decision::Started(start.clone()))
+    pub fn start(&self, id: JobId, start: &StartRecord) -> io::Result<bool> {
+        create_file(&self.dir(id).join(START_FILE), &StartOrEndRecord::Started(start.clone()))
     }
 
     /// Prevents the job from ever starting. Returns false if it has already started or ended.
-    pub fn end_before_start(&self, id: JobId, end: &End) -> io::Result<bool> {
-        create_file(&self.dir(id).join(START_FILE), &Decision::Ended(end.clone()))
+    pub fn end_before_start(&self, id: JobId, end: &EndRecord) -> io::Result<bool> {
+        create_file(&self.dir(id).join(START_FILE), &StartOrEndRecord::Ended(end.clone()))
     }
 
     /// Records the end of a job that has started. The first end stays, unless it is `lost`, which may be an inference.
-    pub fn end(&self, id: JobId, end: &End) -> io::Result<()> {
+    pub fn end(&self, id: JobId, end: &EndRecord) -> io::Result<()> {
         let path = self.dir(id).join(END_FILE);
-        let is_lost = |end: &End| end.state == JobState::Lost;
+        let is_lost = |end: &EndRecord| end.state == JobState::Lost;
         if !create_file(&path, end)?
             && !is_lost(end)
             && read_file(&path).ok().flatten().is_some_and(|old| is_lost(&old))
         {
-            atomic_file::replace_secret(&path, &encode(end)?, None)?;
+            atomic_file::replace_secret_file(&path, &encode(end)?, None)?;
         }
         Ok(())
     }
 
     /// Removes a record, atomically for readers.
     pub fn remove(&self, id: JobId) -> io::Result<()> {
-        let scratch = self.scratch_path();
-        fs::rename(self.dir(id), &scratch)?;
-        fs::remove_dir_all(scratch)
+        let temp_dir = self.temp_dir_path();
+        fs::rename(self.dir(id), &temp_dir)?;
+        fs::remove_dir_all(temp_dir)
     }
 
     /// Removes expired records without reading the recent ones. Failures are ignored: the next call tries again.
@@ -168,8 +168,8 @@ impl JobStore {
         for job in names.iter().filter(is_old).flat_map(|name| name.parse()).flat_map(|id| self.load(id)) {
             self.remove_if_expired(&job);
         }
-        for path in names.iter().filter(|name| name.starts_with(SCRATCH_PREFIX)).map(|name| self.0.join(name)) {
-            if is_older_than(&path, SCRATCH_AGE_MAX) {
+        for path in names.iter().filter(|name| name.starts_with(TEMP_DIR_PREFIX)).map(|name| self.0.join(name)) {
+            if is_older_than(&path, TEMP_DIR_AGE_MAX) {
                 let _ = fs::remove_dir_all(path);
             }
         }
@@ -190,8 +190,8 @@ impl JobStore {
         }
     }
 
-    fn scratch_path(&self) -> PathBuf {
-        self.0.join(format!("{SCRATCH_PREFIX}{:016x}", entropy::random_u64()))
+    fn temp_dir_path(&self) -> PathBuf {
+        self.0.join(format!("{TEMP_DIR_PREFIX}{:016x}", entropy::random_u64()))
     }
 }
 

@@ -28,7 +28,7 @@ pub(crate) fn sample_record(id: &str) -> JobRecord {
     }
 }
 
-pub(crate) fn sample_start() -> Start {
+pub(crate) fn sample_start() -> StartRecord {
     let owner = HostProcess {
         host: "node3.example.org".to_owned(),
         boot_id: "0b6c1e0e-58a4-4f0c-9d0b-3f6f0a1c2d3e".to_owned(),
@@ -36,11 +36,11 @@ pub(crate) fn sample_start() -> Start {
         pid: 4242,
         start_ticks: 900_000,
     };
-    Start { at: 1_800_000_060, hosts: vec!["node3".parse().unwrap()], owner }
+    StartRecord { at: 1_800_000_060, hosts: vec!["node3".parse().unwrap()], owner }
 }
 
-fn failure() -> End {
-    End { at: 1_800_003_660, state: JobState::Failed, exit_code: Some(3), message: None }
+fn failure() -> EndRecord {
+    EndRecord { at: 1_800_003_660, state: JobState::Failed, exit_code: Some(3), message: None }
 }
 
 fn store_with_job() -> (tempfile::TempDir, JobStore, JobId) {
@@ -64,7 +64,7 @@ fn version_1_files_match_golden_fixtures() {
         ..sample_record("mz2hd5rt")
     };
     let message = Some("cancelled before it started".to_owned());
-    let end = End { at: 1_800_000_030, state: JobState::Cancelled, exit_code: None, message };
+    let end = EndRecord { at: 1_800_000_030, state: JobState::Cancelled, exit_code: None, message };
     store.create(&cancelled, None).unwrap();
     assert!(store.end_before_start(cancelled.id, &end).unwrap());
 
@@ -91,11 +91,11 @@ fn records_are_private_and_never_overwritten() {
 }
 
 #[test]
-fn only_first_start_or_cancellation_is_recorded() {
+fn job_start_and_cancellation_are_mutually_exclusive() {
     let (_dir, store, id) = store_with_job();
     assert_eq!(store.progress(id).unwrap(), JobProgress::Waiting);
     assert!(store.start(id, &sample_start()).unwrap());
-    assert!(!store.start(id, &Start { at: 1, ..sample_start() }).unwrap());
+    assert!(!store.start(id, &StartRecord { at: 1, ..sample_start() }).unwrap());
     assert!(!store.end_before_start(id, &failure()).unwrap());
     assert_eq!(store.progress(id).unwrap(), JobProgress::Started(sample_start()));
 
@@ -106,10 +106,10 @@ fn only_first_start_or_cancellation_is_recorded() {
 }
 
 #[test]
-fn final_job_state_is_overwritten_only_if_lost() {
+fn only_lost_job_can_change_its_final_state() {
     let (_dir, store, id) = store_with_job();
     store.start(id, &sample_start()).unwrap();
-    let [lost, done] = [JobState::Lost, JobState::Done].map(|state| End::now(state, None, None));
+    let [lost, done] = [JobState::Lost, JobState::Done].map(|state| EndRecord::now(state, None, None));
     for end in [&lost, &failure(), &lost, &done] {
         store.end(id, end).unwrap();
     }
@@ -147,7 +147,7 @@ fn pruning_removes_only_expired_records() {
     for (id, days, log) in [("bbbbbbbb", 29, &outside), ("cccccccc", 31, &outside), ("dddddddd", 31, &inside)] {
         let record = JobRecord { log: log.clone(), ..sample_record(id) };
         store.create(&record, Some(&sample_start())).unwrap();
-        store.end(record.id, &End { at: clock::wall_seconds() - days * DAY, ..failure() }).unwrap();
+        store.end(record.id, &EndRecord { at: clock::wall_seconds() - days * DAY, ..failure() }).unwrap();
         fs::write(log, "output").unwrap();
         set_age(&store.dir(record.id), 99 * DAY);
     }

@@ -21,7 +21,7 @@ use crate::os::process::background;
 use crate::os::stdout::UnbufferedStdout;
 
 /// The number of threads that are waiting for the caller to accept output.
-static BLOCKED_OUTPUT_THREADS: AtomicUsize = AtomicUsize::new(0);
+static BLOCKED_OUTPUT_THREAD_COUNT: AtomicUsize = AtomicUsize::new(0);
 
 /// The bytes of output that have been read from the job.
 static RELAYED_BYTES: AtomicUsize = AtomicUsize::new(0);
@@ -121,18 +121,18 @@ pub(super) fn send_heartbeats() {
 /// Sends one of the job's output streams to the caller.
 pub(super) fn forward_output_to_caller(mut output: impl Read, to_message: fn(ByteBuf) -> SupervisorMessage) -> Event {
     while let Ok(Some(bytes)) = frames::read_output_chunk(&mut output) {
-        BLOCKED_OUTPUT_THREADS.fetch_add(1, Ordering::Relaxed);
+        BLOCKED_OUTPUT_THREAD_COUNT.fetch_add(1, Ordering::Relaxed);
         RELAYED_BYTES.fetch_add(bytes.len(), Ordering::Relaxed);
         // Keep reading if the caller is gone, so that the job can still print while it shuts down.
         let _ = send_to_caller(&to_message(bytes));
-        BLOCKED_OUTPUT_THREADS.fetch_sub(1, Ordering::Relaxed);
+        BLOCKED_OUTPUT_THREAD_COUNT.fetch_sub(1, Ordering::Relaxed);
     }
     Event::OutputClosed
 }
 
 /// Whether output is waiting for the caller to accept it.
 pub(super) fn is_output_blocked() -> bool {
-    BLOCKED_OUTPUT_THREADS.load(Ordering::Relaxed) > 0
+    BLOCKED_OUTPUT_THREAD_COUNT.load(Ordering::Relaxed) > 0
 }
 
 pub(super) fn relayed_bytes() -> usize {

@@ -17,7 +17,7 @@ use rustix::process::WaitOptions;
 
 use super::processes::{has_env_entry, running_processes};
 use crate::launch::job::frames::JobEnd;
-use crate::os::process::background::BACKGROUND_VAR;
+use crate::os::process::background::BACKGROUND_MARKER_VAR;
 
 /// Which of the job's processes to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ impl Descendants {
             children.entry(stat.ppid).or_default().push(stat);
         }
         let (background_env_entry, cleanup_watchdog) =
-            (format!("{BACKGROUND_VAR}=1"), self.cleanup_watchdog.id().cast_signed());
+            (format!("{BACKGROUND_MARKER_VAR}=1"), self.cleanup_watchdog.id().cast_signed());
         let (mut found, mut parents) = (Vec::new(), vec![Pid::this().as_raw()]);
         while let Some(parent) = parents.pop() {
             for stat in children.remove(&parent).unwrap_or_default() {
@@ -116,8 +116,8 @@ pub(super) fn reap_child() -> Option<(Pid, JobEnd)> {
             Err(Errno::INTR) | Ok(None) => {}
             Err(_) => return None,
             Ok(Some((pid, status))) => {
-                let signalled = JobEnd::Signalled(status.terminating_signal().unwrap_or(0));
-                let end = status.exit_status().map_or(signalled, JobEnd::Exited);
+                let end_by_signal = JobEnd::Signalled(status.terminating_signal().unwrap_or(0));
+                let end = status.exit_status().map_or(end_by_signal, JobEnd::Exited);
                 return Some((Pid::from_raw(pid.as_raw_nonzero().get()), end));
             }
         }

@@ -12,10 +12,10 @@ use nix::unistd::{AccessFlags, access, setsid};
 use super::channel::{self, send_to_caller};
 use crate::config::Environment;
 use crate::launch::job::frames::{
-    CANCEL_SIGNAL, EXIT_TIME_LIMIT, JobEnd, JobSpec, SUPERVISOR_BANNER, SupervisorMessage,
+    CANCEL_SIGNAL, JobEnd, JobSpec, SUPERVISOR_BANNER, SupervisorMessage, TIME_LIMIT_EXIT_CODE,
 };
 use crate::launch::job::paths;
-use crate::launch::job::records::{End, HostProcess, JobProgress, JobRecord, JobStore, Start};
+use crate::launch::job::records::{EndRecord, HostProcess, JobProgress, JobRecord, JobStore, StartRecord};
 use crate::model::HostName;
 use crate::model::job::JobState;
 use crate::os::{clock, logind};
@@ -34,7 +34,7 @@ pub(crate) fn start_supervisor() -> io::Result<()> {
 /// A job that this supervisor owns once the caller has permitted its start.
 pub(super) struct DetachedJob {
     record: JobRecord,
-    start: Start,
+    start: StartRecord,
     caller_store: JobStore,
     /// The store that has the record, once it is known.
     store: Option<JobStore>,
@@ -52,7 +52,7 @@ impl DetachedJob {
         channel::set_log(paths::open_log(&record.log).map_err(JobEnd::SetupFailed)?);
         let owner = HostProcess::this_process().map_err(to_setup_error)?;
         let _ = send_to_caller(&SupervisorMessage::Owner(owner.clone()));
-        let start = Start { at: clock::wall_seconds(), hosts: vec![host.clone()], owner };
+        let start = StartRecord { at: clock::wall_seconds(), hosts: vec![host.clone()], owner };
         Ok(Self { record: record.clone(), start, caller_store: JobStore::at(caller_store.to_owned()), store: None })
     }
 
@@ -72,14 +72,14 @@ impl DetachedJob {
             self.record_end(end, signal);
             return true;
         }
-        let is_started_by_self =
+        let is_started_by_this_supervisor =
             |progress| matches!(progress, JobProgress::Started(start) if start.owner == self.start.owner);
-        let is_recorded = self.caller_store.progress(self.record.id).is_ok_and(is_started_by_self);
+        let is_recorded = self.caller_store.progress(self.record.id).is_ok_and(is_started_by_this_supervisor);
         if is_recorded && signal.is_some() {
             self.record_end(end, signal);
         } else if is_recorded {
             let message = "its launch was interrupted, and the command never ran";
-            self.write_end(End::now(JobState::Lost, None, Some(message.to_owned())));
+            self.write_end(EndRecord::now(JobState::Lost, None, Some(message.to_owned())));
         }
         !channel::is_caller_disconnected() && signal.is_none_or(|signal| signal == CANCEL_SIGNAL)
     }
@@ -90,7 +90,7 @@ impl DetachedJob {
         self.write_end(end);
     }
 
-    fn write_end(mut self, mut end: End) {
+    fn write_end(mut self, mut end: EndRecord) {
         if let (Some(message), None) = (&end.message, &self.store) {
             channel::write_notice_to_log(message);
         }
@@ -123,7 +123,7 @@ impl DetachedJob {
         Ok(self.store.insert(store).clone())
     }
 
-    fn describe_end(&self, end: &JobEnd, signal: Option<Signal>) -> End {
+    fn describe_end(&self, end: &JobEnd, signal: Option<Signal>) -> EndRecord {
         let program = self.record.command.first().map_or("", String::as_str);
         let (code, message) = match end {
             JobEnd::Exited(code) => (*code, None),
@@ -132,7 +132,7 @@ impl DetachedJob {
                     Signal::try_from(*number).map_or_else(|_| format!("signal {number}"), |name| name.to_string());
                 (number.saturating_add(128), Some(format!("{program} was killed by {name}")))
             }
-            JobEnd::TimeLimit => return End::now(JobState::Timeout, Some(EXIT_TIME_LIMIT), None),
+            JobEnd::TimeLimit => return EndRecord::now(JobState::Timeout, Some(TIME_LIMIT_EXIT_CODE), None),
             JobEnd::NotFound => (127, Some(format!("{program}: command not found"))),
             JobEnd::NotExecutable(reason) => (126, Some(format!("cannot execute {program}: {reason}"))),
             JobEnd::NoDirectory(reason)
@@ -142,12 +142,12 @@ impl DetachedJob {
             JobEnd::Declined(_) | JobEnd::KilledAtLogout => (125, None),
         };
         match signal {
-            Some(CANCEL_SIGNAL) => End::now(JobState::Cancelled, Some(code), None),
+            Some(CANCEL_SIGNAL) => EndRecord::now(JobState::Cancelled, Some(code), None),
             Some(signal) => {
                 let message = format!("its supervisor received {signal}, as it does when the host shuts down");
-                End::now(JobState::Lost, None, Some(message))
+                EndRecord::now(JobState::Lost, None, Some(message))
             }
-            None => End::now(if code == 0 { JobState::Done } else { JobState::Failed }, Some(code), message),
+            None => EndRecord::now(if code == 0 { JobState::Done } else { JobState::Failed }, Some(code), message),
         }
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::holder::{JobControl, JobKind};
+use super::holder::{JobKind, JobTerminationConfig};
 use super::processes::JobProcesses;
 use crate::os::clock;
 use crate::os::process::identity::ProcessIdentity;
@@ -25,7 +25,7 @@ pub(super) const KILL_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) fn end_job(
     job: &JobProcesses,
     leader: ProcessIdentity,
-    JobControl { kind, is_supervised, grace, .. }: JobControl,
+    JobTerminationConfig { kind, is_supervised, grace, .. }: JobTerminationConfig,
     supervisor_signal: Signal,
     mut keep_holding: impl FnMut(),
 ) {
@@ -42,10 +42,10 @@ pub(super) fn end_job(
         wait_while(grace * 2 + KILL_TIMEOUT, &mut || leader.is_running());
     }
     let mut known_processes = BTreeSet::from([leader]);
-    let mut signal_remaining = |signals: &[Signal]| {
+    let mut signal_remaining_processes = |signals: &[Signal]| {
         // One pass can miss a process that forks and exits while the pass runs.
-        known_processes = job.find_all(&known_processes);
-        known_processes = job.find_all(&known_processes);
+        known_processes = job.find_with_descendants(&known_processes);
+        known_processes = job.find_with_descendants(&known_processes);
         // A supervisor may still be delivering output to a slow reader.
         let remaining: Vec<_> =
             known_processes.iter().filter(|process| !is_supervised || **process != leader).collect();
@@ -54,13 +54,13 @@ pub(super) fn end_job(
         }
         !remaining.is_empty()
     };
-    signal_remaining(&[Signal::SIGTERM, Signal::SIGCONT]);
+    signal_remaining_processes(&[Signal::SIGTERM, Signal::SIGCONT]);
     if kind == JobKind::Login && !is_supervised {
         // An interactive shell ignores TERM.
         signal(leader, Signal::SIGHUP);
     }
-    wait_while(grace, &mut || signal_remaining(&[]));
-    wait_while(KILL_TIMEOUT, &mut || signal_remaining(&[Signal::SIGKILL]));
+    wait_while(grace, &mut || signal_remaining_processes(&[]));
+    wait_while(KILL_TIMEOUT, &mut || signal_remaining_processes(&[Signal::SIGKILL]));
 }
 
 /// Errors are ignored, because the process may end at any time.

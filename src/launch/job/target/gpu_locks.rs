@@ -30,7 +30,7 @@ impl LockOutcome {
 }
 
 /// The ids of the host's GPUs. An older daemon has none, and ignores locks.
-pub(super) fn fetch_ids(mut daemon: Client) -> Result<Vec<GpuId>, ClientError> {
+pub(super) fn fetch_gpu_ids(mut daemon: Client) -> Result<Vec<GpuId>, ClientError> {
     daemon.gpu_ids().or_else(|error| if error.is_unsupported_request() { Ok(Vec::new()) } else { Err(error) })
 }
 

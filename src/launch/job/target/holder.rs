@@ -50,7 +50,7 @@ pub(super) enum JobKind {
 
 /// How a job is run and ended.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct JobControl {
+pub(super) struct JobTerminationConfig {
     pub kind: JobKind,
     /// Whether the job's first process is a supervisor, and not the user's shell.
     pub is_supervised: bool,
@@ -63,7 +63,7 @@ pub(super) struct JobControl {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ReservationHolderConfig {
     ticket: ReservationTicket,
-    control: JobControl,
+    control: JobTerminationConfig,
     /// The job's first process.
     leader: ProcessIdentity,
     /// `None` until the daemon has answered. Only a job that reserves nothing starts before that.
@@ -84,7 +84,7 @@ impl ReservationHolderConfig {
 /// Starts a holder for this process and its descendants, and marks `command` as part of the job.
 pub(super) fn start_reservation_holder(
     ticket: ReservationTicket,
-    control: JobControl,
+    control: JobTerminationConfig,
     daemon: Option<DaemonAddress>,
     gpu_ids: Vec<GpuId>,
     command: &mut Command,
@@ -142,8 +142,8 @@ pub(crate) fn renew_until_job_ends(config: &ReservationHolderConfig) -> io::Resu
         holder.renew();
     }
     outcome.send(io::stdout())?;
-    while job.wait_and_check_running(RENEWAL_INTERVAL) {
-        if holder.check_time_limit_once() {
+    while job.is_running_after_wait(RENEWAL_INTERVAL) {
+        if holder.report_if_time_limit_reached() {
             holder.end_job(&job, TIME_LIMIT_SIGNAL);
         } else if is_cancelled.swap(false, Ordering::Relaxed) {
             holder.write_to_job_stderr("the job was cancelled");
@@ -167,14 +167,14 @@ struct ReservationHolder {
     renewed_at: Timestamp,
     command_last_alive_at: Timestamp,
     has_reached_time_limit: bool,
-    wrong_gpu: WrongGpuCheck,
+    wrong_gpu_check: WrongGpuCheck,
 }
 
 impl ReservationHolder {
     fn new(config: ReservationHolderConfig, gpu_locks: Vec<GpuLock>) -> Self {
         let now = clock::now();
         Self {
-            wrong_gpu: WrongGpuCheck::new(now, config.ticket.devices),
+            wrong_gpu_check: WrongGpuCheck::new(now, config.ticket.devices),
             config,
             gpu_locks,
             started: now,
@@ -215,18 +215,20 @@ impl ReservationHolder {
 
     /// Returns false if the holder has nothing left to do.
     fn renew_and_check_gpus(&mut self, job: &JobProcesses) -> bool {
-        let idle = self.renew();
+        let gpu_idle_time = self.renew();
         if !self.config.ticket.has_gpus() {
             return true;
         }
         let daemon = self.config.daemon.as_ref();
-        if let Some(warning) = self.wrong_gpu.run_if_due(job, || Self::connect(daemon)?.gpu_processes().ok()) {
+        if let Some(warning) = self.wrong_gpu_check.run_if_due(job, || Self::connect(daemon)?.gpu_processes().ok()) {
             self.write_to_job_stderr(&warning);
         }
         let now = clock::now();
         if self.config.leader.is_running() && self.config.control.kind == JobKind::Command {
             self.command_last_alive_at = now;
-        } else if idle.is_some_and(|idle| idle.min(now.since(self.command_last_alive_at)) >= self.config.idle_timeout) {
+        } else if gpu_idle_time.is_some_and(|gpu_idle_time| {
+            gpu_idle_time.min(now.since(self.command_last_alive_at)) >= self.config.idle_timeout
+        }) {
             self.warn_reservation_lapsed();
             if !self.config.ticket.has_cpus_or_memory() && self.config.ticket.time_limit_seconds().is_none() {
                 return false;
@@ -243,11 +245,11 @@ impl ReservationHolder {
         // The locks go first, because the daemon may grant the GPUs again at once.
         self.gpu_locks.clear();
         let client = Self::connect(self.config.daemon.as_ref());
-        let _ = client.map(|mut daemon| daemon.release(self.config.ticket.request));
+        let _ = client.map(|mut daemon| daemon.release_reservation(self.config.ticket.request));
     }
 
     /// Returns true once, after telling the user.
-    fn check_time_limit_once(&mut self) -> bool {
+    fn report_if_time_limit_reached(&mut self) -> bool {
         let age = clock::now().since(self.started).as_secs();
         let limit = self.config.ticket.time_limit_seconds().map(u64::from);
         let Some(limit) = limit.filter(|limit| age >= *limit && !self.has_reached_time_limit) else { return false };

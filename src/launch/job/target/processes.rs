@@ -13,7 +13,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use procfs::process::{Stat, all_processes};
 
 use crate::os::clock;
-use crate::os::process::background::{BACKGROUND_VAR, RESERVATION_VAR};
+use crate::os::process::background::{BACKGROUND_MARKER_VAR, RESERVATION_VAR};
 use crate::os::process::identity::ProcessIdentity;
 
 /// After the pipe has closed, the pause between checks doubles from the first value to the second.
@@ -41,7 +41,7 @@ impl JobProcesses {
     }
 
     /// Waits for `period`, or returns false as soon as the job has ended.
-    pub fn wait_and_check_running(&mut self, period: Duration) -> bool {
+    pub fn is_running_after_wait(&mut self, period: Duration) -> bool {
         let (deadline, pipe) = (clock::now().after(period), io::stdin());
         // With no events requested, only a hang-up ends the poll.
         let timeout = PollTimeout::try_from(period).unwrap_or(PollTimeout::MAX);
@@ -65,8 +65,8 @@ impl JobProcesses {
     pub fn list_job_processes(&self) -> impl Iterator<Item = Stat> {
         let ProcessIdentity { pid, start_time } = self.leader;
         // Once the session has ended, another can get its id.
-        let is_id_reused = ProcessIdentity::from_pid(pid).is_some_and(|process| process != self.leader);
-        let session = (!is_id_reused).then_some(pid.cast_signed());
+        let is_leader_pid_reused = ProcessIdentity::from_pid(pid).is_some_and(|process| process != self.leader);
+        let session = (!is_leader_pid_reused).then_some(pid.cast_signed());
         running_processes().filter(move |stat| {
             stat.starttime >= start_time
                 && (Some(stat.session) == session || has_env_entry(stat.pid, &self.reservation_env_entry))
@@ -74,8 +74,8 @@ impl JobProcesses {
     }
 
     /// All running processes of the job and of `known_processes`, with their descendants, except peermon's background processes.
-    pub fn find_all(&self, known_processes: &BTreeSet<ProcessIdentity>) -> BTreeSet<ProcessIdentity> {
-        let (pipe, background_env_entry) = (fs::read_link("/proc/self/fd/0"), format!("{BACKGROUND_VAR}=1"));
+    pub fn find_with_descendants(&self, known_processes: &BTreeSet<ProcessIdentity>) -> BTreeSet<ProcessIdentity> {
+        let (pipe, background_env_entry) = (fs::read_link("/proc/self/fd/0"), format!("{BACKGROUND_MARKER_VAR}=1"));
         let job_pids: BTreeSet<i32> = self.list_job_processes().map(|stat| stat.pid).collect();
         let (mut members, mut others): (Vec<Stat>, Vec<Stat>) = running_processes()
             .filter(|stat| stat.starttime >= self.leader.start_time && !has_env_entry(stat.pid, &background_env_entry))

@@ -17,7 +17,7 @@ use nix::unistd::{Pid, alarm, getsid};
 
 use super::channel::{Event, send_to_caller, spawn_event_thread, warn};
 use super::ending::TIME_LIMIT_SIGNAL;
-use super::holder::{JobControl, JobKind};
+use super::holder::{JobKind, JobTerminationConfig};
 use super::host_watch::WorkerStopMonitor;
 use super::takeover::{self, TakeoverError, take_over_reservation};
 use super::terminal;
@@ -26,7 +26,7 @@ use crate::launch::job::find_daemon::{DaemonLocator, FindDaemonError};
 use crate::launch::job::frames::{JobEnd, JobRole, JobSpec, ProcessSettings, SupervisorMessage};
 use crate::launch::job::rendezvous;
 use crate::launch::job::ticket::ReservationTicket;
-use crate::os::process::background::JOB_ENV_VAR;
+use crate::os::process::background::JOB_MARKER_VAR;
 use crate::os::{clock, entropy};
 
 /// The supervisor ends the job this long after its time limit if the holder has not, because it was killed.
@@ -59,12 +59,12 @@ pub(super) fn start(spec: &JobSpec, sender: &Sender<Event>, events: &Receiver<Ev
         // On kernels with autogroups, a process's nice value counts only within its session.
         let _ = fs::write("/proc/self/autogroup", spec.nice.to_string());
     }
-    let streams = connect_streams(spec, &mut command).map_err(setup_failure("create the job's streams"))?;
+    let streams = connect_streams(spec, &mut command).map_err(setup_error_mapper("create the job's streams"))?;
     wait_for_start_permission(spec, &mut command, sender, events)?;
     // The holder has left by now, so only the job's processes are adopted.
-    nix::sys::prctl::set_child_subreaper(true).map_err(setup_failure("become a subreaper"))?;
+    nix::sys::prctl::set_child_subreaper(true).map_err(setup_error_mapper("become a subreaper"))?;
     if let Some(settings) = spec.process {
-        apply_process_settings(settings).map_err(setup_failure("set the resource limits"))?;
+        apply_process_settings(settings).map_err(setup_error_mapper("set the resource limits"))?;
     }
     let child = command.spawn().map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => JobEnd::NotFound,
@@ -76,7 +76,7 @@ pub(super) fn start(spec: &JobSpec, sender: &Sender<Event>, events: &Receiver<Ev
     Ok(StartedJob { pid: Pid::from_raw(child.id().cast_signed()), variables, streams })
 }
 
-fn setup_failure<E: std::fmt::Display>(action: &str) -> impl Fn(E) -> JobEnd {
+fn setup_error_mapper<E: std::fmt::Display>(action: &str) -> impl Fn(E) -> JobEnd {
     move |error| JobEnd::SetupFailed(format!("cannot {action}: {error}"))
 }
 
@@ -100,7 +100,7 @@ fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
         }
     }
     command.args(words).env("PWD", &spec.directory).envs(spec.variables.iter().cloned());
-    command.env(JOB_ENV_VAR, entropy::random_u64().to_string());
+    command.env(JOB_MARKER_VAR, entropy::random_u64().to_string());
     if let Some(missing) =
         job_env_value("TMPDIR".as_ref()).map(Path::new).filter(|path| path.is_absolute() && !path.is_dir())
     {
@@ -119,7 +119,8 @@ fn acquire_job_reservation(spec: &JobSpec, command: &mut Command, events: &Recei
     }
     let Some(ticket) = find_ticket(spec) else { return Ok(()) };
     let kind = if spec.is_shell() { JobKind::Login } else { JobKind::Command };
-    let control = JobControl { kind, is_supervised: true, has_terminal: spec.terminal.is_some(), grace: spec.grace };
+    let control =
+        JobTerminationConfig { kind, is_supervised: true, has_terminal: spec.terminal.is_some(), grace: spec.grace };
     let mut interruption = None;
     let result = take_over_reservation(ticket, control, command, warn, |delay| {
         interruption = sleep_unless_interrupted(events, delay).err();
@@ -146,7 +147,7 @@ fn find_ticket(spec: &JobSpec) -> Option<ReservationTicket> {
             JobRole::Worker { daemon, .. } => daemon.clone(),
             JobRole::Single | JobRole::Rank { .. } => takeover::default_daemon()?,
         };
-        Some(ReservationTicket::for_older_caller(daemon))
+        Some(ReservationTicket::default_for_older_caller(daemon))
     })
 }
 
@@ -168,15 +169,15 @@ fn connect_streams(spec: &JobSpec, command: &mut Command) -> io::Result<Streams>
         command.stdin(slave.try_clone()?).stdout(slave.try_clone()?).stderr(slave);
         return Ok(Streams { input: master.try_clone()?, output: master, errors: None, output_stream_paths });
     }
-    let pipe = || io::pipe().map(|(reader, writer)| (OwnedFd::from(reader), OwnedFd::from(writer)));
+    let create_pipe = || io::pipe().map(|(reader, writer)| (OwnedFd::from(reader), OwnedFd::from(writer)));
     if spec.detachment.is_some() {
         // One pipe keeps the order of the two streams in the log.
-        let ((stdin, input), (output, stdout)) = (pipe()?, pipe()?);
+        let ((stdin, input), (output, stdout)) = (create_pipe()?, create_pipe()?);
         let output_stream_paths = vec![name(&stdout)?];
         command.stdin(stdin).stdout(stdout.try_clone()?).stderr(stdout);
         return Ok(Streams { input: input.into(), output: output.into(), errors: None, output_stream_paths });
     }
-    let ((stdin, input), (output, stdout), (errors, stderr)) = (pipe()?, pipe()?, pipe()?);
+    let ((stdin, input), (output, stdout), (errors, stderr)) = (create_pipe()?, create_pipe()?, create_pipe()?);
     let output_stream_paths = vec![name(&stdout)?, name(&stderr)?];
     command.stdin(stdin).stdout(stdout).stderr(stderr);
     Ok(Streams { input: input.into(), output: output.into(), errors: Some(errors.into()), output_stream_paths })
@@ -211,7 +212,7 @@ fn wait_for_start_permission(
         JobRole::Rank { address, is_first } => {
             rendezvous::set_network_interface_env(command, *address, warn);
             let reserved_port = is_first.then(|| rendezvous::reserve_port(*address)).transpose();
-            let reserved_port = reserved_port.map_err(setup_failure("find a free port"))?;
+            let reserved_port = reserved_port.map_err(setup_error_mapper("find a free port"))?;
             rendezvous::set_master_port_env(
                 command,
                 request_permission(reserved_port.as_ref().map(|(_listener, port)| *port))?,

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_unconditional_gpu_variable_assignments_are_detected() {
+    fn detects_shell_lines_that_overwrite_gpu_variables() {
         let sets = ["export NAME=0", "  NAME=0,1; export NAME", "setenv NAME 1", "set -gx NAME 1", "export NAME="];
         let keeps = ["# export NAME=0", "export NAME=${NAME:-0}", "alias g0='NAME=0'", "echo $NAME", "export NAME", ""];
         for (lines, expected) in [(&sets[..], Some("CUDA_VISIBLE_DEVICES")), (&keeps[..], None)] {

@@ -44,7 +44,7 @@ const OUTPUT_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 const TERMINAL_DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The output that a failed command's helpers may still deliver to a slow reader: several times what their pipes hold.
-const FAILURE_OUTPUT_BYTES_MAX: usize = 1 << 20;
+const OUTPUT_AFTER_FAILURE_BYTES_MAX: usize = 1 << 20;
 
 /// The first signal that this process has received.
 static RECEIVED_SIGNAL: OnceLock<Signal> = OnceLock::new();
@@ -103,7 +103,7 @@ pub(crate) fn supervise() -> io::Result<()> {
         end: None,
         has_reached_time_limit: false,
         phase: JobPhase::Running,
-        last_report_thread: None,
+        last_send_thread: None,
     };
     let _ = send_to_caller(&SupervisorMessage::Started);
     if let Some(job) = &mut detached_job {
@@ -122,7 +122,7 @@ pub(crate) fn supervise() -> io::Result<()> {
     supervisor.descendants.stop_cleanup_watchdog();
     match detached_job.zip(supervisor.end.as_ref()) {
         Some((job, end)) => {
-            let _ = supervisor.last_report_thread.take().map(JoinHandle::join);
+            let _ = supervisor.last_send_thread.take().map(JoinHandle::join);
             job.record_end(end, termination_signal());
         }
         None => supervisor.report_job_end(),
@@ -181,7 +181,7 @@ struct Supervisor {
     has_reached_time_limit: bool,
     phase: JobPhase,
     /// The thread that sends the latest report.
-    last_report_thread: Option<JoinHandle<()>>,
+    last_send_thread: Option<JoinHandle<()>>,
 }
 
 impl Supervisor {
@@ -212,13 +212,13 @@ impl Supervisor {
                 self.phase = JobPhase::Failed { deadline: now.after(OUTPUT_CLOSE_TIMEOUT), output_limit };
             }
             JobPhase::Failed { deadline, .. } if deadline <= now => {
-                let writers: Vec<String> = self
+                let output_writer_names: Vec<String> = self
                     .descendants
                     .running_processes_in_scope(ProcessScope::OutputWriters)
                     .into_iter()
                     .map(|stat| stat.comm)
                     .collect();
-                if let [first, others @ ..] = &writers[..] {
+                if let [first, others @ ..] = &output_writer_names[..] {
                     let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
                     self.warn(format!("the command failed; ending {first}{others}, which still had its output open"));
                 }
@@ -257,9 +257,9 @@ impl Supervisor {
     fn report_job_end(mut self) {
         let Some(end) = self.end.take().filter(|_| self.last_caller_frame_time.is_some()) else { return };
         self.report(SupervisorMessage::Ended(end));
-        let report_thread = self.last_report_thread.take();
+        let send_thread = self.last_send_thread.take();
         spawn_event_thread(&self.sender, move |_| {
-            let _ = report_thread.map(JoinHandle::join);
+            let _ = send_thread.map(JoinHandle::join);
             Event::ReportSent
         });
         while !matches!(
@@ -284,7 +284,7 @@ impl Supervisor {
                 self.stop_processes(ProcessScope::All, Signal::SIGTERM);
             }
             Ok(Event::Resize(size)) => drop(self.terminal.as_ref().map(|master| terminal::resize(master, size))),
-            Ok(Event::Withdraw(reason)) if self.phase == JobPhase::Running => self.withdraw_job(reason),
+            Ok(Event::Withdraw(reason)) if self.phase == JobPhase::Running => self.stop_worker_gracefully(reason),
             Ok(Event::OutputClosed) => self.open_output_count -= 1,
             Ok(Event::ChildEnded(pid, end)) => self.handle_exit(pid, end),
             Ok(Event::Start(_) | Event::Withdraw(_) | Event::ReportSent) | Err(_) => {}
@@ -320,7 +320,7 @@ impl Supervisor {
         match self.spec.role {
             _ if self.phase != JobPhase::Running => {}
             JobRole::Single if has_failed => {
-                let output_limit = channel::relayed_bytes().saturating_add(FAILURE_OUTPUT_BYTES_MAX);
+                let output_limit = channel::relayed_bytes().saturating_add(OUTPUT_AFTER_FAILURE_BYTES_MAX);
                 self.phase = JobPhase::Failed { deadline: clock::now().after(OUTPUT_CLOSE_TIMEOUT), output_limit };
             }
             JobRole::Single if self.terminal.is_some() => self.phase = JobPhase::Done,
@@ -337,13 +337,13 @@ impl Supervisor {
         }
         self.has_reached_time_limit = true;
         if matches!(self.spec.role, JobRole::Worker { .. }) && self.spec.version >= 2 {
-            self.withdraw_job(WorkerStopReason::TimeLimit);
+            self.stop_worker_gracefully(WorkerStopReason::TimeLimit);
         } else {
             self.stop_processes(ProcessScope::All, Signal::SIGTERM);
         }
     }
 
-    fn withdraw_job(&mut self, reason: WorkerStopReason) {
+    fn stop_worker_gracefully(&mut self, reason: WorkerStopReason) {
         self.report(SupervisorMessage::Leaving(reason));
         let Some(mut retire) = self.retire.take() else {
             return self.stop_processes(ProcessScope::All, Signal::SIGTERM);
@@ -390,8 +390,8 @@ impl Supervisor {
 
     /// Sends reports in order, without blocking.
     fn report(&mut self, report: SupervisorMessage) {
-        let previous = self.last_report_thread.take();
-        self.last_report_thread = Some(thread::spawn(move || {
+        let previous = self.last_send_thread.take();
+        self.last_send_thread = Some(thread::spawn(move || {
             let _ = previous.map(JoinHandle::join);
             let _ = send_to_caller(&report);
         }));

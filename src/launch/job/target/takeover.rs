@@ -11,7 +11,7 @@ use crossbeam::channel;
 
 use super::gpu_locks::{self, LockOutcome};
 use super::hold::{DaemonAddress, HoldReply};
-use super::holder::{self, JobControl, JobKind};
+use super::holder::{self, JobKind, JobTerminationConfig};
 use super::shell_warnings;
 use crate::client::{Client, ClientError, DaemonSelector};
 use crate::launch::gpu_env::SelectedGpus;
@@ -27,7 +27,7 @@ const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(25);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// How long a job that reserves nothing waits for a daemon that hangs. Its holder then keeps trying.
-const OPTIONAL_HOLD_TIMEOUT: Duration = Duration::from_millis(500);
+const BEST_EFFORT_HOLD_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Time from `TERM` to `KILL` for a login, which has no `--grace`.
 const LOGIN_GRACE_PERIOD: Duration = Duration::from_secs(5);
@@ -65,14 +65,14 @@ struct InitialHoldResult {
     gpu_ids: Vec<GpuId>,
 }
 
-/// Holds the job for this process and its descendants, and restricts `command` to its GPUs. `pause` sleeps between
+/// Holds the job for this process and its descendants, and restricts `command` to its GPUs. `wait_before_retry` sleeps between
 /// attempts, and returns false to give up. Returns the job's time limit in seconds.
 pub(super) fn take_over_reservation(
     mut ticket: ReservationTicket,
-    control: JobControl,
+    control: JobTerminationConfig,
     command: &mut Command,
     warn: impl Fn(&str),
-    mut pause: impl FnMut(Duration) -> bool,
+    mut wait_before_retry: impl FnMut(Duration) -> bool,
 ) -> Result<Option<u32>, TakeoverError> {
     command.env(JOB_ID_VAR, ticket.job_id().to_string());
     if ticket.resources().is_empty() {
@@ -81,7 +81,7 @@ pub(super) fn take_over_reservation(
     let deadline = clock::now().after(TAKEOVER_TIMEOUT);
     let InitialHoldResult { daemon, reply, gpus, gpu_ids } = loop {
         match try_hold_reservation(&ticket) {
-            Err(error) if error.is_temporary() && clock::now() < deadline && pause(RETRY_DELAY) => {}
+            Err(error) if error.is_temporary() && clock::now() < deadline && wait_before_retry(RETRY_DELAY) => {}
             result => break result?,
         }
     };
@@ -110,7 +110,7 @@ pub(super) fn take_over_reservation(
 /// Lists the job and limits its time, if possible. The job starts in any case.
 fn hold_without_resources(
     mut ticket: ReservationTicket,
-    control: JobControl,
+    control: JobTerminationConfig,
     command: &mut Command,
     warn: impl Fn(&str),
 ) -> Option<u32> {
@@ -135,7 +135,7 @@ pub(super) fn default_daemon() -> Option<DaemonLocator> {
 fn run_with_timeout<T: Send + 'static>(task: impl FnOnce() -> Option<T> + Send + 'static) -> Option<T> {
     let (sender, result) = channel::bounded(1);
     thread::spawn(move || sender.send(task()).is_ok());
-    result.recv_timeout(OPTIONAL_HOLD_TIMEOUT).ok()?
+    result.recv_timeout(BEST_EFFORT_HOLD_TIMEOUT).ok()?
 }
 
 fn select_gpus(devices: &SelectedGpus, kind: JobKind, command: &mut Command, warn: impl Fn(&str)) -> io::Result<()> {
@@ -145,7 +145,7 @@ fn select_gpus(devices: &SelectedGpus, kind: JobKind, command: &mut Command, war
     }
     let mentions_tmux = |word: &OsStr| word.to_string_lossy().contains("tmux");
     if kind == JobKind::Login || command.get_args().chain([command.get_program()]).any(mentions_tmux) {
-        shell_warnings::warn_if_tmux_server_running(&devices.index_list(), &warn);
+        shell_warnings::warn_if_tmux_server_running(&devices.comma_separated_indices(), &warn);
     }
     Ok(())
 }
@@ -164,13 +164,17 @@ pub(crate) fn exec_shell(
     } else {
         (JobKind::Command, vec![OsStr::new("-c"), command_line])
     };
-    let pause = |delay| {
+    let wait_before_retry = |delay| {
         thread::sleep(delay);
         true
     };
-    let control =
-        JobControl { kind, is_supervised: false, has_terminal: io::stderr().is_terminal(), grace: LOGIN_GRACE_PERIOD };
-    match take_over_reservation(ticket.clone(), control, shell.args(arguments), &warn, pause) {
+    let control = JobTerminationConfig {
+        kind,
+        is_supervised: false,
+        has_terminal: io::stderr().is_terminal(),
+        grace: LOGIN_GRACE_PERIOD,
+    };
+    match take_over_reservation(ticket.clone(), control, shell.args(arguments), &warn, wait_before_retry) {
         Ok(_) => shell.exec().into(),
         // A login under another name cannot use the caller's private daemon.
         Err(error @ TakeoverError::Daemon(FindDaemonError::OtherUser)) => {
@@ -184,7 +188,7 @@ pub(crate) fn exec_shell(
 fn try_hold_reservation(ticket: &ReservationTicket) -> Result<InitialHoldResult, TakeoverError> {
     let (client, local_host) = ticket.daemon.find_and_connect()?;
     let daemon = DaemonAddress::from_client(&client)?;
-    let mut gpu_ids = if ticket.has_gpus() { gpu_locks::fetch_ids(client)? } else { Vec::new() };
+    let mut gpu_ids = if ticket.has_gpus() { gpu_locks::fetch_gpu_ids(client)? } else { Vec::new() };
     let reply = daemon.hold(ticket.hold_request(), ticket.held_job(process::id()))?;
     let gpu_mask = match reply.answer {
         Some(HoldReservationAnswer::Held { devices, .. }) => devices,

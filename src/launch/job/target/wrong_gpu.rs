@@ -21,15 +21,15 @@ const GPU_SELECTION_VARIABLES: [&str; 3] = ["ROCR_VISIBLE_DEVICES", "ZE_AFFINITY
 #[derive(Debug)]
 pub(super) struct WrongGpuCheck {
     /// The slot mask of the reservation.
-    reserved_gpus: u32,
+    reserved_gpu_mask: u32,
     /// `None` after the warning.
     next_check_time: Option<Timestamp>,
     check_interval: Duration,
 }
 
 impl WrongGpuCheck {
-    pub fn new(now: Timestamp, reserved_gpus: u32) -> Self {
-        Self { reserved_gpus, next_check_time: Some(now), check_interval: CHECK_INTERVAL_MIN }
+    pub fn new(now: Timestamp, reserved_gpu_mask: u32) -> Self {
+        Self { reserved_gpu_mask, next_check_time: Some(now), check_interval: CHECK_INTERVAL_MIN }
     }
 
     /// Returns the warning, if there is one. `gpu_processes` asks the daemon, which may be down or too old to answer.
@@ -43,7 +43,7 @@ impl WrongGpuCheck {
             return None;
         }
         let mut processes_on_other_gpus = gpu_processes().unwrap_or_default();
-        processes_on_other_gpus.retain(|process| process.gpu & self.reserved_gpus == 0);
+        processes_on_other_gpus.retain(|process| process.gpu & self.reserved_gpu_mask == 0);
         let warning = job.list_job_processes().find_map(|member| {
             let misuse_description = if processes_on_other_gpus.iter().any(|process| u32::try_from(member.pid) == Ok(process.pid)) {
                 "computes on".to_owned()
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_variables_that_select_unreserved_gpus_are_reported() {
+    fn detects_environment_variables_that_select_unreserved_gpus() {
         let check = |variables: &str| find_unreserved_gpu_setting(&format!("PEERMON_GPUS=1,3\0{variables}\0"));
         for value in ["1,3", "3", "", "-1", "GPU-5a"] {
             assert_eq!(check(&format!("CUDA_VISIBLE_DEVICES={value}")), None, "{value}");

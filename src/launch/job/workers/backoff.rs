@@ -15,7 +15,7 @@ pub(super) const FAILED_ROUNDS_MAX: u32 = 5;
 /// A worker that has run for this long clears the record of failures.
 pub(super) const STABLE_WORKER_RUNTIME_MIN: Duration = Duration::from_secs(60);
 
-const MAX_DELAY: Duration = Duration::from_secs(60);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 
 /// A host's failures are forgotten this long after its delay, so that it regains its rank.
 const FAILURE_EXPIRY: Duration = Duration::from_secs(300);
@@ -78,7 +78,7 @@ impl Backoff {
 }
 
 fn delay(failure_count: u32) -> Duration {
-    Duration::from_secs(2_u64.saturating_pow(failure_count - 1)).min(MAX_DELAY)
+    Duration::from_secs(2_u64.saturating_pow(failure_count - 1)).min(RETRY_DELAY_MAX)
 }
 
 #[cfg(test)]
@@ -106,8 +106,8 @@ mod tests {
     fn host_failures_expire() {
         let mut backoff = Backoff::default();
         backoff.record_host_failure(NOW, HOST, Duration::ZERO);
-        assert_eq!(backoff.failure_count(NOW.after(MAX_DELAY), HOST), 1);
-        assert_eq!(backoff.failure_count(NOW.after(MAX_DELAY + FAILURE_EXPIRY), HOST), 0);
+        assert_eq!(backoff.failure_count(NOW.after(RETRY_DELAY_MAX), HOST), 1);
+        assert_eq!(backoff.failure_count(NOW.after(RETRY_DELAY_MAX + FAILURE_EXPIRY), HOST), 0);
     }
 
     #[test]
@@ -119,6 +119,6 @@ mod tests {
         }
         let soon = NOW.after(Duration::from_secs(1));
         assert!(backoff.may_start_on_host(soon, NodeId::from_u64(2)) && !backoff.may_start_on_host(soon, HOST));
-        assert!(backoff.may_start_on_host(NOW.after(MAX_DELAY), HOST));
+        assert!(backoff.may_start_on_host(NOW.after(RETRY_DELAY_MAX), HOST));
     }
 }

@@ -51,7 +51,7 @@ enum Event {
 pub(crate) fn run(
     config: PoolConfig,
     launcher: Launcher<'static>,
-    reserver: ReservationRequester,
+    requester: ReservationRequester,
     signals: &SignalRelay,
     console: &'static Console,
 ) -> JobStatus {
@@ -70,7 +70,7 @@ pub(crate) fn run(
     let mut pool = Pool::new(config, launcher.query.clone(), sender.clone(), console);
     let demand = Arc::new(Mutex::new(WorkerDemand::default()));
     let shared_demand = Arc::clone(&demand);
-    thread::spawn(move || search::serve_host_searches(launcher, reserver, &shared_demand, &requests, &sender));
+    thread::spawn(move || search::serve_host_searches(launcher, requester, &shared_demand, &requests, &sender));
     let mut is_searching = false;
     loop {
         let current_demand = pool.worker_demand();

@@ -19,7 +19,7 @@ use crate::launch::job::caller::labelled::LabelledOutput;
 use crate::launch::job::caller::liveness::{HostMonitor, Liveness};
 use crate::launch::job::caller::remote::{JobHandle, JobNotice, JobOutcome};
 use crate::launch::job::caller::retry::{FAILED_LOGINS_MAX, StartFailure, StartFailureTracker};
-use crate::launch::job::caller::status::{JobStatus, io_failure, print_notice};
+use crate::launch::job::caller::status::{JobStatus, io_error_mapper, print_notice};
 use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::frames::{JobEnd, JobRole, WorkerStopReason};
 use crate::launch::launcher::Connection;
@@ -87,13 +87,13 @@ impl<'a> Pool<'a> {
     }
 
     pub fn worker_demand(&self) -> WorkerDemand {
-        let occupied = self.workers.values().map(|worker| worker.host.id).collect();
+        let occupied_host_ids = self.workers.values().map(|worker| worker.host.id).collect();
         // After too many refusals, only the logins that are under way may finish.
-        let has_given_up = self.used_hosts.is_empty() && self.login_refusals.len() >= FAILED_LOGINS_MAX;
+        let has_too_many_refused_logins = self.used_hosts.is_empty() && self.login_refusals.len() >= FAILED_LOGINS_MAX;
         WorkerDemand {
-            wanted_workers: if has_given_up { 0 } else { self.config.worker_count },
+            wanted_workers: if has_too_many_refused_logins { 0 } else { self.config.worker_count },
             active_workers: self.active_workers().len(),
-            occupied_hosts: occupied,
+            occupied_hosts: occupied_host_ids,
             backoff: self.backoff.clone(),
             login_refusals: self.login_refusals.clone(),
             has_any_worker_started: !self.used_hosts.is_empty(),
@@ -104,14 +104,14 @@ impl<'a> Pool<'a> {
     pub fn handle_event(&mut self, event: Event) -> Option<JobStatus> {
         match event {
             Event::SearchDone(SearchResult::Host(found)) => {
-                let (connection, mut reserver) = *found;
+                let (connection, mut requester) = *found;
                 if self.active_workers().len() >= self.config.worker_count
                     || !self.backoff.may_start_on_host(clock::now(), connection.host.id)
                     || self.login_refusals.contains_key(&connection.host.id)
                 {
-                    release_reservation(&self.query, &mut reserver);
-                } else if let Err(error) = self.start_worker(connection, reserver) {
-                    self.shut_down(io_failure("start ssh")(error).into());
+                    release_reservation(&self.query, &mut requester);
+                } else if let Err(error) = self.start_worker(connection, requester) {
+                    self.shut_down(io_error_mapper("start ssh")(error).into());
                 }
             }
             Event::SearchDone(SearchResult::Failed(failure))
@@ -128,8 +128,8 @@ impl<'a> Pool<'a> {
             Event::Shutdown(code) => self.shut_down(code.into()),
             Event::SearchDone(SearchResult::NotNeeded) | Event::Scale(_) => {}
         }
-        let has_never_started = self.used_hosts.is_empty() && self.workers.is_empty();
-        if has_never_started && self.login_refusals.len() >= FAILED_LOGINS_MAX {
+        let has_no_worker_started = self.used_hosts.is_empty() && self.workers.is_empty();
+        if has_no_worker_started && self.login_refusals.len() >= FAILED_LOGINS_MAX {
             self.shut_down(JobStatus { code: EXIT_SSH_FAILED, failure: self.login_refusals.values().next().cloned() });
         }
         self.result.take_if(|_| self.workers.is_empty())
@@ -144,7 +144,7 @@ impl<'a> Pool<'a> {
             .collect()
     }
 
-    fn start_worker(&mut self, connection: Connection, mut reserver: ReservationRequester) -> io::Result<()> {
+    fn start_worker(&mut self, connection: Connection, mut requester: ReservationRequester) -> io::Result<()> {
         self.worker_number += 1;
         let (worker_number, query, events) = (self.worker_number, self.query.clone(), self.events.clone());
         let (id, host) = (format!("{}-{worker_number}", connection.host.name), connection.host.clone());
@@ -152,7 +152,7 @@ impl<'a> Pool<'a> {
             daemon: DaemonLocator::new(host.id, &query.daemon),
             retire: self.config.retire_command.clone(),
         };
-        let mut placed_job = self.config.plan.assign_job_to_host(reserver.job_id(), connection, role);
+        let mut placed_job = self.config.plan.assign_job_to_host(requester.job_id(), connection, role);
         placed_job.spec.variables.extend([
             ("PEERMON_WORKER".into(), id.as_str().into()),
             ("PEERMON_WORKER_HOST".into(), host.name.as_str().into()),
@@ -172,7 +172,7 @@ impl<'a> Pool<'a> {
         thread::spawn(move || {
             let outcome = job.wait(|notice| drop(events.send(Event::Notice(worker_number, notice))));
             let outcome = output.finish().map_or_else(JobOutcome::StreamFailed, |()| outcome);
-            release_reservation(&query, &mut reserver);
+            release_reservation(&query, &mut requester);
             let _ = events.send(Event::Finished(worker_number, outcome, output.last_stderr_lines()));
         });
         Ok(())
@@ -346,8 +346,8 @@ fn connect_to_daemon(query: &HostQuery) -> Option<Client> {
 }
 
 /// Has no effect on a grant that a holder took over. If the daemon is down, the grant expires instead.
-fn release_reservation(query: &HostQuery, reserver: &mut ReservationRequester) {
+fn release_reservation(query: &HostQuery, requester: &mut ReservationRequester) {
     if let Some(mut client) = connect_to_daemon(query) {
-        reserver.cancel_claims(&mut client, |_| true);
+        requester.cancel_claims(&mut client, |_| true);
     }
 }

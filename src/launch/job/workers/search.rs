@@ -39,26 +39,26 @@ pub(super) enum SearchResult {
 /// Answers each request with one [`Event::SearchDone`].
 pub(super) fn serve_host_searches(
     mut launcher: Launcher<'_>,
-    mut reserver: ReservationRequester,
+    mut requester: ReservationRequester,
     demand: &Mutex<WorkerDemand>,
     requests: &Receiver<()>,
     events: &Sender<Event>,
 ) {
     for () in requests {
-        let result = launcher.connect_with_ranking_filter(&mut reserver, |ranking| {
+        let result = launcher.connect_with_ranking_filter(&mut requester, |ranking| {
             demand.lock().expect("a panic ends the process").filter_ranking(ranking)
         });
-        let next_reserver = reserver.next_requester();
+        let next_worker_requester = requester.next_requester();
         let search_result = match result {
             Ok(mut connections) => {
                 // `--min` applies only until the first worker starts.
                 launcher.query.min = None;
-                SearchResult::Host(Box::new((connections.remove(0), reserver)))
+                SearchResult::Host(Box::new((connections.remove(0), requester)))
             }
             Err(failure) if failure.exit == Exit::Success => SearchResult::NotNeeded,
             Err(failure) => SearchResult::Failed(failure),
         };
-        reserver = next_reserver;
+        requester = next_worker_requester;
         let _ = events.send(Event::SearchDone(search_result));
     }
 }
@@ -80,9 +80,9 @@ impl WorkerDemand {
             // The launcher explains why the hosts are excluded.
             return Ok(());
         }
-        let refusal = ranking.eligible.iter().find_map(|ranked| login_refusals.get(&ranked.host.id));
+        let login_failure = ranking.eligible.iter().find_map(|ranked| login_refusals.get(&ranked.host.id));
         ranking.eligible.retain(|ranked| !login_refusals.contains_key(&ranked.host.id));
-        if let Some(failure) = refusal.filter(|_| ranking.eligible.is_empty() && !has_any_worker_started) {
+        if let Some(failure) = login_failure.filter(|_| ranking.eligible.is_empty() && !has_any_worker_started) {
             return Err(failure.clone());
         }
         ranking.eligible.retain(|ranked| !occupied_hosts.contains(&ranked.host.id));

@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use super::write_failure;
+use super::failure_from_write_error;
 use crate::cli::exit::{Exit, Failure};
 use crate::model::HostName;
 
@@ -70,14 +70,14 @@ impl SshDirectory {
     }
 
     pub fn drop_in_paths(&self) -> Vec<PathBuf> {
-        files_in(&self.peermon_dir())
+        list_directory(&self.peermon_dir())
             .filter(|path| path.extension().is_some_and(|extension| extension == DROP_IN_EXTENSION))
             .collect()
     }
 
     pub fn all_host_choice_files(&self) -> Vec<PathBuf> {
-        files_in(&self.host_choices_dir())
-            .chain(files_in(&self.used_choices_dir()))
+        list_directory(&self.host_choices_dir())
+            .chain(list_directory(&self.used_choices_dir()))
             .filter(|path| !path.is_dir())
             .collect()
     }
@@ -96,7 +96,7 @@ impl SshDirectory {
         for directory in dirs {
             match DirBuilder::new().mode(0o700).create(directory) {
                 Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-                    return Err(write_failure(directory, &error));
+                    return Err(failure_from_write_error(directory, &error));
                 }
                 Ok(()) | Err(_) => {}
             }
@@ -113,7 +113,7 @@ impl SshDirectory {
     }
 }
 
-fn files_in(directory: &Path) -> impl Iterator<Item = PathBuf> {
+fn list_directory(directory: &Path) -> impl Iterator<Item = PathBuf> {
     fs::read_dir(directory).into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path()))
 }
 

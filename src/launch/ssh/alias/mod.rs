@@ -36,11 +36,12 @@ pub(crate) fn install(args: &AliasOptions, console: &Console) -> Result<Exit, Fa
     let drop_in = directory.drop_in_path(&args.name);
     let text = drop_in_text(&directory, args)?;
     if fs::read(&drop_in).ok().as_deref() != Some(text.as_bytes()) {
-        replace_private_file(&drop_in, text.as_bytes()).map_err(|error| write_failure(&drop_in, &error))?;
+        replace_private_file(&drop_in, text.as_bytes()).map_err(|error| failure_from_write_error(&drop_in, &error))?;
     }
     // ssh refuses every connection if an included file is group-writable, as earlier releases left it under umask 002.
     for path in directory.drop_in_paths() {
-        fs::set_permissions(&path, Permissions::from_mode(0o600)).map_err(|error| write_failure(&path, &error))?;
+        fs::set_permissions(&path, Permissions::from_mode(0o600))
+            .map_err(|error| failure_from_write_error(&path, &error))?;
     }
     let config = directory.config_path();
     let old_config = read_or_empty(&config)?;
@@ -50,10 +51,10 @@ pub(crate) fn install(args: &AliasOptions, console: &Console) -> Result<Exit, Fa
     }
     if !old_config.is_empty() {
         let backup = directory.backup_path();
-        replace_private_file(&backup, &old_config).map_err(|error| write_failure(&backup, &error))?;
+        replace_private_file(&backup, &old_config).map_err(|error| failure_from_write_error(&backup, &error))?;
     }
     let new = [line.as_bytes(), b"\n", &old_config].concat();
-    replace_private_file(&config, &new).map_err(|error| write_failure(&config, &error))?;
+    replace_private_file(&config, &new).map_err(|error| failure_from_write_error(&config, &error))?;
     Ok(Exit::Success)
 }
 
@@ -84,9 +85,9 @@ pub(super) fn executable_path() -> Result<PathBuf, Failure> {
 
 /// ssh tests `originalhost` first, so other destinations cost nothing. `exec` makes ssh the command's direct parent.
 fn drop_in_text(directory: &SshDirectory, args: &AliasOptions) -> Result<String, Failure> {
-    let peermon = executable_path()?;
-    let (peermon, ssh_dir) = (ssh_safe_path(&peermon)?, ssh_safe_path(directory.path())?);
-    let mut command = vec![format!("'{peermon}' ssh-config pick --folder '{ssh_dir}'")];
+    let peermon_path = executable_path()?;
+    let (peermon_path, ssh_dir) = (ssh_safe_path(&peermon_path)?, ssh_safe_path(directory.path())?);
+    let mut command = vec![format!("'{peermon_path}' ssh-config pick --folder '{ssh_dir}'")];
     // The options after `peermon ssh-config install`.
     for arg in env::args_os().skip(3) {
         command.push(format!("'{}'", ssh_safe_path(Path::new(&arg))?));
@@ -105,7 +106,7 @@ fn drop_in_text(directory: &SshDirectory, args: &AliasOptions) -> Result<String,
 pub(crate) fn remove(name: Option<&HostName>, console: &Console) -> Result<Exit, Failure> {
     let directory = SshDirectory::for_current_user()?;
     let remove_if_exists = |path: &Path| match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(write_failure(path, &error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failure_from_write_error(path, &error)),
         Ok(()) | Err(_) => Ok(()),
     };
     let drop_ins = directory.drop_in_paths();
@@ -151,7 +152,7 @@ fn remove_include(directory: &SshDirectory) -> Result<(), Failure> {
     let matches_backup = fs::read(&backup).is_ok_and(|original| original == new);
     let was_created_by_peermon = new.is_empty() && !backup.exists() && !config.is_symlink();
     let result = if was_created_by_peermon { fs::remove_file(&config) } else { atomic_file::replace(&config, &new) };
-    result.map_err(|error| write_failure(&config, &error))?;
+    result.map_err(|error| failure_from_write_error(&config, &error))?;
     if matches_backup {
         // The backup is kept if the user has edited the file since.
         let _ = fs::remove_file(&backup);
@@ -167,7 +168,7 @@ fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
 fn read_or_empty(path: &Path) -> Result<Vec<u8>, Failure> {
     match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        result => result.map_err(|error| write_failure(path, &error)),
+        result => result.map_err(|error| failure_from_write_error(path, &error)),
     }
 }
 
@@ -181,7 +182,7 @@ fn replace_private_file(path: &Path, text: &[u8]) -> io::Result<()> {
     atomic_file::replace(path, text)
 }
 
-fn write_failure(path: &Path, error: &io::Error) -> Failure {
+fn failure_from_write_error(path: &Path, error: &io::Error) -> Failure {
     let message = format!("cannot change {} ({error})", path.display());
     Failure::new(Exit::Failed, message, "check the permissions and the free disk space")
 }

@@ -9,8 +9,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::directory::{SshDirectory, USED_HOST_CHOICES_DIR, ssh_safe_path};
+use super::failure_from_write_error;
 use super::options::AliasOptions;
-use super::write_failure;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
@@ -32,10 +32,10 @@ const RECURSION_GUARD_VAR: &str = "PEERMON_SSH_CONFIG_INNER";
 
 /// Another machine's picks are removed at this age. A pick is normally read within milliseconds, and each leftover
 /// slows every ssh.
-const MAX_REMOTE_CHOICE_FILE_AGE: Duration = Duration::from_secs(5);
+const REMOTE_CHOICE_FILE_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// Local picks get longer, because those of dead processes are removed anyway and a busy host can be slow.
-const MAX_LOCAL_CHOICE_FILE_AGE: Duration = Duration::from_secs(60);
+const LOCAL_CHOICE_FILE_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// The options of ssh(1) that take a value.
 const OPTIONS_WITH_VALUE: &[u8] = b"BbcDEeFIiJLlmOoPpQRSWw";
@@ -92,7 +92,7 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
     })?;
     directory.create_host_choice_dirs()?;
     let text = host_choice_file_text(args, &destination, parent.identity, &path)?;
-    atomic_file::write_unsynced(&path, &text).map_err(|error| write_failure(&path, &error))?;
+    atomic_file::write_unsynced(&path, &text).map_err(|error| failure_from_write_error(&path, &error))?;
     remove_expired_choice_files(directory, &pid_namespace, &path);
     // If the ControlPath does not depend on the host, ssh ignores the pick and stays on the master's host.
     let will_ssh_ignore_choice =
@@ -131,14 +131,14 @@ fn probe_candidates(
     let mut routes: Vec<Option<(IpAddr, EffectiveConfig)>> = vec![None; candidates.len()];
     let target = |index: usize| {
         let host = candidates[index];
-        let effective = effective_config(ssh, parent, Some(host));
-        let address = address_in_family(host, effective.family);
+        let ssh_config = effective_config(ssh, parent, Some(host));
+        let address = address_in_family(host, ssh_config.family);
         let target = match address {
-            _ if effective.no_probe_reason.is_some() || socket_passer.is_err() => ProbeTarget::SkipProbe,
+            _ if ssh_config.skip_probe_reason.is_some() || socket_passer.is_err() => ProbeTarget::SkipProbe,
             None => ProbeTarget::Unreachable,
-            Some(address) => ProbeTarget::Addresses(vec![SocketAddr::new(address, effective.port)]),
+            Some(address) => ProbeTarget::Addresses(vec![SocketAddr::new(address, ssh_config.port)]),
         };
-        routes[index] = Some((address.unwrap_or(host.address), effective));
+        routes[index] = Some((address.unwrap_or(host.address), ssh_config));
         target
     };
     let outcome = if is_sticky {
@@ -146,20 +146,20 @@ fn probe_candidates(
     } else {
         probe::find_first_responsive(candidates.len(), target, |results| report_retry(candidates, results, console))
     };
-    let ports = routes.iter().map(|route| route.as_ref().map_or(0, |(_, effective)| effective.port)).collect();
+    let ports = routes.iter().map(|route| route.as_ref().map_or(0, |(_, ssh_config)| ssh_config.port)).collect();
     let chosen = ProbeResults { candidates, ports, results: &outcome.results }.chosen_index(console)?;
-    let (address, effective) = routes[chosen].take().expect("the chosen host was probed");
+    let (address, ssh_config) = routes[chosen].take().expect("the chosen host was probed");
     let socket_inode = outcome.connection.as_ref().and_then(lease::socket_inode);
     let socket_passing_options = outcome.connection.zip(socket_passer.ok()).and_then(|(connection, socket_passer)| {
         // If the handover fails, ssh opens its own connection.
-        socket_passer.send_connection(&connection, effective.keep_alive).ok()
+        socket_passer.send_connection(&connection, ssh_config.keep_alive).ok()
     });
     let socket_passing_options = socket_passing_options.into_iter().flatten().collect();
     Ok(Destination {
         host: candidates[chosen].clone(),
         address,
         socket_passing_options,
-        uses_control_master: effective.has_control_master,
+        uses_control_master: ssh_config.has_control_master,
         socket_inode,
     })
 }
@@ -200,8 +200,8 @@ fn opens_no_connection(arguments: &[OsString]) -> bool {
     let mut args = arguments.iter().map(|arg| arg.as_encoded_bytes());
     let mut has_seen_host = false;
     while let Some(arg) = args.next() {
-        let letters = match arg.strip_prefix(b"-") {
-            Some(letters) if letters != b"-" => letters,
+        let option_letters = match arg.strip_prefix(b"-") {
+            Some(option_letters) if option_letters != b"-" => option_letters,
             // Options can follow the host. The next other word starts the command.
             None if !has_seen_host => {
                 has_seen_host = true;
@@ -209,12 +209,12 @@ fn opens_no_connection(arguments: &[OsString]) -> bool {
             }
             Some(_) | None => return false,
         };
-        let value_option_index = letters.iter().position(|letter| OPTIONS_WITH_VALUE.contains(letter));
-        let has_flag = |letter| letters[..value_option_index.unwrap_or(letters.len())].contains(letter);
-        if has_flag(&b'G') || value_option_index.is_some_and(|index| letters[index] == b'O') {
+        let value_option_index = option_letters.iter().position(|letter| OPTIONS_WITH_VALUE.contains(letter));
+        let has_flag = |letter| option_letters[..value_option_index.unwrap_or(option_letters.len())].contains(letter);
+        if has_flag(&b'G') || value_option_index.is_some_and(|index| option_letters[index] == b'O') {
             return true;
         }
-        if value_option_index.is_some_and(|index| index + 1 == letters.len()) {
+        if value_option_index.is_some_and(|index| index + 1 == option_letters.len()) {
             args.next();
         }
     }
@@ -269,7 +269,7 @@ fn remove_expired_choice_files(directory: &SshDirectory, pid_namespace: &str, ne
     for pick in directory.all_host_choice_files() {
         let name = pick.file_name().and_then(OsStr::to_str).unwrap_or_default();
         let is_local = name.split(':').nth(1) == Some(pid_namespace);
-        let max_age = if is_local { MAX_LOCAL_CHOICE_FILE_AGE } else { MAX_REMOTE_CHOICE_FILE_AGE };
+        let max_age = if is_local { LOCAL_CHOICE_FILE_AGE_MAX } else { REMOTE_CHOICE_FILE_AGE_MAX };
         let is_old = |time| now.duration_since(time).is_ok_and(|age| age > max_age);
         if modified_time(&pick).is_some_and(is_old) {
             let _ = fs::remove_file(pick);

@@ -16,11 +16,11 @@ use crate::os::net::probe::{ProbeResult, ProbeTarget};
 use crate::os::net::resolver::PendingNameLookups;
 
 /// Returns when the connection has ended.
-pub(crate) fn run(options: &GatewayOptions, force_reselect: bool, console: &Console) -> Result<Exit, Failure> {
+pub(crate) fn run(options: &GatewayOptions, should_reselect_host: bool, console: &Console) -> Result<Exit, Failure> {
     let query = options.host_query(console)?;
     options.print_gpu_notice(console);
     let mut chooser = HostChooser::sticky(&query, &options.choose, console);
-    chooser.force_reselect = force_reselect;
+    chooser.should_reselect_host = should_reselect_host;
     let connect_result = chooser.choose(None, |hosts| connect_to_first_reachable(options, &query, hosts, console));
     let (host, connection) = connect_result.map_err(|failure| options.add_port_hint(failure))?;
     let result = match chooser.record_chosen_host(&host) {

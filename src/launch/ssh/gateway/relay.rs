@@ -25,11 +25,11 @@ pub(super) fn run(connection: &TcpStream) -> io::Result<()> {
     SockRef::from(connection).set_tcp_keepalive(
         &TcpKeepalive::new().with_time(TCP_KEEPALIVE_INTERVAL).with_interval(TCP_KEEPALIVE_INTERVAL),
     )?;
-    let upstream = connection.try_clone()?;
+    let server_socket = connection.try_clone()?;
     thread::Builder::new().spawn(move || {
         // After an error here, the other direction still delivers what the host has sent, and then ends.
-        let _ = copy_until_closed(io::stdin().as_fd(), upstream.as_fd());
-        let _ = upstream.shutdown(Shutdown::Write);
+        let _ = copy_until_closed(io::stdin().as_fd(), server_socket.as_fd());
+        let _ = server_socket.shutdown(Shutdown::Write);
     })?;
     match copy_until_closed(connection.as_fd(), io::stdout().as_fd()) {
         // sshd resets the connection if it exits with unread input. The laptop's ssh reports an unexpected end.

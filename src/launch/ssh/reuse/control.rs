@@ -27,7 +27,7 @@ const NO_ESCAPE_CHARACTER: u32 = u32::MAX;
 const MESSAGE_BYTES_MAX: u32 = 256 << 10;
 
 /// An answer takes at most one round trip to sshd. Giving up too early costs only a new login.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const MASTER_REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A connection to a master, which does not exit for being idle while this exists.
 #[derive(Debug)]
@@ -36,8 +36,8 @@ pub(crate) struct ControlClient(UnixStream);
 impl ControlClient {
     pub(super) fn connect(socket: &Path) -> io::Result<Self> {
         let client = Self(UnixStream::connect(socket)?);
-        client.0.set_read_timeout(Some(ANSWER_TIMEOUT))?;
-        client.0.set_write_timeout(Some(ANSWER_TIMEOUT))?;
+        client.0.set_read_timeout(Some(MASTER_REPLY_TIMEOUT))?;
+        client.0.set_write_timeout(Some(MASTER_REPLY_TIMEOUT))?;
         client.send(&[HELLO, PROTOCOL_VERSION], [])?;
         match client.receive()?[..] {
             [HELLO, PROTOCOL_VERSION, ..] => Ok(client),

@@ -27,7 +27,7 @@ use crate::cli::console::Console;
 use crate::cli::settings::LoadedSettings;
 use crate::model::HostView;
 use control::ControlClient;
-use pool::{Pool, Slot};
+use pool::{ConnectionSlot, Pool};
 
 /// Long enough for the next job of a loop or a queue, and short enough that a finished sweep leaves no logins.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,7 +40,7 @@ const SENTINEL_CONTROL_PATH: &str = "/peermon-unset";
 /// A job's place in the pool.
 #[derive(Debug)]
 pub(crate) struct PooledConnection {
-    pub slot: Slot,
+    pub slot: ConnectionSlot,
     /// `None` if the job has to log in.
     pub master: Option<ControlClient>,
 }
@@ -62,7 +62,7 @@ pub(crate) struct ConnectionReuse {
     /// False after an idle connection has failed, because the others are probably dead too.
     pub should_reuse_idle_connections: bool,
     /// `[ssh] names` decides whether the agent is forwarded to some hosts.
-    has_trusted_names: bool,
+    has_trusted_names_setting: bool,
     has_warned: Cell<bool>,
 }
 
@@ -72,14 +72,14 @@ impl ConnectionReuse {
         let ssh = &settings.files.ssh;
         let reuse = Self {
             should_reuse_idle_connections: true,
-            has_trusted_names: ssh.names.is_some(),
+            has_trusted_names_setting: ssh.names.is_some(),
             has_warned: Cell::new(false),
         };
         ssh.reuse.unwrap_or(true).then_some(reuse)
     }
 
     /// Takes an idle connection to `host` or a slot for a new one, or returns why the job needs a connection of its own.
-    pub fn take(
+    pub fn take_connection(
         &self,
         login: &LoginSettings,
         host: &HostView,
@@ -90,8 +90,8 @@ impl ConnectionReuse {
         let config = route.config.get_or_insert_with(|| ssh.effective_config());
         check_config(config)?;
         let files = read_config_files(login);
-        let key = connection_key(&(host.id.as_u64(), ssh.args(), &files, self.has_trusted_names), config);
-        let take = || {
+        let key = connection_key(&(host.id.as_u64(), ssh.args(), &files, self.has_trusted_names_setting), config);
+        let take_connection = || {
             let pool = Pool::open()?;
             let take_idle_connection =
                 || if self.should_reuse_idle_connections { pool.take_idle_connection(&key) } else { Ok(None) };
@@ -103,7 +103,7 @@ impl ConnectionReuse {
             }
             pool.take_empty_slot(&key, take_idle_connection).map(|(slot, master)| Ok(PooledConnection { slot, master }))
         };
-        take().unwrap_or_else(|error: io::Error| {
+        take_connection().unwrap_or_else(|error: io::Error| {
             if !self.has_warned.replace(true) {
                 console.warn(format_args!("cannot reuse ssh connections: {error}"));
             }
@@ -138,11 +138,11 @@ fn check_config(config: &EffectiveConfig) -> Result<(), &'static str> {
 /// Identifies the connections that a job with these `arguments` may use. It may differ between builds.
 fn connection_key(arguments: &impl Hash, config: &EffectiveConfig) -> String {
     // `ssh -G` does not expand the `$NAME` with which these keywords select another agent.
-    let other_agents = config.values("identityagent").chain(config.values("forwardagent"));
-    let agent_variables = other_agents.filter_map(|value| value.strip_prefix('$')).chain([AGENT_VAR]);
+    let agent_option_values = config.values("identityagent").chain(config.values("forwardagent"));
+    let agent_variables = agent_option_values.filter_map(|value| value.strip_prefix('$')).chain([AGENT_VAR]);
     // A link to the agent can have one name in successive logins.
-    let with_inode = |path: OsString| (fs::metadata(&path).ok().map(|socket| socket.ino()), path);
-    let agents: Vec<_> = agent_variables.map(|name| env::var_os(name).map(with_inode)).collect();
+    let pair_with_inode = |path: OsString| (fs::metadata(&path).ok().map(|socket| socket.ino()), path);
+    let agents: Vec<_> = agent_variables.map(|name| env::var_os(name).map(pair_with_inode)).collect();
     // A master ends with its control group: under KillUserProcesses, that is the login that started it.
     let control_group = fs::read("/proc/self/cgroup").ok();
     let namespaces = ["net", "pid"].map(|kind| fs::read_link(format!("/proc/self/ns/{kind}")).ok());

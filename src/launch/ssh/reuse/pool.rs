@@ -28,8 +28,8 @@ const LOGINS_IN_PROGRESS_MAX: usize = 8;
 const STALLED_LOGINS_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The first and the longest pause while waiting for other logins.
-const INITIAL_PAUSE: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_millis(320);
+const LOGIN_POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
+const LOGIN_POLL_INTERVAL_MAX: Duration = Duration::from_millis(320);
 
 pub(super) struct Pool(PathBuf);
 
@@ -49,7 +49,7 @@ impl Pool {
     }
 
     /// Takes an idle connection that has `key`, if there is one.
-    pub fn take_idle_connection(&self, key: &str) -> io::Result<Option<(Slot, ControlClient)>> {
+    pub fn take_idle_connection(&self, key: &str) -> io::Result<Option<(ConnectionSlot, ControlClient)>> {
         for name in self.socket_names()?.filter(|name| name.starts_with(key)) {
             let Some(slot) = self.try_lock(&name)? else { continue };
             if !has_expired(&slot.socket)
@@ -66,10 +66,10 @@ impl Pool {
     pub fn take_empty_slot(
         &self,
         key: &str,
-        take_idle_connection: impl Fn() -> io::Result<Option<(Slot, ControlClient)>>,
-    ) -> io::Result<(Slot, Option<ControlClient>)> {
+        take_idle_connection: impl Fn() -> io::Result<Option<(ConnectionSlot, ControlClient)>>,
+    ) -> io::Result<(ConnectionSlot, Option<ControlClient>)> {
         self.close_expired_connections()?;
-        let (mut pause, mut previous_logins, mut changed_at) = (INITIAL_PAUSE, Vec::new(), Instant::now());
+        let (mut pause, mut previous_logins, mut changed_at) = (LOGIN_POLL_INTERVAL_MIN, Vec::new(), Instant::now());
         loop {
             let mut pending_logins = Vec::new();
             for index in 0.. {
@@ -92,7 +92,7 @@ impl Pool {
                 (previous_logins, changed_at) = (pending_logins, Instant::now());
             }
             thread::sleep(pause);
-            pause = (pause * 2).min(PAUSE_MAX);
+            pause = (pause * 2).min(LOGIN_POLL_INTERVAL_MAX);
             if let Some((slot, client)) = take_idle_connection()? {
                 return Ok((slot, Some(client)));
             }
@@ -102,7 +102,7 @@ impl Pool {
     /// A master that was killed, as at a logout, leaves its socket behind.
     fn close_expired_connections(&self) -> io::Result<()> {
         for name in self.socket_names()?.filter(|name| has_expired(&self.0.join(name))) {
-            self.try_lock(&name)?.inspect(Slot::close_connection);
+            self.try_lock(&name)?.inspect(ConnectionSlot::close_connection);
         }
         Ok(())
     }
@@ -115,7 +115,7 @@ impl Pool {
 
     /// Locks one byte of the directory, so that no lock file remains however the process ends. A directory allows only shared
     /// locks, so the lock counts if nobody else has one too.
-    fn try_lock(&self, name: &str) -> io::Result<Option<Slot>> {
+    fn try_lock(&self, name: &str) -> io::Result<Option<ConnectionSlot>> {
         let mut hasher = DefaultHasher::new();
         name.hash(&mut hasher);
         let lock = |kind: libc::c_int| libc::flock {
@@ -128,25 +128,25 @@ impl Pool {
         let (directory, mut conflict) = (File::open(&self.0)?, lock(libc::F_WRLCK));
         fcntl(&directory, FcntlArg::F_OFD_SETLK(&lock(libc::F_RDLCK)))?;
         fcntl(&directory, FcntlArg::F_OFD_GETLK(&mut conflict))?;
-        let is_exclusive = libc::c_int::from(conflict.l_type) == libc::F_UNLCK;
-        Ok(is_exclusive.then(|| Slot { socket: self.0.join(name), _lock: directory }))
+        let has_no_conflicting_lock = libc::c_int::from(conflict.l_type) == libc::F_UNLCK;
+        Ok(has_no_conflicting_lock.then(|| ConnectionSlot { socket: self.0.join(name), _lock: directory }))
     }
 }
 
 /// A socket from the future counts too, because the clock has been set back.
 fn has_expired(socket: &Path) -> bool {
-    let created = fs::metadata(socket).and_then(|metadata| metadata.modified());
-    created.is_ok_and(|time| !time.elapsed().is_ok_and(|age| age < CONNECTION_LIFETIME))
+    let created_at = fs::metadata(socket).and_then(|metadata| metadata.modified());
+    created_at.is_ok_and(|time| !time.elapsed().is_ok_and(|age| age < CONNECTION_LIFETIME))
 }
 
 /// The exclusive use of one connection, which may not exist yet. Dropping it leaves the connection to the next job.
 #[derive(Debug)]
-pub(crate) struct Slot {
+pub(crate) struct ConnectionSlot {
     pub(super) socket: PathBuf,
     _lock: File,
 }
 
-impl Slot {
+impl ConnectionSlot {
     /// Ends the connection, if there is one.
     pub fn close_connection(&self) {
         if let Ok(client) = ControlClient::connect(&self.socket) {
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn locked_connection_slot_is_not_allocated_twice() {
+    fn allocated_connection_slots_get_distinct_sockets() {
         let directory = tempfile::tempdir().unwrap();
         let pool = Pool(directory.path().to_owned());
         let take = |key| pool.take_empty_slot(key, || Ok(None)).unwrap().0;

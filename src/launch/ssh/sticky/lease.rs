@@ -20,8 +20,8 @@ use crate::os::process::identity::ProcessIdentity;
 const RENEW_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Limits of the interval at which the watcher checks its ssh. Young connections are checked more often.
-const MIN_WATCH_INTERVAL: Duration = Duration::from_millis(100);
-const MAX_WATCH_INTERVAL: Duration = Duration::from_secs(5);
+const SSH_POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);
+const SSH_POLL_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// One open connection to the sticky host.
 pub(crate) struct StickyHostLease(Flock<File>);
@@ -34,7 +34,7 @@ impl StickyHostLease {
 
     /// Holds the lease while `work` runs.
     pub fn hold_while<T>(self, work: impl FnOnce() -> T) -> T {
-        with_renewal(&self.0, work)
+        run_while_renewing_lease(&self.0, work)
     }
 
     /// Passes the lease to a background process that runs [`hold_lease_until_ssh_ends`].
@@ -54,7 +54,7 @@ impl StickyHostLease {
     }
 }
 
-fn with_renewal<T>(file: &File, work: impl FnOnce() -> T) -> T {
+fn run_while_renewing_lease<T>(file: &File, work: impl FnOnce() -> T) -> T {
     let (done_sender, done_receiver) = channel::unbounded::<()>();
     thread::scope(|scope| {
         scope.spawn(move || {
@@ -81,9 +81,9 @@ pub(crate) fn socket_inode(connection: &TcpStream) -> Option<u64> {
 pub(crate) fn hold_lease_until_ssh_ends(ssh: ProcessIdentity, socket_inode: Option<u64>) -> Exit {
     let Ok(file) = io::stdin().as_fd().try_clone_to_owned() else { return Exit::Failed };
     let start = Instant::now();
-    with_renewal(&file.into(), || {
+    run_while_renewing_lease(&file.into(), || {
         while ssh.is_running() || socket_inode.is_some_and(is_socket_open) {
-            thread::sleep((start.elapsed() / 10).clamp(MIN_WATCH_INTERVAL, MAX_WATCH_INTERVAL));
+            thread::sleep((start.elapsed() / 10).clamp(SSH_POLL_INTERVAL_MIN, SSH_POLL_INTERVAL_MAX));
         }
     });
     Exit::Success

@@ -37,7 +37,7 @@ pub(crate) struct HostChooser<'a> {
     /// The stored choice, unless it has expired.
     previous_choice: Option<SavedHostChoice>,
     /// Whether to rank the hosts even if the previous one is usable.
-    pub force_reselect: bool,
+    pub should_reselect_host: bool,
     pub should_add_pending_load: bool,
 }
 
@@ -49,7 +49,7 @@ impl<'a> HostChooser<'a> {
             console,
             store: None,
             previous_choice: None,
-            force_reselect: false,
+            should_reselect_host: false,
             should_add_pending_load: true,
         }
     }
@@ -78,7 +78,7 @@ impl<'a> HostChooser<'a> {
         mut try_connect: impl FnMut(&[&HostView]) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         let Self { query, console, .. } = *self;
-        let previous_choice = self.previous_choice.as_ref().filter(|_| !self.force_reselect);
+        let previous_choice = self.previous_choice.as_ref().filter(|_| !self.should_reselect_host);
         let table = match (query.fetch_and_print_warnings(console), previous_choice) {
             (Err(failure), Some(record)) if failure.exit == Exit::NoDaemon && self.is_host_name_trusted(record) => {
                 console.warn(format_args!("{}; using your previous host {}", failure.message, record.name));
@@ -143,7 +143,7 @@ impl<'a> HostChooser<'a> {
             report_job_placements(&mut client, [(host, 1)]);
         }
         let store = self.store?;
-        if is_new_host || self.force_reselect {
+        if is_new_host || self.should_reselect_host {
             self.console.info(format_args!("using {}", host.name));
         }
         let warn = |error: &io::Error| {

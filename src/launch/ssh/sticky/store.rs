@@ -82,15 +82,15 @@ impl HostChoiceStore {
             host => host?,
         };
         let path = self.lease_file(&name);
-        let is_closed = lock::try_acquire(&path)?.is_some();
+        let is_lease_released = lock::try_acquire(&path)?.is_some();
         let idle_time = fs::metadata(&path)?.modified()?.elapsed().unwrap_or_default();
-        Ok(Some(SavedHostChoice { name, address, idle_time: is_closed.then_some(idle_time) }))
+        Ok(Some(SavedHostChoice { name, address, idle_time: is_lease_released.then_some(idle_time) }))
     }
 
     /// Stores `host` and registers one open connection to it.
     pub fn write(&self, host: &HostView) -> io::Result<StickyHostLease> {
         if !self.read_host().is_ok_and(|(name, address)| name == host.name && address == host.address) {
-            atomic_file::replace_secret(&self.host_file(), &format!("{} {}\n", host.name, host.address), None)?;
+            atomic_file::replace_secret_file(&self.host_file(), &format!("{} {}\n", host.name, host.address), None)?;
         }
         // On NFS, a shared lock needs read access.
         StickyHostLease::acquire(

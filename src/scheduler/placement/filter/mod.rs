@@ -143,12 +143,12 @@ impl Filter {
             let count = |result: Option<bool>| hosts.iter().filter(|host| part.evaluate(host) == result).count();
             let (singular, plural, requirement_text) = match part {
                 Expression::Gpus(request) => ("has", "have", {
-                    let installed = gpu_inventory(hosts.iter().copied());
-                    if installed.is_empty() {
+                    let installed_gpus = gpu_inventory(hosts.iter().copied());
+                    if installed_gpus.is_empty() {
                         return (!hosts.is_empty()).then(|| "no available host reports a GPU".to_owned());
                     }
                     let same_host_note = if request.count > 1 { " (all must be on one host)" } else { "" };
-                    format!("free GPUs for the request '{request}'{same_host_note}; installed: {installed}")
+                    format!("free GPUs for the request '{request}'{same_host_note}; installed: {installed_gpus}")
                 }),
                 _ => ("matches", "match", part.to_display_string()),
             };
@@ -170,9 +170,9 @@ impl Filter {
     /// Whether the expression reads the field with this full name.
     #[must_use]
     pub fn uses_field(&self, field: &str) -> bool {
-        let mut is_used = false;
-        self.expression.visit_names(&mut |name| is_used |= name.is_field(field));
-        is_used
+        let mut is_field_used = false;
+        self.expression.visit_names(&mut |name| is_field_used |= name.is_field(field));
+        is_field_used
     }
 
     /// The first name that is neither a field nor a label of any of `hosts`, and its position.

@@ -88,7 +88,7 @@ impl Filter {
         let expression = parser.parse_or(0)?;
         match parser.tokens.get(parser.position) {
             None => Ok((Self { expression, text: text.to_owned() }, parser.first_value_error)),
-            Some(_) => Err(parser.error_here("expected && or ||")),
+            Some(_) => Err(parser.error_at_current_token("expected && or ||")),
         }
     }
 }
@@ -117,19 +117,19 @@ fn tokenize(text: &str) -> Result<Vec<(usize, Token)>, FilterError> {
             char if is_word_char(char) || char == '[' => {
                 while chars.get(index).is_some_and(|char| is_word_char(*char) || *char == '[') {
                     if chars[index] == '[' {
-                        let bracket_length =
+                        let closing_bracket_offset =
                             chars[index..].iter().take_while(|char| !char.is_control()).position(|char| *char == ']');
-                        index += bracket_length.ok_or_else(|| FilterError::new(text, index, "unclosed '['"))?;
+                        index += closing_bracket_offset.ok_or_else(|| FilterError::new(text, index, "unclosed '['"))?;
                     }
                     index += 1;
                 }
                 tokens.push((start, Token::Word(chars[start..index].iter().collect())));
             }
             _ => {
-                let starts_here = |operator: &&&str| {
+                let matches_at_start = |operator: &&&str| {
                     operator.chars().zip(&chars[start..]).filter(|(a, b)| a == *b).count() == operator.len()
                 };
-                let Some(operator) = OPERATORS.iter().chain([&COMMA]).find(starts_here) else {
+                let Some(operator) = OPERATORS.iter().chain([&COMMA]).find(matches_at_start) else {
                     return Err(FilterError::new(text, start, "unexpected character"));
                 };
                 index += operator.len();
@@ -149,7 +149,7 @@ struct Parser<'a> {
 }
 
 impl Parser<'_> {
-    fn error_here(&self, message: impl Into<String>) -> FilterError {
+    fn error_at_current_token(&self, message: impl Into<String>) -> FilterError {
         let end = self.text.chars().count();
         FilterError::new(self.text, self.tokens.get(self.position).map_or(end, |(position, _)| *position), message)
     }
@@ -183,29 +183,35 @@ impl Parser<'_> {
 
     fn parse_condition(&mut self, depth: usize) -> Result<Expression, FilterError> {
         if depth >= NESTING_DEPTH_MAX {
-            return Err(self.error_here(format!("the expression is nested more than {NESTING_DEPTH_MAX} levels deep")));
+            return Err(self.error_at_current_token(format!(
+                "the expression is nested more than {NESTING_DEPTH_MAX} levels deep"
+            )));
         }
         if self.consume_token_if(&["!", "not"]) {
             return Ok(Expression::Not(Box::new(self.parse_condition(depth + 1)?)));
         }
         if self.consume_token_if(&["("]) {
-            let inner = self.parse_or(depth + 1)?;
-            return if self.consume_token_if(&[")"]) { Ok(inner) } else { Err(self.error_here("expected ')'")) };
+            let inner_expression = self.parse_or(depth + 1)?;
+            return if self.consume_token_if(&[")"]) {
+                Ok(inner_expression)
+            } else {
+                Err(self.error_at_current_token("expected ')'"))
+            };
         }
         let Some((position, Token::Word(word))) = self.tokens.get(self.position).cloned() else {
-            return Err(self.error_here("expected a field name (see 'peermon query --fields help')"));
+            return Err(self.error_at_current_token("expected a field name (see 'peermon query --fields help')"));
         };
         if is_keyword(&word) {
-            return Err(self.error_here(format!("expected a condition before '{word}'")));
+            return Err(self.error_at_current_token(format!("expected a condition before '{word}'")));
         }
         self.position += 1;
-        let function = word.to_ascii_lowercase();
-        if ["has", "gpu"].contains(&function.as_str()) && self.consume_token_if(&["("]) {
-            let (start, argument) = self.parse_multiword_value(|_| function == "gpu")?;
+        let function_name = word.to_ascii_lowercase();
+        if ["has", "gpu"].contains(&function_name.as_str()) && self.consume_token_if(&["("]) {
+            let (start, argument) = self.parse_multiword_value(|_| function_name == "gpu")?;
             if !self.consume_token_if(&[")"]) {
-                return Err(self.error_here("expected ')'"));
+                return Err(self.error_at_current_token("expected ')'"));
             }
-            if function == "has" {
+            if function_name == "has" {
                 return Ok(Expression::Has(parse_name(&argument, start)));
             }
             return Ok(argument.parse::<GpuRequest>().map(Expression::Gpus).unwrap_or_else(|error| {
@@ -230,13 +236,13 @@ impl Parser<'_> {
 
     fn parse_list(&mut self, name: &Identifier) -> Result<Vec<Literal>, FilterError> {
         if !self.consume_token_if(&["("]) {
-            return Err(self.error_here("expected a list such as (a, b)"));
+            return Err(self.error_at_current_token("expected a list such as (a, b)"));
         }
         let mut literals = vec![self.parse_value(name, Comparison::Equal)?];
         while self.consume_token_if(&[COMMA]) {
             literals.push(self.parse_value(name, Comparison::Equal)?);
         }
-        if self.consume_token_if(&[")"]) { Ok(literals) } else { Err(self.error_here("expected ')'")) }
+        if self.consume_token_if(&[")"]) { Ok(literals) } else { Err(self.error_at_current_token("expected ')'")) }
     }
 
     fn parse_value(&mut self, name: &Identifier, comparison: Comparison) -> Result<Literal, FilterError> {
@@ -251,15 +257,15 @@ impl Parser<'_> {
     /// position.
     fn parse_multiword_value(&mut self, is_one_value: impl Fn(&str) -> bool) -> Result<(usize, String), FilterError> {
         let Some((start, Token::Word(first) | Token::Quoted(first))) = self.tokens.get(self.position).cloned() else {
-            return Err(self.error_here("expected a value, such as 24G or \"B12\""));
+            return Err(self.error_at_current_token("expected a value, such as 24G or \"B12\""));
         };
         let words = self.tokens[self.position..].iter().map_while(|(_, token)| match token {
             Token::Word(word) => Some(word.as_str()),
             Token::Quoted(_) | Token::Operator(_) => None,
         });
         let words: Vec<&str> = words.collect();
-        let mut joined_prefixes = (2..=words.len()).rev().map(|count| (count, words[..count].join(" ")));
-        let (count, text) = joined_prefixes.find(|(_, text)| is_one_value(text)).unwrap_or((1, first));
+        let mut candidate_values = (2..=words.len()).rev().map(|count| (count, words[..count].join(" ")));
+        let (count, text) = candidate_values.find(|(_, text)| is_one_value(text)).unwrap_or((1, first));
         self.position += count;
         Ok((start, text))
     }

@@ -50,7 +50,7 @@ fn evaluate(text: &str) -> Option<bool> {
 }
 
 #[test]
-fn host_matches_expressions_that_are_true_for_it() {
+fn true_filter_expressions_match_host() {
     for text in [
         "load < 3 && cores >= 8",
         "load1 == 2.5",
@@ -211,7 +211,7 @@ fn globs_follow_shell_rules() {
 }
 
 #[test]
-fn could_match_when_idle_ignores_dynamic_fields() {
+fn idle_host_matching_ignores_dynamic_fields() {
     let host = HostView { memory_total_mib: Some(32 << 10), ..host() };
     let could_match = |text: &str| text.parse::<Filter>().unwrap().could_match_when_idle(&host);
     for text in ["load < 1", "mem > 30G", "cores > 8 || !console", "!(room == B12 && load > 1)"] {

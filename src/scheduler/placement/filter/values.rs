@@ -170,11 +170,11 @@ fn compare_text(text: &str, comparison: Comparison, literal: &Literal) -> Option
 /// Compares a label or fact, which has no declared type. If both sides have units, they must be of the same kind: `512m` is a
 /// size next to `2G` and a duration next to `2h`.
 fn compare_as_quantities(text: &str, comparison: Comparison, other: &str) -> Option<bool> {
-    let parse_both = |parser: fn(&str) -> Option<f64>| parser(text).zip(parser(other));
+    let parse_both_operands = |parser: fn(&str) -> Option<f64>| parser(text).zip(parser(other));
     let (number, other) = if parse_plain_number(text).or(parse_plain_number(other)).is_some() {
-        parse_both(parse_number_with_any_unit)
+        parse_both_operands(parse_number_with_any_unit)
     } else {
-        parse_both(parse_bytes).or_else(|| parse_both(parse_seconds))
+        parse_both_operands(parse_bytes).or_else(|| parse_both_operands(parse_seconds))
     }?;
     Some(compare_numbers(comparison, number, other))
 }

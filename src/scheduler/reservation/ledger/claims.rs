@@ -6,7 +6,7 @@ use super::grant::Grant;
 use super::plan::{Allotment, Plan, Pool};
 use super::queue::QueueEntry;
 use super::request::Request;
-use super::set_aside::INITIAL_SET_ASIDE_LIMIT;
+use super::set_aside::INITIAL_SET_ASIDE_TIMEOUT;
 use super::{JOB_START_TIMEOUT, RESTART_GRACE_PERIOD, ReservationLedger, UNUSED_GRANT_LIFETIME};
 use crate::model::job::{AnswerDetails, ClaimDetails, WaitReason};
 use crate::model::reservation::{RETRY_SOON_BIT, RequestId, expects_holder};
@@ -16,13 +16,13 @@ use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
 const JOB_SLOT_LIFETIME: Duration = Duration::from_secs(10);
 
 /// The shortfall of a request that lacks the whole host. Each rival adds as much.
-const SHORTFALL_POINTS_PER_HOST: f64 = 100.0;
+const SHORTFALL_SCORE_SCALE: f64 = 100.0;
 
 impl ReservationLedger {
     /// Answers a claim without details from host `requester`. The answer is never `Open`, on which older clients start
     /// without a reservation.
     pub fn answer_claim(&mut self, now: Timestamp, requester: NodeId, claim: Claim) -> ClaimAnswer {
-        self.answer(now, claim, &Request::anonymous(requester, claim)).0
+        self.answer(now, claim, &Request::from_anonymous_claim(requester, claim)).0
     }
 
     /// Answers a claim that names its user and amounts.
@@ -33,20 +33,20 @@ impl ReservationLedger {
         claim: Claim,
         details: &ClaimDetails,
     ) -> (ClaimAnswer, AnswerDetails) {
-        self.answer(now, claim, &Request::detailed(requester, claim, details))
+        self.answer(now, claim, &Request::from_detailed_claim(requester, claim, details))
     }
 
     /// Returns the waiters that can now be served, each once per claim that it sent.
     pub fn take_waiters_to_wake(&mut self, now: Timestamp) -> Vec<(NodeId, RequestId)> {
-        let mut woken = Vec::new();
+        let mut waiters_to_wake = Vec::new();
         for (index, allotment) in &self.plan.allotments {
             let entry = &self.queue.entries[*index];
             if allotment.wait_reason.is_none() && !entry.is_notified && self.is_ready_for(now, &entry.request.demand) {
-                woken.extend(RequestId::decode(entry.request.number).map(|id| (entry.request.requester, id)));
+                waiters_to_wake.extend(RequestId::decode(entry.request.number).map(|id| (entry.request.requester, id)));
                 self.queue.entries[*index].is_notified = true;
             }
         }
-        woken
+        waiters_to_wake
     }
 
     fn answer(&mut self, now: Timestamp, claim: Claim, request: &Request) -> (ClaimAnswer, AnswerDetails) {
@@ -77,26 +77,30 @@ impl ReservationLedger {
     ) -> (ClaimAnswer, AnswerDetails) {
         let allotment = self.find_or_compute_allotment(now, &self.plan, request, index);
         let (demand, fits) = (&request.demand, allotment.wait_reason.is_none());
-        let can_serve = fits && self.is_ready_for(now, demand);
-        if can_serve && !request.intent.is_probe {
-            return (ClaimAnswer::Given(self.grant(now, request, index, allotment.withheld)), AnswerDetails::default());
+        let can_grant_now = fits && self.is_ready_for(now, demand);
+        if can_grant_now && !request.intent.is_probe {
+            return (
+                ClaimAnswer::Given(self.grant(now, request, index, allotment.withheld_resources)),
+                AnswerDetails::default(),
+            );
         }
         let waiters_ahead = self.count_waiters_ahead(request, index);
         if let Some(index) = index {
             let entry = &mut self.queue.entries[index];
-            (entry.is_notified, entry.ready_since) = (can_serve, can_serve.then(|| entry.ready_since.unwrap_or(now)));
+            (entry.is_notified, entry.ready_since) =
+                (can_grant_now, can_grant_now.then(|| entry.ready_since.unwrap_or(now)));
         }
-        if can_serve {
+        if can_grant_now {
             let details = AnswerDetails { reason: Some(WaitReason::Resources), shortfall: Some(0) };
             return (ClaimAnswer::NotNow(waiters_ahead as u32), details);
         }
-        let possibly_idle = self.measured.possibly_idle_gpus(now);
+        let possibly_idle_mask = self.measured.possibly_idle_gpu_mask(now);
         let lacks_host_sample = demand.needs_cpus_or_memory() && self.measured.host_sampled_at.is_none();
         let may_fit_after_sample = lacks_host_sample
             || demand.has_gpus()
-                && possibly_idle != self.measured.idle_gpus
+                && possibly_idle_mask != self.measured.idle_gpu_mask
                 && self
-                    .find_or_compute_allotment(now, &self.make_plan(now, possibly_idle), request, index)
+                    .find_or_compute_allotment(now, &self.make_plan(now, possibly_idle_mask), request, index)
                     .wait_reason
                     .is_none();
         self.needs_sample |= may_fit_after_sample && (!fits || !self.measured.has_recent_gpu_sample(now));
@@ -111,13 +115,13 @@ impl ReservationLedger {
     /// The number of earlier waiters that compete with `request`.
     fn count_waiters_ahead(&self, request: &Request, index: Option<usize>) -> usize {
         let eligible_since = index.map(|index| self.queue.entries[index].eligible_since);
-        let competes = |other: &&QueueEntry| match (request.is_placeholder, other.request.is_placeholder) {
+        let is_competing_entry = |other: &&QueueEntry| match (request.is_placeholder, other.request.is_placeholder) {
             (true, _) => true,
             (false, true) => eligible_since.is_some_and(|since| other.last_heard < since),
             (false, false) => other.request.demand.competes_with(&request.demand),
         };
         let earlier = self.plan.allotments.iter().take_while(|(other, _)| Some(*other) != index);
-        earlier.map(|(other, _)| &self.queue.entries[*other]).filter(competes).count()
+        earlier.map(|(other, _)| &self.queue.entries[*other]).filter(is_competing_entry).count()
     }
 
     fn find_or_compute_allotment(
@@ -127,8 +131,8 @@ impl ReservationLedger {
         request: &Request,
         index: Option<usize>,
     ) -> Allotment {
-        let planned = plan.allotments.iter().find(|(other, _)| Some(*other) == index);
-        planned.map_or_else(|| self.allot(now, plan, request), |(_, allotment)| *allotment)
+        let planned_allotment = plan.allotments.iter().find(|(other, _)| Some(*other) == index);
+        planned_allotment.map_or_else(|| self.compute_allotment(now, plan, request), |(_, allotment)| *allotment)
     }
 
     /// How poor a choice for setting aside this host is. `None` sends the waiter elsewhere.
@@ -139,16 +143,19 @@ impl ReservationLedger {
         // A daemon that has just started cannot judge the request yet.
         let can_set_aside =
             self.may_set_aside_for(now, &entry.request) || now.since(self.started_at) < RESTART_GRACE_PERIOD;
-        let has_set_aside_timed_out = entry.unmet_set_aside_time >= INITIAL_SET_ASIDE_LIMIT && !allotment.is_set_aside;
+        let has_set_aside_timed_out = entry.set_aside_wait_time >= INITIAL_SET_ASIDE_TIMEOUT && !allotment.is_set_aside;
         if is_refused || has_set_aside_timed_out || !can_set_aside {
             return None;
         }
         let is_competing_request = |other: &&Request| other.intent.set_aside && other.number != entry.request.number;
         let competitor_count = waiters_ahead + self.queue.active_requests().filter(is_competing_request).count();
-        let is_at_limit = allotment.wait_reason == Some(WaitReason::UserLimit);
-        let missing_fraction =
-            if is_at_limit { 1.0 } else { self.missing_share(allotment.available, &entry.request.demand) };
-        Some((((competitor_count as f64 + missing_fraction) * SHORTFALL_POINTS_PER_HOST) as u16).max(1))
+        let is_at_user_limit = allotment.wait_reason == Some(WaitReason::UserLimit);
+        let missing_fraction = if is_at_user_limit {
+            1.0
+        } else {
+            self.missing_resource_share(allotment.available, &entry.request.demand)
+        };
+        Some((((competitor_count as f64 + missing_fraction) * SHORTFALL_SCORE_SCALE) as u16).max(1))
     }
 
     fn grant(&mut self, now: Timestamp, request: &Request, index: Option<usize>, allocation: Pool) -> u32 {

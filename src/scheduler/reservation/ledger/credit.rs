@@ -7,11 +7,11 @@ use super::request::User;
 use crate::model::Timestamp;
 
 /// In GPU-seconds: half an hour at first, then a quarter of one GPU.
-const BALANCE_MAX_GPU_SECONDS: f64 = 1_800.0;
+const GPU_SECONDS_BALANCE_MAX: f64 = 1_800.0;
 const REFILL_GPU_SECONDS_PER_SECOND: f64 = 0.25;
 
 /// Debt is capped, so that a user recovers within ten minutes of its last unused grant.
-const BALANCE_MIN_GPU_SECONDS: f64 = -150.0;
+const GPU_SECONDS_BALANCE_MIN: f64 = -150.0;
 
 /// The balances that are below capacity, each with the time of its last change.
 #[derive(Clone, Debug, Default)]
@@ -24,16 +24,16 @@ impl GpuTimeCredits {
 
     /// A negative amount is a refund.
     pub fn charge(&mut self, now: Timestamp, user: &User, gpu_seconds: f64) {
-        let balance = (self.balance(now, user) - gpu_seconds).max(BALANCE_MIN_GPU_SECONDS);
+        let balance = (self.balance(now, user) - gpu_seconds).max(GPU_SECONDS_BALANCE_MIN);
         self.0.insert(user.clone(), (balance, now));
-        self.0.retain(|_, entry| balance_after_refill(now, *entry) < BALANCE_MAX_GPU_SECONDS);
+        self.0.retain(|_, entry| balance_after_refill(now, *entry) < GPU_SECONDS_BALANCE_MAX);
     }
 
     fn balance(&self, now: Timestamp, user: &User) -> f64 {
-        self.0.get(user).map_or(BALANCE_MAX_GPU_SECONDS, |entry| balance_after_refill(now, *entry))
+        self.0.get(user).map_or(GPU_SECONDS_BALANCE_MAX, |entry| balance_after_refill(now, *entry))
     }
 }
 
 fn balance_after_refill(now: Timestamp, (balance, updated_at): (f64, Timestamp)) -> f64 {
-    (balance + now.since(updated_at).as_secs_f64() * REFILL_GPU_SECONDS_PER_SECOND).min(BALANCE_MAX_GPU_SECONDS)
+    (balance + now.since(updated_at).as_secs_f64() * REFILL_GPU_SECONDS_PER_SECOND).min(GPU_SECONDS_BALANCE_MAX)
 }

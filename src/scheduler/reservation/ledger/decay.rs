@@ -4,9 +4,9 @@
 const TAYLOR_SERIES_INPUT_MAX: f64 = 1e-3;
 
 /// Beyond this many time constants, nothing of the old value remains.
-const TIME_CONSTANTS_MAX: f64 = 50.0;
+const DECAY_EXPONENT_MAX: f64 = 50.0;
 
-const STEP_COUNT: i32 = 1 << 16;
+const DECAY_STEP_COUNT: i32 = 1 << 16;
 
 /// Returns 1 - e^(-`time_constants`). `f64::exp` would link libm, which adds half a MiB to the daemon's resident memory.
 pub(super) fn moving_average_weight(time_constants: f64) -> f64 {
@@ -14,7 +14,7 @@ pub(super) fn moving_average_weight(time_constants: f64) -> f64 {
     if time_constants < TAYLOR_SERIES_INPUT_MAX {
         return series(time_constants);
     }
-    1.0 - (1.0 - series(time_constants.min(TIME_CONSTANTS_MAX) / f64::from(STEP_COUNT))).powi(STEP_COUNT)
+    1.0 - (1.0 - series(time_constants.min(DECAY_EXPONENT_MAX) / f64::from(DECAY_STEP_COUNT))).powi(DECAY_STEP_COUNT)
 }
 
 #[cfg(test)]

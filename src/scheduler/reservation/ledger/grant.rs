@@ -34,7 +34,7 @@ pub(super) struct Grant {
     pub granted_at: Timestamp,
     /// Applies unless the holder's processes are watched.
     pub expires_at: Timestamp,
-    pub last_busy: Option<Timestamp>,
+    pub last_busy_at: Option<Timestamp>,
     pub holder: Option<Holder>,
 }
 
@@ -59,7 +59,7 @@ impl Grant {
             pending_allocation_mib: allocation.free_memory_mib,
             granted_at,
             expires_at: granted_at,
-            last_busy: None,
+            last_busy_at: None,
             holder: None,
         }
     }
@@ -102,7 +102,7 @@ impl Grant {
 
     /// Only sampled time counts: a stopped sensor must not make a busy GPU look idle.
     pub fn gpu_idle_seconds(&self, sampled_at: Option<Timestamp>) -> Option<u32> {
-        let since = self.last_busy.unwrap_or(self.holder.as_ref()?.arrived_at);
+        let since = self.last_busy_at.unwrap_or(self.holder.as_ref()?.arrived_at);
         let idle = sampled_at.map_or(Duration::ZERO, |sampled_at| sampled_at.since(since));
         (self.gpu_mask() != 0).then(|| u32::try_from(idle.as_secs()).unwrap_or(u32::MAX))
     }

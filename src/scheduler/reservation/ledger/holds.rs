@@ -6,7 +6,7 @@ use super::grant::{Grant, Holder, ReservationOwner};
 use super::plan::Pool;
 use super::queue::QueueEntry;
 use super::request::{ALL_GPUS_MASK, Demand, User};
-use super::{MEMORY_ALLOCATION_PERIOD, RESTART_GRACE_PERIOD, ReservationLedger};
+use super::{MEMORY_RAMP_UP_TIME, RESTART_GRACE_PERIOD, ReservationLedger};
 use crate::model::job::{HeldJob, Resources};
 use crate::model::reservation::{HoldReservationAnswer, HoldReservationRequest};
 use crate::model::{Claim, Timestamp};
@@ -15,10 +15,10 @@ use crate::model::{Claim, Timestamp};
 const LEASE_DURATION: Duration = Duration::from_secs(10);
 
 /// A late holder that was told to ask again has precedence for this long.
-const LATE_JOB_PRIORITY_PERIOD: Duration = Duration::from_millis(500);
+const LATE_HOLDER_PRIORITY_PERIOD: Duration = Duration::from_millis(500);
 
 /// For this long after a start, a job that is older than the daemon is restored ahead of all waiters.
-const RESTORE_PERIOD: Duration = Duration::from_secs(120);
+const JOB_RESTORE_PERIOD: Duration = Duration::from_secs(120);
 
 /// Bounds the memory that one local user can make the daemon use.
 pub(super) const HOLDS_PER_USER_MAX: usize = 1_024;
@@ -136,28 +136,28 @@ impl ReservationLedger {
         if demand.count == 0 && !demand.needs_cpus_or_memory() {
             return Ok(Pool::default());
         }
-        let held_gpus = owner.name.clone().map_or(0, |name| self.usage.gpus_held_by(&User::Named(name)));
-        if self.limits.max_gpus_per_user.is_some_and(|limit| held_gpus + demand.gpu_count() > limit.into()) {
+        let held_gpu_count = owner.name.clone().map_or(0, |name| self.usage.gpu_count_held_by(&User::Named(name)));
+        if self.limits.max_gpus_per_user.is_some_and(|limit| held_gpu_count + demand.gpu_count() > limit.into()) {
             return Err(HoldReservationAnswer::Unavailable);
         }
-        let may_skip_queue = now.since(self.started_at) < RESTART_GRACE_PERIOD + LATE_JOB_PRIORITY_PERIOD
+        let may_skip_queue = now.since(self.started_at) < RESTART_GRACE_PERIOD + LATE_HOLDER_PRIORITY_PERIOD
             || self.queue.entries.iter().any(|entry| entry.was_granted && entry.request.number == hold.request);
-        let pool_given_idle_gpus = |idle_gpus| {
-            let plan = self.make_plan(now, idle_gpus);
+        let available_pool_for = |idle_gpu_mask| {
+            let plan = self.make_plan(now, idle_gpu_mask);
             if may_skip_queue { plan.free } else { plan.remaining }
         };
-        let pool = pool_given_idle_gpus(self.measured.idle_gpus);
+        let pool = available_pool_for(self.measured.idle_gpu_mask);
         if pool.shortage_reason(demand).is_none() && self.has_fresh_data_for(now, demand) {
             return Ok(pool.partial_allocation_for(demand));
         }
         let lacks_host_sample = demand.needs_cpus_or_memory() && self.measured.host_sampled_at.is_none();
         if !lacks_host_sample
-            && pool_given_idle_gpus(self.measured.possibly_idle_gpus(now)).shortage_reason(demand).is_some()
+            && available_pool_for(self.measured.possibly_idle_gpu_mask(now)).shortage_reason(demand).is_some()
         {
             return Err(HoldReservationAnswer::Unavailable);
         }
         if may_skip_queue {
-            self.late_job_priority_end = now.after(LATE_JOB_PRIORITY_PERIOD);
+            self.late_holder_priority_until = now.after(LATE_HOLDER_PRIORITY_PERIOD);
         }
         self.needs_sample = true;
         Err(HoldReservationAnswer::NotReady)
@@ -175,13 +175,14 @@ impl ReservationLedger {
     ) -> Result<Pool, HoldReservationAnswer> {
         let (devices, uptime) = (hold.active_gpu_mask & ALL_GPUS_MASK, now.since(self.started_at));
         let predates_daemon = u64::from(hold.age_seconds) + 1 >= uptime.as_secs();
-        let follows_restart = uptime < RESTART_GRACE_PERIOD || uptime < RESTORE_PERIOD && predates_daemon;
+        let is_in_restore_period = uptime < RESTART_GRACE_PERIOD || uptime < JOB_RESTORE_PERIOD && predates_daemon;
         let (mut held, mut wanted) = (0, self.queue.active_requests().fold(0, |all, other| all | other.demand.fitting));
         for grant in &self.grants {
             *if grant.holder.is_some() { &mut held } else { &mut wanted } |= grant.devices;
         }
-        let contested_gpus = if follows_restart { 0 } else { wanted & self.measured.possibly_idle_gpus(now) };
-        if devices & (held | contested_gpus) != 0 {
+        let contested_gpu_mask =
+            if is_in_restore_period { 0 } else { wanted & self.measured.possibly_idle_gpu_mask(now) };
+        if devices & (held | contested_gpu_mask) != 0 {
             return Err(HoldReservationAnswer::Unavailable);
         }
         // A running job outranks a grant whose job has not started. That job's holder will reserve again.
@@ -193,12 +194,12 @@ impl ReservationLedger {
         let are_cpus_and_memory_free = !self.queue.active_requests().any(|other| other.demand.needs_cpus_or_memory())
             && u32::from(reserved.cpus) + demand.cpus <= self.measured.host.cores.into()
             && reserved.memory_mib.saturating_add(demand.memory_mib) <= self.measured.host.memory_total_mib;
-        if !follows_restart && !are_cpus_and_memory_free {
+        if !is_in_restore_period && !are_cpus_and_memory_free {
             return Ok(Pool { devices, ..Pool::default() });
         }
         self.measured.record_restored_cpus(demand.cpus);
-        let is_allocating = Duration::from_secs(hold.age_seconds.into()) < MEMORY_ALLOCATION_PERIOD;
-        let free_memory_mib = if is_allocating { demand.memory_mib } else { 0 };
+        let is_still_allocating_memory = Duration::from_secs(hold.age_seconds.into()) < MEMORY_RAMP_UP_TIME;
+        let free_memory_mib = if is_still_allocating_memory { demand.memory_mib } else { 0 };
         Ok(Pool { devices, cpus: demand.cpus, memory_mib: demand.memory_mib, free_memory_mib })
     }
 
@@ -228,11 +229,12 @@ impl ReservationLedger {
         holder.user = holder.owner.name.clone().map(User::Named);
         holder.job = job.or(holder.job.take());
         grant.expires_at = now.after(LEASE_DURATION);
-        let is_served = |entry: &mut QueueEntry| is_new_holder && entry.request.number == grant.request;
-        for entry in self.queue.entries.extract_if(.., is_served) {
+        let is_fulfilled_entry = |entry: &mut QueueEntry| is_new_holder && entry.request.number == grant.request;
+        for entry in self.queue.entries.extract_if(.., is_fulfilled_entry) {
             self.credits.charge(now, &entry.request.user, -entry.charged_gpu_seconds);
             if !entry.set_aside_time.is_zero() {
-                self.set_aside_limit.record_start(self.measured.dominant_share(grant.holdings()), entry.set_aside_time);
+                self.set_aside_limiter
+                    .record_start(self.measured.dominant_share(grant.holdings()), entry.set_aside_time);
             }
         }
         let idle_seconds = grant.gpu_idle_seconds(self.measured.gpus_sampled_at).unwrap_or(0);

@@ -19,7 +19,7 @@ const LOAD_TIME_CONSTANT: Duration = Duration::from_secs(60);
 const BUSY_CPU_LOAD_MIN: f64 = 0.75;
 
 /// The job slot counts as a small share, so that users take turns at it.
-const JOB_SLOT_SHARE: f64 = 0.01;
+const JOB_SLOT_USAGE_SHARE: f64 = 0.01;
 
 /// A measurement of this host's CPUs and memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -37,13 +37,13 @@ pub struct HostSample {
 /// GPUs are bits of [`crate::model::Claim::fitting`].
 #[derive(Clone, Debug, Default)]
 pub(super) struct Measurements {
-    pub all_gpus: u32,
-    pub idle_gpus: u32,
+    pub installed_gpu_mask: u32,
+    pub idle_gpu_mask: u32,
     /// Reserved by another network on this machine.
-    pub foreign_gpus: u32,
+    pub other_network_gpu_mask: u32,
     pub gpus_sampled_at: Option<Timestamp>,
     /// Recently released GPUs, and until when a busy sample of them is not final.
-    released_gpus: (u32, Timestamp),
+    released_gpu_mask: (u32, Timestamp),
     pub host: HostSample,
     pub host_sampled_at: Option<Timestamp>,
     /// The load average that reserved CPUs cause if their jobs use them, now and at the last sample.
@@ -57,9 +57,10 @@ impl Measurements {
         self.reserved_load += (f64::from(reserved_cpus) - self.reserved_load) * weight;
     }
 
-    pub fn record_gpus(&mut self, now: Timestamp, all_gpus: u32, idle_gpus: u32) {
-        (self.all_gpus, self.idle_gpus, self.gpus_sampled_at) = (all_gpus, idle_gpus, Some(now));
-        self.released_gpus.0 &= !idle_gpus;
+    pub fn record_gpus(&mut self, now: Timestamp, installed_gpu_mask: u32, idle_gpu_mask: u32) {
+        (self.installed_gpu_mask, self.idle_gpu_mask, self.gpus_sampled_at) =
+            (installed_gpu_mask, idle_gpu_mask, Some(now));
+        self.released_gpu_mask.0 &= !idle_gpu_mask;
     }
 
     pub fn record_host(&mut self, now: Timestamp, sample: HostSample) {
@@ -67,7 +68,7 @@ impl Measurements {
     }
 
     pub fn record_release(&mut self, now: Timestamp, gpu_mask: u32) {
-        self.released_gpus = (self.released_gpus(now) | gpu_mask, now.after(DRIVER_RELEASE_DELAY_MAX));
+        self.released_gpu_mask = (self.released_gpu_mask(now) | gpu_mask, now.after(DRIVER_RELEASE_DELAY_MAX));
     }
 
     /// A job that was running before the daemon started is already part of the load.
@@ -81,8 +82,8 @@ impl Measurements {
     }
 
     /// The GPUs that the next sample might show as idle.
-    pub fn possibly_idle_gpus(&self, now: Timestamp) -> u32 {
-        if self.has_recent_gpu_sample(now) { self.idle_gpus | self.released_gpus(now) } else { ALL_GPUS_MASK }
+    pub fn possibly_idle_gpu_mask(&self, now: Timestamp) -> u32 {
+        if self.has_recent_gpu_sample(now) { self.idle_gpu_mask | self.released_gpu_mask(now) } else { ALL_GPUS_MASK }
     }
 
     /// The CPUs that work without a reservation leaves.
@@ -94,13 +95,13 @@ impl Measurements {
     /// The largest fraction of any resource, as in dominant resource fairness.
     pub fn dominant_share(&self, held: Holdings) -> f64 {
         let fraction = |part: u32, total: u32| f64::from(part) / f64::from(total.max(part).max(1));
-        fraction(held.gpus, self.all_gpus.count_ones())
+        fraction(held.gpus, self.installed_gpu_mask.count_ones())
             .max(fraction(held.cpus, self.host.cores.into()))
             .max(fraction(held.memory_mib, self.host.memory_total_mib))
-            .max(if held.has_job_slot { JOB_SLOT_SHARE } else { 0.0 })
+            .max(if held.has_job_slot { JOB_SLOT_USAGE_SHARE } else { 0.0 })
     }
 
-    fn released_gpus(&self, now: Timestamp) -> u32 {
-        if now < self.released_gpus.1 { self.released_gpus.0 } else { 0 }
+    fn released_gpu_mask(&self, now: Timestamp) -> u32 {
+        if now < self.released_gpu_mask.1 { self.released_gpu_mask.0 } else { 0 }
     }
 }

@@ -13,7 +13,7 @@ use crate::model::reservation::lowest_set_bits;
 use crate::model::{Claim, Timestamp};
 
 /// A probe that fits keeps its part for this long, so that its waiter can choose this host for setting aside.
-const PROBE_OFFER_LIFETIME: Duration = Duration::from_secs(5);
+const PROBE_SET_ASIDE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Resources that are free, or a part of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -78,8 +78,8 @@ pub(super) struct Allotment {
     /// What the earlier requests leave.
     pub available: Pool,
     /// What it keeps from later requests.
-    pub withheld: Pool,
-    /// Whether `withheld` stays idle until other resources, here or elsewhere, become free.
+    pub withheld_resources: Pool,
+    /// Whether `withheld_resources` stays idle until other resources, here or elsewhere, become free.
     pub is_set_aside: bool,
 }
 
@@ -93,19 +93,18 @@ pub(super) struct Plan {
 }
 
 impl ReservationLedger {
-    /// Plans on the assumption that `idle_gpus` are idle.
-    pub(super) fn make_plan(&self, now: Timestamp, idle_gpus: u32) -> Plan {
-        let free = self.free_pool(idle_gpus);
+    /// Plans on the assumption that `idle_gpu_mask` are idle.
+    pub(super) fn make_plan(&self, now: Timestamp, idle_gpu_mask: u32) -> Plan {
+        let free = self.free_pool(idle_gpu_mask);
         let order = self.queue.service_order(&self.usage);
         let mut plan = Plan { allotments: Vec::with_capacity(order.len()), free, remaining: free };
         let mut earliest_placeholder_claim_time: Option<Timestamp> = None;
         for index in order {
             let entry = &self.queue.entries[index];
-            let mut allotment = self.allot(now, &plan, &entry.request);
-            let has_probe_offer_expired =
-                entry.ready_since.is_some_and(|since| now.since(since) > PROBE_OFFER_LIFETIME);
-            if allotment.is_set_aside && !entry.request.intent.set_aside && has_probe_offer_expired {
-                (allotment.withheld, allotment.is_set_aside) = (Pool::default(), false);
+            let mut allotment = self.compute_allotment(now, &plan, &entry.request);
+            let has_probe_timed_out = entry.ready_since.is_some_and(|since| now.since(since) > PROBE_SET_ASIDE_TIMEOUT);
+            if allotment.is_set_aside && !entry.request.intent.set_aside && has_probe_timed_out {
+                (allotment.withheld_resources, allotment.is_set_aside) = (Pool::default(), false);
             }
             // An earlier placeholder may have become eligible at the same moment, so it gets to ask first.
             if earliest_placeholder_claim_time.is_some_and(|heard| heard < entry.eligible_since) {
@@ -115,17 +114,21 @@ impl ReservationLedger {
                 earliest_placeholder_claim_time =
                     earliest_placeholder_claim_time.into_iter().chain([entry.last_heard]).min();
             }
-            plan.remaining = plan.remaining.without(allotment.withheld);
+            plan.remaining = plan.remaining.without(allotment.withheld_resources);
             plan.allotments.push((index, allotment));
         }
         plan
     }
 
     /// The result for `request` if it comes after all requests in `plan`.
-    pub(super) fn allot(&self, now: Timestamp, plan: &Plan, request: &Request) -> Allotment {
+    pub(super) fn compute_allotment(&self, now: Timestamp, plan: &Plan, request: &Request) -> Allotment {
         let (demand, available) = (&request.demand, plan.remaining);
-        let refused_allotment =
-            |reason| Allotment { wait_reason: Some(reason), available, withheld: Pool::default(), is_set_aside: false };
+        let refused_allotment = |reason| Allotment {
+            wait_reason: Some(reason),
+            available,
+            withheld_resources: Pool::default(),
+            is_set_aside: false,
+        };
         if let Some(reason) = self.policy_wait_reason(now, plan, request) {
             return refused_allotment(reason);
         }
@@ -138,26 +141,32 @@ impl ReservationLedger {
         let can_start = wait_reason.is_none() && !request.intent.is_probe;
         let wants_set_aside = request.intent.set_aside || wait_reason.is_none();
         let should_withhold = can_start || wants_set_aside && self.may_set_aside_for(now, request);
-        let withheld = if should_withhold { available.partial_allocation_for(demand) } else { Pool::default() };
-        Allotment { wait_reason, available, withheld, is_set_aside: !can_start && withheld != Pool::default() }
+        let withheld_resources =
+            if should_withhold { available.partial_allocation_for(demand) } else { Pool::default() };
+        Allotment {
+            wait_reason,
+            available,
+            withheld_resources,
+            is_set_aside: !can_start && withheld_resources != Pool::default(),
+        }
     }
 
     /// Whether the host is willing to keep resources idle for `request`, and the end of its jobs could free enough.
     pub(super) fn may_set_aside_for(&self, now: Timestamp, request: &Request) -> bool {
-        let held_memory = self.grants.iter().map(|grant| grant.memory_mib.max(grant.pending_allocation_mib));
+        let held_memory_mib = self.grants.iter().map(|grant| grant.memory_mib.max(grant.pending_allocation_mib));
         let attainable_resources = Pool {
-            devices: self.measured.all_gpus | Claim::JOB_SLOT,
+            devices: self.measured.installed_gpu_mask | Claim::JOB_SLOT,
             cpus: self.measured.usable_cpus(),
             memory_mib: self.measured.host.memory_total_mib,
-            free_memory_mib: held_memory.fold(self.measured.host.memory_available_mib, u32::saturating_add),
+            free_memory_mib: held_memory_mib.fold(self.measured.host.memory_available_mib, u32::saturating_add),
         };
-        !self.set_aside_limit.is_paused()
+        !self.set_aside_limiter.is_paused()
             && attainable_resources.shortage_reason(&request.demand).is_none()
             && !self.credits.is_exhausted(now, &request.user)
     }
 
     /// The dominant share of what `pool` lacks for `demand`.
-    pub(super) fn missing_share(&self, pool: Pool, demand: &Demand) -> f64 {
+    pub(super) fn missing_resource_share(&self, pool: Pool, demand: &Demand) -> f64 {
         let memory_mib = demand.memory_mib.saturating_sub(pool.memory_mib);
         self.measured.dominant_share(Holdings {
             gpus: demand.gpu_count().saturating_sub((pool.devices & demand.fitting).count_ones()),
@@ -189,11 +198,11 @@ impl ReservationLedger {
                 {
                     earlier.demand.gpu_count()
                 } else {
-                    (allotment.withheld.devices & ALL_GPUS_MASK).count_ones()
+                    (allotment.withheld_resources.devices & ALL_GPUS_MASK).count_ones()
                 }
             };
-            let withheld: u32 = same_user_allotments.map(withheld_gpu_count).sum();
-            self.usage.gpus_held_by(&request.user) + withheld + request.demand.gpu_count() > limit.into()
+            let withheld_resources: u32 = same_user_allotments.map(withheld_gpu_count).sum();
+            self.usage.gpu_count_held_by(&request.user) + withheld_resources + request.demand.gpu_count() > limit.into()
         });
         // A user without credit gets one unclaimed grant at a time.
         let is_throttled = self.credits.is_exhausted(now, &request.user)
@@ -209,9 +218,9 @@ impl ReservationLedger {
     }
 
     /// What no grant and no other work uses.
-    pub(super) fn free_pool(&self, idle_gpus: u32) -> Pool {
+    pub(super) fn free_pool(&self, idle_gpu_mask: u32) -> Pool {
         let measured = Pool {
-            devices: idle_gpus & !self.measured.foreign_gpus | Claim::JOB_SLOT,
+            devices: idle_gpu_mask & !self.measured.other_network_gpu_mask | Claim::JOB_SLOT,
             cpus: self.measured.usable_cpus(),
             memory_mib: self.measured.host.memory_total_mib,
             free_memory_mib: self.measured.host.memory_available_mib,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::request::{Request, User};
 use super::usage::UsageAccounts;
 use crate::model::{NodeId, Timestamp};
-use crate::scheduler::reservation::waiter::SET_ASIDE_SILENCE_MAX;
+use crate::scheduler::reservation::waiter::SET_ASIDE_INACTIVITY_TIMEOUT;
 
 /// A silent waiter is skipped after the first period and loses its position after the second.
 const INACTIVITY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,7 +36,7 @@ pub(super) struct QueueEntry {
     /// The credit that an anonymous user has paid for that. It is refunded when a holder arrives.
     pub charged_gpu_seconds: f64,
     /// How long it has asked for setting aside while there was nothing to set aside.
-    pub unmet_set_aside_time: Duration,
+    pub set_aside_wait_time: Duration,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -47,7 +47,7 @@ pub(super) struct Queue {
 
 impl Queue {
     pub fn position(&self, requester: NodeId, number: u64) -> Option<usize> {
-        self.entries.iter().position(|entry| entry.request.is_from_waiter(requester, number))
+        self.entries.iter().position(|entry| entry.request.matches_any_attempt(requester, number))
     }
 
     pub fn active_requests(&self) -> impl Iterator<Item = &Request> {
@@ -62,7 +62,7 @@ impl Queue {
                 entry.eligible_since = now;
             }
             if !request.intent.set_aside {
-                entry.unmet_set_aside_time = Duration::ZERO;
+                entry.set_aside_wait_time = Duration::ZERO;
             }
             entry.request.clone_from(request);
             entry.submitted_unix_micros = request.submitted_unix_micros.unwrap_or(entry.submitted_unix_micros);
@@ -85,18 +85,18 @@ impl Queue {
             ready_since: None,
             set_aside_time: Duration::ZERO,
             charged_gpu_seconds: 0.0,
-            unmet_set_aside_time: Duration::ZERO,
+            set_aside_wait_time: Duration::ZERO,
         });
         Some(self.entries.len() - 1)
     }
 
     pub fn expire(&mut self, now: Timestamp) {
         self.entries.retain_mut(|entry| {
-            let time_since_heard = now.since(entry.last_heard);
-            let is_named_set_aside_request = entry.request.intent.set_aside && entry.request.user.name().is_some();
-            let timeout = if is_named_set_aside_request { SET_ASIDE_SILENCE_MAX } else { INACTIVITY_TIMEOUT };
-            entry.is_active &= time_since_heard <= timeout;
-            time_since_heard <= QUEUE_POSITION_LIFETIME
+            let time_since_last_claim = now.since(entry.last_heard);
+            let has_extended_timeout = entry.request.intent.set_aside && entry.request.user.name().is_some();
+            let timeout = if has_extended_timeout { SET_ASIDE_INACTIVITY_TIMEOUT } else { INACTIVITY_TIMEOUT };
+            entry.is_active &= time_since_last_claim <= timeout;
+            time_since_last_claim <= QUEUE_POSITION_LIFETIME
         });
     }
 
@@ -111,16 +111,16 @@ impl Queue {
             .collect();
         fair_share_order.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then((a.1, a.2).cmp(&(b.1, b.2))));
         let rank = |index: usize| self.entries[index].request.multi_host_rank.map(|rank| (rank, index));
-        let mut multi_host: Vec<_> = fair_share_order.iter().filter_map(|(.., index)| rank(*index)).collect();
-        multi_host.sort_unstable();
-        let (mut multi_host, mut order) =
-            (multi_host.into_iter().peekable(), Vec::with_capacity(fair_share_order.len()));
+        let mut multi_host_ranks: Vec<_> = fair_share_order.iter().filter_map(|(.., index)| rank(*index)).collect();
+        multi_host_ranks.sort_unstable();
+        let (mut multi_host_ranks, mut order) =
+            (multi_host_ranks.into_iter().peekable(), Vec::with_capacity(fair_share_order.len()));
         for (.., index) in fair_share_order {
             let Some(own_rank) = rank(index) else {
                 order.push(index);
                 continue;
             };
-            while let Some((_, index)) = multi_host.next_if(|rank| *rank <= own_rank) {
+            while let Some((_, index)) = multi_host_ranks.next_if(|rank| *rank <= own_rank) {
                 order.push(index);
             }
         }
@@ -128,8 +128,8 @@ impl Queue {
     }
 
     fn make_room_for(&mut self, user: &User) -> Option<()> {
-        let own_count = self.entries.iter().filter(|entry| entry.request.user == *user).count();
-        let is_at_user_limit = own_count >= WAITERS_PER_USER_MAX;
+        let user_entry_count = self.entries.iter().filter(|entry| entry.request.user == *user).count();
+        let is_at_user_limit = user_entry_count >= WAITERS_PER_USER_MAX;
         if !is_at_user_limit && self.entries.len() < WAITERS_MAX {
             return Some(());
         }
@@ -138,7 +138,7 @@ impl Queue {
             let mut counts = BTreeMap::<&User, usize>::new();
             self.entries.iter().for_each(|entry| *counts.entry(&entry.request.user).or_default() += 1);
             let (top_user, count) = counts.into_iter().max_by_key(|(_, count)| *count)?;
-            self.entries.iter().rposition(|entry| count > own_count + 1 && entry.request.user == *top_user)
+            self.entries.iter().rposition(|entry| count > user_entry_count + 1 && entry.request.user == *top_user)
         })?;
         self.entries.remove(evicted);
         Some(())

@@ -71,7 +71,7 @@ pub(super) struct Request {
 }
 
 impl Request {
-    pub fn anonymous(requester: NodeId, claim: Claim) -> Self {
+    pub fn from_anonymous_claim(requester: NodeId, claim: Claim) -> Self {
         Self {
             requester,
             number: claim.request,
@@ -87,7 +87,7 @@ impl Request {
         }
     }
 
-    pub fn detailed(requester: NodeId, claim: Claim, details: &ClaimDetails) -> Self {
+    pub fn from_detailed_claim(requester: NodeId, claim: Claim, details: &ClaimDetails) -> Self {
         let mut demand = Demand {
             fitting: claim.fitting,
             count: claim.count,
@@ -108,12 +108,12 @@ impl Request {
             submitted_unix_micros: Some(details.submitted_unix_micros),
             multi_host_rank: (details.hosts > 1).then_some(rank),
             followers: details.followers,
-            ..Self::anonymous(requester, claim)
+            ..Self::from_anonymous_claim(requester, claim)
         }
     }
 
     /// Whether `number` is any attempt of this request.
-    pub fn is_from_waiter(&self, requester: NodeId, number: u64) -> bool {
+    pub fn matches_any_attempt(&self, requester: NodeId, number: u64) -> bool {
         let without_attempt_number =
             |number| RequestId::decode(number).map_or(number, |id| RequestId { attempt: 0, ..id }.encode());
         self.requester == requester && without_attempt_number(self.number) == without_attempt_number(number)

@@ -49,7 +49,7 @@ fn ledger_with_free_gpus(free: u32) -> ReservationLedger {
 impl ReservationLedger {
     /// Answers on a fresh sample.
     fn submit_claim(&mut self, second: u64, host: u64, claim: Claim) -> ClaimAnswer {
-        self.record_gpu_sample(at_seconds(second), (self.measured.all_gpus, self.measured.idle_gpus));
+        self.record_gpu_sample(at_seconds(second), (self.measured.installed_gpu_mask, self.measured.idle_gpu_mask));
         self.answer_claim(at_seconds(second), NodeId::from_u64(host), claim)
     }
 
@@ -106,7 +106,8 @@ impl TestJob {
 
     /// Claims on a fresh GPU sample.
     fn ask(&self, ledger: &mut ReservationLedger, second: u64) -> (ClaimAnswer, AnswerDetails) {
-        ledger.record_gpu_sample(at_seconds(second), (ledger.measured.all_gpus, ledger.measured.idle_gpus));
+        ledger
+            .record_gpu_sample(at_seconds(second), (ledger.measured.installed_gpu_mask, ledger.measured.idle_gpu_mask));
         ledger.answer_detailed_claim(at_seconds(second), LOGIN_HOST, self.claim, &self.details)
     }
 
@@ -192,10 +193,10 @@ fn small_gpu_requests_do_not_overtake_a_large_one() {
     assert_eq!(ledger.submit_claim(0, 1, queued_claim(1, 3)), NotNow(0));
     assert_eq!(ledger.submit_claim(1, 2, queued_claim(2, 1)), NotNow(1));
     assert_eq!(ledger.submit_claim(1, 3, claim(3, 1)), NotNow(2));
-    ledger.measured.idle_gpus = 0b0111;
+    ledger.measured.idle_gpu_mask = 0b0111;
     assert_eq!(ledger.submit_claim(3, 2, queued_claim(2, 1)), NotNow(1));
     assert_eq!(ledger.submit_claim(3, 1, queued_claim(1, 3)), Given(0b0111));
-    ledger.measured.idle_gpus = 0b1000;
+    ledger.measured.idle_gpu_mask = 0b1000;
     assert_eq!(ledger.submit_claim(5, 3, claim(3, 1)), NotNow(1));
     assert_eq!(ledger.submit_claim(6, 2, queued_claim(2, 1)), Given(0b1000));
 }
@@ -244,7 +245,7 @@ fn reservation_lasts_until_its_owning_process_dies() {
 }
 
 #[test]
-fn expired_grant_is_replaced_only_if_a_gpu_is_free() {
+fn job_with_expired_grant_gets_another_gpu_if_free() {
     for (free, expected) in [(0b01, HoldReservationAnswer::Unavailable), (0b11, held(0b10))] {
         let mut ledger = ledger_with_free_gpus(free);
         assert_eq!(ledger.submit_claim(0, 1, job_claim(1)), Given(1));
@@ -269,12 +270,12 @@ fn gpu_is_granted_only_with_a_recent_sample() {
     let mut ledger = ledger_with_free_gpus(0b11);
     assert_eq!(ledger.answer_claim(at_seconds(6), NodeId::from_u64(1), job_claim(1)), NotNow(RETRY_SOON_BIT));
     assert!(ledger.take_gpu_sample_request());
-    ledger.measured.idle_gpus = 0b10;
+    ledger.measured.idle_gpu_mask = 0b10;
     assert_eq!(ledger.submit_claim(6, 1, job_claim(1)), Given(0b10));
 }
 
 #[test]
-fn gpu_idle_time_is_measured_up_to_the_last_sample() {
+fn gpu_idle_time_ends_at_last_sample() {
     let mut ledger = ledger_with_free_gpus(1);
     ledger.attach_holder(0, 1, 0);
     ledger.record_gpu_sample(at_seconds(50), (1, 0));
@@ -298,20 +299,20 @@ fn long_waiting_request_keeps_its_queue_priority() {
             ledger.submit_claim(second, 3, one_gpu_claim.cancellation());
         }
     }
-    ledger.measured.idle_gpus = 0b1111;
+    ledger.measured.idle_gpu_mask = 0b1111;
     assert_eq!(ledger.submit_claim(7_200, 3, claim(3, 1)), NotNow(2));
     assert_eq!(ledger.submit_claim(7_200, 2, queued_claim(2, 4)), NotNow(1));
     assert_eq!(ledger.submit_claim(7_200, 1, queued_claim(1, 4)), Given(0b1111));
 }
 
 #[test]
-fn unused_reservation_is_charged_to_the_requester() {
+fn repeatedly_unused_grants_throttle_the_requester() {
     let mut ledger = ledger_with_free_gpus(0b1111);
     for round in 0..20 {
         assert_eq!(ledger.submit_claim(round * 29, 1, claim(round, 4)), Given(0b1111));
         ledger.submit_claim(round * 29 + 29, 1, claim(round, 4).cancellation());
     }
-    ledger.measured.idle_gpus = 0b0111;
+    ledger.measured.idle_gpu_mask = 0b0111;
     assert_eq!(ledger.submit_claim(580, 1, queued_claim(30, 4)), NotNow(0));
     assert_eq!(ledger.submit_claim(580, 2, claim(31, 1)), Given(0b001), "nothing is set aside");
     assert_eq!(ledger.submit_claim(580, 1, job_claim(1)), Given(0b010));
@@ -321,7 +322,7 @@ fn unused_reservation_is_charged_to_the_requester() {
 }
 
 #[test]
-fn used_reservation_is_not_charged_to_the_requester() {
+fn used_grants_do_not_throttle_the_requester() {
     let mut ledger = ledger_with_free_gpus(1);
     for waiter in 0..300 {
         let second = u64::from(waiter) * 30;
@@ -333,13 +334,13 @@ fn used_reservation_is_not_charged_to_the_requester() {
 }
 
 #[test]
-fn gpus_reserved_by_other_networks_are_not_granted() {
+fn gpus_reserved_by_other_peermon_networks_are_not_granted() {
     let mut ledger = ledger_with_free_gpus(0b0011);
     assert_eq!(ledger.submit_claim(0, 1, job_claim(1)), Given(0b01));
-    ledger.set_foreign_gpus(at_seconds(1), 0b01);
+    ledger.set_other_network_gpus(at_seconds(1), 0b01);
     assert_eq!(ledger.attach_holder(1, 1, 0), held(0b10));
     assert_eq!(ledger.submit_claim(1, 1, job_claim(2)), NotNow(0));
-    ledger.set_foreign_gpus(at_seconds(2), 0);
+    ledger.set_other_network_gpus(at_seconds(2), 0);
     assert_eq!(ledger.take_waiters_to_wake(at_seconds(2)), [(LOGIN_HOST, request_id(2))]);
 }
 
@@ -347,7 +348,7 @@ fn gpus_reserved_by_other_networks_are_not_granted() {
 fn reservations_include_user_names_only_if_sharing_is_enabled() {
     let mut ledger = full_ledger();
     for (is_shared, expected) in [(true, Some("ada")), (false, None)] {
-        ledger.set_shares_user_names(is_shared);
+        ledger.set_user_name_sharing(is_shared);
         assert_eq!(ledger.reservations().map(|(.., name)| name).collect::<Vec<_>>(), [expected; 4]);
     }
 }
@@ -396,10 +397,10 @@ proptest! {
             now += delay;
             grants.retain(|grant| grant.expiry_second > now);
             if let LedgerAction::Sample { free_gpus } = action {
-                ledger.measured.idle_gpus = free_gpus;
+                ledger.measured.idle_gpu_mask = free_gpus;
             }
-            ledger.record_gpu_sample(at_seconds(now), (ledger.measured.all_gpus, ledger.measured.idle_gpus));
-            let available = grants.iter().fold(ledger.measured.idle_gpus, |free, grant| free & !grant.devices);
+            ledger.record_gpu_sample(at_seconds(now), (ledger.measured.installed_gpu_mask, ledger.measured.idle_gpu_mask));
+            let available = grants.iter().fold(ledger.measured.idle_gpu_mask, |free, grant| free & !grant.devices);
             match action {
                 LedgerAction::Claim { requester, count, waits } => {
                     let answer = ledger.submit_claim(now, requester, Claim { waits, ..claim(request, count) });

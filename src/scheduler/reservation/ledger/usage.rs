@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::decay::moving_average_weight;
 use super::request::User;
 
-const HALF_LIFE: Duration = Duration::from_secs(24 * 3_600);
+const USAGE_HALF_LIFE: Duration = Duration::from_secs(24 * 3_600);
 
 /// An account is dropped below this past share. One second of use stays above it for days.
 const PAST_SHARE_MIN: f64 = 1e-9;
@@ -38,7 +38,7 @@ pub(super) struct UsageAccounts(BTreeMap<User, Account>);
 impl UsageAccounts {
     /// Lets time pass at the current shares.
     pub fn advance(&mut self, elapsed: Duration) {
-        let weight = moving_average_weight(elapsed.div_duration_f64(HALF_LIFE) * LN_2);
+        let weight = moving_average_weight(elapsed.div_duration_f64(USAGE_HALF_LIFE) * LN_2);
         self.0.retain(|_, account| {
             account.past_share += (account.current_share - account.past_share) * weight;
             account.current_share > 0.0 || account.past_share >= PAST_SHARE_MIN
@@ -78,7 +78,7 @@ impl UsageAccounts {
         self.0.iter().map(|(user, account)| (user, account.current_share + account.past_share))
     }
 
-    pub fn gpus_held_by(&self, user: &User) -> u32 {
+    pub fn gpu_count_held_by(&self, user: &User) -> u32 {
         self.0.get(user).map_or(0, |account| account.holdings.gpus)
     }
 }

@@ -40,7 +40,7 @@ impl ReservationLedger {
     /// The GPUs that this network or another one on the machine has reserved.
     #[must_use]
     pub fn reserved_gpus(&self) -> u32 {
-        self.grants.iter().fold(self.measured.foreign_gpus, |gpu_mask, grant| gpu_mask | grant.gpu_mask())
+        self.grants.iter().fold(self.measured.other_network_gpu_mask, |gpu_mask, grant| gpu_mask | grant.gpu_mask())
     }
 
     /// The jobs that run on this host.
@@ -84,13 +84,13 @@ impl ReservationLedger {
     /// The mask of the GPUs that are kept idle for waiting requests.
     #[must_use]
     pub fn set_aside_gpus(&self) -> u32 {
-        self.set_aside_parts().fold(0, |mask, part| mask | part.devices) & ALL_GPUS_MASK
+        self.set_aside_pools().fold(0, |mask, part| mask | part.devices) & ALL_GPUS_MASK
     }
 
     /// Everything that is kept idle for waiting requests.
     #[must_use]
     pub fn set_aside_resources(&self) -> Resources {
-        sum(self.set_aside_parts().map(|part| (part.devices, part.cpus, part.memory_mib)))
+        sum(self.set_aside_pools().map(|part| (part.devices, part.cpus, part.memory_mib)))
     }
 
     /// The number of requests that wait for GPUs, CPUs or memory, including those that sleep on their login hosts.
@@ -107,10 +107,10 @@ impl ReservationLedger {
         self.usage.shares().filter_map(|(user, share)| Some((user.name()?, share)))
     }
 
-    fn set_aside_parts(&self) -> impl Iterator<Item = Pool> {
+    fn set_aside_pools(&self) -> impl Iterator<Item = Pool> {
         (self.plan.allotments.iter())
             .filter(|(index, allotment)| allotment.is_set_aside && self.queue.entries[*index].request.intent.set_aside)
-            .map(|(_, allotment)| allotment.withheld)
+            .map(|(_, allotment)| allotment.withheld_resources)
     }
 }
 

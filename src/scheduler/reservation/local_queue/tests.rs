@@ -85,7 +85,7 @@ fn each_user_has_an_independent_queue() {
     assert_eq!(queue.turns(at(0), bob), [JobId::from_random(50)]);
     queue.dequeue(at(0), bob, &[JobId::from_random(1)]);
     assert_eq!(turns(&queue), [1, 2, 3, 50]);
-    queue.resolve_names(|uid| Some(format!("user{uid}")));
+    queue.resolve_user_names(|uid| Some(format!("user{uid}")));
     assert_eq!(queue.waiting_jobs(at(0).now).last().map(|job| job.user), Some("user1001"));
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::SET_ASIDE_SILENCE_MAX;
+use super::SET_ASIDE_INACTIVITY_TIMEOUT;
 use crate::model::job::{AnswerDetails, WaitReason};
 use crate::model::{NodeId, Timestamp};
 
@@ -23,22 +23,22 @@ pub(super) struct SetAsideHostSelector {
 #[derive(Clone, Copy, Debug, Default)]
 struct CandidateHost {
     details: AnswerDetails,
-    heard_at: Timestamp,
-    was_heard_this_round: bool,
+    last_answer_at: Timestamp,
+    has_answered_this_round: bool,
     is_chosen: bool,
     expiry_count: u32,
 }
 
 impl CandidateHost {
     fn is_ready(&self) -> bool {
-        self.was_heard_this_round && self.details.shortfall == Some(0)
+        self.has_answered_this_round && self.details.shortfall == Some(0)
     }
 }
 
 impl SetAsideHostSelector {
     pub fn record_answer(&mut self, now: Timestamp, host: NodeId, details: AnswerDetails) {
         let candidate = self.hosts.entry(host).or_default();
-        (candidate.heard_at, candidate.was_heard_this_round) = (now, true);
+        (candidate.last_answer_at, candidate.has_answered_this_round) = (now, true);
         let Some(reason) = details.reason else {
             candidate.details =
                 AnswerDetails { reason: None, shortfall: candidate.details.shortfall.map(|old| old.max(1)) };
@@ -72,9 +72,9 @@ impl SetAsideHostSelector {
         let mut candidates = Vec::new();
         for (host, candidate) in &mut self.hosts {
             let was_chosen = std::mem::take(&mut candidate.is_chosen);
-            let is_current =
-                candidate.was_heard_this_round || was_chosen && now.since(candidate.heard_at) <= SET_ASIDE_SILENCE_MAX;
-            if let Some(shortfall) = candidate.details.shortfall.filter(|_| is_current) {
+            let has_recent_answer = candidate.has_answered_this_round
+                || was_chosen && now.since(candidate.last_answer_at) <= SET_ASIDE_INACTIVITY_TIMEOUT;
+            if let Some(shortfall) = candidate.details.shortfall.filter(|_| has_recent_answer) {
                 candidates.push(((shortfall > 0, !was_chosen, candidate.expiry_count, shortfall, *host), candidate));
             }
         }
@@ -88,7 +88,7 @@ impl SetAsideHostSelector {
     }
 
     pub fn end_round(&mut self) {
-        self.hosts.values_mut().for_each(|candidate| candidate.was_heard_this_round = false);
+        self.hosts.values_mut().for_each(|candidate| candidate.has_answered_this_round = false);
     }
 
     pub fn is_chosen(&self, host: NodeId) -> bool {

@@ -19,7 +19,7 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use peermon::cluster::session::new_key_file;
+use peermon::cluster::session::format_key_file;
 use tempfile::TempDir;
 
 pub use host::{Host, Metrics, binary};
@@ -361,7 +361,7 @@ pub fn retry_on_eintr<T>(mut operation: impl FnMut() -> io::Result<T>) -> io::Re
 /// The text of a key file, derived from `seed`.
 pub fn key_file_text(seed: u8) -> String {
     let byte = |offset: usize| (offset as u8).wrapping_mul(37).wrapping_add(seed);
-    new_key_file(&array::from_fn(byte))
+    format_key_file(&array::from_fn(byte))
 }
 
 /// Creates `count` hosts on the bridge `br0`, which is in the script's own namespace.

@@ -24,16 +24,19 @@ impl RelayHarness {
     }
 
     /// Runs `action` and returns the messages that it queued.
-    fn run(&mut self, action: impl FnOnce(&mut Relay, &GossipContext, &mut BroadcastSender)) -> Vec<(NodeId, Message)> {
+    fn run(
+        &mut self,
+        action: impl FnOnce(&mut Relay, &GossipContext, &mut BroadcastContext),
+    ) -> Vec<(NodeId, Message)> {
         let Self { rng, relay_selector, reachability, outbox, .. } = self;
-        let broadcast_sender = &mut BroadcastSender { rng, relay_selector, reachability, outbox };
-        action(&mut self.relay, &self.fixture.context(), broadcast_sender);
+        let broadcast_context = &mut BroadcastContext { rng, relay_selector, reachability, outbox };
+        action(&mut self.relay, &self.fixture.context(), broadcast_context);
         let sent = self.outbox.take_all(self.fixture.now).into_iter();
         sent.map(|(destination, message)| (member_id(destination), message)).collect()
     }
 
     fn tick(&mut self) -> Vec<(NodeId, Message)> {
-        self.run(|relay, cx, broadcast_sender| relay.tick(cx, |_| false, broadcast_sender))
+        self.run(|relay, cx, broadcast_context| relay.tick(cx, |_| false, broadcast_context))
     }
 
     /// The group of `host`, excluding the local host.
@@ -73,7 +76,7 @@ fn host_ids_in_records(message: &Message) -> Vec<NodeId> {
 }
 
 #[test]
-fn report_is_sent_to_relays_first_and_own_group_after_delay() {
+fn report_is_sent_to_relays_before_local_group() {
     let mut harness = RelayHarness::new();
     let relay_requests = harness.run(Relay::send_report_to_relays);
     let local_group = harness.group_of(0);
@@ -196,7 +199,7 @@ fn suspicion_is_sent_six_times_via_different_relays() {
     let mut transmissions = vec![(
         0,
         relays(
-            harness.run(|relay, cx, broadcast_sender| relay.send_urgent_to_relays(cx, &suspicion, broadcast_sender)),
+            harness.run(|relay, cx, broadcast_context| relay.send_urgent_to_relays(cx, &suspicion, broadcast_context)),
         ),
     )];
     while let Some(deadline) = harness.relay.deadline() {
@@ -211,18 +214,18 @@ fn suspicion_is_sent_six_times_via_different_relays() {
 }
 
 #[test]
-fn report_is_resent_once_via_another_relay_if_relay_fails() {
+fn failed_relay_triggers_one_retry_via_another_relay() {
     let mut harness = RelayHarness::new();
     let (failed_relay, _) = harness.run(Relay::send_report_to_relays).remove(0);
     let retries =
-        harness.run(|relay, cx, broadcast_sender| relay.retry_with_other_relay(cx, failed_relay, broadcast_sender));
+        harness.run(|relay, cx, broadcast_context| relay.retry_with_other_relay(cx, failed_relay, broadcast_context));
     let index = harness.fixture.live_set.live_ids.binary_search(&failed_relay).unwrap();
     assert!(
         matches!(&retries[..], [(id, _)] if *id != failed_relay && harness.group_of(index).contains(id)),
         "{retries:?}"
     );
     assert_eq!(
-        harness.run(|relay, cx, broadcast_sender| relay.retry_with_other_relay(cx, failed_relay, broadcast_sender)),
+        harness.run(|relay, cx, broadcast_context| relay.retry_with_other_relay(cx, failed_relay, broadcast_context)),
         []
     );
 }
@@ -241,7 +244,8 @@ fn unvalidated_metadata_does_not_block_other_records() {
     );
     harness.receive_relay_request(30, Urgency::Urgent);
     harness.fixture.advance_millis(100);
-    let sent = harness.run(|relay, cx, broadcast_sender| relay.tick(cx, |candidate| candidate == id, broadcast_sender));
+    let sent =
+        harness.run(|relay, cx, broadcast_context| relay.tick(cx, |candidate| candidate == id, broadcast_context));
     assert!(sent.iter().all(|(_, message)| host_ids_in_records(message) == [harness.fixture.id(30)]));
     assert_eq!(
         (sent.len(), harness.relay.deadline()),

@@ -39,7 +39,7 @@ impl DetectorHarness {
             if self.elapsed().is_multiple_of(100) {
                 (1..self.fixture.live_set.live_ids.len())
                     .filter(|host| is_sending(*host))
-                    .for_each(|host| self.fixture.mark_host_as_heard(host));
+                    .for_each(|host| self.fixture.simulate_datagram_from_host(host));
             }
             let mut out = Effects::new();
             if self.detector.deadline().is_some_and(|deadline| deadline <= self.fixture.now) {
@@ -78,7 +78,7 @@ fn send_times(effects: &[(u128, Effect)], recipient: NodeId, predicate: impl Fn(
 }
 
 #[test]
-fn heartbeats_are_sent_to_three_peers_in_turn() {
+fn heartbeats_are_staggered_across_three_peers() {
     let mut harness = DetectorHarness::new(8);
     let effects = harness.run(10_000, |_| true);
     let mut times_per_watcher: Vec<Vec<u128>> =
@@ -94,7 +94,7 @@ fn heartbeats_are_sent_to_three_peers_in_turn() {
 }
 
 #[test]
-fn only_the_three_monitored_hosts_are_pinged_when_silent() {
+fn only_monitored_hosts_are_pinged_when_silent() {
     let mut harness = DetectorHarness::new(8);
     let effects = harness.run(2_950, |_| false);
     for host in 1..8 {
@@ -159,7 +159,7 @@ fn run_with_indirect_probe_success(
 }
 
 #[test]
-fn host_is_not_suspected_after_indirect_ack_and_new_report() {
+fn indirect_ack_and_new_report_prevent_suspicion() {
     let mut harness = DetectorHarness::new(12);
     let id = harness.fixture.id(11);
     let effects = run_with_indirect_probe_success(&mut harness, |harness| harness.fixture.publish_report(11));
@@ -225,12 +225,12 @@ fn ping_reply_ends_monitoring_of_unexpected_heartbeat_sender() {
     let id = harness.fixture.id(3);
     harness.detector.handle_heartbeat(&harness.fixture.context(), id, &mut Effects::new());
     assert_eq!(send_times(&harness.run(2_910, |host| host != 3), id, is_ping), [2_900]);
-    harness.fixture.mark_host_as_heard(3);
+    harness.fixture.simulate_datagram_from_host(3);
     assert_eq!(send_times(&harness.run(20_000, |host| host != 3), id, is_ping), []);
 }
 
 #[test]
-fn newly_monitored_host_is_pinged_immediately_after_suspicion() {
+fn host_monitored_in_place_of_suspect_is_pinged_immediately() {
     let mut harness = DetectorHarness::new(8);
     let (suspect, local_id) = (harness.fixture.id(7), harness.fixture.id(0));
     harness.fixture.add_suspicion(suspect, local_id);

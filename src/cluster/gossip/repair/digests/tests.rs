@@ -35,7 +35,7 @@ fn delay_after_tick(fixture: &Fixture, interval: Duration) -> Duration {
 }
 
 #[test]
-fn sync_period_is_quarter_interval_with_5s_minimum() {
+fn sync_period_scales_with_report_interval_above_minimum() {
     let fixture = Fixture::new(2);
     for (interval, millis) in [(60, 15_000), (20, 5_000), (8, 5_000), (1, 5_000)] {
         let delay = delay_after_tick(&fixture, Duration::from_secs(interval)).as_millis();
@@ -118,8 +118,8 @@ fn overloaded_host_replies_busy_or_suggests_other_peers() {
         );
         out
     };
-    for _ in 0..FULL_RESPONSE_BURST + SMALL_RESPONSE_BURST {
-        assert!(summarize_response(&respond(&[])).0 >= SMALL_RESPONSE_RECORDS);
+    for _ in 0..FULL_RESPONSE_BURST_MAX + SMALL_RESPONSE_BURST_MAX {
+        assert!(summarize_response(&respond(&[])).0 >= SMALL_RESPONSE_RECORDS_MAX);
     }
     let (referred, _) = summarize_response(&respond(&[]));
     assert!((1..=1 + SUGGESTED_PEERS_PER_REPLY).contains(&referred), "{referred}");
@@ -135,11 +135,14 @@ fn sync_requests_only_the_hash_bucket_that_differs() {
     let id = complete.id(20);
     incomplete.roster.remove(id);
     let differing = differing_buckets(&complete.context(), &hashes(&incomplete));
-    assert_eq!((&differing[..], needs_full_resync(&differing)), (&[bucket(id)][..], false));
+    assert_eq!((&differing[..], needs_full_resync(&differing)), (&[bucket_index(id)][..], false));
     let requests = DigestSync::new(complete.now).build_requests(&complete.context(), &differing);
     let [Message::AskCards { from, to, known }] = &requests[..] else { panic!("{requests:?}") };
-    assert_eq!((*from, *to), bucket_range(bucket(id)));
-    assert!(known.iter().any(|known| known.id == id) && known.iter().all(|known| bucket(known.id) == bucket(id)));
+    assert_eq!((*from, *to), bucket_range(bucket_index(id)));
+    assert!(
+        known.iter().any(|known| known.id == id)
+            && known.iter().all(|known| bucket_index(known.id) == bucket_index(id))
+    );
 }
 
 #[test]

@@ -10,7 +10,7 @@ fn count_starts(ledger: &mut ReservationLedger, second: u64, jobs: impl Iterator
 }
 
 #[test]
-fn cpus_are_granted_up_to_the_unused_cores() {
+fn cpu_grants_are_limited_to_idle_cores() {
     for (cores, load, expected) in [(2, 0.3, 2), (4, 0.3, 4), (8, 0.3, 8), (8, 2.9, 5), (2, 7.0, 0)] {
         let mut ledger = ledger_with_free_gpus(0);
         ledger.record_host_sample(at_seconds(0), HostSample { cores, load, ..IDLE_HOST });
@@ -46,7 +46,7 @@ fn memory_is_granted_only_if_unreserved_and_available() {
 }
 
 #[test]
-fn mem_free_request_counts_as_used_for_one_minute() {
+fn min_free_memory_stays_reserved_for_one_minute() {
     let min_free_memory_job = |number| job("ada", number, 0).with(|details| details.min_free_memory_mib = 10_000);
     let mut ledger = ledger_with_free_gpus(0);
     assert_eq!(count_starts(&mut ledger, 0, (1..4).map(min_free_memory_job)), 1);
@@ -69,7 +69,7 @@ fn cpus_are_set_aside_for_a_large_request() {
 }
 
 #[test]
-fn unsatisfiable_or_gpu_blocked_request_sets_no_cpus_aside() {
+fn cpus_are_not_set_aside_for_blocked_request() {
     for waiting in [cpu_job("bob", 10, 5), job("bob", 10, 1).with(|details| details.cpus = 4)] {
         let mut ledger = full_ledger();
         assert!(!waiting.setting_aside().start(&mut ledger, 0));
@@ -86,7 +86,7 @@ fn cpus_are_not_granted_before_first_host_sample() {
 }
 
 #[test]
-fn jobs_without_resources_register_immediately_up_to_user_limit() {
+fn jobs_needing_no_resources_are_admitted_until_user_limit() {
     let mut ledger = ReservationLedger::new(at_seconds(0));
     let limit = HOLDS_PER_USER_MAX as u32;
     assert!((0..limit).all(|number| job("ada", number, 0).hold(&mut ledger, 0, 0, 0) == held(0)));
@@ -96,7 +96,7 @@ fn jobs_without_resources_register_immediately_up_to_user_limit() {
 }
 
 #[test]
-fn job_slot_expires_while_its_job_runs() {
+fn running_job_frees_job_slot_after_ten_seconds() {
     let mut ledger = ledger_with_free_gpus(0);
     assert!(job("ada", 1, 0).start(&mut ledger, 0));
     assert!(!job("ada", 2, 0).start(&mut ledger, 9) && job("ada", 2, 0).start(&mut ledger, 10));

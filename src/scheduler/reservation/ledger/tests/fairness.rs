@@ -4,12 +4,12 @@ use super::*;
 #[test]
 fn released_gpu_goes_to_user_with_least_usage() {
     let mut ledger = full_ledger();
-    let (heavy_user_job, newcomer) = (job("ada", 10, 1), job("bob", 11, 1));
+    let (heavy_user_job, new_user_job) = (job("ada", 10, 1), job("bob", 11, 1));
     assert_eq!(heavy_user_job.reason(&mut ledger, 1), Some(WaitReason::Gpus));
-    assert_eq!(newcomer.ask(&mut ledger, 2).0, NotNow(0));
+    assert_eq!(new_user_job.ask(&mut ledger, 2).0, NotNow(0));
     job("ada", 0, 1).end(&mut ledger, 3);
     assert_eq!(heavy_user_job.reason(&mut ledger, 3), Some(WaitReason::EarlierJobs));
-    assert!(newcomer.start(&mut ledger, 3));
+    assert!(new_user_job.start(&mut ledger, 3));
 }
 
 #[test]
@@ -38,12 +38,14 @@ fn fair_share_usage_has_one_day_half_life() {
 }
 
 #[test]
-fn brief_past_usage_lowers_priority_on_single_gpu_host() {
+fn even_brief_gpu_usage_lowers_user_priority() {
     let mut ledger = ledger_with_free_gpus(1);
-    let (running, heavy_user_job, newcomer) = (job("ada", 0, 1), job("ada", 1, 1), job("bob", 2, 1));
-    assert!(running.start(&mut ledger, 0) && !heavy_user_job.start(&mut ledger, 0) && !newcomer.start(&mut ledger, 0));
+    let (running, heavy_user_job, new_user_job) = (job("ada", 0, 1), job("ada", 1, 1), job("bob", 2, 1));
+    assert!(
+        running.start(&mut ledger, 0) && !heavy_user_job.start(&mut ledger, 0) && !new_user_job.start(&mut ledger, 0)
+    );
     running.end(&mut ledger, 1);
-    assert!(!heavy_user_job.start(&mut ledger, 2) && newcomer.start(&mut ledger, 2));
+    assert!(!heavy_user_job.start(&mut ledger, 2) && new_user_job.start(&mut ledger, 2));
 }
 
 #[test]
@@ -73,12 +75,16 @@ fn queue_limits_leave_room_for_other_users() {
     for (index, user) in ["ada", "bob", "cat", "dan"].into_iter().enumerate() {
         for number in numbers.by_ref().take(WAITERS_PER_USER_MAX + 2) {
             let TestJob { claim, details, .. } = job(user, number, 1);
-            ledger.queue.enqueue(at_seconds(0), &request::Request::detailed(LOGIN_HOST, claim, &details), true);
+            ledger.queue.enqueue(
+                at_seconds(0),
+                &request::Request::from_detailed_claim(LOGIN_HOST, claim, &details),
+                true,
+            );
         }
         assert_eq!(ledger.waiting_count(), (index + 1) * WAITERS_PER_USER_MAX);
     }
-    let newcomer = job("eve", 5, 1);
-    assert!(!newcomer.start(&mut ledger, 0));
+    let new_user_job = job("eve", 5, 1);
+    assert!(!new_user_job.start(&mut ledger, 0));
     assert_eq!(ledger.waiting_count(), WAITERS_MAX);
     job("ada", 0, 1).end(&mut ledger, 1);
     assert_eq!(ledger.take_waiters_to_wake(at_seconds(1)), [(LOGIN_HOST, request_id(5))]);
@@ -118,7 +124,7 @@ fn job_exceeding_max_job_time_is_refused() {
 }
 
 #[test]
-fn throttled_user_gets_earlier_jobs_as_wait_reason() {
+fn throttled_user_waits_for_own_earlier_jobs() {
     let mut ledger = ledger_with_free_gpus(0b1111);
     for number in 0..5 {
         assert_eq!(job("ada", number, 4).ask(&mut ledger, u64::from(number) * 120).0, Given(0b1111));

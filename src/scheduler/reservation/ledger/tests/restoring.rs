@@ -15,7 +15,7 @@ fn cpu_and_memory_reservations_are_restored_after_restart() {
 }
 
 #[test]
-fn late_restored_reservation_overrides_grant_made_after_restart() {
+fn restored_reservation_overrides_grant_made_after_restart() {
     let mut ledger = ReservationLedger::new(at_seconds(0));
     ledger.record_gpu_sample(at_seconds(0), (1, 1));
     assert_eq!(job("bob", 2, 1).ask(&mut ledger, 30).0, Given(1));
@@ -46,7 +46,7 @@ fn restored_reservation_cannot_take_cpus_from_queued_job() {
 }
 
 #[test]
-fn only_job_with_expired_grant_may_bypass_queue() {
+fn job_whose_grant_expired_may_bypass_queue() {
     let mut ledger = ledger_with_free_gpus(0b11);
     assert_eq!(job("ada", 1, 1).ask(&mut ledger, 0).0, Given(1));
     assert!(!job("bob", 2, 3).setting_aside().start(&mut ledger, 121));

@@ -22,17 +22,17 @@ fn only_the_chosen_host_sets_gpus_aside() {
 #[test]
 fn small_requests_do_not_overtake_a_large_one() {
     let mut ledger = full_ledger();
-    let (small_job, large) = (job("ada", 10, 1), job("bob", 11, 3).setting_aside());
+    let (small_job, large_job) = (job("ada", 10, 1), job("bob", 11, 3).setting_aside());
     for (number, set_aside) in [(0, 0), (1, 0b001), (2, 0b011)] {
-        assert!(!large.start(&mut ledger, 1) && !small_job.start(&mut ledger, 1));
+        assert!(!large_job.start(&mut ledger, 1) && !small_job.start(&mut ledger, 1));
         assert_eq!(ledger.set_aside_gpus(), set_aside);
         job("ada", number, 1).end(&mut ledger, 1);
     }
-    assert!(!small_job.start(&mut ledger, 2) && large.start(&mut ledger, 2));
+    assert!(!small_job.start(&mut ledger, 2) && large_job.start(&mut ledger, 2));
 }
 
 #[test]
-fn gpus_stay_set_aside_two_minutes_after_last_claim() {
+fn set_aside_gpus_are_released_if_claims_stop() {
     let mut ledger = ledger_with_long_job();
     job("bob", 1, 4).setting_aside().ask(&mut ledger, 0);
     assert_eq!(job("ada", 2, 1).reason(&mut ledger, 120), Some(WaitReason::SetAside));
@@ -40,7 +40,7 @@ fn gpus_stay_set_aside_two_minutes_after_last_claim() {
 }
 
 #[test]
-fn set_aside_timeout_is_per_host_and_doubles_on_expiry() {
+fn host_backs_off_exponentially_from_setting_gpus_aside() {
     let mut ledger = ledger_with_long_job();
     let mut changes = Vec::new();
     for hour in 0..200 {
@@ -56,10 +56,10 @@ fn set_aside_timeout_is_per_host_and_doubles_on_expiry() {
 }
 
 #[test]
-fn setting_aside_resumes_when_blocking_job_ends() {
+fn gpus_are_set_aside_again_when_blocking_job_ends() {
     let mut ledger = ledger_with_long_job();
-    let large = job("bob", 1, 4).setting_aside();
-    large.ask(&mut ledger, 0);
+    let large_job = job("bob", 1, 4).setting_aside();
+    large_job.ask(&mut ledger, 0);
     ledger.fast_forward(12 * HOUR);
     assert!(job("ada", 2, 1).start(&mut ledger, 0));
     job("ada", 0, 1).end(&mut ledger, 1);
@@ -67,17 +67,17 @@ fn setting_aside_resumes_when_blocking_job_ends() {
 }
 
 #[test]
-fn host_declines_to_set_aside_after_timeout_without_progress() {
+fn host_stops_setting_gpus_aside_after_timeout() {
     let mut ledger = full_ledger();
-    let large = job("bob", 10, 4).setting_aside();
-    assert!(large.ask(&mut ledger, 0).1.shortfall.is_some());
+    let large_job = job("bob", 10, 4).setting_aside();
+    assert!(large_job.ask(&mut ledger, 0).1.shortfall.is_some());
     ledger.fast_forward(12 * HOUR);
-    assert_eq!(large.ask(&mut ledger, 1).1.shortfall, None);
+    assert_eq!(large_job.ask(&mut ledger, 1).1.shortfall, None);
     assert!(job("bob", 10, 4).ask(&mut ledger, 2).1.shortfall.is_some());
 }
 
 #[test]
-fn probe_claim_sets_gpu_aside_without_granting_it() {
+fn dry_run_claim_sets_gpu_aside_without_granting_it() {
     let mut ledger = ledger_with_free_gpus(1);
     let (answer, details) = two_host_probe("bob", 1).setting_aside().ask(&mut ledger, 0);
     assert_eq!((answer, details.shortfall), (NotNow(0), Some(0)));
@@ -86,7 +86,7 @@ fn probe_claim_sets_gpu_aside_without_granting_it() {
 }
 
 #[test]
-fn probe_claim_without_set_aside_blocks_gpu_for_five_seconds() {
+fn dry_run_claim_blocks_gpu_for_five_seconds() {
     let mut ledger = ledger_with_free_gpus(1);
     for (second, is_released) in [(0, false), (5, false), (6, true)] {
         two_host_probe("bob", 1).ask(&mut ledger, second);
@@ -95,7 +95,7 @@ fn probe_claim_without_set_aside_blocks_gpu_for_five_seconds() {
 }
 
 #[test]
-fn gpu_released_by_waiting_multi_host_job_stays_set_aside() {
+fn gpu_stays_set_aside_for_waiting_multi_host_job() {
     let mut ledger = ledger_with_free_gpus(1);
     let two_host_job = job("bob", 1, 1).with(|details| details.hosts = 2);
     assert_eq!(two_host_job.ask(&mut ledger, 0).0, Given(1));
