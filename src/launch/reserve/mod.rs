@@ -389,10 +389,11 @@ impl ReservationRequester {
         let lacks_hosts = !*are_hosts_unreachable && matches!(failure.exit, Exit::NoEligibleHost | Exit::Partial);
         let is_retryable = lacks_hosts || *are_hosts_unreachable && self.wait_limit != WaitLimit::None;
         self.has_seen_host_shortage |= lacks_hosts;
-        self.wait_reason = Some(match self.waiter.wait_reason() {
+        let reason = match self.waiter.wait_reason() {
             _ if *are_hosts_unreachable => WaitReason::Unreachable,
             reason => reason.unwrap_or(WaitReason::NoEligibleHost),
-        });
+        };
+        self.update_wait_reason(client, reason);
         if let Some(host) = self.waiter.take_expired_set_aside_host() {
             let name = claims::host_name(table, host);
             console.info(format_args!("{name} has stopped setting resources aside for this request; it keeps waiting, and tries any other host"));

@@ -92,6 +92,13 @@ impl ReservationRequester {
         self.waiter.end_round(clock::now());
     }
 
+    /// Reports a new reason at once, because the next round may be seconds away. That round repeats a report that fails.
+    pub(super) fn update_wait_reason(&mut self, client: &mut Client, reason: WaitReason) {
+        if self.wait_reason.replace(reason) != Some(reason) && self.is_registered && self.connection_error.is_none() {
+            self.connection_error = self.report_waiting(client).err();
+        }
+    }
+
     /// Passes the turn on. If the daemon is down, it has forgotten the request anyway.
     pub(super) fn leave_queue(&mut self, query: &HostQuery, is_starting: bool) {
         if self.is_registered

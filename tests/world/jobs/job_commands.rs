@@ -56,6 +56,18 @@ ada 2 jobs
 }
 
 #[test]
+fn waiting_reason_is_listed_after_first_refusal() {
+    run(r#"
+start_group 1
+ada 1 run --detach --gpu 1 --name first -- sleep 600
+eventually lists first:running ada 1 jobs
+ada 1 run --gpu 1 --name second -- true 2>&1 | cat >/tmp/messages &
+timeout 60 sh -c 'until grep -qs "waiting: all matching GPUs" /tmp/messages; do sleep 0.01; done'
+same "$(fields name,reason ada 1 jobs)" 'first:None second:no free GPUs'
+"#);
+}
+
+#[test]
 fn submitting_host_needs_no_shared_home() {
     run(r#"
 start_group 1
