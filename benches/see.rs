@@ -155,7 +155,7 @@ fn serve(count: u32) -> bool {
     for path in ["/data/overview", "/api/v1/hosts?all=1"] {
         let samples: Vec<(f64, f64)> = (0..RUNS)
             .map(|_| {
-                // Wait for the cached table to expire (web::source::TABLE_AGE_MAX).
+                // Wait for the cached table to expire (web::source::HOST_TABLE_CACHE_TTL).
                 thread::sleep(Duration::from_millis(510));
                 fetch(path)
             })

@@ -104,7 +104,7 @@ impl Daemon {
 
     /// Times one uncached request for the host table, in milliseconds.
     pub fn time_table_request(&self) -> f64 {
-        // Wait for the caches to expire (TABLE_AGE_MAX and RENEWED_AFTER in daemon::clients).
+        // Wait for the caches to expire (HOST_TABLE_CACHE_TTL and RENEWED_AFTER in daemon::clients).
         std::thread::sleep(Duration::from_millis(110));
         let start = Instant::now();
         request_table(&self.socket());

@@ -301,7 +301,7 @@ fn read_known_version(reader: &mut Reader<'_>) -> Result<KnownVersion, CborError
     Ok(KnownVersion { id, version: reader.version()? })
 }
 
-// No list needs a limit of its own: each element is at least a byte, and PLAINTEXT_MAX bounds those.
+// No list needs a limit of its own: each element is at least a byte, and PLAINTEXT_LEN_MAX bounds those.
 
 fn read_records(reader: &mut Reader<'_>) -> Result<Vec<Aged<Record>>, CborError> {
     reader.bounded_list(PLAINTEXT_LEN_MAX, record::read)
