@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::backfill::{BackfilledRange, HistoryGap};
 use super::metric::MISSING_SAMPLE;
@@ -35,18 +35,27 @@ struct Header {
 }
 
 #[derive(Serialize, Deserialize)]
-struct SavedHistory {
+struct SavedHistory<Hosts = Vec<SavedHost>, Events = Vec<SavedEvent>> {
     form: u8,
     step: u64,
     cells: usize,
-    hosts: Vec<SavedHost>,
-    events: Vec<SavedEvent>,
+    hosts: Hosts,
+    events: Events,
     first: u64,
     /// The start of an unfinished backfill.
     absent_from: Option<u64>,
     hearsay: Vec<BackfilledRange>,
     #[serde(default)]
     problem_events: Vec<SavedProblemEvent>,
+}
+
+/// Serialises like a `Vec`, but one item at a time. The heap that a whole copy needs would stay resident.
+struct StreamedSequence<I>(I);
+
+impl<I: ExactSizeIterator<Item: Serialize> + Clone> Serialize for StreamedSequence<I> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.clone())
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -125,8 +134,8 @@ impl History {
             form: FORMAT_VERSION,
             step: self.step,
             cells: self.aggregate_count,
-            hosts: self.hosts.iter().map(host).collect(),
-            events: self.events.iter().map(to_saved_event).collect(),
+            hosts: StreamedSequence(self.hosts.iter().map(host)),
+            events: StreamedSequence(self.events.iter().map(to_saved_event)),
             first: self.first_step,
             absent_from: self.gap.map(|gap| gap.from),
             hearsay: self.backfilled_ranges.clone(),

@@ -136,10 +136,12 @@ impl HistoryStore {
 }
 
 fn save(path: &Path, file: &HistoryFile) -> io::Result<()> {
-    let mut bytes = Vec::new();
-    ciborium::into_writer(file, &mut bytes).map_err(io::Error::other)?;
     atomic_file::create_parent_dirs(path)?;
-    atomic_file::write_unsynced(path, bytes)
+    // Unbuffered, because nearly all of the file is one byte string.
+    atomic_file::write_unsynced_with(path, |output| match ciborium::into_writer(file, output) {
+        Err(ciborium::ser::Error::Io(error)) => Err(error),
+        result => result.map_err(io::Error::other),
+    })
 }
 
 fn load(path: &Path) -> io::Result<Option<HistoryFile>> {

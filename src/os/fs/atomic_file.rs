@@ -69,8 +69,13 @@ pub fn replace(path: &Path, text: impl AsRef<[u8]>) -> io::Result<()> {
 
 /// Writes `text` to `path` with mode 0600, atomically for readers but without syncing. For short-lived files.
 pub fn write_unsynced(path: &Path, text: impl AsRef<[u8]>) -> io::Result<()> {
+    write_unsynced_with(path, |mut file| file.write_all(text.as_ref()))
+}
+
+/// Like [`write_unsynced`], but `write` produces the contents.
+pub fn write_unsynced_with(path: &Path, write: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
     let temp_file = TempFile::create_next_to(path)?;
-    (&temp_file.file).write_all(text.as_ref())?;
+    write(&temp_file.file)?;
     fs::rename(&temp_file.path, path)
 }
 
