@@ -21,7 +21,7 @@ const WARM_UP_MINUTES: u64 = 5;
 /// The maximum factor by which memory may grow after the warm-up, at the default time between kills.
 const MEMORY_GROWTH_MAX: f64 = 1.1;
 
-/// The same for the last quarter of any run. Each restart leaves an entry in bounded tables of ended sessions.
+/// The same for the last quarter of a faster run. Only that fills the tables of ended sessions, and so levels off.
 const FINAL_GROWTH_MAX: f64 = 1.02;
 
 /// Prints one row per minute. Exits 1 if any table missed a live host or memory grew too much.
@@ -62,13 +62,12 @@ pub fn run(minutes: u64, kill_interval: Duration) -> ExitCode {
     }
     let final_growth = growth_since(&resident_by_minute, minutes - minutes / 4);
     println!("growth in the last quarter: {final_growth:.3}");
-    let is_growth_limited =
-        kill_interval != KILL_INTERVAL || growth_since(&resident_by_minute, WARM_UP_MINUTES) <= MEMORY_GROWTH_MAX;
-    if missing == 0 && is_growth_limited && final_growth <= FINAL_GROWTH_MAX {
-        ExitCode::SUCCESS
+    let is_growth_limited = if kill_interval < KILL_INTERVAL {
+        final_growth <= FINAL_GROWTH_MAX
     } else {
-        ExitCode::FAILURE
-    }
+        growth_since(&resident_by_minute, WARM_UP_MINUTES) <= MEMORY_GROWTH_MAX
+    };
+    if missing == 0 && is_growth_limited { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// The largest factor by which a daemon has grown since the end of `minute`.

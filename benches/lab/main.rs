@@ -3,7 +3,7 @@
 //!     cargo bench --bench lab                      five fleets of 3 to 100 hosts, about eleven minutes
 //!     cargo bench --bench lab -- 32 5 [FILE.svg]   32 hosts at a 5 s interval, with an optional chart
 //!     cargo bench --bench lab -- churn 60          30 hosts at 5 % loss for 60 minutes, with a crash every 10 s
-//!     cargo bench --bench lab -- churn 30 200      a crash every 200 ms, which fills the tables of ended sessions
+//!     cargo bench --bench lab -- churn 24 200      a crash every 200 ms, which fills the tables of ended sessions
 //!     cargo bench --bench lab -- doctor 100        the run time of `peermon doctor`, with and without a firewall
 //!     cargo bench --bench lab -- wires 100 5       ARP traffic at one host
 //!     cargo bench --bench lab -- start 200 20      the CPU cost of a simultaneous start
