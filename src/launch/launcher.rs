@@ -2,6 +2,7 @@
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
+use std::net::TcpStream;
 
 use super::burst;
 use super::exclusions::{ExcludedHosts, Exclusion};
@@ -52,6 +53,8 @@ pub(crate) struct Connection {
     /// ssh's configuration for the host, if it is known.
     pub config: Option<EffectiveConfig>,
     pub pooled: Option<PooledConnection>,
+    /// A second descriptor of the connection that ssh will take over from the probe.
+    pub probed_socket: Option<TcpStream>,
 }
 
 /// Finds hosts for one command.
@@ -372,12 +375,14 @@ impl<'a> Launcher<'a> {
         let route = routes[chosen].take().expect("the chosen host was probed");
         // If the handover fails, ssh opens its own connection.
         let socket_passer = outcome.connection.zip(socket_passer.into_inner().and_then(Result::ok));
-        let options = socket_passer
-            .and_then(|(socket, socket_passer)| socket_passer.send_connection(&socket, route.keep_alive).ok());
+        let (options, probed_socket) = socket_passer
+            .and_then(|(socket, passer)| Some((passer.send_connection(&socket, route.keep_alive).ok()?, socket)))
+            .unzip();
         let connection = self.build_connection(candidates[chosen], route);
         Ok(Connection {
             ssh: connection.ssh.with_options(options.as_ref().map_or(&[], |options| &options[..])),
             pooled: pooled.remove(&chosen),
+            probed_socket,
             ..connection
         })
     }
@@ -403,7 +408,15 @@ impl<'a> Launcher<'a> {
             );
         }
         let ssh = SshCommand::for_route(&self.login, &route);
-        Connection { host: host.clone(), grant: None, ssh, is_name_trusted, config: route.config, pooled: None }
+        Connection {
+            host: host.clone(),
+            grant: None,
+            ssh,
+            is_name_trusted,
+            config: route.config,
+            pooled: None,
+            probed_socket: None,
+        }
     }
 }
 

@@ -7,6 +7,7 @@ pub mod listeners;
 pub mod netlink;
 pub mod peer;
 pub mod probe;
+pub(crate) mod quick_ack;
 pub mod resolver;
 mod routes;
 pub mod shared_socket;

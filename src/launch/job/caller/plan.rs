@@ -64,12 +64,12 @@ impl JobPlan {
     pub fn assign_job_to_host(
         &self,
         id: JobId,
-        Connection { host, grant, ssh, is_name_trusted, config, pooled }: Connection,
+        Connection { host, grant, ssh, is_name_trusted, config, pooled, probed_socket }: Connection,
         role: JobRole,
     ) -> PlacedJob {
         let port_forwards =
             if matches!(role, JobRole::Rank { is_first: false, .. }) { &[] } else { &self.port_forwards[..] };
-        let transport = Transport::new(ssh, config, pooled, port_forwards, self.has_concurrent_logins);
+        let transport = Transport::new(ssh, config, pooled, probed_socket, port_forwards, self.has_concurrent_logins);
         let env_inheritance = self.env_inheritance(&host, is_name_trusted, transport.user.as_deref(), &role);
         let mut variables = self.context.variables(env_inheritance, self.request.resources.cpus);
         if self.needs_unbuffered_output && self.spec.terminal.is_none() {

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::ffi::OsString;
+use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::{env, io};
 
@@ -15,6 +16,7 @@ use crate::launch::ssh::command::SshCommand;
 use crate::launch::ssh::effective::EffectiveConfig;
 use crate::launch::ssh::reuse::{self, PooledConnection};
 use crate::launch::ssh::unattended::{AGENT_VAR, SshAgentState};
+use crate::os::net::quick_ack;
 use crate::os::process::background;
 
 /// The ssh command for one job.
@@ -23,6 +25,8 @@ pub(super) struct Transport {
     config: EffectiveConfig,
     /// Taken by the session.
     pooled_connection: Cell<Option<PooledConnection>>,
+    /// Taken when the login starts.
+    probed_socket: Cell<Option<TcpStream>>,
     /// Whether ssh may ask for a password or about a host key.
     pub may_prompt: bool,
     /// The account that ssh will log in to, if it says so.
@@ -35,6 +39,7 @@ impl Transport {
         ssh: SshCommand,
         config: Option<EffectiveConfig>,
         pooled_connection: Option<PooledConnection>,
+        probed_socket: Option<TcpStream>,
         forwards: &[OsString],
         has_concurrent_logins: bool,
     ) -> Self {
@@ -72,7 +77,14 @@ impl Transport {
         for forward in forwards {
             ssh = ssh.with_flag("-L").with_flag(forward);
         }
-        Self { ssh, may_prompt, user: config.user.clone(), config, pooled_connection: Cell::new(pooled_connection) }
+        Self {
+            ssh,
+            may_prompt,
+            user: config.user.clone(),
+            config,
+            pooled_connection: Cell::new(pooled_connection),
+            probed_socket: Cell::new(probed_socket),
+        }
     }
 
     /// Starts a supervisor. All three streams are piped: ssh would make a shared stderr non-blocking.
@@ -109,6 +121,9 @@ impl Transport {
         let previous_mask = blocked_signals.thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
         let child = command.spawn();
         previous_mask.thread_set_mask()?;
+        if let Some(socket) = self.probed_socket.take() {
+            quick_ack::acknowledge_during_login(socket);
+        }
         Ok(SshSession::from_ssh_process(child?, slot))
     }
 }
