@@ -56,15 +56,19 @@ impl Program {
         Path::new(path).file_name().and_then(Self::from_name).unwrap_or(Self::Peermon)
     }
 
+    fn implied_subcommand(self) -> Option<&'static str> {
+        match self {
+            Self::Peermon => None,
+            Self::SmarterSsh => Some("ssh"),
+            Self::AutoMpigen => Some("mpigen"),
+        }
+    }
+
     /// The program's command-line definition.
     #[must_use]
     pub fn command(self) -> clap::Command {
         let root = with_version(with_case_insensitive_values(Cli::command()), Self::Peermon.name());
-        let subcommand = match self {
-            Self::Peermon => return super::help::with_grouped_help(root),
-            Self::SmarterSsh => "ssh",
-            Self::AutoMpigen => "mpigen",
-        };
+        let Some(subcommand) = self.implied_subcommand() else { return super::help::with_grouped_help(root) };
         let subcommand_definition =
             root.find_subcommand(subcommand).expect("the subcommand is defined in args::Command");
         subcommand_definition.clone().name(self.name()).bin_name(self.name()).display_name(self.name())
@@ -215,13 +219,17 @@ impl Invocation {
     }
 
     /// Parses a valid command line without defining the other commands. Their heap, stack and code would stay resident in
-    /// a daemon, and would slow down each process of a job. Help and errors are left to the full parser.
+    /// a daemon, and defining them takes longer than a query. Help and errors are left to the full parser.
     fn try_parse_single_subcommand<A: Args>(&self, name: &'static str) -> Option<A> {
-        if self.program != Program::Peermon || self.arguments.first()? != name {
+        let implied_subcommand = self.program.implied_subcommand().map(OsStr::new);
+        let mut arguments =
+            implied_subcommand.into_iter().chain(self.arguments.iter().map(OsString::as_os_str)).peekable();
+        if *arguments.peek()? != name {
             return None;
         }
         let command = with_case_insensitive_values(A::augment_args(clap::Command::new(name)));
-        A::from_arg_matches(&command.try_get_matches_from(&self.arguments).ok()?).ok()
+        let matches = with_version(command, Program::Peermon.name()).try_get_matches_from(arguments).ok()?;
+        A::from_arg_matches(&matches).ok()
     }
 
     /// The command with its arguments.
@@ -231,10 +239,15 @@ impl Invocation {
             .map(Command::Daemon)
             .or_else(|| self.try_parse_single_subcommand("run").map(Command::Run))
             .or_else(|| self.try_parse_single_subcommand("hold").map(Command::Hold))
-            .or_else(|| self.try_parse_single_subcommand("ssh-config").map(Command::SshConfig));
-        if let Some(command) = parsed {
-            return Ok(command);
-        }
+            .or_else(|| self.try_parse_single_subcommand("ssh-config").map(Command::SshConfig))
+            .or_else(|| self.try_parse_single_subcommand("sense").map(Command::Sense))
+            .or_else(|| self.try_parse_single_subcommand("query").map(Command::Query))
+            .or_else(|| self.try_parse_single_subcommand("ssh").map(Command::Ssh))
+            .or_else(|| self.try_parse_single_subcommand("mpigen").map(Command::Mpigen));
+        parsed.map_or_else(|| self.parse_with_all_commands(), Ok)
+    }
+
+    fn parse_with_all_commands(&self) -> Result<Command, clap::Error> {
         let argv = std::iter::once(OsString::from(self.program.name())).chain(self.arguments.clone());
         let matches = self.program.command().try_get_matches_from(argv)?;
         match self.program {
@@ -270,6 +283,29 @@ mod tests {
         assert_invocation("foo --version", Program::Peermon, "--version");
         assert_invocation("", Program::Peermon, "");
         assert_invocation("/etc/ansible/peermon-inventory --list", Program::Peermon, "inventory --list");
+    }
+
+    #[test]
+    fn single_subcommand_parser_agrees_with_full_parser() {
+        for command_line in [
+            "peermon -p 1288 -c",
+            "peermon query -n 3 --output JSON",
+            "peermon query --unknown",
+            "peermon run --gpu 1 -- train --version",
+            "peermon run --version",
+            "peermon sense --read --glance",
+            "peermon ssh -v -- uptime",
+            "peermon ssh --version",
+            "smarterSSH",
+            "smarterSSH -ips -n 5",
+            "smarterSSH query",
+            "autoMPIgen -n 3 mpigen",
+            "autoMPIgen --help",
+        ] {
+            let invocation = Invocation::from_argv(command_line.split(' ').map(OsString::from));
+            let describe = |result: Result<Command, clap::Error>| format!("{:?}", result.map_err(|error| error.kind()));
+            assert_eq!(describe(invocation.parse()), describe(invocation.parse_with_all_commands()), "{command_line}");
+        }
     }
 
     #[test]
