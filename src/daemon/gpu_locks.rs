@@ -18,7 +18,7 @@ use crate::facts::GpuReservation;
 use crate::model::Timestamp;
 use crate::model::gpu_id::GpuId;
 use crate::os::clock;
-use crate::os::gpu_lock::{GpuLock, GpuLockKind, GpuLockState};
+use crate::os::gpu_lock::{GpuLock, GpuLockKind, GpuLockProber, GpuLockState};
 
 /// Least time between probes while no request waits. These probes cause no wake-up of their own.
 const IDLE_PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -57,6 +57,7 @@ pub(super) struct GpuLocks {
     /// The ledger's granted and held GPUs at the last probe.
     ledger_state: (u32, u32),
     probed_at: Timestamp,
+    prober: GpuLockProber,
     names: UserNameCache,
     published: Vec<GpuReservation>,
     is_report_due: bool,
@@ -159,10 +160,10 @@ impl GpuLocks {
     fn lock_or_find_conflict(&mut self, id: GpuId) -> io::Result<Option<(GpuLockKind, Option<u32>)>> {
         let (granted, held) = self.ledger_state;
         let (is_granted, is_held) = (granted & id.mask() != 0, held & id.mask() != 0);
-        if !is_held && let GpuLockState::Taken(uid) = GpuLock::probe(id, GpuLockKind::Job)? {
+        if !is_held && let GpuLockState::Taken(uid) = self.prober.probe(id, GpuLockKind::Job)? {
             return Ok(Some((GpuLockKind::Job, uid)));
         }
-        let is_taken = |kind| GpuLock::probe(id, kind).map(|state| state != GpuLockState::Free);
+        let mut is_taken = |kind| self.prober.probe(id, kind).map(|state| state != GpuLockState::Free);
         let conflicting_lock_kind = if is_granted {
             if !self.granted_gpu_locks.contains_key(&id) {
                 self.granted_gpu_locks.extend(GpuLock::take(id, GpuLockKind::Grant)?.map(|lock| (id, lock)));

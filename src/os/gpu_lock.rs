@@ -46,22 +46,33 @@ impl GpuLock {
         }
     }
 
+    /// Makes room for further probes to learn the owner.
+    pub fn discard_probes(&self) {
+        (0..=LOCK_LISTEN_BACKLOG).map_while(|_| self.0.accept().ok()).for_each(drop);
+    }
+}
+
+/// Tests locks. A socket stays usable until it connects, so probes of free locks share one.
+#[derive(Debug, Default)]
+pub(crate) struct GpuLockProber {
+    unconnected_socket: Option<Socket>,
+}
+
+impl GpuLockProber {
     /// Tests a lock without blocking and without taking it.
-    pub fn probe(id: GpuId, kind: GpuLockKind) -> io::Result<GpuLockState> {
-        let socket = new_socket()?;
+    pub fn probe(&mut self, id: GpuId, kind: GpuLockKind) -> io::Result<GpuLockState> {
+        let socket = self.unconnected_socket.take().map_or_else(new_socket, Ok)?;
         match socket.connect(&address(id, kind)?) {
             Ok(()) => {
                 Ok(GpuLockState::Taken(getsockopt(&socket, sockopt::PeerCredentials).ok().map(|peer| peer.uid())))
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(GpuLockState::Taken(None)),
-            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => Ok(GpuLockState::Free),
+            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                self.unconnected_socket = Some(socket);
+                Ok(GpuLockState::Free)
+            }
             Err(error) => Err(error),
         }
-    }
-
-    /// Makes room for further probes to learn the owner.
-    pub fn discard_probes(&self) {
-        (0..=LOCK_LISTEN_BACKLOG).map_while(|_| self.0.accept().ok()).for_each(drop);
     }
 }
 
@@ -87,7 +98,9 @@ mod tests {
     #[test]
     fn gpu_lock_is_exclusive_and_reports_owner_uid() {
         let id = GpuId { slot: 0, hash: entropy::random_u64() };
-        let probe = |kind| GpuLock::probe(id, kind).unwrap();
+        let mut prober = GpuLockProber::default();
+        let mut probe = |kind| prober.probe(id, kind).unwrap();
+        assert_eq!([probe(GpuLockKind::Job), probe(GpuLockKind::Job)], [GpuLockState::Free; 2]);
         let lock = GpuLock::take(id, GpuLockKind::Job).unwrap().unwrap();
         assert!(GpuLock::take(id, GpuLockKind::Job).unwrap().is_none());
         assert_eq!(
