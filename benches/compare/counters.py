@@ -3,11 +3,18 @@
 import os
 import re
 import time
+from array import array
+from collections import defaultdict
 from contextlib import suppress
+from mmap import PAGESIZE
 from pathlib import Path
 
 from network import Host
 from programs import output
+
+# The fields of an entry in /proc/PID/pagemap.
+PAGE_PRESENT = 1 << 63
+PAGE_NUMBER_MASK = (1 << 55) - 1
 
 
 def processes(hosts: list[Host]) -> list[int]:
@@ -29,13 +36,27 @@ def cpu_seconds(pid: int) -> float:
     return own + (int(cutime) + int(cstime)) / os.sysconf("SC_CLK_TCK")
 
 
+def resident_pages(pid: int) -> set[int]:
+    """Returns the numbers of the physical pages that a process has mapped."""
+    pages: set[int] = set()
+    mappings = re.findall(r"^(\w+)-(\w+) .*?^Rss: +(\d+)", Path(f"/proc/{pid}/smaps").read_text(), re.MULTILINE | re.DOTALL)
+    with open(f"/proc/{pid}/pagemap", "rb") as pagemap:
+        for start, end, resident in mappings:
+            if int(resident):
+                first, count = int(start, 16) // PAGESIZE, (int(end, 16) - int(start, 16)) // PAGESIZE
+                entries = array("Q", os.pread(pagemap.fileno(), 8 * count, 8 * first))
+                pages.update(entry & PAGE_NUMBER_MASK for entry in entries if entry & PAGE_PRESENT)
+    return pages
+
+
 def memory_mib(pids: list[int]) -> tuple[float, float]:
-    """Returns the total private and resident memory."""
+    """Returns the total private and resident memory. A page that several processes of one host share counts once."""
     text = "".join(Path(f"/proc/{pid}/smaps_rollup").read_text() for pid in pids)
-    private, resident = (
-        sum(map(int, re.findall(rf"\n{field}: +(\d+) kB", text))) / 1024 for field in (r"Private_\w+", "Rss")
-    )
-    return private, resident
+    private = sum(map(int, re.findall(r"\nPrivate_\w+: +(\d+) kB", text))) / 1024
+    pages_by_host: dict[str, set[int]] = defaultdict(set)
+    for pid in pids:
+        pages_by_host[os.readlink(f"/proc/{pid}/ns/net")] |= resident_pages(pid)
+    return private, sum(map(len, pages_by_host.values())) * PAGESIZE / 2**20
 
 
 def system_calls_per_second(pids: list[int], seconds: int) -> float:
