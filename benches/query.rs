@@ -1,7 +1,7 @@
 //! `cargo bench --bench query` measures client latency with 100 and 2,000 hosts, and daemon memory with 10,000.
 //!
 //! A real daemon (the release executable) runs on a loopback address, and stand-in peers fill its table with synthetic
-//! hosts. Command times include process start, which `peermon --version` measures on its own. The daemon's share is
+//! hosts. Command times include process start, which `peermon hold protocol` measures alone. The daemon's share is
 //! timed as one request and its reply, read completely but not decoded. Exits 1 if a limit is exceeded.
 //!
 //! With `PEERMON_BASELINE=FILE` it instead compares `mpigen` and `query` at 2,000 hosts with another executable, each
@@ -28,12 +28,12 @@ fn main() -> ExitCode {
         let daemon = Daemon::start("");
         fill_table(hosts - 1, RecordSigning::Plain);
         daemon.wait_for_hosts(hosts);
-        let process_start = median_and_p90(|| time_millis(|| daemon.peermon(&["--version"])));
+        let process_start = median_and_p90(|| time_millis(|| daemon.peermon(&["hold", "protocol"])));
         let table = median_and_p90(|| time_millis(|| daemon.peermon(&["query", "--output", "table"])));
         let json = median_and_p90(|| time_millis(|| daemon.peermon(&["query", "--json"])));
         let names = median_and_p90(|| time_millis(|| daemon.peermon(&["query", "-n", "5", "--output", "names"])));
         let request_time = median_and_p90(|| daemon.time_table_request());
-        print_result(&format!("peermon --version (process start), N={hosts}"), process_start, process_start, None);
+        print_result(&format!("peermon hold protocol (process start), N={hosts}"), process_start, process_start, None);
         limits_met &= print_result(
             &format!("peermon query, full table, N={hosts}"),
             table,
