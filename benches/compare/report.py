@@ -20,7 +20,7 @@ COLUMNS: list[tuple[str, str, Callable[[Result], float | None]]] = [
     ("Syscalls/s", ".1f", lambda result: result.system_calls),
 ]
 
-# The most that peermon may use of gmond's CPU time and resident memory.
+# The most that the daemon may use of gmond's CPU time and resident memory. gmond reads no GPUs, so the GPU row has no limit.
 LIMITS = {"CPU %": 0.6, "RSS MiB": 0.8}
 
 
@@ -61,8 +61,12 @@ def print_results(size: int, results: list[Result]) -> None:
     for result in results:
         rows.append([result.name, *(cell(value(result), style) for _, style, value in columns)])
     first, *others = results
-    for other in others:
-        rows.append([f"{first.name} / {other.name}", *(ratio(value(first), value(other)) for _, _, value in columns)])
+    by_name = {result.name: result for result in results}
+    pairs = [(first, other) for other in others]
+    if {"peermon-gpu", "gmond"} <= by_name.keys():
+        pairs.append((by_name["peermon-gpu"], by_name["gmond"]))
+    for own, other in pairs:
+        rows.append([f"{own.name} / {other.name}", *(ratio(value(own), value(other)) for _, _, value in columns)])
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     rows.insert(1, ["-" * width for width in widths])
     print()
