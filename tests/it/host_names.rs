@@ -88,7 +88,9 @@ for format in openmpi mpich intel pbs hosts slurm; do
 done
 export OMPI_ALLOW_RUN_AS_ROOT=1 OMPI_ALLOW_RUN_AS_ROOT_CONFIRM=1 TMPDIR=$PWD
 AGENT_OF=openmpi timeout 60 mpirun --hostfile file.openmpi --mca plm_rsh_agent "$PWD/agent" -np "$COUNT" true 2>&1 || true
-AGENT_OF=mpich timeout 60 mpiexec.hydra -launcher ssh -launcher-exec "$PWD/agent" -f file.mpich -n "$COUNT" true
+# MPICH dies of SIGPIPE if it forwards the end of its input to a job that has just ended.
+mkfifo input
+AGENT_OF=mpich timeout 60 mpiexec.hydra -launcher ssh -launcher-exec "$PWD/agent" -f file.mpich -n "$COUNT" true <>input
 "#;
 
 fn lab() -> Vec<HostView> {

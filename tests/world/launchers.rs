@@ -45,6 +45,12 @@ fn run_mpirun(sandbox: &Sandbox, arguments: &str) -> Outcome {
     mpirun.env("TMPDIR", sandbox.home.path()).output().unwrap().into()
 }
 
+/// Keeps stdin open: MPICH's launcher dies of SIGPIPE if it forwards the end of its input to a job that has just ended.
+fn run_hydra(sandbox: &Sandbox, arguments: &str) -> Outcome {
+    let (input, _writer) = std::io::pipe().unwrap();
+    sandbox.program("mpiexec.hydra", arguments).stdin(input).output().unwrap().into()
+}
+
 /// Checks Open MPI's process map (name, slots, processes). Nothing is launched, so the hosts need not exist.
 #[track_caller]
 fn check_open_mpi(arguments: &str, processes: u32, expected: &[(&str, u32, u32)]) {
@@ -130,15 +136,14 @@ fn mpich_runs_job_from_host_file() {
     }
     let sandbox = sandbox_with_host_file(lab(), "-n 20 -q --format mpich");
     // The hosts do not exist, so all processes are forked locally. Each prints the number of ranks on its host.
-    let mut hydra = sandbox.program("mpiexec.hydra", "-launcher fork -f hosts -n 20 sh -c");
-    let outcome: Outcome = hydra.arg("echo $MPI_LOCALNRANKS").output().unwrap().into();
+    let outcome = run_hydra(&sandbox, "-launcher fork -f hosts -n 20 printenv MPI_LOCALNRANKS");
     let mut sizes: BTreeMap<&str, u32> = BTreeMap::new();
     outcome.stdout.lines().for_each(|size| *sizes.entry(size).or_default() += 1);
     assert_eq!(sizes, BTreeMap::from([("16", 16), ("4", 4)]), "{outcome:?}");
 
     let sandbox = sandbox_with_host_file(localhost_lab(), "-q --format mpich");
     if compile_mpi_program(&sandbox, "mpicc.mpich") {
-        check_ranks(&sandbox.program("mpiexec.hydra", "-f hosts -n 3 ./ranks").output().unwrap().into());
+        check_ranks(&run_hydra(&sandbox, "-f hosts -n 3 ./ranks"));
     }
 }
 
