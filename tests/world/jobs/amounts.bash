@@ -6,8 +6,6 @@ start_sized_lab() {
     local cores=(0 4 4 "$@")
     create_host() { printf 'processor\t: %s\n\n' $(seq "${cores[$1]}") >"$LAB_DIR/$1/cpuinfo"; }
     start_lab "${@/*/0}"
-    eventually sees_hosts 1 $#
-    eventually sees_hosts 2 $#
     chmod 777 .
     mkdir -m 777 running
     install -m 666 /dev/null starts
@@ -23,8 +21,6 @@ rm -f $entry
 END
     chmod +x job
 }
-
-sees_hosts() { [ "$(on "$1" peermon query | wc -l)" = "$2" ]; }
 
 # use_system_daemons: call it before the lab starts. Creates the accounts ada, bob and cy, whom the daemons all serve.
 use_system_daemons() {

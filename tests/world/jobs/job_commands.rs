@@ -45,7 +45,8 @@ same "$(fields name,state,exit_code,user ada 2 jobs)" 'bert:done:0:ada broken:fa
 log_has 'no data' ada 2 logs broken
 bob 1 wait private
 test ! -e /home/ada/ran
-lists '' ada 1 jobs --all
+# The host releases a job's reservation just after it records the result.
+eventually lists '' ada 1 jobs --all
 
 # A shared log does not need the job's host.
 stop_sshd 3

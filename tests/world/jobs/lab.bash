@@ -37,6 +37,14 @@ available() { on 2 peermon run --gpu 1 --wait 20 -- true; }
 # share_connections PERSIST: the value of ControlPersist.
 share_connections() { printf '%s\n' 'ControlMaster auto' 'ControlPath ~/.ssh/%C' "ControlPersist $1" >>~/.ssh/config; }
 
+# has_hosts COUNT [OPTION...]: whether both login hosts see that many eligible hosts.
+has_hosts() {
+    local port
+    for port in 1 2; do
+        [ "$(on $port peermon query --fields name --output csv "${@:2}" 2>&1 | grep -c ^node)" = "$1" ] || return 1
+    done
+}
+
 # free_gpus COUNT: whether both login hosts see that many.
 free_gpus() {
     local port
@@ -103,5 +111,6 @@ echo \$gpu \$start \$EPOCHREALTIME \$3 >>runs
 END
     chmod +x train
     : >collisions
+    eventually has_hosts $#
     eventually free_gpus $total
 }

@@ -19,19 +19,8 @@ create_host() {
     on "$1" sh -ec "mount --bind $root/hosts /etc/hosts; mount --bind $root/run/systemd/sessions /run/systemd/sessions"
 }
 
-# has_hosts COUNT [OPTION...]: whether both login hosts see that many eligible hosts.
-has_hosts() {
-    local port
-    for port in 1 2; do
-        [ "$(on $port peermon query --fields name --output csv "${@:2}" 2>&1 | grep -c ^node)" = "$1" ] || return 1
-    done
-}
-
-# start_network GPUS...: like start_lab, but also waits for hosts without GPUs.
-start_network() {
-    start_lab "$@"
-    eventually has_hosts $#
-}
+# start_network GPUS...: start_lab with these hosts.
+start_network() { start_lab "$@"; }
 
 # power_off HOST: disconnects the host, then kills its processes, so that peers get no notice.
 power_off() {

@@ -66,7 +66,10 @@ fn check_separated(configure: impl Fn(&mut [Host]), reasons: &[&str]) {
     let mut lab = Lab::seeded(3, 3);
     configure(lab.hosts_mut());
     let started = lab.start();
-    lab.wait_until("the first two hosts converge", SECOND, started, |lab| knows_exactly(lab, 0, &[0, 1]));
+    lab.wait_until("the first two hosts converge", SECOND, started, |lab| {
+        knows_exactly(lab, 0, &[0, 1])?;
+        knows_exactly(lab, 1, &[0, 1])
+    });
     lab.wait_until("the third host is rejected", SECOND * 2, started, |lab| has_rejected(lab, 0, reasons, 2));
     // Only the last sender is shown, which can be either of the two hosts.
     lab.wait_until("the third host rejects the others", SECOND * 2, started, |lab| {
