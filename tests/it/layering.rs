@@ -191,7 +191,7 @@ const LAYERS: &[Layer] = &[
 ];
 
 /// The two sides of a job run on different hosts, and neither may import the other.
-const JOB_SIDES: [&str; 2] = ["launch::job::caller", "launch::job::target"];
+const JOB_SIDES: [&str; 2] = ["launch::job::caller", "launch::job::execution"];
 
 /// The parts of `cluster::gossip`, lowest first. Each may import only earlier ones, which rules out cycles.
 const GOSSIP_LAYERS: &[&str] = &[
@@ -330,10 +330,10 @@ fn paths_in_macros_and_attributes_are_detected() {
 fn imports_between_local_and_remote_job_code_are_detected() {
     check_planted(
         "launch/job/caller/remote.rs",
-        "use crate::launch::job::target::holder;",
-        "launch::job::caller -> launch::job::target::holder",
+        "use crate::launch::job::execution::holder;",
+        "launch::job::caller -> launch::job::execution::holder",
     );
-    check_planted("launch/job/target/mod.rs", "use super::caller;", "launch::job::target -> launch::job::caller");
+    check_planted("launch/job/execution/mod.rs", "use super::caller;", "launch::job::execution -> launch::job::caller");
 }
 
 #[test]

@@ -10,8 +10,8 @@ use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::bootstrap;
 use crate::launch::job::control;
 use crate::launch::job::detached::runner;
+use crate::launch::job::execution::{detach, holder, supervisor, takeover, terminal};
 use crate::launch::job::records::JobStore;
-use crate::launch::job::target::{detach, holder, supervisor, takeover, terminal};
 use args::HoldStep;
 
 /// Runs one step.

@@ -1,16 +1,16 @@
 //! Runs a command on another host and keeps its GPUs reserved. docs/internals/reservations.md describes the design.
 //!
-//! The [`caller`] and the [`target`] share only the [`frames`] of the job channel, the [`ticket`] that describes a grant,
+//! The [`caller`] and the [`execution`] side share only the [`frames`] of the job channel, the [`ticket`] that describes a grant,
 //! and the `rendezvous` variables. [`workers`] keeps a pool of jobs running.
 
 pub mod caller;
 pub mod control;
 pub mod detached;
+pub mod execution;
 pub mod find_daemon;
 pub mod frames;
 mod paths;
 pub mod records;
 mod rendezvous;
-pub mod target;
 pub mod ticket;
 pub mod workers;

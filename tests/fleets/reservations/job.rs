@@ -1,4 +1,4 @@
-//! One job's command and holders. It calls the daemons in the order of `launch::reserve` and `launch::job::target`.
+//! One job's command and holders. It calls the daemons in the order of `launch::reserve` and `launch::job::execution`.
 
 use std::time::Duration;
 
