@@ -168,6 +168,25 @@ fn logs_cancel_and_wait_work_on_detached_jobs() {
 }
 
 #[test]
+fn cancelled_waiting_worker_is_replaced() {
+    let cluster = Cluster::start(&[0, 1]);
+    let pool = cluster.spawn("workers -n 2 --gpu 1 --json", "exec sleep 120");
+    let find_waiting_worker = || {
+        let list: Value = serde_json::from_str(&run_on(&cluster, 0, "jobs --json").stdout).unwrap();
+        let jobs = list["jobs"].as_array().unwrap();
+        let find = |state: &str| jobs.iter().find(|job| job["state"] == state);
+        let id = find("running").and(find("waiting")).map(|job| job["id"].as_str().unwrap().to_owned());
+        id.ok_or_else(|| list.to_string())
+    };
+    pool.wait_for_lines("stdout", "joined", 1);
+    let cancelled = eventually(find_waiting_worker);
+    let outcome = run_on(&cluster, 0, &format!("cancel {cancelled}"));
+    assert!(outcome.code == Some(0) && outcome.stderr.contains("cancelled 1 job"), "{outcome:?}");
+    assert_ne!(eventually(find_waiting_worker), cancelled);
+    assert_eq!(pool.text("stdout").lines().count(), 1, "the running worker stays");
+}
+
+#[test]
 fn foreground_jobs_are_listed_and_cancelled() {
     let cluster = Cluster::start(&[0, 1]);
     let mut running = cluster.spawn("run --gpu 1 --name running", "echo pid $$; cat");

@@ -6,6 +6,7 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use nix::sys::signal::Signal;
+use procfs::process::Process;
 
 use super::Outcome;
 use crate::launch::job::find_daemon::DaemonLocator;
@@ -63,7 +64,7 @@ fn signal_until_jobs_end(
                     Entry::Occupied(mut entry) => {
                         let Some(process) = entry.get_mut().take() else { continue };
                         match signal_job(&process, job.state) {
-                            Ok(()) => signalled.push(process),
+                            Ok(will_exit) => signalled.extend(will_exit.then_some(process)),
                             Err(reason) => *outcome = Outcome::Failed(reason.to_owned()),
                         }
                     }
@@ -87,24 +88,31 @@ fn signal_until_jobs_end(
 }
 
 /// The process of a running job is its supervisor or holder, and that of a waiting job is the user's own command or
-/// the launch process of a detached job.
-fn signal_job(process: &HostProcess, state: JobState) -> Result<(), &'static str> {
+/// the launch process of a detached job. Returns whether the process ends with the job.
+fn signal_job(process: &HostProcess, state: JobState) -> Result<bool, &'static str> {
     let command_line = fs::read(format!("/proc/{}/cmdline", process.pid)).unwrap_or_default();
     let arguments: Vec<&[u8]> = command_line.split(|byte| *byte == 0).collect();
-    let signal = match (state, &arguments[..]) {
-        (JobState::Waiting, [_, b"hold", b"launch", ..]) => CANCEL_SIGNAL,
+    let (signal, will_exit) = match (state, &arguments[..]) {
+        (JobState::Waiting, [_, b"hold", b"launch", ..]) => (CANCEL_SIGNAL, true),
         // This is the runner, which serves all of the user's detached jobs.
         (JobState::Waiting, [_, b"hold", ..]) => {
             return Err("its record was not found; cancel it on the submitting host");
         }
-        (JobState::Waiting, _) => Signal::SIGTERM,
-        _ => CANCEL_SIGNAL,
+        // This is a pool, which replaces the worker.
+        (JobState::Waiting, _) if catches_cancel_signal(process) => (CANCEL_SIGNAL, false),
+        (JobState::Waiting, _) => (Signal::SIGTERM, true),
+        _ => (CANCEL_SIGNAL, true),
     };
     if !process.signal(signal) && process.is_running() == Some(true) {
         return Err("its process belongs to another account; use -l USER");
     }
     process.signal(Signal::SIGCONT);
-    Ok(())
+    Ok(will_exit)
+}
+
+fn catches_cancel_signal(process: &HostProcess) -> bool {
+    let status = Process::new(process.pid).and_then(|process| process.status());
+    status.is_ok_and(|status| (status.sigcgt >> (CANCEL_SIGNAL as u32 - 1)) & 1 == 1)
 }
 
 pub(super) fn wait_for_exit<'a>(processes: impl IntoIterator<Item = &'a HostProcess>, deadline: Timestamp) {

@@ -1,7 +1,8 @@
 //! Finds the host for the next worker. It has its own thread, because queueing for GPUs and probing block.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
 use crossbeam::channel::{Receiver, Sender};
 
@@ -9,6 +10,7 @@ use super::Event;
 use super::backoff::Backoff;
 use crate::cli::exit::{Exit, Failure};
 use crate::facts::UserPresence;
+use crate::launch::job::frames::CANCEL_SIGNAL;
 use crate::launch::launcher::{Connection, Launcher};
 use crate::launch::reserve::ReservationRequester;
 use crate::model::NodeId;
@@ -36,7 +38,7 @@ pub(super) enum SearchResult {
     Failed(Failure),
 }
 
-/// Answers each request with one [`Event::SearchDone`].
+/// Answers each request with one [`Event::SearchDone`]. `peermon cancel` ends a search, and the pool then starts another.
 pub(super) fn serve_host_searches(
     mut launcher: Launcher<'_>,
     mut requester: ReservationRequester,
@@ -44,8 +46,13 @@ pub(super) fn serve_host_searches(
     requests: &Receiver<()>,
     events: &Sender<Event>,
 ) {
+    let is_cancelled = Arc::new(AtomicBool::new(false));
+    signal_hook::flag::register(CANCEL_SIGNAL as i32, Arc::clone(&is_cancelled)).expect("the signal can be caught");
     for () in requests {
         let result = launcher.connect_with_ranking_filter(&mut requester, |ranking| {
+            if is_cancelled.swap(false, Ordering::Relaxed) {
+                return Err(Failure::new(Exit::Success, "the waiting worker was cancelled", ""));
+            }
             demand.lock().expect("a panic ends the process").filter_ranking(ranking)
         });
         let next_worker_requester = requester.next_requester();
