@@ -7,6 +7,7 @@
 //! | `job.json` | the [`JobRecord`], which never changes |
 //! | `start.json` | the [`StartRecord`], or the [`EndRecord`] of a job that never started |
 //! | `end.json` | the [`EndRecord`] of a job that started |
+//! | `note` | a line of text about a running job |
 //!
 //! Hosts may share the directory over NFS, so nothing is locked. Files appear complete, through link(2), which fails if
 //! the name exists. The process that creates `start.json` therefore decides, once, whether the job starts.
@@ -16,7 +17,9 @@ mod process;
 mod store;
 #[cfg(test)]
 pub(crate) mod tests;
+mod unsaved;
 
 pub(crate) use format::{EndRecord, JobProgress, JobRecord, RecordError, SshArgs, StartRecord};
 pub(crate) use process::{HostProcess, local_hostname};
 pub(crate) use store::{JobStore, StoredJob};
+pub(crate) use unsaved::{retry_saving_end, retry_write};

@@ -11,6 +11,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::format::{EndRecord, JobProgress, JobRecord, RecordError, StartOrEndRecord, StartRecord, decode, encode};
+use super::unsaved::retry_saving_end;
 use crate::config::Environment;
 use crate::model::job::{JobId, JobState};
 use crate::os::fs::{atomic_file, text_file};
@@ -19,9 +20,10 @@ use crate::os::{clock, entropy};
 const JOB_FILE: &str = "job.json";
 const START_FILE: &str = "start.json";
 const END_FILE: &str = "end.json";
+const NOTE_FILE: &str = "note";
 
 /// How long a record outlives its job.
-const RETENTION_SECONDS: u64 = 30 * 24 * 3600;
+pub(super) const RETENTION_SECONDS: u64 = 30 * 24 * 3600;
 
 /// Starts the name of a record that is being created or removed.
 const TEMP_DIR_PREFIX: &str = ".scratch-";
@@ -152,6 +154,20 @@ impl JobStore {
             atomic_file::replace_secret_file(&path, &encode(end)?, None)?;
         }
         Ok(())
+    }
+
+    /// Like [`Self::end`], but blocks for as long as the file system is full or unwritable. Only the job's owner calls it.
+    pub fn end_persistently(&self, id: JobId, end: &EndRecord) -> io::Result<()> {
+        retry_saving_end(end, || self.end(id, end))
+    }
+
+    /// Explains why a job is still running.
+    pub fn set_note(&self, id: JobId, note: &str) -> io::Result<()> {
+        atomic_file::write_unsynced(&self.dir(id).join(NOTE_FILE), note)
+    }
+
+    pub fn note(&self, id: JobId) -> Option<String> {
+        text_file::read(&self.dir(id).join(NOTE_FILE)).ok()
     }
 
     /// Removes a record, atomically for readers.
