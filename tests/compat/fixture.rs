@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use ciborium::Value;
 
 /// The releases recorded by the `record` script, oldest first.
-const RELEASES: &[&str] = &["11a464b", "3373d26"];
+const RELEASES: &[&str] = &["11a464b", "3373d26", "9c0b05fd"];
 
 pub fn directory(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compat/fixtures").join(release)
@@ -21,6 +21,11 @@ pub fn releases() -> impl Iterator<Item = PathBuf> {
 /// The releases from 3373d26 on, which added jobs, held reservations, GPU details, sticky hosts and Dask support.
 pub fn releases_with_jobs() -> impl Iterator<Item = PathBuf> {
     releases().skip(1)
+}
+
+/// The releases from 9c0b05fd on, which added detached jobs, the job list, GPU locks and shared private networks.
+pub fn releases_with_queue() -> impl Iterator<Item = PathBuf> {
+    releases().skip(2)
 }
 
 pub fn read(path: &Path) -> String {
@@ -61,7 +66,7 @@ pub fn json_extends(new: &str, old: &str) -> bool {
 }
 
 /// Calls `change` on the value of every map entry, at any depth, whose key is one of `keys`.
-fn visit(value: &mut Value, keys: &[&str], change: &impl Fn(&mut Value)) {
+pub fn visit(value: &mut Value, keys: &[&str], change: &impl Fn(&mut Value)) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(|item| visit(item, keys, change)),
         Value::Map(entries) => {

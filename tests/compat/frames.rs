@@ -33,11 +33,15 @@ const UNKNOWN_REQUEST: &[u8] = &[0, 0, 0, 4, 0x82, 1, 0x18, 255];
 // Request types.
 const SUBMIT_FACTS: u64 = 4;
 const CLAIM: u64 = 7;
+const CLAIM_FOR_JOB: u64 = 27;
 const HOLD: u64 = 16;
 const HOLD_JOB: u64 = 28;
 const RELEASE: u64 = 17;
 const SUBSCRIBE_SAMPLE: u64 = 18;
 const SUBSCRIBE_WAITER: u64 = 19;
+const ENQUEUE: u64 = 23;
+const LIST_TURNS: u64 = 25;
+const LIST_JOBS: u64 = 30;
 
 /// The reply type of a refusal.
 const REFUSED: u64 = 0;
@@ -71,6 +75,10 @@ fn frame_type(frame: &[u8]) -> u64 {
     integer(frame, 1)
 }
 
+fn is_hold(request: &[u8]) -> bool {
+    matches!(frame_type(request), HOLD | HOLD_JOB)
+}
+
 fn with_field(frame: &[u8], index: usize, value: Value) -> Vec<u8> {
     let mut fields = cbor(frame);
     fields.as_array_mut().unwrap()[index] = value;
@@ -80,7 +88,7 @@ fn with_field(frame: &[u8], index: usize, value: Value) -> Vec<u8> {
 /// Replaces the recorded host's id in the requests that contain one.
 fn addressed_to(host: &Host, request: &[u8]) -> Vec<u8> {
     match frame_type(request) {
-        CLAIM | HOLD => with_field(request, 2, host.id().as_bytes()[..].into()),
+        CLAIM | CLAIM_FOR_JOB | HOLD | HOLD_JOB => with_field(request, 2, host.id().as_bytes()[..].into()),
         _ => request.to_vec(),
     }
 }
@@ -127,7 +135,7 @@ fn past_version_clients_can_reserve_and_free_gpus() {
         let exchanges = exchanges(&release);
         // The status and the GPUs. The last field is an idle time.
         let answer = |reply: &[u8]| [2, 3].map(|index| integer(reply, index));
-        let is_final = |hold: &&Exchange| frame_type(&hold.request) == HOLD && answer(&hold.reply)[0] != SETTLING;
+        let is_final = |hold: &&Exchange| is_hold(&hold.request) && answer(&hold.reply)[0] != SETTLING;
         for Exchange { command, request, reply } in exchanges.iter().filter(is_final) {
             let request =
                 if command == "hold on another host" { request.clone() } else { addressed_to(&host, request) };
@@ -150,12 +158,13 @@ fn daemon_notifies_subscribers_of_past_versions() {
         let exchanges = exchanges(&release);
         let first = |wanted| exchanges.iter().find(|exchange| frame_type(&exchange.request) == wanted).unwrap();
         let subscription = first(SUBSCRIBE_SAMPLE);
+        let hold = exchanges.iter().find(|exchange| is_hold(&exchange.request)).unwrap();
         eventually(|| {
             let mut stream = UnixStream::connect(host.socket()).unwrap();
             stream.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
             stream.write_all(&subscription.request).unwrap();
             // The daemon needs a new sample after a reservation has ended.
-            send(&host.socket(), &addressed_to(&host, &first(HOLD).request));
+            send(&host.socket(), &addressed_to(&host, &hold.request));
             send(&host.socket(), &first(RELEASE).request);
             let frames = [(); 2].map(|()| read_frame(&mut stream));
             let is_notified = frames.iter().all(|frame| frame.as_ref() == Some(&subscription.reply));
@@ -185,12 +194,51 @@ fn client_recognises_unknown_request_error_replies() {
         let host = Host::running();
         host::install_recording_ssh(&host, "");
         let text = format!("{:?}", cbor(&refusal));
-        proxy(&host, move |request| matches!(frame_type(request), HOLD | HOLD_JOB).then(|| refusal.clone()));
+        proxy(&host, move |request| is_hold(request).then(|| refusal.clone()));
         let mut job = host.job_command("run --no-probe --gpu 1 -- printenv CUDA_VISIBLE_DEVICES");
         let outcome = Outcome::from(job.env("PEERMON_CLIENT_PORT", PROXY_PORT).output().unwrap());
         assert_eq!((outcome.code, outcome.stdout.as_str()), (Some(0), "0\n"), "{text}: {outcome:?}");
         assert!(outcome.stderr.contains("older daemon"), "{text}: {outcome:?}");
     }
+}
+
+/// What `jobs --all --json` prints if the daemon's job list is `reply`.
+fn print_job_list(reply: Vec<u8>) -> String {
+    let host = Host::running();
+    proxy(&host, move |request| (frame_type(request) == LIST_JOBS).then(|| reply.clone()));
+    host.stdout(&format!("jobs --all --json --socket {}", proxy_socket(&host).display()))
+}
+
+#[test]
+fn released_job_list_prints_same_values() {
+    for release in fixture::releases_with_queue() {
+        let reply = from_hex(&fixture::read(&release.join("job-list.hex")));
+        let encoded = encode_reply(&decode_reply(&reply[4..]).unwrap());
+        assert!(extends(&cbor(&encoded), &cbor(&reply)), "{:?}", cbor(&encoded));
+        let [new, old] = [print_job_list(reply), fixture::read(&release.join("job-list.json"))].map(|json| {
+            let mut list = serde_json::from_str(&json).unwrap();
+            fixture::mask(&mut list, &["reason"]);
+            list
+        });
+        assert!(extends(&new, &old), "{old:?} became {new:?}");
+    }
+}
+
+/// Records the list of a running job and a waiting one.
+pub fn record_job_list(directory: &Path) {
+    let host = Host::running();
+    host::install_recording_ssh(&host, "");
+    let _jobs = [("first", "running"), ("second", "no free GPUs")].map(|(name, state)| {
+        let arguments = format!("run --no-probe --name {name} --gpu 1 --memory 1G --time 1h -- cat");
+        let job = Process(host.job_command(&arguments).stdin(Stdio::piped()).spawn().unwrap());
+        host.wait_for("jobs", state);
+        job
+    });
+    let traffic = proxy(&host, |_| None);
+    host.stdout(&format!("jobs --all --socket {}", proxy_socket(&host).display()));
+    let reply = traffic.try_iter().last().unwrap().split_once('\t').unwrap().1.to_owned();
+    fs::write(directory.join("job-list.json"), print_job_list(from_hex(&reply))).unwrap();
+    fixture::write_lines(&directory.join("job-list.hex"), [reply]);
 }
 
 /// Runs the release's client against its daemon through a recording proxy.
@@ -229,7 +277,8 @@ pub fn record(directory: &Path) {
 /// Records the sensor, a job that holds the only GPU and a job that waits for it.
 fn record_holds(lines: &mut Vec<String>) {
     let host = Host::running();
-    host::install_recording_ssh(&host, "");
+    host.install_ssh([("node1", &host)]);
+    host.install_sshd("");
     host.wait_for("query --gpu 1", "node1");
     let traffic = proxy(&host, |_| None);
     let spawn = |arguments: &str| {
@@ -252,10 +301,15 @@ fn record_holds(lines: &mut Vec<String>) {
     };
     let mut job = spawn("run --no-probe --gpu 1 -- cat");
     // A renewal names the GPUs on which the job runs.
-    let renewal = keep_until("run --gpu 1", &|request| frame_type(request) == HOLD && integer(request, 6) != 0);
+    let renewal = keep_until("run --gpu 1", &|request| is_hold(request) && integer(request, 6) != 0);
     let waiter = spawn("run --no-probe --gpu 1 -- true");
     keep_until("run --gpu 1", &|request| frame_type(request) == SUBSCRIBE_WAITER);
     drop(waiter);
+    spawn("run --detach --no-probe --name queued --gpu 1 -- true").wait();
+    keep_until("run --detach", &|request| frame_type(request) == ENQUEUE);
+    keep_until("run --detach", &|request| frame_type(request) == LIST_TURNS);
+    spawn("cancel queued").wait();
+    keep_until("cancel", &|request| frame_type(request) == LIST_JOBS);
 
     // No command provokes the other answers reliably, so these requests are variations of the renewal.
     let takeover = with_field(&with_field(&renewal, 3, 1.into()), 6, 0.into());

@@ -50,6 +50,7 @@ const SCENARIOS: &[Scenario] = &[
     scenario("not-found", "run --chdir / -- /missing", ""),
     scenario("not-executable", "run --chdir / -- /dev/null", ""),
     Scenario { trigger: Some(Trigger::Terminate), ..scenario("signal", "run --chdir /", SLEEP) },
+    scenario("time-limit", "run --time 1s --chdir /", SLEEP),
     // Only the first frame reaches the supervisor.
     Scenario {
         login: "exec < <(dd bs=64k count=1 status=none)",
@@ -126,8 +127,12 @@ fn variant(message: &Value) -> &str {
     message.as_map().map_or(message, |entries| &entries[0].0).as_text().unwrap()
 }
 
-/// The messages of a stream, without what varies between runs: heartbeats, ids, ports, the wording of errors, and the
-/// order and chunking of output. Flow control is reduced to whether the supervisor asked for input.
+fn is_program_rejection(message: &Value) -> bool {
+    variant(message) == "Ended" && ["NotFound", "NotExecutable"].contains(&variant(&message.as_map().unwrap()[0].1))
+}
+
+/// The messages of a stream, without what varies between runs: heartbeats, ids, ports, versions, resource limits, the
+/// wording of errors, and the order and chunking of output. Flow control is reduced to whether the supervisor asked for input.
 fn normalize(stream: &[u8]) -> Vec<Value> {
     let (mut messages, mut stdout, mut stderr, mut wants_input) = (Vec::new(), Vec::new(), Vec::new(), false);
     for mut message in frames(stream).iter().map(|frame| cbor(frame)) {
@@ -138,11 +143,15 @@ fn normalize(stream: &[u8]) -> Vec<Value> {
             "Stdout" => stdout.extend(payload()),
             "Stderr" => stderr.extend(payload()),
             _ => {
-                let varying = "host request address Ready Warning NoDirectory NotExecutable SetupFailed";
+                let varying = "host request id address version process Version Ready Warning NoDirectory NotExecutable SetupFailed";
                 fixture::mask(&mut message, &varying.split(' ').collect::<Vec<_>>());
                 messages.push(message);
             }
         }
+    }
+    // A caller accepts the rejection of its program both before and after `Ready`.
+    if messages.iter().any(is_program_rejection) {
+        messages.retain(|message| variant(message) != "Ready");
     }
     messages.sort_by_key(|message| variant(message).to_owned());
     messages.extend([stdout.into(), stderr.into(), wants_input.into()]);
@@ -177,9 +186,8 @@ fn start_host(scenario: &Scenario, login: &str) -> Host {
     host.write(".config/peermon/peermon.toml", format!("[host]\nshare_presence = {}\n", scenario.name == CONSOLE));
     host.start("node1");
     host::install_recording_ssh(&host, login);
-    if scenario.arguments.contains("--gpu") {
-        host.wait_for("query --gpu 1", "node1");
-    }
+    // Even the orders for a job without GPUs depend on whether its host has any.
+    host.wait_for("query --gpu 1", "node1");
     host
 }
 
@@ -264,10 +272,16 @@ fn job_supervisor_serves_clients_of_past_versions() {
         let mut ssh = Process(ssh.spawn().unwrap());
         let mut stdin = ssh.0.stdin.take().unwrap();
         let (greeting, reports) = split_greeting(&old.reports);
+        let wait_for_any = |names: &[&str]| {
+            let has_arrived = || names.iter().any(|name| host::has_sent(&host, "reports", name));
+            eventually(|| has_arrived().then_some(()).ok_or(format!("none of {names:?} arrived")));
+        };
         for frame in orders {
-            // The released caller stopped the job only after it had started to send input.
-            if ["Stop", "Retire"].contains(&variant(&cbor(&frame))) {
-                eventually(|| host::has_sent(&host, "reports", "WantInput").then_some(()).ok_or("no job".into()));
+            // The released caller sent these orders only after a report.
+            match variant(&cbor(&frame)) {
+                "Start" => wait_for_any(&["Ready", "Ended"]),
+                "Stop" | "Retire" => wait_for_any(&["WantInput"]),
+                _ => {}
             }
             // A supervisor whose job cannot start may already have exited.
             let _ = stdin.write_all(&frame);
@@ -336,7 +350,7 @@ fn job_launch_arguments_match_past_versions() {
     let parse = |text: &str| {
         let lines: Vec<&str> = text.lines().collect();
         let mut ticket: Value = serde_json::from_str(lines[TICKET]).unwrap();
-        fixture::mask(&mut ticket, &["host", "request"]);
+        fixture::mask(&mut ticket, &["host", "request", "id"]);
         vec![lines[..TICKET].join(" ").into(), ticket, lines[TICKET + 1].into(), (lines.len() as u64).into()]
     };
     let new = parse(&shell_arguments());

@@ -6,7 +6,9 @@ mod fixture;
 mod flags;
 mod frames;
 mod gpu_facts;
+mod gpu_locks;
 mod host;
+mod job_records;
 mod jobs;
 mod outputs;
 mod rust_api;
@@ -64,5 +66,8 @@ recorders! {
     record_stored_files: stored_files::record,
     record_job_channel: jobs::record,
     record_gpu_facts: gpu_facts::record,
+    record_gpu_locks: gpu_locks::record,
+    record_job_records: job_records::record,
+    record_job_list: frames::record_job_list,
     record_sticky_hosts: sticky_hosts::record,
 }

@@ -20,6 +20,7 @@ const JSON: &[&str] = &[
     "query --at 1s --json",
     "status --json",
     "gpus --json",
+    "jobs --json",
     "show node1 --json",
     "history node1 --json",
     "events --json",
@@ -45,6 +46,12 @@ const EXIT_CODES: &[&str] = &[
     "show missing",
     "run --no-such-flag",
     "run --no-wait --exclude node1 -- true",
+    "run --no-wait --memory 1T -- true",
+    "jobs --socket ./missing",
+    "logs missing",
+    "wait missing",
+    "cancel missing",
+    "cancel --all",
     "workers -n 1 --socket ./missing -- true",
 ];
 
@@ -55,6 +62,7 @@ const ROUTES: &[&str] = &[
     "/api/v1/hosts/node1",
     "/api/v1/hosts/node1/history",
     "/api/v1/hosts/missing",
+    "/api/v1/jobs",
     "/metrics",
     "/metrics?all=1",
     "/sd?port=9100",
@@ -150,7 +158,10 @@ fn describe_metric(line: &str) -> Vec<String> {
     }
     let name = line.split(['{', ' ']).next().unwrap();
     let labels = line.split(['{', '}']).nth(1).unwrap_or_default().split_terminator(',');
-    // The value of the version label changes with each release.
-    let labels = labels.map(|label| if label.starts_with("version=") { "version" } else { label });
+    // The version changes with each release, and the address with each run.
+    let labels = labels.map(|label| match label.split_once('=') {
+        Some((name @ ("version" | "address"), _)) => name,
+        _ => label,
+    });
     labels.map(|label| format!("{name} {label}")).chain([name.to_owned()]).collect()
 }

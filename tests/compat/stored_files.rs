@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use peermon::config::Environment;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::command::Outcome;
 use crate::fixture;
@@ -20,6 +20,7 @@ const KEY: StoredFile = ("test-key.txt", ".config/peermon/gossip.key");
 const DRAIN: StoredFile = ("drain.json", "STATE/28883.drained");
 const HISTORY: StoredFile = ("history.cbor", "STATE/28883.history");
 const NETWORK: StoredFile = ("network.json", ".local/share/peermon/net/network.json");
+const JOINED: StoredFile = ("joined.toml", SETTINGS.1);
 
 /// A value for each setting, used when recording.
 const VALUES: &str = "log=warn gossip.port=1300 gossip.interval=2.5 gossip.machines=seeds.txt gossip.valid_ips=ips.txt
@@ -30,6 +31,7 @@ const VALUES: &str = "log=warn gossip.port=1300 gossip.interval=2.5 gossip.machi
     client.port=1990 client.tcp=false client.legacy_port=1991 client.socket=/run/lab.sock choose.policy=cpu
     choose.cpu_delta=0.2 choose.mem_delta=512M choose.max_age=120 choose.exclude=login ssh.program=/usr/bin/ssh
     ssh.probe=false ssh.tries=2 ssh.names=node* ssh.sticky=true ssh.gpu_idle_timeout=10m
+    ssh.reuse=false ssh.export=all host.max_gpus_per_user=2 host.max_job_time=2d sense.gpu_integrated=true
     mpigen.format=mpich dns.zone=cs.example.edu dns.name=lab
     dns.count=3 dns.ttl=60 dns.server=127.0.0.1 dns.key_file=dns.key dns.hysteresis=20 dns.min=2";
 
@@ -116,6 +118,19 @@ fn network_state_of_past_versions_loads() {
     }
 }
 
+#[test]
+fn shared_network_records_load() {
+    for release in fixture::releases_with_queue() {
+        let host = host_with(&release, &[NETWORK, JOINED]);
+        // A new ssh argument makes the command save what it has read.
+        with_ssh(&host, "exit 255", "net up --ssh-arg=-4");
+        let saved: Value = serde_json::from_slice(&host.read(NETWORK.1)).unwrap();
+        assert_eq!([&saved["ssh_args"], &saved["share"]], [&json!(["-4"]), &json!(["bob", "@lab"])]);
+        let left = host.run("net leave");
+        assert!(left.stderr.contains("network of root"), "{left:?}");
+    }
+}
+
 /// Runs peermon with `script` in place of ssh.
 fn with_ssh(host: &Host, script: &str, arguments: &str) -> Outcome {
     host.sandbox.write_script("ssh", script);
@@ -153,8 +168,15 @@ pub fn record(directory: &Path) {
 
     let host = host::stopped();
     let local_shell = r#"for last; do :; done; SSH_CONNECTION="192.0.2.2 1 192.0.2.1 22" exec sh -c "$last""#;
-    let up = with_ssh(&host, local_shell, "net up student@192.0.2.1 -p 28891 -l 28893 --ssh-arg=-oPort=2222");
+    let options = "-p 28891 -l 28893 --ssh-arg=-oPort=2222 --share bob,@lab";
+    let up = with_ssh(&host, local_shell, &format!("net up student@192.0.2.1 {options}"));
+    let sockets = fixture::read(Path::new("/proc/net/unix"));
     let down = with_ssh(&host, local_shell, "net down");
     assert_eq!((up.code, down.code), (Some(0), Some(0)), "{up:?} {down:?}");
     save(&host, NETWORK);
+
+    // `net join` needs a second account. All that it stores is this setting.
+    let socket = sockets.split_whitespace().find(|name| name.starts_with("@peermon/net/")).unwrap();
+    host.stdout(&format!("settings set --user client.socket {socket}"));
+    save(&host, JOINED);
 }

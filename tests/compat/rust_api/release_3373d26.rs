@@ -34,6 +34,7 @@ macro_rules! members {
         const _: fn(&$type) = |_| { $(let _ = <$type>::$member;)* };
     )*};
 }
+pub(super) use members;
 
 members! {
     Attempt {} Candidate {} ClientError {} DrainOrder {} HostTable {} Place {} Placement {}
