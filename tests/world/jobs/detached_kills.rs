@@ -6,9 +6,9 @@ use super::detached::run;
 /// The job must end in one of the states, start at most once and release its GPU.
 ///
 /// The step is `login`, or the frame that a relay around ssh holds back. A `Ready` that outlives its sender loses the job.
+/// A reused connection starts no ssh, so with `$REUSE` the relay runs on the job's host.
 const KILL_SCRIPT: &str = r#"
 start_ada_network 1
-log_in_for_each_job
 cat >/tmp/bin/relay <<'END'
 #!/usr/bin/python3
 import os, subprocess, sys, threading, time
@@ -26,16 +26,26 @@ def copy(source, sink):
         os.write(sink, data)
     os.close(sink)
 
-if "supervise" not in sys.argv[-1]:
-    os.execvp("ssh", ["ssh", *sys.argv[1:]])
+remote_command = os.environ.get("SSH_ORIGINAL_COMMAND")
+command = ["sh", "-c", remote_command] if remote_command else ["ssh", *sys.argv[1:]]
+if "supervise" not in command[-1]:
+    os.execvp(command[0], command)
+os.chdir("/tmp/my project")
+with open("connections", "a") as connections:
+    print(os.environ.get("SSH_CONNECTION"), "supervise-detached" in command[-1], file=connections)
 pause_at(lambda step: step == "login")
-ssh = subprocess.Popen(["ssh", *sys.argv[1:]], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+ssh = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 threading.Thread(target=copy, args=(0, ssh.stdin.fileno()), daemon=True).start()
 copy(ssh.stdout.fileno(), 1)
 os._exit(ssh.wait() & 255)
 END
 chmod +x /tmp/bin/relay
-export PEERMON_SSH=/tmp/bin/relay
+if $REUSE; then
+    start_sshd 3 -o ForceCommand=/tmp/bin/relay
+else
+    log_in_for_each_job
+    export PEERMON_SSH=/tmp/bin/relay
+fi
 touch finish
 # Later submissions remember this one's check.
 ends_with 0 "$(submit --gpu 1 -- true)"
@@ -58,7 +68,15 @@ kill_each() {
         available
     done
 }
+has_reused_connection() { awk 'seen[$2]++ && $5 == "True" { reused = 1 } END { exit !reused }' connections; }
 "#;
+
+/// Runs the kills with the reuse of connections off, and then on.
+#[track_caller]
+fn run_kills(kills: &str) {
+    run(&format!("REUSE=false{KILL_SCRIPT}{kills}"));
+    run(&format!("echo 'with reuse' >&2; REUSE=true{KILL_SCRIPT}{kills}\nhas_reused_connection"));
+}
 
 #[test]
 fn queued_job_survives_killed_helper_processes() {
@@ -90,35 +108,30 @@ available
 
 #[test]
 fn job_survives_helper_crash_during_ssh_login() {
-    run(&format!("{KILL_SCRIPT}{}", "kill_each login done 'hold runner' 'hold launch' 'bin/relay'"));
+    run_kills("kill_each login done 'hold runner' 'hold launch' 'bin/relay'");
 }
 
 #[test]
 fn helper_crash_before_start_never_runs_job_twice() {
-    run(&format!(
-        "{KILL_SCRIPT}{}",
+    run_kills(
         "kill_each Ready done 'hold runner' 'hold launch' 'bin/relay' 'hold watch'
-         kill_each Ready 'done|lost' '^ssh ' '^sshd' 'hold supervise$' '^/mnt/peermon hold supervise-detached'"
-    ));
+         kill_each Ready 'done|lost' '^ssh[ :]' '^sshd' 'hold supervise$' '^/mnt/peermon hold supervise-detached'",
+    );
 }
 
 #[test]
 fn job_never_restarts_after_its_start_is_recorded() {
-    run(&format!(
-        "{KILL_SCRIPT}{}",
-        "kill_each Start done 'hold runner|hold watch'
-         kill_each Start 'done|lost' 'hold launch' 'bin/relay' '^ssh ' '^sshd' '^/mnt/peermon hold supervise-detached'
-         kill_each Start lost 'hold supervise$'"
-    ));
+    run_kills("kill_each Start done 'hold runner|hold watch'
+         kill_each Start 'done|lost' 'hold launch' 'bin/relay' '^ssh[ :]' '^sshd' '^/mnt/peermon hold supervise-detached'
+         kill_each Start lost 'hold supervise$'");
 }
 
 #[test]
 fn started_job_is_lost_only_if_supervisor_dies() {
-    run(&format!(
-        "{KILL_SCRIPT}{}",
+    run_kills(
         "kill_each Started done 'hold runner|hold launch' 'bin/relay' 'hold watch'
-         kill_each Started lost 'hold supervise$'"
-    ));
+         kill_each Started lost 'hold supervise$'",
+    );
 }
 
 #[test]

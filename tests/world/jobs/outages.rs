@@ -18,14 +18,25 @@ sweep_during() {
 
 #[test]
 fn job_batch_survives_sshd_outage() {
+    sweep_during_sshd_outage("echo 'ControlMaster no' >>~/.ssh/config");
+}
+
+#[test]
+fn reused_connections_survive_sshd_outage() {
+    sweep_during_sshd_outage("");
+}
+
+#[track_caller]
+fn sweep_during_sshd_outage(setup: &str) {
     run(&format!(
-        "start_lab 1 1{SWEEP_SCRIPT}{}",
+        "start_lab 1 1{SWEEP_SCRIPT}{setup}{}",
         r#"
-# Open connections would outlast the outage.
-echo 'ControlMaster no' >>~/.ssh/config
+has_no_connection() { [ -z "$(ss -Htn state established 'sport = 22')" ]; }
 outage() {
     stop_sshd 3
     stop_sshd 4
+    # An open connection outlasts its listener, and carries jobs until it is idle.
+    eventually has_no_connection
     peermon run -- touch plain 2>plain.log &
     peermon run -n 2 -- sh -c 'touch rank$PEERMON_RANK' &
     peermon workers -n 1 --nice 0 -- sh -c 'touch worker; sleep 300' &
@@ -40,6 +51,31 @@ for file in plain rank0 rank1 worker; do eventually test -e $file; done
 grep -q 'waiting: .*ssh connections' plain.log
 "#
     ));
+}
+
+#[test]
+fn ranks_and_workers_avoid_dead_reused_connection() {
+    run_on_network(
+        r#"
+start_network 1 1 1
+same "$(peermon run -n 3 -- hostname | wc -l)" 3
+pgrep -f '^ssh: ' >/dev/null
+stop_sshd 5
+# The master on this host learns only later that its connection has ended.
+ip link set cable5 nomaster
+pkill -KILL --ns "$(</tmp/lab/5/holder)" --nslist net sshd || :
+ip link set cable5 master eth1
+eventually has_hosts 3
+exits 125 'node5 does not accept ssh' peermon run -n 3 --gpu 1 --wait 10 -- touch started
+test ! -e started
+same "$(peermon run -n 2 --gpu 1 --wait 30 -- hostname | sort)" $'node3: node3\nnode4: node4'
+peermon workers -n 3 --nice 0 -- sh -c 'touch worker$HOST_NUMBER; sleep 300' &
+for host in 3 4; do eventually test -e worker$host; done
+test ! -e worker5
+start_sshd 5
+eventually test -e worker5
+"#,
+    );
 }
 
 #[test]
