@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # Extends lab.bash: hosts 2 to 9 get their own network, host name and login sessions. Scripts run on host 1.
 # Host N has address 10.77.0.N on interface ethN and, as on Debian, resolves its own name to 127.0.1.1.
+# If $SEPARATE_PIDS is set, those hosts also get their own process ids.
 NET=10.77.0
 
 create_host() {
@@ -12,7 +13,7 @@ create_host() {
         ip link set lo up
         create_bridge 1 eth1 $NET.1
     else
-        create_namespaces "$1" "node$1"
+        create_namespaces "$1" "node$1" ${SEPARATE_PIDS:+--pid}
         connect_host "$1" "eth$1" "$NET.$1" 1 eth1
     fi
     { printf '127.0.0.1 localhost\n127.0.1.1 node%s\n' "$1" && grep -v "node$1" /tmp/lab/hosts; } >"$root/hosts"

@@ -1,0 +1,25 @@
+#!/bin/bash
+# job NAME SECONDS STATUS: a job that leaves a trace. It never loads its GPUs, so only the reservation protects them.
+read -r host _ </tmp/identity
+name=$1
+
+trace() {
+    echo "$EPOCHREALTIME $1 $name $host $$ ${PEERMON_RANK:-0} ${ROCR_VISIBLE_DEVICES:--} ${PEERMON_CPUS:-0} ${2:--}" >>/tmp/lab/trace
+}
+
+finish() {
+    trap '' TERM
+    trace end "$1"
+    exit "$1"
+}
+
+trap 'finish 143' TERM
+trace start
+echo "$name has started"
+[ ! -e /mnt/local/broken ] || finish 1
+# Reading from a silent pipe sleeps without starting a process.
+for ((step = 0; step < $2 * 2; step++)); do
+    read -rt 0.5 <>/tmp/lab/silence
+    trace alive
+done
+finish "$3"

@@ -1,0 +1,267 @@
+# shellcheck shell=bash
+# Extends network.bash and the accounts of amounts.bash with the steps of a schedule, which write $LAB_DIR/history.
+#
+# Hosts 1 and 2 are login hosts. Hosts 3 to 5 run jobs. All share the homes and /mnt/project, except that the hosts in
+# $PRIVATE_HOMES have their own homes. Each has its own /tmp, boot id and /mnt/local, and all but host 1 their own process ids.
+export SEPARATE_PIDS=1
+USERS=(ada bob cy)
+declare -A LOGIN_HOST=([ada]=1 [bob]=2 [cy]=2) GPUS=([3]=2 [4]=2 [5]=1)
+# How long nothing may happen. The grant of a caller that lost power lasts two minutes.
+PATIENCE=150
+commands=()
+submissions=()
+
+note() { echo "$EPOCHREALTIME $*" >>"$LAB_DIR/history"; }
+
+eval "network_$(declare -f create_host)"
+create_host() {
+    local root=$LAB_DIR/$1 tmp=/tmp
+    network_create_host "$1"
+    cat /proc/sys/kernel/random/uuid >"$root/boot_id"
+    if [ ! -e "$root/local" ]; then
+        install -D /tmp/chaos/job.bash "$root/local/job"
+        mkdir "$root/lib" "$root/tmp"
+        chmod 1777 "$root/tmp"
+        [[ " ${PRIVATE_HOMES-} " != *" $1 "* ]] || cp -a /home "$root/home"
+    fi
+    if [ "$1" != 1 ]; then
+        tmp=$(mktemp -d /run/tmp.XXXXXX)
+        chmod 1777 "$tmp"
+        mkdir "$tmp/lab" "$tmp/my project"
+    fi
+    echo "$1 $(<"$root/boot_id")" >"$tmp/identity"
+    on "$1" sh -ec "
+        mount --bind $root/boot_id /proc/sys/kernel/random/boot_id
+        mount --bind $root/local /mnt/local
+        mount --bind $root/lib /var/lib
+        mount --bind $root/tmp /var/tmp
+        mount -t tmpfs -o mode=755,uid=$(id -u peermon) tmpfs /run/peermon
+        mount -t tmpfs tmpfs /dev/shm
+        [ ! -e $root/home ] || mount --bind $root/home /home
+        [ $tmp = /tmp ] || { mount --bind $LAB_DIR $tmp/lab && mount --rbind $tmp /tmp; }"
+}
+
+# start_service HOST COMMAND...: restarts the command whenever it ends, as a service manager does.
+start_service() {
+    # shellcheck disable=SC2016 # the inner shell expands it
+    PEERMON_CONFIG_DIR=$LAB_DIR/etc on "$1" sh -c 'while :; do "$@"; sleep 2; done' sh "${@:2}" \
+        &>>"$LAB_DIR/daemon$1.log" </dev/null || : &
+    disown
+}
+
+mount_small_disk() { mount -t tmpfs -o "size=4m,nr_inodes=600,$2" tmpfs "$1"; }
+
+start_chaos_lab() {
+    local user
+    use_system_daemons
+    for user in "${USERS[@]}"; do
+        mv "/home/$user" /home/moved
+        mkdir "/home/$user"
+        mount_small_disk "/home/$user" mode=700
+        cp -a /home/moved/. "/home/$user"
+        rm -r /home/moved
+    done
+    mkdir -p /mnt/project /mnt/local /mnt/services /run/peermon "$LAB_DIR"/{etc,output}
+    mount_small_disk /mnt/project mode=1777
+    # The services keep their executable when a host loses the users' one.
+    ln /mnt/peermon /mnt/services/peermon
+    install -m 666 /dev/null "$LAB_DIR/trace"
+    mkfifo -m 666 "$LAB_DIR/silence"
+    write_seeds "$LAB_DIR" "$NET.0/24" "$NET.1:2002" "$NET.2:2004"
+    cp "$LAB_DIR"/.config/peermon/* "$LAB_DIR/etc"
+    # shellcheck disable=SC2317 # start_daemon calls it
+    spawn_daemon() {
+        start_service "$1" /mnt/services/peermon daemon --proc-root "$LAB_DIR/$1" --log info "${@:3}"
+        [ "$1" -le 2 ] || start_service "$1" /mnt/services/peermon sense --proc-root "$LAB_DIR/$1"
+    }
+    start_network "${GPUS[3]}" "${GPUS[4]}" "${GPUS[5]}"
+    cp ~/.ssh/known_hosts "$LAB_DIR"
+    cd /mnt/project || return
+    note begin
+}
+
+# peermon_as USER ARGUMENT...: runs peermon on the user's login host.
+peermon_as() {
+    on "${LOGIN_HOST[$1]}" env "HOME=/home/$1" "USER=$1" setpriv --reuid "$1" --regid "$(id -g "$1")" --clear-groups \
+        peermon "${@:2}" </dev/null
+}
+
+# Waits for the detached submissions so far, so that a slow machine has a full queue too.
+start_clock() {
+    [ ${#submissions[@]} = 0 ] || wait "${submissions[@]}"
+    began=${EPOCHREALTIME/./}
+    note start_clock
+}
+
+# at MILLISECONDS COMMAND...: runs the command that long after start_clock, or as soon as possible.
+at() {
+    local delay=$(($1 - (${EPOCHREALTIME/./} - began) / 1000))
+    ((delay <= 0)) || sleep "${delay}e-3"
+    "${@:2}"
+}
+
+# submit_job NAME USER SECONDS STATUS OPTION...
+submit_job() {
+    local output=$LAB_DIR/output/$1
+    note submit "$1" "$2" "${LOGIN_HOST[$2]}" "${@:5}"
+    {
+        local code=0
+        peermon_as "$2" run --name "$1" "${@:5}" -- /mnt/local/job "$1" "$3" "$4" >"$output.out" 2>"$output.err" || code=$?
+        note returned "$1" $code
+    } &
+    commands+=($!)
+    [[ $* != *--detach* ]] || submissions+=($!)
+}
+
+# cancel_job NAME USER
+cancel_job() {
+    note cancel "$1"
+    {
+        local code=0
+        peermon_as "$2" cancel "$1" &>"$LAB_DIR/output/$1.cancel" || code=$?
+        note cancel_returned "$1" $code
+    } &
+    commands+=($!)
+}
+
+declare -A PROCESS_PATTERNS=(
+    [daemon]='^[^ ]*peermon daemon' [sensor]='^/mnt/services/peermon sense --proc-root [^ ]*$' [reader]='^[^ ]* sense .*--read'
+    [runner]='^[^ ]*peermon hold runner' [launch]='^[^ ]*peermon hold launch' [holder]='^[^ ]*peermon hold watch'
+    [supervisor]='^[^ ]*peermon hold supervise' [caller]='^peermon run' [ssh]='^ssh[ :]'
+)
+
+# kill_process ROLE NUMBER SIGNAL: the number selects one of the processes in that role on any host, if there are any.
+kill_process() {
+    local pids pid identity inner_pid user
+    mapfile -t pids < <(pgrep -f "${PROCESS_PATTERNS[$1]}" || :)
+    [ ${#pids[@]} != 0 ] || return 0
+    pid=${pids[$2 % ${#pids[@]}]}
+    # The process may end at any moment.
+    {
+        read -r identity <"/proc/$pid/root/tmp/identity" && inner_pid=$(awk '/^NSpid/ { print $NF }' "/proc/$pid/status") &&
+            user=$(ps -o user= "$pid")
+    } 2>/dev/null || return 0
+    note kill "$1" "$identity" "$inner_pid" "$user" "$3"
+    kill "-$3" "$pid" 2>/dev/null || :
+}
+
+# fault KIND TARGET, repair KIND TARGET: the target is a host, or a disk's directory.
+fault() {
+    note fault "$@"
+    case $1 in
+        power)
+            note power_off "$2" "$(<"$LAB_DIR/$2/boot_id")"
+            ip link del "cable$2"
+            # The end of its init kills all of the host's processes at once.
+            kill -9 "$(<"$LAB_DIR/$2/holder")"
+            ;;
+        partition) ip link set "cable$2" nomaster ;;
+        sshd) stop_sshd "$2" ;;
+        commands_fail) touch "$LAB_DIR/$2/local/broken" ;;
+        no_program) mv "$LAB_DIR/$2/local/job" "$LAB_DIR/$2/job" ;;
+        no_peermon) on "$2" mount --bind /dev/null /mnt/peermon ;;
+        no_space) head -c 5M /dev/zero >"$2/filler" || : ;;
+        no_inodes) touch "$2"/filler{1..600} || : ;;
+    esac 2>>"$LAB_DIR/faults"
+}
+
+repair() {
+    case $1 in
+        power)
+            rm -f "$LAB_DIR/$2"/{ready,nsenter,sshd}
+            create_host "$2"
+            [ "$2" -le 2 ] || start_sshd "$2"
+            start_daemon "$2"
+            ;;
+        partition) ip link set "cable$2" master eth1 ;;
+        sshd) start_sshd "$2" ;;
+        commands_fail) rm "$LAB_DIR/$2/local/broken" ;;
+        no_program) mv "$LAB_DIR/$2/job" "$LAB_DIR/$2/local/job" ;;
+        no_peermon) on "$2" umount --lazy /mnt/peermon ;;
+        no_space | no_inodes) rm -f "$2"/filler* ;;
+    esac
+    note repair "$@"
+}
+
+# patiently COMMAND...: retries until no job has left a trace for $PATIENCE seconds.
+patiently() {
+    local deadline=$((SECONDS + PATIENCE)) checked=$LAB_DIR/checked.$BASHPID
+    : >"$checked"
+    until "$@"; do
+        if [ "$LAB_DIR/trace" -nt "$checked" ]; then
+            deadline=$((SECONDS + PATIENCE))
+            : >"$checked"
+        fi
+        ((SECONDS < deadline)) || return 1
+        sleep 1
+    done
+}
+
+have_commands_returned() {
+    local pid
+    for pid in "${commands[@]}"; do [ ! -e "/proc/$pid" ] || return 1; done
+}
+
+# Sets `queued` to the ids of the jobs that have neither started nor ended. A job command would resume stalled jobs.
+is_queue_empty() {
+    local record
+    queued=()
+    for record in /home/*/.local/state/peermon/jobs/*/job.json; do
+        record=${record%/*}
+        [[ ! -d $record || -e $record/start.json ]] || queued+=("${record##*/}")
+    done
+    [ ${#queued[@]} = 0 ]
+}
+
+is_work_done() { is_queue_empty && have_commands_returned && ! pgrep -f '^/bin/bash /mnt/local/job' >/dev/null; }
+
+# has_only_results USER: saves the user's list of jobs.
+has_only_results() {
+    peermon_as "$1" jobs --json >"$LAB_DIR/$1.json" 2>"$LAB_DIR/$1.log" &&
+        ! grep -qE '"state":"(waiting|running|stalled)"' "$LAB_DIR/$1.json"
+}
+
+# Only a host without any reservation can grant all that it has. The request is refused while the host reports no GPUs.
+is_free() {
+    peermon run --where "name == \"node$1\"" --gpu "${GPUS[$1]}" --cpus 4 --wait $PATIENCE -- true </dev/null 2>"$LAB_DIR/probe$1.log"
+}
+
+# Every job has a holder. A supervisor without one has no job, and waits for a dead caller as long as sshd does.
+has_no_helpers() { ! pgrep -af '^[^ ]*peermon hold (watch|runner|launch)' >"$LAB_DIR/helpers"; }
+
+# Lets the jobs end, and collects what the users and the hosts say about them.
+settle() {
+    local user host probes=()
+    note settle
+    # The manual asks a user to return only after these two events.
+    for user in "${USERS[@]}"; do
+        if grep -qE "power_off ${LOGIN_HOST[$user]} |kill runner .* $user " "$LAB_DIR/history"; then
+            peermon_as "$user" jobs &>"$LAB_DIR/$user.log" || :
+        fi
+    done
+    patiently is_work_done || note still_queued "${queued[@]}"
+    for user in "${USERS[@]}"; do patiently has_only_results "$user" || :; done
+    for host in "${!GPUS[@]}"; do
+        patiently is_free "$host" || note not_free "$host" &
+        probes+=($!)
+    done
+    wait "${probes[@]}"
+    patiently has_no_helpers || :
+    note settled
+}
+
+check_history() { python3 /tmp/chaos/check.py "$LAB_DIR"; }
+
+# run_seed SEED
+run_seed() {
+    python3 /tmp/chaos/schedule.py "$1" >/tmp/schedule
+    # shellcheck disable=SC1091 # generated
+    . /tmp/schedule
+    settle
+    check_history && return
+    printf '\nThe schedule of seed %s:\n' "$1"
+    cat /tmp/schedule
+    peermon jobs --all || :
+    tail -n 15 "$LAB_DIR"/{daemon?,probe?,ada,bob,cy}.log
+    exit 1
+}
