@@ -52,12 +52,17 @@ pub enum HoldStep {
     },
     /// Start a holder in a new session
     Detach {
-        /// The holder's instructions, as JSON
-        assignment: String,
+        /// The job's id, for the process list
+        id: String,
+    },
+    /// Replace a holder if it is killed
+    Standby {
+        /// The job's id, for the process list
+        id: String,
     },
     /// Hold a reservation until its job ends
     Watch {
-        /// The holder's instructions, as JSON
-        assignment: String,
+        /// The job's id, for the process list
+        id: String,
     },
 }

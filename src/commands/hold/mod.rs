@@ -10,7 +10,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::bootstrap;
 use crate::launch::job::control;
 use crate::launch::job::detached::runner;
-use crate::launch::job::execution::{detach, holder, supervisor, takeover, terminal};
+use crate::launch::job::execution::{detach, holder, standby, supervisor, takeover, terminal};
 use crate::launch::job::records::JobStore;
 use args::HoldStep;
 
@@ -42,8 +42,9 @@ fn dispatch(step: &HoldStep, console: &Console) -> Result<Exit, Box<dyn Error>> 
             Console::new("peermon run").info(message);
             return Ok(exit);
         }
-        HoldStep::Detach { assignment } => holder::spawn_detached_holder(&serde_json::from_str(assignment)?)?,
-        HoldStep::Watch { assignment } => holder::renew_until_job_ends(&serde_json::from_str(assignment)?)?,
+        HoldStep::Detach { .. } => holder::spawn_detached_holder()?,
+        HoldStep::Standby { .. } => standby::replace_holder_when_killed()?,
+        HoldStep::Watch { .. } => holder::renew_until_job_ends()?,
     }
     Ok(Exit::Success)
 }

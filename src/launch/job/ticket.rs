@@ -69,6 +69,11 @@ impl ReservationTicket {
         Self { request: entropy::random_u64(), acceptable_gpus: 0, count: 0, devices: 0, ..self.clone() }
     }
 
+    /// The same job under a new request number, with nothing reserved.
+    pub(super) fn without_resources(&self) -> Self {
+        Self { job: HeldJob { resources: Resources::default(), ..self.job.clone() }, ..self.without_gpus() }
+    }
+
     pub fn has_gpus(&self) -> bool {
         self.devices != 0
     }

@@ -34,6 +34,13 @@ reserved() { gpu_refused && eventually all_gpus state reserved; }
 busy() { gpu_refused && eventually all_gpus state busy; }
 available() { on 2 peermon run --gpu 1 --wait 20 -- true; }
 
+# They are stopped first, so that neither can replace the other.
+kill_holder_and_standby() {
+    eventually pgrep -x peermon-standby >/dev/null
+    pkill -STOP -x 'peermon-(hold|standby)'
+    pkill -KILL -x 'peermon-(hold|standby)'
+}
+
 # share_connections PERSIST: the value of ControlPersist.
 share_connections() { printf '%s\n' 'ControlMaster auto' 'ControlPath ~/.ssh/%C' "ControlPersist $1" >>~/.ssh/config; }
 

@@ -27,7 +27,7 @@ fn reservation_survives_killed_holder_process() {
 start_lab 1
 smarterSSH -f --gpu 1 -- 'echo $$ >/tmp/job; exec sleep 300'
 eventually test -s /tmp/job
-kill -9 "$(pgrep -x peermon-hold)"
+kill_holder_and_standby
 sleep 1
 reserved
 kill -9 "$(</tmp/job)"

@@ -50,7 +50,10 @@ peermon run --gpu 1 --time 3s -- sleep 1
 fn time_limit_survives_a_killed_holder() {
     run(r#"
 start_lab 0
-exits 124 'reached its time limit' peermon run --time 3s -- sh -c 'kill -9 "$(pgrep -x peermon-hold)" && exec sleep 300'
+peermon run --time 5s -- sleep 300 2>errors &
+kill_holder_and_standby
+exits 124 '' wait $!
+grep -q 'reached its time limit' errors
 "#);
 }
 

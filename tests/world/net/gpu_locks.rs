@@ -79,7 +79,9 @@ same "$(as bob peermon run -- printenv ROCR_VISIBLE_DEVICES)" 1
 same "$(as bob peermon run --gpu 1 -- printenv ROCR_VISIBLE_DEVICES)" 1
 
 # Either of the job's holder and its daemon keeps the GPU locked.
-kill -KILL "$(pgrep -u ada -x peermon-hold)"
+eventually pgrep -u ada -x peermon-standby
+pkill -STOP -u ada -x 'peermon-(hold|standby)'
+pkill -KILL -u ada -x 'peermon-(hold|standby)'
 exits 125 'timed out' as carol peermon run --gpu 2 --wait 1 -- true
 touch stop
 wait $job

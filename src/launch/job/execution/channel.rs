@@ -4,7 +4,6 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
@@ -13,6 +12,7 @@ use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use serde_bytes::ByteBuf;
 
+use super::log;
 use crate::launch::job::frames::{
     self, ControlMessage, HEARTBEAT_INTERVAL, JobEnd, SupervisorMessage, UNACKED_INPUT_CHUNKS_MAX, WindowSize,
     WorkerStopReason,
@@ -25,10 +25,6 @@ static BLOCKED_OUTPUT_THREAD_COUNT: AtomicUsize = AtomicUsize::new(0);
 
 /// The bytes of output that have been read from the job.
 static RELAYED_BYTES: AtomicUsize = AtomicUsize::new(0);
-
-/// The log of a job that is or will be detached, and the first error in writing it.
-static LOG: OnceLock<File> = OnceLock::new();
-static LOG_ERROR: OnceLock<io::Error> = OnceLock::new();
 
 static IS_START_PERMITTED: AtomicBool = AtomicBool::new(false);
 static IS_CALLER_DISCONNECTED: AtomicBool = AtomicBool::new(false);
@@ -45,6 +41,8 @@ pub(super) enum Event {
     Resize(WindowSize),
     Withdraw(WorkerStopReason),
     OutputClosed,
+    /// The holder has released the job's resources, because its GPUs have been idle since the command ended.
+    IdleTimeout,
     ChildEnded(Pid, JobEnd),
     ReportSent,
 }
@@ -57,8 +55,8 @@ pub(super) fn spawn_event_thread(events: &Sender<Event>, task: impl FnOnce(&Send
 
 pub(super) fn send_to_caller(report: &SupervisorMessage) -> io::Result<()> {
     match report {
-        SupervisorMessage::Warning(text) => write_notice_to_log(text),
-        SupervisorMessage::Stdout(bytes) | SupervisorMessage::Stderr(bytes) => write_to_log(bytes),
+        SupervisorMessage::Warning(text) => log::write_notice(text),
+        SupervisorMessage::Stdout(bytes) | SupervisorMessage::Stderr(bytes) => log::write(bytes),
         _ => {}
     }
     let _stdout_lock = io::stdout().lock();
@@ -67,26 +65,6 @@ pub(super) fn send_to_caller(report: &SupervisorMessage) -> io::Result<()> {
     } else {
         frames::write(UnbufferedStdout, report)
     }
-}
-
-/// Copies all later warnings and output to `log`.
-pub(super) fn set_log(log: File) {
-    let _ = LOG.set(log);
-}
-
-pub(super) fn write_notice_to_log(text: &str) {
-    write_to_log(format!("peermon: {text}\n").as_bytes());
-}
-
-/// The job keeps running if this fails, because space may be freed.
-fn write_to_log(bytes: &[u8]) {
-    if let Some(Err(error)) = LOG.get().map(|mut log| log.write_all(bytes)) {
-        let _ = LOG_ERROR.set(error);
-    }
-}
-
-pub(super) fn log_error() -> Option<&'static io::Error> {
-    LOG_ERROR.get()
 }
 
 pub(super) fn is_start_permitted() -> bool {
@@ -103,8 +81,8 @@ pub(super) fn detach() {
     // The job goes on even if the caller is gone.
     let _ = frames::write(&mut stdout, &SupervisorMessage::Detached);
     IS_DETACHED.store(true, Ordering::SeqCst);
-    if let Err(error) = background::redirect_standard_streams(None, LOG.get()) {
-        write_notice_to_log(&format!("cannot close the login's streams: {error}"));
+    if let Err(error) = background::redirect_standard_streams(None, log::file()) {
+        log::write_notice(&format!("cannot close the login's streams: {error}"));
     }
 }
 
@@ -172,5 +150,5 @@ pub(super) fn read_control_messages(input: &Sender<Option<ByteBuf>>, events: &Se
     }
     IS_CALLER_DISCONNECTED.store(true, Ordering::SeqCst);
     // A detached job needs its caller only for the permission.
-    if LOG.get().is_some() && is_start_permitted() { Event::CallerAlive } else { Event::Disconnected }
+    if log::file().is_some() && is_start_permitted() { Event::CallerAlive } else { Event::Disconnected }
 }

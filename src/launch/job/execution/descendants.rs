@@ -2,12 +2,10 @@
 //!
 //! The supervisor is a subreaper, so a process remains its descendant even if it calls `setsid` and its parent exits.
 
-use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::{fs, io};
 
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
@@ -15,9 +13,11 @@ use procfs::process::{Process, Stat};
 use rustix::io::Errno;
 use rustix::process::WaitOptions;
 
-use super::processes::{has_env_entry, running_processes};
+use super::processes::{find_process_trees, has_file_open};
 use crate::launch::job::frames::JobEnd;
-use crate::os::process::background::BACKGROUND_MARKER_VAR;
+
+/// Keeps a message to one line.
+const NAMED_PROCESSES_MAX: usize = 4;
 
 /// Which of the job's processes to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,28 +55,26 @@ impl Descendants {
 
     /// The running processes in `scope`.
     pub fn running_processes_in_scope(&self, scope: ProcessScope) -> Vec<Stat> {
-        let mut children: BTreeMap<i32, Vec<Stat>> = BTreeMap::new();
-        for stat in running_processes() {
-            children.entry(stat.ppid).or_default().push(stat);
-        }
-        let (background_env_entry, cleanup_watchdog) =
-            (format!("{BACKGROUND_MARKER_VAR}=1"), self.cleanup_watchdog.id().cast_signed());
-        let (mut found, mut parents) = (Vec::new(), vec![Pid::this().as_raw()]);
-        while let Some(parent) = parents.pop() {
-            for stat in children.remove(&parent).unwrap_or_default() {
-                let predates_job = match stat.starttime.cmp(&self.start_time) {
-                    // Start times have a resolution of 10 ms.
-                    Ordering::Equal => stat.pid < self.group.as_raw(),
-                    order => order.is_lt(),
-                };
-                if !predates_job && stat.pid != cleanup_watchdog && !has_env_entry(stat.pid, &background_env_entry) {
-                    parents.push(stat.pid);
-                    found.push(stat);
-                }
-            }
-        }
-        found.retain(|stat| scope == ProcessScope::All || self.has_output_open(stat.pid));
+        let (supervisor, watchdog) = (Pid::this().as_raw(), self.cleanup_watchdog.id().cast_signed());
+        // Start times have a resolution of 10 ms.
+        let is_candidate =
+            |stat: &Stat| (stat.starttime, stat.pid) >= (self.start_time, self.group.as_raw()) && stat.pid != watchdog;
+        let mut found = find_process_trees(is_candidate, |stat| stat.ppid == supervisor);
+        found.retain(|stat| scope == ProcessScope::All || has_file_open(stat.pid, &self.output_stream_paths));
         found
+    }
+
+    /// Names the processes that have the job's output open, oldest first. Returns `None` if there are none.
+    pub fn name_output_writers(&self) -> Option<String> {
+        let mut writers = self.running_processes_in_scope(ProcessScope::OutputWriters);
+        writers.sort_by_key(|stat| (stat.starttime, stat.pid));
+        let name = |stat: &Stat| format!("{} (pid {})", stat.comm.escape_debug(), stat.pid);
+        let names = writers.iter().take(NAMED_PROCESSES_MAX).map(name).collect::<Vec<_>>().join(", ");
+        match writers.len() {
+            0 => None,
+            1..=NAMED_PROCESSES_MAX => Some(names),
+            count => Some(format!("{names} and {} more", count - NAMED_PROCESSES_MAX)),
+        }
     }
 
     /// Whether a process in `scope` is left. One pass can miss a process whose parent exits while the pass runs.
@@ -99,13 +97,6 @@ impl Descendants {
     /// Lets the remaining processes outlive the supervisor.
     pub fn stop_cleanup_watchdog(&mut self) {
         let _ = self.cleanup_watchdog.kill().and_then(|()| self.cleanup_watchdog.wait());
-    }
-
-    fn has_output_open(&self, pid: i32) -> bool {
-        let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-        // A terminal is also the standard input of processes whose output goes elsewhere.
-        let mut targets = files.filter(|file| file.file_name() != "0").flat_map(|file| fs::read_link(file.path()));
-        targets.any(|target| self.output_stream_paths.contains(&target))
     }
 }
 

@@ -1,24 +1,29 @@
 //! Lets a supervisor outlive its caller: it leaves the login, writes the job's log and records the job's end.
 
-use std::env;
 use std::io::{self, Write};
 use std::path::Path;
 use std::process::Stdio;
+use std::time::Duration;
+use std::{env, thread};
 
 use nix::sys::signal::Signal;
 use nix::sys::stat::{Mode, umask};
 use nix::unistd::{AccessFlags, access, setsid};
 
 use super::channel::{self, send_to_caller};
+use super::{job_pipe, log};
 use crate::config::Environment;
 use crate::launch::job::frames::{
     CANCEL_SIGNAL, JobEnd, JobSpec, SUPERVISOR_BANNER, SupervisorMessage, TIME_LIMIT_EXIT_CODE,
 };
 use crate::launch::job::paths;
-use crate::launch::job::records::{EndRecord, HostProcess, JobProgress, JobRecord, JobStore, StartRecord};
+use crate::launch::job::records::{self, EndRecord, HostProcess, JobProgress, JobRecord, JobStore, StartRecord};
 use crate::model::HostName;
-use crate::model::job::JobState;
+use crate::model::job::{JobId, JobState};
 use crate::os::{clock, logind};
+
+/// The job's resources are released if recording its end takes longer than this.
+const RECORD_END_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Starts a supervisor that can survive the logout, and returns when it has detached or ended. The ssh session ends with this
 /// process.
@@ -49,7 +54,7 @@ impl DetachedJob {
             umask(Mode::from_bits_truncate(settings.umask));
         }
         paths::check_directory(spec)?;
-        channel::set_log(paths::open_log(&record.log).map_err(JobEnd::SetupFailed)?);
+        log::set(paths::open_log(&record.log).map_err(JobEnd::SetupFailed)?);
         let owner = HostProcess::this_process().map_err(to_setup_error)?;
         let _ = send_to_caller(&SupervisorMessage::Owner(owner.clone()));
         let start = StartRecord { at: clock::wall_seconds(), hosts: vec![host.clone()], owner };
@@ -63,6 +68,11 @@ impl DetachedJob {
             channel::warn(&format!("cannot write the job's record: {error}"));
         }
         channel::detach();
+    }
+
+    /// Where the job's record is, unless it could not be created.
+    pub fn record_location(&self) -> Option<(JobStore, JobId)> {
+        Some((self.store.clone()?, self.record.id))
     }
 
     /// Records the end of a job whose command was not started, unless the caller may still try elsewhere. Returns whether to
@@ -90,18 +100,31 @@ impl DetachedJob {
         self.write_end(end);
     }
 
+    /// Blocks for as long as the record or the log cannot be written.
     fn write_end(mut self, mut end: EndRecord) {
+        thread::spawn(|| {
+            thread::sleep(RECORD_END_TIMEOUT);
+            job_pipe::close();
+        });
         if let (Some(message), None) = (&end.message, &self.store) {
-            channel::write_notice_to_log(message);
+            log::write_notice(message);
         }
-        if let Some(error) = channel::log_error() {
+        if let Some(error) = log::flush() {
             let message_prefix = end.message.map_or_else(String::new, |message| message + "; ");
             end.message = Some(format!("{message_prefix}the log is incomplete: {error}"));
         }
-        if let Err(error) = self.find_store().and_then(|store| store.end(self.record.id, &end)) {
-            let code = end.exit_code.map_or_else(String::new, |code| format!(", exit status {code}"));
-            channel::write_notice_to_log(&format!("cannot record the job's end ({}{code}): {error}", end.state.name()));
-        }
+        let mut is_first_attempt = true;
+        // A failure is in the log by then.
+        let _ = records::retry_saving_end(&end, || {
+            let _ = log::mark_gap();
+            let result = self.find_store().and_then(|store| store.end(self.record.id, &end));
+            if let (true, Err(error)) = (std::mem::take(&mut is_first_attempt), &result) {
+                let code = end.exit_code.map_or_else(String::new, |code| format!(", exit status {code}"));
+                log::write_notice(&format!("cannot record the job's end ({}{code}) now: {error}", end.state.name()));
+            }
+            result
+        });
+        log::mark_gap_persistently();
     }
 
     /// The caller's store if it is shared, and otherwise this host's, which gets a copy of the record.

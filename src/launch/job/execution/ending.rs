@@ -15,6 +15,9 @@ use crate::os::process::identity::ProcessIdentity;
 /// Tells a supervisor that its job has reached the time limit.
 pub(super) const TIME_LIMIT_SIGNAL: Signal = Signal::SIGALRM;
 
+/// Tells a supervisor that the job's GPUs have been idle for `ssh.gpu_idle_timeout` since its command ended.
+pub(super) const IDLE_TIMEOUT_SIGNAL: Signal = Signal::SIGUSR2;
+
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Time for killed processes to end. Those of root, or in a hung file system, never do.
@@ -64,7 +67,7 @@ pub(super) fn end_job(
 }
 
 /// Errors are ignored, because the process may end at any time.
-fn signal(process: ProcessIdentity, signal: Signal) {
+pub(super) fn signal(process: ProcessIdentity, signal: Signal) {
     if process.is_running() {
         let _ = kill(Pid::from_raw(process.pid.cast_signed()), signal);
     }

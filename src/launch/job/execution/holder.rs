@@ -1,7 +1,8 @@
 //! The holder: a detached process that renews a job's reservation until its last process has ended.
 //!
-//! It also ends the job at its time limit, or when it is cancelled with `USR1` or `TERM`.
+//! It also ends the job at its time limit, or when it is cancelled with `USR1` or `TERM`. If it is killed, its [`Standby`] takes over.
 
+use std::env;
 use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -11,16 +12,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::fcntl::OFlag;
 use nix::sys::signal::Signal;
 use nix::unistd::setsid;
 use serde::{Deserialize, Serialize};
 use signal_hook::consts::{SIGTERM, SIGUSR1};
 
-use super::ending::{self, TIME_LIMIT_SIGNAL};
+use super::ending::{self, IDLE_TIMEOUT_SIGNAL, TIME_LIMIT_SIGNAL};
 use super::gpu_locks::{self, LockOutcome};
 use super::hold::DaemonAddress;
+use super::job_pipe;
 use super::processes::JobProcesses;
+use super::standby::Standby;
 use super::wrong_gpu::WrongGpuCheck;
 use crate::cli::render::units::format_duration;
 use crate::client::Client;
@@ -32,11 +35,14 @@ use crate::model::gpu_id::GpuId;
 use crate::model::reservation::HoldReservationAnswer;
 use crate::os::clock;
 use crate::os::gpu_lock::GpuLock;
-use crate::os::process::background::{self, RESERVATION_PIPE_FD_MIN, RESERVATION_VAR};
+use crate::os::process::background::{self, RESERVATION_VAR};
 use crate::os::process::identity::ProcessIdentity;
 
 /// Well inside the grace period of a restarted daemon.
-const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Carries the holder's instructions. Other users can read a command line, and must not learn the job's name.
+const CONFIG_VAR: &str = "PEERMON_HOLDER";
 
 /// The default of `[ssh] gpu_idle_timeout`.
 const DEFAULT_IDLE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
@@ -61,21 +67,46 @@ pub(super) struct JobTerminationConfig {
 
 /// The holder's instructions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ReservationHolderConfig {
+pub(super) struct ReservationHolderConfig {
     ticket: ReservationTicket,
     control: JobTerminationConfig,
     /// The job's first process.
     leader: ProcessIdentity,
+    /// The request number in the job's environment. That of the ticket changes when the GPUs lapse.
+    marker: u64,
     /// `None` until the daemon has answered. Only a job that reserves nothing starts before that.
     daemon: Option<DaemonAddress>,
     gpu_ids: Vec<GpuId>,
     idle_timeout: Duration,
+    /// When the job's first holder started, on the boot clock.
+    started_micros: i64,
+    /// Whether an earlier holder was killed.
+    is_replacement: bool,
 }
 
 impl ReservationHolderConfig {
-    fn build_hold_subcommand(&self, name: &str) -> io::Result<Command> {
+    pub fn from_environment() -> io::Result<Self> {
+        Ok(serde_json::from_str(
+            &env::var(CONFIG_VAR).map_err(|error| io::Error::other(format!("{CONFIG_VAR}: {error}")))?,
+        )?)
+    }
+
+    pub fn into_replacement(self) -> Self {
+        Self { is_replacement: true, ..self }
+    }
+
+    pub fn job_processes(&self) -> JobProcesses {
+        JobProcesses::new(self.leader, self.control.is_supervised, self.marker)
+    }
+
+    fn age_seconds(&self) -> u64 {
+        clock::now().since(Timestamp::from_micros(self.started_micros)).as_secs()
+    }
+
+    pub fn build_hold_subcommand(&self, name: &str) -> io::Result<Command> {
         let mut command = Command::new("/proc/self/exe");
-        command.arg0("peermon").args(["hold", name, &serde_json::to_string(self)?]).current_dir("/");
+        command.arg0("peermon").args(["hold", name, &self.ticket.job_id().to_string()]).current_dir("/");
+        command.env(CONFIG_VAR, serde_json::to_string(self)?);
         background::set_background_process_env(&mut command);
         Ok(command)
     }
@@ -98,12 +129,15 @@ pub(super) fn start_reservation_holder(
     };
     let idle_timeout = ticket.has_gpus().then(read_idle_timeout).flatten();
     let config = ReservationHolderConfig {
+        marker: ticket.request,
         ticket,
         control,
         leader: ProcessIdentity::from_pid(process::id()).ok_or_else(|| io::Error::other("/proc is not readable"))?,
         daemon,
         gpu_ids,
         idle_timeout: idle_timeout.map_or(DEFAULT_IDLE_TIMEOUT, |timeout| timeout.0),
+        started_micros: clock::now().as_micros(),
+        is_replacement: false,
     };
     let (reader, writer) = io::pipe()?;
     let mut intermediate_process =
@@ -111,30 +145,30 @@ pub(super) fn start_reservation_holder(
     let outcome = LockOutcome::receive(intermediate_process.stdout.take().expect("stdout is piped"));
     intermediate_process.wait()?;
     let outcome = outcome.ok_or_else(|| io::Error::other("the reservation holder did not start"))?;
-    // The duplicate stays open on purpose, and is not close-on-exec.
-    fcntl(&writer, FcntlArg::F_DUPFD(RESERVATION_PIPE_FD_MIN))?;
+    job_pipe::keep_open(&writer)?;
     Ok(outcome)
 }
 
 /// The middle step of a double fork: the holder must be neither a child of the job nor in its session.
-pub(crate) fn spawn_detached_holder(config: &ReservationHolderConfig) -> io::Result<()> {
+pub(crate) fn spawn_detached_holder() -> io::Result<()> {
     setsid()?;
     background::close_reservation_pipes();
-    config.build_hold_subcommand("watch")?.spawn().map(drop)
+    ReservationHolderConfig::from_environment()?.build_hold_subcommand("watch")?.spawn().map(drop)
 }
 
 /// Holds the reservation. Standard input is the pipe that the job inherits.
-pub(crate) fn renew_until_job_ends(config: &ReservationHolderConfig) -> io::Result<()> {
+pub(crate) fn renew_until_job_ends() -> io::Result<()> {
     // Otherwise `ps` and `top` would show the name "exe".
     nix::sys::prctl::set_name(c"peermon-hold")?;
     let is_cancelled = Arc::new(AtomicBool::new(false));
     for signal in [SIGUSR1, SIGTERM] {
         signal_hook::flag::register(signal, Arc::clone(&is_cancelled))?;
     }
-    let mut job = JobProcesses::new(config.leader, config.ticket.request);
+    let config = ReservationHolderConfig::from_environment()?;
+    let mut job = config.job_processes();
     let (outcome, gpu_locks) = gpu_locks::take_all(&config.gpu_ids);
     let mut holder = ReservationHolder::new(config.clone(), gpu_locks);
-    if outcome == LockOutcome::Taken {
+    if outcome == LockOutcome::Taken && !config.is_replacement {
         holder.release();
         return outcome.send(io::stdout());
     }
@@ -142,6 +176,7 @@ pub(crate) fn renew_until_job_ends(config: &ReservationHolderConfig) -> io::Resu
         holder.renew();
     }
     outcome.send(io::stdout())?;
+    holder.keep_standby_running();
     while job.is_running_after_wait(RENEWAL_INTERVAL) {
         if holder.report_if_time_limit_reached() {
             holder.end_job(&job, TIME_LIMIT_SIGNAL);
@@ -151,7 +186,9 @@ pub(crate) fn renew_until_job_ends(config: &ReservationHolderConfig) -> io::Resu
         } else if !holder.renew_and_check_gpus(&job) {
             break;
         }
+        holder.keep_standby_running();
     }
+    holder.standby = None;
     if holder.config.daemon.is_none() {
         // Only a held grant can be released, and one for --mem-free would otherwise delay the next job by a minute.
         holder.renew();
@@ -163,7 +200,8 @@ pub(crate) fn renew_until_job_ends(config: &ReservationHolderConfig) -> io::Resu
 struct ReservationHolder {
     config: ReservationHolderConfig,
     gpu_locks: Vec<GpuLock>,
-    started: Timestamp,
+    /// Has a copy of `config`, and is therefore dropped when that changes.
+    standby: Option<Standby>,
     renewed_at: Timestamp,
     command_last_alive_at: Timestamp,
     has_reached_time_limit: bool,
@@ -177,10 +215,17 @@ impl ReservationHolder {
             wrong_gpu_check: WrongGpuCheck::new(now, config.ticket.devices),
             config,
             gpu_locks,
-            started: now,
+            standby: None,
             renewed_at: now,
             command_last_alive_at: now,
             has_reached_time_limit: false,
+        }
+    }
+
+    /// A failure is retried after the next renewal.
+    fn keep_standby_running(&mut self) {
+        if !self.standby.as_mut().is_some_and(Standby::is_running) {
+            self.standby = Standby::spawn(&self.config).ok();
         }
     }
 
@@ -192,18 +237,22 @@ impl ReservationHolder {
     fn renew(&mut self) -> Option<Duration> {
         self.renewed_at = clock::now();
         self.gpu_locks.iter().for_each(GpuLock::discard_probes);
+        if self.gpu_locks.len() < self.config.gpu_ids.len() {
+            self.gpu_locks = gpu_locks::take_all(&self.config.gpu_ids).1;
+        }
+        let age_seconds = u32::try_from(self.config.age_seconds()).unwrap_or(u32::MAX);
         let ReservationHolderConfig { ticket, control, leader, daemon, .. } = &mut self.config;
-        let age_seconds = u32::try_from(self.renewed_at.since(self.started).as_secs()).unwrap_or(u32::MAX);
         // Either of the two ends the whole job when it is signalled.
         let leader_pid = if control.is_supervised && leader.is_running() { leader.pid } else { process::id() };
         let address =
             daemon.clone().or_else(|| DaemonAddress::from_client(&ticket.daemon.find_and_connect().ok()?.0).ok())?;
         let reply = address.hold(ticket.renewal_request(age_seconds), ticket.held_job(leader_pid)).ok()?;
         // Only the first answer counts: a new limit does not apply to running jobs.
-        if daemon.replace(address).is_none()
-            && let Some(notice) = reply.apply_max_job_time(ticket)
-        {
-            self.write_to_job_stderr(&notice);
+        if daemon.replace(address).is_none() {
+            self.standby = None;
+            if let Some(notice) = reply.apply_max_job_time(ticket) {
+                self.write_to_job_stderr(&notice);
+            }
         }
         match reply.answer? {
             HoldReservationAnswer::Held { idle_seconds, .. } => Some(Duration::from_secs(idle_seconds.into())),
@@ -224,17 +273,25 @@ impl ReservationHolder {
             self.write_to_job_stderr(&warning);
         }
         let now = clock::now();
-        if self.config.leader.is_running() && self.config.control.kind == JobKind::Command {
+        let is_job_open = self.config.leader.is_running() && self.config.control.kind == JobKind::Command;
+        if is_job_open && !(self.config.control.is_supervised && job_pipe::has_command_ended()) {
             self.command_last_alive_at = now;
         } else if gpu_idle_time.is_some_and(|gpu_idle_time| {
             gpu_idle_time.min(now.since(self.command_last_alive_at)) >= self.config.idle_timeout
         }) {
             self.warn_reservation_lapsed();
-            if !self.config.ticket.has_cpus_or_memory() && self.config.ticket.time_limit_seconds().is_none() {
+            let remainder = if is_job_open {
+                ending::signal(self.config.leader, IDLE_TIMEOUT_SIGNAL);
+                self.config.ticket.without_resources()
+            } else {
+                self.config.ticket.without_gpus()
+            };
+            if !remainder.has_cpus_or_memory() && remainder.time_limit_seconds().is_none() {
                 return false;
             }
+            self.standby = None;
             self.release();
-            self.config.ticket = self.config.ticket.without_gpus();
+            self.config.ticket = remainder;
             self.renew();
         }
         true
@@ -244,13 +301,14 @@ impl ReservationHolder {
     fn release(&mut self) {
         // The locks go first, because the daemon may grant the GPUs again at once.
         self.gpu_locks.clear();
+        self.config.gpu_ids.clear();
         let client = Self::connect(self.config.daemon.as_ref());
         let _ = client.map(|mut daemon| daemon.release_reservation(self.config.ticket.request));
     }
 
     /// Returns true once, after telling the user.
     fn report_if_time_limit_reached(&mut self) -> bool {
-        let age = clock::now().since(self.started).as_secs();
+        let age = self.config.age_seconds();
         let limit = self.config.ticket.time_limit_seconds().map(u64::from);
         let Some(limit) = limit.filter(|limit| age >= *limit && !self.has_reached_time_limit) else { return false };
         self.has_reached_time_limit = true;

@@ -1,17 +1,17 @@
-//! Finds a job's processes without being their parent.
+//! Finds a job's processes.
 //!
-//! A process belongs to the job if it has the holder's pipe open, is in the leader's session, or has the marker in its
+//! The supervisor and the holder share [`find_process_trees`], but start it from different processes. The holder is not
+//! their ancestor, so it takes those that have its pipe open, are in the leader's session, or have the marker in their
 //! environment. Each test alone misses a common case: Python's `subprocess`, `setsid` and `env -i` respectively.
 
 use std::collections::BTreeSet;
-use std::os::fd::AsFd;
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::Duration;
-use std::{fs, io, thread};
+use std::{fs, thread};
 
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use procfs::process::{Stat, all_processes};
 
+use super::job_pipe;
 use crate::os::clock;
 use crate::os::process::background::{BACKGROUND_MARKER_VAR, RESERVATION_VAR};
 use crate::os::process::identity::ProcessIdentity;
@@ -24,36 +24,37 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_millis(250);
 #[derive(Debug)]
 pub(super) struct JobProcesses {
     leader: ProcessIdentity,
+    /// A supervisor belongs to the job only while it has the pipe open.
+    is_supervised: bool,
     reservation_env_entry: String,
     /// One process of the job. `/proc` is searched only when it ends.
-    watched_process: ProcessIdentity,
+    watched_process: Option<ProcessIdentity>,
     poll_interval: Duration,
 }
 
 impl JobProcesses {
-    pub fn new(leader: ProcessIdentity, request: u64) -> Self {
+    pub fn new(leader: ProcessIdentity, is_supervised: bool, request: u64) -> Self {
         Self {
             leader,
+            is_supervised,
             reservation_env_entry: format!("{RESERVATION_VAR}={request}"),
-            watched_process: leader,
+            watched_process: (!is_supervised).then_some(leader),
             poll_interval: POLL_INTERVAL_MIN,
         }
     }
 
     /// Waits for `period`, or returns false as soon as the job has ended.
     pub fn is_running_after_wait(&mut self, period: Duration) -> bool {
-        let (deadline, pipe) = (clock::now().after(period), io::stdin());
-        // With no events requested, only a hang-up ends the poll.
-        let timeout = PollTimeout::try_from(period).unwrap_or(PollTimeout::MAX);
-        if poll(&mut [PollFd::new(pipe.as_fd(), PollFlags::empty())], timeout) != Ok(1) {
+        let deadline = clock::now().after(period);
+        if !job_pipe::wait_until_closed(period) {
             return true;
         }
         while clock::now() < deadline {
-            if !self.watched_process.is_running() {
+            if !self.watched_process.is_some_and(ProcessIdentity::is_running) {
                 // One pass can miss a process that forks and exits while the pass runs.
                 let find = || self.list_job_processes().find_map(|stat| ProcessIdentity::from_stat(&stat));
                 let Some(next) = find().or_else(find) else { return false };
-                self.watched_process = next;
+                self.watched_process = Some(next);
             }
             thread::sleep(self.poll_interval);
             self.poll_interval = (self.poll_interval * 2).min(POLL_INTERVAL_MAX);
@@ -69,41 +70,52 @@ impl JobProcesses {
         let session = (!is_leader_pid_reused).then_some(pid.cast_signed());
         running_processes().filter(move |stat| {
             stat.starttime >= start_time
+                && !(self.is_supervised && Some(stat.pid) == session)
                 && (Some(stat.session) == session || has_env_entry(stat.pid, &self.reservation_env_entry))
         })
     }
 
     /// All running processes of the job and of `known_processes`, with their descendants, except peermon's background processes.
     pub fn find_with_descendants(&self, known_processes: &BTreeSet<ProcessIdentity>) -> BTreeSet<ProcessIdentity> {
-        let (pipe, background_env_entry) = (fs::read_link("/proc/self/fd/0"), format!("{BACKGROUND_MARKER_VAR}=1"));
+        let pipe = Vec::from_iter(fs::read_link("/proc/self/fd/0"));
         let job_pids: BTreeSet<i32> = self.list_job_processes().map(|stat| stat.pid).collect();
-        let (mut members, mut others): (Vec<Stat>, Vec<Stat>) = running_processes()
-            .filter(|stat| stat.starttime >= self.leader.start_time && !has_env_entry(stat.pid, &background_env_entry))
-            .partition(|stat| {
-                job_pids.contains(&stat.pid)
-                    || ProcessIdentity::from_stat(stat).is_some_and(|process| known_processes.contains(&process))
-                    || pipe.as_ref().is_ok_and(|pipe| has_file_open(stat.pid, pipe))
-            });
-        let mut found = BTreeSet::new();
-        while let Some(parent) = members.pop() {
-            members.extend(others.extract_if(.., |stat| stat.ppid == parent.pid));
-            found.extend(ProcessIdentity::from_stat(&parent));
-        }
-        found
+        let is_root = |stat: &Stat| {
+            job_pids.contains(&stat.pid)
+                || ProcessIdentity::from_stat(stat).is_some_and(|process| known_processes.contains(&process))
+                || has_file_open(stat.pid, &pipe)
+        };
+        let found = find_process_trees(|stat| stat.starttime >= self.leader.start_time, is_root);
+        found.iter().filter_map(ProcessIdentity::from_stat).collect()
     }
 }
 
-fn has_file_open(pid: i32, target: &Path) -> bool {
-    let mut files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-    files.any(|file| fs::read_link(file.path()).is_ok_and(|link| link == target))
+/// The running candidates that are roots, with their descendants. The search stops at peermon's background processes.
+pub(super) fn find_process_trees(is_candidate: impl Fn(&Stat) -> bool, is_root: impl Fn(&Stat) -> bool) -> Vec<Stat> {
+    let background_env_entry = format!("{BACKGROUND_MARKER_VAR}=1");
+    let (mut pending, mut others): (Vec<Stat>, Vec<Stat>) = running_processes().filter(is_candidate).partition(is_root);
+    let mut found = Vec::new();
+    while let Some(parent) = pending.pop() {
+        if !has_env_entry(parent.pid, &background_env_entry) {
+            pending.extend(others.extract_if(.., |stat| stat.ppid == parent.pid));
+            found.push(parent);
+        }
+    }
+    found
 }
 
-pub(super) fn has_env_entry(pid: i32, assignment: &str) -> bool {
+/// Standard input does not count: a terminal is also the input of processes whose output goes elsewhere.
+pub(super) fn has_file_open(pid: i32, targets: &[PathBuf]) -> bool {
+    let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+    let mut links = files.filter(|file| file.file_name() != "0").flat_map(|file| fs::read_link(file.path()));
+    links.any(|link| targets.contains(&link))
+}
+
+fn has_env_entry(pid: i32, assignment: &str) -> bool {
     let variables = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
     variables.split(|byte| *byte == 0).any(|variable| variable == assignment.as_bytes())
 }
 
-pub(super) fn running_processes() -> impl Iterator<Item = Stat> {
+fn running_processes() -> impl Iterator<Item = Stat> {
     let processes = all_processes().into_iter().flatten().flatten().flat_map(|process| process.stat());
     processes.filter(|stat| ProcessIdentity::from_stat(stat).is_some())
 }

@@ -22,15 +22,17 @@ use signal_hook::iterator::Signals;
 use super::channel::{self, Event, send_to_caller, spawn_event_thread};
 use super::descendants::{Descendants, ProcessScope, reap_child};
 use super::detach::DetachedJob;
-use super::ending::{KILL_TIMEOUT, TIME_LIMIT_SIGNAL};
+use super::ending::{IDLE_TIMEOUT_SIGNAL, KILL_TIMEOUT, TIME_LIMIT_SIGNAL};
 use super::setup::{self, StartedJob, Streams};
-use super::terminal;
+use super::{job_pipe, log, terminal};
 use crate::launch::job::frames::{
     self, CANCEL_SIGNAL, Detachment, HEARTBEAT_INTERVAL, JobEnd, JobRole, JobSpec, PROTOCOL_VERSION, SUPERVISOR_BANNER,
     SupervisorMessage, WorkerStopReason,
 };
 use crate::launch::job::paths;
+use crate::launch::job::records::JobStore;
 use crate::model::Timestamp;
+use crate::model::job::JobId;
 use crate::os::clock;
 use crate::os::process::background;
 
@@ -43,8 +45,11 @@ const OUTPUT_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest wait for a slow reader to take a terminal's last output. A background process may never stop writing.
 const TERMINAL_DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The output that a failed command's helpers may still deliver to a slow reader: several times what their pipes hold.
-const OUTPUT_AFTER_FAILURE_BYTES_MAX: usize = 1 << 20;
+/// How often the list of processes that keep a job open is updated.
+const OUTPUT_WRITERS_SCAN_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The output that the helpers of an ended job may still deliver to a slow reader: several times what their pipes hold.
+const OUTPUT_AFTER_END_BYTES_MAX: usize = 1 << 20;
 
 /// The first signal that this process has received.
 static RECEIVED_SIGNAL: OnceLock<Signal> = OnceLock::new();
@@ -58,11 +63,24 @@ pub(crate) fn supervise() -> io::Result<()> {
     }
     background::preallocate_fd_table();
     thread::spawn(channel::send_heartbeats);
-    let mut signals = Signals::new([SIGHUP, SIGINT, SIGTERM, CANCEL_SIGNAL as i32, TIME_LIMIT_SIGNAL as i32])?;
+    let mut signals = Signals::new([
+        SIGHUP,
+        SIGINT,
+        SIGTERM,
+        CANCEL_SIGNAL as i32,
+        TIME_LIMIT_SIGNAL as i32,
+        IDLE_TIMEOUT_SIGNAL as i32,
+    ])?;
     let ((sender, events), (chunk_sender, chunks)) = (unbounded(), unbounded());
     spawn_event_thread(&sender, move |events| channel::read_control_messages(&chunk_sender, events));
-    spawn_event_thread(&sender, move |_| {
-        let signal = signals.forever().flat_map(Signal::try_from).next().unwrap_or(Signal::SIGTERM);
+    spawn_event_thread(&sender, move |events| {
+        let mut signals = signals.forever().flat_map(Signal::try_from);
+        let signal = loop {
+            match signals.next() {
+                Some(IDLE_TIMEOUT_SIGNAL) => drop(events.send(Event::IdleTimeout)),
+                signal => break signal.unwrap_or(Signal::SIGTERM),
+            }
+        };
         Event::Signal(*RECEIVED_SIGNAL.get_or_init(|| signal))
     });
     let report_end = |end| send_to_caller(&SupervisorMessage::Ended(end));
@@ -104,14 +122,20 @@ pub(crate) fn supervise() -> io::Result<()> {
         has_reached_time_limit: false,
         phase: JobPhase::Running,
         last_send_thread: None,
+        record_location: None,
+        next_writer_scan: None,
+        has_named_output_writers: false,
+        idle_output_limit: None,
     };
     let _ = send_to_caller(&SupervisorMessage::Started);
     if let Some(job) = &mut detached_job {
         drop(input);
         job.detach_from_caller();
+        supervisor.record_location = job.record_location();
     } else {
         thread::spawn(move || channel::write_input(input, &chunks));
     }
+    let output_copies: Vec<File> = errors.iter().chain([&output]).flat_map(File::try_clone).collect();
     supervisor.spawn_output_relay(Some(output), SupervisorMessage::Stdout);
     supervisor.spawn_output_relay(errors, SupervisorMessage::Stderr);
     let child_exit_sender = supervisor.sender.clone();
@@ -120,6 +144,7 @@ pub(crate) fn supervise() -> io::Result<()> {
     });
     supervisor.run();
     supervisor.descendants.stop_cleanup_watchdog();
+    let is_output_in_use = supervisor.idle_output_limit.is_some() && supervisor.open_output_count > 0;
     match detached_job.zip(supervisor.end.as_ref()) {
         Some((job, end)) => {
             let _ = supervisor.last_send_thread.take().map(JoinHandle::join);
@@ -127,7 +152,16 @@ pub(crate) fn supervise() -> io::Result<()> {
         }
         None => supervisor.report_job_end(),
     }
-    Ok(())
+    if is_output_in_use { output_copies.into_iter().try_for_each(spawn_output_reader) } else { Ok(()) }
+}
+
+/// Leaves a reader on the job's output, so that its writers get no `SIGPIPE`. It copies to the log for as long as it can.
+fn spawn_output_reader(output: File) -> io::Result<()> {
+    let destination = log::file().map(File::try_clone).transpose()?.map_or_else(Stdio::null, Stdio::from);
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", "cat || exec cat >/dev/null"]).current_dir("/").process_group(0);
+    background::set_background_process_env(&mut shell);
+    shell.stdin(output).stdout(destination).stderr(Stdio::null()).spawn().map(drop)
 }
 
 /// The signal with which the user or the system has ended the job.
@@ -182,6 +216,12 @@ struct Supervisor {
     phase: JobPhase,
     /// The thread that sends the latest report.
     last_send_thread: Option<JoinHandle<()>>,
+    record_location: Option<(JobStore, JobId)>,
+    /// When to look for the processes that keep the job open. `None` while the command is running.
+    next_writer_scan: Option<Timestamp>,
+    has_named_output_writers: bool,
+    /// Set if the job ends because its GPUs are idle. No more output than this is waited for.
+    idle_output_limit: Option<usize>,
 }
 
 impl Supervisor {
@@ -206,21 +246,18 @@ impl Supervisor {
             JobPhase::Running | JobPhase::Failed { .. } if self.end.is_some() && self.open_output_count == 0 => {
                 self.phase = JobPhase::Done;
             }
+            JobPhase::Running if self.next_writer_scan.is_some_and(|time| time <= now) => {
+                self.next_writer_scan = Some(now.after(OUTPUT_WRITERS_SCAN_INTERVAL));
+                self.report_output_writers();
+            }
             JobPhase::Failed { output_limit, .. }
                 if channel::is_output_blocked() && channel::relayed_bytes() < output_limit =>
             {
                 self.phase = JobPhase::Failed { deadline: now.after(OUTPUT_CLOSE_TIMEOUT), output_limit };
             }
             JobPhase::Failed { deadline, .. } if deadline <= now => {
-                let output_writer_names: Vec<String> = self
-                    .descendants
-                    .running_processes_in_scope(ProcessScope::OutputWriters)
-                    .into_iter()
-                    .map(|stat| stat.comm)
-                    .collect();
-                if let [first, others @ ..] = &output_writer_names[..] {
-                    let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-                    self.warn(format!("the command failed; ending {first}{others}, which still had its output open"));
+                if let Some(names) = self.descendants.name_output_writers() {
+                    self.warn(format!("the command failed; ending {names}, which still had its output open"));
                 }
                 self.stop_processes(ProcessScope::OutputWriters, Signal::SIGTERM);
             }
@@ -240,6 +277,32 @@ impl Supervisor {
         }
     }
 
+    /// Tells the user which processes keep the job running: once in its output, and each time in its record.
+    fn report_output_writers(&mut self) {
+        let Some(names) = self.descendants.name_output_writers() else { return };
+        let note = format!("the command has finished, but its output is held open by {names}");
+        if !std::mem::replace(&mut self.has_named_output_writers, true) {
+            self.warn(note.clone());
+        }
+        if let Some((store, id)) = self.record_location.clone() {
+            // The next scan tries again.
+            self.write_in_order(move || drop(store.set_note(id, &note)));
+        }
+    }
+
+    /// Ends a job that only its open output keeps running. No process is signalled.
+    fn end_after_idle_timeout(&mut self) {
+        if self.phase != JobPhase::Running || self.end.is_none() {
+            return;
+        }
+        if let Some(names) = self.descendants.name_output_writers() {
+            let discarded = if log::file().is_some() { "" } else { "; further output is discarded" };
+            self.warn(format!("the job ends because its GPUs are idle, and leaves {names} running{discarded}"));
+        }
+        self.idle_output_limit = Some(channel::relayed_bytes().saturating_add(OUTPUT_AFTER_END_BYTES_MAX));
+        self.phase = JobPhase::Done;
+    }
+
     /// Relays the last output, for as long as a slow reader needs. A process outside the job may keep the output open.
     fn drain_output(&mut self) {
         let started = clock::now();
@@ -247,7 +310,8 @@ impl Supervisor {
         while self.open_output_count > 0 && self.last_caller_frame_time.is_some() && clock::now() < deadline {
             self.handle_next_event(STOP_POLL_INTERVAL);
             let may_keep_draining = self.terminal.is_none() || clock::now().since(started) < TERMINAL_DRAIN_TIMEOUT;
-            if may_keep_draining && channel::is_output_blocked() {
+            let is_below_limit = self.idle_output_limit.is_none_or(|limit| channel::relayed_bytes() < limit);
+            if may_keep_draining && is_below_limit && channel::is_output_blocked() {
                 deadline = clock::now().after(OUTPUT_CLOSE_TIMEOUT);
             }
         }
@@ -285,6 +349,7 @@ impl Supervisor {
             }
             Ok(Event::Resize(size)) => drop(self.terminal.as_ref().map(|master| terminal::resize(master, size))),
             Ok(Event::Withdraw(reason)) if self.phase == JobPhase::Running => self.stop_worker_gracefully(reason),
+            Ok(Event::IdleTimeout) => self.end_after_idle_timeout(),
             Ok(Event::OutputClosed) => self.open_output_count -= 1,
             Ok(Event::ChildEnded(pid, end)) => self.handle_exit(pid, end),
             Ok(Event::Start(_) | Event::Withdraw(_) | Event::ReportSent) | Err(_) => {}
@@ -317,10 +382,12 @@ impl Supervisor {
         }
         let has_failed = end != JobEnd::Exited(0) && !self.spec.is_shell();
         self.end = Some(end);
+        self.next_writer_scan = Some(clock::now().after(OUTPUT_CLOSE_TIMEOUT));
+        job_pipe::report_command_end();
         match self.spec.role {
             _ if self.phase != JobPhase::Running => {}
             JobRole::Single if has_failed => {
-                let output_limit = channel::relayed_bytes().saturating_add(OUTPUT_AFTER_FAILURE_BYTES_MAX);
+                let output_limit = channel::relayed_bytes().saturating_add(OUTPUT_AFTER_END_BYTES_MAX);
                 self.phase = JobPhase::Failed { deadline: clock::now().after(OUTPUT_CLOSE_TIMEOUT), output_limit };
             }
             JobRole::Single if self.terminal.is_some() => self.phase = JobPhase::Done,
@@ -388,12 +455,16 @@ impl Supervisor {
         self.report(SupervisorMessage::Warning(warning));
     }
 
-    /// Sends reports in order, without blocking.
     fn report(&mut self, report: SupervisorMessage) {
+        self.write_in_order(move || drop(send_to_caller(&report)));
+    }
+
+    /// Runs `write` after the earlier ones, without blocking.
+    fn write_in_order(&mut self, write: impl FnOnce() + Send + 'static) {
         let previous = self.last_send_thread.take();
         self.last_send_thread = Some(thread::spawn(move || {
             let _ = previous.map(JoinHandle::join);
-            let _ = send_to_caller(&report);
+            write();
         }));
     }
 }

@@ -1,0 +1,50 @@
+//! The pipe that a job's processes inherit. Its other end is the standard input of the holder.
+//!
+//! A supervisor writes one byte when the command has ended. Nobody reads it, so a holder's replacement sees it too.
+
+use std::fs::File;
+use std::io::{self, PipeWriter, Write};
+use std::os::fd::AsFd;
+use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
+
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use rustix::io::{FdFlags, fcntl_dupfd_cloexec, fcntl_setfd};
+
+use crate::os::process::background::RESERVATION_PIPE_FD_MIN;
+
+static WRITER: Mutex<Option<File>> = Mutex::new(None);
+
+fn writer() -> MutexGuard<'static, Option<File>> {
+    WRITER.lock().expect("a panic ends the process")
+}
+
+/// Keeps the pipe open in this process and in every program that it executes.
+pub(super) fn keep_open(pipe: &PipeWriter) -> io::Result<()> {
+    let duplicate = fcntl_dupfd_cloexec(pipe, RESERVATION_PIPE_FD_MIN)?;
+    fcntl_setfd(&duplicate, FdFlags::empty())?;
+    *writer() = Some(duplicate.into());
+    Ok(())
+}
+
+/// Fails only if no holder is left to tell.
+pub(super) fn report_command_end() {
+    let _ = writer().as_mut().map(|pipe| pipe.write_all(&[0]));
+}
+
+/// Takes the supervisor out of the job, so that it no longer keeps the reservation.
+pub(super) fn close() {
+    *writer() = None;
+}
+
+/// In the holder: whether the supervisor has reported the command's end.
+pub(super) fn has_command_ended() -> bool {
+    rustix::io::ioctl_fionread(io::stdin()).is_ok_and(|bytes| bytes > 0)
+}
+
+/// In the holder: waits until no process has the pipe open. Returns false after `timeout`.
+pub(super) fn wait_until_closed(timeout: Duration) -> bool {
+    let timeout = PollTimeout::try_from(timeout).unwrap_or(PollTimeout::MAX);
+    // With no events requested, only a hang-up ends the poll.
+    poll(&mut [PollFd::new(io::stdin().as_fd(), PollFlags::empty())], timeout) == Ok(1)
+}
