@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 CPUS_PER_HOST = 4
+GPUS = {"3": 2, "4": 2, "5": 1}
 # Seconds for which processes may outlive a cancellation or their job's end: the grace period, and as much again for load.
 STOP_SECONDS = 10
 # Seconds by which a fault may precede a start that it affects, because a message was under way or a host not yet ready.
@@ -49,9 +50,12 @@ class Job:
     def is_detached(self):
         return "--detach" in self.options
 
+    def count_of(self, option, default):
+        return int(self.options[self.options.index(option) + 1]) if option in self.options else default
+
     @property
     def host_count(self):
-        return int(self.options[self.options.index("-n") + 1]) if "-n" in self.options else 1
+        return self.count_of("-n", 1)
 
     @property
     def state(self):
@@ -151,7 +155,7 @@ class History:
         return any(
             fault.kind in kinds
             and fault.host in hosts
-            and fault.user in (None, user)
+            and (fault.kind == "daemon" or fault.user in (None, user))
             and fault.start <= until
             and since <= fault.end
             for fault in self.faults
@@ -215,7 +219,7 @@ def may_be_lost(history, job):
         return False
     hosts = {run.host for run in job.runs} | {name.removeprefix("node") for name in job.listed.get("hosts", [])}
     if len(hosts) < job.host_count:
-        hosts = {"3", "4", "5"}
+        hosts = set(GPUS)
     since = job.start_record.get("at", job.submitted) - LEAD_SECONDS
     origin_faults = ["power", "ssh", "launch" if job.is_detached else "caller"]
     return history.had(origin_faults, [job.origin], since, job.ended, job.user) or history.had(
@@ -264,8 +268,26 @@ def false_states(history):
             yield [job], f"ran on after it was {job.state}"
 
 
+def had_no_usable_host(history, job):
+    """Whether a host lacked the program or peermon, and too few others could be asked. That looks like a mistyped command."""
+    rejections = ["no_program", "no_peermon"]
+    outages = ["power", "partition", "sshd", "daemon"]
+    hosts = [host for host, gpus in GPUS.items() if gpus >= job.count_of("--gpu", 0)]
+    is_isolated = history.had(outages, [job.origin], job.ended - LEAD_SECONDS, job.ended)
+    usable = [
+        host
+        for host in hosts
+        if not history.had(rejections, [host], job.submitted, job.ended)
+        and not history.had(outages, [host], job.ended - LEAD_SECONDS, job.ended)
+    ]
+    return history.had(rejections, hosts, job.submitted, job.ended) and (is_isolated or len(usable) < job.host_count)
+
+
 def failures_before_start(history):
     for job in history.accepted_jobs():
+        # Only the queue waits for a repair. A user in the foreground gets the error.
+        if not job.is_detached and had_no_usable_host(history, job):
+            continue
         if job.state == "failed" and not job.runs and not lost_program_at_start(history, job):
             yield [job], f"failed with status {job.status}, but never started"
 

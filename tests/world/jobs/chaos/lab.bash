@@ -239,7 +239,10 @@ settle() {
             peermon_as "$user" jobs &>"$LAB_DIR/$user.log" || :
         fi
     done
-    patiently is_work_done || note still_queued "${queued[@]}"
+    if ! patiently is_work_done; then
+        note still_queued "${queued[@]}"
+        for user in "${USERS[@]}"; do peermon_as "$user" jobs 2>&1 | grep -E 'waiting|running|stalled' || :; done >"$LAB_DIR/unfinished.log"
+    fi
     for user in "${USERS[@]}"; do patiently has_only_results "$user" || :; done
     for host in "${!GPUS[@]}"; do
         patiently is_free "$host" || note not_free "$host" &
@@ -262,6 +265,6 @@ run_seed() {
     printf '\nThe schedule of seed %s:\n' "$1"
     cat /tmp/schedule
     peermon jobs --all || :
-    tail -n 15 "$LAB_DIR"/{daemon?,probe?,ada,bob,cy}.log
+    tail -n 15 "$LAB_DIR"/*.log
     exit 1
 }
