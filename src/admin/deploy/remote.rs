@@ -6,18 +6,16 @@
 
 use std::ffi::OsString;
 use std::fmt;
-use std::io::{self, Read, Write};
-use std::process::{Child, ExitStatus, Stdio};
+use std::io::Write;
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant};
-
-use crossbeam::channel::{Receiver, RecvTimeoutError, unbounded};
+use std::time::Duration;
 
 use super::error::HostError;
 use super::protocol::{AgentReply, AgentRequest};
 use crate::config::ssh_hosts::SshHost;
 use crate::launch::ssh::command::{EXIT_SSH_FAILED, SshCommand};
+use crate::launch::ssh::deadline::{self, SshOutput, SshRunError};
 
 /// The script that runs on the remote host.
 const BOOTSTRAP_SCRIPT: &str = include_str!("bootstrap.sh");
@@ -58,15 +56,6 @@ const DEFAULT_SSH_OPTIONS: [&str; 6] =
 
 /// Limit on remote output: enough for 2 MiB of log or a table of a thousand hosts.
 const STDOUT_BYTES_MAX: u64 = 4 << 20;
-
-/// Limit on ssh's diagnostics.
-const STDERR_BYTES_MAX: u64 = 64 << 10;
-
-/// Polling interval for ssh's exit after it closes stdout.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// How long to wait for stderr after ssh exits; a ProxyCommand may keep it open.
-const STDERR_WAIT_AFTER_EXIT: Duration = Duration::from_secs(1);
 
 /// The ssh client and its options.
 #[derive(Clone, Debug)]
@@ -190,27 +179,21 @@ impl SshTransport {
         let script = request.script();
         let options = FORCED_SSH_OPTIONS.map(OsString::from).into_iter().chain(self.args.iter().cloned());
         let options = options.chain(DEFAULT_SSH_OPTIONS.map(OsString::from));
-        let mut ssh = SshCommand::new(&self.program, options, &host.to_string())
+        let ssh = SshCommand::new(&self.program, options, &host.to_string())
             .with_remote_command(&[remote_command(script.len()).into()])
-            .into_std_command()
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .map_err(|error| HostError::Spawn { program: self.program.to_string_lossy().into_owned(), error })?;
-        if let Some(mut stdin) = ssh.stdin.take() {
-            let executable = Arc::clone(&request.executable);
+            .into_std_command();
+        let executable = Arc::clone(&request.executable);
+        let result = deadline::run(ssh, Some(request.timeout), |mut stdin, stdout| {
             // Ignore write errors: the remote side reports why it stopped reading.
             thread::spawn(move || stdin.write_all(script.as_bytes()).and_then(|()| stdin.write_all(&executable)));
-        }
-        let stdout = read_in_background(ssh.stdout.take(), STDOUT_BYTES_MAX);
-        let stderr = read_in_background(ssh.stderr.take(), STDERR_BYTES_MAX);
-        let deadline = Instant::now() + request.timeout;
-        let Some((stdout, status)) = wait_for_ssh_exit(&mut ssh, &stdout, deadline) else {
-            let _ = ssh.kill();
-            let _ = ssh.wait();
-            return Err(HostError::Timeout(request.timeout));
-        };
+            deadline::read_limited(stdout, STDOUT_BYTES_MAX)
+        });
+        let SshOutput { reply: stdout, status, messages } = result.map_err(|error| match error {
+            SshRunError::TimedOut(timeout) => HostError::Timeout(timeout),
+            SshRunError::Io(error) | SshRunError::Aborted(error) => {
+                HostError::Spawn { program: self.program.to_string_lossy().into_owned(), error }
+            }
+        })?;
         let reply = RemoteReply::parse(&stdout);
         if let Some(AgentReply::Failed { kind, words: lines }) = reply.agent_reply {
             return Err(HostError::Failed { kind, lines });
@@ -225,8 +208,7 @@ impl SshTransport {
         if reply.has_keyword("done") {
             return Ok(reply);
         }
-        let error_text = stderr.recv_timeout(STDERR_WAIT_AFTER_EXIT).unwrap_or_default();
-        let error_text = String::from_utf8_lossy(&error_text).into_owned();
+        let error_text = messages.read();
         Err(match status.code() {
             Some(EXIT_SSH_FAILED) => HostError::Ssh(error_text),
             _ if reply.has_keyword("cut") => HostError::Shell(String::new()),
@@ -240,43 +222,12 @@ impl SshTransport {
     }
 }
 
-/// Reads up to `max_bytes` bytes of `stream` on a thread.
-fn read_in_background(stream: Option<impl Read + Send + 'static>, max_bytes: u64) -> Receiver<Vec<u8>> {
-    let (sender, receiver) = unbounded();
-    thread::spawn(move || {
-        let mut bytes = Vec::new();
-        if let Some(mut stream) = stream {
-            let _ = stream.by_ref().take(max_bytes).read_to_end(&mut bytes);
-            let _ = sender.send(bytes);
-            // Drain the rest so that the writer does not block.
-            let _ = io::copy(&mut stream, &mut io::sink());
-        }
-    });
-    receiver
-}
-
-/// ssh's output and exit status, or `None` at the deadline.
-fn wait_for_ssh_exit(ssh: &mut Child, stdout: &Receiver<Vec<u8>>, deadline: Instant) -> Option<(Vec<u8>, ExitStatus)> {
-    let remaining = deadline.saturating_duration_since(Instant::now());
-    let output = match stdout.recv_timeout(remaining) {
-        Ok(output) => output,
-        Err(RecvTimeoutError::Disconnected) => Vec::new(),
-        Err(RecvTimeoutError::Timeout) => return None,
-    };
-    loop {
-        match ssh.try_wait() {
-            Ok(Some(status)) => return Some((output, status)),
-            Ok(None) if Instant::now() < deadline => thread::sleep(POLL_INTERVAL),
-            Ok(None) | Err(_) => return None,
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::fs;
     use std::os::unix::fs::PermissionsExt;
     use std::process::Command;
+    use std::time::Instant;
 
     use super::*;
     use crate::admin::deploy::ports::Ports;

@@ -1,20 +1,20 @@
 //! Logins that never ask the user anything, to test a host or to fetch its key.
 
-use std::env;
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
+use std::{env, thread};
 
 use nix::sys::socket::{getsockopt, sockopt};
 
 use super::command::SshCommand;
+use super::deadline::{self, SshOutput, SshRunError};
 use crate::os::entropy;
 use crate::os::fs::atomic_file;
-use crate::os::process::tool::wait_for_exit_until;
 
 /// Bounds a login that hangs after it has connected, for example on a home directory.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -65,24 +65,23 @@ impl SshAgentState {
 
 /// Runs `true` on the host. Returns what ssh printed if that fails, and `None` if it succeeds.
 pub(crate) fn try_login(ssh: &SshCommand, use_agent: bool) -> io::Result<Option<String>> {
-    let scratch = ScratchDir::create()?;
-    // A file, because a ProxyCommand can keep a pipe open.
-    let log = scratch.0.join("log");
     let ssh = ssh.clone().with_options(&UNATTENDED_SSH_OPTIONS.map(|(keyword, value)| (keyword, value.to_owned())));
     let mut command = ssh.with_flag("-oConnectTimeout=15").with_remote_command(&["true".into()]).into_std_command();
     if !use_agent {
         command.env_remove(AGENT_VAR);
     }
-    // BatchMode does not reach the ssh that connects to a jump host.
-    command.env("SSH_ASKPASS_REQUIRE", "force").env("SSH_ASKPASS", "false");
-    let mut child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&log)?).spawn()?;
-    let Some(status) = wait_for_exit_until(&mut child, Instant::now() + LOGIN_TIMEOUT) else {
-        child.kill()?;
-        child.wait()?;
-        return Ok(Some(format!("the login timed out after {} s", LOGIN_TIMEOUT.as_secs())));
-    };
-    let messages = String::from_utf8_lossy(&fs::read(log)?).trim().to_owned();
-    Ok((!status.success()).then(|| if messages.is_empty() { format!("ssh failed ({status})") } else { messages }))
+    deadline::forbid_prompts(&mut command);
+    // The end of the output is not awaited, because a wrapper's background process can keep it open.
+    let discard_output = |_, stdout| Ok(thread::spawn(|| deadline::read_limited(stdout, 0)));
+    match deadline::run(command, Some(LOGIN_TIMEOUT), discard_output) {
+        Ok(output) if output.status.success() => Ok(None),
+        Ok(SshOutput { status, messages, .. }) => Ok(Some(match messages.read().trim() {
+            "" => format!("ssh failed ({status})"),
+            messages => messages.to_owned(),
+        })),
+        Err(SshRunError::TimedOut(timeout)) => Ok(Some(format!("the login timed out after {} s", timeout.as_secs()))),
+        Err(SshRunError::Io(error) | SshRunError::Aborted(error)) => Err(error),
+    }
 }
 
 /// A key that a host has presented and that the user has not accepted yet.

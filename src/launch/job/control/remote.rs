@@ -2,11 +2,8 @@
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, ChildStdout, Stdio};
-use std::thread;
+use std::process::ChildStdout;
 use std::time::Duration;
-
-use crossbeam::channel::bounded;
 
 use super::{Action, Outcomes, REPLY_BANNER, Request, TargetJob};
 use crate::cli::settings::LoadedSettings;
@@ -15,6 +12,7 @@ use crate::launch::job::caller::bootstrap;
 use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::records::{HostProcess, JobStore, SshArgs};
 use crate::launch::ssh::command::{EXIT_SSH_FAILED, LoginSettings, SshCommand, passthrough_args};
+use crate::launch::ssh::deadline::{self, SshOutput, SshRunError};
 use crate::launch::ssh::login_error::LoginError;
 use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::route::Route;
@@ -26,9 +24,6 @@ const DOWN_HOST_CONNECT_TIMEOUT_SECONDS: u32 = 2;
 
 /// Bounds a request that needs no typing, for example if the host's home directory hangs.
 const NON_INTERACTIVE_TIMEOUT: Duration = Duration::from_secs(40);
-
-/// A proxy command can keep ssh's error stream open.
-const STDERR_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An existing shared connection is used, because it may be the only way in without a second factor.
 const SSH_OPTIONS: [(&str, &str); 9] = [
@@ -117,7 +112,7 @@ impl RemoteHost {
     ) -> Result<Outcomes, RemoteError> {
         let daemon = self.id.map(|id| DaemonLocator::new(id, daemon));
         let request = Request::Jobs { action, jobs: jobs.to_vec(), store: store.path().into(), daemon };
-        let timeout = if self.may_prompt { Duration::MAX } else { NON_INTERACTIVE_TIMEOUT };
+        let timeout = (!self.may_prompt).then_some(NON_INTERACTIVE_TIMEOUT);
         self.send_request(&request, timeout, |mut reply| {
             let mut line = String::new();
             reply.read_line(&mut line)?;
@@ -127,7 +122,7 @@ impl RemoteHost {
 
     /// Copies a file to standard output, and what is appended to it while `writer` runs.
     pub fn print_log(self, path: &Path, writer: Option<HostProcess>) -> Result<(), RemoteError> {
-        self.send_request(&Request::Log { path: path.into(), writer }, Duration::MAX, |mut reply| {
+        self.send_request(&Request::Log { path: path.into(), writer }, None, |mut reply| {
             let mut stdout = io::stdout().lock();
             // Progress bars do not end their lines.
             while let bytes @ [_, ..] = reply.fill_buf()? {
@@ -142,66 +137,42 @@ impl RemoteHost {
     fn send_request<T: Send + 'static>(
         self,
         request: &Request,
-        timeout: Duration,
+        timeout: Option<Duration>,
         read_reply: fn(BufReader<ChildStdout>) -> io::Result<T>,
     ) -> Result<T, RemoteError> {
         let line = serde_json::to_string(request).expect("only strings and numbers") + "\n";
         let remote_command = bootstrap::job_control_command(self.shared_network_owner.as_deref());
         let mut command = self.ssh.with_remote_command(&[remote_command.into()]).into_std_command();
         if !self.may_prompt {
-            // BatchMode does not reach the ssh that connects to a jump host.
-            command.env("SSH_ASKPASS_REQUIRE", "force").env("SSH_ASKPASS", "false");
+            deadline::forbid_prompts(&mut command);
         }
-        let to_remote_error = |error: io::Error| RemoteError::Failed(format!("cannot run ssh: {error}"));
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .map_err(to_remote_error)?;
-        let (Some(mut stdin), Some(stdout), Some(mut stderr)) =
-            (child.stdin.take(), child.stdout.take(), child.stderr.take())
-        else {
-            unreachable!("all streams are piped");
-        };
-        let ((reply_sender, reply), (stderr_sender, ssh_stderr)) = (bounded(1), bounded(1));
-        thread::spawn(move || {
-            let mut bytes = Vec::new();
-            let _ = io::copy(&mut stderr, &mut bytes);
-            let _ = stderr_sender.send(String::from_utf8_lossy(&bytes).into_owned());
-        });
-        thread::spawn(move || {
+        let result = deadline::run(command, timeout, move |mut stdin, stdout| {
             // If the write fails, ssh has exited, and its status says why.
             let _ = stdin.write_all(line.as_bytes());
-            let _ = reply_sender.send(skip_past_reply_banner(BufReader::new(stdout)).map(read_reply));
-        });
-        let kill_and_fail = |child: &mut Child, error| {
-            let _ = child.kill().and_then(|()| child.wait());
-            Err(error)
-        };
-        let reply = match reply.recv_timeout(timeout) {
-            Err(_) => return kill_and_fail(&mut child, RemoteError::Failed(format!("no reply within {timeout:?}"))),
-            Ok(Some(Err(error))) if error.kind() == io::ErrorKind::BrokenPipe => {
-                return kill_and_fail(&mut child, RemoteError::OutputClosed);
+            match skip_past_reply_banner(BufReader::new(stdout)).map(read_reply) {
+                Some(Err(error)) if error.kind() == io::ErrorKind::BrokenPipe => Err(error),
+                reply => Ok(reply),
             }
-            Ok(reply) => reply,
-        };
-        let code = child.wait().map_err(to_remote_error)?.code();
-        let ssh_stderr = || ssh_stderr.recv_timeout(STDERR_READ_TIMEOUT).unwrap_or_default();
-        match (reply, code) {
+        });
+        let SshOutput { reply, status, messages } = result.map_err(|error| match error {
+            SshRunError::Io(error) => RemoteError::Failed(format!("cannot run ssh: {error}")),
+            SshRunError::TimedOut(timeout) => RemoteError::Failed(format!("no reply within {timeout:?}")),
+            SshRunError::Aborted(_) => RemoteError::OutputClosed,
+        })?;
+        match (reply, status.code()) {
             (Some(Ok(reply)), Some(0)) => Ok(reply),
             (Some(Err(error)), _) if error.raw_os_error().is_some() => {
                 Err(RemoteError::Failed(format!("cannot write the output ({error})")))
             }
             (None, Some(EXIT_SSH_FAILED) | None) => {
-                let ssh_stderr = ssh_stderr();
+                let ssh_stderr = messages.read();
                 Err(RemoteError::Login {
                     cause: LoginError::from_messages(&ssh_stderr),
                     message: last_line(&ssh_stderr),
                 })
             }
             (None, Some(0)) => Err(RemoteError::Failed("found no current peermon".to_owned())),
-            _ => Err(RemoteError::Failed(last_line(&ssh_stderr()))),
+            _ => Err(RemoteError::Failed(last_line(&messages.read()))),
         }
     }
 }
