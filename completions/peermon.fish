@@ -408,6 +408,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand cancel" -s F -d 'Use FIL
 complete -c peermon -n "__fish_peermon_using_subcommand cancel" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand cancel" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand cancel" -l all -d 'Cancel all of your waiting and running jobs'
+complete -c peermon -n "__fish_peermon_using_subcommand cancel" -l force -d 'Dismiss detached jobs whose host is gone for good'
 complete -c peermon -n "__fish_peermon_using_subcommand cancel" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand cancel" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand wait" -s t -l timeout -d 'Give up after TIME, such as 10m, and exit with 124; the jobs continue' -r -f

@@ -22,6 +22,9 @@ pub struct CancelArgs {
     /// Cancel all of your waiting and running jobs
     #[arg(long, conflicts_with = "unfinished_job")]
     pub all: bool,
+    /// Dismiss detached jobs whose host is gone for good
+    #[arg(long)]
+    pub force: bool,
     /// Log in as USER, for a foreground job that was started with -l
     #[arg(short = 'l', value_name = "USER", hide_short_help = true)]
     pub login: Option<OsString>,

@@ -5,15 +5,16 @@ pub mod args;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::jobs::deferred_cancel;
 use super::jobs::select::{candidates, select};
 use super::jobs::session::{ActionReply, JobLocation, JobSession, JobSnapshot};
-use super::jobs::survey::{Job, survey};
+use super::jobs::survey::survey;
 use super::jobs::watch::{describe_job_end, require_record};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::jobs::notices;
 use crate::launch::job::control::{Action, Outcome, TargetJob, host};
-use crate::launch::job::records::{EndRecord, JobProgress, SshArgs, StoredJob};
+use crate::launch::job::records::{CancelRequest, EndRecord, JobProgress, SshArgs, StoredJob};
 use crate::model::HostName;
 use crate::model::job::{JobId, JobState};
 use args::CancelArgs;
@@ -27,6 +28,7 @@ pub fn run(args: &CancelArgs, console: &Console) -> Result<Exit, Failure> {
         session: &session,
         ssh,
         cancels_all_jobs: args.all,
+        may_dismiss_jobs: args.force,
         pending_job_ids: BTreeSet::new(),
         cancelled_jobs: 0,
         exit: Exit::Success,
@@ -41,6 +43,7 @@ pub fn run(args: &CancelArgs, console: &Console) -> Result<Exit, Failure> {
         }
     }
     snapshot.retain_jobs(&canceller.pending_job_ids);
+    let has_selected_jobs = !canceller.pending_job_ids.is_empty();
     // Waiting jobs go first, or they would start in the place of the running ones. Some may have started meanwhile.
     if canceller.cancel_waiting_jobs(&snapshot) && !canceller.pending_job_ids.is_empty() {
         snapshot = session.snapshot_for_jobs(&canceller.pending_job_ids);
@@ -48,7 +51,9 @@ pub fn run(args: &CancelArgs, console: &Console) -> Result<Exit, Failure> {
     canceller.cancel_remaining_jobs(&snapshot);
     session.resume_stalled_jobs();
     match canceller.cancelled_jobs {
-        0 if args.all && canceller.exit == Exit::Success => console.info("you have no waiting or running jobs"),
+        0 if args.all && canceller.exit == Exit::Success && !(args.force && has_selected_jobs) => {
+            console.info("you have no waiting or running jobs")
+        }
         0 => {}
         1 => console.info("cancelled 1 job"),
         count => console.info(format_args!("cancelled {count} jobs")),
@@ -61,6 +66,7 @@ struct Canceller<'a> {
     /// For jobs without a record.
     ssh: SshArgs,
     cancels_all_jobs: bool,
+    may_dismiss_jobs: bool,
     /// The jobs that have no result yet.
     pending_job_ids: BTreeSet<JobId>,
     cancelled_jobs: usize,
@@ -117,22 +123,35 @@ impl Canceller<'_> {
         replies.extend(self.session.perform_job_action(Action::Cancel, requests, snapshot, true));
         let has_replies = !replies.is_empty();
         replies.retain(|reply| reply.outcome != Ok(Outcome::Running));
-        self.report_outcomes(replies);
+        self.report_outcomes(replies, &BTreeSet::new());
         has_replies
     }
 
     fn cancel_remaining_jobs(&mut self, snapshot: &JobSnapshot) {
         let mut requests = JobsByHost::new();
-        let mut presumed_lost_jobs = Vec::new();
+        let (mut started_ids, mut unlisted_ids) = (BTreeSet::new(), BTreeSet::new());
         let jobs = survey(self.session, snapshot, true);
         for job in &jobs {
             let id = job.summary.id;
             match &job.stored {
                 _ if !self.pending_job_ids.contains(&id) => {}
+                // The coordinator ran before a reboot of this host, or runs on a clone that no name identifies.
+                Some(StoredJob { record, progress: JobProgress::Started(start) })
+                    if start.hosts.len() > 1
+                        && start.owner.is_running() == Some(false)
+                        && snapshot.host(&record.origin).is_none()
+                        && !job.summary.pids.is_empty() =>
+                {
+                    self.add_cancel_requests(id, &job.summary.pids, &record.ssh, snapshot, &mut requests);
+                }
                 Some(StoredJob { record, progress: JobProgress::Started(start) }) => {
+                    if let Err(error) = self.session.store.set_cancel_request(id, CancelRequest::Pending) {
+                        self.session.console.warn(format_args!("cannot record the cancellation of {id}: {error}"));
+                    }
                     let subject = TargetJob { id, owner: Some(start.owner.clone()) };
                     requests.entry(snapshot.owner_process_location(record, start)).or_default().push(subject);
-                    presumed_lost_jobs.extend((job.summary.state == JobState::Lost).then_some(job));
+                    started_ids.insert(id);
+                    unlisted_ids.extend((!snapshot.lists_supervisor(id, start)).then_some(id));
                 }
                 Some(StoredJob { record, progress: JobProgress::Ended(start, end) }) => {
                     if start.is_some() {
@@ -148,8 +167,13 @@ impl Canceller<'_> {
             }
         }
         let mut replies = self.session.perform_job_action(Action::Cancel, requests, snapshot, true);
-        replies.retain(|reply| !presumed_lost_jobs.iter().any(|job| self.record_loss_if_unreachable(job, reply)));
-        self.report_outcomes(replies);
+        if self.may_dismiss_jobs {
+            replies.retain(|reply| !(unlisted_ids.contains(&reply.id) && self.dismiss_if_not_reached(reply)));
+        }
+        let started_replies = replies.iter().filter(|reply| started_ids.contains(&reply.id));
+        let deferred_ids = deferred_cancel::jobs_to_retry(&self.session.store, started_replies);
+        self.report_outcomes(replies, &deferred_ids);
+        deferred_cancel::start(self.session, &deferred_ids);
         for id in std::mem::take(&mut self.pending_job_ids) {
             if snapshot.unusable_records.iter().any(|(unusable_records, _)| *unusable_records == id)
                 && let Err(failure) = require_record(snapshot, id, "state")
@@ -161,16 +185,23 @@ impl Canceller<'_> {
         }
     }
 
-    /// Records the loss of a job whose host is gone for good. Otherwise the job would stay in the list for ever.
-    fn record_loss_if_unreachable(&mut self, job: &Job, reply: &ActionReply) -> bool {
-        let end = EndRecord::now(JobState::Lost, None, job.note.clone());
-        let is_loss_recorded = reply.id == job.summary.id
-            && reply.outcome.as_ref().is_err_and(|error| error.is_unreachable())
-            && self.session.store.end(reply.id, &end).is_ok();
-        if is_loss_recorded {
-            self.report_already_ended(reply.id, &end);
+    /// Records the job as lost unless its host has acted, and returns whether it did. The request to cancel it remains.
+    fn dismiss_if_not_reached(&mut self, ActionReply { id, outcome, .. }: &ActionReply) -> bool {
+        let reason = match outcome {
+            Err(error) => error.to_string(),
+            Ok(Outcome::Failed(reason)) => reason.clone(),
+            Ok(Outcome::Running | Outcome::Ended(_) | Outcome::Gone) => return false,
+        };
+        let end = EndRecord::now(JobState::Lost, None, Some(format!("dismissed with 'cancel --force': {reason}")));
+        let (result, console) = (self.session.store.end(*id, &end), self.session.console);
+        match &result {
+            Ok(()) => {
+                self.pending_job_ids.remove(id);
+                console.info(format_args!("dismissed job {id}, which may not have stopped: {reason}"));
+            }
+            Err(error) => console.warn(format_args!("cannot dismiss job {id}: {error}")),
         }
-        is_loss_recorded
+        result.is_ok()
     }
 
     fn report_already_ended(&mut self, id: JobId, end: &EndRecord) {
@@ -206,7 +237,7 @@ impl Canceller<'_> {
     }
 
     /// A job on several hosts has several answers. Jobs that fail for one reason share a message.
-    fn report_outcomes(&mut self, replies: Vec<ActionReply>) {
+    fn report_outcomes(&mut self, replies: Vec<ActionReply>, deferred_ids: &BTreeSet<JobId>) {
         let mut failures: BTreeMap<(String, String, Exit), Vec<String>> = BTreeMap::new();
         let (mut cancelled_jobs, mut stopping, mut failed) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         let unreported_ids = self.pending_job_ids.clone();
@@ -216,7 +247,7 @@ impl Canceller<'_> {
                 JobLocation::Local => "this host",
                 JobLocation::Remote { host, .. } => host.as_str(),
             };
-            let failure = match outcome {
+            let (reason, mut hint, exit) = match outcome {
                 Ok(Outcome::Ended(_) | Outcome::Gone) if !unreported_ids.contains(&id) => continue,
                 Ok(Outcome::Ended(end)) if end.state != JobState::Cancelled => {
                     self.report_already_ended(id, &end);
@@ -230,8 +261,13 @@ impl Canceller<'_> {
                 Ok(Outcome::Failed(reason)) => (format!("on {host}: {reason}"), String::new(), Exit::Failed),
                 Err(error) => (format!("on {host}: {error}"), error.hint(host), Exit::Network),
             };
+            if deferred_ids.contains(&id) {
+                hint = format!(
+                    "the cancellation is applied when {host} answers; if it is gone for good, use 'peermon cancel --force'"
+                );
+            }
             failed.insert(id);
-            failures.entry(failure).or_default().push(id.to_string());
+            failures.entry((reason, hint, exit)).or_default().push(id.to_string());
         }
         self.cancelled_jobs += cancelled_jobs.difference(&failed).count();
         for id in stopping {

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
+use crate::cli::args::ClientArgs;
+
 /// `peermon hold`
 #[derive(Debug, Args)]
 pub struct HoldArgs {
@@ -43,6 +45,14 @@ pub enum HoldStep {
     },
     /// Check, cancel or read jobs, as standard input requests
     Job,
+    /// Cancel detached jobs when their hosts answer
+    Cancel {
+        /// The ids of the jobs
+        ids: Vec<String>,
+        /// The daemon to ask.
+        #[command(flatten)]
+        client: ClientArgs,
+    },
     /// Execute a command in a new session on the terminal of standard input
     Terminal {
         /// The program

@@ -5,6 +5,7 @@ pub mod args;
 use std::error::Error;
 use std::io::ErrorKind;
 
+use super::jobs::deferred_cancel;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::bootstrap;
@@ -33,6 +34,9 @@ fn dispatch(step: &HoldStep, console: &Console) -> Result<Exit, Box<dyn Error>> 
         HoldStep::Runner { store } => runner::run(JobStore::at(store.clone()))?,
         HoldStep::Launch { .. } => super::run::launch_detached()?,
         HoldStep::Job => control::host::serve()?,
+        HoldStep::Cancel { ids, client } => {
+            deferred_cancel::run(ids, client, console).map_err(|failure| failure.message)?
+        }
         HoldStep::Terminal { program, arguments } => {
             let (error, program) = (terminal::exec_in_new_session(program, arguments), program.display());
             let (exit, message) = match error.kind() {

@@ -4,6 +4,7 @@
 //! user names. [`survey`] asks hosts about the jobs that they no longer list, and gives each job its `state`.
 
 pub mod args;
+pub(super) mod deferred_cancel;
 pub(super) mod select;
 pub(super) mod session;
 mod state;
@@ -56,6 +57,7 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
         console.warn(notice);
     }
     session.resume_stalled_jobs();
+    deferred_cancel::resume(&session, &snapshot);
     match snapshot.daemon_error {
         Some(failure) => {
             let omitted_job_kinds = if args.all { "foreground jobs and other users' jobs" } else { "foreground jobs" };

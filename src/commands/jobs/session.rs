@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::thread;
+use std::{slice, thread};
 
 use crate::cli::args::ClientArgs;
 use crate::cli::console::Console;
@@ -12,9 +12,11 @@ use crate::client::{Client, DaemonSelector, HostTable};
 use crate::launch::job::control::remote::{RemoteError, RemoteHost};
 use crate::launch::job::control::{Action, Outcome, TargetJob, host};
 use crate::launch::job::detached;
-use crate::launch::job::records::{JobRecord, JobStore, RecordError, SshArgs, StartRecord, StoredJob, local_hostname};
+use crate::launch::job::records::{
+    JobProgress, JobRecord, JobStore, RecordError, SshArgs, StartRecord, StoredJob, local_hostname,
+};
 use crate::model::HostView;
-use crate::model::job::{JobId, JobList};
+use crate::model::job::{JobId, JobList, JobState};
 
 /// Below the default `MaxStartups` of a jump host.
 const CONCURRENT_LOGINS_MAX: usize = 8;
@@ -25,6 +27,7 @@ pub(crate) struct JobSession<'a> {
     pub settings: LoadedSettings,
     pub store: JobStore,
     pub daemon: DaemonSelector,
+    pub client_args: ClientArgs,
     /// Refused logins are not repeated, because a host may lock the account.
     cached_login_failures: RefCell<BTreeMap<JobLocation, RemoteError>>,
 }
@@ -61,7 +64,14 @@ impl<'a> JobSession<'a> {
         let store = JobStore::open(&settings.environment).map_err(|error| {
             Failure::new(Exit::Failed, format_args!("cannot find your job records: {error}"), "set HOME")
         })?;
-        Ok(Self { console, settings, store, daemon, cached_login_failures: RefCell::default() })
+        Ok(Self {
+            console,
+            settings,
+            store,
+            daemon,
+            client_args: args.clone(),
+            cached_login_failures: RefCell::default(),
+        })
     }
 
     pub fn resume_stalled_jobs(&self) {
@@ -162,11 +172,12 @@ impl<'a> JobSession<'a> {
             let outcomes = result.map(BTreeMap::from_iter);
             for TargetJob { id, owner } in subjects {
                 let missing_outcome = || Outcome::Failed("the host's reply omits the job".to_owned());
-                let outcome = match &outcomes {
+                let mut outcome = match &outcomes {
                     Ok(outcomes) => Ok(outcomes.get(&id).cloned().unwrap_or_else(missing_outcome)),
                     Err(error) => Err(error.clone()),
                 };
-                if let (Some(_), Ok(Outcome::Ended(end))) = (owner, &outcome) {
+                if let (Some(_), Ok(Outcome::Ended(end))) = (owner, &mut outcome) {
+                    *end = self.store.apply_cancel_request(id, end.clone());
                     // Without this copy the next command asks again.
                     let _ = self.store.end(id, end);
                 }
@@ -196,10 +207,11 @@ impl JobSnapshot {
 
     /// Finds a host by its advertised name or, failing that, by a kernel name that differs only in the domain.
     pub fn host(&self, name: &str) -> Option<&HostView> {
-        let hosts = &self.table.as_ref()?.hosts;
+        let HostTable { hosts, own, .. } = self.table.as_ref()?;
         let short = name.split('.').next().unwrap_or(name);
-        // A host that has changed its address appears twice for a while.
-        let exact_match = hosts.iter().filter(|host| host.name.as_str() == name).min_by_key(|host| host.state);
+        // A host that has changed its address appears twice for a while. If a clone has this host's name, a login is for the clone.
+        let exact_match =
+            hosts.iter().filter(|host| host.name.as_str() == name).min_by_key(|host| (host.state, host.id == *own));
         exact_match.or_else(|| {
             let is_match = |host: &&HostView| {
                 host.name.as_str().eq_ignore_ascii_case(short) || host.name.short().eq_ignore_ascii_case(name)
@@ -230,10 +242,38 @@ impl JobSnapshot {
     /// Where the job's owner and log are. A coordinator runs as the submitting user, whatever `-l` said.
     pub fn owner_process_location(&self, record: &JobRecord, start: &StartRecord) -> JobLocation {
         let ssh = SshArgs { login: record.ssh.login.clone().filter(|_| start.hosts.len() == 1), ..record.ssh.clone() };
-        if ssh.login.is_none() && start.owner.host == local_hostname() && start.owner.is_running().is_some() {
+        let host = self.owner_process_host(record, start);
+        // Another boot id under the same kernel name means a reboot or a clone. Only the network can tell them apart.
+        let has_rebooted = || {
+            let may_be_clone = match start.hosts[..] {
+                [_] => self.lists_supervisor(record.id, start),
+                _ => self.host(&record.origin).is_none() && self.list.jobs.iter().any(|job| job.id == record.id),
+            };
+            !may_be_clone && self.local_host_view().is_some_and(|own| own.name.as_str() == host)
+        };
+        let is_visible = start.owner.host == local_hostname() && start.owner.is_running().is_some();
+        if ssh.login.is_none() && is_visible && (start.owner.is_of_this_boot() || has_rebooted()) {
             JobLocation::Local
         } else {
-            JobLocation::Remote { host: self.owner_process_host(record, start), ssh }
+            JobLocation::Remote { host, ssh }
+        }
+    }
+
+    /// Whether a daemon lists the job's owner. What a supervisor leaves behind is listed under the holder's process id, and a
+    /// coordinator is never listed.
+    pub fn lists_supervisor(&self, id: JobId, start: &StartRecord) -> bool {
+        let mut pids = self.list.jobs.iter().filter(|job| job.id == id).flat_map(|job| &job.pids);
+        pids.any(|(host, pid)| start.hosts[..] == *slice::from_ref(host) && pid.cast_signed() == start.owner.pid)
+    }
+
+    /// The start of a job that may be running. That includes a job that was given up as lost and is listed again.
+    pub fn unfinished_start<'j>(&self, job: &'j StoredJob) -> Option<&'j StartRecord> {
+        match &job.progress {
+            JobProgress::Started(start) => Some(start),
+            JobProgress::Ended(Some(start), end) if end.state == JobState::Lost => {
+                self.lists_supervisor(job.record.id, start).then_some(start)
+            }
+            JobProgress::Waiting | JobProgress::Ended(..) => None,
         }
     }
 }

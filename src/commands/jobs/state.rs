@@ -1,6 +1,7 @@
 //! Derives the state of a detached job whose record has no end.
 
 use crate::launch::job::control::remote::RemoteError;
+use crate::launch::job::records::CancelRequest;
 use crate::model::job::JobState;
 
 /// Time for a new job to reach the daemon's queue.
@@ -18,8 +19,8 @@ pub(super) enum HostStatus {
     Unknown,
     /// It has not reported for this many seconds.
     Down(u64),
-    /// It is not in the host table.
-    NotInTable,
+    /// It is not in the host table of a daemon that has run for this many seconds.
+    NotInTable(u64),
 }
 
 /// A state, and its explanation for the user.
@@ -32,7 +33,7 @@ pub(super) fn infer_unlisted_job_state(origin: &str, status: HostStatus, age_sec
         _ if age_seconds < QUEUE_REGISTRATION_GRACE_SECONDS => return (JobState::Waiting, None),
         HostStatus::JobsReported => resume_hint(origin),
         HostStatus::Down(_) => format!("{origin} is down; when it is back, run 'peermon jobs' there"),
-        HostStatus::NotInTable => format!("{origin} is down or in another network; run 'peermon jobs' there"),
+        HostStatus::NotInTable(_) => format!("{origin} is down or in another network; run 'peermon jobs' there"),
     };
     (JobState::Stalled, Some(reason))
 }
@@ -48,12 +49,23 @@ pub(super) fn infer_unconfirmed_job_state(host: &str, status: HostStatus, error:
         HostStatus::JobsReported => {
             (JobState::Lost, Some(format!("no longer on {host}, and its result is unknown: {error}")))
         }
-        HostStatus::Down(LOST_AFTER_SECONDS..) | HostStatus::NotInTable if error.is_unreachable() => {
+        HostStatus::Down(LOST_AFTER_SECONDS..) | HostStatus::NotInTable(LOST_AFTER_SECONDS..)
+            if error.is_unreachable() =>
+        {
             (JobState::Lost, Some(format!("{host} is down")))
         }
         _ if error.is_unreachable() => (JobState::Running, Some(format!("no contact with {host}"))),
         _ => (JobState::Running, Some(format!("not confirmed by {host}: {error}"))),
     }
+}
+
+/// Adds to the note of a job that the user has cancelled and that has not ended.
+pub(super) fn describe_cancel_request(request: CancelRequest, note: Option<String>) -> String {
+    let description = match request {
+        CancelRequest::Pending => "cancellation pending",
+        CancelRequest::Refused => "its host refused the login to cancel it; run 'peermon cancel' again",
+    };
+    note.map_or_else(|| description.to_owned(), |note| format!("{description}; {note}"))
 }
 
 #[cfg(test)]
@@ -67,7 +79,7 @@ mod tests {
             (HostStatus::JobsReported, 1, JobState::Waiting),
             (HostStatus::JobsReported, 60, JobState::Stalled),
             (HostStatus::Down(9), 60, JobState::Stalled),
-            (HostStatus::NotInTable, 60, JobState::Stalled),
+            (HostStatus::NotInTable(9), 60, JobState::Stalled),
             (HostStatus::Unknown, 60, JobState::Waiting),
         ] {
             let (state, note) = infer_unlisted_job_state("login1", status, age);
@@ -82,10 +94,11 @@ mod tests {
         for (status, error, expected) in [
             (HostStatus::Down(LOST_AFTER_SECONDS - 1), &unreachable, JobState::Running),
             (HostStatus::Down(LOST_AFTER_SECONDS), &unreachable, JobState::Lost),
-            (HostStatus::NotInTable, &unreachable, JobState::Lost),
+            (HostStatus::NotInTable(LOST_AFTER_SECONDS - 1), &unreachable, JobState::Running),
+            (HostStatus::NotInTable(LOST_AFTER_SECONDS), &unreachable, JobState::Lost),
             (HostStatus::Unknown, &unreachable, JobState::Running),
             (HostStatus::Down(LOST_AFTER_SECONDS), &denied, JobState::Running),
-            (HostStatus::NotInTable, &denied, JobState::Running),
+            (HostStatus::NotInTable(LOST_AFTER_SECONDS), &denied, JobState::Running),
             (HostStatus::JobsReported, &denied, JobState::Lost),
         ] {
             let (state, note) = infer_unconfirmed_job_state("node3", status, error);

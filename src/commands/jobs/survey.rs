@@ -8,7 +8,7 @@ use super::state::{self, HostStatus, StateWithNote};
 use crate::launch::job::control::remote::RemoteError;
 use crate::launch::job::control::{Action, Outcome, TargetJob};
 use crate::launch::job::detached;
-use crate::launch::job::records::{EndRecord, JobProgress, StartRecord, StoredJob, local_hostname};
+use crate::launch::job::records::{CancelRequest, EndRecord, JobProgress, StartRecord, StoredJob, local_hostname};
 use crate::model::job::{JobId, JobState, JobSummary};
 use crate::os::clock;
 use crate::os::process::{privileges, processes};
@@ -70,8 +70,11 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
     for mut stored in snapshot.stored.iter().cloned() {
         let (id, origin) = (stored.record.id, stored.record.origin.clone());
         let job_end_result = end_results_by_job.remove(&id);
-        if let (JobProgress::Started(start), Some(Ok(Some(end)))) = (&stored.progress, &job_end_result) {
-            stored.progress = JobProgress::Ended(Some(start.clone()), end.clone());
+        if let Some(start) = snapshot.unfinished_start(&stored).cloned() {
+            stored.progress = match &job_end_result {
+                Some(Ok(Some(end))) => JobProgress::Ended(Some(start), end.clone()),
+                _ => JobProgress::Started(start),
+            };
         }
         let mut stall_reason = None;
         if stored.progress == JobProgress::Waiting {
@@ -86,14 +89,14 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
         {
             stored.progress = progress;
         }
-        let state_with_note: StateWithNote = match (&stored.progress, job_end_result) {
+        let (state, mut note): StateWithNote = match (&stored.progress, job_end_result) {
             (JobProgress::Ended(_, end), _) => (end.state, end.message.clone()),
             (JobProgress::Started(start), Some(Err(error))) => {
                 let host = snapshot.owner_process_host(&stored.record, start);
                 let status = if listed(id).is_some() { HostStatus::Unknown } else { host_status(snapshot, &host) };
                 state::infer_unconfirmed_job_state(&host, status, &error)
             }
-            (JobProgress::Started(_), _) => (JobState::Running, None),
+            (JobProgress::Started(_), _) => (JobState::Running, session.store.note(id)),
             (JobProgress::Waiting, _) => match (stall_reason, listed(id)) {
                 (Some(reason), _) if origin == local_host => (JobState::Stalled, Some(reason)),
                 (Some(reason), _) => (JobState::Stalled, Some(format!("{reason}; {}", state::resume_hint(&origin)))),
@@ -106,7 +109,12 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
                 }
             },
         };
-        jobs.insert(id, merge_record_and_summary(stored, listed(id), state_with_note, &user, snapshot));
+        if matches!(stored.progress, JobProgress::Started(_))
+            && let Some(request) = session.store.cancel_request(id)
+        {
+            note = Some(state::describe_cancel_request(request, note));
+        }
+        jobs.insert(id, merge_record_and_summary(stored, listed(id), (state, note), &user, snapshot));
     }
     let mut jobs: Vec<Job> = jobs.into_values().collect();
     jobs.sort_by_cached_key(|job| {
@@ -130,16 +138,16 @@ fn check_started_jobs<'a>(
     may_prompt: bool,
 ) -> BTreeMap<JobId, Result<Option<EndRecord>, RemoteError>> {
     let mut jobs_by_location: BTreeMap<JobLocation, Vec<TargetJob>> = BTreeMap::new();
-    for StoredJob { record, progress } in &snapshot.stored {
-        let JobProgress::Started(start) = progress else { continue };
+    for job @ StoredJob { record, progress } in &snapshot.stored {
+        let Some(start) = snapshot.unfinished_start(job) else { continue };
         let place = snapshot.owner_process_location(record, start);
-        // What a supervisor leaves behind is listed under the holder's process id. A coordinator is never listed.
-        let is_owner_process_listed = |job: &JobSummary| {
-            start.hosts.len() > 1
-                || job.state == JobState::Waiting
-                || job.pids.iter().any(|(_, pid)| pid.cast_signed() == start.owner.pid)
-        };
-        if place == JobLocation::Local || !listed(record.id).is_some_and(is_owner_process_listed) {
+        let is_listed_as_running = matches!(progress, JobProgress::Started(_))
+            && listed(record.id).is_some_and(|job| {
+                start.hosts.len() > 1 || job.state == JobState::Waiting || snapshot.lists_supervisor(job.id, start)
+            });
+        // A cancelled job stays listed for a moment, and a full disk may keep its end out of the record.
+        let is_being_cancelled = || session.store.cancel_request(record.id) == Some(CancelRequest::Pending);
+        if place == JobLocation::Local || !is_listed_as_running || is_being_cancelled() {
             jobs_by_location
                 .entry(place)
                 .or_default()
@@ -157,7 +165,7 @@ fn check_started_jobs<'a>(
 
 fn host_status(snapshot: &JobSnapshot, name: &str) -> HostStatus {
     let Some(host) = snapshot.host(name) else {
-        return if snapshot.table.is_some() { HostStatus::NotInTable } else { HostStatus::Unknown };
+        return snapshot.table.as_ref().map_or(HostStatus::Unknown, |table| HostStatus::NotInTable(table.up_seconds));
     };
     let is_job_list_missing =
         [&snapshot.list.silent_hosts, &snapshot.list.older_hosts].iter().any(|hosts| hosts.contains(&host.name));

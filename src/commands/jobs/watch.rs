@@ -49,11 +49,15 @@ impl<'a> JobWatcher<'a> {
 
     /// Reads the job's record and, if it has no end and a survey is due, asks the network about all watched jobs.
     pub fn progress(&mut self, id: JobId) -> Result<JobProgress, Failure> {
-        let progress = self.session.store.progress(id).map_err(|error| record_failure(id, &error))?;
-        if matches!(progress, JobProgress::Ended(..)) {
-            self.unfinished_ids.remove(&id);
-            return Ok(progress);
-        }
+        let progress = match self.session.store.progress(id).map_err(|error| record_failure(id, &error))? {
+            // A survey has to confirm this, because the job may be listed again.
+            JobProgress::Ended(Some(start), end) if end.state == JobState::Lost => JobProgress::Started(start),
+            progress @ JobProgress::Ended(..) => {
+                self.unfinished_ids.remove(&id);
+                return Ok(progress);
+            }
+            progress => progress,
+        };
         if clock::now() >= self.next_cluster_query_at && !self.ended_jobs.contains_key(&id) {
             let snapshot = self.session.snapshot_for_jobs(&self.unfinished_ids);
             for job in survey(self.session, &snapshot, self.session.console.is_stderr_terminal()) {

@@ -4,6 +4,7 @@ pub mod args;
 
 use std::{fs, io, slice, thread};
 
+use super::jobs::deferred_cancel;
 use super::jobs::select::select;
 use super::jobs::session::{JobLocation, JobSession, JobSnapshot};
 use super::jobs::survey::survey;
@@ -21,6 +22,7 @@ pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
     let session = JobSession::open(&args.client, console)?;
     session.resume_stalled_jobs();
     let mut snapshot = session.snapshot(true)?;
+    deferred_cancel::resume(&session, &snapshot);
     let id = select(&session, &snapshot, slice::from_ref(&args.job), true).remove(0)?;
     snapshot.retain_jobs(&[id].into());
     let record = require_record(&snapshot, id, "output")?;

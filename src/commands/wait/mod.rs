@@ -4,6 +4,7 @@ pub mod args;
 
 use std::{process, thread};
 
+use super::jobs::deferred_cancel;
 use super::jobs::select::select;
 use super::jobs::session::JobSession;
 use super::jobs::watch::{JobWatcher, POLL_INTERVAL, describe_job_end, require_record};
@@ -61,6 +62,7 @@ fn wait(args: &WaitArgs, console: &Console) -> Result<i32, Failure> {
 
 fn select_detached_jobs(session: &JobSession, words: &[String]) -> Result<Vec<JobId>, Failure> {
     let snapshot = session.snapshot(true)?;
+    deferred_cancel::resume(session, &snapshot);
     let ids = select(session, &snapshot, words, false).into_iter();
     ids.map(|id| Ok(require_record(&snapshot, id?, "exit status")?.id)).collect()
 }

@@ -122,6 +122,17 @@ fn cancel_and_logs_commands_report_ssh_login_failure() {
 }
 
 #[test]
+fn refused_cancellation_is_not_repeated() {
+    let (sandbox, records) = home();
+    records.add("aaaaaaaa", "").start("node3");
+    let count_logins = || fs::read_to_string(sandbox.home.path().join("logins")).unwrap().len();
+    assert_eq!(run(&sandbox, "cancel aaaaaaaa").code, Some(7));
+    assert_eq!(run(&sandbox, "hold cancel aaaaaaaa").code, Some(0));
+    assert_eq!(count_logins(), 1);
+    assert!(run(&sandbox, "jobs").stdout.contains("run 'peermon cancel' again"));
+}
+
+#[test]
 fn job_completion_filters_by_state_and_omits_unsafe_names() {
     let (sandbox, records) = home();
     records.add("aaaaaaaa", "bert");

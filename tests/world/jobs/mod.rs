@@ -1,6 +1,7 @@
 //! `peermon run`, `peermon workers` and GPU reservations, through real sshds.
 
 mod amounts;
+mod cancellation;
 mod chaos;
 mod context;
 mod detached;

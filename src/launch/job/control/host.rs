@@ -58,7 +58,7 @@ pub(crate) fn perform_job_action(
 /// Cancels a detached job unless it has started, and returns its end. This works on any host that has the record.
 pub(crate) fn cancel_before_start(store: &JobStore, record: &JobRecord) -> Outcome {
     let end = EndRecord::now(JobState::Cancelled, None, None);
-    match store.end_before_start(record.id, &end) {
+    match store.end_before_start(record.id, &end).or_else(|_| store.cancel_in_place(record.id)) {
         Ok(true) => {
             detached::remove_from_queue(store, record);
             Outcome::Ended(end)
@@ -92,14 +92,17 @@ impl LocalJobs<'_> {
         let is_running = owner.is_running();
         let store = self.store_containing_job(*id);
         match store.progress(*id) {
-            Ok(JobProgress::Ended(_, end)) => Outcome::Ended(end),
+            Ok(JobProgress::Ended(_, end)) if end.state != JobState::Lost || is_running != Some(true) => {
+                Outcome::Ended(end)
+            }
             Err(error) if !matches!(error, RecordError::Missing) => Outcome::Failed(error.to_string()),
-            _ if is_running == Some(true) => Outcome::Running,
+            _ if is_running == Some(true) => owner.unsaved_end().map_or(Outcome::Running, Outcome::Ended),
             _ if is_running.is_none() && owner.host != local_hostname() => {
                 Outcome::Failed(format!("the login reached {} instead of {}", local_hostname(), owner.host))
             }
             _ => {
                 let end = EndRecord::now(JobState::Lost, None, Some(lost_job_reason(owner)));
+                let end = store.apply_cancel_request(*id, end);
                 // If this fails, the next check reaches the same conclusion.
                 let _ = store.end(*id, &end);
                 Outcome::Ended(end)
@@ -117,19 +120,25 @@ impl LocalJobs<'_> {
                     outcomes.push((id, cancel_before_start(store, &record)));
                     continue;
                 }
-                (None, Ok(StoredJob { progress: JobProgress::Started(start), .. })) => Some(start.owner),
+                (None, Ok(StoredJob { progress: JobProgress::Started(start), .. })) => {
+                    Some(start.owner).filter(|owner| owner.is_running() == Some(true))
+                }
                 (owner, _) => owner,
             };
-            // An owner that was killed can leave processes, which only the daemon knows.
-            if !owner.as_ref().is_some_and(|owner| owner.signal(CANCEL_SIGNAL)) {
-                jobs_without_owner.push(id);
+            let is_signalled = owner.as_ref().is_some_and(|owner| owner.signal(CANCEL_SIGNAL));
+            if !is_signalled && owner.as_ref().is_some_and(|owner| owner.is_running() == Some(true)) {
+                outcomes.push((id, Outcome::Failed(stop::OTHER_ACCOUNT_MESSAGE.to_owned())));
+                continue;
             }
-            jobs_with_owner.extend(owner.filter(|owner| owner.host == local_hostname()).map(|owner| (id, owner)));
+            // An owner that was killed can leave processes, which only the daemon knows.
+            jobs_without_owner.extend((!is_signalled).then_some(id));
+            jobs_with_owner.extend(owner.is_some().then_some(TargetJob { id, owner }));
         }
         let mut stop_outcomes = stop::stop_jobs_listed_by_daemon(self.daemon.as_ref(), &jobs_without_owner, deadline);
-        stop::wait_for_exit(jobs_with_owner.iter().map(|(_, owner)| owner), deadline);
-        for (id, owner) in jobs_with_owner {
-            stop_outcomes.insert(id, self.check(&TargetJob { id, owner: Some(owner) }));
+        for job in jobs_with_owner {
+            // On a full disk, the owner outlives the job.
+            stop::wait_while(|| self.check(&job) == Outcome::Running, deadline);
+            stop_outcomes.insert(job.id, self.check(&job));
         }
         outcomes.extend(stop_outcomes);
         outcomes
@@ -137,9 +146,9 @@ impl LocalJobs<'_> {
 }
 
 fn lost_job_reason(owner: &HostProcess) -> String {
-    if HostProcess::this_process().is_ok_and(|current| current.boot_id != owner.boot_id) {
-        format!("{} has rebooted", owner.host)
-    } else {
+    if owner.is_of_this_boot() {
         format!("its peermon process on {} ended without recording a result", owner.host)
+    } else {
+        format!("{} has rebooted", owner.host)
     }
 }

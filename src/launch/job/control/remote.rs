@@ -56,6 +56,11 @@ impl RemoteError {
         matches!(self, Self::Login { cause: LoginError::Network(_), .. })
     }
 
+    /// Whether a server may have rejected the login, so that repeating it could lock the account.
+    pub fn is_refusal(&self) -> bool {
+        !self.is_unreachable() && matches!(self, Self::Login { message, .. } if !message.contains("Could not resolve"))
+    }
+
     /// Whether the login might succeed if ssh could ask the user.
     pub fn needs_interactive_login(&self) -> bool {
         matches!(self, Self::Login { cause: LoginError::Denied | LoginError::UnknownHostKey, .. })

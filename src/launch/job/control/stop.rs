@@ -19,6 +19,8 @@ use crate::os::clock;
 /// How long `cancel` waits for a job to end: the default grace period, and time for killed processes to exit.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
+pub(super) const OTHER_ACCOUNT_MESSAGE: &str = "its process belongs to another account; use -l USER";
+
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Every listing queries all hosts.
@@ -82,7 +84,7 @@ fn signal_until_jobs_end(
         if remaining.is_empty() || clock::now() >= deadline {
             return Ok(());
         }
-        wait_for_exit(&signalled, deadline);
+        wait_while(|| signalled.iter().any(|process| process.is_running() == Some(true)), deadline);
         thread::sleep(JOB_LIST_POLL_INTERVAL);
     }
 }
@@ -104,7 +106,7 @@ fn signal_job(process: &HostProcess, state: JobState) -> Result<bool, &'static s
         _ => (CANCEL_SIGNAL, true),
     };
     if !process.signal(signal) && process.is_running() == Some(true) {
-        return Err("its process belongs to another account; use -l USER");
+        return Err(OTHER_ACCOUNT_MESSAGE);
     }
     process.signal(Signal::SIGCONT);
     Ok(will_exit)
@@ -115,10 +117,8 @@ fn catches_cancel_signal(process: &HostProcess) -> bool {
     status.is_ok_and(|status| (status.sigcgt >> (CANCEL_SIGNAL as u32 - 1)) & 1 == 1)
 }
 
-pub(super) fn wait_for_exit<'a>(processes: impl IntoIterator<Item = &'a HostProcess>, deadline: Timestamp) {
-    for process in processes {
-        while process.is_running() == Some(true) && clock::now() < deadline {
-            thread::sleep(POLL_INTERVAL);
-        }
+pub(super) fn wait_while(condition: impl Fn() -> bool, deadline: Timestamp) {
+    while condition() && clock::now() < deadline {
+        thread::sleep(POLL_INTERVAL);
     }
 }

@@ -68,6 +68,9 @@ impl DetachedJob {
             channel::warn(&format!("cannot write the job's record: {error}"));
         }
         channel::detach();
+        if let Some(store) = self.store.clone() {
+            store.watch_cancel_request(self.record.id);
+        }
     }
 
     /// Where the job's record is, unless it could not be created.

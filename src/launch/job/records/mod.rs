@@ -8,10 +8,12 @@
 //! | `start.json` | the [`StartRecord`], or the [`EndRecord`] of a job that never started |
 //! | `end.json` | the [`EndRecord`] of a job that started |
 //! | `note` | a line of text about a running job |
+//! | `cancel`, `cancel.refused` | only their names count: see [`CancelRequest`] |
 //!
 //! Hosts may share the directory over NFS, so nothing is locked. Files appear complete, through link(2), which fails if
 //! the name exists. The process that creates `start.json` therefore decides, once, whether the job starts.
 
+mod cancellation;
 mod format;
 mod process;
 mod store;
@@ -19,6 +21,7 @@ mod store;
 pub(crate) mod tests;
 mod unsaved;
 
+pub(crate) use cancellation::CancelRequest;
 pub(crate) use format::{EndRecord, JobProgress, JobRecord, RecordError, SshArgs, StartRecord};
 pub(crate) use process::{HostProcess, local_hostname};
 pub(crate) use store::{JobStore, StoredJob};

@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::os::process::identity::ProcessIdentity;
 
+static CURRENT_PROCESS: LazyLock<Option<HostProcess>> = LazyLock::new(|| HostProcess::this_process().ok());
+
 /// A process on some host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HostProcess {
@@ -45,9 +47,14 @@ impl HostProcess {
         })
     }
 
-    /// Returns `None` for a process on another host or in another container.
+    /// Whether the process was started under the kernel that is running here.
+    pub fn is_of_this_boot(&self) -> bool {
+        CURRENT_PROCESS.as_ref().is_some_and(|current| current.boot_id == self.boot_id)
+    }
+
+    /// Returns `None` for a process on another host or in another container. It takes another host with the same kernel name
+    /// for an earlier boot of this one, so a caller that acts on `Some(false)` must know that this is the process's host.
     pub fn is_running(&self) -> Option<bool> {
-        static CURRENT_PROCESS: LazyLock<Option<HostProcess>> = LazyLock::new(|| HostProcess::this_process().ok());
         let current = CURRENT_PROCESS.as_ref()?;
         if self.boot_id != current.boot_id {
             return (self.host == current.host).then_some(false);

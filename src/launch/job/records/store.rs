@@ -17,8 +17,8 @@ use crate::model::job::{JobId, JobState};
 use crate::os::fs::{atomic_file, text_file};
 use crate::os::{clock, entropy};
 
-const JOB_FILE: &str = "job.json";
-const START_FILE: &str = "start.json";
+pub(super) const JOB_FILE: &str = "job.json";
+pub(super) const START_FILE: &str = "start.json";
 const END_FILE: &str = "end.json";
 const NOTE_FILE: &str = "note";
 
@@ -87,7 +87,10 @@ impl JobStore {
         let reason = match read_file::<JobRecord>(&path)? {
             Some(record) if record.id == id => return Ok(record),
             Some(record) => format!("it describes job {}", record.id),
-            None if self.dir(id).exists() => "the file is missing".to_owned(),
+            None if self.dir(id).exists() => match self.read_cancelled_in_place(id) {
+                Some((record, _)) => return Ok(record),
+                None => "the file is missing".to_owned(),
+            },
             None => return Err(RecordError::Missing),
         };
         Err(RecordError::Damaged { path, reason })
@@ -95,7 +98,10 @@ impl JobStore {
 
     pub fn progress(&self, id: JobId) -> Result<JobProgress, RecordError> {
         let (start_path, end_path) = (self.dir(id).join(START_FILE), self.dir(id).join(END_FILE));
-        let (start, end, path) = match read_file(&start_path)? {
+        let start = read_file(&start_path).or_else(|error| {
+            self.read_cancelled_in_place(id).map(|(_, end)| Some(StartOrEndRecord::Ended(end))).ok_or(error)
+        });
+        let (start, end, path) = match start? {
             None if self.dir(id).exists() => return Ok(JobProgress::Waiting),
             None => return Err(RecordError::Missing),
             Some(StartOrEndRecord::Ended(end)) => (None, end, start_path),

@@ -106,6 +106,19 @@ fn job_start_and_cancellation_are_mutually_exclusive() {
 }
 
 #[test]
+fn cancellation_in_place_excludes_start() {
+    let (_dir, store, id) = store_with_job();
+    assert!(store.cancel_in_place(id).unwrap());
+    assert!(!store.start(id, &sample_start()).unwrap());
+    assert!(matches!(store.progress(id).unwrap(), JobProgress::Ended(None, end) if end.state == JobState::Cancelled));
+
+    let (_dir, store, id) = store_with_job();
+    assert!(store.start(id, &sample_start()).unwrap());
+    assert!(!store.cancel_in_place(id).unwrap());
+    assert_eq!(store.load(id).unwrap().progress, JobProgress::Started(sample_start()));
+}
+
+#[test]
 fn only_lost_job_can_change_its_final_state() {
     let (_dir, store, id) = store_with_job();
     store.start(id, &sample_start()).unwrap();
