@@ -3,6 +3,7 @@
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::net::TcpStream;
+use std::time::Duration;
 
 use super::burst;
 use super::exclusions::{ExcludedHosts, Exclusion};
@@ -31,6 +32,10 @@ use crate::os::process::privileges;
 use crate::scheduler::placement::Ranking;
 use crate::scheduler::reservation::waiter::QUEUED_HOSTS_MAX;
 
+/// For a check of unattended logins. A shared connection would hide a login that needs the user.
+const UNATTENDED_CHECK_OPTIONS: [&str; 2] = ["BatchMode=yes", "ControlPath=none"];
+const CHECK_TIMEOUT_OPTION: &str = "ConnectTimeout=15";
+
 /// How the host is chosen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum HostSelectionMode {
@@ -55,6 +60,8 @@ pub(crate) struct Connection {
     pub pooled: Option<PooledConnection>,
     /// A second descriptor of the connection that ssh will take over from the probe.
     pub probed_socket: Option<TcpStream>,
+    /// Whether the job could do without this host, if necessary by waiting.
+    pub has_alternative: bool,
 }
 
 /// Finds hosts for one command.
@@ -72,7 +79,10 @@ pub(crate) struct Launcher<'a> {
     pub verbose: bool,
     /// Set if the connections are for jobs that may share them.
     pub reuse: Option<ConnectionReuse>,
+    /// A host that is known to be able to start the job, and so is asked first.
+    pub preferred_host: Option<NodeId>,
     exclusions: ExcludedHosts,
+    last_excluded_host: Option<NodeId>,
     console: &'a Console,
 }
 
@@ -88,7 +98,9 @@ impl<'a> Launcher<'a> {
             should_use_daemon_placement: false,
             verbose: false,
             reuse: None,
+            preferred_host: None,
             exclusions: ExcludedHosts::default(),
+            last_excluded_host: None,
             console,
         }
     }
@@ -109,13 +121,15 @@ impl<'a> Launcher<'a> {
         if matches!(self.selection, HostSelectionMode::Named(_) | HostSelectionMode::Last) {
             requester.use_separate_queue();
         }
-        let (connections, mut reply) =
+        let mut alternatives = Vec::new();
+        let (mut connections, mut reply) =
             requester.retry_until_hosts_acquired(&query, self.console, |requester, round| {
                 if round.ranking.eligible.iter().any(|ranked| self.exclusions.has_failed(ranked.host.id)) {
                     requester.record_avoided_host();
                 }
                 self.adjust_ranking(&mut round.ranking, requester.is_first_round());
                 filter_ranking(&mut round.ranking)?;
+                alternatives = self.remove_avoided_hosts(requester, round);
                 let place_job = || burst::place_on_best_host(&query, &mut round.ranking);
                 placed_host_id = std::mem::take(&mut self.should_use_daemon_placement).then(place_job).flatten();
                 match requester.host_count() {
@@ -123,7 +137,10 @@ impl<'a> Launcher<'a> {
                     count => self.connect_to_multiple_hosts(count, requester, round),
                 }
             })?;
-        connections.iter().for_each(|connection| requester.warn_if_older_version(&connection.host, self.console));
+        for Connection { host, has_alternative, .. } in &mut connections {
+            requester.warn_if_older_version(host, self.console);
+            *has_alternative = alternatives.iter().filter(|id| **id != host.id).count() >= requester.host_count();
+        }
         if self.should_add_pending_load && placed_host_id != Some(connections[0].host.id) {
             report_job_placements(&mut reply.client, connections.iter().map(|connection| (&connection.host, 1)));
         }
@@ -150,6 +167,15 @@ impl<'a> Launcher<'a> {
         Ok(self.build_connection(host, route))
     }
 
+    /// Returns a new connection to `host`, for a login that reserves and starts nothing.
+    pub fn connection_for_check(&self, host: &HostView, is_unattended: bool) -> Connection {
+        let mut login = self.login.clone();
+        let options = UNATTENDED_CHECK_OPTIONS.into_iter().filter(|_| is_unattended).chain([CHECK_TIMEOUT_OPTION]);
+        login.options.options.extend(options.map(Into::into));
+        let route = if self.should_probe { Route::resolve(&login, host) } else { Route::without_probing(&login, host) };
+        self.build_connection_with(&login, host, route)
+    }
+
     /// Returns the grants that no job took over, and leaves the queues. If the daemon is down, the grants expire instead.
     pub fn cancel_reservations(&self, requester: &mut ReservationRequester) {
         if let Ok(mut client) = Client::connect(&self.query.daemon, &self.query.settings.environment) {
@@ -159,15 +185,34 @@ impl<'a> Launcher<'a> {
 
     /// Like [`Launcher::cancel_reservations`], but keeps the queue positions for another attempt.
     pub fn release_reservations(&self, requester: &mut ReservationRequester) {
+        self.leave_hosts(requester, &[]);
+    }
+
+    /// Like [`Launcher::release_reservations`], but gives up the queue positions at `hosts`.
+    pub fn leave_hosts(&self, requester: &mut ReservationRequester, hosts: &[NodeId]) {
         if let Ok(mut client) = Client::connect(&self.query.daemon, &self.query.settings.environment) {
+            requester.cancel_claims(&mut client, |host| hosts.contains(&host));
             requester.release_keeping_queue_position(&mut client, |_| true);
         }
     }
 
-    /// Stops choosing `host`. If no other host is eligible, [`Launcher::connect_to_best_hosts`] fails with `failure`.
-    pub fn exclude_host(&mut self, host: NodeId, failure: Failure) {
-        self.console.warn(format_args!("{}; looking for another host", failure.message));
-        self.exclusions.exclude(host, failure);
+    /// Stops choosing `host`, for `delay` or for good. If no other host is eligible, [`Launcher::connect_to_best_hosts`] waits,
+    /// or fails with `failure`.
+    pub fn exclude_host(&mut self, host: NodeId, failure: Failure, delay: Option<Duration>) {
+        if delay.is_none() || !self.exclusions.has_failed(host) {
+            self.console.warn(format_args!("{}; looking for another host", failure.message));
+        }
+        self.exclusions.exclude(host, failure, delay);
+    }
+
+    /// The host, excluded for good, with whose failure [`Launcher::connect_to_best_hosts`] has failed.
+    pub fn last_excluded_host(&self) -> Option<NodeId> {
+        self.last_excluded_host
+    }
+
+    /// For `delay`, chooses `host` only if there is no other, not even a busy one. Returns true the first time.
+    pub fn avoid_host(&mut self, host: NodeId, delay: Duration) -> bool {
+        self.exclusions.avoid(host, delay)
     }
 
     /// Avoids `host` for a few seconds. If no other host is eligible, [`Launcher::connect_to_best_hosts`] waits.
@@ -178,11 +223,30 @@ impl<'a> Launcher<'a> {
         self.exclusions.exclude_temporarily(host, failure);
     }
 
-    /// Applies `[ssh] names` and `--sticky`.
+    /// Removes the avoided hosts from the ranking if there are enough others, and returns those others.
+    fn remove_avoided_hosts(
+        &self,
+        requester: &ReservationRequester,
+        round: &mut HostSelectionRound<'_>,
+    ) -> Vec<NodeId> {
+        let filtered_out_hosts = round.ranking.hosts_excluded_by_filters();
+        let busy_hosts = filtered_out_hosts.filter(|host| requester.could_ever_use(&self.query, round.table, host));
+        let hosts = round.ranking.eligible.iter().map(|ranked| ranked.host).chain(busy_hosts);
+        let others: Vec<NodeId> = hosts.map(|host| host.id).filter(|id| self.exclusions.is_alternative(*id)).collect();
+        if others.len() >= requester.host_count() {
+            round.ranking.eligible.retain(|ranked| !self.exclusions.is_avoided(ranked.host.id));
+        }
+        others
+    }
+
+    /// Applies `[ssh] names`, `--sticky` and the preferred host.
     fn adjust_ranking(&self, ranking: &mut Ranking<'_>, should_explain: bool) {
         exclude_untrusted_host_names(&self.query, ranking, should_explain.then_some(self.console));
         if self.selection == HostSelectionMode::Sticky {
             ranking.move_sticky_host_to_front(&privileges::current_uid().to_string());
+        }
+        if let Some(index) = ranking.eligible.iter().position(|ranked| Some(ranked.host.id) == self.preferred_host) {
+            ranking.eligible[..=index].rotate_right(1);
         }
         if should_explain {
             self.console.print_stderr(&self.query.explanation(ranking, self.login.host_naming));
@@ -221,7 +285,7 @@ impl<'a> Launcher<'a> {
         let (mut hosts, mut limit) = self.candidates(round.table, &round.ranking)?;
         self.exclusions
             .remove_excluded_hosts(&mut hosts, |host| host.id, 1)
-            .map_err(|exclusion| failure_from_exclusion(round, exclusion))?;
+            .map_err(|exclusion| failure_from_exclusion(round, exclusion, &mut self.last_excluded_host))?;
         if requester.needs_reservation() {
             hosts = requester.order_candidates(hosts);
             if self.max_candidates.is_none() {
@@ -284,7 +348,7 @@ impl<'a> Launcher<'a> {
                 self.exclusions.remove_excluded_hosts(&mut round.ranking.eligible, |ranked| ranked.host.id, count);
             if let Err(exclusion) = result {
                 requester.release_keeping_queue_position(round.client, |_| true);
-                return Err(failure_from_exclusion(round, exclusion));
+                return Err(failure_from_exclusion(round, exclusion, &mut self.last_excluded_host));
             }
             let (mut hosts, mut grants) = (round.ranking.best(usize::MAX), BTreeMap::new());
             if requester.needs_reservation() {
@@ -395,11 +459,15 @@ impl<'a> Launcher<'a> {
         result.ok()
     }
 
+    fn build_connection(&self, host: &HostView, route: Route) -> Connection {
+        self.build_connection_with(&self.login, host, route)
+    }
+
     /// Disables configured agent and X11 forwarding if only the host itself vouches for its name.
-    fn build_connection(&self, host: &HostView, mut route: Route) -> Connection {
+    fn build_connection_with(&self, login: &LoginSettings, host: &HostView, mut route: Route) -> Connection {
         let is_name_trusted = route.is_name_verified || self.query.settings.files.ssh.names.is_some();
         if !is_name_trusted && !route.forwardings_to_unverified_host.is_empty() {
-            report_disabled_forwardings(&route.forwardings_to_unverified_host, &self.login, host, self.console);
+            report_disabled_forwardings(&route.forwardings_to_unverified_host, login, host, self.console);
             route.options.extend(
                 route
                     .forwardings_to_unverified_host
@@ -407,7 +475,7 @@ impl<'a> Launcher<'a> {
                     .flat_map(|keyword| ["-o".into(), format!("{keyword}=no").into()]),
             );
         }
-        let ssh = SshCommand::for_route(&self.login, &route);
+        let ssh = SshCommand::for_route(login, &route);
         Connection {
             host: host.clone(),
             grant: None,
@@ -416,11 +484,17 @@ impl<'a> Launcher<'a> {
             config: route.config,
             pooled: None,
             probed_socket: None,
+            has_alternative: false,
         }
     }
 }
 
-fn failure_from_exclusion(round: &mut HostSelectionRound<'_>, exclusion: &Exclusion) -> Failure {
+fn failure_from_exclusion(
+    round: &mut HostSelectionRound<'_>,
+    exclusion: &Exclusion,
+    host: &mut Option<NodeId>,
+) -> Failure {
+    *host = (!exclusion.is_temporary()).then_some(exclusion.host);
     round.are_hosts_unreachable = exclusion.is_temporary();
     exclusion.failure.clone()
 }

@@ -17,6 +17,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::jobs::{self, DetachedJobDetails, JobRow};
 use crate::launch::job::records::{JobProgress, StoredJob};
+use crate::launch::job::sweep::AvoidedHosts;
 use crate::os::clock;
 use args::{CompletionKind, JobsArgs};
 use session::{JobSession, JobSnapshot};
@@ -53,7 +54,7 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
     for (id, error) in &snapshot.unusable_records {
         console.warn(format_args!("skipped the record of job {id}: {error}"));
     }
-    for notice in jobs::notices(&snapshot.list) {
+    for notice in jobs::notices(&snapshot.list).into_iter().chain(AvoidedHosts::of_store(&session.store).warnings()) {
         console.warn(notice);
     }
     session.resume_stalled_jobs();

@@ -76,12 +76,13 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
                 _ => JobProgress::Started(start),
             };
         }
-        let mut stall_reason = None;
+        let (mut stall_reason, mut delay_cause) = (None, None);
         if stored.progress == JobProgress::Waiting {
             let stalled_jobs = stalled_jobs_by_origin
                 .entry(origin.clone())
                 .or_insert_with(|| detached::stalled(&session.store, &origin));
             stall_reason = stalled_jobs.reason(id);
+            delay_cause = stalled_jobs.delay_cause(id);
         }
         // The runner exits when the last job has started, which may have been after the snapshot.
         if stall_reason.is_some()
@@ -100,8 +101,8 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
             (JobProgress::Waiting, _) => match (stall_reason, listed(id)) {
                 (Some(reason), _) if origin == local_host => (JobState::Stalled, Some(reason)),
                 (Some(reason), _) => (JobState::Stalled, Some(format!("{reason}; {}", state::resume_hint(&origin)))),
-                (None, Some(listed)) => (listed.state, None),
-                (None, None) if origin == local_host => (JobState::Waiting, None),
+                (None, Some(listed)) => (listed.state, delay_cause),
+                (None, None) if origin == local_host => (JobState::Waiting, delay_cause),
                 (None, None) => {
                     let (host, age) =
                         (snapshot.submit_host_name(&stored.record), seconds_since(stored.record.submitted_at));

@@ -11,12 +11,15 @@ use crate::cli::exit::{Exit, Failure};
 use crate::commands::args::Command;
 use crate::commands::invocation::Invocation;
 use crate::launch::job::caller::foreground::{self, JobRankMode, NoopLaunchObserver};
+use crate::launch::job::caller::host_search::{GiveUp, HostSearch};
 use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::caller::signals::SignalRelay;
+use crate::launch::job::caller::start_policy::StartMode;
 use crate::launch::job::caller::status::io_error_mapper;
 use crate::launch::job::caller::terminal;
 use crate::launch::job::detached::launch::DetachedLaunch;
-use crate::launch::job::detached::submit;
+use crate::launch::job::detached::{self, submit};
+use crate::launch::job::sweep::activity;
 use crate::launch::launcher::add_port_hint;
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, WaitLimit, to_wait_limit};
 use args::RunArgs;
@@ -31,6 +34,9 @@ pub fn run(args: &RunArgs, console: &Console) -> Result<Exit, Failure> {
 
 fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     let (mut plan, launcher) = prepare_run(args, console)?;
+    if plan.is_sweep_job && activity::record_submission() {
+        detached::retry_avoided_hosts(&launcher.query.settings.environment);
+    }
     if args.detach {
         let requester = build_requester(args, &plan, wait_limit(args));
         return submit::submit(plan, launcher, requester, wait_limit(args), args.log.as_deref());
@@ -49,7 +55,15 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     }
     let requester = build_requester(args, &plan, wait_limit(args));
     let signals = install_signal_relay(&plan)?;
-    let status = foreground::run(&plan, rank_mode(args), launcher, requester, &signals, &NoopLaunchObserver)?;
+    let search = HostSearch::new(&plan, launcher, requester, StartMode::Foreground, &NoopLaunchObserver);
+    let result = foreground::run(search, rank_mode(args), &signals);
+    if plan.is_sweep_job {
+        activity::record_foreground_end();
+    }
+    let status = match result {
+        Ok(status) | Err(GiveUp::LoginFailed(status) | GiveUp::NoHost(status)) => status,
+        Err(GiveUp::Error(failure)) => return Err(failure),
+    };
     Ok(signals.print_error_and_get_exit_code(status, console))
 }
 
@@ -57,13 +71,18 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
 pub(super) fn launch_detached() -> io::Result<()> {
     let (detached, console) = (DetachedLaunch::receive()?, Console::new("peermon run"));
     let mut signals = SignalRelay::default();
-    let result = parse_saved_arguments(&detached.submission.arguments).and_then(|args| {
+    let result = parse_saved_arguments(&detached.submission.arguments).map_err(GiveUp::from).and_then(|args| {
         let (mut plan, launcher) = prepare_run(&args, &console)?;
         plan.prints_host_name = args.job.verbose || console.is_stderr_terminal();
         detached.apply_submission_to_plan(&mut plan);
         let requester = build_requester(&args, &plan, detached.remaining_wait(wait_limit(&args))).into_resumed();
         signals = install_signal_relay(&plan)?;
-        foreground::run(&plan, rank_mode(&args), launcher, requester, &signals, &*detached)
+        let search = HostSearch::new(&plan, launcher, requester, detached.start_mode(), &*detached);
+        if detached.submission.is_check {
+            detached.check(search)
+        } else {
+            foreground::run(search, rank_mode(&args), &signals)
+        }
     });
     let status = detached.finish(result, signals.first_received_signal(), &console);
     process::exit(signals.print_error_and_get_exit_code(status, &console))

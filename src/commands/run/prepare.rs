@@ -1,5 +1,6 @@
 //! Checks the arguments that `run` and `workers` share, and turns them into a job plan and a launcher.
 
+use std::io::{self, IsTerminal};
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
@@ -51,6 +52,8 @@ pub(crate) fn prepare_run<'a>(args: &RunArgs, console: &'a Console) -> Result<(J
     // A forwarded port would outlive the job.
     launcher.reuse.take_if(|_| !args.forwards.is_empty());
     plan.spec.nice = args.nice;
+    let may_wait = !args.no_wait && args.wait.flatten().is_none_or(|WaitTime(limit)| !limit.is_zero());
+    plan.is_sweep_job = may_wait && (args.detach || !io::stdin().is_terminal());
     plan.request.time_limit_seconds = args.time.map(|TimeLimit(seconds)| seconds);
     // A host's max_job_time decides whether it can serve the job.
     plan.request.shape ^= u64::from(plan.request.time_limit_seconds.unwrap_or(0));
@@ -110,6 +113,7 @@ pub(crate) fn prepare_job<'a>(
         hide_reserved_gpus: None,
         detachment: None,
         ticket_without_gpus: None,
+        sweep: None,
     };
     let plan = JobPlan {
         spec,
@@ -120,6 +124,7 @@ pub(crate) fn prepare_job<'a>(
         gpus_by_uuid: args.gpu_uuid,
         port_forwards: Vec::new(),
         has_concurrent_logins: uses_concurrent_logins,
+        is_sweep_job: false,
         needs_unbuffered_output: console.is_terminal(),
         prints_host_name: false,
         has_shown_minimal_env_notice: AtomicBool::new(false),

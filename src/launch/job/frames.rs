@@ -5,6 +5,7 @@
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
 use std::net::IpAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
@@ -22,7 +23,7 @@ pub(super) const SUPERVISOR_BANNER: &str = "peermon-supervisor-1";
 
 /// The version of this build's frames. Version 1 has neither [`JobSpec::version`] nor [`SupervisorMessage::Version`], and each side
 /// sends later additions only to a peer that has announced them.
-pub(crate) const PROTOCOL_VERSION: u8 = 2;
+pub(crate) const PROTOCOL_VERSION: u8 = 3;
 
 /// The exit code of a job that reached its time limit, as with timeout(1).
 pub(crate) const TIME_LIMIT_EXIT_CODE: i32 = 124;
@@ -75,12 +76,24 @@ pub(crate) struct JobSpec {
     /// Sent only to a supervisor of [`super::caller::bootstrap::DETACH_PROTOCOL_VERSION`].
     #[serde(default)]
     pub detachment: Option<Detachment>,
+    /// Set if a quick failure of the job counts against its host. Since version 3.
+    #[serde(default)]
+    pub sweep: Option<SweepJob>,
+}
+
+/// What a host on which the user's jobs keep failing needs to know about the next one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SweepJob {
+    /// Whether the job could run elsewhere, so that this host may decline it.
+    pub has_other_host: bool,
+    /// The time since the user last submitted a job after a pause.
+    pub time_since_resumption: Option<Duration>,
 }
 
 /// What a supervisor does for `run --detach`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Detachment {
-    /// Start nothing. Report exit status 0 if the job could start here and write this log.
+    /// Start nothing. Report exit status 0 if the job could start here. With a log, it must also be able to detach and write it.
     Check { log: Option<OsString> },
     /// Keep the job once it has started. `store` is the path of the caller's records, and `host` the name of the chosen host.
     Job { record: Box<JobRecord>, store: OsString, host: Option<HostName> },
@@ -90,6 +103,14 @@ impl JobSpec {
     /// The owner of the job's network, if that is another user.
     pub fn shared_network_owner(&self) -> Option<&str> {
         self.ticket.as_ref().or(self.ticket_without_gpus.as_ref())?.daemon.shared_network_owner()
+    }
+
+    /// The log that the supervisor writes, if it keeps the job.
+    pub fn log(&self) -> Option<&Path> {
+        match self.detachment.as_ref()? {
+            Detachment::Check { log } => log.as_deref().map(Path::new),
+            Detachment::Job { record, .. } => Some(&record.log),
+        }
     }
 
     /// Whether the job is the user's interactive shell.
@@ -229,6 +250,19 @@ pub(crate) enum JobEnd {
     KilledAtLogout,
     NotFound,
     NotExecutable(String),
+    /// The program is a script whose interpreter is missing. Since version 3.
+    NoInterpreter(String),
+    /// The log, or its directory if the log does not exist, is missing or not writable. Since version 3.
+    NoLog {
+        message: String,
+        exists: bool,
+    },
+    /// The job was declined, because the user's latest jobs here have failed quickly. Only for a [`SweepJob`].
+    FailingHost {
+        /// How the last of them failed, or empty.
+        cause: String,
+        retry_in: Duration,
+    },
 }
 
 pub(super) fn write(mut writer: impl Write, message: &impl Serialize) -> io::Result<()> {

@@ -1,7 +1,7 @@
 //! Runs a command on another host and keeps its GPUs reserved. docs/internals/reservations.md describes the design.
 //!
 //! The [`caller`] and the [`execution`] side share only the [`frames`] of the job channel, the [`ticket`] that describes a grant,
-//! and the `rendezvous` variables. [`workers`] keeps a pool of jobs running.
+//! and the `rendezvous` variables. [`workers`] keeps a pool of jobs running, and [`sweep`] avoids hosts that fail jobs.
 
 pub mod caller;
 pub mod control;
@@ -12,5 +12,6 @@ pub mod frames;
 mod paths;
 pub mod records;
 mod rendezvous;
+pub mod sweep;
 pub mod ticket;
 pub mod workers;

@@ -1,59 +1,143 @@
-//! Checks a job's directory, program and log without starting it.
+//! Checks a job's directory, program, interpreter and log without starting it.
 
 use std::env;
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::fs::{File, OpenOptions};
-use std::io;
+use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
-use nix::unistd::{AccessFlags, access};
+use nix::sys::statvfs::statvfs;
+use nix::unistd::{AccessFlags, Uid, access};
 
 use super::frames::{JobEnd, JobSpec};
 
+/// The kernel reads this much of a script's first line.
+const INTERPRETER_LINE_BYTES_MAX: u64 = 256;
+
 /// Returns the end that the job would meet on this host.
 pub(super) fn check(spec: &JobSpec, log: Option<&Path>) -> Result<(), JobEnd> {
-    check_directory(spec)?;
-    check_program(spec)?;
-    log.map_or(Ok(()), check_log).map_err(JobEnd::SetupFailed)
+    let result = check_directory(spec).and_then(|()| check_program(spec)).and_then(|()| log.map_or(Ok(()), check_log));
+    result.map_err(|end| match end {
+        JobEnd::NoInterpreter(_) if spec.version < 3 => JobEnd::NotFound,
+        JobEnd::NoLog { message, .. } if spec.version < 3 => JobEnd::SetupFailed(message),
+        end => end,
+    })
 }
 
-pub(super) fn check_directory(spec: &JobSpec) -> Result<(), JobEnd> {
-    let result = access(&Path::new(&spec.directory).join("."), AccessFlags::X_OK);
-    result.map_err(|error| JobEnd::NoDirectory(io::Error::from(error).to_string()))
+/// Whether `error` says something about the path, and not about the state of its file system or of the user's credentials.
+fn is_path_error(error: Errno) -> bool {
+    match error {
+        Errno::ENOENT | Errno::ENOTDIR | Errno::EISDIR | Errno::ELOOP | Errno::ENAMETOOLONG | Errno::EROFS => true,
+        // An expired Kerberos ticket locks the user out of the home directory too.
+        Errno::EACCES | Errno::EPERM => env::home_dir()
+            .is_none_or(|home| matches!(access(&home.join("."), AccessFlags::X_OK), Ok(()) | Err(Errno::ENOENT))),
+        _ => false,
+    }
+}
+
+fn check_directory(spec: &JobSpec) -> Result<(), JobEnd> {
+    access(&Path::new(&spec.directory).join("."), AccessFlags::X_OK).map_err(|errno| {
+        let error = io::Error::from(errno);
+        if is_path_error(errno) {
+            JobEnd::NoDirectory(error.to_string())
+        } else {
+            JobEnd::SetupFailed(format!("cannot change to directory {}: {error}", spec.directory.display()))
+        }
+    })
+}
+
+fn job_variable<'a>(spec: &'a JobSpec, name: &str) -> Option<&'a OsString> {
+    spec.variables.iter().rfind(|(key, _)| key == name).map(|(_, value)| value)
 }
 
 fn check_program(spec: &JobSpec) -> Result<(), JobEnd> {
-    let job_env_value = |name: &OsStr| spec.variables.iter().rfind(|(key, _)| key == name).map(|(_, value)| value);
     let program = spec.command.first().ok_or(JobEnd::NotFound)?;
-    if job_env_value(format!("BASH_FUNC_{}%%", program.display()).as_ref()).is_some() {
+    if job_variable(spec, &format!("BASH_FUNC_{}%%", program.display())).is_some() {
         return Ok(());
     }
-    let directories: Vec<PathBuf> = match job_env_value("PATH".as_ref()) {
+    let Some(path) = find_executable(spec, program)? else { return Ok(()) };
+    for interpreter in interpreters(&path) {
+        match find_executable(spec, &interpreter) {
+            Err(JobEnd::NotFound) if interpreter.as_bytes().ends_with(b"\r") => {
+                return Err(JobEnd::NoInterpreter(
+                    "its first line ends with CRLF; convert it with dos2unix".to_owned(),
+                ));
+            }
+            Err(JobEnd::NotFound) => {
+                return Err(JobEnd::NoInterpreter(format!("its interpreter {} was not found", interpreter.display())));
+            }
+            Err(JobEnd::NotExecutable(reason)) => {
+                return Err(JobEnd::NotExecutable(format!("its interpreter {}: {reason}", interpreter.display())));
+            }
+            result => drop(result?),
+        }
+    }
+    Ok(())
+}
+
+/// Searches as execvp(3) does. Returns `None` if that depends on a `PATH` that the job does not set.
+fn find_executable(spec: &JobSpec, program: &OsStr) -> Result<Option<PathBuf>, JobEnd> {
+    let directories: Vec<PathBuf> = match job_variable(spec, "PATH") {
         _ if program.as_bytes().contains(&b'/') => vec![PathBuf::new()],
         Some(path) => env::split_paths(path).collect(),
-        None => return Ok(()),
+        None => return Ok(None),
     };
-    let mut end = JobEnd::NotFound;
+    let (mut end, mut fault) = (JobEnd::NotFound, None);
     for path in directories.iter().map(|directory| Path::new(&spec.directory).join(directory).join(program)) {
         match access(&path, AccessFlags::X_OK) {
-            Ok(()) if !path.is_dir() => return Ok(()),
+            Ok(()) if !path.is_dir() => return Ok(Some(path)),
+            Err(errno) if !is_path_error(errno) => {
+                fault =
+                    Some(JobEnd::SetupFailed(format!("cannot reach {}: {}", path.display(), io::Error::from(errno))));
+            }
             _ if path.exists() => end = JobEnd::NotExecutable(io::Error::from(Errno::EACCES).to_string()),
             _ => {}
         }
     }
-    Err(end)
+    Err(fault.unwrap_or(end))
 }
 
-/// Checks that [`open_log`] would succeed, without creating the file.
-pub(super) fn check_log(log: &Path) -> Result<(), String> {
+/// The programs that the `#!` line of `script` needs: its interpreter, and the program that `env` would look up.
+fn interpreters(script: &Path) -> Vec<OsString> {
+    let mut start = Vec::new();
+    // Opening a named pipe would block.
+    if script.is_file() {
+        let _ = File::open(script).and_then(|file| file.take(INTERPRETER_LINE_BYTES_MAX).read_to_end(&mut start));
+    }
+    let line = start.strip_prefix(b"#!").and_then(|rest| rest.split(|byte| *byte == b'\n').next()).unwrap_or_default();
+    let words: Vec<&[u8]> = line.split(|byte| b" \t".contains(byte)).filter(|word| !word.is_empty()).collect();
+    let count = match words[..] {
+        [env, program] if env.ends_with(b"/env") && !program.starts_with(b"-") && !program.contains(&b'=') => 2,
+        [interpreter, ..] if interpreter.contains(&b'/') => 1,
+        _ => 0,
+    };
+    words[..count].iter().map(|word| OsStr::from_bytes(word).to_owned()).collect()
+}
+
+/// Checks that [`open_log`] would succeed and that the disk has room, without creating the file.
+pub(super) fn check_log(log: &Path) -> Result<(), JobEnd> {
+    let exists = log.exists();
+    let path = if exists { log } else { log.parent().unwrap_or(log) };
     let result = match access(log, AccessFlags::W_OK) {
         _ if log.is_dir() => Err(Errno::EISDIR),
-        Err(Errno::ENOENT) => access(log.parent().unwrap_or(log), AccessFlags::W_OK),
+        Err(Errno::ENOENT) => access(path, AccessFlags::W_OK),
         result => result,
     };
-    result.map_err(|error| format_log_write_error(log, &error.into()))
+    let is_on_disk = !exists || log.is_file();
+    result.and(if is_on_disk && is_full(path) { Err(Errno::ENOSPC) } else { Ok(()) }).map_err(|errno| {
+        let message = format_log_write_error(log, &errno.into());
+        if is_path_error(errno) { JobEnd::NoLog { message, exists } } else { JobEnd::SetupFailed(message) }
+    })
+}
+
+/// Some file systems report no sizes at all.
+fn is_full(path: &Path) -> bool {
+    statvfs(path).is_ok_and(|disk| {
+        let free_blocks = if Uid::current().is_root() { disk.blocks_free() } else { disk.blocks_available() };
+        disk.blocks() > 0 && free_blocks == 0
+    })
 }
 
 /// Opens a job's log. It appends, so that jobs can share a file and none destroys an earlier result.
@@ -63,4 +147,34 @@ pub(super) fn open_log(log: &Path) -> Result<File, String> {
 
 fn format_log_write_error(log: &Path, error: &io::Error) -> String {
     format!("cannot write the log {}: {error}", log.display())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn first_line_names_the_interpreters() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (text, expected) in [
+            ("#!/bin/sh -e\nls\n", &["/bin/sh"][..]),
+            ("#! /usr/bin/env  python3\n", &["/usr/bin/env", "python3"]),
+            ("#!/usr/bin/env -S python3 -u\n", &["/usr/bin/env"]),
+            ("#!/bin/bash\r\n", &["/bin/bash\r"]),
+            ("#!\n", &[]),
+            ("echo '#!/bin/sh'\n", &[]),
+        ] {
+            fs::write(&file, text).unwrap();
+            assert_eq!(interpreters(file.path()), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn failing_file_system_is_not_the_jobs_fault() {
+        let faults = [Errno::ENOSPC, Errno::EDQUOT, Errno::EIO, Errno::ESTALE, Errno::EKEYEXPIRED];
+        assert!(!faults.into_iter().any(is_path_error));
+        assert!([Errno::ENOENT, Errno::EROFS].into_iter().all(is_path_error));
+    }
 }

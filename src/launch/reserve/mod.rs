@@ -14,6 +14,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::thread;
 use std::time::Duration;
 
+use super::ssh::candidates::is_name_allowed;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::{HostQuery, HostTableReply};
@@ -242,6 +243,11 @@ impl ReservationRequester {
             ReservationPurpose::Worker => false,
         };
         self.gpus.is_some() || needs_cpus_or_memory(&self.job) || self.wait_limit != WaitLimit::None && should_queue
+    }
+
+    /// Whether `host` could serve the request once it is up and idle.
+    pub fn could_ever_use(&self, query: &HostQuery, table: &HostTable, host: &HostView) -> bool {
+        self.could_run_job(query, table, host) && self.is_suitable(host) && is_name_allowed(query, host)
     }
 
     /// Whether the wait limit allows another round.

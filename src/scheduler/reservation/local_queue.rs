@@ -112,7 +112,8 @@ struct Entry {
 }
 
 impl LocalQueue {
-    /// Registers all of `jobs` or none. Their turns are assigned by the next other call, because more may follow.
+    /// Registers all of `jobs` or none. Their turns are assigned by the next other call, because more may follow. A job that
+    /// is registered already keeps its place, and gets the new shape.
     pub fn enqueue(
         &mut self,
         time: ClockReadings,
@@ -124,7 +125,14 @@ impl LocalQueue {
             self.last_registration_micros = time.unix_micros.max(self.last_registration_micros + 1);
             let submitted =
                 self.last_registration_micros.saturating_sub(u64::from(job.age_seconds) * MICROS_PER_SECOND);
-            self.users.entry(client.uid).or_default().register(time, client, job, submitted);
+            let (user, shape) = (self.users.entry(client.uid).or_default(), job.shape);
+            let key = user.register(time, client, job, submitted);
+            if let Some(entry) = user.entries.get_mut(&key).filter(|entry| entry.request.shape != shape) {
+                entry.request.shape = shape;
+                entry.reason = None;
+                entry.is_avoiding_hosts = false;
+                user.needs_rescheduling = true;
+            }
         }
         Ok(())
     }

@@ -178,8 +178,11 @@ rmdir $ADA/removed
 touch finish
 ends_with 0 $kept
 same "$(on 2 peermon logs $kept)" node3
-ends_with 125 $removed
-grep -q 'cannot change to directory' $LAB_DIR/stderr.log
+waits_for_directory() { job_field 2 $removed reason | grep -q 'cannot change to directory'; }
+eventually waits_for_directory
+has_state 2 $removed waiting
+as_ada mkdir $ADA/removed
+ends_with 0 $removed
 "#);
 }
 

@@ -3,6 +3,7 @@
 mod amounts;
 mod cancellation;
 mod chaos;
+mod broken_hosts;
 mod context;
 mod detached;
 mod detached_kills;

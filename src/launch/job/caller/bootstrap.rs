@@ -48,11 +48,11 @@ pub(crate) fn reserved_gpu_shell_command(
 /// Starts a supervisor, which reads the job from its standard input.
 pub(crate) fn supervisor_command(spec: &JobSpec) -> String {
     let command_prefix = if spec.nice == 0 { String::new() } else { format!("nice -n {} ", spec.nice) };
-    let (version, action) = if spec.detachment.is_some() {
-        (DETACH_PROTOCOL_VERSION, "supervise-detached")
-    } else {
-        (required_protocol_version(spec.shared_network_owner()), "supervise")
+    let version = match spec.detachment {
+        Some(_) => DETACH_PROTOCOL_VERSION,
+        None => required_protocol_version(spec.shared_network_owner()),
     };
+    let action = if spec.log().is_some() { "supervise-detached" } else { "supervise" };
     let fallback_script = format!("echo {PEERMON_NOT_FOUND_MARKER}");
     build_remote_launch_script(version, spec.shared_network_owner(), &command_prefix, action, &fallback_script, &[])
 }

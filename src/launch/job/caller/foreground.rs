@@ -1,16 +1,18 @@
 //! Runs the job of `peermon run`: finds hosts, tries again until the command starts, and waits for its end.
 
+use std::cell::Cell;
 use std::io;
 use std::sync::Arc;
 
 use nix::sys::signal::Signal;
 
+use super::host_search::{GiveUp, HostSearch};
 use super::liveness::{HostMonitor, Liveness};
 use super::plan::{JobPlan, PlacedJob};
 use super::ranks;
 use super::remote::{JobNotice, JobOutcome, RemoteJob};
-use super::retry::{FAILED_LOGINS_MAX, StartFailure, StartFailureTracker};
 use super::signals::SignalRelay;
+use super::start_policy::StartFailure;
 use super::status::{JobStatus, describe_signal, io_error_mapper, print_notice};
 use super::streams::Streams;
 use super::terminal;
@@ -19,9 +21,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::fold::fold_host_names;
 use crate::launch::job::frames::{JobEnd, JobRole};
 use crate::launch::job::records::HostProcess;
-use crate::launch::launcher::Launcher;
-use crate::launch::reserve::ReservationRequester;
-use crate::launch::ssh::command::EXIT_SSH_FAILED;
+use crate::launch::launcher::Connection;
 use crate::model::{HostView, NodeId};
 use crate::os::clock;
 
@@ -59,131 +59,84 @@ impl LaunchObserver for NoopLaunchObserver {
     fn record_refused_login(&self, _: NodeId, _: &Failure) {}
 }
 
-/// Returns the job's status, or an error if peermon itself fails.
+/// One login to each of the job's hosts, and what came of it.
+pub(super) struct Attempt {
+    /// The hosts that failed, in order, or else the first host.
+    pub outcomes: Vec<(HostView, JobOutcome)>,
+    /// Whether the start was recorded, or permitted to several ranks. Then no failure may lead to another attempt.
+    pub is_committed: bool,
+}
+
+/// Returns the status of the job's last attempt.
 pub(crate) fn run(
-    plan: &JobPlan,
+    mut search: HostSearch<'_>,
     rank_mode: JobRankMode,
-    mut launcher: Launcher<'_>,
-    mut requester: ReservationRequester,
+    signals: &SignalRelay,
+) -> Result<JobStatus, GiveUp> {
+    let result = try_until_started(&mut search, rank_mode, signals);
+    let (plan, is_signalled) = (search.plan, signals.first_received_signal().is_some());
+    let has_command_run = result.as_ref().is_ok_and(|(_, outcome)| {
+        matches!(outcome, JobOutcome::Detached)
+            || matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_) | JobEnd::TimeLimit))
+    });
+    // An older supervisor never takes over a grant without GPUs. That of a detached job is never older.
+    let may_have_unheld_grant = plan.request.resources.gpus == 0 && plan.spec.detachment.is_none();
+    if plan.request.hosts > 1 || !has_command_run || may_have_unheld_grant || is_signalled {
+        search.launcher.cancel_reservations(&mut search.requester);
+    }
+    let (host, outcome) = result?;
+    if matches!(outcome, JobOutcome::Detached | JobOutcome::Ended(JobEnd::Exited(0))) {
+        search.avoided_hosts.remove(host.id);
+    }
+    Ok(match (outcome, signals.first_received_signal()) {
+        (outcome, Some(signal)) if StartFailure::of(&outcome).is_some() => JobStatus::from(128 + signal as i32),
+        // With several hosts, the rank that failed first has been reported.
+        (JobOutcome::Ended(JobEnd::Signalled(signal)), received) if plan.request.hosts == 1 => {
+            status_for_killed_job(plan, &host, signal, received)
+        }
+        (outcome, _) => JobStatus::from_outcome(outcome, &host.name, &plan.spec),
+    })
+}
+
+fn try_until_started(
+    search: &mut HostSearch<'_>,
+    rank_mode: JobRankMode,
+    signals: &SignalRelay,
+) -> Result<(HostView, JobOutcome), GiveUp> {
+    let monitor = Arc::new(HostMonitor::new(search.launcher.query.clone()));
+    loop {
+        let connections = search.connect()?;
+        let Attempt { mut outcomes, is_committed } =
+            attempt(search.plan, connections, rank_mode, &monitor, signals, search.observer)
+                .map_err(io_error_mapper("start ssh"))?;
+        if is_committed || StartFailure::of(&outcomes[0].1).is_none() || signals.first_received_signal().is_some() {
+            return Ok(outcomes.remove(0));
+        }
+        search.recover(outcomes)?;
+    }
+}
+
+fn attempt(
+    plan: &JobPlan,
+    mut connections: Vec<Connection>,
+    rank_mode: JobRankMode,
+    monitor: &Arc<HostMonitor>,
     signals: &SignalRelay,
     observer: &dyn LaunchObserver,
-) -> Result<JobStatus, Failure> {
-    let monitor = Arc::new(HostMonitor::new(launcher.query.clone()));
-    let (mut start_failures, mut failed_logins) = (StartFailureTracker::default(), Vec::<Failure>::new());
-    let mut missing_dir_failures = Vec::<Failure>::new();
-    loop {
-        for (host, failure) in observer.refused_logins() {
-            if !failed_logins.contains(&failure) {
-                failed_logins.push(failure.clone());
-                if failed_logins.len() >= FAILED_LOGINS_MAX {
-                    launcher.cancel_reservations(&mut requester);
-                    return Ok(JobStatus { code: EXIT_SSH_FAILED, failure: Some(failure) });
-                }
-                launcher.exclude_host(host, failure);
-            }
+) -> io::Result<Attempt> {
+    let names = fold_host_names(connections.iter().map(|connection| connection.host.name.as_str()));
+    signals.set_job_description(Some(format!("the job on {names}")));
+    let result = match rank_mode {
+        JobRankMode::Single => {
+            let placed_job = plan.assign_to_host(connections.remove(0), JobRole::Single);
+            run_single_host_job(&placed_job, monitor, signals, observer, &plan.console)
         }
-        let mut connections = match launcher.connect_to_best_hosts(&mut requester) {
-            // No other host is eligible.
-            Err(failure) if failed_logins.contains(&failure) => {
-                return Ok(JobStatus { code: EXIT_SSH_FAILED, failure: Some(failure) });
-            }
-            Err(failure) if missing_dir_failures.contains(&failure) => {
-                return Ok(JobStatus { code: Exit::WrapperFailed as i32, failure: Some(failure) });
-            }
-            result => result?,
-        };
-        // Another launch may have been refused while this one waited.
-        if observer.refused_logins().iter().any(|(_, failure)| !failed_logins.contains(failure)) {
-            launcher.release_reservations(&mut requester);
-            continue;
+        JobRankMode::Ranks { gpus_per_host } => {
+            ranks::run(plan, connections, gpus_per_host, monitor, signals, observer)
         }
-        let names = fold_host_names(connections.iter().map(|connection| connection.host.name.as_str()));
-        signals.set_job_description(Some(format!("the job on {names}")));
-        let result = match rank_mode {
-            JobRankMode::Single => run_single_host_job(
-                &plan.assign_to_host(connections.remove(0), JobRole::Single),
-                &monitor,
-                signals,
-                observer,
-                &plan.console,
-            )
-            .map(|outcome| vec![outcome]),
-            JobRankMode::Ranks { gpus_per_host } => {
-                ranks::run(plan, connections, gpus_per_host, &monitor, signals, observer)
-            }
-        };
-        signals.set_job_description(None);
-        let mut outcomes = result
-            .map_err(io_error_mapper("start ssh"))
-            .inspect_err(|_| launcher.cancel_reservations(&mut requester))?;
-        let (host, outcome) = outcomes.remove(0);
-        let start_failure = start_failures.record_and_classify_outcome(host.id, &outcome);
-        let has_command_run = matches!(outcome, JobOutcome::Detached)
-            || matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_) | JobEnd::TimeLimit));
-        let is_failed_login = matches!(outcome, JobOutcome::NotConnected { .. } | JobOutcome::LoginTimedOut);
-        let is_stale_connection = matches!(outcome, JobOutcome::StaleConnection);
-        // Nobody sees a detached job fail, so one host without the directory would use up the whole queue.
-        let should_try_another_host = matches!(outcome, JobOutcome::Ended(JobEnd::NoDirectory(_)))
-            && plan.spec.detachment.is_some()
-            && missing_dir_failures.len() + 1 < FAILED_LOGINS_MAX;
-        let mut status = match outcome {
-            // With several hosts, the rank that failed first has been reported.
-            JobOutcome::Ended(JobEnd::Signalled(signal)) if requester.host_count() == 1 => {
-                status_for_killed_job(plan, &host, signal, signals.first_received_signal())
-            }
-            outcome => JobStatus::from_outcome(outcome, &host.name, &plan.spec),
-        };
-        if let Some(signal) = signals.first_received_signal().filter(|_| start_failure.is_some()) {
-            status = JobStatus::from(128 + signal as i32);
-        }
-        if let (Some(StartFailure::Refused), Some(failure)) = (start_failure, &status.failure) {
-            observer.record_refused_login(host.id, failure);
-        }
-        match (start_failure, status.failure.clone()) {
-            (_, Some(_)) if is_stale_connection => {
-                launcher.reuse.iter_mut().for_each(|reuse| reuse.should_reuse_idle_connections = false)
-            }
-            (_, Some(failure)) if should_try_another_host && signals.first_received_signal().is_none() => {
-                missing_dir_failures.push(failure.clone());
-                launcher.exclude_host(host.id, failure);
-            }
-            (Some(StartFailure::Temporary), Some(failure)) if requester.may_wait() => {
-                launcher.postpone_host(host.id, failure)
-            }
-            (Some(StartFailure::NoUsablePeermon), Some(failure)) => launcher.exclude_host(host.id, failure),
-            (Some(_), Some(failure)) if is_failed_login && failed_logins.len() + 1 < FAILED_LOGINS_MAX => {
-                failed_logins.push(failure.clone());
-                launcher.exclude_host(host.id, failure);
-            }
-            _ => {
-                // An older supervisor never takes over a grant without GPUs. That of a detached job is never older.
-                let may_have_unheld_grant = plan.request.resources.gpus == 0 && plan.spec.detachment.is_none();
-                if requester.host_count() > 1
-                    || !has_command_run
-                    || may_have_unheld_grant
-                    || signals.first_received_signal().is_some()
-                {
-                    launcher.cancel_reservations(&mut requester);
-                }
-                return Ok(status);
-            }
-        }
-        // Other ranks may have been refused at the same time.
-        for (host, outcome) in outcomes {
-            if start_failures.record_and_classify_outcome(host.id, &outcome) == Some(StartFailure::Refused) {
-                let status = JobStatus::from_outcome(outcome, &host.name, &plan.spec);
-                status.failure.iter().for_each(|failure| observer.record_refused_login(host.id, failure));
-                let Some(failure) = status.failure.clone().filter(|_| failed_logins.len() + 1 < FAILED_LOGINS_MAX)
-                else {
-                    launcher.cancel_reservations(&mut requester);
-                    return Ok(status);
-                };
-                failed_logins.push(failure.clone());
-                launcher.exclude_host(host.id, failure);
-            }
-        }
-        launcher.release_reservations(&mut requester);
-    }
+    };
+    signals.set_job_description(None);
+    result
 }
 
 /// The status of a command that a signal has ended. The caller's own signal has been announced already.
@@ -206,20 +159,21 @@ fn run_single_host_job(
     signals: &SignalRelay,
     observer: &dyn LaunchObserver,
     console: &Console,
-) -> io::Result<(HostView, JobOutcome)> {
+) -> io::Result<Attempt> {
     let job = placed_job.start(Streams::inherited())?;
     let handle = job.handle();
     signals.forward_to(move |signal| handle.stop(signal));
-    let handle = job.handle();
+    let (handle, is_committed) = (job.handle(), Cell::new(false));
     let outcome = wait_for_job(job, placed_job, monitor, console, |_, supervisor| {
         if observer.try_authorize_start(std::slice::from_ref(&placed_job.host), supervisor) {
+            is_committed.set(true);
             handle.start(0);
         } else {
             handle.stop(Signal::SIGTERM);
         }
     });
     terminal::leave_raw_mode();
-    Ok((placed_job.host.clone(), outcome))
+    Ok(Attempt { outcomes: vec![(placed_job.host.clone(), outcome)], is_committed: is_committed.get() })
 }
 
 /// Waits for the end of a job and prints its notices. `on_ready` gets the port that a rank offers, and the supervisor

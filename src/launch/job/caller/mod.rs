@@ -1,21 +1,23 @@
 //! The side of a job that runs on the caller's host.
 //!
 //! A [`plan`] becomes a job for each chosen host. `transport` starts ssh with the command line from [`bootstrap`], and
-//! [`remote`] controls the job through it. [`foreground`] runs one job or several `ranks`, and tries again as [`retry`] allows.
+//! [`remote`] controls the job through it. [`foreground`] runs one job or several `ranks`, on the hosts that
+//! [`host_search`] finds. [`start_policy`] decides what follows a failure before the start.
 
 pub mod bootstrap;
 pub mod environment;
 pub mod foreground;
+pub mod host_search;
 pub mod labelled;
 pub mod liveness;
 pub mod plan;
 mod ranks;
 mod reader;
 pub mod remote;
-pub mod retry;
 mod session;
 pub mod signals;
 mod ssh_messages;
+pub mod start_policy;
 pub mod status;
 pub mod streams;
 pub mod terminal;

@@ -17,7 +17,8 @@ use crate::config::export::Export;
 use crate::facts::Gpus;
 use crate::launch::gpu_env::SelectedGpus;
 use crate::launch::job::find_daemon::DaemonLocator;
-use crate::launch::job::frames::{Detachment, JobRole, JobSpec};
+use crate::launch::job::frames::{Detachment, JobRole, JobSpec, SweepJob};
+use crate::launch::job::sweep::activity;
 use crate::launch::job::ticket::{ReservationTicket, held_job_from_request};
 use crate::launch::launcher::Connection;
 use crate::model::HostView;
@@ -37,6 +38,8 @@ pub(crate) struct JobPlan {
     pub port_forwards: Vec<OsString>,
     /// Whether several logins run at once, so that their prompts would compete for the terminal.
     pub has_concurrent_logins: bool,
+    /// Whether the job avoids hosts on which the user's jobs keep failing.
+    pub is_sweep_job: bool,
     /// Whether the user may be watching the job's output, on a terminal or in a log.
     pub needs_unbuffered_output: bool,
     /// Whether to name the host when the command has started.
@@ -61,15 +64,29 @@ impl JobPlan {
     }
 
     /// Like [`JobPlan::assign_to_host`], for one of several jobs that share this plan.
-    pub fn assign_job_to_host(
-        &self,
-        id: JobId,
-        Connection { host, grant, ssh, is_name_trusted, config, pooled, probed_socket }: Connection,
-        role: JobRole,
-    ) -> PlacedJob {
+    pub fn assign_job_to_host(&self, id: JobId, connection: Connection, role: JobRole) -> PlacedJob {
         let port_forwards =
             if matches!(role, JobRole::Rank { is_first: false, .. }) { &[] } else { &self.port_forwards[..] };
-        let transport = Transport::new(ssh, config, pooled, probed_socket, port_forwards, self.has_concurrent_logins);
+        self.place(id, connection, role, port_forwards, self.has_concurrent_logins)
+    }
+
+    /// A login that starts nothing and never prompts. It exits with 0 if the job could start on that host.
+    pub(super) fn assign_check_to_host(&self, connection: Connection, is_unattended: bool) -> PlacedJob {
+        let mut check = self.place(self.request.id, connection, JobRole::Single, &[], true);
+        check.spec.detachment = Some(Detachment::Check { log: self.spec.log().map(Into::into) });
+        check.transport.omits_forwarded_agent = is_unattended;
+        check
+    }
+
+    fn place(
+        &self,
+        id: JobId,
+        Connection { host, grant, ssh, is_name_trusted, config, pooled, probed_socket, has_alternative }: Connection,
+        role: JobRole,
+        port_forwards: &[OsString],
+        must_not_prompt: bool,
+    ) -> PlacedJob {
+        let transport = Transport::new(ssh, config, pooled, probed_socket, port_forwards, must_not_prompt);
         let env_inheritance = self.env_inheritance(&host, is_name_trusted, transport.user.as_deref(), &role);
         let mut variables = self.context.variables(env_inheritance, self.request.resources.cpus);
         if self.needs_unbuffered_output && self.spec.terminal.is_none() {
@@ -94,6 +111,10 @@ impl JobPlan {
             role,
             process: (env_inheritance == EnvInheritance::All).then_some(self.context.process),
             hide_reserved_gpus: should_hide_reserved_gpus.then_some(daemon),
+            sweep: self.is_sweep_job.then(|| SweepJob {
+                has_other_host: has_alternative,
+                time_since_resumption: activity::time_since_resumption(),
+            }),
             ..self.spec.clone()
         };
         if let Some(Detachment::Job { host: name, .. }) = &mut spec.detachment {

@@ -8,7 +8,7 @@ use std::{io, thread};
 use crossbeam::channel::{self, Receiver, Sender};
 use nix::sys::signal::Signal;
 
-use super::foreground::{self, LaunchObserver};
+use super::foreground::{self, Attempt, LaunchObserver};
 use super::labelled::LabelledOutput;
 use super::liveness::HostMonitor;
 use super::plan::{JobPlan, PlacedJob};
@@ -29,8 +29,7 @@ enum Event {
     Signal(Signal),
 }
 
-/// Waits for all copies. Returns those that failed, in the order of their failure, or rank 0 if none did. `gpus` is the
-/// number on each host.
+/// Waits for all copies. `gpus` is the number on each host.
 pub(super) fn run(
     plan: &JobPlan,
     connections: Vec<Connection>,
@@ -38,7 +37,7 @@ pub(super) fn run(
     monitor: &Arc<HostMonitor>,
     signals: &SignalRelay,
     observer: &dyn LaunchObserver,
-) -> io::Result<Vec<(HostView, JobOutcome)>> {
+) -> io::Result<Attempt> {
     let hosts: Vec<HostView> = connections.iter().map(|connection| connection.host.clone()).collect();
     let ((sender, events), mut jobs) = (channel::unbounded(), Vec::new());
     let signal_sender = sender.clone();
@@ -56,8 +55,9 @@ pub(super) fn run(
             plan.console.clone(),
         )?);
     }
-    let outcomes = supervise_ranks(&jobs, &hosts, &events, observer, &plan.console);
-    Ok(outcomes.into_iter().map(|(rank, outcome)| (hosts[rank].clone(), outcome)).collect())
+    let (outcomes, is_committed) = supervise_ranks(&jobs, &hosts, &events, observer, &plan.console);
+    let outcomes = outcomes.into_iter().map(|(rank, outcome)| (hosts[rank].clone(), outcome)).collect();
+    Ok(Attempt { outcomes, is_committed })
 }
 
 fn start_rank(
@@ -80,13 +80,14 @@ fn start_rank(
     Ok(handle)
 }
 
+/// Returns the ranks that failed, in order, or else rank 0, and whether the ranks were permitted to start.
 fn supervise_ranks(
     jobs: &[JobHandle],
     hosts: &[HostView],
     events: &Receiver<Event>,
     observer: &dyn LaunchObserver,
     console: &Console,
-) -> Vec<(usize, JobOutcome)> {
+) -> (Vec<(usize, JobOutcome)>, bool) {
     let stop_all_ranks = |signal| jobs.iter().for_each(|job| _ = job.stop(signal));
     let (mut unready_rank_count, mut running_rank_count) = (jobs.len(), jobs.len());
     let (mut port, mut failures, mut has_started, mut is_stopping) = (None, Vec::new(), false, false);
@@ -127,14 +128,14 @@ fn supervise_ranks(
                         _ => {}
                     }
                 }
-                // This rank never started, but others may have, so the job must not be repeated.
-                let is_unsafe_to_retry =
+                // This rank never started, but others may have.
+                let is_partly_started =
                     has_started && matches!(outcome, JobOutcome::Interrupted | JobOutcome::StaleConnection);
-                failures.push((rank, if is_unsafe_to_retry { JobOutcome::Disconnected } else { outcome }));
+                failures.push((rank, if is_partly_started { JobOutcome::Disconnected } else { outcome }));
             }
         }
     }
-    if failures.is_empty() { vec![(0, JobOutcome::Ended(JobEnd::Exited(0)))] } else { failures }
+    (if failures.is_empty() { vec![(0, JobOutcome::Ended(JobEnd::Exited(0)))] } else { failures }, has_started)
 }
 
 #[cfg(test)]
@@ -150,9 +151,11 @@ mod tests {
                 assert!(sender.send(event).is_ok());
             }
             let jobs = [JobHandle::for_finished_job(), JobHandle::for_finished_job()];
-            supervise_ranks(&jobs, &[], &events, &foreground::NoopLaunchObserver, &Console::new("test")).remove(0).1
+            let (mut failures, has_started) =
+                supervise_ranks(&jobs, &[], &events, &foreground::NoopLaunchObserver, &Console::new("test"));
+            (failures.remove(0).1, has_started)
         };
-        assert!(matches!(first_outcome(None), JobOutcome::Interrupted));
-        assert!(matches!(first_outcome(Some(Event::Ready(None, None))), JobOutcome::Disconnected));
+        assert!(matches!(first_outcome(None), (JobOutcome::Interrupted, false)));
+        assert!(matches!(first_outcome(Some(Event::Ready(None, None))), (JobOutcome::Disconnected, true)));
     }
 }

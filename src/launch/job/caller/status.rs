@@ -14,7 +14,7 @@ use crate::launch::ssh::login_error::LoginError;
 use crate::model::HostName;
 
 /// An exit code, and the error to print with it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct JobStatus {
     pub code: i32,
     pub failure: Option<Failure>,
@@ -53,7 +53,10 @@ impl JobStatus {
                 fail(Exit::Failed, message, "run from a shared directory, or use --chdir DIR")
             }
             JobOutcome::Ended(
-                JobEnd::SetupFailed(reason) | JobEnd::NotReserved(reason) | JobEnd::ResourcesTaken(reason),
+                JobEnd::SetupFailed(reason)
+                | JobEnd::NotReserved(reason)
+                | JobEnd::ResourcesTaken(reason)
+                | JobEnd::NoLog { message: reason, .. },
             ) => fail(Exit::Failed, format!("{host}: {reason}"), ""),
             JobOutcome::Ended(JobEnd::Declined(reason)) => {
                 fail(Exit::Failed, format!("{host}: {}", reason.explanation()), "")
@@ -71,6 +74,13 @@ impl JobStatus {
             }
             JobOutcome::Ended(JobEnd::NotExecutable(reason)) => {
                 fail(Exit::SshNotExecutable, format!("cannot execute {program} on {host}: {reason}"), "")
+            }
+            JobOutcome::Ended(JobEnd::NoInterpreter(reason)) => {
+                fail(Exit::SshNotFound, format!("cannot execute {program} on {host}: {reason}"), "")
+            }
+            JobOutcome::Ended(JobEnd::FailingHost { cause, .. }) => {
+                let cause = if cause.is_empty() { cause } else { format!(" ({cause})") };
+                fail(Exit::Failed, format!("your last jobs on {host} all failed within a minute{cause}"), "")
             }
             JobOutcome::NoSupervisor => {
                 let hint = "upgrade peermon on that host, or copy this executable to ~/.local/bin there";
@@ -113,6 +123,12 @@ impl JobStatus {
                 connection_failure_status(format!("lost contact with {host}; if it is still up, it will end the job"))
             }
         }
+    }
+
+    /// The error and its hint as one line.
+    pub fn message(&self) -> Option<String> {
+        let Failure { message, hint, .. } = self.failure.as_ref()?;
+        Some(if hint.is_empty() { message.clone() } else { format!("{message}; {hint}") })
     }
 
     /// Prints the error, if any, and returns the code.

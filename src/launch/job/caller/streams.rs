@@ -33,6 +33,16 @@ impl Streams {
             stderr_writer: Box::new(io::stderr()),
         }
     }
+
+    /// No input, and output that is dropped.
+    pub fn discarded() -> Self {
+        Self {
+            input: Box::new(io::empty()),
+            is_terminal: false,
+            output: Box::new(io::sink()),
+            stderr_writer: Box::new(io::sink()),
+        }
+    }
 }
 
 pub(super) type SharedWriter = Arc<Mutex<Box<dyn Write + Send>>>;

@@ -11,7 +11,7 @@ use procfs::process::Process;
 
 use super::session::{SessionStreams, SshSession};
 use super::{bootstrap, signals};
-use crate::launch::job::frames::{Detachment, JobSpec};
+use crate::launch::job::frames::JobSpec;
 use crate::launch::ssh::command::SshCommand;
 use crate::launch::ssh::effective::EffectiveConfig;
 use crate::launch::ssh::reuse::{self, PooledConnection};
@@ -29,6 +29,8 @@ pub(super) struct Transport {
     probed_socket: Cell<Option<TcpStream>>,
     /// Whether ssh may ask for a password or about a host key.
     pub may_prompt: bool,
+    /// Whether the login must work without an agent that ends when the user logs out.
+    pub omits_forwarded_agent: bool,
     /// The account that ssh will log in to, if it says so.
     pub user: Option<String>,
 }
@@ -80,6 +82,7 @@ impl Transport {
         Self {
             ssh,
             may_prompt,
+            omits_forwarded_agent: false,
             user: config.user.clone(),
             config,
             pooled_connection: Cell::new(pooled_connection),
@@ -104,10 +107,7 @@ impl Transport {
             // If this caller is itself part of a job, the master must not end with that job.
             background::set_background_process_env(&mut command);
         }
-        // The job that is being checked will not have this agent.
-        if matches!(spec.detachment, Some(Detachment::Check { .. }))
-            && SshAgentState::detect() == SshAgentState::Forwarded
-        {
+        if self.omits_forwarded_agent && SshAgentState::detect() == SshAgentState::Forwarded {
             command.env_remove(AGENT_VAR);
         }
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());

@@ -1,7 +1,7 @@
 //! The launch process of a detached job: an ordinary caller that records the start before it permits it.
 //!
 //! It ends once the supervisor has taken the job over. For several hosts it stays as the coordinator, which writes the log and
-//! records the end.
+//! records the end. If no host can start the job, it prints a [`LaunchReport`] for the runner.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -15,13 +15,17 @@ use nix::unistd::{Pid, setsid};
 use signal_hook::iterator::Signals;
 
 use super::Submission;
+use super::delays::{LaunchReport, Obstacle};
 use super::logins::LoginHistory;
 use super::queue::Queue;
+use super::recheck;
 use super::submission::{age, request_with_current_age};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::foreground::LaunchObserver;
+use crate::launch::job::caller::host_search::{GiveUp, HostSearch};
 use crate::launch::job::caller::plan::JobPlan;
+use crate::launch::job::caller::start_policy::StartMode;
 use crate::launch::job::caller::status::JobStatus;
 use crate::launch::job::frames::{CANCEL_SIGNAL, Detachment, TIME_LIMIT_EXIT_CODE};
 use crate::launch::job::paths;
@@ -94,6 +98,17 @@ impl DetachedLaunch {
         });
     }
 
+    pub fn start_mode(&self) -> StartMode {
+        if self.submission.is_attended { StartMode::Foreground } else { StartMode::Queued }
+    }
+
+    /// Finds out whether the job could start now, without starting it.
+    pub fn check(&self, search: HostSearch<'_>) -> Result<JobStatus, GiveUp> {
+        self.queue.check_writable().map_err(self.queue.failure("write to"))?;
+        print_report(&recheck::run(&self.submission, search)?);
+        Ok(JobStatus::from(0))
+    }
+
     /// What is left of `--wait`.
     pub fn remaining_wait(&self, limit: WaitLimit) -> WaitLimit {
         match limit {
@@ -105,17 +120,13 @@ impl DetachedLaunch {
     }
 
     /// Records what has become of the job, and returns the status of this process. `signal` is the first that it received.
-    pub fn finish(&self, result: Result<JobStatus, Failure>, signal: Option<Signal>, console: &Console) -> JobStatus {
+    pub fn finish(&self, result: Result<JobStatus, GiveUp>, signal: Option<Signal>, console: &Console) -> JobStatus {
         let (mut state, id) = (self.state(), self.submission.record.id);
-        let result = state.failure.take().map_or(result, Err);
-        let was_host_found = result.is_ok();
+        let result = state.failure.take().map_or(result, |failure| Err(failure.into()));
+        let has_reported = self.submission.is_check && result.is_ok();
+        let has_login_failed = matches!(result, Err(GiveUp::LoginFailed(_)));
         let status = result.unwrap_or_else(JobStatus::from);
-        let message =
-            status.failure.as_ref().map(
-                |Failure { message, hint, .. }| {
-                    if hint.is_empty() { message.clone() } else { format!("{message}; {hint}") }
-                },
-            );
+        let message = status.message();
         if state.has_started && self.submission.has_coordinator() {
             let end = match signal {
                 _ if state.is_cancelled => EndRecord::now(JobState::Cancelled, Some(status.code), None),
@@ -124,18 +135,25 @@ impl DetachedLaunch {
                 }
                 None => multi_host_job_end(&status, message),
             };
-            if let Err(error) = self.store.end(id, &end) {
+            if let Err(error) = self.store.end_persistently(id, &end) {
                 console.warn(format_args!("cannot record the end of the job: {error}"));
             }
-        } else if !(state.has_started || self.submission.is_attended || state.is_launch_aborted || signal.is_some()) {
-            // What the job's host has rejected is a mistake in the job. Anything else may be repaired.
-            let is_rejected_by_host = was_host_found && status.code != EXIT_SSH_FAILED;
+        } else if !(state.has_started
+            || self.submission.is_attended
+            || state.is_launch_aborted
+            || signal.is_some()
+            || has_reported)
+        {
             let has_wait_expired =
                 self.submission.wait_limit.is_some_and(|limit| age(self.submission.submitted) >= limit);
-            if is_rejected_by_host || has_wait_expired {
-                self.record_end_before_start(&EndRecord::now(JobState::Failed, Some(status.code), message));
-            } else {
+            let end = EndRecord::now(JobState::Failed, Some(status.code), message.clone());
+            if has_wait_expired && self.store.end_before_start(id, &end).is_ok() {
+                self.queue.remove(id);
+            } else if has_login_failed && self.queue.check_writable().is_ok() {
                 self.queue.mark_job_stalled(id, &message.unwrap_or_default());
+            } else {
+                // A refusal that cannot be stored ends up here too, so that no job logs in until there is space.
+                print_report(&LaunchReport::Blocked(Obstacle::from(&status)));
             }
         }
         status
@@ -227,6 +245,11 @@ impl LaunchObserver for DetachedLaunch {
             LoginHistory::for_queue(&self.queue).record_refusal(&self.submission.record.ssh, host, failure);
         }
     }
+}
+
+/// If this fails, the runner treats the launch as one that has crashed.
+fn print_report(report: &LaunchReport) {
+    let _ = serde_json::to_writer(io::stdout(), report).map(|()| io::stdout().flush());
 }
 
 /// The end of a job on several hosts. A status without a failure is the command's own.

@@ -3,25 +3,32 @@
 //! [`submit`] checks a job and saves its [`Submission`] in this host's `queue`. One [`runner`] per user and host registers the
 //! waiting jobs with the daemon, and starts a [`launch`] process for the few whose turn it is. That process is an ordinary
 //! caller, except that it records the start before it permits it. The target's supervisor then owns the job. A job on
-//! several hosts remains with the launch process, its coordinator.
+//! several hosts remains with the launch process, its coordinator. Jobs that no host can start wait for the runner's `delays`,
+//! after each of which one of them makes a `recheck`.
 
+mod delays;
 pub mod launch;
+mod launch_process;
 mod logins;
 mod precheck;
 mod queue;
+mod recheck;
+mod registration;
 pub mod runner;
 mod slots;
 mod submission;
 pub mod submit;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 pub(crate) use submission::Submission;
 
 use super::records::{JobRecord, JobStore, local_hostname};
+use super::sweep::AvoidedHosts;
 use crate::cli::console::Console;
 use crate::cli::exit::Failure;
+use crate::config::Environment;
 use crate::model::job::JobId;
 use logins::LoginHistory;
 use queue::{Queue, QueueListing, RELAUNCH_SIGNAL};
@@ -32,6 +39,7 @@ pub(crate) struct StalledJobs {
     origin: String,
     stalled: BTreeSet<JobId>,
     is_runner_dead: bool,
+    delay_causes: BTreeMap<JobId, String>,
 }
 
 impl StalledJobs {
@@ -42,6 +50,11 @@ impl StalledJobs {
         }
         self.is_runner_dead.then(|| format!("{} has rebooted, or the process that starts jobs was ended", self.origin))
     }
+
+    /// Why no host can start the waiting job `id` at present, although it will be tried again.
+    pub fn delay_cause(&self, id: JobId) -> Option<String> {
+        self.delay_causes.get(&id).cloned()
+    }
 }
 
 /// Finds the stalled jobs that were submitted on `origin`. Only that host can tell whether their runner is alive.
@@ -49,7 +62,16 @@ pub(crate) fn stalled(store: &JobStore, origin: &str) -> StalledJobs {
     let queue = Queue::of_host(store, origin);
     let is_dead = queue.runner().map_or(origin == local_hostname(), |runner| runner.is_running() == Some(false));
     let stalled = queue.list().unwrap_or_default().stalled;
-    StalledJobs { queue, origin: origin.to_owned(), stalled, is_runner_dead: is_dead }
+    let delays = queue.delays();
+    let delay_causes = delays.iter().flat_map(|group| group.jobs.iter().map(|id| (*id, group.cause.clone()))).collect();
+    StalledJobs { queue, origin: origin.to_owned(), stalled, is_runner_dead: is_dead, delay_causes }
+}
+
+/// Lets the user's jobs ask the hosts that they avoid again.
+pub(crate) fn retry_avoided_hosts(environment: &Environment) {
+    if let Some(store) = JobStore::open(environment).ok().filter(|store| AvoidedHosts::of_store(store).clear()) {
+        Queue::of_host(&store, &local_hostname()).runner().inspect(|runner| _ = runner.signal(RELAUNCH_SIGNAL));
+    }
 }
 
 /// Takes a job that will never start out of its queue, and deletes its saved environment.

@@ -5,6 +5,7 @@
 //! | `ID` | the [`Submission`] of a waiting job, deleted when the job starts |
 //! | `ID.stalled` | the same file, renamed while the job is stalled |
 //! | `ID.reason` | why it is stalled |
+//! | `delays` | the [`DelayedJobs`] that no host can start at present |
 //! | `runner` | the runner's process |
 //! | `logins/` | what is known about unattended logins |
 //!
@@ -19,16 +20,18 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
+use super::delays::DelayedJobs;
 use super::submission::{Submission, age};
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::records::{HostProcess, JobProgress, JobStore, RecordError};
+use crate::launch::job::sweep;
 use crate::model::job::JobId;
 use crate::os::fs::atomic_file;
 
 /// Makes the runner read the queue again.
 pub(super) const WAKE_SIGNAL: Signal = Signal::SIGUSR1;
 
-/// Makes the runner replace its launch processes, which remember the hosts that refused them.
+/// Makes the runner replace its launch processes, which remember the hosts that refused or failed them.
 pub(super) const RELAUNCH_SIGNAL: Signal = Signal::SIGUSR2;
 
 /// After this long without a record, a saved job belongs to a submitter that was killed.
@@ -36,6 +39,7 @@ const SUBMISSION_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 const STALLED_SUFFIX: &str = ".stalled";
 const REASON_SUFFIX: &str = ".reason";
+const DELAYS_FILE: &str = "delays";
 const RUNNER_FILE: &str = "runner";
 
 #[derive(Clone, Debug)]
@@ -152,6 +156,24 @@ impl Queue {
     /// Makes a stalled job wait again.
     pub fn requeue(&self, id: JobId) -> io::Result<()> {
         fs::rename(self.file(id, STALLED_SUFFIX), self.file(id, ""))
+    }
+
+    /// Publishes why jobs are delayed. A full home may be the cause, so the local directory is the second choice.
+    pub fn set_delays(&self, delays: &[DelayedJobs]) -> io::Result<()> {
+        let (files, bytes) = (self.delay_files(), serde_json::to_vec(delays)?);
+        let written = files.iter().find(|path| !delays.is_empty() && atomic_file::write_unsynced(path, &bytes).is_ok());
+        files.iter().filter(|path| Some(*path) != written).for_each(|path| drop(fs::remove_file(path)));
+        if written.is_some() || delays.is_empty() { Ok(()) } else { Err(ErrorKind::StorageFull.into()) }
+    }
+
+    pub fn delays(&self) -> Vec<DelayedJobs> {
+        let read = |path| serde_json::from_slice(&fs::read(path).ok()?).ok();
+        self.delay_files().into_iter().rev().find_map(read).unwrap_or_default()
+    }
+
+    fn delay_files(&self) -> Vec<PathBuf> {
+        let name = format!("{DELAYS_FILE}-{}", self.0.file_name().unwrap_or_default().display());
+        [self.0.join(DELAYS_FILE)].into_iter().chain(sweep::local_directory().map(|local| local.join(name))).collect()
     }
 
     /// The latest runner, which may have died.

@@ -3,9 +3,7 @@
 //! There is no lock. The latest runner to register itself stays, and the job records keep two from starting the same job.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::OpenOptions;
-use std::io::{self, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io::{self, ErrorKind, Read, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, SystemTime};
@@ -16,16 +14,17 @@ use nix::sys::signal::Signal;
 use nix::unistd::setsid;
 use signal_hook::iterator::Signals;
 
+use super::delays::{DelayedJobs, Delays, LaunchReport, Obstacle};
+use super::launch_process::LaunchProcess;
 use super::logins::LoginHistory;
 use super::queue::{Queue, RELAUNCH_SIGNAL, WAKE_SIGNAL};
+use super::registration::{self, DaemonRegistration};
 use super::slots::{self, LaunchCandidate};
 use super::submission::{SavedDaemonSelector, age, request_with_current_age};
 use crate::cli::exit::{Exit, Failure};
-use crate::client::notifications::Subscription;
-use crate::client::{Client, DaemonSelector};
 use crate::config::Environment;
 use crate::launch::job::caller::status::io_error_mapper;
-use crate::launch::job::records::{EndRecord, HostProcess, JobProgress, JobStore, local_hostname};
+use crate::launch::job::records::{EndRecord, HostProcess, JobProgress, JobStore, RecordError, local_hostname};
 use crate::model::Timestamp;
 use crate::model::job::{JobId, JobRequest, JobState};
 use crate::os::process::background;
@@ -37,16 +36,11 @@ const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Collects the wake-ups of a burst, because each pass reads the whole queue.
 const SCAN_INTERVAL_MIN: Duration = Duration::from_millis(20);
 
-const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Longer than the daemon keeps a silent connection.
-const DAEMON_SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// A job stalls when its launch process has died this often.
+/// A job is delayed when its launch process has died this often.
 const LAUNCH_CRASHES_MAX: u8 = 3;
 
-/// The file in a job's record that receives the messages of its launch process.
-const MESSAGES_FILE: &str = "messages";
+/// The shape under which delayed jobs are registered, so that they take no turns from jobs that can start.
+const DELAYED_SHAPE: u64 = u64::MAX;
 
 /// What a new runner prints once it has registered itself.
 const READY_MESSAGE: &str = "ready";
@@ -97,6 +91,8 @@ pub(crate) fn run(store: JobStore) -> io::Result<()> {
         environment: Environment::of_process(),
         jobs: BTreeMap::new(),
         registrations: BTreeMap::new(),
+        delays: Delays::default(),
+        published_delays: None,
         children_to_reap: Vec::new(),
         sender,
     };
@@ -106,24 +102,17 @@ pub(crate) fn run(store: JobStore) -> io::Result<()> {
     // The submitter may have been killed.
     let _ = writeln!(io::stdout(), "{READY_MESSAGE}");
     background::redirect_standard_streams(None, None)?;
-    while runner.try_become_active_runner()? {
-        runner.reap_launch_processes();
-        runner.read_queue()?;
-        if runner.jobs.is_empty() {
-            // A submitter that still saw this runner has saved its job by now.
-            runner.queue.clear_runner();
-            runner.read_queue()?;
-            if runner.jobs.is_empty() {
-                runner.store.prune();
-                return Ok(());
-            }
-            continue;
-        }
-        runner.expire_jobs();
-        let runnable_jobs = runner.register_jobs();
-        runner.assign_launch_processes(&runnable_jobs);
+    loop {
+        let timeout = match runner.update() {
+            Ok(true) => runner.delays.time_until_next_check(clock::now()).unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL),
+            Ok(false) => return Ok(()),
+            // The queue has been removed.
+            Err(error) if error.kind() == ErrorKind::NotFound => return Err(error),
+            // The home directory may be back later.
+            Err(_) => POLL_INTERVAL,
+        };
         thread::sleep(SCAN_INTERVAL_MIN);
-        for event in events.recv_timeout(POLL_INTERVAL).into_iter().chain(events.try_iter()) {
+        for event in events.recv_timeout(timeout).into_iter().chain(events.try_iter()) {
             match event {
                 Event::Wake => {}
                 Event::Relaunch => {
@@ -135,7 +124,6 @@ pub(crate) fn run(store: JobStore) -> io::Result<()> {
             }
         }
     }
-    Ok(())
 }
 
 enum Event {
@@ -152,6 +140,8 @@ struct Runner {
     environment: Environment,
     jobs: BTreeMap<JobId, WaitingJob>,
     registrations: BTreeMap<SavedDaemonSelector, DaemonRegistration>,
+    delays: Delays,
+    published_delays: Option<Vec<DelayedJobs>>,
     /// Launch processes that are ending, or that coordinate a running job.
     children_to_reap: Vec<Child>,
     sender: Sender<Event>,
@@ -162,19 +152,38 @@ struct WaitingJob {
     submitted: SystemTime,
     wait_limit: Option<Duration>,
     daemon: SavedDaemonSelector,
-    launch: Option<Child>,
+    /// Jobs of one group are delayed together.
+    group: u64,
+    launch: Option<LaunchProcess>,
     last_launch_time: Option<Timestamp>,
     crash_count: u8,
 }
 
-/// The jobs that one daemon has been told about.
-#[derive(Default)]
-struct DaemonRegistration {
-    ids: BTreeSet<JobId>,
-    is_stale: bool,
-}
-
 impl Runner {
+    /// Makes one pass over the queue. Returns false if this runner is no longer needed.
+    fn update(&mut self) -> io::Result<bool> {
+        if !self.try_become_active_runner()? {
+            return Ok(false);
+        }
+        self.reap_launch_processes();
+        self.expire_jobs();
+        let is_empty = self.read_queue()?;
+        self.publish_delays();
+        if is_empty {
+            // A submitter that still saw this runner has saved its job by now.
+            self.queue.clear_runner();
+            if self.read_queue()? {
+                self.store.prune();
+                return Ok(false);
+            }
+            return self.update();
+        }
+        let runnable_jobs = self.register_jobs();
+        self.assign_launch_processes(&runnable_jobs);
+        self.start_due_check();
+        Ok(true)
+    }
+
     /// Returns false if another runner is registered, which is then woken.
     fn try_become_active_runner(&self) -> io::Result<bool> {
         match self.queue.runner() {
@@ -186,50 +195,103 @@ impl Runner {
 
     fn reap_launch_processes(&mut self) {
         self.children_to_reap.retain_mut(|child| matches!(child.try_wait(), Ok(None)));
+        let mut reports = Vec::new();
         for (id, job) in &mut self.jobs {
-            let Some(status) = job.launch.as_mut().and_then(|child| child.try_wait().ok().flatten()) else { continue };
-            job.launch = None;
-            job.crash_count += 1;
+            let Some(result) = job.launch.as_mut().and_then(LaunchProcess::try_finish) else { continue };
+            let was_check = job.launch.take().is_some_and(|launch| launch.is_check);
             if matches!(self.store.progress(*id), Ok(JobProgress::Started(_) | JobProgress::Ended(..))) {
                 self.queue.remove(*id);
-            } else if job.crash_count >= LAUNCH_CRASHES_MAX && self.queue.file(*id, "").exists() {
-                let messages = self.store.dir(*id).join(MESSAGES_FILE);
-                self.queue
-                    .mark_job_stalled(*id, &format!("its launch keeps failing ({status}); see {}", messages.display()));
+                self.delays.record_progress(job.group);
+                continue;
+            }
+            job.crash_count = job.crash_count.saturating_add(result.is_err().into());
+            match result {
+                Ok(report) => reports.push((*id, report)),
+                Err(obstacle) if was_check || job.crash_count >= LAUNCH_CRASHES_MAX => {
+                    reports.push((*id, LaunchReport::Blocked(obstacle)));
+                }
+                Err(_) => {}
+            }
+        }
+        for (id, report) in reports {
+            self.handle_report(id, report);
+        }
+    }
+
+    fn handle_report(&mut self, id: JobId, report: LaunchReport) {
+        let job = self.jobs.get_mut(&id).expect("reports are about waiting jobs");
+        let LaunchReport::Blocked(obstacle) = report else { return self.delays.release(job.group) };
+        if obstacle.concerns_only_this_job && job.group != id.as_u64() {
+            self.delays.release(job.group);
+            job.group = id.as_u64();
+        }
+        let group = job.group;
+        let end = EndRecord::now(JobState::Failed, Some(obstacle.code), Some(obstacle.cause.clone()));
+        let has_failed = self.delays.record_obstacle(group, id, obstacle, clock::now());
+        let members: Vec<JobId> = self.jobs.iter().filter(|(_, job)| job.group == group).map(|(id, _)| *id).collect();
+        for id in members {
+            self.stop_launch_process(id);
+            if has_failed {
+                self.end_waiting_job(id, &end);
             }
         }
     }
 
-    fn read_queue(&mut self) -> io::Result<()> {
+    /// If the record cannot be written, the job stays in the queue, and a later pass ends it.
+    fn end_waiting_job(&self, id: JobId, end: &EndRecord) {
+        if self.store.end_before_start(id, end).is_ok() {
+            self.queue.remove(id);
+        }
+    }
+
+    /// Returns whether no job is left.
+    fn read_queue(&mut self) -> io::Result<bool> {
         let waiting = self.queue.list()?.waiting;
         let removed_ids: Vec<JobId> = self.jobs.keys().filter(|id| !waiting.contains(id)).copied().collect();
         for id in removed_ids {
+            if self.jobs[&id].launch.is_some() {
+                self.delays.record_progress(self.jobs[&id].group);
+            }
             self.stop_launch_process(id);
             self.jobs.remove(&id);
         }
+        let mut has_unreadable_jobs = false;
         for id in waiting {
             if !self.jobs.contains_key(&id) {
                 match self.load(id) {
-                    Ok(job) => self.jobs.extend(job.map(|job| (id, job))),
-                    Err(reason) => self.queue.mark_job_stalled(id, &reason),
+                    Ok(Some(job)) => {
+                        // The user may have repaired what delays its group.
+                        self.delays.check_soon(job.group, clock::now());
+                        self.jobs.insert(id, job);
+                    }
+                    Ok(None) => {}
+                    Err(Some(reason)) => self.queue.mark_job_stalled(id, &reason),
+                    Err(None) => has_unreadable_jobs = true,
                 }
             }
         }
-        Ok(())
+        Ok(self.jobs.is_empty() && !has_unreadable_jobs)
     }
 
-    /// Returns `None` if the job is not waiting, or not yet.
-    fn load(&self, id: JobId) -> Result<Option<WaitingJob>, String> {
-        if !self.queue.retain_if_waiting(&self.store, id).map_err(|error| error.to_string())? {
+    /// Returns `None` if the job is not waiting, or not yet. The error says what is damaged, or is `None` if the files cannot be
+    /// read at present.
+    fn load(&self, id: JobId) -> Result<Option<WaitingJob>, Option<String>> {
+        let describe = |error: RecordError| {
+            let is_temporary = matches!(&error, RecordError::Io { error, .. } if error.raw_os_error().is_some());
+            (!is_temporary).then(|| error.to_string())
+        };
+        if !self.queue.retain_if_waiting(&self.store, id).map_err(describe)? {
             return Ok(None);
         }
-        let saved_submission =
-            self.queue.read(id).map_err(|error| format!("cannot read its saved command: {error}"))?;
+        let submission = self.queue.read(id).map_err(|error| {
+            error.raw_os_error().is_none().then(|| format!("cannot read its saved command: {error}"))
+        })?;
         Ok(Some(WaitingJob {
-            request: saved_submission.request,
-            submitted: saved_submission.submitted,
-            wait_limit: saved_submission.wait_limit,
-            daemon: saved_submission.daemon,
+            group: submission.group(),
+            request: submission.request,
+            submitted: submission.submitted,
+            wait_limit: submission.wait_limit,
+            daemon: submission.daemon,
             launch: None,
             last_launch_time: None,
             crash_count: 0,
@@ -240,13 +302,20 @@ impl Runner {
     fn expire_jobs(&self) {
         for (id, job) in self.jobs.iter().filter(|(_, job)| job.launch.is_none()) {
             let Some(limit) = job.wait_limit.filter(|limit| age(job.submitted) >= *limit) else { continue };
-            let message = format!("timed out after {limit:?} in the queue");
-            let end = EndRecord::now(JobState::Failed, Some(Exit::WrapperFailed as i32), Some(message));
-            match self.store.end_before_start(*id, &end) {
-                Ok(_) => self.queue.remove(*id),
-                Err(error) => self.queue.mark_job_stalled(*id, &format!("cannot write its record: {error}")),
-            }
-            let _ = self.sender.send(Event::Wake);
+            let cause = self.delays.cause(job.group).map_or_else(String::new, |cause| format!(": {cause}"));
+            let message = format!("timed out after {limit:?} in the queue{cause}");
+            self.end_waiting_job(
+                *id,
+                &EndRecord::now(JobState::Failed, Some(Exit::WrapperFailed as i32), Some(message)),
+            );
+        }
+    }
+
+    /// Lets `jobs` show the causes, and forgets the groups that have no jobs left.
+    fn publish_delays(&mut self) {
+        let delayed_jobs = self.delays.retain_jobs(self.jobs.iter().map(|(id, job)| (*id, job.group)));
+        if self.published_delays.as_ref() != Some(&delayed_jobs) {
+            self.published_delays = self.queue.set_delays(&delayed_jobs).ok().map(|()| delayed_jobs);
         }
     }
 
@@ -256,21 +325,25 @@ impl Runner {
             if !self.registrations.contains_key(&job.daemon) {
                 self.registrations.insert(job.daemon.clone(), DaemonRegistration::default());
                 let (daemon, environment, sender) = (job.daemon.clone(), self.environment.clone(), self.sender.clone());
-                thread::spawn(move || relay_queue_events(&daemon, &environment, &sender));
+                thread::spawn(move || {
+                    registration::watch_queue(&daemon, &environment, |is_new_subscription| {
+                        let _ = sender.send(if is_new_subscription {
+                            Event::Subscribed(daemon.clone())
+                        } else {
+                            Event::Wake
+                        });
+                    });
+                });
             }
         }
         let mut runnable_jobs = BTreeSet::new();
         for (daemon, registration) in &mut self.registrations {
             let mut jobs: Vec<&WaitingJob> = self.jobs.values().filter(|job| job.daemon == *daemon).collect();
             jobs.sort_by_key(|job| job.submitted);
-            let answer = daemon.selector().and_then(|daemon| registration.update(&daemon, &self.environment, &jobs));
-            registration.is_stale = answer.is_none();
-            // Without the daemon's queue, the oldest job of each shape tries. Its launch reports what is wrong.
-            runnable_jobs.extend(answer.unwrap_or_else(|| {
-                let oldest_jobs: BTreeMap<u64, JobId> =
-                    jobs.iter().rev().map(|job| (job.request.shape, job.request.id)).collect();
-                oldest_jobs.into_values().collect()
-            }));
+            let shape = |job: &WaitingJob| self.delays.cause(job.group).map_or(job.request.shape, |_| DELAYED_SHAPE);
+            let shapes: Vec<(JobId, u64)> = jobs.iter().map(|job| (job.request.id, shape(job))).collect();
+            let request = |id| request_with_current_age(&self.jobs[&id].request, self.jobs[&id].submitted);
+            runnable_jobs.extend(registration.update(daemon, &self.environment, &shapes, request));
         }
         runnable_jobs
     }
@@ -278,6 +351,7 @@ impl Runner {
     fn assign_launch_processes(&mut self, runnable_jobs: &BTreeSet<JobId>) {
         let mut jobs: Vec<_> =
             self.jobs.iter().filter(|(id, job)| runnable_jobs.contains(id) || job.launch.is_some()).collect();
+        jobs.retain(|(_, job)| self.delays.cause(job.group).is_none());
         jobs.sort_by_key(|(_, job)| job.submitted);
         let candidates: Vec<LaunchCandidate> = jobs
             .into_iter()
@@ -292,72 +366,36 @@ impl Runner {
         for LaunchCandidate { id, has_process, .. } in candidates {
             match (has_process, chosen.contains(&id)) {
                 (true, false) => self.stop_launch_process(id),
-                (false, true) => match self.spawn_launch_process(id) {
-                    Ok(child) => {
-                        let job = self.jobs.get_mut(&id).expect("candidates are waiting jobs");
-                        (job.launch, job.last_launch_time) = (Some(child), Some(clock::now()));
-                    }
-                    Err(error) => {
-                        self.queue.mark_job_stalled(id, &format!("cannot launch it: {error}"));
-                        let _ = self.sender.send(Event::Wake);
-                    }
-                },
+                (false, true) => self.start_launch_process(id, false),
                 (true, true) | (false, false) => {}
             }
         }
     }
 
-    fn spawn_launch_process(&self, id: JobId) -> io::Result<Child> {
-        let mut submission = self.queue.read(id)?;
-        if let Some(agent) = LoginHistory::for_queue(&self.queue).latest_agent_socket() {
-            submission.replace_unreachable_ssh_agent(agent);
+    fn start_due_check(&mut self) {
+        let is_running = |id| self.jobs.get(&id).is_some_and(|job| job.launch.is_some());
+        if let Some(id) = self.delays.take_due_check(clock::now(), is_running) {
+            self.start_launch_process(id, true);
         }
-        let path = self.store.dir(id).join(MESSAGES_FILE);
-        let messages = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
-        submission.spawn_launch_process(submission.command().stdout(Stdio::null()).stderr(messages))
+    }
+
+    fn start_launch_process(&mut self, id: JobId, is_check: bool) {
+        match LaunchProcess::spawn(&self.store, &self.queue, id, is_check) {
+            Ok(launch) => {
+                let job = self.jobs.get_mut(&id).expect("only waiting jobs are launched");
+                job.launch = Some(launch);
+                job.last_launch_time = Some(clock::now());
+            }
+            // The job has just been cancelled.
+            Err(_) if matches!(self.queue.file(id, "").try_exists(), Ok(false)) => {}
+            Err(error) => {
+                self.handle_report(id, LaunchReport::Blocked(Obstacle::new(format!("cannot launch it: {error}"))))
+            }
+        }
     }
 
     /// Stops the job's launch process, unless the job has started.
     fn stop_launch_process(&mut self, id: JobId) {
-        if let Some(mut child) = self.jobs.get_mut(&id).and_then(|job| job.launch.take()) {
-            child.stdin = None;
-            self.children_to_reap.push(child);
-        }
-    }
-}
-
-impl DaemonRegistration {
-    /// Sends the changes, and returns the jobs whose turn it is. `jobs` are in the order of submission.
-    fn update(
-        &mut self,
-        daemon: &DaemonSelector,
-        environment: &Environment,
-        jobs: &[&WaitingJob],
-    ) -> Option<Vec<JobId>> {
-        let mut client = Client::connect(daemon, environment).ok()?;
-        let ids: BTreeSet<JobId> = jobs.iter().map(|job| job.request.id).collect();
-        let removed_ids: Vec<JobId> = self.ids.difference(&ids).copied().collect();
-        if !removed_ids.is_empty() {
-            client.dequeue(&removed_ids).ok()?;
-        }
-        let is_new = |job: &&&WaitingJob| self.is_stale || !self.ids.contains(&job.request.id);
-        let new: Vec<JobRequest> =
-            jobs.iter().filter(is_new).map(|job| request_with_current_age(&job.request, job.submitted)).collect();
-        self.ids = ids;
-        if new.is_empty() { client.jobs_allowed_to_claim().ok() } else { client.enqueue(&new).ok() }
-    }
-}
-
-fn relay_queue_events(daemon: &SavedDaemonSelector, environment: &Environment, sender: &Sender<Event>) {
-    let Some(selector) = daemon.selector() else { return };
-    loop {
-        let next_attempt = clock::now().after(RECONNECT_INTERVAL);
-        if let Ok(mut subscription) = Subscription::subscribe_to_queue(&selector, environment) {
-            let _ = sender.send(Event::Subscribed(daemon.clone()));
-            while subscription.wait_for_event(DAEMON_SILENCE_TIMEOUT).is_ok_and(|has_event| has_event) {
-                let _ = sender.send(Event::Wake);
-            }
-        }
-        thread::sleep(next_attempt.since(clock::now()));
+        self.children_to_reap.extend(self.jobs.get_mut(&id).and_then(|job| job.launch.take()).map(LaunchProcess::stop));
     }
 }

@@ -1,6 +1,8 @@
 //! Everything that is needed to launch a job later, as its submitter would have.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Read, Write};
 use std::path::{self, Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -33,6 +35,9 @@ pub(crate) struct Submission {
     pub(super) wait_limit: Option<Duration>,
     /// Whether the submitter stays until the job has started. Such a job is not in the queue, and has no record until then.
     pub(super) is_attended: bool,
+    /// Set for a launch process that only finds out whether the job could start now. It is never stored.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_check: bool,
     pub(super) daemon: SavedDaemonSelector,
     pub(super) process: ProcessSettings,
     pub(super) job_directory: OsString,
@@ -68,6 +73,7 @@ impl Submission {
             submitted: SystemTime::now(),
             wait_limit,
             is_attended: true,
+            is_check: false,
             daemon: match &plan.daemon {
                 DaemonSelector::OfPort(port) => SavedDaemonSelector::Port(port.to_string()),
                 // The runner has another directory.
@@ -109,6 +115,18 @@ impl Submission {
     /// Whether the launch process stays to coordinate the job's hosts.
     pub(super) fn has_coordinator(&self) -> bool {
         self.request.hosts > 1
+    }
+
+    /// A number that is equal for jobs that the same trouble keeps from starting, as most jobs of a sweep are.
+    pub(super) fn group(&self) -> u64 {
+        let is_relevant = |name: &OsString| {
+            name == "PATH" || name == "XDG_CONFIG_HOME" || name.as_encoded_bytes().starts_with(b"PEERMON_")
+        };
+        let variables: BTreeSet<_> = self.environment.iter().filter(|(name, _)| is_relevant(name)).collect();
+        let paths = (&self.job_directory, self.record.command.first(), self.record.log.parent(), &self.executable);
+        let mut hasher = DefaultHasher::new();
+        format!("{:?}", (paths, variables, &self.record.ssh, &self.daemon, self.request.shape)).hash(&mut hasher);
+        hasher.finish()
     }
 
     pub(super) fn encode(&self) -> io::Result<Vec<u8>> {

@@ -28,7 +28,7 @@ const QUEUED_JOBS_MAX: usize = 10_000;
 /// Checks the job, queues or starts it, and prints its id. Returns the exit code.
 pub(crate) fn submit(
     mut plan: JobPlan,
-    mut launcher: Launcher<'_>,
+    launcher: Launcher<'_>,
     mut requester: ReservationRequester,
     wait_limit: WaitLimit,
     log: Option<&Path>,
@@ -42,11 +42,18 @@ pub(crate) fn submit(
     let limit = if let WaitLimit::For(limit) = wait_limit { Some(limit) } else { None };
     let submission = Submission::capture(record, &plan, limit, &store);
     if submission.has_coordinator() {
-        precheck::check_coordinator_log(&submission.record.log)?;
+        precheck::check_coordinator_log(&submission.record.log).map_err(|(failure, _)| failure)?;
     }
     // A job that may not wait would expire in the queue before its first attempt.
     if wait_limit != WaitLimit::None && limit.is_none_or(|limit| !limit.is_zero()) {
-        match precheck::check(&submission.record, &mut plan, &mut launcher, &table, &LoginHistory::for_queue(&queue))? {
+        match precheck::check(
+            &submission.record,
+            &mut plan,
+            launcher,
+            requester,
+            &table,
+            &LoginHistory::for_queue(&queue),
+        )? {
             PrecheckOutcome::Unattended => {
                 return enqueue(&submission.into_unattended(), &store, &queue, &console).map(|()| 0);
             }

@@ -53,7 +53,7 @@ impl DetachedJob {
         if let Some(settings) = spec.process {
             umask(Mode::from_bits_truncate(settings.umask));
         }
-        paths::check_directory(spec)?;
+        paths::check(spec, Some(&record.log))?;
         log::set(paths::open_log(&record.log).map_err(JobEnd::SetupFailed)?);
         let owner = HostProcess::this_process().map_err(to_setup_error)?;
         let _ = send_to_caller(&SupervisorMessage::Owner(owner.clone()));
@@ -161,11 +161,13 @@ impl DetachedJob {
             JobEnd::TimeLimit => return EndRecord::now(JobState::Timeout, Some(TIME_LIMIT_EXIT_CODE), None),
             JobEnd::NotFound => (127, Some(format!("{program}: command not found"))),
             JobEnd::NotExecutable(reason) => (126, Some(format!("cannot execute {program}: {reason}"))),
+            JobEnd::NoInterpreter(reason) => (127, Some(format!("cannot execute {program}: {reason}"))),
             JobEnd::NoDirectory(reason)
+            | JobEnd::NoLog { message: reason, .. }
             | JobEnd::SetupFailed(reason)
             | JobEnd::NotReserved(reason)
             | JobEnd::ResourcesTaken(reason) => (125, Some(reason.clone())),
-            JobEnd::Declined(_) | JobEnd::KilledAtLogout => (125, None),
+            JobEnd::Declined(_) | JobEnd::KilledAtLogout | JobEnd::FailingHost { .. } => (125, None),
         };
         match signal {
             Some(CANCEL_SIGNAL) => EndRecord::now(JobState::Cancelled, Some(code), None),

@@ -23,9 +23,10 @@ use super::takeover::{self, TakeoverError, take_over_reservation};
 use super::terminal;
 use crate::launch::gpu_env::{self, GPU_SELECTOR_VARS};
 use crate::launch::job::find_daemon::{DaemonLocator, FindDaemonError};
-use crate::launch::job::frames::{JobEnd, JobRole, JobSpec, ProcessSettings, SupervisorMessage};
-use crate::launch::job::rendezvous;
+use crate::launch::job::frames::{JobEnd, JobRole, JobSpec, ProcessSettings, SupervisorMessage, SweepJob};
+use crate::launch::job::sweep::{RecentJob, RecentJobs};
 use crate::launch::job::ticket::ReservationTicket;
+use crate::launch::job::{paths, rendezvous};
 use crate::os::process::background::JOB_MARKER_VAR;
 use crate::os::{clock, entropy};
 
@@ -38,6 +39,7 @@ pub(super) struct StartedJob {
     /// The variables that the job has in addition to the supervisor's.
     pub variables: Vec<(OsString, OsString)>,
     pub streams: Streams,
+    pub recent_job: Option<RecentJob>,
 }
 
 /// The supervisor's ends of the job's standard streams. With a terminal, they are its master. `errors` is `None` if
@@ -52,6 +54,10 @@ pub(super) struct Streams {
 
 /// Prepares and starts the job. It does not start if the caller has stopped it in the meantime.
 pub(super) fn start(spec: &JobSpec, sender: &Sender<Event>, events: &Receiver<Event>) -> Result<StartedJob, JobEnd> {
+    if spec.version >= 2 {
+        paths::check(spec, None)?;
+    }
+    let recent_job = admit(spec)?;
     let mut command = build_command(spec)?;
     acquire_job_reservation(spec, &mut command, events)?;
     env::set_current_dir(&spec.directory).map_err(|error| JobEnd::NoDirectory(error.to_string()))?;
@@ -66,14 +72,34 @@ pub(super) fn start(spec: &JobSpec, sender: &Sender<Event>, events: &Receiver<Ev
     if let Some(settings) = spec.process {
         apply_process_settings(settings).map_err(setup_error_mapper("set the resource limits"))?;
     }
-    let child = command.spawn().map_err(|error| match error.kind() {
-        io::ErrorKind::NotFound => JobEnd::NotFound,
-        _ => JobEnd::NotExecutable(error.to_string()),
-    })?;
+    let child = match command.spawn() {
+        Ok(child) => child,
+        Err(error) => {
+            let is_missing = error.kind() == io::ErrorKind::NotFound;
+            let end = if is_missing { JobEnd::NotFound } else { JobEnd::NotExecutable(error.to_string()) };
+            recent_job.into_iter().for_each(|job| job.finish(&end));
+            return Err(end);
+        }
+    };
     // The job's limit may be too low for the supervisor.
     let _ = set_soft_limit(Resource::RLIMIT_NOFILE, u64::MAX);
     let variables = command.get_envs().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned()))).collect();
-    Ok(StartedJob { pid: Pid::from_raw(child.id().cast_signed()), variables, streams })
+    Ok(StartedJob { pid: Pid::from_raw(child.id().cast_signed()), variables, streams, recent_job })
+}
+
+/// Declines the job if the user's jobs keep failing here, and otherwise adds it to the recent ones.
+fn admit(spec: &JobSpec) -> Result<Option<RecentJob>, JobEnd> {
+    let Some(ticket) = spec.ticket.as_ref().or(spec.ticket_without_gpus.as_ref()) else { return Ok(None) };
+    let jobs = RecentJobs::open(ticket.daemon.host());
+    if let (Ok(jobs), Some(job)) = (&jobs, spec.sweep) {
+        jobs.admit(job)?;
+    }
+    let program = spec.command.first().ok_or(JobEnd::NotFound)?.display().to_string();
+    let result = jobs.and_then(|jobs| jobs.add(program, spec.sweep.is_some()));
+    if let (Err(error), Some(SweepJob { has_other_host: true, .. })) = (&result, spec.sweep) {
+        warn(&format!("your jobs will not avoid this host if they keep failing here: {error}"));
+    }
+    Ok(result.ok())
 }
 
 fn setup_error_mapper<E: std::fmt::Display>(action: &str) -> impl Fn(E) -> JobEnd {

@@ -31,6 +31,7 @@ use crate::launch::job::frames::{
 };
 use crate::launch::job::paths;
 use crate::launch::job::records::JobStore;
+use crate::launch::job::sweep::RecentJob;
 use crate::model::Timestamp;
 use crate::model::job::JobId;
 use crate::os::clock;
@@ -97,7 +98,7 @@ pub(crate) fn supervise() -> io::Result<()> {
             }
         }
     };
-    let StartedJob { pid, variables, streams } = match setup::start(&spec, &sender, &events) {
+    let StartedJob { pid, variables, streams, recent_job } = match setup::start(&spec, &sender, &events) {
         Ok(job) => job,
         Err(end) => {
             let should_report = detached_job.is_none_or(|job| job.handle_failed_start(&end, termination_signal()));
@@ -114,6 +115,7 @@ pub(crate) fn supervise() -> io::Result<()> {
         terminal: spec.terminal.map(|_| output.try_clone()).transpose()?,
         spec,
         pid,
+        recent_job,
         sender,
         events,
         last_caller_frame_time: Some(clock::now()),
@@ -202,6 +204,7 @@ struct Supervisor {
     spec: JobSpec,
     /// The job's first process.
     pid: Pid,
+    recent_job: Option<RecentJob>,
     descendants: Descendants,
     retire: Option<Command>,
     /// The master of the job's terminal.
@@ -379,6 +382,9 @@ impl Supervisor {
         }
         if child != self.pid {
             return;
+        }
+        if let Some(job) = self.recent_job.take().filter(|_| self.phase == JobPhase::Running) {
+            job.finish(&end);
         }
         let has_failed = end != JobEnd::Exited(0) && !self.spec.is_shell();
         self.end = Some(end);

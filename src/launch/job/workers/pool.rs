@@ -18,7 +18,7 @@ use crate::client::Client;
 use crate::launch::job::caller::labelled::LabelledOutput;
 use crate::launch::job::caller::liveness::{HostMonitor, Liveness};
 use crate::launch::job::caller::remote::{JobHandle, JobNotice, JobOutcome};
-use crate::launch::job::caller::retry::{FAILED_LOGINS_MAX, StartFailure, StartFailureTracker};
+use crate::launch::job::caller::start_policy::{NextStep, StartFailure, StartMode, StartPolicy};
 use crate::launch::job::caller::status::{JobStatus, io_error_mapper, print_notice};
 use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::frames::{JobEnd, JobRole, WorkerStopReason};
@@ -61,7 +61,7 @@ pub(super) struct Pool<'a> {
     used_hosts: BTreeSet<NodeId>,
     /// The hosts that have refused the login, with the errors.
     login_refusals: BTreeMap<NodeId, Failure>,
-    start_failures: StartFailureTracker,
+    start_policy: StartPolicy,
     monitor: HostMonitor,
     /// Set once the pool is shutting down.
     result: Option<JobStatus>,
@@ -81,7 +81,7 @@ impl<'a> Pool<'a> {
             backoff,
             used_hosts: BTreeSet::new(),
             login_refusals: BTreeMap::new(),
-            start_failures: StartFailureTracker::default(),
+            start_policy: StartPolicy::new(StartMode::Workers),
             result: None,
         }
     }
@@ -89,7 +89,7 @@ impl<'a> Pool<'a> {
     pub fn worker_demand(&self) -> WorkerDemand {
         let occupied_host_ids = self.workers.values().map(|worker| worker.host.id).collect();
         // After too many refusals, only the logins that are under way may finish.
-        let has_too_many_refused_logins = self.used_hosts.is_empty() && self.login_refusals.len() >= FAILED_LOGINS_MAX;
+        let has_too_many_refused_logins = self.used_hosts.is_empty() && self.start_policy.has_too_many_failed_logins();
         WorkerDemand {
             wanted_workers: if has_too_many_refused_logins { 0 } else { self.config.worker_count },
             active_workers: self.active_workers().len(),
@@ -114,9 +114,7 @@ impl<'a> Pool<'a> {
                     self.shut_down(io_error_mapper("start ssh")(error).into());
                 }
             }
-            Event::SearchDone(SearchResult::Failed(failure))
-                if self.login_refusals.values().any(|known| *known == failure) =>
-            {
+            Event::SearchDone(SearchResult::Refused(failure)) => {
                 self.shut_down(JobStatus { code: EXIT_SSH_FAILED, failure: Some(failure) });
             }
             Event::SearchDone(SearchResult::Failed(failure)) => self.shut_down(failure.into()),
@@ -129,7 +127,7 @@ impl<'a> Pool<'a> {
             Event::SearchDone(SearchResult::NotNeeded) | Event::Scale(_) => {}
         }
         let has_no_worker_started = self.used_hosts.is_empty() && self.workers.is_empty();
-        if has_no_worker_started && self.login_refusals.len() >= FAILED_LOGINS_MAX {
+        if has_no_worker_started && self.start_policy.has_too_many_failed_logins() {
             self.shut_down(JobStatus { code: EXIT_SSH_FAILED, failure: self.login_refusals.values().next().cloned() });
         }
         self.result.take_if(|_| self.workers.is_empty())
@@ -184,6 +182,7 @@ impl<'a> Pool<'a> {
             JobNotice::Started if worker.withdrawal_reason.is_none() => {
                 worker.joined_at = Some(clock::now());
                 self.used_hosts.insert(worker.host.id);
+                self.start_policy.record_start(worker.host.id);
                 let worker = worker.clone();
                 self.print_worker_change(&worker, WorkerChange::Joined);
             }
@@ -228,30 +227,28 @@ impl<'a> Pool<'a> {
             }
             (outcome, None) => {
                 // Once the command has run somewhere, hosts that cannot be used are no reason to give up.
-                let is_host_fault = match outcome {
-                    JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_)) => false,
+                let failure = StartFailure::of(&outcome);
+                let is_host_fault = match failure {
                     // If it started here before, the files have been removed.
-                    JobOutcome::Ended(JobEnd::NoDirectory(_) | JobEnd::NotFound | JobEnd::NotExecutable(_)) => {
-                        !self.used_hosts.contains(&host)
-                    }
-                    _ => true,
+                    Some(StartFailure::Rejected) => !self.used_hosts.contains(&host),
+                    _ => !matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_))),
                 };
-                let start_failure = self.start_failures.record_and_classify_outcome(host, &outcome);
+                let step = failure.map(|failure| self.start_policy.next_step(host, failure, true));
                 let status = JobStatus::from_outcome(outcome, &worker.host.name, &self.config.plan.spec);
                 match &status.failure {
                     Some(failure) => self.console.warn(&failure.message),
                     None => self.print_worker_change(&worker, WorkerChange::Lost(LossReason::Exited(status.code))),
                 }
                 self.backoff.record_host_failure(now, host, Duration::ZERO);
-                match start_failure {
-                    Some(StartFailure::Temporary) => {}
-                    Some(StartFailure::Refused) => {
+                match step {
+                    Some(NextStep::Retry | NextStep::Wait | NextStep::Avoid(_)) => {}
+                    Some(NextStep::Exclude | NextStep::Fail) => {
                         self.login_refusals.extend(status.failure.map(|failure| (host, failure)));
                     }
-                    _ if !is_host_fault || self.used_hosts.is_empty() => {
+                    Some(NextStep::CheckOtherHosts(_)) | None if !is_host_fault || self.used_hosts.is_empty() => {
                         self.record_command_failure_or_stop(worker.retry_round, status, stderr_lines)
                     }
-                    _ => {}
+                    Some(NextStep::CheckOtherHosts(_)) | None => {}
                 }
             }
         }

@@ -35,6 +35,8 @@ pub(super) struct WorkerDemand {
 pub(super) enum SearchResult {
     Host(Box<(Connection, ReservationRequester)>),
     NotNeeded,
+    /// Every eligible host has refused the login.
+    Refused(Failure),
     Failed(Failure),
 }
 
@@ -49,11 +51,12 @@ pub(super) fn serve_host_searches(
     let is_cancelled = Arc::new(AtomicBool::new(false));
     signal_hook::flag::register(CANCEL_SIGNAL as i32, Arc::clone(&is_cancelled)).expect("the signal can be caught");
     for () in requests {
+        let mut refusal = None;
         let result = launcher.connect_with_ranking_filter(&mut requester, |ranking| {
             if is_cancelled.swap(false, Ordering::Relaxed) {
                 return Err(Failure::new(Exit::Success, "the waiting worker was cancelled", ""));
             }
-            demand.lock().expect("a panic ends the process").filter_ranking(ranking)
+            demand.lock().expect("a panic ends the process").filter_ranking(ranking, &mut refusal)
         });
         let next_worker_requester = requester.next_requester();
         let search_result = match result {
@@ -63,7 +66,7 @@ pub(super) fn serve_host_searches(
                 SearchResult::Host(Box::new((connections.remove(0), requester)))
             }
             Err(failure) if failure.exit == Exit::Success => SearchResult::NotNeeded,
-            Err(failure) => SearchResult::Failed(failure),
+            Err(failure) => refusal.map_or(SearchResult::Failed(failure), SearchResult::Refused),
         };
         requester = next_worker_requester;
         let _ = events.send(Event::SearchDone(search_result));
@@ -71,8 +74,9 @@ pub(super) fn serve_host_searches(
 }
 
 impl WorkerDemand {
-    /// Keeps the hosts that can take a worker now. Fails with [`Exit::Success`] to cancel the search.
-    fn filter_ranking(&self, ranking: &mut Ranking<'_>) -> Result<(), Failure> {
+    /// Keeps the hosts that can take a worker now. Fails with [`Exit::Success`] to cancel the search, and sets
+    /// `refusal` if it fails because of refused logins.
+    fn filter_ranking(&self, ranking: &mut Ranking<'_>, refusal: &mut Option<Failure>) -> Result<(), Failure> {
         let (
             Self { wanted_workers, active_workers, occupied_hosts, backoff, login_refusals, has_any_worker_started },
             now,
@@ -90,7 +94,7 @@ impl WorkerDemand {
         let login_failure = ranking.eligible.iter().find_map(|ranked| login_refusals.get(&ranked.host.id));
         ranking.eligible.retain(|ranked| !login_refusals.contains_key(&ranked.host.id));
         if let Some(failure) = login_failure.filter(|_| ranking.eligible.is_empty() && !has_any_worker_started) {
-            return Err(failure.clone());
+            return Err(refusal.insert(failure.clone()).clone());
         }
         ranking.eligible.retain(|ranked| !occupied_hosts.contains(&ranked.host.id));
         let wait_reason =

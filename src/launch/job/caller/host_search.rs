@@ -1,0 +1,253 @@
+//! Finds the hosts for each attempt to start a job, and carries out the steps of the [`StartPolicy`] in between.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::foreground::LaunchObserver;
+use super::plan::JobPlan;
+use super::remote::JobOutcome;
+use super::start_policy::{NextStep, StartFailure, StartMode, StartPolicy};
+use super::status::{JobStatus, io_error_mapper};
+use super::streams::Streams;
+use crate::cli::exit::Failure;
+use crate::client::HostTable;
+use crate::launch::job::frames::JobEnd;
+use crate::launch::job::sweep::AvoidedHosts;
+use crate::launch::launcher::{Connection, Launcher};
+use crate::launch::reserve::ReservationRequester;
+use crate::launch::ssh::command::EXIT_SSH_FAILED;
+use crate::model::{HostView, NodeId};
+
+/// Why a job is not tried again.
+pub(crate) enum GiveUp {
+    /// Only the user may repeat these logins.
+    LoginFailed(JobStatus),
+    /// No host can start the job at present.
+    NoHost(JobStatus),
+    /// peermon itself has failed, or the wait limit is reached.
+    Error(Failure),
+}
+
+impl From<Failure> for GiveUp {
+    fn from(failure: Failure) -> Self {
+        Self::Error(failure)
+    }
+}
+
+impl From<GiveUp> for JobStatus {
+    fn from(reason: GiveUp) -> Self {
+        match reason {
+            GiveUp::LoginFailed(status) | GiveUp::NoHost(status) => status,
+            GiveUp::Error(failure) => failure.into(),
+        }
+    }
+}
+
+/// A host on which the job did not start, or would not.
+pub(crate) struct FailedHost {
+    pub host: HostView,
+    pub kind: StartFailure,
+    pub step: NextStep,
+    pub status: JobStatus,
+    /// Whether the cause is the job's own log file, which tells nothing about similar jobs.
+    pub concerns_log_file: bool,
+}
+
+/// The answers of [`HostSearch::check_hosts`].
+#[derive(Default)]
+pub(crate) struct CheckResult {
+    pub accepting_host: Option<HostView>,
+    pub failed_hosts: Vec<FailedHost>,
+}
+
+pub(crate) struct HostSearch<'a> {
+    pub plan: &'a JobPlan,
+    pub launcher: Launcher<'a>,
+    pub requester: ReservationRequester,
+    pub observer: &'a dyn LaunchObserver,
+    pub avoided_hosts: AvoidedHosts,
+    mode: StartMode,
+    policy: StartPolicy,
+    excluded_hosts: BTreeMap<NodeId, JobStatus>,
+}
+
+impl<'a> HostSearch<'a> {
+    pub fn new(
+        plan: &'a JobPlan,
+        mut launcher: Launcher<'a>,
+        mut requester: ReservationRequester,
+        mode: StartMode,
+        observer: &'a dyn LaunchObserver,
+    ) -> Self {
+        let avoided_hosts = AvoidedHosts::open(&launcher.query.settings.environment);
+        for (host, delay) in avoided_hosts.current() {
+            if plan.is_sweep_job {
+                launcher.avoid_host(host, delay);
+            } else {
+                // The user's earlier jobs are waiting for other hosts.
+                requester.use_separate_queue();
+            }
+        }
+        let (policy, excluded_hosts) = (StartPolicy::new(mode), BTreeMap::new());
+        Self { plan, launcher, requester, observer, avoided_hosts, mode, policy, excluded_hosts }
+    }
+
+    /// Waits for the hosts of the next attempt.
+    pub fn connect(&mut self) -> Result<Vec<Connection>, GiveUp> {
+        self.adopt_refused_logins()?;
+        loop {
+            let result = self.launcher.connect_to_best_hosts(&mut self.requester);
+            let connections = result.map_err(|failure| self.explain(failure))?;
+            // Another launch may have been refused while this one waited.
+            if !self.adopt_refused_logins()? {
+                return Ok(connections);
+            }
+            self.launcher.release_reservations(&mut self.requester);
+        }
+    }
+
+    /// Prepares the next attempt after one that started nothing. `outcomes` are those of the hosts that failed.
+    pub fn recover(&mut self, outcomes: Vec<(HostView, JobOutcome)>) -> Result<(), GiveUp> {
+        let failed_hosts: Vec<FailedHost> =
+            outcomes.into_iter().filter_map(|(host, outcome)| self.record_failure(host, outcome)).collect();
+        // A place in the queue of a host that the job will not use would hold up other users.
+        let unused_hosts =
+            failed_hosts.iter().filter(|failed| !matches!(failed.step, NextStep::Retry | NextStep::Wait));
+        self.launcher.leave_hosts(&mut self.requester, &unused_hosts.map(|failed| failed.host.id).collect::<Vec<_>>());
+        if let Some(failed) = failed_hosts.iter().find(|failed| matches!(failed.step, NextStep::CheckOtherHosts(_))) {
+            self.require_other_host(failed)?;
+        }
+        failed_hosts.into_iter().try_for_each(|failed| self.take_step(failed))
+    }
+
+    /// Fails unless another host could start the job, now or when it has room.
+    fn require_other_host(&mut self, failed: &FailedHost) -> Result<(), GiveUp> {
+        let give_up = || GiveUp::NoHost(failed.status.clone());
+        let table = self.launcher.query.fetch_host_table().map_err(|_| give_up())?.table;
+        // Hosts that cannot start jobs are idle, so the busy ones are the most likely to work.
+        let hosts: Vec<&HostView> = self.possible_hosts(&table).into_iter().rev().collect();
+        let has_accepted = |host: &&HostView| self.launcher.preferred_host == Some(host.id) && self.should_check(host);
+        let CheckResult { accepting_host, failed_hosts } = match hosts.iter().copied().find(has_accepted) {
+            Some(host) => CheckResult { accepting_host: Some(host.clone()), failed_hosts: Vec::new() },
+            None => self.check_hosts(hosts)?,
+        };
+        self.launcher.preferred_host = Some(accepting_host.ok_or_else(give_up)?.id);
+        if let (StartMode::Queued, Some(failure)) = (self.mode, &failed.status.failure) {
+            self.avoided_hosts.add(&failed.host, &failure.message, Duration::ZERO);
+        }
+        // A check cannot prompt, and an older peermon cannot answer one.
+        let applies_to_job = |failed: &FailedHost| {
+            self.mode == StartMode::Queued || matches!(failed.kind, StartFailure::Rejected | StartFailure::Refused)
+        };
+        let failed_hosts: Vec<FailedHost> = failed_hosts.into_iter().filter(applies_to_job).collect();
+        failed_hosts.into_iter().try_for_each(|failed| self.take_step(failed))
+    }
+
+    /// The hosts that could ever run the job: the eligible ones, best first, and then those that are busy, drained or down.
+    pub fn possible_hosts<'t>(&self, table: &'t HostTable) -> Vec<&'t HostView> {
+        let query = self.launcher.query.clone().including_busy_gpus();
+        let ranking = query.rank(table);
+        let mut hosts = ranking.best(usize::MAX);
+        hosts.extend(ranking.excluded.iter().map(|(host, _)| *host));
+        hosts.retain(|host| self.requester.could_ever_use(&query, table, host));
+        hosts
+    }
+
+    /// Asks the available hosts in order, without reserving anything, until one confirms that it could start the job.
+    pub fn check_hosts(&mut self, mut hosts: Vec<&HostView>) -> Result<CheckResult, GiveUp> {
+        self.adopt_refused_logins()?;
+        hosts.retain(|host| self.should_check(host));
+        let mut result = CheckResult::default();
+        for host in hosts.into_iter().take(self.policy.checked_hosts_max()) {
+            let outcome = self.check_host(host)?;
+            // The ranks of a coordinator do not detach, so a peermon that is too old for the check will do.
+            let can_run_rank = self.mode != StartMode::Foreground
+                && self.plan.spec.log().is_none()
+                && matches!(outcome, JobOutcome::NoSupervisor);
+            if can_run_rank || matches!(outcome, JobOutcome::Ended(JobEnd::Exited(0))) {
+                result.accepting_host = Some(host.clone());
+                break;
+            }
+            result.failed_hosts.extend(self.record_failure(host.clone(), outcome));
+            // A user who logs in with a password would be refused by every host.
+            let may_need_password = self.mode == StartMode::Foreground && self.policy.has_login_failed(host.id);
+            if may_need_password || self.policy.has_too_many_failed_logins() {
+                break;
+            }
+        }
+        Ok(result)
+    }
+
+    fn should_check(&self, host: &HostView) -> bool {
+        host.is_available() && self.policy.should_check(host.id)
+    }
+
+    fn check_host(&self, host: &HostView) -> Result<JobOutcome, Failure> {
+        let is_unattended = self.mode != StartMode::Foreground;
+        let connection = self.launcher.connection_for_check(host, is_unattended);
+        let check = self.plan.assign_check_to_host(connection, is_unattended);
+        Ok(check.start(Streams::discarded()).map_err(io_error_mapper("start ssh"))?.wait(|_| {}))
+    }
+
+    /// Returns `None` if `outcome` is not a failure to start.
+    fn record_failure(&mut self, host: HostView, outcome: JobOutcome) -> Option<FailedHost> {
+        let kind = StartFailure::of(&outcome)?;
+        let concerns_log_file = matches!(outcome, JobOutcome::Ended(JobEnd::NoLog { exists: true, .. }));
+        let step = self.policy.next_step(host.id, kind, self.requester.may_wait());
+        let status = JobStatus::from_outcome(outcome, &host.name, &self.plan.spec);
+        let was_refused = matches!(kind, StartFailure::Refused | StartFailure::Disconnected);
+        if let Some(failure) = status.failure.as_ref().filter(|_| was_refused && step != NextStep::Wait) {
+            self.observer.record_refused_login(host.id, failure);
+        }
+        Some(FailedHost { host, kind, step, status, concerns_log_file })
+    }
+
+    fn take_step(&mut self, FailedHost { host, step, status, .. }: FailedHost) -> Result<(), GiveUp> {
+        let Some(failure) = status.failure.clone() else { return Err(GiveUp::NoHost(status)) };
+        match step {
+            NextStep::Retry => {
+                self.launcher.reuse.iter_mut().for_each(|reuse| reuse.should_reuse_idle_connections = false);
+            }
+            NextStep::Wait => self.launcher.postpone_host(host.id, failure),
+            NextStep::Avoid(delay) => {
+                if self.launcher.avoid_host(host.id, delay) {
+                    self.plan.console.warn(format_args!("{}; looking for another host", failure.message));
+                }
+                self.avoided_hosts.add(&host, &failure.message, delay);
+            }
+            NextStep::CheckOtherHosts(delay) if self.requester.may_wait() => {
+                self.launcher.exclude_host(host.id, failure, Some(delay));
+            }
+            NextStep::CheckOtherHosts(_) | NextStep::Exclude => self.exclude_host(host.id, failure, status.code),
+            NextStep::Fail => return Err(GiveUp::LoginFailed(status)),
+        }
+        Ok(())
+    }
+
+    fn exclude_host(&mut self, host: NodeId, failure: Failure, code: i32) {
+        self.excluded_hosts.insert(host, JobStatus { code, failure: Some(failure.clone()) });
+        self.launcher.exclude_host(host, failure, None);
+    }
+
+    /// Excludes the hosts that have refused other launches. Returns whether any of them was new.
+    fn adopt_refused_logins(&mut self) -> Result<bool, GiveUp> {
+        let mut refusals = self.observer.refused_logins();
+        refusals.retain(|(host, _)| !self.policy.has_login_failed(*host));
+        for (host, failure) in &refusals {
+            if self.policy.next_step(*host, StartFailure::Refused, true) == NextStep::Fail {
+                return Err(GiveUp::LoginFailed(JobStatus { code: EXIT_SSH_FAILED, failure: Some(failure.clone()) }));
+            }
+            self.exclude_host(*host, failure.clone(), EXIT_SSH_FAILED);
+        }
+        Ok(!refusals.is_empty())
+    }
+
+    /// If the launcher has failed because it may use no host, that host's failure is the job's.
+    fn explain(&mut self, failure: Failure) -> GiveUp {
+        match self.launcher.last_excluded_host().and_then(|host| self.excluded_hosts.remove_entry(&host)) {
+            Some((host, status)) if self.policy.has_login_failed(host) => GiveUp::LoginFailed(status),
+            Some((_, status)) => GiveUp::NoHost(status),
+            None => GiveUp::Error(failure),
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Decides when jobs that no host can start are checked again, and when they fail. It performs no I/O.
+//!
+//! Similar jobs form a group, for which one job makes the check. One check runs at a time, so the number of logins does not
+//! depend on the length of the queue.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::cli::exit::Exit;
+use crate::launch::job::caller::start_policy::retry_delay;
+use crate::launch::job::caller::status::JobStatus;
+use crate::model::Timestamp;
+use crate::model::job::JobId;
+
+/// Jobs fail when every host has rejected them for this long. It outlasts a rebuild or a restart of a file server.
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+
+/// The least time between a check that has failed and that of another group.
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(500);
+
+/// A check that takes longer, as with a login that hangs, no longer holds up those of other groups.
+const SLOW_CHECK_TIME: Duration = Duration::from_secs(60);
+
+/// What a launch process that has not started its job tells the runner.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum LaunchReport {
+    /// The check has passed.
+    Ready,
+    Blocked(Obstacle),
+}
+
+/// Why a job cannot start at present.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Obstacle {
+    pub cause: String,
+    /// The exit code with which the job would fail.
+    pub code: i32,
+    /// After a check, every host that could ever run the job, and whether it has rejected the program, directory or log.
+    pub rejections: BTreeMap<String, bool>,
+    pub concerns_only_this_job: bool,
+}
+
+impl Obstacle {
+    pub fn new(cause: String) -> Self {
+        Self { cause, code: Exit::WrapperFailed as i32, rejections: BTreeMap::new(), concerns_only_this_job: false }
+    }
+}
+
+impl From<&JobStatus> for Obstacle {
+    fn from(status: &JobStatus) -> Self {
+        Self { code: status.code, ..Self::new(status.message().unwrap_or("its launch was interrupted".to_owned())) }
+    }
+}
+
+/// The jobs of one delayed group.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct DelayedJobs {
+    pub cause: String,
+    pub jobs: Vec<JobId>,
+}
+
+#[derive(Default)]
+pub(super) struct Delays {
+    groups: BTreeMap<u64, Delay>,
+    /// No check starts before this time.
+    next_check_at: Option<Timestamp>,
+}
+
+struct Delay {
+    cause: String,
+    /// The job that makes the checks.
+    job: JobId,
+    state: State,
+    /// Obstacles since a job of the group last started.
+    failure_count: u32,
+    /// Every host that has been known to be able to run the jobs, and since when it has rejected them. A host that is down
+    /// stays here when it leaves the host table.
+    rejected_since: BTreeMap<String, Option<Timestamp>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    WaitingUntil(Timestamp),
+    CheckingSince(Timestamp),
+    /// The jobs may try again. The count is kept, because a check cannot foresee every failure.
+    Released,
+}
+
+impl Delays {
+    /// Why the group is delayed, if it is.
+    pub fn cause(&self, group: u64) -> Option<&str> {
+        self.groups.get(&group).filter(|delay| delay.state != State::Released).map(|delay| &*delay.cause)
+    }
+
+    /// Delays the group. Returns true if its jobs should fail.
+    pub fn record_obstacle(&mut self, group: u64, job: JobId, obstacle: Obstacle, now: Timestamp) -> bool {
+        let Obstacle { cause, rejections, .. } = obstacle;
+        let delay = self.groups.entry(group).or_insert_with(|| Delay {
+            cause: String::new(),
+            job,
+            state: State::Released,
+            failure_count: 0,
+            rejected_since: BTreeMap::new(),
+        });
+        // Several launches may meet the same obstacle.
+        if !matches!(delay.state, State::WaitingUntil(_)) {
+            delay.failure_count += 1;
+        }
+        for host in rejections.keys() {
+            delay.rejected_since.entry(host.clone()).or_default();
+        }
+        for (host, since) in &mut delay.rejected_since {
+            *since = (rejections.get(host) == Some(&true)).then(|| since.unwrap_or(now));
+        }
+        let all_rejected_since: Option<Vec<Timestamp>> = delay.rejected_since.values().copied().collect();
+        let deadline =
+            all_rejected_since.and_then(|times| times.into_iter().max()).map(|since| since.after(REJECTION_TIMEOUT));
+        let check_at = now.after(retry_delay(delay.failure_count));
+        delay.state =
+            State::WaitingUntil(deadline.filter(|deadline| now < *deadline).map_or(check_at, |end| end.min(check_at)));
+        delay.cause = cause;
+        delay.job = job;
+        self.next_check_at = Some(now.after(CHECK_INTERVAL_MIN));
+        deadline.is_some_and(|deadline| deadline <= now)
+    }
+
+    /// Ends the pause before the group's next check.
+    pub fn check_soon(&mut self, group: u64, now: Timestamp) {
+        if let Some(Delay { state: State::WaitingUntil(due_at), .. }) = self.groups.get_mut(&group) {
+            *due_at = now.min(*due_at);
+        }
+    }
+
+    /// Lets the group's jobs try again.
+    pub fn release(&mut self, group: u64) {
+        if let Some(delay) = self.groups.get_mut(&group) {
+            delay.state = State::Released;
+            delay.rejected_since.clear();
+        }
+    }
+
+    /// Notes that a job of the group has left the queue through its launch process.
+    pub fn record_progress(&mut self, group: u64) {
+        if self.cause(group).is_none() {
+            self.groups.remove(&group);
+        }
+    }
+
+    /// Forgets the groups that have none of `jobs`, and lists the delayed ones.
+    pub fn retain_jobs(&mut self, jobs: impl Iterator<Item = (JobId, u64)>) -> Vec<DelayedJobs> {
+        let mut members = BTreeMap::<u64, Vec<JobId>>::new();
+        for (id, group) in jobs.filter(|(_, group)| self.groups.contains_key(group)) {
+            members.entry(group).or_default().push(id);
+        }
+        self.groups.retain(|group, _| members.contains_key(group));
+        let mut delayed_jobs = Vec::new();
+        for (delay, jobs) in self.groups.values_mut().zip(members.into_values()) {
+            if !jobs.contains(&delay.job) {
+                delay.job = jobs[0];
+            }
+            delayed_jobs
+                .extend((delay.state != State::Released).then(|| DelayedJobs { cause: delay.cause.clone(), jobs }));
+        }
+        delayed_jobs
+    }
+
+    /// Returns the job whose check should start now. `is_running` says whether a job has a launch process.
+    pub fn take_due_check(&mut self, now: Timestamp, is_running: impl Fn(JobId) -> bool) -> Option<JobId> {
+        for delay in self.groups.values_mut() {
+            // The check was stopped, or its job was cancelled.
+            if matches!(delay.state, State::CheckingSince(_)) && !is_running(delay.job) {
+                delay.state = State::WaitingUntil(now);
+            }
+        }
+        let (_, group) = self.next_check().filter(|(due_at, _)| *due_at <= now)?;
+        let delay = self.groups.get_mut(&group)?;
+        delay.state = State::CheckingSince(now);
+        Some(delay.job)
+    }
+
+    pub fn time_until_next_check(&self, now: Timestamp) -> Option<Duration> {
+        self.next_check().map(|(due_at, _)| due_at.since(now))
+    }
+
+    /// The group that is due first, and when its check may start.
+    fn next_check(&self) -> Option<(Timestamp, u64)> {
+        let (mut first_due, mut earliest_start) = (None, self.next_check_at);
+        for (group, delay) in &self.groups {
+            match delay.state {
+                State::WaitingUntil(at) => first_due = first_due.into_iter().chain([(at, *group)]).min(),
+                State::CheckingSince(at) => earliest_start = earliest_start.max(Some(at.after(SLOW_CHECK_TIME))),
+                State::Released => {}
+            }
+        }
+        first_due.map(|(at, group)| (earliest_start.map_or(at, |earliest| earliest.max(at)), group))
+    }
+}

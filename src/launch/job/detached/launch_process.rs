@@ -1,0 +1,59 @@
+//! The runner's end of a launch process.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, BufReader, Seek};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::PathBuf;
+use std::process::{Child, Stdio};
+
+use nix::sys::memfd::{MFdFlags, memfd_create};
+
+use super::delays::{LaunchReport, Obstacle};
+use super::logins::LoginHistory;
+use super::queue::Queue;
+use crate::launch::job::records::JobStore;
+use crate::model::job::JobId;
+
+/// The file in a job's record that receives the messages of its launch process.
+const MESSAGES_FILE: &str = "messages";
+
+pub(super) struct LaunchProcess {
+    child: Child,
+    /// Its standard output. It is in memory, because a full disk may be what it reports.
+    report: File,
+    messages: PathBuf,
+    pub is_check: bool,
+}
+
+impl LaunchProcess {
+    pub fn spawn(store: &JobStore, queue: &Queue, id: JobId, is_check: bool) -> io::Result<Self> {
+        let mut submission = queue.read(id)?;
+        submission.is_check = is_check;
+        if let Some(agent) = LoginHistory::for_queue(queue).latest_agent_socket() {
+            submission.replace_unreachable_ssh_agent(agent);
+        }
+        let messages = store.dir(id).join(MESSAGES_FILE);
+        // If the file cannot be created, the launch finds out why and reports that.
+        let stderr = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&messages);
+        let report = File::from(memfd_create("report", MFdFlags::MFD_CLOEXEC)?);
+        let mut command = submission.command();
+        command.stdout(report.try_clone()?).stderr(stderr.map_or_else(|_| Stdio::null(), Stdio::from));
+        Ok(Self { child: submission.spawn_launch_process(&mut command)?, report, messages, is_check })
+    }
+
+    /// Returns `None` while the process runs, and an error if it has ended without a report.
+    pub fn try_finish(&mut self) -> Option<Result<LaunchReport, Obstacle>> {
+        let status = self.child.try_wait().ok()??;
+        let report =
+            self.report.rewind().ok().and_then(|()| serde_json::from_reader(BufReader::new(&self.report)).ok());
+        Some(report.ok_or_else(|| {
+            Obstacle::new(format!("its launch keeps failing ({status}); see {}", self.messages.display()))
+        }))
+    }
+
+    /// Stops the process, unless its job has started. The child must still be reaped.
+    pub fn stop(mut self) -> Child {
+        self.child.stdin = None;
+        self.child
+    }
+}

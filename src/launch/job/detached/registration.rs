@@ -1,0 +1,77 @@
+//! Keeps a runner's waiting jobs in the queue of the local daemon.
+
+use std::collections::BTreeMap;
+use std::thread;
+use std::time::Duration;
+
+use super::submission::SavedDaemonSelector;
+use crate::client::Client;
+use crate::client::notifications::Subscription;
+use crate::config::Environment;
+use crate::model::job::{JobId, JobRequest};
+use crate::os::clock;
+
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Longer than the daemon keeps a silent connection.
+const DAEMON_SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The jobs that one daemon knows, with their shapes.
+#[derive(Default)]
+pub(super) struct DaemonRegistration {
+    shapes: BTreeMap<JobId, u64>,
+    pub is_stale: bool,
+}
+
+impl DaemonRegistration {
+    /// Sends the changes, and returns the jobs whose turn it is. `jobs` have their shapes, and are in the order of submission.
+    pub fn update(
+        &mut self,
+        daemon: &SavedDaemonSelector,
+        environment: &Environment,
+        jobs: &[(JobId, u64)],
+        request: impl Fn(JobId) -> JobRequest,
+    ) -> Vec<JobId> {
+        let client = daemon.selector().and_then(|daemon| Client::connect(&daemon, environment).ok());
+        let answer = client.and_then(|mut client| self.send_changes(&mut client, jobs, request));
+        self.is_stale = answer.is_none();
+        // Without the daemon's queue, the oldest job of each shape tries. Its launch reports what is wrong.
+        answer.unwrap_or_else(|| {
+            let oldest_jobs: BTreeMap<u64, JobId> = jobs.iter().rev().map(|(id, shape)| (*shape, *id)).collect();
+            oldest_jobs.into_values().collect()
+        })
+    }
+
+    fn send_changes(
+        &mut self,
+        client: &mut Client,
+        jobs: &[(JobId, u64)],
+        request: impl Fn(JobId) -> JobRequest,
+    ) -> Option<Vec<JobId>> {
+        let shapes: BTreeMap<JobId, u64> = jobs.iter().copied().collect();
+        let removed_ids: Vec<JobId> = self.shapes.keys().filter(|id| !shapes.contains_key(id)).copied().collect();
+        if !removed_ids.is_empty() {
+            client.dequeue(&removed_ids).ok()?;
+        }
+        let changed_jobs = jobs.iter().filter(|(id, shape)| self.is_stale || self.shapes.get(id) != Some(shape));
+        let requests: Vec<JobRequest> =
+            changed_jobs.map(|(id, shape)| JobRequest { shape: *shape, ..request(*id) }).collect();
+        self.shapes = shapes;
+        if requests.is_empty() { client.jobs_allowed_to_claim().ok() } else { client.enqueue(&requests).ok() }
+    }
+}
+
+/// Calls `notify` with false when turns have changed, and with true for each new subscription, as after a restart of the daemon.
+pub(super) fn watch_queue(daemon: &SavedDaemonSelector, environment: &Environment, notify: impl Fn(bool)) {
+    let Some(selector) = daemon.selector() else { return };
+    loop {
+        let next_attempt = clock::now().after(RECONNECT_INTERVAL);
+        if let Ok(mut subscription) = Subscription::subscribe_to_queue(&selector, environment) {
+            notify(true);
+            while subscription.wait_for_event(DAEMON_SILENCE_TIMEOUT).is_ok_and(|has_event| has_event) {
+                notify(false);
+            }
+        }
+        thread::sleep(next_attempt.since(clock::now()));
+    }
+}

@@ -1,0 +1,28 @@
+//! Keeps a user's sweep away from a host that starts jobs but fails them.
+//!
+//! Only that host sees how its jobs end, so its supervisors keep the [`RecentJobs`], and decline a job while the `streak` of
+//! quick failures lasts. Callers remember the answer in [`AvoidedHosts`]. `activity` notices the user's return.
+
+pub mod activity;
+mod avoided_hosts;
+mod recent_jobs;
+mod streak;
+
+use std::io;
+use std::path::PathBuf;
+
+pub(crate) use avoided_hosts::AvoidedHosts;
+pub(super) use recent_jobs::{RecentJob, RecentJobs};
+
+use crate::os::fs::runtime::{self, SocketAccess};
+use crate::os::process::privileges;
+
+/// This user's private directory on this host. It outlasts a logout, and does not depend on the home directory.
+pub(super) fn local_directory() -> io::Result<PathBuf> {
+    let ensure = |parent: &str| {
+        let directory = PathBuf::from(format!("{parent}/peermon-jobs-{}", privileges::current_uid()));
+        runtime::ensure_dir(&directory, SocketAccess::Private, None).map(|()| directory)
+    };
+    // A full /tmp is a common reason for a host to fail its jobs.
+    ensure("/tmp").or_else(|error| ensure("/dev/shm").map_err(|_| io::Error::other(error)))
+}

@@ -1,0 +1,288 @@
+//! Sweeps beside a host that cannot start their jobs or fails them, and through trouble that affects every host.
+
+use crate::doc_pages::read_page;
+use crate::readme::code_blocks;
+
+#[track_caller]
+fn run(script: &str) {
+    super::detached::run(&format!("{}\n{script}", include_str!("broken_hosts.bash")));
+}
+
+#[test]
+fn sweep_skips_hosts_that_cannot_start_it() {
+    run(r#"
+start_ada_network 1 1 1 1 1
+set_load 7 2
+as_ada mkdir bin interpreters logs
+ln -s /bin/sh interpreters/sh
+printf '#!/usr/bin/env lab-sh\nhostname >>runs; sleep 0.5\n' >bin/sim
+chmod +x bin/sim
+mv interpreters/sh interpreters/lab-sh
+PATH=$PWD/interpreters:$PATH
+on 3 mount -t tmpfs tmpfs bin
+on 4 mount -t tmpfs tmpfs interpreters
+on 5 mount -t tmpfs -o ro tmpfs logs
+on 6 mount -t tmpfs -o size=4k,mode=777 tmpfs logs
+on 6 cp /etc/hostname logs/filler
+ids=$(for number in {1..8}; do submit --gpu 1 --log logs/$number -- bin/sim; done)
+on 2 peermon wait --timeout 200 $ids
+same "$(uniq -c runs | xargs)" '8 node7'
+exits 0 'your jobs have been avoiding node' on 2 peermon jobs
+# In the foreground, too, a busy host is better than none.
+occupy 7
+on 2 peermon run --gpu 1 --exclude node5,node6 -- bin/sim </dev/null 2>messages &
+eventually grep -q 'node4: its interpreter lab-sh was not found' messages
+touch finish
+wait $!
+"#);
+}
+
+#[test]
+fn typo_fails_although_other_hosts_are_busy() {
+    run(r#"
+start_ada_network 1 1 1
+occupy 4 5
+exits 127 'command not found on node3' on 2 timeout 50 peermon run --gpu 1 -- pyhton
+exits 127 'command not found' on 2 timeout 50 peermon run -n 1 --gpu 1 -- pyhton
+exits 125 'cannot change to directory' on 2 timeout 50 peermon run --gpu 1 --chdir /missing -- true
+printf '#!/bin/sh\r\n' >dos
+chmod +x dos
+exits 127 CRLF submit -- ./dos
+"#);
+}
+
+#[test]
+fn ranks_replace_host_without_program() {
+    run(r#"
+start_ada_network 1 1 1
+set_load 5 3
+as_ada mkdir bin
+printf '#!/bin/sh\nhostname >>runs\n' >bin/sim
+chmod +x bin/sim
+on 3 mount -t tmpfs tmpfs bin
+on 2 peermon run -n 2 --gpu 1 -- bin/sim
+ends_with 0 "$(submit -n 2 --gpu 1 -- bin/sim)"
+same "$(sort runs | xargs)" 'node4 node4 node5 node5'
+"#);
+}
+
+#[test]
+fn queue_outlasts_missing_program() {
+    run(r#"
+start_ada_network 1
+create_sim 0
+occupy 3
+ids=$(submit_sweep 30 -- ./sim) last=${ids##*$'\n'}
+limited=$(submit --gpu 1 --wait 15 -- ./sim)
+other=$(submit --gpu 1 -- true)
+mv sim rebuilding
+before=$(logins)
+touch finish
+eventually waits_because $last './sim: command not found on node3'
+job_field 1 $last reason | grep -q 'command not found'
+# The delayed jobs hold up no other, and a few of them log in for all.
+ends_with 0 $other
+ends_with 125 $limited
+test $(($(logins) - before)) -lt 15
+mv rebuilding sim
+on 2 peermon wait --timeout 200 $ids
+same "$(wc -l <runs)" 30
+"#);
+}
+
+#[test]
+fn queue_resumes_by_itself_after_each_fault() {
+    run(r#"
+start_ada_network 1
+as_ada mkdir -p logs $RECORDS
+printf '#!/bin/sh\nexit 2\n' >/tmp/older
+chmod +x /tmp/older
+# survives FAULT REPAIR CAUSE: the user does not return before the jobs have run.
+survives() {
+    rm -f finish
+    occupy 3
+    ids=$(submit_sweep 4 --log logs/all -- sh -c 'hostname >>runs.$PEERMON_JOB_ID')
+    eval "$1"
+    # A launch that is already waiting has read its program and settings.
+    eventually pids_of 'hold launch' >/dev/null
+    kill -9 $(pids_of 'hold launch')
+    touch finish
+    has_cause() { job_field 1 ${ids##*$'\n'} reason | grep -q "$3"; }
+    eventually has_cause "$@"
+    has_state 1 ${ids##*$'\n'} waiting
+    eval "$2"
+    for id in $ids; do eventually has_started $id; done
+    ran_once $ids
+}
+survives 'on 3 mount --bind /tmp/older /mnt/peermon' 'on 3 umount -l /mnt/peermon' 'no current peermon on node3'
+survives 'on 2 mount --bind /tmp/older /mnt/peermon' 'on 2 umount -l /mnt/peermon' 'its launch keeps failing'
+survives 'on 3 mount -t tmpfs -o nr_inodes=1,mode=777 tmpfs logs' 'on 3 umount logs' 'No space left'
+echo '[ssh' >/tmp/typo
+as_ada touch $ADA/.config/peermon/peermon.toml
+survives 'on 2 mount --bind /tmp/typo $ADA/.config/peermon/peermon.toml' \
+    'on 2 umount $ADA/.config/peermon/peermon.toml' peermon.toml
+"#);
+}
+
+#[test]
+fn queue_resumes_after_home_was_full() {
+    run(r#"
+start_ada_network 1
+mount -o remount,size=2m /home
+occupy 3
+ids=$(submit_sweep 4 -- ./job) last=${ids##*$'\n'}
+cat /dev/zero >/home/filler || true
+touch finish
+eventually waits_because $last 'No space left'
+rm /home/filler
+for id in $ids; do eventually has_started $id; done
+on 2 peermon wait --timeout 100 $ids
+ran_once $ids
+"#);
+}
+
+#[test]
+fn unanswered_check_is_not_remembered() {
+    run(r#"
+start_ada_network 1
+stop_sshd 3
+exits 0 'cannot check' submit --gpu 1 -- true >id
+on 2 peermon cancel "$(<id)"
+start_sshd 3
+exits 127 'command not found' submit --gpu 1 -- pyhton
+stop_sshd 3
+rm -rf $RECORDS/queue/node2/logins
+for _ in 1 2; do exits 0 'cannot check' submit --gpu 1 -- true; done
+"#);
+}
+
+#[test]
+fn sweep_avoids_host_that_fails_every_job() {
+    run(r#"
+start_ada_network 1 1 1
+create_sim 5
+unmount_data 3
+await_all $(submit_sweep 40 -- ./sim)
+same "$(wc -l <runs)" 40
+test "$(count_state failed)" -le 5
+same "$(count_state done)" $((40 - $(grep -c node3 runs)))
+"#);
+}
+
+#[test]
+fn failing_host_is_reported_and_cleared() {
+    run(r#"
+PRIVATE_HOMES='3 4' start_ada_network 1 1
+create_sim 0
+unmount_data 3
+occupy 4
+ids=$(submit_sweep 8 -- ./sim)
+is_avoided() { exits 0 'avoiding node3: your last jobs on node3 all failed' on 2 peermon jobs >/dev/null; }
+eventually is_avoided
+grep -q './sim exited with status 1' $LAB_DIR/stderr.log
+# These jobs still use the host. Their failures do not count.
+on 2 script -qec 'timeout 50 peermon run --gpu 1 -- sh -c "hostname; exit 3"' screen || same $? 3
+grep -q '^node3' screen
+# A submission after a pause gets one trial.
+failures=$(wc -l <runs)
+touch -d '2 minutes ago' /tmp/peermon-jobs-2000/active
+ids+=" $(submit --gpu 1 -- ./sim)"
+has_more_runs() { [ "$(wc -l <runs)" -gt $failures ]; }
+eventually has_more_runs
+eventually is_avoided
+test "$(count_state waiting)" -ge 3
+# After the repair, the next trial clears the host.
+on 3 umount data
+touch -d '2 minutes ago' /tmp/peermon-jobs-2000/active
+last=$(submit --gpu 1 -- ./sim)
+ends_with 0 $last
+await_all $ids
+test "$(count_state failed)" -le 6
+same "$(sort -u runs)" node3
+on 2 peermon jobs 2>&1 | grep avoiding && exit 1
+true
+"#);
+}
+
+#[test]
+fn parallel_avoids_host_that_fails_every_job() {
+    run(r#"
+PRIVATE_HOMES='3 4 5' start_ada_network 1 1 1
+create_sim 2
+unmount_data 3
+on 2 parallel -j3 -N0 --joblog jobs.log peermon run --gpu 1 -- ./sim ::: {1..12} 2>messages || true
+same "$(wc -l <runs)" 12
+test "$(grep -c node3 runs)" -le 5
+grep -q 'your last jobs on node3 all failed' messages
+# Neither --no-wait nor another user avoids it.
+occupy 4 5
+is_used() { [ "$(on 2 "$@" --gpu 1 -- sh -c 'hostname; exit 1' </dev/null)" = node3 ]; }
+eventually is_used peermon run --no-wait
+is_used /mnt/peermon run --wait 30
+"#);
+}
+
+#[test]
+fn sweep_that_fails_everywhere_ends() {
+    run(r#"
+start_ada_network 1 1 1
+await_all $(submit_sweep 20 -- false)
+same "$(count_state failed)" 20
+"#);
+}
+
+#[test]
+fn walk_through_reaches_its_next_morning() {
+    let page = read_page("gpu-group.md");
+    let blocks: Vec<String> = code_blocks(&page).into_iter().map(|block| block.lines.join("\n")).collect();
+    let [.., bob, carol, morning] = &blocks[..] else { panic!("the page has too few examples") };
+    run(&format!(
+        r#"
+start_ada_network 2 2 2 2
+create_account bob 2001
+write_seeds /home/bob "$NET.0/24" "$NET.1:2002"
+install -o bob ~/.ssh/known_hosts /home/bob/.ssh/
+chown -R bob /home/bob
+chmod 1777 .
+ln -s /usr/bin/python3 /tmp/bin/python
+create_sim 0
+unmount_data 3
+cat >train.py <<'END'
+import sys, time
+open("data/set")
+time.sleep(2)
+print("trained", *sys.argv[1:])
+END
+# The accounts' logins end before the jobs do. Bob's shell is interactive, so the test gives it a command.
+cat >/tmp/bob <<'END'
+{bob}
+END
+cat >/tmp/carol <<'END'
+{carol}
+END
+cat >/tmp/morning <<'END'
+{morning}
+END
+sed -i 's/ -t$/& -- true/; s/--cpus 8/--cpus 4 --exclude node3/' /tmp/bob
+mkdir /tmp/login-bin
+ln -s /mnt/peermon /tmp/bin/python /tmp/login-bin
+# session USER HOST SCRIPT
+session() {{
+    setpriv --reuid $(id -u $1) --regid $(id -g $1) --clear-groups ssh -tt node$2 \
+        "cd '$PWD'; PATH=/tmp/login-bin:/usr/bin:/bin PEERMON_CLIENT_PORT=$2 bash -e $3" </dev/null
+}}
+session ada 4 /tmp/carol >ids
+session bob 5 /tmp/bob
+has_all_runs() {{ [ "$(cat $RECORDS/*/end.json 2>/dev/null | grep -c '"state"')" = 100 ] || {{ sleep 2 && false; }}; }}
+for _ in {{1..200}}; do ! has_all_runs || break; done
+has_all_runs
+grep -v bert /tmp/morning >/tmp/carol
+grep -v seed97 /tmp/morning >/tmp/bob
+session ada 6 /tmp/carol >screen
+grep -q 'avoiding node3.*python exited with status 1' screen
+test "$(grep -c ' done ' screen)" -ge 90
+session bob 6 /tmp/bob >screen
+grep -q '^trained' screen
+"#
+    ));
+}
