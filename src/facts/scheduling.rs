@@ -111,13 +111,22 @@ impl QueueState {
         Some(hundredths(host.cores?).saturating_sub(used + hundredths(state.set_aside_cpus)))
     }
 
+    /// The most memory that is neither in use nor reserved on any of `hosts` that accepts work.
+    #[must_use]
+    pub fn most_available_memory_mib<'a>(hosts: impl IntoIterator<Item = &'a HostView>) -> Option<u32> {
+        hosts.into_iter().filter(|host| host.is_available()).filter_map(Self::available_memory_mib).max()
+    }
+
     /// The memory of `host` that is neither in use, reserved nor set aside.
     #[must_use]
     pub fn unclaimed_memory_mib(host: &HostView) -> Option<u32> {
-        let state = Self::from_host(host);
-        let unreserved_mib =
-            host.memory_total_mib.map_or(u32::MAX, |total| total.saturating_sub(state.reserved_memory_mib));
-        Some(host.memory_available_mib?.min(unreserved_mib).saturating_sub(state.set_aside_memory_mib))
+        Some(Self::available_memory_mib(host)?.saturating_sub(Self::from_host(host).set_aside_memory_mib))
+    }
+
+    fn available_memory_mib(host: &HostView) -> Option<u32> {
+        let reserved_mib = Self::from_host(host).reserved_memory_mib;
+        let unreserved_mib = host.memory_total_mib.map_or(u32::MAX, |total| total.saturating_sub(reserved_mib));
+        Some(host.memory_available_mib?.min(unreserved_mib))
     }
 
     /// Adds the state to this host's facts, unless everything is zero.

@@ -9,7 +9,7 @@ use super::fold::fold_host_names;
 use super::table::{Alignment, Cell, Emphasis, format_nonempty_columns};
 use super::{ColourStyle, UNTRUSTED_LINE_CHARS_MAX, escape_to_one_line, excerpt, units};
 use crate::model::HostName;
-use crate::model::job::{JobId, JobList, JobState, JobSummary, Resources};
+use crate::model::job::{JobId, JobList, JobState, JobSummary, Resources, WaitReason};
 
 /// Raised when a name or a meaning in the JSON changes.
 const JSON_SCHEMA_VERSION: u32 = 1;
@@ -46,11 +46,13 @@ pub struct JobRow<'a> {
     pub summary: &'a JobSummary,
     /// The details of a detached job of this user.
     pub record: Option<&'a DetachedJobDetails>,
+    /// The most memory that any host has available, if known.
+    pub available_memory_mib: Option<u32>,
 }
 
 impl<'a> From<&'a JobSummary> for JobRow<'a> {
     fn from(summary: &'a JobSummary) -> Self {
-        Self { summary, record: None }
+        Self { summary, record: None, available_memory_mib: None }
     }
 }
 
@@ -61,7 +63,12 @@ impl JobRow<'_> {
 
     fn reason(self) -> Option<String> {
         let recorded_reason = self.record.and_then(|record| record.reason.clone());
-        recorded_reason.or_else(|| self.summary.reason.map(|reason| reason.to_string()))
+        recorded_reason.or_else(|| match (self.summary.reason?, self.available_memory_mib) {
+            (reason @ WaitReason::Memory, Some(mib)) => {
+                Some(format!("{reason} (at most {} available)", units::format_mib(mib)))
+            }
+            (reason, _) => Some(reason.to_string()),
+        })
     }
 
     /// The text under each of [`HEADINGS`], which is empty if there is nothing to show.
@@ -244,7 +251,7 @@ pub struct JobJson<'a> {
 
 impl<'a> From<&JobRow<'a>> for JobJson<'a> {
     fn from(row: &JobRow<'a>) -> Self {
-        let JobRow { summary: job, record } = *row;
+        let JobRow { summary: job, record, .. } = *row;
         Self {
             id: job.id,
             name: job.label.as_deref(),

@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::jobs::{self, DetachedJobDetails, JobRow};
+use crate::facts::QueueState;
 use crate::launch::job::records::{JobProgress, StoredJob};
 use crate::launch::job::sweep::AvoidedHosts;
 use crate::os::clock;
@@ -38,10 +39,12 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
     jobs.retain(|job| if args.all { job.is_cancellable() } else { job.stored.as_ref().is_none_or(is_recent) });
 
     let details: Vec<Option<DetachedJobDetails>> = jobs.iter().map(record_details).collect();
+    let available_memory_mib =
+        snapshot.table.as_ref().and_then(|table| QueueState::most_available_memory_mib(&table.hosts));
     let rows: Vec<JobRow> = jobs
         .iter()
         .zip(&details)
-        .map(|(job, record)| JobRow { summary: &job.summary, record: record.as_ref() })
+        .map(|(job, record)| JobRow { summary: &job.summary, record: record.as_ref(), available_memory_mib })
         .collect();
     console.print(&if args.json {
         jobs::format_json(&rows, &snapshot.list)

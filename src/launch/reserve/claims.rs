@@ -8,6 +8,7 @@ use super::{GrantedReservation, HostSelectionRound, ReservationRequester};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::fold::fold_host_names;
+use crate::cli::render::units::format_mib;
 use crate::client::{Client, HostTable};
 use crate::facts::QueueState;
 use crate::model::job::{AnswerDetails, Resources, WaitReason};
@@ -20,6 +21,9 @@ use crate::scheduler::reservation::waiter::{BlockReason, ClaimOutcome, WaitLimit
 /// The pause between polls for a host's answer doubles from the first value to the second.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(32);
+
+/// Each new figure prints a message, so the available memory must change by one part in this many.
+const MEMORY_REPORT_STEPS: u32 = 10;
 
 impl ReservationRequester {
     /// Orders the eligible hosts for asking: all that seem to have room, then a shortlist of the busy ones.
@@ -132,7 +136,18 @@ impl ReservationRequester {
             }
             Some((BlockReason::Queued(_), _)) | None => (wait_reason_text.to_owned(), hint),
         };
-        Failure::new(Exit::NoEligibleHost, message, hint)
+        Failure::new(Exit::NoEligibleHost, message + &self.memory_note(table).unwrap_or_default(), hint)
+    }
+
+    /// Shows whether a request that lacks memory is anywhere near to starting.
+    fn memory_note(&self, table: &HostTable) -> Option<String> {
+        self.waiter.wait_reason().filter(|reason| *reason == WaitReason::Memory)?;
+        let asked_hosts = table.hosts.iter().filter(|host| self.hosts_sent_claim_details.contains(&host.id));
+        let most_mib = QueueState::most_available_memory_mib(asked_hosts)?;
+        if most_mib.abs_diff(self.reported_memory_mib.get()) > most_mib / MEMORY_REPORT_STEPS {
+            self.reported_memory_mib.set(most_mib);
+        }
+        Some(format!("; the most that any has available is about {}", format_mib(self.reported_memory_mib.get())))
     }
 
     /// Takes enough hosts or none, so that two competing requests cannot deadlock.

@@ -9,6 +9,7 @@ mod feasibility;
 mod suitability;
 mod turns;
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::thread;
@@ -132,6 +133,7 @@ pub(crate) struct ReservationRequester {
     connection_error: Option<ClientError>,
     subscription: Option<Subscription>,
     last_progress_message: Option<(Timestamp, String)>,
+    reported_memory_mib: Cell<u32>,
     /// The grants that `wait_for_hosts` obtained.
     grants: Vec<(NodeId, GrantedReservation)>,
 }
@@ -187,6 +189,7 @@ impl ReservationRequester {
             connection_error: None,
             subscription: None,
             last_progress_message: None,
+            reported_memory_mib: Cell::new(0),
             grants: Vec::new(),
         }
     }

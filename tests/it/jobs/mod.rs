@@ -9,4 +9,5 @@ mod listing;
 mod ranks;
 mod run;
 mod signals;
+mod waiting;
 mod workers;
