@@ -34,7 +34,7 @@ _peermon_command() {
     'peermon drain') commands='' options='-r --reason -l --list --until -p --port --socket --version -h --help' valued='-r --reason --until -p --port --socket' ;;
     'peermon undrain') commands='' options='-p --port --socket --version -h --help' valued='-p --port --socket' ;;
     'peermon net') commands='up status down add logs join leave' options='--version -h --help' valued='' ;;
-    'peermon net up') commands='' options='-f --file -p --port -l --client-port --share --no-share -u --user --ssh-arg -j --jobs --version -h --help' valued='-f --file -p --port -l --client-port --share -u --user --ssh-arg -j --jobs' ;;
+    'peermon net up') commands='' options='-f --file -p --port -l --client-port --share --no-share --show-users --hide-users -u --user --ssh-arg -j --jobs --version -h --help' valued='-f --file -p --port -l --client-port --share -u --user --ssh-arg -j --jobs' ;;
     'peermon net status') commands='' options='-u --user --ssh-arg -j --jobs --version -h --help' valued='-u --user --ssh-arg -j --jobs' ;;
     'peermon net down') commands='' options='--purge -u --user --ssh-arg -j --jobs --version -h --help' valued='-u --user --ssh-arg -j --jobs' ;;
     'peermon net add') commands='' options='-u --user --ssh-arg -j --jobs --version -h --help' valued='-u --user --ssh-arg -j --jobs' ;;

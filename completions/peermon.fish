@@ -743,6 +743,8 @@ complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_sub
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -l ssh-arg -d 'Pass ARG to ssh; repeatable [default: the arguments saved by net up]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -s j -l jobs -d 'Connect to N hosts at a time [default: 16]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -l no-share -d 'Stop sharing the network'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -l show-users -d 'Show everyone\'s user and job names (sets host.share_users on all hosts)'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -l hide-users -d 'Hide those names again'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from status" -s u -l user -d 'Log in as USER on hosts given without USER@' -r -f

@@ -4,11 +4,21 @@ groups:
     rules:
       # A host that was shut down cleanly has the state "left" and raises no alert.
       - alert: PeermonHostDown
-        expr: max by (instance) (peermon_state{state=~"suspect|dead"}) == 1 unless on (instance) peermon_alive == 1
+        expr: >
+          max by (instance) (peermon_state{state=~"suspect|dead"}) == 1 unless on (instance) peermon_alive == 1
+          unless on () min(peermon_isolated) == 1
         for: 2m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} is down"
+
+      # An isolated daemon sees every other host as dead, so this replaces their alerts.
+      - alert: PeermonIsolated
+        expr: peermon_isolated == 1 and on () count(peermon_state{state=~"suspect|dead"} == 1)
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has lost contact with all other hosts"
 
       # Hosts publish free space when it halves, so the forecast is coarse and counts only below 50 GiB.
       - alert: PeermonDiskFilling
@@ -41,12 +51,17 @@ groups:
         annotations:
           summary: "GPU {{ $labels.gpu }} on {{ $labels.instance }} has failed"
 
+      # The first line adds the user, if names are exported. A GPU that is set aside has no job yet.
       - alert: PeermonGpuReservedButIdle
-        expr: peermon_gpu_state{state="reserved"} == 1 and ignoring (state) peermon_gpu_utilization_ratio < 0.05
+        expr: >
+          (label_replace(peermon_gpu_user_share_ratio, "state", "reserved", "", "") or ignoring (user) peermon_gpu_state)
+          and ignoring (user) peermon_gpu_state{state="reserved"} == 1
+          and ignoring (user, state) peermon_gpu_utilization_ratio < 0.05
+          unless ignoring (user, state) peermon_gpu_set_aside == 1
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: "GPU {{ $labels.gpu }} on {{ $labels.instance }} is reserved but idle"
+          summary: "GPU {{ $labels.gpu }} on {{ $labels.instance }} is reserved{{ with $labels.user }} by {{ . }}{{ end }} but idle"
 
       # Without the metrics, every other alert resolves.
       - alert: PeermonMetricsMissing

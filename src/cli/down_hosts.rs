@@ -49,7 +49,11 @@ pub(crate) fn fetch_expired_hosts(settings: &LoadedSettings, daemon: &DaemonSele
             memory_total_mib: None,
             uptime_seconds: None,
             collector: false,
-            labels: Vec::new(),
+            labels: last_event
+                .iter()
+                .filter(|event| event.reason.starts_with("seat="))
+                .filter_map(|event| event.reason.parse().ok())
+                .collect(),
             software: "".into(),
             not_offered: true,
             further: OptionalFacts::default(),

@@ -10,6 +10,7 @@ use crate::client::{Client, ClientError, DRAIN_NOT_SAVED_MESSAGE, DaemonSelector
 use crate::config::client::{DaemonPortOrSocket, read_settings_files};
 use crate::config::paths::{DaemonPaths, DaemonScope};
 use crate::config::{Environment, FileSettings, deployment};
+use crate::os::net::shared_socket;
 use crate::os::process::{privileges, processes};
 use crate::os::services::ServiceManager;
 use crate::os::shell;
@@ -226,6 +227,11 @@ fn start_hint(daemon: &DaemonSelector) -> String {
         DaemonSelector::OfPort(Port::CLIENT) => {
             if let Some(socket) = demo::find_running_demo_socket() {
                 return format!("to use the running demo: export PEERMON_SOCKET={}", shell::quote_path(&socket));
+            }
+            let is_colleague =
+                |owner: &String| privileges::uid_of_user(owner).is_some_and(|uid| uid != privileges::current_uid());
+            if let Some(owner) = shared_socket::apparent_owners().into_iter().find(is_colleague) {
+                return format!("this host runs {}", other_users_network_advice(&owner));
             }
             let user_daemon_hint = "'peermon daemon --user --detach' for a daemon of your own";
             match ServiceManager::for_service("peermon") {

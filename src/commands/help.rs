@@ -1,20 +1,23 @@
 //! The layout of `--help`: commands grouped by task, and examples.
 
-use clap::Command;
+use clap::{Arg, Command};
+
+use super::invocation::Program;
 
 /// Headings and their commands, in display order. All other commands appear under [`ADMINISTRATION_HEADING`].
 const COMMAND_GROUPS: [(&str, &[&str]); 3] = [
-    ("Everyday use", &["top", "query", "gpus", "show", "status", "history", "events", "demo"]),
-    ("Running work", &["ssh", "run", "jobs", "logs", "cancel", "wait", "workers", "mpigen", "ssh-config", "connect"]),
-    ("Integrations", &["serve", "dns-update", "inventory", "completions"]),
+    ("Everyday use", &["ssh", "mpigen", "dns-update", "top", "query", "gpus", "show", "status", "history", "events"]),
+    ("Running work", &["run", "jobs", "logs", "cancel", "wait", "workers", "ssh-config", "connect"]),
+    ("Integrations", &["serve", "inventory", "completions"]),
 ];
 
 const ADMINISTRATION_HEADING: &str = "Administration";
 
 const EXAMPLES: &[(&str, &str)] = &[
+    ("smarterSSH", "Log in to the best host"),
+    ("autoMPIgen -n 20 hosts", "Write the best 20 hosts to an MPI host file"),
     ("peermon top", "Watch the load of all hosts"),
     ("peermon query -n 3 --mem-free 8G", "List the best three hosts with 8 GiB of free memory"),
-    ("peermon ssh", "Log in to the best host"),
     ("peermon run --gpu 1 -- python train.py", "Run a job on the next free GPU"),
 ];
 
@@ -22,6 +25,11 @@ const EXAMPLES: &[(&str, &str)] = &[
 pub(super) fn format_examples(examples: &[(&str, &str)]) -> String {
     let entries = examples.iter().flat_map(|&(command, description)| ["\n  ", command, "\n          ", description]);
     ["Examples:"].into_iter().chain(entries).collect()
+}
+
+/// Makes `-h` list the options of PeerMon 1.1 that other commands leave to `--help`.
+pub(super) fn show_original_option(argument: Arg) -> Arg {
+    if matches!(argument.get_short(), Some('r' | 'p')) { argument.hide_short_help(false) } else { argument }
 }
 
 /// Replaces clap's flat list of subcommands with the grouped one.
@@ -37,7 +45,10 @@ pub(super) fn with_grouped_help(command: Command) -> Command {
         template += &format!("\n{heading}{title}:{heading:#}\n");
         for subcommand in names.iter().filter_map(|name| command.find_subcommand(name)) {
             let about = subcommand.get_about().unwrap_or_default();
-            template += &format!("  {literal}{:width$}{literal:#}  {about}\n", subcommand.get_name());
+            let name = subcommand.get_name();
+            let program = Program::ALL.into_iter().find(|program| program.implied_subcommand() == Some(name));
+            let other_name = program.map(|program| format!(" (also: {})", program.name())).unwrap_or_default();
+            template += &format!("  {literal}{name:width$}{literal:#}  {about}{other_name}\n");
         }
     }
     template += &format!("\n{heading}Options:{heading:#}\n{{options}}{{after-help}}");

@@ -56,7 +56,7 @@ impl Program {
         Path::new(path).file_name().and_then(Self::from_name).unwrap_or(Self::Peermon)
     }
 
-    fn implied_subcommand(self) -> Option<&'static str> {
+    pub(super) fn implied_subcommand(self) -> Option<&'static str> {
         match self {
             Self::Peermon => None,
             Self::SmarterSsh => Some("ssh"),

@@ -96,6 +96,8 @@ pub struct DaemonSettings {
     pub history_records_users: bool,
     /// Whether any built-in health check is enabled.
     pub has_health_checks: bool,
+    /// Whether `checks.sshd` is unset, so that the daemon itself watches for sshd's listener.
+    pub has_default_sshd_check: bool,
     /// The log level.
     pub log: LogLevel,
     /// Doubtful values in the settings file, for the log.
@@ -226,6 +228,7 @@ impl DaemonConfigSources {
             history_hours: history.hours.map_or(HistoryHours::MAX, |HistoryHours(hours)| hours),
             history_records_users: history.people.unwrap_or(false),
             has_health_checks: sense.checks.as_ref().is_some_and(EnabledChecks::is_any_enabled),
+            has_default_sshd_check: sense.checks.as_ref().is_none_or(|checks| checks.sshd.is_none()),
             monitored_dirs: sense
                 .paths
                 .unwrap_or_default()

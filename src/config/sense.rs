@@ -32,6 +32,8 @@ impl FromStr for ConsoleSetting {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub enum CheckAction {
+    /// Do not run the check.
+    Off,
     /// Show a warning.
     Warn,
     /// Also drain the host.
@@ -43,9 +45,10 @@ impl TryFrom<String> for CheckAction {
 
     fn try_from(text: String) -> Result<Self, ValueError> {
         match text.trim().to_ascii_lowercase().as_str() {
+            "off" => Ok(Self::Off),
             "warn" => Ok(Self::Warn),
             "drain" => Ok(Self::Drain),
-            _ => Err(ValueError::expected(&text, "a check action (warn or drain)")),
+            _ => Err(ValueError::expected(&text, "a check action (off, warn or drain)")),
         }
     }
 }
@@ -54,7 +57,7 @@ impl TryFrom<String> for CheckAction {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct EnabledChecks {
-    /// sshd accepts connections.
+    /// sshd accepts connections. If this is unset, the daemon checks that an sshd it has seen still listens.
     pub sshd: Option<CheckAction>,
     /// `/`, `/tmp` and the directories of `sense.paths` have free space. The latter only warn.
     pub disk: Option<CheckAction>,
@@ -71,10 +74,11 @@ pub struct EnabledChecks {
 }
 
 impl EnabledChecks {
-    /// Whether any check is enabled.
+    /// Whether any check that the helper runs is enabled.
     #[must_use]
     pub fn is_any_enabled(&self) -> bool {
-        *self != Self::default()
+        let Self { sshd, disk, readonly, gpu, swap, clock, reboot } = *self;
+        [sshd, disk, readonly, gpu, swap, clock, reboot].into_iter().flatten().any(|action| action != CheckAction::Off)
     }
 }
 

@@ -29,6 +29,7 @@ use super::reservations::{self, ReservationService};
 use super::sensors::Sensors;
 use super::sensors::external::ExternalFacts;
 use super::sensors::health::HealthState;
+use super::sensors::sshd::SshdCheck;
 use super::shared::SharedState;
 use super::startup;
 use super::store::drain::DrainRecord;
@@ -88,6 +89,7 @@ pub(super) struct CoreThread {
     pub drain_record: Option<DrainRecord>,
     /// The drain state caused by health checks.
     pub health: HealthState,
+    pub sshd_check: SshdCheck,
     /// Jobs that local clients placed recently.
     pub recent_placements: RecentPlacements,
     /// Number of facts that do not fit in the host metadata.
@@ -307,7 +309,10 @@ impl CoreThread {
                 (now.after(interval - interval / 4), now.after(interval));
         }
         if let Some(mut feed) = self.history.take_if(|feed| feed.next_sample_time <= now) {
+            let summary = self.transport.membership.node().summary(now);
             feed.send(HistorySample {
+                silence: summary.last_heard.unwrap_or_default(),
+                is_isolated: summary.isolated,
                 taken_at: now,
                 local_id: self.transport.membership.node().id(),
                 rows: self.current_rows(now),
@@ -416,6 +421,13 @@ impl CoreThread {
             user_settings.publishes_user_names,
         );
         self.drain_record.iter().for_each(|drain_record| drain_record.add_to_facts(&mut sample));
+        if self.settings.has_default_sshd_check
+            && !self.settings.is_monitor_only
+            && let Some(reading) = self.sensors.sshd()
+            && self.sshd_check.is_failing(&reading, self.address_tracker.identity().endpoint.address)
+        {
+            facts::mark_sshd_missing(&mut sample);
+        }
         let (now, member) = (clock::now(), &self.transport.membership);
         self.health.drain_if_check_failing(now, self.settings.interval.get(), &mut sample, || {
             facts::may_drain_local_host(member.node().id(), &member.hosts(now))

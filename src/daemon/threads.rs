@@ -23,6 +23,7 @@ use super::sensors::Sensors;
 use super::sensors::external::ExternalFacts;
 use super::sensors::health::HealthState;
 use super::sensors::helper::{self, CHECKS_DIR, FACTS_DIR, HelperProcessKind};
+use super::sensors::sshd::SshdCheck;
 use super::shared::SharedState;
 use super::stalls::StallTracker;
 use super::startup::{Listeners, StartError, StartupResources};
@@ -163,6 +164,7 @@ impl Threads {
             sensors,
             omitted_fact_count: 0,
             health: HealthState::default(),
+            sshd_check: SshdCheck::new(now, drain_path.with_extension("sshd")),
             recent_placements: RecentPlacements::default(),
             drain_record: drain::read(&drain_path),
             gpu_locks: GpuLocks::default(),

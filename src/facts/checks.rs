@@ -19,6 +19,9 @@ const EXTRA_RESULTS_BYTES_MAX: usize = 126;
 /// Maximum length of the message.
 const REASON_LEN_MAX: usize = 64;
 
+/// The result of the default sshd check. It is short enough never to be truncated among the remaining results.
+const SSHD_MISSING_REASON: &str = "sshd: is down";
+
 /// Checks may drain one in this many hosts, and always at least one.
 const HOSTS_PER_ALLOWED_DRAIN: usize = 5;
 
@@ -138,6 +141,22 @@ impl HealthCheckResult {
     pub fn from_host(host: &HostView) -> Option<Self> {
         host.further.get(FACT_NUMBER).and_then(read)
     }
+}
+
+/// Adds the warning of the default sshd check to the results in this host's facts, ahead of other warnings.
+pub fn mark_sshd_missing(facts: &mut HostFacts) {
+    let extra_results = facts.metadata_facts.get(EXTRA_CHECK_RESULTS_FACT_NUMBER).and_then(read_extra_results);
+    let mut results =
+        vec![HealthCheckResult { level: HealthCheckLevel::Warning, reason: SSHD_MISSING_REASON.to_owned() }];
+    results.extend(HealthCheckResult::from_facts(facts).into_iter().chain(extra_results.unwrap_or_default()));
+    results.sort_by_key(|result| std::cmp::Reverse(result.level));
+    HealthCheckResult::add_results_to_facts(&results, facts);
+}
+
+/// Whether `host` reports that its sshd no longer listens.
+#[must_use]
+pub fn lacks_sshd(host: &HostView) -> bool {
+    HealthCheckResult::all_reported_by_host(host).iter().any(|result| result.reason == SSHD_MISSING_REASON)
 }
 
 fn read(bytes: &[u8]) -> Option<HealthCheckResult> {

@@ -222,6 +222,12 @@ pub fn program_error_from_host(host: &HostView) -> Option<String> {
         .map(str::to_owned)
 }
 
+/// Whether the helper for `facts.d` and the health checks reports on `host`. It sends this fact even without an error.
+#[must_use]
+pub fn has_program_helper(host: &HostView) -> bool {
+    host.further.get(PROGRAM_ERROR_FACT_NUMBER).is_some()
+}
+
 fn decode_program_error(bytes: &[u8]) -> Option<&str> {
     str::from_utf8(bytes).ok().filter(|error| error.len() <= PROGRAM_ERROR_LEN_MAX && error.bytes().all(is_printable))
 }

@@ -38,10 +38,11 @@ mod varint;
 mod view;
 
 pub use body::{HostFacts, Load};
-pub use checks::{HealthCheckLevel, HealthCheckResult, may_drain_local_host};
+pub use checks::{HealthCheckLevel, HealthCheckResult, lacks_sshd, mark_sshd_missing, may_drain_local_host};
 pub use custom::{
     CustomFact, CustomFactError, CustomValue, add_custom_facts, add_fact_program_error, from_host as custom_facts_of,
-    parse_quantity, program_error_from_host as custom_error_of, text_values_from_host as custom_text_of,
+    has_program_helper, parse_quantity, program_error_from_host as custom_error_of,
+    text_values_from_host as custom_text_of,
 };
 pub use drain::{
     AUTHOR_LEN_MAX, DRAIN_REASON_FIELD, DRAINED_UNTIL_FIELD, Drain, REASON_CHARS_MAX, from_host as drain_of,

@@ -93,7 +93,7 @@ impl BuiltInCheck {
     }
 }
 
-const SSH_PORT: u16 = 22;
+pub(super) const SSH_PORT: u16 = 22;
 
 fn check_sshd(address: SocketAddr) -> CheckOutcome {
     let problem = |description: &str| Ok(Some(format!("{description} port {}", address.port())));

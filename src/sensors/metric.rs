@@ -11,6 +11,7 @@ use super::drain_files::DrainFile;
 use super::machine::LocalMachine;
 use super::mounts::MountTable;
 use super::procfs::Memory;
+use super::sshd::SshdReading;
 use super::users::LoggedInUsers;
 use crate::facts::{Pressure, TMP_DIR_NAME};
 
@@ -39,6 +40,8 @@ pub enum Metric {
     Condition,
     /// Files that drain the host.
     DrainFile,
+    /// The addresses at which sshd listens.
+    Sshd,
     /// Free space in a directory, and the name under which it is reported.
     FreeSpace(Arc<str>, PathBuf),
 }
@@ -68,6 +71,8 @@ pub enum MetricValue {
     Condition(HostCondition),
     /// `None` if no file drains the host.
     DrainFile(Option<DrainFile>),
+    /// Where sshd listens.
+    Sshd(SshdReading),
     /// A directory's name and free bytes.
     FreeSpace(Arc<str>, Option<u64>),
 }
@@ -77,7 +82,8 @@ impl Metric {
     #[must_use]
     pub fn all(machine: &LocalMachine, dirs: impl IntoIterator<Item = (Arc<str>, PathBuf)>) -> Vec<Self> {
         let basic_metrics = [Self::Mounts, Self::Memory, Self::Cores, Self::Uptime, Self::Limits];
-        let optional_metrics = [Self::Pressure, Self::Users, Self::DrainFile, Self::Condition, Self::Topology];
+        let optional_metrics =
+            [Self::Pressure, Self::Users, Self::DrainFile, Self::Sshd, Self::Condition, Self::Topology];
         let tmp = machine.uses_real_proc.then(|| Self::FreeSpace(TMP_DIR_NAME.into(), "/tmp".into()));
         let dirs = dirs.into_iter().map(|(name, path)| Self::FreeSpace(name, path));
         // The load comes last, so that the thread that requested the sample is asleep and not counted as runnable.
@@ -98,6 +104,7 @@ impl Metric {
             Self::Topology => machine.sys.join(CPU_DIRECTORY),
             Self::Users => machine.run.join("systemd/sessions"),
             Self::DrainFile => machine.etc.join("nologin"),
+            Self::Sshd => machine.etc.join("ssh"),
             Self::Condition => machine.run.join("reboot-required"),
             Self::FreeSpace(_, path) => path.clone(),
         }

@@ -21,6 +21,7 @@ pub mod programs;
 mod reading;
 mod run_queue;
 mod source;
+mod sshd;
 #[cfg(test)]
 mod tests;
 mod users;
@@ -31,3 +32,4 @@ pub use metric::{Metric, MetricValue};
 pub use probe::MetricProbe;
 pub use reading::{Readings, sample};
 pub use source::{OpenFileLimit, ReadContext};
+pub use sshd::SshdReading;

@@ -16,6 +16,7 @@ use super::pressure::PressureFiles;
 use super::procfs::{self, MemoryFiles};
 use super::run_queue;
 use super::source::{CachedFile, FileBackingKind, ReadContext};
+use super::sshd::{SshdReader, SshdReading};
 use super::users::LoginSessionReader;
 
 /// For state that changes within seconds. The longer periods are multiples of this one, so they share its wake-ups.
@@ -49,6 +50,7 @@ enum MetricReader {
     Users(LoginSessionReader),
     Condition,
     DrainFile,
+    Sshd(SshdReader),
     FreeSpace(Arc<str>, PathBuf),
 }
 
@@ -66,6 +68,7 @@ impl MetricReader {
             Metric::Users => Self::Users(LoginSessionReader::default()),
             Metric::Condition => Self::Condition,
             Metric::DrainFile => Self::DrainFile,
+            Metric::Sshd => Self::Sshd(SshdReader::default()),
             Metric::FreeSpace(name, path) => Self::FreeSpace(Arc::clone(name), path.clone()),
         }
     }
@@ -98,9 +101,11 @@ impl MetricProbe {
             MetricReader::Limits(_) => MEDIUM_SAMPLE_PERIOD,
             MetricReader::Cores(cpus) => period_if_kernel_file(&cpus.cpuinfo, MEDIUM_SAMPLE_PERIOD),
             MetricReader::Uptime(file) => period_if_kernel_file(file, LONG_SAMPLE_PERIOD),
-            MetricReader::Mounts(_) | MetricReader::Pressure(_) | MetricReader::Users(_) | MetricReader::DrainFile => {
-                SHORT_SAMPLE_PERIOD
-            }
+            MetricReader::Mounts(_)
+            | MetricReader::Pressure(_)
+            | MetricReader::Users(_)
+            | MetricReader::DrainFile
+            | MetricReader::Sshd(_) => SHORT_SAMPLE_PERIOD,
             MetricReader::Condition | MetricReader::Topology(_) | MetricReader::FreeSpace(..) => LONG_SAMPLE_PERIOD,
         }
     }
@@ -139,6 +144,9 @@ impl MetricProbe {
             MetricReader::Pressure(files) => MetricValue::Pressure(files.read(cx)),
             MetricReader::Users(sessions) => MetricValue::Users(sessions.read(machine)),
             MetricReader::DrainFile => MetricValue::DrainFile(DrainFile::find(machine)),
+            MetricReader::Sshd(reader) => {
+                MetricValue::Sshd(SshdReading { read_at: cx.now, addresses: reader.read(machine, cx) })
+            }
             MetricReader::Condition => MetricValue::Condition(HostCondition::read(machine)),
             MetricReader::FreeSpace(name, path) => MetricValue::FreeSpace(Arc::clone(name), free_bytes(path)),
         }

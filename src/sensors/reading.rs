@@ -15,6 +15,7 @@ use super::probe::MetricProbe;
 use super::procfs::{Memory, apply_limits};
 use super::run_queue::RunQueueSamples;
 use super::source::{OpenFileLimit, ReadContext};
+use super::sshd::SshdReading;
 use super::users::LoggedInUsers;
 use crate::facts::{DiskSpace, HostFacts, HostFlags, Load, Pressure, UserPresence, physical_cores, recent_load};
 use crate::model::Timestamp;
@@ -35,6 +36,7 @@ pub struct Readings {
     pressure: Option<Pressure>,
     users: Option<LoggedInUsers>,
     drain_file: Option<DrainFile>,
+    sshd: Option<SshdReading>,
     needs_reboot: Option<bool>,
     throttle_tracker: ThermalThrottleTracker,
     has_gpus: Option<bool>,
@@ -46,6 +48,12 @@ impl Readings {
     #[must_use]
     pub fn mounts(&self) -> &MountTable {
         &self.mounts
+    }
+
+    /// Where sshd listens. This becomes a fact only if the daemon's check fails.
+    #[must_use]
+    pub fn sshd(&self) -> Option<&SshdReading> {
+        self.sshd.as_ref()
     }
 
     /// Stores a value that was read at `now`.
@@ -64,6 +72,7 @@ impl Readings {
             MetricValue::Pressure(pressure) => self.pressure = pressure,
             MetricValue::Users(users) => self.users = users,
             MetricValue::DrainFile(drain_file) => self.drain_file = drain_file,
+            MetricValue::Sshd(reading) => self.sshd = Some(reading),
             MetricValue::Condition(HostCondition { needs_reboot, throttle_count: throttles, has_gpus }) => {
                 self.has_gpus = Some(has_gpus);
                 self.needs_reboot = needs_reboot;
@@ -87,7 +96,7 @@ impl Readings {
             Metric::Pressure => self.pressure = None,
             Metric::Users => self.users = None,
             // A drained host stays drained while its disk hangs, and the last known mounts remain in use.
-            Metric::DrainFile | Metric::Mounts => {}
+            Metric::DrainFile | Metric::Mounts | Metric::Sshd => {}
             Metric::Condition => (self.needs_reboot, self.throttle_tracker) = (None, ThermalThrottleTracker::default()),
             Metric::FreeSpace(name, _) => {
                 self.free_space.insert(Arc::clone(name), None);

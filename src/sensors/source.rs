@@ -41,7 +41,7 @@ impl OpenFileLimit {
         Self { max, permits: Arc::default() }
     }
 
-    fn permit(&self) -> Option<Arc<()>> {
+    pub(super) fn permit(&self) -> Option<Arc<()>> {
         Some(Arc::clone(&self.permits)).filter(|permit| Arc::strong_count(permit) - 1 <= self.max)
     }
 }

@@ -70,8 +70,29 @@ fn help_lists_each_visible_command_once() {
         let occurrences = help.matches(&format!("\n  {} ", command.get_name())).count();
         assert_eq!(occurrences, usize::from(!command.is_hide_set()), "{}", command.get_name());
     }
-    let order = ["Everyday use:", "  top ", "Running work:", "  ssh ", "Administration:", "  drain ", "Examples:"];
+    let order = [
+        "Everyday use:",
+        "smarterSSH",
+        "autoMPIgen",
+        "  dns-update ",
+        "  top ",
+        "Running work:",
+        "  run ",
+        "Administration:",
+        "  drain ",
+        "Examples:",
+    ];
     assert!(order.map(|text| help.find(text).unwrap()).is_sorted(), "{help}");
+}
+
+#[test]
+fn short_help_lists_original_options() {
+    for command in ["ssh", "mpigen"] {
+        let help = Sandbox::new().run(&format!("{command} -h")).stdout;
+        for option in ["-c", "-m", "-i", "-n", "-v", "-I", "-r", "-p"] {
+            assert!(help.contains(&format!("\n  {option}, ")), "{command} {option}: {help}");
+        }
+    }
 }
 
 #[test]

@@ -61,3 +61,14 @@ fn invalid_reply_exits_1_and_usage_error_exits_2() {
     assert_eq!(run_doctor(&["--jsn"]).status.code(), Some(2));
     assert_eq!(run_doctor(&["-p", "70000"]).status.code(), Some(2));
 }
+
+#[test]
+fn checks_without_helper_are_reported() {
+    let status = DaemonStatus { up_seconds: 60, address: [127, 0, 0, 1].into(), ..status() };
+    let daemon = FakeDaemon::with_behavior(Behavior::OldDaemon(Box::new((table(vec![host("node1")]), status))));
+    for (action, is_reported) in [("warn", true), ("off", false)] {
+        let sandbox = crate::command::Sandbox::new().with_settings(&format!("[sense]\nchecks.disk = '{action}'\n"));
+        let report = sandbox.run(&format!("doctor --user --socket {}", daemon.socket().display())).stdout;
+        assert_eq!(report.contains("helper is not running"), is_reported, "{report}");
+    }
+}

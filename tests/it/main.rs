@@ -6,6 +6,7 @@
     reason = "tests start daemons, wait for them, and print what they skipped"
 )]
 
+mod broken_hosts;
 mod build_script;
 mod ci_stages;
 mod client;

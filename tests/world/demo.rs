@@ -238,8 +238,11 @@ fn demo_has_jobs_of_several_users() {
     };
     let has = |arguments: &str, text: &str| lines(arguments).iter().any(|line| line.contains(text));
     wait_until("all jobs are listed", Duration::from_secs(10), || {
-        has("top --view jobs", "18 jobs: 10 running, 8 waiting")
+        has("top --view jobs", "13 jobs: 10 running, 3 waiting")
     });
+    let waiting = lines("top --view jobs").into_iter().filter(|line| line.ends_with("no free GPUs"));
+    assert_eq!(waiting.filter(|line| line.contains(" 4 GPUs ") || line.contains(" 8 GPUs ")).count(), 3);
+    assert_eq!(lines("query --count --where 'gpus_free >= 4'"), ["0"], "a waiting job could start");
     assert!(has("top --view jobs", "resnet-ddp carol running node[5,11] 2 GPUs"));
     wait_until("a GPU is set aside", Duration::from_secs(10), || has("gpus node8", "set aside"));
     wait_until("CPUs are reserved", Duration::from_secs(5), || has("show node4", "CPUs 8 reserved"));

@@ -357,6 +357,13 @@ fn gpu_view_shows_utilization_bars_and_supports_filtering() {
 }
 
 #[test]
+fn narrow_gpu_view_keeps_users() {
+    let daemon = example::lab(12);
+    let Some(pane) = Pane::open(64, 30, &daemon.socket(), "--view gpus") else { return };
+    pane.wait_for_screen("users", |lines| screen_contains(lines, "user2") && !screen_contains(lines, "TEMP"));
+}
+
+#[test]
 fn jobs_view_shows_totals_and_supports_scrolling_and_filtering() {
     let daemon = example::lab_with_jobs();
     let Some(pane) = Pane::open(70, 24, &daemon.socket(), "") else { return };

@@ -46,6 +46,14 @@ impl SshOptions {
 pub(super) fn load_existing_network(data_dir: &DataDir) -> Result<SavedNetwork, Failure> {
     let network = data_dir.load_network()?;
     if network.hosts.is_empty() {
+        if let Some(owner) = super::sharing::joined_network_owner() {
+            let message = format!("you use the network of {owner}, which only {owner} can manage");
+            return Err(Failure::new(
+                Exit::Usage,
+                message,
+                "'peermon status' and 'peermon query --all' show its state",
+            ));
+        }
         return Err(Failure::new(Exit::Usage, "there is no network yet", "create one with peermon net up HOST..."));
     }
     Ok(network)

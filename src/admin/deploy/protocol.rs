@@ -18,6 +18,8 @@ pub(crate) enum AgentRequest {
     Look { client_port: Option<Port> },
     /// Ensure that a daemon runs with this configuration.
     Start(DaemonSpec),
+    /// Set `host.share_users` and reload the daemon.
+    ShowUsers { client_port: Port, is_enabled: bool },
     /// Wait until the daemon sees all `members`, or until the timeout.
     Meet { client_port: Port, members: Vec<NamedHost>, patience_seconds: u64 },
     /// Show the last lines of the daemon's log.
@@ -49,7 +51,7 @@ pub(crate) struct DaemonSpec {
 pub(crate) enum AgentReply {
     /// The reply to `Look`.
     Daemon(Option<DeployedDaemon>),
-    /// The reply to `Start`.
+    /// The reply to `Start` and `ShowUsers`.
     Up(StatusSummary),
     /// The reply to `Meet`: the missing members and the formatted host table.
     Met { missing: Vec<NamedHost>, table: String },

@@ -82,6 +82,12 @@ pub(crate) fn leave(console: &Console) -> Result<Exit, Failure> {
     Ok(Exit::Success)
 }
 
+/// The owner of the shared network that this user has joined.
+pub(super) fn joined_network_owner() -> Option<String> {
+    let socket = UserSettingsFile::read(&Environment::of_process()).ok()?.configured_socket().ok()??;
+    shared_socket::owner(socket.as_ref()).map(str::to_owned)
+}
+
 /// Rejects an owner who does not exist, is this user, or could change the executable that this user runs.
 fn validate_network_owner(owner: &str) -> Result<(), Failure> {
     let Some(uid) = privileges::uid_of_user(owner) else {

@@ -45,6 +45,8 @@ pub(crate) struct SavedNetwork {
     pub ssh_args: Vec<String>,
     /// The other accounts that may use the network, sorted.
     pub shared_accounts: Vec<UserOrGroup>,
+    /// The value of `host.share_users` for all hosts, if the owner has chosen one.
+    pub shows_users: Option<bool>,
 }
 
 /// The format of `network.json`.
@@ -56,6 +58,8 @@ struct NetworkFile {
     ssh_args: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     share: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    show_users: Option<bool>,
 }
 
 impl DataDir {
@@ -164,7 +168,13 @@ impl DataDir {
 
     /// Removes the files that `peermon net up` installed on this host.
     pub fn purge_host_files(&self) {
-        let files = [self.executable(), self.key_file(), self.seed_file(), self.0.join("home")];
+        let mut files = vec![self.executable(), self.key_file(), self.seed_file(), self.0.join("home")];
+        files.extend(self.command_links());
+        // A file with any other content has been edited by the user.
+        let settings = fs::read_to_string(self.settings_file()).unwrap_or_default();
+        if matches!(settings.trim(), "[host]\nshare_users = true" | "[host]\nshare_users = false") {
+            files.push(self.settings_file());
+        }
         let parent = self.0.parent().unwrap_or(&self.0).to_owned();
         remove_files_and_empty_dirs(&files, &[self.0.join("bin"), self.config_dir(), self.0.clone(), parent]);
     }
@@ -177,6 +187,15 @@ impl DataDir {
     /// The deployed executable.
     pub fn executable(&self) -> PathBuf {
         self.0.join("bin/peermon")
+    }
+
+    /// The links to the executable.
+    pub fn command_links(&self) -> [PathBuf; 2] {
+        ["smarterSSH", "autoMPIgen"].map(|name| self.executable().with_file_name(name))
+    }
+
+    pub fn settings_file(&self) -> PathBuf {
+        self.config_dir().join("peermon.toml")
     }
 
     /// The daemons' configuration directory.
@@ -199,10 +218,10 @@ impl DataDir {
 
 impl SavedNetwork {
     fn from_json(text: &str) -> Option<Self> {
-        let NetworkFile { hosts, ports, ssh_args, share } = serde_json::from_str(text).ok()?;
+        let NetworkFile { hosts, ports, ssh_args, share, show_users } = serde_json::from_str(text).ok()?;
         let hosts = hosts.iter().map(|host| host.parse().ok()).collect::<Option<_>>()?;
         let shared_accounts = share.iter().map(|entry| entry.parse().ok()).collect::<Option<_>>()?;
-        Some(Self { hosts, ports: Some(ports), ssh_args, shared_accounts })
+        Some(Self { hosts, ports: Some(ports), ssh_args, shared_accounts, shows_users: show_users })
     }
 
     /// `None` if the network has never been deployed.
@@ -213,6 +232,7 @@ impl SavedNetwork {
             ports: self.ports?,
             ssh_args: self.ssh_args.clone(),
             share: self.shared_account_names(),
+            show_users: self.shows_users,
         };
         Some(serde_json::to_string_pretty(&file_contents).ok()? + "\n")
     }
@@ -261,7 +281,13 @@ mod tests {
         let hosts = ["node1", "ada@node2"].map(|host| host.parse().unwrap()).to_vec();
         let ports = Some(Ports { gossip: "13000".parse().unwrap(), client: "13002".parse().unwrap() });
         let shared_accounts = ["bob", "@lab"].map(|entry| entry.parse().unwrap()).to_vec();
-        let network = SavedNetwork { hosts, ports, ssh_args: vec!["-p".into(), "2222".into()], shared_accounts };
+        let network = SavedNetwork {
+            hosts,
+            ports,
+            ssh_args: vec!["-p".into(), "2222".into()],
+            shared_accounts,
+            shows_users: Some(true),
+        };
         data_dir.save_network(&network).unwrap();
         assert_eq!(data_dir.load_network().unwrap(), network);
         assert_eq!(network.resolve_saved_host(&"node2".parse().unwrap()).to_string(), "ada@node2");

@@ -39,11 +39,18 @@ const SEEDS_MAX: usize = 32;
 /// The default remote data directory.
 const DEFAULT_DATA_DIR: &str = "$HOME/.local/share/peermon/net";
 
-/// `peermon net up`. Without `shared_accounts`, the saved ones apply.
+/// Changes to how the network is shared. `None` keeps the saved value.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct SharingChanges<'a> {
+    pub accounts: Option<&'a [UserOrGroup]>,
+    pub shows_users: Option<bool>,
+}
+
+/// `peermon net up`
 pub(crate) fn up(
     hosts: &[SshHost],
     ports: RequestedPorts,
-    shared_accounts: Option<&[UserOrGroup]>,
+    sharing: SharingChanges<'_>,
     ssh: &SshOptions,
     console: &Console,
 ) -> Result<Exit, Failure> {
@@ -51,14 +58,14 @@ pub(crate) fn up(
     if hosts.is_empty() && data_dir.load_network()?.hosts.is_empty() {
         return Err(no_hosts_error("no hosts specified, and there is no network yet"));
     }
-    bring_up_network(&data_dir, hosts, ports, shared_accounts, ssh, console)
+    bring_up_network(&data_dir, hosts, ports, sharing, ssh, console)
 }
 
 /// `peermon net add`
 pub(crate) fn add_hosts(hosts: &[SshHost], ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> {
     let data_dir = DataDir::for_current_user()?;
     load_existing_network(&data_dir)?;
-    bring_up_network(&data_dir, hosts, RequestedPorts::default(), None, ssh, console)
+    bring_up_network(&data_dir, hosts, RequestedPorts::default(), SharingChanges::default(), ssh, console)
 }
 
 pub(crate) fn no_hosts_error(message: &str) -> Failure {
@@ -100,7 +107,7 @@ fn bring_up_network(
     data_dir: &DataDir,
     new_hosts: &[SshHost],
     requested_ports: RequestedPorts,
-    shared_accounts: Option<&[UserOrGroup]>,
+    sharing: SharingChanges<'_>,
     ssh: &SshOptions,
     console: &Console,
 ) -> Result<Exit, Failure> {
@@ -111,7 +118,8 @@ fn bring_up_network(
     if !ssh.ssh_args.is_empty() {
         network.ssh_args = args_to_strings(&ssh.ssh_args)?;
     }
-    if let Some(shared_accounts) = shared_accounts {
+    network.shows_users = sharing.shows_users.or(network.shows_users);
+    if let Some(shared_accounts) = sharing.accounts {
         network.shared_accounts = shared_accounts.iter().cloned().collect::<BTreeSet<_>>().into_iter().collect();
     }
     let mut failed: Vec<(SshHost, HostError)> = Vec::new();
@@ -159,7 +167,20 @@ fn bring_up_network(
             files_fingerprint,
             share: network.shared_account_names(),
         };
-        for (candidate, outcome) in start_all_daemons(&plan, candidates) {
+        let mut outcomes = start_all_daemons(&plan, candidates);
+        if let Some(is_enabled) = network.shows_users {
+            let request =
+                RemoteRequest::new(&AgentRequest::ShowUsers { client_port: ports.client, is_enabled }, START_TIMEOUT);
+            let errors = parallel::map(&outcomes, transport.jobs, (console, "configuring"), |(candidate, outcome)| {
+                outcome.as_ref().ok().and_then(|_| transport.send(&candidate.host, &request).err())
+            });
+            for ((_, outcome), error) in outcomes.iter_mut().zip(errors) {
+                if let Some(error) = error {
+                    *outcome = Err(error);
+                }
+            }
+        }
+        for (candidate, outcome) in outcomes {
             match outcome {
                 Ok(status) => members.push((candidate, status)),
                 Err(error) => failed.push((candidate.host, error)),

@@ -1,4 +1,4 @@
-//! Checks the sensor helpers: GPU monitoring and the scripts in facts.d.
+//! Checks the sensor helpers: GPU monitoring, the health checks and the scripts in facts.d.
 
 use std::path::{Path, PathBuf};
 
@@ -7,13 +7,17 @@ use super::check::DoctorCheck;
 use super::input::{DoctorInput, has_systemd};
 use crate::cli::render::doctor::Finding;
 use crate::config::paths::DaemonScope;
-use crate::facts::{DriverFault, Gpus};
+use crate::daemon::CHECKS_DIR;
+use crate::facts::{DriverFault, Gpus, has_program_helper};
 use crate::os::process::processes;
 use crate::sensors::programs::{self, FactProgram};
 use crate::sensors::{LocalMachine, SystemdSlice, gpu};
 
 /// nvidia-persistenced, as the kernel truncates its process name.
 const NVIDIA_PERSISTENCED_NAME: &str = "nvidia-persiste";
+
+/// The time that a helper may need to start with the daemon and send its first report.
+const HELPER_START_SECONDS: u64 = 15;
 
 /// The input of the check.
 #[derive(Clone, Debug, Default)]
@@ -32,6 +36,8 @@ struct SensorState {
     rejected_scripts: Vec<(PathBuf, String)>,
     /// The first problem that the daemon reports for the programs that do run.
     custom_metrics_error: Option<String>,
+    /// Health checks or scripts are configured, but their helper does not report.
+    lacks_program_helper: bool,
     /// The helpers run as systemd units.
     helpers_run_under_systemd: bool,
     /// The daemon starts its own helpers. A system daemon does not.
@@ -47,7 +53,14 @@ pub(crate) fn check_sensors(input: &DoctorInput) -> Finding {
         |path: PathBuf| FactProgram::open(&path, input.uid).err().map(|reason| (path, reason.to_string()));
     let is_custom_root =
         running_daemon.checkup.as_ref().is_some_and(|checkup| checkup.proc_root != b"/proc"[..].into());
+    let needs_program_helper = input.settings.as_ref().is_ok_and(|settings| settings.has_health_checks)
+        || [&dir, &dir.with_file_name(CHECKS_DIR)].iter().any(|dir| !programs::list_programs(dir).is_empty());
+    let may_helper_be_starting = (input.daemon_scope == DaemonScope::User || has_systemd())
+        && running_daemon.status.up_seconds < HELPER_START_SECONDS;
     evaluate_sensors(&SensorState {
+        lacks_program_helper: needs_program_helper
+            && !may_helper_be_starting
+            && local_host.is_some_and(|host| !has_program_helper(host)),
         has_gpus: gpu::has_discrete_gpu(&machine) && !is_custom_root,
         advertised_gpus: local_host.and_then(Gpus::from_host),
         gpu_failure_message: local_host.and_then(Gpus::failure_message),
@@ -101,6 +114,16 @@ fn evaluate_sensors(state: &SensorState) -> Finding {
     if let Some((path, reason)) = state.rejected_scripts.first() {
         let fix = format!("check the owner and permissions: ls -ld {}", crate::os::shell::quote_path(path));
         return check.warn(format!("a script in facts.d is not run: {reason}"), fix);
+    }
+    if state.lacks_program_helper {
+        let fix = if state.helpers_run_under_systemd {
+            "systemctl restart peermon-facts; if it fails, see journalctl -u peermon-facts -n 20"
+        } else if state.is_user_daemon {
+            "restart the daemon, which then starts the helper"
+        } else {
+            "without systemd, start it at each boot: su -s /bin/sh peermon-facts -c 'setsid -f peermon sense --programs /etc/peermon/facts.d'"
+        };
+        return check.warn("health checks or custom metrics are configured, but their helper is not running", fix);
     }
     if let Some(error) = &state.custom_metrics_error {
         return check.warn(

@@ -3,7 +3,7 @@
 use super::names::HostNamingMode;
 use super::table::{Alignment, Cell, Emphasis, format_rows};
 use super::{ColourStyle, units};
-use crate::facts::{UserPresence, recent_load};
+use crate::facts::{UserPresence, lacks_sshd, recent_load};
 use crate::model::parse::hostlist::natural_order;
 use crate::scheduler::placement::{ClassicPolicySortKey, Cost, Policy, RankedHost, Ranking};
 
@@ -23,7 +23,8 @@ pub fn ranking(
         let core_cap_note = reported_cores_if_capped(ranked)
             .map(|reported_cores| format!("; {reported_cores} cores capped at {} (8 times the median)", ranked.cores));
         let load_note = recent_load::high_load_explanation(ranked.host).map(|reason| format!("; {reason}"));
-        let notes: String = core_cap_note.into_iter().chain(load_note).collect();
+        let sshd_note = lacks_sshd(ranked.host).then(|| "; ranked last because its sshd is down".to_owned());
+        let notes: String = core_cap_note.into_iter().chain(load_note).chain(sshd_note).collect();
         rows.push(vec![
             (index + 1).to_string().into(),
             naming.format_host(ranked.host).into(),

@@ -146,11 +146,29 @@ impl GpuRow {
 /// An aligned table without the columns that are empty in every row. Empty if there are no rows.
 #[must_use]
 pub fn format_table(rows: &[GpuRow], style: ColourStyle) -> String {
+    format_table_without(&[], rows, style)
+}
+
+/// A plain table without as many minor columns as it takes to show the users within `width`.
+#[must_use]
+pub fn format_table_within(width: usize, rows: &[GpuRow]) -> String {
+    const MINOR_COLUMNS: [&str; 4] = ["TEMP", "FOR", "UTIL", "MODEL"];
+    let fits = |count: &usize| {
+        let omitted = [&MINOR_COLUMNS[..*count], &["WAITING", "NOTE"]].concat();
+        format_table_without(&omitted, rows, ColourStyle::Plain).lines().all(|line| line.len() <= width)
+    };
+    let omitted_count = (0..MINOR_COLUMNS.len()).find(fits).unwrap_or(MINOR_COLUMNS.len());
+    format_table_without(&MINOR_COLUMNS[..omitted_count], rows, ColourStyle::Plain)
+}
+
+fn format_table_without(omitted_headings: &[&str], rows: &[GpuRow], style: ColourStyle) -> String {
     let styled_cells = |row: &GpuRow| {
         let mut cells = row.cells().map(Cell::from);
         for (cell, heading) in cells.iter_mut().zip(HEADINGS) {
             if heading == "STATE" {
                 cell.emphasis = state_emphasis(row.state);
+            } else if omitted_headings.contains(&heading) {
+                cell.text.clear();
             }
         }
         cells

@@ -5,6 +5,7 @@
 //! one byte; [`Metric`] describes the scales.
 
 mod backfill;
+mod contact;
 mod metric;
 mod persistence;
 mod problems;
@@ -16,11 +17,13 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::facts::drain_of;
+use crate::facts::{Problem, drain_of};
 use crate::model::{
     HistoryQuery, HistoryReply, HistorySpan, HostHistory, HostName, HostState, HostView, LabEvent, NodeId, Timestamp,
 };
 use backfill::{BackfilledRange, HistoryGap};
+pub use contact::Contact;
+use contact::ContactTracker;
 pub use metric::Metric;
 pub use persistence::RestoreError;
 use problems::{OpenProblem, ProblemChange};
@@ -138,6 +141,7 @@ pub struct History {
     /// The gap that is being backfilled.
     gap: Option<HistoryGap>,
     backfilled_ranges: Vec<BackfilledRange>,
+    contact: ContactTracker,
 }
 
 impl History {
@@ -159,6 +163,7 @@ impl History {
             startup_end_step: first_step + STARTUP_STEPS,
             gap: HistoryGap::from_step_range(0, first_step, &[]),
             backfilled_ranges: Vec::new(),
+            contact: ContactTracker::default(),
         }
     }
 
@@ -172,10 +177,17 @@ impl History {
         self.step_zero_time.after(STEP_DURATION * u32::try_from(step).unwrap_or(u32::MAX))
     }
 
+    /// Sets this host's contact with its peers for the following samples.
+    pub fn set_contact(&mut self, contact: Contact) {
+        self.contact.latest = Some(contact);
+    }
+
     /// Records a sample of all hosts.
     pub fn record_host_samples(&mut self, now: Timestamp, hosts: impl Iterator<Item = HostView>) {
         self.advance_to_step(now.since(self.step_zero_time).as_secs() / STEP_DURATION.as_secs());
         self.unrecorded_host_count = 0;
+        self.contact
+            .start_step(self.step, self.hosts.iter().filter(|(_, ring)| ring.state.is_alive()).map(|(id, _)| *id));
         for host in hosts {
             self.record_host(&host);
         }
@@ -196,7 +208,7 @@ impl History {
 
     /// Marks hosts as dead that vanished while this daemon was down.
     fn mark_missing_hosts_dead(&mut self) {
-        if self.step < self.startup_end_step {
+        if self.step < self.startup_end_step || !self.contact.confirms_failure(self.step, true) {
             return;
         }
         let last_seen_cutoff = self.step.saturating_sub(STARTUP_STEPS);
@@ -249,6 +261,11 @@ impl History {
                 ring
             }
         };
+        let is_down = matches!(state, RecordedHostState::Suspected | RecordedHostState::Dead);
+        let was_down = std::mem::replace(&mut ring.is_down_in_table, is_down);
+        if is_down && !self.contact.confirms_failure(self.step, was_down) {
+            return;
+        }
         if ring.state != state {
             let old_state = std::mem::replace(&mut ring.state, state.clone());
             let event = StateChange {
@@ -262,12 +279,17 @@ impl History {
         }
         if ring.state.is_alive() {
             ring.name.clone_from(&host.name);
+            let seat = host.labels.iter().find(|label| label.key() == "seat").map(|label| label.value());
+            if ring.seat.as_deref() != seat {
+                ring.seat = seat.map(str::to_owned);
+            }
             if self.step > ring.last_step + 1 {
                 for problem in ring.problems.values_mut() {
                     *problem = OpenProblem::after_outage(problem.severity, self.step);
                 }
             }
-            problems::record_problem_changes(self.step, host, &mut ring.problems, &mut self.problem_events);
+            let problems = Problem::list(host).into_iter().chain(self.contact.problem_of(host.id));
+            problems::record_problem_changes(self.step, host, problems, &mut ring.problems, &mut self.problem_events);
             ring.last_step = self.step;
             for metric in
                 Metric::ALL.into_iter().filter(|metric| self.should_record_user_counts || *metric != Metric::Users)
@@ -290,7 +312,11 @@ impl History {
             events: Vec::new(),
             heard_from: self.backfilled_periods(now),
         };
-        let state_events = self.events.iter().map(|event| (event.host, to_lab_event(event, seconds_ago(event.step))));
+        let seat = |host| self.hosts.get(&host)?.seat.as_deref();
+        let state_events = self
+            .events
+            .iter()
+            .map(|event| (event.host, to_lab_event(event, seat(event.host), seconds_ago(event.step))));
         let problems =
             self.problem_events.iter().map(|event| (event.host, event.to_lab_event(seconds_ago(event.step))));
         let events = state_events.chain(problems);
@@ -366,10 +392,14 @@ fn push_event<E: HostEvent>(events: &mut VecDeque<E>, event: E) {
     events.push_back(event);
 }
 
-fn to_lab_event(event: &StateChange, ago_seconds: u64) -> LabEvent {
+/// The event of a host that went down includes its seat label, which outlives the host's row in the table.
+fn to_lab_event(event: &StateChange, seat: Option<&str>, ago_seconds: u64) -> LabEvent {
     let reason = match &event.new_state {
         RecordedHostState::Drained(reason) => reason.clone(),
-        _ => String::new(),
+        RecordedHostState::Up => String::new(),
+        RecordedHostState::Suspected | RecordedHostState::Left | RecordedHostState::Dead => {
+            seat.map(|seat| format!("seat={seat}")).unwrap_or_default()
+        }
     };
     LabEvent { ago_seconds, name: event.name.clone(), what: event.event_name().to_owned(), reason }
 }

@@ -69,6 +69,8 @@ struct SavedHost {
     columns: Vec<Option<SavedColumn>>,
     #[serde(default)]
     problems: BTreeMap<String, Severity>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    seat: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -112,6 +114,7 @@ impl History {
             since: host_buffers.first_step,
             heard: host_buffers.last_step,
             condition: host_buffers.state.clone(),
+            seat: host_buffers.seat.clone(),
             columns: host_buffers.columns.iter().map(|metric_ring| metric_ring.as_deref().map(column)).collect(),
             problems: host_buffers.problems.iter().map(|(name, problem)| (name.clone(), problem.severity)).collect(),
         };
@@ -172,6 +175,7 @@ impl History {
             let mut host_buffers =
                 HostRingBuffers::new(host.name.parse().ok()?, host.since.min(saved.step), host.condition);
             host_buffers.last_step = host.heard.clamp(host_buffers.first_step, saved.step);
+            host_buffers.seat = host.seat;
             let to_open_problem = |(name, severity)| (name, OpenProblem::after_outage(severity, restart_step));
             host_buffers.problems = host.problems.into_iter().map(to_open_problem).collect();
             let columns = host_buffers.columns.iter_mut().zip(host.columns).zip(Metric::ALL);

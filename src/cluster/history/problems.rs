@@ -63,13 +63,14 @@ impl ProblemChange {
 pub(super) fn record_problem_changes(
     step: u64,
     host: &HostView,
+    problems: impl Iterator<Item = Problem>,
     open_problems: &mut BTreeMap<String, OpenProblem>,
     log: &mut VecDeque<ProblemChange>,
 ) {
     let mut log_change = |severity, reason| {
         push_event(log, ProblemChange { step, host: host.id, name: host.name.clone(), severity, reason })
     };
-    for problem in Problem::list(host) {
+    for problem in problems {
         let current = OpenProblem { severity: problem.severity, expiry_step: step + RECOVERY_STEPS };
         // A hostile host could otherwise fill the memory with new names.
         if open_problems.len() >= OPEN_PROBLEMS_MAX && !open_problems.contains_key(&problem.name) {

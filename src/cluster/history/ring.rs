@@ -35,6 +35,10 @@ pub(super) struct HostRingBuffers {
     pub first_step: u64,
     pub last_step: u64,
     pub state: RecordedHostState,
+    /// Whether the last sample showed it as suspect or dead, even if that was not recorded.
+    pub is_down_in_table: bool,
+    /// The value of its seat label.
+    pub seat: Option<String>,
     /// By name.
     pub problems: BTreeMap<String, OpenProblem>,
     /// In the order of [`Metric::ALL`]; `None` for metrics that the host never reported.
@@ -47,7 +51,16 @@ pub(super) fn ring_index(step: u64, ring_len: usize) -> usize {
 
 impl HostRingBuffers {
     pub fn new(name: HostName, step: u64, state: RecordedHostState) -> Self {
-        Self { name, first_step: step, last_step: step, state, problems: BTreeMap::new(), columns: Default::default() }
+        Self {
+            name,
+            first_step: step,
+            last_step: step,
+            state,
+            is_down_in_table: false,
+            seat: None,
+            problems: BTreeMap::new(),
+            columns: Default::default(),
+        }
     }
 
     /// Whether the host has lived long enough to get cells.

@@ -15,6 +15,9 @@ const USER_BOB: u64 = 1;
 const USER_CAROL: u64 = 2;
 const USER_DAN: u64 = 3;
 
+/// No host has more free GPUs than this, and every waiting job needs more.
+pub(super) const FREE_GPUS_MAX: u32 = 3;
+
 const MINUTE: u32 = 60;
 const HOUR: u32 = 60 * MINUTE;
 
@@ -57,7 +60,7 @@ fn all_jobs() -> Vec<DemoJob> {
     };
     let mut jobs = vec![
         DemoJob { time_limit_seconds: Some(8 * HOUR), ..job(USER_ADA, "bert", Computing, &[(2, 0..1)], 47 * MINUTE) },
-        job(USER_BOB, "evaluate", Waiting, &[(2, 0..1)], 4 * MINUTE),
+        job(USER_BOB, "evaluate", Waiting, &[(2, 0..4)], 4 * MINUTE),
         job(USER_CAROL, "plots", Computing, &[(1, 0..0)], 2 * MINUTE),
         DemoJob {
             cpus: 8,
@@ -68,11 +71,10 @@ fn all_jobs() -> Vec<DemoJob> {
         job(USER_BOB, "diffusion", Computing, &[(8, 0..2)], 26 * HOUR),
         job(USER_DAN, "notebook", Idle, &[(8, 2..3)], 3 * HOUR + 12 * MINUTE),
         job(USER_CAROL, "llm-finetune", Waiting, &[(8, 0..4)], 35 * MINUTE),
+        job(USER_ADA, "pretrain", Waiting, &[(5, 0..8)], 2 * MINUTE),
     ];
-    for number in 0..10 {
-        let (activity, gpu) = (if number < 4 { Computing } else { Waiting }, number % 4);
-        let age_seconds = if number < 4 { (95 - 20 * number) * MINUTE } else { 2 * HOUR - number };
-        jobs.push(job(USER_ADA, &format!("sweep-{number}"), activity, &[(5, gpu..gpu + 1)], age_seconds));
+    for gpu in 0..4 {
+        jobs.push(job(USER_ADA, &format!("sweep-{gpu}"), Computing, &[(5, gpu..gpu + 1)], (95 - 20 * gpu) * MINUTE));
     }
     jobs
 }
@@ -124,7 +126,9 @@ pub(super) fn queue_waiting_jobs(client: &mut Client, host_ids: &[Option<NodeId>
         {
             let count = request.resources.gpus;
             let claim = Claim { request: encode_request_id(number), fitting: gpu_mask(gpus), count, waits: true };
-            client.claim_for_job(*host_id, claim, request, ClaimIntent { set_aside: count > 1, is_probe: false })?;
+            // Only the oldest job has GPUs set aside.
+            let set_aside = job.age_seconds > 30 * MINUTE;
+            client.claim_for_job(*host_id, claim, request, ClaimIntent { set_aside, is_probe: false })?;
         }
     }
     Ok(())

@@ -165,7 +165,7 @@ impl DemoMachine {
             ("uptime".to_owned(), format!("{:.2} 0.00\n", uptime.as_secs_f64())),
         ];
         // Of the GPUs that the simulated jobs leave alone, the busy fraction is about that of the cores.
-        let busy_gpus = (gpus * runnable_processes).div_ceil(cores);
+        let busy_gpus = (gpus * runnable_processes).div_ceil(cores).max(gpus.saturating_sub(jobs::FREE_GPUS_MAX));
         for gpu in 0..gpus {
             let is_busy_with_job = jobs::is_gpu_busy(self.index, gpu);
             let is_busy = is_busy_with_job.unwrap_or(gpu < busy_gpus);

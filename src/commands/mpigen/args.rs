@@ -57,7 +57,7 @@ impl FromStr for SlotsArg {
 
 /// `peermon mpigen`, `autoMPIgen`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::format_examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES), mut_args(help::show_original_option))]
 pub struct MpigenArgs {
     /// Write the host file here (- for stdout)
     #[arg(value_name = "HOSTFILE", required_unless_present = "info")]

@@ -20,7 +20,7 @@ use crate::cli::render::{self, table};
 use crate::cli::settings::LoadedSettings;
 use crate::client::HostTable;
 use crate::config::values::Count;
-use crate::facts::physical_cores;
+use crate::facts::{lacks_sshd, physical_cores};
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
 use crate::model::HostView;
 use crate::os::fs::atomic_file;
@@ -83,6 +83,11 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
         console.warn(&failure.message);
     }
     let rows: Vec<&HostView> = slots_by_host.iter().map(|host_slots| host_slots.host).collect();
+    let without_sshd: Vec<&HostView> = rows.iter().copied().filter(|host| lacks_sshd(host)).collect();
+    if !without_sshd.is_empty() {
+        console
+            .warn(format_args!("sshd is down on {}, but too few other hosts are eligible", list_names(&without_sshd)));
+    }
     if args.verbose {
         let fields = table::columns_to_show(&[], naming, &host_table.hosts);
         if args.info {

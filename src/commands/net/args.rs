@@ -81,6 +81,12 @@ pub struct UpArgs {
     /// Stop sharing the network
     #[arg(long, conflicts_with = "share")]
     pub no_share: bool,
+    /// Show everyone's user and job names (sets host.share_users on all hosts)
+    #[arg(long)]
+    pub show_users: bool,
+    /// Hide those names again
+    #[arg(long, conflicts_with = "show_users")]
+    pub hide_users: bool,
     /// SSH options.
     #[command(flatten)]
     pub access: SshAccessArgs,

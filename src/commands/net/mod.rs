@@ -19,8 +19,11 @@ pub(super) fn run(action: &NetAction, console: &Console) -> Result<Exit, Failure
     match action {
         NetAction::Up(args) => {
             let ports = RequestedPorts { gossip: args.port, client: args.client_port };
-            let shared_accounts = (args.no_share || !args.share.is_empty()).then_some(&args.share[..]);
-            up::up(&requested_hosts(args)?, ports, shared_accounts, &ssh(&args.access)?, console)
+            let sharing = up::SharingChanges {
+                accounts: (args.no_share || !args.share.is_empty()).then_some(&args.share[..]),
+                shows_users: (args.show_users || args.hide_users).then_some(args.show_users),
+            };
+            up::up(&requested_hosts(args)?, ports, sharing, &ssh(&args.access)?, console)
         }
         NetAction::Add(args) => up::add_hosts(&HostList::flatten(&args.hosts), &ssh(&args.access)?, console),
         NetAction::Status(args) => status::run(&ssh(&args.access)?, console),

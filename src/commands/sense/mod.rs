@@ -56,9 +56,12 @@ fn enabled_checks(settings: &Sense) -> Vec<(BuiltInCheck, CheckAction)> {
         BuiltInCheck::Swap => configured.swap,
         BuiltInCheck::Clock => configured.clock,
         // A pending reboot never drains a host.
-        BuiltInCheck::Reboot => configured.reboot.map(|_| CheckAction::Warn),
+        BuiltInCheck::Reboot => {
+            configured.reboot.filter(|action| *action != CheckAction::Off).map(|_| CheckAction::Warn)
+        }
     };
-    BuiltInCheck::ALL.into_iter().filter_map(|check| Some((check, action_for_check(check)?))).collect()
+    let actions = BuiltInCheck::ALL.into_iter().filter_map(|check| Some((check, action_for_check(check)?)));
+    actions.filter(|(_, action)| *action != CheckAction::Off).collect()
 }
 
 /// The helper's access to the daemon.

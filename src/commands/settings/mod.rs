@@ -17,7 +17,7 @@ use crate::config::file::{FileSettings, SettingsFileError};
 use crate::config::paths::{DaemonPaths, DaemonScope};
 use crate::config::seeds::HostAddress;
 use crate::config::values::Port;
-use crate::config::{DaemonConfigSources, Environment, FileWarning, edit};
+use crate::config::{DaemonConfigSources, Environment, FileWarning, deployment, edit};
 use crate::dns::{OwnerName, Zone};
 use crate::model::parse::excerpt;
 use crate::os::fs::{atomic_file, text_file};
@@ -150,7 +150,11 @@ fn mpigen_and_dns_setting_errors(FileSettings { mpigen, dns, .. }: &FileSettings
 }
 
 pub(super) fn failure_from_write_error(path: &Path, error: &io::Error) -> Failure {
+    let has_private_network = deployment::client_port(&Environment::of_process()).is_some();
     let hint = match error.kind() {
+        io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied if has_private_network => {
+            "the daemons of 'peermon net up' read ~/.local/share/peermon/net/peermon/peermon.toml instead; for host.share_users, run 'peermon net up --show-users'"
+        }
         io::ErrorKind::NotFound => "create the directory first (mkdir -p)",
         io::ErrorKind::PermissionDenied => "run this as root, or use --user to change your own settings",
         _ => "check whether the file system is full or read-only",

@@ -31,7 +31,9 @@ use crate::config::{DaemonConfigSources, DaemonSettings, Environment, FileSettin
 use crate::os::fs::atomic_file;
 use crate::os::net::{listeners, udp};
 use crate::os::process::{privileges, processes};
+use crate::os::services::ServiceManager;
 use crate::os::{logind, shell};
+use crate::sensors::{LocalMachine, SystemdSlice, gpu};
 use args::SetupStep;
 
 /// Peers are normally discovered within a second or two.
@@ -216,6 +218,12 @@ fn system_install_next_steps(settings: &DaemonSettings, address: &str) -> String
     let mut steps = zsh_completion_hint(&install_prefix().join("share"));
     // sudo's secure_path does not always include /usr/local/bin.
     let executable = shell::quote_path(&install_prefix().join("bin/peermon"));
+    let has_gpus = gpu::has_discrete_gpu(&LocalMachine::new(Path::new("/proc"), SystemdSlice::Host));
+    if has_gpus && !matches!(ServiceManager::for_service("peermon"), Some(ServiceManager::Systemd)) {
+        steps += &format!(
+            "\nWithout systemd, GPUs appear only while 'peermon sense' runs. Start it as root, now and at each boot:\n    su -s /bin/sh peermon -c \"setsid -f {executable} sense\"\n"
+        );
+    }
     if settings.key.path().exists() {
         steps += &format!(
             "\nTo add another host, get an invitation code here:\n    sudo {executable} invite\n\

@@ -26,7 +26,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 
 /// `peermon ssh`, `smarterSSH`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = help::format_examples(EXAMPLES))]
+#[command(after_long_help = help::format_examples(EXAMPLES), mut_args(help::show_original_option))]
 pub struct SshArgs {
     /// List the best hosts instead of logging in
     #[arg(short, long)]
@@ -38,7 +38,7 @@ pub struct SshArgs {
     #[arg(short, long)]
     pub verbose: bool,
     /// Use IP addresses instead of names
-    #[arg(short = 'I', long = "ip", visible_alias = "IP", hide_short_help = true)]
+    #[arg(short = 'I', long = "ip", visible_alias = "IP")]
     pub ip: bool,
     /// Print the ssh command without connecting or reserving
     #[arg(long, conflicts_with = "info")]

@@ -4,6 +4,7 @@
 pub(super) mod external;
 pub(super) mod health;
 pub(super) mod helper;
+pub(super) mod sshd;
 
 use std::borrow::Cow;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
@@ -18,7 +19,7 @@ use super::waker::Waker;
 use crate::facts::HostFacts;
 use crate::model::Timestamp;
 use crate::os::clock;
-use crate::sensors::{LocalMachine, Metric, MetricProbe, OpenFileLimit, ReadContext, Readings};
+use crate::sensors::{LocalMachine, Metric, MetricProbe, OpenFileLimit, ReadContext, Readings, SshdReading};
 
 /// Poll interval while waiting for the first sample.
 const FIRST_SAMPLE_POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -205,6 +206,11 @@ impl Sensors {
         drop(state);
         self.pending_sample = Some((now.after(STALL_THRESHOLD), false));
         self.shared.work_available.notify_one();
+    }
+
+    /// The latest reading of sshd's listeners.
+    pub fn sshd(&self) -> Option<SshdReading> {
+        self.shared.lock_state().metric_readings.sshd().cloned()
     }
 
     /// Time until the deadline of the requested sample.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use super::history_feed::HistorySample;
-use crate::cluster::history::{History, RestoreError};
+use crate::cluster::history::{Contact, History, RestoreError};
 use crate::facts;
 use crate::model::{BackfillMessage, HistoryQuery, HistoryReply, HostState, NodeId, Timestamp};
 use crate::os::clock;
@@ -74,7 +74,10 @@ impl HistoryStore {
 
     /// Records the core's sample, if there is a new one. Returns the backfill messages to send.
     pub fn record_pending_sample(&mut self, now: Timestamp) -> Vec<(NodeId, BackfillMessage)> {
-        let Ok(HistorySample { taken_at, local_id, rows }) = self.samples.try_recv() else { return Vec::new() };
+        let Ok(HistorySample { taken_at, local_id, silence, is_isolated, rows }) = self.samples.try_recv() else {
+            return Vec::new();
+        };
+        self.history.set_contact(Contact { local_id, silence, is_isolated });
         self.history.record_host_samples(taken_at, rows.iter().map(|row| facts::host_view_from_row(row, taken_at)));
         if now.since(self.last_save_time) >= SAVE_INTERVAL {
             self.last_save_time = now;

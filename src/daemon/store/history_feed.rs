@@ -16,6 +16,9 @@ const SAMPLE_DELAY_TOLERANCE: Duration = Duration::from_millis(500);
 pub(crate) struct HistorySample {
     pub taken_at: Timestamp,
     pub local_id: NodeId,
+    /// The time since a peer was last heard.
+    pub silence: Duration,
+    pub is_isolated: bool,
     pub rows: Vec<Arc<Row>>,
 }
 

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
-use crate::cli::render::ColourStyle;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::search;
 use crate::cli::trends::LoadTrendByHost;
@@ -88,6 +87,8 @@ pub(crate) struct Listing {
     pub matching_host_indices: Vec<usize>,
     pub rows: Vec<Row>,
     pub gpu_heading: String,
+    /// The width for which the GPU table is laid out.
+    gpu_table_width: usize,
     /// The selected row.
     pub cursor: usize,
     /// Its host and the offset among that host's rows, which the cursor follows when rows move.
@@ -113,6 +114,7 @@ impl Listing {
             matching_host_indices: Vec::new(),
             rows: Vec::new(),
             gpu_heading: String::new(),
+            gpu_table_width: usize::MAX,
             cursor: 0,
             selection_anchor: None,
             tagged_hosts: BTreeSet::new(),
@@ -127,6 +129,12 @@ impl Listing {
         (self.table, self.trends, self.fetched_at) = (table, trends, now);
         self.sort_indices_by_name();
         self.refresh_rows_and_cursor();
+    }
+
+    pub fn set_gpu_table_width(&mut self, width: usize) {
+        if std::mem::replace(&mut self.gpu_table_width, width) != width {
+            self.build_rows();
+        }
     }
 
     /// Sorts by `sort`, or reverses the order if that is the current key.
@@ -301,8 +309,10 @@ impl Listing {
             (a, b) => a.is_none().cmp(&b.is_none()),
         });
         // One table for all groups keeps the columns aligned.
-        let gpu_table =
-            gpus::format_table(&listed_indices.iter().flat_map(gpu_rows).collect::<Vec<_>>(), ColourStyle::Plain);
+        let gpu_table = gpus::format_table_within(
+            self.gpu_table_width,
+            &listed_indices.iter().flat_map(gpu_rows).collect::<Vec<_>>(),
+        );
         let mut lines = gpu_table.lines().map(str::to_owned);
         self.gpu_heading = lines.next().unwrap_or_default();
         self.rows.clear();

@@ -269,6 +269,7 @@ impl Screen {
 
     pub fn draw(&mut self, now: Timestamp, area: Rect, buffer: &mut Buffer) {
         let width = usize::from(area.width);
+        self.listing.set_gpu_table_width(width.saturating_sub(table::TAG_MARKER_WIDTH));
         let draw_line = |buffer: &mut Buffer, y: u16, text: &str, modifier: Modifier| {
             table::draw_text(buffer, area.x, y, &format!("{text:width$}"), width, Style::new().add_modifier(modifier));
         };

@@ -109,7 +109,7 @@ const NAME_WIDTH_MAX: usize = 24;
 const NAME_WIDTH_MIN: usize = 8;
 
 /// The margin for the tag mark.
-const TAG_MARKER_WIDTH: usize = 2;
+pub(super) const TAG_MARKER_WIDTH: usize = 2;
 
 /// The columns that fit `width`, with their widths. Empty columns are omitted.
 pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, usize)> {

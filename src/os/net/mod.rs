@@ -11,6 +11,7 @@ pub(crate) mod quick_ack;
 pub mod resolver;
 mod routes;
 pub mod shared_socket;
+pub mod sock_diag;
 pub mod socket_owner;
 pub mod sockets;
 pub mod udp;

@@ -197,6 +197,8 @@ pub enum ExclusionReason {
     NoPublishableAddress,
     /// `dns-update` only: it is neither in an allowed network nor in one of this host's.
     OtherNetwork,
+    /// `dns-update` only: its sshd is down, and that of another host works.
+    SshdDown,
     /// `ssh` only: its name does not match `[ssh] names`.
     UntrustedName,
     /// `--wait`: other requests are ahead in the queue.
@@ -226,6 +228,7 @@ impl ExclusionReason {
             Self::UnusableAddress => "with an unusable address",
             Self::NoPublishableAddress => "without an address to publish",
             Self::OtherNetwork => "in other networks",
+            Self::SshdDown => "without sshd",
             Self::UntrustedName => "not in [ssh] names",
             Self::QueuedBehindOthers => "not reserved for this request",
         }
@@ -256,6 +259,7 @@ impl fmt::Display for ExclusionReason {
             Self::UnusableAddress => "its address is not usable from this host",
             Self::NoPublishableAddress => "none of its addresses can be published",
             Self::OtherNetwork => "its address is outside valid_ips and this host's networks (see --only-network)",
+            Self::SshdDown => "its sshd is down",
             Self::UntrustedName => "its name does not match [ssh] names",
             Self::QueuedBehindOthers => "not needed, or reserved for an earlier request",
         };

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::criteria::ExclusionReason;
 use super::policy::Policy;
 use super::rank::{RankedHost, Ranking};
+use crate::facts::lacks_sshd;
 use crate::model::{HostState, HostView, NetworkList, NodeId, is_advertisable};
 
 /// The address families to publish.
@@ -56,7 +57,7 @@ impl DnsSelection {
         v4.into_iter().chain(v6).collect()
     }
 
-    /// Excludes the hosts that have no address to publish.
+    /// Excludes the hosts that have no address to publish, and those without sshd unless no other is left.
     pub fn exclude_unpublishable_hosts(&self, ranking: &mut Ranking<'_>) {
         // An unusable address cannot be published either, so both cases get the same reason.
         for (_, reason) in ranking.excluded.iter_mut().filter(|(_, reason)| *reason == ExclusionReason::UnusableAddress)
@@ -64,6 +65,9 @@ impl DnsSelection {
             *reason = ExclusionReason::NoPublishableAddress;
         }
         ranking.exclude(&ExclusionReason::NoPublishableAddress, |host| self.addresses(host).is_empty());
+        if ranking.eligible.iter().any(|ranked| !lacks_sshd(ranked.host)) {
+            ranking.exclude(&ExclusionReason::SshdDown, lacks_sshd);
+        }
     }
 
     /// The hosts that the name should point to, given the currently `published` addresses. Of hosts that share their

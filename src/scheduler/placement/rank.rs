@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use super::criteria::{ExclusionReason, SelectionCriteria};
 use super::policy::{Cost, Policy};
 use super::ties::{TieThresholds, capped_cores, load_per_core, median_cores, pick_among_tied_hosts};
+use crate::facts::lacks_sshd;
 use crate::model::{HostState, HostView, SeededRng, is_advertisable};
 
 /// The number of top ranks in which hosts that lead only by size share with smaller ones. This exceeds typical requests
@@ -42,14 +43,23 @@ impl<'a> Ranking<'a> {
         self.eligible.iter().take(count).map(|ranked| ranked.host).collect()
     }
 
+    /// The eligible hosts whose sshd works, which come first. If there are none, all eligible hosts.
+    #[must_use]
+    pub fn preferred(&self) -> &[RankedHost<'a>] {
+        match self.eligible.iter().rposition(|ranked| !lacks_sshd(ranked.host)) {
+            Some(last) => &self.eligible[..=last],
+            None => &self.eligible,
+        }
+    }
+
     /// The number of hosts tied for best under `policy`, including the best one.
     #[must_use]
     pub fn count_tied_for_best(&self, policy: &Policy) -> usize {
         let median_core_count = median_cores(self.eligible.iter().map(|ranked| ranked.cores));
-        let best = self.eligible.iter().min_by(|a, b| a.cost.total().total_cmp(&b.cost.total()));
+        let best = self.preferred().iter().min_by(|a, b| a.cost.total().total_cmp(&b.cost.total()));
         best.map_or(0, |best| {
             let thresholds = TieThresholds::new(best, policy.tie_tolerance(), median_core_count);
-            self.eligible
+            self.preferred()
                 .iter()
                 .filter(|ranked| thresholds.is_tied_by_cost(ranked) || thresholds.is_tied_except_for_size(ranked))
                 .count()
@@ -60,9 +70,9 @@ impl<'a> Ranking<'a> {
     /// Rendezvous hashing (Thaler and Ravishankar, 1998) needs no state, and a host that joins or leaves moves few
     /// users.
     pub fn move_sticky_host_to_front(&mut self, user: &str) {
-        let costs = self.eligible.iter().map(|ranked| ranked.cost.total());
+        let costs = self.preferred().iter().map(|ranked| ranked.cost.total());
         let cost_limit = costs.fold(f64::INFINITY, f64::min) + STICKY_HOST_EXTRA_COST_MAX;
-        let candidates = self.eligible.iter().enumerate().filter(|(_, ranked)| ranked.cost.total() <= cost_limit);
+        let candidates = self.preferred().iter().enumerate().filter(|(_, ranked)| ranked.cost.total() <= cost_limit);
         if let Some((index, _)) = candidates.max_by_key(|(_, ranked)| rendezvous_hash(user, ranked.host)) {
             self.eligible[..=index].rotate_right(1);
         }
@@ -86,7 +96,7 @@ impl<'a> Ranking<'a> {
 
 /// Ranks `hosts`. Each step picks at random among the hosts within the policy's delta of the lowest remaining cost.
 /// Late hosts follow the others of the same tie. A host that leads only by size shares its rank with smaller ones. The
-/// same seed gives the same order.
+/// same seed gives the same order. Hosts whose sshd is down come last: they have no load, but nobody can log in.
 #[must_use]
 pub fn rank<'a>(hosts: &'a [HostView], criteria: &SelectionCriteria, seed: u64) -> Ranking<'a> {
     let mut eligible = Vec::with_capacity(hosts.len());
@@ -116,15 +126,11 @@ pub fn rank<'a>(hosts: &'a [HostView], criteria: &SelectionCriteria, seed: u64) 
     sorted_hosts.sort_by(|a, b| a.cost.total().total_cmp(&b.cost.total()).then(a.host.id.cmp(&b.host.id)));
     excluded
         .sort_by(|(a, _), (b, _)| (a.state, &a.name, a.address, a.port).cmp(&(b.state, &b.name, b.address, b.port)));
-    Ranking {
-        eligible: shuffle_ties(
-            &sorted_hosts,
-            criteria.policy.tie_tolerance(),
-            median_core_count,
-            &mut SeededRng::new(seed),
-        ),
-        excluded,
-    }
+    let without_sshd: Vec<_> = sorted_hosts.extract_if(.., |ranked| lacks_sshd(ranked.host)).collect();
+    let mut eligible =
+        shuffle_ties(&sorted_hosts, criteria.policy.tie_tolerance(), median_core_count, &mut SeededRng::new(seed));
+    eligible.extend(without_sshd);
+    Ranking { eligible, excluded }
 }
 
 /// FNV-1a over both values, followed by the SplitMix64 finaliser.

@@ -69,6 +69,12 @@ tests:
       - { series: 'peermon_gpu_utilization_ratio{instance="a",gpu="2"}', values: 0x19 0.9 0x19 }
       - { series: 'peermon_gpu_state{instance="a",gpu="3",state="reserved"}', values: 0x40 }
       - { series: 'peermon_gpu_utilization_ratio{instance="a",gpu="3"}', values: 0x40 }
+      - { series: 'peermon_gpu_state{instance="a",gpu="4",state="reserved"}', values: 1x40 }
+      - { series: 'peermon_gpu_utilization_ratio{instance="a",gpu="4"}', values: 0x40 }
+      - { series: 'peermon_gpu_set_aside{instance="a",gpu="4"}', values: 1x40 }
+      - { series: 'peermon_gpu_state{instance="a",gpu="5",state="reserved"}', values: 1x40 }
+      - { series: 'peermon_gpu_utilization_ratio{instance="a",gpu="5"}', values: 0x40 }
+      - { series: 'peermon_gpu_user_share_ratio{instance="a",gpu="5",user="bob"}', values: 1x40 }
     alert_rule_test:
       - eval_time: 2m
         alertname: PeermonGpuFailed
@@ -81,6 +87,27 @@ tests:
         exp_alerts:
           - exp_labels: { instance: a, gpu: "1", state: reserved, severity: warning }
             exp_annotations: { summary: GPU 1 on a is reserved but idle }
+          - exp_labels: { instance: a, gpu: "5", state: reserved, user: bob, severity: warning }
+            exp_annotations: { summary: GPU 5 on a is reserved by bob but idle }
+
+  - name: an isolated watcher raises one alert
+    interval: 1m
+    input_series:
+      - { series: 'peermon_isolated{instance="a"}', values: 1x5 0x5 }
+      - { series: 'peermon_state{instance="b",state="dead"}', values: 1x5 0x5 }
+      - { series: 'peermon_state{instance="c",state="dead"}', values: 1x11 }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: PeermonHostDown, exp_alerts: [] }
+      - eval_time: 4m
+        alertname: PeermonIsolated
+        exp_alerts:
+          - exp_labels: { instance: a, severity: critical }
+            exp_annotations: { summary: a has lost contact with all other hosts }
+      - eval_time: 9m
+        alertname: PeermonHostDown
+        exp_alerts:
+          - exp_labels: { instance: c, severity: critical }
+            exp_annotations: { summary: c is down }
 
   - name: GPU-hours add up across GPUs and split a shared one
     interval: 30s

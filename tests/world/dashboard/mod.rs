@@ -214,6 +214,11 @@ fn dashboard_views_pass_accessibility_checks() {
             }
             assert_eq!(browser.evaluate(violations), json!([]), "{view}, {theme}");
             assert_eq!(browser.evaluate("document.documentElement.scrollWidth"), screen.0, "{view}");
+            if let Some(column) = [("gpus", "user"), ("jobs", "note")].iter().find(|(name, _)| *name == view) {
+                let script =
+                    format!("document.querySelector('th.{}').getBoundingClientRect().right <= innerWidth", column.1);
+                assert_eq!(browser.evaluate(&script), true, "{view}, {theme}");
+            }
         }
     }
 }

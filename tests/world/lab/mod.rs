@@ -22,6 +22,7 @@ mod metrics;
 mod networking;
 mod options;
 mod other_users;
+mod outages;
 mod partial_failures;
 mod placements;
 mod privileges;

@@ -127,6 +127,30 @@ exits 3 'no daemon' as bob peermon query
 }
 
 #[test]
+fn colleagues_find_the_network_and_see_names() {
+    run(r#"
+sees_ada() { as bob peermon jobs --all 2>&1 | grep -qw ada; }
+hides_ada() { ! sees_ada; }
+as ada peermon net up node1 node2 --share bob
+exits 3 'peermon net join ada' as bob peermon query
+as bob peermon net join ada
+exits 2 'the network of ada' as bob peermon net status
+exits 0 node as ada /home/ada/.local/share/peermon/net/bin/smarterSSH -i
+as ada peermon run --detach -- sleep 600
+eventually exits 0 '(hidden)' as bob peermon jobs --all
+before=$(as ada peermon status --json | grep -o '"pid": *[0-9]*')
+as ada peermon net up --show-users
+eventually sees_ada
+as ada peermon net up --hide-users
+eventually hides_ada
+same "$(as ada peermon status --json | grep -o '"pid": *[0-9]*')" "$before"
+as ada peermon cancel --all
+as ada peermon net down --purge
+run_on node2 test ! -e /home/ada/.local/share/peermon/net/peermon
+"#);
+}
+
+#[test]
 fn share_list_changes_are_applied_and_saved() {
     run(r#"
 pid() { as ada peermon status --json | grep -o '"pid": *[0-9]*'; }

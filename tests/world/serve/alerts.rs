@@ -82,7 +82,7 @@ fn prometheus_alerts_fire_and_dashboard_queries_return_data() {
         "Check gpu warns on gpus",
         "Check sshd fails on sick",
         "GPU 0 on gpus has failed",
-        "GPU 2 on gpus is reserved but idle",
+        "GPU 2 on gpus is reserved by bob but idle",
         "crashed is down",
         "expired is down",
         "scratch on full is full or filling up",

@@ -63,6 +63,9 @@ fn handle_request(host_dirs: &HostDirs, request: AgentRequest) -> Result<AgentRe
             }))
         }
         AgentRequest::Start(spec) => AgentReply::Up(start::start(host_dirs, spec)?),
+        AgentRequest::ShowUsers { client_port, is_enabled } => {
+            AgentReply::Up(start::show_users(host_dirs, client_port, is_enabled)?)
+        }
         AgentRequest::Meet { client_port, members, patience_seconds: timeout_seconds } => {
             convergence::wait_for_members(host_dirs, client_port, &members, Duration::from_secs(timeout_seconds))?
         }

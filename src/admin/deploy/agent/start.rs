@@ -1,7 +1,8 @@
 //! Starts, reloads or replaces the daemon to match the requested state.
 
 use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::io;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::process::{self, Command};
 use std::thread;
 use std::time::Duration;
@@ -13,6 +14,8 @@ use super::host_dirs::{HostDirs, write_if_changed};
 use super::record::{DaemonRecord, SHARE_FLAG_PREFIX, build_id_of_process, shared_accounts_of_process};
 use crate::admin::deploy::VERSION;
 use crate::admin::deploy::protocol::{DaemonSpec, DeployedDaemon, StatusSummary};
+use crate::config::edit;
+use crate::config::values::Port;
 use crate::os::logind::{self, LogoutPolicy};
 
 /// Time for a concurrent agent of the same user to record the daemon that it started.
@@ -23,6 +26,14 @@ pub(crate) fn start(host_dirs: &HostDirs, spec: DaemonSpec) -> Result<StatusSumm
     write_if_changed(&host_dirs.data_dir.key_file(), &spec.key)?;
     fs::set_permissions(host_dirs.data_dir.key_file(), Permissions::from_mode(0o600))
         .map_err(|error| AgentError::new("write", error))?;
+    for link in host_dirs.data_dir.command_links() {
+        match symlink("peermon", &link) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
+                return Err(AgentError::new("write", format_args!("{}: {error}", link.display())));
+            }
+            Ok(()) | Err(_) => {}
+        }
+    }
     let (port, share) = (spec.ports.client, spec.share);
     let build = build_id_of_process(process::id());
     let desired_daemon =
@@ -52,6 +63,23 @@ pub(crate) fn start(host_dirs: &HostDirs, spec: DaemonSpec) -> Result<StatusSumm
                 host_dirs.running_daemon(Some(port)).filter(matches_desired).ok_or(launch_error)?;
             }
         }
+    }
+    host_dirs.summarise_status(port).map_err(|error| AgentError::new("daemon", error))
+}
+
+/// Sets `host.share_users`. A reload applies it, so the history and the drains are kept.
+pub(crate) fn show_users(host_dirs: &HostDirs, port: Port, is_enabled: bool) -> Result<StatusSummary, AgentError> {
+    let path = host_dirs.data_dir.settings_file();
+    let text = match fs::read_to_string(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+        result => result.map_err(|error| AgentError::new("write", format_args!("{}: {error}", path.display())))?,
+    };
+    let name = "host.share_users".parse().expect("this setting exists");
+    let text = edit::set(&path, &text, &name, &[is_enabled.to_string()]);
+    write_if_changed(&path, &text.map_err(|error| AgentError::new("write", error))?)?;
+    // Another host with the same home may have changed the file already.
+    if let Some(record) = host_dirs.running_daemon(Some(port)) {
+        record.signal(Signal::SIGHUP);
     }
     host_dirs.summarise_status(port).map_err(|error| AgentError::new("daemon", error))
 }

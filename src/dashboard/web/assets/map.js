@@ -114,7 +114,7 @@ function labelledRooms(hosts) {
     );
     return panel(name || "Seats", h("div", { class: "tiles" }, seats));
   });
-  // The history stores no labels, so a host that has been down for long has lost its seat.
+  // A host that died before this daemon saw its label has no known seat.
   const lost = hosts.filter((host) => host.status === "down" && !host.labels.seat);
   const tiles = lost.map((host) => tile(host, shortName(host), details(host)));
   return [...rooms, lost.length > 0 && panel("Down, seat unknown", h("div", { class: "tiles large" }, tiles))];

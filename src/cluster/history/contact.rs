@@ -1,0 +1,65 @@
+//! Tells the failure of other hosts from the loss of this host's own network, which makes them all look dead.
+
+use std::time::Duration;
+
+use super::{STARTUP_STEPS, STEP_DURATION};
+use crate::facts::{Problem, Severity};
+use crate::model::NodeId;
+
+/// Suspecting a host takes longer than this. If a peer was heard more recently, this host's network was not the cause.
+const RECENT_CONTACT: Duration = Duration::from_secs(1);
+
+/// Steps for which the table may be out of date after a silence that was too short to count as isolation.
+const STEPS_AFTER_SILENCE: u64 = 2;
+
+/// This host's contact with its peers at the time of a sample.
+#[derive(Clone, Copy, Debug)]
+pub struct Contact {
+    /// This host.
+    pub local_id: NodeId,
+    /// The time since any peer was heard.
+    pub silence: Duration,
+    /// Whether the daemon considers itself isolated.
+    pub is_isolated: bool,
+}
+
+/// Decides whether the table's failures can be believed.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ContactTracker {
+    pub latest: Option<Contact>,
+    /// The peers that were alive before this step.
+    peer_count: usize,
+    /// No failure is recorded before this step.
+    trusted_from_step: u64,
+}
+
+impl ContactTracker {
+    pub fn start_step(&mut self, step: u64, live_hosts: impl Iterator<Item = NodeId>) {
+        let Some(contact) = self.latest else { return };
+        self.peer_count = live_hosts.filter(|id| *id != contact.local_id).count();
+        if let Some(contact) =
+            self.contact_with_several_peers().filter(|_| contact.is_isolated || contact.silence >= STEP_DURATION)
+        {
+            self.trusted_from_step = step + if contact.is_isolated { STARTUP_STEPS } else { STEPS_AFTER_SILENCE };
+        }
+    }
+
+    /// With a single peer, silence is just as likely to be that peer's failure, and is reported as such.
+    fn contact_with_several_peers(&self) -> Option<Contact> {
+        self.latest.filter(|_| self.peer_count > 1)
+    }
+
+    /// Whether a host that is down at `step` has failed. `was_down` tells whether it was down at the previous step too.
+    pub fn confirms_failure(&self, step: u64, was_down: bool) -> bool {
+        step >= self.trusted_from_step
+            && (was_down || self.contact_with_several_peers().is_none_or(|contact| contact.silence < RECENT_CONTACT))
+    }
+
+    /// The problem that replaces the failures of all peers, if `host` is this host and is isolated.
+    pub fn problem_of(&self, host: NodeId) -> Option<Problem> {
+        self.contact_with_several_peers().filter(|contact| contact.is_isolated && contact.local_id == host)?;
+        let message =
+            format!("lost contact with all {} peers; either its network or all of them are down", self.peer_count);
+        Some(Problem { name: "isolated".to_owned(), severity: Severity::Warning, message })
+    }
+}
