@@ -214,7 +214,10 @@ pub fn notices(list: &JobList) -> Vec<String> {
         (!hosts.is_empty()).then(|| excerpt(&folded, UNTRUSTED_LINE_CHARS_MAX))
     };
     let notices = [
-        list.hides_names.then(|| "other users' names are hidden on hosts that do not set host.share_users".to_owned()),
+        list.hides_names.then(|| {
+            "other users' names are hidden on hosts that do not set host.share_users (or 'net up --show-users')"
+                .to_owned()
+        }),
         names(&list.silent_hosts).map(|names| format!("{names} did not answer, so jobs there are not listed")),
         names(&list.older_hosts).map(|names| format!("jobs on {names} are not listed, because peermon is older there")),
         (list.omitted_jobs > 0)

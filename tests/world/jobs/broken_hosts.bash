@@ -16,7 +16,7 @@ unmount_data() { on "$1" mount -t tmpfs tmpfs data; }
 submit_sweep() { for _ in $(seq "$1"); do submit --gpu 1 "${@:2}"; done; }
 
 # count_state STATE
-count_state() { on 2 peermon jobs --json 2>/dev/null | grep -c "\"state\": *\"$1\"" || true; }
+count_state() { on 2 peermon jobs --json 2>/dev/null | grep -o "\"state\": *\"$1\"" | wc -l; }
 
 # await_all ID...: waits for jobs that may fail.
 await_all() { on 2 peermon wait --timeout 400 "$@" 2>>"$LAB_DIR/wait.log" || [ $? = 1 ]; }

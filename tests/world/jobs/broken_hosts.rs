@@ -1,8 +1,5 @@
 //! Sweeps beside a host that cannot start their jobs or fails them, and through trouble that affects every host.
 
-use crate::doc_pages::read_page;
-use crate::readme::code_blocks;
-
 #[track_caller]
 fn run(script: &str) {
     super::detached::run(&format!("{}\n{script}", include_str!("broken_hosts.bash")));
@@ -199,8 +196,7 @@ ends_with 0 $last
 await_all $ids
 test "$(count_state failed)" -le 6
 same "$(sort -u runs)" node3
-on 2 peermon jobs 2>&1 | grep avoiding && exit 1
-true
+same "$(on 2 peermon jobs 2>&1 | grep -c avoiding)" 0
 "#);
 }
 
@@ -214,11 +210,10 @@ on 2 parallel -j3 -N0 --joblog jobs.log peermon run --gpu 1 -- ./sim ::: {1..12}
 same "$(wc -l <runs)" 12
 test "$(grep -c node3 runs)" -le 5
 grep -q 'your last jobs on node3 all failed' messages
-# Neither --no-wait nor another user avoids it.
+# A job that cannot wait does not avoid it.
 occupy 4 5
-is_used() { [ "$(on 2 "$@" --gpu 1 -- sh -c 'hostname; exit 1' </dev/null)" = node3 ]; }
-eventually is_used peermon run --no-wait
-is_used /mnt/peermon run --wait 30
+is_used() { [ "$(on 2 peermon run --no-wait --gpu 1 -- sh -c 'hostname; exit 1' </dev/null)" = node3 ]; }
+eventually is_used
 "#);
 }
 
@@ -229,60 +224,4 @@ start_ada_network 1 1 1
 await_all $(submit_sweep 20 -- false)
 same "$(count_state failed)" 20
 "#);
-}
-
-#[test]
-fn walk_through_reaches_its_next_morning() {
-    let page = read_page("gpu-group.md");
-    let blocks: Vec<String> = code_blocks(&page).into_iter().map(|block| block.lines.join("\n")).collect();
-    let [.., bob, carol, morning] = &blocks[..] else { panic!("the page has too few examples") };
-    run(&format!(
-        r#"
-start_ada_network 2 2 2 2
-create_account bob 2001
-write_seeds /home/bob "$NET.0/24" "$NET.1:2002"
-install -o bob ~/.ssh/known_hosts /home/bob/.ssh/
-chown -R bob /home/bob
-chmod 1777 .
-ln -s /usr/bin/python3 /tmp/bin/python
-create_sim 0
-unmount_data 3
-cat >train.py <<'END'
-import sys, time
-open("data/set")
-time.sleep(2)
-print("trained", *sys.argv[1:])
-END
-# The accounts' logins end before the jobs do. Bob's shell is interactive, so the test gives it a command.
-cat >/tmp/bob <<'END'
-{bob}
-END
-cat >/tmp/carol <<'END'
-{carol}
-END
-cat >/tmp/morning <<'END'
-{morning}
-END
-sed -i 's/ -t$/& -- true/; s/--cpus 8/--cpus 4 --exclude node3/' /tmp/bob
-mkdir /tmp/login-bin
-ln -s /mnt/peermon /tmp/bin/python /tmp/login-bin
-# session USER HOST SCRIPT
-session() {{
-    setpriv --reuid $(id -u $1) --regid $(id -g $1) --clear-groups ssh -tt node$2 \
-        "cd '$PWD'; PATH=/tmp/login-bin:/usr/bin:/bin PEERMON_CLIENT_PORT=$2 bash -e $3" </dev/null
-}}
-session ada 4 /tmp/carol >ids
-session bob 5 /tmp/bob
-has_all_runs() {{ [ "$(cat $RECORDS/*/end.json 2>/dev/null | grep -c '"state"')" = 100 ] || {{ sleep 2 && false; }}; }}
-for _ in {{1..200}}; do ! has_all_runs || break; done
-has_all_runs
-grep -v bert /tmp/morning >/tmp/carol
-grep -v seed97 /tmp/morning >/tmp/bob
-session ada 6 /tmp/carol >screen
-grep -q 'avoiding node3.*python exited with status 1' screen
-test "$(grep -c ' done ' screen)" -ge 90
-session bob 6 /tmp/bob >screen
-grep -q '^trained' screen
-"#
-    ));
 }

@@ -1,9 +1,9 @@
 //! `peermon run`, `peermon workers` and GPU reservations, through real sshds.
 
 mod amounts;
+mod broken_hosts;
 mod cancellation;
 mod chaos;
-mod broken_hosts;
 mod context;
 mod detached;
 mod detached_kills;
@@ -22,4 +22,5 @@ mod reuse;
 mod run;
 mod ssh_setup;
 mod time_limits;
+mod walk_through;
 mod workers;

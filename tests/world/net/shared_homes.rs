@@ -16,8 +16,8 @@ fn hosts_with_shared_home_share_executable_and_key() {
         assert_eq!(lab.daemons(host, "ada").len(), 1);
         assert_eq!(
             lab.stdout_on(host, "ls /home/ada/.local/state/peermon/$(uname -n) | grep -c ."),
-            "5\n",
-            "expected a socket, lock, pid file, log and record per host"
+            "6\n",
+            "expected a socket, lock, pid file, log, record and sshd marker per host"
         );
         daemons.push(lab.daemons(host, "ada"));
     }

@@ -135,6 +135,7 @@ impl DetachedLaunch {
                 }
                 None => multi_host_job_end(&status, message),
             };
+            drop(state);
             if let Err(error) = self.store.end_persistently(id, &end) {
                 console.warn(format_args!("cannot record the end of the job: {error}"));
             }
