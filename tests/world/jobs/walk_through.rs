@@ -16,7 +16,7 @@ on 3 mount -t tmpfs tmpfs data
 # The hosts have four cores. The shell gets a command, because no user is there to leave it.
 sed -i 's/--cpus 8/--cpus 4 --exclude node3/; s/ -t$/ -t --exclude node3 -- true/' /tmp/bob
 # session USER HOST SCRIPT: the login ends before the jobs do.
-session() { login $1 1 ssh -tt node$2 "cd $PWD; PATH=$PATH PEERMON_CLIENT_PORT=$2 bash -e $3" </dev/null; }
+session() { login $1 1 ssh -tt $NET.$2 "cd $PWD; PATH=$PATH PEERMON_CLIENT_PORT=$2 bash -e $3" </dev/null; }
 session cy 2 /tmp/carol >ids
 session bob 2 /tmp/bob >screen
 has_ended() { [ "$(find /home/$1/.local/state -name end.json | wc -l)" = $2 ] || { sleep 2 && false; }; }
