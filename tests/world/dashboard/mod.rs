@@ -92,7 +92,7 @@ fn overview_shows_totals() {
     browser.wait_until("document.querySelector('#filter').value", &json!("ssh gpu2"));
     browser.interact("#filter", Some(CLEAR));
     browser.interact("nav a[href*=rooms]", None);
-    browser.wait_for_text("Down, seat unknown\nnode9");
+    browser.wait_for_text("8\nfree\n9\ndown\n10");
     browser.check_log();
 }
 
