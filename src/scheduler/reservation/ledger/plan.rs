@@ -153,11 +153,9 @@ impl ReservationLedger {
 
     /// Whether the host is willing to keep resources idle for `request`, and the end of its jobs could free enough.
     pub(super) fn may_set_aside_for(&self, now: Timestamp, request: &Request) -> bool {
-        // A job that has not started has no memory to free.
-        let held_grants = self.grants.iter().filter(|grant| grant.holder.is_some());
-        let held_memory_mib = held_grants.map(|grant| grant.memory_mib.max(grant.pending_allocation_mib));
+        let held_memory_mib = self.grants.iter().map(|grant| grant.memory_mib.max(grant.pending_allocation_mib));
         let attainable_resources = Pool {
-            devices: self.measured.usable_gpu_mask(now, self.reserved_gpus()) | Claim::JOB_SLOT,
+            devices: self.measured.installed_gpu_mask | Claim::JOB_SLOT,
             cpus: self.measured.usable_cpus(),
             memory_mib: self.measured.host.memory_total_mib,
             free_memory_mib: held_memory_mib.fold(self.measured.host.memory_available_mib, u32::saturating_add),
