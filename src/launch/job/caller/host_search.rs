@@ -126,6 +126,10 @@ impl<'a> HostSearch<'a> {
         let table = self.launcher.query.fetch_host_table().map_err(|_| give_up())?.table;
         // Hosts that cannot start jobs are idle, so the busy ones are the most likely to work.
         let hosts: Vec<&HostView> = self.possible_hosts(&table).into_iter().rev().collect();
+        let remaining_count = hosts.iter().filter(|host| self.should_check(host)).count();
+        if self.mode == StartMode::Foreground && remaining_count < self.requester.host_count() {
+            return Err(give_up());
+        }
         let has_accepted = |host: &&HostView| self.launcher.preferred_host == Some(host.id) && self.should_check(host);
         let CheckResult { accepting_host, failed_hosts } = match hosts.iter().copied().find(has_accepted) {
             Some(host) => CheckResult { accepting_host: Some(host.clone()), failed_hosts: Vec::new() },
