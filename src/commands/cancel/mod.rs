@@ -13,8 +13,9 @@ use super::jobs::watch::{describe_job_end, require_record};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::jobs::notices;
-use crate::launch::job::control::{Action, Outcome, TargetJob, host};
-use crate::launch::job::records::{CancelRequest, EndRecord, JobProgress, SshArgs, StoredJob};
+use crate::launch::job::control::{Action, Outcome, TargetJob};
+use crate::launch::job::detached::Cancellation;
+use crate::launch::job::records::{CancelRequest, EndRecord, JobProgress, JobRecord, SshArgs, StoredJob};
 use crate::model::HostName;
 use crate::model::job::{JobId, JobState};
 use args::CancelArgs;
@@ -44,11 +45,7 @@ pub fn run(args: &CancelArgs, console: &Console) -> Result<Exit, Failure> {
     }
     snapshot.retain_jobs(&canceller.pending_job_ids);
     let has_selected_jobs = !canceller.pending_job_ids.is_empty();
-    // Waiting jobs go first, or they would start in the place of the running ones. Some may have started meanwhile.
-    if canceller.cancel_waiting_jobs(&snapshot) && !canceller.pending_job_ids.is_empty() {
-        snapshot = session.snapshot_for_jobs(&canceller.pending_job_ids);
-    }
-    canceller.cancel_remaining_jobs(&snapshot);
+    canceller.cancel_selected_jobs(snapshot);
     session.resume_stalled_jobs();
     match canceller.cancelled_jobs {
         0 if args.all && canceller.exit == Exit::Success && !(args.force && has_selected_jobs) => {
@@ -101,18 +98,50 @@ impl Canceller<'_> {
         }
     }
 
-    /// Returns whether there was a waiting job.
-    fn cancel_waiting_jobs(&mut self, snapshot: &JobSnapshot) -> bool {
-        let mut waiting_jobs: Vec<&StoredJob> =
-            snapshot.stored.iter().filter(|job| job.progress == JobProgress::Waiting).collect();
+    /// The queue stops first, or its jobs would start in the place of the running ones. Its records, which may be thousands,
+    /// are written after the running jobs have stopped, unless the disk is full.
+    fn cancel_selected_jobs(&mut self, mut snapshot: JobSnapshot) {
+        let waiting_jobs = snapshot.stored.iter().filter(|job| job.progress == JobProgress::Waiting);
+        let mut queued_jobs: Vec<&JobRecord> = waiting_jobs.map(|job| &job.record).collect();
         // The newest first, so that no job moves to the front of the queue.
-        waiting_jobs.sort_by_key(|job| Reverse(job.record.submitted_at));
-        let cancel_waiting_job = |StoredJob { record, .. }: &StoredJob| ActionReply {
-            id: record.id,
-            place: JobLocation::Local,
-            outcome: Ok(host::cancel_before_start(&self.session.store, record)),
-        };
-        let mut replies: Vec<ActionReply> = waiting_jobs.into_iter().map(cancel_waiting_job).collect();
+        queued_jobs.sort_by_key(|record| Reverse(record.submitted_at));
+        for record in &queued_jobs {
+            self.pending_job_ids.remove(&record.id);
+        }
+        let mut cancellation = Cancellation::new(&self.session.store, queued_jobs);
+        let is_announced = cancellation.announce();
+        let has_waiting_commands = self.cancel_waiting_commands(&snapshot);
+        snapshot.retain_jobs(&self.pending_job_ids);
+        if is_announced {
+            self.cancel_pending_jobs(&snapshot, has_waiting_commands);
+        }
+        let has_any_started = self.cancel_queued_jobs(cancellation);
+        self.cancel_pending_jobs(&snapshot, has_waiting_commands || has_any_started);
+    }
+
+    /// Returns whether a job has started meanwhile. It is then pending.
+    fn cancel_queued_jobs(&mut self, cancellation: Cancellation<'_>) -> bool {
+        let (mut replies, mut has_any_started) = (Vec::new(), false);
+        for (id, result) in cancellation.apply() {
+            self.pending_job_ids.insert(id);
+            let outcome = match result {
+                Ok(Some(end)) => Outcome::Ended(end),
+                Ok(None) => {
+                    has_any_started = true;
+                    continue;
+                }
+                Err(error) => {
+                    Outcome::Failed(format!("cannot write to {}: {error}", self.session.store.dir(id).display()))
+                }
+            };
+            replies.push(ActionReply { id, place: JobLocation::Local, outcome: Ok(outcome) });
+        }
+        self.report_outcomes(replies, &BTreeSet::new());
+        has_any_started
+    }
+
+    /// Cancels the waiting jobs that have no record, and returns whether there was one.
+    fn cancel_waiting_commands(&mut self, snapshot: &JobSnapshot) -> bool {
         let recorded_ids: BTreeSet<JobId> = snapshot.stored.iter().map(|job| job.record.id).collect();
         let mut requests = JobsByHost::new();
         for job in
@@ -120,11 +149,19 @@ impl Canceller<'_> {
         {
             self.add_cancel_requests(job.id, &job.pids, &self.ssh.clone(), snapshot, &mut requests);
         }
-        replies.extend(self.session.perform_job_action(Action::Cancel, requests, snapshot, true));
+        let mut replies = self.session.perform_job_action(Action::Cancel, requests, snapshot, true);
         let has_replies = !replies.is_empty();
         replies.retain(|reply| reply.outcome != Ok(Outcome::Running));
         self.report_outcomes(replies, &BTreeSet::new());
         has_replies
+    }
+
+    /// `snapshot` is outdated if some of its waiting jobs may have started.
+    fn cancel_pending_jobs(&mut self, snapshot: &JobSnapshot, is_outdated: bool) {
+        if !self.pending_job_ids.is_empty() {
+            let current = is_outdated.then(|| self.session.snapshot_for_jobs(&self.pending_job_ids));
+            self.cancel_remaining_jobs(current.as_ref().unwrap_or(snapshot));
+        }
     }
 
     fn cancel_remaining_jobs(&mut self, snapshot: &JobSnapshot) {

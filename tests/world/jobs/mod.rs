@@ -12,6 +12,7 @@ mod full_home;
 mod holder;
 mod job_commands;
 pub mod lab;
+mod large_queues;
 mod listing;
 mod open_output;
 mod outages;

@@ -14,12 +14,12 @@ use nix::sys::stat::{Mode, umask};
 use nix::unistd::{Pid, setsid};
 use signal_hook::iterator::Signals;
 
-use super::Submission;
 use super::delays::{LaunchReport, Obstacle};
 use super::logins::LoginHistory;
 use super::queue::Queue;
 use super::recheck;
 use super::submission::{age, request_with_current_age};
+use super::{Cancellation, Submission};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::foreground::LaunchObserver;
@@ -190,6 +190,9 @@ impl DetachedLaunch {
     fn record_start(&self, hosts: &[HostView], supervisor: Option<HostProcess>) -> Result<bool, String> {
         let (record, record_start_error) =
             (&self.submission.record, |error: io::Error| format!("cannot record the job's start: {error}"));
+        if Cancellation::announced(&self.store).iter().any(|cancellation| cancellation.contains(record.id)) {
+            return Ok(false);
+        }
         let log = supervisor.is_none().then(|| paths::open_log(&record.log)).transpose()?;
         let start = StartRecord {
             at: clock::wall_seconds(),

@@ -6,6 +6,7 @@
 //! several hosts remains with the launch process, its coordinator. Jobs that no host can start wait for the runner's `delays`,
 //! after each of which one of them makes a `recheck`.
 
+mod cancellation;
 mod delays;
 pub mod launch;
 mod launch_process;
@@ -22,6 +23,7 @@ pub mod submit;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
+pub(crate) use cancellation::Cancellation;
 pub(crate) use submission::Submission;
 
 use super::records::{JobRecord, JobStore, local_hostname};
@@ -127,6 +129,9 @@ fn retry_refused_logins(queue: &Queue, console: &Console) {
 
 /// Makes the stalled jobs wait again, and returns their number. The caller then wakes or starts the runner.
 fn requeue_stalled_jobs(store: &JobStore, queue: &Queue, listing: &QueueListing) -> Result<usize, Failure> {
+    if !queue.has_runner() {
+        Cancellation::apply_announced(store);
+    }
     let can_start = |id: &&JobId| queue.retain_if_waiting(store, **id).unwrap_or(false);
     let stalled: Vec<JobId> = listing.stalled.iter().filter(can_start).copied().collect();
     let orphaned_count = if queue.has_runner() { 0 } else { listing.waiting.iter().filter(can_start).count() };

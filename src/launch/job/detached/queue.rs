@@ -51,9 +51,13 @@ pub(super) struct QueueListing {
     pub stalled: BTreeSet<JobId>,
 }
 
+pub(super) fn queues_directory(store: &JobStore) -> PathBuf {
+    store.path().join("queue")
+}
+
 impl Queue {
     pub fn of_host(store: &JobStore, host: &str) -> Self {
-        Self(store.path().join("queue").join(host.replace('/', "_")))
+        Self(queues_directory(store).join(host.replace('/', "_")))
     }
 
     pub fn path(&self) -> &Path {
@@ -96,9 +100,13 @@ impl Queue {
         let (path, bytes) = (self.file(submission.record.id, ""), submission.encode()?);
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
         file.write_all(&bytes).and_then(|()| file.sync_all()).inspect_err(|_| drop(fs::remove_file(&path)))?;
-        // Some file systems cannot sync a directory.
-        let _ = File::open(&self.0).and_then(|dir| dir.sync_all());
+        self.sync();
         Ok(())
+    }
+
+    /// Makes additions and removals durable. Some file systems cannot sync a directory.
+    pub fn sync(&self) {
+        let _ = File::open(&self.0).and_then(|dir| dir.sync_all());
     }
 
     /// Fails if nothing can be stored here, as on a full disk.

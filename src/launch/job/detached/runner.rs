@@ -14,6 +14,7 @@ use nix::sys::signal::Signal;
 use nix::unistd::setsid;
 use signal_hook::iterator::Signals;
 
+use super::Cancellation;
 use super::delays::{DelayedJobs, Delays, LaunchReport, Obstacle};
 use super::launch_process::LaunchProcess;
 use super::logins::LoginHistory;
@@ -165,6 +166,7 @@ impl Runner {
         if !self.try_become_active_runner()? {
             return Ok(false);
         }
+        Cancellation::apply_announced(&self.store);
         self.reap_launch_processes();
         self.expire_jobs();
         let is_empty = self.read_queue()?;

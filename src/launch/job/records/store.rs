@@ -149,6 +149,15 @@ impl JobStore {
         create_file(&self.dir(id).join(START_FILE), &StartOrEndRecord::Ended(end.clone()))
     }
 
+    /// Gives a waiting job the end of `original`, which never started. It is durable after [`Self::sync_shared_end`].
+    pub fn share_end_before_start(&self, original: JobId, id: JobId) -> io::Result<()> {
+        fs::hard_link(self.dir(original).join(START_FILE), self.dir(id).join(START_FILE))
+    }
+
+    pub fn sync_shared_end(&self, original: JobId) {
+        let _ = File::open(self.dir(original).join(START_FILE)).and_then(|file| file.sync_all());
+    }
+
     /// Records the end of a job that has started. The first end stays, unless it is `lost`, which may be an inference.
     pub fn end(&self, id: JobId, end: &EndRecord) -> io::Result<()> {
         let path = self.dir(id).join(END_FILE);

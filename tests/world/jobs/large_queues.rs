@@ -1,0 +1,61 @@
+//! The work that commands do for a long queue, counted in system calls.
+
+use super::lab::run_on_network;
+
+#[track_caller]
+fn run(script: &str) {
+    run_on_network(&format!("{}\n{HELPERS}\n{script}", include_str!("detached.bash")));
+}
+
+const HELPERS: &str = r#"
+# start_sweep COUNT: one job runs, and COUNT wait.
+start_sweep() {
+    start_ada_network 1
+    running=$(submit --gpu 1 -- ./job)
+    eventually has_started $running
+    waiting=($(for _ in $(seq $1); do submit --gpu 1 -- ./job; done))
+}
+
+# traced STRACE_OPTIONS ARGUMENT...
+traced() { on 2 as_ada strace -qq -y -o trace $1 /mnt/peermon "${@:2}"; }
+
+has_cancelled() { [ "$(on 1 peermon jobs --json | grep -o '"state": *"cancelled"' | wc -l)" = $1 ]; }
+"#;
+
+#[test]
+fn cancel_syncs_once_for_all_jobs() {
+    run(r#"
+start_sweep 20
+# The runner would share the work.
+kill -9 $(pids_of 'hold runner')
+eventually has_no 'hold launch'
+exits 0 'cancelled 21 jobs' traced '-e trace=fsync,linkat,unlink,unlinkat' cancel --all
+[ "$(grep -c ^fsync trace)" -le 10 ]
+# The running job comes first, and the last removal from the queue is synced.
+grep -m1 -E "^linkat.*/(cancel|start.json)\"" trace | grep -q "$running/cancel"
+grep -E 'queue/node2(>|/[a-z2-7]{8}")' trace | tail -1 | grep -q ^fsync
+has_cancelled 21
+ends_with 0 "$(submit --gpu 1 -- true)"
+same "$(echo runs.*)" runs.$running
+"#);
+}
+
+#[test]
+fn interrupted_cancel_starts_no_job() {
+    run(r#"
+start_sweep 3
+for id in ${waiting[@]}; do eventually pids_of "hold launch $id"; done
+runner=$(pids_of 'hold runner')
+kill -STOP $runner
+# The first link announces the cancellation.
+exits 137 '' traced '-e trace=linkat -e inject=linkat:signal=KILL:when=2' cancel --all
+touch finish
+eventually has_no 'hold launch'
+eventually all_gpus state free
+reboot 2
+eventually has_hosts 1
+ends_with 0 "$(submit --gpu 1 -- true)"
+has_cancelled 3
+same "$(echo runs.*)" runs.$running
+"#);
+}
