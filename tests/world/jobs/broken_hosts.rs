@@ -99,10 +99,10 @@ survives() {
     rm -f finish
     occupy 3
     ids=$(submit_sweep 4 --log logs/all -- sh -c 'hostname >>runs.$PEERMON_JOB_ID')
-    eval "$1"
-    # A launch that is already waiting has read its program and settings.
     eventually pids_of 'hold launch' >/dev/null
-    kill -9 $(pids_of 'hold launch')
+    eval "$1"
+    # A launch that is already waiting has read its program and settings. One that has met the fault ends by itself.
+    pkill -9 -u ada -f 'hold launch' || true
     touch finish
     has_cause() { job_field 1 ${ids##*$'\n'} reason | grep -q "$3"; }
     eventually has_cause "$@"
