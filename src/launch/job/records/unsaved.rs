@@ -7,7 +7,8 @@ use std::io::{self, ErrorKind, Write};
 use std::thread;
 use std::time::Duration;
 
-use nix::sys::memfd::{MFdFlags, memfd_create};
+// Unlike nix, rustix does not need the function of glibc 2.27, which the packages must do without.
+use rustix::fs::{MemfdFlags, memfd_create};
 
 use super::format::{EndRecord, decode, encode};
 use super::process::HostProcess;
@@ -42,7 +43,7 @@ pub(crate) fn retry_saving_end(end: &EndRecord, write: impl FnMut() -> io::Resul
 }
 
 fn create_memory_file(end: &EndRecord) -> io::Result<File> {
-    let mut file = File::from(memfd_create(MEMORY_FILE_NAME, MFdFlags::MFD_CLOEXEC)?);
+    let mut file = File::from(memfd_create(MEMORY_FILE_NAME, MemfdFlags::CLOEXEC)?);
     file.write_all(encode(end)?.as_bytes())?;
     Ok(file)
 }
