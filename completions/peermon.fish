@@ -86,6 +86,7 @@ complete -c peermon -n "__fish_peermon_needs_command" -f -a "jobs" -d 'List your
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "logs" -d 'Print the output of a detached job'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "cancel" -d 'End your waiting or running jobs'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "wait" -d 'Wait for detached jobs and return their exit status'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "rerun" -d 'Submit failed or cancelled detached jobs again'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "workers" -d 'Keep a command running on N idle hosts'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "ssh-config" -d 'Make \'ssh lab\', scp, rsync and git use the best host'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "connect" -d 'Relay a laptop\'s ssh connection to the best host'
@@ -389,33 +390,57 @@ complete -c peermon -n "__fish_peermon_using_subcommand run" -l strict -d 'Fail 
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l explain -d 'Show each host\'s cost, or why it is excluded'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand jobs" -l state -d 'Select only jobs in these states, such as waiting,running' -r -f -a "(__peermon_list printf '%s\\n' running waiting stalled failed timeout lost cancelled done)"
 complete -c peermon -n "__fish_peermon_using_subcommand jobs" -l words -d 'Print ids and names for shell completion' -r -f -a "detached\t''
-unfinished\t''"
+unfinished\t''
+any\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand jobs" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand jobs" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand jobs" -s a -l all -d 'List the running and waiting jobs of all users'
+complete -c peermon -n "__fish_peermon_using_subcommand jobs" -l failed -d 'Select only jobs that failed, timed out or were lost, and have not been rerun'
 complete -c peermon -n "__fish_peermon_using_subcommand jobs" -l json -d 'Print JSON'
 complete -c peermon -n "__fish_peermon_using_subcommand jobs" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand jobs" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand logs" -s n -l lines -d 'Print only the last N lines of each job' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand logs" -l state -d 'Select only jobs in these states, such as waiting,running' -r -f -a "(__peermon_list printf '%s\\n' running waiting stalled failed timeout lost cancelled done)"
 complete -c peermon -n "__fish_peermon_using_subcommand logs" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand logs" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand logs" -l failed -d 'Select only jobs that failed, timed out or were lost, and have not been rerun'
 complete -c peermon -n "__fish_peermon_using_subcommand logs" -s f -l follow -d 'Wait for the job to start, and print new output until it ends'
 complete -c peermon -n "__fish_peermon_using_subcommand logs" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand logs" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand cancel" -l state -d 'Select only jobs in these states, such as waiting,running' -r -f -a "(__peermon_list printf '%s\\n' running waiting stalled failed timeout lost cancelled done)"
 complete -c peermon -n "__fish_peermon_using_subcommand cancel" -s l -d 'Log in as USER, for a foreground job that was started with -l' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand cancel" -s o -d 'Pass an ssh_config(5) option to ssh, for a foreground job that needed it' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand cancel" -s F -d 'Use FILE as the ssh configuration, for a foreground job that needed it' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand cancel" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand cancel" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand cancel" -l all -d 'Cancel all of your waiting and running jobs'
+complete -c peermon -n "__fish_peermon_using_subcommand cancel" -l failed -d 'Select only jobs that failed, timed out or were lost, and have not been rerun'
 complete -c peermon -n "__fish_peermon_using_subcommand cancel" -l force -d 'Dismiss detached jobs whose host is gone for good'
 complete -c peermon -n "__fish_peermon_using_subcommand cancel" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand cancel" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand wait" -l state -d 'Select only jobs in these states, such as waiting,running' -r -f -a "(__peermon_list printf '%s\\n' running waiting stalled failed timeout lost cancelled done)"
 complete -c peermon -n "__fish_peermon_using_subcommand wait" -s t -l timeout -d 'Give up after TIME, such as 10m, and exit with 124; the jobs continue' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand wait" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand wait" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand wait" -l all -d 'Wait for all of your unfinished detached jobs'
+complete -c peermon -n "__fish_peermon_using_subcommand wait" -l failed -d 'Select only jobs that failed, timed out or were lost, and have not been rerun'
 complete -c peermon -n "__fish_peermon_using_subcommand wait" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand wait" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l state -d 'Select only jobs in these states, such as waiting,running' -r -f -a "(__peermon_list printf '%s\\n' running waiting stalled failed timeout lost cancelled done)"
+complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l time -d 'Replace the time limit, such as 12h' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l memory -d 'Replace the reserved memory, such as 32G' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l gpu -d 'Replace the reserved GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l cpus -d 'Replace the number of reserved CPUs' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l env -d 'Pass or set an environment variable; may be repeated' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l exclude -d 'Replace the excluded hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand rerun" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l failed -d 'Select only jobs that failed, timed out or were lost, and have not been rerun'
+complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l force -d 'Also rerun lost jobs that may still be running'
+complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand rerun" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -s n -l num -d 'Keep one worker on each of N hosts' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l retire -d 'Run this shell command on a worker\'s host before withdrawing the worker' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l nice -d 'Lower the workers\' priority by N, from 0 to 19; under systemd, other users may not benefit' -r -f
@@ -850,9 +875,11 @@ complete -c peermon -n "__fish_peermon_using_subcommand gpus" -f -a "(__peermon_
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -f -a "(__peermon_target)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -f -a "(__peermon_command)"
 complete -c peermon -n "__fish_peermon_using_subcommand run" -a "(__peermon_command)"
+complete -c peermon -n "__fish_peermon_using_subcommand jobs" -f -a "(__peermon_output jobs --words any)"
 complete -c peermon -n "__fish_peermon_using_subcommand logs" -f -a "(__peermon_output jobs --words detached)"
 complete -c peermon -n "__fish_peermon_using_subcommand cancel" -f -a "(__peermon_output jobs --words unfinished)"
 complete -c peermon -n "__fish_peermon_using_subcommand wait" -f -a "(__peermon_output jobs --words detached)"
+complete -c peermon -n "__fish_peermon_using_subcommand rerun" -f -a "(__peermon_output jobs --words detached)"
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -a "(__peermon_command)"
 complete -c peermon -n "__fish_peermon_using_subcommand drain" -f -a "(__peermon_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand undrain" -f -a "(__peermon_hosts)"
@@ -861,6 +888,6 @@ complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_sub
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from add" -f -a "(__peermon_ssh_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from logs" -f -a "(__peermon_ssh_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from join" -f -a "(__peermon_ssh_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -f -a "gossip.port gossip.interval gossip.machines gossip.valid_ips gossip.key_file gossip.network gossip.max_datagram gossip.require_key gossip.authentic gossip.discovery host.collector host.name host.advertise host.interface host.cores host.memory host.labels host.console host.share_presence host.share_users host.max_gpus_per_user host.max_job_time sense.paths sense.gpu_idle_memory sense.gpu_idle_processes sense.gpu_integrated sense.checks history.hours history.people client.port client.tcp client.legacy_port client.socket choose.policy choose.cpu_delta choose.mem_delta choose.max_age choose.exclude ssh.program ssh.probe ssh.reuse ssh.tries ssh.names ssh.sticky ssh.gpu_idle_timeout ssh.export mpigen.format dns.zone dns.name dns.count dns.ttl dns.server dns.key_file dns.hysteresis dns.min log sense.checks.sshd sense.checks.disk sense.checks.readonly sense.checks.gpu sense.checks.swap sense.checks.clock sense.checks.reboot"
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from set" -f -a "gossip.port gossip.interval gossip.machines gossip.valid_ips gossip.key_file gossip.network gossip.max_datagram gossip.require_key gossip.authentic gossip.discovery host.collector host.name host.advertise host.interface host.cores host.memory host.labels host.console host.share_presence host.share_users host.max_gpus_per_user host.max_job_time sense.paths sense.gpu_idle_memory sense.gpu_idle_processes sense.gpu_integrated sense.checks history.hours history.people client.port client.tcp client.legacy_port client.socket choose.policy choose.cpu_delta choose.mem_delta choose.max_age choose.exclude ssh.program ssh.probe ssh.reuse ssh.tries ssh.names ssh.sticky ssh.gpu_idle_timeout ssh.export mpigen.format dns.zone dns.name dns.count dns.ttl dns.server dns.key_file dns.hysteresis dns.min log sense.checks.sshd sense.checks.disk sense.checks.readonly sense.checks.gpu sense.checks.swap sense.checks.clock sense.checks.reboot"
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -f -a "gossip.port gossip.interval gossip.machines gossip.valid_ips gossip.key_file gossip.network gossip.max_datagram gossip.require_key gossip.authentic gossip.discovery host.collector host.name host.advertise host.interface host.cores host.memory host.labels host.console host.share_presence host.share_users host.max_gpus_per_user host.max_job_time sense.paths sense.gpu_idle_memory sense.gpu_idle_processes sense.gpu_integrated sense.checks history.hours history.people client.port client.tcp client.legacy_port client.socket choose.policy choose.cpu_delta choose.mem_delta choose.max_age choose.exclude ssh.program ssh.probe ssh.reuse ssh.keep_environment ssh.tries ssh.names ssh.sticky ssh.gpu_idle_timeout ssh.export mpigen.format dns.zone dns.name dns.count dns.ttl dns.server dns.key_file dns.hysteresis dns.min log sense.checks.sshd sense.checks.disk sense.checks.readonly sense.checks.gpu sense.checks.swap sense.checks.clock sense.checks.reboot"
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from set" -f -a "gossip.port gossip.interval gossip.machines gossip.valid_ips gossip.key_file gossip.network gossip.max_datagram gossip.require_key gossip.authentic gossip.discovery host.collector host.name host.advertise host.interface host.cores host.memory host.labels host.console host.share_presence host.share_users host.max_gpus_per_user host.max_job_time sense.paths sense.gpu_idle_memory sense.gpu_idle_processes sense.gpu_integrated sense.checks history.hours history.people client.port client.tcp client.legacy_port client.socket choose.policy choose.cpu_delta choose.mem_delta choose.max_age choose.exclude ssh.program ssh.probe ssh.reuse ssh.keep_environment ssh.tries ssh.names ssh.sticky ssh.gpu_idle_timeout ssh.export mpigen.format dns.zone dns.name dns.count dns.ttl dns.server dns.key_file dns.hysteresis dns.min log sense.checks.sshd sense.checks.disk sense.checks.readonly sense.checks.gpu sense.checks.swap sense.checks.clock sense.checks.reboot"
 complete -c peermon -n "__fish_peermon_using_subcommand completions" -f -a "bash zsh fish"

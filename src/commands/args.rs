@@ -22,6 +22,7 @@ use super::logs::args::LogsArgs;
 use super::mpigen::args::MpigenArgs;
 use super::net::args::NetArgs;
 use super::query::args::QueryArgs;
+use super::rerun::args::RerunArgs;
 use super::run::args::RunArgs;
 use super::sense::args::SenseArgs;
 use super::serve::args::ServeArgs;
@@ -86,6 +87,8 @@ pub enum Command {
     Cancel(CancelArgs),
     /// Wait for detached jobs and return their exit status
     Wait(WaitArgs),
+    /// Submit failed or cancelled detached jobs again
+    Rerun(Box<RerunArgs>),
     /// Keep a command running on N idle hosts
     Workers(Box<WorkersArgs>),
     /// Start a job and hold its reservation (internal)

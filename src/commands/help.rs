@@ -7,7 +7,7 @@ use super::invocation::Program;
 /// Headings and their commands, in display order. All other commands appear under [`ADMINISTRATION_HEADING`].
 const COMMAND_GROUPS: [(&str, &[&str]); 3] = [
     ("Everyday use", &["ssh", "mpigen", "dns-update", "top", "query", "gpus", "show", "status", "history", "events"]),
-    ("Running work", &["run", "jobs", "logs", "cancel", "wait", "workers", "ssh-config", "connect"]),
+    ("Running work", &["run", "jobs", "logs", "cancel", "wait", "rerun", "workers", "ssh-config", "connect"]),
     ("Integrations", &["serve", "inventory", "completions"]),
 ];
 

@@ -31,6 +31,7 @@ mod logs;
 mod mpigen;
 mod net;
 mod query;
+mod rerun;
 mod run;
 mod sense;
 mod serve;
@@ -102,6 +103,7 @@ fn run(command: Command, console: &Console) -> Result<Exit, Failure> {
         Command::Logs(args) => logs::run(&args, console),
         Command::Cancel(args) => cancel::run(&args, console),
         Command::Wait(args) => wait::run(&args, console),
+        Command::Rerun(args) => rerun::run(&args, console),
         Command::Workers(args) => workers::run(&args, console),
         Command::Hold(args) => hold::run(&args.step, console),
         Command::Ssh(args) => ssh::run(&args, console),

@@ -159,6 +159,8 @@ table! {
         probe: bool,
         /// Whether a job may reuse the connection of an earlier one.
         reuse: bool,
+        /// Whether a detached job's environment is kept for `rerun`.
+        keep_environment: bool,
         /// The number of hosts to try.
         #[serde(deserialize_with = "deserialize_parsed")]
         tries: Count,
@@ -469,6 +471,7 @@ mod tests {
             program = "ssh"
             probe = false
             reuse = false
+            keep_environment = false
             tries = 3
             names = ["node*"]
             sticky = true

@@ -139,6 +139,24 @@ pub enum JobState {
 }
 
 impl JobState {
+    /// All states, with those that need the user's attention first.
+    pub const ALL: [Self; 8] = [
+        Self::Running,
+        Self::Waiting,
+        Self::Stalled,
+        Self::Failed,
+        Self::Timeout,
+        Self::Lost,
+        Self::Cancelled,
+        Self::Done,
+    ];
+
+    /// Whether the job has ended without success, and not at its user's request.
+    #[must_use]
+    pub fn is_failure(self) -> bool {
+        matches!(self, Self::Failed | Self::Timeout | Self::Lost)
+    }
+
     /// The name in tables and JSON.
     #[must_use]
     pub fn name(self) -> &'static str {

@@ -13,6 +13,12 @@ pub fn quote(text: &str) -> String {
     }
 }
 
+/// Quotes each word, and joins them into a command line.
+#[must_use]
+pub fn join(words: &[String]) -> String {
+    words.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ")
+}
+
 /// Quotes `path` as one shell word.
 #[must_use]
 pub fn quote_path(path: &Path) -> String {

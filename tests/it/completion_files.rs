@@ -56,6 +56,7 @@ fn value_kind(arg: &Arg) -> ValueKind {
         "interface" => ValueKind::Interfaces,
         "filter" | "filters" | "check" | "check_limit" | "sort" => ValueKind::Words("where"),
         "detached_job" => ValueKind::Jobs("detached"),
+        "any_job" => ValueKind::Jobs("any"),
         "unfinished_job" => ValueKind::Jobs("unfinished"),
         "pool" => ValueKind::Words("pool"),
         "group" if has_value_name("LABEL") => ValueKind::Words("label"),

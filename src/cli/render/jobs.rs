@@ -17,18 +17,46 @@ const JSON_SCHEMA_VERSION: u32 = 1;
 /// Stands for the users whose names are hidden.
 const HIDDEN_USER: &str = "(hidden)";
 
-const HEADINGS: [&str; 11] =
-    ["ID", "NAME", "USER", "STATE", "HOSTS", "RESOURCES", "AGE", "LIMIT", "GPU IDLE", "EXIT", "REASON"];
+const HEADINGS: [&str; 13] = [
+    "ID",
+    "NAME",
+    "USER",
+    "STATE",
+    "HOSTS",
+    "RESOURCES",
+    "AGE",
+    "LIMIT",
+    "GPU IDLE",
+    "EXIT",
+    "TIME",
+    "COMMAND",
+    "REASON",
+];
+
+/// A command in a table is shortened to this length.
+const COMMAND_CHARS_MAX: usize = 40;
+
+/// A longer list does not fit a small terminal.
+const UNFOLDED_ROWS_MAX: usize = 20;
+
+/// The waiting and stalled jobs that a folded list keeps, to show their reasons.
+const FOLDED_ROWS_PER_STATE: usize = 3;
 
 /// What only the record of a detached job knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DetachedJobDetails {
     /// The exit code, once the job has ended.
     pub exit_code: Option<i32>,
-    /// Why the job is stalled or has ended. It replaces the reason for waiting.
-    pub reason: Option<String>,
-    /// The command line.
+    /// The command and its arguments.
     pub command: Vec<String>,
+    /// The same, quoted for a shell.
+    pub command_text: String,
+    /// The working directory, unless an earlier release submitted the job.
+    pub directory: Option<String>,
+    /// The options of `run`, quoted for a shell.
+    pub options_text: Option<String>,
+    /// The log's last line at the job's end.
+    pub last_line: Option<String>,
     /// The path of the log.
     pub log: String,
     /// When it was submitted, in Unix seconds.
@@ -37,6 +65,16 @@ pub struct DetachedJobDetails {
     pub started_at: Option<u64>,
     /// When it ended.
     pub ended_at: Option<u64>,
+    /// How long it has run.
+    pub run_seconds: Option<u32>,
+    /// The CPU time of all its processes.
+    pub cpu_millis: Option<u64>,
+    /// The peak memory of its largest process.
+    pub peak_memory_bytes: Option<u64>,
+    /// The job that it repeats.
+    pub rerun_of: Option<JobId>,
+    /// The job that repeats it.
+    pub rerun_as: Option<JobId>,
 }
 
 /// One job.
@@ -46,13 +84,15 @@ pub struct JobRow<'a> {
     pub summary: &'a JobSummary,
     /// The details of a detached job of this user.
     pub record: Option<&'a DetachedJobDetails>,
+    /// An explanation of the state of this user's job. It replaces the reason for waiting.
+    pub note: Option<&'a str>,
     /// The most memory that any host has available, if known.
     pub available_memory_mib: Option<u32>,
 }
 
 impl<'a> From<&'a JobSummary> for JobRow<'a> {
     fn from(summary: &'a JobSummary) -> Self {
-        Self { summary, record: None, available_memory_mib: None }
+        Self { summary, record: None, note: None, available_memory_mib: None }
     }
 }
 
@@ -61,9 +101,34 @@ impl JobRow<'_> {
         self.record?.exit_code
     }
 
-    fn reason(self) -> Option<String> {
-        let recorded_reason = self.record.and_then(|record| record.reason.clone());
-        recorded_reason.or_else(|| match (self.summary.reason?, self.available_memory_mib) {
+    pub(super) fn run_seconds(self) -> Option<u32> {
+        let job = self.summary;
+        self.record.map_or((job.state == JobState::Running).then_some(job.age_seconds), |record| record.run_seconds)
+    }
+
+    /// Whether the job has failed and has not been rerun.
+    fn is_open_failure(self) -> bool {
+        self.summary.state.is_failure() && self.record.is_none_or(|record| record.rerun_as.is_none())
+    }
+
+    /// The text of the column REASON.
+    fn explanation(self) -> Option<String> {
+        let rerun = self.record.and_then(|record| record.rerun_as).map(|id| format!("rerun as {id}"));
+        let last_line = self.record.and_then(|record| record.last_line.clone()).filter(|_| self.is_open_failure());
+        let cause = self.reason().or(last_line);
+        Some([rerun, cause].into_iter().flatten().collect::<Vec<_>>().join("; ")).filter(|text| !text.is_empty())
+    }
+
+    pub(super) fn format_hosts(self) -> String {
+        match (&self.summary.hosts[..], self.summary.host_count) {
+            ([], 0 | 1) => "-".to_owned(),
+            ([], count) => format!("({count} hosts)"),
+            (hosts, _) => fold_host_names(hosts.iter().map(HostName::as_str)),
+        }
+    }
+
+    pub(super) fn reason(self) -> Option<String> {
+        self.note.map(str::to_owned).or_else(|| match (self.summary.reason?, self.available_memory_mib) {
             (reason @ WaitReason::Memory, Some(mib)) => {
                 Some(format!("{reason} (at most {} available)", units::format_mib(mib)))
             }
@@ -72,31 +137,43 @@ impl JobRow<'_> {
     }
 
     /// The text under each of [`HEADINGS`], which is empty if there is nothing to show.
-    fn cells(self, show_user: bool) -> [String; HEADINGS.len()] {
+    fn cells(self, show_user: bool, shows_command_as_name: bool) -> [String; HEADINGS.len()] {
         let job = self.summary;
-        let hosts = match (&job.hosts[..], job.host_count) {
-            ([], 0 | 1) => "-".to_owned(),
-            ([], count) => format!("({count} hosts)"),
-            (hosts, _) => fold_host_names(hosts.iter().map(HostName::as_str)),
-        };
+        let mut command =
+            self.record.filter(|_| job.label.is_none()).map(|record| shorten_command(&record.command_text));
+        let name = command.take_if(|_| shows_command_as_name);
         [
             job.id.to_string(),
-            escape_to_one_line(job.label.as_deref().unwrap_or("-")),
+            name.unwrap_or_else(|| escape_to_one_line(job.label.as_deref().unwrap_or("-"))),
             if show_user { escape_to_one_line(job.user.as_deref().unwrap_or(HIDDEN_USER)) } else { String::new() },
             job.state.name().to_owned(),
-            hosts,
+            self.format_hosts(),
             format_resources(job.resources),
             format_duration(job.age_seconds),
             job.time_limit_seconds.map(format_duration).unwrap_or_default(),
             job.gpu_idle_seconds.filter(|seconds| *seconds > 0).map(format_duration).unwrap_or_default(),
             self.exit_code().map(|code| code.to_string()).unwrap_or_default(),
-            self.reason().map(|reason| excerpt(&reason, UNTRUSTED_LINE_CHARS_MAX)).unwrap_or_default(),
+            // A list of all users' jobs has no ended ones, so AGE says the same.
+            self.run_seconds().filter(|_| !show_user).map(format_duration).unwrap_or_default(),
+            command.unwrap_or_default(),
+            self.explanation().map(|reason| excerpt(&reason, UNTRUSTED_LINE_CHARS_MAX)).unwrap_or_default(),
         ]
     }
 }
 
+/// Omits the middle, because the commands of a sweep usually differ at the end.
+fn shorten_command(command: &str) -> String {
+    const ELLIPSIS: [char; 3] = ['.'; 3];
+    let chars: Vec<char> = escape_to_one_line(command).chars().collect();
+    let kept = (COMMAND_CHARS_MAX - ELLIPSIS.len()) / 2;
+    if chars.len() <= COMMAND_CHARS_MAX {
+        return String::from_iter(chars);
+    }
+    chars[..kept].iter().chain(&ELLIPSIS).chain(&chars[chars.len() - kept..]).collect()
+}
+
 /// `45s`, `12m`, `8h`, `9h5m` or `1d2h`, so that three such columns leave room for the others.
-fn format_duration(seconds: u32) -> String {
+pub(super) fn format_duration(seconds: u32) -> String {
     let (minutes, hours, days) = (seconds / 60 % 60, seconds / 3_600 % 24, seconds / 86_400);
     match (days, hours, minutes) {
         (0, 0, 0..=1) => format!("{seconds}s"),
@@ -109,7 +186,7 @@ fn format_duration(seconds: u32) -> String {
 }
 
 /// `2 GPUs, 8 CPUs, 16.0 GiB`, or `-` for nothing.
-fn format_resources(Resources { gpus, cpus, memory_mib }: Resources) -> String {
+pub(super) fn format_resources(Resources { gpus, cpus, memory_mib }: Resources) -> String {
     let count =
         |count: u16, noun: &str| (count > 0).then(|| format!("{count} {noun}{}", if count == 1 { "" } else { "s" }));
     let parts =
@@ -121,8 +198,42 @@ fn format_resources(Resources { gpus, cpus, memory_mib }: Resources) -> String {
 /// An aligned table without the columns that are empty in every row. Empty if there are no rows.
 #[must_use]
 pub fn format_table(rows: &[JobRow<'_>], show_user: bool, style: ColourStyle) -> String {
+    format_rows(rows, show_user, false, style)
+}
+
+/// Like [`format_table`], but narrower, and with totals. If `may_fold`, a long list keeps only what needs attention.
+#[must_use]
+pub fn format_for_terminal(rows: &[JobRow<'_>], show_user: bool, may_fold: bool, style: ColourStyle) -> String {
+    let (mut shown_rows, mut counts) = (Vec::new(), BTreeMap::<JobState, usize>::new());
+    let mut rerun_count = 0;
+    for row in rows {
+        let state = row.summary.state;
+        let has_been_rerun = row.record.is_some_and(|record| record.rerun_as.is_some());
+        let count = if has_been_rerun { &mut rerun_count } else { counts.entry(state).or_default() };
+        *count += 1;
+        let is_first_to_wait =
+            matches!(state, JobState::Waiting | JobState::Stalled) && *count <= FOLDED_ROWS_PER_STATE;
+        let needs_attention = state == JobState::Running || row.is_open_failure() || is_first_to_wait;
+        if needs_attention || !may_fold || rows.len() <= UNFOLDED_ROWS_MAX {
+            shown_rows.push(*row);
+        }
+    }
+    let mut text = format_rows(&shown_rows, show_user, true, style);
+    if shown_rows.len() < rows.len() {
+        let hidden_count = rows.len() - shown_rows.len();
+        text += &format!("({hidden_count} not shown; to list them, use --state or a pipe)\n");
+    }
+    let totals = JobState::ALL.iter().filter_map(|state| Some(format!("{} {}", counts.get(state)?, state.name())));
+    let totals: Vec<String> = totals.chain((rerun_count > 0).then(|| format!("{rerun_count} rerun"))).collect();
+    if !rows.is_empty() {
+        text += &format!("{} job{}: {}\n", rows.len(), if rows.len() == 1 { "" } else { "s" }, totals.join(", "));
+    }
+    text
+}
+
+fn format_rows(rows: &[JobRow<'_>], show_user: bool, shows_command_as_name: bool, style: ColourStyle) -> String {
     let styled_cells = |row: &JobRow<'_>| {
-        let mut cells = row.cells(show_user).map(Cell::from);
+        let mut cells = row.cells(show_user, shows_command_as_name).map(Cell::from);
         for (cell, heading) in cells.iter_mut().zip(HEADINGS) {
             if heading == "STATE" {
                 cell.emphasis = state_emphasis(row.summary.state);
@@ -131,7 +242,7 @@ pub fn format_table(rows: &[JobRow<'_>], show_user: bool, style: ColourStyle) ->
         cells
     };
     let alignment = |heading: &str| match heading {
-        "AGE" | "LIMIT" | "GPU IDLE" | "EXIT" => Alignment::Right,
+        "AGE" | "LIMIT" | "GPU IDLE" | "EXIT" | "TIME" => Alignment::Right,
         _ => Alignment::Left,
     };
     format_nonempty_columns(HEADINGS, rows.iter().map(styled_cells).collect(), alignment, style)
@@ -250,6 +361,13 @@ pub struct JobJson<'a> {
     submitted_at: Option<u64>,
     started_at: Option<u64>,
     ended_at: Option<u64>,
+    run_seconds: Option<u32>,
+    directory: Option<&'a str>,
+    last_line: Option<&'a str>,
+    cpu_seconds: Option<f64>,
+    peak_memory_bytes: Option<u64>,
+    rerun_of: Option<JobId>,
+    rerun_as: Option<JobId>,
 }
 
 impl<'a> From<&JobRow<'a>> for JobJson<'a> {
@@ -277,6 +395,13 @@ impl<'a> From<&JobRow<'a>> for JobJson<'a> {
             submitted_at: record.map(|record| record.submitted_at),
             started_at: record.and_then(|record| record.started_at),
             ended_at: record.and_then(|record| record.ended_at),
+            run_seconds: row.run_seconds(),
+            directory: record.and_then(|record| record.directory.as_deref()),
+            last_line: record.and_then(|record| record.last_line.as_deref()),
+            cpu_seconds: record.and_then(|record| record.cpu_millis).map(|millis| millis as f64 / 1000.0),
+            peak_memory_bytes: record.and_then(|record| record.peak_memory_bytes),
+            rerun_of: record.and_then(|record| record.rerun_of),
+            rerun_as: record.and_then(|record| record.rerun_as),
         }
     }
 }

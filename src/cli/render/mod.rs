@@ -15,6 +15,7 @@ pub mod host_details;
 pub mod host_naming;
 pub mod hostfile;
 pub mod inventory;
+pub mod job_details;
 pub mod jobs;
 pub mod json;
 pub mod metrics;

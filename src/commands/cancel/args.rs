@@ -6,9 +6,11 @@ use clap::Args;
 
 use crate::cli::args::ClientArgs;
 use crate::commands::help;
+use crate::commands::jobs::args::StateFilter;
 
 const EXAMPLES: &[(&str, &str)] = &[
     ("peermon cancel kq3vx7ab bert", "Cancel two jobs, one by id and one by name"),
+    ("peermon cancel 'seed*' --state waiting", "Cancel the jobs of a sweep that have not started"),
     ("peermon cancel --all", "Cancel all of your jobs, and end your GPU logins"),
 ];
 
@@ -16,12 +18,15 @@ const EXAMPLES: &[(&str, &str)] = &[
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct CancelArgs {
-    /// Cancel these jobs: ids, unique starts of ids, or names
-    #[arg(id = "unfinished_job", value_name = "ID", required_unless_present = "all")]
+    /// Cancel these jobs: ids, names or quoted patterns
+    #[arg(id = "unfinished_job", value_name = "JOB", required_unless_present_any = ["all", "state", "failed"])]
     pub jobs: Vec<String>,
     /// Cancel all of your waiting and running jobs
     #[arg(long, conflicts_with = "unfinished_job")]
     pub all: bool,
+    /// The states of the jobs.
+    #[command(flatten)]
+    pub filter: StateFilter,
     /// Dismiss detached jobs whose host is gone for good
     #[arg(long)]
     pub force: bool,

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::jobs::deferred_cancel;
-use super::jobs::select::{candidates, select};
+use super::jobs::select::{Scope, Selection, select};
 use super::jobs::session::{ActionReply, JobLocation, JobSession, JobSnapshot};
 use super::jobs::survey::survey;
 use super::jobs::watch::{describe_job_end, require_record};
@@ -23,35 +23,30 @@ use args::CancelArgs;
 /// Cancels every job that it can, and fails if there is one that it cannot.
 pub fn run(args: &CancelArgs, console: &Console) -> Result<Exit, Failure> {
     let session = JobSession::open(&args.client, console)?;
-    let mut snapshot = session.snapshot(true)?;
+    let Selection { snapshot, ids, explicit_ids, failures } =
+        select(&session, &args.jobs, &args.filter, Scope::Unfinished)?.narrow(&session, &args.filter);
     let ssh = SshArgs { login: args.login.clone(), options: args.options.clone(), config: args.config.clone() };
     let mut canceller = Canceller {
         session: &session,
         ssh,
-        cancels_all_jobs: args.all,
+        is_single_job: ids.len() == 1 && !args.jobs.is_empty(),
+        explicit_ids,
+        spares_running_jobs: !args.filter.accepts(JobState::Running) && !args.filter.accepts(JobState::Lost),
         may_dismiss_jobs: args.force,
-        pending_job_ids: BTreeSet::new(),
+        pending_job_ids: ids.into_iter().collect(),
         cancelled_jobs: 0,
         exit: Exit::Success,
     };
-    if args.all {
-        canceller.select_all(&snapshot);
+    if args.jobs.is_empty() {
+        canceller.report_missing_jobs(&snapshot);
     }
-    for selected in select(&session, &snapshot, &args.jobs, true) {
-        match selected {
-            Ok(id) => drop(canceller.pending_job_ids.insert(id)),
-            Err(failure) => canceller.record_failure(&failure),
-        }
-    }
-    snapshot.retain_jobs(&canceller.pending_job_ids);
+    failures.iter().for_each(|failure| canceller.record_failure(failure));
     let has_selected_jobs = !canceller.pending_job_ids.is_empty();
     canceller.cancel_selected_jobs(snapshot);
     session.resume_stalled_jobs();
     match canceller.cancelled_jobs {
-        0 if args.all && canceller.exit == Exit::Success && !(args.force && has_selected_jobs) => {
-            console.info("you have no waiting or running jobs")
-        }
-        0 => {}
+        0 if canceller.exit != Exit::Success || args.force && has_selected_jobs => {}
+        0 if args.jobs.is_empty() && args.filter.is_empty() => console.info("you have no waiting or running jobs"),
         1 => console.info("cancelled 1 job"),
         count => console.info(format_args!("cancelled {count} jobs")),
     }
@@ -62,7 +57,11 @@ struct Canceller<'a> {
     session: &'a JobSession<'a>,
     /// For jobs without a record.
     ssh: SshArgs,
-    cancels_all_jobs: bool,
+    /// Only a job that the user has singled out is reported as having already ended.
+    explicit_ids: BTreeSet<JobId>,
+    is_single_job: bool,
+    /// Whether the jobs were selected because they had not started.
+    spares_running_jobs: bool,
     may_dismiss_jobs: bool,
     /// The jobs that have no result yet.
     pending_job_ids: BTreeSet<JobId>,
@@ -81,9 +80,12 @@ impl Canceller<'_> {
         }
     }
 
-    fn select_all(&mut self, snapshot: &JobSnapshot) {
-        self.pending_job_ids.extend(candidates(snapshot).iter().filter(|job| job.is_unfinished).map(|job| job.id));
-        self.pending_job_ids.extend(snapshot.list.jobs.iter().map(|job| job.id));
+    fn is_singled_out(&self, id: JobId) -> bool {
+        self.is_single_job || self.explicit_ids.contains(&id)
+    }
+
+    /// Says which of the user's jobs could not be found.
+    fn report_missing_jobs(&mut self, snapshot: &JobSnapshot) {
         for (id, error) in &snapshot.unusable_records {
             self.session.console.warn(format_args!("skipped the record of job {id}: {error}"));
         }
@@ -172,6 +174,10 @@ impl Canceller<'_> {
             let id = job.summary.id;
             match &job.stored {
                 _ if !self.pending_job_ids.contains(&id) => {}
+                _ if self.spares_running_jobs && job.summary.state == JobState::Running => {
+                    self.pending_job_ids.remove(&id);
+                    self.session.console.info(format_args!("job {id} has started meanwhile, and keeps running"));
+                }
                 // The coordinator ran before a reboot of this host, or runs on a clone that no name identifies.
                 Some(StoredJob { record, progress: JobProgress::Started(start) })
                     if start.hosts.len() > 1
@@ -216,7 +222,7 @@ impl Canceller<'_> {
                 && let Err(failure) = require_record(snapshot, id, "state")
             {
                 self.record_failure(&failure);
-            } else if !self.cancels_all_jobs {
+            } else if self.is_singled_out(id) {
                 self.session.console.info(format_args!("job {id} has already ended"));
             }
         }
@@ -243,7 +249,7 @@ impl Canceller<'_> {
 
     fn report_already_ended(&mut self, id: JobId, end: &EndRecord) {
         self.pending_job_ids.remove(&id);
-        if !self.cancels_all_jobs || end.state == JobState::Lost {
+        if self.is_singled_out(id) || end.state == JobState::Lost {
             self.session.console.info(format_args!("already ended: {}", describe_job_end(id, end)));
         }
     }
@@ -257,11 +263,10 @@ impl Canceller<'_> {
         snapshot: &JobSnapshot,
         requests: &mut JobsByHost,
     ) {
-        let trusted_names = self.session.settings.files.ssh.names.as_ref();
         for host in pids.iter().map(|(host, _)| host).collect::<BTreeSet<_>>() {
             let place = if ssh.login.is_none() && snapshot.local_host_view().is_some_and(|own| own.name == *host) {
                 JobLocation::Local
-            } else if trusted_names.is_none_or(|names| names.iter().any(|pattern| pattern.matches(host))) {
+            } else if self.session.may_log_in_to(host) {
                 JobLocation::Remote { host: host.to_string(), ssh: ssh.clone() }
             } else {
                 let message = format!("cannot cancel job {id}: {host} is not listed in [ssh] names");

@@ -43,6 +43,8 @@ pub enum HoldStep {
         /// The job's id, for the process list
         id: String,
     },
+    /// Submit the detached job described on standard input again
+    Rerun,
     /// Check, cancel or read jobs, as standard input requests
     Job,
     /// Cancel detached jobs when their hosts answer

@@ -33,6 +33,7 @@ fn dispatch(step: &HoldStep, console: &Console) -> Result<Exit, Box<dyn Error>> 
         HoldStep::SuperviseDetached => detach::start_supervisor()?,
         HoldStep::Runner { store } => runner::run(JobStore::at(store.clone()))?,
         HoldStep::Launch { .. } => super::run::launch_detached()?,
+        HoldStep::Rerun => super::run::resubmit()?,
         HoldStep::Job => control::host::serve()?,
         HoldStep::Cancel { ids, client } => {
             deferred_cancel::run(ids, client, console).map_err(|failure| failure.message)?

@@ -1,9 +1,10 @@
-//! `peermon jobs`, and the view of a user's jobs that `logs`, `cancel` and `wait` share with it.
+//! `peermon jobs`, and the view of a user's jobs that `logs`, `cancel`, `wait` and `rerun` share with it.
 //!
 //! A [`session`] takes a snapshot of the daemon's list and the user's records, in which [`select`] finds the jobs that the
 //! user names. [`survey`] asks hosts about the jobs that they no longer list, and gives each job its `state`.
 
 pub mod args;
+mod batch;
 pub(super) mod deferred_cancel;
 pub(super) mod select;
 pub(super) mod session;
@@ -11,21 +12,29 @@ mod state;
 pub(super) mod survey;
 pub(super) mod watch;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::render::job_details::format_details;
 use crate::cli::render::jobs::{self, DetachedJobDetails, JobRow};
+use crate::cli::time::format_rfc3339;
 use crate::facts::QueueState;
-use crate::launch::job::records::{JobProgress, StoredJob};
+use crate::launch::job::control::remote::RemoteHost;
+use crate::launch::job::records::{JobProgress, StoredJob, rerun_id};
 use crate::launch::job::sweep::AvoidedHosts;
-use crate::os::clock;
+use crate::model::job::{JobId, JobState};
+use crate::os::{clock, shell};
 use args::{CompletionKind, JobsArgs};
+use select::{Scope, Selection};
 use session::{JobSession, JobSnapshot};
 use survey::Job;
 
 /// How long a job stays in the list after its end.
 const ENDED_JOB_DISPLAY_SECONDS: u64 = 7 * 24 * 3600;
+
+/// Reports a filter that leaves nothing, which is no error.
+pub(super) const NO_JOB_IN_STATE_MESSAGE: &str = "no selected job is in that state";
 
 /// Lists jobs.
 pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
@@ -33,26 +42,54 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
     if let Some(kind) = args.words {
         return console.print(&completion_words(&session, kind)?).map(|()| Exit::Success);
     }
-    let mut snapshot = session.snapshot(!args.all)?;
-    snapshot.stored.retain(|job| !session.store.remove_if_expired(job));
-    let mut jobs = survey::survey(&session, &snapshot, false);
-    jobs.retain(|job| if args.all { job.is_cancellable() } else { job.stored.as_ref().is_none_or(is_recent) });
+    let mut selection = select_jobs(&session, args)?;
+    let rerun_ids = selection.snapshot.stored.iter().filter(|job| job.record.rerun_of().is_some());
+    let rerun_ids: BTreeSet<JobId> = rerun_ids.map(|job| job.record.id).collect();
+    let mut jobs = selection.survey(&session, &args.filter);
+    let Selection { snapshot, ids, explicit_ids, .. } = selection;
+    if args.jobs.is_empty() {
+        jobs.retain(|job| if args.all { job.is_cancellable() } else { job.stored.as_ref().is_none_or(is_recent) });
+    }
+    for (id, _) in snapshot.unusable_records.iter().filter(|(id, _)| explicit_ids.contains(id)) {
+        watch::require_record(&snapshot, *id, "state")?;
+    }
+    let shows_details = !args.jobs.is_empty() && ids.iter().all(|id| explicit_ids.contains(id));
+    for job in jobs.iter_mut().filter(|job| shows_details && job.summary.state == JobState::Running) {
+        job.note = job.note.take().or_else(|| fetch_note(&session, &snapshot, job));
+    }
 
-    let details: Vec<Option<DetachedJobDetails>> = jobs.iter().map(record_details).collect();
+    let has_been_rerun = |id: JobId| {
+        rerun_ids.contains(&rerun_id(id)) || explicit_ids.contains(&id) && session.store.read_rerun(id).is_some()
+    };
+    let details: Vec<Option<DetachedJobDetails>> =
+        jobs.iter().map(|job| record_details(job, has_been_rerun(job.summary.id))).collect();
     let available_memory_mib =
         snapshot.table.as_ref().and_then(|table| QueueState::most_available_memory_mib(&table.hosts));
     let rows: Vec<JobRow> = jobs
         .iter()
         .zip(&details)
-        .map(|(job, record)| JobRow { summary: &job.summary, record: record.as_ref(), available_memory_mib })
+        .map(|(job, record)| JobRow {
+            summary: &job.summary,
+            record: record.as_ref(),
+            note: job.note.as_deref(),
+            available_memory_mib,
+        })
         .collect();
     console.print(&if args.json {
         jobs::format_json(&rows, &snapshot.list)
+    } else if shows_details {
+        rows.iter().map(|row| format_details(*row, format_rfc3339)).collect::<Vec<_>>().join("\n")
+    } else if console.is_terminal() {
+        jobs::format_for_terminal(&rows, args.all, !args.all && args.filter.is_empty(), console.colour_style())
     } else {
         jobs::format_table(&rows, args.all, console.colour_style())
     })?;
     if rows.is_empty() && !args.json && snapshot.daemon_error.is_none() {
-        console.info(if args.all { "no job is running or waiting" } else { "you have no jobs" });
+        console.info(match (args.filter.is_empty(), args.all) {
+            (false, _) => NO_JOB_IN_STATE_MESSAGE,
+            (true, true) => "no job is running or waiting",
+            (true, false) => "you have no jobs",
+        });
     }
     for (id, error) in &snapshot.unusable_records {
         console.warn(format_args!("skipped the record of job {id}: {error}"));
@@ -62,7 +99,7 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
     }
     session.resume_stalled_jobs();
     deferred_cancel::resume(&session, &snapshot);
-    match snapshot.daemon_error {
+    match snapshot.daemon_error.filter(|_| !shows_details) {
         Some(failure) => {
             let omitted_job_kinds = if args.all { "foreground jobs and other users' jobs" } else { "foreground jobs" };
             Err(Failure { message: format!("{omitted_job_kinds} are not listed: {}", failure.message), ..failure })
@@ -71,20 +108,62 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
     }
 }
 
+/// A plain list has every job, and is the occasion to remove what has expired.
+fn select_jobs(session: &JobSession, args: &JobsArgs) -> Result<Selection, Failure> {
+    if !args.jobs.is_empty() || args.filter.failed {
+        return select::select(session, &args.jobs, &args.filter, Scope::AllBatches)?.require_all();
+    }
+    let mut snapshot = session.snapshot(!args.all)?;
+    snapshot.stored.retain(|job| !session.store.remove_if_expired(job));
+    let known: BTreeMap<JobId, &JobProgress> =
+        snapshot.stored.iter().map(|job| (job.record.id, &job.progress)).collect();
+    let progress = |id| known.get(&id).map_or_else(|| session.store.progress(id), |progress| Ok((*progress).clone()));
+    session.store.expire_saved_submissions(progress);
+    Ok(Selection { snapshot, ids: Vec::new(), explicit_ids: BTreeSet::new(), failures: Vec::new() })
+}
+
 fn is_recent(job: &StoredJob) -> bool {
     !matches!(&job.progress, JobProgress::Ended(_, end) if clock::wall_seconds().saturating_sub(end.at) > ENDED_JOB_DISPLAY_SECONDS)
 }
 
-fn record_details(job: &Job) -> Option<DetachedJobDetails> {
-    let record = &job.stored.as_ref()?.record;
+/// Asks a running job's host which processes keep the job open, because its home directory may not be this one.
+fn fetch_note(session: &JobSession, snapshot: &JobSnapshot, job: &Job) -> Option<String> {
+    let name = job.summary.hosts.first().filter(|name| session.may_log_in_to(name))?;
+    let host =
+        snapshot.host(name.as_str()).filter(|host| snapshot.local_host_view().is_none_or(|own| own.id != host.id))?;
+    let ssh = job.stored.as_ref().map(|stored| stored.record.ssh.clone()).unwrap_or_default();
+    match RemoteHost::new(&session.settings, &session.daemon, name.as_str(), Some(host), &ssh, false)
+        .fetch_note(job.summary.id)
+    {
+        Ok(note) => Some(note).filter(|note| !note.is_empty()),
+        Err(error) => {
+            session.console.warn(format_args!("cannot ask {name} whether the command has finished: {error}"));
+            None
+        }
+    }
+}
+
+fn record_details(job: &Job, has_been_rerun: bool) -> Option<DetachedJobDetails> {
+    let (record, end) = (&job.stored.as_ref()?.record, job.end());
+    let (started_at, usage) = (job.start().map(|start| start.at), end.and_then(|end| end.usage));
+    // Nobody knows when a lost job ended.
+    let stopped_at = (job.summary.state != JobState::Lost).then(|| end.map_or_else(clock::wall_seconds, |end| end.at));
     Some(DetachedJobDetails {
-        exit_code: job.end().and_then(|end| end.exit_code),
-        reason: job.note.clone(),
+        exit_code: end.and_then(|end| end.exit_code),
         command: record.command.clone(),
+        command_text: shell::join(&record.command),
+        directory: record.submission.as_ref().map(|details| details.directory.clone()),
+        options_text: record.submission.as_ref().map(|details| shell::join(&details.options)),
         log: record.log.to_string_lossy().into_owned(),
+        last_line: end.and_then(|end| end.last_line.clone()),
         submitted_at: record.submitted_at,
-        started_at: job.start().map(|start| start.at),
-        ended_at: job.end().map(|end| end.at),
+        started_at,
+        ended_at: end.map(|end| end.at),
+        run_seconds: started_at.zip(stopped_at).and_then(|(start, stop)| stop.saturating_sub(start).try_into().ok()),
+        cpu_millis: usage.map(|usage| usage.cpu_millis),
+        peak_memory_bytes: usage.map(|usage| usage.peak_memory_bytes),
+        rerun_of: record.rerun_of(),
+        rerun_as: has_been_rerun.then(|| rerun_id(record.id)),
     })
 }
 
@@ -92,7 +171,7 @@ fn record_details(job: &Job) -> Option<DetachedJobDetails> {
 fn completion_words(session: &JobSession, kind: CompletionKind) -> Result<String, Failure> {
     let mut snapshot = match kind {
         CompletionKind::Detached => session.add_stored_jobs(JobSnapshot::default())?,
-        CompletionKind::Unfinished => session.snapshot(true)?,
+        CompletionKind::Unfinished | CompletionKind::Any => session.snapshot(true)?,
     };
     snapshot.stored.retain(is_recent);
     // bash expands the words that it offers.
@@ -101,7 +180,8 @@ fn completion_words(session: &JobSession, kind: CompletionKind) -> Result<String
             && name.chars().all(|char| char.is_alphanumeric() || "-_.+".contains(char))
     };
     let mut words = BTreeSet::new();
-    for job in select::candidates(&snapshot).iter().filter(|job| job.is_unfinished || kind == CompletionKind::Detached)
+    for job in
+        select::candidates(&snapshot).iter().filter(|job| job.is_unfinished || kind != CompletionKind::Unfinished)
     {
         words.insert(format!("{}\n", job.id));
         words.extend(is_shell_safe(job.name).then(|| format!("{}\n", job.name)));

@@ -1,12 +1,18 @@
-//! Finds the job that the user means: by its id, its name, or the start of its id.
+//! Finds the jobs that the user means: by ids, names and patterns, narrowed by state. All job commands select in this way.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::env;
+use std::path::Path;
 
+use super::args::StateFilter;
+use super::batch;
 use super::session::{JobSession, JobSnapshot};
+use super::survey::{Job, survey};
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::excerpt;
 use crate::launch::job::records::{JobProgress, StoredJob};
 use crate::model::job::{JOB_LABEL_BYTES_MAX, JobId};
+use crate::os::process::background::JOB_ID_VAR;
 
 /// With fewer characters, a mistyped name would too often be the start of some id.
 const PREFIX_CHARS_MIN: usize = 3;
@@ -14,11 +20,45 @@ const PREFIX_CHARS_MIN: usize = 3;
 /// The most ids in an error message.
 const LISTED_MATCHES_MAX: usize = 8;
 
+/// Which jobs a name or pattern means. None means a job that has been rerun, unless it is still running.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    AllBatches,
+    /// The detached jobs of each name's latest batch.
+    LatestBatch,
+    /// The jobs that are unfinished or have left processes, if there are any.
+    Unfinished,
+}
+
+/// The jobs that a command acts on.
+pub(crate) struct Selection {
+    /// It has only the selected jobs.
+    pub snapshot: JobSnapshot,
+    /// In the order of the arguments, and then in that of submission.
+    pub ids: Vec<JobId>,
+    /// The jobs that were given by id.
+    pub explicit_ids: BTreeSet<JobId>,
+    /// One for each argument that selects nothing.
+    pub failures: Vec<Failure>,
+}
+
 /// One of the user's jobs.
+#[derive(Clone, Copy)]
 pub(crate) struct JobCandidate<'a> {
     pub id: JobId,
     pub name: &'a str,
     pub is_unfinished: bool,
+    /// A daemon also lists an ended job that has left processes.
+    is_listed: bool,
+    has_record: bool,
+    is_in_latest_batch: bool,
+    has_been_rerun: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Match {
+    Id(JobId),
+    Names(Vec<JobId>),
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -28,92 +68,190 @@ enum SelectError {
     Ambiguous(Vec<JobId>),
 }
 
+/// The user's jobs, with the detached ones in the order of submission.
 pub(crate) fn candidates(snapshot: &JobSnapshot) -> Vec<JobCandidate<'_>> {
-    let unusable_records =
-        snapshot.unusable_records.iter().map(|(id, _)| JobCandidate { id: *id, name: "", is_unfinished: false });
-    let daemon_jobs = snapshot.list.jobs.iter().filter(|job| job.is_own).map(|job| JobCandidate {
-        id: job.id,
-        name: job.label.as_deref().unwrap_or_default(),
-        is_unfinished: true,
+    let plain = |id, name, is_unfinished| JobCandidate {
+        id,
+        name,
+        is_unfinished,
+        is_listed: is_unfinished,
+        has_record: false,
+        is_in_latest_batch: true,
+        has_been_rerun: false,
+    };
+    let listed_ids: BTreeSet<JobId> = snapshot.list.jobs.iter().map(|job| job.id).collect();
+    let earlier_jobs = batch::jobs_of_earlier_batches(&snapshot.stored);
+    let rerun_jobs: BTreeSet<JobId> = snapshot.stored.iter().filter_map(|job| job.record.rerun_of()).collect();
+    let mut stored: Vec<&StoredJob> = snapshot.stored.iter().collect();
+    stored.sort_by_key(|job| batch::submission_order(&job.record));
+    let stored = stored.into_iter().map(|job @ StoredJob { record, progress }| JobCandidate {
+        has_record: true,
+        is_in_latest_batch: !earlier_jobs.contains(&record.id),
+        has_been_rerun: rerun_jobs.contains(&record.id),
+        is_listed: listed_ids.contains(&record.id),
+        ..plain(record.id, &*record.name, *progress == JobProgress::Waiting || snapshot.unfinished_start(job).is_some())
     });
-    let stored = snapshot.stored.iter().map(|StoredJob { record, progress }| JobCandidate {
-        id: record.id,
-        name: &record.name,
-        is_unfinished: !matches!(progress, JobProgress::Ended(..)),
-    });
-    let candidates_by_id: BTreeMap<JobId, JobCandidate> =
-        unusable_records.chain(daemon_jobs).chain(stored).map(|job| (job.id, job)).collect();
-    candidates_by_id.into_values().collect()
+    let listed = snapshot.list.jobs.iter().filter(|job| job.is_own);
+    let listed = listed.map(|job| plain(job.id, job.label.as_deref().unwrap_or_default(), true));
+    let unusable = snapshot.unusable_records.iter().map(|(id, _)| plain(*id, "", false));
+    let mut seen_ids = BTreeSet::new();
+    stored.chain(listed).chain(unusable).filter(|job| seen_ids.insert(job.id)).collect()
 }
 
-/// Resolves each word. With `prefers_unfinished`, a name that one unfinished job shares with ended ones means that job.
+/// Resolves `words`, or selects all jobs in `scope` if there are none. [`Selection::narrow`] applies the states of `filter`.
 pub(crate) fn select(
     session: &JobSession,
-    snapshot: &JobSnapshot,
-    job_args: &[String],
-    prefers_unfinished: bool,
-) -> Vec<Result<JobId, Failure>> {
-    let candidates = candidates(snapshot);
-    let mut all_users_jobs = None;
-    let mut to_failure = |job_arg: &str, error| {
-        let quoted = excerpt(job_arg, 2 * JOB_LABEL_BYTES_MAX);
-        let suggestion = match error {
-            SelectError::Ambiguous(ids) => {
-                let shown_ids: Vec<String> = ids.iter().take(LISTED_MATCHES_MAX).map(JobId::to_string).collect();
-                let ellipsis = if ids.len() > shown_ids.len() { ", ..." } else { "" };
-                let message = format!("'{quoted}' matches {} jobs: {}{ellipsis}", ids.len(), shown_ids.join(", "));
-                return Failure::new(Exit::Failed, message, "give the id; 'peermon jobs' lists your jobs");
+    words: &[String],
+    filter: &StateFilter,
+    scope: Scope,
+) -> Result<Selection, Failure> {
+    let mut snapshot = take_snapshot(session, words)?;
+    let candidates = candidates(&snapshot);
+    let scope = if filter.failed { Scope::LatestBatch } else { scope };
+    // A job that waits for a pattern, or cancels one, does not mean itself.
+    let enclosing_job = env::var(JOB_ID_VAR).ok().and_then(|id| id.parse().ok()).filter(|_| scope != Scope::AllBatches);
+    let (mut ids, mut explicit_ids, mut failures) = (Vec::new(), BTreeSet::new(), Vec::new());
+    if words.is_empty() {
+        ids.extend(candidates.iter().filter(|job| is_in_scope(job, scope)).map(|job| job.id));
+    }
+    for word in words {
+        match find_jobs(word, &candidates, scope) {
+            Ok(Match::Id(id)) => {
+                ids.push(id);
+                explicit_ids.insert(id);
             }
-            SelectError::Unknown(suggestion) => suggestion,
-        };
-        if let Some(failure) = &snapshot.daemon_error {
-            return Failure {
-                message: format!("no detached job matches '{quoted}', and {}", failure.message),
-                ..failure.clone()
-            };
+            Ok(Match::Names(matches)) => ids.extend(matches),
+            Err(error) => failures.push(describe_error(session, &snapshot, word, error)),
         }
-        if let Ok(id) = job_arg.parse::<JobId>()
-            && all_users_jobs
-                .get_or_insert_with(|| session.fetch_daemon_snapshot(false).list.jobs)
-                .iter()
-                .any(|job| job.id == id && !job.is_own)
-        {
-            return Failure::new(Exit::Refused, format_args!("job {id} belongs to another user"), "");
-        }
-        let hint = suggestion.map_or_else(
-            || "'peermon jobs' lists them; without a shared home directory, run this on the submitting host".to_owned(),
-            |similar| format!("did you mean '{similar}'?"),
-        );
-        Failure::new(Exit::Failed, format_args!("none of your jobs matches '{quoted}'"), hint)
-    };
-    job_args
-        .iter()
-        .map(|job_arg| find_job(job_arg, &candidates, prefers_unfinished).map_err(|error| to_failure(job_arg, error)))
-        .collect()
+    }
+    let mut selected_ids = BTreeSet::new();
+    ids.retain(|id| (Some(*id) != enclosing_job || explicit_ids.contains(id)) && selected_ids.insert(*id));
+    if filter.failed {
+        ids.retain(|id| !explicit_ids.contains(id) || session.store.read_rerun(*id).is_none());
+    }
+    // A command without arguments warns of the records that it skips.
+    let skipped_ids = snapshot.unusable_records.iter().filter(|_| words.is_empty()).map(|(id, _)| *id);
+    snapshot.retain_jobs(&ids.iter().copied().chain(skipped_ids).collect());
+    Ok(Selection { snapshot, ids, explicit_ids, failures })
 }
 
-/// `candidates` are sorted by id.
-fn find_job(job_arg: &str, candidates: &[JobCandidate], prefers_unfinished: bool) -> Result<JobId, SelectError> {
-    let job_arg = job_arg.trim();
-    if let Ok(id) = job_arg.parse()
-        && candidates.binary_search_by_key(&id, |job| job.id).is_ok()
-    {
-        return Ok(id);
+impl Selection {
+    /// Fails if any argument selects nothing.
+    pub fn require_all(mut self) -> Result<Self, Failure> {
+        if self.failures.is_empty() { Ok(self) } else { Err(self.failures.remove(0)) }
     }
-    let mut matches: Vec<&JobCandidate> =
-        candidates.iter().filter(|job| !job_arg.is_empty() && job.name.trim() == job_arg).collect();
-    let lowercase_arg = job_arg.to_lowercase();
-    if matches.is_empty() && job_arg.len() >= PREFIX_CHARS_MIN {
-        matches = candidates.iter().filter(|job| job.id.to_string().starts_with(&lowercase_arg)).collect();
+
+    /// Keeps the jobs that pass `filter`. Their hosts are asked only if there is a filter.
+    pub fn narrow(mut self, session: &JobSession, filter: &StateFilter) -> Self {
+        if !filter.is_empty() {
+            self.survey(session, filter);
+        }
+        self
     }
-    if prefers_unfinished && matches.iter().any(|job| job.is_unfinished) {
+
+    /// Finds out the state of each job, and keeps those that pass `filter`.
+    pub fn survey(&mut self, session: &JobSession, filter: &StateFilter) -> Vec<Job> {
+        let mut jobs = survey(session, &self.snapshot, false);
+        jobs.retain(|job| filter.accepts(job.summary.state));
+        if !filter.is_empty() {
+            let ids: BTreeSet<JobId> = jobs.iter().map(|job| job.summary.id).collect();
+            self.ids.retain(|id| ids.contains(id));
+            self.snapshot.retain_jobs(&ids);
+        }
+        jobs
+    }
+}
+
+/// Reads only the given records if all words are ids.
+fn take_snapshot(session: &JobSession, words: &[String]) -> Result<JobSnapshot, Failure> {
+    let ids: Result<BTreeSet<JobId>, _> = words.iter().map(|word| word.trim().parse()).collect();
+    let snapshot = session.fetch_daemon_snapshot(true);
+    let is_known = |id: &JobId| session.store.dir(*id).exists() || snapshot.list.jobs.iter().any(|job| job.id == *id);
+    match ids {
+        Ok(ids) if !ids.is_empty() && ids.iter().all(is_known) => Ok(session.add_records(snapshot, &ids)),
+        _ => session.add_stored_jobs(snapshot),
+    }
+}
+
+fn is_in_scope(job: &JobCandidate, scope: Scope) -> bool {
+    match scope {
+        Scope::AllBatches => !job.has_been_rerun,
+        Scope::LatestBatch => job.has_record && job.is_in_latest_batch && !job.has_been_rerun,
+        Scope::Unfinished => job.is_unfinished || job.is_listed,
+    }
+}
+
+fn find_jobs(word: &str, candidates: &[JobCandidate], scope: Scope) -> Result<Match, SelectError> {
+    let word = word.trim();
+    let matching = |is_match: &dyn Fn(&JobCandidate) -> bool| -> Vec<&JobCandidate> {
+        candidates.iter().filter(|job| is_match(job)).collect()
+    };
+    if let Some(id) = word.parse().ok().filter(|id| candidates.iter().any(|job| job.id == *id)) {
+        return Ok(Match::Id(id));
+    }
+    let mut matches = matching(&|job| !word.is_empty() && job.name.trim() == word);
+    if let Some(pattern) = parse_pattern(word).filter(|_| matches.is_empty()) {
+        matches = matching(&|job| pattern.matches(job.name.trim()));
+    }
+    // Without a job in the scope, the command explains what is wrong with the others.
+    for scope in [scope, Scope::LatestBatch, Scope::AllBatches] {
+        let ids: Vec<JobId> = matches.iter().filter(|job| is_in_scope(job, scope)).map(|job| job.id).collect();
+        if !ids.is_empty() {
+            return Ok(Match::Names(ids));
+        }
+    }
+    let lowercase_word = word.to_lowercase();
+    let mut matches =
+        matching(&|job| word.len() >= PREFIX_CHARS_MIN && job.id.to_string().starts_with(&lowercase_word));
+    if scope == Scope::Unfinished && matches.iter().any(|job| job.is_unfinished) {
         matches.retain(|job| job.is_unfinished);
     }
     match matches[..] {
-        [job] => Ok(job.id),
-        [] => Err(SelectError::Unknown(closest_id_or_name(&lowercase_arg, candidates))),
+        [job] => Ok(Match::Id(job.id)),
+        [] => Err(SelectError::Unknown(closest_id_or_name(&lowercase_word, candidates))),
         _ => Err(SelectError::Ambiguous(matches.iter().map(|job| job.id).collect())),
     }
+}
+
+/// The glob crate gives `**` a meaning for paths, and knows only `!` for negation.
+fn parse_pattern(word: &str) -> Option<glob::Pattern> {
+    let mut chars: Vec<char> = word.replace("[^", "[!").chars().collect();
+    chars.dedup_by(|a, b| *a == '*' && *b == '*');
+    glob::Pattern::new(&String::from_iter(chars)).ok().filter(|_| word.contains(['*', '?', '[']))
+}
+
+fn describe_error(session: &JobSession, snapshot: &JobSnapshot, word: &str, error: SelectError) -> Failure {
+    let quoted = excerpt(word, 2 * JOB_LABEL_BYTES_MAX);
+    let suggestion = match error {
+        SelectError::Ambiguous(ids) => {
+            let shown_ids: Vec<String> = ids.iter().take(LISTED_MATCHES_MAX).map(JobId::to_string).collect();
+            let ellipsis = if ids.len() > shown_ids.len() { ", ..." } else { "" };
+            let message = format!("'{quoted}' matches {} jobs: {}{ellipsis}", ids.len(), shown_ids.join(", "));
+            return Failure::new(Exit::Failed, message, "give the id; 'peermon jobs' lists your jobs");
+        }
+        SelectError::Unknown(suggestion) => suggestion,
+    };
+    if let Some(failure) = &snapshot.daemon_error {
+        return Failure {
+            message: format!("no detached job matches '{quoted}', and {}", failure.message),
+            ..failure.clone()
+        };
+    }
+    if let Ok(id) = word.parse::<JobId>()
+        && session.fetch_daemon_snapshot(false).list.jobs.iter().any(|job| job.id == id && !job.is_own)
+    {
+        return Failure::new(Exit::Refused, format_args!("job {id} belongs to another user"), "");
+    }
+    let quoting_hint =
+        if Path::new(word).exists() { " Quote a pattern, or the shell replaces it with file names" } else { "" };
+    let hint = match suggestion {
+        Some(similar) => format!("did you mean '{similar}'?{quoting_hint}"),
+        None if !quoting_hint.is_empty() => format!("'peermon jobs' lists them.{quoting_hint}"),
+        None => {
+            "'peermon jobs' lists them; without a shared home directory, run this on the submitting host".to_owned()
+        }
+    };
+    Failure::new(Exit::Failed, format_args!("none of your jobs matches '{quoted}'"), hint)
 }
 
 /// The closest id or name, if it differs in at most a quarter of its characters or contains the word.
@@ -142,7 +280,44 @@ mod tests {
             ("mz2hd5rt", "sweep", true),
             ("nnnnnnnn", "kq3vx7ab", true),
         ]
-        .map(|(id, name, is_unfinished)| JobCandidate { id: id.parse().unwrap(), name, is_unfinished })
+        .map(|(id, name, is_unfinished)| JobCandidate {
+            id: id.parse().unwrap(),
+            name,
+            is_unfinished,
+            is_listed: false,
+            has_record: true,
+            is_in_latest_batch: true,
+            has_been_rerun: false,
+        })
+    }
+
+    fn find(word: &str, jobs: &[JobCandidate], scope: Scope) -> String {
+        match find_jobs(word, jobs, scope).unwrap() {
+            Match::Id(id) => id.to_string(),
+            Match::Names(ids) => ids.iter().map(JobId::to_string).collect::<Vec<_>>().join(" "),
+        }
+    }
+
+    #[test]
+    fn exact_name_wins_over_pattern() {
+        let mut jobs = jobs();
+        assert_eq!(find("[^k]*e*", &jobs, Scope::AllBatches), "kq3vx7ab kq3zzzzz mz2hd5rt");
+        assert_eq!(find("swee?", &jobs, Scope::AllBatches), "kq3zzzzz mz2hd5rt");
+        jobs[0].name = "swee?";
+        assert_eq!(find("swee?", &jobs, Scope::AllBatches), "bertaaaa");
+    }
+
+    #[test]
+    fn scope_decides_what_a_name_means() {
+        let mut jobs = jobs();
+        assert_eq!(find("sweep", &jobs, Scope::Unfinished), "mz2hd5rt");
+        jobs[3].is_unfinished = false;
+        assert_eq!(find("sweep", &jobs, Scope::Unfinished), "kq3zzzzz mz2hd5rt");
+        jobs[2].is_in_latest_batch = false;
+        assert_eq!(find("sweep", &jobs, Scope::LatestBatch), "mz2hd5rt");
+        assert_eq!(find("sweep", &jobs, Scope::AllBatches), "kq3zzzzz mz2hd5rt");
+        jobs[2].has_been_rerun = true;
+        assert_eq!(find("sweep", &jobs, Scope::AllBatches), "mz2hd5rt");
     }
 
     #[test]
@@ -155,16 +330,14 @@ mod tests {
             ("MZ2HD5RT", "mz2hd5rt"),
             ("mz2hd5rt\r", "mz2hd5rt"),
         ] {
-            assert_eq!(find_job(job_arg, &jobs(), false), Ok(id.parse().unwrap()), "{job_arg}");
+            assert_eq!(find(job_arg, &jobs(), Scope::LatestBatch), id, "{job_arg}");
         }
     }
 
     #[test]
     fn ambiguous_job_argument_error_lists_matching_ids() {
         let ambiguous = |ids: [&str; 2]| Err(SelectError::Ambiguous(ids.map(|id| id.parse().unwrap()).to_vec()));
-        assert_eq!(find_job("kq3", &jobs(), false), ambiguous(["kq3vx7ab", "kq3zzzzz"]));
-        assert_eq!(find_job("sweep", &jobs(), false), ambiguous(["kq3zzzzz", "mz2hd5rt"]));
-        assert_eq!(find_job("sweep", &jobs(), true), Ok("mz2hd5rt".parse().unwrap()));
+        assert_eq!(find_jobs("kq3", &jobs(), Scope::LatestBatch), ambiguous(["kq3vx7ab", "kq3zzzzz"]));
     }
 
     #[test]
@@ -175,10 +348,11 @@ mod tests {
             ("mz", Some("mz2hd5rt")),
             ("peermon-mz2hd5rt.out", Some("mz2hd5rt")),
             ("12345", None),
+            ("lr*", None),
             ("", None),
         ] {
             assert_eq!(
-                find_job(job_arg, &jobs(), true),
+                find_jobs(job_arg, &jobs(), Scope::Unfinished),
                 Err(SelectError::Unknown(suggestion.map(str::to_owned))),
                 "{job_arg}"
             );

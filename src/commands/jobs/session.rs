@@ -15,8 +15,8 @@ use crate::launch::job::detached;
 use crate::launch::job::records::{
     JobProgress, JobRecord, JobStore, RecordError, SshArgs, StartRecord, StoredJob, local_hostname,
 };
-use crate::model::HostView;
 use crate::model::job::{JobId, JobList, JobState};
+use crate::model::{HostName, HostView};
 
 /// Below the default `MaxStartups` of a jump host.
 const CONCURRENT_LOGINS_MAX: usize = 8;
@@ -30,6 +30,8 @@ pub(crate) struct JobSession<'a> {
     pub client_args: ClientArgs,
     /// Refused logins are not repeated, because a host may lock the account.
     cached_login_failures: RefCell<BTreeMap<JobLocation, RemoteError>>,
+    /// The same for reading logs, which may prompt although a survey could not.
+    failed_log_logins: RefCell<BTreeMap<JobLocation, RemoteError>>,
 }
 
 /// The daemon's list and the user's records at one moment.
@@ -64,6 +66,7 @@ impl<'a> JobSession<'a> {
         let store = JobStore::open(&settings.environment).map_err(|error| {
             Failure::new(Exit::Failed, format_args!("cannot find your job records: {error}"), "set HOME")
         })?;
+        store.expire_saved_submissions_if_due();
         Ok(Self {
             console,
             settings,
@@ -71,7 +74,13 @@ impl<'a> JobSession<'a> {
             daemon,
             client_args: args.clone(),
             cached_login_failures: RefCell::default(),
+            failed_log_logins: RefCell::default(),
         })
+    }
+
+    /// Whether the user trusts a host name that only gossip has supplied.
+    pub fn may_log_in_to(&self, host: &HostName) -> bool {
+        self.settings.files.ssh.names.as_ref().is_none_or(|names| names.iter().any(|pattern| pattern.matches(host)))
     }
 
     pub fn resume_stalled_jobs(&self) {
@@ -85,7 +94,11 @@ impl<'a> JobSession<'a> {
 
     /// Like [`JobSession::snapshot`], for some of the user's jobs.
     pub fn snapshot_for_jobs(&self, ids: &BTreeSet<JobId>) -> JobSnapshot {
-        let mut snapshot = self.fetch_daemon_snapshot(true);
+        self.add_records(self.fetch_daemon_snapshot(true), ids)
+    }
+
+    /// Limits a snapshot without records to these jobs, and reads their records.
+    pub fn add_records(&self, mut snapshot: JobSnapshot, ids: &BTreeSet<JobId>) -> JobSnapshot {
         snapshot.retain_jobs(ids);
         snapshot.add_loaded_records(ids.iter().map(|id| (*id, self.store.load(*id))));
         snapshot
@@ -113,6 +126,20 @@ impl<'a> JobSession<'a> {
             Err(error) => client_failure(&error, &self.daemon),
         };
         JobSnapshot { daemon_error: Some(failure), ..snapshot }
+    }
+
+    /// Calls `log_in`, unless a login to `place` has already failed.
+    pub fn log_in_unless_failed<T>(
+        &self,
+        place: &JobLocation,
+        log_in: impl FnOnce() -> Result<T, RemoteError>,
+    ) -> Result<T, RemoteError> {
+        let mut failures = self.failed_log_logins.borrow_mut();
+        failures.get(place).cloned().map_or_else(log_in, Err).inspect_err(|error| {
+            if matches!(error, RemoteError::Login { .. }) {
+                failures.insert(place.clone(), error.clone());
+            }
+        })
     }
 
     /// Performs `action` in each place, and caches the ends that hosts report. Logins run concurrently, except those for

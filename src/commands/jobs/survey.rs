@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use super::batch::submission_order;
 use super::session::{JobLocation, JobSession, JobSnapshot};
 use super::state::{self, HostStatus, StateWithNote};
 use crate::launch::job::control::remote::RemoteError;
@@ -47,7 +48,7 @@ impl Job {
             || self.has_leftover_processes()
     }
 
-    fn has_leftover_processes(&self) -> bool {
+    pub fn has_leftover_processes(&self) -> bool {
         let is_past_release_grace =
             |end: &EndRecord| clock::wall_seconds().saturating_sub(end.at) >= JOB_RELEASE_GRACE_SECONDS;
         !self.summary.pids.is_empty() && self.start().is_some() && self.end().is_some_and(is_past_release_grace)
@@ -65,7 +66,8 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
     let mut stalled_jobs_by_origin = BTreeMap::new();
     let mut jobs = BTreeMap::new();
     for summary in &snapshot.list.jobs {
-        jobs.insert(summary.id, Job { summary: summary.clone(), stored: None, note: None });
+        let note = (summary.is_own && summary.state == JobState::Running).then(|| session.store.note(summary.id));
+        jobs.insert(summary.id, Job { summary: summary.clone(), stored: None, note: note.flatten() });
     }
     for mut stored in snapshot.stored.iter().cloned() {
         let (id, origin) = (stored.record.id, stored.record.origin.clone());
@@ -123,7 +125,7 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
             .iter()
             .position(|state| *state == job.summary.state);
         let position = positions.get(&job.summary.id).copied().filter(|_| state_rank.is_some());
-        let submitted_at = job.stored.as_ref().map(|stored| stored.record.submitted_at);
+        let submitted_at = job.stored.as_ref().map(|stored| submission_order(&stored.record));
         let ended_at = job.end().map_or(u64::MAX, |end| end.at);
         (state_rank.unwrap_or(usize::MAX), position.unwrap_or(usize::MAX), Reverse(ended_at), submitted_at)
     });

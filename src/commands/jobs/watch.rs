@@ -47,6 +47,10 @@ impl<'a> JobWatcher<'a> {
         }
     }
 
+    pub fn add_jobs(&mut self, ids: impl IntoIterator<Item = JobId>) {
+        self.unfinished_ids.extend(ids);
+    }
+
     /// Reads the job's record and, if it has no end and a survey is due, asks the network about all watched jobs.
     pub fn progress(&mut self, id: JobId) -> Result<JobProgress, Failure> {
         let progress = match self.session.store.progress(id).map_err(|error| record_failure(id, &error))? {
@@ -114,7 +118,7 @@ pub(crate) fn require_record<'a>(
     ))
 }
 
-fn record_failure(id: JobId, error: &RecordError) -> Failure {
+pub(crate) fn record_failure(id: JobId, error: &RecordError) -> Failure {
     let hint = if matches!(error, RecordError::NewerFormat { .. }) { "upgrade peermon on this host" } else { "" };
     Failure::new(Exit::Failed, format_args!("job {id}: {error}"), hint)
 }

@@ -4,9 +4,11 @@ use clap::Args;
 
 use crate::cli::args::ClientArgs;
 use crate::commands::help;
+use crate::commands::jobs::args::StateFilter;
 
 const EXAMPLES: &[(&str, &str)] = &[
-    ("peermon logs bert | tail", "Print the last lines of the job named bert"),
+    ("peermon logs bert", "Print the output of the job named bert"),
+    ("peermon logs -n 5 'seed*' --failed", "Print the last five lines of each failed job of a sweep"),
     ("peermon logs -f kq3vx7ab", "Follow a job's output until it ends"),
 ];
 
@@ -14,9 +16,15 @@ const EXAMPLES: &[(&str, &str)] = &[
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct LogsArgs {
-    /// Print the output of this job: an id, the unique start of one, or a name
-    #[arg(id = "detached_job", value_name = "ID")]
-    pub job: String,
+    /// Print the output of these jobs: ids, names or quoted patterns
+    #[arg(id = "detached_job", value_name = "JOB", required_unless_present_any = ["state", "failed"])]
+    pub jobs: Vec<String>,
+    /// Print only the last N lines of each job
+    #[arg(short = 'n', long, value_name = "N")]
+    pub lines: Option<u64>,
+    /// The states of the jobs.
+    #[command(flatten)]
+    pub filter: StateFilter,
     /// Wait for the job to start, and print new output until it ends
     #[arg(short, long)]
     pub follow: bool,

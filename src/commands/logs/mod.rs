@@ -1,38 +1,77 @@
-//! `peermon logs`: prints the output of a detached job.
+//! `peermon logs`: prints the output of detached jobs.
 
 pub mod args;
 
-use std::{fs, io, slice, thread};
+use std::{fs, io, thread};
 
-use super::jobs::deferred_cancel;
-use super::jobs::select::select;
+use super::jobs::select::{Scope, Selection, select};
 use super::jobs::session::{JobLocation, JobSession, JobSnapshot};
-use super::jobs::survey::survey;
-use super::jobs::watch::{JobWatcher, POLL_INTERVAL, describe_job_end, describe_job_state, require_record};
+use super::jobs::survey::{Job, survey};
+use super::jobs::watch::{
+    JobWatcher, POLL_INTERVAL, describe_job_end, describe_job_state, record_failure, require_record,
+};
+use super::jobs::{NO_JOB_IN_STATE_MESSAGE, deferred_cancel};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::render::{UNTRUSTED_LINE_CHARS_MAX, excerpt};
 use crate::launch::job::control::log;
 use crate::launch::job::control::remote::{RemoteError, RemoteHost};
 use crate::launch::job::records::{JobProgress, JobRecord, StartRecord};
 use crate::model::job::JobState;
+use crate::os::shell;
 use args::LogsArgs;
 
-/// Prints the log, from a shared file system or over ssh.
+/// Prints every log that it can, and fails if there is one that it cannot.
 pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
     let session = JobSession::open(&args.client, console)?;
     session.resume_stalled_jobs();
-    let mut snapshot = session.snapshot(true)?;
+    let selection = select(&session, &args.jobs, &args.filter, Scope::LatestBatch)?.require_all()?;
+    let Selection { snapshot, ids, .. } = selection.narrow(&session, &args.filter);
     deferred_cancel::resume(&session, &snapshot);
-    let id = select(&session, &snapshot, slice::from_ref(&args.job), true).remove(0)?;
-    snapshot.retain_jobs(&[id].into());
-    let record = require_record(&snapshot, id, "output")?;
-    let mut watcher = JobWatcher::new(&session, [id]);
-    let mut progress = snapshot.stored[0].progress.clone();
-    if progress == JobProgress::Waiting {
-        for job in survey(&session, &snapshot, false) {
-            let reason = job.note.or(job.summary.reason.map(|reason| reason.to_string()));
-            console.info(describe_job_state(id, job.summary.state, None, reason.as_deref()));
+    if ids.is_empty() {
+        console.info(NO_JOB_IN_STATE_MESSAGE);
+    }
+    let has_waiting_job = snapshot.stored.iter().any(|job| job.progress == JobProgress::Waiting);
+    let surveyed_jobs = if has_waiting_job { survey(&session, &snapshot, false) } else { Vec::new() };
+    let mut exit = Exit::Success;
+    for (index, &id) in ids.iter().enumerate() {
+        let result = require_record(&snapshot, id, "output").and_then(|record| {
+            if ids.len() > 1 {
+                let title = if record.name.is_empty() { shell::join(&record.command) } else { record.name.clone() };
+                let separator = if index == 0 { "" } else { "\n" };
+                console.print(&format!("{separator}==> {id} {} <==\n", excerpt(&title, UNTRUSTED_LINE_CHARS_MAX)))?;
+            }
+            print_job(&session, &snapshot, record, surveyed_jobs.iter().find(|job| job.summary.id == id), args)
+        });
+        match result {
+            Ok(true) => {}
+            Ok(false) => break,
+            Err(failure) => {
+                console.print_failure(&failure);
+                exit = if exit == Exit::Success { failure.exit } else { exit };
+            }
         }
+    }
+    Ok(exit)
+}
+
+/// Prints one log, from a shared file system or over ssh. Returns false if the reader has closed the output.
+fn print_job(
+    session: &JobSession,
+    snapshot: &JobSnapshot,
+    record: &JobRecord,
+    surveyed: Option<&Job>,
+    args: &LogsArgs,
+) -> Result<bool, Failure> {
+    let (id, console) = (record.id, session.console);
+    let mut watcher = JobWatcher::new(session, [id]);
+    let mut progress = session.store.progress(id).map_err(|error| record_failure(id, &error))?;
+    if let (JobProgress::Waiting, Some(job)) = (&progress, surveyed) {
+        let reason = job.note.clone().or(job.summary.reason.map(|reason| reason.to_string()));
+        console.info(describe_job_state(id, job.summary.state, None, reason.as_deref()));
+    }
+    if matches!(progress, JobProgress::Ended(..)) {
+        session.store.end_loop();
     }
     let start = loop {
         match progress {
@@ -40,21 +79,21 @@ pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
             JobProgress::Ended(None, end) => {
                 return Err(Failure::new(Exit::Failed, format_args!("no output: {}", describe_job_end(id, &end)), ""));
             }
-            JobProgress::Waiting if !args.follow => return Ok(Exit::Success),
+            JobProgress::Waiting if !args.follow => return Ok(true),
             JobProgress::Waiting => thread::sleep(POLL_INTERVAL),
         }
         progress = watcher.progress(id)?;
     };
-    let job_log = JobLog { session: &session, snapshot: &snapshot, record, start: &start };
+    let job_log = JobLog { session, snapshot, record, start: &start, last_lines: args.lines };
     let is_output_open = job_log.print(args.follow.then_some(&mut watcher))?;
     if args.follow
         && is_output_open
-        && let JobProgress::Ended(_, end) = JobWatcher::new(&session, [id]).progress(id)?
+        && let JobProgress::Ended(_, end) = JobWatcher::new(session, [id]).progress(id)?
         && end.state != JobState::Done
     {
         console.info(describe_job_end(id, &end));
     }
-    Ok(Exit::Success)
+    Ok(is_output_open)
 }
 
 struct JobLog<'a> {
@@ -62,12 +101,14 @@ struct JobLog<'a> {
     snapshot: &'a JobSnapshot,
     record: &'a JobRecord,
     start: &'a StartRecord,
+    last_lines: Option<u64>,
 }
 
 impl JobLog<'_> {
     /// Follows the log if there is a `watcher`. Returns false if the reader has closed the output.
     fn print(&self, watcher: Option<&mut JobWatcher>) -> Result<bool, Failure> {
-        let JobLocation::Remote { host, ssh } = self.snapshot.owner_process_location(self.record, self.start) else {
+        let place = self.snapshot.owner_process_location(self.record, self.start);
+        let JobLocation::Remote { host, ssh } = place.clone() else {
             return self.print_local_file(watcher);
         };
         let path = &self.record.log;
@@ -78,7 +119,8 @@ impl JobLog<'_> {
         }
         let remote =
             RemoteHost::new(&self.session.settings, &self.session.daemon, &host, self.snapshot.host(&host), &ssh, true);
-        match remote.print_log(path, watcher.is_some().then(|| self.start.owner.clone())) {
+        let writer = watcher.is_some().then(|| self.start.owner.clone());
+        match self.session.log_in_unless_failed(&place, || remote.print_log(path, self.last_lines, writer)) {
             Ok(()) => Ok(true),
             Err(RemoteError::OutputClosed) => Ok(false),
             Err(error @ RemoteError::Login { .. }) if has_local_file => {
@@ -99,7 +141,7 @@ impl JobLog<'_> {
                 .as_mut()
                 .is_some_and(|watcher| matches!(watcher.progress(self.record.id), Ok(JobProgress::Started(_))))
         };
-        match log::copy_and_follow(&self.record.log, &mut io::stdout(), is_job_running) {
+        match log::copy_and_follow(&self.record.log, self.last_lines, &mut io::stdout(), is_job_running) {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
             Err(error) if error.raw_os_error().is_some() => {

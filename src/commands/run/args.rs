@@ -126,12 +126,12 @@ pub struct JobArgs {
     pub client: ClientArgs,
 }
 
-fn parse_cpus(text: &str) -> Result<u16, String> {
+pub(crate) fn parse_cpus(text: &str) -> Result<u16, String> {
     let cpus = text.trim().parse().ok().filter(|cpus| *cpus > 0);
     cpus.ok_or_else(|| format!("'{text}' is not a number of CPUs (1 to {})", u16::MAX))
 }
 
-fn parse_memory_mib(text: &str) -> Result<u32, String> {
+pub(crate) fn parse_memory_mib(text: &str) -> Result<u32, String> {
     let bytes = size::parse_memory(text).map_err(|error| error.to_string())?;
     let mib = u32::try_from(bytes.div_ceil(1 << 20)).map_err(|_| format!("'{text}' is too large"))?;
     if mib == 0 { Err("omit --memory to reserve none".to_owned()) } else { Ok(mib) }

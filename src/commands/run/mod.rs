@@ -18,10 +18,12 @@ use crate::launch::job::caller::start_policy::StartMode;
 use crate::launch::job::caller::status::io_error_mapper;
 use crate::launch::job::caller::terminal;
 use crate::launch::job::detached::launch::DetachedLaunch;
-use crate::launch::job::detached::{self, submit};
+use crate::launch::job::detached::submit::{self, CommandLine};
+use crate::launch::job::detached::{self, Submission};
 use crate::launch::job::sweep::activity;
-use crate::launch::launcher::add_port_hint;
+use crate::launch::launcher::{Launcher, add_port_hint};
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, WaitLimit, to_wait_limit};
+use crate::model::job::JobId;
 use args::RunArgs;
 use prepare::{exit_timeout_after_signal, prepare_run};
 
@@ -34,12 +36,9 @@ pub fn run(args: &RunArgs, console: &Console) -> Result<Exit, Failure> {
 
 fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     let (mut plan, launcher) = prepare_run(args, console)?;
-    if plan.is_sweep_job && activity::record_submission() {
-        detached::retry_avoided_hosts(&launcher.query.settings.environment);
-    }
+    note_submission(&plan, &launcher);
     if args.detach {
-        let requester = build_requester(args, &plan, wait_limit(args));
-        return submit::submit(plan, launcher, requester, wait_limit(args), args.log.as_deref());
+        return submit_detached(args, plan, launcher, env::args_os().collect(), None);
     }
     plan.port_forwards.clone_from(&args.forwards);
     plan.prints_host_name = args.job.verbose || console.is_stderr_terminal();
@@ -65,6 +64,38 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
         Err(GiveUp::Error(failure)) => return Err(failure),
     };
     Ok(signals.print_error_and_get_exit_code(status, console))
+}
+
+fn submit_detached(
+    args: &RunArgs,
+    plan: JobPlan,
+    launcher: Launcher<'_>,
+    arguments: Vec<OsString>,
+    rerun_of: Option<JobId>,
+) -> Result<i32, Failure> {
+    let requester = build_requester(args, &plan, wait_limit(args));
+    let command_line = CommandLine { arguments, log: args.log.as_deref(), rerun_of };
+    submit::submit(plan, launcher, requester, wait_limit(args), command_line)
+}
+
+/// `peermon hold rerun`: submits the job on standard input again, and exits.
+pub(super) fn resubmit() -> io::Result<()> {
+    let original = Submission::decode(io::stdin().lock())?;
+    original.enter_directory();
+    let console = Console::new("peermon rerun");
+    let result = parse_saved_arguments(&original.arguments).and_then(|args| {
+        let (mut plan, launcher) = prepare_run(&args, &console)?;
+        note_submission(&plan, &launcher);
+        let original_id = original.apply_to_rerun(&mut plan);
+        submit_detached(&args, plan, launcher, original.arguments.clone(), Some(original_id))
+    });
+    process::exit(result.inspect_err(|failure| console.print_failure(failure)).unwrap_or(Exit::Failed as i32))
+}
+
+fn note_submission(plan: &JobPlan, launcher: &Launcher<'_>) {
+    if plan.is_sweep_job && activity::record_submission() {
+        detached::retry_avoided_hosts(&launcher.query.settings.environment);
+    }
 }
 
 /// `peermon hold launch`: runs the saved command line of a detached job, and exits.

@@ -81,14 +81,7 @@ pub(crate) fn prepare_job<'a>(
         ));
     }
     reject_ranking_flag_value(args)?;
-    let context =
-        CallerEnvironment::capture(&args.env, matches!(launch_mode, JobLaunchMode::Ranks(_))).map_err(|name| {
-            Failure::new(
-                Exit::Usage,
-                format!("--env: {name} is not set"),
-                format!("export it, or use --env {name}=VALUE"),
-            )
-        })?;
+    let context = CallerEnvironment::capture(&args.env, matches!(launch_mode, JobLaunchMode::Ranks(_)))?;
     let directory =
         environment::working_directory(args.chdir.as_deref()).map_err(io_error_mapper("find the current directory"))?;
     let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;

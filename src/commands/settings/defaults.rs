@@ -30,6 +30,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("ssh.program", "ssh"),
     ("ssh.probe", "true"),
     ("ssh.reuse", "true"),
+    ("ssh.keep_environment", "true"),
     ("ssh.sticky", "false"),
     ("ssh.gpu_idle_timeout", "30m"),
     ("ssh.export", "auto"),

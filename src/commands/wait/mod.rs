@@ -2,16 +2,17 @@
 
 pub mod args;
 
+use std::collections::{BTreeSet, VecDeque};
 use std::{process, thread};
 
 use super::jobs::deferred_cancel;
-use super::jobs::select::select;
+use super::jobs::select::{Scope, Selection, select};
 use super::jobs::session::JobSession;
 use super::jobs::watch::{JobWatcher, POLL_INTERVAL, describe_job_end, require_record};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::values::WaitTime;
-use crate::launch::job::records::{EndRecord, JobProgress};
+use crate::launch::job::records::{EndRecord, JobProgress, StoredJob};
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
@@ -32,10 +33,10 @@ fn wait(args: &WaitArgs, console: &Console) -> Result<i32, Failure> {
     let started = clock::now();
     let session = JobSession::open(&args.client, console)?;
     session.resume_stalled_jobs();
-    let ids = select_detached_jobs(&session, &args.jobs)?;
+    let Selection { ids, explicit_ids, .. } = select_detached_jobs(&session, args)?;
     let mut watcher = JobWatcher::new(&session, ids.iter().copied());
-    let mut status = 0;
-    for id in ids {
+    let (mut remaining_ids, mut failed_jobs) = (VecDeque::from(ids), Vec::new());
+    while let Some(id) = remaining_ids.pop_front() {
         let end = loop {
             let state = match watcher.progress(id)? {
                 JobProgress::Ended(_, end) => break end,
@@ -53,18 +54,35 @@ fn wait(args: &WaitArgs, console: &Console) -> Result<i32, Failure> {
         if end.state != JobState::Done {
             console.info(describe_job_end(id, &end));
         }
-        if status == 0 {
-            status = exit_code(&end);
+        failed_jobs.extend((end.state != JobState::Done).then(|| (id, exit_code(&end))));
+        if remaining_ids.is_empty() {
+            // A job that was rerun during the wait is judged by its successor.
+            failed_jobs.retain(|(id, _)| {
+                let rerun = (!explicit_ids.contains(id)).then(|| session.store.read_rerun(*id)).flatten();
+                remaining_ids.extend(rerun.as_ref().map(|record| record.id));
+                rerun.is_none()
+            });
+            watcher.add_jobs(remaining_ids.iter().copied());
         }
     }
-    Ok(status)
+    session.store.end_loop();
+    Ok(failed_jobs.first().map_or(0, |(_, code)| *code))
 }
 
-fn select_detached_jobs(session: &JobSession, words: &[String]) -> Result<Vec<JobId>, Failure> {
-    let snapshot = session.snapshot(true)?;
-    deferred_cancel::resume(session, &snapshot);
-    let ids = select(session, &snapshot, words, false).into_iter();
-    ids.map(|id| Ok(require_record(&snapshot, id?, "exit status")?.id)).collect()
+fn select_detached_jobs(session: &JobSession, args: &WaitArgs) -> Result<Selection, Failure> {
+    let scope = if args.all { Scope::Unfinished } else { Scope::LatestBatch };
+    let mut selection = select(session, &args.jobs, &args.filter, scope)?.require_all()?.narrow(session, &args.filter);
+    deferred_cancel::resume(session, &selection.snapshot);
+    let stored = selection.snapshot.stored.iter();
+    let is_unfinished =
+        |job: &&StoredJob| job.progress == JobProgress::Waiting || selection.snapshot.unfinished_start(job).is_some();
+    let recorded_ids: BTreeSet<JobId> =
+        stored.filter(|job| !args.all || is_unfinished(job)).map(|job| job.record.id).collect();
+    for id in selection.ids.iter().filter(|id| !args.all && !recorded_ids.contains(id)) {
+        require_record(&selection.snapshot, *id, "exit status")?;
+    }
+    selection.ids.retain(|id| recorded_ids.contains(id));
+    Ok(selection)
 }
 
 /// Only a job that is done gives 0, even if a stopped command exited with 0.

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::find_daemon::DaemonLocator;
-use super::records::{HostProcess, JobRecord};
+use super::records::{HostProcess, JobRecord, ResourceUsage};
 use super::ticket::ReservationTicket;
 use crate::model::HostName;
 
@@ -228,6 +228,8 @@ pub(super) enum SupervisorMessage {
     /// The last report about a detached job.
     Detached,
     Leaving(WorkerStopReason),
+    /// What a rank has used. It precedes [`SupervisorMessage::Ended`]. Since version 3.
+    Usage(ResourceUsage),
     Ended(JobEnd),
 }
 

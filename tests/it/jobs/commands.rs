@@ -98,7 +98,9 @@ fn wait_exits_with_code_of_first_failed_job() {
     );
     let outcome = run(&sandbox, "wait aaa ccc bbb");
     assert_eq!((outcome.code, outcome.stderr.matches("failed with exit code").count()), (Some(4), 2), "{outcome:?}");
-    check_failure(&run(&sandbox, "wait failed"), 125, "matches 2 jobs: bbbbbbbb, cccccccc", "give the id");
+    assert_eq!(run(&sandbox, "wait failed").code, Some(3));
+    records.add("bbbzzzzz", "");
+    check_failure(&run(&sandbox, "wait bbb"), 125, "matches 2 jobs: bbbbbbbb, bbbzzzzz", "give the id");
     check_failure(&run(&sandbox, "wait done --timeout soon"), 125, "soon", "");
 }
 
@@ -139,6 +141,41 @@ fn job_completion_filters_by_state_and_omits_unsafe_names() {
     records.add("bbbbbbbb", "$(id)").start("node3").end("done", Some(0), 60);
     assert_eq!(run(&sandbox, "jobs --words unfinished").stdout, "aaaaaaaa\nbert\n");
     assert_eq!(run(&sandbox, "jobs --words detached").stdout, "aaaaaaaa\nbbbbbbbb\nbert\n");
+}
+
+#[test]
+fn filters_narrow_a_selection() {
+    let (sandbox, records) = home();
+    for (id, state) in [("aaaaaaaa", "done"), ("bbbbbbbb", "timeout"), ("cccccccc", "cancelled"), ("dddddddd", "lost")]
+    {
+        records.add(id, &format!("lr-{state}")).start("node3").end(state, None, 10);
+    }
+    records.add("eeeeeeee", "other").start("node3").end("failed", Some(3), 10);
+    let names = |arguments: &str| {
+        let listed = states(&run(&sandbox, &format!("jobs --json {arguments}")));
+        listed.as_array().unwrap().iter().map(|job| job[0].as_str().unwrap()).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(names("lr* --failed"), "lr-timeout lr-lost");
+    assert_eq!(names("--state done,FAILED"), "lr-done other");
+    assert_eq!(names("lr-done eee"), "lr-done other");
+    assert_eq!(names("other --state running"), "");
+    assert_eq!(run(&sandbox, "wait lr* --state done").code, Some(0));
+    assert_eq!(run(&sandbox, "wait lr*").code, Some(124));
+    assert_eq!(run(&sandbox, "wait --all").code, Some(0));
+    for command in ["jobs", "logs", "cancel", "rerun"] {
+        check_failure(&run(&sandbox, &format!("{command} LR*")), 3, "no detached job matches 'LR*'", "");
+    }
+    check_failure(&run(&sandbox, "jobs --state faild"), 2, "faild", "");
+}
+
+#[test]
+fn rerun_prints_command_of_released_job() {
+    let (sandbox, records) = home();
+    records.add("aaaaaaaa", "my run").start("node3").end("failed", Some(3), 10);
+    let outcome = run(&sandbox, "rerun aaaaaaaa --gpu a100");
+    check_failure(&outcome, 1, "environment was not kept", "peermon run --gpu a100 '--name=my run' --log=");
+    assert!(outcome.stderr.ends_with(" --detach -- train\n"), "{outcome:?}");
+    check_failure(&run(&sandbox, "rerun aaaaaaaa --time soon"), 2, "soon", "");
 }
 
 fn run_on(cluster: &Cluster, host: usize, arguments: &str) -> Outcome {

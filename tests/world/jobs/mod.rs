@@ -14,6 +14,7 @@ mod job_commands;
 pub mod lab;
 mod large_queues;
 mod listing;
+mod next_morning;
 mod open_output;
 mod outages;
 mod queue;

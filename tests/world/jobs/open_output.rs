@@ -44,7 +44,7 @@ use_gpu 3 0 90
 eventually all_gpus utilization_percent 90
 touch finish
 eventually grep -qs "held open by monitor (pid" log
-eventually grep -qs "monitor (pid $(<writer))" $RECORDS/$id/note
+eventually grep -qs "monitor (pid $(<writer))" $RECORDS/notes/$id
 sleep 5
 has_state 2 $id running
 use_gpu 3 0 0

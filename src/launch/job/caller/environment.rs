@@ -11,6 +11,7 @@ use std::{env, fs, io};
 use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::stat::{Mode, umask};
 
+use crate::cli::exit::{Exit, Failure};
 use crate::launch::gpu_env::GPU_SELECTOR_VARS;
 use crate::launch::job::frames::ProcessSettings;
 use crate::os::process::background::JOB_MARKER_VAR;
@@ -74,6 +75,23 @@ impl EnvVarArg {
         let value = parts.next().map(|value| OsStr::from_bytes(value).to_owned());
         Ok(Self { name: String::from_utf8_lossy(name).into_owned(), value })
     }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The variable in which a process finds the value of `--env NAME`.
+    pub(crate) fn carrier_name(&self) -> String {
+        format!("{JOB_ENV_VAR_PREFIX}{}", self.name)
+    }
+
+    /// The given value, or else the one in the environment.
+    pub(crate) fn value(&self) -> Result<OsString, Failure> {
+        let name = &self.name;
+        let value = self.value.clone().or_else(|| env::var_os(self.carrier_name())).or_else(|| env::var_os(name));
+        let hint = format_args!("export it, or use --env {name}=VALUE");
+        value.ok_or_else(|| Failure::new(Exit::Usage, format_args!("--env: {name} is not set"), hint))
+    }
 }
 
 /// If any `--env` has a value, executes this program again with the values moved into its environment, where `ps` does not
@@ -116,9 +134,8 @@ pub(crate) struct CallerEnvironment {
 }
 
 impl CallerEnvironment {
-    /// Reads the context of this process, which must not have started threads or changed its limits yet. Fails with the name
-    /// of a requested variable that is not set.
-    pub fn capture(requested: &[EnvVarArg], is_multi_host_job: bool) -> Result<Self, &str> {
+    /// Reads the context of this process, which must not have started threads or changed its limits yet.
+    pub fn capture(requested: &[EnvVarArg], is_multi_host_job: bool) -> Result<Self, Failure> {
         let overrides_training_vars = is_multi_host_job || env::var_os(JOB_MARKER_VAR).is_some();
         let is_forwardable = |name: &OsStr| {
             let is_host_specific = matches_variable_list(LOGIN_SESSION_VARS, name)
@@ -135,12 +152,8 @@ impl CallerEnvironment {
             .filter(|(name, value)| is_forwardable(name) && !is_set_by_enclosing_job(name, value))
             .collect();
         let mut values = Vec::new();
-        for EnvVarArg { name, value } in requested {
-            let value = value
-                .clone()
-                .or_else(|| env::var_os(format!("{JOB_ENV_VAR_PREFIX}{name}")))
-                .or_else(|| env::var_os(name));
-            values.push((name.into(), value.ok_or(name.as_str())?));
+        for variable in requested {
+            values.push((variable.name().into(), variable.value()?));
         }
         // The mask can be read only by changing it.
         let mask = umask(Mode::all());
@@ -189,7 +202,7 @@ impl CallerEnvironment {
     }
 }
 
-fn matches_variable_list(list: &str, name: &OsStr) -> bool {
+pub(crate) fn matches_variable_list(list: &str, name: &OsStr) -> bool {
     list.split_whitespace().any(|pattern| match pattern.strip_suffix('*') {
         Some(prefix) => name.as_bytes().starts_with(prefix.as_bytes()),
         None => name == pattern,

@@ -12,7 +12,7 @@ pub mod labelled;
 pub mod liveness;
 pub mod plan;
 mod ranks;
-mod reader;
+pub(super) mod reader;
 pub mod remote;
 mod session;
 pub mod signals;

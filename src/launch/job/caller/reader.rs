@@ -1,7 +1,7 @@
 //! Reads the supervisor's greeting and reports, writes the job's output, and passes the rest on as events.
 
 use std::io::{BufRead, BufReader, PipeReader, Read};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use crossbeam::atomic::AtomicCell;
 use crossbeam::channel::Sender;
@@ -10,6 +10,7 @@ use super::bootstrap::PEERMON_NOT_FOUND_MARKER;
 use super::remote::{Event, JobNotice, JobOutcome};
 use super::streams::{SharedWriter, lock_and_write};
 use crate::launch::job::frames::{self, SUPERVISOR_BANNER, SupervisorMessage};
+use crate::launch::job::records::ResourceUsage;
 use crate::model::Timestamp;
 use crate::os::clock;
 
@@ -28,6 +29,14 @@ impl ReaderActivity {
     pub fn with_last_contact_now() -> Self {
         Self { last_contact_time: clock::now(), is_writing: false }
     }
+}
+
+/// A process coordinates at most one job with ranks.
+static RANK_USAGE: Mutex<Option<ResourceUsage>> = Mutex::new(None);
+
+/// What the ranks that have ended have used, if their hosts report it.
+pub(crate) fn rank_usage() -> Option<ResourceUsage> {
+    *RANK_USAGE.lock().expect("a panic ends the process")
 }
 
 pub(super) struct SupervisorMessageReader {
@@ -73,6 +82,10 @@ impl SupervisorMessageReader {
                     notify(JobNotice::Started);
                 }
                 SupervisorMessage::Leaving(reason) => notify(JobNotice::Leaving(reason)),
+                SupervisorMessage::Usage(usage) => {
+                    let mut total = RANK_USAGE.lock().expect("a panic ends the process");
+                    *total = Some(total.unwrap_or_default().combine(usage));
+                }
                 SupervisorMessage::Ended(end) => return JobOutcome::Ended(end),
             }
             self.activity.store(ReaderActivity::with_last_contact_now());

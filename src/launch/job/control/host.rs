@@ -31,16 +31,20 @@ pub(crate) fn serve() -> io::Result<()> {
             let outcomes = LocalJobs { stores: &stores, daemon }.perform_job_action(action, &jobs);
             writeln!(stdout, "{}", serde_json::to_string(&outcomes)?)
         }
-        Request::Log { path, writer } => {
-            // The caller keeps its end open. An idle log would not reveal that it has gone.
-            let stdin_eof_watcher = thread::spawn(|| io::copy(&mut io::stdin(), &mut io::sink()));
-            let should_keep_following = || {
-                !stdin_eof_watcher.is_finished()
-                    && writer.as_ref().is_some_and(|writer| writer.is_running() == Some(true))
-            };
-            log::copy_and_follow(Path::new(&path), &mut stdout, should_keep_following)
+        Request::Log { path, writer } => serve_log(Path::new(&path), None, writer.as_ref()),
+        Request::LogTail { path, writer, lines } => serve_log(Path::new(&path), Some(lines), writer.as_ref()),
+        Request::Note { id } => {
+            write!(stdout, "{}", JobStore::open(&Environment::of_process())?.note(id).unwrap_or_default())
         }
     }
+}
+
+fn serve_log(path: &Path, last_lines: Option<u64>, writer: Option<&HostProcess>) -> io::Result<()> {
+    // The caller keeps its end open. An idle log would not reveal that it has gone.
+    let stdin_eof_watcher = thread::spawn(|| io::copy(&mut io::stdin(), &mut io::sink()));
+    let should_keep_following =
+        || !stdin_eof_watcher.is_finished() && writer.is_some_and(|writer| writer.is_running() == Some(true));
+    log::copy_and_follow(path, last_lines, &mut io::stdout().lock(), should_keep_following)
 }
 
 /// Acts on jobs of this host. `local_daemon_id` is the id of the local daemon, if it answers.

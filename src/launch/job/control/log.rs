@@ -1,21 +1,29 @@
 //! Copies a log that may still be growing.
 
 use std::fs::{self, File};
-use std::io::{self, Seek, SeekFrom, Write};
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Copies the file at `path`, and what is appended to it until `should_keep_following` returns false. A file that has been truncated
-/// is read from its start again.
+/// How much of a log is read at a time when searching backwards.
+const BLOCK_BYTES: u64 = 16 * 1024;
+
+const LAST_LINE_CHARS_MAX: usize = 200;
+
+/// Copies the file at `path` or its last lines, and what is appended to it until `should_keep_following` returns false. A file
+/// that has been truncated is read from its start again.
 pub(crate) fn copy_and_follow(
     path: &Path,
+    last_lines: Option<u64>,
     output: &mut impl Write,
     mut should_keep_following: impl FnMut() -> bool,
 ) -> io::Result<()> {
-    let mut offset = 0;
+    // The loop reports a file that cannot be read.
+    let mut offset = last_lines.and_then(|count| offset_of_last_lines(path, count).ok()).unwrap_or(0);
     loop {
         // Asked first, so that the last pass sees the last line.
         let is_last_pass = !should_keep_following();
@@ -30,6 +38,50 @@ pub(crate) fn copy_and_follow(
         }
         thread::sleep(POLL_INTERVAL);
     }
+}
+
+fn offset_of_last_lines(path: &Path, mut count: u64) -> io::Result<u64> {
+    let (file, _) = open(path, 0)?;
+    let length = file.metadata()?.len();
+    if count == 0 {
+        return Ok(length);
+    }
+    // A final newline starts no line.
+    let mut end = length.saturating_sub(1);
+    while end > 0 {
+        let start = end.saturating_sub(BLOCK_BYTES);
+        let mut block = vec![0; (end - start) as usize];
+        file.read_exact_at(&mut block, start)?;
+        for (index, _) in block.iter().enumerate().rev().filter(|(_, byte)| **byte == b'\n') {
+            count -= 1;
+            if count == 0 {
+                return Ok(start + index as u64 + 1);
+            }
+        }
+        end = start;
+    }
+    Ok(0)
+}
+
+/// The last line that has text, without colours or the earlier states of a progress bar. peermon's own notices do not count.
+pub(crate) fn last_line(path: &Path) -> Option<String> {
+    let offset = fs::metadata(path).ok()?.len().saturating_sub(BLOCK_BYTES);
+    let mut bytes = Vec::new();
+    open(path, offset).ok()?.0.take(BLOCK_BYTES).read_to_end(&mut bytes).ok()?;
+    let to_plain_text = |line| {
+        let text = anstream::adapter::strip_str(line).to_string();
+        text.split(|char: char| char.is_control() || char == ' ')
+            .filter(|word| !word.is_empty())
+            .collect::<Vec<_>>()
+            .join(" ")
+    };
+    let is_notice = |line: &str| {
+        let without_host = line.split_once(": ").map_or(line, |(_, rest)| rest);
+        [line, without_host].iter().any(|text| text.starts_with("peermon: ") || text.starts_with("peermon run: "))
+    };
+    let text = String::from_utf8_lossy(&bytes);
+    let line = text.rsplit(['\n', '\r']).map(to_plain_text).find(|line| !line.is_empty() && !is_notice(line))?;
+    Some(line.chars().take(LAST_LINE_CHARS_MAX).collect())
 }
 
 /// Each pass reopens the file, because NFS shows another host's writes promptly only at that point.
@@ -58,14 +110,46 @@ mod tests {
             }
             contents.len() > 0
         };
-        copy_and_follow(&path, &mut output, should_keep_following).unwrap();
+        copy_and_follow(&path, None, &mut output, should_keep_following).unwrap();
         assert_eq!(output, b"first\n2\nlast");
+    }
+
+    #[test]
+    fn last_lines_match_tail() {
+        let (file, long) = (tempfile::NamedTempFile::new().unwrap(), "x".repeat(40_000) + "\n");
+        for (text, count, expected) in [
+            ("a\nb\nc\n", 2, "b\nc\n"),
+            ("a\nb\nc", 1, "c"),
+            ("a\n\n", 1, "\n"),
+            ("a\nb\n", 9, "a\nb\n"),
+            ("a\n", 0, ""),
+            ("", 1, ""),
+            (&format!("a\n{long}b\n"), 2, &format!("{long}b\n")),
+        ] {
+            let mut output = Vec::new();
+            fs::write(&file, text).unwrap();
+            copy_and_follow(file.path(), Some(count), &mut output, || false).unwrap();
+            assert_eq!(output, expected.as_bytes());
+        }
+    }
+
+    #[test]
+    fn last_line_is_plain_text() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (text, expected) in [
+            ("a\n\x1b[31mError:\x1b[0m\tno\x07 data\r\n\n", Some("Error: no data")),
+            ("10%\r20%\x1b[K\npeermon: the job was cancelled\n", Some("20%")),
+            ("\x1b]0;title\x07\n", None),
+        ] {
+            fs::write(&file, text).unwrap();
+            assert_eq!(last_line(file.path()).as_deref(), expected);
+        }
     }
 
     #[test]
     fn missing_or_non_regular_log_file_is_an_error() {
         for (path, expected) in [("/nowhere/log", "No such file"), ("/dev/zero", "not a regular file")] {
-            let message = copy_and_follow(Path::new(path), &mut Vec::new(), || false).unwrap_err().to_string();
+            let message = copy_and_follow(Path::new(path), Some(1), &mut Vec::new(), || false).unwrap_err().to_string();
             assert!(message.contains(path) && message.contains(expected), "{message}");
         }
     }

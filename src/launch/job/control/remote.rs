@@ -16,6 +16,7 @@ use crate::launch::ssh::deadline::{self, SshOutput, SshRunError};
 use crate::launch::ssh::login_error::LoginError;
 use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::route::Route;
+use crate::model::job::JobId;
 use crate::model::{HostView, NodeId};
 
 /// A host that gossip has given up on may only have lost its daemon, so it gets a short attempt.
@@ -125,9 +126,23 @@ impl RemoteHost {
         })
     }
 
-    /// Copies a file to standard output, and what is appended to it while `writer` runs.
-    pub fn print_log(self, path: &Path, writer: Option<HostProcess>) -> Result<(), RemoteError> {
-        self.send_request(&Request::Log { path: path.into(), writer }, None, |mut reply| {
+    /// The host's note about a running job, or an empty text.
+    pub fn fetch_note(self, id: JobId) -> Result<String, RemoteError> {
+        self.send_request(&Request::Note { id }, Some(NON_INTERACTIVE_TIMEOUT), io::read_to_string)
+    }
+
+    /// Copies a file or its last lines to standard output, and what is appended to it while `writer` runs.
+    pub fn print_log(
+        self,
+        path: &Path,
+        last_lines: Option<u64>,
+        writer: Option<HostProcess>,
+    ) -> Result<(), RemoteError> {
+        let request = match last_lines {
+            Some(lines) => Request::LogTail { path: path.into(), writer, lines },
+            None => Request::Log { path: path.into(), writer },
+        };
+        self.send_request(&request, None, |mut reply| {
             let mut stdout = io::stdout().lock();
             // Progress bars do not end their lines.
             while let bytes @ [_, ..] = reply.fill_buf()? {

@@ -25,8 +25,10 @@ use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::foreground::LaunchObserver;
 use crate::launch::job::caller::host_search::{GiveUp, HostSearch};
 use crate::launch::job::caller::plan::JobPlan;
+use crate::launch::job::caller::reader::rank_usage;
 use crate::launch::job::caller::start_policy::StartMode;
 use crate::launch::job::caller::status::JobStatus;
+use crate::launch::job::control::log::last_line;
 use crate::launch::job::frames::{CANCEL_SIGNAL, Detachment, TIME_LIMIT_EXIT_CODE};
 use crate::launch::job::paths;
 use crate::launch::job::records::{EndRecord, HostProcess, JobStore, StartRecord};
@@ -136,6 +138,7 @@ impl DetachedLaunch {
                 None => multi_host_job_end(&status, message),
             };
             drop(state);
+            let end = EndRecord { last_line: last_line(&self.submission.record.log), usage: rank_usage(), ..end };
             if let Err(error) = self.store.end_persistently(id, &end) {
                 console.warn(format_args!("cannot record the end of the job: {error}"));
             }

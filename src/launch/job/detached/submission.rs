@@ -12,16 +12,20 @@ use std::{env, fs};
 use serde::{Deserialize, Serialize};
 
 use crate::client::{DaemonLocation, DaemonSelector};
+use crate::launch::job::caller::environment::matches_variable_list;
 use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::frames::{self, ProcessSettings};
-use crate::launch::job::records::{JobRecord, JobStore};
+use crate::launch::job::records::{JobRecord, JobStore, rerun_id};
 use crate::launch::ssh::handover::peermon_executable;
 use crate::launch::ssh::unattended::{AGENT_VAR, SshAgentState};
-use crate::model::job::JobRequest;
+use crate::model::job::{JobId, JobRequest};
 use crate::os::process::background::{BACKGROUND_MARKER_VAR, RESERVATION_VAR};
 
 /// The first byte of an encoded submission.
 const FORMAT_VERSION: u8 = 1;
+
+/// The variables that lead to the user's ssh agent, Kerberos ticket and service manager. No job inherits them.
+const LOGIN_CREDENTIAL_VARS: &str = "SSH_* KRB5CCNAME XDG_RUNTIME_DIR DBUS_SESSION_BUS_ADDRESS";
 
 /// A job as it was submitted. It contains the environment, which may hold secrets.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -65,9 +69,15 @@ impl SavedDaemonSelector {
 
 impl Submission {
     /// Describes the job that this process was started to submit.
-    pub(super) fn capture(record: JobRecord, plan: &JobPlan, wait_limit: Option<Duration>, store: &JobStore) -> Self {
+    pub(super) fn capture(
+        arguments: Vec<OsString>,
+        record: JobRecord,
+        plan: &JobPlan,
+        wait_limit: Option<Duration>,
+        store: &JobStore,
+    ) -> Self {
         Self {
-            arguments: env::args_os().collect(),
+            arguments,
             record,
             request: plan.request.clone(),
             submitted: SystemTime::now(),
@@ -108,6 +118,33 @@ impl Submission {
         }
     }
 
+    /// Submits the job again, from a new process that has its environment with the `variables` and today's credentials.
+    pub fn spawn_rerun_process(&self, variables: &[(String, OsString)]) -> io::Result<Child> {
+        let is_of_login = |name: &OsString| matches_variable_list(LOGIN_CREDENTIAL_VARS, name);
+        let original = self.environment.iter().filter(|(name, _)| !is_of_login(name)).cloned();
+        let mut command = Command::new(env::current_exe()?);
+        command.env_clear().envs(original).envs(env::vars_os().filter(|(name, _)| is_of_login(name)));
+        command.envs(variables.iter().cloned()).args(["hold", "rerun"]);
+        let (bytes, mut child) = (self.encode()?, command.stdin(Stdio::piped()).spawn()?);
+        // If this fails, the child has ended, which its parent notices.
+        let _ = child.stdin.take().expect("stdin is piped").write_all(&bytes);
+        Ok(child)
+    }
+
+    /// Adopts the submitter's directory. Only a relative path to ssh or its configuration needs it, and ssh reports that.
+    pub fn enter_directory(&self) {
+        let _ = env::set_current_dir(self.current_directory.as_deref().unwrap_or("/".as_ref()))
+            .or_else(|_| env::set_current_dir("/"));
+    }
+
+    /// Makes the plan from the saved command line that of this job's rerun, and returns this job's id.
+    pub fn apply_to_rerun(&self, plan: &mut JobPlan) -> JobId {
+        plan.request.id = rerun_id(self.record.id);
+        plan.spec.directory.clone_from(&self.job_directory);
+        plan.context.process = self.process;
+        self.record.id
+    }
+
     pub(super) fn store(&self) -> JobStore {
         JobStore::at(PathBuf::from(&self.store))
     }
@@ -135,7 +172,7 @@ impl Submission {
         Ok(bytes)
     }
 
-    pub(super) fn decode(mut reader: impl Read) -> io::Result<Self> {
+    pub fn decode(mut reader: impl Read) -> io::Result<Self> {
         let mut version = [0];
         reader.read_exact(&mut version)?;
         if version[0] != FORMAT_VERSION {

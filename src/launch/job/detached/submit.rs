@@ -1,5 +1,6 @@
 //! Submits a detached job.
 
+use std::ffi::OsString;
 use std::io::Read;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{self, Path};
@@ -13,17 +14,25 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::caller::status::io_error_mapper;
-use crate::launch::job::records::{EndRecord, JobRecord, JobStore, SshArgs, local_hostname};
+use crate::launch::job::records::{EndRecord, JobRecord, JobStore, SshArgs, SubmissionDetails, local_hostname};
 use crate::launch::launcher::Launcher;
 use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::unattended::SshAgentState;
-use crate::model::job::JobState;
+use crate::model::job::{JobId, JobState};
 use crate::os::clock;
 use crate::scheduler::reservation::waiter::WaitLimit;
 
 /// The most jobs that a user may queue on one host. The daemon allows more, which leaves room for foreground jobs.
 const QUEUED_JOBS_MAX: usize = 10_000;
+
+/// The command line that describes a job.
+pub(crate) struct CommandLine<'a> {
+    /// All arguments of `peermon run`, beginning with the program.
+    pub arguments: Vec<OsString>,
+    pub log: Option<&'a Path>,
+    pub rerun_of: Option<JobId>,
+}
 
 /// Checks the job, queues or starts it, and prints its id. Returns the exit code.
 pub(crate) fn submit(
@@ -31,16 +40,17 @@ pub(crate) fn submit(
     launcher: Launcher<'_>,
     mut requester: ReservationRequester,
     wait_limit: WaitLimit,
-    log: Option<&Path>,
+    command_line: CommandLine<'_>,
 ) -> Result<i32, Failure> {
     let console = plan.console.clone();
     let store =
         JobStore::open(&launcher.query.settings.environment).map_err(io_error_mapper("find the job records"))?;
-    let record = build_record(&plan, &launcher.login.options, log);
+    let record = build_record(&plan, &launcher.login.options, &command_line, &store);
+    let keeps_environment = launcher.query.settings.files.ssh.keep_environment.unwrap_or(true);
     let queue = Queue::of_host(&store, &record.origin);
     let table = requester.check_request(&launcher.query, &console)?.table;
     let limit = if let WaitLimit::For(limit) = wait_limit { Some(limit) } else { None };
-    let submission = Submission::capture(record, &plan, limit, &store);
+    let submission = Submission::capture(command_line.arguments, record, &plan, limit, &store);
     if submission.has_coordinator() {
         precheck::check_coordinator_log(&submission.record.log).map_err(|(failure, _)| failure)?;
     }
@@ -55,7 +65,9 @@ pub(crate) fn submit(
             &LoginHistory::for_queue(&queue),
         )? {
             PrecheckOutcome::Unattended => {
-                return enqueue(&submission.into_unattended(), &store, &queue, &console).map(|()| 0);
+                let submission = submission.into_unattended();
+                enqueue(&submission, &store, &queue, &console)?;
+                return announce(&submission, keeps_environment, &console).map(|()| 0);
             }
             PrecheckOutcome::NeedsInteractiveLogin(host) => {
                 let is_forwarded = SshAgentState::detect() == SshAgentState::Forwarded;
@@ -70,11 +82,14 @@ pub(crate) fn submit(
     }
     queue.check_writable().map_err(queue.failure("write to"))?;
     super::resume_local_jobs(&store, &console);
-    launch_interactively(&submission, &console)
+    launch_interactively(&submission, keeps_environment, &console)
 }
 
-fn build_record(plan: &JobPlan, ssh: &SshOptions, log: Option<&Path>) -> JobRecord {
-    let request = &plan.request;
+fn build_record(plan: &JobPlan, ssh: &SshOptions, command_line: &CommandLine, store: &JobStore) -> JobRecord {
+    let (request, now_micros) = (&plan.request, clock::unix_micros());
+    let CommandLine { arguments, log, rerun_of } = command_line;
+    let to_text = |word: &OsString| word.to_string_lossy().into_owned();
+    let options = arguments.iter().take(arguments.len() - plan.spec.command.len()).skip(2);
     let default_log = format!("peermon-{}.out", request.id);
     // `-F none` names no file.
     let config_file = ssh.config.as_ref().filter(|file| *file != "none").and_then(|file| path::absolute(file).ok());
@@ -86,13 +101,20 @@ fn build_record(plan: &JobPlan, ssh: &SshOptions, log: Option<&Path>) -> JobReco
         resources: request.resources,
         host_count: request.hosts,
         time_limit_seconds: request.time_limit_seconds,
-        command: plan.spec.command.iter().map(|word| word.to_string_lossy().into_owned()).collect(),
+        command: plan.spec.command.iter().map(to_text).collect(),
         log: Path::new(&plan.spec.directory).join(log.unwrap_or(default_log.as_ref())),
         ssh: SshArgs {
             login: ssh.login.clone(),
             options: ssh.options.clone(),
             config: config_file.map(Into::into).or_else(|| ssh.config.clone()),
         },
+        submission: Some(SubmissionDetails {
+            at_micros: now_micros,
+            loop_started_at_micros: store.loop_start_micros(now_micros),
+            rerun_of: *rerun_of,
+            directory: to_text(&plan.spec.directory),
+            options: options.filter(|word| *word != "--" && *word != "--detach").map(to_text).collect(),
+        }),
     }
 }
 
@@ -116,11 +138,23 @@ fn enqueue(submission: &Submission, store: &JobStore, queue: &Queue, console: &C
         }
     }
     report_resumed_jobs(resumed_count, console);
+    Ok(())
+}
+
+/// Prints the id of a job that has been accepted, and keeps what `rerun` and the next submission need.
+fn announce(submission: &Submission, keeps_environment: bool, console: &Console) -> Result<(), Failure> {
+    let (store, JobRecord { id, submission: details, .. }) = (submission.store(), &submission.record);
+    if !keeps_environment {
+        store.expire_saved_submissions_if_due();
+    } else if let Err(error) = submission.encode().and_then(|bytes| store.save_submission(*id, &bytes)) {
+        console.warn(format_args!("cannot keep the job's environment for 'peermon rerun': {error}"));
+    }
+    details.as_ref().inspect(|details| store.continue_loop(details.loop_started_at_micros));
     console.print(&format!("{id}\n"))
 }
 
 /// Launches the job while the user can still answer ssh, and returns once it has started.
-fn launch_interactively(submission: &Submission, console: &Console) -> Result<i32, Failure> {
+fn launch_interactively(submission: &Submission, keeps_environment: bool, console: &Console) -> Result<i32, Failure> {
     let mut command = if submission.has_coordinator() {
         runner::command_surviving_logout(submission.program())?
     } else {
@@ -130,9 +164,11 @@ fn launch_interactively(submission: &Submission, console: &Console) -> Result<i3
         submission.spawn_launch_process(command.stdout(Stdio::piped())).map_err(io_error_mapper("launch the job"))?;
     let mut id = String::new();
     child.stdout.take().expect("stdout is piped").read_to_string(&mut id).map_err(io_error_mapper("launch the job"))?;
-    console.print(&id)?;
-    if submission.has_coordinator() && !id.is_empty() {
-        return Ok(0);
+    if !id.is_empty() {
+        announce(submission, keeps_environment, console)?;
+        if submission.has_coordinator() {
+            return Ok(0);
+        }
     }
     // `wait` would close it, which stops the child.
     let _child_stdin = child.stdin.take();

@@ -7,7 +7,9 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
+use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::signal::{Signal, kill, killpg};
+use nix::sys::time::TimeValLike;
 use nix::unistd::Pid;
 use procfs::process::{Process, Stat};
 use rustix::io::Errno;
@@ -15,6 +17,7 @@ use rustix::process::WaitOptions;
 
 use super::processes::{find_process_trees, has_file_open};
 use crate::launch::job::frames::JobEnd;
+use crate::launch::job::records::ResourceUsage;
 
 /// Keeps a message to one line.
 const NAMED_PROCESSES_MAX: usize = 4;
@@ -98,6 +101,15 @@ impl Descendants {
     pub fn stop_cleanup_watchdog(&mut self) {
         let _ = self.cleanup_watchdog.kill().and_then(|()| self.cleanup_watchdog.wait());
     }
+}
+
+/// What the children that have been reaped have used, with the descendants that they have waited for.
+pub(super) fn reaped_usage() -> Option<ResourceUsage> {
+    let usage = getrusage(UsageWho::RUSAGE_CHILDREN).ok()?;
+    Some(ResourceUsage {
+        cpu_millis: (usage.user_time() + usage.system_time()).num_milliseconds().try_into().ok()?,
+        peak_memory_bytes: u64::try_from(usage.max_rss()).ok()? * 1024,
+    })
 }
 
 /// Waits for any child, including adopted ones. Returns `None` if there is none.

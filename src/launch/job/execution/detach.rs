@@ -11,15 +11,17 @@ use nix::sys::stat::{Mode, umask};
 use nix::unistd::{AccessFlags, access, setsid};
 
 use super::channel::{self, send_to_caller};
+use super::descendants::reaped_usage;
 use super::{job_pipe, log};
 use crate::config::Environment;
+use crate::launch::job::control::log::last_line;
 use crate::launch::job::frames::{
     CANCEL_SIGNAL, JobEnd, JobSpec, SUPERVISOR_BANNER, SupervisorMessage, TIME_LIMIT_EXIT_CODE,
 };
 use crate::launch::job::paths;
 use crate::launch::job::records::{self, EndRecord, HostProcess, JobProgress, JobRecord, JobStore, StartRecord};
 use crate::model::HostName;
-use crate::model::job::{JobId, JobState};
+use crate::model::job::JobState;
 use crate::os::{clock, logind};
 
 /// The job's resources are released if recording its end takes longer than this.
@@ -73,23 +75,25 @@ impl DetachedJob {
         }
     }
 
-    /// Where the job's record is, unless it could not be created.
-    pub fn record_location(&self) -> Option<(JobStore, JobId)> {
-        Some((self.store.clone()?, self.record.id))
+    /// The store that has the job's record, unless that could not be created.
+    pub fn store(&self) -> Option<JobStore> {
+        self.store.clone()
     }
 
     /// Records the end of a job whose command was not started, unless the caller may still try elsewhere. Returns whether to
     /// report `end`. An interruption is not the job's fault, so the caller gets a broken connection, which it may retry.
     pub fn handle_failed_start(self, end: &JobEnd, signal: Option<Signal>) -> bool {
         if channel::is_start_permitted() {
-            self.record_end(end, signal);
+            let end = self.describe_end(end, signal);
+            self.write_end(end);
             return true;
         }
         let is_started_by_this_supervisor =
             |progress| matches!(progress, JobProgress::Started(start) if start.owner == self.start.owner);
         let is_recorded = self.caller_store.progress(self.record.id).is_ok_and(is_started_by_this_supervisor);
         if is_recorded && signal.is_some() {
-            self.record_end(end, signal);
+            let end = self.describe_end(end, signal);
+            self.write_end(end);
         } else if is_recorded {
             let message = "its launch was interrupted, and the command never ran";
             self.write_end(EndRecord::now(JobState::Lost, None, Some(message.to_owned())));
@@ -99,7 +103,8 @@ impl DetachedJob {
 
     /// `signal` is the first that the supervisor itself received.
     pub fn record_end(self, end: &JobEnd, signal: Option<Signal>) {
-        let end = self.describe_end(end, signal);
+        let last_line = last_line(&self.record.log);
+        let end = EndRecord { last_line, usage: reaped_usage(), ..self.describe_end(end, signal) };
         self.write_end(end);
     }
 

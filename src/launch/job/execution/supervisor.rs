@@ -20,11 +20,12 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
 use super::channel::{self, Event, send_to_caller, spawn_event_thread};
-use super::descendants::{Descendants, ProcessScope, reap_child};
+use super::descendants::{Descendants, ProcessScope, reap_child, reaped_usage};
 use super::detach::DetachedJob;
 use super::ending::{IDLE_TIMEOUT_SIGNAL, KILL_TIMEOUT, TIME_LIMIT_SIGNAL};
 use super::setup::{self, StartedJob, Streams};
 use super::{job_pipe, log, terminal};
+use crate::config::Environment;
 use crate::launch::job::frames::{
     self, CANCEL_SIGNAL, Detachment, HEARTBEAT_INTERVAL, JobEnd, JobRole, JobSpec, PROTOCOL_VERSION, SUPERVISOR_BANNER,
     SupervisorMessage, WorkerStopReason,
@@ -124,7 +125,7 @@ pub(crate) fn supervise() -> io::Result<()> {
         has_reached_time_limit: false,
         phase: JobPhase::Running,
         last_send_thread: None,
-        record_location: None,
+        store: None,
         next_writer_scan: None,
         has_named_output_writers: false,
         idle_output_limit: None,
@@ -133,7 +134,7 @@ pub(crate) fn supervise() -> io::Result<()> {
     if let Some(job) = &mut detached_job {
         drop(input);
         job.detach_from_caller();
-        supervisor.record_location = job.record_location();
+        supervisor.store = job.store();
     } else {
         thread::spawn(move || channel::write_input(input, &chunks));
     }
@@ -219,7 +220,8 @@ struct Supervisor {
     phase: JobPhase,
     /// The thread that sends the latest report.
     last_send_thread: Option<JoinHandle<()>>,
-    record_location: Option<(JobStore, JobId)>,
+    /// The store that has the record of a detached job.
+    store: Option<JobStore>,
     /// When to look for the processes that keep the job open. `None` while the command is running.
     next_writer_scan: Option<Timestamp>,
     has_named_output_writers: bool,
@@ -238,6 +240,9 @@ impl Supervisor {
             self.advance_phase(clock::now());
         }
         self.drain_output();
+        if let Some((store, id)) = self.has_named_output_writers.then(|| self.note_location()).flatten() {
+            self.write_in_order(move || store.remove_note(id));
+        }
         if self.has_reached_time_limit && self.spec.version >= 2 {
             self.end = Some(JobEnd::TimeLimit);
         }
@@ -280,17 +285,22 @@ impl Supervisor {
         }
     }
 
-    /// Tells the user which processes keep the job running: once in its output, and each time in its record.
+    /// Tells the user which processes keep the job running: once in its output, and each time in its note.
     fn report_output_writers(&mut self) {
         let Some(names) = self.descendants.name_output_writers() else { return };
         let note = format!("the command has finished, but its output is held open by {names}");
         if !std::mem::replace(&mut self.has_named_output_writers, true) {
             self.warn(note.clone());
         }
-        if let Some((store, id)) = self.record_location.clone() {
+        if let Some((store, id)) = self.note_location() {
             // The next scan tries again.
             self.write_in_order(move || drop(store.set_note(id, &note)));
         }
+    }
+
+    fn note_location(&self) -> Option<(JobStore, JobId)> {
+        let id = self.spec.ticket.as_ref().or(self.spec.ticket_without_gpus.as_ref())?.job_id();
+        Some((self.store.clone().or_else(|| JobStore::open(&Environment::of_process()).ok())?, id))
     }
 
     /// Ends a job that only its open output keeps running. No process is signalled.
@@ -323,6 +333,10 @@ impl Supervisor {
     /// The caller hangs up on receiving the result. That must not signal the job's background processes.
     fn report_job_end(mut self) {
         let Some(end) = self.end.take().filter(|_| self.last_caller_frame_time.is_some()) else { return };
+        let is_rank = matches!(self.spec.role, JobRole::Rank { .. });
+        if let Some(usage) = reaped_usage().filter(|_| is_rank && self.spec.version >= 3) {
+            self.report(SupervisorMessage::Usage(usage));
+        }
         self.report(SupervisorMessage::Ended(end));
         let send_thread = self.last_send_thread.take();
         spawn_event_thread(&self.sender, move |_| {

@@ -52,7 +52,7 @@ impl JobStore {
         let path = self.file(id, START_FILE);
         let record = decode::<JobRecord>(&fs::read_to_string(&path).ok()?, &path).ok().filter(|job| job.id == id)?;
         let at = fs::metadata(&path).ok()?.ctime().try_into().ok()?;
-        Some((record, EndRecord { at, state: JobState::Cancelled, exit_code: None, message: None }))
+        Some((record, EndRecord { at, ..EndRecord::now(JobState::Cancelled, None, None) }))
     }
 
     pub fn set_cancel_request(&self, id: JobId, request: CancelRequest) -> io::Result<()> {

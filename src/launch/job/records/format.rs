@@ -34,6 +34,35 @@ pub(crate) struct JobRecord {
     #[serde(with = "os_text")]
     pub log: PathBuf,
     pub ssh: SshArgs,
+    /// Missing from the records of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub submission: Option<SubmissionDetails>,
+}
+
+impl JobRecord {
+    /// The job that this one repeats.
+    pub fn rerun_of(&self) -> Option<JobId> {
+        self.submission.as_ref()?.rerun_of
+    }
+}
+
+/// How a job was submitted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SubmissionDetails {
+    /// Unix time, in microseconds.
+    pub at_micros: u64,
+    /// The time of the first submission of the same loop.
+    pub loop_started_at_micros: u64,
+    pub rerun_of: Option<JobId>,
+    /// For display only.
+    pub directory: String,
+    /// The options of `run`, without the values of `--env`. For display only.
+    pub options: Vec<String>,
+}
+
+/// The id that a rerun of `id` gets. A record can be created only once, so no job is rerun twice.
+pub(crate) fn rerun_id(id: JobId) -> JobId {
+    JobId::from_random((id.as_u64() + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 8)
 }
 
 /// The job's `-l`, `-o` and `-F`, which later logins to its host need too.
@@ -95,11 +124,35 @@ pub(crate) struct EndRecord {
     pub exit_code: Option<i32>,
     /// An explanation for the user.
     pub message: Option<String>,
+    /// The last line of the log, as plain text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_line: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub usage: Option<ResourceUsage>,
+}
+
+/// What the processes of a job have used. Those that are still running at its end do not count.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ResourceUsage {
+    /// User and system time of all processes.
+    pub cpu_millis: u64,
+    /// The largest resident size of any one process.
+    pub peak_memory_bytes: u64,
+}
+
+impl ResourceUsage {
+    /// Adds the usage on another host.
+    pub fn combine(self, other: Self) -> Self {
+        Self {
+            cpu_millis: self.cpu_millis.saturating_add(other.cpu_millis),
+            peak_memory_bytes: self.peak_memory_bytes.max(other.peak_memory_bytes),
+        }
+    }
 }
 
 impl EndRecord {
     pub fn now(state: JobState, exit_code: Option<i32>, message: Option<String>) -> Self {
-        Self { at: clock::wall_seconds(), state, exit_code, message }
+        Self { at: clock::wall_seconds(), state, exit_code, message, last_line: None, usage: None }
     }
 
     pub(super) fn is_final(&self) -> bool {

@@ -7,7 +7,6 @@
 //! | `job.json` | the [`JobRecord`], which never changes |
 //! | `start.json` | the [`StartRecord`], or the [`EndRecord`] of a job that never started |
 //! | `end.json` | the [`EndRecord`] of a job that started |
-//! | `note` | a line of text about a running job |
 //! | `cancel`, `cancel.refused` | only their names count: see [`CancelRequest`] |
 //!
 //! Hosts may share the directory over NFS, so nothing is locked. Files appear complete, through link(2), which fails if
@@ -15,14 +14,20 @@
 
 mod cancellation;
 mod format;
+mod loops;
+mod notes;
 mod process;
+mod saved;
 mod store;
 #[cfg(test)]
 pub(crate) mod tests;
 mod unsaved;
 
 pub(crate) use cancellation::CancelRequest;
-pub(crate) use format::{EndRecord, JobProgress, JobRecord, RecordError, SshArgs, StartRecord};
+pub(crate) use format::{
+    EndRecord, JobProgress, JobRecord, RecordError, ResourceUsage, SshArgs, StartRecord, SubmissionDetails, rerun_id,
+};
+pub(crate) use loops::LOOP_PAUSE_MAX;
 pub(crate) use process::{HostProcess, local_hostname};
 pub(crate) use store::{JobStore, StoredJob};
 pub(crate) use unsaved::{retry_saving_end, retry_write};

@@ -10,7 +10,9 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::format::{EndRecord, JobProgress, JobRecord, RecordError, StartOrEndRecord, StartRecord, decode, encode};
+use super::format::{
+    EndRecord, JobProgress, JobRecord, RecordError, StartOrEndRecord, StartRecord, decode, encode, rerun_id,
+};
 use super::unsaved::retry_saving_end;
 use crate::config::Environment;
 use crate::model::job::{JobId, JobState};
@@ -20,7 +22,6 @@ use crate::os::{clock, entropy};
 pub(super) const JOB_FILE: &str = "job.json";
 pub(super) const START_FILE: &str = "start.json";
 const END_FILE: &str = "end.json";
-const NOTE_FILE: &str = "note";
 
 /// How long a record outlives its job.
 pub(super) const RETENTION_SECONDS: u64 = 30 * 24 * 3600;
@@ -120,6 +121,11 @@ impl JobStore {
         Ok(StoredJob { record: self.read(id)?, progress: self.progress(id)? })
     }
 
+    /// The record of the job that repeats `id`, if it has been rerun.
+    pub fn read_rerun(&self, id: JobId) -> Option<JobRecord> {
+        self.read(rerun_id(id)).ok().filter(|record| record.rerun_of() == Some(id))
+    }
+
     /// Reads every record, in the order of the ids. Other names in the directory are ignored.
     pub fn load_all(&self) -> io::Result<Vec<(JobId, Result<StoredJob, RecordError>)>> {
         let mut ids: Vec<JobId> = self
@@ -168,6 +174,7 @@ impl JobStore {
         {
             atomic_file::replace_secret_file(&path, &encode(end)?, None)?;
         }
+        self.expire_saved_submission(id);
         Ok(())
     }
 
@@ -176,24 +183,17 @@ impl JobStore {
         retry_saving_end(end, || self.end(id, end))
     }
 
-    /// Explains why a job is still running.
-    pub fn set_note(&self, id: JobId, note: &str) -> io::Result<()> {
-        atomic_file::write_unsynced(&self.dir(id).join(NOTE_FILE), note)
-    }
-
-    pub fn note(&self, id: JobId) -> Option<String> {
-        text_file::read(&self.dir(id).join(NOTE_FILE)).ok()
-    }
-
     /// Removes a record, atomically for readers.
     pub fn remove(&self, id: JobId) -> io::Result<()> {
         let temp_dir = self.temp_dir_path();
+        self.remove_saved_submission(id);
         fs::rename(self.dir(id), &temp_dir)?;
         fs::remove_dir_all(temp_dir)
     }
 
     /// Removes expired records without reading the recent ones. Failures are ignored: the next call tries again.
     pub fn prune(&self) {
+        self.prune_notes();
         let names = self.entry_names().unwrap_or_default();
         let is_old = |name: &&String| is_older_than(&self.0.join(name), Duration::from_secs(RETENTION_SECONDS));
         for job in names.iter().filter(is_old).flat_map(|name| name.parse()).flat_map(|id| self.load(id)) {
@@ -226,7 +226,7 @@ impl JobStore {
     }
 }
 
-fn is_older_than(path: &Path, age: Duration) -> bool {
+pub(super) fn is_older_than(path: &Path, age: Duration) -> bool {
     let modified = fs::metadata(path).and_then(|metadata| metadata.modified());
     modified.is_ok_and(|time| time.elapsed().is_ok_and(|elapsed| elapsed >= age))
 }

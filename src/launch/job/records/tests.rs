@@ -15,6 +15,7 @@ const DAY: u64 = 24 * 3600;
 
 pub(crate) fn sample_record(id: &str) -> JobRecord {
     JobRecord {
+        submission: None,
         id: id.parse().unwrap(),
         name: "bert".to_owned(),
         origin: "login1".to_owned(),
@@ -40,7 +41,7 @@ pub(crate) fn sample_start() -> StartRecord {
 }
 
 fn failure() -> EndRecord {
-    EndRecord { at: 1_800_003_660, state: JobState::Failed, exit_code: Some(3), message: None }
+    EndRecord { at: 1_800_003_660, ..EndRecord::now(JobState::Failed, Some(3), None) }
 }
 
 fn store_with_job() -> (tempfile::TempDir, JobStore, JobId) {
@@ -64,7 +65,7 @@ fn version_1_files_match_golden_fixtures() {
         ..sample_record("mz2hd5rt")
     };
     let message = Some("cancelled before it started".to_owned());
-    let end = EndRecord { at: 1_800_000_030, state: JobState::Cancelled, exit_code: None, message };
+    let end = EndRecord { at: 1_800_000_030, ..EndRecord::now(JobState::Cancelled, None, message) };
     store.create(&cancelled, None).unwrap();
     assert!(store.end_before_start(cancelled.id, &end).unwrap());
 

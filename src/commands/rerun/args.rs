@@ -1,0 +1,61 @@
+//! Arguments of `peermon rerun`.
+
+use clap::Args;
+use clap::builder::{OsStringValueParser, TypedValueParser};
+
+use crate::cli::args::ClientArgs;
+use crate::commands::help;
+use crate::commands::jobs::args::StateFilter;
+use crate::commands::run::args::{parse_cpus, parse_memory_mib};
+use crate::config::values::TimeLimit;
+use crate::facts::GpuRequest;
+use crate::launch::job::caller::environment::EnvVarArg;
+use crate::model::parse::hostlist::HostList;
+use crate::scheduler::placement::HostPattern;
+
+const EXAMPLES: &[(&str, &str)] = &[
+    ("peermon rerun 'seed*' --failed", "Submit the failed jobs of a sweep again"),
+    ("peermon rerun 'seed*' --state timeout --time 12h", "Give more time to those that reached their limit"),
+    ("peermon rerun kq3vx7ab --memory 32G --exclude node3", "Repeat one job with more memory, on another host"),
+];
+
+/// `peermon rerun`. The overrides stay text, because they go into a command line.
+#[derive(Clone, Debug, Args)]
+#[command(after_long_help = help::format_examples(EXAMPLES))]
+pub struct RerunArgs {
+    /// Submit these jobs again: ids, names or quoted patterns
+    #[arg(id = "detached_job", value_name = "JOB", required_unless_present_any = ["state", "failed"])]
+    pub jobs: Vec<String>,
+    /// The states of the jobs.
+    #[command(flatten)]
+    pub filter: StateFilter,
+    /// Also rerun lost jobs that may still be running
+    #[arg(long)]
+    pub force: bool,
+    /// Replace the time limit, such as 12h
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = checked(str::parse::<TimeLimit>))]
+    pub time: Option<String>,
+    /// Replace the reserved memory, such as 32G
+    #[arg(long, value_name = "SIZE", allow_hyphen_values = true, value_parser = checked(parse_memory_mib))]
+    pub memory: Option<String>,
+    /// Replace the reserved GPUs: 2, 24G, 2x24G or a100:2
+    #[arg(long, value_name = "[Nx]KIND", value_parser = checked(str::parse::<GpuRequest>))]
+    pub gpu: Option<String>,
+    /// Replace the number of reserved CPUs
+    #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = checked(parse_cpus))]
+    pub cpus: Option<String>,
+    /// Pass or set an environment variable; may be repeated
+    #[arg(long, value_name = "NAME[=VALUE]", value_parser = OsStringValueParser::new().try_map(|text| EnvVarArg::parse(&text)))]
+    pub env: Vec<EnvVarArg>,
+    /// Replace the excluded hosts, such as login,node[1-3]
+    #[arg(long, value_name = "HOSTS", allow_hyphen_values = true, value_parser = checked(str::parse::<HostList<HostPattern>>))]
+    pub exclude: Vec<String>,
+    /// The daemon to ask about the jobs. A rerun uses that of its original.
+    #[command(flatten)]
+    pub client: ClientArgs,
+}
+
+/// Accepts the texts that `parse` accepts.
+fn checked<T, E>(parse: fn(&str) -> Result<T, E>) -> impl Fn(&str) -> Result<String, E> + Clone {
+    move |text| parse(text).map(|_| text.to_owned())
+}

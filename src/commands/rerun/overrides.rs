@@ -1,0 +1,106 @@
+//! Applies the options of `rerun` to the command line of the original `run`.
+
+use std::ffi::OsString;
+
+use super::args::RerunArgs;
+use crate::cli::exit::Failure;
+use crate::cli::render::escape_to_one_line;
+use crate::launch::job::records::JobRecord;
+use crate::model::job::Resources;
+use crate::os::shell;
+
+/// The position of the first option, after `peermon run`.
+const FIRST_OPTION_INDEX: usize = 2;
+
+pub(super) struct Overrides {
+    /// Each option and its value.
+    options: Vec<(&'static str, String)>,
+    /// The variables that carry the values of `--env`.
+    pub variables: Vec<(String, OsString)>,
+}
+
+impl Overrides {
+    pub fn new(args: &RerunArgs) -> Result<Self, Failure> {
+        let amounts =
+            [("--time", &args.time), ("--memory", &args.memory), ("--gpu", &args.gpu), ("--cpus", &args.cpus)];
+        let mut options: Vec<_> =
+            amounts.into_iter().filter_map(|(name, value)| Some((name, value.clone()?))).collect();
+        options.extend(args.exclude.iter().map(|hosts| ("--exclude", hosts.clone())));
+        options.extend(args.env.iter().map(|variable| ("--env", variable.name().to_owned())));
+        let variables = args.env.iter().map(|variable| Ok((variable.carrier_name(), variable.value()?)));
+        Ok(Self { options, variables: variables.collect::<Result<_, Failure>>()? })
+    }
+
+    /// Edits a command line from which the job's command has been removed.
+    pub fn apply(&self, arguments: &mut Vec<OsString>) {
+        let mut words = arguments.split_off(FIRST_OPTION_INDEX.min(arguments.len())).into_iter();
+        // First, because a final `--wait` would take what follows.
+        arguments.extend(self.options.iter().flat_map(|(name, value)| [(*name).into(), value.into()]));
+        while let Some(word) = words.next() {
+            let text = word.to_string_lossy();
+            let name = text.split('=').next().unwrap_or_default();
+            if name == "--env" || self.options.iter().all(|(option, _)| *option != name) {
+                arguments.push(word);
+            } else if name == text {
+                words.next();
+            }
+        }
+    }
+
+    /// The command that submits the job from a shell, as far as its record tells.
+    pub fn describe_command(&self, record: &JobRecord) -> String {
+        let options =
+            record.submission.as_ref().map_or_else(|| infer_options(record), |details| details.options.clone());
+        let mut arguments =
+            ["peermon", "run"].into_iter().map(OsString::from).chain(options.into_iter().map(Into::into)).collect();
+        self.apply(&mut arguments);
+        let mut words: Vec<String> = arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();
+        words.extend(["--detach".to_owned(), "--".to_owned()].into_iter().chain(record.command.clone()));
+        // The default log is in the job's directory.
+        let log_directory =
+            record.log.parent().filter(|_| has_default_log(record)).map(|path| path.to_string_lossy().into_owned());
+        let has_chdir = words.iter().take_while(|word| *word != "--").any(|word| word.starts_with("--chdir"));
+        let directory = record.submission.as_ref().map(|details| details.directory.clone()).or(log_directory);
+        let change_directory = directory.filter(|_| !has_chdir).map(|path| format!("cd {} && ", shell::quote(&path)));
+        escape_to_one_line(&(change_directory.unwrap_or_default() + &shell::join(&words)))
+    }
+}
+
+fn has_default_log(record: &JobRecord) -> bool {
+    record.log.ends_with(format!("peermon-{}.out", record.id))
+}
+
+/// The options of a job of an earlier release, which recorded neither the GPU model nor filters.
+fn infer_options(record: &JobRecord) -> Vec<String> {
+    let Resources { gpus, cpus, memory_mib } = record.resources;
+    let options = [
+        (!record.name.is_empty()).then(|| format!("--name={}", record.name)),
+        (record.host_count > 1).then(|| format!("--num={}", record.host_count)),
+        (gpus > 0).then(|| format!("--gpu={gpus}")),
+        (cpus > 0).then(|| format!("--cpus={cpus}")),
+        (memory_mib > 0).then(|| format!("--memory={memory_mib}M")),
+        record.time_limit_seconds.map(|seconds| format!("--time={seconds}s")),
+        (!has_default_log(record)).then(|| format!("--log={}", record.log.display())),
+    ];
+    options.into_iter().flatten().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_are_replaced_and_variables_added() {
+        let options = [("--time", "2h"), ("--gpu", "2"), ("--exclude", "c"), ("--env", "B")];
+        let overrides =
+            Overrides { options: options.map(|(name, value)| (name, value.to_owned())).into(), variables: Vec::new() };
+        let original =
+            "peermon run --time=1h --gpu 1 --gpu-uuid --exclude a --env A --exclude=b --name=--time --wait --";
+        let mut arguments: Vec<OsString> = original.split(' ').map(Into::into).collect();
+        overrides.apply(&mut arguments);
+        assert_eq!(
+            arguments.join(" ".as_ref()),
+            "peermon run --time 2h --gpu 2 --exclude c --env B --gpu-uuid --env A --name=--time --wait --"
+        );
+    }
+}
