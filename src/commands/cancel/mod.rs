@@ -57,7 +57,7 @@ struct Canceller<'a> {
     session: &'a JobSession<'a>,
     /// For jobs without a record.
     ssh: SshArgs,
-    /// Only a job that the user has singled out is reported as having already ended.
+    /// A job is reported as having already ended only if it was given by id, or is the only one selected.
     explicit_ids: BTreeSet<JobId>,
     is_single_job: bool,
     /// Whether the jobs were selected because they had not started.

@@ -108,7 +108,7 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
     }
 }
 
-/// A plain list has every job, and is the occasion to remove what has expired.
+/// A list without a selection reads every record, so it also removes what has expired.
 fn select_jobs(session: &JobSession, args: &JobsArgs) -> Result<Selection, Failure> {
     if !args.jobs.is_empty() || args.filter.failed {
         return select::select(session, &args.jobs, &args.filter, Scope::AllBatches)?.require_all();
@@ -146,7 +146,7 @@ fn fetch_note(session: &JobSession, snapshot: &JobSnapshot, job: &Job) -> Option
 fn record_details(job: &Job, has_been_rerun: bool) -> Option<DetachedJobDetails> {
     let (record, end) = (&job.stored.as_ref()?.record, job.end());
     let (started_at, usage) = (job.start().map(|start| start.at), end.and_then(|end| end.usage));
-    // Nobody knows when a lost job ended.
+    // The time at which a lost job stopped is unknown.
     let stopped_at = (job.summary.state != JobState::Lost).then(|| end.map_or_else(clock::wall_seconds, |end| end.at));
     Some(DetachedJobDetails {
         exit_code: end.and_then(|end| end.exit_code),

@@ -1,18 +1,16 @@
 //! Finds the jobs that the user means: by ids, names and patterns, narrowed by state. All job commands select in this way.
 
 use std::collections::BTreeSet;
-use std::env;
 use std::path::Path;
 
 use super::args::StateFilter;
-use super::batch;
 use super::session::{JobSession, JobSnapshot};
 use super::survey::{Job, survey};
+use super::{batch, is_recent};
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::excerpt;
 use crate::launch::job::records::{JobProgress, StoredJob};
 use crate::model::job::{JOB_LABEL_BYTES_MAX, JobId};
-use crate::os::process::background::JOB_ID_VAR;
 
 /// With fewer characters, a mistyped name would too often be the start of some id.
 const PREFIX_CHARS_MIN: usize = 3;
@@ -20,7 +18,7 @@ const PREFIX_CHARS_MIN: usize = 3;
 /// The most ids in an error message.
 const LISTED_MATCHES_MAX: usize = 8;
 
-/// Which jobs a name or pattern means. None means a job that has been rerun, unless it is still running.
+/// Which jobs a name or pattern means. No scope includes a job that has been rerun, unless it is still running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
     AllBatches,
@@ -98,7 +96,7 @@ pub(crate) fn candidates(snapshot: &JobSnapshot) -> Vec<JobCandidate<'_>> {
     stored.chain(listed).chain(unusable).filter(|job| seen_ids.insert(job.id)).collect()
 }
 
-/// Resolves `words`, or selects all jobs in `scope` if there are none. [`Selection::narrow`] applies the states of `filter`.
+/// Resolves `words`, or selects the recent jobs in `scope` if there are none. [`Selection::narrow`] applies the states of `filter`.
 pub(crate) fn select(
     session: &JobSession,
     words: &[String],
@@ -108,11 +106,14 @@ pub(crate) fn select(
     let mut snapshot = take_snapshot(session, words)?;
     let candidates = candidates(&snapshot);
     let scope = if filter.failed { Scope::LatestBatch } else { scope };
-    // A job that waits for a pattern, or cancels one, does not mean itself.
-    let enclosing_job = env::var(JOB_ID_VAR).ok().and_then(|id| id.parse().ok()).filter(|_| scope != Scope::AllBatches);
     let (mut ids, mut explicit_ids, mut failures) = (Vec::new(), BTreeSet::new(), Vec::new());
     if words.is_empty() {
-        ids.extend(candidates.iter().filter(|job| is_in_scope(job, scope)).map(|job| job.id));
+        // An old job may still have left processes to cancel.
+        let old_jobs = snapshot.stored.iter().filter(|job| scope != Scope::Unfinished && !is_recent(job));
+        let old_ids: BTreeSet<JobId> = old_jobs.map(|job| job.record.id).collect();
+        ids.extend(
+            candidates.iter().filter(|job| is_in_scope(job, scope) && !old_ids.contains(&job.id)).map(|job| job.id),
+        );
     }
     for word in words {
         match find_jobs(word, &candidates, scope) {
@@ -125,7 +126,7 @@ pub(crate) fn select(
         }
     }
     let mut selected_ids = BTreeSet::new();
-    ids.retain(|id| (Some(*id) != enclosing_job || explicit_ids.contains(id)) && selected_ids.insert(*id));
+    ids.retain(|id| selected_ids.insert(*id));
     if filter.failed {
         ids.retain(|id| !explicit_ids.contains(id) || session.store.read_rerun(*id).is_none());
     }
@@ -208,6 +209,8 @@ fn find_jobs(word: &str, candidates: &[JobCandidate], scope: Scope) -> Result<Ma
     }
     match matches[..] {
         [job] => Ok(Match::Id(job.id)),
+        // One similar name is no substitute for a pattern.
+        [] if parse_pattern(word).is_some() => Err(SelectError::Unknown(None)),
         [] => Err(SelectError::Unknown(closest_id_or_name(&lowercase_word, candidates))),
         _ => Err(SelectError::Ambiguous(matches.iter().map(|job| job.id).collect())),
     }
@@ -348,7 +351,7 @@ mod tests {
             ("mz", Some("mz2hd5rt")),
             ("peermon-mz2hd5rt.out", Some("mz2hd5rt")),
             ("12345", None),
-            ("lr*", None),
+            ("swep*", None),
             ("", None),
         ] {
             assert_eq!(

@@ -20,7 +20,7 @@ pub struct LogsArgs {
     #[arg(id = "detached_job", value_name = "JOB", required_unless_present_any = ["state", "failed"])]
     pub jobs: Vec<String>,
     /// Print only the last N lines of each job
-    #[arg(short = 'n', long, value_name = "N")]
+    #[arg(short = 'n', long, value_name = "N", value_parser = parse_line_count)]
     pub lines: Option<u64>,
     /// The states of the jobs.
     #[command(flatten)]
@@ -31,4 +31,8 @@ pub struct LogsArgs {
     /// The daemon to ask.
     #[command(flatten)]
     pub client: ClientArgs,
+}
+
+fn parse_line_count(text: &str) -> Result<u64, String> {
+    text.parse().map_err(|_| format!("'{text}' is not a number of lines"))
 }

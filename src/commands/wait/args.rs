@@ -9,7 +9,7 @@ use crate::config::values::WaitTime;
 
 const EXAMPLES: &[(&str, &str)] = &[
     ("peermon wait bert && peermon run --detach -- python evaluate.py", "Submit a job once another has succeeded"),
-    ("peermon wait 'seed*'", "Wait for a sweep, and fail if any of its jobs has"),
+    ("peermon wait 'seed*'", "Wait for a sweep, and fail if any of its jobs failed"),
     ("peermon wait --timeout 2h kq3vx7ab mz2hd5rt", "Wait up to two hours for two jobs"),
 ];
 

@@ -3,7 +3,7 @@
 pub mod args;
 
 use std::collections::{BTreeSet, VecDeque};
-use std::{process, thread};
+use std::{env, process, thread};
 
 use super::jobs::deferred_cancel;
 use super::jobs::select::{Scope, Selection, select};
@@ -16,6 +16,7 @@ use crate::launch::job::records::{EndRecord, JobProgress, StoredJob};
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
+use crate::os::process::background::JOB_ID_VAR;
 use args::WaitArgs;
 
 /// As with timeout(1).
@@ -81,7 +82,10 @@ fn select_detached_jobs(session: &JobSession, args: &WaitArgs) -> Result<Selecti
     for id in selection.ids.iter().filter(|id| !args.all && !recorded_ids.contains(id)) {
         require_record(&selection.snapshot, *id, "exit status")?;
     }
-    selection.ids.retain(|id| recorded_ids.contains(id));
+    // A job that waits for a pattern would otherwise wait for itself.
+    let enclosing_job = env::var(JOB_ID_VAR).ok().and_then(|id| id.parse().ok());
+    let is_enclosing_job = |id: &JobId| Some(*id) == enclosing_job && !selection.explicit_ids.contains(id);
+    selection.ids.retain(|id| recorded_ids.contains(id) && !is_enclosing_job(id));
     Ok(selection)
 }
 

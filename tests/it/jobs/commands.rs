@@ -169,6 +169,26 @@ fn filters_narrow_a_selection() {
 }
 
 #[test]
+fn filter_alone_omits_jobs_that_are_no_longer_listed() {
+    let (sandbox, records) = home();
+    records.add("aaaaaaaa", "old").start("node3").end("failed", Some(3), 8 * DAY);
+    for command in ["rerun", "wait", "logs"] {
+        assert_eq!(run(&sandbox, &format!("{command} --failed")).code, Some(0), "{command}");
+    }
+    assert_eq!(run(&sandbox, "wait old --failed").code, Some(3));
+}
+
+#[test]
+fn job_cancels_itself_but_does_not_wait_for_itself() {
+    let (sandbox, records) = home();
+    records.add("aaaaaaaa", "mine");
+    let run_in_job = |arguments| sandbox.peermon(arguments).env("PEERMON_JOB_ID", "aaaaaaaa").output().unwrap();
+    assert!(run_in_job("wait m* --timeout 0").status.success());
+    assert!(run_in_job("cancel mine").status.success());
+    assert_eq!(states(&run(&sandbox, "jobs --json")), json!([["mine", "cancelled", null]]));
+}
+
+#[test]
 fn rerun_prints_command_of_released_job() {
     let (sandbox, records) = home();
     records.add("aaaaaaaa", "my run").start("node3").end("failed", Some(3), 10);

@@ -58,7 +58,7 @@ impl<'a> Cancellation<'a> {
         self.announcement.is_some()
     }
 
-    /// Records the cancellations, and deletes the saved environments. Returns each job's end, or `None` if it has started.
+    /// Records the cancellations, and deletes the queue files. Returns each job's end, or `None` if it has started.
     pub fn apply(self) -> Vec<(JobId, io::Result<Option<EndRecord>>)> {
         let mut writer =
             EndWriter { store: self.store, end: EndRecord::now(JobState::Cancelled, None, None), original: None };

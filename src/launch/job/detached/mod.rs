@@ -76,7 +76,7 @@ pub(crate) fn retry_avoided_hosts(environment: &Environment) {
     }
 }
 
-/// Takes a job that will never start out of its queue, and deletes its saved environment.
+/// Takes a job that will never start out of its queue.
 pub(crate) fn remove_from_queue(store: &JobStore, record: &JobRecord) {
     let queue = Queue::of_host(store, &record.origin);
     queue.remove(record.id);

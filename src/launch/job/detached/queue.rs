@@ -133,7 +133,7 @@ impl Queue {
         }
     }
 
-    /// Whether the job's record says that it waits. A job that can never start is removed, with its saved environment.
+    /// Whether the job's record says that it waits. A job that can never start is removed from the queue.
     pub fn retain_if_waiting(&self, store: &JobStore, id: JobId) -> Result<bool, RecordError> {
         match store.read(id).and_then(|_| store.progress(id)) {
             Ok(JobProgress::Waiting) => return Ok(true),
