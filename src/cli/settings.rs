@@ -1,6 +1,9 @@
 //! Loads a client's settings, connects to its daemon, and turns connection errors into messages.
 
 use std::sync::Once;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::Duration;
 
 use super::args::ClientArgs;
 use super::console::Console;
@@ -10,6 +13,7 @@ use crate::client::{Client, ClientError, DRAIN_NOT_SAVED_MESSAGE, DaemonSelector
 use crate::config::client::{DaemonPortOrSocket, read_settings_files};
 use crate::config::paths::{DaemonPaths, DaemonScope};
 use crate::config::{Environment, FileSettings, deployment};
+use crate::os::fs::nfs;
 use crate::os::net::shared_socket;
 use crate::os::process::{privileges, processes};
 use crate::os::services::ServiceManager;
@@ -18,6 +22,9 @@ use crate::os::shell;
 /// The hint for a user whose `peermon net up` network has no daemon on this host.
 const DEPLOYED_DAEMON_HINT: &str =
     "run this on a host of your private network; if this is one, 'peermon net up' restarts its daemon";
+
+/// Longer than an automounter needs for a working server.
+const FILE_SERVER_NOTICE_DELAY: Duration = Duration::from_secs(5);
 
 /// The environment and the settings files, read once.
 #[derive(Clone, Debug)]
@@ -33,9 +40,10 @@ impl LoadedSettings {
     /// Loads the settings. Unknown keys are only warnings, because they may belong to a newer version.
     pub fn load(console: &Console) -> Result<Self, Failure> {
         let environment = Environment::of_process();
-        let (files, file_warnings) = read_settings_files(&environment).map_err(|error| {
-            Failure::new(Exit::Usage, error, "correct the file; 'man peermon-daemon' lists the settings")
-        })?;
+        let (files, file_warnings) =
+            with_file_server_notice(&environment, console, read_settings_files).map_err(|error| {
+                Failure::new(Exit::Usage, error, "correct the file; 'man peermon-daemon' lists the settings")
+            })?;
         for finding in file_warnings {
             console.warn(finding);
         }
@@ -72,6 +80,26 @@ impl LoadedSettings {
         let warnings = warnings.collect();
         Ok((client, reply, warnings))
     }
+}
+
+/// Calls `read`, a command's first access to the home directory, and tells the user if that blocks.
+fn with_file_server_notice<T>(environment: &Environment, console: &Console, read: fn(&Environment) -> T) -> T {
+    let Some(directory) = &environment.config_folder else { return read(environment) };
+    let (finished, receiver) = mpsc::channel::<()>();
+    let notice = format!("waiting for the file system of {}; its server may be down", directory.display());
+    let console = console.clone();
+    let timer = thread::Builder::new().spawn(move || {
+        if receiver.recv_timeout(FILE_SERVER_NOTICE_DELAY) == Err(RecvTimeoutError::Timeout) {
+            console.info(notice);
+        }
+    });
+    // If the settings came from a cache, a later access would block instead.
+    nfs::revalidate_parent(directory);
+    let result = read(environment);
+    drop(finished);
+    // The command may go on to block signals, which this thread would still receive.
+    let _ = timer.map(thread::JoinHandle::join);
+    result
 }
 
 /// The daemon to query if the user has named none. A fallback to the saved network is announced once, on a terminal.

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use super::paths::{Environment, RuntimeDirs};
 use super::values::Port;
+use crate::os::fs::nfs;
 use crate::os::process::privileges;
 
 /// The deployment's directory, relative to the XDG data directory.
@@ -28,7 +29,7 @@ pub fn deployment_dir(environment: &Environment) -> Option<PathBuf> {
 /// The client port of the network that was deployed to or from this machine. Its daemons may be stopped.
 #[must_use]
 pub fn client_port(environment: &Environment) -> Option<Port> {
-    let deployment_dir = deployment_dir(environment).filter(|deployment_dir| deployment_dir.exists())?;
+    let deployment_dir = deployment_dir(environment).filter(|deployment_dir| nfs::exists(deployment_dir))?;
     let runtime_dirs = RuntimeDirs::for_user(environment, privileges::current_uid()).detached_daemon_dirs;
     let running_daemon_port =
         runtime_dirs.iter().filter(|dir| privileges::is_owned_by_current_user(dir)).find_map(|dir| {
@@ -41,7 +42,7 @@ pub fn client_port(environment: &Environment) -> Option<Port> {
         });
     running_daemon_port.or_else(|| {
         let mut saved_network: serde_json::Value =
-            serde_json::from_slice(&fs::read(deployment_dir.join(NETWORK_FILE)).ok()?).ok()?;
+            serde_json::from_slice(&nfs::read(&deployment_dir.join(NETWORK_FILE)).ok()?).ok()?;
         serde_json::from_value(saved_network.get_mut("client_port")?.take()).ok()
     })
 }

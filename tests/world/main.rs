@@ -15,6 +15,7 @@ mod dns;
 mod doc_pages;
 mod engines;
 mod events;
+mod file_server;
 
 mod guest;
 mod history;

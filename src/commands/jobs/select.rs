@@ -11,6 +11,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::excerpt;
 use crate::launch::job::records::{JobProgress, StoredJob};
 use crate::model::job::{JOB_LABEL_BYTES_MAX, JobId};
+use crate::os::fs::nfs;
 
 /// With fewer characters, a mistyped name would too often be the start of some id.
 const PREFIX_CHARS_MIN: usize = 3;
@@ -167,7 +168,8 @@ impl Selection {
 fn take_snapshot(session: &JobSession, words: &[String]) -> Result<JobSnapshot, Failure> {
     let ids: Result<BTreeSet<JobId>, _> = words.iter().map(|word| word.trim().parse()).collect();
     let snapshot = session.fetch_daemon_snapshot(true);
-    let is_known = |id: &JobId| session.store.dir(*id).exists() || snapshot.list.jobs.iter().any(|job| job.id == *id);
+    let is_known =
+        |id: &JobId| nfs::exists(&session.store.dir(*id)) || snapshot.list.jobs.iter().any(|job| job.id == *id);
     match ids {
         Ok(ids) if !ids.is_empty() && ids.iter().all(is_known) => Ok(session.add_records(snapshot, &ids)),
         _ => session.add_stored_jobs(snapshot),

@@ -30,7 +30,7 @@ use crate::config::seeds::{self, HostAddress};
 use crate::config::values::NetworkName;
 use crate::config::{AllowedFileTypes, DaemonConfigSources, DaemonSettings, Environment, FileSettings, valid_ips};
 use crate::os::clock;
-use crate::os::fs::atomic_file;
+use crate::os::fs::{atomic_file, nfs};
 use crate::os::process::privileges;
 use crate::os::services::ServiceManager;
 
@@ -145,7 +145,7 @@ impl LocalDaemonConfig {
             umask(Mode::from_bits_truncate(0o022));
         }
         let key_path = self.key_path();
-        if !replace_key && fs::symlink_metadata(key_path).is_ok() {
+        if !replace_key && nfs::confirm_missing(key_path, fs::symlink_metadata).is_ok() {
             let message = format!("{} exists: this host already has a cluster key", key_path.display());
             let hint =
                 "use --replace to overwrite it; this host will lose contact with peers that have only the old key";

@@ -2,7 +2,7 @@
 
 pub mod args;
 
-use std::{fs, io, thread};
+use std::{io, thread};
 
 use super::jobs::select::{Scope, Selection, select};
 use super::jobs::session::{JobLocation, JobSession, JobSnapshot};
@@ -18,6 +18,7 @@ use crate::launch::job::control::log;
 use crate::launch::job::control::remote::{RemoteError, RemoteHost};
 use crate::launch::job::records::{JobProgress, JobRecord, StartRecord};
 use crate::model::job::JobState;
+use crate::os::fs::nfs;
 use crate::os::shell;
 use args::LogsArgs;
 
@@ -112,7 +113,7 @@ impl JobLog<'_> {
             return self.print_local_file(watcher);
         };
         let path = &self.record.log;
-        let has_local_file = fs::metadata(path).is_ok_and(|file| file.is_file() && file.len() > 0);
+        let has_local_file = nfs::metadata(path).is_ok_and(|file| file.is_file() && file.len() > 0);
         // Under a name without the id, this host may have an unrelated file, as in /tmp.
         if has_local_file && path.to_string_lossy().contains(&self.record.id.to_string()) {
             return self.print_local_file(watcher);

@@ -3,6 +3,7 @@
 pub mod args;
 
 use std::collections::{BTreeSet, VecDeque};
+use std::path::Path;
 use std::{env, process, thread};
 
 use super::jobs::deferred_cancel;
@@ -16,6 +17,7 @@ use crate::launch::job::records::{EndRecord, JobProgress, StoredJob};
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
+use crate::os::fs::nfs;
 use crate::os::process::background::JOB_ID_VAR;
 use args::WaitArgs;
 
@@ -34,8 +36,9 @@ fn wait(args: &WaitArgs, console: &Console) -> Result<i32, Failure> {
     let started = clock::now();
     let session = JobSession::open(&args.client, console)?;
     session.resume_stalled_jobs();
-    let Selection { ids, explicit_ids, .. } = select_detached_jobs(&session, args)?;
+    let Selection { ids, explicit_ids, snapshot, .. } = select_detached_jobs(&session, args)?;
     let mut watcher = JobWatcher::new(&session, ids.iter().copied());
+    let directories = output_directories(&snapshot.stored, &ids);
     let (mut remaining_ids, mut failed_jobs) = (VecDeque::from(ids), Vec::new());
     while let Some(id) = remaining_ids.pop_front() {
         let end = loop {
@@ -66,8 +69,20 @@ fn wait(args: &WaitArgs, console: &Console) -> Result<i32, Failure> {
             watcher.add_jobs(remaining_ids.iter().copied());
         }
     }
+    // The user's next command probably reads what the jobs have written on other hosts.
+    directories.into_iter().for_each(nfs::revalidate_ancestors);
     session.store.end_loop();
     Ok(failed_jobs.first().map_or(0, |(_, code)| *code))
+}
+
+/// The directories in which the jobs `ids` run and write their logs.
+fn output_directories<'a>(jobs: &'a [StoredJob], ids: &[JobId]) -> BTreeSet<&'a Path> {
+    let mut directories = BTreeSet::new();
+    for StoredJob { record, .. } in jobs.iter().filter(|job| ids.contains(&job.record.id)) {
+        directories.extend(record.log.parent());
+        directories.extend(record.submission.as_ref().map(|submission| Path::new(&submission.directory)));
+    }
+    directories
 }
 
 fn select_detached_jobs(session: &JobSession, args: &WaitArgs) -> Result<Selection, Failure> {

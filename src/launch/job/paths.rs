@@ -12,6 +12,7 @@ use nix::sys::statvfs::statvfs;
 use nix::unistd::{AccessFlags, Uid, access};
 
 use super::frames::{JobEnd, JobSpec};
+use crate::os::fs::nfs;
 
 /// The kernel reads this much of a script's first line.
 const INTERPRETER_LINE_BYTES_MAX: u64 = 256;
@@ -38,6 +39,7 @@ fn is_path_error(error: Errno) -> bool {
 }
 
 fn check_directory(spec: &JobSpec) -> Result<(), JobEnd> {
+    nfs::revalidate_ancestors(Path::new(&spec.directory));
     access(&Path::new(&spec.directory).join("."), AccessFlags::X_OK).map_err(|errno| {
         let error = io::Error::from(errno);
         if is_path_error(errno) {
@@ -86,13 +88,15 @@ fn find_executable(spec: &JobSpec, program: &OsStr) -> Result<Option<PathBuf>, J
     };
     let (mut end, mut fault) = (JobEnd::NotFound, None);
     for path in directories.iter().map(|directory| Path::new(&spec.directory).join(directory).join(program)) {
+        // First, because the user may just have created the file or changed its mode on another host.
+        let exists = nfs::metadata(&path).is_ok();
         match access(&path, AccessFlags::X_OK) {
             Ok(()) if !path.is_dir() => return Ok(Some(path)),
             Err(errno) if !is_path_error(errno) => {
                 fault =
                     Some(JobEnd::SetupFailed(format!("cannot reach {}: {}", path.display(), io::Error::from(errno))));
             }
-            _ if path.exists() => end = JobEnd::NotExecutable(io::Error::from(Errno::EACCES).to_string()),
+            _ if exists => end = JobEnd::NotExecutable(io::Error::from(Errno::EACCES).to_string()),
             _ => {}
         }
     }
@@ -118,6 +122,7 @@ fn interpreters(script: &Path) -> Vec<OsString> {
 
 /// Checks that [`open_log`] would succeed and that the disk has room, without creating the file.
 pub(super) fn check_log(log: &Path) -> Result<(), JobEnd> {
+    nfs::revalidate_ancestors(log.parent().unwrap_or(log));
     let exists = log.exists();
     let path = if exists { log } else { log.parent().unwrap_or(log) };
     let result = match access(log, AccessFlags::W_OK) {

@@ -76,6 +76,8 @@ pub fn write_unsynced(path: &Path, text: impl AsRef<[u8]>) -> io::Result<()> {
 pub fn write_unsynced_with(path: &Path, write: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
     let temp_file = TempFile::create_next_to(path)?;
     write(&temp_file.file)?;
+    // NFS sends the data, and reports an exceeded quota, only when a descriptor is closed.
+    nix::unistd::close(temp_file.file.try_clone()?)?;
     fs::rename(&temp_file.path, path)
 }
 

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use nix::fcntl::OFlag;
 use zeroize::Zeroizing;
 
+use super::nfs;
 use crate::os::shell;
 
 /// Largest key file: four keys and their comments.
@@ -121,7 +122,7 @@ pub fn read(
         SecretError::Unreadable { path: path.into(), error, user: trusted.uid, owner }
     };
     // Opening a device can have side effects. Only root could put one there after this check.
-    if fs::symlink_metadata(path).is_ok_and(|entry| !entry.is_file() && !entry.is_symlink()) {
+    if nfs::confirm_missing(path, fs::symlink_metadata).is_ok_and(|entry| !entry.is_file() && !entry.is_symlink()) {
         return Err(SecretError::NotAFile(path.into()));
     }
     // Open without blocking, in case the path is a pipe.

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use nix::libc;
 
+use super::nfs;
 use crate::model::parse::text::decode;
 
 /// The largest text file: room for ten thousand long host names. Reading a device or the wrong file stops here.
@@ -38,8 +39,8 @@ impl NotRegularFile {
 /// Reads and decodes the file at `path` if its kind is `allowed`.
 pub fn read_text(path: &Path, allowed: AllowedFileTypes) -> io::Result<String> {
     read_text_from(match allowed {
-        AllowedFileTypes::Any => File::open(path)?,
-        AllowedFileTypes::RegularOnly => open_regular_file(path)?,
+        AllowedFileTypes::Any => nfs::confirm_missing(path, File::open)?,
+        AllowedFileTypes::RegularOnly => nfs::confirm_missing(path, open_regular_file)?,
     })
 }
 

@@ -16,6 +16,7 @@ use crate::launch::job::records::{
 use crate::model::NodeId;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
+use crate::os::fs::nfs;
 
 /// `peermon hold job`: answers the request on standard input.
 pub(crate) fn serve() -> io::Result<()> {
@@ -87,7 +88,7 @@ impl LocalJobs<'_> {
     }
 
     fn store_containing_job(&self, id: JobId) -> &JobStore {
-        self.stores.iter().find(|store| store.dir(id).exists()).unwrap_or(&self.stores[0])
+        self.stores.iter().find(|store| nfs::exists(&store.dir(id))).unwrap_or(&self.stores[0])
     }
 
     fn check(&self, TargetJob { id, owner }: &TargetJob) -> Outcome {

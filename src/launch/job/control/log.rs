@@ -7,6 +7,8 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
+use crate::os::fs::nfs;
+
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How much of a log is read at a time when searching backwards.
@@ -65,7 +67,7 @@ fn offset_of_last_lines(path: &Path, mut count: u64) -> io::Result<u64> {
 
 /// The last line that has text, without colours or the earlier states of a progress bar. peermon's own notices do not count.
 pub(crate) fn last_line(path: &Path) -> Option<String> {
-    let offset = fs::metadata(path).ok()?.len().saturating_sub(BLOCK_BYTES);
+    let offset = nfs::metadata(path).ok()?.len().saturating_sub(BLOCK_BYTES);
     let mut bytes = Vec::new();
     open(path, offset).ok()?.0.take(BLOCK_BYTES).read_to_end(&mut bytes).ok()?;
     let to_plain_text = |line| {
@@ -86,7 +88,7 @@ pub(crate) fn last_line(path: &Path) -> Option<String> {
 
 /// Each pass reopens the file, because NFS shows another host's writes promptly only at that point.
 fn open(path: &Path, offset: u64) -> io::Result<(File, u64)> {
-    if !fs::metadata(path)?.is_file() {
+    if !nfs::confirm_missing(path, fs::metadata)?.is_file() {
         return Err(io::Error::other("not a regular file"));
     }
     let mut file = File::open(path)?;

@@ -11,7 +11,7 @@ use super::queue::{Queue, queues_directory};
 use crate::launch::job::records::{EndRecord, JobProgress, JobRecord, JobStore};
 use crate::model::job::{JobId, JobState};
 use crate::os::entropy;
-use crate::os::fs::atomic_file;
+use crate::os::fs::{atomic_file, nfs};
 
 /// The cancellation of some waiting jobs.
 pub(crate) struct Cancellation<'a> {
@@ -35,7 +35,7 @@ impl<'a> Cancellation<'a> {
             let jobs = serde_json::from_slice(&fs::read(&path).ok()?).ok()?;
             Some(Self { store, jobs, announcement: Some(path) })
         };
-        fs::read_dir(directory(store)).into_iter().flatten().flatten().filter_map(read).collect()
+        nfs::read_dir(&directory(store)).into_iter().flatten().flatten().filter_map(read).collect()
     }
 
     /// Applies the announced cancellations, and returns whether there was one.

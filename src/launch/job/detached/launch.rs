@@ -36,6 +36,7 @@ use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::model::job::JobState;
 use crate::model::{HostView, NodeId};
 use crate::os::clock;
+use crate::os::fs::nfs;
 use crate::os::process::background;
 use crate::scheduler::reservation::waiter::WaitLimit;
 
@@ -202,6 +203,8 @@ impl DetachedLaunch {
             hosts: hosts.iter().map(|host| host.name.clone()).collect(),
             owner: supervisor.map_or_else(HostProcess::this_process, Ok).map_err(record_start_error)?,
         };
+        // The log exists by now, but the check at submission has made this host cache that it does not.
+        nfs::revalidate_parent(&record.log);
         if self.submission.is_attended {
             self.store.create(record, Some(&start)).map_err(record_start_error)?;
             // The submitter may have been killed.

@@ -26,7 +26,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::records::{HostProcess, JobProgress, JobStore, RecordError};
 use crate::launch::job::sweep;
 use crate::model::job::JobId;
-use crate::os::fs::atomic_file;
+use crate::os::fs::{atomic_file, nfs};
 
 /// Makes the runner read the queue again.
 pub(super) const WAKE_SIGNAL: Signal = Signal::SIGUSR1;
@@ -79,7 +79,7 @@ impl Queue {
 
     pub fn list(&self) -> io::Result<QueueListing> {
         let mut listing = QueueListing::default();
-        let entries = match fs::read_dir(&self.0) {
+        let entries = match nfs::read_dir(&self.0) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(listing),
             entries => entries?,
         };

@@ -22,6 +22,7 @@ use crate::launch::job::paths;
 use crate::launch::job::records::{self, EndRecord, HostProcess, JobProgress, JobRecord, JobStore, StartRecord};
 use crate::model::HostName;
 use crate::model::job::JobState;
+use crate::os::fs::nfs;
 use crate::os::{clock, logind};
 
 /// The job's resources are released if recording its end takes longer than this.
@@ -140,7 +141,9 @@ impl DetachedJob {
         if let Some(store) = &self.store {
             return Ok(store.clone());
         }
-        let has_record = |store: &JobStore| access(&store.dir(self.record.id), AccessFlags::W_OK).is_ok();
+        let has_record = |store: &JobStore| {
+            nfs::confirm_missing(&store.dir(self.record.id), |dir| Ok(access(dir, AccessFlags::W_OK)?)).is_ok()
+        };
         let store = if has_record(&self.caller_store) {
             self.caller_store.clone()
         } else {

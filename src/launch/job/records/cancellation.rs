@@ -15,6 +15,7 @@ use super::store::{JOB_FILE, JobStore, START_FILE};
 use crate::launch::job::frames::CANCEL_SIGNAL;
 use crate::model::job::{JobId, JobState};
 use crate::os::fs::lock::{self, Lock};
+use crate::os::fs::nfs;
 
 const REQUEST_FILE: &str = "cancel";
 const REFUSAL_FILE: &str = "cancel.refused";
@@ -22,7 +23,7 @@ const REFUSAL_FILE: &str = "cancel.refused";
 /// The messages of the launch process, which a job that has started can do without.
 const SPARE_FILE: &str = "messages";
 
-/// On NFS, each look for a request can cost a round trip.
+/// On NFS, each look for a request costs a round trip.
 const REQUEST_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The user's request to stop a job that has started.
@@ -42,7 +43,7 @@ impl JobStore {
         let rename = |error| renameat_with(CWD, &job, CWD, &start, RenameFlags::NOREPLACE).map_err(|_| error);
         match fs::hard_link(&job, &start).or_else(rename) {
             Ok(()) => Ok(true),
-            Err(_) if start.exists() => Ok(self.read_cancelled_in_place(id).is_some()),
+            Err(_) if nfs::exists(&start) => Ok(self.read_cancelled_in_place(id).is_some()),
             Err(error) => Err(error),
         }
     }
@@ -70,7 +71,7 @@ impl JobStore {
     }
 
     pub fn cancel_request(&self, id: JobId) -> Option<CancelRequest> {
-        let exists = |name| self.file(id, name).exists();
+        let exists = |name| nfs::exists(&self.file(id, name));
         exists(REQUEST_FILE).then(|| if exists(REFUSAL_FILE) { CancelRequest::Refused } else { CancelRequest::Pending })
     }
 

@@ -11,8 +11,8 @@ use super::format::{JobProgress, RecordError};
 use super::store::{JobStore, is_older_than};
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
-use crate::os::fs::atomic_file;
 use crate::os::fs::lock::{self, Lock};
+use crate::os::fs::{atomic_file, nfs};
 
 /// How long a submission outlives a job that did not succeed.
 const KEEP_SECONDS: u64 = 7 * 24 * 3600;
@@ -38,7 +38,7 @@ impl JobStore {
         if self.expire_saved_submission(id).is_none() {
             return Ok(None);
         }
-        match fs::read(self.saved_path(id)) {
+        match nfs::read(&self.saved_path(id)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             result => result.map(Some),
         }

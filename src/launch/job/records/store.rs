@@ -16,7 +16,7 @@ use super::format::{
 use super::unsaved::retry_saving_end;
 use crate::config::Environment;
 use crate::model::job::{JobId, JobState};
-use crate::os::fs::{atomic_file, text_file};
+use crate::os::fs::{atomic_file, nfs, text_file};
 use crate::os::{clock, entropy};
 
 pub(super) const JOB_FILE: &str = "job.json";
@@ -214,7 +214,7 @@ impl JobStore {
     }
 
     fn entry_names(&self) -> io::Result<Vec<String>> {
-        match fs::read_dir(&self.0) {
+        match nfs::read_dir(&self.0) {
             Ok(entries) => entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
             Err(error) => Err(error),
@@ -237,7 +237,7 @@ fn create_file(path: &Path, contents: &impl Serialize) -> io::Result<bool> {
     match atomic_file::create_secret_file(path, &text, None) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-            Ok(fs::read(path).is_ok_and(|old| old == text.as_bytes()))
+            Ok(nfs::read(path).is_ok_and(|old| old == text.as_bytes()))
         }
         Err(error) => Err(error),
     }

@@ -12,7 +12,7 @@ use crate::config::Environment;
 use crate::launch::job::records::JobStore;
 use crate::model::{HostName, HostView, NodeId};
 use crate::os::clock;
-use crate::os::fs::atomic_file;
+use crate::os::fs::{atomic_file, nfs};
 
 /// How long a host is reported after a job last avoided it: until the next morning.
 const REPORT_SECONDS: u64 = 24 * 3600;
@@ -71,7 +71,7 @@ impl AvoidedHosts {
     }
 
     fn entries(&self) -> impl Iterator<Item = (NodeId, AvoidedHost)> {
-        self.0.iter().flat_map(fs::read_dir).flatten().flatten().filter_map(|file| {
+        self.0.iter().flat_map(|directory| nfs::read_dir(directory)).flatten().flatten().filter_map(|file| {
             let host = NodeId::from_u64(file.file_name().to_str()?.parse().ok()?);
             Some((host, serde_json::from_slice(&fs::read(file.path()).ok()?).ok()?))
         })

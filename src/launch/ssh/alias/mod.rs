@@ -21,7 +21,7 @@ use crate::cli::host_query::HostQuery;
 use crate::client::DaemonLocation;
 use crate::config::client::DaemonSelector;
 use crate::model::HostName;
-use crate::os::fs::atomic_file;
+use crate::os::fs::{atomic_file, nfs};
 use crate::scheduler::placement::Policy;
 use options::AliasOptions;
 
@@ -166,7 +166,7 @@ fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 /// Reads a file; a missing one is empty.
 fn read_or_empty(path: &Path) -> Result<Vec<u8>, Failure> {
-    match fs::read(path) {
+    match nfs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         result => result.map_err(|error| failure_from_write_error(path, &error)),
     }

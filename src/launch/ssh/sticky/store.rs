@@ -18,8 +18,8 @@ use sha2::{Digest, Sha256};
 use super::lease::StickyHostLease;
 use crate::config::Environment;
 use crate::model::{HostName, HostView};
-use crate::os::fs::atomic_file;
 use crate::os::fs::lock::{self, Lock};
+use crate::os::fs::{atomic_file, nfs};
 
 /// Longer than probing overloaded hosts takes. After that, the lock's holder is probably suspended.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -69,7 +69,7 @@ impl HostChoiceStore {
     }
 
     fn read_host(&self) -> io::Result<(HostName, IpAddr)> {
-        let text = fs::read_to_string(self.host_file())?;
+        let text = nfs::confirm_missing(&self.host_file(), fs::read_to_string)?;
         let mut fields = text.split_whitespace();
         let name = fields.next().and_then(|name| name.parse().ok());
         let address = fields.next().and_then(|address| address.parse().ok());
