@@ -38,7 +38,13 @@ Environment:
 END
 }
 
-source_folder=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd)
+if ! source_folder=$(CDPATH='' cd -- "$(dirname -- "$0")" 2>/dev/null && pwd); then
+    cat >&2 <<END
+install.sh: $(id -un) cannot reach this script's directory; NFS usually gives root no access to a private home (root_squash)
+hint: install from a copy on a local disk; in that directory, run: copy=\$(mktemp -d) && cp -a . "\$copy" && cd "\$copy"
+END
+    exit 1
+fi
 if [ ! -d "$source_folder/packaging/install" ]; then
     printf 'install.sh: cannot find packaging/install in %s\nhint: run the script from a complete source tree or release archive\n' "$source_folder" >&2
     exit 1

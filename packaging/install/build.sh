@@ -30,9 +30,10 @@ find_rust() {
     where cargo >/dev/null && where rustc >/dev/null
 }
 
-# where PROGRAM: looks it up in $build_path.
+# where PROGRAM: looks it up in $build_path, as the builder, whose home root may be unable to read.
 where() {
-    (PATH=$build_path && command -v "$1")
+    # shellcheck disable=SC2016 # The inner shell expands it.
+    as_builder /bin/sh -c 'command -v "$1"' sh "$1"
 }
 
 require_rust() {

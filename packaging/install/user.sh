@@ -10,10 +10,19 @@ set_user_folders() {
     settings=$config/peermon
     unit=$data/systemd/user/peermon.service
     manifest=$data/peermon/installed
+    # Has a file for each host on which this script ran, with the client port.
+    hosts=$data/peermon/hosts
     peermon=$binaries/peermon
     settings_file=$settings/peermon.toml
     # The daemon is restarted each time.
     unfinished=
+    for folder in "$binaries" "$settings" "$hosts" "${unit%/*}"; do revalidate "$folder"; done
+}
+
+# revalidate DIRECTORY: opens it and its ancestors, which makes an NFS client see other hosts' changes.
+revalidate() {
+    case $1 in /*/*) revalidate "${1%/*}" ;; esac
+    true 2>/dev/null <"$1/" || true
 }
 
 user_systemd_runs() {
@@ -28,7 +37,9 @@ in_unit() {
 # Stages the unit with this installation's executable and configuration directory.
 lay_out_unit() {
     mkdir -p "$stage$(dirname "$unit")"
-    sed "s|@PEERMON@|$(in_unit "$peermon")|; s|@CONFIG@|$(in_unit "$config")|" \
+    # A condition's value is not quoted.
+    condition=$(printf '%s\n' "$hosts" | sed 's/%/%%/g; s/[\\&|]/\\&/g')
+    sed "s|@PEERMON@|$(in_unit "$peermon")|; s|@CONFIG@|$(in_unit "$config")|; s|@HOSTS@|$condition|" \
         "$source_folder/packaging/systemd/user/peermon.service" >"$stage$unit"
 }
 
@@ -61,7 +72,8 @@ stop_user_daemon() {
     [ ! -f "$unit" ] || ! user_systemd_runs || systemctl --user stop peermon.service 2>/dev/null || true
     for_detached has_pid || return 0
     process=$(cat "$running.pid")
-    case $(readlink "/proc/$process/exe") in */peermon | */peermon' (deleted)') kill "$process" ;; esac
+    # NFS renames a deleted file that is in use.
+    case $(readlink "/proc/$process/exe") in */peermon | */peermon' (deleted)' | */.nfs*) kill "$process" ;; esac
     # Wait for the process to exit completely: its ports are released after /proc/PID/exe disappears.
     for _ in $(seq 100); do
         grep -qs '^State:[[:space:]][^ZX]' "/proc/$process/status" || return 0
@@ -73,6 +85,8 @@ stop_user_daemon() {
 start_user_daemon() {
     PEERMON_CLIENT_PORT=$(setting client.port 1981)
     export PEERMON_CLIENT_PORT
+    printf '%s\n' "$PEERMON_CLIENT_PORT" >"$work/port"
+    put "$work/port" "$hosts/$(uname -n)"
     if user_systemd_runs; then
         systemctl --user daemon-reload
         # Use the path, because the manager may have different XDG directories from this shell.
@@ -83,6 +97,14 @@ start_user_daemon() {
         "$peermon" daemon --user --detach || exit $?
     fi
     answers 15 || fail 1 "the daemon does not answer (tried $peermon query --status)" "run $peermon daemon --user in the foreground to see the error"
+}
+
+# Other hosts with this home may still run the old executable, and NFS would take a deleted one from under them.
+keep_replaced_program() {
+    [ -f "$peermon" ] && ! cmp -s "$stage$peermon" "$peermon" || return 0
+    find "$binaries/" -maxdepth 1 -name '.peermon.replaced.*' -ctime +30 -exec rm -f {} +
+    ln -f "$peermon" "$binaries/.peermon.replaced.$(stat -c %i "$peermon")" ||
+        say "cannot keep the old executable; jobs that use it on other hosts may end"
 }
 
 # shellcheck disable=SC2086 # Each of those to join is a word.
@@ -96,7 +118,7 @@ install_user() {
     if user_systemd_runs || is_ours "$unit"; then lay_out_unit; fi
     list_files
     begin_manifest
-    # A running daemon keeps the old executable until it ends.
+    keep_replaced_program
     put_files
     "$peermon" --version >/dev/null || fail 1 "cannot run the executable (tried $peermon --version)" "check whether $binaries is mounted noexec"
     stop_user_daemon
@@ -114,6 +136,11 @@ uninstall_user() {
     # Timestamps of reminders.
     rm -f "${XDG_STATE_HOME:-$HOME/.local/state}/peermon/told-open" "${XDG_STATE_HOME:-$HOME/.local/state}/peermon/told-silent"
     for_detached clear_detached || true
+    rm -f "$hosts/$(uname -n)" "$binaries"/.peermon.replaced.*
+    for host in "$hosts"/*; do
+        [ ! -e "$host" ] || say "a daemon may still run on ${host##*/}; stop it there with systemctl --user stop peermon, or kill it"
+    done
+    rm -rf "$hosts"
     remove_files "$manifest"
     ! user_systemd_runs || systemctl --user daemon-reload
     say "uninstalled peermon; kept your key and settings in $settings"

@@ -9,6 +9,7 @@ use super::file::{self, FileSettings, SettingsFileError};
 use super::lines::FileWarning;
 use super::paths::{self, Environment};
 use super::seeds::HostAddress;
+use super::user_install::is_port_for_other_hosts;
 use super::values::{Port, ValueError};
 use crate::os::net::shared_socket;
 use crate::os::process::privileges;
@@ -156,7 +157,10 @@ pub fn read_settings_files(environment: &Environment) -> Result<(FileSettings, V
     let mut settings = FileSettings::default();
     let mut warnings = Vec::new();
     for path in paths::client_settings_paths(environment) {
-        let (file_settings, unknown_keys) = FileSettings::read(&path)?;
+        let (mut file_settings, unknown_keys) = FileSettings::read(&path)?;
+        if environment.is_in_own_folder(&path) {
+            file_settings.client.port.take_if(|port| is_port_for_other_hosts(environment, *port));
+        }
         warnings.extend(file_settings.warnings.iter().cloned());
         settings = settings.or(file_settings);
         warnings.extend(unknown_keys);

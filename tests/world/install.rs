@@ -146,11 +146,16 @@ fn reinstall_upgrades_and_restarts() {
     let settings = || fs::read_to_string(machine.home_path(".config/peermon/peermon.toml")).unwrap();
     // Ignore the daemon's state directory, which gains the previous log.
     let installed_files = || machine.list_files(HOME).into_iter().filter(|file| !file.starts_with(".local/state"));
-    let (files, saved_settings, daemons) = (installed_files().collect::<BTreeSet<_>>(), settings(), machine.daemons());
+    let (mut files, saved_settings, daemons) =
+        (installed_files().collect::<BTreeSet<_>>(), settings(), machine.daemons());
     let executable_metadata = || fs::metadata(machine.home_path(".local/bin/peermon")).unwrap();
     let before = executable_metadata();
     machine.stdout_of("echo newer >>/mnt/peermon");
     machine.install("--user");
+    // Hosts that share this home may still run the old executable.
+    let replaced = format!(".local/bin/.peermon.replaced.{}", before.ino());
+    assert_eq!(fs::metadata(machine.home_path(&replaced)).unwrap().ino(), before.ino());
+    files.insert(replaced);
     assert_eq!((installed_files().collect(), settings()), (files, saved_settings));
     assert_ne!((executable_metadata().ino(), executable_metadata().len()), (before.ino(), before.len()));
     let after = machine.daemons();
@@ -487,4 +492,32 @@ fn help_lists_options_and_variables() {
     let Outcome { stdout, stderr, code } = Command::new("dash").arg(script).arg("--help").output().unwrap().into();
     assert_eq!((stderr.as_str(), code), ("", Some(0)));
     check_contains(&stdout, &["--user", "--join HOST[:PORT]", "--uninstall", "CARGO_TARGET_DIR", "PEERMON_BINARY"]);
+}
+
+#[test]
+fn user_install_avoids_ports_of_net_up() {
+    let Some(machine) = Machine::new("ada") else { return };
+    machine.stdout_of(
+        r#"HOME=/mnt/other /mnt/peermon daemon --user --detach &&
+           mkdir -p ~/.local/share/peermon/net &&
+           echo '{"hosts":["node1"],"port":10000,"client_port":10002,"ssh_args":[]}' >~/.local/share/peermon/net/network.json"#,
+    );
+    machine.install("--user");
+    check_contains(&machine.daemon_status(), &[r#""port":12991"#]);
+}
+
+#[test]
+fn user_install_hides_no_other_hosts_system_daemon() {
+    let Some(machine) = Machine::new("ada") else { return };
+    machine.stdout_of("mkdir /mnt/etc && HOME=/mnt/other /mnt/peermon daemon --user --detach --name system");
+    machine.install("--user");
+    let query = "PEERMON_CONFIG_DIR=/mnt/etc /mnt/peermon query";
+    assert_eq!(machine.stdout_of(query), "ada\n");
+    machine.peermon("daemon --user --stop");
+    assert_eq!(machine.shell(query).code, Some(3), "this host was meant to have a private daemon");
+    machine.stdout_of("hostname grace");
+    assert_eq!(machine.stdout_of(query), "system\n");
+    machine.peermon("settings set --user client.port 4100");
+    assert_eq!(machine.shell(query).code, Some(3), "the user's own choice applies everywhere");
+    check_contains(&machine.install_with("", "--uninstall --user").stderr, &["may still run on ada"]);
 }

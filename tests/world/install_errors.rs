@@ -259,3 +259,14 @@ fn insecure_key_file_is_refused_with_chmod_hint() {
     assert_eq!(machine.stdout_of("stat -c %U:%G:%a /etc/peermon/gossip.key"), "root:peermon:640\n");
     check_contains(&machine.stdout_of("peermon query --status --json"), &[r#""keyed":true"#]);
 }
+
+#[test]
+fn unreachable_source_directory_is_explained() {
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
+    let setup = format!(
+        "mkdir -m 750 /mnt/closed && mkdir -m 755 /mnt/closed/source && install '{SOURCE}/install.sh' /mnt/closed/source"
+    );
+    // root_squash turns root into this user.
+    let install = "cd /mnt/closed/source && setpriv --reuid 65534 --regid 65534 --clear-groups ./install.sh";
+    check_command_fails(&machine, &setup, install, 1, "root_squash", "cp -a");
+}

@@ -29,6 +29,14 @@ fail() {
     exit 1
 }
 
+# revalidate DIRECTORY: opens it and its ancestors, which makes an NFS client see other hosts' changes.
+revalidate() {
+    case $1 in /*/*) revalidate "${1%/*}" ;; esac
+    true 2>/dev/null <"$1/"
+}
+revalidate "$folder/bin"
+revalidate "$folder/peermon"
+
 if [ "$looks" = yes ]; then
     words=$(mkdir -p "$folder/bin" "$folder/peermon" 2>&1) || fail write "$words"
     # Hosts that read the same marker share a home directory. The first to create it wins.
@@ -57,6 +65,9 @@ if [ "$size" -gt 0 ]; then
     [ "$arrived" -ge "$size" ] || fail cut "received only $arrived of $size bytes of the executable"
     [ "$arrived" -eq "$size" ] || fail more "received $arrived bytes for an executable of $size bytes"
     words=$({ chmod 700 "$new" && "$new" -v; } 2>&1) || fail run "$words"
+    # Other hosts with this home may still run the old executable, and NFS would take a deleted one from under them.
+    find "$folder/bin" -name '.peermon.replaced.*' -ctime +30 -exec rm -f {} + 2>/dev/null
+    ln "$program" "$folder/bin/.peermon.replaced.${new##*.}" 2>/dev/null
     words=$(mv -f "$new" "$program" 2>&1) || fail write "$words"
 fi
 
@@ -73,7 +84,7 @@ if [ -z "$version" ]; then
             break
         fi
     done
-    case $(readlink "$program") in /*/peermon/net/bin/peermon*) ;; *) say 'done' && exit ;; esac
+    case $(readlink "$program") in /*/peermon/net/bin/*) ;; *) say 'done' && exit ;; esac
 fi
 "$program" net agent <<'END'
 QUESTION

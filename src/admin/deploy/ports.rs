@@ -58,9 +58,12 @@ impl Ports {
             !ports.client_port_overlaps_gossip()
                 && hosts.iter().all(|profile| ports.are_free_on_host(profile, requested))
         };
-        (0..PORT_BLOCK_ATTEMPTS_MAX)
-            .map(|attempt| apply_requested_ports(Self::candidate_port_block(uid, attempt)))
-            .find(is_usable)
+        Self::candidates(uid).map(apply_requested_ports).find(is_usable)
+    }
+
+    /// The blocks that user `uid` tries, in order.
+    pub(crate) fn candidates(uid: u32) -> impl Iterator<Item = Self> {
+        (0..PORT_BLOCK_ATTEMPTS_MAX).map(move |attempt| Self::candidate_port_block(uid, attempt))
     }
 
     /// The first candidate block of user `uid`.

@@ -18,7 +18,7 @@ use crate::config::ssh_hosts::SshHost;
 use crate::config::values::Port;
 use crate::os::entropy;
 use crate::os::fs::lock::{self, Lock};
-use crate::os::fs::{atomic_file, secret};
+use crate::os::fs::{atomic_file, nfs, secret};
 use crate::os::process::privileges;
 
 /// Longest wait for another `peermon net`; deploying hundreds of hosts takes minutes.
@@ -29,6 +29,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Attempts to read a key that another process is creating.
 const KEY_READ_ATTEMPTS: u32 = 20;
+
+/// Starts the names under which `bootstrap.sh` keeps the executables that it has replaced.
+const REPLACED_PROGRAM_PREFIX: &str = ".peermon.replaced.";
 
 /// `~/.local/share/peermon/net`
 #[derive(Clone, Debug)]
@@ -104,7 +107,7 @@ impl DataDir {
     /// Loads the saved network, or an empty one.
     pub fn load_network(&self) -> Result<SavedNetwork, Failure> {
         let path = self.network_file();
-        let text = match fs::read_to_string(&path) {
+        let text = match nfs::confirm_missing(&path, fs::read_to_string) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SavedNetwork::default()),
             Err(error) => {
@@ -170,6 +173,9 @@ impl DataDir {
     pub fn purge_host_files(&self) {
         let mut files = vec![self.executable(), self.key_file(), self.seed_file(), self.0.join("home")];
         files.extend(self.command_links());
+        let programs = fs::read_dir(self.0.join("bin")).into_iter().flatten().flatten();
+        let replaced = programs.filter(|file| file.file_name().to_string_lossy().starts_with(REPLACED_PROGRAM_PREFIX));
+        files.extend(replaced.map(|file| file.path()));
         // A file with any other content has been edited by the user.
         let settings = fs::read_to_string(self.settings_file()).unwrap_or_default();
         if matches!(settings.trim(), "[host]\nshare_users = true" | "[host]\nshare_users = false") {

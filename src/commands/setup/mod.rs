@@ -27,8 +27,8 @@ use crate::client::{Client, DaemonSelector, HostTable};
 use crate::config::client::DaemonPortOrSocket;
 use crate::config::paths::{DaemonScope, SYSTEM_RUNTIME_DIR, socket_path};
 use crate::config::values::Port;
-use crate::config::{DaemonConfigSources, DaemonSettings, Environment, FileSettings};
-use crate::os::fs::atomic_file;
+use crate::config::{DaemonConfigSources, DaemonSettings, Environment, FileSettings, deployment};
+use crate::os::fs::{atomic_file, nfs};
 use crate::os::net::{listeners, udp};
 use crate::os::process::{privileges, processes};
 use crate::os::services::ServiceManager;
@@ -67,6 +67,17 @@ impl PortsInUse {
         [port.get(), port.next_port()].iter().any(|port| self.udp.contains(port))
     }
 
+    /// The user's first free block. The network of `net up` keeps its block even if it is stopped or on other hosts.
+    fn free_user_ports(&self) -> Ports {
+        let uid = privileges::current_uid();
+        let deployed_port = deployment::client_port(&Environment::of_process());
+        Ports::candidates(uid)
+            .find(|ports| {
+                Some(ports.client) != deployed_port && self.check_ports_free(ports.gossip, ports.client).is_ok()
+            })
+            .unwrap_or_else(|| Ports::default_for_uid(uid))
+    }
+
     fn check_ports_free(&self, port: Port, client_port: Port) -> Result<Exit, Failure> {
         if self.is_gossip_port_taken(port) {
             let message = format!("UDP port {port} or {} is in use", port.next_port());
@@ -92,7 +103,7 @@ fn create_private_network_files() -> Result<(), Failure> {
     fs::create_dir_all(settings.parent().unwrap_or(Path::new("/")))
         .map_err(|error| failure_from_write_error(&settings, &error))?;
     for (path, text) in [(&settings, SETTINGS_TEMPLATE), (&settings.with_file_name("machines.txt"), SEEDS_TEMPLATE)] {
-        if !path.exists() {
+        if !nfs::exists(path) {
             atomic_file::replace(path, text).map_err(|error| failure_from_write_error(path, &error))?;
         }
     }
@@ -105,7 +116,7 @@ pub(super) fn append_missing_lines(
     lines: &[String],
     before_write: impl FnOnce() -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let original = match fs::read(path) {
+    let original = match nfs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         result => result.map_err(|error| failure_from_write_error(path, &error))?,
     };
@@ -130,7 +141,8 @@ pub(super) fn append_missing_lines(
 fn choose_ports(console: &Console) -> Result<Exit, Failure> {
     let mut file = SettingsFile::open(&SettingsFileArgs { user: true, file: None })?;
     let FileSettings { gossip, client, .. } = file.parse_and_validate()?;
-    let (ports_in_use, user_ports) = (PortsInUse::snapshot(), Ports::default_for_uid(privileges::current_uid()));
+    let ports_in_use = PortsInUse::snapshot();
+    let user_ports = ports_in_use.free_user_ports();
     let mut save_port = |name: &str, port: Port| {
         file.set(&name.parse().expect("the setting exists"), &[port.to_string()]).map(|()| port)
     };

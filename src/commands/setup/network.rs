@@ -19,7 +19,7 @@ use crate::config::seeds::HostAddress;
 use crate::config::values::Port;
 use crate::config::{AllowedFileTypes, valid_ips};
 use crate::model::INTERFACES;
-use crate::os::fs::{atomic_file, text_file};
+use crate::os::fs::{atomic_file, nfs, text_file};
 use crate::os::{entropy, shell};
 
 /// The source of the cluster key.
@@ -65,7 +65,7 @@ pub(super) fn configure_network(args: &NetworkArgs, console: &Console) -> Result
             Err(failure) => return Err(failure),
         };
     let mut files = NetworkFiles::open(args, &daemon_config)?;
-    let has_key = fs::symlink_metadata(files.key_path).is_ok();
+    let has_key = nfs::confirm_missing(files.key_path, fs::symlink_metadata).is_ok();
     let is_keyless_allowed =
         args.upgrade || args.image || files.settings.parse_and_validate()?.gossip.require_key == Some(false);
     let mut seeds = &args.joins[..];

@@ -72,3 +72,14 @@ fn starts_and_stops_daemons_on_twenty_hosts() {
     let down = lab.run_as("ada", "peermon net down");
     assert_eq!(down.stderr, "peermon net: stopped 20 daemons\n");
 }
+
+#[test]
+fn upgrade_keeps_replaced_executable_until_purge() {
+    let Some(lab) = SshLab::new(1, Homes::Shared) else { return };
+    lab.stdout_as("ada", "peermon net up node1");
+    let inode = lab.stdout_on(1, &format!("stat -c %i {NET_DIR}/bin/peermon"));
+    lab.stdout_as("ada", "cd; cp /mnt/peermon .; echo newer >>peermon; ./peermon net up");
+    assert_eq!(lab.stdout_on(1, &format!("stat -c %i {NET_DIR}/bin/.peermon.replaced.*")), inode);
+    lab.stdout_as("ada", "peermon net down --purge");
+    assert_eq!(lab.workstation.stdout_of(&format!("ls -A {NET_DIR}")), "lock\n");
+}

@@ -90,11 +90,11 @@ impl HostDirs {
         self.find_owned_runtime_files(format!("{client_port}.sock"))
     }
 
-    /// Whether `pid` runs the deployed executable, even if that has since been replaced.
+    /// Whether `pid` runs the deployed executable, even if that has since been replaced, which changes its name.
     pub fn runs_deployed_executable(&self, pid: u32) -> bool {
         let executable = fs::read_link(format!("/proc/{pid}/exe")).unwrap_or_default();
         let dir = self.data_dir.executable().parent().and_then(|dir| fs::canonicalize(dir).ok());
-        dir.is_some_and(|dir| ["peermon", "peermon (deleted)"].iter().any(|name| dir.join(name) == executable))
+        dir.is_some_and(|dir| executable.parent() == Some(&dir))
     }
 
     /// Stores the record next to the daemon's socket.

@@ -1,0 +1,26 @@
+//! Keeps an `install.sh --user` in a shared home from hiding the system daemon of other hosts.
+
+use std::fs;
+
+use nix::unistd::gethostname;
+
+use super::paths::{DaemonEndpoint, Environment, candidate_endpoints};
+use super::values::Port;
+use crate::os::fs::nfs;
+use crate::os::process::privileges;
+
+/// Has a file for each host on which the installer ran, with the client port. Relative to the XDG data directory.
+const HOSTS_DIRECTORY: &str = "peermon/hosts";
+
+/// Whether the installer chose `port` for other hosts only, and this host has a system installation to use instead.
+/// The user's systemd unit has the same condition.
+pub(super) fn is_port_for_other_hosts(environment: &Environment, port: Port) -> bool {
+    let Some(hosts) = environment.data_folder.as_ref().map(|data| data.join(HOSTS_DIRECTORY)) else { return false };
+    let has_socket = |endpoint: &DaemonEndpoint| matches!(endpoint, DaemonEndpoint::Unix(path) if path.exists());
+    let has_port =
+        |file: fs::DirEntry| fs::read_to_string(file.path()).is_ok_and(|text| text.trim() == port.to_string());
+    environment.system_config_folder().exists()
+        && !hosts.join(gethostname().unwrap_or_default()).exists()
+        && !candidate_endpoints(environment, privileges::current_uid(), port).iter().any(has_socket)
+        && nfs::read_dir(&hosts).into_iter().flatten().flatten().any(has_port)
+}
