@@ -218,7 +218,7 @@ impl FromStr for WaitTime {
     }
 }
 
-/// A limit on a job's time, in seconds. It needs a unit, because Slurm reads a bare number as minutes.
+/// A limit on a job's time, in seconds. Slurm's forms are accepted, except those that could be misread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TimeLimit(pub u32);
 
@@ -226,10 +226,20 @@ impl FromStr for TimeLimit {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        let limit = duration::parse(text).ok().filter(|limit| parse::number(text).is_none() && limit.as_secs() > 0);
+        let fields: Option<Vec<u32>> = text.trim().split(':').map(|field| field.parse().ok()).collect();
+        let readings = match fields.as_deref() {
+            Some([count]) if *count > 0 => Some(format!("{count}m, as in Slurm, or {count}s")),
+            Some([first, second]) => Some(format!("{first}m{second}s, as in Slurm, or {first}h{second}m")),
+            _ => None,
+        };
+        if let Some(readings) = readings {
+            return invalid_value(text, &format!("a time limit with a unit: it could mean {readings}"));
+        }
+        let limit = duration::parse(text).ok().or_else(|| duration::parse_slurm(text));
+        let limit = limit.filter(|limit| parse::number(text).is_none() && limit.as_secs() > 0);
         match limit.and_then(|limit| u32::try_from(limit.as_millis().div_ceil(1000)).ok()) {
             Some(seconds) => Ok(Self(seconds)),
-            None => invalid_value(text, "a time limit with a unit, of at least a second (such as 90m, 8h or 2d)"),
+            None => invalid_value(text, "a time limit with a unit, of at least a second (such as 90m, 2d or 8:00:00)"),
         }
     }
 }

@@ -42,7 +42,7 @@ pub struct RunArgs {
     /// Print the job's id and return; the job survives logout
     #[arg(long, conflicts_with_all = ["terminal", "forwards"])]
     pub detach: bool,
-    /// Write a detached job's output to FILE [default: peermon-ID.out]
+    /// Write a detached job's output to FILE; %j is its id and %x its name [default: peermon-%j.out]
     #[arg(long, value_name = "FILE", requires = "detach")]
     pub log: Option<PathBuf>,
     /// Forward a local port to the job's host, as ssh -L does; may be repeated
@@ -51,7 +51,7 @@ pub struct RunArgs {
     /// Start one copy on each of N hosts, all or none, with the variables that torchrun needs
     #[arg(short, long, value_name = "N", allow_hyphen_values = true)]
     pub num: Option<Count>,
-    /// End the job after it has run for TIME, such as 30m or 8h [default: the host's limit]
+    /// End the job after it has run for TIME, such as 30m, 8h or 8:00:00 [default: the host's limit]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     pub time: Option<TimeLimit>,
     /// Lower the job's priority by N, from 0 to 19

@@ -1,6 +1,8 @@
 //! `peermon run`: runs a command on the best host, as `srun` does.
 
 pub mod args;
+mod input;
+mod log_path;
 pub(super) mod prepare;
 
 use std::ffi::OsString;
@@ -20,6 +22,7 @@ use crate::launch::job::caller::terminal;
 use crate::launch::job::detached::launch::DetachedLaunch;
 use crate::launch::job::detached::submit::{self, CommandLine};
 use crate::launch::job::detached::{self, Submission};
+use crate::launch::job::records::JobStore;
 use crate::launch::job::sweep::activity;
 use crate::launch::launcher::{Launcher, add_port_hint};
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, WaitLimit, to_wait_limit};
@@ -74,8 +77,24 @@ fn submit_detached(
     rerun_of: Option<JobId>,
 ) -> Result<i32, Failure> {
     let requester = build_requester(args, &plan, wait_limit(args));
-    let command_line = CommandLine { arguments, log: args.log.as_deref(), rerun_of };
-    submit::submit(plan, launcher, requester, wait_limit(args), command_line)
+    let store =
+        JobStore::open(&launcher.query.settings.environment).map_err(io_error_mapper("find the job records"))?;
+    let id = plan.request.id;
+    let console = plan.console.clone();
+    let log = args.log.as_deref().map(|pattern| log_path::expand(pattern, &plan));
+    let command_line = CommandLine { arguments, log: log.as_deref(), rerun_of };
+    let code = submit::submit(plan, launcher, requester, wait_limit(args), command_line)?;
+    if let Some(log) = log.filter(|_| code == 0) {
+        log_path::warn_if_shared(&log, id, &store, &console);
+    }
+    if code == 0 && rerun_of.is_none() {
+        input::warn_if_ignored(&to_strings(&args.job.command), id, &store, &console);
+    }
+    Ok(code)
+}
+
+fn to_strings(words: &[OsString]) -> Vec<String> {
+    words.iter().map(|word| word.to_string_lossy().into_owned()).collect()
 }
 
 /// `peermon hold rerun`: submits the job on standard input again, and exits.

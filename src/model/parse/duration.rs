@@ -26,6 +26,22 @@ pub fn parse(text: &str) -> Result<Duration, ValueError> {
     duration.ok_or_else(|| ValueError::expected(text, "a duration (such as 30s, 10m or 1h30m)"))
 }
 
+/// Parses a time as Slurm does: `M`, `M:S`, `H:M:S`, `D-H`, `D-H:M` or `D-H:M:S`.
+#[must_use]
+pub fn parse_slurm(text: &str) -> Option<Duration> {
+    let mut parts = text.trim().rsplitn(2, '-');
+    let clock = parts.next()?;
+    let fields = parts.chain(clock.split(':'));
+    let values: Vec<u32> = fields.map(|field| field.parse().ok()).collect::<Option<_>>()?;
+    let units: &[u64] = match (text.contains('-'), values.len()) {
+        (true, ..=4) => &[86_400, 3_600, 60, 1],
+        (false, 3) => &[3_600, 60, 1],
+        (false, ..=2) => &[60, 1],
+        _ => return None,
+    };
+    Some(Duration::from_secs(values.into_iter().zip(units).map(|(value, unit)| u64::from(value) * unit).sum()))
+}
+
 /// Adds up the parts in seconds. Each needs a unit, because `1h30` could mean 30 minutes or 30 seconds more than an hour.
 fn sum_parts_in_seconds(text: &str) -> Option<f64> {
     let lowercase_text = text.trim().to_ascii_lowercase();

@@ -15,7 +15,10 @@ fn invalid_job_options_are_explained() {
     let long_name = format!("run --name {}", "x".repeat(49));
     for (arguments, explanation) in [
         ("run --time 30", "a time limit with a unit"),
-        ("run --time 1:30:00", "such as 90m"),
+        ("run --time 1:30", "1m30s, as in Slurm, or 1h30m"),
+        ("run --time 1:2:30:00", "such as 90m"),
+        ("run --time 1:2-30", "such as 90m"),
+        ("run --time 0:00:00", "at least a second"),
         ("run --time 0s", "at least a second"),
         ("run --time -1h", "a time limit"),
         ("run --time 99999w", "a time limit"),

@@ -9,5 +9,6 @@ mod listing;
 mod ranks;
 mod run;
 mod signals;
+mod slurm;
 mod waiting;
 mod workers;

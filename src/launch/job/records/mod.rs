@@ -14,6 +14,7 @@
 
 mod cancellation;
 mod format;
+mod last_use;
 mod loops;
 mod notes;
 mod process;

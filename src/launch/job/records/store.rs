@@ -194,6 +194,7 @@ impl JobStore {
     /// Removes expired records without reading the recent ones. Failures are ignored: the next call tries again.
     pub fn prune(&self) {
         self.prune_notes();
+        self.prune_last_uses();
         let names = self.entry_names().unwrap_or_default();
         let is_old = |name: &&String| is_older_than(&self.0.join(name), Duration::from_secs(RETENTION_SECONDS));
         for job in names.iter().filter(is_old).flat_map(|name| name.parse()).flat_map(|id| self.load(id)) {

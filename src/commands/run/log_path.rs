@@ -1,0 +1,51 @@
+//! The value of `--log`. It is expanded once, at submission, and the job's record keeps the result.
+
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::{Path, PathBuf};
+
+use crate::cli::console::Console;
+use crate::launch::job::caller::plan::JobPlan;
+use crate::launch::job::records::{JobProgress, JobStore};
+use crate::model::job::JobId;
+
+/// Returns the absolute path, with `%j`, `%x` and `%%` replaced. As in Slurm, the default name is the program's.
+pub(super) fn expand(pattern: &Path, plan: &JobPlan) -> PathBuf {
+    let id = plan.request.id.to_string();
+    let label = plan.request.label.replace('/', "_");
+    let program = Path::new(&plan.spec.command[0]).file_name().unwrap_or_default();
+    let name = if label.is_empty() { program } else { OsStr::new(&label) };
+    let mut rest = pattern.as_os_str().as_bytes();
+    let mut path = Vec::new();
+    let mut has_array_placeholder = false;
+    while !rest.is_empty() {
+        has_array_placeholder |= matches!(rest, [b'%', b'A' | b'a', ..]);
+        let (text, length) = match rest {
+            [b'%', b'j', ..] => (id.as_bytes(), 2),
+            [b'%', b'x', ..] => (name.as_bytes(), 2),
+            [b'%', b'%', ..] => (&rest[..1], 2),
+            _ => (&rest[..1], 1),
+        };
+        path.extend_from_slice(text);
+        rest = &rest[length..];
+    }
+    if has_array_placeholder {
+        plan.console.warn("--log: %A and %a are not replaced, because peermon has no job arrays; %j is the job's id");
+    }
+    Path::new(&plan.spec.directory).join(OsString::from_vec(path))
+}
+
+/// Warns if the previous job with this log is unfinished. NFS cannot append atomically.
+pub(super) fn warn_if_shared(log: &Path, id: JobId, store: &JobStore, console: &Console) {
+    if log.to_string_lossy().contains(&id.to_string()) || log.metadata().is_ok_and(|file| !file.is_file()) {
+        return;
+    }
+    if let Some(other) = store.replace_last_use(log, id)
+        && matches!(store.progress(other), Ok(JobProgress::Waiting | JobProgress::Started(_)))
+    {
+        console.warn(format_args!(
+            "job {other} also writes to {}, and on NFS jobs can overwrite each other's output; put %j in --log",
+            log.display()
+        ));
+    }
+}

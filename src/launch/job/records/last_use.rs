@@ -1,0 +1,34 @@
+//! Finds the latest job that was submitted with a given log or input, without reading every record.
+//!
+//! `last-use/HASH` has that job's id. It serves only for warnings, so failures are ignored.
+
+use std::fs;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::Duration;
+
+use super::store::{JobStore, RETENTION_SECONDS, is_older_than};
+use crate::model::job::JobId;
+use crate::os::fs::atomic_file;
+
+const DIRECTORY: &str = "last-use";
+
+impl JobStore {
+    /// Records that job `id` uses `resource`, and returns the previous job that did.
+    pub fn replace_last_use(&self, resource: impl Hash, id: JobId) -> Option<JobId> {
+        let mut hasher = DefaultHasher::new();
+        resource.hash(&mut hasher);
+        let path = self.path().join(DIRECTORY).join(format!("{:016x}", hasher.finish()));
+        let previous = fs::read_to_string(&path).ok().and_then(|text| text.parse().ok());
+        let _ =
+            atomic_file::create_parent_dirs(&path).and_then(|()| atomic_file::write_unsynced(&path, id.to_string()));
+        previous
+    }
+
+    pub(super) fn prune_last_uses(&self) {
+        for entry in fs::read_dir(self.path().join(DIRECTORY)).into_iter().flatten().flatten() {
+            if is_older_than(&entry.path(), Duration::from_secs(RETENTION_SECONDS)) {
+                let _ = fs::remove_file(entry.path());
+            }
+        }
+    }
+}
