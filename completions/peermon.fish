@@ -341,10 +341,10 @@ complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s 4 -d 'Use IPv4 o
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s 6 -d 'Use IPv6 only'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand run" -l log -d 'Write a detached job\'s output to FILE [default: peermon-ID.out]' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l log -d 'Write a detached job\'s output to FILE; %j is its id and %x its name [default: peermon-%j.out]' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s L -d 'Forward a local port to the job\'s host, as ssh -L does; may be repeated' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s n -l num -d 'Start one copy on each of N hosts, all or none, with the variables that torchrun needs' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand run" -l time -d 'End the job after it has run for TIME, such as 30m or 8h [default: the host\'s limit]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l time -d 'End the job after it has run for TIME, such as 30m, 8h or 8:00:00 [default: the host\'s limit]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l nice -d 'Lower the job\'s priority by N, from 0 to 19' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l wait -d 'Wait at most TIME for a host, such as 10m [default: no limit]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l lost-after -d 'End the job after TIME without contact' -r -f

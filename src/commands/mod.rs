@@ -162,6 +162,9 @@ fn handle_parse_error(error: clap::Error, invocation: &Invocation, console: &Con
             console.print_stderr(&help.render().to_string());
             Ok(Exit::Usage)
         }
+        usage::ParseOutcome::UsageError(failure) if command.get_name() == "run" => {
+            Err(run::slurm::add_hint(failure).with_wrapper_exit_code())
+        }
         usage::ParseOutcome::UsageError(failure) if invocation.would_exec_ssh() => {
             Err(failure.with_wrapper_exit_code())
         }

@@ -4,6 +4,9 @@ pub mod args;
 mod input;
 mod log_path;
 pub(super) mod prepare;
+mod script;
+pub(super) mod slurm;
+pub(super) mod ssh_checks;
 
 use std::ffi::OsString;
 use std::{env, io, process};
@@ -27,8 +30,10 @@ use crate::launch::job::sweep::activity;
 use crate::launch::launcher::{Launcher, add_port_hint};
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, WaitLimit, to_wait_limit};
 use crate::model::job::JobId;
+use crate::model::parse::duration;
 use args::RunArgs;
 use prepare::{exit_timeout_after_signal, prepare_run};
+use script::Script;
 
 /// Runs the job and exits with its status. Returns only if peermon itself fails.
 pub fn run(args: &RunArgs, console: &Console) -> Result<Exit, Failure> {
@@ -38,7 +43,16 @@ pub fn run(args: &RunArgs, console: &Console) -> Result<Exit, Failure> {
 }
 
 fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
+    reject_time_as_command(args)?;
     let (mut plan, launcher) = prepare_run(args, console)?;
+    ssh_checks::check_options(&launcher.login, &args.forwards).map_err(slurm::add_hint)?;
+    plan.held_ports = ssh_checks::bind_forwarded_ports(&args.forwards)?.into();
+    if let Some(script) = Script::find(&plan.spec) {
+        slurm::script::warn_about_directives(&script, &args.job, console);
+        if script.has_harmful_crlf {
+            console.warn(format_args!("{} has CRLF line ends; convert it with dos2unix", script.name()));
+        }
+    }
     note_submission(&plan, &launcher);
     if args.detach {
         return submit_detached(args, plan, launcher, env::args_os().collect(), None);
@@ -50,6 +64,7 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
         if is_interactive_shell {
             plan.spec.command.push(env::var_os("SHELL").filter(|shell| !shell.is_empty()).unwrap_or("/bin/sh".into()));
         }
+        plan.context.keep_python_environment();
         plan.spec.terminal = terminal::local_terminal_spec(is_interactive_shell);
         if plan.spec.terminal.is_none() {
             console.warn("-t: the job gets no terminal, because standard input is not one");
@@ -67,6 +82,17 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
         Err(GiveUp::Error(failure)) => return Err(failure),
     };
     Ok(signals.print_error_and_get_exit_code(status, console))
+}
+
+/// In Slurm, `-t` is the time limit.
+fn reject_time_as_command(args: &RunArgs) -> Result<(), Failure> {
+    match args.job.command.first().and_then(|word| word.to_str()) {
+        Some(time) if args.terminal && duration::parse_slurm(time).or(duration::parse(time).ok()).is_some() => {
+            let message = format!("-t allocates a terminal and takes no value, so '{time}' would be the command");
+            Err(slurm::add_hint(Failure::new(Exit::Usage, message, format_args!("use --time {time}"))))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn submit_detached(

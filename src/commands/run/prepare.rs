@@ -1,6 +1,7 @@
 //! Checks the arguments that `run` and `workers` share, and turns them into a job plan and a launcher.
 
 use std::io::{self, IsTerminal};
+use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
@@ -116,6 +117,7 @@ pub(crate) fn prepare_job<'a>(
         daemon: query.daemon.clone(),
         gpus_by_uuid: args.gpu_uuid,
         port_forwards: Vec::new(),
+        held_ports: Mutex::default(),
         has_concurrent_logins: uses_concurrent_logins,
         is_sweep_job: false,
         needs_unbuffered_output: console.is_terminal(),

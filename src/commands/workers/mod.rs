@@ -33,6 +33,7 @@ fn run_pool(args: &WorkersArgs, console: &'static Console) -> Result<i32, Failur
         return Err(Failure::new(Exit::Usage, "--strict does not apply to workers", hint));
     }
     let (mut plan, launcher) = prepare_job(&job, lost_after, JobLaunchMode::Workers, console)?;
+    super::run::ssh_checks::check_options(&launcher.login, &[])?;
     plan.spec.nice = nice;
     plan.needs_unbuffered_output = if json { console.is_stderr_terminal() } else { console.is_terminal() };
     let mut gpu_requester =

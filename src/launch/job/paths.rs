@@ -56,7 +56,7 @@ fn job_variable<'a>(spec: &'a JobSpec, name: &str) -> Option<&'a OsString> {
 
 fn check_program(spec: &JobSpec) -> Result<(), JobEnd> {
     let program = spec.command.first().ok_or(JobEnd::NotFound)?;
-    if job_variable(spec, &format!("BASH_FUNC_{}%%", program.display())).is_some() {
+    if is_shell_function(spec, program) {
         return Ok(());
     }
     let Some(path) = find_executable(spec, program)? else { return Ok(()) };
@@ -103,19 +103,48 @@ fn find_executable(spec: &JobSpec, program: &OsStr) -> Result<Option<PathBuf>, J
     Err(fault.unwrap_or(end))
 }
 
-/// The programs that the `#!` line of `script` needs: its interpreter, and the program that `env` would look up.
-fn interpreters(script: &Path) -> Vec<OsString> {
+/// The shell that must start the job's command, if that is an exported function or a script without `#!`.
+pub(super) fn shell_wrapper(spec: &JobSpec) -> &'static [&'static str] {
+    let Some(program) = spec.command.first() else { return &[] };
+    if is_shell_function(spec, program) {
+        return &["bash", "-c", r#""$0" "$@""#];
+    }
+    match find_executable(spec, program) {
+        Ok(Some(path)) if !first_bytes(&path).starts_with(b"\x7fELF") && interpreters(&path).is_empty() => {
+            if Path::new("/bin/bash").exists() {
+                &["/bin/bash", "--norc", "-c", r#"exec "$0" "$@""#]
+            } else {
+                &["/bin/sh", "-c", r#"exec "$0" "$@""#]
+            }
+        }
+        _ => &[],
+    }
+}
+
+fn is_shell_function(spec: &JobSpec, program: &OsStr) -> bool {
+    job_variable(spec, &format!("BASH_FUNC_{}%%", program.display())).is_some()
+}
+
+fn first_bytes(script: &Path) -> Vec<u8> {
     let mut start = Vec::new();
     // Opening a named pipe would block.
     if script.is_file() {
         let _ = File::open(script).and_then(|file| file.take(INTERPRETER_LINE_BYTES_MAX).read_to_end(&mut start));
     }
+    start
+}
+
+/// The programs that the `#!` line of `script` needs: its interpreter, and the program that `env` would look up.
+fn interpreters(script: &Path) -> Vec<OsString> {
+    let start = first_bytes(script);
     let line = start.strip_prefix(b"#!").and_then(|rest| rest.split(|byte| *byte == b'\n').next()).unwrap_or_default();
     let words: Vec<&[u8]> = line.split(|byte| b" \t".contains(byte)).filter(|word| !word.is_empty()).collect();
     let count = match words[..] {
         [env, program] if env.ends_with(b"/env") && !program.starts_with(b"-") && !program.contains(&b'=') => 2,
         [interpreter, ..] if interpreter.contains(&b'/') => 1,
-        _ => 0,
+        // The kernel does not search `PATH`.
+        [interpreter, ..] => return vec![Path::new(".").join(OsStr::from_bytes(interpreter)).into()],
+        [] => 0,
     };
     words[..count].iter().map(|word| OsStr::from_bytes(word).to_owned()).collect()
 }

@@ -77,3 +77,96 @@ fn input_of_detached_job_is_reported() {
         assert_eq!(outcome.stderr.matches("no standard input").count(), warning_count, "{script}: {outcome:?}");
     }
 }
+
+/// Writes `job.sh`, which is not executable, and returns what `peermon run ARGUMENTS` says about it.
+fn advice(cluster: &Cluster, script: &str, arguments: &str) -> Outcome {
+    fs::write(cluster.directory.path().join("job.sh"), script).unwrap();
+    bash(cluster, &format!("peermon run --no-probe {arguments} || true"))
+}
+
+#[track_caller]
+fn suggested_command(outcome: &Outcome) -> &str {
+    let line = outcome.stderr.lines().find(|line| line.starts_with("    peermon run"));
+    line.unwrap_or_else(|| panic!("{outcome:?}")).trim()
+}
+
+#[test]
+fn suggested_command_applies_the_directives() {
+    let cluster = Cluster::start(&[1]);
+    let script = "#!/bin/bash\n#SBATCH --gres=gpu:1 -J \"it's me\" # a comment\n#SBATCH -N1 -c 1 -t 5 -w node[1-2],other\n\
+                  #SBATCH -o %x.out -D sub\necho $PEERMON_GPUS $PEERMON_CPUS $WORD \"$1\"\n";
+    assert_eq!(advice(&cluster, script, "bash job.sh runs").stdout, "runs\n");
+    let outcome = advice(&cluster, script, "--env WORD=word job.sh 'a  b'");
+    assert_mentions(&outcome, "#SBATCH lines of job.sh have no effect");
+    assert_mentions(&outcome, "use ./job.sh");
+    let pasted =
+        bash(&cluster, &format!("mkdir sub; peermon wait $({}); cat sub/it*me.out", suggested_command(&outcome)));
+    assert_eq!((pasted.stdout.as_str(), pasted.stderr.as_str()), ("0 1 word a  b\n", ""));
+}
+
+#[test]
+fn directives_are_translated() {
+    let cluster = Cluster::start(&[0]);
+    for (script, options) in [
+        ("#SBATCH --mem=4000 --time 30:00", "--memory 4000M --time 0:30:00"),
+        ("#SBATCH -t 1\n##SBATCH -t 3\n\n#SBATCH\t--time=2-12\ntrue\n#SBATCH -t 4", "--time 2-12"),
+        ("#SBATCH -n 4 -N 2 -c3 --mem-per-cpu=2G", "--cpus 6 --memory 12G"),
+        ("#SBATCH --gres=gpu:a100:2 --cpus-per-gpu=4 --mem-per-gpu=8G", "--gpu 2xa100 --cpus 8 --memory 16G"),
+        ("#SBATCH --ntasks-per-node=2 --gpus-per-task=1", "--cpus 2 --gpu 2"),
+        ("\u{feff}#SBATCH\u{a0}-o %A_%a.out\r\n", "--log %j.out --detach"),
+        ("#PBS -N fit\n#PBS -l nodes=1:ppn=4,walltime=1:00:00", "--name fit --cpus 4 --time 1:00:00"),
+        ("#PBS -l select=1:ngpus=1:mem=8gb -l walltime=90", "--gpu 1 --memory 8G --time 90s"),
+    ] {
+        let outcome = advice(&cluster, script, "-- bash -e job.sh");
+        assert_eq!(suggested_command(&outcome), format!("peermon run --no-probe {options} -- bash -e job.sh"));
+    }
+}
+
+#[test]
+fn parts_without_equivalent_are_named() {
+    let cluster = Cluster::start(&[0]);
+    let script = "#SBATCH --array=1-3 --gres=tmp:5 --mem=0 --new -t 5\n#SBATCH -J 'open\n# $SLURM_COMMENT\n\
+                  : srun ${SLURM_ARRAY_TASK_ID} $SLURM_OTHER $SLURM_GIVEN\n#SBATCH -c 2\n";
+    let outcome = advice(&cluster, script, "--time=1h --env SLURM_GIVEN=1 sh job.sh");
+    for text in "--array=1-3,--gres=tmp:5,--mem=0,--new,line 2,line 5,srun,$SLURM_ARRAY_TASK_ID,$SLURM_OTHER".split(',')
+    {
+        assert_mentions(&outcome, text);
+    }
+    assert!(!["COMMENT", "GIVEN", "--time"].iter().any(|text| outcome.stderr.contains(text)), "{outcome:?}");
+    assert_eq!(advice(&cluster, script, "cat job.sh").stderr, "");
+}
+
+#[test]
+fn slurm_options_get_their_equivalent() {
+    let host = crate::support::daemon::Host::new();
+    for (options, hint) in [
+        ("-t 1:00:00", "use --time 1:00:00"),
+        ("-t 2h", "use --time 2h"),
+        ("--detach -t 60", "use --time 60m"),
+        ("--mem=8G", "use --memory 8G"),
+        ("--gres gpu:2", "use --gpu 2"),
+        ("--gres=gpu --pty", "use -t"),
+        ("-J fit", "use --name fit"),
+        ("-w node2", "use --where 'name in (node2)'"),
+        ("--cpus-per-task=4", "use --cpus 4"),
+        ("-c4", "use --cpus 4"),
+        ("-p gpu", "--pool"),
+        ("--array=1-9", "loop"),
+        ("--detatch", "did you mean '--detach'?"),
+    ] {
+        let outcome = Caller::spawn(&mut host.command(&format!("run {options} echo started -x 1"))).finish();
+        assert_eq!((outcome.code, outcome.stdout.as_str()), (Some(125), ""), "{options}: {outcome:?}");
+        assert_mentions(&outcome, hint);
+    }
+}
+
+#[test]
+fn scripts_start_as_in_the_shell() {
+    let cluster = Cluster::start(&[0]);
+    let script = r#"echo '[[ $# == 1 ]] && echo "$1"' >plain; chmod +x plain; peermon run --no-probe ./plain 'a  b'"#;
+    assert_eq!(bash(&cluster, script).stdout, "a  b\n");
+    assert_mentions(&advice(&cluster, "true\r\n", "bash job.sh"), "CRLF");
+    // The check that passes for the first version must not count for the second.
+    let script = "peermon wait $(submit ./plain a); echo '#!python' >plain; ! submit ./plain";
+    assert_mentions(&bash(&cluster, script), "interpreter ./python was not found");
+}

@@ -196,6 +196,17 @@ impl CallerEnvironment {
         counts.chain([(CPUS_VAR.into(), cpus.to_string().into())]).collect()
     }
 
+    /// Stops conda and mamba, which a shell's startup files initialise, from replacing the active environment with `base`.
+    pub fn keep_python_environment(&mut self) {
+        if env::var_os("VIRTUAL_ENV").is_none() && env::var_os("CONDA_DEFAULT_ENV").is_none_or(|name| name == "base") {
+            return;
+        }
+        // conda fails if both names of this setting are used.
+        self.inherited_vars.retain(|(name, _)| name != "CONDA_AUTO_ACTIVATE");
+        let names = ["CONDA_AUTO_ACTIVATE_BASE", "MAMBA_AUTO_ACTIVATE_BASE"];
+        self.requested.splice(..0, names.map(|name| (name.into(), "false".into())));
+    }
+
     /// Whether `--env` chooses the job's GPUs.
     pub fn selects_gpus(&self) -> bool {
         self.requested.iter().any(|(name, _)| GPU_SELECTOR_VARS.iter().any(|selector| name == selector))

@@ -1,6 +1,8 @@
 //! Turns the user's request into a job for one host.
 
 use std::ffi::OsString;
+use std::net::TcpListener;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{env, io};
 
@@ -36,6 +38,8 @@ pub(crate) struct JobPlan {
     pub gpus_by_uuid: bool,
     /// The values of `-L`. With several hosts, they apply to the first.
     pub port_forwards: Vec<OsString>,
+    /// Their local ports, which no other program can take while the job waits for its first login.
+    pub held_ports: Mutex<Vec<TcpListener>>,
     /// Whether several logins run at once, so that their prompts would compete for the terminal.
     pub has_concurrent_logins: bool,
     /// Whether the job avoids hosts on which the user's jobs keep failing.
@@ -67,6 +71,7 @@ impl JobPlan {
     pub fn assign_job_to_host(&self, id: JobId, connection: Connection, role: JobRole) -> PlacedJob {
         let port_forwards =
             if matches!(role, JobRole::Rank { is_first: false, .. }) { &[] } else { &self.port_forwards[..] };
+        self.held_ports.lock().expect("a panic ends the process").clear();
         self.place(id, connection, role, port_forwards, self.has_concurrent_logins)
     }
 

@@ -1,6 +1,7 @@
 //! Turns the progress and the outcome of a job into messages and an exit code.
 
 use std::io;
+use std::path::Path;
 
 use nix::sys::signal::Signal;
 use signal_hook::consts::SIGPIPE;
@@ -69,7 +70,13 @@ impl JobStatus {
                 fail(Exit::Failed, message, &format!("run 'ssh {host} loginctl enable-linger', then try again"))
             }
             JobOutcome::Ended(JobEnd::NotFound) => {
-                let hint = if program.contains([' ', '=']) { "for shell syntax, use: sh -c '...'" } else { "" };
+                let hint = if !program.contains('/') && Path::new(&spec.directory).join(&*program).is_file() {
+                    &format!("for the file in this directory, use ./{program}")
+                } else if program.contains([' ', '=']) {
+                    "for shell syntax, use: sh -c '...'"
+                } else {
+                    ""
+                };
                 fail(Exit::SshNotFound, format!("{program}: command not found on {host}"), hint)
             }
             JobOutcome::Ended(JobEnd::NotExecutable(reason)) => {

@@ -70,6 +70,7 @@ impl Transport {
             (!has_forwards, "ClearAllForwardings=yes"),
             // ssh cannot clear only the configured forwardings, but a port in use must not fail the job.
             (!forwards.is_empty() && config.has_port_forwards, "ExitOnForwardFailure=no"),
+            (!forwards.is_empty() && !config.has_port_forwards, "ExitOnForwardFailure=yes"),
             // A shared connection would keep the port after the job has ended.
             (has_forwards, "ControlPath=none"),
         ];

@@ -38,11 +38,12 @@ pub(super) fn check(
     // The default name differs for every job, so only its directory counts.
     let log = Some(&*record.log).filter(|log| log.exists()).or(record.log.parent());
     let login = format!("{:?}", (&record.ssh, &launcher.login.program, env::var_os(AGENT_VAR), record.host_count > 1));
-    let paths_cache_key = format!("{:?}", (&plan.spec.directory, &plan.spec.command[0], log, env::var_os("PATH")));
     plan.spec.detachment = Some(Detachment::Check { log: (record.host_count == 1).then(|| record.log.clone().into()) });
     let local_spec = JobSpec { variables: env::vars_os().collect(), ..plan.spec.clone() };
     // The files are probably shared if they are here too.
     let are_paths_valid_locally = paths::check(&local_spec, local_spec.log()).is_ok();
+    let paths = (&plan.spec.directory, &plan.spec.command[0], log, env::var_os("PATH"));
+    let paths_cache_key = format!("{paths:?} {are_paths_valid_locally}");
     let has_check_passed_recently = |host: &&HostView| {
         are_paths_valid_locally && history.has_check_passed_recently(&(&login, host.id))
             || history.has_check_passed_recently(&(&login, host.id, &paths_cache_key))

@@ -108,9 +108,7 @@ fn setup_error_mapper<E: std::fmt::Display>(action: &str) -> impl Fn(E) -> JobEn
 
 fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
     let job_env_value = |name: &OsStr| spec.variables.iter().rfind(|(key, _)| key == name).map(|(_, value)| value);
-    let bash_function_var = format!("BASH_FUNC_{}%%", spec.command.first().ok_or(JobEnd::NotFound)?.display());
-    let wrapper: &[&str] =
-        if job_env_value(bash_function_var.as_ref()).is_some() { &["bash", "-c", r#""$0" "$@""#] } else { &[] };
+    let wrapper = paths::shell_wrapper(spec);
     let mut words = wrapper.iter().map(OsStr::new).chain(spec.command.iter().map(OsString::as_os_str));
     let mut command = if spec.terminal.is_some() {
         terminal::new_session_command()

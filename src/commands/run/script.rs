@@ -1,0 +1,79 @@
+//! Finds and reads the script that a job's command runs, if this host has it too.
+
+use std::env;
+use std::fs::File;
+use std::io::{BufRead, BufReader, Read};
+use std::path::{Path, PathBuf};
+
+use nix::unistd::{AccessFlags, access};
+
+use super::to_strings;
+use crate::launch::job::frames::JobSpec;
+use crate::model::parse::text::decode;
+use crate::os::fs::text_file::TEXT_FILE_BYTES_MAX;
+
+const SHELLS: [&str; 7] = ["sh", "bash", "dash", "zsh", "ksh", "csh", "tcsh"];
+
+/// Other words that can precede a script, without their version numbers.
+const PREFIXES: [&str; 9] = ["python", "perl", "Rscript", "julia", "env", "nice", "nohup", "time", "pipefail"];
+
+pub(crate) struct Script {
+    command: Vec<String>,
+    /// The script's position in `command`.
+    index: usize,
+    path: PathBuf,
+    is_in_search_path: bool,
+    pub text: String,
+    /// Whether it has CRLF line ends, and a shell or the kernel will read them.
+    pub has_harmful_crlf: bool,
+}
+
+impl Script {
+    pub fn find(spec: &JobSpec) -> Option<Self> {
+        let command = to_strings(&spec.command);
+        let is_prefix = |word: &str| {
+            let program = program_name(word);
+            word.starts_with('-') || word.contains('=') || SHELLS.contains(&program) || PREFIXES.contains(&program)
+        };
+        let index = command.iter().position(|word| !is_prefix(word))?;
+        let search_path = env::var_os("PATH").filter(|_| index == 0 && !command[0].contains('/'));
+        let resolve = |directory: PathBuf| Path::new(&spec.directory).join(directory).join(&spec.command[index]);
+        let found = search_path.iter().flat_map(env::split_paths).map(resolve).find(|path| path.is_file());
+        let is_in_search_path = found.is_some();
+        // Opening a named pipe would block.
+        let path = found.or_else(|| Some(resolve(PathBuf::new())).filter(|path| path.is_file()))?;
+        let mut file = BufReader::new(File::open(&path).ok()?).take(TEXT_FILE_BYTES_MAX);
+        if file.fill_buf().ok()?.starts_with(b"\x7fELF") {
+            return None;
+        }
+        let mut bytes = Vec::new();
+        file.read_to_end(&mut bytes).ok()?;
+        let needs_lf = index == 0 || command[..index].iter().any(|word| SHELLS.contains(&program_name(word)));
+        let has_harmful_crlf = needs_lf && bytes.split(|byte| *byte == b'\n').next()?.ends_with(b"\r");
+        Some(Self { command, index, path, is_in_search_path, text: decode(&bytes), has_harmful_crlf })
+    }
+
+    pub fn name(&self) -> &str {
+        &self.command[self.index]
+    }
+
+    /// The job's command, corrected: unlike sbatch, peermon needs `./` and the permission to execute.
+    pub fn runnable_command(&self, changes_directory: bool) -> Vec<String> {
+        let mut command = self.command.clone();
+        if changes_directory {
+            command[self.index] = self.path.display().to_string();
+        }
+        if self.index == 0 && access(&self.path, AccessFlags::X_OK).is_err() {
+            let interpreter = self.text.lines().next().and_then(|line| line.strip_prefix("#!")).unwrap_or("bash");
+            command.splice(..0, interpreter.split_whitespace().map(str::to_owned));
+        } else if self.index == 0 && !self.is_in_search_path && !command[0].contains('/') {
+            command[0].insert_str(0, "./");
+        }
+        command
+    }
+}
+
+/// `python` for `/usr/bin/python3.12`.
+fn program_name(word: &str) -> &str {
+    word.rsplit('/').next().unwrap_or(word).trim_end_matches(|char: char| char.is_ascii_digit() || char == '.')
+}

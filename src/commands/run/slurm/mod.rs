@@ -1,0 +1,41 @@
+//! Advice for users of Slurm and PBS. Their `options` are never applied, only translated: in a warning about a batch
+//! [`script`], and in the hint of a usage error.
+
+mod options;
+pub(super) mod script;
+
+use std::env;
+
+use super::{parse_saved_arguments, to_strings};
+use crate::cli::exit::Failure;
+use crate::os::shell;
+use options::{Equivalent, Request};
+
+/// Replaces the hint of a usage error of `peermon run` if its command line has options of srun or sbatch.
+pub(crate) fn add_hint(failure: Failure) -> Failure {
+    let requests = options::parse_slurm(&run_arguments()).into_iter();
+    let requests: Vec<Request> = requests.take_while(|request| request.name.starts_with('-')).collect();
+    let is_foreign = |request: &&Request| match request.name.as_str() {
+        "-o" => !request.value.contains(['=', ' ']),
+        _ => !is_valid(&request.words),
+    };
+    let describe = |request: &Request| match request.translate(&requests) {
+        Equivalent::Options(words) => Some(format!("for Slurm's {request}, use {}", shell::join(&words))),
+        Equivalent::Default => Some(format!("omit Slurm's {request}")),
+        Equivalent::Missing("") => None,
+        Equivalent::Missing(advice) => Some(format!("Slurm's {request} has no equivalent: {advice}")),
+    };
+    let hints: Vec<String> = requests.iter().filter(is_foreign).filter_map(describe).collect();
+    if hints.is_empty() { failure } else { Failure { hint: hints.join("; "), ..failure } }
+}
+
+/// The words after `peermon run`.
+fn run_arguments() -> Vec<String> {
+    to_strings(&env::args_os().skip(2).collect::<Vec<_>>())
+}
+
+/// Whether `peermon run` takes all of `words` as options.
+fn is_valid(words: &[String]) -> bool {
+    let arguments = ["peermon", "run"].into_iter().chain(words.iter().map(String::as_str)).chain(["--", "true"]);
+    parse_saved_arguments(&arguments.map(Into::into).collect::<Vec<_>>()).is_ok_and(|args| args.job.command.len() == 1)
+}
