@@ -10,3 +10,16 @@ fn memory_shortage_names_what_is_available() {
     job.wait_for_lines("stderr", "available is about 11.0 GiB", 1);
     cluster.hosts[0].wait_for("jobs", "not enough memory (at most 11.0 GiB available)");
 }
+
+#[test]
+fn unreserved_gpu_use_sets_nothing_aside() {
+    let cluster = Cluster::start(&[2]);
+    cluster.hosts[0].write("proc/nvml", "gpu NVIDIA_A100 40960 20000 80 1 0\ngpu NVIDIA_A100 40960 0 0 0 0\n");
+    cluster.wait_for_free_gpus(1);
+    let large_job = cluster.spawn("run --gpu 2", "true");
+    large_job.wait_for_lines("stderr", "queue position", 1);
+    // The request chooses a host at the end of its first round, and asks it again a second later.
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    let outcome = cluster.run("run --gpu 1 --no-wait", "echo $CUDA_VISIBLE_DEVICES");
+    assert_eq!(outcome.stdout, "1\n", "{outcome:?}");
+}

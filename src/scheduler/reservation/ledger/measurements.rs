@@ -12,6 +12,9 @@ const GPU_SAMPLE_AGE_MAX: Duration = Duration::from_secs(5);
 /// A driver can take this long to report a GPU as free after its job has ended.
 const DRIVER_RELEASE_DELAY_MAX: Duration = Duration::from_millis(1_500);
 
+/// A GPU that is still busy this long after its release is used by something other than the job.
+const JOB_TEARDOWN_TIME_MAX: Duration = Duration::from_secs(30);
+
 /// The time constant of the kernel's one-minute load average.
 const LOAD_TIME_CONSTANT: Duration = Duration::from_secs(60);
 
@@ -42,8 +45,8 @@ pub(super) struct Measurements {
     /// Reserved by another network on this machine.
     pub other_network_gpu_mask: u32,
     pub gpus_sampled_at: Option<Timestamp>,
-    /// Recently released GPUs, and until when a busy sample of them is not final.
-    released_gpu_mask: (u32, Timestamp),
+    /// Released GPUs that have not been seen idle since, and the time of their last release.
+    releases: Vec<(u32, Timestamp)>,
     pub host: HostSample,
     pub host_sampled_at: Option<Timestamp>,
     /// The load average that reserved CPUs cause if their jobs use them, now and at the last sample.
@@ -60,7 +63,7 @@ impl Measurements {
     pub fn record_gpus(&mut self, now: Timestamp, installed_gpu_mask: u32, idle_gpu_mask: u32) {
         (self.installed_gpu_mask, self.idle_gpu_mask, self.gpus_sampled_at) =
             (installed_gpu_mask, idle_gpu_mask, Some(now));
-        self.released_gpu_mask.0 &= !idle_gpu_mask;
+        self.releases.iter_mut().for_each(|(gpu_mask, _)| *gpu_mask &= !idle_gpu_mask);
     }
 
     pub fn record_host(&mut self, now: Timestamp, sample: HostSample) {
@@ -68,7 +71,11 @@ impl Measurements {
     }
 
     pub fn record_release(&mut self, now: Timestamp, gpu_mask: u32) {
-        self.released_gpu_mask = (self.released_gpu_mask(now) | gpu_mask, now.after(DRIVER_RELEASE_DELAY_MAX));
+        self.releases.retain_mut(|(mask, _)| {
+            *mask &= !gpu_mask;
+            *mask != 0
+        });
+        self.releases.push((gpu_mask, now));
     }
 
     /// A job that was running before the daemon started is already part of the load.
@@ -83,7 +90,18 @@ impl Measurements {
 
     /// The GPUs that the next sample might show as idle.
     pub fn possibly_idle_gpu_mask(&self, now: Timestamp) -> u32 {
-        if self.has_recent_gpu_sample(now) { self.idle_gpu_mask | self.released_gpu_mask(now) } else { ALL_GPUS_MASK }
+        let released_gpu_mask = self.gpus_released_within(now, DRIVER_RELEASE_DELAY_MAX);
+        if self.has_recent_gpu_sample(now) { self.idle_gpu_mask | released_gpu_mask } else { ALL_GPUS_MASK }
+    }
+
+    /// The GPUs that work without a reservation leaves. Only a sample can show such work, and only after `restored_at`, by when
+    /// all jobs have restored their reservations.
+    pub fn usable_gpu_mask(&self, reserved_gpu_mask: u32, restored_at: Timestamp) -> u32 {
+        let Some(sampled_at) = self.gpus_sampled_at.filter(|at| *at >= restored_at) else {
+            return self.installed_gpu_mask;
+        };
+        let released_gpu_mask = self.gpus_released_within(sampled_at, JOB_TEARDOWN_TIME_MAX);
+        self.installed_gpu_mask & (self.idle_gpu_mask | reserved_gpu_mask | released_gpu_mask)
     }
 
     /// The CPUs that work without a reservation leaves.
@@ -101,7 +119,8 @@ impl Measurements {
             .max(if held.has_job_slot { JOB_SLOT_USAGE_SHARE } else { 0.0 })
     }
 
-    fn released_gpu_mask(&self, now: Timestamp) -> u32 {
-        if now < self.released_gpu_mask.1 { self.released_gpu_mask.0 } else { 0 }
+    fn gpus_released_within(&self, now: Timestamp, period: Duration) -> u32 {
+        let recent_releases = self.releases.iter().filter(|(_, released_at)| now.since(*released_at) < period);
+        recent_releases.fold(0, |all, (gpu_mask, _)| all | gpu_mask)
     }
 }

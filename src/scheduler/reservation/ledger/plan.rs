@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use super::ReservationLedger;
 use super::request::{ALL_GPUS_MASK, Demand, Request};
 use super::usage::Holdings;
+use super::{RESTART_GRACE_PERIOD, ReservationLedger};
 use crate::model::job::WaitReason;
 use crate::model::reservation::lowest_set_bits;
 use crate::model::{Claim, Timestamp};
@@ -153,9 +153,12 @@ impl ReservationLedger {
 
     /// Whether the host is willing to keep resources idle for `request`, and the end of its jobs could free enough.
     pub(super) fn may_set_aside_for(&self, now: Timestamp, request: &Request) -> bool {
-        let held_memory_mib = self.grants.iter().map(|grant| grant.memory_mib.max(grant.pending_allocation_mib));
+        // A job that has not started has no memory to free.
+        let held_grants = self.grants.iter().filter(|grant| grant.holder.is_some());
+        let held_memory_mib = held_grants.map(|grant| grant.memory_mib.max(grant.pending_allocation_mib));
+        let restored_at = self.started_at.after(RESTART_GRACE_PERIOD);
         let attainable_resources = Pool {
-            devices: self.measured.installed_gpu_mask | Claim::JOB_SLOT,
+            devices: self.measured.usable_gpu_mask(self.reserved_gpus(), restored_at) | Claim::JOB_SLOT,
             cpus: self.measured.usable_cpus(),
             memory_mib: self.measured.host.memory_total_mib,
             free_memory_mib: held_memory_mib.fold(self.measured.host.memory_available_mib, u32::saturating_add),

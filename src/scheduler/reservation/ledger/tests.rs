@@ -163,6 +163,13 @@ fn full_ledger() -> ReservationLedger {
     ledger
 }
 
+/// A host on which Ada's job N holds GPU N, for each GPU in `gpu_mask`.
+fn ledger_with_jobs_on(gpu_mask: u32) -> ReservationLedger {
+    let mut ledger = full_ledger();
+    (0..4).filter(|gpu| gpu_mask >> gpu & 1 == 0).for_each(|gpu| job("ada", gpu, 1).end(&mut ledger, 0));
+    ledger
+}
+
 fn held(devices: u32) -> HoldReservationAnswer {
     HoldReservationAnswer::Held { devices, idle_seconds: 0 }
 }
@@ -189,21 +196,21 @@ fn impossible_request_does_not_block_others() {
 
 #[test]
 fn small_gpu_requests_do_not_overtake_a_large_one() {
-    let mut ledger = ledger_with_free_gpus(0b0011);
+    let mut ledger = ledger_with_jobs_on(0b1100);
     assert_eq!(ledger.submit_claim(0, 1, queued_claim(1, 3)), NotNow(0));
     assert_eq!(ledger.submit_claim(1, 2, queued_claim(2, 1)), NotNow(1));
     assert_eq!(ledger.submit_claim(1, 3, claim(3, 1)), NotNow(2));
-    ledger.measured.idle_gpu_mask = 0b0111;
+    job("ada", 2, 1).end(&mut ledger, 2);
     assert_eq!(ledger.submit_claim(3, 2, queued_claim(2, 1)), NotNow(1));
     assert_eq!(ledger.submit_claim(3, 1, queued_claim(1, 3)), Given(0b0111));
-    ledger.measured.idle_gpu_mask = 0b1000;
+    job("ada", 3, 1).end(&mut ledger, 4);
     assert_eq!(ledger.submit_claim(5, 3, claim(3, 1)), NotNow(1));
     assert_eq!(ledger.submit_claim(6, 2, queued_claim(2, 1)), Given(0b1000));
 }
 
 #[test]
 fn inactive_request_is_skipped_but_keeps_queue_position() {
-    let mut ledger = ledger_with_free_gpus(0b0001);
+    let mut ledger = ledger_with_jobs_on(0b1110);
     assert_eq!(ledger.submit_claim(0, 1, queued_claim(1, 3)), NotNow(0));
     assert_eq!(ledger.submit_claim(11, 2, claim(2, 1)), Given(1));
     assert_eq!(ledger.submit_claim(20, 2, queued_claim(3, 1)), NotNow(0));
@@ -286,7 +293,7 @@ fn gpu_idle_time_ends_at_last_sample() {
 /// For an older client, GPUs are set aside only while its host has credit, which three GPUs use up in about 11 minutes.
 #[test]
 fn long_waiting_request_keeps_its_queue_priority() {
-    let mut ledger = ledger_with_free_gpus(0b0111);
+    let mut ledger = ledger_with_jobs_on(0b1000);
     for second in 0..7_200 {
         assert_eq!(ledger.submit_claim(second, 1, queued_claim(1, 4)), NotNow(0));
         assert_eq!(ledger.submit_claim(second, 2, queued_claim(2, 4)), NotNow(1));
@@ -299,7 +306,7 @@ fn long_waiting_request_keeps_its_queue_priority() {
             ledger.submit_claim(second, 3, one_gpu_claim.cancellation());
         }
     }
-    ledger.measured.idle_gpu_mask = 0b1111;
+    job("ada", 3, 1).end(&mut ledger, 7_200);
     assert_eq!(ledger.submit_claim(7_200, 3, claim(3, 1)), NotNow(2));
     assert_eq!(ledger.submit_claim(7_200, 2, queued_claim(2, 4)), NotNow(1));
     assert_eq!(ledger.submit_claim(7_200, 1, queued_claim(1, 4)), Given(0b1111));
@@ -312,7 +319,7 @@ fn repeatedly_unused_grants_throttle_the_requester() {
         assert_eq!(ledger.submit_claim(round * 29, 1, claim(round, 4)), Given(0b1111));
         ledger.submit_claim(round * 29 + 29, 1, claim(round, 4).cancellation());
     }
-    ledger.measured.idle_gpu_mask = 0b0111;
+    ledger.set_other_network_gpus(at_seconds(580), 0b1000);
     assert_eq!(ledger.submit_claim(580, 1, queued_claim(30, 4)), NotNow(0));
     assert_eq!(ledger.submit_claim(580, 2, claim(31, 1)), Given(0b001), "nothing is set aside");
     assert_eq!(ledger.submit_claim(580, 1, job_claim(1)), Given(0b010));

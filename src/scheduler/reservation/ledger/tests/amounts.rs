@@ -78,6 +78,18 @@ fn cpus_are_not_set_aside_for_blocked_request() {
 }
 
 #[test]
+fn amounts_used_by_other_work_prevent_setting_aside() {
+    let memory_job = |number, memory_mib| job("bob", number, 0).with(|details| details.memory_mib = memory_mib);
+    for waiting in [cpu_job("bob", 1, 4), memory_job(1, 12_000)] {
+        let mut ledger = ledger_with_free_gpus(0);
+        ledger.record_host_sample(at_seconds(0), HostSample { load: 1.0, memory_available_mib: 8_000, ..IDLE_HOST });
+        assert!(matches!(memory_job(2, 5_000).ask(&mut ledger, 0).0, Given(_)));
+        assert_eq!(waiting.setting_aside().ask(&mut ledger, 0).1.shortfall, None);
+        assert_eq!(ledger.set_aside_resources(), Resources::default());
+    }
+}
+
+#[test]
 fn cpus_are_not_granted_before_first_host_sample() {
     let mut ledger = ReservationLedger::new(Timestamp::ZERO);
     assert_eq!(cpu_job("ada", 1, 1).ask(&mut ledger, 0).0, NotNow(RETRY_SOON_BIT));

@@ -47,9 +47,9 @@ fn restored_reservation_cannot_take_cpus_from_queued_job() {
 
 #[test]
 fn job_whose_grant_expired_may_bypass_queue() {
-    let mut ledger = ledger_with_free_gpus(0b11);
-    assert_eq!(job("ada", 1, 1).ask(&mut ledger, 0).0, Given(1));
-    assert!(!job("bob", 2, 3).setting_aside().start(&mut ledger, 121));
-    assert_eq!(job("cat", 3, 1).hold(&mut ledger, 122, 0, 0), Unavailable);
-    assert_eq!(job("ada", 1, 1).hold(&mut ledger, 122, 0, 0), held(1));
+    let mut ledger = ledger_with_jobs_on(0b1100);
+    assert_eq!(job("ada", 11, 1).ask(&mut ledger, 0).0, Given(1));
+    assert!(!job("bob", 12, 3).setting_aside().start(&mut ledger, 121));
+    assert_eq!(job("cat", 13, 1).hold(&mut ledger, 122, 0, 0), Unavailable);
+    assert_eq!(job("ada", 11, 1).hold(&mut ledger, 122, 0, 0), held(1));
 }

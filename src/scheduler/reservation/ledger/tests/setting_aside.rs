@@ -32,6 +32,30 @@ fn small_requests_do_not_overtake_a_large_one() {
 }
 
 #[test]
+fn unreserved_work_prevents_setting_aside() {
+    let mut ledger = ledger_with_free_gpus(0b0111);
+    assert!(job("ada", 0, 1).start(&mut ledger, 0));
+    assert_eq!(job("bob", 1, 4).setting_aside().ask(&mut ledger, 0).1.shortfall, None);
+    assert!(matches!(ledger.submit_claim(0, 2, queued_claim(9, 4)), NotNow(_)));
+    assert_eq!(ledger.set_aside_gpus(), 0);
+    assert!(job("ada", 2, 1).start(&mut ledger, 0));
+    // The end of Ada's jobs frees enough for a smaller request.
+    assert!(job("bob", 3, 3).setting_aside().ask(&mut ledger, 0).1.shortfall.is_some());
+    assert_eq!(ledger.set_aside_gpus(), 0b0100);
+}
+
+#[test]
+fn released_gpu_gets_time_to_become_idle() {
+    let mut ledger = ledger_with_long_job();
+    ledger.record_gpu_sample(at_seconds(0), (0b1111, 0b1110));
+    job("ada", 0, 1).end(&mut ledger, 1);
+    for (second, set_aside) in [(1, 0b1110), (30, 0b1110), (31, 0)] {
+        job("bob", 1, 4).setting_aside().ask(&mut ledger, second);
+        assert_eq!(ledger.set_aside_gpus(), set_aside, "{second}");
+    }
+}
+
+#[test]
 fn set_aside_gpus_are_released_if_claims_stop() {
     let mut ledger = ledger_with_long_job();
     job("bob", 1, 4).setting_aside().ask(&mut ledger, 0);
@@ -115,5 +139,15 @@ fn multi_host_request_order_ignores_local_usage_history() {
         job(past_user, 0, 1).end(&mut ledger, 2);
         assert_eq!(second.reason(&mut ledger, 2), Some(WaitReason::SetAside));
         assert_eq!(first.ask(&mut ledger, 2).1.shortfall, Some(0));
+    }
+}
+
+#[test]
+fn unrestored_job_is_not_unreserved_work() {
+    let mut ledger = ReservationLedger::new(at_seconds(0));
+    ledger.record_gpu_sample(at_seconds(0), (0b1111, 0b1110));
+    for (second, set_aside) in [(0, 0b1110), (5, 0)] {
+        job("bob", 1, 4).setting_aside().ask(&mut ledger, second);
+        assert_eq!(ledger.set_aside_gpus(), set_aside, "{second}");
     }
 }
