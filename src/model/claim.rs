@@ -76,6 +76,19 @@ pub struct ClaimDetails {
     pub intent: ClaimIntent,
 }
 
+/// An interactive request states its submission this much too early (ten years), so that daemons of every version serve it before
+/// its user's other requests.
+pub const INTERACTIVE_HEAD_START_MICROS: u64 = 10 * 365 * 24 * 3_600 * 1_000_000;
+
+impl ClaimDetails {
+    /// Whether the request has the head start. Half of it is enough, because the clock may have been set back.
+    #[must_use]
+    pub fn is_interactive(&self) -> bool {
+        let wait_micros = self.turn_unix_seconds.saturating_mul(1_000_000).saturating_sub(self.submitted_unix_micros);
+        wait_micros > INTERACTIVE_HEAD_START_MICROS / 2
+    }
+}
+
 /// What a host adds to its answer to a [`DetailedClaim`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AnswerDetails {

@@ -5,7 +5,10 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-pub use super::claim::{AnswerDetails, CLAIMS_PER_DATAGRAM, ClaimDetails, ClaimIntent, DetailedAnswer, DetailedClaim};
+pub use super::claim::{
+    AnswerDetails, CLAIMS_PER_DATAGRAM, ClaimDetails, ClaimIntent, DetailedAnswer, DetailedClaim,
+    INTERACTIVE_HEAD_START_MICROS,
+};
 use super::node::HostName;
 use super::serde_adapters::is_unprintable;
 

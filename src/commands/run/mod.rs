@@ -9,6 +9,7 @@ pub(super) mod slurm;
 pub(super) mod ssh_checks;
 
 use std::ffi::OsString;
+use std::io::IsTerminal;
 use std::{env, io, process};
 
 use crate::cli::console::Console;
@@ -70,7 +71,10 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
             console.warn("-t: the job gets no terminal, because standard input is not one");
         }
     }
-    let requester = build_requester(args, &plan, wait_limit(args));
+    let mut requester = build_requester(args, &plan, wait_limit(args));
+    if io::stdin().is_terminal() {
+        requester.mark_interactive();
+    }
     let signals = install_signal_relay(&plan)?;
     let search = HostSearch::new(&plan, launcher, requester, StartMode::Foreground, &NoopLaunchObserver);
     let result = foreground::run(search, rank_mode(args), &signals);

@@ -3,7 +3,7 @@
 pub mod args;
 
 use std::ffi::OsString;
-use std::io;
+use std::io::{self, IsTerminal};
 use std::os::unix::process::CommandExt;
 
 use crate::cli::console::Console;
@@ -104,6 +104,9 @@ fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Res
     }
     let purpose = if starts_command_or_shell(args) { ReservationPurpose::Session } else { ReservationPurpose::Listing };
     let mut gpu_requester = ReservationRequester::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), purpose);
+    if args.command.is_empty() || io::stdin().is_terminal() {
+        gpu_requester.mark_interactive();
+    }
     let Connection { host, grant, ssh, .. } = launcher.connect_to_best_hosts(&mut gpu_requester)?.remove(0);
     let gpu_command_wrapper = grant.and_then(|grant| {
         let devices = SelectedGpus::new(&host, grant.gpu_mask, args.gpu_uuid)?;

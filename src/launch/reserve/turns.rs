@@ -9,7 +9,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::client::notifications::Subscription;
 use crate::client::{Client, ClientError};
-use crate::model::job::{JobRequest, WaitReason};
+use crate::model::job::{INTERACTIVE_HEAD_START_MICROS, JobRequest, WaitReason};
 use crate::model::reservation::{QueuePosition, WaitStatus};
 use crate::os::clock;
 use crate::scheduler::reservation::waiter::WaitLimit;
@@ -38,6 +38,11 @@ impl ReservationRequester {
     /// Keeps the request from waiting behind others, because it can use hosts that they cannot, or the reverse.
     pub fn use_separate_queue(&mut self) {
         self.job.shape = self.job.id.as_u64();
+    }
+
+    /// Puts the request before its user's other waiting jobs. Call it once, before the first round.
+    pub fn mark_interactive(&mut self) {
+        self.started_unix_micros = self.started_unix_micros.saturating_sub(INTERACTIVE_HEAD_START_MICROS);
     }
 
     /// Registers the request if it has to queue. Returns whether it may ask hosts now.

@@ -277,10 +277,14 @@ impl Waiter {
         cancelled
     }
 
-    /// The most promising host of this round.
+    /// The most promising host of this round. One that applies a limit comes before a busy one, because its GPUs may be free.
     #[must_use]
     pub fn most_promising_host(&self) -> Option<(BlockReason, NodeId)> {
-        self.block_reasons.iter().copied().min()
+        self.block_reasons.iter().copied().min_by_key(|&(reason, host)| {
+            let is_at_limit =
+                reason != BlockReason::Silent && self.set_aside.reason(host) == Some(WaitReason::UserLimit);
+            (reason != BlockReason::Settling, !is_at_limit, reason, host)
+        })
     }
 
     /// Ends an unsuccessful round. Returns the pause before the next one, or `None` if the time is up.
@@ -382,6 +386,16 @@ mod tests {
         waiter.build_claim(at_seconds(0), HOST, 1);
         let chosen_hosts = waiter.choose_hosts_to_queue_at((0..100).map(NodeId::from_u64).collect());
         assert!(chosen_hosts.contains(&HOST) && chosen_hosts.len() == QUEUED_HOSTS_MAX);
+    }
+
+    #[test]
+    fn reason_names_one_hosts_limit() {
+        let (mut waiter, now) = (waiter(WaitLimit::Forever), at_seconds(0));
+        for (host, reason) in (0..).map(NodeId::from_u64).zip([WaitReason::Gpus, WaitReason::UserLimit]) {
+            waiter.record_answer_details(now, host, AnswerDetails { reason: Some(reason), shortfall: None });
+            waiter.interpret_answer(now, host, Some(ClaimAnswer::NotNow(0)));
+        }
+        assert_eq!(waiter.wait_reason(), Some(WaitReason::UserLimit));
     }
 
     /// Plays a round in which host `n` refuses with the `n`th shortfall. Returns the pause and the chosen hosts.

@@ -226,3 +226,28 @@ same "$(head -n 1 sent)" '-s sweep ended ada'
         recipes.join("\n")
     ));
 }
+
+#[test]
+fn interactive_work_overtakes_own_sweep() {
+    run(r#"
+start_ada_network 1
+waiting_count_is() { [ "$(pm jobs --json | grep -o '"state": *"waiting"' | wc -l)" = $1 ]; }
+printf '#!/bin/sh\necho $1 >>/tmp/order\nsleep 1\n' >/tmp/note
+chmod +x /tmp/note
+eventually has_started "$(submit --gpu 1 -- ./job)"
+for _ in {1..5}; do submit --gpu 1 -- /tmp/note sweep; done
+eventually waiting_count_is 5
+sleep 1
+pm run --gpu 1 -- /tmp/note piped </dev/null &
+piped=$!
+eventually waiting_count_is 6
+on 2 script -qefc 'peermon run --gpu 1 -- /tmp/note run' run.log < <(sleep 600) &
+eventually grep -qs 'queue position 1 on node3' run.log
+# The login comes from another host.
+echo /tmp/note login | on 1 peermon ssh --gpu 1 --wait 2>login.log &
+eventually grep -qs 'queue position 2 on node3' login.log
+touch finish
+wait $piped
+same "$(uniq /tmp/order | xargs)" 'run login sweep piped'
+"#);
+}

@@ -100,14 +100,14 @@ impl Queue {
         });
     }
 
-    /// The indices of the active entries: users by share, and each user's requests by age.
+    /// The indices of the active entries: users by share, and each user's requests by [`Self::seniority`].
     ///
     /// Hosts rank users differently, so two requests for several hosts could each collect what the other lacks. Such a
     /// request is therefore preceded by all that outrank it in an order that every host agrees on.
     pub fn service_order(&self, usage: &UsageAccounts) -> Vec<usize> {
-        let mut fair_share_order: Vec<(f64, u64, usize)> = (self.entries.iter().enumerate())
+        let mut fair_share_order: Vec<_> = (self.entries.iter().enumerate())
             .filter(|(_, entry)| entry.is_active)
-            .map(|(index, entry)| (usage.share(&entry.request.user), entry.submitted_unix_micros, index))
+            .map(|(index, entry)| (usage.share(&entry.request.user), self.seniority(entry), index))
             .collect();
         fair_share_order.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then((a.1, a.2).cmp(&(b.1, b.2))));
         let rank = |index: usize| self.entries[index].request.multi_host_rank.map(|rank| (rank, index));
@@ -125,6 +125,17 @@ impl Queue {
             }
         }
         order
+    }
+
+    /// Orders requests by age, except that an interactive one comes just before its user's oldest.
+    fn seniority(&self, entry: &QueueEntry) -> (u64, u64) {
+        let submitted = entry.submitted_unix_micros;
+        if !entry.request.is_interactive {
+            return (submitted, u64::MAX);
+        }
+        let own_entries =
+            self.entries.iter().filter(|other| other.is_active && other.request.user == entry.request.user);
+        (own_entries.map(|other| other.submitted_unix_micros).fold(submitted, u64::min), submitted)
     }
 
     fn make_room_for(&mut self, user: &User) -> Option<()> {

@@ -1,6 +1,6 @@
 //! A request as the ledger sees it, whichever kind of claim brought it.
 
-use crate::model::job::{ClaimDetails, ClaimIntent, JobId};
+use crate::model::job::{ClaimDetails, ClaimIntent, INTERACTIVE_HEAD_START_MICROS, JobId};
 use crate::model::reservation::RequestId;
 use crate::model::{Claim, NodeId};
 
@@ -65,6 +65,7 @@ pub(super) struct Request {
     pub intent: ClaimIntent,
     pub time_limit_seconds: Option<u32>,
     pub submitted_unix_micros: Option<u64>,
+    pub is_interactive: bool,
     /// For a request for several hosts: its rank among such requests, which is the same on every host.
     pub multi_host_rank: Option<(u64, u64, JobId)>,
     pub followers: u32,
@@ -82,6 +83,7 @@ impl Request {
             intent: ClaimIntent { set_aside: claim.waits && claim.count > 1, is_probe: false },
             time_limit_seconds: None,
             submitted_unix_micros: None,
+            is_interactive: false,
             multi_host_rank: None,
             followers: 0,
         }
@@ -100,12 +102,14 @@ impl Request {
             (demand.fitting, demand.count) = (0, 0);
         }
         let rank = (details.turn_unix_seconds, details.submitted_unix_micros, details.job);
+        let head_start = if details.is_interactive() { INTERACTIVE_HEAD_START_MICROS } else { 0 };
         Self {
             user: User::Named(details.user.clone()),
             demand,
             intent: details.intent,
             time_limit_seconds: details.time_limit_seconds,
-            submitted_unix_micros: Some(details.submitted_unix_micros),
+            submitted_unix_micros: Some(details.submitted_unix_micros.saturating_add(head_start)),
+            is_interactive: details.is_interactive(),
             multi_host_rank: (details.hosts > 1).then_some(rank),
             followers: details.followers,
             ..Self::from_anonymous_claim(requester, claim)

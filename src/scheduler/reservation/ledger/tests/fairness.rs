@@ -132,3 +132,20 @@ fn throttled_user_waits_for_own_earlier_jobs() {
     assert_eq!(job("ada", 5, 1).ask(&mut ledger, 600).0, Given(1));
     assert_eq!(job("ada", 6, 1).reason(&mut ledger, 600), Some(WaitReason::EarlierJobs));
 }
+
+#[test]
+fn interactive_request_overtakes_only_its_user() {
+    let submitted_at = |user, second: u32, head_start: u64| {
+        job(user, second, 1).with(|details| {
+            details.turn_unix_seconds = 1_800_000_000 + u64::from(second);
+            details.submitted_unix_micros = details.turn_unix_seconds * 1_000_000 - head_start;
+        })
+    };
+    let shell = |user, second| submitted_at(user, second, crate::model::job::INTERACTIVE_HEAD_START_MICROS);
+    // Bob and Cat have equal shares, and Ada has a larger one.
+    let jobs =
+        [submitted_at("bob", 11, 0), shell("cat", 13), shell("cat", 14), submitted_at("cat", 12, 0), shell("ada", 10)];
+    let mut ledger = full_ledger();
+    assert!(jobs.iter().rev().all(|job| !job.start(&mut ledger, 1)));
+    assert_eq!(jobs.map(|job| job.ask(&mut ledger, 2).0), [0, 1, 2, 3, 4].map(NotNow));
+}
