@@ -134,3 +134,20 @@ exits 0 'cancelled 1 job' on 2 peermon cancel $id
 all_ended pid.$id
 "#);
 }
+
+#[test]
+fn clones_run_waiting_jobs_once() {
+    run(r#"
+eval "ada_$(declare -f create_host)"
+create_host() { ada_create_host "$1" && on "$1" hostname clone; }
+start_ada_network 1
+start_job id
+ids=$(for _ in 1 2 3 4; do submit --gpu 1 -- ./job; done)
+for host in 1 2 3; do has_state $host ${ids##*$'\n'} waiting; done
+touch finish
+on 1 peermon wait --timeout 100 $id $ids
+ran_once $id $ids
+eventually has_no 'hold (runner|launch)'
+eventually all_gpus state free
+"#);
+}

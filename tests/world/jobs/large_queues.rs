@@ -59,3 +59,33 @@ has_cancelled 3
 same "$(echo runs.*)" runs.$running
 "#);
 }
+
+#[test]
+fn submission_does_not_list_a_long_queue() {
+    run(r#"
+start_sweep 40
+submit_traced() { traced '-e trace=getdents64' run --detach --gpu 1 -- ./job; }
+submit_traced
+exits 1 '' grep 'queue/node2>' trace
+kill -9 $(pids_of 'hold runner')
+eventually has_no 'hold (runner|launch)'
+exits 0 'resumed 41 stalled jobs' submit_traced
+grep -q 'queue/node2>' trace
+"#);
+}
+
+#[test]
+fn slow_file_server_clock_drops_no_submission() {
+    run(r#"
+start_sweep 1
+kill -9 $(pids_of 'hold runner')
+eventually has_no 'hold (runner|launch)'
+# Two submissions that have no record yet, of which one is still being written.
+cd $RECORDS/queue/node2
+mv $RECORDS/$waiting $RECORDS/.pending
+as_ada touch aaaaaaaa
+touch -d '20 minutes ago' $waiting aaaaaaaa .
+on 2 peermon jobs
+ls $waiting aaaaaaaa
+"#);
+}

@@ -6,6 +6,7 @@
 //! | `ID.stalled` | the same file, renamed while the job is stalled |
 //! | `ID.reason` | why it is stalled |
 //! | `delays` | the [`DelayedJobs`] that no host can start at present |
+//! | `tally` | at least one byte for each job, so that a submission need not list a long queue |
 //! | `runner` | the runner's process |
 //! | `logins/` | what is known about unattended logins |
 //!
@@ -37,6 +38,13 @@ pub(super) const RELAUNCH_SIGNAL: Signal = Signal::SIGUSR2;
 /// After this long without a record, a saved job belongs to a submitter that was killed.
 const SUBMISSION_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
+/// The most jobs that a user may queue on one host. The daemon allows more, which leaves room for foreground jobs.
+pub(super) const QUEUED_JOBS_MAX: usize = 10_000;
+
+/// A shorter queue takes one system call to list.
+const LONG_QUEUE_JOBS_MIN: usize = 32;
+
+const TALLY_FILE: &str = "tally";
 const STALLED_SUFFIX: &str = ".stalled";
 const REASON_SUFFIX: &str = ".reason";
 const DELAYS_FILE: &str = "delays";
@@ -94,6 +102,21 @@ impl Queue {
         Ok(listing)
     }
 
+    /// Counts a job that is about to be added, and lists the others. The listing is empty if the tally shows that the queue has room
+    /// and needs no resuming.
+    pub fn list_for_submission(&self) -> io::Result<QueueListing> {
+        // It is opened before the listing, so that it stays removed if a job stalls meanwhile.
+        let tally = OpenOptions::new().append(true).create(true).mode(0o600).open(self.0.join(TALLY_FILE));
+        let Ok(mut tally) = tally else { return self.list() };
+        let count = tally.write_all(&[0]).and_then(|()| tally.metadata()).map_or(0, |metadata| metadata.len() as usize);
+        if (LONG_QUEUE_JOBS_MIN..=QUEUED_JOBS_MAX).contains(&count) && self.has_runner() {
+            return Ok(QueueListing::default());
+        }
+        let listing = self.list()?;
+        let _ = tally.set_len((listing.waiting.len() + listing.stalled.len() + 1) as u64);
+        Ok(listing)
+    }
+
     /// Saves a job durably. The runner ignores it until its record exists.
     pub fn add(&self, submission: &Submission) -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.0)?;
@@ -138,15 +161,20 @@ impl Queue {
         match store.read(id).and_then(|_| store.progress(id)) {
             Ok(JobProgress::Waiting) => return Ok(true),
             Ok(JobProgress::Started(_) | JobProgress::Ended(..)) => self.remove(id),
-            Err(RecordError::Missing) => {
-                let saved_at = fs::metadata(self.file(id, "")).and_then(|metadata| metadata.modified());
-                if saved_at.is_ok_and(|saved_at| age(saved_at) >= SUBMISSION_TIMEOUT) {
-                    self.remove(id);
-                }
-            }
+            Err(RecordError::Missing) if self.saved_job_age(id) >= Some(SUBMISSION_TIMEOUT) => self.remove(id),
+            Err(RecordError::Missing) => {}
             Err(error) => return Err(error),
         }
         Ok(false)
+    }
+
+    /// A file server has its own clock, so the time of an incomplete file is compared only with that of its directory.
+    fn saved_job_age(&self, id: JobId) -> Option<Duration> {
+        let modified = |path: &Path| fs::metadata(path).and_then(|metadata| metadata.modified()).ok();
+        match self.read(id) {
+            Ok(submission) => Some(age(submission.submitted)),
+            Err(_) => modified(&self.0)?.duration_since(modified(&self.file(id, ""))?).ok(),
+        }
     }
 
     /// Sets a waiting job aside. On a full disk only the reason is lost.
@@ -155,6 +183,7 @@ impl Queue {
         if fs::rename(self.file(id, ""), self.file(id, STALLED_SUFFIX)).is_err() {
             let _ = fs::remove_file(self.file(id, REASON_SUFFIX));
         }
+        let _ = fs::remove_file(self.0.join(TALLY_FILE));
     }
 
     pub fn stall_reason(&self, id: JobId) -> String {

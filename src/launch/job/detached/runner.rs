@@ -37,6 +37,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Collects the wake-ups of a burst, because each pass reads the whole queue.
 const SCAN_INTERVAL_MIN: Duration = Duration::from_millis(20);
 
+/// While jobs are being submitted, the interval grows with the queue, so that the passes take a constant share of a CPU.
+const SCAN_INTERVAL_PER_JOB: Duration = Duration::from_micros(50);
+
 /// A job is delayed when its launch process has died this often.
 const LAUNCH_CRASHES_MAX: u8 = 3;
 
@@ -104,6 +107,7 @@ pub(crate) fn run(store: JobStore) -> io::Result<()> {
     let _ = writeln!(io::stdout(), "{READY_MESSAGE}");
     background::redirect_standard_streams(None, None)?;
     loop {
+        let known_job_count = runner.jobs.len();
         let timeout = match runner.update() {
             Ok(true) => runner.delays.time_until_next_check(clock::now()).unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL),
             Ok(false) => return Ok(()),
@@ -112,7 +116,9 @@ pub(crate) fn run(store: JobStore) -> io::Result<()> {
             // The home directory may be back later.
             Err(_) => POLL_INTERVAL,
         };
-        thread::sleep(SCAN_INTERVAL_MIN);
+        let is_growing = runner.jobs.len() > known_job_count;
+        let interval = if is_growing { SCAN_INTERVAL_PER_JOB * known_job_count as u32 } else { Duration::ZERO };
+        thread::sleep(interval.max(SCAN_INTERVAL_MIN));
         for event in events.recv_timeout(timeout).into_iter().chain(events.try_iter()) {
             match event {
                 Event::Wake => {}

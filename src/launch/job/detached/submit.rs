@@ -8,7 +8,7 @@ use std::process::Stdio;
 
 use super::logins::LoginHistory;
 use super::precheck::{self, PrecheckOutcome};
-use super::queue::Queue;
+use super::queue::{QUEUED_JOBS_MAX, Queue};
 use super::{Submission, report_resumed_jobs, requeue_stalled_jobs, runner};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
@@ -22,9 +22,6 @@ use crate::launch::ssh::unattended::SshAgentState;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
 use crate::scheduler::reservation::waiter::WaitLimit;
-
-/// The most jobs that a user may queue on one host. The daemon allows more, which leaves room for foreground jobs.
-const QUEUED_JOBS_MAX: usize = 10_000;
 
 /// The command line that describes a job.
 pub(crate) struct CommandLine<'a> {
@@ -120,7 +117,7 @@ fn build_record(plan: &JobPlan, ssh: &SshOptions, command_line: &CommandLine, st
 
 /// Queues the job, or fails and leaves nothing of it. It is accepted once its record exists.
 fn enqueue(submission: &Submission, store: &JobStore, queue: &Queue, console: &Console) -> Result<(), Failure> {
-    let (id, listing) = (submission.record.id, queue.list().map_err(queue.failure("read"))?);
+    let (id, listing) = (submission.record.id, queue.list_for_submission().map_err(queue.failure("read"))?);
     if listing.waiting.len() + listing.stalled.len() >= QUEUED_JOBS_MAX {
         super::resume_local_jobs(store, console);
         let message = format!("you already have {QUEUED_JOBS_MAX} jobs waiting on this host, which is the limit");
