@@ -20,7 +20,7 @@ use crate::launch::launcher::{Connection, HostSelectionMode, Launcher, add_port_
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
 use crate::launch::ssh::candidates::exclude_untrusted_host_names;
 use crate::launch::ssh::command::{LoginSettings, SshCommand};
-use crate::launch::ssh::last_host;
+use crate::launch::ssh::{last_host, refusals};
 use crate::scheduler::placement::Policy;
 use args::SshArgs;
 
@@ -107,7 +107,16 @@ fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Res
     if args.command.is_empty() || io::stdin().is_terminal() {
         gpu_requester.mark_interactive();
     }
-    let Connection { host, grant, ssh, .. } = launcher.connect_to_best_hosts(&mut gpu_requester)?.remove(0);
+    let environment = launcher.query.settings.environment.clone();
+    let is_chosen_by_rank = matches!(launcher.selection, HostSelectionMode::Best | HostSelectionMode::Sticky);
+    let mut first_round_console = Some(console);
+    let mut connections = launcher.connect_with_ranking_filter(&mut gpu_requester, |ranking| {
+        if is_chosen_by_rank {
+            refusals::demote_refusing_hosts(&environment, ranking, first_round_console.take());
+        }
+        Ok(())
+    })?;
+    let Connection { host, grant, ssh, has_alternative, .. } = connections.remove(0);
     let gpu_command_wrapper = grant.and_then(|grant| {
         let devices = SelectedGpus::new(&host, grant.gpu_mask, args.gpu_uuid)?;
         let daemon = DaemonLocator::new(host.id, &launcher.query.daemon);
@@ -116,10 +125,13 @@ fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Res
         console.info(format_args!("{}: {devices}", host.name));
         Some(move |command: &[OsString]| bootstrap::reserved_gpu_shell_command(&ticket, &devices, command))
     });
-    last_host::save_last_host(&launcher.query.settings.environment, &host);
     if args.verbose || console.is_stderr_terminal() {
+        if is_chosen_by_rank && has_alternative && last_host::is_repeated(&environment, &host) {
+            console.info(format_args!("if {0} refuses your login, add --exclude {0}", host.name));
+        }
         console.info(format_args!("connecting to {}", host.name));
     }
+    last_host::save_last_host(&environment, &host);
     let error = append_remote_command(ssh, args, gpu_command_wrapper, console).into_std_command().exec();
     launcher.cancel_reservations(&mut gpu_requester);
     Err(exec_failure(&launcher.login.program.to_string_lossy(), &error))

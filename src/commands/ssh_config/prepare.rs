@@ -17,6 +17,7 @@ use crate::client::HostTable;
 use crate::launch::ssh::command::{LoginSettings, SshCommand};
 use crate::launch::ssh::login_error::LoginError;
 use crate::launch::ssh::options::SshOptions;
+use crate::launch::ssh::refusals;
 use crate::launch::ssh::route::Route;
 use crate::launch::ssh::unattended::{HostKey, SshAgentState, try_login};
 use crate::model::HostView;
@@ -59,6 +60,13 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
             results.extract_if(.., |(_, outcome)| matches!(outcome, LoginCheckResult::UnknownKey(_)));
         let retry_results = check_logins(hosts_with_new_keys.map(|(host, _)| host).collect());
         results.extend(retry_results);
+    }
+    for (host, result) in results.iter().filter(|_| login.options.login.is_none()) {
+        refusals::record_login(
+            &query.settings.environment,
+            host.id,
+            matches!(result, LoginCheckResult::OtherFailure { .. }),
+        );
     }
     report_login_results(&results, console)
 }

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use crate::cli::exit::{Exit, Failure};
 use crate::client::HostTable;
@@ -9,6 +10,9 @@ use crate::config::Environment;
 use crate::facts::drain_of;
 use crate::model::HostView;
 use crate::os::fs::atomic_file;
+
+/// A login this soon after the last one may be a second attempt.
+const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(120);
 
 fn state_file(environment: &Environment) -> Option<PathBuf> {
     Some(environment.state_folder.as_ref()?.join("peermon/last-host"))
@@ -20,6 +24,14 @@ pub(crate) fn save_last_host(environment: &Environment, host: &HostView) {
         let _ = atomic_file::create_parent_dirs(&file)
             .and_then(|()| atomic_file::write_unsynced(&file, host.name.as_str()));
     }
+}
+
+/// Whether the user has just been sent to `host`.
+pub(crate) fn is_repeated(environment: &Environment, host: &HostView) -> bool {
+    let Some(file) = state_file(environment) else { return false };
+    let saved_at = fs::metadata(&file).and_then(|metadata| metadata.modified());
+    saved_at.is_ok_and(|time| time.elapsed().unwrap_or_default() < RETRY_INTERVAL_MAX)
+        && fs::read_to_string(file).is_ok_and(|name| name == host.name.as_str())
 }
 
 /// Returns the last host if it is up, however busy it is.

@@ -13,6 +13,7 @@ pub mod handover;
 pub mod last_host;
 pub mod login_error;
 pub mod options;
+pub mod refusals;
 pub mod remote_shell;
 pub mod reuse;
 pub mod route;

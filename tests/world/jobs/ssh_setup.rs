@@ -63,3 +63,29 @@ eventually ended "$SSH_AGENT_PID"
 exits 1 'agent is gone' peermon ssh-config prepare
 "#);
 }
+
+#[test]
+fn logins_avoid_a_host_that_refuses() {
+    run(r#"
+start_lab 0 0
+set_load 4 30
+eventually has_hosts 1 --where 'load > 20'
+peermon ssh-config install
+start_sshd 3 -o PubkeyAuthentication=no
+for attempt in first second; do exits 255 '' script -qec 'smarterSSH -- true' $attempt; done
+same "$(grep -l -- '--exclude node3' first second)" second
+reaches() { same "$(ssh lab printenv HOST_NUMBER) $(smarterSSH -- printenv HOST_NUMBER)" "$1 $1"; }
+exits 0 'node3' peermon run -- true
+exits 0 'skipping node3' reaches 4
+# Jobs ignore the record, and a success clears it.
+start_sshd 3
+same "$(peermon run -- printenv HOST_NUMBER)" 3
+reaches 3
+start_sshd 3 -o PubkeyAuthentication=no
+exits 5 '' peermon ssh-config prepare
+reaches 4
+start_sshd 3
+peermon ssh-config prepare
+reaches 3
+"#);
+}

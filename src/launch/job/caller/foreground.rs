@@ -87,6 +87,7 @@ pub(crate) fn run(
     let (host, outcome) = result?;
     if matches!(outcome, JobOutcome::Detached | JobOutcome::Ended(JobEnd::Exited(0))) {
         search.avoided_hosts.remove(host.id);
+        search.record_login(host.id, false);
     }
     Ok(match (outcome, signals.first_received_signal()) {
         (outcome, Some(signal)) if StartFailure::of(&outcome).is_some() => JobStatus::from(128 + signal as i32),

@@ -16,6 +16,7 @@ use crate::launch::job::sweep::AvoidedHosts;
 use crate::launch::launcher::{Connection, Launcher};
 use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
+use crate::launch::ssh::refusals;
 use crate::model::{HostView, NodeId};
 
 /// Why a job is not tried again.
@@ -202,8 +203,16 @@ impl<'a> HostSearch<'a> {
         let was_refused = matches!(kind, StartFailure::Refused | StartFailure::Disconnected);
         if let Some(failure) = status.failure.as_ref().filter(|_| was_refused && step != NextStep::Wait) {
             self.observer.record_refused_login(host.id, failure);
+            self.record_login(host.id, true);
         }
         Some(FailedHost { host, kind, step, status, concerns_log_file })
+    }
+
+    /// Tells the user's interactive logins, unless the job uses another account.
+    pub fn record_login(&self, host: NodeId, was_refused: bool) {
+        if self.launcher.login.options.login.is_none() {
+            refusals::record_login(&self.launcher.query.settings.environment, host, was_refused);
+        }
     }
 
     fn take_step(&mut self, FailedHost { host, step, status, .. }: FailedHost) -> Result<(), GiveUp> {

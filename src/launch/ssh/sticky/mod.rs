@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use super::candidates::{exclude_untrusted_host_names, select_candidates};
-use super::canonical_args;
+use super::{canonical_args, refusals};
 use crate::cli::args::{ChooseArgs, ClientArgs};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
@@ -100,6 +100,7 @@ impl<'a> HostChooser<'a> {
             }
         }
         exclude_untrusted_host_names(query, &mut ranking, Some(console));
+        refusals::demote_refusing_hosts(&query.settings.environment, &mut ranking, Some(console));
         try_connect(
             &select_candidates(query, &table, &ranking, max_candidates)
                 .map_err(|failure| previous_failure.unwrap_or(failure))?,
