@@ -13,3 +13,12 @@ cd / || exit
 export HOME=/mnt/home
 mkdir $HOME /mnt/stand-ins
 ip link add lan0 type veth peer name lan1
+
+# elapsed COMMAND...: prints the seconds that the command takes.
+elapsed() {
+    local start=$EPOCHREALTIME
+    "$@" >/dev/null
+    awk "BEGIN { print $EPOCHREALTIME - $start }"
+}
+
+has_jobs() { [ "$(on 1 peermon jobs --json | grep -o "\"$2\"" | wc -l)" = "$1" ]; }
