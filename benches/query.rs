@@ -8,13 +8,14 @@
 //! against its own daemon, and exits 1 if a command has become slower.
 #![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a benchmark")]
 
-mod filled;
+#[path = "shared/synthetic_hosts.rs"]
+mod synthetic_hosts;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use filled::{Daemon, RecordSigning, binary, fill_table};
+use synthetic_hosts::{Daemon, RecordSigning, binary, fill_table};
 
 const RUNS: usize = 60;
 

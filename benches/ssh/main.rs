@@ -12,9 +12,6 @@
 //! `PEERMON_BINARY` selects the executable. Exits 1 if a limit is exceeded.
 #![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a benchmark")]
 
-#[allow(dead_code, reason = "shared with the query benchmark")]
-#[path = "../filled/mod.rs"]
-mod filled;
 #[path = "../../tests/world/rush/fleet.rs"]
 mod fleet;
 #[allow(dead_code, reason = "shared with the tests")]
@@ -30,6 +27,9 @@ mod speed;
 mod ssh_lab;
 #[path = "../../tests/support/mod.rs"]
 mod support;
+#[allow(dead_code, reason = "shared with the query benchmark")]
+#[path = "../shared/synthetic_hosts.rs"]
+mod synthetic_hosts;
 
 use std::process::ExitCode;
 use std::time::Instant;

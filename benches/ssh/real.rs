@@ -10,7 +10,7 @@ use peermon::client::{Client, DaemonLocation, DaemonSelector, HostTable};
 use peermon::config::Environment;
 use peermon::scheduler::placement::{Policy, SelectionCriteria, rank};
 
-use super::filled::binary;
+use super::synthetic_hosts::binary;
 
 const HOSTS: usize = 16;
 const USERS: u32 = 50;

@@ -13,7 +13,7 @@ use std::time::Instant;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 
-use super::filled::{Daemon, RecordSigning, binary, fill_table};
+use super::synthetic_hosts::{Daemon, RecordSigning, binary, fill_table};
 
 const RUNS: usize = 60;
 

@@ -1,5 +1,5 @@
 //! Records that a malicious member sends: forgeries for real hosts, and invented hosts. Shared with
-//! `cargo bench --bench hostile`.
+//! `cargo bench --bench overload`.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;

@@ -18,7 +18,7 @@ use crate::forged::forged_records;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The flood's rate and duration. `cargo bench --bench hostile` floods for 20 s and prints the measurements.
+/// The flood's rate and duration. `cargo bench --bench overload` floods for 20 s and prints the measurements.
 const DATAGRAMS_PER_MILLISECOND: u32 = 20;
 const FLOOD_DURATION: Duration = Duration::from_secs(4);
 

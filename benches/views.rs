@@ -1,7 +1,7 @@
 //! Measures the history, `peermon serve`, the dashboard in Chromium and `peermon top` with many hosts.
 //!
-//!     cargo bench --bench see                            every part
-//!     cargo bench --bench see -- --rows dashboard,top    selected parts: history, serve, dashboard, top
+//!     cargo bench --bench views                            every part
+//!     cargo bench --bench views -- --rows dashboard,top    selected parts: history, serve, dashboard, top
 //!
 //! A stand-in daemon supplies the hosts. `PEERMON_BINARY` selects the executable. Exits 1 if a limit is exceeded.
 #![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a benchmark")]

@@ -1,9 +1,9 @@
 //! Checks the limits in docs/internals/failures.md under floods, stalled clients, forged hosts and churn.
 //!
-//!     cargo bench --bench hostile                     everything, about ten minutes; needs root
-//!     cargo bench --bench hostile -- --quick          small samples, two minutes
-//!     cargo bench --bench hostile -- --rows churn     only parts whose name contains a word
-//!     cargo bench --bench hostile -- --rows day       a simulated day of churn, which takes an hour
+//!     cargo bench --bench overload                     everything, about ten minutes; needs root
+//!     cargo bench --bench overload -- --quick          small samples, two minutes
+//!     cargo bench --bench overload -- --rows churn     only parts whose name contains a word
+//!     cargo bench --bench overload -- --rows day       a simulated day of churn, which takes an hour
 //!
 //! `PEERMON_BINARY` selects the executable. Exits 1 if a limit is exceeded. Real daemons run in network namespaces.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_macros, reason = "a benchmark")]

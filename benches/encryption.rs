@@ -1,4 +1,4 @@
-//! Measures the cost of encryption: `cargo bench --bench seal`. To measure it without AES instructions,
+//! Measures the cost of encryption: `cargo bench --bench encryption`. To measure it without AES instructions,
 //! set `RUSTFLAGS='--cfg aes_backend="soft" --cfg polyval_backend="soft"'` and add `--target-dir target/soft`.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_macros, reason = "a benchmark")]
 
