@@ -9,7 +9,7 @@ use std::process::{Command, Output};
 use nix::unistd::geteuid;
 use peermon::model::HostView;
 
-use crate::command::{Outcome, Sandbox, binary, check_failure};
+use crate::command::{Outcome, Sandbox, binary, check_failure, copy_binary};
 use crate::fake_daemon::FakeDaemon;
 use crate::rows::host_with_load;
 use crate::skip;
@@ -78,7 +78,7 @@ fn run_on_private_tmpfs(setup_script: &str) -> Option<(Outcome, String)> {
     fs::create_dir(sandbox.home.path().join("folder")).unwrap();
     // Another user must be able to access the executable and the socket.
     let (executable, socket) = (sandbox.home.path().join("peermon"), daemon.socket());
-    fs::copy(binary(), &executable).unwrap();
+    copy_binary(&executable);
     for (path, mode) in [(sandbox.home.path(), 0o755), (socket.parent().unwrap(), 0o755), (&socket, 0o666)] {
         fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
     }

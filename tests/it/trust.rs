@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::command::{Outcome, Sandbox, binary, check_failure, run_as_user_prefix};
+use crate::command::{Outcome, Sandbox, check_failure, copy_binary, run_as_user_prefix};
 use crate::fake_daemon::{Behavior, FakeDaemon, table};
 use crate::rows::host;
 use crate::skip;
@@ -27,7 +27,7 @@ fn client_sandbox() -> Option<(Sandbox, PathBuf)> {
     let sandbox = Sandbox::new();
     fs::set_permissions(sandbox.home.path(), Permissions::from_mode(0o755)).unwrap();
     let executable = sandbox.home.path().join("peermon");
-    fs::copy(binary(), &executable).unwrap();
+    copy_binary(&executable);
     fs::create_dir_all(sandbox.home.path().join("run/peermon")).unwrap();
     Some((sandbox, executable))
 }

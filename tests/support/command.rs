@@ -19,6 +19,12 @@ pub fn binary() -> PathBuf {
     env::var_os("PEERMON_BINARY").map_or_else(|| env!("CARGO_BIN_EXE_peermon").into(), PathBuf::from)
 }
 
+/// Copies the executable in another process. A file that this one writes stays open in any child that another test is starting
+/// at that moment, and executing it then fails with "Text file busy".
+pub fn copy_binary(destination: &std::path::Path) {
+    assert!(Command::new("cp").arg("--preserve=mode").arg(binary()).arg(destination).status().unwrap().success());
+}
+
 /// The command prefix that runs a command as `uid`, without supplementary groups.
 pub fn run_as_user_prefix(uid: u32) -> [String; 4] {
     ["setpriv".to_owned(), format!("--reuid={uid}"), format!("--regid={uid}"), "--clear-groups".to_owned()]

@@ -107,7 +107,9 @@ done
 for mounted in / $(awk '$2 != "/" && $2 !~ "^/(proc|sys|dev/|run/peermon)" { print $2 }' /proc/mounts | sort -u); do
     [ ! -e "$mounted" ] || mount -o bind,remount,ro "$mounted"
 done
-! touch /etc/written /usr/written /tmp/written 2>/dev/null
+for directory in /etc /usr /tmp; do
+    if touch $directory/written 2>/dev/null; then echo "$directory is writable" >&2 && exit 1; fi
+done
 umask 077
 setpriv --reuid=peermon --regid=peermon --clear-groups --no-new-privs --inh-caps=-all --bounding-set=-all \
     env NOTIFY_SOCKET=/run/peermon/notify WATCHDOG_USEC=1000000 $* \
