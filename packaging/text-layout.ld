@@ -1,6 +1,6 @@
 /*
  * Separates the code that a daemon runs from the code of the other commands. build.rs passes this file to the linker for
- * the `dist` profile.
+ * release builds.
  *
  * Linux maps the 64 KiB around every page of code that is used. If both kinds are mixed, nearly the whole program becomes
  * resident in every daemon. The patterns match mangled function names, and the first match counts. A function in the wrong
