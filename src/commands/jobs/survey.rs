@@ -83,7 +83,7 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
             let stalled_jobs = stalled_jobs_by_origin
                 .entry(origin.clone())
                 .or_insert_with(|| detached::stalled(&session.store, &origin));
-            stall_reason = stalled_jobs.reason(id);
+            stall_reason = stalled_jobs.reason(id, listed(id).is_some());
             delay_cause = stalled_jobs.delay_cause(id);
         }
         // The runner exits when the last job has started, which may have been after the snapshot.

@@ -41,16 +41,19 @@ pub(crate) struct StalledJobs {
     origin: String,
     stalled: BTreeSet<JobId>,
     is_runner_dead: bool,
+    is_runner_of_other_boot: bool,
     delay_causes: BTreeMap<JobId, String>,
 }
 
 impl StalledJobs {
-    /// Why the waiting job `id` is stalled, if it is.
-    pub fn reason(&self, id: JobId) -> Option<String> {
+    /// Why the waiting job `id` is stalled, if it is. If a daemon lists it, a runner with another boot id is a clone's.
+    pub fn reason(&self, id: JobId, is_listed: bool) -> Option<String> {
         if self.stalled.contains(&id) {
             return Some(self.queue.stall_reason(id));
         }
-        self.is_runner_dead.then(|| format!("{} has rebooted, or the process that starts jobs was ended", self.origin))
+        let is_on_clone = is_listed && self.is_runner_of_other_boot;
+        (self.is_runner_dead && !is_on_clone)
+            .then(|| format!("{} has rebooted, or the process that starts jobs was ended", self.origin))
     }
 
     /// Why no host can start the waiting job `id` at present, although it will be tried again.
@@ -62,11 +65,13 @@ impl StalledJobs {
 /// Finds the stalled jobs that were submitted on `origin`. Only that host can tell whether their runner is alive.
 pub(crate) fn stalled(store: &JobStore, origin: &str) -> StalledJobs {
     let queue = Queue::of_host(store, origin);
-    let is_dead = queue.runner().map_or(origin == local_hostname(), |runner| runner.is_running() == Some(false));
+    let runner = queue.runner();
+    let is_runner_of_other_boot = runner.as_ref().is_some_and(|runner| !runner.is_of_this_boot());
+    let is_runner_dead = runner.map_or(origin == local_hostname(), |runner| runner.is_running() == Some(false));
     let stalled = queue.list().unwrap_or_default().stalled;
     let delays = queue.delays();
     let delay_causes = delays.iter().flat_map(|group| group.jobs.iter().map(|id| (*id, group.cause.clone()))).collect();
-    StalledJobs { queue, origin: origin.to_owned(), stalled, is_runner_dead: is_dead, delay_causes }
+    StalledJobs { queue, origin: origin.to_owned(), stalled, is_runner_dead, is_runner_of_other_boot, delay_causes }
 }
 
 /// Lets the user's jobs ask the hosts that they avoid again.

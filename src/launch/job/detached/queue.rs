@@ -7,7 +7,7 @@
 //! | `ID.reason` | why it is stalled |
 //! | `delays` | the [`DelayedJobs`] that no host can start at present |
 //! | `tally` | at least one byte for each job, so that a submission need not list a long queue |
-//! | `runner` | the runner's process |
+//! | `runner`, `runners/BOOT_ID` | the latest runner's process, and that of each machine with this host name |
 //! | `logins/` | what is known about unattended logins |
 //!
 //! The queue only says which jobs to try. Their records decide whether they start.
@@ -49,6 +49,7 @@ const STALLED_SUFFIX: &str = ".stalled";
 const REASON_SUFFIX: &str = ".reason";
 const DELAYS_FILE: &str = "delays";
 const RUNNER_FILE: &str = "runner";
+const RUNNERS_DIRECTORY: &str = "runners";
 
 #[derive(Clone, Debug)]
 pub(super) struct Queue(PathBuf);
@@ -213,9 +214,12 @@ impl Queue {
         [self.0.join(DELAYS_FILE)].into_iter().chain(sweep::local_directory().map(|local| local.join(name))).collect()
     }
 
-    /// The latest runner, which may have died.
+    /// The latest runner, which may have died. This machine's own comes before that of a clone, which looks like an earlier boot.
     pub fn runner(&self) -> Option<HostProcess> {
-        serde_json::from_slice(&fs::read(self.0.join(RUNNER_FILE)).ok()?).ok()
+        let read = |path: PathBuf| serde_json::from_slice::<HostProcess>(&fs::read(path).ok()?).ok();
+        let latest = read(self.0.join(RUNNER_FILE));
+        let own = || read(self.0.join(RUNNERS_DIRECTORY).join(procfs::sys::kernel::random::boot_id().ok()?));
+        if latest.as_ref().is_some_and(HostProcess::is_of_this_boot) { latest } else { own().or(latest) }
     }
 
     pub fn has_runner(&self) -> bool {
@@ -223,10 +227,15 @@ impl Queue {
     }
 
     pub fn set_runner(&self, runner: &HostProcess) -> io::Result<()> {
-        atomic_file::write_unsynced(&self.0.join(RUNNER_FILE), serde_json::to_vec(runner)?)
+        let (bytes, copy) = (serde_json::to_vec(runner)?, self.0.join(RUNNERS_DIRECTORY).join(&runner.boot_id));
+        atomic_file::write_unsynced(&self.0.join(RUNNER_FILE), &bytes)?;
+        // Only clones need the copy.
+        let _ = atomic_file::create_parent_dirs(&copy).and_then(|()| atomic_file::write_unsynced(&copy, bytes));
+        Ok(())
     }
 
     pub fn clear_runner(&self) {
+        let _ = fs::remove_dir_all(self.0.join(RUNNERS_DIRECTORY));
         let _ = fs::remove_file(self.0.join(RUNNER_FILE));
     }
 
