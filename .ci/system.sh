@@ -36,6 +36,7 @@ use_open_mpi_5() {
 stage_system() {
     use_open_mpi_5
     install_dask || echo "cannot install Dask; its tests cannot run" >&2
+    install_openssh || echo "cannot install a current OpenSSH; its tests cannot run" >&2
     install_jupyter || echo "cannot install Jupyter; its test cannot run" >&2
     use_program
     nextest system --test world

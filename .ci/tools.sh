@@ -104,6 +104,14 @@ install_dask() { install_venv dask distributed==2026.11.0 cryptography asyncssh;
 install_jupyter() { install_venv jupyter jupyter-server; }
 install_snakemake() { install_venv snakemake snakemake==9.27.1 snakemake-executor-plugin-cluster-sync==0.1.5; }
 
+# Debian 12's OpenSSH has neither PerSourcePenalties nor today's messages.
+install_openssh() {
+    local prefix=$ENGINES/openssh
+    [ "$(id -u)" = 0 ] && [ ! -e $prefix/installed ] || return 0
+    rm -rf $prefix
+    micromamba create --quiet --yes --prefix $prefix --channel conda-forge 'openssh>=10' && touch $prefix/installed
+}
+
 # Nothing is pinned and the environment is always rebuilt, so that it has the current Python and OpenSSL.
 install_conda_dask() {
     local prefix=$ENGINES/conda-dask

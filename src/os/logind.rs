@@ -1,7 +1,9 @@
 //! Detects whether logind will kill processes at logout.
 
-use std::path::Path;
-use std::process::Command;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 use std::time::Duration;
 use std::{env, fs};
 
@@ -13,12 +15,23 @@ pub const LINGER_DIR: &str = "/var/lib/systemd/linger";
 /// logind responds immediately if it is running.
 const BUSCTL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Whether a process of this login can outlive it.
+/// The options with which `systemd-run` can create a scope here, if it can. By default, one out-of-memory kill stops the whole
+/// scope. Versions that reject the property do not do that.
+static SCOPE_OPTIONS: LazyLock<Option<&[&str]>> = LazyLock::new(|| {
+    [&["--property=OOMPolicy=continue"][..], &[]].into_iter().find(|options| {
+        let mut trial = Command::new("systemd-run");
+        add_scope_args(&mut trial, options).args(["/bin/sh", "-c", ":"]);
+        trial.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        trial.status().is_ok_and(|status| status.success())
+    })
+});
+
+/// Whether a process of this login can outlive it. On a desktop, see also [`desktop_logout_warning`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogoutPolicy {
-    /// It survives.
+    /// logind leaves it alone.
     Survives,
-    /// It survives if it runs under the user's service manager, which lingers.
+    /// In a scope of its own, it survives for as long as the user's service manager.
     SurvivesInUserScope,
     /// It is killed at logout (`KillUserProcesses`).
     Killed,
@@ -29,10 +42,13 @@ impl LogoutPolicy {
     #[must_use]
     pub fn detect() -> Self {
         let user = processes::user_name(privileges::current_uid());
-        let cgroup = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        if !is_in_login_session(&cgroup) || !is_killed_at_logout(&user, get_logind_property) {
+        let cgroup = read_cgroup("self");
+        if is_under_user_manager(&cgroup) && SCOPE_OPTIONS.is_some() {
+            // A terminal's own scope is stopped with the desktop, even if the user lingers.
+            Self::SurvivesInUserScope
+        } else if !is_in_login_session(&cgroup) || !is_killed_at_logout(&user, get_logind_property) {
             Self::Survives
-        } else if Path::new(LINGER_DIR).join(&user).exists() {
+        } else if is_lingering() {
             Self::SurvivesInUserScope
         } else {
             Self::Killed
@@ -56,10 +72,49 @@ pub fn command_surviving_logout(program: &Path) -> Option<Command> {
 
 /// Makes `systemd_run` execute `program` under the user's service manager.
 pub fn add_user_scope_args(systemd_run: &mut Command, program: &Path) {
-    if env::var_os("XDG_RUNTIME_DIR").is_none_or(|dir| dir.is_empty()) {
-        systemd_run.env("XDG_RUNTIME_DIR", format!("/run/user/{}", privileges::current_uid()));
+    add_scope_args(systemd_run, SCOPE_OPTIONS.unwrap_or_default()).arg(program);
+}
+
+fn add_scope_args<'a>(systemd_run: &'a mut Command, options: &[&str]) -> &'a mut Command {
+    systemd_run.env("XDG_RUNTIME_DIR", runtime_dir());
+    systemd_run.args(["--user", "--scope", "--quiet", "--collect"]).args(options).arg("--")
+}
+
+/// The remedy, if a desktop logout would end `other_pid` or what this process starts. It is returned once per login.
+#[must_use]
+pub fn desktop_logout_warning(other_pid: Option<i32>) -> Option<&'static str> {
+    let is_first = |name| {
+        !fs::File::create_new(runtime_dir().join(name)).is_err_and(|error| error.kind() == ErrorKind::AlreadyExists)
+    };
+    let is_on_desktop = is_under_user_manager(&read_cgroup("self"));
+    if !is_on_desktop && !other_pid.is_some_and(|pid| is_under_user_manager(&read_cgroup(&pid.to_string()))) {
+        None
+    } else if is_lingering() {
+        (is_on_desktop && is_first("peermon-scope-checked") && SCOPE_OPTIONS.is_none())
+            .then_some("'systemd-run --user --scope' fails here, so submit from an ssh login")
+    } else {
+        is_first("peermon-linger-warned").then_some("to prevent that, run 'loginctl enable-linger'")
     }
-    systemd_run.args(["--user", "--scope", "--quiet", "--collect", "--"]).arg(program);
+}
+
+/// logind removes it when it stops the user's service manager.
+fn runtime_dir() -> PathBuf {
+    let configured = env::var_os("XDG_RUNTIME_DIR").filter(|dir| !dir.is_empty());
+    configured.map_or_else(|| format!("/run/user/{}", privileges::current_uid()).into(), PathBuf::from)
+}
+
+fn is_lingering() -> bool {
+    Path::new(LINGER_DIR).join(processes::user_name(privileges::current_uid())).exists()
+}
+
+fn read_cgroup(process: &str) -> String {
+    fs::read_to_string(format!("/proc/{process}/cgroup")).unwrap_or_default()
+}
+
+/// Desktops run their terminals there. With cgroup v1, a login's other hierarchies can name the manager too.
+fn is_under_user_manager(cgroup: &str) -> bool {
+    !is_in_login_session(cgroup)
+        && cgroup.split(['/', '\n']).any(|part| part.starts_with("user@") && part.ends_with(".service"))
 }
 
 fn is_in_login_session(cgroup: &str) -> bool {

@@ -14,6 +14,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::fold::fold_host_names;
 use crate::client::HostTable;
+use crate::launch::job::detached;
 use crate::launch::ssh::command::{LoginSettings, SshCommand};
 use crate::launch::ssh::login_error::LoginError;
 use crate::launch::ssh::options::SshOptions;
@@ -68,6 +69,7 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
             matches!(result, LoginCheckResult::OtherFailure { .. }),
         );
     }
+    detached::forget_refused_logins(&query.settings.environment);
     report_login_results(&results, console)
 }
 

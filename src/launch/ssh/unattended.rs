@@ -9,7 +9,10 @@ use std::process::Command;
 use std::time::Duration;
 use std::{env, thread};
 
+use nix::errno::Errno;
+use nix::sys::signal::kill;
 use nix::sys::socket::{getsockopt, sockopt};
+use nix::unistd::Pid;
 
 use super::command::SshCommand;
 use super::deadline::{self, SshOutput, SshRunError};
@@ -55,6 +58,10 @@ impl SshAgentState {
         let Some(path) = env::var_os(AGENT_VAR).filter(|path| !path.is_empty()) else { return Self::Absent };
         let Ok(socket) = UnixStream::connect(path) else { return Self::NotListening };
         let listener = getsockopt(&socket, sockopt::PeerCredentials).ok();
+        // ssh-agent listens and then forks, and its parent exits. An sshd lives for as long as its socket.
+        if listener.is_some_and(|listener| kill(Pid::from_raw(listener.pid()), None) == Err(Errno::ESRCH)) {
+            return Self::Local;
+        }
         let name = listener.and_then(|listener| fs::read_to_string(format!("/proc/{}/comm", listener.pid())).ok());
         // /proc may hide the listener.
         let is_forwarded =

@@ -50,3 +50,29 @@ eventually has_no ' hold '
 ends_with 3 $id
 "#);
 }
+
+/// NFS sends output to the server, and reports a full quota, only when the log is synced.
+#[test]
+fn failed_log_sync_is_reported() {
+    if crate::skip::unless_installed(&["/usr/bin/strace"]) {
+        return;
+    }
+    run(r#"
+start_ada_network 0 0
+# check OWNER OPTION...
+check() {
+    rm -f finish trace
+    id=$(submit "${@:2}" -- sh -c 'until [ -e finish ]; do echo step; sleep 0.1; done')
+    eventually grep -qs step peermon-$id.out
+    strace -f -o trace -P "$PWD/peermon-$id.out" -e trace=fdatasync -e inject=fdatasync:error=EDQUOT -p $(pids_of "$1") &
+    eventually grep -qs EDQUOT trace
+    kill $!
+    touch finish
+    ends_with 0 $id
+    job_field 2 $id reason | grep -q 'the log is incomplete: .*uota exceeded'
+    eventually has_no ' hold '
+}
+check 'hold supervise$'
+check 'hold launch' -n 2
+"#);
+}

@@ -42,6 +42,12 @@ pub(crate) trait LaunchObserver {
     fn refused_logins(&self) -> Vec<(NodeId, Failure)>;
 
     fn record_refused_login(&self, host: NodeId, failure: &Failure);
+
+    /// Called before the logins of an attempt. It may wait for another launch to find out whether they work.
+    fn begin_logins(&self, _: &[Connection]) {}
+
+    /// Called when those logins have started nothing.
+    fn end_logins(&self) {}
 }
 
 /// Observes a job whose caller stays.

@@ -99,10 +99,12 @@ impl<'a> HostSearch<'a> {
         loop {
             let result = self.launcher.connect_to_best_hosts(&mut self.requester);
             let connections = result.map_err(|failure| self.explain(failure))?;
+            self.observer.begin_logins(&connections);
             // Another launch may have been refused while this one waited.
             if !self.adopt_refused_logins()? {
                 return Ok(connections);
             }
+            self.observer.end_logins();
             self.launcher.release_reservations(&mut self.requester);
         }
     }
@@ -111,6 +113,7 @@ impl<'a> HostSearch<'a> {
     pub fn recover(&mut self, outcomes: Vec<(HostView, JobOutcome)>) -> Result<(), GiveUp> {
         let failed_hosts: Vec<FailedHost> =
             outcomes.into_iter().filter_map(|(host, outcome)| self.record_failure(host, outcome)).collect();
+        self.observer.end_logins();
         // A place in the queue of a host that the job will not use would hold up other users.
         let unused_hosts =
             failed_hosts.iter().filter(|failed| !matches!(failed.step, NextStep::Retry | NextStep::Wait));

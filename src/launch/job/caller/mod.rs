@@ -21,4 +21,4 @@ pub mod start_policy;
 pub mod status;
 pub mod streams;
 pub mod terminal;
-mod transport;
+pub(super) mod transport;

@@ -15,7 +15,7 @@ use crate::launch::ssh::login_error::LoginError;
 use crate::model::NodeId;
 
 /// Logins that may fail before a command gives up. A wrong password must not be tried on every host.
-const FAILED_LOGINS_MAX: usize = 3;
+pub(crate) const FAILED_LOGINS_MAX: usize = 3;
 
 /// One refusal may be the host's fault. More would count towards a ban wherever passwords are the rule.
 const SUBMISSION_FAILED_LOGINS_MAX: usize = 2;

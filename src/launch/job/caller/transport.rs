@@ -130,7 +130,7 @@ impl Transport {
 }
 
 /// Whether a prompt would reach the user. In a background process group, as under GNU parallel, it would stop ssh.
-fn can_prompt_user() -> bool {
+pub(crate) fn can_prompt_user() -> bool {
     let is_set = |name| env::var_os(name).is_some_and(|value| !value.is_empty());
     if env::var_os("SSH_ASKPASS_REQUIRE").is_some_and(|value| value == "force") {
         return true;

@@ -15,7 +15,7 @@ use nix::unistd::{Pid, setsid};
 use signal_hook::iterator::Signals;
 
 use super::delays::{LaunchReport, Obstacle};
-use super::logins::LoginHistory;
+use super::logins::{LoginHistory, LoginKey, LoginLock};
 use super::queue::Queue;
 use super::recheck;
 use super::submission::{age, request_with_current_age};
@@ -28,11 +28,15 @@ use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::caller::reader::rank_usage;
 use crate::launch::job::caller::start_policy::StartMode;
 use crate::launch::job::caller::status::JobStatus;
+use crate::launch::job::caller::transport::can_prompt_user;
 use crate::launch::job::control::log::last_line;
+use crate::launch::job::execution::log;
 use crate::launch::job::frames::{CANCEL_SIGNAL, Detachment, TIME_LIMIT_EXIT_CODE};
 use crate::launch::job::paths;
 use crate::launch::job::records::{EndRecord, HostProcess, JobStore, StartRecord};
+use crate::launch::launcher::Connection;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
+use crate::launch::ssh::credentials::Credentials;
 use crate::model::job::JobState;
 use crate::model::{HostView, NodeId};
 use crate::os::clock;
@@ -57,6 +61,8 @@ struct State {
     is_cancelled: bool,
     /// Why the start could not be recorded.
     failure: Option<Failure>,
+    /// Held during a login that is not known to work.
+    login_lock: Option<LoginLock>,
 }
 
 impl DetachedLaunch {
@@ -139,7 +145,8 @@ impl DetachedLaunch {
                 None => multi_host_job_end(&status, message),
             };
             drop(state);
-            let end = EndRecord { last_line: last_line(&self.submission.record.log), usage: rank_usage(), ..end };
+            let mut end = EndRecord { last_line: last_line(&self.submission.record.log), usage: rank_usage(), ..end };
+            log::finish(&mut end);
             if let Err(error) = self.store.end_persistently(id, &end) {
                 console.warn(format_args!("cannot record the end of the job: {error}"));
             }
@@ -218,8 +225,16 @@ impl DetachedLaunch {
         }
         if let Some(log) = log {
             background::redirect_standard_streams(Some(&log), Some(&log)).map_err(record_start_error)?;
+            log::set(log);
         }
         Ok(true)
+    }
+
+    /// `None` if ssh can ask for a password, so that one refusal says nothing about the next login.
+    fn login_key(&self) -> Option<LoginKey> {
+        let Submission { record, is_attended, .. } = &self.submission;
+        (!is_attended || !can_prompt_user())
+            .then(|| LoginKey::new(&record.ssh, &Credentials::current(true), *is_attended))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -230,6 +245,11 @@ impl DetachedLaunch {
 impl LaunchObserver for DetachedLaunch {
     fn try_authorize_start(&self, hosts: &[HostView], supervisor: Option<HostProcess>) -> bool {
         let mut state = self.state();
+        if let Some(_lock) = state.login_lock.take()
+            && let Some(key) = self.login_key()
+        {
+            hosts.iter().for_each(|host| LoginHistory::for_queue(&self.queue).record_passed_check(&(&key, host.id)));
+        }
         if state.has_started || state.is_launch_aborted {
             return false;
         }
@@ -244,16 +264,35 @@ impl LaunchObserver for DetachedLaunch {
     }
 
     fn refused_logins(&self) -> Vec<(NodeId, Failure)> {
-        if self.submission.is_attended {
-            return Vec::new();
+        let Some(key) = self.login_key() else { return Vec::new() };
+        let history = LoginHistory::for_queue(&self.queue);
+        if !self.submission.is_attended {
+            return history.refused_logins(&key);
         }
-        LoginHistory::for_queue(&self.queue).refused_logins(&self.submission.record.ssh)
+        let mut refusals = history.recently_refused_logins(&key);
+        for (_, failure) in &mut refusals {
+            failure.message += " recently, and is not repeated for ten minutes or until 'peermon ssh-config prepare'";
+        }
+        refusals
     }
 
     fn record_refused_login(&self, host: NodeId, failure: &Failure) {
-        if !self.submission.is_attended {
-            LoginHistory::for_queue(&self.queue).record_refusal(&self.submission.record.ssh, host, failure);
+        if let Some(key) = self.login_key() {
+            LoginHistory::for_queue(&self.queue).record_refusal(&key, host, failure);
         }
+    }
+
+    fn begin_logins(&self, connections: &[Connection]) {
+        let Some(key) = self.login_key() else { return };
+        let history = LoginHistory::for_queue(&self.queue);
+        let name = if let [only] = connections { only.host.id.as_u64().to_string() } else { "ranks".to_owned() };
+        let has_worked = |connection: &Connection| history.has_check_passed_recently(&(&key, connection.host.id));
+        let lock = history.lock(&name, || connections.iter().all(has_worked));
+        self.state().login_lock = lock;
+    }
+
+    fn end_logins(&self) {
+        self.state().login_lock = None;
     }
 }
 

@@ -1,29 +1,63 @@
 //! What the processes of one queue have learnt about unattended logins.
 //!
-//! A passed check is remembered, so that a loop of submissions logs in once. A refusal is remembered until the user returns,
-//! so that a thousand jobs do not get their host banned. Writes may fail: that only repeats a login.
+//! A passed check is remembered, so that a loop of submissions logs in once. A refusal is remembered for the credentials that were
+//! refused, so that a thousand jobs do not get their host banned: sshd's `PerSourcePenalties` blocks it after four failures in a
+//! row. Writes may fail: that only repeats a login.
 
+use std::cell::LazyCell;
 use std::ffi::OsString;
 use std::fmt::Debug;
+use std::fs::File;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::time::Duration;
-use std::{env, fs};
+use std::{env, fs, thread};
+
+use nix::errno::Errno;
+use nix::fcntl::{Flock, FlockArg};
 
 use super::queue::Queue;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::records::SshArgs;
+use crate::launch::ssh::credentials::Credentials;
 use crate::launch::ssh::unattended::AGENT_VAR;
 use crate::model::NodeId;
+use crate::os::clock;
 use crate::os::fs::atomic_file;
 
 /// How long a check stays valid, and a refusal counts as recent.
 const LOGIN_RESULT_LIFETIME: Duration = Duration::from_secs(10 * 60);
 
+/// The longest wait for the result of another process's login. It is well within the lifetime of a grant.
+const LOGIN_LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+const LOGIN_LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// sshd forgives one failed login every five seconds.
+const RETRY_INTERVAL_MIN: Duration = Duration::from_secs(10);
+
+const LAST_RETRY_FILE: &str = "retried";
 const PASSED_CHECK_FILE_PREFIX: &str = "checked-";
 const REFUSED_LOGIN_FILE_PREFIX: &str = "refused-";
 const SSH_AGENT_FILE: &str = "agent";
+
+/// Equal for logins that a host would treat alike.
+#[derive(Debug)]
+pub(super) struct LoginKey(String);
+
+impl LoginKey {
+    /// An attended login may succeed where another fails, because it can use the user's shared connection.
+    pub fn new(ssh: &SshArgs, credentials: &Credentials, is_attended: bool) -> Self {
+        Self(format!("{}{}-", refusal_prefix(credentials), digest(&(ssh, is_attended))))
+    }
+}
+
+fn refusal_prefix(credentials: &Credentials) -> String {
+    format!("{REFUSED_LOGIN_FILE_PREFIX}{}-", hash(credentials))
+}
+
+pub(super) type LoginLock = Flock<File>;
 
 pub(super) struct LoginHistory(PathBuf);
 
@@ -42,14 +76,35 @@ impl LoginHistory {
         self.write(&format!("{PASSED_CHECK_FILE_PREFIX}{}", digest(check_key)), b"");
     }
 
-    /// The hosts that have refused a login with these options.
-    pub fn refused_logins(&self, ssh: &SshArgs) -> Vec<(NodeId, Failure)> {
-        let prefix = format!("{REFUSED_LOGIN_FILE_PREFIX}{}-", digest(ssh));
+    /// Makes processes take turns at the logins called `name`, so that they are not all refused at once. Returns `None` if the
+    /// result `is_known`, or if the lock cannot be had in time.
+    pub fn lock(&self, name: &str, is_known: impl Fn() -> bool) -> Option<LoginLock> {
+        // Locking a directory needs no lock service on NFS.
+        let path = self.0.join(format!("lock-{name}"));
+        let deadline = clock::now().after(LOGIN_LOCK_TIMEOUT);
+        while !is_known() && clock::now() < deadline {
+            fs::DirBuilder::new().recursive(true).mode(0o700).create(&path).ok()?;
+            match Flock::lock(File::open(&path).ok()?, FlockArg::LockExclusiveNonblock) {
+                Err((_, Errno::EWOULDBLOCK)) => thread::sleep(LOGIN_LOCK_POLL_INTERVAL),
+                result => return result.ok(),
+            }
+        }
+        None
+    }
+
+    /// The hosts that have refused this login.
+    pub fn refused_logins(&self, LoginKey(prefix): &LoginKey) -> Vec<(NodeId, Failure)> {
         let read = |name: String| {
-            let host = NodeId::from_u64(name.strip_prefix(&prefix)?.parse().ok()?);
+            let host = NodeId::from_u64(name.strip_prefix(prefix)?.parse().ok()?);
             Some((host, self.read_refusal(&name)?))
         };
         self.names().filter_map(read).collect()
+    }
+
+    pub fn recently_refused_logins(&self, key: &LoginKey) -> Vec<(NodeId, Failure)> {
+        let mut refusals = self.refused_logins(key);
+        refusals.retain(|(host, _)| self.is_recent(&format!("{}{}", key.0, host.as_u64())));
+        refusals
     }
 
     /// Every refusal, and whether it is recent.
@@ -65,19 +120,36 @@ impl LoginHistory {
     }
 
     /// Also forgets the checks, so that the next submission notices the refusal.
-    pub fn record_refusal(&self, ssh: &SshArgs, host: NodeId, failure: &Failure) {
+    pub fn record_refusal(&self, LoginKey(prefix): &LoginKey, host: NodeId, failure: &Failure) {
         let text = format!("{}\n{}", failure.message, failure.hint);
-        self.write(&format!("{REFUSED_LOGIN_FILE_PREFIX}{}-{}", digest(ssh), host.as_u64()), text.as_bytes());
+        self.write(&format!("{prefix}{}", host.as_u64()), text.as_bytes());
         self.remove(|name| name.starts_with(PASSED_CHECK_FILE_PREFIX));
+    }
+
+    /// Returns false if refused logins were repeated a moment ago, as in a loop that submits and waits.
+    pub fn try_begin_retry(&self) -> bool {
+        let is_due = !self.is_newer_than(LAST_RETRY_FILE, RETRY_INTERVAL_MIN);
+        if is_due {
+            self.write(LAST_RETRY_FILE, b"");
+        }
+        is_due
     }
 
     pub fn forget_refusals(&self) {
         self.remove(|name| name.starts_with(REFUSED_LOGIN_FILE_PREFIX));
     }
 
+    /// Keeps only the recent refusals of this process's credentials.
+    pub fn forget_outdated_refusals(&self) {
+        let prefixes =
+            LazyCell::new(|| [false, true].map(|forwarded| refusal_prefix(&Credentials::current(forwarded))));
+        let is_current = |name: &str| self.is_recent(name) && prefixes.iter().any(|prefix| name.starts_with(prefix));
+        self.remove(|name| name.starts_with(REFUSED_LOGIN_FILE_PREFIX) && !is_current(name));
+    }
+
     /// Allows new attempts, with this process's ssh agent for the jobs that have lost theirs.
     pub fn reset_for_retry(&self) {
-        self.forget_refusals();
+        self.forget_outdated_refusals();
         if let Some(agent) = env::var_os(AGENT_VAR) {
             self.write(SSH_AGENT_FILE, agent.as_bytes());
         }
@@ -89,9 +161,13 @@ impl LoginHistory {
     }
 
     fn is_recent(&self, name: &str) -> bool {
+        self.is_newer_than(name, LOGIN_RESULT_LIFETIME)
+    }
+
+    fn is_newer_than(&self, name: &str, age: Duration) -> bool {
         let modified = fs::metadata(self.0.join(name)).and_then(|metadata| metadata.modified());
         // A file server's clock may be ahead.
-        modified.is_ok_and(|time| time.elapsed().unwrap_or_else(|error| error.duration()) < LOGIN_RESULT_LIFETIME)
+        modified.is_ok_and(|time| time.elapsed().unwrap_or_else(|error| error.duration()) < age)
     }
 
     fn names(&self) -> impl Iterator<Item = String> {
@@ -110,10 +186,14 @@ impl LoginHistory {
     }
 }
 
-/// It may differ between builds.
 fn digest(check_key: &impl Debug) -> String {
+    hash(&format!("{check_key:?}"))
+}
+
+/// It may differ between builds.
+fn hash(value: &impl Hash) -> String {
     let mut hasher = DefaultHasher::new();
-    format!("{check_key:?}").hash(&mut hasher);
+    value.hash(&mut hasher);
     format!("{:016x}", hasher.finish())
 }
 
@@ -125,14 +205,17 @@ mod tests {
     fn cached_login_failure_applies_only_to_same_ssh_options() {
         let dir = tempfile::tempdir().unwrap();
         let (history, ssh, host) = (LoginHistory(dir.path().join("logins")), SshArgs::default(), NodeId::from_u64(7));
+        let credentials = Credentials::current(false);
+        let key = LoginKey::new(&ssh, &credentials, false);
+        let other_key = LoginKey::new(&SshArgs { login: Some("ada".into()), ..ssh }, &credentials, false);
         let failure = Failure::new(Exit::Network, "ssh to node7 failed", "");
         history.record_passed_check(&"node7");
         assert!(history.has_check_passed_recently(&"node7") && !history.has_check_passed_recently(&"node8"));
-        history.record_refusal(&ssh, host, &failure);
-        assert_eq!(history.refused_logins(&ssh), [(host, failure)]);
-        assert_eq!(history.refused_logins(&SshArgs { login: Some("ada".into()), ..ssh.clone() }), []);
+        history.record_refusal(&key, host, &failure);
+        assert_eq!(history.refused_logins(&key), [(host, failure)]);
+        assert_eq!(history.refused_logins(&other_key), []);
         assert!(!history.has_check_passed_recently(&"node7"));
         history.forget_refusals();
-        assert_eq!(history.refused_logins(&ssh), []);
+        assert_eq!(history.refused_logins(&key), []);
     }
 }

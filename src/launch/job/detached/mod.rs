@@ -91,13 +91,34 @@ pub(crate) fn remove_from_queue(store: &JobStore, record: &JobRecord) {
 /// Resumes the stalled jobs of this host. Only a command that the user runs may call this, because it repeats refused logins.
 pub(crate) fn resume_local_jobs(store: &JobStore, console: &Console) {
     let queue = Queue::of_host(store, &local_hostname());
-    let result = queue.list().map_err(queue.failure("read")).and_then(|listing| {
-        if !listing.waiting.is_empty() {
-            retry_refused_logins(&queue, console);
+    let listing = queue.list().unwrap_or_default();
+    if !listing.waiting.is_empty() {
+        retry_refused_logins(&queue, console);
+    }
+    if !listing.stalled.is_empty() || !listing.waiting.is_empty() && !queue.has_runner() {
+        LoginHistory::for_queue(&queue).forget_refusals();
+    }
+    restart_stalled_jobs(store, &queue, console);
+}
+
+/// Lets submissions and waiting jobs repeat the logins that were refused.
+pub(crate) fn forget_refused_logins(environment: &Environment) {
+    if let Ok(store) = JobStore::open(environment) {
+        let queue = Queue::of_host(&store, &local_hostname());
+        let history = LoginHistory::for_queue(&queue);
+        if !history.all_refused_logins().is_empty() {
+            history.forget_refusals();
+            queue.runner().inspect(|runner| _ = runner.signal(RELAUNCH_SIGNAL));
         }
-        let count = requeue_stalled_jobs(store, &queue, &listing)?;
+    }
+}
+
+/// Like [`resume_local_jobs`], but repeats no login that was refused recently, so a loop of submissions may call it.
+fn restart_stalled_jobs(store: &JobStore, queue: &Queue, console: &Console) {
+    let result = queue.list().map_err(queue.failure("read")).and_then(|listing| {
+        let count = requeue_stalled_jobs(store, queue, &listing)?;
         if count > 0 {
-            runner::wake_or_start_runner(store, &queue)?;
+            runner::wake_or_start_runner(store, queue)?;
         }
         Ok(count)
     });
@@ -125,6 +146,10 @@ fn retry_refused_logins(queue: &Queue, console: &Console) {
     if !console.is_stderr_terminal() && refusals.iter().any(|(_, is_recent)| *is_recent) {
         return console.info("to try again now, run 'peermon jobs' in a terminal");
     }
+    if !history.try_begin_retry() {
+        return console.info("they have just tried again; to repeat that, run 'peermon jobs' in ten seconds");
+    }
+    history.forget_refusals();
     history.reset_for_retry();
     if let Some(runner) = queue.runner() {
         runner.signal(RELAUNCH_SIGNAL);

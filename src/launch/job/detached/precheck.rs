@@ -3,19 +3,20 @@
 use std::env;
 use std::path::Path;
 
-use super::logins::LoginHistory;
+use super::logins::{LoginHistory, LoginKey};
 use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::client::HostTable;
 use crate::launch::job::caller::foreground::NoopLaunchObserver;
 use crate::launch::job::caller::host_search::{CheckResult, FailedHost, GiveUp, HostSearch};
 use crate::launch::job::caller::plan::JobPlan;
-use crate::launch::job::caller::start_policy::{NextStep, StartFailure, StartMode};
+use crate::launch::job::caller::start_policy::{FAILED_LOGINS_MAX, NextStep, StartFailure, StartMode};
 use crate::launch::job::frames::{Detachment, JobEnd, JobSpec};
 use crate::launch::job::paths;
 use crate::launch::job::records::JobRecord;
 use crate::launch::launcher::Launcher;
 use crate::launch::reserve::ReservationRequester;
+use crate::launch::ssh::credentials::Credentials;
 use crate::launch::ssh::unattended::AGENT_VAR;
 use crate::model::HostView;
 
@@ -50,9 +51,19 @@ pub(super) fn check(
     };
     let mut search = HostSearch::new(plan, launcher, requester, StartMode::Submission, &NoopLaunchObserver);
     let mut hosts = search.possible_hosts(table);
-    hosts.retain(|host| host.is_available());
-    if hosts.is_empty() || hosts.iter().any(has_check_passed_recently) {
+    let has_any_passed = || hosts.iter().any(|host| host.is_available() && has_check_passed_recently(host));
+    let _lock = history.lock("check", has_any_passed);
+    if has_any_passed() {
         return Ok(PrecheckOutcome::Unattended);
+    }
+    let current_key = || LoginKey::new(&record.ssh, &Credentials::current(false), false);
+    let refusals = history.recently_refused_logins(&current_key());
+    let has_refused = |host: &HostView| refusals.iter().any(|(id, _)| *id == host.id);
+    let earlier_refusal = hosts.iter().find(|host| has_refused(host));
+    let earlier_refusal = earlier_refusal.map(|host| PrecheckOutcome::NeedsInteractiveLogin(host.name.to_string()));
+    hosts.retain(|host| host.is_available() && !has_refused(host));
+    if hosts.is_empty() || earlier_refusal.is_some() && refusals.len() >= FAILED_LOGINS_MAX {
+        return Ok(earlier_refusal.unwrap_or(PrecheckOutcome::Unattended));
     }
     // If the best host fails, the busy ones are the most likely to work.
     hosts[1..].reverse();
@@ -61,12 +72,20 @@ pub(super) fn check(
         Err(GiveUp::Error(failure)) => return Err(failure),
         result => result.unwrap_or_default(),
     };
-    let Some(host) = accepting_host else { return judge_failures(&failed_hosts, host_count, plan) };
+    // ssh may have added a host key.
+    let key = current_key();
+    for FailedHost { host, status, .. } in failed_hosts.iter().filter(|failed| failed.kind == StartFailure::Refused) {
+        status.failure.as_ref().inspect(|failure| history.record_refusal(&key, host.id, failure));
+    }
+    let Some(host) = accepting_host else {
+        return earlier_refusal.map_or_else(|| judge_failures(&failed_hosts, host_count, plan), Ok);
+    };
     for failure in
         failed_hosts.iter().filter(|failed| cannot_start_job(failed)).flat_map(|failed| &failed.status.failure)
     {
         plan.console.warn(&failure.message);
     }
+    history.record_passed_check(&(&key, host.id));
     history.record_passed_check(&(&login, host.id));
     history.record_passed_check(&(&login, host.id, &paths_cache_key));
     Ok(PrecheckOutcome::Unattended)

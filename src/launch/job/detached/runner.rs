@@ -55,7 +55,7 @@ pub(super) fn wake_or_start_runner(store: &JobStore, queue: &Queue) -> Result<()
         return Ok(());
     }
     let to_failure = io_error_mapper("start the process that launches waiting jobs");
-    LoginHistory::for_queue(queue).forget_refusals();
+    LoginHistory::for_queue(queue).forget_outdated_refusals();
     let mut command = command_surviving_logout(&env::current_exe().map_err(&to_failure)?)?;
     let (mut reader, writer) = io::pipe().map_err(&to_failure)?;
     command.args(["hold", "runner"]).arg(store.path()).current_dir("/");

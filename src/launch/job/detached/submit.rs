@@ -20,7 +20,7 @@ use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::unattended::SshAgentState;
 use crate::model::job::{JobId, JobState};
-use crate::os::clock;
+use crate::os::{clock, logind};
 use crate::scheduler::reservation::waiter::WaitLimit;
 
 /// The command line that describes a job.
@@ -78,7 +78,7 @@ pub(crate) fn submit(
         }
     }
     queue.check_writable().map_err(queue.failure("write to"))?;
-    super::resume_local_jobs(&store, &console);
+    super::restart_stalled_jobs(&store, &queue, &console);
     launch_interactively(&submission, keeps_environment, &console)
 }
 
@@ -119,7 +119,7 @@ fn build_record(plan: &JobPlan, ssh: &SshOptions, command_line: &CommandLine, st
 fn enqueue(submission: &Submission, store: &JobStore, queue: &Queue, console: &Console) -> Result<(), Failure> {
     let (id, listing) = (submission.record.id, queue.list_for_submission().map_err(queue.failure("read"))?);
     if listing.waiting.len() + listing.stalled.len() >= QUEUED_JOBS_MAX {
-        super::resume_local_jobs(store, console);
+        super::restart_stalled_jobs(store, queue, console);
         let message = format!("you already have {QUEUED_JOBS_MAX} jobs waiting on this host, which is the limit");
         return Err(Failure::new(Exit::Failed, message, "submit more when some have started, or use 'peermon cancel'"));
     }
@@ -145,6 +145,15 @@ fn announce(submission: &Submission, keeps_environment: bool, console: &Console)
         store.expire_saved_submissions_if_due();
     } else if let Err(error) = submission.encode().and_then(|bytes| store.save_submission(*id, &bytes)) {
         console.warn(format_args!("cannot keep the job's environment for 'peermon rerun': {error}"));
+    }
+    if !submission.is_attended || submission.has_coordinator() {
+        let runner = Queue::of_host(&store, &submission.record.origin).runner();
+        let runner_pid = runner.filter(|runner| runner.is_running() == Some(true)).map(|runner| runner.pid);
+        if let Some(remedy) = logind::desktop_logout_warning(runner_pid) {
+            console.warn(format_args!(
+                "when you log out of this host, waiting jobs will stall and jobs on several hosts will end; {remedy}"
+            ));
+        }
     }
     details.as_ref().inspect(|details| store.continue_loop(details.loop_started_at_micros));
     console.print(&format!("{id}\n"))

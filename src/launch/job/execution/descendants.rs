@@ -97,6 +97,11 @@ impl Descendants {
         }
     }
 
+    /// Whether the watchdog has ended. That shows that every process has been signalled, as when systemd stops their unit.
+    pub fn were_all_signalled(&mut self) -> bool {
+        !matches!(self.cleanup_watchdog.try_wait(), Ok(None))
+    }
+
     /// Lets the remaining processes outlive the supervisor.
     pub fn stop_cleanup_watchdog(&mut self) {
         let _ = self.cleanup_watchdog.kill().and_then(|()| self.cleanup_watchdog.wait());

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{env, thread};
 
@@ -31,11 +31,15 @@ const RECORD_END_TIMEOUT: Duration = Duration::from_secs(1);
 /// Starts a supervisor that can survive the logout, and returns when it has detached or ended. The ssh session ends with this
 /// process.
 pub(crate) fn start_supervisor() -> io::Result<()> {
-    let Some(mut command) = logind::command_surviving_logout(&env::current_exe()?) else {
+    let Some(command) = logind::command_surviving_logout(&env::current_exe()?) else {
         writeln!(io::stdout(), "{SUPERVISOR_BANNER}")?;
         return send_to_caller(&SupervisorMessage::Ended(JobEnd::KilledAtLogout));
     };
-    let mut supervisor = command.args(["hold", "supervise"]).stderr(Stdio::piped()).spawn()?;
+    // At shutdown, systemd sends a login's processes HUP right after TERM, which would leave the job no grace period.
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", r#"trap '' HUP; exec "$@""#, "sh"]).arg(command.get_program()).args(command.get_args());
+    shell.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    let mut supervisor = shell.args(["hold", "supervise"]).stderr(Stdio::piped()).spawn()?;
     io::copy(&mut supervisor.stderr.take().expect("stderr is piped"), &mut io::stderr()).map(drop)
 }
 
@@ -118,10 +122,7 @@ impl DetachedJob {
         if let (Some(message), None) = (&end.message, &self.store) {
             log::write_notice(message);
         }
-        if let Some(error) = log::flush() {
-            let message_prefix = end.message.map_or_else(String::new, |message| message + "; ");
-            end.message = Some(format!("{message_prefix}the log is incomplete: {error}"));
-        }
+        log::finish(&mut end);
         let mut is_first_attempt = true;
         // A failure is in the log by then.
         let _ = records::retry_saving_end(&end, || {

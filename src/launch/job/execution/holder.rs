@@ -1,6 +1,6 @@
 //! The holder: a detached process that renews a job's reservation until its last process has ended.
 //!
-//! It also ends the job at its time limit, or when it is cancelled with `USR1` or `TERM`. If it is killed, its [`Standby`] takes over.
+//! It also ends the job at its time limit, or on `USR1` or `TERM`. If it is killed, its [`Standby`] takes over.
 
 use std::env;
 use std::fs::OpenOptions;
@@ -9,7 +9,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::CommandExt;
 use std::process::{self, Command, Stdio};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use nix::fcntl::OFlag;
@@ -160,9 +160,9 @@ pub(crate) fn spawn_detached_holder() -> io::Result<()> {
 pub(crate) fn renew_until_job_ends() -> io::Result<()> {
     // Otherwise `ps` and `top` would show the name "exe".
     nix::sys::prctl::set_name(c"peermon-hold")?;
-    let is_cancelled = Arc::new(AtomicBool::new(false));
+    let received_signal = Arc::new(AtomicUsize::new(0));
     for signal in [SIGUSR1, SIGTERM] {
-        signal_hook::flag::register(signal, Arc::clone(&is_cancelled))?;
+        signal_hook::flag::register_usize(signal, Arc::clone(&received_signal), signal as usize)?;
     }
     let config = ReservationHolderConfig::from_environment()?;
     let mut job = config.job_processes();
@@ -178,9 +178,13 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
     outcome.send(io::stdout())?;
     holder.keep_standby_running();
     while job.is_running_after_wait(RENEWAL_INTERVAL) {
+        let signal = received_signal.swap(0, Ordering::Relaxed);
         if holder.report_if_time_limit_reached() {
             holder.end_job(&job, TIME_LIMIT_SIGNAL);
-        } else if is_cancelled.swap(false, Ordering::Relaxed) {
+        } else if signal == SIGTERM as usize && config.control.is_supervised {
+            // The host may be shutting down, which the supervisor must not record as a cancellation.
+            holder.end_job(&job, Signal::SIGTERM);
+        } else if signal != 0 {
             holder.write_to_job_stderr("the job was cancelled");
             holder.end_job(&job, Signal::SIGUSR1);
         } else if !holder.renew_and_check_gpus(&job) {

@@ -1,10 +1,15 @@
 //! Writes the log of a detached job, and marks where output is missing.
 
 use std::fs::File;
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, Seek, Write};
 use std::sync::{Mutex, MutexGuard, OnceLock};
+use std::thread;
+use std::time::Duration;
 
-use crate::launch::job::records;
+use crate::launch::job::records::{self, EndRecord};
+
+/// An NFS client would otherwise keep output from other hosts, and a full disk from this one, for half a minute.
+const SYNC_INTERVAL: Duration = Duration::from_secs(2);
 
 static LOG: OnceLock<File> = OnceLock::new();
 
@@ -14,13 +19,22 @@ static FIRST_ERROR: OnceLock<String> = OnceLock::new();
 /// Why output has been lost since the last successful write.
 static UNMARKED_GAP: Mutex<Option<String>> = Mutex::new(None);
 
+/// The log's offset at the last sync. Standard streams that lead to the log advance it too.
+static SYNCED_OFFSET: Mutex<u64> = Mutex::new(0);
+
 fn unmarked_gap() -> MutexGuard<'static, Option<String>> {
     UNMARKED_GAP.lock().expect("a panic ends the process")
 }
 
-/// Copies all later warnings and output to `log`.
-pub(super) fn set(log: File) {
+/// Copies all later warnings and output to `log`, and keeps it synced.
+pub(crate) fn set(log: File) {
     let _ = LOG.set(log);
+    thread::spawn(|| {
+        loop {
+            thread::sleep(SYNC_INTERVAL);
+            let _ = sync();
+        }
+    });
 }
 
 /// The log of a job that is or will be detached.
@@ -55,13 +69,29 @@ pub(super) fn mark_gap() -> io::Result<()> {
     Ok(())
 }
 
-/// Returns why the log is incomplete, if it is.
-pub(super) fn flush() -> Option<&'static String> {
-    // NFS reports a failed write only when a descriptor is closed.
-    if let Some(Err(error)) = file().and_then(|log| log.try_clone().ok()).map(nix::unistd::close) {
-        record_gap(&error.into());
+/// Sends new output to the disk or file server. A failure is recorded as a gap.
+fn sync() -> io::Result<()> {
+    let mut synced_offset = SYNCED_OFFSET.lock().expect("a panic ends the process");
+    // A pipe or terminal has no offset, and that of /dev/null stays zero.
+    let Some((log, Ok(offset))) = file().map(|mut log| (log, log.stream_position())) else { return Ok(()) };
+    if offset != *synced_offset {
+        match log.sync_data() {
+            // The file system has no such operation.
+            Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => {}
+            result => result.inspect_err(record_gap)?,
+        }
+        *synced_offset = offset;
     }
-    FIRST_ERROR.get()
+    Ok(())
+}
+
+/// Syncs the log, and says in `end` why it is incomplete, if it is.
+pub(crate) fn finish(end: &mut EndRecord) {
+    let _ = sync();
+    if let Some(error) = FIRST_ERROR.get() {
+        let message_prefix = end.message.take().map_or_else(String::new, |message| message + "; ");
+        end.message = Some(format!("{message_prefix}the log is incomplete: {error}"));
+    }
 }
 
 /// Waits until a gap at the end can be marked, unless the log is a device or has been removed on another host.
@@ -70,6 +100,8 @@ pub(super) fn mark_gap_persistently() {
         log.metadata().map_or_else(|error| error.kind() != ErrorKind::StaleNetworkFileHandle, |log| log.is_file())
     };
     let _ = records::retry_write(|| {
-        mark_gap().or_else(|error| if file().is_some_and(can_recover) { Err(error) } else { Ok(()) })
+        mark_gap()
+            .and_then(|()| sync())
+            .or_else(|error| if file().is_some_and(can_recover) { Err(error) } else { Ok(()) })
     });
 }

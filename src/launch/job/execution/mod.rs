@@ -11,7 +11,7 @@ mod hold;
 pub mod holder;
 mod host_watch;
 mod job_pipe;
-mod log;
+pub(super) mod log;
 mod processes;
 mod setup;
 mod shell_warnings;

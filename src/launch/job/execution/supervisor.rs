@@ -53,6 +53,9 @@ const OUTPUT_WRITERS_SCAN_INTERVAL: Duration = Duration::from_secs(10);
 /// The output that the helpers of an ended job may still deliver to a slow reader: several times what their pipes hold.
 const OUTPUT_AFTER_END_BYTES_MAX: usize = 1 << 20;
 
+/// Time for systemd to signal all processes of a unit, which it does one by one.
+const UNIT_SIGNAL_DELAY: Duration = Duration::from_millis(300);
+
 /// The first signal that this process has received.
 static RECEIVED_SIGNAL: OnceLock<Signal> = OnceLock::new();
 
@@ -65,14 +68,12 @@ pub(crate) fn supervise() -> io::Result<()> {
     }
     background::preallocate_fd_table();
     thread::spawn(channel::send_heartbeats);
-    let mut signals = Signals::new([
-        SIGHUP,
-        SIGINT,
-        SIGTERM,
-        CANCEL_SIGNAL as i32,
-        TIME_LIMIT_SIGNAL as i32,
-        IDLE_TIMEOUT_SIGNAL as i32,
-    ])?;
+    let mut signals =
+        Signals::new([SIGINT, SIGTERM, CANCEL_SIGNAL as i32, TIME_LIMIT_SIGNAL as i32, IDLE_TIMEOUT_SIGNAL as i32])?;
+    // A detached job inherits HUP as ignored, which a handler here would undo.
+    if spec.log().is_none() {
+        signals.add_signal(SIGHUP)?;
+    }
     let ((sender, events), (chunk_sender, chunks)) = (unbounded(), unbounded());
     spawn_event_thread(&sender, move |events| channel::read_control_messages(&chunk_sender, events));
     spawn_event_thread(&sender, move |events| {
@@ -146,6 +147,9 @@ pub(crate) fn supervise() -> io::Result<()> {
         std::iter::from_fn(reap_child).try_for_each(|(pid, end)| child_exit_sender.send(Event::ChildEnded(pid, end)))
     });
     supervisor.run();
+    if detached_job.is_some() && RECEIVED_SIGNAL.get().is_none() && supervisor.may_unit_be_stopping() {
+        thread::sleep(UNIT_SIGNAL_DELAY);
+    }
     supervisor.descendants.stop_cleanup_watchdog();
     let is_output_in_use = supervisor.idle_output_limit.is_some() && supervisor.open_output_count > 0;
     match detached_job.zip(supervisor.end.as_ref()) {
@@ -246,6 +250,11 @@ impl Supervisor {
         if self.has_reached_time_limit && self.spec.version >= 2 {
             self.end = Some(JobEnd::TimeLimit);
         }
+    }
+
+    fn may_unit_be_stopping(&mut self) -> bool {
+        [Some(JobEnd::Signalled(SIGTERM)), Some(JobEnd::Exited(128 + SIGTERM))].contains(&self.end)
+            || self.descendants.were_all_signalled()
     }
 
     /// Moves to the next phase if it is due.
@@ -362,7 +371,10 @@ impl Supervisor {
             }
             Ok(Event::Signal(signal)) => {
                 self.warn(format!("the job's supervisor received {signal}; ending the job"));
-                self.stop_processes(ProcessScope::All, Signal::SIGTERM);
+                thread::sleep(UNIT_SIGNAL_DELAY);
+                // A second TERM would end the processes that the job has started to handle the first.
+                let signal = if self.descendants.were_all_signalled() { Signal::SIGCONT } else { Signal::SIGTERM };
+                self.stop_processes(ProcessScope::All, signal);
             }
             Ok(Event::Resize(size)) => drop(self.terminal.as_ref().map(|master| terminal::resize(master, size))),
             Ok(Event::Withdraw(reason)) if self.phase == JobPhase::Running => self.stop_worker_gracefully(reason),
