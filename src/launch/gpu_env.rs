@@ -60,8 +60,11 @@ impl SelectedGpus {
         let first = slots.iter().find(is_granted)?;
         let same_vendor_gpus = || slots.iter().filter(|gpu| gpu.vendor == first.vendor);
         // CUDA has no numbers for MIG instances, may skip cards that it cannot use, and renumbers under MPS.
-        let needs_uuids =
-            same_vendor_gpus().any(|gpu| gpu.mig || gpu.mps || gpu.unusable.is_some() || gpu.free.is_none());
+        let can_shift_numbers = |card: &Gpu| {
+            let is_before_card = |gpu: &Gpu| gpu.driver_index.zip(card.driver_index).is_some_and(|(own, other)| own < other);
+            (card.unusable.is_some() || card.free.is_none()) && !same_vendor_gpus().filter(is_granted).all(is_before_card)
+        };
+        let needs_uuids = same_vendor_gpus().any(|gpu| gpu.mig || gpu.mps || can_shift_numbers(gpu));
         let key = |gpu: &Gpu| match gpu.driver_index {
             Some(card) if gpu.mig => {
                 let instance = slots[..gpu.slot].iter().filter(|other| other.driver_index == Some(card)).count();
@@ -105,8 +108,11 @@ impl SelectedGpus {
                     ("CUDA_VISIBLE_DEVICES", self.comma_separated_indices()),
                 ]
             }
-            // HIP would apply CUDA_VISIBLE_DEVICES on top of this, so that one is not set.
-            GpuVendor::Amd => vec![("ROCR_VISIBLE_DEVICES", self.comma_separated_indices())],
+            GpuVendor::Amd => {
+                // Ray needs HIP's variable too, which counts within ROCr's selection.
+                let positions: Vec<String> = (0..self.indices.len()).map(|position| position.to_string()).collect();
+                vec![("ROCR_VISIBLE_DEVICES", self.comma_separated_indices()), ("HIP_VISIBLE_DEVICES", positions.join(","))]
+            }
             GpuVendor::Intel => vec![("ZE_AFFINITY_MASK", self.comma_separated_indices())],
         };
         variables.push(("PEERMON_GPUS", self.comma_separated_indices()));
@@ -170,7 +176,7 @@ pub(crate) fn env_to_hide_reserved_gpus(
         match (SelectedGpus::from_gpu_mask(&slots, visible_mask, false), vendor) {
             (Some(devices), _) => variables.extend(devices.environment()?),
             (None, GpuVendor::Nvidia) => variables.push(("CUDA_VISIBLE_DEVICES", String::new())),
-            (None, GpuVendor::Amd) => variables.push(("ROCR_VISIBLE_DEVICES", String::new())),
+            (None, GpuVendor::Amd) => { variables.extend(["ROCR_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES"].map(|name| (name, String::new()))); }
             // An empty mask would select every device, so this names one that does not exist.
             (None, GpuVendor::Intel) => variables.push(("ZE_AFFINITY_MASK", slots.len().to_string())),
         }
@@ -242,6 +248,21 @@ mod tests {
         let special_characters = "printf '%s|' 'a!b' \"it's\" 'back\\slash' 'two\nlines' é";
         assert_eq!(run(&nvidia, &[special_characters]), "a!b|it's|back\\slash|two\nlines|é|");
         assert_eq!(run(&devices(GpuVendor::Amd, false), &["echo $ROCR_VISIBLE_DEVICES$CUDA_VISIBLE_DEVICES"]), "0,3\n");
+    }
+
+    #[test]
+    fn hip_counts_within_rocr_selection() {
+        assert_eq!(run(&devices(GpuVendor::Amd, false), &["echo $HIP_VISIBLE_DEVICES"]), "0,1\n");
+    }
+
+    #[test]
+    fn gpus_before_failed_card_keep_numbers() {
+        let mut slots = [(0, 0), (1, 1), (2, 2), (3, 3)].map(|(slot, card)| Gpu { driver_index: Some(card), ..gpu(slot) });
+        slots[2].unusable = Some(GpuUnusableReason::Failed);
+        for (granted_mask, expected) in [(0b0011, "0,1\n"), (0b1010, "GPU-d,GPU-e\n")] {
+            let devices = SelectedGpus::from_gpu_mask(&slots, granted_mask, false).unwrap();
+            assert_eq!(run(&devices, &["echo $CUDA_VISIBLE_DEVICES"]), expected);
+        }
     }
 
     #[test]

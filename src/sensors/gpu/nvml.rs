@@ -21,8 +21,8 @@ use crate::sensors::machine::{LocalMachine, read};
 /// The unversioned name exists only if the development package is installed.
 pub(super) const NVML_LIBRARY_NAME: &str = "libnvidia-ml.so.1";
 
-/// The recovery actions "reset", "reboot" and "drain and reset" (`nvmlDeviceGpuRecoveryAction_t`).
-const RESET_REQUIRED_ACTION_CODES: [u64; 3] = [1, 2, 4];
+/// The recovery actions "reset", "reboot", "drain and reset", "bus reset" and "system reboot" (`nvmlDeviceGpuRecoveryAction_t`).
+const RESET_REQUIRED_ACTION_CODES: [u64; 5] = [1, 2, 4, 6, 7];
 
 /// Room for the path of a process's executable.
 const PROCESS_NAME_BYTES_MAX: usize = 4_096;

@@ -139,6 +139,12 @@ fn gpus_needing_reset_or_repair_are_reported_as_failed() {
 }
 
 #[test]
+fn bus_reset_and_system_reboot_mean_failed() {
+    let script = [5, 6, 7].map(|action| format!("gpu A100 40960 0 0 0 0\nfield 230 {action}\n"));
+    assert_eq!(states(&Workstation::with_nvidia(&script.concat()).read_gpus()), [Free, Failed, Failed]);
+}
+
+#[test]
 fn nvidia_smi_query_drops_unsupported_columns() {
     let mut machine = Workstation::with_nvidia("");
     machine.with_library = false;

@@ -58,10 +58,12 @@ same "$(visible)" all
 peermon run --gpu 1 -- sh -c 'touch first; exec sleep 300' &
 eventually test -e first
 same "$(visible)" 1
+same "$(peermon run -- printenv HIP_VISIBLE_DEVICES)" 0
 peermon run --gpu 1 -- sh -c 'touch second; exec sleep 300' &
 eventually test -e second
 exits 0 'hidden from this one' visible >output
 same "$(<output)" ''
+peermon run -- env | grep -x HIP_VISIBLE_DEVICES=
 same "$(visible --env ROCR_VISIBLE_DEVICES=0)" 0
 "#);
 }
