@@ -118,3 +118,14 @@ fn dashboard_overview_names_every_problem() {
     assert_eq!(summary("gpus"), (Some("failing"), Some("gpu.0: A100 failed"), false));
     assert_eq!(summary("healthy"), (None, None, false));
 }
+
+/// Only Grafana's import dialog fills in `__inputs`, so a provisioned dashboard needs a variable.
+#[test]
+fn grafana_data_source_is_a_variable() {
+    let dashboard: Value = serde_json::from_str(include_str!("../../../packaging/grafana/peermon.json")).unwrap();
+    let variables = dashboard["templating"]["list"].as_array().unwrap();
+    let source = variables.iter().find(|variable| variable["type"] == "datasource").unwrap();
+    for panel in dashboard["panels"].as_array().unwrap() {
+        assert_eq!(panel["datasource"]["uid"], format!("${{{}}}", source["name"].as_str().unwrap()));
+    }
+}
