@@ -61,8 +61,10 @@ impl SelectedGpus {
         let same_vendor_gpus = || slots.iter().filter(|gpu| gpu.vendor == first.vendor);
         // CUDA has no numbers for MIG instances, may skip cards that it cannot use, and renumbers under MPS.
         let can_shift_numbers = |card: &Gpu| {
-            let is_before_card = |gpu: &Gpu| gpu.driver_index.zip(card.driver_index).is_some_and(|(own, other)| own < other);
-            (card.unusable.is_some() || card.free.is_none()) && !same_vendor_gpus().filter(is_granted).all(is_before_card)
+            let is_before_card =
+                |gpu: &Gpu| gpu.driver_index.zip(card.driver_index).is_some_and(|(own, other)| own < other);
+            (card.unusable.is_some() || card.free.is_none())
+                && !same_vendor_gpus().filter(is_granted).all(is_before_card)
         };
         let needs_uuids = same_vendor_gpus().any(|gpu| gpu.mig || gpu.mps || can_shift_numbers(gpu));
         let key = |gpu: &Gpu| match gpu.driver_index {
@@ -111,7 +113,10 @@ impl SelectedGpus {
             GpuVendor::Amd => {
                 // Ray needs HIP's variable too, which counts within ROCr's selection.
                 let positions: Vec<String> = (0..self.indices.len()).map(|position| position.to_string()).collect();
-                vec![("ROCR_VISIBLE_DEVICES", self.comma_separated_indices()), ("HIP_VISIBLE_DEVICES", positions.join(","))]
+                vec![
+                    ("ROCR_VISIBLE_DEVICES", self.comma_separated_indices()),
+                    ("HIP_VISIBLE_DEVICES", positions.join(",")),
+                ]
             }
             GpuVendor::Intel => vec![("ZE_AFFINITY_MASK", self.comma_separated_indices())],
         };
@@ -176,7 +181,9 @@ pub(crate) fn env_to_hide_reserved_gpus(
         match (SelectedGpus::from_gpu_mask(&slots, visible_mask, false), vendor) {
             (Some(devices), _) => variables.extend(devices.environment()?),
             (None, GpuVendor::Nvidia) => variables.push(("CUDA_VISIBLE_DEVICES", String::new())),
-            (None, GpuVendor::Amd) => { variables.extend(["ROCR_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES"].map(|name| (name, String::new()))); }
+            (None, GpuVendor::Amd) => {
+                variables.extend(["ROCR_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES"].map(|name| (name, String::new())));
+            }
             // An empty mask would select every device, so this names one that does not exist.
             (None, GpuVendor::Intel) => variables.push(("ZE_AFFINITY_MASK", slots.len().to_string())),
         }
@@ -257,7 +264,8 @@ mod tests {
 
     #[test]
     fn gpus_before_failed_card_keep_numbers() {
-        let mut slots = [(0, 0), (1, 1), (2, 2), (3, 3)].map(|(slot, card)| Gpu { driver_index: Some(card), ..gpu(slot) });
+        let mut slots =
+            [(0, 0), (1, 1), (2, 2), (3, 3)].map(|(slot, card)| Gpu { driver_index: Some(card), ..gpu(slot) });
         slots[2].unusable = Some(GpuUnusableReason::Failed);
         for (granted_mask, expected) in [(0b0011, "0,1\n"), (0b1010, "GPU-d,GPU-e\n")] {
             let devices = SelectedGpus::from_gpu_mask(&slots, granted_mask, false).unwrap();

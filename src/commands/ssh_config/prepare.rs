@@ -128,7 +128,9 @@ fn check_login(login: &LoginSettings, host: &HostView, agent: SshAgentState) -> 
             (last_line, fix)
         }
         LoginError::Network(line) => (line, hint),
-        LoginError::Denied | LoginError::Closed | LoginError::Other => (last_line, hint),
+        LoginError::Denied | LoginError::Closed | LoginError::ClosedBehindProxy | LoginError::Other => {
+            (last_line, hint)
+        }
     };
     Ok(LoginCheckResult::OtherFailure { cause, fix })
 }

@@ -115,6 +115,14 @@ impl SshCommand {
         EffectiveConfig::from_command(Command::new(&self.0[0]).arg("-G").args(&self.0[1..]))
     }
 
+    /// Overrides a configured `RemoteCommand`. Before OpenSSH 7.6, the option is an error.
+    pub fn without_configured_command(self) -> Self {
+        match self.effective_config().remote_command {
+            Some(_) => self.with_options(&[("RemoteCommand", "none".to_owned())]),
+            None => self,
+        }
+    }
+
     pub fn into_std_command(self) -> Command {
         let mut args = self.0.into_iter();
         let mut process = Command::new(args.next().unwrap_or_default());

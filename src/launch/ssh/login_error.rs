@@ -43,6 +43,8 @@ pub(crate) enum LoginError {
     Network(String),
     /// The server closed the connection without a reason: either it is busy, or the account may not log in.
     Closed,
+    /// The same behind a proxy. Since OpenSSH 9.5, a connection that sshd drops before its banner looks like this too.
+    ClosedBehindProxy,
     UnknownHostKey,
     ChangedHostKey,
     Denied,
@@ -67,6 +69,8 @@ impl LoginError {
             Self::Other
         } else if let Some(line) = network_error_line {
             Self::Network(line.trim().to_owned())
+        } else if contains("Connection closed by UNKNOWN") {
+            Self::ClosedBehindProxy
         } else if contains("Connection closed by") || messages.trim().is_empty() {
             Self::Closed
         } else {
@@ -95,7 +99,9 @@ impl LoginError {
                 )
             }
             Self::Denied => format!("{host} refused the login; {prepare_command_hint} to check all hosts"),
-            Self::Network(_) | Self::Closed | Self::Other => format!("check that 'ssh {host} true' works"),
+            Self::Network(_) | Self::Closed | Self::ClosedBehindProxy | Self::Other => {
+                format!("check that 'ssh {host} true' works")
+            }
         }
     }
 }

@@ -23,11 +23,10 @@ use crate::os::fs::atomic_file;
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A shared connection would hide a login that fails, and the host is not trusted with any forwarding.
-const UNATTENDED_SSH_OPTIONS: [(&str, &str); 10] = [
+const UNATTENDED_SSH_OPTIONS: [(&str, &str); 9] = [
     ("BatchMode", "yes"),
     ("ControlMaster", "no"),
     ("ControlPath", "none"),
-    ("RemoteCommand", "none"),
     ("RequestTTY", "no"),
     ("PermitLocalCommand", "no"),
     ("ClearAllForwardings", "yes"),
@@ -72,7 +71,8 @@ impl SshAgentState {
 
 /// Runs `true` on the host. Returns what ssh printed if that fails, and `None` if it succeeds.
 pub(crate) fn try_login(ssh: &SshCommand, use_agent: bool) -> io::Result<Option<String>> {
-    let ssh = ssh.clone().with_options(&UNATTENDED_SSH_OPTIONS.map(|(keyword, value)| (keyword, value.to_owned())));
+    let ssh = ssh.clone().without_configured_command();
+    let ssh = ssh.with_options(&UNATTENDED_SSH_OPTIONS.map(|(keyword, value)| (keyword, value.to_owned())));
     let mut command = ssh.with_flag("-oConnectTimeout=15").with_remote_command(&["true".into()]).into_std_command();
     if !use_agent {
         command.env_remove(AGENT_VAR);
@@ -112,7 +112,8 @@ impl HostKey {
         let path = scratch.0.join("known_hosts");
         let options = [
             ("UserKnownHostsFile", format!("\"{}\"", path.display()).replace('%', "%%")),
-            ("StrictHostKeyChecking", "accept-new".to_owned()),
+            // With an empty file this equals accept-new, which needs OpenSSH 7.6.
+            ("StrictHostKeyChecking", "no".to_owned()),
             ("CheckHostIP", "no".to_owned()),
             ("UpdateHostKeys", "no".to_owned()),
             ("PreferredAuthentications", "none".to_owned()),

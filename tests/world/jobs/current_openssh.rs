@@ -60,8 +60,9 @@ fn refused_loop_is_not_blocked() {
     run(r#"
 start_ada_network 0
 start_sshd 3 -o AuthorizedKeysFile=/tmp/keys
+exits 255 'Permission denied' submit -- true
 for _ in {1..4}; do
-    exits 255 'Permission denied' submit -- true
+    exits 255 'not repeated' submit -- true
     exits 255 'not repeated' submit --no-wait -- true
 done
 same "$(failed_logins 3)" 2
@@ -95,5 +96,36 @@ same "$(failed_logins 4)" 1
 # In a terminal, `wait` lets waiting jobs try again.
 on 2 script -qec 'for _ in 1 2 3 4 5 6 7 8; do peermon wait $(peermon run --detach --gpu 1 -- true); done' screen
 was_never_blocked
+"#);
+}
+
+#[test]
+fn busy_sshd_behind_proxy_is_retried() {
+    run(r#"
+start_ada_network 0
+# Like a busy sshd, it closes the first three connections before the banner.
+cat >proxy <<'END'
+echo >>attempts
+[ $(wc -l <attempts) -le 3 ] || exec ssh -W 10.77.0.3:22 node3
+read -r client_banner
+END
+same "$(on 2 peermon run --wait 90 -o 'ProxyCommand sh proxy' -- hostname)" node3
+"#);
+}
+
+#[test]
+fn followed_log_outlasts_channel_timeout() {
+    run(r#"
+PRIVATE_HOMES=3 start_ada_network 0
+id=$(submit --log $ADA/log -- ./job)
+eventually has_started $id
+start_sshd 3 -o 'ChannelTimeout *=6s'
+on 2 peermon logs -f $id >output &
+eventually grep -qs started output
+# A later session that stays idle is closed.
+exits 255 '' as_ada ssh node3 'sleep 1; echo; sleep 300'
+touch finish
+wait $!
+grep -q finished output
 "#);
 }

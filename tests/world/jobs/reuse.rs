@@ -273,3 +273,22 @@ exits 0 "cannot reuse ssh connections: $POOL is accessible to other users" conne
 eventually nothing_remains
 "#);
 }
+
+#[test]
+fn master_outlives_job_that_opened_it() {
+    run(r#"
+start_lab 0 0
+peermon run -o ControlPath=none --exclude node4 -- sh -c 'peermon run -p 3 --exclude node3 -- true; touch opened; sleep 300' &
+opener=$!
+eventually test -e opened
+master=$(masters)
+# A session keeps the master from timing out.
+ssh -S "$(find $POOL -type s)" node4 "cd '$PWD'; sh -c '$HOLD' other" &
+eventually test -s started.other
+kill $opener
+wait $opener || true
+same "$(masters)" "$master"
+touch finish.other
+wait $!
+"#);
+}

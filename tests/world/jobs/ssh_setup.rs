@@ -89,3 +89,42 @@ peermon ssh-config prepare
 reaches 3
 "#);
 }
+
+#[test]
+fn startup_file_may_read_its_input() {
+    super::detached::run(
+        r#"
+PRIVATE_HOMES=3 start_ada_network 0
+id=$(submit --log $ADA/log -- ./job)
+eventually on 3 grep -qs started $ADA/log
+on 3 sh -c "echo 'read -t 1' >$ADA/.bashrc"
+same "$(on 2 timeout 30 peermon logs $id)" started
+on 2 timeout 30 peermon cancel $id
+"#,
+    );
+}
+
+#[test]
+fn options_of_openssh_7_6_are_avoided() {
+    super::detached::run(
+        r#"
+PRIVATE_HOMES=3 start_ada_network 0
+cat >/tmp/bin/ssh <<'END'
+#!/bin/sh
+case $* in *RemoteCommand* | *accept-new*) echo 'Bad configuration option' >&2 && exit 255; esac
+exec /usr/bin/ssh "$@"
+END
+chmod +x /tmp/bin/ssh
+rm $ADA/.ssh/known_hosts
+on 2 peermon ssh-config prepare --yes
+id=$(submit --log $ADA/log -- ./job)
+eventually on 3 grep -qs started $ADA/log
+same "$(on 2 peermon logs $id)" started
+# A newer client still overrides the setting.
+rm /tmp/bin/ssh
+echo 'RemoteCommand false' >$ADA/.ssh/config
+on 2 peermon ssh-config prepare
+same "$(on 2 peermon logs $id)" started
+"#,
+    );
+}

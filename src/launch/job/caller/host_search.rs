@@ -203,7 +203,8 @@ impl<'a> HostSearch<'a> {
         let concerns_log_file = matches!(outcome, JobOutcome::Ended(JobEnd::NoLog { exists: true, .. }));
         let step = self.policy.next_step(host.id, kind, self.requester.may_wait());
         let status = JobStatus::from_outcome(outcome, &host.name, &self.plan.spec);
-        let was_refused = matches!(kind, StartFailure::Refused | StartFailure::Disconnected);
+        let was_refused =
+            matches!(kind, StartFailure::Refused | StartFailure::Disconnected | StartFailure::DisconnectedBehindProxy);
         if let Some(failure) = status.failure.as_ref().filter(|_| was_refused && step != NextStep::Wait) {
             self.observer.record_refused_login(host.id, failure);
             self.record_login(host.id, true);

@@ -26,6 +26,9 @@ const CHECKED_HOSTS_MAX: usize = 4;
 /// How often a host may close the connection without a reason before that counts as a refusal.
 const UNEXPLAINED_DISCONNECTS_MAX: u32 = 2;
 
+/// The same behind a proxy, where no probe can tell that sshd is busy. The attempts span 23 s, which outlasts a short penalty.
+const PROXY_DISCONNECTS_MAX: u32 = 5;
+
 /// How often a host that gossip reports as up may fail to hold its own grant. Each attempt outlasts a daemon restart.
 const HOLD_FAILURES_MAX: u32 = 5;
 
@@ -45,6 +48,7 @@ pub(crate) enum StartFailure {
     StaleConnection,
     /// sshd closed the connection without a reason: either it is busy, or the account may not log in.
     Disconnected,
+    DisconnectedBehindProxy,
     /// The login was refused. Repeating it there could get the caller's host banned.
     Refused,
     LoginHung,
@@ -67,6 +71,7 @@ impl StartFailure {
             JobOutcome::NotConnected { code: Some(EXIT_SSH_FAILED), error, .. } => match error {
                 LoginError::Network(_) => Self::Temporary,
                 LoginError::Closed => Self::Disconnected,
+                LoginError::ClosedBehindProxy => Self::DisconnectedBehindProxy,
                 _ => Self::Refused,
             },
             // ssh was killed.
@@ -159,6 +164,9 @@ impl StartPolicy {
             StartFailure::Disconnected if is_within(&mut counts.disconnects, UNEXPLAINED_DISCONNECTS_MAX) => {
                 StartFailure::Temporary
             }
+            StartFailure::DisconnectedBehindProxy if is_within(&mut counts.disconnects, PROXY_DISCONNECTS_MAX) => {
+                StartFailure::Temporary
+            }
             StartFailure::NotHeld if is_within(&mut counts.hold_failures, HOLD_FAILURES_MAX) => StartFailure::Temporary,
             failure => failure,
         };
@@ -168,7 +176,13 @@ impl StartPolicy {
             (StartFailure::Temporary, _) | (StartFailure::LoginHung, StartMode::Submission) if may_wait => {
                 NextStep::Wait
             }
-            (StartFailure::Temporary | StartFailure::Disconnected | StartFailure::Refused, _)
+            (
+                StartFailure::Temporary
+                | StartFailure::Disconnected
+                | StartFailure::DisconnectedBehindProxy
+                | StartFailure::Refused,
+                _,
+            )
             | (StartFailure::LoginHung, StartMode::Foreground) => {
                 self.failed_logins.insert(host);
                 if self.has_too_many_failed_logins() { NextStep::Fail } else { NextStep::Exclude }

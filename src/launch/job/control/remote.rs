@@ -2,14 +2,18 @@
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::ChildStdout;
+use std::process::{ChildStdin, ChildStdout};
+use std::thread;
 use std::time::Duration;
+
+use crossbeam::channel::{Receiver, RecvTimeoutError, bounded};
 
 use super::{Action, Outcomes, REPLY_BANNER, Request, TargetJob};
 use crate::cli::settings::LoadedSettings;
 use crate::client::DaemonSelector;
 use crate::launch::job::caller::bootstrap;
 use crate::launch::job::find_daemon::DaemonLocator;
+use crate::launch::job::frames::HEARTBEAT_INTERVAL;
 use crate::launch::job::records::{HostProcess, JobStore, SshArgs};
 use crate::launch::ssh::command::{EXIT_SSH_FAILED, LoginSettings, SshCommand, passthrough_args};
 use crate::launch::ssh::deadline::{self, SshOutput, SshRunError};
@@ -26,10 +30,12 @@ const DOWN_HOST_CONNECT_TIMEOUT_SECONDS: u32 = 2;
 /// Bounds a request that needs no typing, for example if the host's home directory hangs.
 const NON_INTERACTIVE_TIMEOUT: Duration = Duration::from_secs(40);
 
+/// Printed once the login shell has run its startup files, which may read their input.
+const READY_BANNER: &str = "peermon-job-ready";
+
 /// An existing shared connection is used, because it may be the only way in without a second factor.
-const SSH_OPTIONS: [(&str, &str); 9] = [
+const SSH_OPTIONS: [(&str, &str); 8] = [
     ("ControlMaster", "no"),
-    ("RemoteCommand", "none"),
     ("RequestTTY", "no"),
     ("PermitLocalCommand", "no"),
     ("ClearAllForwardings", "yes"),
@@ -162,14 +168,18 @@ impl RemoteHost {
     ) -> Result<T, RemoteError> {
         let line = serde_json::to_string(request).expect("only strings and numbers") + "\n";
         let remote_command = bootstrap::job_control_command(self.shared_network_owner.as_deref());
-        let mut command = self.ssh.with_remote_command(&[remote_command.into()]).into_std_command();
+        let remote_command = format!("echo; echo {READY_BANNER}; {remote_command}");
+        let mut command =
+            self.ssh.without_configured_command().with_remote_command(&[remote_command.into()]).into_std_command();
         if !self.may_prompt {
             deadline::forbid_prompts(&mut command);
         }
-        let result = deadline::run(command, timeout, move |mut stdin, stdout| {
-            // If the write fails, ssh has exited, and its status says why.
-            let _ = stdin.write_all(line.as_bytes());
-            match skip_past_reply_banner(BufReader::new(stdout)).map(read_reply) {
+        let result = deadline::run(command, timeout, move |stdin, stdout| {
+            let Some(stdout) = skip_past(READY_BANNER, BufReader::new(stdout)) else { return Ok(None) };
+            let (_reply_guard, reply_end) = bounded(0);
+            // If a write fails, ssh has exited, and its status says why.
+            thread::spawn(move || write_request(stdin, &line, &reply_end));
+            match skip_past(REPLY_BANNER, stdout).map(read_reply) {
                 Some(Err(error)) if error.kind() == io::ErrorKind::BrokenPipe => Err(error),
                 reply => Ok(reply),
             }
@@ -197,9 +207,18 @@ impl RemoteHost {
     }
 }
 
+/// Empty lines follow the request until the reply ends, because sshd's `ChannelTimeout` closes an idle session.
+fn write_request(mut stdin: ChildStdin, line: &str, reply_end: &Receiver<()>) -> io::Result<()> {
+    stdin.write_all(line.as_bytes())?;
+    while reply_end.recv_timeout(HEARTBEAT_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+        stdin.write_all(b"\n")?;
+    }
+    Ok(())
+}
+
 /// Returns `None` if the stream ends without the banner.
-fn skip_past_reply_banner(mut stream: BufReader<ChildStdout>) -> Option<BufReader<ChildStdout>> {
-    let has_banner = (&mut stream).split(b'\n').map_while(Result::ok).any(|line| line == REPLY_BANNER.as_bytes());
+fn skip_past(banner: &str, mut stream: BufReader<ChildStdout>) -> Option<BufReader<ChildStdout>> {
+    let has_banner = (&mut stream).split(b'\n').map_while(Result::ok).any(|line| line == banner.as_bytes());
     has_banner.then_some(stream)
 }
 

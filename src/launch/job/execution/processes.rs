@@ -12,6 +12,7 @@ use std::{fs, thread};
 use procfs::process::{Stat, all_processes};
 
 use super::job_pipe;
+use crate::launch::ssh::reuse::pool;
 use crate::os::clock;
 use crate::os::process::background::{BACKGROUND_MARKER_VAR, RESERVATION_VAR};
 use crate::os::process::identity::ProcessIdentity;
@@ -95,7 +96,8 @@ pub(super) fn find_process_trees(is_candidate: impl Fn(&Stat) -> bool, is_root: 
     let (mut pending, mut others): (Vec<Stat>, Vec<Stat>) = running_processes().filter(is_candidate).partition(is_root);
     let mut found = Vec::new();
     while let Some(parent) = pending.pop() {
-        if !has_env_entry(parent.pid, &background_env_entry) {
+        // The title of an ssh master overwrites its environment.
+        if !has_env_entry(parent.pid, &background_env_entry) && !pool::is_master(parent.pid) {
             pending.extend(others.extract_if(.., |stat| stat.ppid == parent.pid));
             found.push(parent);
         }

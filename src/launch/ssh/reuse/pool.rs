@@ -18,6 +18,9 @@ use crate::os::entropy;
 use crate::os::fs::runtime::{self, SocketAccess};
 use crate::os::process::privileges;
 
+/// The user id follows.
+const DIRECTORY_PREFIX: &str = "/tmp/peermon-ssh-";
+
 /// A connection takes no job after this long, so that a revoked key stops working.
 const CONNECTION_LIFETIME: Duration = Duration::from_secs(10 * 60);
 
@@ -33,10 +36,16 @@ const LOGIN_POLL_INTERVAL_MAX: Duration = Duration::from_millis(320);
 
 pub(super) struct Pool(PathBuf);
 
+/// Whether `pid` is the master of a pooled connection, which names its socket in its process title.
+pub(crate) fn is_master(pid: i32) -> bool {
+    let title = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    title.starts_with(format!("ssh: {DIRECTORY_PREFIX}").as_bytes())
+}
+
 impl Pool {
     /// `XDG_RUNTIME_DIR` is removed at logout, and the home directory or `TMPDIR` may be shared between hosts.
     pub fn open() -> io::Result<Self> {
-        let directory = PathBuf::from(format!("/tmp/peermon-ssh-{}", privileges::current_uid()));
+        let directory = PathBuf::from(format!("{DIRECTORY_PREFIX}{}", privileges::current_uid()));
         runtime::ensure_dir(&directory, SocketAccess::Private, None).map_err(io::Error::other)?;
         Ok(Self(directory))
     }
