@@ -33,7 +33,8 @@ impl Script {
         let command = to_strings(&spec.command);
         let is_prefix = |word: &str| {
             let program = program_name(word);
-            word.starts_with('-') || word.contains('=') || SHELLS.contains(&program) || PREFIXES.contains(&program)
+            let is_option = word.starts_with('-') || program_name(&command[0]) == "env" && word.contains('=');
+            is_option || SHELLS.contains(&program) || PREFIXES.contains(&program)
         };
         let index = command.iter().position(|word| !is_prefix(word))?;
         let search_path = env::var_os("PATH").filter(|_| index == 0 && !command[0].contains('/'));

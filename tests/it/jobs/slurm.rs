@@ -111,7 +111,7 @@ fn directives_are_translated() {
         ("#SBATCH --mem=4000 --time 30:00", "--memory 4000M --time 0:30:00"),
         ("#SBATCH -t 1\n##SBATCH -t 3\n\n#SBATCH\t--time=2-12\ntrue\n#SBATCH -t 4", "--time 2-12"),
         ("#SBATCH -n 4 -N 2 -c3 --mem-per-cpu=2G", "--cpus 6 --memory 12G"),
-        ("#SBATCH --gres=gpu:a100:2 --cpus-per-gpu=4 --mem-per-gpu=8G", "--gpu 2xa100 --cpus 8 --memory 16G"),
+        ("#SBATCH --gres=gpu:a100:2,scratch:9 --cpus-per-gpu=4 --mem-per-gpu=8G", "--gpu 2xa100 --cpus 8 --memory 16G"),
         ("#SBATCH --ntasks-per-node=2 --gpus-per-task=1", "--cpus 2 --gpu 2"),
         ("\u{feff}#SBATCH\u{a0}-o %A_%a.out\r\n", "--log %j.out --detach"),
         ("#PBS -N fit\n#PBS -l nodes=1:ppn=4,walltime=1:00:00", "--name fit --cpus 4 --time 1:00:00"),
@@ -134,6 +134,8 @@ fn parts_without_equivalent_are_named() {
     }
     assert!(!["COMMENT", "GIVEN", "--time"].iter().any(|text| outcome.stderr.contains(text)), "{outcome:?}");
     assert_eq!(advice(&cluster, script, "cat job.sh").stderr, "");
+    assert_mentions(&bash(&cluster, "mv job.sh lr=1.sh; peermon run --no-probe sh lr=1.sh"), "--array");
+    assert_eq!(advice(&cluster, "#PBS_ROOT=/opt is a comment", "sh job.sh").stderr, "");
 }
 
 #[test]
@@ -150,6 +152,8 @@ fn slurm_options_get_their_equivalent() {
         ("-w node2", "use --where 'name in (node2)'"),
         ("--cpus-per-task=4", "use --cpus 4"),
         ("-c4", "use --cpus 4"),
+        ("-N 1 -n 4 -c 2", "use --cpus 2; -n counts hosts"),
+        ("--detach --output=out", "use --log out\n"),
         ("-p gpu", "--pool"),
         ("--array=1-9", "loop"),
         ("--detatch", "did you mean '--detach'?"),

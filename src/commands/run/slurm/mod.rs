@@ -14,19 +14,25 @@ use options::{Equivalent, Request};
 /// Replaces the hint of a usage error of `peermon run` if its command line has options of srun or sbatch.
 pub(crate) fn add_hint(failure: Failure) -> Failure {
     let requests = options::parse_slurm(&run_arguments()).into_iter();
-    let requests: Vec<Request> = requests.take_while(|request| request.name.starts_with('-')).collect();
+    let requests = requests.take_while(|request| request.name.starts_with('-'));
+    let (host_counts, requests): (Vec<_>, Vec<_>) = requests.partition(|request| request.name == "-n");
     let is_foreign = |request: &&Request| match request.name.as_str() {
         "-o" => !request.value.contains(['=', ' ']),
+        "-p" => request.value.starts_with(char::is_alphabetic),
         _ => !is_valid(&request.words),
     };
     let describe = |request: &Request| match request.translate(&requests) {
-        Equivalent::Options(words) => Some(format!("for Slurm's {request}, use {}", shell::join(&words))),
+        Equivalent::Options(mut words) => {
+            words.pop_if(|word| word == "--detach" && run_arguments().contains(word));
+            Some(format!("for Slurm's {request}, use {}", shell::join(&words)))
+        }
         Equivalent::Default => Some(format!("omit Slurm's {request}")),
         Equivalent::Missing("") => None,
         Equivalent::Missing(advice) => Some(format!("Slurm's {request} has no equivalent: {advice}")),
     };
     let hints: Vec<String> = requests.iter().filter(is_foreign).filter_map(describe).collect();
-    if hints.is_empty() { failure } else { Failure { hint: hints.join("; "), ..failure } }
+    let reminder = if host_counts.is_empty() { "" } else { "; -n counts hosts, not tasks" };
+    if hints.is_empty() { failure } else { Failure { hint: hints.join("; ") + reminder, ..failure } }
 }
 
 /// The words after `peermon run`.

@@ -137,7 +137,19 @@ pub(super) fn parse_slurm(words: &[String]) -> Vec<Request> {
             request.value.clone_from(value);
             request.words.push(value.clone());
         }
-        requests.push(request);
+        if name != "--gres" {
+            requests.push(request);
+            continue;
+        }
+        for resource in request.value.split(',') {
+            let gpus = if resource == "gpu" { Some("1") } else { resource.strip_prefix("gpu:") };
+            let (name, value) = gpus.map_or(("--gres:other", resource), |gpus| (name, gpus));
+            requests.push(Request {
+                name: name.into(),
+                value: value.into(),
+                words: vec![format!("--gres={resource}")],
+            });
+        }
     }
     requests
 }
@@ -196,12 +208,7 @@ fn cpus(_: &str, all: &[Request]) -> Option<String> {
 
 fn gpus(all: &[Request]) -> Option<String> {
     let option = all.iter().rfind(|request| request.row().is_some_and(|(_, option, _)| *option == "--gpu"))?;
-    let text = match (option.name.as_str(), option.value.as_str()) {
-        ("--gres", "gpu") => "1",
-        ("--gres", resource) => resource.strip_prefix("gpu:")?,
-        (_, text) => text,
-    };
-    let mut gpus: GpuRequest = text.parse().ok()?;
+    let mut gpus: GpuRequest = option.value.parse().ok()?;
     if option.is_one_of(TOTAL_GPUS) {
         gpus.count = gpus.count.div_ceil(count(all, NODES)?);
     } else if option.name == "--gpus-per-task" {

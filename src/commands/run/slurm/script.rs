@@ -60,8 +60,8 @@ pub(crate) fn warn_about_directives(script: &Script, args: &JobArgs, console: &C
     }
 }
 
-fn split_directive(line: &str) -> Option<(&'static str, &str)> {
-    DIRECTIVES.into_iter().find_map(|directive| Some((directive, line.strip_prefix(directive)?)))
+fn split_directive(line: &str) -> Option<(&str, &str)> {
+    line.split_once(char::is_whitespace).filter(|(word, _)| DIRECTIVES.contains(word))
 }
 
 fn is_command(line: &str) -> bool {
