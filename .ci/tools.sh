@@ -122,6 +122,13 @@ install_conda_dask() {
         touch $prefix/installed
 }
 
+install_conda() {
+    local prefix=$ENGINES/conda
+    [ "$(id -u)" = 0 ] && [ ! -e $prefix/installed ] || return 0
+    rm -rf $prefix
+    micromamba create --quiet --yes --prefix $prefix --channel conda-forge conda && touch $prefix/installed
+}
+
 install_torch() {
     local prefix=$ENGINES/torch packages=(python=3.12 pip numpy pytorch-cpu=2 nomkl) deepspeed=deepspeed==0.19.8
     [ "$(id -u)" = 0 ] && ! grep -sqxF "${packages[*]} $deepspeed" $prefix/installed || return 0

@@ -89,6 +89,7 @@ fn user_docs_mention_only_valid_commands() {
         "gpu-group",
         "user-guide",
         "jobs",
+        "slurm",
         "integrations",
         "monitoring",
         "reference",

@@ -71,6 +71,11 @@ fn dask_imports_the_callers_modules() {
 }
 
 #[test]
+fn workflow_shell_keeps_conda_environment() {
+    run_in_environment("conda", include_str!("conda.bash"));
+}
+
+#[test]
 fn workflow_dask_succeeds_20_times_under_conda() {
     run_dask_scenario("conda-dask", "0 0", "repeated");
 }

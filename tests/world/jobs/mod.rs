@@ -23,6 +23,7 @@ mod ranks;
 mod reservations;
 mod reuse;
 mod run;
+mod slurm;
 mod ssh_setup;
 mod systemd;
 mod time_limits;
