@@ -161,6 +161,8 @@ table! {
         reuse: bool,
         /// Whether a detached job's environment is kept for `rerun`.
         keep_environment: bool,
+        /// Whether jobs keep and renew a copy of the Kerberos ticket.
+        keep_kerberos_ticket: bool,
         /// The number of hosts to try.
         #[serde(deserialize_with = "deserialize_parsed")]
         tries: Count,
@@ -472,6 +474,7 @@ mod tests {
             probe = false
             reuse = false
             keep_environment = false
+            keep_kerberos_ticket = false
             tries = 3
             names = ["node*"]
             sticky = true

@@ -7,6 +7,7 @@ pub(crate) mod entropy;
 pub mod fs;
 pub(crate) mod gpu_lock;
 pub(crate) mod journal;
+pub(crate) mod kerberos;
 pub(crate) mod logind;
 pub mod net;
 pub(crate) mod poller;

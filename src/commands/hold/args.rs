@@ -45,6 +45,8 @@ pub enum HoldStep {
     },
     /// Submit the detached job described on standard input again
     Rerun,
+    /// Renew a copy of a Kerberos ticket until its owner ends
+    Renew,
     /// Check, cancel or read jobs, as standard input requests
     Job,
     /// Cancel detached jobs when their hosts answer

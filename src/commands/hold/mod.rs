@@ -12,6 +12,7 @@ use crate::launch::job::caller::bootstrap;
 use crate::launch::job::control;
 use crate::launch::job::detached::runner;
 use crate::launch::job::execution::{detach, holder, standby, supervisor, takeover, terminal};
+use crate::launch::job::kerberos::renewer;
 use crate::launch::job::records::JobStore;
 use args::HoldStep;
 
@@ -34,6 +35,7 @@ fn dispatch(step: &HoldStep, console: &Console) -> Result<Exit, Box<dyn Error>> 
         HoldStep::Runner { store } => runner::run(JobStore::at(store.clone()))?,
         HoldStep::Launch { .. } => super::run::launch_detached()?,
         HoldStep::Rerun => super::run::resubmit()?,
+        HoldStep::Renew => renewer::run()?,
         HoldStep::Job => control::host::serve()?,
         HoldStep::Cancel { ids, client } => {
             deferred_cancel::run(ids, client, console).map_err(|failure| failure.message)?

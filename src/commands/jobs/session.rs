@@ -17,6 +17,7 @@ use crate::launch::job::records::{
 };
 use crate::model::job::{JobId, JobList, JobState};
 use crate::model::{HostName, HostView};
+use crate::os::kerberos;
 
 /// Below the default `MaxStartups` of a jump host.
 const CONCURRENT_LOGINS_MAX: usize = 8;
@@ -106,7 +107,9 @@ impl<'a> JobSession<'a> {
 
     pub fn add_stored_jobs(&self, mut snapshot: JobSnapshot) -> Result<JobSnapshot, Failure> {
         snapshot.add_loaded_records(self.store.load_all().map_err(|error| {
-            Failure::new(Exit::Failed, format_args!("cannot read {}: {error}", self.store.path().display()), "")
+            let hint = kerberos::describe_unusable_ticket()
+                .map_or_else(String::new, |problem| format!("{problem}; run 'kinit'"));
+            Failure::new(Exit::Failed, format_args!("cannot read {}: {error}", self.store.path().display()), hint)
         })?);
         Ok(snapshot)
     }

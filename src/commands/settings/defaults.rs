@@ -31,6 +31,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("ssh.probe", "true"),
     ("ssh.reuse", "true"),
     ("ssh.keep_environment", "true"),
+    ("ssh.keep_kerberos_ticket", "true"),
     ("ssh.sticky", "false"),
     ("ssh.gpu_idle_timeout", "30m"),
     ("ssh.export", "auto"),

@@ -79,6 +79,9 @@ pub(crate) struct JobSpec {
     /// Set if a quick failure of the job counts against its host. Since version 3.
     #[serde(default)]
     pub sweep: Option<SweepJob>,
+    /// Set if the caller's settings forbid copies of a Kerberos ticket. Older supervisors make none.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub forbids_kerberos_copy: bool,
 }
 
 /// What a host on which the user's jobs keep failing needs to know about the next one.

@@ -9,6 +9,7 @@ pub mod detached;
 pub mod execution;
 pub mod find_daemon;
 pub mod frames;
+pub mod kerberos;
 mod paths;
 pub mod records;
 mod rendezvous;

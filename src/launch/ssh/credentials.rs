@@ -10,6 +10,7 @@ use std::time::Duration;
 use std::{env, fs};
 
 use super::unattended::{AGENT_VAR, SshAgentState};
+use crate::os::kerberos::{CACHE_VAR, KerberosTicket};
 
 /// `SSH_AGENTC_REQUEST_IDENTITIES`, after its length.
 const LIST_KEYS_REQUEST: [u8; 5] = [0, 0, 0, 1, 11];
@@ -23,7 +24,8 @@ pub(crate) struct Credentials {
     agent_keys: Option<Vec<u8>>,
     /// The files in `~/.ssh`, with the times of their last change.
     files: BTreeSet<(PathBuf, i64, i64)>,
-    ticket_cache: Option<OsString>,
+    /// What all copies and renewals of a valid Kerberos ticket have in common, or else the name of the cache.
+    ticket: Option<OsString>,
 }
 
 impl Credentials {
@@ -34,10 +36,13 @@ impl Credentials {
             let metadata = fs::metadata(entry.path()).ok().filter(fs::Metadata::is_file)?;
             Some((entry.path(), metadata.ctime(), metadata.ctime_nsec()))
         };
+        let ticket = KerberosTicket::current().filter(KerberosTicket::is_valid);
         Self {
             agent_keys: uses_agent.then(list_agent_keys).flatten(),
             files: entries.into_iter().flatten().flatten().filter_map(describe).collect(),
-            ticket_cache: env::var_os("KRB5CCNAME"),
+            ticket: ticket
+                .map(|ticket| format!("{} {}", ticket.principal, ticket.renewable_until).into())
+                .or_else(|| env::var_os(CACHE_VAR)),
         }
     }
 }

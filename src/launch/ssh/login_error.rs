@@ -3,6 +3,8 @@
 use std::env;
 use std::os::unix::net::UnixStream;
 
+use crate::os::kerberos;
+
 /// Messages about the network or a busy sshd, which may well be gone at the next attempt.
 const NETWORK_ERROR_MESSAGES: [&str; 13] = [
     "Connection refused",
@@ -81,6 +83,11 @@ impl LoginError {
     /// Names the cause and the remedy. `could_prompt` says whether ssh was allowed to ask the user.
     pub fn hint(&self, host: &str, could_prompt: bool) -> String {
         let prepare_command_hint = "run 'peermon ssh-config prepare'";
+        if *self == Self::Denied
+            && let Some(problem) = kerberos::describe_unusable_ticket()
+        {
+            return format!("{problem}; if logins need it, run 'kinit', and otherwise {prepare_command_hint}");
+        }
         match self {
             Self::UnknownHostKey => {
                 format!("the host key of {host} is not known; {prepare_command_hint} once to record all hosts' keys")

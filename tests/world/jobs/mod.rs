@@ -12,6 +12,7 @@ mod endings;
 mod full_home;
 mod holder;
 mod job_commands;
+mod kerberos;
 pub mod lab;
 mod large_queues;
 mod listing;

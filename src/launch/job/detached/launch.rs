@@ -32,6 +32,7 @@ use crate::launch::job::caller::transport::can_prompt_user;
 use crate::launch::job::control::log::last_line;
 use crate::launch::job::execution::log;
 use crate::launch::job::frames::{CANCEL_SIGNAL, Detachment, TIME_LIMIT_EXIT_CODE};
+use crate::launch::job::kerberos;
 use crate::launch::job::paths;
 use crate::launch::job::records::{EndRecord, HostProcess, JobStore, StartRecord};
 use crate::launch::launcher::Connection;
@@ -205,6 +206,8 @@ impl DetachedLaunch {
             return Ok(false);
         }
         let log = supervisor.is_none().then(|| paths::open_log(&record.log)).transpose()?;
+        // The runner, and with it its copy of the ticket, may end as soon as the start is recorded.
+        let ticket_warning = log.as_ref().and_then(|_| kerberos::keep_own_ticket().err());
         let start = StartRecord {
             at: clock::wall_seconds(),
             hosts: hosts.iter().map(|host| host.name.clone()).collect(),
@@ -226,6 +229,7 @@ impl DetachedLaunch {
         if let Some(log) = log {
             background::redirect_standard_streams(Some(&log), Some(&log)).map_err(record_start_error)?;
             log::set(log);
+            ticket_warning.inspect(|warning| log::write_notice(warning));
         }
         Ok(true)
     }

@@ -9,10 +9,12 @@ use std::process::{Child, Stdio};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 
 use super::delays::{LaunchReport, Obstacle};
+use super::kerberos::cache_for_launch;
 use super::logins::LoginHistory;
 use super::queue::Queue;
 use crate::launch::job::records::JobStore;
 use crate::model::job::JobId;
+use crate::os::kerberos::CACHE_VAR;
 
 /// The file in a job's record that receives the messages of its launch process.
 const MESSAGES_FILE: &str = "messages";
@@ -29,7 +31,8 @@ impl LaunchProcess {
     pub fn spawn(store: &JobStore, queue: &Queue, id: JobId, is_check: bool) -> io::Result<Self> {
         let mut submission = queue.read(id)?;
         submission.is_check = is_check;
-        if let Some(agent) = LoginHistory::for_queue(queue).latest_agent_socket() {
+        let history = LoginHistory::for_queue(queue);
+        if let Some(agent) = history.latest_agent_socket() {
             submission.replace_unreachable_ssh_agent(agent);
         }
         let messages = store.dir(id).join(MESSAGES_FILE);
@@ -37,6 +40,7 @@ impl LaunchProcess {
         let stderr = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&messages);
         let report = File::from(memfd_create("report", MFdFlags::MFD_CLOEXEC)?);
         let mut command = submission.command();
+        command.envs(cache_for_launch(&submission, &history).map(|cache| (CACHE_VAR, cache)));
         command.stdout(report.try_clone()?).stderr(stderr.map_or_else(|_| Stdio::null(), Stdio::from));
         Ok(Self { child: submission.spawn_launch_process(&mut command)?, report, messages, is_check })
     }

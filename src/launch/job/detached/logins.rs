@@ -26,6 +26,7 @@ use crate::launch::ssh::unattended::AGENT_VAR;
 use crate::model::NodeId;
 use crate::os::clock;
 use crate::os::fs::atomic_file;
+use crate::os::kerberos::{CACHE_VAR, KerberosTicket};
 
 /// How long a check stays valid, and a refusal counts as recent.
 const LOGIN_RESULT_LIFETIME: Duration = Duration::from_secs(10 * 60);
@@ -41,6 +42,7 @@ const LAST_RETRY_FILE: &str = "retried";
 const PASSED_CHECK_FILE_PREFIX: &str = "checked-";
 const REFUSED_LOGIN_FILE_PREFIX: &str = "refused-";
 const SSH_AGENT_FILE: &str = "agent";
+const KERBEROS_CACHE_FILE: &str = "kerberos-cache";
 
 /// Equal for logins that a host would treat alike.
 #[derive(Debug)]
@@ -147,17 +149,25 @@ impl LoginHistory {
         self.remove(|name| name.starts_with(REFUSED_LOGIN_FILE_PREFIX) && !is_current(name));
     }
 
-    /// Allows new attempts, with this process's ssh agent for the jobs that have lost theirs.
+    /// Allows new attempts, with this process's ssh agent and Kerberos cache for the jobs that have lost theirs.
     pub fn reset_for_retry(&self) {
         self.forget_outdated_refusals();
         if let Some(agent) = env::var_os(AGENT_VAR) {
             self.write(SSH_AGENT_FILE, agent.as_bytes());
+        }
+        if let Some(cache) = env::var(CACHE_VAR).ok().or_else(|| Some(KerberosTicket::current()?.cache)) {
+            self.write(KERBEROS_CACHE_FILE, cache.as_bytes());
         }
     }
 
     /// The agent of the command that last resumed jobs.
     pub fn latest_agent_socket(&self) -> Option<OsString> {
         fs::read(self.0.join(SSH_AGENT_FILE)).ok().map(OsString::from_vec)
+    }
+
+    /// The name of that command's Kerberos cache.
+    pub fn latest_kerberos_cache(&self) -> Option<String> {
+        fs::read_to_string(self.0.join(KERBEROS_CACHE_FILE)).ok()
     }
 
     fn is_recent(&self, name: &str) -> bool {

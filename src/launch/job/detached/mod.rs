@@ -8,6 +8,7 @@
 
 mod cancellation;
 mod delays;
+mod kerberos;
 pub mod launch;
 mod launch_process;
 mod logins;
@@ -92,6 +93,7 @@ pub(crate) fn remove_from_queue(store: &JobStore, record: &JobRecord) {
 pub(crate) fn resume_local_jobs(store: &JobStore, console: &Console) {
     let queue = Queue::of_host(store, &local_hostname());
     let listing = queue.list().unwrap_or_default();
+    kerberos::pass_ticket_to_runner(&queue, !listing.stalled.is_empty(), console);
     if !listing.waiting.is_empty() {
         retry_refused_logins(&queue, console);
     }

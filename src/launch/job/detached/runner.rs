@@ -25,6 +25,7 @@ use super::submission::{SavedDaemonSelector, age, request_with_current_age};
 use crate::cli::exit::{Exit, Failure};
 use crate::config::Environment;
 use crate::launch::job::caller::status::io_error_mapper;
+use crate::launch::job::kerberos;
 use crate::launch::job::records::{EndRecord, HostProcess, JobProgress, JobStore, RecordError, local_hostname};
 use crate::model::Timestamp;
 use crate::model::job::{JobId, JobRequest, JobState};
@@ -100,6 +101,8 @@ pub(crate) fn run(store: JobStore) -> io::Result<()> {
         children_to_reap: Vec::new(),
         sender,
     };
+    // The submitter tries again, and reports a failure.
+    let _ = kerberos::keep_own_ticket();
     if !runner.queue.has_runner() {
         runner.queue.set_runner(&runner.process)?;
     }

@@ -19,6 +19,7 @@ use crate::launch::job::records::{JobRecord, JobStore, rerun_id};
 use crate::launch::ssh::handover::peermon_executable;
 use crate::launch::ssh::unattended::{AGENT_VAR, SshAgentState};
 use crate::model::job::{JobId, JobRequest};
+use crate::os::kerberos::KerberosTicket;
 use crate::os::process::background::{BACKGROUND_MARKER_VAR, RESERVATION_VAR};
 
 /// The first byte of an encoded submission.
@@ -42,6 +43,9 @@ pub(crate) struct Submission {
     /// Set for a launch process that only finds out whether the job could start now. It is never stored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_check: bool,
+    /// Describes the submitter's ticket, and holds no secret.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) kerberos_ticket: Option<KerberosTicket>,
     pub(super) daemon: SavedDaemonSelector,
     pub(super) process: ProcessSettings,
     pub(super) job_directory: OsString,
@@ -84,6 +88,7 @@ impl Submission {
             wait_limit,
             is_attended: true,
             is_check: false,
+            kerberos_ticket: KerberosTicket::current(),
             daemon: match &plan.daemon {
                 DaemonSelector::OfPort(port) => SavedDaemonSelector::Port(port.to_string()),
                 // The runner has another directory.

@@ -6,6 +6,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::{self, Path};
 use std::process::Stdio;
 
+use super::kerberos::{check_ticket_lifetime, pass_ticket_to_runner};
 use super::logins::LoginHistory;
 use super::precheck::{self, PrecheckOutcome};
 use super::queue::{QUEUED_JOBS_MAX, Queue};
@@ -48,6 +49,7 @@ pub(crate) fn submit(
     let table = requester.check_request(&launcher.query, &console)?.table;
     let limit = if let WaitLimit::For(limit) = wait_limit { Some(limit) } else { None };
     let submission = Submission::capture(command_line.arguments, record, &plan, limit, &store);
+    check_ticket_lifetime(&submission, &queue, &console);
     if submission.has_coordinator() {
         precheck::check_coordinator_log(&submission.record.log).map_err(|(failure, _)| failure)?;
     }
@@ -123,6 +125,7 @@ fn enqueue(submission: &Submission, store: &JobStore, queue: &Queue, console: &C
         let message = format!("you already have {QUEUED_JOBS_MAX} jobs waiting on this host, which is the limit");
         return Err(Failure::new(Exit::Failed, message, "submit more when some have started, or use 'peermon cancel'"));
     }
+    pass_ticket_to_runner(queue, true, console);
     let resumed_count = requeue_stalled_jobs(store, queue, &listing)?;
     queue.add(submission).map_err(queue.failure("write to"))?;
     store.create(&submission.record, None).map_err(queue.failure("write to")).inspect_err(|_| queue.remove(id))?;
@@ -134,6 +137,8 @@ fn enqueue(submission: &Submission, store: &JobStore, queue: &Queue, console: &C
             return Err(failure);
         }
     }
+    // A new runner does not report a ticket that it cannot copy.
+    pass_ticket_to_runner(queue, true, console);
     report_resumed_jobs(resumed_count, console);
     Ok(())
 }

@@ -6,7 +6,9 @@ use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::thread;
 use std::time::Duration;
 
+use crate::launch::job::kerberos;
 use crate::launch::job::records::{self, EndRecord};
+use crate::model::job::JobState;
 
 /// An NFS client would otherwise keep output from other hosts, and a full disk from this one, for half a minute.
 const SYNC_INTERVAL: Duration = Duration::from_secs(2);
@@ -42,7 +44,7 @@ pub(super) fn file() -> Option<&'static File> {
     LOG.get()
 }
 
-pub(super) fn write_notice(text: &str) {
+pub(crate) fn write_notice(text: &str) {
     write(format!("peermon: {text}\n").as_bytes());
 }
 
@@ -55,8 +57,10 @@ pub(super) fn write(bytes: &[u8]) {
 }
 
 fn record_gap(error: &io::Error) {
-    FIRST_ERROR.get_or_init(|| error.to_string());
-    unmarked_gap().get_or_insert_with(|| error.to_string());
+    let describe =
+        || kerberos::describe_expiry().map_or_else(|| error.to_string(), |expiry| format!("{error}; {expiry}"));
+    FIRST_ERROR.get_or_init(describe);
+    unmarked_gap().get_or_insert_with(describe);
 }
 
 /// Says in the log that output has been lost, unless it already does.
@@ -85,20 +89,22 @@ fn sync() -> io::Result<()> {
     Ok(())
 }
 
-/// Syncs the log, and says in `end` why it is incomplete, if it is.
+/// Syncs the log, and says in `end` why it is incomplete, or else whether a failed job had lost its Kerberos ticket.
 pub(crate) fn finish(end: &mut EndRecord) {
     let _ = sync();
-    if let Some(error) = FIRST_ERROR.get() {
+    let gap = FIRST_ERROR.get().map(|error| format!("the log is incomplete: {error}"));
+    if let Some(remark) = gap.or_else(|| (end.state == JobState::Failed).then(kerberos::describe_expiry)?) {
         let message_prefix = end.message.take().map_or_else(String::new, |message| message + "; ");
-        end.message = Some(format!("{message_prefix}the log is incomplete: {error}"));
+        end.message = Some(message_prefix + &remark);
     }
 }
 
 /// Waits until a gap at the end can be marked, unless the log is a device or has been removed on another host.
 pub(super) fn mark_gap_persistently() {
-    let can_recover = |log: &File| {
-        log.metadata().map_or_else(|error| error.kind() != ErrorKind::StaleNetworkFileHandle, |log| log.is_file())
-    };
+    // Without a ticket, NFS can report a file that still exists as stale.
+    let is_removed =
+        |error: &io::Error| error.kind() == ErrorKind::StaleNetworkFileHandle && kerberos::describe_expiry().is_none();
+    let can_recover = |log: &File| log.metadata().map_or_else(|error| !is_removed(&error), |log| log.is_file());
     let _ = records::retry_write(|| {
         mark_gap()
             .and_then(|()| sync())

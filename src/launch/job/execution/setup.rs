@@ -26,7 +26,8 @@ use crate::launch::job::find_daemon::{DaemonLocator, FindDaemonError};
 use crate::launch::job::frames::{JobEnd, JobRole, JobSpec, ProcessSettings, SupervisorMessage, SweepJob};
 use crate::launch::job::sweep::{RecentJob, RecentJobs};
 use crate::launch::job::ticket::ReservationTicket;
-use crate::launch::job::{paths, rendezvous};
+use crate::launch::job::{kerberos, paths, rendezvous};
+use crate::os::kerberos::CACHE_VAR;
 use crate::os::process::background::JOB_MARKER_VAR;
 use crate::os::{clock, entropy};
 
@@ -58,6 +59,13 @@ pub(super) fn start(spec: &JobSpec, sender: &Sender<Event>, events: &Receiver<Ev
         paths::check(spec, None)?;
     }
     let recent_job = admit(spec)?;
+    // Only a detached job outlasts the cache that sshd has created.
+    if !spec.forbids_kerberos_copy
+        && let Err(warning) = kerberos::keep_own_ticket()
+        && spec.detachment.is_some()
+    {
+        warn(&warning);
+    }
     let mut command = build_command(spec)?;
     acquire_job_reservation(spec, &mut command, events)?;
     env::set_current_dir(&spec.directory).map_err(|error| JobEnd::NoDirectory(error.to_string()))?;
@@ -123,6 +131,7 @@ fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
             command.env_remove(name);
         }
     }
+    command.envs(kerberos::own_cache().map(|cache| (CACHE_VAR, cache)));
     command.args(words).env("PWD", &spec.directory).envs(spec.variables.iter().cloned());
     command.env(JOB_MARKER_VAR, entropy::random_u64().to_string());
     if let Some(missing) =

@@ -26,6 +26,7 @@ use super::unattended::AGENT_VAR;
 use crate::cli::console::Console;
 use crate::cli::settings::LoadedSettings;
 use crate::model::HostView;
+use crate::os::kerberos::{CACHE_VAR, KerberosTicket};
 use control::ControlClient;
 use pool::{ConnectionSlot, Pool};
 
@@ -148,9 +149,10 @@ fn connection_key(arguments: &impl Hash, config: &EffectiveConfig) -> String {
     let namespaces = ["net", "pid"].map(|kind| fs::read_link(format!("/proc/self/ns/{kind}")).ok());
     let mut key_files = config.values("identityfile").chain(config.values("certificatefile"));
     let directory = key_files.any(|path| !path.starts_with(['/', '~', '%'])).then(|| env::current_dir().ok());
+    // A connection keeps the ticket that it delegated at its login, which may expire long before the current one.
+    let kerberos = (env::var_os(CACHE_VAR), KerberosTicket::current());
     let mut hasher = DefaultHasher::new();
-    (arguments, &config.text, agents, env::var_os("KRB5CCNAME"), control_group, namespaces, directory)
-        .hash(&mut hasher);
+    (arguments, &config.text, agents, kerberos, control_group, namespaces, directory).hash(&mut hasher);
     format!("{:016x}", hasher.finish())
 }
 
