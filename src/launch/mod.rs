@@ -8,5 +8,6 @@ mod exclusions;
 pub mod gpu_env;
 pub mod job;
 pub mod launcher;
+pub(crate) mod mpi;
 pub mod reserve;
 pub mod ssh;

@@ -1,6 +1,7 @@
 //! `peermon mpigen` and `autoMPIgen`: write a host file of the best hosts. After any failure the old file is unchanged.
 
 pub mod args;
+mod network;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -131,6 +132,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
             slots_by_host.iter().map(|host_slots| (host_slots.host, host_slots.pending_job_count())),
         );
     }
+    network::print_options(&rows, &host_table, format, console);
     Ok(Exit::Success)
 }
 

@@ -36,6 +36,9 @@ const ENCLOSING_JOB_VARS: &str = "PEERMON_JOB* PEERMON_RESERVATION PEERMON_BACKG
     PEERMON_RANK PEERMON_HOSTS PEERMON_WORKER* PEERMON_REASON SLURM_* SLURMD_* PBS_* LSB_* PMI_* PMIX_* OMPI_COMM_* OMPI_MCA_ess* \
     OMPI_MCA_orte_* TORCHELASTIC_* RANK LOCAL_RANK GROUP_RANK WORLD_SIZE LOCAL_WORLD_SIZE";
 
+/// Those of them that are the user's own settings, unless the caller is an MPI rank.
+const MPI_PARAMETER_VARS: &str = "PMIX_MCA_* OMPI_MCA_orte_*";
+
 /// Values that peermon assigns to ranks. A single job gets the caller's, unless an enclosing job has set them.
 const DISTRIBUTED_TRAINING_VARS: &str =
     "MASTER_ADDR MASTER_PORT PET_MASTER_* PET_NNODES PET_NODE_RANK PET_LOCAL_ADDR PET_NPROC_PER_NODE";
@@ -140,8 +143,9 @@ impl CallerEnvironment {
         let is_forwardable = |name: &OsStr| {
             let is_host_specific = matches_variable_list(LOGIN_SESSION_VARS, name)
                 || GPU_SELECTOR_VARS.iter().any(|selector| name == *selector);
+            let is_mpi_setting = matches_variable_list(MPI_PARAMETER_VARS, name) && env::var_os("PMIX_RANK").is_none();
             !(is_host_specific
-                || matches_variable_list(ENCLOSING_JOB_VARS, name)
+                || matches_variable_list(ENCLOSING_JOB_VARS, name) && !is_mpi_setting
                 || overrides_training_vars && matches_variable_list(DISTRIBUTED_TRAINING_VARS, name))
         };
         let enclosing_job_cpus = env::var_os(CPUS_VAR);

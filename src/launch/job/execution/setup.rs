@@ -27,6 +27,7 @@ use crate::launch::job::frames::{JobEnd, JobRole, JobSpec, ProcessSettings, Supe
 use crate::launch::job::sweep::{RecentJob, RecentJobs};
 use crate::launch::job::ticket::ReservationTicket;
 use crate::launch::job::{kerberos, paths, rendezvous};
+use crate::launch::mpi::MpiSettings;
 use crate::os::kerberos::CACHE_VAR;
 use crate::os::process::background::JOB_MARKER_VAR;
 use crate::os::{clock, entropy};
@@ -69,6 +70,7 @@ pub(super) fn start(spec: &JobSpec, sender: &Sender<Event>, events: &Receiver<Ev
     let mut command = build_command(spec)?;
     acquire_job_reservation(spec, &mut command, events)?;
     env::set_current_dir(&spec.directory).map_err(|error| JobEnd::NoDirectory(error.to_string()))?;
+    command.envs(MpiSettings::read(&spec.variables, &spec.command).binding_variables());
     if spec.nice != 0 && getsid(None) == Ok(Pid::this()) {
         // On kernels with autogroups, a process's nice value counts only within its session.
         let _ = fs::write("/proc/self/autogroup", spec.nice.to_string());

@@ -1,0 +1,81 @@
+//! Names the launcher options that a lab's network needs, which a host file cannot hold.
+//!
+//! MPI libraries assume that every interface leads to every host. A bridge such as docker0 has the same address on all
+//! hosts, so a rank that uses it connects to its own host.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use nix::unistd::gethostname;
+
+use super::LOOKUP_TIMEOUT;
+use crate::cli::console::Console;
+use crate::cli::render::hostfile::HostfileFormat;
+use crate::client::HostTable;
+use crate::launch::mpi::MpiSettings;
+use crate::model::HostView;
+use crate::os::net::addresses::{LocalAddress, is_local, local_addresses};
+use crate::os::net::resolver::PendingNameLookups;
+
+/// Prints the options for a job on `hosts` that is launched from this host, unless they are configured already.
+pub(super) fn print_options(hosts: &[&HostView], table: &HostTable, format: HostfileFormat, console: &Console) {
+    if !matches!(format, HostfileFormat::OpenMpi | HostfileFormat::Mpich) {
+        return;
+    }
+    let own_address = table.hosts.iter().find(|host| host.id == table.own).map(|host| host.address);
+    let Some(own_address) = own_address.filter(|address| is_routable_ipv4(*address) && is_local(*address)) else {
+        return;
+    };
+    let is_unset = |keywords: &[&str]| !MpiSettings::read(&[], &[]).mentions(keywords);
+    let interfaces = local_addresses();
+    let risk = describe_risk(hosts, own_address, &interfaces).filter(|_| hosts.len() > 1);
+    if format == HostfileFormat::OpenMpi {
+        // Hosts do not advertise an idle bridge, which Open MPI uses nevertheless.
+        let unknown_risk = "Open MPI also uses bridges such as docker0";
+        let risk = risk.or_else(|| (hosts.len() > 1 && console.is_stderr_terminal()).then(|| unknown_risk.to_owned()));
+        if let Some(risk) = risk.filter(|_| is_unset(&["btl_tcp_if_"])) {
+            let subnets = covering_subnets(hosts);
+            console.info(format_args!("{risk}; if the job hangs, use mpirun --mca btl_tcp_if_include {subnets}"));
+        }
+    } else {
+        if let Some(risk) = risk.filter(|_| is_unset(&["ucx_net_devices="]))
+            && let Some(LocalAddress { interface, .. }) = interfaces.iter().find(|local| local.address == own_address)
+        {
+            console.info(format_args!(
+                "{risk}; if the job cannot connect, list the hosts' lab interfaces as in mpiexec -genv UCX_NET_DEVICES {interface}"
+            ));
+        }
+        // The other hosts connect back to mpiexec by this host's name.
+        let name = gethostname().unwrap_or_default().display().to_string();
+        if hosts.iter().any(|host| host.id != table.own)
+            && is_unset(&["hydra_iface="])
+            && !PendingNameLookups::start([&name]).addresses(LOOKUP_TIMEOUT).contains(&own_address)
+        {
+            console.info(format_args!("if other hosts cannot resolve {name}, use mpiexec -localhost {own_address}"));
+        }
+    }
+}
+
+fn is_routable_ipv4(address: IpAddr) -> bool {
+    address.is_ipv4() && !address.is_loopback()
+}
+
+/// Names an extra address of a chosen host, or else of this host, which probably runs the same software.
+fn describe_risk(hosts: &[&HostView], own_address: IpAddr, interfaces: &[LocalAddress]) -> Option<String> {
+    let advertised = hosts.iter().find_map(|host| {
+        let extra = host.addresses.iter().find(|address| **address != host.address && is_routable_ipv4(**address))?;
+        Some(format!("{} also has the address {extra}", host.name))
+    });
+    let local = interfaces.iter().find(|local| local.address != own_address && is_routable_ipv4(local.address));
+    advertised.or_else(|| Some(format!("this host also has the interface {}", local?.interface)))
+}
+
+/// The smallest subnets between /24 and /16 that contain the hosts. Open MPI does not compare the real netmasks.
+fn covering_subnets(hosts: &[&HostView]) -> String {
+    let subnets = |length| -> BTreeSet<IpNet> {
+        hosts.iter().flat_map(|host| IpNet::new(host.address, length)).map(|subnet| subnet.trunc()).collect()
+    };
+    let fewest = (16..=24).rev().map(subnets).min_by_key(BTreeSet::len).unwrap_or_default();
+    fewest.iter().map(IpNet::to_string).collect::<Vec<_>>().join(",")
+}

@@ -1,0 +1,81 @@
+//! Finds the MPI settings that the user or the site has made, so that peermon only fills the gaps.
+
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+/// The default binding of Open MPI 4 and 5. MPICH binds nothing by default.
+const BINDING_VARS: [&str; 2] = ["OMPI_MCA_hwloc_base_binding_policy", "PRTE_MCA_hwloc_default_binding_policy"];
+
+/// Parts of the options and parameters that [`BINDING_VARS`] would override. `--bind-to` takes precedence by itself.
+const BINDING_KEYWORDS: &[&str] = &[
+    "binding_policy=",
+    " hwloc_base_binding_policy",
+    " hwloc_default_binding_policy",
+    "bind_to_core",
+    "bind_to_socket",
+    "rankfile",
+    ":pe=",
+    ",pe=",
+    " pe_list=",
+    "cpus_per_proc",
+    "cpus_per_rank",
+];
+
+/// These name more parameter files, which could set anything.
+const PARAMETER_FILE_KEYWORDS: &[&str] = &["mca_base_param_file", "mca_base_envar_file", "__tune "];
+
+/// A larger file is data, not a script or a parameter file.
+const FILE_BYTES_MAX: u64 = 256 << 10;
+
+/// All text that can configure MPI for a command, in lower case, with `_` for `-` and a space before each word.
+pub(crate) struct MpiSettings(String);
+
+impl MpiSettings {
+    /// Reads this process's environment with `overrides`, the parameter files, `command` and its script.
+    pub fn read(overrides: &[(OsString, OsString)], command: &[OsString]) -> Self {
+        let variables: BTreeMap<OsString, OsString> = env::vars_os().chain(overrides.iter().cloned()).collect();
+        let path_in = |name: &str| variables.get(OsStr::new(name)).map(PathBuf::from);
+        let find_program = |name: &OsStr| {
+            env::split_paths(&path_in("PATH")?).map(|directory| directory.join(name)).find(|path| path.is_file())
+        };
+        let program = command.first().and_then(|name| find_program(name));
+        let launchers = find_program("mpirun".as_ref()).into_iter().chain(program.clone()).flat_map(fs::canonicalize);
+        let prefixes = launchers.filter_map(|path| Some(path.parent()?.parent()?.to_owned()));
+        let site_directories = prefixes
+            .chain(path_in("OPAL_PREFIX"))
+            .map(|prefix| prefix.join("etc"))
+            .chain(path_in("MPI_SYSCONFIG"))
+            .chain(["/etc/openmpi", "/etc/prte"].map(PathBuf::from));
+        let mut files: Vec<PathBuf> = command.iter().take(2).map(PathBuf::from).chain(program).collect();
+        for directory in site_directories {
+            files.extend(["openmpi-mca-params.conf", "prte-mca-params.conf"].map(|name| directory.join(name)));
+        }
+        if let Some(home) = path_in("HOME") {
+            files.extend([".openmpi", ".prte"].map(|name| home.join(name).join("mca-params.conf")));
+        }
+        let mut parts: Vec<String> = files.iter().filter_map(|path| read_without_comments(path)).collect();
+        parts.extend(command.iter().map(|word| word.display().to_string()));
+        parts.extend(variables.iter().map(|(name, value)| format!("{}={}", name.display(), value.display())));
+        let text = format!(" {}", parts.join(" "));
+        Self(text.to_ascii_lowercase().replace('-', "_").replace(char::is_whitespace, " "))
+    }
+
+    /// Whether a setting contains one of `keywords`, or might.
+    pub fn mentions(&self, keywords: &[&str]) -> bool {
+        keywords.iter().chain(PARAMETER_FILE_KEYWORDS).any(|keyword| self.0.contains(keyword))
+    }
+
+    /// The variables that turn off Open MPI's default binding, under which every job on a host starts at core 0.
+    pub fn binding_variables(&self) -> Vec<(&'static str, &'static str)> {
+        if self.mentions(BINDING_KEYWORDS) { Vec::new() } else { BINDING_VARS.map(|name| (name, "none")).into() }
+    }
+}
+
+/// Opens no pipe, device or file in /proc, whose size is zero, because reading would block or take the job's input.
+fn read_without_comments(path: &Path) -> Option<String> {
+    fs::metadata(path).ok().filter(|file| file.is_file() && (1..=FILE_BYTES_MAX).contains(&file.len()))?;
+    let text = fs::read_to_string(path).ok()?;
+    Some(text.split_inclusive('\n').filter(|line| !line.trim_start().starts_with('#')).collect())
+}
