@@ -130,6 +130,21 @@ install_conda() {
     micromamba create --quiet --yes --prefix $prefix --channel conda-forge conda && touch $prefix/installed
 }
 
+# The plugins are found through the package's metadata, so this installs the current source. A build leaves files beside it.
+install_hydra() {
+    local prefix=$ENGINES/hydra
+    [ "$(id -u)" = 0 ] || return 0
+    install_venv hydra submitit==1.5.4 hydra-core==1.3.8 && rm -rf $prefix/source && cp -R packaging/python $prefix/source &&
+        $prefix/bin/pip install --quiet --disable-pip-version-check "$prefix/source[hydra]"
+}
+
+install_open_mpi_5() {
+    local prefix=$ENGINES/openmpi-5
+    [ "$(id -u)" = 0 ] && [ ! -e $prefix/installed ] || return 0
+    rm -rf $prefix
+    micromamba create --quiet --yes --prefix $prefix --channel conda-forge openmpi=5 && touch $prefix/installed
+}
+
 install_torch() {
     local prefix=$ENGINES/torch packages=(python=3.12 pip numpy pytorch-cpu=2 nomkl) deepspeed=deepspeed==0.19.8
     [ "$(id -u)" = 0 ] && ! grep -sqxF "${packages[*]} $deepspeed" $prefix/installed || return 0

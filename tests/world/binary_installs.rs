@@ -65,8 +65,10 @@ fn wheel_installs_executables_library_and_man_pages() {
     let import = ["-c", "from peermonlib.dask import LabCluster"];
     let without_extra: Outcome = Command::new(bin.join("python")).args(import).output().unwrap().into();
     assert!(without_extra.stderr.contains("pip install distributed"), "{without_extra:?}");
-    run(bin.join("pip"), &["install", "--quiet", &format!("{}[dask]", wheel.display())]);
+    run(bin.join("pip"), &["install", "--quiet", &format!("{}[dask,hydra]", wheel.display())]);
     run(bin.join("python"), &import);
+    let plugins = "import hydra_plugins.peermon_launcher, submitit; submitit.AutoExecutor('logs', cluster='peermon')";
+    run(bin.join("python"), &["-c", plugins]);
     run(bin.join("pip"), &["uninstall", "--quiet", "--yes", "peermon"]);
     assert!(!bin.join("peermon").exists() && !dir.path().join("share/man/man1/peermon.1").exists());
 }

@@ -91,6 +91,7 @@ fn deb_has_native_architecture_and_debian_layout() {
         "./usr/share/doc/peermon/THIRD-PARTY-NOTICES",
         "./usr/lib/python3/dist-packages/peermonlib/__init__.py",
         "./usr/lib/python3/dist-packages/peermonlib/dask.py",
+        "./usr/lib/python3/dist-packages/peermonlib/submitit.py",
         "./usr/lib/python3/dist-packages/peermonlib/py.typed",
     ] {
         assert!(listing.lines().any(|line| line.ends_with(&format!(" {file}"))), "{file}: {listing}");

@@ -1,5 +1,5 @@
-//! Dask, torchrun, DeepSpeed, Snakemake, Jupyter, GNU parallel and Ansible, on hosts that each have a network namespace
-//! and an sshd.
+//! Dask, torchrun, DeepSpeed, MPI, Snakemake, submitit, Hydra, Jupyter, GNU parallel and Ansible, on hosts that each have
+//! a network namespace and an sshd.
 
 use crate::doc_pages::read_page;
 use crate::jobs::lab::run_on_network;
@@ -85,6 +85,43 @@ fn workflow_snakemake_retries_and_orders_jobs() {
     let files = write_file_script("Snakefile", &example("integrations.md", "rule train:"))
         + &write_example_script("integrations.md", "cluster-sync");
     run_in_environment("snakemake", &(files + include_str!("snakemake.bash")));
+}
+
+#[test]
+fn workflow_submitit_reports_every_outcome() {
+    let files = write_file_script("scenario.py", include_str!("submitit_scenario.py"))
+        + &write_example_script("../packaging/python/README.md", "AutoExecutor");
+    run_in_environment("hydra", &(files + include_str!("submitit.bash")));
+}
+
+#[test]
+fn workflow_hydra_sweep_gets_reserved_gpus() {
+    run_in_environment("hydra", &(write_example_script("integrations.md", "--multirun") + include_str!("hydra.bash")));
+}
+
+/// A script that runs a function of `mpi.bash`.
+fn mpi_script(function: &str) -> String {
+    write_file_script("all_reduce.py", include_str!("all_reduce.py")) + include_str!("mpi.bash") + function
+}
+
+#[test]
+fn open_mpi_works_on_shared_hosts() {
+    if !skip::unless_installed(&["/usr/bin/mpirun.openmpi"]) {
+        run_on_network(&mpi_script("check_open_mpi libmpi.so.40 /etc/openmpi"));
+    }
+}
+
+#[test]
+fn workflow_open_mpi_5_works_on_shared_hosts() {
+    let prefix = format!("{PYTHON_ENVS_DIR}/openmpi-5");
+    run_in_environment("openmpi-5", &mpi_script(&format!("check_open_mpi {prefix}/lib/libmpi.so.40 {prefix}/etc")));
+}
+
+#[test]
+fn mpich_works_on_shared_hosts() {
+    if !skip::unless_installed(&["/usr/bin/mpiexec.hydra"]) {
+        run_on_network(&mpi_script("check_mpich"));
+    }
 }
 
 #[test]

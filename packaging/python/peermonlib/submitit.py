@@ -1,0 +1,229 @@
+"""A submitit executor that runs each function as a detached peermon job.
+
+    executor = submitit.AutoExecutor("logs", cluster="peermon")
+    executor.update_parameters(gpus_per_node=1, timeout_min=60)
+    print(executor.submit(pow, 2, 10).result())
+
+The hosts need the folder, the current directory and this Python environment at the same paths.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import os
+import shlex
+import sys
+import time
+import uuid
+import warnings
+from collections.abc import Sequence
+from pathlib import Path
+from subprocess import CompletedProcess
+from typing import Any, ClassVar
+
+from . import PeermonError, PeermonLib
+
+try:
+    from submitit.core import core, job_environment, plugins, utils
+except ModuleNotFoundError as error:
+    raise ModuleNotFoundError(
+        f"peermonlib.submitit needs {error.name}; run: pip install submitit", name=error.name
+    ) from error
+
+__all__ = ["PeermonExecutor", "PeermonJob", "PeermonJobEnvironment"]
+
+#: submitit and its users expect Slurm's names.
+_STATES = {
+    "waiting": "PENDING",
+    "stalled": "PENDING",
+    "running": "RUNNING",
+    "done": "COMPLETED",
+    "failed": "FAILED",
+    "cancelled": "CANCELLED",
+    "timeout": "TIMEOUT",
+    "lost": "NODE_FAIL",
+}
+
+#: The parameters that AutoExecutor passes to every executor.
+_AMOUNTS = {"timeout_min", "mem_gb", "cpus_per_task", "gpus_per_node"}
+_TASK_COUNTS = {"nodes", "tasks_per_node"}
+_COMMON_PARAMETERS = _AMOUNTS | _TASK_COUNTS | {"name", "stderr_to_stdout"}
+
+
+def _peermon(*arguments: str) -> CompletedProcess[str]:
+    library = PeermonLib()
+    with library._run([library._command, *arguments]) as process:
+        stdout, stderr = process.communicate()
+    return CompletedProcess(arguments, process.returncode, stdout.strip(), stderr.strip())
+
+
+def _cancel(jobs: Sequence[core.Job], check: bool) -> None:
+    """Uses one command, so that no waiting job starts in the place of a cancelled one."""
+    result = _peermon("cancel", *(job.job_id for job in jobs))
+    if result.returncode and check:
+        raise PeermonError(result.stderr, exit_code=result.returncode)
+    if result.returncode:
+        warnings.warn(result.stderr, stacklevel=2)
+
+
+class _Watcher(core.InfoWatcher):
+    """Caches the states of all jobs."""
+
+    def update(self) -> None:
+        # With ids, the command would log in to the host of each running job.
+        result = _peermon("jobs", "--json")
+        self._num_calls += 1
+        self._last_status_check = time.time()
+        for line in result.stderr.splitlines():
+            warnings.warn(line, stacklevel=1)
+        # If the daemon is down, the command fails but still lists detached jobs.
+        for job in json.loads(result.stdout)["jobs"] if result.stdout else []:
+            self._info_dict[job["id"]] = job
+            if job["state"] == "stalled" and job["id"] in self._registered:
+                warnings.warn(f"peermon job {job['id']} is stalled: {job['reason']}", stacklevel=1)
+
+    def get_state(self, job_id: str, mode: str = "standard") -> str:
+        return _STATES.get(self.get_info(job_id, mode).get("state", ""), "UNKNOWN")
+
+
+class PeermonJob(core.Job[core.R]):
+    """A detached job. ``get_info()`` returns its entry in ``peermon jobs --json``."""
+
+    watcher = _Watcher(delay_s=10)
+
+    def cancel(self, check: bool = True) -> None:
+        _cancel([self], check)
+
+    def _get_outcome_and_result(self) -> tuple[str, Any]:
+        if self.watcher.get_state(self.job_id, "cache") in ("CANCELLED", "TIMEOUT"):
+            # There is no result that NFS could be slow to show.
+            self._results_timeout_s = 0
+        try:
+            return super()._get_outcome_and_result()
+        except utils.UncompletedJobError as error:
+            info = self.get_info("cache")
+            reason = f" ({info['reason']})" if info.get("reason") else ""
+            raise utils.UncompletedJobError(f"peermon job {self.job_id}: {info.get('state')}{reason}\n{error}") from None
+
+
+class PeermonJobEnvironment(job_environment.JobEnvironment):
+    """What ``submitit.JobEnvironment()`` returns inside a job, which always has one task."""
+
+    _env: ClassVar[dict[str, str]] = {"job_id": "PEERMON_JOB_ID"}
+    num_tasks = num_nodes = 1
+    node = global_rank = local_rank = 0
+
+    def _handle_signals(self, paths: utils.JobPaths, submission: utils.DelayedSubmission) -> None:
+        """Keeps the default handlers. submitit would ignore TERM, with which peermon stops a job."""
+
+
+class PeermonExecutor(core.PicklingExecutor):
+    """Takes submitit's common parameters and these, which have the prefix ``peermon_`` in an ``AutoExecutor``:
+
+    :param gpu: A GPU request such as ``"2x24G"``, in place of ``gpus_per_node``.
+    :param where: A host filter, such as ``"mem > 8G"``.
+    :param options: Other arguments of ``peermon run``, such as ``["--grace", "1m"]``.
+    """
+
+    job_class = PeermonJob
+
+    def __init__(self, folder: str | Path) -> None:
+        if "peermon" not in plugins.get_job_environments():
+            raise PeermonError("submitit cannot find its peermon plugin", "install peermonlib with pip")
+        if "%a" in str(folder):
+            raise ValueError("peermon has no job arrays; use %j instead of %a in the folder")
+        super().__init__(folder, max_num_timeout=0)
+        self._throttling = 0
+
+    @classmethod
+    def affinity(cls) -> int:
+        """AutoExecutor uses this executor only on request."""
+        return 0
+
+    @classmethod
+    def _valid_parameters(cls) -> set[str]:
+        # Never add a name that Slurm's executor has, such as "exclude". AutoExecutor would pass an unprefixed parameter
+        # of that name to this plugin instead of Slurm.
+        return {"gpu", "where", "options"}
+
+    def _internal_update_parameters(self, **parameters: Any) -> None:
+        known = _COMMON_PARAMETERS | self._valid_parameters()
+        for name, value in parameters.items():
+            if name not in known:
+                raise ValueError(f"peermon has no parameter {name!r}; it has {', '.join(sorted(known))}")
+            if value is None:
+                continue
+            if name in _TASK_COUNTS and value != 1:
+                raise ValueError(f"{name}={value}: peermon runs one task per job; for more, use peermon run and torchrun")
+            if name in _AMOUNTS and not (isinstance(value, (int, float)) and value >= 0):
+                raise ValueError(f"{name}={value!r}: expected a number that is not negative")
+            if name == "options" and (isinstance(value, str) or not isinstance(value, Sequence)):
+                raise ValueError(f"options={value!r}: expected a list of arguments for peermon run")
+        self.parameters.update(parameters)
+        if self.parameters.get("gpu") and self.parameters.get("gpus_per_node") not in (None, 1):
+            warnings.warn("gpu replaces gpus_per_node; give the number in it, as in 2x24G", stacklevel=3)
+
+    def _internal_process_submissions(self, delayed_submissions: list[utils.DelayedSubmission]) -> list[core.Job]:
+        if any(hasattr(submission.function, "checkpoint") for submission in delayed_submissions):
+            warnings.warn("peermon neither calls checkpoint() nor requeues a job at its time limit", stacklevel=3)
+        return super()._internal_process_submissions(delayed_submissions)
+
+    def _num_tasks(self) -> int:
+        return 1
+
+    @property
+    def _submitit_command_str(self) -> str:
+        return shlex.join([sys.executable, "-u", "-m", "submitit.core._submit", str(self.folder)])
+
+    def _make_submission_file_text(self, command: str, uid: str) -> str:
+        if self.parameters.get("stderr_to_stdout"):
+            return f"exec {command}"
+        # Only the job knows its id, so `uid` stands in for it.
+        paths = utils.JobPaths(self.folder, job_id=uid)
+        folder, stderr = (
+            '"$PEERMON_JOB_ID"'.join(map(shlex.quote, str(path).split(uid))) for path in (paths.folder, paths.stderr)
+        )
+        return f"mkdir -p {folder} && exec {command} 2>>{stderr}"
+
+    def _make_submission_command(self, log: Path) -> list[str]:
+        get = self.parameters.get
+        options = {
+            "name": get("name"),
+            "gpu": get("gpu") or get("gpus_per_node"),
+            "cpus": get("cpus_per_task"),
+            "memory": get("mem_gb") and f"{math.ceil(get('mem_gb') * 1024)}M",
+            "time": get("timeout_min") and f"{math.ceil(get('timeout_min') * 60)}s",
+            "where": get("where"),
+            "log": str(log).replace("%", "%%"),
+        }
+        # The function may refer to modules beside the caller's script.
+        search_path = os.pathsep.join(filter(None, [os.path.abspath(sys.path[0]), os.environ.get("PYTHONPATH")]))
+        return [
+            "run",
+            "--detach",
+            "--env=SUBMITIT_EXECUTOR=peermon",
+            f"--env=PYTHONPATH={search_path}",
+            *(f"--{name}={value}" for name, value in options.items() if value),
+            *map(str, get("options") or []),
+        ]
+
+    @staticmethod
+    def _get_job_id_from_submission_command(string: bytes | str) -> str:
+        return os.fsdecode(string)
+
+    def _submit_command(self, command: str) -> PeermonJob:
+        """Passes the script as an argument, because submitit would rename a file while the job starts."""
+        uid = uuid.uuid4().hex
+        # The log's directory must exist before the job has an id.
+        log = utils.JobPaths.get_first_id_independent_folder(self.folder) / f"{uid}.log"
+        script = self._make_submission_file_text(command, uid)
+        result = _peermon(*self._make_submission_command(log), "--", "sh", "-c", script)
+        if result.returncode:
+            raise utils.FailedSubmissionError(result.stderr)
+        job = PeermonJob(self.folder, self._get_job_id_from_submission_command(result.stdout))
+        job.paths.folder.mkdir(parents=True, exist_ok=True)
+        job.paths.stdout.symlink_to(os.path.relpath(log, job.paths.folder))
+        for line in result.stderr.splitlines():
+            warnings.warn(line, stacklevel=1)
+        return job

@@ -1,0 +1,81 @@
+# shellcheck shell=bash
+# MPI on hosts that resolve their own name to 127.0.1.1, cannot resolve the login host, and have several interfaces.
+export OMPI_ALLOW_RUN_AS_ROOT=1 OMPI_ALLOW_RUN_AS_ROOT_CONFIRM=1
+start_network 0 0
+for host in 1 3 4; do on $host mount -t sysfs sysfs /sys; done
+
+# add_docker HOST: a bridge with a running container.
+add_docker() {
+    create_bridge "$1" docker0 172.17.0.1/16
+    on "$1" ip link add veth0 up master docker0 type veth peer name container0
+    on "$1" ip link set container0 up
+    # With --advertise, a daemon lists its addresses only when it starts.
+    eventually on "$1" grep -q up /sys/class/net/docker0/operstate
+    restart_daemon "$1"
+}
+
+# advice OPTION...: writes the file `hosts`, and prints the launcher options that mpigen recommends.
+advice() { peermon mpigen -n 2 -s 1 --no-pending "$@" hosts 2>&1 | sed -E 's/.* (mpirun|mpiexec) //' | xargs; }
+advises() { [ "$(advice "${@:2}")" = "$1" ]; }
+
+# all_reduce LIBRARY LAUNCHER...
+all_reduce() { same "$(timeout 120 "${@:2}" /usr/bin/python3 /tmp/all_reduce.py "$1" | grep ^sum)" $'sum {2}\nsum {2}'; }
+
+# check_binding PARAMETER USER_FILE SITE_FILE
+check_binding() {
+    local show=(grep Cpus_allowed_list /proc/self/status) job=(peermon run --cpus 1 --) bound
+    bound=$(mpirun -np 1 --bind-to core "${show[@]}")
+    same "$("${job[@]}" mpirun -np 1 "${show[@]}")" "$("${show[@]}")"
+    same "$("${job[@]}" mpirun -np 1 --bind-to core "${show[@]}")" "$bound"
+    same "$("${job[@]}" mpirun -np 1 --map-by slot:PE=1 "${show[@]}")" "$bound"
+    echo "mpirun -np 1 --map-by slot:PE=1 ${show[*]}" >job.sh
+    same "$("${job[@]}" sh job.sh)" "$bound"
+    same "$(env "$1=core" "${job[@]}" mpirun -np 1 "${show[@]}")" "$bound"
+    mkdir -p "${2%/*}"
+    echo "${1#*_MCA_} = core" | tee "$2" >site.conf
+    same "$("${job[@]}" mpirun -np 1 "${show[@]}")" "$bound"
+    sed -i 's/^/# /' "$2"
+    same "$("${job[@]}" printenv "$1")" none
+    for host in 3 4; do on $host mount --bind site.conf "$3"; done
+    same "$("${job[@]}" mpirun -np 1 "${show[@]}")" "$bound"
+    for host in 3 4; do on $host umount "$3"; done
+
+    same "$(PMIX_MCA_gds='hash' OMPI_MCA_orte_tag_output=1 "${job[@]}" printenv PMIX_MCA_gds OMPI_MCA_orte_tag_output)" $'hash\n1'
+    PMIX_RANK=0 OMPI_MCA_orte_hnp_uri=enclosing exits 1 '' "${job[@]}" printenv OMPI_MCA_orte_hnp_uri
+}
+
+# check_open_mpi LIBRARY SITE_DIRECTORY
+check_open_mpi() {
+    local options=(--mca btl_tcp_if_include "$NET.0/24")
+    if [[ $(mpirun --version) == *') 4.'* ]]; then
+        check_binding OMPI_MCA_hwloc_base_binding_policy ~/.openmpi/mca-params.conf "$2/openmpi-mca-params.conf"
+    else
+        check_binding PRTE_MCA_hwloc_default_binding_policy ~/.prte/mca-params.conf "$2/prte-mca-params.conf"
+    fi
+    same "$(advice)" ''
+    script -qec 'peermon mpigen -n 2 --no-pending hosts' /dev/null | grep -F -- "${options[*]}"
+    create_bridge 1 virbr0 192.168.122.1
+    same "$(advice)" "${options[*]}"
+    ip link del virbr0
+    for host in 3 4; do add_docker $host; done
+    eventually advises "${options[*]}"
+    same "$(OMPI_MCA_btl_tcp_if_exclude=lo,docker0 advice)" ''
+    same "$(sort hosts)" $'node3 slots=1\nnode4 slots=1'
+    all_reduce "$1" "$(command -v mpirun)" "${options[@]}" --bind-to none --hostfile hosts
+    all_reduce "$1" peermon run --cpus 2 -- mpirun --host localhost:2 -np 2
+}
+
+check_mpich() {
+    local options=(-genv UCX_NET_DEVICES eth1 -localhost "$NET.1")
+    same "$(advice --format mpich)" "-localhost $NET.1"
+    for host in 3 4; do
+        on $host sh -ec "ip link set eth$host down; ip link set eth$host name eth1; ip link set eth1 up"
+        add_docker $host
+    done
+    eventually advises "${options[*]}" --format mpich
+    same "$(UCX_NET_DEVICES=eth1 HYDRA_IFACE=eth1 advice --format mpich)" ''
+    # mpiexec can die of SIGPIPE if it forwards the end of its input.
+    exec < <(sleep 600)
+    all_reduce libmpich.so.12 mpiexec.hydra "${options[@]}" -f hosts
+    all_reduce libmpich.so.12 peermon run --cpus 2 -- mpiexec.hydra -n 2
+}
