@@ -99,8 +99,10 @@ fn suggested_command_applies_the_directives() {
     let outcome = advice(&cluster, script, "--env WORD=word job.sh 'a  b'");
     assert_mentions(&outcome, "#SBATCH lines of job.sh have no effect");
     assert_mentions(&outcome, "use ./job.sh");
-    let pasted =
-        bash(&cluster, &format!("mkdir sub; peermon wait $({}); cat sub/it*me.out", suggested_command(&outcome)));
+    // Only a terminal is shown the value.
+    assert_mentions(&outcome, "WORD=VALUE");
+    let command = suggested_command(&outcome).replace("VALUE", "word");
+    let pasted = bash(&cluster, &format!("mkdir sub; peermon wait $({command}); cat sub/it*me.out"));
     assert_eq!((pasted.stdout.as_str(), pasted.stderr.as_str()), ("0 1 word a  b\n", ""));
 }
 

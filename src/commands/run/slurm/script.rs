@@ -49,7 +49,7 @@ pub(crate) fn warn_about_directives(script: &Script, args: &JobArgs, console: &C
     notes.extend(describe_dependencies(&script.text, args));
     if !additions.is_empty() {
         let command = script.runnable_command(additions.iter().any(|words| words[0] == "--chdir"));
-        let options = given_options.iter().map(|option| restore_env_value(option, args)).chain(additions);
+        let options = given_options.iter().map(|option| restore_env_value(option, args, console)).chain(additions);
         let options: Vec<String> = options.flatten().collect();
         notes.push("to apply the script's requests, submit it as:".to_owned());
         notes.push(format!("peermon run {} -- {}", shell::join(&options), shell::join(&command)));
@@ -109,9 +109,11 @@ fn describe_dependencies(text: &str, args: &JobArgs) -> Vec<String> {
 }
 
 /// The words of an option as the user typed them. This process has removed the values of `--env` from its arguments.
-fn restore_env_value(option: &Request, args: &JobArgs) -> Vec<String> {
+fn restore_env_value(option: &Request, args: &JobArgs, console: &Console) -> Vec<String> {
     let variable = args.env.iter().find(|variable| option.name == "--env" && variable.name() == option.value);
     match variable.and_then(|variable| std::env::var_os(variable.carrier_name())) {
+        // The value may be a secret, which must stay out of logs and mail.
+        Some(_) if !console.is_stderr_terminal() => vec!["--env".to_owned(), format!("{}=VALUE", option.value)],
         Some(value) => vec!["--env".to_owned(), format!("{}={}", option.value, value.display())],
         None => option.words.clone(),
     }
