@@ -77,6 +77,7 @@ fn wait(args: &WaitArgs, console: &Console) -> Result<i32, Failure> {
 
 /// The directories in which the jobs `ids` run and write their logs.
 fn output_directories<'a>(jobs: &'a [StoredJob], ids: &[JobId]) -> BTreeSet<&'a Path> {
+    let ids: BTreeSet<JobId> = ids.iter().copied().collect();
     let mut directories = BTreeSet::new();
     for StoredJob { record, .. } in jobs.iter().filter(|job| ids.contains(&job.record.id)) {
         directories.extend(record.log.parent());

@@ -129,3 +129,15 @@ wait $!
 grep -q finished output
 "#);
 }
+
+#[test]
+fn refusals_elsewhere_stall_no_job() {
+    run(r#"
+start_ada_network 1 0 0 0
+for host in 4 5 6; do
+    start_sshd $host -o AuthorizedKeysFile=none
+    exits 255 'Permission denied' submit --where "name == node$host" -- true
+done
+eventually has_started "$(submit --gpu 1 -- ./job)"
+"#);
+}

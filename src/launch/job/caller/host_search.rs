@@ -250,6 +250,14 @@ impl<'a> HostSearch<'a> {
     fn adopt_refused_logins(&mut self) -> Result<bool, GiveUp> {
         let mut refusals = self.observer.refused_logins();
         refusals.retain(|(host, _)| !self.policy.has_login_failed(*host));
+        if !refusals.is_empty()
+            && let Ok(reply) = self.launcher.query.fetch_host_table()
+        {
+            // Other jobs may have asked for a pool to which the user has no access.
+            let is_irrelevant =
+                |host: &HostView| !self.requester.could_ever_use(&self.launcher.query, &reply.table, host);
+            refusals.retain(|(id, _)| !reply.table.hosts.iter().any(|host| host.id == *id && is_irrelevant(host)));
+        }
         for (host, failure) in &refusals {
             if self.policy.next_step(*host, StartFailure::Refused, true) == NextStep::Fail {
                 return Err(GiveUp::LoginFailed(JobStatus { code: EXIT_SSH_FAILED, failure: Some(failure.clone()) }));

@@ -61,8 +61,9 @@ pub(super) fn check(
     let has_refused = |host: &HostView| refusals.iter().any(|(id, _)| *id == host.id);
     let earlier_refusal = hosts.iter().find(|host| has_refused(host));
     let earlier_refusal = earlier_refusal.map(|host| PrecheckOutcome::NeedsInteractiveLogin(host.name.to_string()));
+    let refusal_count = hosts.iter().filter(|host| has_refused(host)).count();
     hosts.retain(|host| host.is_available() && !has_refused(host));
-    if hosts.is_empty() || earlier_refusal.is_some() && refusals.len() >= FAILED_LOGINS_MAX {
+    if hosts.is_empty() || refusal_count >= FAILED_LOGINS_MAX {
         return Ok(earlier_refusal.unwrap_or(PrecheckOutcome::Unattended));
     }
     // If the best host fails, the busy ones are the most likely to work.
