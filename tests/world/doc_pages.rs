@@ -87,6 +87,7 @@ fn user_docs_mention_only_valid_commands() {
     for name in [
         "quickstart",
         "gpu-group",
+        "teaching-lab",
         "user-guide",
         "jobs",
         "slurm",

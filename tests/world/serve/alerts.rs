@@ -25,7 +25,7 @@ fn read(path: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap()
 }
 
-fn manual_block(kind: &str) -> String {
+pub(super) fn manual_block(kind: &str) -> String {
     code_blocks(&read("docs/monitoring.md")).into_iter().find(|block| block.kind == kind).unwrap().lines.join("\n")
 }
 

@@ -165,7 +165,11 @@ fn prometheus_scrapes_and_discovers_live_hosts() {
     for path in ["/metrics", "/metrics?all=1"] {
         lint_metrics(&server.get(path));
     }
-    let config = recipe("yaml").replace("127.0.0.1:9180", &format!("127.0.0.1:{}", server.port));
+    // The recipe adds a job to the configuration in docs/monitoring.md.
+    let base_config = alerts::manual_block("yaml");
+    let (_, base_jobs) = base_config.split_once("scrape_configs:").unwrap();
+    let config = format!("{}{base_jobs}", recipe("yaml"));
+    let config = config.replace("127.0.0.1:9180", &format!("127.0.0.1:{}", server.port));
     // The recipe may list dead hosts too; this test covers the filter.
     let config = config.replace("&state=fresh", "").replace("9100\" }", "9100&state=fresh\", refresh_interval: 1s }");
     let prometheus = Prometheus::start(server.dir.path(), &config);
