@@ -3,6 +3,7 @@
 use std::io::{self, Read};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 use std::{env, fs};
 
 use jiff::Timestamp;
@@ -14,6 +15,10 @@ use super::process::privileges;
 
 /// Names the credential cache.
 pub const CACHE_VAR: &str = "KRB5CCNAME";
+
+/// Decided once, so that a process without a ticket runs `klist` at most once.
+static HAS_DEFAULT_CACHE: LazyLock<bool> =
+    LazyLock::new(|| may_have_default_cache() && run("klist", &[]).is_ok_and(|listing| listing.contains(" krbtgt/")));
 
 /// A ticket-granting ticket, without its key. Times are Unix seconds.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -31,10 +36,10 @@ pub struct KerberosTicket {
 impl KerberosTicket {
     /// The ticket that this process would use, which may have expired. Fails if it seems to have one that cannot be read.
     pub fn try_current() -> io::Result<Option<Self>> {
-        match env::var_os(CACHE_VAR) {
-            Some(_) => parse_listing(&run("klist", &[])?),
-            None if may_have_default_cache() => run("klist", &[]).map_or(Ok(None), |listing| parse_listing(&listing)),
-            None => Ok(None),
+        if env::var_os(CACHE_VAR).is_some() || *HAS_DEFAULT_CACHE {
+            parse_listing(&run("klist", &[])?)
+        } else {
+            Ok(None)
         }
     }
 

@@ -158,6 +158,17 @@ done
 }
 
 #[test]
+fn foreground_job_keeps_lasting_cache() {
+    run(r#"
+start_kerberos_network 1
+KRB5CCNAME=DIR:/tmp/caches get_ticket
+start_sshd 3 -o SetEnv=KRB5CCNAME=DIR:/tmp/caches
+log_in
+same "$(on 2 peermon run -- printenv KRB5CCNAME)" DIR:/tmp/caches
+"#);
+}
+
+#[test]
 fn copies_end_with_killed_owners() {
     run(r#"
 start_kerberos_network 1 1

@@ -133,7 +133,10 @@ fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
             command.env_remove(name);
         }
     }
-    command.envs(kerberos::own_cache().map(|cache| (CACHE_VAR, cache)));
+    // Unlike sshd's file, a keyring or KCM cache can outlast the copy, and serve what a foreground job leaves running.
+    if spec.detachment.is_some() || env::var(CACHE_VAR).is_ok_and(|cache| cache.starts_with("FILE:")) {
+        command.envs(kerberos::own_cache().map(|cache| (CACHE_VAR, cache)));
+    }
     command.args(words).env("PWD", &spec.directory).envs(spec.variables.iter().cloned());
     command.env(JOB_MARKER_VAR, entropy::random_u64().to_string());
     if let Some(missing) =
