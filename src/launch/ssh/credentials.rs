@@ -10,6 +10,7 @@ use std::time::Duration;
 use std::{env, fs};
 
 use super::unattended::{AGENT_VAR, SshAgentState};
+use crate::os::fs::nfs;
 use crate::os::kerberos::{CACHE_VAR, KerberosTicket};
 
 /// `SSH_AGENTC_REQUEST_IDENTITIES`, after its length.
@@ -31,9 +32,9 @@ pub(crate) struct Credentials {
 impl Credentials {
     pub fn current(uses_forwarded_agent: bool) -> Self {
         let uses_agent = uses_forwarded_agent || SshAgentState::detect() == SshAgentState::Local;
-        let entries = dirs::home_dir().and_then(|home| fs::read_dir(home.join(".ssh")).ok());
+        let entries = dirs::home_dir().and_then(|home| nfs::read_dir(&home.join(".ssh")).ok());
         let describe = |entry: fs::DirEntry| {
-            let metadata = fs::metadata(entry.path()).ok().filter(fs::Metadata::is_file)?;
+            let metadata = nfs::metadata(&entry.path()).ok().filter(fs::Metadata::is_file)?;
             Some((entry.path(), metadata.ctime(), metadata.ctime_nsec()))
         };
         let ticket = KerberosTicket::current().filter(KerberosTicket::is_valid);

@@ -10,7 +10,7 @@ use crate::cli::console::Console;
 use crate::config::Environment;
 use crate::model::NodeId;
 use crate::os::clock;
-use crate::os::fs::atomic_file;
+use crate::os::fs::{atomic_file, nfs};
 use crate::scheduler::placement::Ranking;
 
 const REFUSAL_LIFETIME_SECONDS: u64 = 3_600;
@@ -36,8 +36,13 @@ pub(crate) fn demote_refusing_hosts(environment: &Environment, ranking: &mut Ran
         let host = NodeId::from_u64(file.file_name().to_str()?.parse().ok()?);
         (clock::wall_seconds().abs_diff(refused_at) < REFUSAL_LIFETIME_SECONDS).then_some(host)
     };
-    let hosts: Vec<NodeId> =
-        directory(environment).into_iter().flat_map(fs::read_dir).flatten().flatten().filter_map(read).collect();
+    let hosts: Vec<NodeId> = directory(environment)
+        .into_iter()
+        .flat_map(|path| nfs::read_dir(&path))
+        .flatten()
+        .flatten()
+        .filter_map(read)
+        .collect();
     let Some(best) = ranking.eligible.first().map(|ranked| ranked.host) else { return };
     ranking.eligible.sort_by_key(|ranked| hosts.contains(&ranked.host.id));
     if let Some(console) = console.filter(|_| ranking.eligible[0].host.id != best.id) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::store::{JobStore, RETENTION_SECONDS, is_older_than};
 use crate::model::job::JobId;
-use crate::os::fs::atomic_file;
+use crate::os::fs::{atomic_file, nfs};
 
 const DIRECTORY: &str = "last-use";
 
@@ -18,7 +18,7 @@ impl JobStore {
         let mut hasher = DefaultHasher::new();
         resource.hash(&mut hasher);
         let path = self.path().join(DIRECTORY).join(format!("{:016x}", hasher.finish()));
-        let previous = fs::read_to_string(&path).ok().and_then(|text| text.parse().ok());
+        let previous = nfs::confirm_missing(&path, fs::read_to_string).ok().and_then(|text| text.parse().ok());
         let _ =
             atomic_file::create_parent_dirs(&path).and_then(|()| atomic_file::write_unsynced(&path, id.to_string()));
         previous
