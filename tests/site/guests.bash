@@ -3,8 +3,9 @@
 
 # start_guest NAME NUMBER [QEMU-OPTION...]: NUMBER ends its IP and MAC addresses.
 start_guest() {
+    # With random addresses, QEMU translates the libraries again for every process, which is four times slower.
     local kernel_options=(root=/dev/vda rw console=ttyS0 quiet mitigations=off tsc=reliable no_timer_check cryptomgr.notests
-        fsck.mode=skip "systemd.hostname=$1" systemd.default_timeout_start_sec=600)
+        norandmaps init_on_alloc=0 fsck.mode=skip "systemd.hostname=$1" systemd.default_timeout_start_sec=600)
     ip tuntap add dev "$1" mode tap
     ip link set dev "$1" master site up
     printf 'Host %s\nHostName 10.77.0.%s\n' "$1" "$2" >>"$state/ssh_config"
