@@ -47,7 +47,7 @@ pub enum NetAction {
     Add(AddArgs),
     /// Print the end of a host's daemon log
     Logs(LogsArgs),
-    /// Use a network that another user shares with you
+    /// Use a network that another user shares with you (unrelated to 'peermon join')
     #[command(after_long_help = help::format_examples(JOIN_EXAMPLES))]
     Join(JoinArgs),
     /// Stop using another user's network
