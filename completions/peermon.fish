@@ -758,7 +758,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen
 complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs join leave" -f -a "down" -d 'Stop the network\'s daemons'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs join leave" -f -a "add" -d 'Add hosts to the network'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs join leave" -f -a "logs" -d 'Print the end of a host\'s daemon log'
-complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs join leave" -f -a "join" -d 'Use a network that another user shares with you'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs join leave" -f -a "join" -d 'Use a network that another user shares with you (unrelated to \'peermon join\')'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs join leave" -f -a "leave" -d 'Stop using another user\'s network'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -s f -l file -d 'Read hosts from FILE, one per line' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -s p -l port -d 'Use UDP ports PORT and PORT+1 for gossip [default: derived from your user ID]' -r -f
