@@ -30,7 +30,7 @@ IdentityFile $cache/id_ed25519
 UserKnownHostsFile $cache/ssh_known_hosts
 Match user root
 ControlMaster auto
-ControlPath $state/%n.ssh
+ControlPath $state/%r@%n
 ControlPersist yes
 END
     mke2fs -q -t ext4 -O quota "$state/homes" 4G >/dev/null

@@ -16,8 +16,11 @@ fail() {
 
 # as USER GUEST SCRIPT: logs in, runs SCRIPT with `set -e`, and logs out.
 as() {
-    timeout --foreground "$PATIENCE" ssh -F "$state/ssh_config" -l "$1" "$2" "set -e; $3"
+    timeout --foreground "$PATIENCE" ssh -F "$state/ssh_config" "${login_options[@]}" -l "$1" "$2" "set -e; $3"
 }
+
+# Makes `as` keep its logins open, which saves much time in a scenario that is not about logout.
+stay_logged_in() { login_options=(-o ControlMaster=auto -o ControlPersist=300 -S "$state/%r@%n"); }
 
 # on GUEST SCRIPT: the same as root, over a shared connection.
 on() { as root "$@"; }

@@ -1,6 +1,7 @@
 # shellcheck shell=bash disable=SC2016,SC2154
 # Restarting the service brings the GPU sensor back at once, and fails no request.
 use_system_network
+stay_logged_in
 new_user ada
 for round in 1 2 3; do
     step "restart $round"
