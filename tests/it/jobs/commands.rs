@@ -14,7 +14,8 @@ const DAY: u64 = 24 * 3600;
 /// A home directory without a daemon, in which every login is refused and counted.
 fn home() -> (Sandbox, Records) {
     let sandbox = Sandbox::new();
-    sandbox.write_script("ssh", "echo >>logins; echo 'ada@node3: Permission denied (publickey).' >&2; exit 255");
+    let refuse = "echo >>logins; echo 'ada@node3: Permission denied (publickey).' >&2; exit 255";
+    sandbox.write_script("ssh", &format!(r#"case " $* " in *" -G "*) exit 0 ;; esac; {refuse}"#));
     let records = Records::in_home(sandbox.home.path());
     (sandbox, records)
 }
