@@ -99,6 +99,21 @@ ends_with 0 $rerun
 }
 
 #[test]
+fn renewer_keeps_no_reservation() {
+    run(r#"
+start_kerberos_network 1
+log_in
+occupy_gpu
+# As after an expiry, the supervisor stays because it cannot record the end.
+chmod 500 $RECORDS/$FIRST
+touch finish
+available
+chmod 700 $RECORDS/$FIRST
+ends_with 0 $FIRST
+"#);
+}
+
+#[test]
 fn submission_warns_about_ticket() {
     run(r#"
 start_kerberos_network 1

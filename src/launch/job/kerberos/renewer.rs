@@ -5,6 +5,7 @@ use std::process::{self, Command, Stdio};
 use std::time::Duration;
 use std::{env, io, thread};
 
+use nix::unistd::setsid;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
@@ -35,7 +36,7 @@ pub(super) fn start(copy: &TicketCopy, owner: &HostProcess, original: &KerberosT
         command = logind::command_surviving_logout(&env::current_exe()?)
             .ok_or_else(|| io::Error::other("this host ends your processes at logout"))?;
     }
-    command.args(["hold", "renew"]).current_dir("/").process_group(0);
+    command.args(["hold", "renew"]).current_dir("/");
     command.env(CACHE_VAR, &original.cache).env(TASK_VAR, serde_json::to_string(&(owner, &original.principal))?);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     background::set_background_process_env(&mut command).spawn().map(drop)
@@ -44,6 +45,8 @@ pub(super) fn start(copy: &TicketCopy, owner: &HostProcess, original: &KerberosT
 /// Runs until the owner has ended.
 pub(crate) fn run() -> io::Result<()> {
     background::close_inherited_files();
+    // In a supervisor's session, this process would count as part of the job and keep its reservation.
+    setsid()?;
     // The owner gets these signals too, and needs its home directory to record that.
     let _ignored_signals = Signals::new([SIGHUP, SIGINT, SIGTERM])?;
     let (owner, principal): (HostProcess, String) =
