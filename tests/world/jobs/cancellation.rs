@@ -142,9 +142,8 @@ eval "ada_$(declare -f create_host)"
 create_host() { ada_create_host "$1" && on "$1" hostname clone; }
 start_ada_network 1
 start_job id
-ids=$(for _ in 1 2 3 4; do submit --gpu 1 -- ./job; done)
-all_listed() { [ "$(on 1 /mnt/peermon jobs --all --json | grep -o '"waiting"' | wc -l)" = 4 ]; }
-eventually all_listed
+ids=$(for _ in 1 2 3; do submit --gpu 1 -- ./job; done)
+for waiting in $ids; do eventually pids_of "hold launch $waiting"; done
 for host in 1 2 3 1 2; do has_state $host ${ids##*$'\n'} waiting; done
 touch finish
 on 1 peermon wait --timeout 100 $id $ids

@@ -114,7 +114,10 @@ impl Queue {
             return Ok(QueueListing::default());
         }
         let listing = self.list()?;
-        let _ = tally.set_len((listing.waiting.len() + listing.stalled.len() + 1) as u64);
+        let count = listing.waiting.len() + listing.stalled.len() + 1;
+        if count < LONG_QUEUE_JOBS_MIN || tally.set_len(count as u64).is_err() {
+            let _ = fs::remove_file(self.0.join(TALLY_FILE));
+        }
         Ok(listing)
     }
 
