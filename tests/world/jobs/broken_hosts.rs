@@ -225,3 +225,17 @@ await_all $(submit_sweep 20 -- false)
 same "$(count_state failed)" 20
 "#);
 }
+
+#[test]
+fn check_gives_up_on_a_host_that_dies() {
+    run(r#"
+start_ada_network 0
+start_sshd 3 -o 'ForceCommand touch /tmp/logged-in; sleep 600'
+on 2 timeout 100 peermon run --detach -- true 2>submit.log &
+submitter=$!
+eventually test -e /tmp/logged-in
+power_off 3
+wait $submitter
+grep -q 'cannot check' submit.log
+"#);
+}

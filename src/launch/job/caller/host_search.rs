@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::foreground::LaunchObserver;
+use super::liveness::{HostMonitor, Liveness};
 use super::plan::JobPlan;
-use super::remote::JobOutcome;
+use super::remote::{JobNotice, JobOutcome};
 use super::start_policy::{NextStep, StartFailure, StartMode, StartPolicy};
 use super::status::{JobStatus, io_error_mapper};
 use super::streams::Streams;
@@ -18,6 +19,7 @@ use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::launch::ssh::refusals;
 use crate::model::{HostView, NodeId};
+use crate::os::clock;
 
 /// Why a job is not tried again.
 pub(crate) enum GiveUp {
@@ -194,7 +196,17 @@ impl<'a> HostSearch<'a> {
         let is_unattended = self.mode != StartMode::Foreground;
         let connection = self.launcher.connection_for_check(host, is_unattended);
         let check = self.plan.assign_check_to_host(connection, is_unattended);
-        Ok(check.start(Streams::discarded()).map_err(io_error_mapper("start ssh"))?.wait(|_| {}))
+        let job = check.start(Streams::discarded()).map_err(io_error_mapper("start ssh"))?;
+        let handle = job.handle();
+        let monitor = HostMonitor::new(self.launcher.query.clone());
+        let started_at = clock::now();
+        Ok(job.wait(|notice| {
+            if matches!(notice, JobNotice::HeartbeatOverdue)
+                && monitor.host_liveness(host.id, started_at) != Liveness::Up
+            {
+                handle.abandon_login();
+            }
+        }))
     }
 
     /// Returns `None` if `outcome` is not a failure to start.
