@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::process::{Child, Stdio};
 
-use nix::sys::memfd::{MFdFlags, memfd_create};
+use rustix::fs::{MemfdFlags, memfd_create};
 
 use super::delays::{LaunchReport, Obstacle};
 use super::kerberos::cache_for_launch;
@@ -38,7 +38,7 @@ impl LaunchProcess {
         let messages = store.dir(id).join(MESSAGES_FILE);
         // If the file cannot be created, the launch finds out why and reports that.
         let stderr = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&messages);
-        let report = File::from(memfd_create("report", MFdFlags::MFD_CLOEXEC)?);
+        let report = File::from(memfd_create("report", MemfdFlags::CLOEXEC)?);
         let mut command = submission.command();
         command.envs(cache_for_launch(&submission, &history).map(|cache| (CACHE_VAR, cache)));
         command.stdout(report.try_clone()?).stderr(stderr.map_or_else(|_| Stdio::null(), Stdio::from));
