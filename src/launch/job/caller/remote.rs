@@ -345,6 +345,8 @@ impl RemoteJob {
     fn login_timeout(&self) -> Duration {
         let base_timeout = match self.spec.role {
             JobRole::Worker { .. } => WORKER_LOGIN_TIMEOUT,
+            // No user is typing a password, and the grant has expired by then.
+            JobRole::Single | JobRole::Rank { .. } if !self.was_ssh_prompt_allowed => return JOB_START_TIMEOUT,
             JobRole::Single | JobRole::Rank { .. } => JOB_START_TIMEOUT,
         };
         self.spec.lost_after + base_timeout
