@@ -153,7 +153,13 @@ impl Canceller<'_> {
         }
         let mut replies = self.session.perform_job_action(Action::Cancel, requests, snapshot, true);
         let has_replies = !replies.is_empty();
-        replies.retain(|reply| reply.outcome != Ok(Outcome::Running));
+        // No host lists a job during its login. An older host also answers `Gone` for a job that it has stopped.
+        for reply in replies.iter_mut().filter(|reply| reply.place == JobLocation::Local) {
+            if reply.outcome == Ok(Outcome::Gone) {
+                reply.outcome = Ok(Outcome::Failed("it has just started or ended; try again".to_owned()));
+            }
+        }
+        replies.retain(|reply| !matches!(reply.outcome, Ok(Outcome::Running | Outcome::Gone)));
         self.report_outcomes(replies, &BTreeSet::new());
         has_replies
     }

@@ -11,7 +11,7 @@ use procfs::process::Process;
 use super::Outcome;
 use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::frames::CANCEL_SIGNAL;
-use crate::launch::job::records::HostProcess;
+use crate::launch::job::records::{EndRecord, HostProcess};
 use crate::model::Timestamp;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Every listing queries all hosts.
 const JOB_LIST_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Returns an outcome for each job.
+/// Returns an outcome for each job. One that has left this host's list without a signal is [`Outcome::Gone`].
 pub(super) fn stop_jobs_listed_by_daemon(
     daemon: Option<&DaemonLocator>,
     ids: &[JobId],
@@ -53,6 +53,7 @@ fn signal_until_jobs_end(
     let daemon = daemon.ok_or("the host's daemon is unknown")?;
     // `None` once the process has been signalled, or if it had already exited.
     let mut known_processes: BTreeMap<(JobId, u32), Option<HostProcess>> = BTreeMap::new();
+    let mut stopped_ids = BTreeSet::new();
     loop {
         let (mut client, host) = daemon.find_and_connect().map_err(|error| error.to_string())?;
         let list = client.jobs(true).map_err(|error| error.to_string())?;
@@ -64,6 +65,7 @@ fn signal_until_jobs_end(
                 match known_processes.entry((job.id, *pid)) {
                     Entry::Vacant(entry) => has_new_process |= entry.insert(HostProcess::from_pid(*pid).ok()).is_some(),
                     Entry::Occupied(mut entry) => {
+                        stopped_ids.insert(job.id);
                         let Some(process) = entry.get_mut().take() else { continue };
                         match signal_job(&process, job.state) {
                             Ok(will_exit) => signalled.extend(will_exit.then_some(process)),
@@ -73,10 +75,11 @@ fn signal_until_jobs_end(
                 }
             }
         }
-        for (_, outcome) in
+        for (id, outcome) in
             outcomes.iter_mut().filter(|(id, outcome)| **outcome == Outcome::Running && !remaining.contains(*id))
         {
-            *outcome = Outcome::Gone;
+            let end = stopped_ids.contains(id).then(|| EndRecord::now(JobState::Cancelled, None, None));
+            *outcome = end.map_or(Outcome::Gone, Outcome::Ended);
         }
         if has_new_process {
             continue;
