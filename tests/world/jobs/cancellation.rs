@@ -152,3 +152,26 @@ eventually has_no 'hold (runner|launch)'
 eventually all_gpus state free
 "#);
 }
+
+#[test]
+fn job_that_just_started_is_not_reported_cancelled() {
+    run(r#"
+start_ada_network 1
+first=$(submit --gpu 1 -- ./job)
+eventually has_started $first
+on 2 peermon run --gpu 1 --name late -- sh -c 'touch started; sleep 600' 2>late.log </dev/null &
+eventually grep -qs 'queue position' late.log
+# The command reads the records after it has fetched the list, and stops there.
+on 2 as_ada strace -qq -o trace -P $RECORDS -e trace=getdents64 -e inject=getdents64:signal=STOP:when=1 \
+    /mnt/peermon cancel late 2>cancel.log &
+canceller=$!
+eventually grep -qs 'stopped by SIGSTOP' trace
+touch finish
+eventually test -e started
+kill -CONT $(pids_of '^/mnt/peermon cancel')
+exits 1 '' wait $canceller
+grep -q 'just started' cancel.log
+eventually on 2 peermon cancel late
+eventually all_gpus state free
+"#);
+}
