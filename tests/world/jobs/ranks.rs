@@ -59,7 +59,7 @@ kill "$(</tmp/lab/5/sshd)"
 exits 125 'node5 does not accept ssh' peermon run -n 3 --gpu 1 --wait 5 -- touch started
 same "$(peermon run -n 2 --gpu 1 --wait 30 -- hostname | sort)" $'node3: node3\nnode4: node4'
 # A request that waits for its second host has the first set aside, but holds no grant and affects no other host.
-peermon run --gpu 1 --exclude node5 -- sh -c 'echo $$ >blocker; exec sleep 300' &
+peermon run --gpu 1 --where 'name == node4' -- sh -c 'echo $$ >blocker; exec sleep 300' &
 eventually test -s blocker
 peermon run -n 2 --gpu 1 --exclude node5 -- touch started 2>waiting &
 eventually grep -q waiting waiting
