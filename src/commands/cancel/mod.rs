@@ -151,14 +151,10 @@ impl Canceller<'_> {
         {
             self.add_cancel_requests(job.id, &job.pids, &self.ssh.clone(), snapshot, &mut requests);
         }
+        requests.values_mut().flatten().for_each(|job| job.was_waiting = true);
         let mut replies = self.session.perform_job_action(Action::Cancel, requests, snapshot, true);
         let has_replies = !replies.is_empty();
-        // No host lists a job during its login. An older host also answers `Gone` for a job that it has stopped.
-        for reply in replies.iter_mut().filter(|reply| reply.place == JobLocation::Local) {
-            if reply.outcome == Ok(Outcome::Gone) {
-                reply.outcome = Ok(Outcome::Failed("it has just started or ended; try again".to_owned()));
-            }
-        }
+        // An older host answers `Gone` both for a job that it has stopped and for one that has started elsewhere.
         replies.retain(|reply| !matches!(reply.outcome, Ok(Outcome::Running | Outcome::Gone)));
         self.report_outcomes(replies, &BTreeSet::new());
         has_replies
@@ -197,7 +193,7 @@ impl Canceller<'_> {
                     if let Err(error) = self.session.store.set_cancel_request(id, CancelRequest::Pending) {
                         self.session.console.warn(format_args!("cannot record the cancellation of {id}: {error}"));
                     }
-                    let subject = TargetJob { id, owner: Some(start.owner.clone()) };
+                    let subject = TargetJob::started(id, &start.owner);
                     requests.entry(snapshot.owner_process_location(record, start)).or_default().push(subject);
                     started_ids.insert(id);
                     unlisted_ids.extend((!snapshot.lists_supervisor(id, start)).then_some(id));
@@ -280,7 +276,7 @@ impl Canceller<'_> {
                 self.record_failure(&Failure::new(Exit::Refused, message, format_args!("run this on {host}")));
                 continue;
             };
-            requests.entry(place).or_default().push(TargetJob { id, owner: None });
+            requests.entry(place).or_default().push(TargetJob { id, owner: None, was_waiting: false });
         }
     }
 

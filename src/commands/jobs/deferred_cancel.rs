@@ -62,7 +62,7 @@ pub(crate) fn run(ids: &[String], client: &ClientArgs, console: &Console) -> Res
             if let Some(start) = snapshot.unfinished_start(job)
                 && session.store.cancel_request(job.record.id) != Some(CancelRequest::Refused)
             {
-                let target = TargetJob { id: job.record.id, owner: Some(start.owner.clone()) };
+                let target = TargetJob::started(job.record.id, &start.owner);
                 requests.entry(snapshot.owner_process_location(&job.record, start)).or_default().push(target);
             }
         }

@@ -200,7 +200,7 @@ impl<'a> JobSession<'a> {
         let mut action_replies = Vec::new();
         for ((place, subjects), result) in replies {
             let outcomes = result.map(BTreeMap::from_iter);
-            for TargetJob { id, owner } in subjects {
+            for TargetJob { id, owner, .. } in subjects {
                 let missing_outcome = || Outcome::Failed("the host's reply omits the job".to_owned());
                 let mut outcome = match &outcomes {
                     Ok(outcomes) => Ok(outcomes.get(&id).cloned().unwrap_or_else(missing_outcome)),

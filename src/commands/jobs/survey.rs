@@ -154,7 +154,7 @@ fn check_started_jobs<'a>(
             jobs_by_location
                 .entry(place)
                 .or_default()
-                .push(TargetJob { id: record.id, owner: Some(start.owner.clone()) });
+                .push(TargetJob::started(record.id, &start.owner));
         }
     }
     let outcome_to_job_end = |outcome| match outcome {

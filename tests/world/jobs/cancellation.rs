@@ -176,3 +176,28 @@ eventually on 2 peermon cancel late
 eventually all_gpus state free
 "#);
 }
+
+#[test]
+fn job_that_is_logging_in_is_not_reported_ended() {
+    run(r#"
+start_ada_network 0 1
+first=$(submit --gpu 1 -- ./job)
+eventually has_started $first
+echo '[ $(hostname) != node4 ] || { touch /tmp/logging-in; until [ -e /tmp/proceed ]; do sleep 0.1; done; }' >$ADA/.ssh/rc
+on 3 peermon run --gpu 1 --name late -- sh -c 'touch started; sleep 600' 2>late.log </dev/null &
+eventually grep -qs 'queue position' late.log
+on 2 as_ada strace -qq -o trace -P $RECORDS -e trace=getdents64 -e inject=getdents64:signal=STOP:when=1 \
+    /mnt/peermon cancel late 2>cancel.log &
+canceller=$!
+eventually grep -qs 'stopped by SIGSTOP' trace
+touch finish
+eventually test -e /tmp/logging-in
+kill -CONT $(pids_of '^/mnt/peermon cancel')
+exits 1 '' wait $canceller
+grep -q 'on node3.*just started' cancel.log
+touch /tmp/proceed
+eventually test -e started
+eventually on 2 peermon cancel late
+eventually all_gpus state free
+"#);
+}

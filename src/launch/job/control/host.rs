@@ -91,7 +91,7 @@ impl LocalJobs<'_> {
         self.stores.iter().find(|store| nfs::exists(&store.dir(id))).unwrap_or(&self.stores[0])
     }
 
-    fn check(&self, TargetJob { id, owner }: &TargetJob) -> Outcome {
+    fn check(&self, TargetJob { id, owner, .. }: &TargetJob) -> Outcome {
         let Some(owner) = owner else { return Outcome::Gone };
         // An owner records the end before it exits, so the record is read second.
         let is_running = owner.is_running();
@@ -118,7 +118,7 @@ impl LocalJobs<'_> {
     fn cancel(&self, jobs: &[TargetJob]) -> Outcomes {
         let deadline = clock::now().after(stop::STOP_TIMEOUT);
         let (mut outcomes, mut jobs_with_owner, mut jobs_without_owner) = (Outcomes::new(), Vec::new(), Vec::new());
-        for TargetJob { id, owner } in jobs.iter().cloned() {
+        for TargetJob { id, owner, .. } in jobs.iter().cloned() {
             let store = self.store_containing_job(id);
             let owner = match (owner, store.load(id)) {
                 (None, Ok(StoredJob { record, progress: JobProgress::Waiting })) => {
@@ -137,13 +137,19 @@ impl LocalJobs<'_> {
             }
             // An owner that was killed can leave processes, which only the daemon knows.
             jobs_without_owner.extend((!is_signalled).then_some(id));
-            jobs_with_owner.extend(owner.is_some().then_some(TargetJob { id, owner }));
+            jobs_with_owner.extend(owner.map(|owner| TargetJob::started(id, &owner)));
         }
         let mut stop_outcomes = stop::stop_jobs_listed_by_daemon(self.daemon.as_ref(), &jobs_without_owner, deadline);
         for job in jobs_with_owner {
             // On a full disk, the owner outlives the job.
             stop::wait_while(|| self.check(&job) == Outcome::Running, deadline);
             stop_outcomes.insert(job.id, self.check(&job));
+        }
+        // No host lists a job during its login, so one that has left the queue may be about to run.
+        for job in jobs.iter().filter(|job| job.was_waiting) {
+            if let Some(outcome @ Outcome::Gone) = stop_outcomes.get_mut(&job.id) {
+                *outcome = Outcome::Failed("it has just started or ended; try again".to_owned());
+            }
         }
         outcomes.extend(stop_outcomes);
         outcomes

@@ -44,6 +44,15 @@ pub(crate) struct TargetJob {
     pub id: JobId,
     /// The owner of a detached job that has started, if the caller has its record.
     pub owner: Option<HostProcess>,
+    /// Whether the caller saw it waiting. An older peermon ignores this.
+    #[serde(default)]
+    pub was_waiting: bool,
+}
+
+impl TargetJob {
+    pub fn started(id: JobId, owner: &HostProcess) -> Self {
+        Self { id, owner: Some(owner.clone()), was_waiting: false }
+    }
 }
 
 /// The state of a job after an action.
