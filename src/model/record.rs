@@ -18,7 +18,8 @@ impl OptionalFacts {
     /// Returns the encoded value of a metric.
     #[must_use]
     pub fn get(&self, number: u32) -> Option<&[u8]> {
-        self.0.binary_search_by_key(&number, |(number, _)| *number).ok().map(|index| &*self.0[index].1)
+        // A host has so few that a binary search is slower.
+        self.0.iter().find(|(stored, _)| *stored == number).map(|(_, bytes)| &**bytes)
     }
 
     /// Inserts or replaces a metric.

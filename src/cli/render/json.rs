@@ -30,6 +30,9 @@ pub fn hosts(local_name: Option<&HostName>, interval_hundredths: u32, hosts: &[&
             serde_json::to_writer(&mut out, &FieldValueJson { field, host }).expect("every map key is a string");
         }
         out.push(b'}');
+        if index == 0 {
+            out.reserve(out.len() * hosts.len());
+        }
     }
     out.extend_from_slice(b"]}\n");
     String::from_utf8(out).expect("JSON is UTF-8")

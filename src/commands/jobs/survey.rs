@@ -151,10 +151,7 @@ fn check_started_jobs<'a>(
         // A cancelled job stays listed for a moment, and a full disk may keep its end out of the record.
         let is_being_cancelled = || session.store.cancel_request(record.id) == Some(CancelRequest::Pending);
         if place == JobLocation::Local || !is_listed_as_running || is_being_cancelled() {
-            jobs_by_location
-                .entry(place)
-                .or_default()
-                .push(TargetJob::started(record.id, &start.owner));
+            jobs_by_location.entry(place).or_default().push(TargetJob::started(record.id, &start.owner));
         }
     }
     let outcome_to_job_end = |outcome| match outcome {

@@ -75,9 +75,9 @@ impl WebApp {
     fn dashboard_data_reply(&mut self, name: &str, query: &Query) -> Result<Reply, String> {
         Ok(Reply::json(match name {
             "overview" => {
-                let table = self.source.table_with_down_hosts()?;
+                let table = &self.source.snapshot_with_down_hosts()?.table;
                 let filter = query.get("q").unwrap_or_default();
-                dashboard::overview_json(&table, &self.source.query.rank(&table), filter, &self.rooms, self.show_users)
+                dashboard::overview_json(table, &self.source.query.rank(table), filter, &self.rooms, self.show_users)
             }
             "host" => self.host_details(query.get("name").unwrap_or_default())?.to_string(),
             "jobs" => self.jobs.dashboard_json(self.show_users)?,
@@ -171,8 +171,8 @@ impl WebApp {
             "text/plain; version=0.0.4; charset=utf-8"
         };
         // Dead hosts expire from the table within an hour, which must not clear an alert.
-        let full_table = include_all_hosts.then(|| self.source.table_with_down_hosts()).transpose()?;
-        let hosts = &full_table.as_ref().unwrap_or(table).hosts;
+        let full_snapshot = include_all_hosts.then(|| self.source.snapshot_with_down_hosts()).transpose()?;
+        let hosts = &full_snapshot.as_ref().map_or(table, |snapshot| &snapshot.table).hosts;
         let exported_hosts: Vec<&HostView> =
             hosts.iter().filter(|host| include_all_hosts || host.id == table.own).collect();
         let text = render::metrics::text(

@@ -15,6 +15,7 @@ const HOST_TABLE_CACHE_TTL: Duration = Duration::from_millis(500);
 const HISTORY_CACHE_TTL: Duration = Duration::from_secs(5);
 
 /// The daemon's state at one time.
+#[derive(Clone)]
 pub(super) struct Snapshot {
     pub table: HostTable,
     pub status: Option<DaemonStatus>,
@@ -55,14 +56,16 @@ impl DataSource {
         self.snapshot.get(HOST_TABLE_CACHE_TTL, fetch).clone()
     }
 
-    /// The table, plus the down hosts that only the history still knows.
-    pub(super) fn table_with_down_hosts(&mut self) -> Result<HostTable, String> {
-        let mut table = self.snapshot()?.table.clone();
+    /// The snapshot, plus the down hosts that only the history still knows.
+    pub(super) fn snapshot_with_down_hosts(&mut self) -> Result<Arc<Snapshot>, String> {
+        let mut snapshot = self.snapshot()?;
         let cached_down_hosts = self.down_hosts_cache.get(HISTORY_CACHE_TTL, || {
             down_hosts::fetch_expired_hosts(&self.query.settings, &self.query.daemon).unwrap_or_default()
         });
-        down_hosts::merge_expired_hosts(&mut table, cached_down_hosts);
-        Ok(table)
+        if !cached_down_hosts.is_empty() {
+            down_hosts::merge_expired_hosts(&mut Arc::make_mut(&mut snapshot).table, cached_down_hosts);
+        }
+        Ok(snapshot)
     }
 
     pub(super) fn history(&self, query: &HistoryQuery) -> Result<HistoryReply, String> {
