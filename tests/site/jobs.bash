@@ -57,8 +57,12 @@ review_sweep() {
     printed 'seed6.* failed|failed .*seed6'
     expect 0 as "$1" gpu2 "peermon logs -n 1 'seed*' --failed"
     printed finished
+}
+
+# rerun_failure USER COUNT: the job fails again, and is the user's job number COUNT.
+rerun_failure() {
     expect 3 as "$1" gpu2 "peermon rerun 'seed*' --failed; peermon wait 'seed*'"
-    ran_once "$1" 7
+    ran_once "$1" "$2"
 }
 
 # finish_walk_through BOB CAROL: Bob adds a job on gpu2 to Carol's sweep. They log out, and return when all jobs have ended.
@@ -66,7 +70,7 @@ finish_walk_through() {
     local bert
     step "a second user"
     as "$1" gpu2 'peermon ssh-config prepare'
-    bert=$(as "$1" gpu2 'peermon run --detach --gpu 1 --cpus 1 --time 8h --name bert -- ./job')
+    bert=$(as "$1" gpu2 'peermon run --detach --gpu 1 --time 8h --name bert -- ./job')
     eventually as "$1" gpu2 "[ \$(peermon jobs --all | grep -cE '$2.* (running|waiting)') = 6 ]"
     ran_once "$2" 2
 
@@ -77,9 +81,16 @@ finish_walk_through() {
     release_jobs "$2"
     ends_as "$1" "$bert" 'done'
     wait_for_sweep "$2"
+    # Bob's job was submitted last, but has overtaken the sweep.
+    on fs "ls -t /export/home/{$1,$2}/runs.* | sed -n 1p | grep /$2/"
 
     step "the next morning"
     review_sweep "$2"
+    # The previous release kept no environment, so Carol pastes the command from the hint.
+    expect 1 as "$2" gpu2 "peermon rerun 'seed*' --failed"
+    printed 'environment was not kept'
+    expect 3 as "$2" gpu2 "${output##*run: }; peermon wait seed6"
+    rerun_failure "$2" 8
     expect 0 as "$1" gpu1 'peermon wait bert; peermon logs bert; script -qec "peermon run --gpu 1 -t -- tty" /dev/null'
     printed finished
     printed /dev/pts

@@ -12,9 +12,10 @@ as "$ada" gpu1 'mkdir /tmp/$USER; cd /tmp/$USER
     until [ -e silent ]; do sleep 1; done
     peermon jobs 2>jobs & jobs=$!
     peermon jobs --all 2>all & all=$!
-    smarterSSH -N 2>ssh
+    smarterSSH -N 2>ssh & ssh=$!
     wait $jobs
-    wait $all' &
+    wait $all
+    kill $ssh' &
 login=$!
 eventually on gpu1 "test -d /tmp/$ada"
 at_exit on fs 'nft flush ruleset'

@@ -13,3 +13,4 @@ expect 0 as "$ada" gpu2 'while list=$(peermon jobs); echo "$list"; [[ $list =~ w
 not_printed 'stalled|lost'
 wait_for_sweep "$ada"
 review_sweep "$ada"
+rerun_failure "$ada" 7

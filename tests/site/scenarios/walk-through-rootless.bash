@@ -28,7 +28,7 @@ submit_sweep "$carol"
 
 step "upgrade"
 cargo_install "$ada" /opt/peermon
-as "$ada" gpu1 'peermon net up'
+as "$ada" gpu1 'peermon net up --show-users'
 for host in "${HOSTS[@]}"; do
     as "$ada" "$host" 'cmp /opt/peermon/bin/peermon /proc/$(cat .local/state/peermon/$HOSTNAME/*.pid)/exe'
 done
