@@ -16,9 +16,11 @@ use crate::launch::job::caller::environment::{self, CallerEnvironment};
 use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::caller::status::io_error_mapper;
 use crate::launch::job::frames::{self, JobRole, JobSpec};
+use crate::launch::job::sweep;
 use crate::launch::launcher::Launcher;
 use crate::launch::reserve::request_constraints_hash;
 use crate::launch::ssh::command::LoginSettings;
+use crate::launch::ssh::config_cache::ConfigCache;
 use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::reuse::ConnectionReuse;
 use crate::model::job::{JobId, JobRequest, Resources};
@@ -131,6 +133,9 @@ pub(crate) fn prepare_job<'a>(
     let mut launcher = Launcher::new(query, login, console);
     launcher.verbose = args.verbose;
     launcher.reuse = ConnectionReuse::new(&launcher.query.settings);
+    if launcher.reuse.is_some() {
+        launcher.login.config_cache = sweep::local_directory().ok().map(|path| ConfigCache(path.join("ssh-config")));
+    }
     launcher.should_probe &= !args.no_probe;
     Ok((plan, launcher))
 }

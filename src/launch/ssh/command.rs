@@ -4,6 +4,7 @@ use std::ffi::{OsStr, OsString};
 use std::fmt;
 use std::process::Command;
 
+use super::config_cache::ConfigCache;
 use super::effective::EffectiveConfig;
 use super::options::SshOptions;
 use super::route::Route;
@@ -22,11 +23,20 @@ pub(crate) struct LoginSettings {
     pub user: Option<String>,
     /// Whether the destination is a name or an address.
     pub host_naming: HostNamingMode,
+    /// Set for jobs that may reuse connections.
+    pub config_cache: Option<ConfigCache>,
 }
 
 impl LoginSettings {
     pub fn new(settings: &LoadedSettings, options: SshOptions) -> Self {
-        Self { program: program(settings), options, user: None, host_naming: HostNamingMode::Names }
+        Self { program: program(settings), options, user: None, host_naming: HostNamingMode::Names, config_cache: None }
+    }
+
+    /// The configuration for a command that was built from these settings.
+    pub fn effective_config(&self, ssh: &SshCommand) -> EffectiveConfig {
+        self.config_cache
+            .as_ref()
+            .map_or_else(|| ssh.effective_config(), |cache| cache.effective_config(ssh, &self.options))
     }
 }
 

@@ -97,7 +97,7 @@ impl EffectiveConfig {
     }
 
     /// Parses `keyword value` lines and ignores invalid ones.
-    fn parse(text: &str) -> Self {
+    pub(super) fn parse(text: &str) -> Self {
         let value = |keyword: &str| {
             let line = text.lines().find_map(|line| line.strip_prefix(keyword)?.strip_prefix(' '));
             line.map(str::trim).filter(|value| !value.is_empty() && *value != "none")

@@ -5,6 +5,7 @@ mod banner;
 pub mod candidates;
 mod canonical_args;
 pub mod command;
+pub mod config_cache;
 pub mod credentials;
 pub mod deadline;
 pub mod effective;

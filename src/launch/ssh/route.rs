@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use super::command::{LoginSettings, passthrough_args};
+use super::command::{LoginSettings, SshCommand, passthrough_args};
 use super::effective::{AddressFamily, EffectiveConfig};
 use crate::cli::render::names::HostNamingMode;
 use crate::model::HostView;
@@ -44,11 +44,7 @@ impl Route {
             return Self::by_address(login, host);
         }
         let lookup = PendingNameLookups::start([name]);
-        let effective = EffectiveConfig::for_destination(
-            &login.program,
-            &passthrough_args(&login.options),
-            &destination_with_user(login, name),
-        );
+        let effective = effective_config(login, passthrough_args(&login.options), name);
         match effective.hostname.clone().filter(|hostname| !hostname.eq_ignore_ascii_case(name)) {
             Some(hostname) => {
                 let literal_addresses = hostname.parse().ok().map(|address: IpAddr| vec![address.to_canonical()]);
@@ -105,8 +101,7 @@ impl Route {
         let mut options = passthrough_args(&login.options);
         options.extend(["-o".into(), host_key_alias_option(host.name.as_str())]);
         let destination = host.address.to_string();
-        let effective =
-            EffectiveConfig::for_destination(&login.program, &options, &destination_with_user(login, &destination));
+        let effective = effective_config(login, options, &destination);
         let address = address_in_family(host, effective.family);
         let destination = address.map_or(destination, |address| address.to_string());
         let route = Self::from_config(login, &destination, effective, address.into_iter().collect());
@@ -173,6 +168,10 @@ fn option_that_prevents_probing(login: &LoginSettings) -> Option<String> {
     let query_or_control_option = login.options.others.iter().find(|arg| is_query_or_control_option(arg));
     let jump = login.options.jump.as_ref().map(|_| "-J requires ssh to connect by itself".to_owned());
     query_or_control_option.map(|arg| format!("ssh {} does not connect", arg.to_string_lossy())).or(jump)
+}
+
+fn effective_config(login: &LoginSettings, options: Vec<OsString>, destination: &str) -> EffectiveConfig {
+    login.effective_config(&SshCommand::new(&login.program, options, &destination_with_user(login, destination)))
 }
 
 fn host_key_alias_option(name: &str) -> OsString {

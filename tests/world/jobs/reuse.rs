@@ -292,3 +292,24 @@ touch finish.other
 wait $!
 "#);
 }
+
+#[test]
+fn cached_ssh_configuration_follows_its_files() {
+    run(r#"
+start_lab 0
+start_sshd 3 -o AcceptEnv=SET
+mkdir ~/.ssh/parts
+echo 'Include parts/*' >>~/.ssh/config
+variable() { peermon run -- sh -c 'echo $SET'; }
+skips_ssh() { strace -f -qq -e trace=execve -o trace peermon run -- true && ! grep -q '"-G"' trace; }
+eventually skips_ssh
+for value in one two; do
+    echo "SetEnv SET=$value" >~/.ssh/parts/new
+    same "$(variable)" $value
+done
+printf '%s\n' 'Match exec "test -e /tmp/flag"' 'SetEnv SET=flag' >~/.ssh/parts/new
+same "$(variable)" ''
+touch /tmp/flag
+same "$(variable)" flag
+"#);
+}

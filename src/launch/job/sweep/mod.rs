@@ -18,7 +18,7 @@ use crate::os::fs::runtime::{self, SocketAccess};
 use crate::os::process::privileges;
 
 /// This user's private directory on this host. It outlasts a logout, and does not depend on the home directory.
-pub(super) fn local_directory() -> io::Result<PathBuf> {
+pub(crate) fn local_directory() -> io::Result<PathBuf> {
     let ensure = |parent: &str| {
         let directory = PathBuf::from(format!("{parent}/peermon-jobs-{}", privileges::current_uid()));
         runtime::ensure_dir(&directory, SocketAccess::Private, None).map(|()| directory)

@@ -7,19 +7,17 @@ pub mod control;
 pub mod pool;
 
 use std::cell::Cell;
+use std::env;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{env, iter};
-
-use nix::unistd::{Uid, User};
 
 use super::command::{LoginSettings, SshCommand};
+use super::config_cache::ConfigFile;
 use super::effective::EffectiveConfig;
 use super::route::Route;
 use super::unattended::AGENT_VAR;
@@ -32,8 +30,6 @@ use pool::{ConnectionSlot, Pool};
 
 /// Long enough for the next job of a loop or a queue, and short enough that a finished sweep leaves no logins.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-
-const SYSTEM_CONFIG: &str = "/etc/ssh/ssh_config";
 
 /// The `ControlPath` that shows that the user has set none.
 const SENTINEL_CONTROL_PATH: &str = "/peermon-unset";
@@ -88,9 +84,9 @@ impl ConnectionReuse {
         console: &Console,
     ) -> Result<PooledConnection, &'static str> {
         let ssh = SshCommand::for_route(login, route);
-        let config = route.config.get_or_insert_with(|| ssh.effective_config());
+        let config = route.config.get_or_insert_with(|| login.effective_config(&ssh));
         check_config(config)?;
-        let files = read_config_files(login);
+        let files: Vec<Vec<u8>> = ConfigFile::list(&login.options).iter().map(ConfigFile::read).collect();
         let key = connection_key(&(host.id.as_u64(), ssh.args(), &files, self.has_trusted_names_setting), config);
         let take_connection = || {
             let pool = Pool::open()?;
@@ -154,19 +150,6 @@ fn connection_key(arguments: &impl Hash, config: &EffectiveConfig) -> String {
     let mut hasher = DefaultHasher::new();
     (arguments, &config.text, agents, kerberos, control_group, namespaces, directory).hash(&mut hasher);
     format!("{:016x}", hasher.finish())
-}
-
-/// The contents of the files that ssh reads, in order. A missing one is empty.
-fn read_config_files(login: &LoginSettings) -> Vec<Vec<u8>> {
-    let paths: Vec<PathBuf> = if let Some(path) = &login.options.config {
-        vec![path.into()]
-    } else {
-        // ssh ignores HOME.
-        let user = User::from_uid(Uid::current()).ok().flatten();
-        user.map(|user| user.dir.join(".ssh/config")).into_iter().chain(iter::once(SYSTEM_CONFIG.into())).collect()
-    };
-    let read = |path: &Path| path.is_file().then(|| fs::read(path).ok()).flatten().unwrap_or_default();
-    paths.iter().map(|path| read(path)).collect()
 }
 
 /// `ssh -G` prints the same for `ControlMaster no` and `ControlPath none` as for no setting. So this appends other values to
