@@ -301,7 +301,8 @@ start_sshd 3 -o AcceptEnv=SET
 mkdir ~/.ssh/parts
 echo 'Include parts/*' >>~/.ssh/config
 variable() { peermon run -- sh -c 'echo $SET'; }
-skips_ssh() { strace -f -qq -e trace=execve -o trace peermon run -- true && ! grep -q '"-G"' trace; }
+# strace would wait for a master that its job had started.
+skips_ssh() { peermon run -- true && strace -f -qq -e trace=execve -o trace peermon run -- true && ! grep -q '"-G"' trace; }
 eventually skips_ssh
 for value in one two; do
     echo "SetEnv SET=$value" >~/.ssh/parts/new

@@ -142,7 +142,7 @@ same "$(grep -c 'Permission denied' /tmp/lab/stderr.log)" 3
 fn run_command_waits_for_installed_daemon_to_start() {
     run(r#"
 start_lab 1
-kill -9 "$(</tmp/lab/1/pid)"
+stop_daemon 1 KILL
 exits 125 'no daemon' peermon run --no-wait -- true
 # Nothing shows that a daemon belongs at this socket, so the wait is short.
 exits 125 'no daemon' timeout 60 peermon run --socket /tmp/missing.sock -- true
