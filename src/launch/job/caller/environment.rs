@@ -92,7 +92,7 @@ impl EnvVarArg {
     pub(crate) fn value(&self) -> Result<OsString, Failure> {
         let name = &self.name;
         let value = self.value.clone().or_else(|| env::var_os(self.carrier_name())).or_else(|| env::var_os(name));
-        let hint = format_args!("export it, or use --env {name}=VALUE");
+        let hint = format!("export it, or use --env {name}=VALUE");
         value.ok_or_else(|| Failure::new(Exit::Usage, format_args!("--env: {name} is not set"), hint))
     }
 }
