@@ -10,6 +10,7 @@ fn sweep_skips_hosts_that_cannot_start_it() {
     run(r#"
 start_ada_network 1 1 1 1 1
 set_load 7 2
+eventually has_hosts 1 --where 'load > 1'
 as_ada mkdir bin interpreters logs
 ln -s /bin/sh interpreters/sh
 printf '#!/usr/bin/env lab-sh\nhostname >>runs; sleep 0.5\n' >bin/sim
@@ -35,6 +36,28 @@ wait $!
 }
 
 #[test]
+fn submission_looks_beyond_four_hosts_with_different_faults() {
+    run(r#"
+start_ada_network 1 1 1 1 1
+# The second best host is checked last.
+set_load 4 10
+for host in 5 6 7; do set_load $host 50; done
+eventually has_hosts 3 --where 'load > 30'
+eventually has_hosts 1 --where 'load < 1'
+as_ada mkdir bin logs
+printf '#!/bin/sh\nhostname >>runs\n' >bin/sim
+chmod +x bin/sim
+for host in 3 5; do on $host mount -t tmpfs tmpfs bin; done
+for host in 6 7; do on $host mount -t tmpfs -o ro tmpfs logs; done
+ends_with 0 "$(submit --log logs/sim -- bin/sim)"
+same "$(<runs)" node4
+before=$(logins)
+exits 127 'command not found' submit -- pyhton
+[ $(($(logins) - before)) -le 4 ]
+"#);
+}
+
+#[test]
 fn typo_fails_although_other_hosts_are_busy() {
     run(r#"
 start_ada_network 1 1 1
@@ -53,6 +76,7 @@ fn ranks_replace_host_without_program() {
     run(r#"
 start_ada_network 1 1 1
 set_load 5 3
+eventually has_hosts 1 --where 'load > 1'
 as_ada mkdir bin
 printf '#!/bin/sh\nhostname >>runs\n' >bin/sim
 chmod +x bin/sim

@@ -1,6 +1,7 @@
 //! Finds the hosts for each attempt to start a job, and carries out the steps of the [`StartPolicy`] in between.
 
 use std::collections::BTreeMap;
+use std::mem;
 use std::time::Duration;
 
 use super::foreground::LaunchObserver;
@@ -168,7 +169,8 @@ impl<'a> HostSearch<'a> {
         self.adopt_refused_logins()?;
         hosts.retain(|host| self.should_check(host));
         let mut result = CheckResult::default();
-        for host in hosts.into_iter().take(self.policy.checked_hosts_max()) {
+        let mut causes = Vec::new();
+        for host in hosts {
             let outcome = self.check_host(host)?;
             // The ranks of a coordinator do not detach, so a peermon that is too old for the check will do.
             let can_run_rank = self.mode != StartMode::Foreground
@@ -178,10 +180,16 @@ impl<'a> HostSearch<'a> {
                 result.accepting_host = Some(host.clone());
                 break;
             }
-            result.failed_hosts.extend(self.record_failure(host.clone(), outcome));
+            let failed = self.record_failure(host.clone(), outcome);
+            // Only a cause that repeats points to the job and not to the hosts.
+            let cause = failed.as_ref().map(|failed| (mem::discriminant(&failed.kind), failed.status.code));
+            causes.push(cause);
+            let has_repeated =
+                causes.iter().filter(|other| **other == cause).count() >= self.policy.checked_hosts_max();
+            result.failed_hosts.extend(failed);
             // A user who logs in with a password would be refused by every host.
             let may_need_password = self.mode == StartMode::Foreground && self.policy.has_login_failed(host.id);
-            if may_need_password || self.policy.has_too_many_failed_logins() {
+            if has_repeated || may_need_password || self.policy.has_too_many_failed_logins() {
                 break;
             }
         }

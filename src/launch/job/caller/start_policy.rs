@@ -20,7 +20,7 @@ pub(crate) const FAILED_LOGINS_MAX: usize = 3;
 /// One refusal may be the host's fault. More would count towards a ban wherever passwords are the rule.
 const SUBMISSION_FAILED_LOGINS_MAX: usize = 2;
 
-/// The most hosts that are checked in a row while a user waits for the answer.
+/// While a user waits for the answer, checks end when this many hosts have failed for the same reason.
 const CHECKED_HOSTS_MAX: usize = 4;
 
 /// How often a host may close the connection without a reason before that counts as a refusal.
@@ -224,7 +224,7 @@ impl StartPolicy {
         !self.has_login_failed(host) && self.hosts.get(&host).is_none_or(|counts| counts.faults == 0)
     }
 
-    /// How many hosts to check before concluding that none can start the job.
+    /// How many hosts must fail a check for the same reason before concluding that none can start the job.
     pub fn checked_hosts_max(&self) -> usize {
         if self.mode == StartMode::Queued { usize::MAX } else { CHECKED_HOSTS_MAX }
     }
