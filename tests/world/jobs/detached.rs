@@ -343,6 +343,7 @@ fn target_with_older_peermon_is_avoided() {
     run(r#"
 start_ada_network 0 0
 set_load 4 8
+eventually has_hosts 1 --where 'load > 1'
 cat >/tmp/older <<'END'
 #!/bin/sh
 [ "$2" = protocol ] && echo peermon-hold-1. || touch /tmp/older-was-used

@@ -228,6 +228,7 @@ fn long_job_avoids_hosts_with_shorter_max_job_time() {
     run(r#"
 start_gpu_lab 0 0
 set_load 4 3
+eventually has_hosts 1 --where 'load > 1'
 set_limits 3 'max_job_time = "1h"'
 eventually exits 125 'request: --time exceeds max_job_time = 1 h' peermon run --exclude node4 --time 2h --wait 1 -- true
 same "$(peermon run --time 2h -- printenv HOST_NUMBER)" 4
