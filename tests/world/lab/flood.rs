@@ -12,7 +12,7 @@ use peermon::model::{
 };
 
 use super::harness::{Lab, flood};
-use super::resources::resident_kib;
+use super::resources::resident_data_kib;
 use super::{in_exclusive_lab, in_lab};
 use crate::forged::forged_records;
 
@@ -173,8 +173,8 @@ fn unknown_peers_cannot_cause_traffic_amplification() {
 const INVENTED_HOSTS: u16 = 400;
 const HANDOVERS: u32 = 100_000;
 
-/// The daemon's memory limit under that load.
-const MAX_RESIDENT_KIB: u64 = 16 << 10;
+/// The limit on the daemon's data under that load.
+const MAX_RESIDENT_KIB: u64 = 3_500;
 
 #[test]
 fn memory_stays_bounded_under_forged_gossip_messages() {
@@ -223,7 +223,7 @@ fn memory_stays_bounded_under_forged_gossip_messages() {
                 thread::sleep(Duration::from_millis(1));
             }
             if sent % 10_000 == 0 {
-                let resident = resident_kib(&mut lab.hosts_mut()[0]);
+                let resident = resident_data_kib(&mut lab.hosts_mut()[0]);
                 assert!(resident < MAX_RESIDENT_KIB, "{resident} KiB after {sent} handovers");
             }
         }
@@ -231,7 +231,7 @@ fn memory_stays_bounded_under_forged_gossip_messages() {
         let rejected = status.rejects.iter().find(|reject| reject.reason == "member_budget").map(|reject| reject.count);
         let processed = status.datagrams_in - rejected.expect("the member's rate limit was never reached");
         assert!(processed > u64::from(INVENTED_HOSTS), "datagrams within the rate limit must be processed: {status:?}");
-        let resident = [0, 1].map(|host| resident_kib(&mut lab.hosts_mut()[host]));
+        let resident = [0, 1].map(|host| resident_data_kib(&mut lab.hosts_mut()[host]));
         eprintln!("{resident:?} KiB, {known_hosts} hosts, {processed} read");
         assert!(resident.iter().all(|resident| *resident < MAX_RESIDENT_KIB), "{resident:?} KiB");
         assert!(

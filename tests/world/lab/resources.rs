@@ -47,9 +47,10 @@ fn cpu_ticks(host: &mut Host) -> u64 {
     fields.split_whitespace().skip(11).take(2).map(|field| field.parse::<u64>().unwrap()).sum()
 }
 
-pub(super) fn resident_kib(host: &mut Host) -> u64 {
+/// The daemon's resident data. Its resident code varies by megabytes with the state of the page cache.
+pub(super) fn resident_data_kib(host: &mut Host) -> u64 {
     let text = fs::read_to_string(format!("/proc/{}/status", host.daemon().pid())).unwrap();
-    let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
+    let line = text.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
     line.trim().trim_end_matches(" kB").parse().unwrap()
 }
 
@@ -192,7 +193,8 @@ fn timing_peer_restarts_leak_no_memory_or_descriptors() {
             lab[index].start();
             restarts += 1;
             if start.elapsed() > SECOND * 6 && baseline.is_none() {
-                baseline = Some([0, 1].map(|index| (resident_kib(&mut lab[index]), open_file_count(&mut lab[index]))));
+                baseline =
+                    Some([0, 1].map(|index| (resident_data_kib(&mut lab[index]), open_file_count(&mut lab[index]))));
             }
             // The two hosts that never restart always list each other as available.
             for (observer, peer) in [(0, "host-2"), (1, "host-1")] {
@@ -203,9 +205,9 @@ fn timing_peer_restarts_leak_no_memory_or_descriptors() {
         }
         let before = baseline.expect("no baseline was taken");
         for index in [0, 1] {
-            let (memory, open_files) = (resident_kib(&mut lab[index]), open_file_count(&mut lab[index]));
+            let (memory, open_files) = (resident_data_kib(&mut lab[index]), open_file_count(&mut lab[index]));
             eprintln!("{restarts} restarts: {:?} then {memory} KiB and {open_files} files", before[index]);
-            assert!(memory * 10 <= before[index].0 * 11, "{memory} KiB after {}", before[index].0);
+            assert!(memory <= before[index].0 + 512, "{memory} KiB after {}", before[index].0);
             assert!(open_files <= before[index].1 + 2, "{open_files} files after {}", before[index].1);
             assert!(lab[index].table().unwrap().hosts.len() == 20, "restarts must not add hosts");
         }
