@@ -9,6 +9,7 @@
 )]
 
 mod ages;
+mod amplification;
 mod authentication;
 mod bounds;
 mod crashes;
@@ -30,6 +31,7 @@ mod rejoining;
 mod relays;
 mod reservations;
 mod rng;
+mod sealing;
 mod steady_state;
 mod stress;
 mod trust;

@@ -1,4 +1,4 @@
-//! Fast integration tests, grouped by feature. They need neither root nor packages and take under a minute.
+//! Fast integration tests, grouped by feature. They need neither root nor packages.
 #![allow(
     clippy::unwrap_used,
     clippy::disallowed_methods,
@@ -43,7 +43,6 @@ mod query_watch;
 mod ranking;
 mod release_workflow;
 mod reminders;
-mod sealing;
 mod settings;
 mod setup_network;
 mod simulate;

@@ -43,6 +43,7 @@ mod sensors;
 mod serve;
 mod service;
 mod shell_completion;
+mod simulate;
 mod ssh_placement;
 mod systemd_units;
 mod top;

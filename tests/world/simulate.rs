@@ -1,0 +1,39 @@
+//! Runs of `peermon simulate` that need an optimised program. The others are in tests/it/simulate.rs.
+
+use serde_json::Value;
+
+use crate::command::Sandbox;
+
+#[track_caller]
+fn simulate_json(args: &str) -> Vec<Value> {
+    let output = Sandbox::new().run(&format!("simulate --json --interval 5 {args}"));
+    assert_eq!(output.code, Some(0), "{}", output.stderr);
+    let mut report: Value = serde_json::from_str(&output.stdout).unwrap();
+    report["runs"].as_array_mut().unwrap().drain(..).collect()
+}
+
+fn metric(run: &Value, name: &str) -> f64 {
+    run[name].as_f64().unwrap_or_else(|| panic!("{name} in {run}"))
+}
+
+#[test]
+fn injected_faults_affect_metrics() {
+    let run = |args: &str| simulate_json(&format!("-n 12 --hours 0.05 {args}")).remove(0);
+    let quiet = run("");
+    let split = run("--split 50:50,1m..2m");
+    assert!(metric(&split, "missing") > 0.0, "{split}");
+    let total_loss = run("--loss 100");
+    assert!(
+        total_loss["age_mean_seconds"].is_null()
+            && total_loss["crash_seconds"].is_null()
+            && total_loss["leave_seconds"].is_null(),
+        "{total_loss}"
+    );
+    let killed = run("--kill 50%");
+    assert_eq!(metric(&killed, "crashed"), 6.0);
+    for args in ["--churn 200", "--slow 30%", "--cut 20%", "--loss 20% --delay 1..50"] {
+        let run = run(args);
+        assert_ne!(run["fingerprint"], quiet["fingerprint"], "{args}");
+        assert!(metric(&run, "missing") < 0.3 * metric(&run, "looks"), "{args}: {run}");
+    }
+}
