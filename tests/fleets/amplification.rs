@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use peermon::cluster::session::{DATAGRAM_LEN_DEFAULT, DecryptedDatagram, Keyring, Session};
 use peermon::model::{
-    Age, Aged, Body, Destination, KnownVersion, Member, Message, NetworkList, NodeId, Record, SeededRng, SessionId,
-    Suspicion, Timestamp, Version,
+    Age, Aged, Body, Destination, KnownVersion, Member, Message, NetworkList, NodeId, Record, SessionId, Suspicion,
+    Timestamp, Version,
 };
+
+use crate::rng::TestRng;
 
 const NOW: Timestamp = Timestamp::ZERO;
 
@@ -29,8 +31,8 @@ fn message_to(sender: &mut Session, receiver: &Member, message: &Message) -> Vec
 }
 
 /// Requests and replies of many lengths.
-fn any_message(rng: &mut SeededRng) -> Message {
-    let known = |rng: &mut SeededRng| KnownVersion { id: node_id(rng), version: Version::default() };
+fn any_message(rng: &mut TestRng) -> Message {
+    let known = |rng: &mut TestRng| KnownVersion { id: node_id(rng), version: Version::default() };
     match rng.number_below(7) {
         0 => Message::Heartbeat,
         1 => Message::Ping { token: rng.next_u64() as u32 },
@@ -42,7 +44,7 @@ fn any_message(rng: &mut SeededRng) -> Message {
     }
 }
 
-fn any_record(rng: &mut SeededRng) -> Aged<Record> {
+fn any_record(rng: &mut TestRng) -> Aged<Record> {
     let (id, accuser) = (node_id(rng), node_id(rng));
     let value = Record::Suspicion(Suspicion {
         id,
@@ -54,7 +56,7 @@ fn any_record(rng: &mut SeededRng) -> Aged<Record> {
     Aged { age: Age::default(), value }
 }
 
-fn node_id(rng: &mut SeededRng) -> NodeId {
+fn node_id(rng: &mut TestRng) -> NodeId {
     let mut bytes = [0; 6];
     bytes.copy_from_slice(&rng.next_u64().to_be_bytes()[..6]);
     NodeId::from_bytes(bytes)
@@ -62,7 +64,7 @@ fn node_id(rng: &mut SeededRng) -> NodeId {
 
 #[test]
 fn unverified_address_gets_no_more_bytes_than_it_sent() {
-    let mut rng = SeededRng::new(1);
+    let mut rng = TestRng::new(1);
     let mut host = session(1);
     let (id, key_ids) = (NodeId::derive(address(1).ip(), 1288, 0), Keyring::for_open_network("lab").key_ids());
     let host_member = Member { id, address: address(1), session: host.id(), key_ids, key: None };
