@@ -103,6 +103,7 @@ fn time_with_daemon(daemon: &Daemon, port: u16, goal: f64) {
     let by_name = vec!["ssh", "--exclude-self", "-F", "none", "-o", &port_option];
     let by_address = [&by_name[..], &["-I"]].concat();
     let mpigen = vec!["mpigen", "-n", "100", "-q", file];
+    let mpigen_by_address = [&mpigen[..], &["-I"]].concat();
     let row = |label, program, arguments, goal| Row { label, program, arguments, goal };
     let rows = [
         row("ssh -V (reference)", ssh, vec!["-V"], None),
@@ -113,6 +114,7 @@ fn time_with_daemon(daemon: &Daemon, port: u16, goal: f64) {
         row("mpigen -n 100 onto a tmpfs", &peermon, mpigen, Some(10.0)),
         row("ssh 127.7.0.1, until the server's banner", ssh, ssh_args_for("127.7.0.1"), None),
         row("ssh lab, until the server's banner", ssh, ssh_args_for("lab"), None),
+        row("mpigen -n 100 -I, which looks up no name", &peermon, mpigen_by_address, None),
     ];
     let run = |row: &Row<'_>| {
         let mut command = Command::new(row.program);
