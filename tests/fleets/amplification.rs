@@ -1,34 +1,16 @@
 //! A forged source address cannot make a host send more than it receives.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use peermon::cluster::session::{DATAGRAM_LEN_DEFAULT, DecryptedDatagram, Keyring, Session};
+use peermon::cluster::session::DecryptedDatagram;
 use peermon::model::{
-    Age, Aged, Body, Destination, KnownVersion, Member, Message, NetworkList, NodeId, Record, SessionId, Suspicion,
-    Timestamp, Version,
+    Age, Aged, Body, Destination, KnownVersion, Message, NodeId, Record, Suspicion, Timestamp, Version,
 };
 
 use crate::rng::TestRng;
-
-const NOW: Timestamp = Timestamp::ZERO;
-
-/// Host number `number`, with no peers.
-fn session(number: u64) -> Session {
-    let keyring = Keyring::for_open_network("lab");
-    Session::new(NOW, "lab", keyring, NetworkList::default(), DATAGRAM_LEN_DEFAULT, SessionId::from_entropy(number))
-}
-
-fn address(number: u32) -> SocketAddr {
-    (Ipv4Addr::from(0x0a00_0000 + number), 1288).into()
-}
-
-fn message_to(sender: &mut Session, receiver: &Member, message: &Message) -> Vec<u8> {
-    sender.add_member(NOW, receiver.clone());
-    let sealed = sender.seal(NOW, &Destination::Member(receiver.id), message).unwrap();
-    sealed.datagrams.into_iter().next().unwrap()
-}
+use crate::sealing::Host;
 
 /// Requests and replies of many lengths.
 fn any_message(rng: &mut TestRng) -> Message {
@@ -65,19 +47,17 @@ fn node_id(rng: &mut TestRng) -> NodeId {
 #[test]
 fn unverified_address_gets_no_more_bytes_than_it_sent() {
     let mut rng = TestRng::new(1);
-    let mut host = session(1);
-    let (id, key_ids) = (NodeId::derive(address(1).ip(), 1288, 0), Keyring::for_open_network("lab").key_ids());
-    let host_member = Member { id, address: address(1), session: host.id(), key_ids, key: None };
-    let mut requesters: Vec<Session> = (2..40).map(session).collect();
-    let mut now = NOW;
+    let Host { session: mut host, member: host_member } = Host::new(1, 1);
+    let mut requesters: Vec<Host> = (2..40).map(|number| Host::new(number, number.into())).collect();
+    let mut now = Timestamp::ZERO;
     let (mut received_bytes, mut sent_bytes): (BTreeMap<IpAddr, usize>, BTreeMap<IpAddr, usize>) = Default::default();
     for _ in 0..100_000 {
         now = now.after(Duration::from_micros(rng.number_below(2_000) as u64));
         let requester = &mut requesters[rng.number_below(38)];
-        let from = address(100 + rng.number_below(10) as u32);
+        let from = SocketAddr::from(([192, 0, 2, 100 + rng.number_below(10) as u8], 1288));
         let request = match rng.number_below(4) {
-            0 => requester.hello(now, host_member.address).datagrams.remove(0),
-            _ => message_to(requester, &host_member, &any_message(&mut rng)),
+            0 => requester.session.hello(now, host_member.address).datagrams.remove(0),
+            _ => requester.seal_for(&host_member, &any_message(&mut rng)),
         };
         *received_bytes.entry(from.ip()).or_default() += request.len();
         match host.decrypt_incoming(now, from, &request) {

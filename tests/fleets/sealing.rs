@@ -22,9 +22,9 @@ const PROPTEST_CASES: u32 = 1_000;
 const NOW: Timestamp = Timestamp::ZERO;
 
 /// A host's session, and the member entry that its peers derive from its metadata.
-struct Host {
-    session: Session,
-    member: Member,
+pub struct Host {
+    pub session: Session,
+    pub member: Member,
 }
 
 /// Returns the key file for test key `number`.
@@ -37,7 +37,7 @@ fn test_keyring(keys: &[u8]) -> Keyring {
 }
 
 impl Host {
-    fn new(number: u8, session: u64) -> Self {
+    pub fn new(number: u8, session: u64) -> Self {
         Self::in_network("lab", test_keyring(&[1]), number, session)
     }
 
@@ -56,7 +56,7 @@ impl Host {
     }
 
     /// Admits `receiver` and seals one datagram for it.
-    fn seal_for(&mut self, receiver: &Member, message: &Message) -> Vec<u8> {
+    pub fn seal_for(&mut self, receiver: &Member, message: &Message) -> Vec<u8> {
         self.session.add_member(NOW, receiver.clone());
         let sealed = self.session.seal(NOW, &Destination::Member(receiver.id), message).unwrap();
         assert_eq!(sealed.to, receiver.address);

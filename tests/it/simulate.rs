@@ -7,21 +7,10 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 use crate::command::{Outcome, Sandbox, check_failure};
+use crate::support::simulation::{metric, simulate_json};
 
 fn run_peermon(arguments: &str) -> Outcome {
     Sandbox::new().run(arguments)
-}
-
-#[track_caller]
-fn simulate_json(args: &str) -> Vec<Value> {
-    let output = run_peermon(&format!("simulate --json --interval 5 {args}"));
-    assert_eq!(output.code, Some(0), "{}", output.stderr);
-    let mut report: Value = serde_json::from_str(&output.stdout).unwrap();
-    report["runs"].as_array_mut().unwrap().drain(..).collect()
-}
-
-fn metric(run: &Value, name: &str) -> f64 {
-    run[name].as_f64().unwrap_or_else(|| panic!("{name} in {run}"))
 }
 
 #[test]

@@ -12,6 +12,7 @@ pub mod process;
 pub mod python;
 pub mod records;
 pub mod rows;
+pub mod simulation;
 pub mod skip;
 pub mod troubled_lab;
 pub mod trusted;

@@ -1,20 +1,6 @@
 //! Runs of `peermon simulate` that need an optimised program. The others are in tests/it/simulate.rs.
 
-use serde_json::Value;
-
-use crate::command::Sandbox;
-
-#[track_caller]
-fn simulate_json(args: &str) -> Vec<Value> {
-    let output = Sandbox::new().run(&format!("simulate --json --interval 5 {args}"));
-    assert_eq!(output.code, Some(0), "{}", output.stderr);
-    let mut report: Value = serde_json::from_str(&output.stdout).unwrap();
-    report["runs"].as_array_mut().unwrap().drain(..).collect()
-}
-
-fn metric(run: &Value, name: &str) -> f64 {
-    run[name].as_f64().unwrap_or_else(|| panic!("{name} in {run}"))
-}
+use crate::support::simulation::{metric, simulate_json};
 
 #[test]
 fn injected_faults_affect_metrics() {
