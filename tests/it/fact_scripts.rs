@@ -9,12 +9,12 @@ use nix::unistd::geteuid;
 use peermon::facts::{CustomFact, CustomValue};
 use peermon::sensors::programs::{FactProgram, ProgramError, list_programs};
 
+use crate::command::write_executable;
 use crate::support::trusted;
 
 fn write_script(dir: &Path, name: &str, text: &str) -> PathBuf {
     let path = dir.join(name);
-    fs::write(&path, format!("#!/bin/sh\n{text}\n")).unwrap();
-    fs::set_permissions(&path, Permissions::from_mode(0o755)).unwrap();
+    write_executable(&path, &format!("#!/bin/sh\n{text}\n"));
     path
 }
 

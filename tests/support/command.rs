@@ -2,8 +2,7 @@
 
 use std::env;
 use std::ffi::OsStr;
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
@@ -23,6 +22,12 @@ pub fn binary() -> PathBuf {
 /// at that moment, and executing it then fails with "Text file busy".
 pub fn copy_binary(destination: &std::path::Path) {
     assert!(Command::new("cp").arg("--preserve=mode").arg(binary()).arg(destination).status().unwrap().success());
+}
+
+/// Writes a script in another process, for the same reason as [`copy_binary`].
+pub fn write_executable(path: &std::path::Path, text: &str) {
+    let write = ["-c", r#"printf %s "$1" >"$0" && chmod 755 "$0""#];
+    assert!(Command::new("/bin/sh").args(write).arg(path).arg(text).status().unwrap().success());
 }
 
 /// The command prefix that runs a command as `uid`, without supplementary groups.
@@ -108,8 +113,7 @@ impl Sandbox {
     /// Writes an executable shell script to the home directory.
     pub fn write_script(&self, name: &str, lines: &str) -> PathBuf {
         let path = self.home.path().join(name);
-        fs::write(&path, format!("#!/bin/sh\n{lines}\n")).unwrap();
-        fs::set_permissions(&path, Permissions::from_mode(0o755)).unwrap();
+        write_executable(&path, &format!("#!/bin/sh\n{lines}\n"));
         path
     }
 

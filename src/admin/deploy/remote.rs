@@ -225,7 +225,6 @@ impl SshTransport {
 #[cfg(test)]
 mod tests {
     use std::fs;
-    use std::os::unix::fs::PermissionsExt;
     use std::process::Command;
     use std::time::Instant;
 
@@ -233,6 +232,7 @@ mod tests {
     use crate::admin::deploy::ports::Ports;
     use crate::admin::deploy::protocol::{DaemonSpec, NamedHost};
     use crate::config::values::Port;
+    use crate::os::fs::write_executable;
 
     #[test]
     fn login_banner_in_ssh_reply_is_ignored() {
@@ -263,8 +263,7 @@ mod tests {
     fn hung_ssh_session_times_out() {
         let dir = tempfile::tempdir().unwrap();
         let program = dir.path().join("ssh");
-        fs::write(&program, "#!/bin/sh\necho peermon-net system Linux\nexec sleep 60\n").unwrap();
-        fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+        write_executable(&program, "#!/bin/sh\necho peermon-net system Linux\nexec sleep 60\n");
         let transport = SshTransport { program: program.into(), args: Vec::new(), jobs: 1 };
         let start = Instant::now();
         let result = transport
@@ -280,8 +279,7 @@ mod tests {
         fs::create_dir_all(&bin).unwrap();
         let program = bin.join("peermon");
         let lines = "[ \"$1\" != -v ] || exec echo peermon 2.0.0\ncat >\"${0%/*}/asked\"";
-        fs::write(&program, format!("#!/bin/sh\n{lines}\n")).unwrap();
-        fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+        write_executable(&program, &format!("#!/bin/sh\n{lines}\n"));
         // Exceeds Linux's limit of 128 KiB per argument.
         let member = |n| NamedHost { name: format!("{n}{}", "n".repeat(50)), address: "'$(id)`\\\"\nEND\n".into() };
         let members = (0..3_000).map(member).collect();

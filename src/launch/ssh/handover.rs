@@ -180,8 +180,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let is_quiet_script = |text: &str| {
             let path = dir.path().join("fish");
-            std::fs::write(&path, text).unwrap();
-            std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+            crate::os::fs::write_executable(&path, text);
             is_shell_silent(&path, "/bin/peermon")
         };
         let version = version_line();

@@ -7,3 +7,11 @@ pub mod nfs;
 pub mod runtime;
 pub mod secret;
 pub mod text_file;
+
+/// Writes a script in another process. A file that a test writes itself stays open in any child that another test is
+/// starting at that moment, and executing it then fails with "Text file busy".
+#[cfg(test)]
+pub(crate) fn write_executable(path: &std::path::Path, text: &str) {
+    let write = ["-c", r#"printf %s "$1" >"$0" && chmod 755 "$0""#];
+    assert!(std::process::Command::new("/bin/sh").args(write).arg(path).arg(text).status().unwrap().success());
+}
