@@ -730,7 +730,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l min -d 'F
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l dry-run -d 'Print the update as an nsupdate script instead of sending it'
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l dry-run -d 'Query the server, then print the update as an nsupdate script instead of sending it'
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s m -l mem -d 'Rank by available memory'
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s r -l random -d 'Rank in random order'
