@@ -232,9 +232,7 @@ mod tests {
         let smi_output = "GPU 0: A100 (UUID: GPU-a)\n  MIG 1g.5gb Device 0: (UUID: MIG-b)\n  MIG 1g.5gb Device 1: (UUID: MIG-c)\n\
                    GPU 1: A100 (UUID: GPU-d)\nUnable to determine the device handle\nGPU 3: A100 (UUID: GPU-e)";
         let script = format!("#!/bin/sh\ncat <<'END'\n{smi_output}\nEND\n");
-        crate::os::fs::atomic_file::create_secret_file(&dir.path().join("nvidia-smi"), &script, None).unwrap();
-        let path = dir.path().join("nvidia-smi");
-        std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+        crate::os::fs::write_executable(&dir.path().join("nvidia-smi"), &script);
         Command::new("sh")
             .args(["-c", &devices.remote_command(&user_command)])
             .env("SHELL", "/bin/sh")

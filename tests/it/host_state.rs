@@ -1,14 +1,14 @@
 //! Stored state, custom facts and CPU topology, with a real daemon on loopback.
 
-use std::fs::{self, DirBuilder, File, Permissions};
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::fs::{self, DirBuilder, File};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::command::Outcome;
+use crate::command::{Outcome, write_executable};
 use crate::support::daemon::{CLIENT_PORT, Host};
 use crate::support::trusted;
 use crate::support::wait::{ensure, eventually};
@@ -29,8 +29,7 @@ fn host_with_fact_script(name: &str, script: &str) -> Option<(Host, TempDir)> {
     let config = trusted::trusted_tempdir()?;
     let directory = config.path().join("peermon/facts.d");
     DirBuilder::new().mode(0o700).recursive(true).create(&directory).unwrap();
-    fs::write(directory.join(name), script).unwrap();
-    fs::set_permissions(directory.join(name), Permissions::from_mode(0o700)).unwrap();
+    write_executable(&directory.join(name), script);
     let mut host = new_host();
     host.environment.push(("XDG_CONFIG_HOME", config.path().to_owned()));
     Some((host, config))

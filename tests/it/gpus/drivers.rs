@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -12,7 +11,7 @@ use peermon::facts::{DriverFault, Gpu, Gpus};
 use tempfile::TempDir;
 
 use super::{host_with_gpus, matching_slots};
-use crate::command::binary;
+use crate::command::{binary, write_executable};
 use crate::support::nvml;
 
 /// A fake machine whose files a test creates.
@@ -47,8 +46,8 @@ impl Workstation {
     }
 
     pub fn install_smi(&self, script: &str) -> &Self {
-        self.write(&[("bin/nvidia-smi", &format!("#!/bin/sh\n{script}\n"))]);
-        fs::set_permissions(self.path("bin/nvidia-smi"), fs::Permissions::from_mode(0o755)).unwrap();
+        fs::create_dir_all(self.path("bin")).unwrap();
+        write_executable(&self.path("bin/nvidia-smi"), &format!("#!/bin/sh\n{script}\n"));
         self
     }
 
@@ -172,9 +171,8 @@ fn missing_or_old_nvml_falls_back_to_smi() {
     for with_library in [false, true] {
         let mut machine = Workstation::with_nvidia("old\ngpu NVIDIA_K80 11441 0 0 0 0\n");
         machine.with_library = with_library;
-        let script = "#!/bin/sh\ncase $1 in --query-gpu=*) echo 'GPU-1, Tesla K80, 11441, 9000, 80, Default' ;; *) echo 'GPU-1, 77' ;; esac\n";
-        machine.write(&[("bin/nvidia-smi", script)]);
-        fs::set_permissions(machine.path("bin/nvidia-smi"), fs::Permissions::from_mode(0o755)).unwrap();
+        let script = "case $1 in --query-gpu=*) echo 'GPU-1, Tesla K80, 11441, 9000, 80, Default' ;; *) echo 'GPU-1, 77' ;; esac";
+        machine.install_smi(script);
         let gpus = machine.read_gpus();
         assert_eq!((gpus.list[0].model.as_str(), free_flags(&gpus)), ("Tesla K80", vec![Some(false)]));
     }
