@@ -20,7 +20,6 @@ use super::ssh::reuse::{ConnectionReuse, PooledConnection};
 use super::ssh::route::Route;
 use crate::cli::args::ClientArgs;
 use crate::cli::console::Console;
-use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::{HostQuery, report_job_placements};
 use crate::cli::render::{self, table};
@@ -298,10 +297,9 @@ impl<'a> Launcher<'a> {
             self.print_candidates(&hosts, round.table);
         }
         if !requester.needs_reservation() {
-            return self.connect_first_reachable(&hosts).or_else(|failure| {
-                self.skip_unreachable_hosts(&hosts, &failure, requester, round.client)?;
+            return self.connect_first_reachable(&hosts).inspect_err(|failure| {
+                self.skip_unreachable_hosts(&hosts, failure, requester, round.client);
                 round.are_hosts_unreachable = true;
-                Err(failure)
             });
         }
         let mut last_failure = None;
@@ -315,7 +313,7 @@ impl<'a> Launcher<'a> {
                     return Ok(Connection { grant: Some(grant), ..connection });
                 }
                 Err(failure) => {
-                    self.skip_unreachable_hosts(&[host], &failure, requester, round.client)?;
+                    self.skip_unreachable_hosts(&[host], &failure, requester, round.client);
                     last_failure = Some(failure);
                 }
             }
@@ -339,7 +337,7 @@ impl<'a> Launcher<'a> {
             if requester.needs_reservation() && self.exclusions.mark_reprobed_if_due(host.id) {
                 match self.connect_first_reachable(&[host]) {
                     Ok(connection) => drop(probed_connections.insert(host.id, connection)),
-                    Err(failure) => self.skip_unreachable_hosts(&[host], &failure, requester, round.client)?,
+                    Err(failure) => self.skip_unreachable_hosts(&[host], &failure, requester, round.client),
                 }
             }
         }
@@ -363,7 +361,7 @@ impl<'a> Launcher<'a> {
             for host in hosts.into_iter().take(count) {
                 match probed_connections.remove(&host.id).map_or_else(|| self.connect_first_reachable(&[host]), Ok) {
                     Ok(connection) => connections.push(Connection { grant: grants.remove(&host.id), ..connection }),
-                    Err(failure) => self.skip_unreachable_hosts(&[host], &failure, requester, round.client)?,
+                    Err(failure) => self.skip_unreachable_hosts(&[host], &failure, requester, round.client),
                 }
             }
             if connections.len() == count {
@@ -373,22 +371,18 @@ impl<'a> Launcher<'a> {
         }
     }
 
-    /// Returns the hosts' grants and avoids the hosts for a while. Fails if no host has an sshd, as in the demo.
+    /// Returns the hosts' grants and avoids the hosts for a while.
     fn skip_unreachable_hosts(
         &mut self,
         hosts: &[&HostView],
         failure: &Failure,
         requester: &mut ReservationRequester,
         client: &mut Client,
-    ) -> Result<(), Failure> {
-        if failure.message == demo::NO_SSH_MESSAGE {
-            return Err(failure.clone());
-        }
+    ) {
         for host in hosts {
             requester.release_keeping_queue_position(client, |id| id == host.id);
             self.exclusions.exclude_temporarily(host.id, failure.clone());
         }
-        Ok(())
     }
 
     /// Probes the hosts in order and hands the first successful connection to ssh.
@@ -419,17 +413,11 @@ impl<'a> Launcher<'a> {
             }
             routes[index].insert(route).probe_target()
         };
-        let is_demo = demo::is_demo(&self.query.daemon);
         let outcome = probe::find_first_responsive(candidates.len(), target, |probe_results| {
-            if !is_demo {
-                report_retry(candidates, probe_results, console);
-            }
+            report_retry(candidates, probe_results, console);
         });
         let ports = routes.iter().map(|route| route.as_ref().map_or(0, |route| route.port)).collect();
         let results = ProbeResults { candidates, ports, results: &outcome.results };
-        if is_demo && !outcome.results.contains(&probe::ProbeResult::Chosen) {
-            return Err(Failure::new(results.no_host_answered_error().exit, demo::NO_SSH_MESSAGE, ""));
-        }
         // Each host's failure is reported once, however long the outage lasts.
         let is_repeated_failure = candidates.iter().all(|host| self.exclusions.has_failed(host.id));
         if is_repeated_failure && !outcome.results.contains(&probe::ProbeResult::Chosen) {

@@ -4,7 +4,6 @@ use std::env;
 use std::path::Path;
 
 use super::logins::{LoginHistory, LoginKey};
-use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::client::HostTable;
 use crate::launch::job::caller::foreground::NoopLaunchObserver;
@@ -103,9 +102,6 @@ fn judge_failures(failed_hosts: &[FailedHost], host_count: usize, plan: &JobPlan
     }
     let (unusable, unreachable): (Vec<_>, Vec<_>) = failed_hosts.iter().partition(|failed| cannot_start_job(failed));
     let first_failure = |hosts: &[&FailedHost]| hosts.first().and_then(|failed| failed.status.failure.clone());
-    if !unreachable.is_empty() && demo::is_demo(&plan.daemon) {
-        return Err(Failure::new(Exit::Network, demo::NO_SSH_MESSAGE, ""));
-    }
     // A host that was not asked, or did not answer, may have a suitable peermon.
     let may_other_host_succeed =
         unusable.len() < host_count && unusable.iter().all(|failed| failed.kind == StartFailure::NoPeermon);
