@@ -166,6 +166,7 @@ impl Membership {
             keys.clone(),
         );
         let node = Node::new(now, settings, identity, keys, wall_seconds, seed);
+
         Self {
             node,
             session,
@@ -204,7 +205,7 @@ impl Membership {
         self.handle_input(now, NodeInput::Tick);
     }
 
-    /// Handles a datagram from `from` to a local address, which was queued in the socket for `lag`.
+    /// Handles a datagram from `from` to a local address, which waited in the socket for `socket_queue_delay`.
     pub fn receive_datagram(
         &mut self,
         now: Timestamp,
@@ -216,8 +217,10 @@ impl Membership {
         if socket_queue_delay > RECEIVE_QUEUE_DELAY_MAX {
             return ReceiveOutcome::Rejected(self.session.reject_delayed_datagram(from));
         }
+
         let decrypted = self.session.decrypt_incoming(now, from, bytes);
-        let (is_exhausted, notices) = (self.session.is_counter_exhausted(), self.session.take_replay_notices());
+        let is_exhausted = self.session.is_counter_exhausted();
+        let notices = self.session.take_replay_notices();
         if self.is_messaging_disabled {
             return match decrypted {
                 Ok(DecryptedDatagram::Message { .. } | DecryptedDatagram::Welcome { .. }) => ReceiveOutcome::Accepted,
@@ -225,10 +228,12 @@ impl Membership {
                 Err(reason) => ReceiveOutcome::Rejected(reason),
             };
         }
+
         let notice = |(to, notice)| {
             transmission_action(TransmitSource::NextPort, to, vec![notice], TransmitContent::ReplayNotice)
         };
         self.queue.extend(notices.into_iter().map(notice));
+
         let outcome = match decrypted {
             Ok(DecryptedDatagram::Message { sender, message }) => {
                 self.handle_non_gossip_request(now, to, sender.member, &message);
@@ -242,12 +247,7 @@ impl Membership {
             Ok(DecryptedDatagram::Welcome { address, session, verified_members }) => {
                 self.handle_input_at_local_address(now, to, NodeInput::WelcomeReceived { address, session });
                 for id in verified_members {
-                    let queued_messages = self.unsent.take_messages_for(now, id).into_iter();
-                    let send = |message| NodeOutput::Send { to: Destination::Member(id), message };
-                    self.queue.extend(
-                        queued_messages
-                            .map(|(local_address, message)| QueuedAction::Output(local_address, send(message))),
-                    );
+                    self.queue_unsent_messages(now, id);
                 }
                 ReceiveOutcome::Accepted
             }
@@ -269,10 +269,19 @@ impl Membership {
                 ReceiveOutcome::Rejected(reason)
             }
         };
+
         if is_exhausted {
             self.queue.push_back(QueuedAction::SessionExhausted);
         }
         outcome
+    }
+
+    /// Queues the messages that were waiting for a welcome from `id`.
+    fn queue_unsent_messages(&mut self, now: Timestamp, id: NodeId) {
+        for (local_address, message) in self.unsent.take_messages_for(now, id) {
+            let send = NodeOutput::Send { to: Destination::Member(id), message };
+            self.queue.push_back(QueuedAction::Output(local_address, send));
+        }
     }
 
     /// Handles any other input.
@@ -288,6 +297,7 @@ impl Membership {
             facts::mark_isolated(&mut facts);
         }
         self.queue_state().add_to_facts(&mut facts);
+
         let ledger = &self.reservations.ledger;
         let gpu_reservations = ledger.reservations().map(|(gpus, since, user)| GpuReservation {
             gpus,
@@ -297,22 +307,27 @@ impl Membership {
         let gpu_reservations: Vec<GpuReservation> =
             gpu_reservations.chain(self.other_network_reservations.iter().cloned()).collect();
         self.gpus.add_reservations_to_facts(now, &mut facts, &gpu_reservations, ledger.waiting_count());
-        let published_facts = self.node.last_sample().map(|last_sample| {
-            // Compare with the published values, not the last sample, so that gradual changes are noticed.
-            let (published_facts, _) = HostFacts::decode(
-                Some(&last_sample.quick),
-                self.node.advertised_metadata().unwrap_or(&last_sample.slow),
-            );
-            HostFacts { refuses_new_jobs: last_sample.not_offered, ..published_facts }
-        });
-        self.handle_input(now, NodeInput::SampleTaken(facts.to_sample(&published_facts.unwrap_or_default())));
+
+        // Compare with the published values, not the last sample, so that gradual changes are noticed.
+        let published_facts = self.published_facts().unwrap_or_default();
+        self.handle_input(now, NodeInput::SampleTaken(facts.to_sample(&published_facts)));
+    }
+
+    /// The facts that this host last published.
+    fn published_facts(&self) -> Option<HostFacts> {
+        let last_sample = self.node.last_sample()?;
+        let metadata = self.node.advertised_metadata().unwrap_or(&last_sample.slow);
+        let (facts, _) = HostFacts::decode(Some(&last_sample.quick), metadata);
+        Some(HostFacts { refuses_new_jobs: last_sample.not_offered, ..facts })
     }
 
     /// What this host reports about its queue and its reserved amounts.
     #[must_use]
     pub fn queue_state(&self) -> QueueState {
         let ledger = &self.reservations.ledger;
-        let (reserved, set_aside) = (ledger.reserved_resources(), ledger.set_aside_resources());
+        let reserved = ledger.reserved_resources();
+        let set_aside = ledger.set_aside_resources();
+
         QueueState {
             waiting: u32::try_from(ledger.waiting_count()).unwrap_or(u32::MAX),
             set_aside_gpus: ledger.set_aside_gpus(),
@@ -377,9 +392,10 @@ impl Membership {
                 Message::Claim(_) | Message::Claimed { .. } | Message::DetailedClaims(_) | Message::DetailedAnswers(_),
             ) => {
                 let reply = self.update_reservations(now, |endpoint| endpoint.receive_message(now, sender_id, message));
-                let to = Destination::Member(sender_id);
-                self.queue
-                    .extend(reply.map(|message| QueuedAction::Output(local_address, NodeOutput::Send { to, message })));
+                if let Some(message) = reply {
+                    let to = Destination::Member(sender_id);
+                    self.queue.push_back(QueuedAction::Output(local_address, NodeOutput::Send { to, message }));
+                }
             }
             (Some(sender_id), Message::JobList(message)) => {
                 self.queue.push_back(QueuedAction::JobList(sender_id, message.clone()))
@@ -526,6 +542,7 @@ impl Membership {
                 None
             };
         }
+
         let source = if message.is_reply() { TransmitSource::Reply(local_address) } else { TransmitSource::NextPort };
         Some(Transmission {
             source,

@@ -47,10 +47,12 @@ impl UnsentMessages {
             return false;
         }
         self.queued_bytes += queued_bytes;
+
         let is_first_message = !self.hosts.contains_key(&id);
         let next_hello_time = now.after(HELLO_RETRY_INTERVAL);
         self.hello_deadline =
             Some(self.hello_deadline.map_or(next_hello_time, |hello_deadline| hello_deadline.min(next_hello_time)));
+
         let host = self.hosts.entry(id).or_insert(HostQueue { messages: Vec::new(), next_hello_time });
         host.messages.push(QueuedMessage { queued_at: now, local_address, message });
         is_first_message
@@ -66,6 +68,7 @@ impl UnsentMessages {
         if self.hello_deadline.is_none_or(|hello_deadline| hello_deadline > now) {
             return due_hosts;
         }
+
         let mut queued_bytes = 0;
         self.hosts.retain(|id, host| {
             host.messages.retain(|queued| now.since(queued.queued_at) < MESSAGE_WAIT_MAX);
@@ -76,6 +79,7 @@ impl UnsentMessages {
             }
             !host.messages.is_empty()
         });
+
         self.queued_bytes = queued_bytes;
         self.hello_deadline = self.hosts.values().map(|host| host.next_hello_time).min();
         due_hosts
