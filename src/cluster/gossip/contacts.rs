@@ -54,15 +54,10 @@ pub(crate) fn random_direct_peer_in_id_range(
     range_start: NodeId,
     range_end: NodeId,
 ) -> Option<NodeId> {
-    let random_id = NodeId::from_u64(
-        range_start.as_u64() + rng.next_u64() % (range_end.as_u64().saturating_sub(range_start.as_u64()) + 1),
-    );
-    random_direct_peer_in_group(
-        cx,
-        rng,
-        if (range_start..=range_end).contains(&cx.local_id) { cx.local_id } else { random_id },
-        |_| true,
-    )
+    let range_size = range_end.as_u64().saturating_sub(range_start.as_u64()) + 1;
+    let random_id = NodeId::from_u64(range_start.as_u64() + rng.next_u64() % range_size);
+    let target_id = if (range_start..=range_end).contains(&cx.local_id) { cx.local_id } else { random_id };
+    random_direct_peer_in_group(cx, rng, target_id, |_| true)
 }
 
 fn is_verified_direct_peer(host: &Host) -> bool {

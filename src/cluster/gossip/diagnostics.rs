@@ -93,9 +93,11 @@ impl ConnectivityTester {
         if self.started_at.is_some_and(|started_at| cx.now.since(started_at) < CONNECTIVITY_TEST_COOLDOWN) {
             return;
         }
+
         let mut ids: Vec<NodeId> = cx.live_set.responsive_ids.iter().copied().filter(|id| *id != cx.local_id).collect();
         rng.shuffle(&mut ids);
         ids.truncate(PEERS_TO_TEST);
+
         self.peers.clear();
         for id in ids {
             let token = rng.next_u64() as u32;
@@ -109,6 +111,7 @@ impl ConnectivityTester {
             };
             self.peers.extend(cx.roster.socket_of(id).map(new_peer_check));
         }
+
         let new_seed_check = |address: &SocketAddr| SeedCheck {
             address: *address,
             attempts: 0,
@@ -116,7 +119,9 @@ impl ConnectivityTester {
             state: SeedState::Silent,
         };
         self.seeds = seeds.iter().take(SEEDS_MAX).map(new_seed_check).collect();
-        (self.started_at, self.next_tick_at) = (Some(cx.now), Some(cx.now));
+
+        self.started_at = Some(cx.now);
+        self.next_tick_at = Some(cx.now);
         self.tick(cx, out);
     }
 
@@ -128,6 +133,7 @@ impl ConnectivityTester {
             self.next_tick_at = None;
             return;
         }
+
         for peer in self.peers.iter_mut().filter(|peer| peer.is_due(cx.now)) {
             let token = peer.token.wrapping_add(peer.attempts.into());
             let probe_request = Inquiry { token, suspect: cx.local_id, silence: Age::default() };
@@ -136,11 +142,13 @@ impl ConnectivityTester {
             peer.attempts += 1;
             peer.deadline = cx.now.after(RETRY_INTERVAL);
         }
+
         for seed in self.seeds.iter_mut().filter(|seed| seed.is_due(cx.now)).take(HELLO_BATCH_SIZE) {
             seed.attempts += 1;
             seed.deadline = cx.now.after(RETRY_INTERVAL);
             out.push(Effect::SendHello(seed.address));
         }
+
         let has_more_seeds_due = self.seeds.iter().any(|seed| seed.is_due(cx.now));
         self.next_tick_at =
             Some(cx.now.after(if has_more_seeds_due { HELLO_BATCH_INTERVAL } else { RETRY_INTERVAL / 2 }));

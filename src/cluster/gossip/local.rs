@@ -172,16 +172,19 @@ impl LocalHost {
             self.schedule_sample(cx);
             self.request_sample(SampleReason::Routine, out);
         }
+
         if self.sample_window_start <= cx.now {
             self.schedule_sample(cx);
             self.request_sample(SampleReason::BetweenReports, out);
         }
+
         if self.refutation_deadline.is_some_and(|deadline| deadline <= cx.now)
             && self.refutation_rate_limit.try_take(cx.now)
         {
             self.refutation_deadline = None;
             self.request_sample(SampleReason::Refutation, out);
         }
+
         let window = (interval * DUPLICATE_ID_WINDOW_IN_INTERVALS).max(DUPLICATE_ID_WINDOW_MIN);
         while self.incarnation_increase_times.front().is_some_and(|bumped_at| cx.now.since(*bumped_at) > window) {
             self.incarnation_increase_times.pop_front();
@@ -198,10 +201,9 @@ impl LocalHost {
         let time_until_aligned_sample = micros_until_report.saturating_sub(1) % sample_interval.as_micros().max(1) + 1;
         let time_until_aligned_sample =
             u64::try_from(time_until_aligned_sample).map_or(sample_interval, Duration::from_micros);
-        (self.sample_window_start, self.sample_window_end) = (
-            cx.now.after(time_until_aligned_sample.max(sample_interval - sample_interval / 4)),
-            cx.now.after(sample_interval),
-        );
+
+        self.sample_window_start = cx.now.after(time_until_aligned_sample.max(sample_interval - sample_interval / 4));
+        self.sample_window_end = cx.now.after(sample_interval);
     }
 
     /// Samples and broadcasts immediately because the local state changed.
@@ -268,6 +270,7 @@ impl LocalHost {
             }
             Some(SampleReason::BetweenReports) | None => {}
         }
+
         let has_current_sample = self.last_sample.is_some() && self.pending_sample_reason.is_none();
         if has_current_sample && std::mem::take(&mut self.is_metadata_pending) {
             out.push(Effect::BroadcastLocalRecord(RecordKind::Card));
@@ -291,7 +294,9 @@ impl LocalHost {
     fn build_report(&mut self, cx: &GossipContext, out: &mut Effects) {
         self.refutation_deadline = None;
         let Some(last_sample) = &self.last_sample else { return };
-        let (body, not_offered) = (last_sample.quick.clone(), last_sample.not_offered || self.advertises_isolation);
+        let body = last_sample.quick.clone();
+        let not_offered = last_sample.not_offered || self.advertises_isolation;
+
         let Some(version) = self.version.next() else { return self.change_id(cx, out) };
         if version.incarnation != self.version.incarnation || self.is_hash_chain_exhausted(version) {
             self.version = Version { sequence: version.sequence - 1, ..version };
@@ -299,17 +304,18 @@ impl LocalHost {
             self.is_metadata_pending = true;
         }
         self.version = version;
+
         let metadata_sequence = self.metadata_version.sequence;
         let mut report = Report { id: self.id, version, card: metadata_sequence, not_offered, link: None, quick: body };
         let chain_links =
             self.hash_chain.as_ref().and_then(|(_, hash_chain)| hash_chain.hashes_for_sequence(version.sequence));
         report.link = chain_links.map(|(link, next_link)| ChainLink { link, mac: report_mac(&next_link, &report) });
         out.push(Effect::StoreLocalRecord(Record::Report(report)));
-        out.extend(
-            Some(self.liveness_requests.take_waiting_peers())
-                .filter(|waiting| !waiting.is_empty())
-                .map(Effect::SendReport),
-        );
+
+        let waiting_peers = self.liveness_requests.take_waiting_peers();
+        if !waiting_peers.is_empty() {
+            out.push(Effect::SendReport(waiting_peers));
+        }
     }
 
     /// Gives `witness` a current report to forward to a watcher that cannot hear us.
@@ -337,6 +343,7 @@ impl LocalHost {
             1
         };
         self.metadata_version = Version { incarnation, sequence };
+
         let next = Version { sequence: self.version.sequence.saturating_add(1), incarnation };
         if self.hash_chain.as_ref().is_none_or(|(chain_incarnation, _)| *chain_incarnation != incarnation)
             || self.is_hash_chain_exhausted(next)
@@ -348,6 +355,7 @@ impl LocalHost {
             let (base, anchor) = hash_chain.anchor_sequence_and_hash();
             Box::new(OriginProof { key, base, anchor, signature: [0; 64] })
         });
+
         let identity = &self.identity;
         let mut metadata = HostMetadata {
             id: self.id,
@@ -362,6 +370,7 @@ impl LocalHost {
             signed,
             slow: self.last_sample.as_ref().map_or(&identity.encoded_metadata, |last_sample| &last_sample.slow).clone(),
         };
+
         sign_metadata(&self.keys, &mut metadata);
         out.push(Effect::StoreLocalRecord(Record::Card(Box::new(metadata))));
     }
@@ -378,7 +387,8 @@ impl LocalHost {
         let stored = cx.roster.get(self.id);
         match record {
             Record::Card(metadata) if metadata.endpoint != self.identity.endpoint => {
-                let (remote_endpoint, local_endpoint) = (&metadata.endpoint, &self.identity.endpoint);
+                let remote_endpoint = &metadata.endpoint;
+                let local_endpoint = &self.identity.endpoint;
                 if (remote_endpoint.address, remote_endpoint.port) < (local_endpoint.address, local_endpoint.port) {
                     self.change_id(cx, out);
                 }
@@ -400,7 +410,7 @@ impl LocalHost {
             }
             Record::Suspicion(suspicion) => {
                 let last_report_at = stored.and_then(|host| host.report.as_ref()).map(|stored| stored.created_at);
-                if last_report_at.is_none_or(|highest_peer_incarnation| highest_peer_incarnation <= created_at) {
+                if last_report_at.is_none_or(|last_report_at| last_report_at <= created_at) {
                     self.refutation_deadline = Some(self.refutation_rate_limit.next_token_time().max(cx.now));
                     self.tick(cx, rng, out);
                     out.push(Effect::CheckOutboundReachability(suspicion.by));
@@ -422,12 +432,14 @@ impl LocalHost {
         {
             return;
         }
+
         let max_incarnation = cx.clock.max_local_incarnation(cx.now);
         let next_version = version
             .max(self.version)
             .next_incarnation()
             .filter(|next_version| next_version.incarnation <= max_incarnation);
         let Some(next_version) = next_version else { return self.change_id(cx, out) };
+
         self.version = Version { sequence: 0, ..next_version };
         self.record_incarnation_increase(cx, out);
         self.renew_and_broadcast_metadata(cx, out);
@@ -479,12 +491,14 @@ impl LocalHost {
             return;
         }
         self.id_changed_at = Some(cx.now);
+
         // A new id has no history, so exhausted incarnations can restart at zero.
         if self.version.next_incarnation().is_none() {
             self.version = Version::default();
         }
         self.identity.endpoint.salt = self.identity.endpoint.salt.wrapping_add(1);
         self.update_id_from_endpoint(cx, out);
+
         // The new session shows peers validating this address that the old id is gone.
         out.push(Effect::GenerateSession);
     }
@@ -493,15 +507,12 @@ impl LocalHost {
     /// incarnation in line with theirs.
     pub fn align_incarnation_with_peers(&mut self, cx: &GossipContext, out: &mut Effects) {
         let other_hosts = cx.roster.iter().filter(|(id, _)| *id != self.id);
-        let highest_peer_incarnation = other_hosts
-            .map(|(_, host)| host.metadata_version().incarnation)
-            .max()
-            .filter(|highest_peer_incarnation| *highest_peer_incarnation > 0);
-        let max_incarnation = highest_peer_incarnation.map(|highest_peer_incarnation| {
-            IncarnationClock::new(cx.now, highest_peer_incarnation).max_local_incarnation(cx.now)
-        });
-        if max_incarnation.is_some_and(|max_incarnation| max_incarnation < self.version.incarnation) {
-            self.version = Version { incarnation: highest_peer_incarnation.unwrap_or_default(), sequence: 0 };
+        let incarnations = other_hosts.map(|(_, host)| host.metadata_version().incarnation);
+        let Some(highest_peer_incarnation) = incarnations.max().filter(|highest| *highest > 0) else { return };
+
+        let max_incarnation = IncarnationClock::new(cx.now, highest_peer_incarnation).max_local_incarnation(cx.now);
+        if max_incarnation < self.version.incarnation {
+            self.version = Version { incarnation: highest_peer_incarnation, sequence: 0 };
             self.change_id(cx, out);
         }
     }
@@ -531,8 +542,10 @@ impl LocalHost {
             identity.endpoint.salt = self.identity.endpoint.salt;
             self.identity = identity;
             self.renew_metadata(cx, out);
-            return out.push(Effect::BroadcastLocalRecord(RecordKind::Card));
+            out.push(Effect::BroadcastLocalRecord(RecordKind::Card));
+            return;
         }
+
         self.identity = identity;
         self.update_id_from_endpoint(cx, out);
         // A clone that moves would share its session with the original, and their counters would look like replays.
@@ -550,7 +563,8 @@ impl LocalHost {
 
     /// Switches to a new session.
     pub fn set_session(&mut self, cx: &GossipContext, keys: SessionKeys, out: &mut Effects) {
-        (self.keys, self.hash_chain) = (keys, None);
+        self.keys = keys;
+        self.hash_chain = None;
         self.session_changed_at = cx.now;
         self.renew_and_broadcast_metadata(cx, out);
     }
@@ -564,9 +578,10 @@ impl LocalHost {
         out.push(Effect::GenerateSession);
     }
 
-    /// Broadcast the local host's departure.
+    /// Broadcasts the local host's departure.
     pub fn announce_departure(&mut self, out: &mut Effects) {
         let Some(mut version) = self.version.next() else { return };
+
         // Revealing the last link lets any peer extend the chain, so it must not be used again.
         let hash_chain = self
             .hash_chain
@@ -577,6 +592,7 @@ impl LocalHost {
             version.sequence = hash_chain.anchor_sequence_and_hash().0.saturating_add(HASH_CHAIN_LENGTH);
             hash_chain.last_hash()
         });
+
         self.version = version;
         out.push(Effect::BroadcastDeparture(Departure { id: self.id, version, end, tail: Body::default() }));
     }

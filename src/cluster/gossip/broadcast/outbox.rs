@@ -95,8 +95,10 @@ impl Outbox {
         if self.deadline().is_none_or(|deadline| deadline > now) {
             return Vec::new();
         }
+
         self.next_burst_at = now.after(BURST_INTERVAL);
-        let (mut burst, mut size) = (Vec::new(), 0);
+        let mut burst = Vec::new();
+        let mut size = 0;
         while burst.len() < BURST_MESSAGES_MAX && size < BURST_BYTES_MAX {
             let Some((message_size, queued_message)) = self.urgent_queue.pop().or_else(|| self.routine_queue.pop())
             else {

@@ -173,7 +173,7 @@ impl Relay {
         self.routine_flush_at = Some(self.routine_flush_at.map_or(deadline, |earlier| earlier.min(deadline)));
     }
 
-    /// Charges `bytes` to the rate limit of `origin`. Returns whether they are allowed.
+    /// Charges `bytes` to the rate limit of `source_host`. Returns whether they are allowed.
     fn try_take_source_tokens(&mut self, now: Timestamp, source_host: NodeId, bytes: usize) -> bool {
         if self.rate_limits_by_source.len() >= RATE_LIMITED_SOURCES_MAX
             && !self.rate_limits_by_source.contains_key(&source_host)
@@ -183,6 +183,7 @@ impl Relay {
                 return false;
             }
         }
+
         let rate_limit = self
             .rate_limits_by_source
             .entry(source_host)
@@ -198,6 +199,7 @@ impl Relay {
         if self.was_relayed(record_ref) {
             return;
         }
+
         let key = record_ref.dedup_key();
         if self.relayed_versions.len() >= DEDUP_CACHE_ENTRIES_MAX
             && !self.relayed_versions.contains_key(&key)
@@ -209,8 +211,10 @@ impl Relay {
         {
             self.relayed_versions.remove(&oldest);
         }
+
         self.relayed_versions.insert(key, (record_ref.version, now));
         self.urgent_queue.insert(key, (record_ref, prefix_bits));
+
         let deadline = now.after(URGENT_BATCH_DELAY).max(self.urgent_rate_limit.next_token_time());
         self.urgent_flush_at = Some(self.urgent_flush_at.map_or(deadline, |earlier| earlier.min(deadline)));
     }
@@ -233,6 +237,7 @@ impl Relay {
             &cx.roster.latest_records(cx.now, cx.local_id),
             &mut self.last_report_relays,
         );
+
         if cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS {
             self.enqueue_routine_report(
                 cx.local_id,
@@ -279,6 +284,7 @@ impl Relay {
                 }
             }
         }
+
         if cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS {
             self.enqueue_urgent_record(cx.now, record_ref, cx.live_set.prefix_bits);
         }
@@ -302,6 +308,7 @@ impl Relay {
             &resolve_records(cx, record_ref),
             &mut self.already_tried_relays,
         );
+
         if cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS {
             self.enqueue_urgent_record(cx.now, record_ref, cx.live_set.prefix_bits);
             self.schedule_retransmission(cx.now, record_ref, 1);
@@ -318,9 +325,11 @@ impl Relay {
         let prefix_bits = cx.live_set.prefix_bits;
         let Some(index) = self.last_report_relays.iter().position(|id| *id == failed_relay) else { return };
         self.last_report_relays.swap_remove(index);
+
         if prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS {
             return;
         }
+
         let group = groups::group_members(&cx.live_set.live_ids, failed_relay, prefix_bits);
         let other_members = group.iter().copied().filter(|id| *id != failed_relay && *id != cx.local_id);
         if let Some(relay) = broadcast_context.relay_selector.best_relay(cx, other_members) {
@@ -334,7 +343,7 @@ impl Relay {
         }
     }
 
-    /// Queues the records that `origin` handed over.
+    /// Queues the records that `source_host` handed over.
     pub fn enqueue_for_relaying(
         &mut self,
         cx: &GossipContext,
@@ -347,6 +356,7 @@ impl Relay {
         if prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS {
             return;
         }
+
         // Hosts may disagree on N, but an origin cannot make us forward to much more than our group. In direct mode the
         // table is small enough to need no limit.
         let local_prefix_bits = cx.live_set.prefix_bits;
@@ -355,6 +365,7 @@ impl Relay {
         } else {
             prefix_bits.max(local_prefix_bits.saturating_sub(1))
         };
+
         let recipient_count = groups::group_members(&cx.live_set.live_ids, cx.local_id, prefix_bits).len();
         for record_ref in record_refs {
             match urgency {
@@ -362,11 +373,8 @@ impl Relay {
                 Urgency::Urgent => {
                     let bytes: usize =
                         resolve_records(cx, *record_ref).iter().map(|record| record.value.wire_bytes()).sum();
-                    if self.try_take_source_tokens(
-                        cx.now,
-                        source_host.unwrap_or(record_ref.id),
-                        (DATAGRAM_OVERHEAD_BYTES + bytes) * recipient_count,
-                    ) {
+                    let total_bytes = (DATAGRAM_OVERHEAD_BYTES + bytes) * recipient_count;
+                    if self.try_take_source_tokens(cx.now, source_host.unwrap_or(record_ref.id), total_bytes) {
                         self.enqueue_urgent_record(cx.now, *record_ref, prefix_bits);
                     }
                 }
@@ -387,25 +395,37 @@ impl Relay {
         broadcast_context: &mut BroadcastContext,
     ) {
         if self.routine_flush_at.is_some_and(|deadline| deadline <= cx.now) {
-            self.routine_flush_at = None;
-            let verified_reports = self.routine_report_queue.iter().filter(|(id, _)| cx.roster.is_verified(**id));
-            let record_batch: Vec<(u8, Vec<Aged<Record>>)> = verified_reports
-                .map(|(id, prefix_bits)| (*prefix_bits, cx.roster.latest_records(cx.now, *id)))
-                .collect();
-            self.routine_report_queue.clear();
-            broadcast_context.send_batches_to_group(cx, Urgency::Routine, &record_batch);
+            self.flush_routine_reports(cx, broadcast_context);
         }
+
         if self.urgent_flush_at.is_some_and(|deadline| deadline <= cx.now) {
             self.flush_urgent_records(cx, is_awaiting_address_validation, broadcast_context);
         }
+
         if self.retransmit_deadline <= cx.now && !self.retransmissions.is_empty() {
-            self.retransmit_deadline = cx.now.after(RETRANSMIT_INTERVAL);
-            let records: Vec<Aged<Record>> =
-                self.retransmissions.iter().flat_map(|pending| resolve_records(cx, pending.record_ref)).collect();
-            broadcast_context.send_to_relays(cx, Urgency::Urgent, &records, &mut self.already_tried_relays);
-            self.retransmissions.iter_mut().for_each(|pending| pending.transmissions_left -= 1);
-            self.retransmissions.retain(|pending| pending.transmissions_left > 0);
+            self.retransmit(cx, broadcast_context);
         }
+    }
+
+    fn flush_routine_reports(&mut self, cx: &GossipContext, broadcast_context: &mut BroadcastContext) {
+        self.routine_flush_at = None;
+        let verified_reports = self.routine_report_queue.iter().filter(|(id, _)| cx.roster.is_verified(**id));
+        let record_batch: Vec<(u8, Vec<Aged<Record>>)> =
+            verified_reports.map(|(id, prefix_bits)| (*prefix_bits, cx.roster.latest_records(cx.now, *id))).collect();
+        self.routine_report_queue.clear();
+        broadcast_context.send_batches_to_group(cx, Urgency::Routine, &record_batch);
+    }
+
+    fn retransmit(&mut self, cx: &GossipContext, broadcast_context: &mut BroadcastContext) {
+        self.retransmit_deadline = cx.now.after(RETRANSMIT_INTERVAL);
+        let records: Vec<Aged<Record>> =
+            self.retransmissions.iter().flat_map(|pending| resolve_records(cx, pending.record_ref)).collect();
+        broadcast_context.send_to_relays(cx, Urgency::Urgent, &records, &mut self.already_tried_relays);
+
+        for pending in &mut self.retransmissions {
+            pending.transmissions_left -= 1;
+        }
+        self.retransmissions.retain(|pending| pending.transmissions_left > 0);
     }
 
     fn flush_urgent_records(
@@ -415,6 +435,7 @@ impl Relay {
         broadcast_context: &mut BroadcastContext,
     ) {
         self.urgent_queue.retain(|_, (record_ref, _)| cx.roster.get(record_ref.id).is_some());
+
         // Hold back unverified hosts, and metadata records under validation, which would resolve to their old version.
         let should_defer_record = |record_ref: &RecordRef| {
             record_ref.is_metadata() && is_awaiting_address_validation(record_ref.id)
@@ -431,6 +452,7 @@ impl Relay {
         if sendable_records.is_empty() {
             return;
         }
+
         let is_load_report = |record_ref: &RecordRef| {
             record_ref.is_report() && cx.roster.get(record_ref.id).is_some_and(|host| host.suspicion.is_none())
         };
@@ -446,8 +468,10 @@ impl Relay {
             self.urgent_flush_at = Some(self.urgent_rate_limit.next_token_time());
             return;
         }
+
         self.urgent_queue.retain(|key, _| !sendable_records.contains_key(key));
         self.relayed_versions.retain(|_, (_, queued_at)| cx.now.since(*queued_at) < DEDUP_CACHE_TTL);
+
         let is_sent_with_metadata = |record_ref: &RecordRef, prefix_bits: u8| {
             let metadata_key = RecordRef { kind: RecordKind::Card as u32, ..*record_ref }.dedup_key();
             !record_ref.is_metadata()
@@ -476,10 +500,9 @@ impl BroadcastContext<'_> {
         for _ in 0..TRANSMISSIONS_PER_RECORD {
             self.send_to_relays(cx, Urgency::Urgent, &records, &mut already_tried_relays);
         }
-        for id in groups::group_members(&cx.live_set.live_ids, cx.local_id, cx.live_set.prefix_bits)
-            .iter()
-            .filter(|id| **id != cx.local_id)
-        {
+
+        let group = groups::group_members(&cx.live_set.live_ids, cx.local_id, cx.live_set.prefix_bits);
+        for id in group.iter().filter(|id| **id != cx.local_id) {
             self.send(cx, Urgency::Urgent, *id, Message::Bundle { records: records.clone() });
         }
     }
@@ -496,6 +519,7 @@ impl BroadcastContext<'_> {
         if records.is_empty() {
             return;
         }
+
         let prefix_bits = cx.live_set.prefix_bits;
         let is_retransmission = !already_tried_relays.is_empty();
         for range in groups::group_index_ranges(&cx.live_set.live_ids, prefix_bits) {
@@ -503,17 +527,20 @@ impl BroadcastContext<'_> {
             if !is_retransmission && group.contains(&cx.local_id) {
                 continue;
             }
+
             let mut candidates: Vec<NodeId> =
                 group.iter().copied().filter(|id| *id != cx.local_id && !already_tried_relays.contains(id)).collect();
             if candidates.is_empty() {
                 already_tried_relays.retain(|id| !group.contains(id));
                 candidates = group.iter().copied().filter(|id| *id != cx.local_id).collect();
             }
+
             // Unreachable and suspect peers are the last resort: they may have recovered.
             let is_usable = |id: &NodeId| !self.reachability.is_unreachable(*id) && !cx.is_suspect(*id);
             if candidates.iter().any(is_usable) {
                 candidates.retain(is_usable);
             }
+
             if let Some(relay) = self.relay_selector.best_relay(cx, candidates.into_iter()) {
                 already_tried_relays.push(relay);
                 self.send(
@@ -524,6 +551,7 @@ impl BroadcastContext<'_> {
                 );
             }
         }
+
         if prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS
             && urgency == Urgency::Urgent
             && !self.reachability.are_all_peers_reachable()
@@ -546,14 +574,12 @@ impl BroadcastContext<'_> {
     /// Sends each member of our group the queued records that are addressed to it.
     fn send_batches_to_group(&mut self, cx: &GossipContext, urgency: Urgency, queue: &[(u8, Vec<Aged<Record>>)]) {
         let Some(shortest_prefix) = queue.iter().map(|(prefix_bits, _)| *prefix_bits).min() else { return };
-        for id in groups::group_members(&cx.live_set.live_ids, cx.local_id, shortest_prefix)
-            .iter()
-            .copied()
-            .filter(|id| *id != cx.local_id)
-        {
+        let group = groups::group_members(&cx.live_set.live_ids, cx.local_id, shortest_prefix);
+        for id in group.iter().copied().filter(|id| *id != cx.local_id) {
             if self.outbox.is_full(urgency) {
                 return;
             }
+
             let shared_bits = groups::common_prefix_bits(id, cx.local_id);
             let records: Vec<Aged<Record>> = queue
                 .iter()
@@ -584,6 +610,7 @@ fn resolve_records(cx: &GossipContext, record_ref: RecordRef) -> Vec<Aged<Record
     const METADATA_KIND: u32 = RecordKind::Card as u32;
     const DEPARTURE_KIND: u32 = RecordKind::Departure as u32;
     const SUSPICION_KIND: u32 = RecordKind::Suspicion as u32;
+
     let latest_records = || cx.roster.latest_records(cx.now, record_ref.id);
     match record_ref.kind {
         METADATA_KIND => cx.roster.metadata_of(cx.now, record_ref.id).into_iter().chain(latest_records()).collect(),

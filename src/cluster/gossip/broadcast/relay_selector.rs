@@ -91,27 +91,30 @@ impl RelaySelector {
         let window = cx.settings.interval * MISSED_DELIVERY_WINDOW_IN_INTERVALS;
         self.missed_delivery_times.retain(|_, complained_at| cx.now.since(*complained_at) < window);
         self.demoted_relays.retain(|_, (demoted_until, _)| *demoted_until > cx.now);
+
         if cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS || !cx.live_set.is_live(requester) {
             return;
         }
         self.missed_delivery_times.insert(requester, cx.now);
+
         let group = groups::group_members(&cx.live_set.live_ids, requester, cx.live_set.prefix_bits);
         let hosts_missing_reports: Vec<NodeId> =
             group.iter().copied().filter(|id| self.missed_delivery_times.contains_key(id)).collect();
         if hosts_missing_reports.len() < MISSED_DELIVERY_THRESHOLD || group.contains(&cx.local_id) {
             return;
         }
+
         let demoted_until = cx.now.after(RELAY_RANK_LIFETIME);
         let demoted_count = group
             .iter()
             .filter(|id| self.demotion_reason(cx.now, **id) == Some(RelayDemotionReason::NotForwarding))
             .count();
-        if let Some(relay) = self
-            .best_relay(cx, group.iter().copied())
-            .filter(|_| (demoted_count + 1) * GROUP_MEMBERS_PER_DEMOTION_MIN <= group.len())
+        if let Some(relay) = self.best_relay(cx, group.iter().copied())
+            && (demoted_count + 1) * GROUP_MEMBERS_PER_DEMOTION_MIN <= group.len()
         {
             self.demoted_relays.insert(relay, (demoted_until, RelayDemotionReason::NotForwarding));
         }
+
         for id in hosts_missing_reports {
             self.missed_delivery_times.remove(&id);
             self.demoted_relays.entry(id).or_insert((demoted_until, RelayDemotionReason::ReportedAnotherRelay));

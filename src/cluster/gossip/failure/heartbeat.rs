@@ -144,14 +144,13 @@ fn uses_round_robin_heartbeats(cx: &GossipContext, interval: Duration) -> bool {
 
 impl Probe {
     fn new(now: Timestamp, rng: &mut SeededRng) -> Self {
-        let (token, indirect_probers) = (rng.next_u64() as u32, Vec::new());
         Self {
             started_at: now,
-            token,
+            token: rng.next_u64() as u32,
             pings_sent: 0,
             next_ping_at: now,
             is_port_closed: false,
-            indirect_probers,
+            indirect_probers: Vec::new(),
             indirect_probe_failed: false,
             reported_alive_at: None,
         }
@@ -208,6 +207,7 @@ impl FailureDetector {
         if cx.settings.is_disabled(ProtocolMechanism::FailureDetection) {
             return;
         }
+
         let sorted_host_ids = &cx.live_set.responsive_ids;
         let index = sorted_host_ids.partition_point(|id| *id < cx.local_id);
         let peer_count =
@@ -215,8 +215,10 @@ impl FailureDetector {
         let count = peer_count.min(watcher_count(cx));
         let successor = |steps: usize| sorted_host_ids[(index + steps) % sorted_host_ids.len()];
         self.watchers = (1..=count).map(successor).map(|id| Watcher { id, last_sent: self.last_sent(id) }).collect();
+
         let neighbours: Vec<NodeId> = (1..=count).map(|steps| successor(sorted_host_ids.len() - steps)).collect();
         self.watched_non_neighbours.retain(|id| sorted_host_ids.binary_search(id).is_ok() && !neighbours.contains(id));
+
         // The host that replaces a suspect may have crashed together with all its watchers.
         let has_suspect_neighbour =
             self.watched.iter().any(|watched| watched.is_neighbour && cx.is_suspect(watched.id));
@@ -233,6 +235,7 @@ impl FailureDetector {
             WatchedHost { is_neighbour, ..existing }
         });
         self.watched = watched.collect();
+
         let backoff_retention = cx.live_set.median_interval * BACKOFF_LIFETIME_IN_INTERVALS;
         self.timeout_backoffs
             .retain(|_, backoff| cx.now.since(backoff.changed_at) < backoff_retention * (backoff.doublings + 1));
@@ -242,6 +245,7 @@ impl FailureDetector {
     /// Handles a heartbeat, whose sender expects us to watch it.
     pub fn handle_heartbeat(&mut self, cx: &GossipContext, sender: NodeId, out: &mut Effects) {
         self.record_heartbeat(cx, sender);
+
         let is_reachable = cx.live_set.responsive_ids.binary_search(&sender).is_ok();
         if is_reachable
             && !self.is_watching(sender)
@@ -319,6 +323,7 @@ impl FailureDetector {
                 watched.heartbeat_overdue_at(cx).into_iter().fold(self.probe_start_time(cx, watched), Timestamp::min)
             }
         });
+
         self.deadline = heartbeat_deadlines.chain(next_round_robin_heartbeat_at).chain(probe_deadlines).min();
     }
 
@@ -333,29 +338,38 @@ impl FailureDetector {
 
     pub fn tick(&mut self, cx: &GossipContext, out: &mut Effects) {
         if uses_round_robin_heartbeats(cx, cx.settings.interval) && self.next_round_robin_heartbeat_at <= cx.now {
-            let next_heartbeat_at = self.next_round_robin_heartbeat_at.after(round_robin_heartbeat_interval(cx));
-            self.next_round_robin_heartbeat_at = if next_heartbeat_at > cx.now {
-                next_heartbeat_at
-            } else {
-                cx.now.after(round_robin_heartbeat_interval(cx))
-            };
-            self.next_watcher_index += 1;
-            let watcher_index = self.next_watcher_index.checked_rem(self.watchers.len());
-            if let Some(id) = watcher_index.map(|watcher_index| self.watchers[watcher_index].id) {
-                self.send_heartbeat(cx, id, out);
-            }
+            self.send_round_robin_heartbeat(cx, out);
         }
+
         for index in 0..self.watchers.len() {
             let Watcher { id, last_sent } = self.watchers[index];
             if last_sent.after(heartbeat_period(cx.settings.interval)) <= cx.now {
                 self.send_heartbeat(cx, id, out);
             }
         }
+
         for index in 0..self.watched.len() {
             self.update_host_probe(cx, index, out);
         }
         self.watched.retain(|watched| watched.is_neighbour || self.watched_non_neighbours.contains(&watched.id));
+
         self.update_deadline(cx);
+    }
+
+    /// Sends a heartbeat to the next watcher in turn, and schedules the following one.
+    fn send_round_robin_heartbeat(&mut self, cx: &GossipContext, out: &mut Effects) {
+        let next_heartbeat_at = self.next_round_robin_heartbeat_at.after(round_robin_heartbeat_interval(cx));
+        self.next_round_robin_heartbeat_at = if next_heartbeat_at > cx.now {
+            next_heartbeat_at
+        } else {
+            cx.now.after(round_robin_heartbeat_interval(cx))
+        };
+
+        self.next_watcher_index += 1;
+        let watcher_index = self.next_watcher_index.checked_rem(self.watchers.len());
+        if let Some(id) = watcher_index.map(|watcher_index| self.watchers[watcher_index].id) {
+            self.send_heartbeat(cx, id, out);
+        }
     }
 
     /// Sends a heartbeat, or checks reachability if the watcher has long been silent and may be cut off.
@@ -384,16 +398,19 @@ impl FailureDetector {
                 out.extend([Effect::PingsUnanswered(watched.id, started_at), Effect::MarkAlive(watched.id)]);
             }
         }
+
         if watched.probe.is_none() && watched.heartbeat_overdue_at(cx).is_some_and(|end| end <= cx.now) {
             watched.last_heartbeat = None;
             out.extend(cx.roster.socket_of(watched.id).map(Effect::SendHello));
         }
+
         if watched.probe.is_none() && self.probe_start_time(cx, &watched) <= cx.now {
             watched.probe = Some(Probe::new(cx.now, &mut self.rng));
         }
         if watched.probe.as_ref().is_some_and(|probe| probe.next_ping_at <= cx.now) {
             self.advance_probe(cx, &mut watched, out);
         }
+
         self.watched[index] = watched;
     }
 
@@ -401,6 +418,7 @@ impl FailureDetector {
     fn advance_probe(&mut self, cx: &GossipContext, watched: &mut WatchedHost, out: &mut Effects) {
         let id = watched.id;
         let Some(probe) = &mut watched.probe else { return };
+
         if probe.pings_sent < PINGS_PER_PROBE && !probe.is_port_closed {
             probe.pings_sent += 1;
             probe.next_ping_at = cx.now.after(PING_INTERVAL);
@@ -418,6 +436,7 @@ impl FailureDetector {
             }
             return;
         }
+
         out.push(Effect::PingsUnanswered(id, probe.started_at));
         let is_presumed_unreachable = |other: &NodeId| cx.is_silent_for(*other, INDIRECT_PROBER_SILENCE_MAX);
         let has_no_indirect_probers = cx
@@ -427,6 +446,7 @@ impl FailureDetector {
             .all(|other| *other == cx.local_id || *other == id || is_presumed_unreachable(other));
         let confirmation_deadline =
             probe.reported_alive_at.map(|reported_alive_at| reported_alive_at.after(ALIVE_CONFIRMATION_TIMEOUT));
+
         if let Some(until) = confirmation_deadline.filter(|until| *until > cx.now) {
             probe.next_ping_at = until;
         } else if probe.indirect_probe_failed || probe.reported_alive_at.is_some() || has_no_indirect_probers {
@@ -503,6 +523,7 @@ impl FailureDetector {
             if probe.token != token || !probe.indirect_probers.contains(&sender) {
                 continue;
             }
+
             match probe_result {
                 Verdict::Alive if watched.is_neighbour => {
                     probe.reported_alive_at.get_or_insert(now);

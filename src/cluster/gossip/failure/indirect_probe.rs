@@ -59,15 +59,19 @@ impl IndirectProbes {
         if cx.roster.get(probe_request.suspect).is_none_or(|host| host.metadata.is_none()) {
             return;
         }
+
         let last_heard = cx.last_heard(probe_request.suspect);
         let is_alive =
             last_heard.is_some_and(|last_heard| cx.now.since(last_heard) < probe_request.silence.as_duration());
+
         let existing_probe = self
             .probes
             .iter_mut()
             .find(|probe| probe.requester == requester && probe.probe_request.token == probe_request.token);
         if let Some(existing_probe) = existing_probe {
-            existing_probe.cached_result = if is_alive { Some(Verdict::Alive) } else { existing_probe.cached_result };
+            if is_alive {
+                existing_probe.cached_result = Some(Verdict::Alive);
+            }
             existing_probe.is_report_forwarded = false;
             if let Some(probe_result) = existing_probe.cached_result {
                 send_probe_result(requester, probe_request, probe_result, out);
@@ -75,9 +79,10 @@ impl IndirectProbes {
         } else if self.probes.len() < CONCURRENT_PROBES_MAX {
             let next_step_at = if is_alive { cx.now.after(PROBE_RESULT_CACHE_TTL) } else { cx.now };
             let cached_result = is_alive.then_some(Verdict::Alive);
-            cached_result
-                .into_iter()
-                .for_each(|probe_result| send_probe_result(requester, probe_request, probe_result, out));
+            if is_alive {
+                send_probe_result(requester, probe_request, Verdict::Alive, out);
+            }
+
             let probe = IndirectProbe {
                 requester,
                 probe_request,
@@ -100,7 +105,8 @@ impl IndirectProbes {
         for probe in self.probes.iter_mut().filter(|probe| probe.probe_request.suspect == id) {
             let proves_suspect_alive =
                 probe.cached_result == Some(Verdict::Alive) && newest_record_at >= Some(probe.started_at);
-            if proves_suspect_alive && !std::mem::replace(&mut probe.is_report_forwarded, true) {
+            if proves_suspect_alive && !probe.is_report_forwarded {
+                probe.is_report_forwarded = true;
                 out.push(Effect::Send(
                     probe.requester,
                     Message::Bundle { records: cx.roster.latest_records(cx.now, id) },
@@ -118,6 +124,7 @@ impl IndirectProbes {
 
     pub fn tick(&mut self, cx: &GossipContext, out: &mut Effects) {
         self.probes.retain(|probe| cx.now.since(probe.started_at) < PROBE_RESULT_CACHE_TTL);
+
         for probe in &mut self.probes {
             let last_heard = cx.last_heard(probe.probe_request.suspect);
             if probe.cached_result.is_none() && last_heard.is_some_and(|last_heard| last_heard > probe.started_at) {
@@ -136,11 +143,13 @@ impl IndirectProbes {
                 probe.next_step_at = probe.started_at.after(PROBE_RESULT_CACHE_TTL);
                 continue;
             }
+
             probe.next_step_at = probe.started_at.after(PROBE_RESULT_CACHE_TTL);
             if let Some(probe_result) = probe.cached_result {
                 send_probe_result(probe.requester, probe.probe_request, probe_result, out);
             }
         }
+
         self.deadline = self.probes.iter().map(|probe| probe.next_step_at).min();
     }
 }
@@ -148,6 +157,7 @@ impl IndirectProbes {
 /// Sends the verdict. A live suspect also learns which watcher cannot hear it, so that it can choose another.
 fn send_probe_result(requester: Destination, probe_request: Inquiry, probe_result: Verdict, out: &mut Effects) {
     out.push(Effect::Send(requester, Message::Answer { token: probe_request.token, verdict: probe_result }));
+
     if let (Verdict::Alive, Destination::Member(watcher)) = (probe_result, requester)
         && watcher != probe_request.suspect
     {

@@ -43,11 +43,13 @@ impl PendingLivenessRequests {
         if !self.rate_limit.try_take(cx.now) {
             return LivenessReply::RateLimited;
         }
+
         let last_report_at =
             cx.roster.get(cx.local_id).and_then(|host| host.report.as_ref()).map(|stored| stored.created_at);
         if last_report_at.is_some_and(|last_report_at| cx.now.since(last_report_at) < REUSABLE_REPORT_AGE_MAX) {
             return LivenessReply::CurrentReport;
         }
+
         self.waiting_peers.push(requester);
         LivenessReply::NextReport
     }

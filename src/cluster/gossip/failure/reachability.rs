@@ -122,6 +122,7 @@ impl Reachability {
             return;
         }
         self.last_silent_peer_scan_at = Some(cx.now);
+
         let is_silent = |id: &NodeId| {
             *id != cx.local_id
                 && cx.last_heard(*id).is_none_or(|last_heard| cx.now.since(last_heard) > RECENTLY_HEARD_WINDOW)
@@ -129,6 +130,7 @@ impl Reachability {
         let mut silent_peers: Vec<NodeId> = cx.live_set.responsive_ids.iter().copied().filter(is_silent).collect();
         self.rng.shuffle(&mut silent_peers);
         silent_peers.truncate(SILENT_PEERS_PER_SCAN_MAX);
+
         for id in silent_peers {
             self.start_ping_check(cx.now, id, out);
         }
@@ -185,6 +187,7 @@ impl Reachability {
             return;
         }
         self.send_due_ping_retries(cx.now, out);
+
         let overdue_peers: Vec<NodeId> =
             self.reply_deadlines.iter().filter(|(_, deadline)| **deadline <= cx.now).map(|(id, _)| *id).collect();
         for id in overdue_peers {
@@ -194,6 +197,7 @@ impl Reachability {
                 self.mark_unreachable(cx.now, id, out);
             }
         }
+
         if self.next_ping_at.is_none_or(|deadline| deadline > cx.now) {
             return;
         }
@@ -202,6 +206,7 @@ impl Reachability {
         if let Some(id) = least_recently_pinged {
             self.ping_unreachable_peer(cx.now, id, out);
         }
+
         let delay =
             (cx.settings.interval / RECHECKS_PER_REPORT_INTERVAL).clamp(RECHECK_INTERVAL_MIN, RECHECK_INTERVAL_MAX);
         self.next_ping_at = least_recently_pinged.map(|_| cx.now.after(delay));
@@ -212,11 +217,15 @@ impl Reachability {
         for (id, (next_ping, remaining)) in
             self.active_ping_checks.iter_mut().filter(|(_, (next_ping, _))| *next_ping <= now)
         {
-            (*next_ping, *remaining) = (now.after(PING_RETRY_INTERVAL), *remaining - 1);
+            *next_ping = now.after(PING_RETRY_INTERVAL);
+            *remaining -= 1;
             due_ids.push(*id);
         }
+
         self.active_ping_checks.retain(|_, (_, remaining)| *remaining > 0);
-        due_ids.into_iter().for_each(|id| self.ping(id, out));
+        for id in due_ids {
+            self.ping(id, out);
+        }
     }
 
     fn ping_unreachable_peer(&mut self, now: Timestamp, id: NodeId, out: &mut Effects) {

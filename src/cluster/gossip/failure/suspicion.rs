@@ -131,8 +131,11 @@ impl SuspicionChecks {
         if accuser == cx.local_id {
             return;
         }
+
         let was_recently_heard = Self::was_recently_heard(cx, host);
-        let (is_alive, is_refuted) = (host.last_heard > Some(raised_at), !host.has_unrefuted_suspicion());
+        let is_alive = host.last_heard > Some(raised_at);
+        let is_refuted = !host.has_unrefuted_suspicion();
+
         let is_new_suspicion =
             self.checks.get(&id).is_none_or(|check| raised_at > check.raised_at.after(DUPLICATE_SUSPICION_WINDOW));
         if is_new_suspicion && !(was_recently_heard && self.rate_limit.try_take(cx.now)) {
@@ -141,10 +144,12 @@ impl SuspicionChecks {
         if is_new_suspicion {
             self.checks.insert(id, SuspicionCheck::new(cx.now, raised_at));
         }
+
         let Some(check) = self.checks.get_mut(&id) else { return };
         if check.accuser_notified_flags.len() < SUSPECTING_HOSTS_MAX {
             check.accuser_notified_flags.entry(accuser).or_insert(false);
         }
+
         if is_refuted {
             self.forward_refutation(cx, id, out);
         } else if is_alive && !check.is_suspect_notified {
@@ -153,12 +158,15 @@ impl SuspicionChecks {
         self.tick(cx, out);
     }
 
-    /// Handles a suspicion that is too many reports behind to accept. The watchers may have accepted it and would raise
-    /// no other, so one is sent the latest report. It then renews the suspicion or learns that `id` is alive.
+    /// Handles a suspicion that is too many reports behind to accept, by sending the latest report to a watcher.
+    ///
+    /// The watchers may have accepted the suspicion, and would then raise no other. With the report, the watcher
+    /// either renews the suspicion or learns that `id` is alive.
     pub fn send_report_to_watcher(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         if cx.roster.active_suspicion(id).is_some() || !self.stale_suspicion_rate_limit.try_take(cx.now) {
             return;
         }
+
         let (before, after) =
             cx.live_set.responsive_ids.split_at(cx.live_set.responsive_ids.partition_point(|other| *other <= id));
         let others = after.iter().chain(before).copied().filter(|other| ![id, cx.local_id].contains(other));
@@ -186,6 +194,7 @@ impl SuspicionChecks {
             self.deadline = None;
             return;
         }
+
         let retention = (cx.live_set.median_interval * RECENTLY_HEARD_WINDOW_PERCENT / 100).max(CHECK_LIFETIME);
         let expired_ids: Vec<NodeId> =
             self.checks.iter().filter(|(_, check)| check.expires_at <= cx.now).map(|(id, _)| *id).collect();
@@ -202,6 +211,7 @@ impl SuspicionChecks {
                 }
             }
         }
+
         for (id, check) in &mut self.checks {
             if !check.is_suspect_notified && check.pings_sent < PINGS_PER_CHECK && check.next_ping_at <= cx.now {
                 check.pings_sent += 1;
@@ -210,6 +220,7 @@ impl SuspicionChecks {
                 out.push(Effect::Send(Destination::Member(*id), Message::Ping { token }));
             }
         }
+
         self.update_deadline();
     }
 
@@ -235,6 +246,7 @@ impl SuspicionChecks {
         if cx.roster.get(id).is_some_and(Host::has_unrefuted_suspicion) {
             return;
         }
+
         let Some(check) = self.checks.get_mut(&id) else { return };
         if check.accuser_notified_flags.remove(&cx.local_id).is_some() {
             retract_suspicion(cx, id, out);
@@ -247,10 +259,12 @@ impl SuspicionChecks {
     fn forward_refutation(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let Some(check) = self.checks.get_mut(&id) else { return };
         check.is_suspect_notified = true;
+
         for (accuser, is_notified) in
             check.accuser_notified_flags.iter_mut().filter(|(accuser, _)| **accuser != cx.local_id)
         {
-            if !std::mem::replace(is_notified, true) {
+            if !*is_notified {
+                *is_notified = true;
                 let records = cx.roster.latest_records(cx.now, id);
                 out.push(Effect::Send(Destination::Member(*accuser), Message::Bundle { records }));
             }
@@ -263,7 +277,7 @@ impl SuspicionChecks {
 fn retract_suspicion(cx: &GossipContext, id: NodeId, out: &mut Effects) {
     let Some(host) = cx.roster.get(id) else { return };
     let was_heard_directly = host.last_heard > host.suspicion.as_ref().map(|stored| stored.created_at);
-    if let Some(report) = host.report.as_ref().filter(|_| !was_heard_directly) {
+    if !was_heard_directly && let Some(report) = &host.report {
         out.push(Effect::Broadcast(Record::Report(report.record.clone())));
     }
 }

@@ -76,6 +76,7 @@ impl Discovery {
         } else {
             self.next_hello_at
         };
+
         let heal_deadline =
             self.next_partition_heal_at.after(cx.settings.interval / PARTITION_HEAL_TIMER_SLACK_DIVISOR);
         self.seeds.deadline().into_iter().fold(heal_deadline.min(hello_deadline), Timestamp::min)
@@ -105,7 +106,8 @@ impl Discovery {
 
     /// Records a datagram from a member. Returns whether this ends isolation.
     pub fn record_datagram_from_member(&mut self, now: Timestamp) -> bool {
-        (self.last_heard, self.has_heard_from_member) = (now, true);
+        self.last_heard = now;
+        self.has_heard_from_member = true;
         std::mem::replace(&mut self.isolated, false)
     }
 
@@ -125,6 +127,7 @@ impl Discovery {
         let has_known_addresses = !self.seeds.addresses().is_empty() || cx.roster.len() > 1;
         let isolated = has_known_addresses && cx.now.since(self.last_heard) >= ISOLATION_TIMEOUT;
         let has_become_isolated = isolated && !self.isolated;
+
         if has_become_isolated {
             out.push(Effect::LogEvent(Event::Isolated));
             // Peers may be rejecting us because another host used up our counters. Keep the session if we never had
@@ -133,6 +136,7 @@ impl Discovery {
                 out.push(Effect::SessionMayBeExhausted);
             }
         }
+
         self.isolated = isolated;
         has_become_isolated
     }
@@ -150,15 +154,18 @@ impl Discovery {
                 time_without_peers.clamp(HELLO_INTERVAL_INITIAL, HELLO_INTERVAL)
             };
             self.next_hello_at = cx.now.after(delay);
+
             if !has_peers || self.isolated {
                 self.send_discovery_hellos(cx, rng, absent_hosts, out);
             }
         }
+
         for seed in self.seeds.next_batch(cx.now) {
             if cx.live_host_at(seed).is_none() {
                 self.send_hello(cx.now, seed, out);
             }
         }
+
         if self.next_partition_heal_at <= cx.now {
             self.next_partition_heal_at = cx.now.after(rng.jitter(cx.settings.interval, 5));
             self.heal_partitions(cx, rng, absent_hosts, out);
@@ -175,12 +182,16 @@ impl Discovery {
         out: &mut Effects,
     ) {
         self.seeds.start_contacting_seeds(cx.now, rng);
+
         let mut addresses: Vec<SocketAddr> = self.seeds.responsive_seeds().collect();
         addresses.extend(absent_hosts.absent_address_at_index(rng.number_below(absent_hosts.len())));
         let random_id = cx.roster.iter().nth(rng.number_below(cx.roster.len())).map(|(id, _)| id);
         addresses.extend(random_id.filter(|id| *id != cx.local_id).and_then(|id| cx.roster.socket_of(id)));
         addresses.dedup();
-        addresses.into_iter().for_each(|address| self.send_hello(cx.now, address, out));
+
+        for address in addresses {
+            self.send_hello(cx.now, address, out);
+        }
     }
 
     /// Sends a hello unless the address has just responded.
@@ -200,6 +211,7 @@ impl Discovery {
         out: &mut Effects,
     ) {
         self.partition_heal_round += 1;
+
         let seeds = self.seeds.addresses().iter().copied();
         let absent_seeds: Vec<SocketAddr> = seeds.filter(|seed| cx.live_host_at(*seed).is_none()).collect();
         let should_retry_most_recent_host = self.partition_heal_round.is_multiple_of(2);
@@ -208,6 +220,7 @@ impl Discovery {
         } else {
             absent_hosts.absent_address_at_index(rng.number_below(absent_hosts.len()))
         };
+
         let seed = rng.choose(&absent_seeds).copied();
         out.extend(seed.into_iter().chain(absent_address).map(Effect::SendHello));
     }

@@ -108,7 +108,8 @@ impl InitialSync {
 
     /// Ends the sync.
     pub fn finish(&mut self, now: Timestamp) {
-        (self.progress, self.ended_at) = (None, now);
+        self.progress = None;
+        self.ended_at = now;
         self.discovered_hosts.clear();
         self.peers_with_our_metadata.clear();
     }
@@ -148,17 +149,22 @@ impl InitialSync {
     /// Starts the next round if it is due and a peer is known.
     pub fn start_round_if_due(&mut self, cx: &GossipContext) -> Option<SyncRoundAction> {
         let progress = self.progress.as_mut().filter(|progress| progress.next_round_at <= cx.now)?;
-        (progress.next_round_at, progress.requested_buckets) = (cx.now.after(ROUND_INTERVAL), 0);
+        progress.next_round_at = cx.now.after(ROUND_INTERVAL);
+        progress.requested_buckets = 0;
         if !std::mem::take(&mut progress.is_round_expedited) {
             // Our metadata may have been lost.
             self.peers_with_our_metadata.clear();
         }
+
         if cx.live_set.live_ids.iter().all(|id| *id == cx.local_id) {
             return None;
         }
-        let rounds_left = progress.rounds_left.checked_sub(1);
-        progress.rounds_left = rounds_left.unwrap_or_default();
-        Some(if rounds_left.is_some() { SyncRoundAction::CompareDigests } else { SyncRoundAction::End })
+
+        if progress.rounds_left == 0 {
+            return Some(SyncRoundAction::End);
+        }
+        progress.rounds_left -= 1;
+        Some(SyncRoundAction::CompareDigests)
     }
 
     /// Sends our digest to a few peers, favouring recently discovered ones.
@@ -185,6 +191,7 @@ impl InitialSync {
             let records = cx.roster.metadata_and_reports(cx.now, [cx.local_id]);
             out.push(Effect::Send(destination, Message::Bundle { records }));
         }
+
         if self.delayed_requests.len() < DELAYED_REQUESTS_MAX {
             self.delayed_requests.push_back((cx.now.after(REQUEST_DELAY), destination, request));
         }
@@ -212,6 +219,7 @@ impl InitialSync {
         let should_distribute = requests.len() > MATCHING_DIGESTS_REQUIRED as usize;
         // After a partition, `responder` may be the only peer that has the missing metadata records.
         let responder_index = rng.number_below(requests.len());
+
         for (index, request) in requests.into_iter().enumerate() {
             let target_peer = match request {
                 Message::AskCards { from, to, .. } if should_distribute && index != responder_index => {
@@ -219,6 +227,7 @@ impl InitialSync {
                 }
                 _ => None,
             };
+
             let destination = target_peer.map_or(responder, Destination::Member);
             if self.is_joining() {
                 self.schedule_request(cx, destination, request, out);
@@ -238,6 +247,7 @@ impl InitialSync {
                 &cx.live_set.live_ids
             };
             let Some(random_id) = rng.choose(candidates).copied() else { break };
+
             // Our own group must learn of us, because other hosts fetch our metadata from it.
             let target_id = if attempt == 0 { cx.local_id } else { random_id };
             let id = contacts::random_direct_peer_in_group(cx, rng, target_id, |id| !peers.contains(&id))
@@ -245,6 +255,7 @@ impl InitialSync {
             if id != cx.local_id && !peers.contains(&id) && cx.live_set.is_live(id) {
                 peers.push(id);
             }
+
             if peers.len() == PEERS_PER_ROUND {
                 break;
             }
@@ -263,14 +274,17 @@ impl InitialSync {
 
     /// Resets the count of consecutive agreements.
     pub fn reset_matching_digests(&mut self) {
-        self.progress.iter_mut().for_each(|progress| progress.matching_digest_count = 0);
+        if let Some(progress) = &mut self.progress {
+            progress.matching_digest_count = 0;
+        }
     }
 
     /// Brings the next round forward after a response with many new metadata records.
     pub fn expedite_next_round(&mut self, now: Timestamp) {
         let expedited_round_at = now.after(FAST_ROUND_INTERVAL);
         if let Some(progress) = self.progress.as_mut().filter(|progress| progress.next_round_at > expedited_round_at) {
-            (progress.next_round_at, progress.is_round_expedited) = (expedited_round_at, true);
+            progress.next_round_at = expedited_round_at;
+            progress.is_round_expedited = true;
             progress.rounds_left = (progress.rounds_left + 1).min(ROUNDS_MAX);
         }
     }

@@ -75,6 +75,7 @@ impl Reconnector {
         if self.absent_hosts.contains_key(&address) {
             return;
         }
+
         if self.absent_hosts.len() >= ABSENT_HOSTS_MAX
             && let Some((oldest, _)) = self
                 .absent_hosts
@@ -84,6 +85,7 @@ impl Reconnector {
         {
             self.absent_hosts.remove(&oldest);
         }
+
         self.absent_hosts
             .insert(address, AbsentHost { id, absent_since: now, next_retry_at: now, is_first_retry_staggered: false });
         self.deadline = Some(now);
@@ -112,11 +114,13 @@ impl Reconnector {
         if self.deadline.is_none_or(|deadline| deadline > cx.now) {
             return;
         }
+
         let overdue_hosts = self.absent_hosts.iter().filter(|(_, absent)| absent.next_retry_at <= cx.now);
         let mut overdue_hosts: Vec<(SocketAddr, AbsentHost)> =
             overdue_hosts.map(|(address, absent)| (*address, *absent)).collect();
         // Most overdue first, so that the rate limit starves no host.
         overdue_hosts.sort_unstable_by_key(|(address, absent)| (absent.next_retry_at, *address));
+
         let mut resume_at = None;
         for (address, absent) in overdue_hosts {
             let absence_duration = cx.now.since(absent.absent_since);
@@ -134,11 +138,13 @@ impl Reconnector {
                 }
                 None => cx.now.after(delay.max(RETRY_ASSIGNMENT_CHECK_INTERVAL)),
             };
+
             if let Some(absent) = self.absent_hosts.get_mut(&address) {
                 absent.next_retry_at = next_retry_at;
                 absent.is_first_retry_staggered = true;
             }
         }
+
         self.deadline = resume_at.or_else(|| self.absent_hosts.values().map(|absent| absent.next_retry_at).min());
     }
 

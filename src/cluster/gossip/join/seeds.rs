@@ -51,7 +51,8 @@ impl Seeds {
     /// Replaces the list.
     pub fn set_addresses(&mut self, seeds: Vec<SocketAddr>) {
         self.responsive_seeds.retain(|seed| seeds.contains(seed));
-        (self.uncontacted_seeds, self.deadline) = (Vec::new(), None);
+        self.uncontacted_seeds = Vec::new();
+        self.deadline = None;
         self.addresses = seeds;
     }
 
@@ -73,7 +74,7 @@ impl Seeds {
             self.uncontacted_seeds =
                 self.addresses.iter().copied().filter(|seed| !self.responsive_seeds.contains(seed)).collect();
             rng.shuffle(&mut self.uncontacted_seeds);
-            self.deadline = Some(now).filter(|_| !self.uncontacted_seeds.is_empty());
+            self.deadline = if self.uncontacted_seeds.is_empty() { None } else { Some(now) };
         }
     }
 
@@ -87,10 +88,12 @@ impl Seeds {
         if self.deadline.is_none_or(|deadline| deadline > now) {
             return Vec::new();
         }
+
         let mut batch = Vec::new();
         while batch.len() < SEEDS_PER_BATCH && !self.uncontacted_seeds.is_empty() && self.rate_limit.try_take(now) {
             batch.extend(self.uncontacted_seeds.pop());
         }
+
         let next_batch_at = if batch.len() < SEEDS_PER_BATCH { self.rate_limit.next_token_time() } else { now };
         self.deadline = (!self.uncontacted_seeds.is_empty()).then(|| next_batch_at.max(now.after(BATCH_INTERVAL)));
         batch

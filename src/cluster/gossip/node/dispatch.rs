@@ -60,9 +60,11 @@ impl NodeComponents {
         let mut rng = SeededRng::new(seed);
         // Separate generators keep these components from disturbing each other's random sequences.
         let mut fork_rng = || SeededRng::new(rng.next_u64());
-        let (failure_detector, suspicions, reachability) =
-            (FailureDetector::new(fork_rng()), SuspicionChecks::new(now, fork_rng()), Reachability::new(fork_rng()));
+        let failure_detector = FailureDetector::new(fork_rng());
+        let suspicions = SuspicionChecks::new(now, fork_rng());
+        let reachability = Reachability::new(fork_rng());
         let relay_selector = RelaySelector::new(&mut rng);
+
         Self {
             rng,
             local_host,
@@ -114,6 +116,7 @@ impl NodeComponents {
             self.indirect_probes.deadline(),
             self.host_verifier.deadline(),
         ];
+
         periodic_deadlines.into_iter().chain(optional_deadlines.into_iter().flatten()).min().unwrap_or_default()
     }
 
@@ -214,6 +217,7 @@ impl Node {
                 witnesses.extend(self.components.failure_detector.watchers());
                 witnesses.sort_unstable();
                 witnesses.dedup();
+
                 let records = self.roster.latest_records(now, self.components.local_host.id());
                 for id in witnesses {
                     self.send(now, Destination::Member(id), Message::Bundle { records: records.clone() });
@@ -258,10 +262,15 @@ impl Node {
     /// Broadcasts the local metadata or report urgently.
     fn broadcast_local_record(&mut self, now: Timestamp, kind: RecordKind) {
         let Some(host) = self.roster.get(self.components.local_host.id()) else { return };
-        let metadata = host.metadata.as_ref().filter(|_| kind == RecordKind::Card);
-        let report = host.report.as_ref().filter(|_| kind == RecordKind::Report);
-        let metadata = metadata.map(|stored| Record::Card(Box::new(stored.record.as_ref().clone())));
-        if let Some(record) = metadata.or_else(|| report.map(|stored| Record::Report(stored.record.clone()))) {
+        let record = if kind == RecordKind::Card {
+            host.metadata.as_ref().map(|stored| Record::Card(Box::new(stored.record.as_ref().clone())))
+        } else if kind == RecordKind::Report {
+            host.report.as_ref().map(|stored| Record::Report(stored.record.clone()))
+        } else {
+            None
+        };
+
+        if let Some(record) = record {
             self.with_broadcast_context(now, |relay, cx, fanout| relay.send_urgent_to_relays(cx, &record, fanout));
         }
     }

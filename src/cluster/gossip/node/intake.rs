@@ -37,14 +37,17 @@ impl Node {
         let mut missing_metadata: Vec<NodeId> = Vec::new();
         let origin = sender.member.or_else(|| find_session_owner(&records, sender.session));
         let confirming_peer = self.confirming_peer_address(sender);
-        // A live host can have an old metadata record, so its youngest record decides admission. Metadata records are
-        // merged first so that reports can be verified against them.
+
+        // A live host can have an old metadata record, so its youngest record decides admission.
         let mut min_age_by_host: BTreeMap<NodeId, Age> = BTreeMap::new();
         for record in &records {
             let min_age = min_age_by_host.entry(record.value.id()).or_insert(record.age);
             *min_age = (*min_age).min(record.age);
         }
+
+        // Metadata records are merged first so that reports can be verified against them.
         records.sort_by_key(|record| !matches!(record.value, Record::Card(_)));
+
         for Aged { age, mut value } in records {
             let id = value.id();
             let created_at = now.before(queue_delay).before(age.as_duration());
@@ -54,6 +57,7 @@ impl Node {
                 });
                 continue;
             }
+
             let min_record_age = min_age_by_host.get(&id).copied().unwrap_or(age);
             let last_alive_at = now.before(queue_delay).before(min_record_age.as_duration());
             match check_admission(
@@ -70,43 +74,12 @@ impl Node {
                     continue;
                 }
             }
+
             let source = RecordSource { sender, confirming_peer };
-            match self.with_components(now, |components, cx, _| {
-                components.record_verifier.verify_record(cx, source, created_at, &mut value)
-            }) {
-                Authenticity::Genuine { forger } => self.out.extend(forger.map(NodeOutput::ReportForgery)),
-                Authenticity::ReplacesForgery { forger } => {
-                    self.out.push(NodeOutput::ReportForgery(forger));
-                    self.roster.get_mut(id).into_iter().for_each(|host| host.report = None);
-                }
-                Authenticity::FromNonNeighbour | Authenticity::Stale if self.probe_if_watched_neighbour(now, id) => {
-                    continue;
-                }
-                Authenticity::Stale => {
-                    self.with_components(now, |components, cx, out| {
-                        components.suspicions.send_report_to_watcher(cx, id, out)
-                    });
-                    continue;
-                }
-                // A non-neighbour's suspicion never replaces an active one.
-                Authenticity::FromNonNeighbour
-                    if self.roster.suspected_by(id).is_none() && self.can_verify_suspicion(now, id) => {}
-                Authenticity::FromNonNeighbour | Authenticity::Dropped => continue,
-                Authenticity::Forged => {
-                    self.out.push(NodeOutput::ReportForgery(source.address()));
-                    continue;
-                }
-                Authenticity::MetadataMismatch => {
-                    // The report may belong to a metadata record that is awaiting address validation.
-                    if !self.components.address_validator.defer_report(id, created_at, &value)
-                        && missing_metadata.len() < METADATA_REQUEST_IDS_MAX
-                        && self.components.report_repair.try_request_newer_metadata(now, id)
-                    {
-                        missing_metadata.push(id);
-                    }
-                    continue;
-                }
+            if !self.authenticate_record(now, source, created_at, &mut value, &mut missing_metadata) {
+                continue;
             }
+
             let record_ref = RecordRef::from_record(&value);
             let is_from_origin = match &value {
                 Record::Suspicion(suspicion) => origin == Some(suspicion.by),
@@ -114,8 +87,9 @@ impl Node {
             };
             let has_metadata = self.roster.get(id).is_some_and(|host| host.metadata.is_some());
             let session = self.roster.session_of(id);
+
             if let Record::Card(metadata) = &value {
-                if self.with_components(now, |components, cx, out| {
+                let is_deferred = self.with_components(now, |components, cx, out| {
                     components.address_validator.defer_if_metadata_conflicts(
                         cx,
                         created_at,
@@ -123,11 +97,15 @@ impl Node {
                         confirming_peer,
                         out,
                     )
-                }) {
+                });
+                if is_deferred {
                     // Relayed items are resolved at send time, after the validation.
-                    outcome.records_to_relay.extend(is_from_origin.then_some(record_ref));
+                    if is_from_origin {
+                        outcome.records_to_relay.push(record_ref);
+                    }
                     continue;
                 }
+
                 if !has_metadata && !self.make_room_for_host(now, metadata) {
                     self.components
                         .digest_sync
@@ -135,22 +113,25 @@ impl Node {
                     continue;
                 }
             }
+
             let is_report = matches!(value, Record::Report(_));
             let is_suspicion = record_ref.is_suspicion();
             if is_suspicion {
                 self.drop_non_neighbour_suspicion(now, id);
             }
+
             let previous_accuser = self.roster.suspected_by(id);
             let incarnation = value.version().incarnation;
             let advertised_session = if let Record::Card(metadata) = &value { Some(metadata.session) } else { None };
             let merge_result = self.roster.merge(now, created_at, value);
+
             if !self.roster.is_verified(id) && !is_suspicion {
                 let is_new_session = self.roster.session_of(id) != session;
                 // A metadata record with another session does not corroborate the stored one.
-                let confirming_peer = confirming_peer.filter(|_| {
-                    advertised_session
-                        .is_none_or(|advertised_session| self.roster.session_of(id) == Some(advertised_session))
-                });
+                let confirming_peer = match advertised_session {
+                    Some(advertised) if self.roster.session_of(id) != Some(advertised) => None,
+                    _ => confirming_peer,
+                };
                 self.handle_unverified_record(
                     now,
                     id,
@@ -160,6 +141,7 @@ impl Node {
                     confirming_peer,
                 );
             }
+
             match merge_result {
                 MergeResult::New => {
                     self.handle_new_record(now, &record_ref, previous_accuser, &mut outcome);
@@ -185,6 +167,7 @@ impl Node {
                 }
                 MergeResult::Outdated(_) | MergeResult::Conflicting(_) => {}
             }
+
             // An accuser may retract its suspicion by broadcasting the suspect's report.
             let is_retraction = is_report
                 && origin.is_some()
@@ -193,6 +176,7 @@ impl Node {
             if (is_from_origin || is_retraction) && !matches!(merge_result, MergeResult::Outdated(_)) {
                 outcome.records_to_relay.push(record_ref);
             }
+
             if is_suspicion {
                 self.handle_received_suspicion(now, id);
             } else if merge_result == MergeResult::New {
@@ -206,6 +190,7 @@ impl Node {
                 }
                 self.reassess_suspicion(now, id);
             }
+
             if is_report
                 && merge_result == MergeResult::New
                 && missing_metadata.len() < METADATA_REQUEST_IDS_MAX
@@ -214,10 +199,67 @@ impl Node {
                 missing_metadata.push(id);
             }
         }
+
         if !missing_metadata.is_empty() {
             self.send(now, self.context(now).reply_destination(sender), Message::WantCards { ids: missing_metadata });
         }
         outcome
+    }
+
+    /// Checks who wrote `record`, and returns whether it may be merged. If the check needs newer metadata, adds the
+    /// host to `missing_metadata`.
+    fn authenticate_record(
+        &mut self,
+        now: Timestamp,
+        source: RecordSource,
+        created_at: Timestamp,
+        record: &mut Record,
+        missing_metadata: &mut Vec<NodeId>,
+    ) -> bool {
+        let id = record.id();
+        let authenticity = self.with_components(now, |components, cx, _| {
+            components.record_verifier.verify_record(cx, source, created_at, record)
+        });
+
+        match authenticity {
+            Authenticity::Genuine { forger } => {
+                self.out.extend(forger.map(NodeOutput::ReportForgery));
+                true
+            }
+            Authenticity::ReplacesForgery { forger } => {
+                self.out.push(NodeOutput::ReportForgery(forger));
+                if let Some(host) = self.roster.get_mut(id) {
+                    host.report = None;
+                }
+                true
+            }
+            Authenticity::FromNonNeighbour | Authenticity::Stale if self.probe_if_watched_neighbour(now, id) => false,
+            Authenticity::Stale => {
+                self.with_components(now, |components, cx, out| {
+                    components.suspicions.send_report_to_watcher(cx, id, out)
+                });
+                false
+            }
+            // A non-neighbour's suspicion never replaces an active one.
+            Authenticity::FromNonNeighbour => {
+                self.roster.suspected_by(id).is_none() && self.can_verify_suspicion(now, id)
+            }
+            Authenticity::Dropped => false,
+            Authenticity::Forged => {
+                self.out.push(NodeOutput::ReportForgery(source.address()));
+                false
+            }
+            Authenticity::MetadataMismatch => {
+                // The report may belong to a metadata record that is awaiting address validation.
+                if !self.components.address_validator.defer_report(id, created_at, record)
+                    && missing_metadata.len() < METADATA_REQUEST_IDS_MAX
+                    && self.components.report_repair.try_request_newer_metadata(now, id)
+                {
+                    missing_metadata.push(id);
+                }
+                false
+            }
+        }
     }
 
     /// Notifies an origin that its record is out of date.
@@ -236,14 +278,17 @@ impl Node {
     /// Merges a metadata record released by address validation as if its owner had sent it.
     pub(super) fn merge_validated_metadata(&mut self, now: Timestamp, validated_metadata: ValidatedMetadata) {
         let ValidatedMetadata { address, metadata, report, confirming_peers: peer_addresses } = validated_metadata;
-        let (id, session) = (metadata.record.id, metadata.record.session);
+        let id = metadata.record.id;
+        let session = metadata.record.session;
+
         let mut records = vec![Aged::new(now, metadata.created_at, Record::Card(metadata.record))];
         records.extend(report.map(|report| Aged::new(now, report.created_at, Record::Report(report.record))));
         self.merge_records(now, &Sender { address, session, member: None }, Duration::ZERO, records);
+
         if self.roster.session_of(id) == Some(session) {
-            peer_addresses
-                .into_iter()
-                .for_each(|confirming_peer| self.record_peer_confirmation(now, id, confirming_peer));
+            for confirming_peer in peer_addresses {
+                self.record_peer_confirmation(now, id, confirming_peer);
+            }
         }
     }
 
@@ -261,6 +306,7 @@ impl Node {
         if self.components.address_validator.has_responded_in_session(address, session) {
             return self.verify_by_handshake(id);
         }
+
         if is_new_session {
             self.with_components(now, |components, cx, out| {
                 components.host_verifier.start_verification(
@@ -276,13 +322,12 @@ impl Node {
                 components.host_verifier.handle_direct_datagram(cx, &mut components.address_validator, id, out)
             });
         }
+
         let is_same_incarnation =
             self.roster.get(id).is_some_and(|host| host.metadata_version().incarnation == incarnation);
-        self.record_peer_confirmation(
-            now,
-            id,
-            confirming_peer.filter(|_| is_same_incarnation && !is_from_record_owner),
-        );
+        if is_same_incarnation && !is_from_record_owner {
+            self.record_peer_confirmation(now, id, confirming_peer);
+        }
     }
 
     /// Makes room for a new host. Evicts others at the same socket, and an unverified host if the address or the table
@@ -290,16 +335,21 @@ impl Node {
     fn make_room_for_host(&mut self, now: Timestamp, metadata: &HostMetadata) -> bool {
         let address = metadata.endpoint.socket();
         let hosts_at_same_socket: Vec<NodeId> = self.context(now).other_hosts_at(address, metadata.id).collect();
-        hosts_at_same_socket.into_iter().for_each(|other| self.evict_host(now, other));
+        for other in hosts_at_same_socket {
+            self.evict_host(now, other);
+        }
+
         let is_known = self.roster.get(metadata.id).is_some();
         let is_address_full = self.roster.is_address_at_host_limit(address.ip());
         if is_address_full || !is_known && self.roster.len() >= self.settings.hosts_max {
-            let oldest_unverified = self.components.host_verifier.eviction_candidate().filter(|_| !is_address_full);
+            let oldest_unverified =
+                if is_address_full { None } else { self.components.host_verifier.eviction_candidate() };
             let host_to_evict =
                 oldest_unverified.or_else(|| AddressValidator::eviction_candidate(&self.context(now), address.ip()));
             let Some(host_to_evict) = host_to_evict else { return false };
             self.evict_host(now, host_to_evict);
         }
+
         is_known || self.roster.len() < self.settings.hosts_max
     }
 
@@ -319,6 +369,7 @@ impl Node {
         if !record_ref.is_report() {
             self.components.digest_sync.start_fast_sync(now);
         }
+
         if record_ref.is_metadata() {
             outcome.new_metadata_count += 1;
             self.register_member_session(record_ref.id);
@@ -327,6 +378,7 @@ impl Node {
         } else if record_ref.is_departure() || record_ref.is_suspicion() || !self.live_set.is_live(record_ref.id) {
             self.live_set.invalidate();
         }
+
         if let Some(accuser) = suspected_by
             && self.roster.suspected_by(record_ref.id).is_none()
         {

@@ -21,9 +21,11 @@ impl Node {
             if has_become_isolated && components.discovery.last_heard().is_some() {
                 components.local_host.set_advertises_isolation(true, out);
             }
+
             components.initial_sync.send_delayed_requests(cx.now, out);
             components.discovery.tick(cx, &mut components.rng, &components.reconnector, out);
         });
+
         match self.with_components(now, |components, cx, _| components.initial_sync.start_round_if_due(cx)) {
             Some(SyncRoundAction::CompareDigests) => {
                 self.with_components(now, |components, cx, out| {
@@ -60,13 +62,16 @@ impl Node {
         if differing_bucket_indices.is_empty() {
             return self.record_matching_digest(now);
         }
+
         if needs_full_resync(&differing_bucket_indices) {
             self.components.initial_sync.start(now);
         }
+
         let responder = self.context(now).reply_destination(sender);
         if let Some(id) = sender.member {
             self.with_components(now, |components, cx, _| components.digest_sync.back_off(cx, id));
         }
+
         let unrequested_buckets = self.components.initial_sync.filter_unrequested_buckets(differing_bucket_indices);
         let requests = self.components.digest_sync.build_requests(&self.context(now), &unrequested_buckets);
         self.with_components(now, |components, cx, out| {
@@ -81,7 +86,9 @@ impl Node {
         }
         if new_metadata_count > 0 {
             self.components.initial_sync.reset_matching_digests();
-            sender.member.into_iter().for_each(|id| self.components.digest_sync.reset_backoff(id));
+            if let Some(id) = sender.member {
+                self.components.digest_sync.reset_backoff(id);
+            }
         }
     }
 
@@ -107,6 +114,7 @@ impl Node {
     /// Handles the response to our hello.
     pub(super) fn handle_hello_reply(&mut self, now: Timestamp, address: SocketAddr, session: SessionId) {
         self.components.discovery.record_hello_reply(address);
+
         let cx = self.context(now);
         let is_alive = |id: &NodeId| {
             let state = cx.roster.get(*id).map(|host| cx.state_of(*id, host));
@@ -115,6 +123,7 @@ impl Node {
         let mut hosts_at_address = cx.other_hosts_at(address, cx.local_id);
         let known_host = hosts_at_address.find(|id| cx.roster.session_of(*id) == Some(session) && is_alive(id));
         drop(hosts_at_address);
+
         if let Some(id) = known_host {
             self.record_datagram_from_host(now, id);
             self.record_reply(id);
@@ -123,6 +132,7 @@ impl Node {
             }
         }
         self.components.discovery.suppress_hellos(now, address);
+
         // The peer is unknown, has restarted, or may hold a wrong metadata record for us. Send our metadata and compare
         // digests.
         let to = Destination::Stranger { address, session };

@@ -18,10 +18,15 @@ impl Node {
 
     /// Sends a suspicion to `id`, then broadcasts it.
     fn broadcast_suspicion(&mut self, now: Timestamp, id: NodeId) {
-        let Some(host) = self.roster.get(id).filter(|_| !self.components.discovery.is_isolated()) else { return };
+        let Some(host) = self.roster.get(id) else { return };
+        if self.components.discovery.is_isolated() {
+            return;
+        }
+
         let record = Record::Suspicion(self.components.local_host.build_suspicion(id, host.version()));
         self.roster.merge(now, now, record.clone());
         self.live_set.invalidate();
+
         let records = vec![Aged { age: Age::default(), value: record.clone() }];
         self.send(now, Destination::Member(id), Message::Bundle { records });
         self.with_components(now, |components, cx, _| components.suspicions.record_local_suspicion(cx, id));
@@ -74,12 +79,14 @@ impl Node {
             host.last_heard = Some(now);
         }
         self.with_components(now, |components, cx, out| components.reachability.handle_datagram(cx, id, out));
+
         if let Some(suspecting_host) = suspected_by {
             self.live_set.invalidate();
             if suspecting_host == self.components.local_host.id() {
                 self.handle_refutation(now, id);
             }
         }
+
         self.with_components(now, |components, cx, out| components.suspicions.handle_datagram(cx, id, out));
         self.with_components(now, |components, cx, out| components.indirect_probes.handle_datagram(cx, id, out));
     }

@@ -15,8 +15,8 @@ impl Node {
 
     /// Refreshes the live set immediately, as needed before a one-time broadcast such as a departure.
     pub(super) fn refresh_live_set(&mut self, now: Timestamp) {
-        let (is_isolated, is_unreachable) =
-            (self.components.discovery.is_isolated(), |id| self.components.reachability.is_unreachable(id));
+        let is_isolated = self.components.discovery.is_isolated();
+        let is_unreachable = |id| self.components.reachability.is_unreachable(id);
         let (live_set, changes) = self.live_set.compute_next_live_set(
             now,
             self.id(),
@@ -26,10 +26,12 @@ impl Node {
             is_unreachable,
         );
         let previous = std::mem::replace(&mut self.live_set, live_set);
+
         for id in changes.expired_hosts {
             self.remove_host_and_session(id);
         }
         self.out.extend(changes.events.into_iter().map(NodeOutput::Event));
+
         for (id, is_absent) in changes.absence_changes {
             let Some(address) = self.roster.socket_of(id) else { continue };
             // Retry absent hosts until they return.
@@ -39,6 +41,7 @@ impl Node {
                 self.components.reconnector.remove_absent_host(address);
             }
         }
+
         if previous.live_ids != self.live_set.live_ids {
             self.components.reachability.retain_known_peers(|id| self.roster.get(id).is_some());
         }
@@ -77,6 +80,7 @@ impl Node {
             })
             .map(|(id, _)| id)
             .collect();
+
         for id in disallowed_ids {
             self.remove_host_and_session(id);
         }

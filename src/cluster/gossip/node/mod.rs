@@ -46,8 +46,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Creates a node without peers. `unix_seconds` is the Unix time, used as the first incarnation. `seed` should come
-    /// from system entropy.
+    /// Creates a node without peers. `wall_clock_seconds` is the Unix time, used as the first incarnation. `seed`
+    /// should come from system entropy.
     #[must_use]
     pub fn new(
         now: Timestamp,
@@ -68,6 +68,7 @@ impl Node {
             out: Vec::new(),
             deadline: now,
         };
+
         node.with_components(now, |components, cx, out| components.local_host.renew_metadata(cx, out));
         node
     }
@@ -79,6 +80,7 @@ impl Node {
             self.components.discovery.reset_isolation_timer(now);
         }
         self.refresh_live_set_if_due(now);
+
         match input {
             NodeInput::Tick => self.tick(now),
             NodeInput::SampleTaken(sample) => {
@@ -95,6 +97,7 @@ impl Node {
                 if let Some(validated_metadata) = validated_metadata {
                     self.merge_validated_metadata(now, validated_metadata);
                 }
+
                 for id in self.with_components(now, |_, cx, out| hosts_matching_hello_reply(cx, address, session, out))
                 {
                     self.verify_by_handshake(id);
@@ -152,6 +155,7 @@ impl Node {
                 }
             }
         }
+
         for (to, message) in self.components.outbox.take_due_messages(now) {
             self.send(now, to, message);
         }
@@ -165,12 +169,14 @@ impl Node {
         if self.components.tick_window_start() <= now {
             return now;
         }
+
         let non_heartbeat_deadline = self.components.deadline(&self.context(now)).min(self.live_set.deadline());
         if self.components.failure_detector.deadline().is_some_and(|deadline| deadline < non_heartbeat_deadline) {
             self.with_components(now, |components, cx, _| {
                 components.failure_detector.recompute_deadline_if_not_due(cx)
             });
         }
+
         // A deadline in the past would make the next step look like a stall.
         self.components
             .failure_detector
@@ -187,10 +193,12 @@ impl Node {
 
     fn tick(&mut self, now: Timestamp) {
         self.with_components(now, |components, cx, out| components.local_host.tick(cx, &mut components.rng, out));
+
         self.with_components(now, |components, cx, out| components.failure_detector.tick(cx, out));
         self.with_components(now, |components, cx, out| components.indirect_probes.tick(cx, out));
         self.with_components(now, |components, cx, out| components.suspicions.tick(cx, out));
         self.with_components(now, |components, cx, out| components.reachability.tick(cx, out));
+
         self.with_components(now, |components, cx, _| {
             let NodeComponents {
                 relay, address_validator: validator, rng, relay_selector, reachability, outbox, ..
@@ -201,17 +209,21 @@ impl Node {
                 &mut BroadcastContext { rng, relay_selector, reachability, outbox },
             );
         });
+
         self.tick_cluster_join(now);
-        for validated_metadata in
-            self.with_components(now, |components, cx, out| components.address_validator.tick(cx, out))
-        {
+        let timed_out_metadata =
+            self.with_components(now, |components, cx, out| components.address_validator.tick(cx, out));
+        for validated_metadata in timed_out_metadata {
             self.merge_validated_metadata(now, validated_metadata);
         }
-        for id in self.with_components(now, |components, cx, out| {
+
+        let hosts_to_remove = self.with_components(now, |components, cx, out| {
             components.host_verifier.tick(cx, &mut components.address_validator, out)
-        }) {
+        });
+        for id in hosts_to_remove {
             self.remove_host_and_session(id);
         }
+
         self.with_components(now, |components, cx, out| components.reconnector.tick(cx, out));
         self.with_components(now, |components, cx, out| {
             let peer_selector =
@@ -224,6 +236,7 @@ impl Node {
                 PeerSelector { relay_selector: &components.relay_selector, reachability: &components.reachability };
             components.digest_sync.tick(cx, &mut components.rng, &peer_selector, wants_digest_match_reply, out);
         });
+
         self.with_components(now, |components, cx, out| components.diagnostics.tick(cx, out));
     }
 
@@ -236,6 +249,7 @@ impl Node {
             self.record_datagram_from_member(now, id);
             self.record_datagram_from_host(now, id);
         }
+
         match message {
             Message::Handover { bits, urgency, records } => {
                 let mut outcome = self.merge_records(now, sender, queue_delay, records);
@@ -258,11 +272,12 @@ impl Node {
             Message::Look { known } => {
                 // Only a request for our report alone is a complaint about the relay.
                 let is_missed_delivery_notice = matches!(&known[..], [known] if known.id == self.id());
-                if let Some(requester) = sender.member.filter(|_| is_missed_delivery_notice) {
+                if is_missed_delivery_notice && let Some(requester) = sender.member {
                     self.with_components(now, |components, cx, _| {
                         components.relay_selector.record_missed_delivery(cx, requester)
                     });
                 }
+
                 let requester = self.context(now).reply_destination(sender);
                 self.with_components(now, |_, cx, out| handle_report_request(cx, requester, &known, out));
             }
@@ -276,8 +291,8 @@ impl Node {
             Message::Busy => self.components.initial_sync.reset_matching_digests(),
             Message::Buckets { hashes } => self.handle_bucket_hashes(now, sender, &hashes),
             Message::AskCards { from, to, known } => {
-                let (requester, member) = (self.context(now).reply_destination(sender), sender.member);
-                let request = MetadataRequest { requester, member, from, to, known: &known };
+                let requester = self.context(now).reply_destination(sender);
+                let request = MetadataRequest { requester, member: sender.member, from, to, known: &known };
                 self.with_components(now, |components, cx, out| {
                     components.digest_sync.handle_id_range_request(cx, &mut components.rng, &request, out)
                 });

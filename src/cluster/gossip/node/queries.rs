@@ -18,12 +18,14 @@ impl Host {
     /// The row shown to clients, or `None` without metadata. `is_local` marks the local host.
     pub fn row(&self, state: HostState, is_local: bool) -> Option<Row> {
         let StoredRecord { created_at: metadata_created_at, record: metadata } = self.metadata.as_ref()?;
+
         // A report from another incarnation supplies neither metrics nor age; the metadata's own age is used instead.
         // The local host keeps its last metrics until the next sample.
         let is_current_incarnation = |stored: &&StoredRecord<Report>| {
             is_local || stored.record.version.incarnation == metadata.version.incarnation
         };
         let report = self.report.as_ref().filter(is_current_incarnation);
+
         Some(Row {
             card: Arc::clone(metadata),
             state,
@@ -49,7 +51,9 @@ impl Node {
     /// Rows of all verified hosts in any state, sorted by id. Unchanged rows are shared with `previous_rows`.
     #[must_use]
     pub fn host_table_rows(&self, now: Timestamp, previous_rows: &[Arc<Row>]) -> Vec<Arc<Row>> {
-        let (cx, mut previous_rows) = (self.context(now), previous_rows.iter().peekable());
+        let cx = self.context(now);
+        let mut previous_rows = previous_rows.iter().peekable();
+
         let verified_hosts = self.roster.iter().filter(|(_, host)| host.is_verified());
         let host_table_rows = verified_hosts.filter_map(|(id, host)| {
             let row = self.host_table_row(&cx, id, host)?;
@@ -152,6 +156,7 @@ impl Node {
             metadata.is_some_and(|stored| preferred_key_id.is_some_and(|key| !stored.record.key_ids.contains(&key)))
         };
         let members_without_key = self.live_set.live_ids.iter().filter(lacks_preferred_key).count();
+
         MembershipSummary {
             hosts: self.live_set.counts,
             last_heard: self.components.discovery.last_heard().map(|last_heard| now.since(last_heard)),

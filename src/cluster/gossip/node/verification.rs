@@ -17,17 +17,17 @@ impl Node {
         }
     }
 
-    /// Records that a member at `voucher` reported `id`.
+    /// Records that a member at `confirming_peer` reported `id`.
     pub(super) fn record_peer_confirmation(&mut self, now: Timestamp, id: NodeId, confirming_peer: Option<IpAddr>) {
-        let Some(confirming_peer) =
-            confirming_peer.filter(|confirming_peer| self.roster.is_new_confirming_peer(id, *confirming_peer))
-        else {
+        let Some(confirming_peer) = confirming_peer else { return };
+        if !self.roster.is_new_confirming_peer(id, confirming_peer) {
             return;
-        };
-        if self.with_components(now, |components, cx, _| {
+        }
+
+        let is_within_quota = self.with_components(now, |components, cx, _| {
             components.host_verifier.try_consume_confirmation_quota(cx, confirming_peer)
-        }) && self.roster.add_peer_confirmation(id, confirming_peer)
-        {
+        });
+        if is_within_quota && self.roster.add_peer_confirmation(id, confirming_peer) {
             self.mark_verified(id);
         }
     }
@@ -67,15 +67,18 @@ impl Node {
         sender: &Sender,
         is_known_to_sender: impl Fn(NodeId, Timestamp) -> bool,
     ) {
-        let confirming_peer =
-            self.confirming_peer_address(sender).filter(|_| !self.components.host_verifier.is_empty());
-        if confirming_peer.is_some() {
-            let session_first_seen = |id: NodeId| self.roster.get(id).map(|host| host.session_first_seen());
-            let unverified = self.components.host_verifier.unverified();
-            let hosts_known_to_sender: Vec<NodeId> = unverified
-                .filter(|id| session_first_seen(*id).is_some_and(|first_seen| is_known_to_sender(*id, first_seen)))
-                .collect();
-            hosts_known_to_sender.into_iter().for_each(|id| self.record_peer_confirmation(now, id, confirming_peer));
+        let confirming_peer = self.confirming_peer_address(sender);
+        if confirming_peer.is_none() || self.components.host_verifier.is_empty() {
+            return;
+        }
+
+        let session_first_seen = |id: NodeId| self.roster.get(id).map(|host| host.session_first_seen());
+        let unverified = self.components.host_verifier.unverified();
+        let hosts_known_to_sender: Vec<NodeId> = unverified
+            .filter(|id| session_first_seen(*id).is_some_and(|first_seen| is_known_to_sender(*id, first_seen)))
+            .collect();
+        for id in hosts_known_to_sender {
+            self.record_peer_confirmation(now, id, confirming_peer);
         }
     }
 }

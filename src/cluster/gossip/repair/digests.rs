@@ -122,7 +122,8 @@ fn bucket_index(id: NodeId) -> usize {
 /// First and last id of a bucket.
 fn bucket_range(bucket: usize) -> (NodeId, NodeId) {
     let first = u8::try_from(bucket << 2).unwrap_or(u8::MAX);
-    let (mut from, mut to) = ([0; 6], [0xff; 6]);
+    let mut from = [0; 6];
+    let mut to = [0xff; 6];
     from[0] = first;
     to[0] = first | 3;
     (NodeId::from_bytes(from), NodeId::from_bytes(to))
@@ -137,11 +138,11 @@ fn metadata_digest(id: NodeId, (version, session): (Version, u64)) -> u64 {
         let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         number ^ (number >> 31)
     };
-    splitmix64_finalise(
-        splitmix64_finalise(
-            splitmix64_finalise(splitmix64_finalise(id.as_u64()) ^ version.incarnation) ^ u64::from(version.sequence),
-        ) ^ session,
-    )
+
+    let hash = splitmix64_finalise(id.as_u64());
+    let hash = splitmix64_finalise(hash ^ version.incarnation);
+    let hash = splitmix64_finalise(hash ^ u64::from(version.sequence));
+    splitmix64_finalise(hash ^ session)
 }
 
 /// Whether `id` is in one of these buckets.
@@ -275,7 +276,7 @@ impl DigestSync {
         self.rejected_hosts.clear();
     }
 
-    /// Starts a comparison if one is due. `confirm` requests a response even if the digests match.
+    /// Starts a comparison if one is due. `wants_digest_match_reply` requests a response even if the digests match.
     pub fn tick(
         &mut self,
         cx: &GossipContext,
@@ -287,21 +288,21 @@ impl DigestSync {
         if self.deadline > cx.now {
             return;
         }
+
         let delay = (cx.settings.interval / SYNCS_PER_INTERVAL).max(SYNC_INTERVAL_MIN);
         let delay = if cx.now < self.fast_sync_until { delay / FAST_SYNC_SPEEDUP } else { delay };
         self.deadline = cx.now.after(rng.jitter(delay, 5));
         self.rejected_hosts.retain(|_, until| *until > cx.now);
+
         if cx.is_joining || cx.settings.is_disabled(ProtocolMechanism::PeriodicDigestSync) {
             return;
         }
         for _ in 0..SKIPPED_PEERS_MAX {
             let Some(peer) = self.peer_order.next_peer(cx, rng, peer_selector) else { return };
             if cx.roster.get(peer).is_some() && !self.is_backed_off(cx.now, peer) {
-                let hash = table_digest(cx);
-                return out.push(Effect::Send(
-                    Destination::Member(peer),
-                    Message::CardHash { hash, confirm: wants_digest_match_reply },
-                ));
+                let digest = Message::CardHash { hash: table_digest(cx), confirm: wants_digest_match_reply };
+                out.push(Effect::Send(Destination::Member(peer), digest));
+                return;
             }
         }
     }
@@ -336,15 +337,18 @@ impl DigestSync {
             {
                 let merged_versions = self.known_versions_in(cx, *start, to);
                 if merged_versions.len() <= Message::REQUESTED_HOSTS_MAX {
-                    (*end, *known) = (to, merged_versions);
+                    *end = to;
+                    *known = merged_versions;
                     continue;
                 }
             }
+
             requests.extend(pending_range.take());
             let mut ranges = split_id_range(from, to, self.known_versions_in(cx, from, to));
             pending_range = ranges.pop();
             requests.extend(ranges);
         }
+
         requests.extend(pending_range);
         requests.into_iter().map(|(from, to, known)| Message::AskCards { from, to, known }).collect()
     }
@@ -356,8 +360,10 @@ impl DigestSync {
             .filter(|(id, host)| is_in_digest(cx, *id, host) || host.has_left())
             .map(|(id, host)| KnownVersion { id, version: host.metadata_version() })
             .collect();
+
         let rejected_hosts = self.rejected_hosts.range(from..=to).filter(|(_, until)| **until > cx.now);
         known.extend(rejected_hosts.map(|(id, _)| KnownVersion { id: *id, version: Version::MAX }));
+
         known.sort_unstable();
         known.dedup_by_key(|known| known.id);
         known
@@ -374,13 +380,15 @@ impl DigestSync {
         let MetadataRequest { requester, member, from, to, known } = *request;
         let Some(size) = self.allowed_response_size(cx.now, requester) else {
             let should_suggest_peers = known.iter().all(|known| known.id != cx.local_id);
-            return if should_suggest_peers {
-                self.suggest_other_peers(cx, rng, requester, out)
+            if should_suggest_peers {
+                self.suggest_other_peers(cx, rng, requester, out);
             } else {
-                out.push(Effect::Send(requester, Message::Busy))
-            };
+                out.push(Effect::Send(requester, Message::Busy));
+            }
+            return;
         };
         let max_count = size.max_records();
+
         let requester_versions: BTreeMap<NodeId, Version> =
             known.iter().map(|known| (known.id, known.version)).collect();
         let mut ids_to_send = Vec::new();
@@ -399,6 +407,7 @@ impl DigestSync {
                 ids_to_send.push(id);
             }
         }
+
         let outdated_ids: Vec<NodeId> = known
             .iter()
             .filter(|known| known.version != Version::MAX && known.id != cx.local_id)
@@ -412,6 +421,7 @@ impl DigestSync {
         if !outdated_ids.is_empty() {
             out.push(Effect::Send(requester, Message::WantCards { ids: outdated_ids }));
         }
+
         if ids_to_send.len() > max_count {
             rng.shuffle(&mut ids_to_send);
             ids_to_send.truncate(max_count);
@@ -420,6 +430,7 @@ impl DigestSync {
                 ids_to_send[0] = cx.local_id;
             }
         }
+
         let mut records = cx.roster.metadata_and_reports(cx.now, ids_to_send);
         records.extend(departures_and_suspicions);
         out.extend(size.build_response(requester, records));
@@ -453,12 +464,14 @@ impl DigestSync {
         if !self.peer_suggestion_rate_limit.try_take(cx.now) {
             return;
         }
+
         let mut suggested_peer_ids = BTreeSet::from([cx.local_id]);
         suggested_peer_ids
             .extend((0..SUGGESTED_PEERS_PER_REPLY).filter_map(|_| rng.choose(&cx.live_set.live_ids).copied()));
         if let Destination::Member(id) = requester {
             suggested_peer_ids.remove(&id);
         }
+
         out.push(Effect::Send(
             requester,
             Message::Found { records: cx.roster.metadata_and_reports(cx.now, suggested_peer_ids) },
@@ -489,6 +502,7 @@ fn split_id_range(from: NodeId, to: NodeId, known: Vec<KnownVersion>) -> Vec<(No
         start = end;
         rest = if remainder.is_empty() { remainder } else { &rest[Message::REQUESTED_HOSTS_MAX - 1..] };
     }
+
     ranges.push((start, to, rest.to_vec()));
     ranges
 }

@@ -22,11 +22,13 @@ impl PeerOrder {
         if self.shuffled_peers.len() + 1 >= live_ids.len() {
             return;
         }
+
         let mut sorted_ids = self.shuffled_peers.clone();
         sorted_ids.sort_unstable();
         for id in live_ids.iter().filter(|id| **id != local_id && sorted_ids.binary_search(id).is_err()) {
             self.shuffled_peers.push(*id);
-            let (last, index) = (self.shuffled_peers.len() - 1, rng.number_below(self.shuffled_peers.len()));
+            let last = self.shuffled_peers.len() - 1;
+            let index = rng.number_below(self.shuffled_peers.len());
             self.shuffled_peers.swap(last, index);
         }
     }

@@ -107,6 +107,7 @@ impl ReportRepair {
     /// Like [`Self::try_request_metadata`], after a record that does not match the stored metadata record.
     pub fn try_request_newer_metadata(&mut self, now: Timestamp, id: NodeId) -> bool {
         self.deadline = self.tick_window_start;
+
         let backoff = self
             .metadata_request_backoffs
             .get(&id)
@@ -120,6 +121,7 @@ impl ReportRepair {
             Some(backoff) => (backoff.doublings + 1).min(BACKOFF_DOUBLINGS_MAX),
             None => 0,
         };
+
         if backoff.is_none() && self.metadata_request_backoffs.len() >= TRACKED_REQUESTS_MAX {
             return false;
         }
@@ -131,6 +133,7 @@ impl ReportRepair {
         if self.tick_window_start > cx.now {
             return;
         }
+
         let delay = rng.jitter(cx.settings.interval / SCANS_PER_INTERVAL, 5);
         let next_overdue_at = next_overdue_at(cx);
         self.tick_window_start = cx.now.after(delay);
@@ -138,9 +141,11 @@ impl ReportRepair {
         self.deadline = next_overdue_at.after(delay / 2).max(self.tick_window_start);
         self.metadata_request_backoffs
             .retain(|_, backoff| cx.now.since(backoff.last_request_at) <= BACKOFF_RESET_DELAY);
+
         if next_overdue_at > cx.now {
             return;
         }
+
         let mut overdue_versions = if cx.settings.is_disabled(ProtocolMechanism::OverdueReportRequests) {
             Vec::new()
         } else {
@@ -150,10 +155,12 @@ impl ReportRepair {
         if overdue_versions.is_empty() && missing_metadata.is_empty() {
             return;
         }
+
         if let Some(owner) = self.take_repeatedly_missed_host(cx, &mut overdue_versions, peer_selector) {
             let to = Destination::Member(owner.id);
             out.push(Effect::Send(to, Message::Look { known: vec![owner] }));
         }
+
         let Some(peer) = self.peer_order.next_peer(cx, rng, peer_selector) else { return };
         if !overdue_versions.is_empty() {
             out.push(Effect::Send(Destination::Member(peer), Message::Look { known: overdue_versions }));
@@ -177,6 +184,7 @@ impl ReportRepair {
         if cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS {
             return None;
         }
+
         for KnownVersion { id, version } in overdue_versions.iter().copied() {
             let previous = self.missed_reports.get(&id).copied();
             if previous.is_none_or(|previous| previous.version != version) {
@@ -185,6 +193,7 @@ impl ReportRepair {
                     .insert(id, MissedReport { version, consecutive_misses, was_requested_from_origin: false });
             }
         }
+
         let index = overdue_versions.iter().position(|known| {
             let missed_report = self.missed_reports.get(&known.id);
             missed_report.is_some_and(|missed_report| {
@@ -192,11 +201,11 @@ impl ReportRepair {
                     && !missed_report.was_requested_from_origin
             }) && peer_selector.is_responsive(known.id)
         })?;
+
         let known = overdue_versions.swap_remove(index);
-        self.missed_reports
-            .get_mut(&known.id)
-            .into_iter()
-            .for_each(|missed_report| missed_report.was_requested_from_origin = true);
+        if let Some(missed_report) = self.missed_reports.get_mut(&known.id) {
+            missed_report.was_requested_from_origin = true;
+        }
         Some(known)
     }
 
@@ -213,7 +222,7 @@ fn overdue_age_threshold(cx: &GossipContext, host: &Host) -> Duration {
     cx.live_set.expiry_thresholds(host).interval * OVERDUE_THRESHOLD_PERCENT / 100
 }
 
-/// The earliest time at which there can be something to request if nothing arrives, at most T from now.
+/// The earliest time at which a record can become overdue, at most T from now.
 fn next_overdue_at(cx: &GossipContext) -> Timestamp {
     let mut earliest_overdue_at = cx.now.after(cx.settings.interval);
     for (id, host) in cx.roster.iter().filter(|(id, _)| *id != cx.local_id) {
@@ -239,6 +248,7 @@ fn overdue_reports(cx: &GossipContext, rng: &mut SeededRng) -> Vec<KnownVersion>
             overdue_versions.push(KnownVersion { id, version: host.version() });
         }
     }
+
     let max_count = (cx.live_set.live_ids.len() * REQUESTED_HOSTS_PERCENT_MAX / 100).max(1);
     if overdue_versions.len() > max_count {
         rng.shuffle(&mut overdue_versions);

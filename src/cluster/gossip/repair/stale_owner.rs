@@ -34,16 +34,17 @@ impl StaleRecordNotifier {
         if self.notified_at.len() >= NOTIFIED_HOSTS_MAX {
             self.notified_at.retain(|_, notified_at| cx.now.since(*notified_at) < STALE_RECORD_NOTICE_INTERVAL);
         }
+
         let was_notified = self
             .notified_at
             .get(&record_ref.id)
             .is_some_and(|notified_at| cx.now.since(*notified_at) < STALE_RECORD_NOTICE_INTERVAL);
-        let Some(host) =
-            cx.roster.get(record_ref.id).filter(|_| !was_notified && self.notified_at.len() < NOTIFIED_HOSTS_MAX)
-        else {
+        let Some(host) = cx.roster.get(record_ref.id) else { return };
+        if was_notified || self.notified_at.len() >= NOTIFIED_HOSTS_MAX {
             return;
-        };
+        }
         self.notified_at.insert(record_ref.id, cx.now);
+
         // Metadata versions are separate from report versions, so send the metadata itself.
         let is_metadata_conflict =
             record_ref.is_metadata() && version <= host.metadata_version().next().unwrap_or(Version::MAX);

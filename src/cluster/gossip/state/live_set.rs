@@ -119,40 +119,50 @@ impl LiveSet {
         let mut previous = self.tracked_states.iter().peekable();
         let mut intervals = Vec::with_capacity(self.live_ids.len());
         let mut earliest_grace_deadline = Timestamp::from_micros(i64::MAX);
+
         for (id, host) in roster.iter() {
             if id != local_id && host.expires_at(self.expiry_thresholds(host)) < now && !is_isolated {
                 changes.expired_hosts.push(id);
                 continue;
             }
+
             while previous.next_if(|(other, _)| *other < id).is_some() {}
             let tracked_state = previous.next_if(|(other, _)| *other == id).map(|(_, tracked_state)| *tracked_state);
-            let Some(metadata) = host.metadata.as_ref().filter(|_| host.is_verified()) else {
+            let verified_metadata = if host.is_verified() { host.metadata.as_ref() } else { None };
+            let Some(metadata) = verified_metadata else {
                 // Keep the mark so that a restart is not logged as a join.
                 live_set.tracked_states.extend(tracked_state.map(|tracked_state| (id, tracked_state)));
                 continue;
             };
+
             let mut tracked_state = tracked_state.unwrap_or_default();
             let state = self.state_of(now, host, id == local_id);
             *counter_for_state(&mut live_set.counts, state) += 1;
+
             let grace_deadlines =
                 host.suspicion_grace_end().into_iter().flat_map(|end| [end, end.after(SUSPICION_LOG_DELAY)]);
             let next_grace_deadline = grace_deadlines.filter(|end| *end > now).min();
-            earliest_grace_deadline = next_grace_deadline.into_iter().fold(earliest_grace_deadline, Timestamp::min);
+            if let Some(deadline) = next_grace_deadline {
+                earliest_grace_deadline = earliest_grace_deadline.min(deadline);
+            }
+
             if tracked_state.logged_state != Some(state)
                 && !(state == HostState::Suspect && next_grace_deadline.is_some())
             {
                 let suspecting_host = host.suspicion.as_ref().map(|stored| stored.record.by);
                 let logged_state = tracked_state.logged_state.replace(state);
-                changes.events.extend(
-                    transition_event(&metadata.record, logged_state, state, suspecting_host).filter(|_| id != local_id),
-                );
+                if id != local_id {
+                    changes.events.extend(transition_event(&metadata.record, logged_state, state, suspecting_host));
+                }
             }
+
             let is_absent = matches!(state, HostState::Suspect | HostState::Left | HostState::Dead);
             if tracked_state.is_absent != is_absent && id != local_id {
                 tracked_state.is_absent = is_absent;
                 changes.absence_changes.push((id, is_absent));
             }
             live_set.tracked_states.push((id, tracked_state));
+
             if matches!(state, HostState::Fresh | HostState::Late | HostState::Suspect) {
                 live_set.live_ids.push(id);
                 if state != HostState::Suspect && !is_unreachable(id) {
@@ -161,16 +171,19 @@ impl LiveSet {
                 intervals.push(host.interval());
             }
         }
+
         if !intervals.is_empty() {
             let middle = intervals.len() / 2;
             live_set.median_interval = *intervals.select_nth_unstable(middle).1;
         }
+
         let is_unchanged = live_set.live_ids == self.live_ids;
         live_set.prefix_bits = match settings.disabled_mechanism {
             Some(ProtocolMechanism::RelayGroups) => groups::DIRECT_MODE_PREFIX_BITS,
             _ if is_unchanged => self.prefix_bits,
             _ => groups::choose_prefix_bits(&live_set.live_ids),
         };
+
         let refresh_interval =
             (live_set.median_interval / REFRESHES_PER_INTERVAL).clamp(REFRESH_INTERVAL_MIN, REFRESH_INTERVAL_MAX);
         live_set.refreshed_at = now;
@@ -197,8 +210,10 @@ fn transition_event(
     state: HostState,
     suspecting_host: Option<NodeId>,
 ) -> Option<Event> {
-    let (name, address) = (metadata.name.clone(), metadata.endpoint.socket());
+    let name = metadata.name.clone();
+    let address = metadata.endpoint.socket();
     let was_live = matches!(logged_state, Some(HostState::Fresh | HostState::Late | HostState::Suspect));
+
     match state {
         HostState::Fresh | HostState::Late if logged_state == Some(HostState::Suspect) => {
             Some(Event::Recovered { name, address })

@@ -202,6 +202,7 @@ impl Host {
         if self.has_left() {
             return HostState::Left;
         }
+
         let age = self.newest_record_at().map_or(Duration::MAX, |created_at| now.since(created_at));
         if age > expiry.removal_age() {
             HostState::Dead
@@ -268,49 +269,53 @@ impl Host {
                     merge_stored_record(&mut self.departure, created_at, departure, |departure| departure.version);
                 result_if_outdated.unwrap_or(merge_result)
             }
-            Record::Suspicion(suspicion) => {
-                // The latest suspicion wins, and content breaks ties.
-                let already_suspected = self.is_suspected();
-                let is_repeated_suspicion =
-                    self.suspicion.as_ref().is_some_and(|stored| stored.record.version == suspicion.version);
-                if suspicion.version >= self.version() {
-                    self.suspected_version = Some(self.version());
+            Record::Suspicion(suspicion) => self.merge_suspicion(now, created_at, suspicion),
+            Record::Unknown(unknown) => self.merge_unknown_record(created_at, unknown),
+        }
+    }
+
+    fn merge_suspicion(&mut self, now: Timestamp, created_at: Timestamp, suspicion: Suspicion) -> MergeResult {
+        let already_suspected = self.is_suspected();
+        let is_repeated_suspicion =
+            self.suspicion.as_ref().is_some_and(|stored| stored.record.version == suspicion.version);
+        if suspicion.version >= self.version() {
+            self.suspected_version = Some(self.version());
+        }
+
+        // The latest suspicion wins, and content breaks ties.
+        let is_newer =
+            self.suspicion.as_ref().is_none_or(|stored| (created_at, &suspicion) > (stored.created_at, &stored.record));
+        if is_newer {
+            self.suspicion = Some(Box::new(StoredRecord { created_at, record: suspicion }));
+        } else if already_suspected || !self.is_suspected() {
+            return MergeResult::AlreadyKnown;
+        }
+
+        // A repeated suspicion that appears refuted gets no second grace period.
+        if !already_suspected && (self.is_suspected() || !is_repeated_suspicion) {
+            self.suspicion_received_at = now;
+        }
+        if self.is_suspected() { MergeResult::New } else { MergeResult::AlreadyKnown }
+    }
+
+    fn merge_unknown_record(&mut self, created_at: Timestamp, unknown: UnknownRecord) -> MergeResult {
+        let slot = self.unknown_records.iter_mut().find(|stored| stored.record.kind == unknown.kind);
+        match slot {
+            Some(stored) => {
+                let mut updated_record = Some(stored.clone());
+                let merge_result =
+                    merge_stored_record(&mut updated_record, created_at, unknown, |unknown| unknown.version);
+                if let Some(updated_record) = updated_record {
+                    *stored = updated_record;
                 }
-                let is_newer = self
-                    .suspicion
-                    .as_ref()
-                    .is_none_or(|stored| (created_at, &suspicion) > (stored.created_at, &stored.record));
-                if is_newer {
-                    self.suspicion = Some(Box::new(StoredRecord { created_at, record: suspicion }));
-                } else if already_suspected || !self.is_suspected() {
-                    return MergeResult::AlreadyKnown;
-                }
-                // A repeated suspicion that appears refuted gets no second grace period.
-                if !already_suspected && (self.is_suspected() || !is_repeated_suspicion) {
-                    self.suspicion_received_at = now;
-                }
-                if self.is_suspected() { MergeResult::New } else { MergeResult::AlreadyKnown }
+                merge_result
             }
-            Record::Unknown(unknown) => {
-                let slot = self.unknown_records.iter_mut().find(|stored| stored.record.kind == unknown.kind);
-                match slot {
-                    Some(stored) => {
-                        let mut updated_record = Some(stored.clone());
-                        let merge_result =
-                            merge_stored_record(&mut updated_record, created_at, unknown, |unknown| unknown.version);
-                        if let Some(updated_record) = updated_record {
-                            *stored = updated_record;
-                        }
-                        merge_result
-                    }
-                    None => {
-                        let position = self.unknown_records.partition_point(|stored| stored.record.kind < unknown.kind);
-                        self.unknown_records.insert(position, StoredRecord { created_at, record: unknown });
-                        // Keep the lowest kinds, regardless of arrival order.
-                        self.unknown_records.truncate(UNKNOWN_RECORD_KINDS_MAX);
-                        MergeResult::New
-                    }
-                }
+            None => {
+                let position = self.unknown_records.partition_point(|stored| stored.record.kind < unknown.kind);
+                self.unknown_records.insert(position, StoredRecord { created_at, record: unknown });
+                // Keep the lowest kinds, regardless of arrival order.
+                self.unknown_records.truncate(UNKNOWN_RECORD_KINDS_MAX);
+                MergeResult::New
             }
         }
     }
@@ -327,6 +332,7 @@ fn merge_stored_record<R: Ord>(
         *slot = Some(StoredRecord { created_at, record }.into());
         return MergeResult::New;
     };
+
     match version(&record).cmp(&version(&stored.record)) {
         std::cmp::Ordering::Greater => {
             *stored = StoredRecord { created_at, record };
@@ -338,6 +344,7 @@ fn merge_stored_record<R: Ord>(
             if record == stored.record {
                 return MergeResult::AlreadyKnown;
             }
+
             let version = version(&record);
             if record < stored.record {
                 stored.record = record;
@@ -423,10 +430,13 @@ impl Roster {
         self.get(id).is_some_and(is_new) && self.socket_of(id).is_some_and(|address| address.ip() != confirming_peer)
     }
 
-    /// Records that a member at `voucher` vouches for `id`. Returns whether this verifies it.
+    /// Records that a member at `confirming_peer` vouches for `id`. Returns whether this verifies it.
     pub fn add_peer_confirmation(&mut self, id: NodeId, confirming_peer: IpAddr) -> bool {
-        let is_new_confirming_peer = self.is_new_confirming_peer(id, confirming_peer);
-        let Some(host) = self.hosts.get_mut(id).filter(|_| is_new_confirming_peer) else { return false };
+        if !self.is_new_confirming_peer(id, confirming_peer) {
+            return false;
+        }
+        let Some(host) = self.hosts.get_mut(id) else { return false };
+
         let is_second_confirmation = host.verification != VerificationState::Unverified;
         host.verification = if is_second_confirmation {
             VerificationState::Verified
@@ -458,14 +468,17 @@ impl Roster {
         if !matches!(record, Record::Card(_)) {
             return host.merge(now, created_at, record);
         }
+
         let old_address = host.metadata.as_ref().map(|stored| stored.record.endpoint.address);
         let old_session = host.metadata.as_ref().map(|stored| stored.record.session);
         let merge_result = host.merge(now, created_at, record);
         host.update_metadata_cache();
+
         if host.metadata.as_ref().map(|stored| stored.record.session) != old_session {
             host.session_first_seen = now;
             host.verification = VerificationState::Unverified;
         }
+
         let new_address = host.metadata.as_ref().map(|stored| stored.record.endpoint.address);
         if old_address != new_address {
             self.update_address_index(id, old_address, new_address);

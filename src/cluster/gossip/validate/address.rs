@@ -106,6 +106,7 @@ impl AddressValidator {
         if !has_conflict {
             return false;
         }
+
         match self.validations.get(&address).and_then(|validation| validation.result) {
             Some(ValidationResult::Responded(session)) if session == metadata.session => false,
             // An unresponsive host keeps its entry while its reports arrive.
@@ -121,10 +122,9 @@ impl AddressValidator {
                     Some(StoredRecord { created_at, record: Box::new(metadata.clone()) }),
                     out,
                 );
-                self.validations
-                    .get_mut(&address)
-                    .into_iter()
-                    .for_each(|validation| validation.add_confirming_peer(confirming_peer));
+                if let Some(validation) = self.validations.get_mut(&address) {
+                    validation.add_confirming_peer(confirming_peer);
+                }
                 self.validate_unverified_hosts(cx, address.ip(), out);
                 true
             }
@@ -149,10 +149,12 @@ impl AddressValidator {
         metadata: Option<StoredRecord<Box<HostMetadata>>>,
         out: &mut Effects,
     ) {
-        let metadata = metadata.filter(|_| self.validations.len() < PENDING_METADATA_MAX);
+        let metadata = if self.validations.len() < PENDING_METADATA_MAX { metadata } else { None };
+
         if let Some(validation) = self.validations.get_mut(&address) {
             if metadata.is_some() {
-                (validation.metadata, validation.report) = (metadata, None);
+                validation.metadata = metadata;
+                validation.report = None;
             }
             validation.needs_revalidation = validation.result.is_some();
         } else if self.validations.len() < VALIDATIONS_MAX {
@@ -183,7 +185,8 @@ impl AddressValidator {
 
     /// Whether `sender` was recently validated. Its source port is its listening port or the next one.
     pub fn is_validated(&self, sender: &Sender) -> bool {
-        let (ip, port) = (sender.address.ip().to_canonical(), sender.address.port());
+        let ip = sender.address.ip().to_canonical();
+        let port = sender.address.port();
         [port, port.saturating_sub(1)]
             .iter()
             .any(|port| self.has_responded_in_session(SocketAddr::new(ip, *port), sender.session))
@@ -204,14 +207,13 @@ impl AddressValidator {
         let mut validations = self.validations.values_mut();
         let validation = validations
             .find(|validation| validation.metadata.as_ref().is_some_and(|metadata| metadata.record.id == id));
+        let Some(validation) = validation else { return false };
+
         let is_newer = |stored: &StoredRecord<Report>| stored.record.version < report.version;
-        validation
-            .map(|validation| {
-                if validation.report.as_ref().is_none_or(is_newer) {
-                    validation.report = Some(StoredRecord { created_at, record: report.clone() });
-                }
-            })
-            .is_some()
+        if validation.report.as_ref().is_none_or(is_newer) {
+            validation.report = Some(StoredRecord { created_at, record: report.clone() });
+        }
+        true
     }
 
     /// Handles any welcome. Releases the held metadata record if its session matches; otherwise the metadata may be
@@ -223,9 +225,14 @@ impl AddressValidator {
         session: SessionId,
         out: &mut Effects,
     ) -> Option<ValidatedMetadata> {
-        let (result, next_step_at) = (Some(ValidationResult::Responded(session)), cx.now.after(RESULT_CACHE_TTL));
+        let result = Some(ValidationResult::Responded(session));
+        let next_step_at = cx.now.after(RESULT_CACHE_TTL);
+
         if let Some(validation) = self.validations.get_mut(&address) {
-            (validation.result, validation.next_step_at, validation.needs_revalidation) = (result, next_step_at, false);
+            validation.result = result;
+            validation.next_step_at = next_step_at;
+            validation.needs_revalidation = false;
+
             let metadata = validation.metadata.take()?;
             if metadata.record.session != session {
                 if should_echo_metadata_of(cx, metadata.record.id) {
@@ -234,6 +241,7 @@ impl AddressValidator {
                 }
                 return None;
             }
+
             return Some(ValidatedMetadata {
                 address,
                 metadata,
@@ -241,16 +249,16 @@ impl AddressValidator {
                 confirming_peers: [None; 2],
             });
         }
+
         if self.validations.len() < VALIDATIONS_MAX {
-            let (metadata, report, confirming_peers) = (None, None, [None; 2]);
             let validation = AddressValidation {
                 hellos_sent: 0,
                 next_step_at,
                 result,
                 needs_revalidation: false,
-                metadata,
-                report,
-                confirming_peers,
+                metadata: None,
+                report: None,
+                confirming_peers: [None; 2],
             };
             self.validations.insert(address, validation);
             self.schedule_tick_at(next_step_at);
@@ -264,19 +272,22 @@ impl AddressValidator {
         if self.deadline.is_none_or(|deadline| deadline > cx.now) {
             return timed_out_metadata;
         }
+
         for (address, validation) in
             self.validations.iter_mut().filter(|(_, validation)| validation.next_step_at <= cx.now)
         {
             if std::mem::take(&mut validation.needs_revalidation) {
-                (validation.result, validation.hellos_sent) = (None, 0);
+                validation.result = None;
+                validation.hellos_sent = 0;
             }
+
             if validation.result.is_none() && validation.hellos_sent < HELLO_ATTEMPTS_MAX {
                 validation.hellos_sent += 1;
                 validation.next_step_at = cx.now.after(HELLO_INTERVAL);
                 out.push(Effect::SendHello(*address));
             } else if validation.result.is_none() {
-                (validation.result, validation.next_step_at) =
-                    (Some(ValidationResult::TimedOut), cx.now.after(RESULT_CACHE_TTL));
+                validation.result = Some(ValidationResult::TimedOut);
+                validation.next_step_at = cx.now.after(RESULT_CACHE_TTL);
                 timed_out_metadata.extend(validation.metadata.take().map(|metadata| ValidatedMetadata {
                     address: *address,
                     metadata,
@@ -285,6 +296,7 @@ impl AddressValidator {
                 }));
             }
         }
+
         self.validations.retain(|_, validation| validation.next_step_at > cx.now);
         self.deadline = self.validations.values().map(|validation| validation.next_step_at).min();
         timed_out_metadata

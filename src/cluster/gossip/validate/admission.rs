@@ -18,8 +18,8 @@ pub(crate) enum AdmissionDecision {
     RejectedUntil(Timestamp),
 }
 
-/// Checks a record. `alive_at` is the creation time of its host's youngest record in the datagram. `was_rejected` means
-/// that the host was recently rejected.
+/// Checks a record. `last_alive_time` is the creation time of its host's youngest record in the datagram.
+/// `was_rejected` means that the host was recently rejected.
 pub(crate) fn check_admission(
     cx: &GossipContext,
     last_alive_time: Timestamp,
@@ -36,11 +36,13 @@ pub(crate) fn check_admission(
     if record.version().incarnation > cx.clock.max_incarnation(cx.now) {
         return AdmissionDecision::Denied;
     }
+
     let is_admitted = match record {
         Record::Card(metadata) => {
             if !has_usable_addresses(cx, metadata, sender) || !is_endpoint_allowed(cx, metadata) {
                 return AdmissionDecision::RejectedUntil(cx.now.after(expiry.removal_age()));
             }
+
             // The host's interval may be longer than the known ones.
             let advertised_expiry = ExpiryThresholds { interval: metadata.interval().max(expiry.interval) };
             let is_known_incarnation =

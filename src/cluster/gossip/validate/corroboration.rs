@@ -97,6 +97,7 @@ impl HostVerifier {
     ) {
         self.remove_host(id);
         let expires_at = cx.now.after(cx.live_set.median_interval.max(VERIFICATION_TIMEOUT_MIN));
+
         // Direct mode has no relays to vouch, and a joining host cannot wait.
         let is_handshake_pending =
             |other| self.unverified.get(&other).is_some_and(|timers| timers.is_handshake_started);
@@ -107,6 +108,7 @@ impl HostVerifier {
         if is_handshake_started {
             start_handshake(cx, validator, id, out);
         }
+
         let next_step_at =
             cx.now.after(if is_handshake_started { HANDSHAKE_RETRY_DELAY } else { SECOND_CONFIRMATION_WAIT });
         self.insert(id, VerificationTimers { next_step_at, expires_at, is_handshake_started });
@@ -138,9 +140,11 @@ impl HostVerifier {
     pub fn build_verification_requests(&self, cx: &GossipContext, rng: &mut SeededRng) -> Vec<(Destination, Message)> {
         let hosts_awaiting_confirmation = self.unverified.iter().filter(|(_, timers)| !timers.is_handshake_started);
         let hosts_awaiting_confirmation: Vec<NodeId> = hosts_awaiting_confirmation.map(|(id, _)| *id).collect();
+
         let can_add_confirmation = |peer: NodeId, id: NodeId| {
             cx.roster.socket_of(peer).is_some_and(|address| cx.roster.is_new_confirming_peer(id, address.ip()))
         };
+
         let groups = hosts_awaiting_confirmation.chunk_by(|first, second| contacts::in_same_group(cx, *first, *second));
         let request = |group: &[NodeId]| {
             let random_id = *rng.choose(group)?;
@@ -151,6 +155,7 @@ impl HostVerifier {
             let known = known.map(|id| KnownVersion { id: *id, version: Version::default() }).collect();
             Some((Destination::Member(peer), Message::Look { known }))
         };
+
         groups.filter_map(request).collect()
     }
 
@@ -165,6 +170,7 @@ impl HostVerifier {
                 continue;
             };
             self.remove_host(id);
+
             if timers.is_handshake_started && timers.expires_at <= cx.now {
                 timed_out_ids.push(id);
             } else if self.rate_limit.try_take(cx.now) {
@@ -203,15 +209,19 @@ impl HostVerifier {
         if cx.is_joining {
             return true;
         }
+
         if self.confirmation_quotas.len() >= DIGEST_COMPARISONS_MAX {
             self.confirmation_quotas.retain(|_, (period_start, _)| !is_expired(*period_start));
         }
+
         // The quota is fixed at the start of the period, so fake hosts cannot increase it.
         let quota = (cx.live_set.live_ids.len() / LIVE_HOSTS_PER_ALLOWED_CONFIRMATION).max(CONFIRMATION_QUOTA_MIN);
         let (period_start, remaining) = self.confirmation_quotas.entry(confirming_peer).or_insert((cx.now, quota));
         if is_expired(*period_start) {
-            (*period_start, *remaining) = (cx.now, quota);
+            *period_start = cx.now;
+            *remaining = quota;
         }
+
         let is_allowed = *remaining > 0;
         *remaining = remaining.saturating_sub(1);
         is_allowed

@@ -150,12 +150,14 @@ impl RecordVerifier {
                 host.is_report_implausibly_old(created_at, report, cx.live_set.expiry_thresholds(host))
             })
         };
+
         let signed = metadata.and_then(|metadata| Some((metadata, metadata.signed.as_ref()?)));
         let ((metadata, signed), chain_link) = match (signed, &report.link) {
             (Some(signed), Some(chain_link)) => (signed, *chain_link),
             (None, None) => return if has_inflated_age(report) { Authenticity::Dropped } else { GENUINE },
             (Some(_), None) | (None, Some(_)) => return Authenticity::MetadataMismatch,
         };
+
         let revealed_hash = DisclosedChainHash { sequence: report.version.sequence, link: chain_link.link };
         let known_chain = self.hash_chains.get(report.id).copied().filter(|chain| chain.anchor == signed.anchor);
         let last_revealed_hash =
@@ -165,6 +167,7 @@ impl RecordVerifier {
         } else {
             (revealed_hash, last_revealed_hash)
         };
+
         let Some(hash_distance) = older.hash_distance(newer.sequence.into()) else {
             return Authenticity::MetadataMismatch;
         };
@@ -174,11 +177,13 @@ impl RecordVerifier {
         let Some(next_link) = older.verify(metadata.session, newer.sequence.into(), &newer.link) else {
             return Authenticity::MetadataMismatch;
         };
+
         report.version.incarnation = metadata.version.incarnation;
         // Reject before advancing the chain, because the next copy may be valid.
         if has_inflated_age(report) {
             return Authenticity::Dropped;
         }
+
         let stored = host.and_then(|host| host.report.as_ref()).map(|stored| &stored.record);
         let is_from_record_owner = source.sender.session == metadata.session;
         let chain = HashChainState {
@@ -187,6 +192,7 @@ impl RecordVerifier {
             delivered_by: source.address(),
             is_from_record_owner,
         };
+
         if revealed_hash.sequence > last_revealed_hash.sequence {
             let previous_report =
                 stored.filter(|stored| known_chain.is_some() && stored.version.sequence == last_revealed_hash.sequence);
@@ -197,11 +203,16 @@ impl RecordVerifier {
             self.hash_chains.insert(report.id, chain);
             return Authenticity::Genuine { forger };
         }
+
         if stored.is_some_and(|stored| stored == report || stored.version > report.version) {
             return GENUINE;
         }
-        match known_chain.filter(|_| is_from_record_owner) {
-            // Among third-party copies the first wins. The owner's copy overrides it.
+
+        // Among third-party copies the first wins. The owner's copy overrides it.
+        if !is_from_record_owner {
+            return Authenticity::Dropped;
+        }
+        match known_chain {
             None => Authenticity::Dropped,
             Some(previous_chain) if !previous_chain.is_from_record_owner => {
                 self.hash_chains.insert(report.id, chain);
@@ -223,15 +234,21 @@ impl RecordVerifier {
         let Some((metadata, signed)) = metadata.and_then(|metadata| Some((metadata, metadata.signed.as_ref()?))) else {
             return GENUINE;
         };
+
         let stored = cx.roster.get(departure.id).and_then(|host| host.departure.as_ref());
         if stored.is_some_and(|stored| stored.record == *departure) {
             return GENUINE;
         }
+
         // It must supersede every report of the chain, since the last link lets any peer forge them.
         let sequence = u64::from(signed.base) + u64::from(HASH_CHAIN_LENGTH);
         let Version { incarnation, sequence: claimed_sequence } = departure.version;
         let matches_chain_end = incarnation == metadata.version.incarnation && u64::from(claimed_sequence) == sequence;
-        let Some(end) = departure.end.filter(|_| matches_chain_end) else { return Authenticity::Forged };
+        if !matches_chain_end {
+            return Authenticity::Forged;
+        }
+        let Some(end) = departure.end else { return Authenticity::Forged };
+
         let last_revealed_hash = self.hash_chains.get(departure.id).filter(|chain| chain.anchor == signed.anchor);
         let last_revealed_hash =
             last_revealed_hash.map_or(DisclosedChainHash::from_signed_metadata(signed), |chain| chain.revealed_hash);
@@ -241,6 +258,7 @@ impl RecordVerifier {
         {
             return Authenticity::Dropped;
         }
+
         if last_revealed_hash.verify(metadata.session, sequence, &end).is_some() {
             GENUINE
         } else {
@@ -259,6 +277,7 @@ impl RecordVerifier {
         if signing_info(suspicion.id).is_none() {
             return GENUINE;
         }
+
         // Only the accuser may renew a suspicion.
         let is_from_suspecting_host = source.sender.member == Some(suspicion.by);
         let stored = cx.roster.get(suspicion.id).and_then(|host| host.suspicion.as_ref());
@@ -273,6 +292,7 @@ impl RecordVerifier {
         if stored_copy.is_some() && !is_suspicion_stale(cx, suspicion) {
             return GENUINE;
         }
+
         match signing_info(suspicion.by) {
             Some(_) if !self.try_consume_hash_budget(cx.now, source, TOKENS_PER_SIGNATURE_CHECK) => {
                 Authenticity::Dropped
@@ -294,6 +314,7 @@ impl RecordVerifier {
                 return false;
             }
         }
+
         let new_bucket = || TokenBucket::new(now, HASH_BUDGET_MAX, HASH_BUDGET_REFILL_INTERVAL);
         self.hash_budgets_by_sender
             .entry(source.confirming_peer)
