@@ -87,10 +87,9 @@ impl AddressLimits {
     /// Whether a datagram of this size may be sent to the address. If so, it is charged.
     pub fn try_consume_allowance(&mut self, address: IpAddr, bytes: usize) -> bool {
         let Some(state) = self.0.touch(address.to_canonical()) else { return false };
-        let ReplyAllowance { datagrams, bytes: credit_bytes } = state.reply_allowance;
-        let (Some(datagrams), Some(bytes)) = (datagrams.checked_sub(1), credit_bytes.checked_sub(bytes)) else {
-            return false;
-        };
+        let Some(datagrams) = state.reply_allowance.datagrams.checked_sub(1) else { return false };
+        let Some(bytes) = state.reply_allowance.bytes.checked_sub(bytes) else { return false };
+
         state.reply_allowance = ReplyAllowance { datagrams, bytes };
         true
     }

@@ -44,6 +44,7 @@ impl Key {
         hash.update(bytes);
         let hash: [u8; 32] = hash.finalize().into();
         let pairwise_salt = Sha256::new().chain_update(b"peermon pairs 1").chain_update(bytes).finalize().into();
+
         Self {
             id: hash[0],
             hash,
@@ -160,11 +161,13 @@ impl Keyring {
         // Allocate enough at once, because reallocation would leave a copy of the keys behind.
         let mut keys: Vec<Key> = Vec::with_capacity(KEYS_MAX);
         let mut parsed: Vec<(usize, Zeroizing<[u8; KEY_BYTES]>)> = Vec::with_capacity(KEYS_MAX);
+
         for (line, content) in (1..).zip(text.lines()) {
             let digits = content.split('#').next().unwrap_or_default().trim();
             if digits.is_empty() {
                 continue;
             }
+
             let bytes = parse_key_bytes(line, digits)?;
             if let Some((first, _)) = parsed.iter().find(|(_, other)| *other == bytes) {
                 return Err(KeyError::DuplicateKey { line, first: *first });
@@ -172,13 +175,16 @@ impl Keyring {
             if parsed.len() >= KEYS_MAX {
                 return Err(KeyError::TooMany { line });
             }
+
             let key = Key::new(&bytes);
             if let Some(index) = keys.iter().position(|other| other.id == key.id) {
                 return Err(KeyError::SameId { line, first: parsed[index].0 });
             }
+
             parsed.push((line, bytes));
             keys.push(key);
         }
+
         if keys.is_empty() { Err(KeyError::Empty) } else { Ok(Self { keys, has_secret_key: true }) }
     }
 
@@ -248,6 +254,7 @@ fn parse_key_bytes(line: usize, digits: &str) -> Result<Zeroizing<[u8; KEY_BYTES
     if actual_length != KEY_HEX_DIGITS {
         return Err(KeyError::WrongLength { line, actual_length });
     }
+
     let mut bytes = Zeroizing::new([0; KEY_BYTES]);
     let mut values = digits.chars().map(|digit| digit.to_digit(16).and_then(|value| u8::try_from(value).ok()));
     for byte in bytes.iter_mut() {
@@ -256,6 +263,7 @@ fn parse_key_bytes(line: usize, digits: &str) -> Result<Zeroizing<[u8; KEY_BYTES
         };
         *byte = high << 4 | low;
     }
+
     if bytes.iter().all(|byte| *byte == bytes[0]) { Err(KeyError::Guessable { line }) } else { Ok(bytes) }
 }
 

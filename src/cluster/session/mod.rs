@@ -206,6 +206,7 @@ impl Session {
                 (*address, *session, self.addresses.key_id(address.ip()).into_iter().collect())
             }
         };
+
         let secret = self.shared_secret_with(now, session).ok()?;
         let cipher = self.cipher(self.keyring.preferred_key(&key_ids), secret, session);
         let seal = |text: &Vec<u8>| self.encryptor.encrypt_datagram(&cipher, DatagramKind::Data, session.get(), text);
@@ -244,8 +245,10 @@ impl Session {
         if !self.senders.allow_hello(now, id) {
             return None;
         }
+
         let peer = self.senders.member(id)?;
-        let (to, cipher) = (peer.address, self.keyring.preferred_key(peer.key_ids()).cluster_cipher());
+        let to = peer.address;
+        let cipher = self.keyring.preferred_key(peer.key_ids()).cluster_cipher();
         Some(EncryptedDatagrams { to, datagrams: vec![self.encrypt_hello(&cipher, now, to)?] })
     }
 
@@ -343,6 +346,7 @@ impl Session {
         if !self.allowlist.accepts(from.ip()) {
             return Err(RejectReason::Address);
         }
+
         let header = Header::read(bytes)?;
         if self.keyring.keys_with_id(header.key_id).next().is_none() {
             return Err(RejectReason::UnknownKey);
@@ -350,6 +354,7 @@ impl Session {
         if header.session == self.id() {
             return Err(RejectReason::OwnSession);
         }
+
         match header.kind {
             DatagramKind::Hello => self.decrypt_hello(now, from, &header, bytes),
             DatagramKind::Welcome => self.decrypt_hello_reply(now, from, &header, bytes),
@@ -368,14 +373,17 @@ impl Session {
         if self.hellos.has_answered(tag) {
             return Err(RejectReason::Replay);
         }
+
         let (cipher, plaintext) = self.decrypt_datagram(header, None, UNKNOWN_RECEIVER, bytes)?;
         self.hellos.record_answered(tag);
         if !self.addresses.allow_hello(now, from.ip()) {
             return Err(RejectReason::HelloRateLimit);
         }
+
         let challenge = self.store_peer_key(header.session, &plaintext)?;
         let secret = self.shared_secret_with(now, header.session)?;
         let answer = challenge_response(secret, challenge);
+
         let reply_plaintext =
             [&header.counter.to_be_bytes()[..], &answer, &self.keys.public_key().unwrap_or_default()].concat();
         let reply =
@@ -393,11 +401,13 @@ impl Session {
         let (_, plaintext) = self.decrypt_datagram(header, None, self.id().get(), bytes)?;
         let [c0, c1, c2, c3, response @ ..] = self.store_peer_key(header.session, &plaintext)?;
         let counter = u32::from_be_bytes([c0, c1, c2, c3]);
+
         let challenge = self.hellos.challenge(now, counter, from).ok_or(RejectReason::UnsolicitedWelcome)?;
         // A peer that does not really hold that session's key gives a wrong answer.
         if response != challenge_response(self.shared_secret_with(now, header.session)?, challenge) {
             return Err(RejectReason::UnsolicitedWelcome);
         }
+
         let address = self.hellos.complete_handshake(counter).ok_or(RejectReason::UnsolicitedWelcome)?;
         self.addresses.record_hello_reply(now, from.ip(), header.key_id);
         self.verified_sessions.insert(address, header.session);
@@ -416,14 +426,17 @@ impl Session {
         if self.senders.has_seen(session, counter) {
             return Err(self.reject_repeated_counter(now, from, header, bytes));
         }
+
         let secret = self.shared_secret_with(now, session)?;
         let (_, plaintext) = self.decrypt_datagram(header, secret, self.id().get(), bytes)?;
         if let Some(counter) = notice::decode(&plaintext) {
             return Err(self.handle_replay_notice(counter));
         }
+
         let member = self.senders.session_owner(now, session, from.ip());
         let is_verified = |id| self.senders.member(id).is_some_and(|peer| peer.session == session && peer.is_verified);
         let is_verified = member.is_some_and(is_verified);
+
         // An unverified member shares its address's budget with non-members, because members are easy to invent. A
         // non-member over its budget leaves no state, so it cannot evict others from the table.
         if !is_verified && !self.addresses.allow_request(now, from.ip()) {
@@ -432,12 +445,14 @@ impl Session {
         if !self.senders.record_counter(session, counter) {
             return Err(RejectReason::SessionTableFull);
         }
+
         match member {
             Some(id) if !self.senders.allow_datagram(now, id) => return Err(RejectReason::MemberRateLimit),
             Some(_) if is_verified => {}
             // A member whose session differs from the one in its metadata is answered like a non-member.
             Some(_) | None => self.addresses.record_received(now, from.ip(), bytes.len(), header.key_id),
         }
+
         let message = datagram::decode(&plaintext).map_err(|error| match error {
             DecodeError::Malformed | DecodeError::OutOfRange => RejectReason::Malformed,
             DecodeError::UnknownKind => RejectReason::UnknownMessageType,
@@ -458,6 +473,7 @@ impl Session {
         let decrypted = self.shared_secret_with(now, header.session);
         let decrypted = decrypted.and_then(|secret| self.decrypt_datagram(header, secret, self.id().get(), bytes));
         let Ok((cipher, plaintext)) = decrypted else { return RejectReason::Replay };
+
         // If two hosts have each other's sessions marked as used up, nothing else would get through.
         if let Some(counter) = notice::decode(&plaintext) {
             return self.handle_replay_notice(counter);
@@ -465,6 +481,7 @@ impl Session {
         let Some(highest_counter) = self.senders.record_rejected_counter(now, header.session, header.counter) else {
             return RejectReason::Replay;
         };
+
         let owner = self.senders.session_owner(now, header.session, from.ip()).and_then(|id| self.senders.member(id));
         let to = owner.filter(|peer| peer.session == header.session).map(|peer| peer.address);
         let encrypted_notice = self.encryptor.encrypt_datagram(
@@ -473,11 +490,13 @@ impl Session {
             header.session.get(),
             &notice::encode(highest_counter),
         );
+
         // A non-member never gets more than it sent.
-        let encrypted_notice =
-            encrypted_notice.filter(|encrypted_notice| to.is_some() || encrypted_notice.len() <= bytes.len());
-        if self.replay_notices.len() < REPLAY_NOTICES_MAX {
-            self.replay_notices.extend(encrypted_notice.map(|encrypted_notice| (to.unwrap_or(from), encrypted_notice)));
+        if let Some(encrypted_notice) = encrypted_notice
+            && (to.is_some() || encrypted_notice.len() <= bytes.len())
+            && self.replay_notices.len() < REPLAY_NOTICES_MAX
+        {
+            self.replay_notices.push((to.unwrap_or(from), encrypted_notice));
         }
         RejectReason::Replay
     }

@@ -147,6 +147,7 @@ impl Pairing {
             PairingRole::Joiner => Spake2::start_a_with_rng(&password, &joiner, &inviter, entropy),
             PairingRole::Inviter => Spake2::start_b_with_rng(&password, &joiner, &inviter, entropy),
         };
+
         let mut opening_message = [0; OPENING_MESSAGE_LEN];
         opening_message[..PROTOCOL_IDENTIFIER.len()].copy_from_slice(PROTOCOL_IDENTIFIER);
         opening_message[PROTOCOL_IDENTIFIER.len()..].copy_from_slice(&spake2_message);

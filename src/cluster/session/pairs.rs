@@ -34,6 +34,7 @@ impl Session {
         if has_key != session.has_key() || has_key && SessionId::from_public_key(&key) != session {
             return Err(RejectReason::Malformed);
         }
+
         if has_key && self.senders.pairwise_key_mut(session).is_none() && self.peer_keys.touch(session).is_none() {
             self.peer_keys.insert(session, PairwiseKeyState::Pending(key));
         }
@@ -50,6 +51,7 @@ impl Session {
         if !self.id().has_key() || !session.has_key() {
             return Ok(None);
         }
+
         let (key_state, agreement_rate_limit) = match self.senders.pairwise_key_mut(session) {
             Some(key_state) => (key_state, &mut self.key_agreement_rate_limits[0]),
             None => (
@@ -61,6 +63,7 @@ impl Session {
             PairwiseKeyState::Agreed(secret) => return Ok(Some(*secret)),
             PairwiseKeyState::Pending(key) => key,
         };
+
         if !agreement_rate_limit.try_take(now) {
             return Err(RejectReason::NonMemberRateLimit);
         }
@@ -73,7 +76,7 @@ impl Session {
         secret.map_or_else(|| key.cluster_cipher(), |secret| key.pairwise_cipher(&secret, [self.id(), session]))
     }
 
-    /// Decrypts a datagram. Returns the plaintext, the cluster key that was used and the secret shared with the sender.
+    /// Decrypts a datagram. Returns the cipher that was used and the plaintext.
     pub(super) fn decrypt_datagram(
         &self,
         header: &Header,

@@ -53,15 +53,15 @@ pub(super) struct Header {
 impl Header {
     /// Parses the header of `datagram` if it is well-formed.
     pub fn read(datagram: &[u8]) -> Result<Self, RejectReason> {
-        let (Some((header, _)), true) =
-            (datagram.split_first_chunk::<HEADER_LEN>(), datagram.len() <= DATAGRAM_LEN_MAX)
-        else {
+        if datagram.len() > DATAGRAM_LEN_MAX {
             return Err(RejectReason::NotPeermon);
-        };
+        }
+        let (header, _) = datagram.split_first_chunk::<HEADER_LEN>().ok_or(RejectReason::NotPeermon)?;
         let [magic, version, kind, key_id, rest @ ..] = *header;
         if magic != MAGIC || datagram.len() < ENCRYPTION_OVERHEAD {
             return Err(RejectReason::NotPeermon);
         }
+
         if (1..VERSION).contains(&version) {
             return Err(RejectReason::OlderVersion);
         }
@@ -69,6 +69,7 @@ impl Header {
             let is_newer = (VERSION + 1..=VERSION + NEWER_VERSION_GAP_MAX).contains(&version);
             return Err(if is_newer { RejectReason::NewerVersion } else { RejectReason::NotPeermon });
         }
+
         let kind = match kind {
             1 => DatagramKind::Hello,
             2 => DatagramKind::Welcome,
@@ -143,9 +144,11 @@ impl DatagramEncryptor {
     ) -> Option<Vec<u8>> {
         let header = Header { kind, key_id: cipher.key_id, session: self.session, counter: self.counter()? };
         self.counter += 1;
+
         let mut datagram = Vec::with_capacity(ENCRYPTION_OVERHEAD + plaintext.len());
         datagram.extend(header.write());
         datagram.extend(plaintext);
+
         let tag = cipher
             .cipher
             .encrypt_inout_detached(

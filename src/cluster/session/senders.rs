@@ -136,6 +136,7 @@ impl SenderTable {
         let mut owners = advertised_sessions
             .filter(|id| self.members.get(*id).is_some_and(|peer| peer.is_valid_session(now, session)));
         let first = owners.next()?;
+
         let advertises_sender_address = |id: &NodeId| {
             let advertised_ip = self.members.get(*id).map(|peer| peer.address.ip().to_canonical());
             advertised_ip == Some(address.to_canonical())
@@ -165,10 +166,10 @@ impl SenderTable {
     /// Records an authenticated `counter` in `session`. Returns false if an unknown session cannot be distinguished
     /// from a forgotten one, in which case the datagram must be rejected.
     pub fn record_counter(&mut self, session: SessionId, counter: u32) -> bool {
-        self.replay_rejections
-            .get_mut(session)
-            .into_iter()
-            .for_each(|replay_rejections| replay_rejections.consecutive_rejections = 0);
+        if let Some(replay_rejections) = self.replay_rejections.get_mut(session) {
+            replay_rejections.consecutive_rejections = 0;
+        }
+
         if let Some(window) = self.member_replay_windows.get_mut(&session) {
             window.mark_seen(counter);
         } else if let Some(window) = self.non_member_replay_windows.touch(session) {
@@ -181,18 +182,21 @@ impl SenderTable {
         true
     }
 
-    /// Records an authenticated `counter` of `session` that is repeated or too old. If that cannot be a network
-    /// duplicate and the owner was not just notified, returns the highest counter seen, for the owner to compare with
-    /// its own.
+    /// Records an authenticated `counter` of `session` that is repeated or too old.
+    ///
+    /// Returns the highest counter seen, for the owner to compare with its own. Returns `None` if the network may
+    /// have duplicated the datagram, or if the owner was just notified.
     pub fn record_rejected_counter(&mut self, now: Timestamp, session: SessionId, counter: u32) -> Option<u32> {
         let window = self.member_replay_windows.get(&session).or_else(|| self.non_member_replay_windows.get(session));
         let highest_counter = window
             .map_or_else(|| self.evicted_session_counters.get(&session).copied(), ReplayWindow::highest_counter)?;
+
         if self.replay_rejections.touch(session).is_none() {
             self.replay_rejections.insert(session, ReplayRejectionState::default());
         }
         let replay_rejections = self.replay_rejections.get_mut(session)?;
         replay_rejections.consecutive_rejections += 1;
+
         let is_duplicate = u64::from(counter) + REPLAY_WINDOW_SIZE > u64::from(highest_counter)
             && replay_rejections.consecutive_rejections < CONSECUTIVE_DUPLICATES_MAX;
         if is_duplicate
@@ -200,6 +204,7 @@ impl SenderTable {
         {
             return None;
         }
+
         replay_rejections.notified_at = Some(now);
         Some(highest_counter)
     }
@@ -226,9 +231,11 @@ impl SenderTable {
         if existing.is_none() && self.members.len() >= HOSTS_MAX {
             return;
         }
+
         let mut key_ids = [0; KEYS_MAX];
         let key_id_count = member.key_ids.len().min(KEYS_MAX);
         key_ids[..key_id_count].copy_from_slice(&member.key_ids[..key_id_count]);
+
         let previous = match existing {
             Some(peer) if peer.session != member.session => {
                 Some(PreviousSession { session: peer.session, until: now.after(PREVIOUS_SESSION_GRACE) })
@@ -236,6 +243,7 @@ impl SenderTable {
             Some(peer) => peer.previous,
             None => None,
         };
+
         let peer = Peer {
             address: member.address,
             session: member.session,
@@ -255,6 +263,7 @@ impl SenderTable {
         };
         self.members.insert(member.id, peer);
         self.add_advertised_session(member.session, member.id);
+
         let expired_session = existing.and_then(|peer| peer.previous).map(|previous| previous.session);
         if let Some(session) = expired_session.filter(|session| !peer.advertises_session(*session)) {
             self.remove_advertised_session(session, member.id);
@@ -274,8 +283,10 @@ impl SenderTable {
     pub fn clear_replay_windows(&mut self) {
         for peer in self.members.values_mut() {
             // Members do not know the new session's key yet, so a handshake comes first.
-            (peer.pairwise_key, peer.is_verified) = (None, false);
+            peer.pairwise_key = None;
+            peer.is_verified = false;
         }
+
         self.member_replay_windows =
             self.advertised_sessions.iter().map(|(session, _)| (*session, ReplayWindow::EMPTY)).collect();
         self.non_member_replay_windows.clear();
@@ -304,7 +315,8 @@ impl SenderTable {
     }
 
     fn members_advertising_session(&self, session: SessionId) -> impl Iterator<Item = NodeId> {
-        let (first, last) = (NodeId::from_bytes([0; 6]), NodeId::from_bytes([u8::MAX; 6]));
+        let first = NodeId::from_bytes([0; 6]);
+        let last = NodeId::from_bytes([u8::MAX; 6]);
         self.advertised_sessions.range((session, first)..=(session, last)).map(|(_, id)| *id)
     }
 
@@ -339,12 +351,11 @@ impl SenderTable {
         if window.highest_counter().is_none() {
             return;
         }
+
         let evicted = self.non_member_replay_windows.insert(session, window);
-        let Some((session, Some(highest_counter))) =
-            evicted.map(|(session, window)| (session, window.highest_counter()))
-        else {
-            return;
-        };
+        let Some((session, window)) = evicted else { return };
+        let Some(highest_counter) = window.highest_counter() else { return };
+
         if self.evicted_session_counters.len() < EVICTED_SESSIONS_MAX {
             self.evicted_session_counters.insert(session, highest_counter);
         }

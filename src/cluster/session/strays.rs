@@ -36,10 +36,12 @@ impl StaleSessionSenders {
             self.0.insert(from, StaleSenderState { bytes: 0, next_reply_time: now });
         }
         let Some(state) = self.0.touch(from) else { return false };
+
         state.bytes = (state.bytes + bytes).min(2 * reply_len);
         if state.bytes < reply_len || now < state.next_reply_time {
             return false;
         }
+
         *state = StaleSenderState { bytes: state.bytes - reply_len, next_reply_time: now.after(REPLY_INTERVAL) };
         true
     }

@@ -54,11 +54,16 @@ impl ReplayWindow {
             while skipped_counter < counter {
                 let can_clear_whole_word =
                     skipped_counter.is_multiple_of(BITS_PER_WORD) && counter - skipped_counter >= BITS_PER_WORD;
-                *self.bitmap_word_mut(skipped_counter) &=
-                    if can_clear_whole_word { 0 } else { !bit_mask(skipped_counter) };
-                skipped_counter += if can_clear_whole_word { BITS_PER_WORD } else { 1 };
+                if can_clear_whole_word {
+                    *self.bitmap_word_mut(skipped_counter) = 0;
+                    skipped_counter += BITS_PER_WORD;
+                } else {
+                    *self.bitmap_word_mut(skipped_counter) &= !bit_mask(skipped_counter);
+                    skipped_counter += 1;
+                }
             }
         }
+
         if counter + REPLAY_WINDOW_SIZE >= self.next_counter {
             *self.bitmap_word_mut(counter) |= bit_mask(counter);
         }
