@@ -40,8 +40,12 @@ impl HashChain {
     #[must_use]
     pub fn hashes_for_sequence(&self, sequence: u32) -> Option<(HashLink, HashLink)> {
         let index = sequence.checked_sub(self.first_sequence).filter(|index| *index > 0)? as usize;
+        let next_hash = self.hashes.get(index + 1)?;
+
         // The last link is reserved for the departure.
-        let next_hash = self.hashes.get(index + 1).filter(|_| index + 2 < self.hashes.len())?;
+        if index + 2 >= self.hashes.len() {
+            return None;
+        }
         Some((self.hashes[index], *next_hash))
     }
 
@@ -80,7 +84,9 @@ impl DisclosedChainHash {
     #[must_use]
     pub fn verify(&self, session: SessionId, sequence: u64, link: &HashLink) -> Option<HashLink> {
         self.hash_distance(sequence)?;
-        let (mut current, mut next_hash) = (*link, *link);
+
+        let mut current = *link;
+        let mut next_hash = *link;
         for sequence in (u64::from(self.sequence) + 1..=sequence).rev() {
             next_hash = current;
             current = previous_chain_hash(session, sequence, &current);

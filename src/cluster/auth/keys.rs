@@ -74,6 +74,7 @@ impl SessionKeys {
                 Err(_) => [0; 32],
             }
         });
+
         // An invalid or small-order key would make the secret public.
         (secret_bytes != [0; 32]).then_some(SharedSecret(secret_bytes))
     }

@@ -47,6 +47,7 @@ fn metadata_bytes(metadata: &HostMetadata, signature_info: &OriginProof) -> Vec<
     bytes.extend(signature_info.key);
     bytes.extend(signature_info.base.to_be_bytes());
     bytes.extend(signature_info.anchor);
+
     for part in [metadata.name.as_str().as_bytes(), &metadata.key_ids, &metadata.slow.0] {
         bytes.extend((part.len() as u64).to_be_bytes());
         bytes.extend(part);

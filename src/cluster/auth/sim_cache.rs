@@ -41,7 +41,7 @@ pub(super) fn signature(key: &PublicKey, message: &[u8], signature: &Signature, 
     })
 }
 
-/// The shared secret of two keys. Calls `agree` unless either side has already computed it.
+/// The shared secret of two keys. Calls `compute_secret` unless either side has already computed it.
 pub(super) fn cached_secret(
     local_key: &PublicKey,
     peer_key: &PublicKey,
