@@ -42,13 +42,15 @@ impl Fleet {
     #[must_use]
     pub fn find_sample_mismatches(&self, transit_time: Duration) -> Vec<String> {
         let Some(samples) = &self.world.sample_origins else { return Vec::new() };
+
         let mut errors = Vec::new();
         for observer in self.live_hosts() {
             for row in self.table(observer) {
                 let sample_id = row.memory_available_mib.and_then(|sample_id| usize::try_from(sample_id).ok());
                 let Some(sample) = sample_id.and_then(|sample_id| samples.get(sample_id)) else { continue };
-                let (age, true_age) =
-                    (Duration::from_millis(row.age_hundredths * 10), self.world.now.since(sample.taken_at));
+                let age = Duration::from_millis(row.age_hundredths * 10);
+                let true_age = self.world.now.since(sample.taken_at);
+
                 if age + transit_time < true_age {
                     errors.push(format!("{observer} shows {} at {age:?}, which is {true_age:?} old", row.name));
                 }

@@ -114,7 +114,8 @@ impl Fleet {
         let machine = &self.hosts[host];
         let daemon = machine.daemon.as_ref()?;
         let key_ids = machine.config.keyring().key_ids();
-        let (session, key) = (daemon.session().id(), daemon.session().public_key());
+        let session = daemon.session().id();
+        let key = daemon.session().public_key();
         Some(Member { id: daemon.node().id(), address: machine.address, session, key_ids, key })
     }
 

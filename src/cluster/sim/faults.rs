@@ -270,7 +270,9 @@ impl Fleet {
     pub fn drain(&mut self, host: usize, reason: Option<&str>) -> &mut Self {
         let facts = &mut self.hosts[host].facts;
         *facts = HostFacts { refuses_new_jobs: false, metadata_facts: OptionalFacts::default(), ..facts.clone() };
-        reason.into_iter().for_each(|reason| Drain::new("ada", reason, 0, None).add_to_facts(facts));
+        if let Some(reason) = reason {
+            Drain::new("ada", reason, 0, None).add_to_facts(facts);
+        }
         let facts = facts.clone();
         self.broadcast_facts(host, facts)
     }

@@ -157,6 +157,7 @@ impl Fleet {
         let boot_offset = self.world.rng.duration_below(BOOT_OFFSET_MAX).as_micros() as i64;
         let mut new_host_config = self.new_host_config.clone();
         new_host_config.seeds = (0..self.seed_count).map(|seed| SocketAddr::new(address_of(seed), PORT)).collect();
+
         self.hosts.push(SimHost::new(index, address, new_host_config, boot_offset));
         self.world.traffic.push(Default::default());
         self.world.neighbours.push(Default::default());

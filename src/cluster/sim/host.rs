@@ -111,6 +111,7 @@ impl SimHost {
             facts.report_facts.put(NEWER_VERSION_EXTENSION_ID, NEWER_VERSION_PAYLOAD);
             facts.metadata_facts.put(NEWER_VERSION_EXTENSION_ID + 1, NEWER_VERSION_PAYLOAD);
         }
+
         Self {
             index,
             address,
@@ -193,9 +194,11 @@ impl SimHost {
         let identity = self.identity(&keys);
         let start_params =
             StartParams { keys: session, wall_seconds: self.wall_seconds(world.now), seed: world.rng.next_u64() };
+
         self.power_state = PowerState::On;
         self.is_process_stopped = false;
         self.daemon = Some(Membership::new(now, settings, identity, &self.config.network, keys, start_params));
+
         let seeds = self.config.seeds.iter().copied().filter(|seed| *seed != self.address).collect();
         self.step(world, NodeInput::Seeds(seeds));
         self.step(world, NodeInput::Tick);
@@ -248,6 +251,7 @@ impl SimHost {
         if !self.is_up() {
             return;
         }
+
         let now = self.clock(world.now);
         if self.daemon.as_ref().is_some_and(|daemon| daemon.deadline() <= now) {
             self.step(world, NodeInput::Tick);
@@ -263,9 +267,11 @@ impl SimHost {
         if self.daemon.is_none() {
             return world.send_port_unreachable(self.index, from, to);
         }
+
         let traffic = &mut world.traffic[self.index];
         traffic.received_datagrams += 1;
         traffic.received_bytes += bytes.len() as u64 + super::network::FRAMING_BYTES;
+
         if !self.is_process_stopped {
             self.deliver_datagram(world, from, to, &bytes, Duration::ZERO);
         } else if self.socket_queue.len() < SOCKET_QUEUE_MAX {
@@ -279,6 +285,7 @@ impl SimHost {
         if self.is_sighup_pending {
             self.reload(world);
         }
+
         for (arrived_at, from, to, bytes) in std::mem::take(&mut self.socket_queue) {
             self.deliver_datagram(world, from, to, &bytes, world.now.since(arrived_at));
         }
@@ -299,6 +306,7 @@ impl SimHost {
         if self.config.is_newer_version {
             self.record_newer_version_data(now, from, bytes);
         }
+
         let Some(daemon) = &mut self.daemon else { return };
         if let ReceiveOutcome::Rejected(reason) = daemon.receive_datagram(now, from, Some(to.ip()), queue_delay, bytes)
         {
@@ -318,7 +326,9 @@ impl SimHost {
 
     /// Makes its daemon send a message outside the protocol's rules.
     pub fn send_raw(&mut self, world: &mut World, to: Destination, message: Message) {
-        self.daemon.iter_mut().for_each(|daemon| daemon.send(to, message.clone()));
+        if let Some(daemon) = &mut self.daemon {
+            daemon.send(to, message.clone());
+        }
         self.run_actions(world);
     }
 
@@ -328,6 +338,7 @@ impl SimHost {
         if self.is_sighup_pending {
             return;
         }
+
         let now = self.clock(world.now);
         let keys = self.config.keyring();
         let metadata_facts = self.identity(&keys).encoded_metadata;
@@ -344,6 +355,7 @@ impl SimHost {
             HostConfig { is_newer_version: true, .. } => add_newer_version_data,
             HostConfig { relay_behaviour, .. } => relay_behaviour.message_transform(),
         };
+
         while let Some(action) =
             self.daemon.as_mut().and_then(|daemon| daemon.poll_with_message_transform(now, transform_message))
         {
@@ -381,6 +393,7 @@ impl SimHost {
             TransmitContent::Welcome => "welcome",
             TransmitContent::ReplayNotice => "notice",
         };
+
         let from = source_address(self.address, matches!(source_kind, TransmitSource::Reply(_)));
         for bytes in datagrams {
             world.send(self.index, kind, from, to, bytes);
@@ -404,6 +417,7 @@ impl SimHost {
         let Ok(DecryptedDatagram::Message { sender, message }) = session.decrypt_incoming(now, from, bytes) else {
             return;
         };
+
         for Aged { value, .. } in message.records() {
             if sender.member == Some(value.id()) {
                 if matches!(value, Record::Unknown(_)) {
@@ -411,6 +425,7 @@ impl SimHost {
                 }
                 continue;
             }
+
             match value {
                 Record::Report(report) => {
                     let (facts, _) = HostFacts::decode(Some(&report.quick), &Body::default());

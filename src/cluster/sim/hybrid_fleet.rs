@@ -96,6 +96,7 @@ impl HybridFleet {
     ) -> Self {
         let mut fleet = Fleet::new(seed).interval(interval).hosts(fully_simulated_count);
         fleet.run(Duration::from_secs(15));
+
         let ids: Vec<NodeId> = (0..fully_simulated_count + generator_count)
             .map(|number| NodeId::derive(address_of(number), PORT, 0))
             .collect();
@@ -111,6 +112,7 @@ impl HybridFleet {
             ids,
         };
         topology.form_groups();
+
         let mut hybrid = Self { fleet, generators: Vec::with_capacity(generator_count), topology };
         let members: Vec<Member> = (0..fully_simulated_count).filter_map(|host| hybrid.fleet.member(host)).collect();
         let mut metadata_records = Vec::with_capacity(generator_count);
@@ -118,6 +120,7 @@ impl HybridFleet {
             let metadata = hybrid.add_generator(number, &members);
             metadata_records.push(metadata);
         }
+
         hybrid.preload_tables(&metadata_records);
         hybrid
     }
@@ -126,18 +129,24 @@ impl HybridFleet {
         let world = &mut self.fleet.world;
         let address = SocketAddr::new(address_of(number), PORT);
         let id = SessionId::from_entropy(world.rng.next_u64());
+
         let keys = Keyring::for_open_network("peermon");
         let key_ids = keys.key_ids();
         let mut session = Session::new(world.now, "peermon", keys, Default::default(), 1_200, id);
-        members.iter().for_each(|member| session.add_member(world.now, member.clone()));
+        for member in members {
+            session.add_member(world.now, member.clone());
+        }
+
         world.hosts_by_address.entry(address.ip()).or_default().push(number);
         world.traffic.push(HostTraffic::default());
         world.neighbours.push(NeighbourTable::default());
         world.network.partition_by_host.push(0);
+
         let next_report_at = world.now.after(world.rng.duration_below(self.topology.interval));
         world.schedule(next_report_at, number, SimEvent::Deadline);
         let version = Version { incarnation: 1_800_000_000, sequence: 1 };
         self.topology.generated_reports.push((report(self.topology.ids[number], version), world.now));
+
         let relays =
             self.topology.groups.iter().map(|group| world.rng.choose(&group.members).copied().unwrap_or(number));
         let generator = TrafficGenerator {
@@ -153,6 +162,7 @@ impl HybridFleet {
             next_deadline_at: Some(next_report_at),
         };
         self.generators.push(generator);
+
         HostMetadata {
             id: self.topology.ids[number],
             version,
@@ -180,6 +190,7 @@ impl HybridFleet {
         let Some(first) = metadata_records.first() else { return };
         let sender = Sender { address: first.endpoint.socket(), session: first.session, member: None };
         let now = self.fleet.world.now;
+
         for host in 0..self.topology.fully_simulated_count {
             for batch in metadata_records.chunks(RECORDS_PER_MESSAGE) {
                 let mut records = Vec::with_capacity(2 * batch.len());
@@ -191,9 +202,11 @@ impl HybridFleet {
                 let input =
                     NodeInput::Received { sender, queue_delay: Duration::ZERO, message: Message::Found { records } };
                 self.fleet.hosts[host].step(&mut self.fleet.world, input);
+
                 for metadata in batch {
-                    let (address, session) = (metadata.endpoint.socket(), metadata.session);
-                    self.fleet.hosts[host].step(&mut self.fleet.world, NodeInput::WelcomeReceived { address, session });
+                    let welcome =
+                        NodeInput::WelcomeReceived { address: metadata.endpoint.socket(), session: metadata.session };
+                    self.fleet.hosts[host].step(&mut self.fleet.world, welcome);
                 }
             }
         }
@@ -241,7 +254,10 @@ impl HybridFleet {
     }
 
     fn handle_event(&mut self, index: usize, event: SimEvent) {
-        let (generators, world, topology) = (&mut self.generators, &mut self.fleet.world, &mut self.topology);
+        let generators = &mut self.generators;
+        let world = &mut self.fleet.world;
+        let topology = &mut self.topology;
+
         match event {
             SimEvent::Arrival { from, to, bytes } => {
                 let generator = &mut generators[index];
@@ -281,12 +297,10 @@ fn publish_report(
     let id = latest.id;
     let record = Aged { age: Age::default(), value: Record::Report(latest.clone()) };
     generators[index].next_report_at = world.now.after(world.rng.jitter(topology.interval, 5));
+
     let local_group = topology.group_index_by_host.get(&number).copied();
     for group in 0..topology.groups.len() {
-        let relay = match local_group == Some(group) {
-            true => number,
-            false => generators[index].relays[group],
-        };
+        let relay = if local_group == Some(group) { number } else { generators[index].relays[group] };
         match relay.checked_sub(topology.fully_simulated_count) {
             Some(relay) => generators[relay].queue_report_for_relay(world, topology, id),
             None => {
@@ -319,6 +333,7 @@ impl TrafficGenerator {
             ids.dedup();
             let records: Vec<Aged<Record>> =
                 ids.iter().filter_map(|id| topology.latest_report(world.now, *id)).collect();
+
             let fully_simulated_hosts = topology
                 .group_index_by_host
                 .get(&self.number)
@@ -331,12 +346,14 @@ impl TrafficGenerator {
                 );
             }
         }
+
         if self.next_heartbeat_at <= world.now && !self.fully_simulated_watchers.is_empty() {
             self.next_heartbeat_at = world.now.after(HEARTBEAT_PERIOD);
             for watcher in self.fully_simulated_watchers.clone() {
                 self.send(world, Destination::Member(watcher), &Message::Heartbeat);
             }
         }
+
         self.schedule(world);
     }
 
@@ -354,6 +371,7 @@ impl TrafficGenerator {
     fn handle_message(&mut self, world: &mut World, topology: &mut ClusterTopology, sender: &Sender, message: Message) {
         let Some(id) = sender.member else { return };
         let to = Destination::Member(id);
+
         match message {
             Message::Handover { records, .. } => {
                 for Aged { age, value } in records {
@@ -423,6 +441,7 @@ impl ClusterTopology {
                 group.fully_simulated_hosts.push(number);
             }
         }
+
         self.groups = groups_by_prefix.into_values().filter(|group| !group.fully_simulated_hosts.is_empty()).collect();
         for (index, group) in self.groups.iter().enumerate() {
             self.group_index_by_host.extend(group.members.iter().map(|member| (*member, index)));
@@ -439,6 +458,7 @@ impl ClusterTopology {
             .filter(|(other, _)| *other != number)
             .map(|(other, id)| (distance(*id), other))
             .collect();
+
         nearest_successors.select_nth_unstable(WATCHERS_PER_HOST);
         nearest_successors.truncate(WATCHERS_PER_HOST);
         nearest_successors

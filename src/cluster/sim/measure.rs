@@ -39,6 +39,7 @@ impl AvailabilityCache {
         if !row.state.is_available() || row.not_offered || row.card.collector {
             return false;
         }
+
         match self.0.get(&row.card.id) {
             Some((report_facts, metadata_facts, is_available))
                 if *report_facts == row.quick && *metadata_facts == row.card.slow =>
@@ -89,13 +90,18 @@ impl HostTableStatistics {
     ) {
         let age_bucket_width = (interval.as_millis() / 10).max(1) as f64 / 100.0;
         let mut availability = AvailabilityCache::default();
+
         for host in observers {
             let local_id = fleet.id(host);
             let mut listed_peer_count = 0;
             let (now, rows) = fleet.rows(host);
             for row in rows {
                 let id = row.card.id;
-                let Some(is_monitor_only_host) = live_hosts.get(&id).filter(|_| id != local_id) else { continue };
+                let Some(is_monitor_only_host) = live_hosts.get(&id) else { continue };
+                if id == local_id {
+                    continue;
+                }
+
                 listed_peer_count += 1;
                 let age =
                     (f64::from(Age::between(now, row.measured).as_hundredths()) / age_bucket_width).ceil() as usize;
@@ -103,6 +109,7 @@ impl HostTableStatistics {
                 self.unavailable_pair_count += u64::from(!availability.is_available(&row) && !is_monitor_only_host);
                 self.dead_pair_count += u64::from(matches!(row.state, HostState::Dead | HostState::Left));
             }
+
             let peer_count = live_hosts.len() as u64 - 1;
             self.sampled_pair_count += peer_count;
             self.unavailable_pair_count += peer_count - listed_peer_count;
@@ -260,6 +267,7 @@ impl Fleet {
         let live_hosts: BTreeMap<NodeId, bool> =
             self.live_hosts().map(|host| (self.id(host), self.is_monitor_only(host))).collect();
         let mut availability = AvailabilityCache::default();
+
         // The hosts that started last are the last to converge.
         self.live_hosts().collect::<Vec<_>>().into_iter().rev().all(|observer| {
             let available_rows = self.rows(observer).1.into_iter().filter(|row| match live_hosts.get(&row.card.id) {

@@ -69,10 +69,12 @@ impl NeighbourTable {
     pub fn resolve_for_send(&mut self, now: Timestamp, sender: usize, to: usize, remote_table: &mut Self) -> bool {
         self.destinations.insert(to);
         self.remove_stale_entries(now);
+
         match self.entries.get_mut(&to) {
             Some(entry) if now.since(entry.confirmed_at) < REVALIDATION_INTERVAL => entry.used_at = now,
             Some(entry) => {
-                (entry.used_at, entry.confirmed_at) = (now, now);
+                entry.used_at = now;
+                entry.confirmed_at = now;
                 self.arp_lookup_counts.unicast_requests += 1;
                 remote_table.try_add_neighbour(now, sender);
             }
@@ -94,6 +96,7 @@ impl NeighbourTable {
             entry.confirmed_at = now;
             return true;
         }
+
         self.remove_stale_entries(now);
         let needs_gc =
             self.entries.len() >= GC_SOFT_LIMIT_ENTRIES && now.since(self.last_forced_gc_time) > EVICTION_AGE_MIN;
@@ -107,10 +110,11 @@ impl NeighbourTable {
                 .collect();
             evictable_entries.sort_unstable();
             let excess_entry_count = self.entries.len() + 1 - GC_SOFT_LIMIT_ENTRIES;
-            evictable_entries.iter().take(excess_entry_count).for_each(|(_, id)| {
+            for (_, id) in evictable_entries.iter().take(excess_entry_count) {
                 self.entries.remove(id);
-            });
+            }
         }
+
         let has_room = self.entries.len() < ENTRIES_MAX;
         if has_room {
             self.entries.insert(neighbour, Neighbour { created_at: now, used_at: now, confirmed_at: now });

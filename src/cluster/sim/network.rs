@@ -105,11 +105,13 @@ impl Network {
         if is_partitioned || self.blocked_links.contains(&(from, to)) || self.hosts_dropping_inbound.contains(&to) {
             return [None, None];
         }
+
         for host in [from, to] {
             if self.host_loss_percent.get(&host).is_some_and(|percent| occurs_with_probability(rng, *percent)) {
                 return [None, None];
             }
         }
+
         let copy_count = if occurs_with_probability(rng, self.duplicate_percent) { 2 } else { 1 };
         [0, 1].map(|copy| {
             (copy < copy_count && !occurs_with_probability(rng, self.loss_percent)).then(|| self.random_delay(rng))

@@ -85,6 +85,7 @@ impl ReportTimeTable {
                 peers.push(id);
             }
         };
+
         if selection == PeerSelection::Heuristic {
             let others = || self.known_host_ids.iter().copied().filter(|id| *id as usize != local_index);
             add_peer(&mut peers, others().rev().find(|id| !self.has_sent_to_host[*id as usize]));
@@ -92,6 +93,7 @@ impl ReportTimeTable {
                 .min_by(|left, right| self.created_at[*left as usize].total_cmp(&self.created_at[*right as usize]));
             add_peer(&mut peers, host_with_oldest_report);
         }
+
         for _ in 0..8 * FANOUT {
             if peers.len() < FANOUT {
                 add_peer(&mut peers, rng.choose(&self.known_host_ids).copied());

@@ -75,6 +75,7 @@ pub fn render_svg(runs: &[PlottedRun<'_>]) -> String {
         let step = run.seconds / run.bytes.len().max(1) as f64 / 60.0;
         run.bytes.iter().enumerate().map(|(index, bytes)| ((index + 1) as f64 * step, *bytes)).collect()
     };
+
     // Scale to the systems that detect the crash, or the others would compress their curves.
     let slowest_detection = runs.iter().filter_map(|run| run.crash_detection_seconds).fold(0.0, f64::max);
     let x_limit = if slowest_detection > 0.0 { 1.2 * slowest_detection } else { f64::INFINITY };
@@ -82,6 +83,7 @@ pub fn render_svg(runs: &[PlottedRun<'_>]) -> String {
         let points = run.detection_curve.iter().take_while(|(seconds, _)| *seconds <= x_limit);
         points.map(|(seconds, share)| (*seconds, 100.0 * share)).collect()
     };
+
     let charts = [
         Chart {
             title: "age of metrics, cumulative",
@@ -102,17 +104,20 @@ pub fn render_svg(runs: &[PlottedRun<'_>]) -> String {
             unit: " %",
         },
     ];
+
     let legend: String = runs
         .iter()
         .zip(COLOURS.iter().cycle())
         .enumerate()
         .map(|(index, (run, colour))| {
-            let (x, name) = (LEFT_MARGIN + 110.0 * index as f64, run.name);
+            let x = LEFT_MARGIN + 110.0 * index as f64;
+            let name = run.name;
             format!("<text x=\"{x}\" y=\"18\" fill=\"{colour}\">{name}</text>\n")
         })
         .collect();
     let panels: String =
         charts.iter().enumerate().map(|(index, chart)| render_chart(chart, index as f64 * PANEL_WIDTH)).collect();
+
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {} {}\" font-family=\"sans-serif\" font-size=\"12\">\n\
          <g fill=\"#6e7781\">\n{legend}{panels}</g></svg>\n",
@@ -124,19 +129,23 @@ pub fn render_svg(runs: &[PlottedRun<'_>]) -> String {
 fn render_chart(chart: &Chart<'_>, left: f64) -> String {
     let points = || chart.series.iter().flatten();
     let max_coordinate = |coordinate: fn(&(f64, f64)) -> f64| points().map(coordinate).fold(0.0, f64::max);
-    let (x_max, y_max) =
-        (round_up_axis_limit(max_coordinate(|point| point.0)), round_up_axis_limit(max_coordinate(|point| point.1)));
+    let x_max = round_up_axis_limit(max_coordinate(|point| point.0));
+    let y_max = round_up_axis_limit(max_coordinate(|point| point.1));
+
     let x = |value: f64| left + LEFT_MARGIN + CHART_WIDTH * value / x_max;
     let y = |value: f64| TOP_MARGIN + CHART_HEIGHT * (1.0 - value / y_max);
     let text = |x: f64, y: f64, anchor: &str, text: &str| {
         format!("<text x=\"{x:.0}\" y=\"{y:.0}\" text-anchor=\"{anchor}\">{text}</text>\n")
     };
-    let (bottom, right) = (TOP_MARGIN + CHART_HEIGHT, left + LEFT_MARGIN + CHART_WIDTH);
+
+    let bottom = TOP_MARGIN + CHART_HEIGHT;
+    let right = left + LEFT_MARGIN + CHART_WIDTH;
     let mut svg = format!(
         "<path fill=\"none\" stroke=\"#8b949e\" d=\"M{:.0} {TOP_MARGIN:.0} V{bottom:.0} H{right:.0}\"/>\n",
         left + LEFT_MARGIN
     );
     svg += &text(left + LEFT_MARGIN, TOP_MARGIN - 8.0, "start", chart.title);
+
     for fraction in [0.0, 0.5, 1.0] {
         svg += &text(
             left + LEFT_MARGIN - 6.0,
@@ -147,6 +156,7 @@ fn render_chart(chart: &Chart<'_>, left: f64) -> String {
         svg += &text(x(x_max * fraction), bottom + 16.0, "middle", &format!("{}", x_max * fraction));
     }
     svg += &text(left + LEFT_MARGIN + CHART_WIDTH / 4.0, bottom + 32.0, "middle", chart.x_label);
+
     for (line, colour) in chart.series.iter().zip(COLOURS.iter().cycle()).filter(|(line, _)| !line.is_empty()) {
         let path: Vec<String> =
             line.iter().map(|(x_value, y_value)| format!("{:.1},{:.1}", x(*x_value), y(*y_value))).collect();

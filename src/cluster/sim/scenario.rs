@@ -253,13 +253,15 @@ impl Scenario {
         let warm_up_duration = (self.interval * 3).max(Duration::from_secs(30));
         let final_phase_duration =
             if self.is_fully_simulated() { self.recovery_time() + DETECTION_TIME_ESTIMATE } else { Duration::ZERO };
-        let (planned_duration, mut simulated_duration) =
-            (warm_up_duration + self.duration + final_phase_duration, Duration::ZERO);
+        let planned_duration = warm_up_duration + self.duration + final_phase_duration;
+
         progress(0.0);
+        let mut simulated_duration = Duration::ZERO;
         let mut on_advance = |duration: Duration| {
             simulated_duration += duration;
             progress(simulated_duration.div_duration_f64(planned_duration).min(0.99));
         };
+
         let mut simulation = SimulatedRun {
             cluster: self.build_cluster(),
             rng: SeededRng::new(self.seed ^ 0x5eed),
@@ -270,20 +272,26 @@ impl Scenario {
         simulation.advance(warm_up_duration);
         simulation.cut_links();
         let slow_hosts = simulation.choose_random_hosts(self.slow_host_fraction);
-        let (before, false_suspicion_counts) =
-            (simulation.cluster.traffic(), simulation.cluster.false_suspicion_count());
+
+        let before = simulation.cluster.traffic();
+        let false_suspicion_counts = simulation.cluster.false_suspicion_count();
         let step = if slow_hosts.is_empty() && self.partition.is_none() {
             (self.duration / STEPS_PER_RUN).clamp(STEP_DURATION_MIN, self.interval.max(STEP_DURATION_MIN))
         } else {
             STEP_DURATION_MIN
         };
         let max_observers = (HOST_PAIRS_PER_SAMPLE / self.hosts).clamp(1, self.hosts);
-        let (mut statistics, mut bytes, mut sent) = (HostTableStatistics::default(), Vec::new(), before.sent_bytes);
-        let (mut elapsed, mut last_sampled) = (Duration::ZERO, Duration::ZERO);
+
+        let mut statistics = HostTableStatistics::default();
+        let mut bytes = Vec::new();
+        let mut sent = before.sent_bytes;
+        let mut elapsed = Duration::ZERO;
+        let mut last_sampled = Duration::ZERO;
         while elapsed < self.duration {
             simulation.inject_faults(elapsed, step, &slow_hosts);
             simulation.advance(step);
             elapsed += step;
+
             let total_sent_bytes = simulation.cluster.traffic().sent_bytes;
             bytes.push((total_sent_bytes - sent) as f64 / fully_simulated_count as f64 / step.as_secs_f64());
             sent = total_sent_bytes;
@@ -292,21 +300,24 @@ impl Scenario {
                 simulation.cluster.sample_data_ages(&mut statistics, max_observers);
             }
         }
+
         let traffic = simulation.cluster.traffic().since(&before);
         let seconds = elapsed.as_secs_f64();
         let ages = statistics.age_distribution(10);
         let age = |age: f64| (!ages.is_empty()).then_some(age * self.interval.as_secs_f64());
         let to_rate_per_host = |number: u64| number as f64 / fully_simulated_count as f64 / seconds;
-        let false_suspicion_counts = simulation
-            .cluster
-            .false_suspicion_count()
-            .zip(false_suspicion_counts)
-            .filter(|_| self.crashes_per_hour == 0.0);
+        let false_suspicion_counts = if self.crashes_per_hour == 0.0 {
+            simulation.cluster.false_suspicion_count().zip(false_suspicion_counts)
+        } else {
+            None
+        };
+
         let (crashed, crash_seconds, detection_curve) =
             if self.is_fully_simulated() { simulation.measure_crash_detection() } else { (0, None, Vec::new()) };
         let leave_seconds = if self.is_fully_simulated() { simulation.measure_departure_detection() } else { None };
         let fingerprint = format!("{:016x}", simulation.cluster.fingerprint());
         progress(1.0);
+
         SimulationResults {
             system: self.system,
             hosts: self.hosts,
@@ -367,7 +378,8 @@ impl SimulatedRun<'_> {
         let pairs = (self.scenario.cut_link_fraction * (hosts * hosts.saturating_sub(1) / 2) as f64).round() as usize;
         let count_blocked_links = |cluster: &mut dyn SimulatedCluster| cluster.network().blocked_links.len() / 2;
         while count_blocked_links(&mut *self.cluster) < pairs {
-            let (first, second) = (self.rng.number_below(hosts), self.rng.number_below(hosts));
+            let first = self.rng.number_below(hosts);
+            let second = self.rng.number_below(hosts);
             if first != second {
                 self.cluster.network().blocked_links.extend([(first, second), (second, first)]);
             }
@@ -383,10 +395,14 @@ impl SimulatedRun<'_> {
                 *partition_id = u32::from(is_partitioned && host < count);
             }
         }
+
         let (due_restarts, still_down): (Vec<_>, Vec<_>) =
             self.pending_restarts.iter().partition(|(deadline, _)| *deadline <= elapsed);
         self.pending_restarts = still_down;
-        due_restarts.into_iter().for_each(|(_, host)| self.cluster.start(host));
+        for (_, host) in due_restarts {
+            self.cluster.start(host);
+        }
+
         let expected_crashes = crashes_per_hour * step.as_secs_f64() / 3_600.0;
         let random_fraction = self.rng.number_below(1_000_000) as f64 / 1e6;
         for _ in 0..(expected_crashes + random_fraction) as usize {
@@ -396,6 +412,7 @@ impl SimulatedRun<'_> {
                 self.pending_restarts.push((elapsed + RESTART_DELAY, host));
             }
         }
+
         for host in slow_hosts {
             self.cluster.resume_host(*host);
             if self.rng.number_below(MEAN_STEPS_PER_STALL) == 0
@@ -409,11 +426,13 @@ impl SimulatedRun<'_> {
     /// The time until no host lists `absent_hosts` as available, and the share that still did along the way.
     fn measure_detection_time(&mut self, absent_hosts: &[usize]) -> (Option<f64>, Vec<(f64, f64)>) {
         let pairs = (absent_hosts.len() * (self.scenario.hosts - absent_hosts.len())).max(1) as f64;
-        let (mut elapsed, mut detection_curve) = (Duration::ZERO, Vec::new());
+        let mut elapsed = Duration::ZERO;
+        let mut detection_curve = Vec::new();
         if self.cluster.count_undetected_absences(absent_hosts) == 0 {
             // No host ever knew them.
             return (None, detection_curve);
         }
+
         while elapsed < DETECTION_TIMEOUT + self.scenario.interval * 6 {
             self.advance(POLL_INTERVAL);
             elapsed += POLL_INTERVAL;
@@ -427,20 +446,27 @@ impl SimulatedRun<'_> {
     }
 
     fn measure_crash_detection(&mut self) -> (usize, Option<f64>, Vec<(f64, f64)>) {
-        let hosts_to_restart: Vec<usize> =
-            std::mem::take(&mut self.pending_restarts).into_iter().map(|(_, host)| host).collect();
-        hosts_to_restart.into_iter().for_each(|host| self.cluster.start(host));
+        for (_, host) in std::mem::take(&mut self.pending_restarts) {
+            self.cluster.start(host);
+        }
         self.cluster.network().partition_by_host.fill(0);
-        (0..self.scenario.hosts).for_each(|host| self.cluster.resume_host(host));
+        for host in 0..self.scenario.hosts {
+            self.cluster.resume_host(host);
+        }
         self.advance(self.scenario.recovery_time());
+
         let mut absent_hosts =
             self.choose_random_hosts(self.scenario.crashed_host_fraction.max(1.0 / self.scenario.hosts as f64));
         // At least one host must remain to notice it.
         absent_hosts.truncate(self.scenario.hosts - 1);
-        absent_hosts.iter().for_each(|host| self.cluster.crash(*host));
+        for host in &absent_hosts {
+            self.cluster.crash(*host);
+        }
+
         let (seconds, detection_curve) = self.measure_detection_time(&absent_hosts);
         self.pending_restarts = absent_hosts.iter().map(|host| (Duration::MAX, *host)).collect();
-        (absent_hosts.len(), seconds.filter(|_| !absent_hosts.is_empty()), detection_curve)
+        let seconds = if absent_hosts.is_empty() { None } else { seconds };
+        (absent_hosts.len(), seconds, detection_curve)
     }
 
     fn measure_departure_detection(&mut self) -> Option<f64> {

@@ -114,6 +114,7 @@ impl World {
         }
         let Reverse(next) = self.queue.pop()?;
         self.now = self.now.max(next.time);
+
         self.update_event_hash(self.now.as_micros() as u64);
         self.update_event_hash(next.host as u64);
         if let SimEvent::Arrival { bytes, .. } = &next.event {
@@ -128,15 +129,18 @@ impl World {
         self.traffic[host].sent_datagrams += 1;
         self.traffic[host].sent_bytes += size;
         let (datagrams, total) = self.traffic_by_kind.entry(kind).or_default();
-        (*datagrams, *total) = (*datagrams + 1, *total + size);
+        *datagrams += 1;
+        *total += size;
         if let Some(captured_datagrams) = &mut self.captured_datagrams {
             captured_datagrams.push(Datagram { from, to, bytes: bytes.clone() });
         }
+
         let Some(hosts_at_ip) = self.hosts_by_address.get(&to.ip()) else { return };
         let Some(target) = self.rng.choose(hosts_at_ip).copied() else { return };
         if !self.try_arp_lookup(host, target) || !self.network.firewall_allows((host, target), from, to) {
             return;
         }
+
         let [first, second] = self.network.delivery_delays(&mut self.rng, host, target);
         if let Some(delay) = second {
             self.schedule_arrival(delay, target, from, to, bytes.clone());

@@ -74,7 +74,9 @@ impl<P: Protocol> BaselineSimulator<P> {
     pub fn new(scenario: &Scenario, host: impl Fn(usize) -> P) -> Self {
         let mut network = Network::new();
         network.partition_by_host = vec![0; scenario.hosts];
-        (network.loss_percent, network.delay_range) = (scenario.loss_percent, scenario.delay);
+        network.loss_percent = scenario.loss_percent;
+        network.delay_range = scenario.delay;
+
         let mut simulator = Self {
             now: Timestamp::ZERO,
             rng: SeededRng::new(scenario.seed),
@@ -88,6 +90,7 @@ impl<P: Protocol> BaselineSimulator<P> {
             interval: scenario.interval,
             event_hash: scenario.seed,
         };
+
         for host in 0..scenario.hosts {
             let time = simulator.rng.duration_below(scenario.interval);
             simulator.schedule(Timestamp::ZERO.after(time), host, BaselineProtocolEvent::Tick);
@@ -105,11 +108,14 @@ impl<P: Protocol> BaselineSimulator<P> {
             return;
         }
         if let Some(stalled_events) = &mut self.stalled_events[host] {
-            return stalled_events.push(event);
+            stalled_events.push(event);
+            return;
         }
+
         self.event_hash = (self.event_hash ^ self.now.as_micros() as u64 ^ host as u64)
             .wrapping_mul(0x9e37_79b9_7f4a_7c15)
             .rotate_left(29);
+
         let mut context = HostEventContext { now: self.now, rng: &mut self.rng, outbox: Vec::new() };
         let next_tick = match event {
             BaselineProtocolEvent::Tick => Some(self.hosts[host].tick(&mut context)),
@@ -119,9 +125,11 @@ impl<P: Protocol> BaselineSimulator<P> {
             }
         };
         let outbox = context.outbox;
+
         if let Some(time) = next_tick {
             self.schedule(time.max(self.now), host, BaselineProtocolEvent::Tick);
         }
+
         for (to, message) in outbox {
             let payload_len = P::payload_bytes(&message);
             let datagrams = payload_len.div_ceil(DATAGRAM_BYTES_MAX - ENCRYPTION_OVERHEAD_BYTES).max(1);

@@ -52,6 +52,7 @@ impl Protocol for PaperModelHost {
         let time_in_rounds = self.time_in_rounds(context.now);
         self.table.record_report(self.local_index, time_in_rounds);
         self.table.remove_expired(time_in_rounds);
+
         let peers = match self.peers {
             PaperModelPeerSelection::AsPublished(selection) => {
                 self.table.choose_gossip_targets(self.local_index, selection, context.rng)
@@ -60,6 +61,7 @@ impl Protocol for PaperModelHost {
                 (0..3).map(|index| (3 * time_in_rounds as usize + index) % self.host_count).collect()
             }
         };
+
         for peer in peers.into_iter().filter(|peer| *peer != self.local_index) {
             context.outbox.push((peer, self.table.entries().collect()));
             self.table.mark_sent(peer);

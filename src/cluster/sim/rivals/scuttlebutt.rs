@@ -47,7 +47,8 @@ pub(in crate::cluster::sim) struct ScuttlebuttHost {
 
 impl ScuttlebuttHost {
     pub fn new(local_index: usize, hosts: usize, interval: Duration) -> Self {
-        let (mean_update_interval_seconds, start) = (5.0, Timestamp::ZERO);
+        let mean_update_interval_seconds = 5.0;
+        let start = Timestamp::ZERO;
         let entry = ScuttlebuttEntry { version: 0, created_at: start, updated_at: start, mean_update_interval_seconds };
         Self { local_index, interval, entries: vec![entry; hosts], next_sample_at: start }
     }
@@ -66,6 +67,7 @@ impl ScuttlebuttHost {
             .filter(|(_, (entry, peer_version))| entry.version > **peer_version);
         let mut version_gaps: Vec<(u64, usize)> =
             newer_entries.map(|(id, (entry, peer_version))| (entry.version - peer_version, id)).collect();
+
         version_gaps.sort_unstable_by_key(|(version_gaps, id)| (std::cmp::Reverse(*version_gaps), *id));
         version_gaps.truncate(((DATAGRAM_BYTES_MAX - ENCRYPTION_OVERHEAD_BYTES) / REPORT_BYTES) as usize);
         version_gaps.into_iter().map(|(_, id)| (id, self.entries[id].version, self.entries[id].created_at)).collect()
@@ -99,6 +101,7 @@ impl Protocol for ScuttlebuttHost {
             self.next_sample_at = context.now.after(self.interval);
             local_entry.created_at = context.now;
         }
+
         let live_peers: Vec<usize> =
             (0..self.entries.len()).filter(|id| *id != self.local_index && !self.is_dead(context.now, *id)).collect();
         if let Some(peer) = context.rng.choose(&live_peers).copied() {

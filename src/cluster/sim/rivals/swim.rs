@@ -125,12 +125,14 @@ impl SwimHost {
 
     /// The updates to send: dead and suspect hosts first, then loads in rotation.
     fn next_updates(&mut self) -> Vec<SwimUpdate> {
-        let (count, mut updates) = (self.entries.len(), Vec::new());
+        let count = self.entries.len();
+        let mut updates = Vec::new();
         for is_urgent in [true, false] {
             for _ in 0..count {
                 if updates.len() >= UPDATES_PER_DATAGRAM_MAX {
                     return updates;
                 }
+
                 self.update_cursor = (self.update_cursor + 1) % count;
                 let entry = &mut self.entries[self.update_cursor];
                 if entry.retransmits_left > 0 && (entry.state != MemberState::Alive) == is_urgent {
@@ -156,6 +158,7 @@ impl SwimHost {
         context: &mut HostEventContext<'_, (SwimMessageKind, Vec<SwimUpdate>)>,
     ) {
         let mut updates = self.next_updates();
+
         // Lifeguard's buddy system: a suspect is told first that it is one.
         let entry = self.entries[to];
         if matches!(entry.state, MemberState::Suspect { .. }) && updates.iter().all(|update| update.subject != to) {
@@ -170,6 +173,7 @@ impl SwimHost {
                 },
             );
         }
+
         context.outbox.push((to, (kind, updates)));
     }
 
@@ -184,6 +188,7 @@ impl SwimHost {
             }
             return;
         }
+
         let is_newer = update.incarnation > entry.incarnation;
         let update_supersedes_entry = match (update.state, entry.state) {
             (MemberState::Alive, _) => {
@@ -197,14 +202,15 @@ impl SwimHost {
                     && new_confirmation_count > 0
                 {
                     entry.state = MemberState::Suspect { since, confirmations: confirmations + new_confirmation_count };
-                    (entry.suspected_by_mask, entry.retransmits_left) =
-                        (entry.suspected_by_mask | update.suspected_by_mask, retransmits_left);
+                    entry.suspected_by_mask |= update.suspected_by_mask;
+                    entry.retransmits_left = retransmits_left;
                 }
                 false
             }
             (MemberState::Suspect { .. }, _) => is_newer,
             (MemberState::Dead, state) => state != MemberState::Dead && update.incarnation >= entry.incarnation,
         };
+
         if update_supersedes_entry {
             let state = match update.state {
                 MemberState::Suspect { .. } => MemberState::Suspect {
@@ -241,9 +247,11 @@ impl SwimHost {
 
 fn approx_log10(hosts: usize) -> f64 {
     // Linear interpolation between powers avoids libm and is accurate enough for a number of periods.
-    let (mut power, mut rest) = (0.0, hosts as f64);
+    let mut power = 0.0;
+    let mut rest = hosts as f64;
     while rest >= 10.0 {
-        (power, rest) = (power + 1.0, rest / 10.0);
+        power += 1.0;
+        rest /= 10.0;
     }
     power + (rest - 1.0) / 9.0
 }
@@ -252,13 +260,18 @@ impl Protocol for SwimHost {
     type Message = (SwimMessageKind, Vec<SwimUpdate>);
 
     fn tick(&mut self, context: &mut HostEventContext<'_, Self::Message>) -> Timestamp {
-        let (now, retransmits_left) = (context.now, self.retransmit_limit());
+        let now = context.now;
+        let retransmits_left = self.retransmit_limit();
+
         if self.next_sample_at <= now {
             self.next_sample_at = now.after(self.interval);
             let local_entry = &mut self.entries[self.local_index];
-            (local_entry.created_at, local_entry.retransmits_left) = (now, retransmits_left);
+            local_entry.created_at = now;
+            local_entry.retransmits_left = retransmits_left;
         }
-        let (ping_timeout, period) = (self.scaled_timeout(PING_TIMEOUT), self.scaled_timeout(PROTOCOL_PERIOD));
+
+        let ping_timeout = self.scaled_timeout(PING_TIMEOUT);
+        let period = self.scaled_timeout(PROTOCOL_PERIOD);
         if let Some((target, since, false)) = self.current_probe
             && now.since(since) >= ping_timeout
         {
@@ -272,6 +285,7 @@ impl Protocol for SwimHost {
                 }
             }
         }
+
         if self.next_period_at <= now {
             if let Some((target, ..)) = self.current_probe.take() {
                 self.health_multiplier = (self.health_multiplier + 1).min(HEALTH_MULTIPLIER_MAX);
@@ -283,6 +297,7 @@ impl Protocol for SwimHost {
                     SwimUpdate { subject: target, incarnation, state, created_at: Timestamp::ZERO, suspected_by_mask },
                 );
             }
+
             self.next_period_at = now.after(period);
             self.sequence += 1;
             if let Some(target) = self.next_probe_target(context) {
@@ -290,14 +305,17 @@ impl Protocol for SwimHost {
                 self.send(target, SwimMessageKind::Ping(self.sequence), context);
             }
         }
+
         for id in 0..self.entries.len() {
             if let MemberState::Suspect { since, confirmations } = self.entries[id].state
                 && now.since(since) >= self.suspicion_timeout(confirmations)
             {
                 let entry = &mut self.entries[id];
-                (entry.state, entry.retransmits_left) = (MemberState::Dead, retransmits_left);
+                entry.state = MemberState::Dead;
+                entry.retransmits_left = retransmits_left;
             }
         }
+
         let indirect_probe_at = self
             .current_probe
             .filter(|(.., helpers_asked)| !helpers_asked)
@@ -313,7 +331,10 @@ impl Protocol for SwimHost {
         (kind, updates): Self::Message,
         context: &mut HostEventContext<'_, Self::Message>,
     ) {
-        updates.into_iter().for_each(|update| self.apply_update(context.now, update));
+        for update in updates {
+            self.apply_update(context.now, update);
+        }
+
         match kind {
             SwimMessageKind::Ping(sequence) => self.send(from, SwimMessageKind::Ack(sequence), context),
             SwimMessageKind::PingRequest(target, sequence) => {
