@@ -64,6 +64,7 @@ impl TokenBucket {
         let refill_micros = self.refill_interval.as_micros().max(1);
         let new_tokens = now.since(self.refilled_at).as_micros() / refill_micros;
         let new_tokens = u32::try_from(new_tokens).unwrap_or(u32::MAX);
+
         if self.tokens.saturating_add(new_tokens) >= self.burst {
             self.tokens = self.burst;
             self.refilled_at = now;
