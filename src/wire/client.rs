@@ -312,6 +312,7 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
     if body.len() > REQUEST_LEN_MAX {
         return Err(FrameError::Length);
     }
+
     let (kind, fields) = parse_body_header(body)?;
     match kind {
         request::HOSTS_CODE => fields.read(0, |_| Ok(Request::Hosts)),
@@ -396,6 +397,7 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
     if body.len() > REPLY_LEN_MAX {
         return Err(FrameError::Length);
     }
+
     let (kind, fields) = parse_body_header(body)?;
     match kind {
         reply::REFUSED_CODE => {
@@ -483,6 +485,7 @@ fn read_drain(reader: &mut Reader<'_>) -> Result<DrainOrder, CborError> {
     let author = reader.printable_ascii_text(AUTHOR_LEN_MAX)?.to_owned();
     let ascii = reader.printable_ascii_text(REASON_CHARS_MAX)?.to_owned();
     let until = Some(reader.uint()?).filter(|until| *until > 0);
+
     // Peek at the optional fourth field. It counts only if the ASCII reason was derived from it.
     let mask_non_ascii = |char: char| if char == ' ' || char.is_ascii_graphic() { char } else { '?' };
     let unicode_reason = reader

@@ -159,9 +159,11 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
     if bytes.len() > PLAINTEXT_LEN_MAX {
         return Err(DecodeError::OutOfRange);
     }
+
     let mut reader = Reader::new(bytes);
     let fields = reader.array_header()?.checked_sub(1).ok_or(DecodeError::Malformed)?;
     let kind: u64 = reader.uint()?;
+
     let reader = &mut reader;
     let message = match (kind, fields) {
         (kind::RECORDS_TO_RELAY_CODE, 3) => Message::Handover {
@@ -182,7 +184,8 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
         (kind::PING_CODE, 1) => Message::Ping { token: reader.uint()? },
         (kind::PONG_CODE, 1) => Message::Pong { token: reader.uint()? },
         (kind::INDIRECT_PROBE_REQUEST_CODE, 3) => {
-            let (token, suspect) = (reader.uint()?, reader.id()?);
+            let token = reader.uint()?;
+            let suspect = reader.id()?;
             Message::Inquire(Inquiry { token, suspect, silence: Age::from_hundredths(reader.uint()?) })
         }
         (kind::INDIRECT_PROBE_RESULT_CODE, 2) => {
@@ -213,12 +216,14 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
         }
         _ => return Err(DecodeError::Malformed),
     };
+
     if !reader.is_empty() {
         return Err(DecodeError::Malformed);
     }
     if has_unique_encoding(&message) {
         return Ok(message);
     }
+
     // This catches any other value that has two encodings.
     match encode(&message, PLAINTEXT_LEN_MAX).as_slice() {
         [reencoded] if reencoded == bytes => Ok(message),
@@ -262,6 +267,7 @@ fn encode_range_requests(from: NodeId, to: NodeId, known: &[KnownVersion], max: 
         })
     };
     let parts = split(known, max.saturating_sub(head(from, to).len()), VERSION_LIST_FORMAT);
+
     let mut start = from;
     let mut requests = Vec::with_capacity(parts.len());
     for part in parts {
@@ -320,8 +326,10 @@ fn read_ids(reader: &mut Reader<'_>) -> Result<Vec<NodeId>, CborError> {
 }
 
 fn read_range_request(reader: &mut Reader<'_>) -> Result<Message, CborError> {
-    let (from, to) = (reader.id()?, reader.id()?);
+    let from = reader.id()?;
+    let to = reader.id()?;
     let known = reader.bounded_list(PLAINTEXT_LEN_MAX, read_known_version)?;
+
     let is_ascending = known.windows(2).all(|pair| pair[0].id < pair[1].id);
     let are_ids_in_range = known.iter().all(|known| (from..=to).contains(&known.id));
     if from <= to && is_ascending && are_ids_in_range {

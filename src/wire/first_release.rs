@@ -86,6 +86,7 @@ pub(super) fn read_diagnostics(reader: &mut Reader<'_>) -> Result<Checkup, CborE
             Ok(FileInUse { path: read_path(reader)?, named: reader.bool()? })
         })
     };
+
     Ok(Checkup {
         private: reader.bool()?,
         settings: read_file(reader)?,

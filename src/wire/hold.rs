@@ -31,6 +31,7 @@ pub(super) fn read_job_hold_request(reader: &mut Reader<'_>) -> Result<HoldReser
         active_gpu_mask: reader.uint()?,
         age_seconds: reader.uint()?,
     };
+
     if hold.acceptable_gpus < Claim::JOB_SLOT && hold.active_gpu_mask <= Claim::JOB_SLOT {
         Ok(hold)
     } else {

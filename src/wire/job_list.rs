@@ -41,6 +41,7 @@ pub(super) fn read_request(reader: &mut Reader<'_>) -> Result<ChunkRequest, Cbor
         reader.expect_array(2)?;
         Some(Viewer { name: read_user_name(reader)?, scope: read_scope(reader)? })
     };
+
     let offset = reader.uint()?;
     let length = reader.bytes()?.len().checked_sub(REPLY_HEADER_BYTES).and_then(|length| u16::try_from(length).ok());
     let length = length.filter(|length| *length <= CHUNK_BYTES_MAX).ok_or(CborError::OutOfRange)?;
@@ -54,9 +55,16 @@ pub(super) fn write_chunk(out: &mut Writer, chunk: &Chunk) {
 }
 
 pub(super) fn read_chunk(reader: &mut Reader<'_>) -> Result<Chunk, CborError> {
-    let (query, serial, total, offset) = (reader.uint()?, reader.uint()?, reader.uint()?, reader.uint()?);
-    let bytes = Some(reader.bytes()?).filter(|bytes| bytes.len() <= CHUNK_BYTES_MAX.into());
-    Ok(Chunk { query, serial, total, offset, bytes: bytes.ok_or(CborError::OutOfRange)?.to_vec() })
+    let query = reader.uint()?;
+    let serial = reader.uint()?;
+    let total = reader.uint()?;
+    let offset = reader.uint()?;
+    let bytes = reader.bytes()?;
+
+    if bytes.len() > CHUNK_BYTES_MAX.into() {
+        return Err(CborError::OutOfRange);
+    }
+    Ok(Chunk { query, serial, total, offset, bytes: bytes.to_vec() })
 }
 
 pub(super) fn write_scope(out: &mut Writer, scope: JobScope) {
@@ -75,6 +83,7 @@ pub fn encode_snapshot(snapshot: &HostJobs) -> Vec<u8> {
     write_resources(&mut out, snapshot.capacity);
     out.uint(snapshot.own_gpus);
     out.uint(snapshot.omitted_jobs);
+
     out.array_header(snapshot.users.len());
     for user in &snapshot.users {
         out.array_header(4);
@@ -83,6 +92,7 @@ pub fn encode_snapshot(snapshot: &HostJobs) -> Vec<u8> {
         out.bool(user.is_viewer);
         out.uint(user.share_thousandths);
     }
+
     out.array_header(snapshot.groups.len());
     for (attributes, jobs) in &snapshot.groups {
         out.array_header(11);
@@ -95,6 +105,7 @@ pub fn encode_snapshot(snapshot: &HostJobs) -> Vec<u8> {
             out.text(&job.label);
         }
     }
+
     out.into_bytes()
 }
 
@@ -114,6 +125,7 @@ fn read_snapshot(reader: &mut Reader<'_>) -> Result<HostJobs, CborError> {
         let attributes = read_job_attributes(reader)?;
         Ok((attributes, reader.bounded_list(SNAPSHOT_JOBS_MAX, |reader| reader.read_extensible_array(3, read_job))?))
     };
+
     Ok(HostJobs {
         capacity: read_resources(reader)?,
         own_gpus: reader.uint()?,
@@ -160,8 +172,13 @@ fn read_job_attributes(reader: &mut Reader<'_>) -> Result<JobGroupAttributes, Cb
 fn read_job(reader: &mut Reader<'_>) -> Result<ListedJob, CborError> {
     let id: [u8; JOB_ID_BYTES] = reader.bytes()?.try_into().map_err(|_| CborError::Malformed)?;
     let id = JobId::from_u64(id.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)));
-    let (age_seconds, label) = (reader.uint()?, reader.text()?);
-    let id = id.filter(|_| is_valid_label(label)).ok_or(CborError::OutOfRange)?;
+    let age_seconds = reader.uint()?;
+    let label = reader.text()?;
+
+    let id = id.ok_or(CborError::OutOfRange)?;
+    if !is_valid_label(label) {
+        return Err(CborError::OutOfRange);
+    }
     Ok(ListedJob { id, age_seconds, label: label.to_owned() })
 }
 

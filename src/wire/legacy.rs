@@ -34,14 +34,17 @@ fn row(host: &HostView, interval_hundredths: u32) -> Option<[u8; U32_FIELDS_PER_
         return None;
     }
     let IpAddr::V4(address) = *host.addresses.iter().find(|address| address.is_ipv4())? else { return None };
+
     let intervals = host.age_hundredths / u64::from(interval_hundredths.max(1));
     let ttl = TTL_MAX.saturating_sub(intervals).max(1) as u32;
-    let (cores, memory) = match host.collector {
-        true => COLLECTOR_PLACEHOLDER_RESOURCES,
-        false => (host.cores?, host.memory_available_mib.unwrap_or(0).saturating_mul(1024)),
+    let (cores, memory) = if host.collector {
+        COLLECTOR_PLACEHOLDER_RESOURCES
+    } else {
+        (host.cores?, host.memory_available_mib.unwrap_or(0).saturating_mul(1024))
     };
     let load = host.load1_hundredths.map(|load| load.saturating_mul(10));
     let load = if host.collector { load.unwrap_or(0) } else { load? };
+
     let words = [host.port.into(), ttl, 0, cores, memory, load];
     let mut row = [0; U32_FIELDS_PER_HOST * 4];
     row[..4].copy_from_slice(&address.octets());

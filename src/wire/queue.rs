@@ -38,7 +38,9 @@ pub(super) fn encode_request(request: &QueueRequest) -> Vec<u8> {
         QueueRequest::Enqueue(token, jobs) => frame(2, request::ENQUEUE_CODE, |out| {
             out.uint(token.0);
             out.array_header(jobs.len());
-            jobs.iter().for_each(|job| write_job_request(out, job));
+            for job in jobs {
+                write_job_request(out, job);
+            }
         }),
         QueueRequest::Dequeue(token, ids) => frame(2, request::DEQUEUE_CODE, |out| {
             out.uint(token.0);
@@ -80,7 +82,8 @@ pub(super) fn decode_request(kind: u64, fields: FrameFieldReader<'_>) -> Result<
         request::RESERVED_GPUS_CODE => fields.read(0, |_| Ok(QueueRequest::ReservedGpus)),
         request::ACTIVE_JOBS_CODE => fields.read(1, read_token).map(QueueRequest::Turns),
         request::WAIT_CODE => fields.read(5, |reader| {
-            let (token, job) = (read_token(reader)?, read_job_request(reader)?);
+            let token = read_token(reader)?;
+            let job = read_job_request(reader)?;
             let status = WaitStatus {
                 submitted_unix_micros: reader.uint()?,
                 reason: claim::read_wait_reason(reader)?,

@@ -33,6 +33,7 @@ fn max_len(kind: u32) -> usize {
 pub(super) fn write(out: &mut Writer, aged: &Aged<Record>) {
     let record = &aged.value;
     let kind = record.kind();
+
     let mut content = Writer::with_capacity(super::split::RECORD_BUFFER_BYTES);
     content.uint(aged.age.as_hundredths());
     let age_field_len = content.len();
@@ -58,9 +59,11 @@ pub(super) fn write(out: &mut Writer, aged: &Aged<Record>) {
         }
     };
     content.append_raw_bytes(&tail.0);
+
     if content.len() - age_field_len > max_len(kind) || Reader::new(&tail.0).remaining_items().is_err() {
         return;
     }
+
     if kind != REPORT_KIND {
         out.array_header(2);
         out.uint(kind);
@@ -75,6 +78,7 @@ fn write_report<'a>(out: &mut Writer, report: &'a Report) -> &'a Body {
         None => out.uint(report.version.incarnation),
     }
     out.uint(report.version.sequence);
+
     // This is also recognised by its type, so it costs nothing in the reports that omit it.
     if report.not_offered {
         out.bool(true);
@@ -89,6 +93,7 @@ fn write_metadata<'a>(out: &mut Writer, metadata: &'a HostMetadata) -> &'a Body 
     if let Some(signed) = &metadata.signed {
         out.bytes(&[&signed.key[..], &signed.base.to_be_bytes(), &signed.anchor, &signed.signature].concat());
     }
+
     out.text(metadata.name.as_str());
     out.address(metadata.endpoint.address);
     out.uint(metadata.endpoint.port);
@@ -97,8 +102,11 @@ fn write_metadata<'a>(out: &mut Writer, metadata: &'a HostMetadata) -> &'a Body 
     out.bytes(&metadata.key_ids);
     out.uint(metadata.interval.as_hundredths());
     out.bool(metadata.collector);
+
     out.array_header(metadata.more_addresses.len());
-    metadata.more_addresses.iter().for_each(|address| out.address(*address));
+    for address in &metadata.more_addresses {
+        out.address(*address);
+    }
     &metadata.slow
 }
 
@@ -123,6 +131,7 @@ pub fn check_metadata(metadata: &HostMetadata) -> Result<usize, MetadataError> {
         HostMetadata { version: Version::MAX, session, signed: Some(Box::new(signed)), ..metadata.clone() };
     largest_metadata.endpoint.salt = u32::MAX;
     largest_metadata.id = largest_metadata.endpoint.id();
+
     let mut content = Writer::default();
     content.id(largest_metadata.id);
     let body = write_metadata(&mut content, &largest_metadata);
@@ -130,6 +139,7 @@ pub fn check_metadata(metadata: &HostMetadata) -> Result<usize, MetadataError> {
     if len > METADATA_LEN_MAX {
         return Err(MetadataError::TooLong(len));
     }
+
     let mut list = Writer::default();
     write(&mut list, &Aged { age: Age::default(), value: Record::Card(Box::new(largest_metadata)) });
     read(&mut Reader::new(list.as_bytes())).map(|_| METADATA_LEN_MAX - len).map_err(|_| MetadataError::OutOfRange)
@@ -146,22 +156,26 @@ pub(super) fn read(list: &mut Reader<'_>) -> Result<Aged<Record>, CborError> {
             kind => kind,
         }
     };
+
     let mut content = Reader::new(list.bytes()?);
     let age: u32 = content.uint()?;
     if content.len() > max_len(kind) {
         return Err(CborError::OutOfRange);
     }
+
     let id = content.id()?;
     let value = match kind {
         REPORT_KIND => {
             let link = if content.is_bytes() { Some(read_hash_chain_link(&mut content)?) } else { None };
             let incarnation = if link.is_none() { content.uint()? } else { 0 };
             let version = Version { incarnation, sequence: content.uint()? };
+
             // The flag is omitted unless it is set.
             let is_unavailable = content.is_bool();
             if is_unavailable && !content.bool()? {
                 return Err(CborError::Malformed);
             }
+
             let metadata_sequence = content.uint()?;
             Record::Report(Report {
                 id,
@@ -174,11 +188,13 @@ pub(super) fn read(list: &mut Reader<'_>) -> Result<Aged<Record>, CborError> {
         }
         METADATA_KIND => Record::Card(Box::new(read_metadata(id, content)?)),
         DEPARTURE_KIND => {
-            let (version, end) = (content.version()?, read_optional_bytes(&mut content)?);
+            let version = content.version()?;
+            let end = read_optional_bytes(&mut content)?;
             Record::Departure(Departure { id, version, end, tail: read_body(content)? })
         }
         SUSPICION_KIND => {
-            let (version, accuser) = (content.version()?, content.id()?);
+            let version = content.version()?;
+            let accuser = content.id()?;
             let signature = read_optional_bytes(&mut content)?.map(Box::new);
             Record::Suspicion(Suspicion { id, version, by: accuser, signature, tail: read_body(content)? })
         }
@@ -226,6 +242,7 @@ fn read_metadata(id: NodeId, mut content: Reader<'_>) -> Result<HostMetadata, Cb
     let interval: u32 = content.uint()?;
     let collector = content.bool()?;
     let more_addresses = content.sorted_set(NETWORK_ADDRESSES_MAX, Reader::address)?;
+
     let is_valid_interval = (INTERVAL_MIN_HUNDREDTHS..=INTERVAL_MAX_HUNDREDTHS).contains(&interval);
     let has_duplicate_address = more_addresses.contains(&endpoint.address);
     if id != endpoint.id()
@@ -236,6 +253,7 @@ fn read_metadata(id: NodeId, mut content: Reader<'_>) -> Result<HostMetadata, Cb
     {
         return Err(CborError::OutOfRange);
     }
+
     let interval = Age::from_hundredths(interval);
     let body = read_body(content)?;
     Ok(HostMetadata {

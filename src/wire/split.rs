@@ -38,6 +38,7 @@ pub(super) fn split<T>(items: &[T], max_len: usize, list_format: ListFormat<T>) 
         processed_item_count: 0,
         parts: Vec::new(),
     };
+
     for group in items.chunk_by(list_format.keep_together) {
         if !splitter.try_add_group(group, list_format.write) {
             for item in group {
@@ -47,6 +48,7 @@ pub(super) fn split<T>(items: &[T], max_len: usize, list_format: ListFormat<T>) 
             }
         }
     }
+
     splitter.finish_part();
     splitter.parts
 }
@@ -71,9 +73,11 @@ impl ListSplitter {
             write(&mut bytes, item);
             count += usize::from(bytes.len() > previous_len);
         }
+
         if header_len(count) + bytes.len() > self.max_len {
             return false;
         }
+
         if header_len(self.count + count) + self.current_part_bytes.len() + bytes.len() > self.max_len {
             self.finish_part();
         }

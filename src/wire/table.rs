@@ -47,6 +47,7 @@ fn read_hosts<'a>(
     let isolated = reader.bool()?;
     let up_seconds = reader.uint()?;
     let hosts = reader.bounded_list(HOSTS_MAX, read_host)?;
+
     if hosts.windows(2).any(|pair| pair[0].id >= pair[1].id) {
         return Err(CborError::OutOfRange);
     }
@@ -104,12 +105,16 @@ impl EncodedRow {
         out.array_header(ROW_FIELD_COUNT);
         out.id(host.id);
         out.text(host.name.as_str());
+
         let extra_addresses = host.addresses.iter().filter(|address| **address != host.address);
         out.array_header(1 + extra_addresses.clone().count());
         out.address(host.address);
-        extra_addresses.for_each(|address| out.address(*address));
+        for address in extra_addresses {
+            out.address(*address);
+        }
         out.uint(host.port);
         out.uint(state_code(host.state));
+
         let age_offset = out.len();
         out.optional_uint(host.load1_hundredths);
         let pending_load_offset = out.len();
@@ -121,6 +126,7 @@ impl EncodedRow {
         out.labels(&host.labels);
         out.text(&host.software);
         out.bool(host.not_offered);
+
         // Omit the array around each entry, so that a row is no longer than the metadata and report.
         write_optional_facts(&mut out, &host.further);
         Self {
@@ -174,6 +180,7 @@ fn read_base_row(reader: &mut Reader<'_>) -> Result<HostView, CborError> {
     let addresses = reader.bounded_list(1 + NETWORK_ADDRESSES_MAX, Reader::address)?;
     let address = *addresses.first().ok_or(CborError::Malformed)?;
     check_unique(addresses.iter())?;
+
     Ok(HostView {
         id,
         name,
@@ -209,6 +216,7 @@ pub(super) fn read_optional_facts(reader: &mut Reader<'_>) -> Result<OptionalFac
     if count % 2 == 1 {
         return Err(CborError::Malformed);
     }
+
     let mut facts = OptionalFacts::default();
     let mut previous_fact_number = None;
     for _ in 0..count / 2 {
