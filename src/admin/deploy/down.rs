@@ -6,7 +6,7 @@ use super::fleet::{
     REQUEST_TIMEOUT, SshOptions, failed_hosts_with_errors, report_failure, send_to_all_hosts, summarise_failures,
 };
 use super::protocol::{AgentReply, AgentRequest};
-use super::remote::{RemoteReply, RemoteRequest};
+use super::remote::{RemoteReply, RemoteRequest, SshTransport};
 use super::store::DataDir;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
@@ -24,10 +24,12 @@ pub(crate) fn run(
         console.info("no network to stop");
         return Ok(Exit::Success);
     }
+
     let lock = data_dir.lock()?;
     // Reload: the previous lock holder may have changed it.
     let mut network = data_dir.load_network()?;
     let transport = ssh.transport(&network);
+
     let resolved_hosts = selected_hosts
         .iter()
         .map(|host| network.resolve_saved_host(&host.clone().with_default_user(ssh.user.as_deref())));
@@ -37,17 +39,20 @@ pub(crate) fn run(
     for host in hosts.iter().filter(|host| !network.hosts.contains(host)) {
         console.info(format_args!("{host} is not in the network"));
     }
+
     let request = RemoteRequest::new(&AgentRequest::Down { client_port: network.client_port() }, REQUEST_TIMEOUT);
     let outcomes = send_to_all_hosts(&hosts, &request, &transport, "stopping", console)?;
     let failed_hosts = failed_hosts_with_errors(&outcomes);
     for (host, error) in &failed_hosts {
         report_failure(console, host, error);
     }
+
     let has_failed = |host: &SshHost| failed_hosts.iter().any(|(other, _)| *other == host);
     if !selected_hosts.is_empty() {
         network.hosts.retain(|host| !hosts.contains(host) || has_failed(host));
         data_dir.save_network(&network)?;
     }
+
     let was_stopped = |reply: &RemoteReply| reply.agent_reply == Some(AgentReply::Ended(true));
     let stopped_count = outcomes.iter().filter(|(_, reply)| reply.as_ref().is_ok_and(was_stopped)).count();
     let already_down_count = hosts.len() - failed_hosts.len() - stopped_count;
@@ -60,34 +65,39 @@ pub(crate) fn run(
         "stopped {stopped_count} {}{already_down_text}",
         if stopped_count == 1 { "daemon" } else { "daemons" }
     ));
-    let hint = match failed_hosts.len() == hosts.len() {
-        true => "fix the errors above and try again; nothing was stopped",
-        false => "fix the errors above and try again; the other hosts are down",
+
+    let hint = if failed_hosts.len() == hosts.len() {
+        "fix the errors above and try again; nothing was stopped"
+    } else {
+        "fix the errors above and try again; the other hosts are down"
     };
     if let Some(failure) = summarise_failures(&failed_hosts, hosts.len(), hint) {
         return Err(failure);
     }
+
     if purge {
         // Purge last: hosts may share the executable, which is needed to stop the daemons.
-        let outcomes = send_to_all_hosts(
-            &hosts,
-            &RemoteRequest::new(&AgentRequest::Purge, REQUEST_TIMEOUT),
-            &transport,
-            "removing files",
-            console,
-        )?;
-        let failed_hosts = failed_hosts_with_errors(&outcomes);
-        if let Some(failure) = summarise_failures(
-            &failed_hosts,
-            hosts.len(),
-            "try again to remove the remaining files; the daemons are down",
-        ) {
-            failed_hosts.iter().for_each(|(host, error)| report_failure(console, host, error));
-            return Err(failure);
-        }
+        purge_hosts(&hosts, &transport, console)?;
         data_dir.remove_network_and_key();
         console.info("removed the deployed program, the cluster key and the host list");
     }
+
     drop(lock);
     Ok(Exit::Success)
+}
+
+/// Removes the deployed files from `hosts`, whose daemons must be stopped.
+fn purge_hosts(hosts: &[SshHost], transport: &SshTransport, console: &Console) -> Result<(), Failure> {
+    let request = RemoteRequest::new(&AgentRequest::Purge, REQUEST_TIMEOUT);
+    let outcomes = send_to_all_hosts(hosts, &request, transport, "removing files", console)?;
+
+    let failed_hosts = failed_hosts_with_errors(&outcomes);
+    let hint = "try again to remove the remaining files; the daemons are down";
+    if let Some(failure) = summarise_failures(&failed_hosts, hosts.len(), hint) {
+        for (host, error) in &failed_hosts {
+            report_failure(console, host, error);
+        }
+        return Err(failure);
+    }
+    Ok(())
 }

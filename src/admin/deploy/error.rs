@@ -163,6 +163,7 @@ impl HostError {
         let destination = if destination.contains('\\') { format!("'{destination}'") } else { destination };
         let expand_placeholders =
             |hint: &str| hint.replace("<destination>", &destination).replace("<host>", &host.host());
+
         let default_hint = "test the connection: ssh -o BatchMode=yes <destination> true";
         let hint = match self {
             Self::Spawn { .. } => "install the OpenSSH client, or set PEERMON_SSH to its path",

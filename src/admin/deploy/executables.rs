@@ -42,7 +42,8 @@ impl Executables {
     pub fn for_hosts<'a>(hosts: impl Iterator<Item = &'a HostProfile>) -> Result<Self, Failure> {
         let local_executable = read_current_exe()?;
         let required_glibc_minor = find_required_glibc_minor(&local_executable);
-        let (os_and_arch, build_ids) = (local_platform()?, BTreeSet::from([build_id(&local_executable)]));
+        let os_and_arch = local_platform()?;
+        let build_ids = BTreeSet::from([build_id(&local_executable)]);
         let mut executables = Self {
             local_executable: Arc::new(local_executable),
             os_and_arch,
@@ -50,12 +51,13 @@ impl Executables {
             portable_executables: BTreeMap::new(),
             build_ids,
         };
+
         let dirs = portable_build_dirs();
-        for suffix in hosts
+        let suffixes: Vec<_> = hosts
             .filter(|host| !executables.local_executable_runs_on(host))
             .filter_map(portable_build_suffix)
-            .collect::<Vec<_>>()
-        {
+            .collect();
+        for suffix in suffixes {
             // The static build is a fallback for the glibc build.
             for suffix in [suffix.clone(), suffix.replace("-gnu", "-musl")] {
                 let name = format!("peermon-{VERSION}-{suffix}");
@@ -64,6 +66,7 @@ impl Executables {
                 }
             }
         }
+
         executables.build_ids.extend(executables.portable_executables.values().map(|executable| build_id(executable)));
         Ok(executables)
     }
@@ -87,6 +90,7 @@ impl Executables {
         if self.local_executable_runs_on(host) {
             return Ok(Arc::clone(&self.local_executable));
         }
+
         let suffix = portable_build_suffix(host);
         let find_portable_executable = |suffix: &String| {
             self.portable_executables
@@ -96,6 +100,7 @@ impl Executables {
         if let Some(executable) = suffix.as_ref().and_then(find_portable_executable) {
             return Ok(Arc::clone(executable));
         }
+
         let (remote, required) = match self.required_glibc_minor {
             Some(required_minor) if host.os_and_architecture == self.os_and_arch => {
                 let libc_description =
@@ -145,13 +150,18 @@ fn portable_build_dirs() -> Vec<PathBuf> {
 /// Reads an executable that only root or this user can modify, because it will run as this user on every host.
 fn read_file_if_trusted(path: &Path) -> Option<Vec<u8>> {
     // Opening a FIFO would block.
-    let mut file = path.is_file().then(|| File::open(path).ok())??;
+    if !path.is_file() {
+        return None;
+    }
+
+    let mut file = File::open(path).ok()?;
     let metadata = file.metadata().ok()?;
     let is_trusted =
         metadata.is_file() && [0, privileges::current_uid()].contains(&metadata.uid()) && metadata.mode() & 0o022 == 0;
+
     let mut executable = Vec::new();
-    file.read_to_end(&mut executable).ok().filter(|_| is_trusted)?;
-    Some(executable)
+    file.read_to_end(&mut executable).ok()?;
+    if is_trusted { Some(executable) } else { None }
 }
 
 /// The highest glibc minor version among the NUL-terminated symbol versions in `executable`.
@@ -159,6 +169,7 @@ fn find_required_glibc_minor(executable: &[u8]) -> Option<u32> {
     const GLIBC_SYMBOL_PREFIX: &[u8] = b"GLIBC_";
     /// Longest text after "2.", as in 2.17.1.
     const VERSION_LEN_MAX: usize = 5;
+
     let matches =
         executable.windows(GLIBC_SYMBOL_PREFIX.len()).enumerate().filter(|(_, bytes)| *bytes == GLIBC_SYMBOL_PREFIX);
     let versions = matches.filter_map(|(offset, _)| {

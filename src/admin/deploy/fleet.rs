@@ -93,6 +93,7 @@ pub(super) fn summarise_failures(failed: &[(&SshHost, &HostError)], total: usize
     if failed.is_empty() {
         return None;
     }
+
     let unreachable_count = failed.iter().filter(|(_, error)| error.is_unreachable()).count();
     let exit = if unreachable_count == total { Exit::Network } else { Exit::Partial };
     let names: Vec<String> = failed.iter().map(|(host, _)| host.to_string()).collect();

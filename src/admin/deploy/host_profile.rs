@@ -69,7 +69,12 @@ impl HostProfile {
 /// From `getconf GNU_LIBC_VERSION`, or the first line of `ldd --version`.
 fn parse_glibc_minor(version_line: &str) -> Option<u32> {
     let is_glibc = version_line.to_ascii_lowercase().contains("libc") && !version_line.contains("musl");
-    version_line.split(' ').next_back().filter(|_| is_glibc)?.strip_prefix("2.")?.parse().ok()
+    if !is_glibc {
+        return None;
+    }
+
+    let version = version_line.split(' ').next_back()?;
+    version.strip_prefix("2.")?.parse().ok()
 }
 
 /// The server address in `SSH_CONNECTION`, or `name` if that address is loopback or link-local.

@@ -14,12 +14,14 @@ use crate::config::ssh_hosts::SshHost;
 pub(crate) fn run(host: &SshHost, lines: u32, ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> {
     let network = load_existing_network(&DataDir::for_current_user()?)?;
     let host = network.resolve_saved_host(&host.clone().with_default_user(ssh.user.as_deref()));
+
     let request =
         RemoteRequest::new(&AgentRequest::Logs { client_port: network.client_port(), lines }, REQUEST_TIMEOUT);
     let reply = ssh.transport(&network).send(&host, &request);
-    match reply
-        .and_then(|reply| reply.agent_reply.ok_or(HostError::BadReply("peermon net is not installed on this host")))
-    {
+    let agent_reply = reply
+        .and_then(|reply| reply.agent_reply.ok_or(HostError::BadReply("peermon net is not installed on this host")));
+
+    match agent_reply {
         Ok(answer) => {
             if let AgentReply::Log(text) = answer {
                 console.print(&text.lines().map(|line| escape_to_one_line(line) + "\n").collect::<String>())?;

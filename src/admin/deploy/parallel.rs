@@ -17,6 +17,7 @@ pub(crate) fn map<T: Sync, R: Send>(
     let next_index = AtomicUsize::new(0);
     let results: Mutex<Vec<(usize, R)>> = Mutex::new(Vec::with_capacity(items.len()));
     let progress = ProgressLine { console, label, total: items.len() };
+
     progress.show(0);
     thread::scope(|scope| {
         for _ in 0..jobs.clamp(1, items.len().max(1)) {
@@ -33,6 +34,7 @@ pub(crate) fn map<T: Sync, R: Send>(
         }
     });
     progress.clear();
+
     let mut results = results.into_inner().unwrap_or_else(PoisonError::into_inner);
     results.sort_by_key(|(index, _)| *index);
     results.into_iter().map(|(_, result)| result).collect()

@@ -53,6 +53,7 @@ impl Ports {
         if let Some(ports) = existing.or_else(running_ports) {
             return Some(apply_requested_ports(ports));
         }
+
         let uid = hosts.first().map_or(0, |profile| profile.uid);
         let is_usable = |ports: &Self| {
             !ports.client_port_overlaps_gossip()
@@ -89,6 +90,7 @@ impl Ports {
         let current_ports = profile.daemon.as_ref()?.ports;
         let current_udp_ports = [current_ports.gossip.get(), current_ports.gossip.next_port()];
         let new_udp_ports = [self.gossip.get(), self.gossip.next_port()];
+
         if let Some(port) = new_udp_ports
             .iter()
             .find(|port| !current_udp_ports.contains(port) && profile.udp_ports_in_use.contains(port))

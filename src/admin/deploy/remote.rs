@@ -109,6 +109,7 @@ impl RemoteRequest {
             "{SCRIPT_FIRST_LINE}\n{SCRIPT_GUARD_LINE}\nlooks={should_collect_profile}\nsize={}\n",
             self.executable.len()
         );
+
         for line in
             BOOTSTRAP_SCRIPT.lines().map(str::trim_start).filter(|line| !line.is_empty() && !line.starts_with('#'))
         {
@@ -182,6 +183,7 @@ impl SshTransport {
         let ssh = SshCommand::new(&self.program, options, &host.to_string())
             .with_remote_command(&[remote_command(script.len()).into()])
             .into_std_command();
+
         let executable = Arc::clone(&request.executable);
         let result = deadline::run(ssh, Some(request.timeout), |mut stdin, stdout| {
             // Ignore write errors: the remote side reports why it stopped reading.
@@ -194,6 +196,7 @@ impl SshTransport {
                 HostError::Spawn { program: self.program.to_string_lossy().into_owned(), error }
             }
         })?;
+
         let reply = RemoteReply::parse(&stdout);
         if let Some(AgentReply::Failed { kind, words: lines }) = reply.agent_reply {
             return Err(HostError::Failed { kind, lines });
@@ -208,6 +211,7 @@ impl SshTransport {
         if reply.has_keyword("done") {
             return Ok(reply);
         }
+
         let error_text = messages.read();
         Err(match status.code() {
             Some(EXIT_SSH_FAILED) => HostError::Ssh(error_text),

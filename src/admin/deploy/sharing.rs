@@ -32,26 +32,31 @@ use crate::os::shell;
 /// Makes the network of `owner` this user's default, and copies this executable to `hosts`.
 pub(crate) fn join(owner: &str, hosts: &[SshHost], ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> {
     validate_network_owner(owner)?;
-    let (settings, socket) = (LoadedSettings::load(console)?, shared_socket::path(owner));
+    let settings = LoadedSettings::load(console)?;
+    let socket = shared_socket::path(owner);
     let file = UserSettingsFile::read(&settings.environment)?;
     if let Some(other) = file.configured_socket()?.filter(|other| shared_socket::owner(other.as_ref()).is_none()) {
         let message = format!("{} already sets [client] socket = {other}", file.path.display());
         return Err(Failure::new(Exit::Usage, message, "remove that line, then try again"));
     }
+
     let daemon = DaemonSelector::At(DaemonLocation::Socket(socket.clone()));
     let (_, table, _) = settings.request(&daemon, Client::hosts)?;
     console.warn(format_args!(
         "{owner}'s daemon chooses the hosts that receive your jobs and their environment variables, including any secrets \
          in them; if you do not trust {owner} with those, run 'peermon net leave'"
     ));
+
     file.write(edit::set(&file.path, &file.text, &socket_setting_name(), &[socket.display().to_string()]))?;
     console.info(format_args!("your commands now use the network of {owner}"));
     if let Some(variable) = settings.environment.daemon_env_var_name() {
         console.warn(format_args!("{variable} overrides this choice; unset it"));
     }
+
     if !hosts.is_empty() {
         return install_executable(hosts, ssh, console);
     }
+
     let others = table.hosts.iter().filter(|host| host.id != table.own).map(|host| host.name.as_str());
     let others = fold_host_names(others);
     if !others.is_empty() {
@@ -68,11 +73,9 @@ pub(crate) fn join(owner: &str, hosts: &[SshHost], ssh: &SshOptions, console: &C
 /// Undoes [`join`]. Copies of the executable stay, because running jobs and the user's own network may use them.
 pub(crate) fn leave(console: &Console) -> Result<Exit, Failure> {
     let file = UserSettingsFile::read(&Environment::of_process())?;
-    match file
-        .configured_socket()?
-        .as_deref()
-        .and_then(|configured_socket| shared_socket::owner(configured_socket.as_ref()))
-    {
+    let configured_socket = file.configured_socket()?;
+
+    match configured_socket.as_deref().and_then(|socket| shared_socket::owner(socket.as_ref())) {
         Some(owner) => {
             file.write(edit::remove(&file.path, &file.text, &socket_setting_name()))?;
             console.info(format_args!("left the network of {owner}; jobs that you have already submitted continue"));
@@ -108,9 +111,10 @@ fn validate_network_owner(owner: &str) -> Result<(), Failure> {
 /// Copies this executable to the place where `peermon net up` would put it, on the hosts that lack a current one.
 fn install_executable(hosts: &[SshHost], ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> {
     let hosts: Vec<SshHost> = hosts.iter().map(|host| host.clone().with_default_user(ssh.user.as_deref())).collect();
-    let (transport, inspect_request) =
-        (ssh.transport(&SavedNetwork::default()), AgentRequest::Look { client_port: None });
+    let transport = ssh.transport(&SavedNetwork::default());
+    let inspect_request = AgentRequest::Look { client_port: None };
     let request = RemoteRequest::new(&inspect_request, REQUEST_TIMEOUT).with_profile_collection();
+
     let mut failed: Vec<(&SshHost, HostError)> = Vec::new();
     let mut profiles = Vec::new();
     for (host, result) in send_to_all_hosts(&hosts, &request, &transport, "checking", console)? {
@@ -119,6 +123,7 @@ fn install_executable(hosts: &[SshHost], ssh: &SshOptions, console: &Console) ->
             Err(error) => failed.push((host, error)),
         }
     }
+
     let executables = Executables::for_hosts(profiles.iter().map(|(_, profile)| profile))?;
     let mut outdated_hosts: Vec<&(&SshHost, HostProfile)> = Vec::new();
     for entry @ (_, profile) in &profiles {
@@ -129,12 +134,14 @@ fn install_executable(hosts: &[SshHost], ssh: &SshOptions, console: &Console) ->
             outdated_hosts.push(entry);
         }
     }
+
     let outcomes = parallel::map(&outdated_hosts, transport.jobs, (console, "copying"), |(host, profile)| {
         let request =
             RemoteRequest::new(&inspect_request, START_TIMEOUT).with_executable(executables.select_for_host(profile)?);
         transport.send(host, &request)
     });
     failed.extend(outdated_hosts.iter().zip(outcomes).filter_map(|((host, _), outcome)| Some((*host, outcome.err()?))));
+
     for (host, error) in &failed {
         report_failure(console, host, error);
     }
@@ -142,6 +149,7 @@ fn install_executable(hosts: &[SshHost], ssh: &SshOptions, console: &Console) ->
     if let Some(failure) = summarise_failures(&failed, hosts.len(), "fix the errors above and try again") {
         return Err(failure);
     }
+
     let names: Vec<String> = hosts.iter().map(SshHost::host).collect();
     console.info(format_args!("your copy of peermon is on {}", fold_host_names(names.iter().map(String::as_str))));
     Ok(Exit::Success)
@@ -163,6 +171,7 @@ impl UserSettingsFile {
         let path = paths
             .ok_or_else(|| Failure::new(Exit::Failed, "cannot determine your home directory", "set HOME"))?
             .settings;
+
         match text_file::read(&path) {
             Ok(text) => Ok(Self { path, text }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self { path, text: String::new() }),

@@ -42,15 +42,18 @@ pub(crate) fn run(ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> 
     let transport = ssh.transport(&network);
     let request = RemoteRequest::new(&AgentRequest::Look { client_port: network.client_port() }, REQUEST_TIMEOUT);
     let outcomes = send_to_all_hosts(&network.hosts, &request, &transport, "checking", console)?;
+
     let rows: Vec<DeploymentStatusRow> =
         outcomes.iter().map(|(host, result)| status_row(host, result, outcomes.len() == 1)).collect();
     console.print(&table(&rows, console.colour_style()))?;
 
     let count_in_state = |state| rows.iter().filter(|row| row.state == state).count();
-    let (up, down) = (count_in_state(DeployState::Up), count_in_state(DeployState::Down));
+    let up = count_in_state(DeployState::Up);
+    let down = count_in_state(DeployState::Down);
     if up == rows.len() {
         return Ok(Exit::Success);
     }
+
     let isolated_hosts: Vec<&str> =
         rows.iter().filter(|row| row.state == DeployState::Isolated).map(|row| row.host.as_str()).collect();
     if up + isolated_hosts.len() == rows.len() {
@@ -65,6 +68,7 @@ pub(crate) fn run(ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> 
         let hint = format!("run 'peermon doctor{port}' on {} to check for a firewall", isolated_hosts[0]);
         return Err(Failure::new(Exit::Partial, message, hint));
     }
+
     let restart_hint = "peermon net up restarts them; check peermon net logs HOST for the cause";
     if down == 0
         && let Some(failure) = summarise_failures(
@@ -75,6 +79,7 @@ pub(crate) fn run(ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> 
     {
         return Err(failure);
     }
+
     let (exit, message) = if up + isolated_hosts.len() == 0 {
         (Exit::NoDaemon, "none of the network's daemons is running".to_owned())
     } else {
@@ -98,6 +103,7 @@ fn status_row(host: &SshHost, reply: &Result<RemoteReply, HostError>, is_single_
             };
         }
     };
+
     let daemon = if let Some(AgentReply::Daemon(daemon)) = &reply.agent_reply { daemon.as_ref() } else { None };
     match daemon.and_then(|daemon| daemon.saying.clone()) {
         Some(status) => DeploymentStatusRow {

@@ -83,6 +83,7 @@ impl DataDir {
             .mode(0o700)
             .create(self.config_dir())
             .map_err(|error| failure_from_write_error(&self.0, &error))?;
+
         let path = self.0.join("lock");
         let start = Instant::now();
         loop {
@@ -115,6 +116,7 @@ impl DataDir {
                 return Err(Failure::new(Exit::Failed, message, "check the file's owner and permissions"));
             }
         };
+
         SavedNetwork::from_json(&text).ok_or_else(|| {
             let message = format!("{} is damaged", path.display());
             Failure::new(
@@ -139,6 +141,7 @@ impl DataDir {
     pub fn load_or_create_key(&self) -> Result<String, Failure> {
         let path = self.key_file();
         let trusted_owners = secret::TrustedOwners { uid: privileges::current_uid(), gid: None };
+
         for _ in 0..KEY_READ_ATTEMPTS {
             let contents =
                 secret::read(&path, trusted_owners, |text| Keyring::parse(text).is_ok()).map_err(|error| {
@@ -154,6 +157,7 @@ impl DataDir {
                     }
                 };
             }
+
             match atomic_file::create_secret_file(&path, &format_key_file(&entropy::random_bytes()), None) {
                 Ok(()) => {}
                 // Another host with the same home has just created it.
@@ -176,11 +180,13 @@ impl DataDir {
         let programs = fs::read_dir(self.0.join("bin")).into_iter().flatten().flatten();
         let replaced = programs.filter(|file| file.file_name().to_string_lossy().starts_with(REPLACED_PROGRAM_PREFIX));
         files.extend(replaced.map(|file| file.path()));
+
         // A file with any other content has been edited by the user.
         let settings = fs::read_to_string(self.settings_file()).unwrap_or_default();
         if matches!(settings.trim(), "[host]\nshare_users = true" | "[host]\nshare_users = false") {
             files.push(self.settings_file());
         }
+
         let parent = self.0.parent().unwrap_or(&self.0).to_owned();
         remove_files_and_empty_dirs(&files, &[self.0.join("bin"), self.config_dir(), self.0.clone(), parent]);
     }
@@ -262,8 +268,12 @@ impl SavedNetwork {
 
 /// Removes the files, then those directories that are empty.
 fn remove_files_and_empty_dirs(files: &[PathBuf], dirs: &[PathBuf]) {
-    files.iter().for_each(|file| drop(fs::remove_file(file)));
-    dirs.iter().for_each(|dir| drop(fs::remove_dir(dir)));
+    for file in files {
+        let _ = fs::remove_file(file);
+    }
+    for dir in dirs {
+        let _ = fs::remove_dir(dir);
+    }
 }
 
 pub(super) fn failure_from_write_error(path: &Path, error: &io::Error) -> Failure {

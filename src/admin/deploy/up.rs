@@ -115,6 +115,7 @@ fn bring_up_network(
     let mut network = data_dir.load_network()?;
     let hosts = saved_and_new_hosts(&network, new_hosts, ssh.user.as_deref())?;
     let transport = ssh.transport(&network);
+
     if !ssh.ssh_args.is_empty() {
         network.ssh_args = args_to_strings(&ssh.ssh_args)?;
     }
@@ -133,12 +134,14 @@ fn bring_up_network(
             Err(error) => failed.push((host.clone(), error)),
         }
     }
+
     let previous_ports = network.ports;
     let mut members = Vec::new();
     if !candidates.is_empty() {
         let profiles: Vec<&HostProfile> = candidates.iter().map(|candidate| &candidate.profile).collect();
         let ports = Ports::choose(requested_ports, network.ports, &profiles).ok_or_else(no_free_ports_error)?;
         validate_ports(ports)?;
+
         // Never stop a running daemon if its replacement could not bind the new ports.
         for InspectedHost { host, profile } in &candidates {
             if let Some(error) = ports.find_port_conflict(profile) {
@@ -147,7 +150,9 @@ fn bring_up_network(
             }
         }
         network.ports = Some(ports);
-        let (seed_text, key) = (seed_file_text(&profiles, ports), data_dir.load_or_create_key()?);
+
+        let seed_text = seed_file_text(&profiles, ports);
+        let key = data_dir.load_or_create_key()?;
         let files_fingerprint = fingerprint_seeds_and_key(&seed_text, &key);
         let plan = DeploymentPlan {
             transport: &transport,
@@ -167,12 +172,16 @@ fn bring_up_network(
             files_fingerprint,
             share: network.shared_account_names(),
         };
+
         let mut outcomes = start_all_daemons(&plan, candidates);
         if let Some(is_enabled) = network.shows_users {
             let request =
                 RemoteRequest::new(&AgentRequest::ShowUsers { client_port: ports.client, is_enabled }, START_TIMEOUT);
             let errors = parallel::map(&outcomes, transport.jobs, (console, "configuring"), |(candidate, outcome)| {
-                outcome.as_ref().ok().and_then(|_| transport.send(&candidate.host, &request).err())
+                if outcome.is_err() {
+                    return None;
+                }
+                transport.send(&candidate.host, &request).err()
             });
             for ((_, outcome), error) in outcomes.iter_mut().zip(errors) {
                 if let Some(error) = error {
@@ -180,6 +189,7 @@ fn bring_up_network(
                 }
             }
         }
+
         for (candidate, outcome) in outcomes {
             match outcome {
                 Ok(status) => members.push((candidate, status)),
@@ -187,6 +197,7 @@ fn bring_up_network(
             }
         }
     }
+
     // Preserve the user's order.
     network.hosts = hosts
         .iter()
@@ -205,6 +216,7 @@ fn bring_up_network(
     let remote_data_dir =
         shell_safe_common_dir(members.iter().map(|(candidate, _)| candidate.profile.data_dir.as_str())).to_owned();
     let sharing_instructions = check_and_describe_sharing(&members, console);
+
     let members: Vec<RunningHost> =
         members.into_iter().map(|(candidate, status)| (candidate.host, status.member)).collect();
     let earlier_failure_count = failed.len();
@@ -212,32 +224,39 @@ fn bring_up_network(
         Some(ports) if !members.is_empty() => wait_for_convergence(&transport, ports, &members, &mut failed, console)?,
         Some(_) | None => Vec::new(),
     };
+
     for (host, error) in &failed {
         report_failure(console, host, error);
     }
     for failure in &connectivity_errors {
         console.print_failure(failure);
     }
+
     // Some daemons may have exited since they started.
     let up_count = members.len() - (failed.len() - earlier_failure_count);
-    if let Some(ports) = network.ports.filter(|_| up_count > 0) {
+    if up_count > 0
+        && let Some(ports) = network.ports
+    {
         print_network_instructions(ports, &remote_data_dir, up_count, console);
-        sharing_instructions.iter().for_each(|text| console.info(text));
+        if let Some(text) = &sharing_instructions {
+            console.info(text);
+        }
     }
+
     let failed: Vec<(&SshHost, &HostError)> = failed.iter().map(|(host, error)| (host, error)).collect();
     let hint = if up_count == 0 {
         "fix the errors above and try again"
     } else {
         "fix the errors above and try again; the other hosts are up"
     };
-    match (summarise_failures(&failed, hosts.len(), hint), connectivity_errors.is_empty()) {
-        (Some(failure), _) => Err(failure),
-        (None, false) => {
-            let hint = "check peermon net logs HOST, or run the command again to wait longer";
-            Err(Failure::new(Exit::Partial, "not all hosts see each other", hint))
-        }
-        (None, true) => Ok(Exit::Success),
+    if let Some(failure) = summarise_failures(&failed, hosts.len(), hint) {
+        return Err(failure);
     }
+    if !connectivity_errors.is_empty() {
+        let hint = "check peermon net logs HOST, or run the command again to wait longer";
+        return Err(Failure::new(Exit::Partial, "not all hosts see each other", hint));
+    }
+    Ok(Exit::Success)
 }
 
 /// The saved hosts followed by the new ones, without duplicates.
@@ -253,6 +272,7 @@ fn saved_and_new_hosts(
             hosts.push(host);
         }
     }
+
     if hosts.len() > SSH_HOSTS_MAX {
         let message = format!("too many hosts: {} (maximum {SSH_HOSTS_MAX})", hosts.len());
         return Err(Failure::new(Exit::Usage, message, "use a system-wide installation; see docs/admin.md"));
@@ -311,9 +331,11 @@ fn start_all_daemons(
         outdated.into_iter().partition(|candidate| {
             candidate.profile.shared_home_id.as_ref().is_none_or(|home| seen_home_ids.insert(home.clone()))
         });
+
     let outcomes = parallel::map(&first_per_home, plan.transport.jobs, (plan.console, "starting"), |candidate| {
         plan.start(candidate, UploadPayload::Executable)
     });
+
     let homes_with_executable: BTreeSet<String> = first_per_home
         .iter()
         .zip(&outcomes)
@@ -325,6 +347,7 @@ fn start_all_daemons(
             candidate.profile.shared_home_id.as_ref().is_some_and(|home| homes_with_executable.contains(home));
         plan.start(candidate, if home_has_executable { UploadPayload::Nothing } else { UploadPayload::Executable })
     });
+
     let up_to_date_hosts = up_to_date_hosts.into_iter().map(|candidate| {
         let daemon = candidate.profile.daemon.as_ref();
         let status =
@@ -359,6 +382,7 @@ impl DeploymentPlan<'_> {
         } else {
             request
         };
+
         match self.transport.send(&candidate.host, &request)?.agent_reply {
             // An older agent ignores the list.
             Some(AgentReply::Up(status)) if status.share != self.share => Err(HostError::Failed {
@@ -389,6 +413,7 @@ fn wait_for_convergence(
     let replies = parallel::map(members, transport.jobs, (console, "waiting for peers"), |(host, _)| {
         transport.send(host, &request)
     });
+
     let mut results = Vec::new();
     for ((host, member), reply) in members.iter().zip(replies) {
         match reply.map(|reply| reply.agent_reply) {
@@ -397,6 +422,7 @@ fn wait_for_convergence(
             Err(error) => failed.push((host.clone(), error)),
         }
     }
+
     // Hosts that failed are reported separately.
     let live_members: Vec<&NamedHost> = results.iter().map(|(_, member, ..)| *member).collect();
     let mut table = None;
@@ -412,14 +438,17 @@ fn wait_for_convergence(
                 peers_not_seeing_host.entry(member).or_default().push(host.to_string());
             }
         }
+
         if table.is_none() || missing.is_empty() {
             let lines: String = text.lines().map(|line| excerpt(line, UNTRUSTED_LINE_CHARS_MAX) + "\n").collect();
             table = table.filter(|(seen_all, _)| *seen_all).or(Some((missing.is_empty(), lines)));
         }
     }
+
     if let Some((_, text)) = table {
         console.print(&text)?;
     }
+
     let firewall_hint = format!(
         "allow UDP ports {} and {} in the firewalls between these hosts",
         ports.gossip,
@@ -447,11 +476,13 @@ fn shell_safe_common_dir<'a>(mut reported_dirs: impl Iterator<Item = &'a str>) -
 fn check_and_describe_sharing(members: &[(InspectedHost, StatusSummary)], console: &Console) -> Option<String> {
     let (first, StatusSummary { share, .. }) = members.first().filter(|(_, status)| !status.share.is_empty())?;
     let owner = first.profile.user.as_deref()?;
+
     let format_matching_hosts = |condition: &dyn Fn(&HostProfile, &StatusSummary) -> bool| {
         let matching_members = members.iter().filter(|(member, status)| condition(&member.profile, status));
         let names: Vec<String> = matching_members.map(|(member, _)| member.host.host()).collect();
         (!names.is_empty()).then(|| fold_host_names(names.iter().map(String::as_str)))
     };
+
     for entry in share {
         if let Some(hosts) = format_matching_hosts(&|_, status| status.unknown_share.contains(entry)) {
             let kind = if entry.starts_with('@') { "group" } else { "user" };
@@ -462,6 +493,7 @@ fn check_and_describe_sharing(members: &[(InspectedHost, StatusSummary)], consol
         console
             .warn(format_args!("colleagues who join {owner} cannot use {hosts}, where your account has another name"));
     }
+
     Some(format!(
         "shared with {}; each of them runs this on one of the hosts, with their own copy of peermon:\n    peermon net join {}",
         share.join(", "),

@@ -31,6 +31,7 @@ pub(crate) fn wait_for_members(
         }
     };
     let missing = poll_until_no_member_missing(fetch_missing_members, timeout)?;
+
     let mut query_command = host_dirs.command(host_dirs.data_dir.executable());
     query_command.args(["query", "--all", "--output", "table", "-p", &port.to_string()]);
     let table = query_command.output().map(|output| output.stdout).unwrap_or_default();
@@ -44,6 +45,7 @@ fn poll_until_no_member_missing<E: Display>(
 ) -> Result<Vec<NamedHost>, AgentError> {
     let start = Instant::now();
     let mut last_missing_members = None;
+
     loop {
         let result = fetch_missing_members()?;
         let is_timed_out = start.elapsed() >= timeout;

@@ -80,10 +80,12 @@ impl HostDirs {
         let status = self
             .find_client_sockets(client_port)
             .find_map(|socket| fetch_status(&DaemonSelector::At(DaemonLocation::Socket(socket))).ok())?;
+
         let ports = Ports { gossip: status.port.try_into().ok()?, client: client_port };
         let daemon =
             DeployedDaemon { version: status.software.into(), ports, files: String::new(), saying: None, build: None };
-        DaemonRecord::from_pid(status.pid, daemon).filter(|_| self.runs_deployed_executable(status.pid))
+        let record = DaemonRecord::from_pid(status.pid, daemon)?;
+        if self.runs_deployed_executable(status.pid) { Some(record) } else { None }
     }
 
     fn find_client_sockets(&self, client_port: Port) -> impl Iterator<Item = PathBuf> {
@@ -137,9 +139,12 @@ impl HostDirs {
             }
             let _ = fs::remove_file(dir.join(PID_AND_PORTS_FILE));
             let _ = fs::remove_dir(dir);
+
             // Remove the parent directories too, unless other hosts with the same home use them.
             if let Some(parent) = dir.parent().filter(|parent| parent.ends_with("peermon")) {
-                parent.ancestors().take(2).for_each(|dir| drop(fs::remove_dir(dir)));
+                for dir in parent.ancestors().take(2) {
+                    let _ = fs::remove_dir(dir);
+                }
             }
         }
     }

@@ -36,12 +36,14 @@ pub(crate) fn run(console: &Console) -> Result<Exit, Failure> {
     let request = request.ok_or_else(|| {
         Failure::new(Exit::Usage, "invalid agent request", "this command is internal; use peermon net up")
     })?;
+
     // This is a separate line because the reply to `Look` has no room for it if no daemon runs.
     if matches!(request, AgentRequest::Look { .. })
         && let Some(build) = build_id_of_process(process::id())
     {
         console.print(&format!("\n{REPLY_PREFIX}build {build}\n"))?;
     }
+
     let response = HostDirs::for_current_user()
         .and_then(|host_dirs| handle_request(&host_dirs, request))
         .unwrap_or_else(|AgentError(kind, message)| AgentReply::Failed {
@@ -74,7 +76,9 @@ fn handle_request(host_dirs: &HostDirs, request: AgentRequest) -> Result<AgentRe
         }
         AgentRequest::Down { client_port } => {
             let live_record = host_dirs.running_daemon(client_port);
-            live_record.as_ref().map_or(Ok(()), DaemonRecord::stop)?;
+            if let Some(record) = &live_record {
+                record.stop()?;
+            }
             if let Some(stored_record) = live_record.as_ref().or(host_dirs.stored_record().as_ref()) {
                 host_dirs.remove_runtime_files(stored_record.daemon.ports.client);
             }

@@ -26,6 +26,7 @@ pub(crate) fn start(host_dirs: &HostDirs, spec: DaemonSpec) -> Result<StatusSumm
     write_if_changed(&host_dirs.data_dir.key_file(), &spec.key)?;
     fs::set_permissions(host_dirs.data_dir.key_file(), Permissions::from_mode(0o600))
         .map_err(|error| AgentError::new("write", error))?;
+
     for link in host_dirs.data_dir.command_links() {
         match symlink("peermon", &link) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
@@ -34,7 +35,9 @@ pub(crate) fn start(host_dirs: &HostDirs, spec: DaemonSpec) -> Result<StatusSumm
             Ok(()) | Err(_) => {}
         }
     }
-    let (port, share) = (spec.ports.client, spec.share);
+
+    let port = spec.ports.client;
+    let share = spec.share;
     let build = build_id_of_process(process::id());
     let desired_daemon =
         DeployedDaemon { version: VERSION.to_owned(), ports: spec.ports, files: spec.files, saying: None, build };
@@ -44,6 +47,7 @@ pub(crate) fn start(host_dirs: &HostDirs, spec: DaemonSpec) -> Result<StatusSumm
             && build_id_of_process(process.pid) == desired_daemon.build
             && shared_accounts_of_process(process.pid) == share
     };
+
     match host_dirs.running_daemon(Some(port)) {
         Some(record) if matches_desired(&record) => {
             if record.daemon.files != desired_daemon.files {
@@ -64,6 +68,7 @@ pub(crate) fn start(host_dirs: &HostDirs, spec: DaemonSpec) -> Result<StatusSumm
             }
         }
     }
+
     host_dirs.summarise_status(port).map_err(|error| AgentError::new("daemon", error))
 }
 
@@ -74,9 +79,11 @@ pub(crate) fn show_users(host_dirs: &HostDirs, port: Port, is_enabled: bool) -> 
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         result => result.map_err(|error| AgentError::new("write", format_args!("{}: {error}", path.display())))?,
     };
+
     let name = "host.share_users".parse().expect("this setting exists");
     let text = edit::set(&path, &text, &name, &[is_enabled.to_string()]);
     write_if_changed(&path, &text.map_err(|error| AgentError::new("write", error))?)?;
+
     // Another host with the same home may have changed the file already.
     if let Some(record) = host_dirs.running_daemon(Some(port)) {
         record.signal(Signal::SIGHUP);
@@ -87,7 +94,8 @@ pub(crate) fn show_users(host_dirs: &HostDirs, port: Port, is_enabled: bool) -> 
 /// Starts and records a daemon. One that cannot be queried or recorded is stopped, because it could not be managed
 /// later.
 fn launch_daemon(host_dirs: &HostDirs, desired_daemon: &DeployedDaemon, share: &[String]) -> Result<(), AgentError> {
-    let (port, client_port) = (desired_daemon.ports.gossip.to_string(), desired_daemon.ports.client.to_string());
+    let port = desired_daemon.ports.gossip.to_string();
+    let client_port = desired_daemon.ports.client.to_string();
     let output = command_surviving_logout(host_dirs)?
         .args(["daemon", "-u", "--detach", "-p", &port, "-l", &client_port])
         .args(share.iter().map(|entry| format!("{SHARE_FLAG_PREFIX}{entry}")))
@@ -96,6 +104,7 @@ fn launch_daemon(host_dirs: &HostDirs, desired_daemon: &DeployedDaemon, share: &
     if !output.status.success() {
         return Err(AgentError::new("daemon", String::from_utf8_lossy(&output.stderr)));
     }
+
     let reported_pid = host_dirs.query_status(desired_daemon.ports.client).map(|status| status.pid);
     let pid_file_text =
         host_dirs.find_owned_runtime_files(format!("{client_port}.pid")).find_map(|path| fs::read_to_string(path).ok());
@@ -106,6 +115,7 @@ fn launch_daemon(host_dirs: &HostDirs, desired_daemon: &DeployedDaemon, share: &
         .copied()
         .or_else(|| pid_file_text.trim().parse().ok().filter(|pid| host_dirs.runs_deployed_executable(*pid)));
     let record = known_pid.and_then(|pid| DaemonRecord::from_pid(pid, desired_daemon.clone()));
+
     let save_result = match (&record, reported_pid) {
         (_, Err(error)) => Err(AgentError::new("daemon", error)),
         (None, Ok(_)) => Err(AgentError::new("daemon", "the daemon exited immediately")),

@@ -22,6 +22,7 @@ pub(crate) fn fetch_join_ticket(
         let hint = "check that peermon invite is running on that host, and use the port that it printed";
         Failure::new(Exit::Network, format_args!("no invitation at {inviter} ({error})"), hint)
     };
+
     let (pairing, greeting) = Pairing::start(PairingRole::Joiner, code, entropy::system_rng());
     connection.send(&greeting).map_err(no_invitation_failure)?;
     let pairing_secret = pairing.finish(&connection.receive().map_err(no_invitation_failure)?).map_err(|error| {
@@ -31,6 +32,7 @@ pub(crate) fn fetch_join_ticket(
         };
         Failure::new(Exit::Refused, format_args!("{inviter}: {error}"), hint)
     })?;
+
     let to_failure = |error: io::Error| match error.kind() {
         io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
             Failure::new(Exit::Network, format_args!("{inviter} stopped responding"), "try again with a new code")
@@ -42,6 +44,7 @@ pub(crate) fn fetch_join_ticket(
         let message = format!("{inviter} could not prove that it knows the code");
         return Err(Failure::new(Exit::Refused, message, REJECTED_CODE_HINT));
     }
+
     let ticket = connection.receive_encrypted(&pairing_secret).map_err(to_failure)?;
     let ticket = serde_json::from_slice(&ticket).map_err(|_| {
         Failure::new(
@@ -67,6 +70,7 @@ fn connect(inviter: &HostAddress) -> Result<(TcpStream, SocketAddr), Failure> {
             let hint = format!("check the name with getent hosts {}", shell::quote(&host));
             Failure::new(Exit::Network, format_args!("cannot resolve {host} ({error})"), hint)
         })?;
+
     let mut last_error = io::Error::from(io::ErrorKind::AddrNotAvailable);
     let timeout = EXCHANGE_TIMEOUT / u32::try_from(addresses.len().max(1)).unwrap_or(1);
     for address in addresses {
@@ -75,6 +79,7 @@ fn connect(inviter: &HostAddress) -> Result<(TcpStream, SocketAddr), Failure> {
             Err(error) => last_error = error,
         }
     }
+
     let hint = format!(
         "run peermon invite on that host and allow TCP port {port} in its firewall, or copy the key file instead"
     );

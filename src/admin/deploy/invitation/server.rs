@@ -67,22 +67,27 @@ impl Invitation<'_> {
                 if !has_pending_connection(listener) {
                     continue;
                 }
+
                 let accept_result =
                     listener.accept().and_then(|(stream, peer)| Ok((stream.try_clone()?, stream, peer)));
                 let Ok((stream, worker_stream, peer)) = accept_result else {
                     thread::sleep(ERROR_BACKOFF);
                     continue;
                 };
+
                 evict_client_if_full(&mut clients);
                 let peer = peer.ip().to_canonical();
                 // Ignore clients that disconnect or speak another protocol.
-                let worker = move || drop(self.handle_client(worker_stream, peer, attempts));
+                let worker = move || {
+                    let _ = self.handle_client(worker_stream, peer, attempts);
+                };
                 match thread::Builder::new().spawn_scoped(scope, worker) {
                     Ok(thread) => clients.push(ConnectedClient { network: source_network_of(peer), stream, thread }),
                     // Out of threads: drop the connection and let the client retry.
                     Err(_) => thread::sleep(ERROR_BACKOFF),
                 }
             }
+
             for client in clients {
                 let _ = client.stream.shutdown(Shutdown::Both);
             }
@@ -109,15 +114,18 @@ impl Invitation<'_> {
             Err(PairingError::InvalidGroupElement) => return Ok(()),
         };
         connection.send(&own_greeting)?;
+
         let join_code_proof = connection.receive()?;
         if !self.try_admit_client(pairing_secret.verify_key_confirmation(&join_code_proof), peer, attempts) {
             return Ok(());
         }
+
         let send_result = connection
             .send(&pairing_secret.key_confirmation())
             .and_then(|()| connection.send_encrypted(&pairing_secret, &self.ticket));
         let name = send_result.and_then(|()| connection.receive_encrypted(&pairing_secret));
         let name = name.ok().and_then(|name| String::from_utf8(name).ok()?.parse::<HostName>().ok());
+
         // The host has joined even if printing fails.
         let _ = self.console.print(&match name {
             Some(name) => format!("{name} ({peer}) has joined\n"),
@@ -136,6 +144,7 @@ impl Invitation<'_> {
         {
             return false;
         }
+
         if is_code_valid {
             attempts.admitted_count += 1;
             attempts.attempts_in_progress += 1;
