@@ -386,12 +386,41 @@ pub(crate) struct HostCounts {
 pub(crate) fn no_eligible_host_error(message: impl fmt::Display, table: &HostTable) -> Failure {
     let hint = if table.hosts.is_empty() && table.isolated {
         "this host has no address to advertise yet; run 'peermon status' for details".to_owned()
+    } else if is_lone_collector(table) {
+        let peer_advice = if table.isolated && !is_loopback_only_host(table) {
+            "run 'peermon doctor' to see why no peer answers"
+        } else {
+            "add hosts with 'peermon invite'"
+        };
+        format!(
+            "this host is a collector, which accepts no work, and has found no peers yet; restart its daemon without -c \
+             (and with host.collector off), or {peer_advice}"
+        )
     } else if is_daemon_starting(table) {
         format!("the daemon started {} s ago and has not found any peers yet; try again in a moment", table.up_seconds)
     } else {
         EXPLAIN_HINT.to_owned()
     };
     Failure::new(Exit::NoEligibleHost, message, hint)
+}
+
+/// Whether the daemon knows only its own host, which is a collector.
+pub(crate) fn is_lone_collector(table: &HostTable) -> bool {
+    matches!(&table.hosts[..], [host] if host.id == table.own && host.collector)
+}
+
+/// Whether the daemon knows only its own host, which has no network on which it could have peers.
+pub(crate) fn is_loopback_only_host(table: &HostTable) -> bool {
+    matches!(&table.hosts[..], [host] if host.id == table.own && host.address.is_loopback())
+}
+
+/// The daemon's own host, which is the default of commands that take one host.
+pub(crate) fn local_host(table: &HostTable) -> Result<&HostView, Failure> {
+    let host = table.hosts.iter().find(|host| host.id == table.own);
+    host.ok_or_else(|| {
+        let message = "this host has no address to advertise yet";
+        Failure::new(Exit::NoEligibleHost, message, "run 'peermon status' for details")
+    })
 }
 
 /// Whether the daemon started too recently to have found its peers.

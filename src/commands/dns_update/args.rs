@@ -88,7 +88,7 @@ pub struct DnsUpdateArgs {
     #[arg(hide_short_help = true)]
     #[arg(long, value_name = "SECS", allow_hyphen_values = true)]
     pub timeout: Option<Timeout>,
-    /// Query the server, then print the update as an nsupdate script instead of sending it
+    /// Query the server and print the update as an nsupdate script; without a server, print the records
     #[arg(long)]
     pub dry_run: bool,
     /// Host selection.

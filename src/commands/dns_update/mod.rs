@@ -4,6 +4,7 @@
 pub mod args;
 mod hints;
 mod key;
+mod preview;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::HostQuery;
+use crate::cli::host_query::{HostQuery, is_lone_collector};
 use crate::cli::render::names::HostNamingMode;
 use crate::cli::render::{UNTRUSTED_LINE_CHARS_MAX, excerpt};
 use crate::cli::settings::LoadedSettings;
@@ -21,7 +22,9 @@ use crate::config::paths::{DaemonPaths, DaemonScope, RuntimeDirs};
 use crate::config::seeds::HostAddress;
 use crate::config::values::{Count, Percent, Port, Timeout, Ttl};
 use crate::config::{AllowedFileTypes, valid_ips};
-use crate::dns::{AddressChange, DnsClient, DnsError, NameError, OwnerName, Server, Zone, nsupdate_script};
+use crate::dns::{
+    AddressChange, AddressRecordSets, DnsClient, DnsError, NameError, OwnerName, Server, Zone, nsupdate_script,
+};
 use crate::model::{HostView, NetworkList, is_advertisable};
 use crate::os::entropy;
 use crate::os::fs::lock::{self, Lock};
@@ -87,6 +90,10 @@ pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
     };
     query.min = query.min.or(settings.files.dns.min);
     let table = query.fetch_and_print_warnings(console)?.table;
+    if options.dry_run && preview::is_loopback_network(&table) {
+        return preview::run_on_loopback(&options, &query, &table, console);
+    }
+
     let mut ranking = query.rank(&table);
     if args.only_network.is_empty() {
         // Hosts report their own addresses, which could point outside the lab.
@@ -97,27 +104,83 @@ pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
         options.host_selection.networks = networks;
     }
     options.host_selection.exclude_unpublishable_hosts(&mut ranking);
-    console.print_stderr(&query.explanation(&ranking, HostNamingMode::Addresses));
-    if let Some(problem) = daemon_health(&table).unreliable_table_reason(&ranking.eligible) {
-        return Err(unreliable_table_error(problem));
+    explain(&query, &ranking, console);
+
+    let mut caveats = Vec::new();
+    match daemon_health(&table).unreliable_table_reason(&ranking.eligible) {
+        Some(problem @ UnreliableTableReason::RecentlyStarted { .. }) if options.dry_run => {
+            caveats.push(format!("hosts may be missing: {problem}"));
+        }
+        Some(problem) if !is_lone_collector(&table) => return Err(unreliable_table_error(problem)),
+        Some(_) | None => {}
     }
-    query.check_enough_hosts(&ranking, &table, Some(options.host_selection.count))?;
+    check_enough_hosts(&options, &query, &ranking, &table, console)?;
+
+    let is_server_configured = args.server.is_some() || settings.files.dns.server.is_some() || key.is_some();
     let mut dns_client = DnsClient::new(&options.server, key, options.timeout, entropy::random_u64())
         .map_err(|error| dns_failure(&error))?;
-    update_dns_records(&options, query.policy(), &ranking, &mut dns_client, console)
+    let current_records = match dns_client.read_addresses(&options.owner) {
+        Ok(records) => records,
+        Err(error) if options.dry_run && is_name_server_missing(&error, is_server_configured) => {
+            caveats.push(format!("could not check the zone or its current records: {error}; see --server"));
+            AddressRecordSets::default()
+        }
+        Err(error) => return Err(lookup_failure(&error, &options.owner)),
+    };
+    if caveats.is_empty() {
+        return update_dns_records(&options, query.policy(), &ranking, current_records, &mut dns_client, console);
+    }
+
+    for caveat in caveats {
+        console.warn(caveat);
+    }
+    let mut records = Vec::new();
+    for ranked in options.host_selection.choose(query.policy(), &ranking.eligible, &current_records.addresses) {
+        records.extend(options.host_selection.addresses(ranked.host).into_iter().map(|address| (ranked.host, address)));
+    }
+    preview::print(&options, &records, &ranking, console)
 }
 
-/// Reads the current records and updates them if they differ.
+fn explain(query: &HostQuery, ranking: &Ranking<'_>, console: &Console) {
+    console.print_stderr(&query.explanation(ranking, HostNamingMode::Addresses));
+}
+
+/// Fails if too few hosts can be published. A dry run then names the others.
+fn check_enough_hosts(
+    options: &DnsUpdateOptions,
+    query: &HostQuery,
+    ranking: &Ranking<'_>,
+    table: &HostTable,
+    console: &Console,
+) -> Result<(), Failure> {
+    let result = query.check_enough_hosts(ranking, table, Some(options.host_selection.count));
+    if result.is_err() && options.dry_run {
+        preview::report_ineligible_hosts(ranking, console);
+    }
+    result
+}
+
+/// Whether a failed query shows that the zone has no server there. The default address may belong to a mere resolver.
+fn is_name_server_missing(error: &DnsError, is_server_configured: bool) -> bool {
+    match error {
+        DnsError::NoAnswer { .. } => true,
+        DnsError::NotAuthoritative { .. } | DnsError::Refused { .. } | DnsError::ServerFailed { .. } => {
+            !is_server_configured
+        }
+        _ => false,
+    }
+}
+
+/// Updates the records if they differ from the selection.
 fn update_dns_records(
     options: &DnsUpdateOptions,
     policy: &Policy,
     ranking: &Ranking<'_>,
+    mut current_records: AddressRecordSets,
     dns_client: &mut DnsClient,
     console: &Console,
 ) -> Result<Exit, Failure> {
     let to_failure = |error: DnsError| dns_failure(&error);
-    let mut current_records =
-        dns_client.read_addresses(&options.owner).map_err(|error| lookup_failure(&error, &options.owner))?;
     let mut before = current_records.addresses.clone();
     let mut previous_attempt_addresses = None;
     let mut attempts = 0;

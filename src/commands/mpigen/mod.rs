@@ -85,7 +85,9 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     }
     let rows: Vec<&HostView> = slots_by_host.iter().map(|host_slots| host_slots.host).collect();
     let without_sshd: Vec<&HostView> = rows.iter().copied().filter(|host| lacks_sshd(host)).collect();
-    if !without_sshd.is_empty() {
+    // Launchers start the ranks of a job on this host alone without ssh.
+    let is_local_job = rows.iter().all(|host| host.id == host_table.own);
+    if !without_sshd.is_empty() && !is_local_job {
         console
             .warn(format_args!("sshd is down on {}, but too few other hosts are eligible", list_names(&without_sshd)));
     }

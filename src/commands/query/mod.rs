@@ -14,7 +14,7 @@ use crate::cli::args::ChooseArgs;
 use crate::cli::console::Console;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::{HostCounts, HostQuery, HostTableReply, no_eligible_host_error};
+use crate::cli::host_query::{HostCounts, HostQuery, HostTableReply, is_loopback_only_host, no_eligible_host_error};
 use crate::cli::reminder;
 use crate::cli::render::monitoring::MonitoringFormat;
 use crate::cli::render::names::HostNamingMode;
@@ -226,7 +226,9 @@ impl HostListPrinter {
                 render::units::format_age(blocked.since_hundredths)
             )
         };
-        warnings.extend(table.isolated.then(|| no_peers_warning.to_owned()));
+        if table.isolated && !is_loopback_only_host(&table) {
+            warnings.push(no_peers_warning.to_owned());
+        }
         warnings.extend(table.hanging.iter().map(format_blocked_io_warning));
         let explanation = self.query.explanation(&ranking, self.naming);
         let shortfall = self.shortfall_error(rows.len(), eligible, &ranking, &table);

@@ -23,6 +23,7 @@ use super::settings::{SettingsFile, failure_from_write_error};
 use crate::admin::deploy::ports::Ports;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::is_loopback_only_host;
 use crate::client::{Client, DaemonSelector, HostTable};
 use crate::config::client::DaemonPortOrSocket;
 use crate::config::paths::{DaemonScope, SYSTEM_RUNTIME_DIR, socket_path};
@@ -98,7 +99,7 @@ const SETTINGS_TEMPLATE: &str = "# Settings for your private peermon network. Se
 const SEEDS_TEMPLATE: &str = "# Seed hosts, one NAME or ADDRESS:PORT per line. List a few that are usually up.\n";
 
 /// Creates the user's configuration files if they are missing.
-fn create_private_network_files() -> Result<(), Failure> {
+pub(super) fn create_private_network_files() -> Result<(), Failure> {
     let settings = SettingsFile::open(&SettingsFileArgs { user: true, file: None })?.path;
     fs::create_dir_all(settings.parent().unwrap_or(Path::new("/")))
         .map_err(|error| failure_from_write_error(&settings, &error))?;
@@ -196,6 +197,10 @@ fn print_next_steps(daemon_scope: DaemonScope, seeds: &[String], console: &Conso
     {
         console.print_failure(&failure);
     }
+    if latest_table.as_ref().is_some_and(|table| table.isolated && is_loopback_only_host(table)) {
+        console.info("this host has only a loopback interface; it works alone, with no contact with any peer");
+    }
+
     let address = local_address(latest_table.as_ref());
     let steps = match daemon_scope {
         DaemonScope::System => system_install_next_steps(&settings, &address),

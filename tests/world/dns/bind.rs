@@ -208,6 +208,24 @@ fn host_stays_published_while_cost_is_within_hysteresis() {
 }
 
 #[test]
+fn nsupdate_rejects_preview_of_starting_daemon() {
+    let Some((server, updater)) = start_open_zone(lab_hosts()) else { return skip::because(NO_BIND) };
+    if !is_installed("nsupdate") {
+        return skip::because("nsupdate is not installed");
+    }
+    updater.set_table(peermon::client::HostTable { up_seconds: 1, ..super::table(lab_hosts()) });
+    let before = server.records("open.test");
+    let preview = updater.run(&format!("{} -n 1 --dry-run", zone_args(&server)));
+    assert_eq!(preview.stdout, "peermon.open.test. 30 IN A 10.0.0.1 ; node1\n");
+    assert!(preview.stderr.contains("hosts may be missing"), "{preview:?}");
+
+    let input = format!("server {}\n{}", server.address().replace(':', " "), preview.stdout);
+    let script = updater.write_private_file("script", &input);
+    assert!(!Command::new("nsupdate").arg(script).output().unwrap().status.success());
+    assert_eq!(server.records("open.test"), before);
+}
+
+#[test]
 fn dry_run_prints_equivalent_nsupdate_script() {
     let Some((server, updater)) = start_open_zone(lab_hosts()) else { return skip::because(NO_BIND) };
     if !is_installed("nsupdate") {

@@ -9,6 +9,7 @@ mod invalid_input;
 mod knot;
 mod packaged;
 mod powerdns;
+mod preview;
 mod responses;
 mod selection;
 pub mod server;
@@ -45,7 +46,11 @@ impl Updater {
     }
 
     fn set_hosts(&self, hosts: Vec<HostView>) {
-        self.daemon.set_behavior(Behavior::Table(Box::new(table(hosts))));
+        self.set_table(table(hosts));
+    }
+
+    fn set_table(&self, table: HostTable) {
+        self.daemon.set_behavior(Behavior::Table(Box::new(table)));
     }
 
     fn run(&self, arguments: &str) -> Outcome {
