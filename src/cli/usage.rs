@@ -6,6 +6,18 @@ use clap::{Arg, Command, Error};
 use super::exit::{Exit, Failure};
 use crate::config::closest_match;
 
+/// Commands that users know from other programs, and what to use instead.
+const COMMAND_HINTS: [(&[&str], &str); 8] = [
+    (&["start"], "use 'peermon daemon --detach' to start a daemon, or 'peermon run' to start a job"),
+    (&["stop"], "use 'peermon cancel' to end a job, or 'peermon daemon --user --stop' to stop your daemon"),
+    (&["dashboard", "web"], "use 'peermon serve' for the web dashboard, or 'peermon top' in a terminal"),
+    (&["submit", "sbatch", "srun", "exec"], "use 'peermon run -- COMMAND'; --detach queues it in the background"),
+    (&["queue", "squeue", "ps"], "use 'peermon jobs' to list your jobs; --all lists everyone's"),
+    (&["kill", "scancel"], "use 'peermon cancel' to end a job"),
+    (&["hosts", "nodes", "sinfo"], "use 'peermon query' to list the hosts"),
+    (&["config"], "use 'peermon settings' to read or change the configuration"),
+];
+
 /// The result of a command line that names no command to run.
 #[derive(Debug)]
 pub enum ParseOutcome {
@@ -65,6 +77,14 @@ fn usage_failure(error: &Error, command: &Command, path: &str) -> Failure {
             first_line.strip_prefix("error: ").unwrap_or(first_line).to_owned()
         }
     };
+
+    if path == "peermon"
+        && let Some(name) = context(ContextKind::InvalidSubcommand)
+        && let Some((_, hint)) = COMMAND_HINTS.iter().find(|(names, _)| names.contains(&name.to_lowercase().as_str()))
+    {
+        return Failure::new(Exit::Usage, message, hint);
+    }
+
     let suggestion = match error.kind() {
         ErrorKind::InvalidSubcommand => {
             let visible_subcommands = command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set());

@@ -5,7 +5,8 @@ use clap::{Arg, Command};
 use super::invocation::Program;
 
 /// Headings and their commands, in display order. All other commands appear under [`ADMINISTRATION_HEADING`].
-const COMMAND_GROUPS: [(&str, &[&str]); 3] = [
+const COMMAND_GROUPS: [(&str, &[&str]); 4] = [
+    ("Getting started", &["demo", "daemon"]),
     ("Everyday use", &["ssh", "mpigen", "dns-update", "top", "query", "gpus", "show", "status", "history", "events"]),
     ("Running work", &["run", "jobs", "logs", "cancel", "wait", "rerun", "workers", "ssh-config", "connect"]),
     ("Integrations", &["serve", "inventory", "completions"]),

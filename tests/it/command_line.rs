@@ -53,6 +53,21 @@ fn unknown_command_suggests_closest_match() {
 }
 
 #[test]
+fn familiar_commands_name_their_equivalents() {
+    for (command_line, equivalent) in [
+        ("stop", "'peermon daemon --user --stop'"),
+        ("dashboard", "'peermon serve'"),
+        ("submit job.sh", "'peermon run "),
+        ("Queue", "'peermon jobs'"),
+        ("kill 7", "'peermon cancel'"),
+        ("help kill", "'peermon cancel'"),
+        ("net kill", "'peermon net --help'"),
+    ] {
+        check_rejected(command_line, 2, "unknown command", equivalent);
+    }
+}
+
+#[test]
 fn hidden_or_unrelated_names_are_not_suggested() {
     for command_line in ["setu", "sens", "stop", "kill", "net agen", "doctor --sort"] {
         let outcome = Sandbox::new().run(command_line);
@@ -71,6 +86,7 @@ fn help_lists_each_visible_command_once() {
         assert_eq!(occurrences, usize::from(!command.is_hide_set()), "{}", command.get_name());
     }
     let order = [
+        "  demo ",
         "Everyday use:",
         "smarterSSH",
         "autoMPIgen",
