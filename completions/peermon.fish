@@ -730,7 +730,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l min -d 'F
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l dry-run -d 'Query the server, then print the update as an nsupdate script instead of sending it'
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l dry-run -d 'Query the server and print the update as an nsupdate script; without a server, print the records'
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s m -l mem -d 'Rank by available memory'
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s r -l random -d 'Rank in random order'
@@ -809,19 +809,19 @@ complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set list check" -f -a "check" -d 'Check the file for errors'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -s f -l file -d 'Use this settings file [default: /etc/peermon/peermon.toml]' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -l or-default -d 'Print the default if the file does not set KEY, even if the output is not a terminal'
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -s u -l user -d 'Use your own settings file instead of the system\'s'
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -s u -l user -d 'Use your own settings file (the default if there is no system installation)'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -s h -l help -d 'Print help'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from set" -s f -l file -d 'Use this settings file [default: /etc/peermon/peermon.toml]' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from set" -s u -l user -d 'Use your own settings file instead of the system\'s'
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from set" -s u -l user -d 'Use your own settings file (the default if there is no system installation)'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from set" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from set" -s h -l help -d 'Print help'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from list" -s f -l file -d 'Use this settings file [default: /etc/peermon/peermon.toml]' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from list" -s u -l user -d 'Use your own settings file instead of the system\'s'
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from list" -s u -l user -d 'Use your own settings file (the default if there is no system installation)'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from list" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from list" -s h -l help -d 'Print help'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from check" -s f -l file -d 'Use this settings file [default: /etc/peermon/peermon.toml]' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from check" -s u -l user -d 'Use your own settings file instead of the system\'s'
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from check" -s u -l user -d 'Use your own settings file (the default if there is no system installation)'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from check" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from check" -s h -l help -d 'Print help'
 complete -c peermon -n "__fish_peermon_using_subcommand keygen" -l check -d 'Check that these key files are valid and private and have a key in common' -r -f -a "(__peermon_output query --words where)"

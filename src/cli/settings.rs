@@ -194,8 +194,14 @@ pub(crate) fn shared_network_hint(error: &ClientError, owner: &str) -> Option<St
 
 /// The hint for a refusal by another user's private daemon, if `reason` is one.
 pub(crate) fn private_daemon_hint(reason: &str) -> Option<String> {
+    let owner = processes::user_name(private_daemon_owner(reason)?);
+    Some(format!("this is {}", other_users_network_advice(&owner)))
+}
+
+/// The user whose private daemon refused a client, if `reason` is such a refusal.
+pub(crate) fn private_daemon_owner(reason: &str) -> Option<u32> {
     let (uid, _) = reason.strip_prefix("the private daemon of user ")?.split_once(' ')?;
-    Some(format!("this is {}", other_users_network_advice(&processes::user_name(uid.parse().ok()?))))
+    uid.parse().ok()
 }
 
 fn other_users_network_advice(owner: &str) -> String {

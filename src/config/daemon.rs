@@ -145,7 +145,7 @@ pub enum DaemonSettingsError {
 pub struct DaemonConfigSources {
     /// The command-line options.
     pub flags: FileSettings,
-    /// Whether `-u` was given.
+    /// Whether it is the system daemon or a private one.
     pub scope: DaemonScope,
     /// The process environment.
     pub environment: Environment,

@@ -16,6 +16,7 @@ mod doc_pages;
 mod engines;
 mod events;
 mod file_server;
+mod first_use;
 
 mod guest;
 mod history;

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 const EXAMPLES: &[(&str, &str)] = &[
-    ("peermon daemon", "Run the system daemon, configured in /etc/peermon (as root)"),
+    ("peermon daemon", "Run the system daemon (as root), or a private one if there is no system installation"),
     ("peermon daemon -p 1288 -c", "Collect data without accepting work, for example on a DNS server"),
     ("peermon daemon --user --detach", "Run a private network in the background"),
     ("peermon daemon --user --stop", "Stop it again"),

@@ -1,7 +1,9 @@
 //! `peermon daemon`: turns options into settings and startup errors into messages.
 
 pub mod args;
+mod conflict;
 mod detach;
+mod private;
 mod stop;
 
 use std::env;
@@ -17,10 +19,11 @@ use crate::cli::exit::{Exit, Failure};
 use crate::config::daemon::DaemonSettingsError;
 use crate::config::file::{Client, FileSettings, Gossip, Host};
 use crate::config::paths::DaemonScope;
-use crate::config::{DaemonConfigSources, Environment};
+use crate::config::{DaemonConfigSources, Environment, system_install};
 use crate::daemon::{
     self, EXIT_ON_STDIN_EOF_VAR, IdentityError, StartError, StartOptions, file_error_hint, settings_error_hint,
 };
+use crate::os::fs::runtime::SocketSetupError;
 use crate::os::process::privileges;
 use crate::os::process::restarts::FailedStartCounter;
 use crate::os::{journal, shell};
@@ -28,33 +31,65 @@ use args::DaemonArgs;
 
 /// Runs until TERM or INT.
 pub(super) fn run(args: &DaemonArgs, console: &Console) -> Result<Exit, Failure> {
+    let environment = Environment::of_process();
     let source = DaemonConfigSources {
         flags: settings_from_args(args),
-        scope: if args.user { DaemonScope::User } else { DaemonScope::System },
-        environment: Environment::of_process(),
+        scope: if args.user { DaemonScope::User } else { system_install::default_scope(&environment) },
+        environment: environment.clone(),
     };
     let settings = source.read().map_err(settings_failure)?;
+    let is_private_by_default = source.scope == DaemonScope::User && !args.user;
+
     if args.check {
+        if is_private_by_default {
+            console.info("there is no system installation; checking your private daemon's files (--user)");
+        }
         return daemon::check_config(&settings).map(|()| Exit::Success).map_err(start_failure);
     }
     if args.stop {
         return stop::run(&source.environment, settings.client_port, console);
     }
+
+    let detached = !args.detach && detach::is_detached();
+    if is_private_by_default && !detached {
+        // A running daemon must not find a new key at its next reload.
+        if let Some(failure) = conflict::find(&settings, &environment) {
+            return Err(failure);
+        }
+        private::prepare(&settings, console)?;
+    }
     if args.detach {
         return detach::run(&source, settings.client_port);
     }
+
     let start_options = StartOptions {
         source,
-        settings,
+        settings: settings.clone(),
         proc_root: args.proc_root.clone(),
         shared_accounts: args.share.clone(),
-        detached: detach::is_detached(),
+        detached,
         logs_to_journal: journal::is_stderr_journal_stream(env::var_os("JOURNAL_STREAM").as_deref()),
     };
     if env::var_os(EXIT_ON_STDIN_EOF_VAR).is_some() {
         exit_on_stdin_close();
     }
-    daemon::run(start_options).map(|()| Exit::Success).map_err(start_failure)
+    let Err(error) = daemon::run(start_options) else { return Ok(Exit::Success) };
+
+    if may_be_conflict(&error)
+        && let Some(failure) = conflict::find(&settings, &environment)
+    {
+        return Err(failure);
+    }
+    Err(start_failure(error))
+}
+
+/// Whether `error` is what a user gets who starts a daemon although one is running.
+fn may_be_conflict(error: &StartError) -> bool {
+    match error {
+        StartError::Bind(bind) => bind.is_in_use(),
+        StartError::ClientPort { error, .. } => error.kind() == io::ErrorKind::AddrInUse,
+        _ => matches!(error, StartError::NotRoot | StartError::ClientSocket(SocketSetupError::InUse(_))),
+    }
 }
 
 /// The record of failed starts, if `command` runs a daemon under a service manager.
@@ -159,8 +194,7 @@ fn start_failure(error: StartError) -> Failure {
     Failure::new(exit, error, hint)
 }
 
-fn classify_socket_setup_error(error: &crate::os::fs::runtime::SocketSetupError) -> (Exit, String) {
-    use crate::os::fs::runtime::SocketSetupError;
+fn classify_socket_setup_error(error: &SocketSetupError) -> (Exit, String) {
     match error {
         SocketSetupError::InUse(_) => {
             (Exit::Usage, "inspect it with peermon status, or start a second network with -l PORT".to_owned())

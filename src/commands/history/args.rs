@@ -36,9 +36,9 @@ pub enum HistoryField {
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = help::format_examples(HISTORY_EXAMPLES))]
 pub struct HistoryArgs {
-    /// Host name or IP address
+    /// Host name or IP address [default: this host]
     #[arg(value_name = "HOST")]
-    pub host: HostPattern,
+    pub host: Option<HostPattern>,
     /// Start at TIME, such as 3h (ago), 03:00 or 'yesterday 22:00'
     #[arg(long, value_name = "TIME")]
     pub since: Option<String>,

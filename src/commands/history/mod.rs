@@ -8,7 +8,7 @@ use std::env;
 use super::query::args::QueryArgs;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::{HostQuery, unknown_host_hint};
+use crate::cli::host_query::{HostQuery, local_host, unknown_host_hint};
 use crate::cli::render::{history, json};
 use crate::cli::time;
 use crate::model::{HistoryQuery, HistoryReply, HistorySpan};
@@ -22,8 +22,14 @@ pub fn run(args: &HistoryArgs, console: &Console) -> Result<Exit, Failure> {
     let since = args.since.as_deref().map(time::parse_seconds_ago).transpose()?;
     let query = HostQuery::with_defaults(&args.client, console)?;
     let table = query.fetch_host_table()?.table;
-    let host_arg = args.host.to_string();
-    let row = table.hosts.iter().find(|host| args.host.matches(host));
+    let (host_arg, row) = match &args.host {
+        Some(pattern) => (pattern.to_string(), table.hosts.iter().find(|host| pattern.matches(host))),
+        None => {
+            let host = local_host(&table)?;
+            (host.name.to_string(), Some(host))
+        }
+    };
+
     // The history can have hosts that the table has dropped.
     let name = row.map(|host| host.name.clone()).or_else(|| host_arg.parse().ok());
     let mut history = match name {

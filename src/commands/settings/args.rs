@@ -69,7 +69,7 @@ pub struct SetArgs {
 /// Selects the settings file.
 #[derive(Clone, Debug, Args)]
 pub struct SettingsFileArgs {
-    /// Use your own settings file instead of the system's
+    /// Use your own settings file (the default if there is no system installation)
     #[arg(short, long)]
     pub user: bool,
     /// Use this settings file [default: /etc/peermon/peermon.toml]

@@ -17,18 +17,21 @@ use crate::config::file::{FileSettings, SettingsFileError};
 use crate::config::paths::{DaemonPaths, DaemonScope};
 use crate::config::seeds::HostAddress;
 use crate::config::values::Port;
-use crate::config::{DaemonConfigSources, Environment, FileWarning, deployment, edit};
+use crate::config::{DaemonConfigSources, Environment, FileWarning, deployment, edit, system_install};
 use crate::dns::{OwnerName, Zone};
 use crate::model::parse::excerpt;
 use crate::os::fs::{atomic_file, text_file};
 use args::{GetArgs, SetArgs, SettingsAction, SettingsFileArgs};
 use defaults::default_value;
 
+const DEPLOYED_SETTINGS_HINT: &str = "the daemons of 'peermon net up' read ~/.local/share/peermon/net/peermon/peermon.toml \
+    instead; for host.share_users, run 'peermon net up --show-users'";
+
 /// Reads, changes or checks the file.
 pub fn run(action: &SettingsAction, console: &Console) -> Result<Exit, Failure> {
     match action {
         SettingsAction::Get(GetArgs { name, or_default, file }) => {
-            let file = SettingsFile::open(file)?;
+            let file = SettingsFile::open_or_default(file)?;
             let mut values = file.get(name)?;
             // Scripts rely on empty output for a setting that the file does not have.
             if values.is_empty() && (*or_default || console.is_terminal()) {
@@ -37,11 +40,18 @@ pub fn run(action: &SettingsAction, console: &Console) -> Result<Exit, Failure> 
             console.print(&values.into_iter().map(|value| value + "\n").collect::<String>())?;
         }
         SettingsAction::Set(SetArgs { name, values, file }) => {
-            SettingsFile::open(file)?.set(name, values)?;
+            let mut settings = SettingsFile::open_or_default(file)?;
+            settings.set(name, values)?;
+            if settings.source.scope == DaemonScope::User && !file.user {
+                console.info(format_args!("set {name} in {}", settings.path.display()));
+                if deployment::client_port(&settings.source.environment).is_some() {
+                    console.warn(DEPLOYED_SETTINGS_HINT);
+                }
+            }
         }
-        SettingsAction::List(file) => console.print(&SettingsFile::open(file)?.list()?)?,
+        SettingsAction::List(file) => console.print(&SettingsFile::open_or_default(file)?.list()?)?,
         SettingsAction::Check(file) => {
-            let file = SettingsFile::open(file)?;
+            let file = SettingsFile::open_or_default(file)?;
             let settings = file.parse_and_validate()?;
             settings.warnings.iter().for_each(|warning| console.warn(warning));
             for (name, problem) in mpigen_and_dns_setting_errors(&settings) {
@@ -77,6 +87,17 @@ impl SettingsFile {
             Err(error) => return Err(settings_failure(SettingsFileError::Unreadable { path, error }.into())),
         };
         Ok(Self { path, text, source, paths })
+    }
+
+    /// Like [`Self::open`], but without options selects the file that `peermon daemon` would read.
+    fn open_or_default(args: &SettingsFileArgs) -> Result<Self, Failure> {
+        if args.user || args.file.is_some() {
+            return Self::open(args);
+        }
+        let environment = Environment::of_process();
+        let user =
+            environment.config_folder.is_some() && system_install::default_scope(&environment) == DaemonScope::User;
+        Self::open(&SettingsFileArgs { user, file: None })
     }
 
     /// Checks that a daemon would accept the file. Files that it refers to are not read.
@@ -152,9 +173,7 @@ fn mpigen_and_dns_setting_errors(FileSettings { mpigen, dns, .. }: &FileSettings
 pub(super) fn failure_from_write_error(path: &Path, error: &io::Error) -> Failure {
     let has_private_network = deployment::client_port(&Environment::of_process()).is_some();
     let hint = match error.kind() {
-        io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied if has_private_network => {
-            "the daemons of 'peermon net up' read ~/.local/share/peermon/net/peermon/peermon.toml instead; for host.share_users, run 'peermon net up --show-users'"
-        }
+        io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied if has_private_network => DEPLOYED_SETTINGS_HINT,
         io::ErrorKind::NotFound => "create the directory first (mkdir -p)",
         io::ErrorKind::PermissionDenied => "run this as root, or use --user to change your own settings",
         _ => "check whether the file system is full or read-only",

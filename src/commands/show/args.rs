@@ -7,6 +7,7 @@ use crate::commands::help;
 use crate::scheduler::placement::HostPattern;
 
 const EXAMPLES: &[(&str, &str)] = &[
+    ("peermon show", "Show the details of this host"),
     ("peermon show node7", "Show the details of node7"),
     ("peermon show 192.168.7.31 --json", "Print the host with this address as JSON"),
 ];
@@ -15,9 +16,9 @@ const EXAMPLES: &[(&str, &str)] = &[
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = help::format_examples(EXAMPLES))]
 pub struct ShowArgs {
-    /// Show the host with this name or address
+    /// Show the host with this name or address [default: this host]
     #[arg(value_name = "HOST")]
-    pub host: HostPattern,
+    pub host: Option<HostPattern>,
     /// Print JSON in the format of peermon query --json
     #[arg(long)]
     pub json: bool,

@@ -27,14 +27,10 @@ fn second_daemon_reports_port_conflict() {
         let pid = lab[0].daemon().pid();
         let default_args = lab[0].arguments.clone();
         let socket = lab[0].socket();
-        let cases: &[(&[&str], &str)] = &[
-            (&[], "cannot listen on UDP port 1288: Address already in use (os error 98)"),
-            (&["-p", "1287"], "cannot listen on UDP port 1288: Address already in use (os error 98)"),
-            (&["-p", "1289"], "cannot listen on UDP port 1289: Address already in use (os error 98)"),
-            (&["-p", "1300"], "cannot listen on TCP port 1981 of 127.0.0.1: Address already in use (os error 98)"),
-            (&["-p", "1300", "--no-tcp"], &format!("another daemon is already listening on {}", socket.display())),
-        ];
-        for (extra_args, message) in cases {
+        let message = format!("your private daemon is already running (process {pid}, port 1288, client port 1981)");
+        let cases: &[&[&str]] =
+            &[&[], &["-p", "1287"], &["-p", "1289"], &["-p", "1300"], &["-p", "1300", "--no-tcp"], &["-l", "1982"]];
+        for extra_args in cases {
             lab[0].arguments.clone_from(&default_args);
             lab[0].add_args(extra_args);
             let output = lab[0].run_daemon();
@@ -384,7 +380,7 @@ fn detach_option_waits_for_startup_and_reports_errors() {
         let output = lab[0].run_daemon();
         let stderr = String::from_utf8(output.stderr).unwrap();
         assert_eq!((output.status.code(), &output.stdout[..]), (Some(2), &b""[..]), "{stderr}");
-        assert!(stderr.contains("peermon daemon: cannot listen on UDP port 1288: "), "{stderr}");
+        assert!(stderr.contains("peermon daemon: your private daemon is already running"), "{stderr}");
         assert_eq!(query(&lab).stdout, b"host-1\n", "the first daemon must keep running");
 
         kill(Pid::from_raw(daemon.0), Signal::SIGTERM).unwrap();

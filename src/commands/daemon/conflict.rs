@@ -1,0 +1,104 @@
+//! Names the running daemon that prevents another from starting, and says what to do instead.
+
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::settings::{has_user_unit, private_daemon_owner};
+use crate::client::{Client, ClientError, DaemonSelector, SkipReason};
+use crate::config::paths::DaemonEndpoint;
+use crate::config::values::Port;
+use crate::config::{DaemonSettings, Environment};
+use crate::os::process::{privileges, processes};
+use crate::os::services::ServiceManager;
+
+const OTHER_PORTS_HINT: &str = "to run a second daemon, give it other ports with --user -p PORT -l PORT";
+
+/// The error to report if a running daemon has one of the ports in `settings`.
+pub(super) fn find(settings: &DaemonSettings, environment: &Environment) -> Option<Failure> {
+    let daemon = match RunningDaemon::query(settings.client_port, environment) {
+        Ok(daemon) => daemon,
+        Err(ClientError::NoDaemon(_)) => {
+            let daemon = RunningDaemon::query(Port::CLIENT, environment).ok()?;
+            // Each daemon also uses the next port.
+            if daemon.port.abs_diff(settings.port.get()) > 1 {
+                return None;
+            }
+            daemon
+        }
+        Err(error) if settings.tcp => return other_user_failure(&error, settings.client_port),
+        Err(_) => return None,
+    };
+
+    let RunningDaemon { pid, port, client_port, .. } = daemon;
+    let name = if daemon.is_private { "your private daemon" } else { "the system daemon" };
+    let message = format!("{name} is already running (process {pid}, port {port}, client port {client_port})");
+    let hint = match (settings.is_monitor_only, daemon.is_collector) {
+        (true, false) => format!("to make it a collector: {}", daemon.collector_commands(true)),
+        (false, true) => format!("it is a collector; to make it accept work: {}", daemon.collector_commands(false)),
+        (true, true) => format!("it is a collector already; {OTHER_PORTS_HINT}"),
+        (false, false) => format!("inspect it with 'peermon status'; {OTHER_PORTS_HINT}"),
+    };
+    Some(Failure::new(Exit::Usage, message, hint))
+}
+
+/// The error to report if `error` shows that another user has the client port.
+fn other_user_failure(error: &ClientError, client_port: Port) -> Option<Failure> {
+    let uid = match error {
+        ClientError::Refused(reason) => private_daemon_owner(reason)?,
+        ClientError::Untrusted(attempts) => attempts.iter().find_map(|attempt| match attempt.why {
+            SkipReason::Stranger { uid } if matches!(attempt.at, DaemonEndpoint::Tcp(_)) => Some(uid),
+            SkipReason::Stranger { .. } | SkipReason::Io(_) | SkipReason::Unknown => None,
+        })?,
+        _ => return None,
+    };
+    let owner = processes::user_name(uid);
+    let message = format!("user {owner} is using client port {client_port}, probably for a private daemon");
+    Some(Failure::new(Exit::Usage, message, OTHER_PORTS_HINT))
+}
+
+struct RunningDaemon {
+    pid: u32,
+    port: u16,
+    client_port: Port,
+    is_private: bool,
+    is_collector: bool,
+}
+
+impl RunningDaemon {
+    fn query(client_port: Port, environment: &Environment) -> Result<Self, ClientError> {
+        let mut client = Client::connect(&DaemonSelector::OfPort(client_port), environment)?;
+        let status = client.status()?;
+        let table = client.hosts()?;
+        Ok(Self {
+            pid: status.pid,
+            port: status.port,
+            client_port,
+            is_private: client.checkup()?.private,
+            is_collector: table.hosts.iter().any(|host| host.id == table.own && host.collector),
+        })
+    }
+
+    /// The command line that sets `host.collector` and restarts this daemon.
+    fn collector_commands(&self, is_collector: bool) -> String {
+        if self.is_private {
+            return format!("peermon settings set --user host.collector {is_collector} && {}", self.private_restart());
+        }
+
+        let sudo = if privileges::current_uid() == 0 { "" } else { "sudo " };
+        let set = format!("{sudo}peermon settings set host.collector {is_collector}");
+        match ServiceManager::for_service("peermon") {
+            Some(manager) => format!("{set} && {sudo}{}", manager.command("restart", "peermon")),
+            None => format!("{set} && {sudo}kill {}, then start it again", self.pid),
+        }
+    }
+
+    fn private_restart(&self) -> String {
+        if has_user_unit() && ServiceManager::for_service("peermon") == Some(ServiceManager::Systemd) {
+            return "systemctl --user restart peermon".to_owned();
+        }
+
+        let mut command = "peermon daemon --user".to_owned();
+        if self.port != Port::GOSSIP.get() || self.client_port != Port::CLIENT {
+            command += &format!(" -p {} -l {}", self.port, self.client_port);
+        }
+        format!("{command} --stop && {command} --detach")
+    }
+}

@@ -1,0 +1,51 @@
+//! The first commands on a single machine that has no installation, sshd or name server.
+
+use crate::command::Outcome;
+use crate::machine::{HOSTS_SCRIPT, Machine};
+
+/// Runs a function of `scenarios.bash` for an ordinary user and for root, each on a new machine.
+#[track_caller]
+fn check_scenario(command: &str) {
+    for user in ["ada", "root"] {
+        let Some(machine) = Machine::new_for_admin("box") else { return };
+        let script = format!("{}\n{}\n{command}", HOSTS_SCRIPT, include_str!("scenarios.bash"));
+        let outcome: Outcome = machine.command("bash").args(["-c", &script, "bash", user]).output().unwrap().into();
+        assert_eq!(outcome.code, Some(0), "{command}, as {user}: {}", outcome.stderr);
+    }
+}
+
+#[test]
+fn commands_work_on_lone_host() {
+    check_scenario("lone_host 10.9.8.7");
+}
+
+#[test]
+fn commands_work_with_only_loopback() {
+    check_scenario("ip link del lan0; lone_host 127.0.0.1");
+}
+
+#[test]
+fn lone_collector_is_explained() {
+    check_scenario("lone_collector");
+    check_scenario("ip link del lan0; lone_collector");
+}
+
+#[test]
+fn second_daemon_names_the_first() {
+    check_scenario("second_daemon");
+}
+
+#[test]
+fn key_settings_are_respected() {
+    check_scenario("key_settings");
+}
+
+#[test]
+fn system_installation_prevents_private_default() {
+    check_scenario("system_installation");
+}
+
+#[test]
+fn settings_default_to_private_file() {
+    check_scenario("private_settings");
+}
