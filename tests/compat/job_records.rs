@@ -8,6 +8,7 @@ use std::process::Stdio;
 use std::time::UNIX_EPOCH;
 
 use ciborium::Value;
+use peermon::model::job::JobId;
 use serde_json::Value as Json;
 
 use crate::command::Outcome;
@@ -15,7 +16,10 @@ use crate::fixture::{self, cbor, extends, to_frame};
 use crate::host::Host;
 use crate::support::process::Process;
 
-const STORE: &str = ".local/state/peermon/jobs";
+pub const STORE: &str = ".local/state/peermon/jobs";
+
+/// A directory in the store.
+pub const CANCELLATION_LISTS: &str = "queue/.cancelled";
 
 /// The kernel's host name while recording.
 const RECORDED_HOST: &str = "login1";
@@ -23,10 +27,13 @@ const RECORDED_HOST: &str = "login1";
 /// The keys whose values are Unix times.
 const TIMES: &[&str] = &["at", "submitted_at", "started_at", "ended_at", "secs_since_epoch"];
 
-/// The script of the job that waits, which shows whether its submitter's context was restored.
-const WAITING_SCRIPT: &str = r#"echo "$NAME $INHERITED $CUDA_VISIBLE_DEVICES ${PWD##*/}"; exit 5"#;
+/// The keys whose values are Unix times in microseconds.
+const MICROSECOND_TIMES: &[&str] = &["at_micros", "loop_started_at_micros"];
 
-fn start() -> Host {
+/// The script of the job that waits, which shows whether its submitter's context was restored.
+pub const WAITING_SCRIPT: &str = r#"echo "$NAME $INHERITED $CUDA_VISIBLE_DEVICES ${PWD##*/}"; exit 5"#;
+
+pub fn start() -> Host {
     let host = Host::running();
     host.install_ssh([("node1", &host)]);
     host.install_sshd("");
@@ -35,7 +42,7 @@ fn start() -> Host {
     host
 }
 
-fn run(host: &Host, arguments: &str) -> Outcome {
+pub fn run(host: &Host, arguments: &str) -> Outcome {
     host.job_command(arguments).output().unwrap().into()
 }
 
@@ -52,6 +59,13 @@ fn files(directory: &Path) -> Vec<PathBuf> {
     fs::read_dir(directory).unwrap().map(Result::unwrap).flat_map(below).collect()
 }
 
+/// Whether this file of the store is a queue file or a saved submission. Both are named after their job.
+fn is_submission(file: &Path) -> bool {
+    let directory = file.parent().unwrap();
+    let has_job_name = file.file_name().unwrap().to_str().unwrap().parse::<JobId>().is_ok();
+    has_job_name && (directory == Path::new("saved") || directory == Path::new("queue").join(RECORDED_HOST))
+}
+
 /// Moves a recording to the home directory and host name of a test, and to the present, because records expire.
 struct Relocation {
     texts: [(String, String); 2],
@@ -60,12 +74,14 @@ struct Relocation {
 
 impl Relocation {
     fn apply(&self, value: &mut Value) {
-        fixture::visit(value, TIMES, &|time| {
-            if let Ok(seconds) = time.deserialized::<u64>() {
-                *time = (seconds + self.seconds).into();
-            }
-        });
-        fixture::visit(value, &["log", "origin", "host"], &|text| {
+        for (keys, shift) in [(TIMES, self.seconds), (MICROSECOND_TIMES, self.seconds * 1_000_000)] {
+            fixture::visit(value, keys, &|time| {
+                if let Ok(recorded) = time.deserialized::<u64>() {
+                    *time = (recorded + shift).into();
+                }
+            });
+        }
+        fixture::visit(value, &["log", "directory", "origin", "host"], &|text| {
             *text = text.as_text().map_or(Value::Null, |text| self.replace(text).into());
         });
         // An `OsString` is an array of bytes.
@@ -81,7 +97,7 @@ impl Relocation {
 }
 
 /// Installs the release's files, with `suffix` after the name of the queue file. Returns the jobs that the release listed.
-fn install(release: &Path, host: &Host, suffix: &str) -> Vec<Json> {
+pub fn install(release: &Path, host: &Host, suffix: &str) -> Vec<Json> {
     let mut listed: Value = serde_json::from_str(&fixture::read(&release.join("jobs.json"))).unwrap();
     let jobs = |listed: &Value| listed.deserialized::<Json>().unwrap()["jobs"].as_array().unwrap().clone();
     let latest = jobs(&listed).iter().map(|job| job["submitted_at"].as_u64().unwrap()).max().unwrap();
@@ -96,7 +112,10 @@ fn install(release: &Path, host: &Host, suffix: &str) -> Vec<Json> {
     for file in files(&release.join("jobs")) {
         let bytes = fs::read(release.join("jobs").join(&file)).unwrap();
         let path = format!("{STORE}/{}", relocation.replace(file.to_str().unwrap()));
-        if file.starts_with("queue") {
+        if file.starts_with(CANCELLATION_LISTS) {
+            host.write(&path, relocation.replace(str::from_utf8(&bytes).unwrap()));
+        } else if is_submission(&file) {
+            let suffix = if file.starts_with("queue") { suffix } else { "" };
             let mut submission = cbor(&bytes[1..]);
             relocation.apply(&mut submission);
             host.write(&(path + suffix), [&bytes[..1], &to_frame(&submission)].concat());
@@ -110,24 +129,29 @@ fn install(release: &Path, host: &Host, suffix: &str) -> Vec<Json> {
     jobs(&listed)
 }
 
+/// Checks that `jobs --json` still reports everything that the release did about the jobs that had ended.
+pub fn check_listing(host: &Host, old_jobs: &[Json]) {
+    let listed = run(host, "jobs --json");
+    assert_eq!(listed.code, Some(0), "{listed:?}");
+    let new_jobs = serde_json::from_str::<Json>(&listed.stdout).unwrap()["jobs"].as_array().unwrap().clone();
+    assert_eq!(new_jobs.len(), old_jobs.len(), "{listed:?}");
+    for old in old_jobs.iter().filter(|job| job["state"] != "waiting") {
+        let new = new_jobs.iter().find(|new| new["id"] == old["id"]).unwrap();
+        let [new, old] = [new, old].map(|job| {
+            let mut job = Value::serialized(job).unwrap();
+            fixture::mask(&mut job, &["age_seconds", "reason", "user"]);
+            job
+        });
+        assert!(extends(&new, &old), "{old:?} became {new:?}");
+    }
+}
+
 #[test]
 fn released_records_keep_their_results() {
     for release in fixture::releases_with_queue() {
         let host = start();
         let old_jobs = install(&release, &host, "");
-        let listed = run(&host, "jobs --json");
-        assert_eq!(listed.code, Some(0), "{listed:?}");
-        let new_jobs = serde_json::from_str::<Json>(&listed.stdout).unwrap()["jobs"].as_array().unwrap().clone();
-        assert_eq!(new_jobs.len(), old_jobs.len(), "{listed:?}");
-        for old in old_jobs.iter().filter(|job| job["state"] != "waiting") {
-            let new = new_jobs.iter().find(|new| new["id"] == old["id"]).unwrap();
-            let [new, old] = [new, old].map(|job| {
-                let mut job = Value::serialized(job).unwrap();
-                fixture::mask(&mut job, &["age_seconds", "reason", "user"]);
-                job
-            });
-            assert!(extends(&new, &old), "{old:?} became {new:?}");
-        }
+        check_listing(&host, &old_jobs);
         for line in fixture::read(&release.join("wait.txt")).lines() {
             let (name, code) = line.split_once(' ').unwrap();
             assert_eq!(run(&host, &format!("wait {name}")).code, code.parse().ok(), "{name}");
@@ -151,16 +175,20 @@ fn released_queue_file_runs() {
     }
 }
 
+/// Submits a detached job, and returns its id.
+pub fn submit(host: &Host, name: &str, options: &str, script: &str) -> String {
+    let mut command = host.job_command(&format!("run --detach --no-probe --name {name} {options} -- sh -c"));
+    // The queue file contains the environment, and this path is in the build directory.
+    command.env_remove("LD_LIBRARY_PATH").env("INHERITED", "inherited");
+    let output = command.arg(script).current_dir(host.path("project")).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap().trim().to_owned()
+}
+
 pub fn record(directory: &Path) {
     assert_eq!(nix::unistd::gethostname().unwrap().as_bytes(), RECORDED_HOST.as_bytes());
     let host = start();
-    let submit = |name: &str, options: &str, script: &str| {
-        let mut command = host.job_command(&format!("run --detach --no-probe --name {name} {options} -- sh -c"));
-        // The queue file contains the environment, and this path is in the build directory.
-        command.env_remove("LD_LIBRARY_PATH").env("INHERITED", "inherited");
-        let output = command.arg(script).current_dir(host.path("project")).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-    };
+    let submit = |name: &str, options: &str, script: &str| submit(&host, name, options, script);
     let wait = |name: &str| format!("{name} {}", run(&host, &format!("wait {name}")).code.unwrap());
     submit("succeeds", "--gpu 1 --memory 1G --time 1h -o Compression=no", "true");
     submit("fails", "", "exit 3");
@@ -184,19 +212,23 @@ pub fn record(directory: &Path) {
     host.wait_until("jobs", |jobs| !jobs.contains("blocker"));
     submit("queued", "--gpu 1 --export all --env NAME=given", WAITING_SCRIPT);
     fs::write(directory.join("jobs.json"), run(&host, "jobs --json").stdout).unwrap();
+    copy_store(&host, directory);
+    run(&host, "cancel queued");
+}
 
+/// Copies the records and submissions to `jobs` in `directory`.
+pub fn copy_store(host: &Host, directory: &Path) {
     let boot_id = fixture::read(Path::new("/proc/sys/kernel/random/boot_id"));
     for file in files(&host.path(STORE)) {
         let mut bytes = fs::read(host.path(STORE).join(&file)).unwrap();
         if file.extension().is_some_and(|extension| extension == "json") {
             let text = String::from_utf8(bytes).unwrap();
             bytes = text.replace(boot_id.trim(), "00000000-0000-4000-8000-000000000000").into();
-        } else if file.parent() != Some(&Path::new("queue").join(RECORDED_HOST)) || file.ends_with("runner") {
+        } else if !is_submission(&file) {
             continue;
         }
         let copy = directory.join("jobs").join(file);
         fs::create_dir_all(copy.parent().unwrap()).unwrap();
         fs::write(copy, bytes).unwrap();
     }
-    run(&host, "cancel queued");
 }

@@ -143,8 +143,10 @@ fn normalize(stream: &[u8]) -> Vec<Value> {
             "Stdout" => stdout.extend(payload()),
             "Stderr" => stderr.extend(payload()),
             _ => {
-                let varying = "host request id address version process Version Ready Warning NoDirectory NotExecutable SetupFailed";
+                let varying = "host request id address version process Version Usage Ready Warning NoDirectory NotExecutable SetupFailed";
                 fixture::mask(&mut message, &varying.split(' ').collect::<Vec<_>>());
+                // This depends on whether and when the account has submitted other jobs on this machine.
+                fixture::replace(&mut message, "time_since_resumption", &Value::Null);
                 messages.push(message);
             }
         }

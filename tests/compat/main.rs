@@ -16,6 +16,7 @@ mod sticky_hosts;
 mod stored_files;
 #[path = "../support/mod.rs"]
 mod support;
+mod sweeps;
 
 use std::path::PathBuf;
 
@@ -38,11 +39,21 @@ fn python_program_for_past_versions_still_runs() {
 
 #[test]
 fn dask_api_of_past_versions_still_exists() {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat/dask_api.py");
-    let Some(outcome) = support::python::run_python(&command::Sandbox::new(), &[script], &[]) else { return };
+    check_python_api("dask_api.py", "dask-api.txt", fixture::releases_with_jobs());
+}
+
+#[test]
+fn released_plugin_api_still_exists() {
+    check_python_api("plugin_api.py", "plugin-api.txt", fixture::releases_with_sweeps());
+}
+
+/// Checks that `script` still prints every line of each release's fixture.
+fn check_python_api(script: &str, fixture_name: &str, releases: impl Iterator<Item = PathBuf>) {
+    let script = format!("{}/tests/compat/{script}", env!("CARGO_MANIFEST_DIR"));
+    let Some(outcome) = support::python::run_python(&command::Sandbox::new(), &[&script], &[]) else { return };
     assert_eq!(outcome.code, Some(0), "{}", outcome.stderr);
-    for release in fixture::releases_with_jobs() {
-        let old = fixture::read(&release.join("dask-api.txt"));
+    for release in releases {
+        let old = fixture::read(&release.join(fixture_name));
         let missing: Vec<&str> = old.lines().filter(|line| !outcome.stdout.lines().any(|new| new == *line)).collect();
         assert!(missing.is_empty(), "released, but now missing: {missing:?}");
     }
@@ -68,6 +79,7 @@ recorders! {
     record_gpu_facts: gpu_facts::record,
     record_gpu_locks: gpu_locks::record,
     record_job_records: job_records::record,
+    record_sweep: sweeps::record,
     record_job_list: frames::record_job_list,
     record_sticky_hosts: sticky_hosts::record,
 }

@@ -52,6 +52,10 @@ const EXIT_CODES: &[&str] = &[
     "wait missing",
     "cancel missing",
     "cancel --all",
+    "rerun missing",
+    "rerun --failed",
+    "jobs missing",
+    "jobs --failed",
     "workers -n 1 --socket ./missing -- true",
 ];
 

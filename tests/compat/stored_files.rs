@@ -32,11 +32,11 @@ const VALUES: &str = "log=warn gossip.port=1300 gossip.interval=2.5 gossip.machi
     choose.cpu_delta=0.2 choose.mem_delta=512M choose.max_age=120 choose.exclude=login ssh.program=/usr/bin/ssh
     ssh.probe=false ssh.tries=2 ssh.names=node* ssh.sticky=true ssh.gpu_idle_timeout=10m
     ssh.reuse=false ssh.export=all host.max_gpus_per_user=2 host.max_job_time=2d sense.gpu_integrated=true
-    mpigen.format=mpich dns.zone=cs.example.edu dns.name=lab
+    ssh.keep_environment=false ssh.keep_kerberos_ticket=false mpigen.format=mpich dns.zone=cs.example.edu dns.name=lab
     dns.count=3 dns.ttl=60 dns.server=127.0.0.1 dns.key_file=dns.key dns.hysteresis=20 dns.min=2";
 
 /// The tables that `settings set` cannot write.
-const TABLES: &str = "[pool.gpu]\nwhere = \"gpus_free >= 1 && !console\"\n\n[sense]\npaths = { scratch = \"/scratch\" }\nchecks = { swap = \"warn\" }\n";
+const TABLES: &str = "[pool.gpu]\nwhere = \"gpus_free >= 1 && !console\"\n\n[sense]\npaths = { scratch = \"/scratch\" }\nchecks = { swap = \"warn\", sshd = \"off\" }\n";
 
 /// Expands `STATE`, which depends on this machine's name. A machine without a name uses its runtime directory.
 fn resolve(path: &str) -> String {
