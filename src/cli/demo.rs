@@ -1,9 +1,15 @@
-//! Recognises the daemons of `peermon demo`, so that errors can refer to the demo.
+//! Recognises the daemons of `peermon demo`, and keeps commands that use them away from real hosts and records.
 
+use std::ffi::OsString;
+use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Once, OnceLock};
 use std::{env, fs};
 
+use super::console::Console;
+use super::exit::{Exit, Failure};
+use super::settings::LoadedSettings;
 use crate::client::{DaemonLocation, DaemonSelector};
 use crate::os::process::privileges;
 
@@ -13,12 +19,70 @@ pub(crate) const DIRECTORY_PREFIX: &str = "peermon-demo-";
 /// An empty file in that directory, which marks its hosts as simulated.
 pub(crate) const MARKER_FILE: &str = "simulated-hosts";
 
-/// The error of commands that log in to another host.
-pub(crate) const NO_SSH_MESSAGE: &str = "this needs ssh, which the demo's simulated hosts do not run";
+/// The replacement for ssh in that directory.
+pub(crate) const SSH_PROGRAM: &str = "peermon-demo-ssh";
+
+/// The subdirectory that replaces `~/.local/state`, and so holds the queue and the job records.
+pub(crate) const STATE_DIR: &str = "state";
+
+/// Set to the demo's directory in a login to a simulated host. Because of its prefix, `run` does not pass it on.
+pub(crate) const LOGIN_MARKER_VAR: &str = "PEERMON_JOB_DEMO";
+
+/// Hide this machine's real GPUs. An empty Intel mask would select all devices, so it names one that does not exist.
+pub(crate) const HIDDEN_GPU_VARS: [(&str, &str); 4] = [
+    ("CUDA_VISIBLE_DEVICES", ""),
+    ("ROCR_VISIBLE_DEVICES", ""),
+    ("HIP_VISIBLE_DEVICES", ""),
+    ("ZE_AFFINITY_MASK", "99"),
+];
 
 /// Whether `daemon` belongs to a demo.
 pub(crate) fn is_demo(daemon: &DaemonSelector) -> bool {
-    matches!(daemon, DaemonSelector::At(DaemonLocation::Socket(socket)) if has_marker_file(socket))
+    directory(daemon).is_some()
+}
+
+/// The replacement for ssh, if `daemon` belongs to a demo of this user.
+pub(crate) fn ssh_program(daemon: &DaemonSelector) -> Option<OsString> {
+    Some(own_directory(daemon)?.join(SSH_PROGRAM).into())
+}
+
+/// If `daemon` belongs to a demo, makes the command use the demo's logins and job records instead of the user's.
+pub(crate) fn adapt_settings(settings: &mut LoadedSettings, daemon: &DaemonSelector, console: &Console) {
+    static NOTICE_ONCE: Once = Once::new();
+    let Some(directory) = own_directory(daemon) else { return };
+
+    settings.environment.state_folder = Some(directory.join(STATE_DIR));
+    settings.environment.ssh.get_or_insert_with(|| directory.join(SSH_PROGRAM).into());
+    // These patterns describe the user's real hosts.
+    settings.files.ssh.names = None;
+
+    if console.is_stderr_terminal() {
+        NOTICE_ONCE.call_once(|| console.info("demo with simulated hosts; your commands run on this machine"));
+    }
+}
+
+/// Makes this process end with the demo, if `daemon` belongs to one. It would otherwise wait for the daemon to restart.
+pub(crate) fn register_caller(daemon: &DaemonSelector) {
+    // The demo ends the processes that have this file open.
+    static MARKER: OnceLock<File> = OnceLock::new();
+    if let Some(directory) = own_directory(daemon)
+        && let Ok(file) = File::open(directory.join(MARKER_FILE))
+    {
+        MARKER.get_or_init(|| file);
+    }
+}
+
+/// Fails in a demo. Call it before a real ssh client is used, because a real host may have the name of a simulated one.
+pub(crate) fn require_real_hosts(daemon: &DaemonSelector) -> Result<(), Failure> {
+    if is_demo(daemon) {
+        let message = "this needs an ssh server, which the demo's simulated hosts do not run";
+        return Err(Failure::new(
+            Exit::Failed,
+            message,
+            "use smarterSSH or 'peermon run', as the user who started the demo",
+        ));
+    }
+    Ok(())
 }
 
 /// The socket of a demo that this user is running.
@@ -29,9 +93,25 @@ pub(crate) fn find_running_demo_socket() -> Option<PathBuf> {
         .filter(|entry| entry.file_name().to_string_lossy().starts_with(DIRECTORY_PREFIX))
         .filter(|entry| entry.metadata().is_ok_and(|metadata| metadata.uid() == privileges::current_uid()))
         .map(|entry| entry.path().join("peermon/1.sock"))
-        .find(|socket| socket.exists() && has_marker_file(socket))
+        .find(|socket| socket.exists() && directory_of_socket(socket).is_some())
 }
 
-fn has_marker_file(socket: &Path) -> bool {
-    socket.ancestors().nth(2).is_some_and(|directory| directory.join(MARKER_FILE).exists())
+/// A command must not run a program from another user's directory.
+fn own_directory(daemon: &DaemonSelector) -> Option<PathBuf> {
+    let is_private =
+        |metadata: fs::Metadata| metadata.uid() == privileges::current_uid() && metadata.mode() & 0o022 == 0;
+    directory(daemon).filter(|directory| directory.metadata().is_ok_and(is_private))
+}
+
+fn directory(daemon: &DaemonSelector) -> Option<PathBuf> {
+    let DaemonSelector::At(DaemonLocation::Socket(socket)) = daemon else { return None };
+    directory_of_socket(socket)
+}
+
+fn directory_of_socket(socket: &Path) -> Option<PathBuf> {
+    let directory = socket.parent()?.join("..");
+    if !directory.join(MARKER_FILE).exists() {
+        return None;
+    }
+    directory.canonicalize().ok()
 }

@@ -69,7 +69,7 @@ impl HostQuery {
         classic_memory_step_kib: u64,
         console: &Console,
     ) -> Result<Self, Failure> {
-        let settings = LoadedSettings::load(console)?;
+        let mut settings = LoadedSettings::load(console)?;
         let criteria =
             criteria::build_criteria(flags, &settings.environment, &settings.files.choose, classic_memory_step_kib);
         let criteria = criteria.map_err(|error| {
@@ -91,8 +91,10 @@ impl HostQuery {
             };
             criteria.filters.push(filter.clone());
         }
+        let daemon = settings.daemon(client)?;
+        super::demo::adapt_settings(&mut settings, &daemon, console);
         Ok(Self {
-            daemon: settings.daemon(client)?,
+            daemon,
             settings,
             min: flags.min,
             seed: flags.seed.map_or_else(entropy::random_u64, |RandomSeed(seed)| seed),

@@ -64,6 +64,9 @@ use query::monitoring;
 #[must_use]
 pub fn main() -> ExitCode {
     install_panic_hook();
+    if let Some(exit) = demo::run_if_helper() {
+        return exit.into();
+    }
     let invocation = Invocation::from_argv(env::args_os());
     let console = Console::new(invocation.message_prefix());
     let mut start_failure_counter = None;

@@ -58,9 +58,7 @@ impl Environment {
             state_folder: dirs::state_dir(),
             service_state_folder: variable("STATE_DIRECTORY").map(PathBuf::from).filter(|path| path.is_absolute()),
             runtime_folder: dirs::runtime_dir(),
-            host_state_folder: dirs::state_dir()
-                .zip(host_name())
-                .map(|(dir, host)| dir.join("peermon").join(host.as_str())),
+            host_state_folder: dirs::state_dir().and_then(|dir| host_state_dir(&dir)),
             system_config_folder: variable("PEERMON_CONFIG_DIR").map(PathBuf::from).filter(|path| path.is_absolute()),
             client_port: variable("PEERMON_CLIENT_PORT"),
             socket: variable("PEERMON_SOCKET"),
@@ -92,6 +90,11 @@ impl Environment {
     pub fn system_config_folder(&self) -> PathBuf {
         self.system_config_folder.clone().unwrap_or_else(|| SYSTEM_CONFIG_DIR.into())
     }
+}
+
+/// This host's subdirectory of the XDG state directory `state`.
+pub(crate) fn host_state_dir(state: &Path) -> Option<PathBuf> {
+    Some(state.join("peermon").join(host_name()?.as_str()))
 }
 
 /// This host's name, if it distinguishes the host from others.

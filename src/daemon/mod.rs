@@ -52,6 +52,7 @@ pub use net::address::{IdentityError, address_preference};
 pub use net::seeds::resolve_with_timeout;
 pub use sensors::helper::{CHECKS_DIR, EXIT_ON_STDIN_EOF_VAR};
 pub use startup::StartError;
+pub(crate) use store::history::write_history_file;
 
 use log::{Log, LogStyle};
 use stalls::StallTracker;

@@ -2,6 +2,7 @@
 //!
 //! sshd accepts only the variables listed in `AcceptEnv`, so the remote command itself sets them.
 
+use std::env;
 use std::ffi::OsString;
 use std::fmt;
 use std::io;
@@ -9,6 +10,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
 
 use super::ssh::remote_shell::escape_for_printf;
+use crate::cli::demo;
 use crate::facts::{Gpu, GpuRequest, GpuVendor, Gpus};
 use crate::model::HostView;
 
@@ -126,6 +128,12 @@ impl SelectedGpus {
 
     /// The environment variables for the job. Call this on the GPUs' own host: it may run `nvidia-smi`.
     pub fn environment(&self) -> io::Result<Vec<(&'static str, String)>> {
+        if env::var_os(demo::LOGIN_MARKER_VAR).is_some() {
+            // The numbers of simulated GPUs would select real ones.
+            let mut variables = demo::HIDDEN_GPU_VARS.map(|(name, value)| (name, value.to_owned())).to_vec();
+            variables.push(("PEERMON_GPUS", self.comma_separated_indices()));
+            return Ok(variables);
+        }
         let Some(script) = self.uuid_lookup_script() else { return Ok(self.index_based_env_vars()) };
         let output = Command::new("/bin/sh").args(["-c", &script]).output()?;
         if !output.status.success() {

@@ -173,6 +173,7 @@ const LAYERS: &[Layer] = &[
             "sensors",
             "dns",
             "cluster::gossip",
+            "cluster::history",
             "cluster::session",
             "cluster::sim",
             "config",

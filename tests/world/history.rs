@@ -28,11 +28,12 @@ fn peers_keep_history_of_dead_host() {
         let output = demo.shell(&format!("'{}' {args}", binary().display()));
         String::from_utf8(output.stdout).unwrap()
     };
-    let sample_count = || {
-        let history_reply: Value = serde_json::from_str(&run("history node1 --json")).unwrap_or_default();
-        history_reply["hosts"][0]["recent"]["figures"][0]["mean"].as_array().map_or(0, Vec::len)
+    let samples = || {
+        let history_reply: Value = serde_json::from_str(&run("history node1 --json")).unwrap();
+        history_reply["hosts"][0]["recent"]["figures"].clone()
     };
-    wait_until("two samples are recorded", || sample_count() >= 2);
+    let simulated_samples = samples();
+    wait_until("a live sample is recorded", || samples() != simulated_samples);
     demo.shell(demo.commands().into_iter().find(|line| line.starts_with("kill ")).unwrap());
     wait_until("the event log shows the crash", || run("events").contains("node1  dead"));
     let text = run("history node1");

@@ -383,7 +383,7 @@ fn jobs_view_shows_totals_and_supports_scrolling_and_filtering() {
         screen_contains(lines, "sweep-60") && screen_contains(lines, "RESOURCES")
     });
     pane.press(&["Right"]);
-    pane.wait_for_screen("the reasons", |lines| screen_contains(lines, "no free GPUs"));
+    pane.wait_for_screen("the reasons", |lines| screen_contains(lines, "needs 2 GPUs on one host"));
     pane.send("/gpu3\r");
     pane.wait_for_screen("one job", |lines| {
         has_line(lines, "1 of 62 jobs: 1 running, 0 waiting") && has_line(lines, "(hidden) 1 2 0")

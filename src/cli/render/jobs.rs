@@ -128,12 +128,29 @@ impl JobRow<'_> {
     }
 
     pub(super) fn reason(self) -> Option<String> {
-        self.note.map(str::to_owned).or_else(|| match (self.summary.reason?, self.available_memory_mib) {
+        if let Some(note) = self.note {
+            return Some(note.to_owned());
+        }
+
+        let Resources { gpus, cpus, .. } = self.summary.resources;
+        Some(match (self.summary.reason?, self.available_memory_mib) {
             (reason @ WaitReason::Memory, Some(mib)) => {
-                Some(format!("{reason} (at most {} available)", units::format_mib(mib)))
+                format!("{reason} (at most {} available)", units::format_mib(mib))
             }
-            (reason, _) => Some(reason.to_string()),
+            (reason @ WaitReason::Gpus, _) => self.format_shortage(reason, gpus.into(), "GPU"),
+            (reason @ WaitReason::Cpus, _) => self.format_shortage(reason, cpus, "CPU"),
+            (reason, _) => reason.to_string(),
         })
+    }
+
+    /// A job that needs several GPUs or CPUs can wait although some are free, so its reason says what it needs.
+    fn format_shortage(self, reason: WaitReason, count: u16, noun: &str) -> String {
+        match (count, self.summary.host_count) {
+            (0, _) | (1, 0 | 1) => reason.to_string(),
+            (_, 0 | 1) => format!("needs {count} {noun}s on one host"),
+            (1, hosts) => format!("needs 1 {noun} on each of {hosts} hosts"),
+            (_, hosts) => format!("needs {count} {noun}s on each of {hosts} hosts"),
+        }
     }
 
     /// The text under each of [`HEADINGS`], which is empty if there is nothing to show.

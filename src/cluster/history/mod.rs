@@ -206,6 +206,13 @@ impl History {
         self.backfilled_ranges.retain(|range| range.ends_after_step(retention_start_step));
     }
 
+    /// Sets one metric in the latest sample of `host`, unless the host is down.
+    pub(crate) fn record_value(&mut self, host: NodeId, metric: Metric, value: f64) {
+        if let Some(ring) = self.hosts.get_mut(&host).filter(|ring| ring.state.is_alive()) {
+            ring.record_sample(self.step, metric, Some(value));
+        }
+    }
+
     /// Marks hosts as dead that vanished while this daemon was down.
     fn mark_missing_hosts_dead(&mut self) {
         if self.step < self.startup_end_step || !self.contact.confirms_failure(self.step, true) {

@@ -1,7 +1,7 @@
 //! The demo's daemons: one process per loopback address, sharing a temporary directory.
 //!
-//! Cleanup works even after SIGKILL. Each daemon exits when its stdin pipe closes, and a shell
-//! waiting on another pipe removes the directory.
+//! Cleanup works even after SIGKILL. Each daemon exits when its stdin pipe closes, and the [`cleanup`]
+//! process waits on another pipe.
 
 use std::env;
 use std::fs::{self, DirBuilder, File};
@@ -14,32 +14,37 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::jobs;
-use super::simulated_host::DemoMachine;
-use crate::cli::demo::{DIRECTORY_PREFIX, MARKER_FILE};
+use super::simulated_host::{DRAIN_AGE_SECONDS, DemoMachine};
+use super::{cleanup, history, jobs, login};
+use crate::cli::demo::{DIRECTORY_PREFIX, MARKER_FILE, STATE_DIR};
 use crate::client::{Client, ClientError, DaemonLocation, DaemonSelector, HostTable};
+use crate::cluster::history::History;
 use crate::cluster::session::format_key_file;
 use crate::config::Environment;
-use crate::config::paths::socket_path;
+use crate::config::paths::{host_state_dir, socket_path};
 use crate::config::values::{DaemonCount, Port};
-use crate::model::SeededRng;
-use crate::os::entropy;
+use crate::daemon::write_history_file;
+use crate::model::{HostView, SeededRng};
 use crate::os::fs::atomic_file;
+use crate::os::{clock, entropy};
 
 /// A short gossip interval, so that changes appear quickly.
 const GOSSIP_INTERVAL_SECONDS: &str = "1";
 
-/// How long daemons get to exit before they are killed.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long daemons and jobs get to exit before they are killed.
+pub(super) const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The polling interval while they exit.
-const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(5);
+pub(super) const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The number of port pairs to try.
 const MAX_PORT_ATTEMPTS: usize = 64;
 
 /// The maximum number of seed hosts.
 const MAX_SEEDS: usize = 3;
+
+/// The host that only collects metrics.
+const COLLECTOR_NAME: &str = "login";
 
 /// Why the demo could not start.
 #[derive(Debug, thiserror::Error)]
@@ -98,8 +103,13 @@ impl DemoFleet {
         let port = find_free_port(count)?;
         let mut fleet = Self { members: Vec::with_capacity(count), rng: SeededRng::new(entropy::random_u64()), dir };
         fleet.write_settings(count).map_err(|error| fleet.dir.to_create_dir_error(error))?;
-        for index in 0..count {
-            let member = fleet.start_daemon(index, port, count)?;
+        login::install(&fleet.dir.path).map_err(|error| fleet.dir.to_create_dir_error(error))?;
+
+        let mut machines: Vec<_> = (0..count).map(|index| DemoMachine::generate(index, &mut fleet.rng)).collect();
+        let history = history::simulate_day(&mut machines, port, &mut fleet.rng);
+        for (index, machine) in machines.into_iter().enumerate() {
+            fleet.write_state(index, &machine, &history).map_err(|error| fleet.dir.to_create_dir_error(error))?;
+            let member = fleet.start_daemon(index, machine, port, count)?;
             fleet.members.push(member);
         }
         Ok(fleet)
@@ -122,22 +132,38 @@ impl DemoFleet {
         fs::write(settings_dir.join("machines.txt"), seeds)
     }
 
-    fn start_daemon(&mut self, index: usize, port: Port, count: usize) -> Result<DemoDaemon, FleetError> {
-        // A single host must be eligible.
-        let is_collector = index == 0 && count > 1;
-        let name = if is_collector { "login".to_owned() } else { format!("node{}", index.max(1)) };
-        let machine = DemoMachine::generate(index, &mut self.rng);
+    /// Saves the history and any drain where the daemon of host number `index` looks for its own.
+    fn write_state(&self, index: usize, machine: &DemoMachine, history: &History) -> io::Result<()> {
+        let state = self.dir.path.join(STATE_DIR);
+        let dir = host_state_dir(&state).unwrap_or_else(|| self.dir.path.join("peermon"));
+        DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
+
+        if let Some(reason) = machine.drain_reason(0) {
+            let since = clock::wall_seconds().saturating_sub(DRAIN_AGE_SECONDS.into());
+            let drain = serde_json::json!({ "by": jobs::USERS[0], "reason": reason, "since": since });
+            fs::write(dir.join(format!("{}.drained", client_port(index))), drain.to_string())?;
+        }
+        write_history_file(&dir.join(format!("{}.history", client_port(index))), history)
+    }
+
+    fn start_daemon(
+        &self,
+        index: usize,
+        machine: DemoMachine,
+        port: Port,
+        count: usize,
+    ) -> Result<DemoDaemon, FleetError> {
+        let name = host_name(index, count);
+        let is_collector = name == COLLECTOR_NAME;
         let proc_root = self.dir.path.join(&name);
         let to_create_dir_error = |error| self.dir.to_create_dir_error(error);
         create_private_dir(&proc_root).map_err(to_create_dir_error)?;
         write_files(&proc_root, machine.static_proc_files()).map_err(to_create_dir_error)?;
         write_files(&proc_root, machine.dynamic_proc_files()).map_err(to_create_dir_error)?;
         let log = self.dir.path.join("log").join(&name);
-        // The client port only names the socket, because demo daemons do not listen on TCP.
-        let client_port: Port = (index + 1).to_string().parse().expect("a demo is small");
         let daemon = Command::new(env::current_exe().map_err(FleetError::Spawn)?)
             .args(["daemon", "--user", "--no-tcp", "--interval", GOSSIP_INTERVAL_SECONDS])
-            .args(["--port", &port.to_string(), "--client-port", &client_port.to_string()])
+            .args(["--port", &port.to_string(), "--client-port", &client_port(index).to_string()])
             .args(["--advertise", &loopback_address(index).to_string(), "--name", &name])
             .args(["--label", &format!("room={}", machine.room()), "--log", "warn"])
             .args(machine.seat_label().into_iter().flat_map(|seat| ["--label".to_owned(), format!("seat={seat}")]))
@@ -148,7 +174,7 @@ impl DemoFleet {
             .env_clear()
             .env("XDG_CONFIG_HOME", self.dir.config_dir())
             .env("XDG_RUNTIME_DIR", &self.dir.path)
-            .env("XDG_STATE_HOME", self.dir.path.join("state"))
+            .env("XDG_STATE_HOME", self.dir.path.join(STATE_DIR))
             .env(crate::daemon::EXIT_ON_STDIN_EOF_VAR, "1")
             .env(crate::daemon::DEMO_USERS_VAR, jobs::USERS.join(","))
             .stdin(Stdio::piped())
@@ -158,7 +184,7 @@ impl DemoFleet {
             .process_group(0)
             .spawn()
             .map_err(FleetError::Spawn)?;
-        let socket = socket_path(&self.dir.path.join("peermon"), client_port);
+        let socket = daemon_socket(&self.dir.path, index);
         Ok(DemoDaemon { name, socket, machine, proc_root, log, daemon, is_alive: true })
     }
 
@@ -183,10 +209,13 @@ impl DemoFleet {
     }
 
     /// Advances the simulation and detects daemons that have exited.
-    pub fn advance_simulation(&mut self, elapsed: Duration) -> Result<(), FleetError> {
+    pub fn advance_simulation(&mut self, hosts: &[HostView], elapsed: Duration) -> Result<(), FleetError> {
         for member in &mut self.members {
             if !member.is_running() {
                 continue;
+            }
+            if let Some(host) = hosts.iter().find(|host| host.name.as_str() == member.name) {
+                member.machine.observe_jobs(host, elapsed);
             }
             member.machine.advance(elapsed, &mut self.rng);
             write_files(&member.proc_root, member.machine.dynamic_proc_files())
@@ -264,21 +293,12 @@ struct DemoDir {
 
 impl DemoDir {
     fn create() -> Result<Self, FleetError> {
-        let path = env::temp_dir().join(format!("{DIRECTORY_PREFIX}{:08x}", entropy::random_u64() >> 32));
-        // XDG variables must be absolute paths.
-        let path = std::path::absolute(&path).unwrap_or(path);
+        // Clients resolve links in this path, and the cleanup compares it with theirs.
+        let parent = env::temp_dir().canonicalize().unwrap_or_else(|_| env::temp_dir());
+        let path = parent.join(format!("{DIRECTORY_PREFIX}{:08x}", entropy::random_u64() >> 32));
         let to_create_dir_error = |error| FleetError::CreateDir { dir: path.clone(), error };
         create_private_dir(&path).map_err(to_create_dir_error)?;
-        // Retry once, because exiting daemons may still be writing.
-        let cleanup_process = Command::new("/bin/sh")
-            .args(["-c", r#"cat >/dev/null; rm -rf -- "$0" || { sleep 2; rm -rf -- "$0"; }"#])
-            .arg(&path)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .process_group(0)
-            .spawn();
-        match cleanup_process {
+        match cleanup::spawn(&path) {
             Ok(cleanup_process) => Ok(Self { path, cleanup_process }),
             Err(error) => {
                 let _ = fs::remove_dir(&path);
@@ -320,7 +340,21 @@ fn write_files(dir: &Path, files: Vec<(String, String)>) -> io::Result<()> {
     Ok(())
 }
 
-fn loopback_address(index: usize) -> Ipv4Addr {
+/// The first of several hosts is a collector. A single host must be eligible.
+pub(super) fn host_name(index: usize, host_count: usize) -> String {
+    if index == 0 && host_count > 1 { COLLECTOR_NAME.to_owned() } else { format!("node{}", index.max(1)) }
+}
+
+/// The client port only names a daemon's files, because demo daemons do not listen on TCP.
+fn client_port(index: usize) -> Port {
+    (index + 1).to_string().parse().expect("a demo is small")
+}
+
+pub(super) fn daemon_socket(dir: &Path, index: usize) -> PathBuf {
+    socket_path(&dir.join("peermon"), client_port(index))
+}
+
+pub(super) fn loopback_address(index: usize) -> Ipv4Addr {
     let last_octet = u8::try_from(index + 1).expect("a demo is small");
     Ipv4Addr::new(127, 0, 0, last_octet)
 }

@@ -1,6 +1,7 @@
 //! The simulated jobs of several users. They hold real reservations and wait in the real queues.
 
 use std::ops::Range;
+use std::sync::LazyLock;
 
 use crate::client::{Client, ClientError};
 use crate::model::job::{ClaimIntent, HeldJob, JobId, JobRequest, Resources, WaitReason};
@@ -15,7 +16,7 @@ const USER_BOB: u64 = 1;
 const USER_CAROL: u64 = 2;
 const USER_DAN: u64 = 3;
 
-/// No host has more free GPUs than this, and every waiting job needs more.
+/// No host has more free GPUs than this until the user asks for more. Every simulated waiting job needs more.
 pub(super) const FREE_GPUS_MAX: u32 = 3;
 
 const MINUTE: u32 = 60;
@@ -46,6 +47,8 @@ struct DemoJob {
 }
 
 /// A demo has those jobs whose hosts all exist.
+static JOBS: LazyLock<Vec<DemoJob>> = LazyLock::new(all_jobs);
+
 fn all_jobs() -> Vec<DemoJob> {
     use JobActivity::{Computing, Idle, Waiting};
     let job = |user_index, label: &str, activity, gpus_by_host: &[(usize, Range<u32>)], age_seconds| DemoJob {
@@ -81,15 +84,22 @@ fn all_jobs() -> Vec<DemoJob> {
 
 /// Whether the jobs keep this GPU of host number `host` busy or idle. `None` if no job concerns it.
 pub(super) fn is_gpu_busy(host: usize, gpu: u32) -> Option<bool> {
-    let includes_gpu =
-        |job: &DemoJob| job.gpus_by_host.iter().any(|(number, gpus)| *number == host && gpus.contains(&gpu));
-    all_jobs().into_iter().filter(includes_gpu).map(|job| job.activity == JobActivity::Computing).max()
+    jobs_on_gpu(host, gpu).map(|job| job.activity == JobActivity::Computing).max()
+}
+
+/// Whether a job had reserved this GPU `age_seconds` before the demo started.
+pub(super) fn was_gpu_reserved(host: usize, gpu: u32, age_seconds: u32) -> bool {
+    jobs_on_gpu(host, gpu).any(|job| job.activity != JobActivity::Waiting && job.age_seconds >= age_seconds)
+}
+
+fn jobs_on_gpu(host: usize, gpu: u32) -> impl Iterator<Item = &'static DemoJob> {
+    JOBS.iter().filter(move |job| job.gpus_by_host.iter().any(|(number, gpus)| *number == host && gpus.contains(&gpu)))
 }
 
 /// Renews the jobs of host number `host` at its daemon, and returns the host's id.
 pub(super) fn hold_running_jobs(client: &mut Client, host: usize, host_count: usize) -> Result<NodeId, ClientError> {
     let host_id = client.hosts()?.own;
-    for (job, number) in all_jobs().into_iter().zip(1..) {
+    for (job, number) in JOBS.iter().zip(1..) {
         let Some((_, gpus)) = job.gpus_by_host.iter().find(|(place, _)| *place == host) else { continue };
         if job.activity == JobActivity::Waiting || job.gpus_by_host.iter().any(|(place, _)| *place >= host_count) {
             continue;
@@ -113,7 +123,7 @@ pub(super) fn hold_running_jobs(client: &mut Client, host: usize, host_count: us
 
 /// Renews the waiting jobs and their claims. `host_ids` has the id of each host that is up, by its number.
 pub(super) fn queue_waiting_jobs(client: &mut Client, host_ids: &[Option<NodeId>]) -> Result<(), ClientError> {
-    for (job, number) in all_jobs().into_iter().zip(1..).filter(|(job, _)| job.activity == JobActivity::Waiting) {
+    for (job, number) in JOBS.iter().zip(1..).filter(|(job, _)| job.activity == JobActivity::Waiting) {
         let ((host, gpus), request) = (&job.gpus_by_host[0], job.request(number));
         let Some(host_id) = host_ids.get(*host) else { continue };
         let status = WaitStatus {

@@ -1,13 +1,16 @@
 //! `peermon demo`: runs real daemons with simulated hardware, loads and jobs on this machine.
 
 pub mod args;
+mod cleanup;
 mod fleet;
+mod history;
 mod jobs;
+mod login;
 mod simulated_host;
 
 use std::borrow::Cow;
 use std::env;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -17,6 +20,7 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
 use crate::cli::console::Console;
+use crate::cli::demo::{DIRECTORY_PREFIX, SSH_PROGRAM};
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::names::HostNamingMode;
 use crate::cli::render::{ColourStyle, table};
@@ -62,7 +66,12 @@ pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
     let mut view = DemoView { screen: WatchScreen::new(console), refresh_count: 0 };
     loop {
         fleet.renew_job_reservations();
-        view.refresh(&fleet, console)?;
+        let Some(reply) = fleet.fetch_host_table() else {
+            return Err(Failure::new(Exit::Failed, "all demo daemons have exited", "run 'peermon demo' again"));
+        };
+        // If the daemon was just killed, the next refresh queries another one.
+        let hosts = reply.map(|table| table.hosts).unwrap_or_default();
+        view.refresh(&fleet, &hosts, console)?;
         if shutdown.wait_for_signal(REFRESH_INTERVAL) {
             if console.is_terminal() {
                 // The terminal has written ^C where the next prompt belongs.
@@ -70,7 +79,29 @@ pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
             }
             return Ok(Exit::Success);
         }
-        fleet.advance_simulation(REFRESH_INTERVAL).map_err(to_failure)?;
+        fleet.advance_simulation(&hosts, REFRESH_INTERVAL).map_err(to_failure)?;
+    }
+}
+
+/// Runs one of the demo's helper programs, if this process was started under its name in a demo's directory.
+pub fn run_if_helper() -> Option<Exit> {
+    let program = PathBuf::from(env::args_os().next()?);
+    let dir = program.parent()?;
+    if !dir.file_name()?.to_str()?.starts_with(DIRECTORY_PREFIX) {
+        return None;
+    }
+
+    let console = Console::new("peermon demo");
+    match program.file_name()?.to_str()? {
+        SSH_PROGRAM => login::run(dir, &console),
+        cleanup::PROGRAM => {
+            if let Err(error) = cleanup::run(dir) {
+                console.warn(format_args!("cannot remove {}: {error}", dir.display()));
+                return Some(Exit::Failed);
+            }
+            Some(Exit::Success)
+        }
+        _ => None,
     }
 }
 
@@ -135,23 +166,18 @@ struct DemoView {
 }
 
 impl DemoView {
-    fn refresh(&mut self, fleet: &DemoFleet, console: &Console) -> Result<(), Failure> {
-        let Some(reply) = fleet.fetch_host_table() else {
-            return Err(Failure::new(Exit::Failed, "all demo daemons have exited", "run 'peermon demo' again"));
-        };
-        // If the daemon was just killed, the next refresh queries another one.
-        let hosts = reply.map(|table| table.hosts).unwrap_or_default();
+    fn refresh(&mut self, fleet: &DemoFleet, hosts: &[HostView], console: &Console) -> Result<(), Failure> {
         let ranking = rank(
-            &hosts,
+            hosts,
             &SelectionCriteria::unfiltered(Policy::Balanced { tie_tolerance: Policy::DEFAULT_CPU_TIE_TOLERANCE }),
             0,
         );
         if console.is_terminal() {
-            let text = format!("{}\n{}", title(fleet), render_table(&hosts, console.colour_style()));
+            let text = format!("{}\n{}", title(fleet), render_table(hosts, console.colour_style()));
             self.screen.draw(&text, &suggested_commands(fleet, &ranking), console)?;
         } else if self.refresh_count == 0 {
             let notes = suggested_commands(fleet, &ranking).join("\n");
-            console.print(&format!("{}\n\n{}{notes}\n", title(fleet), render_table(&hosts, ColourStyle::Plain)))?;
+            console.print(&format!("{}\n\n{}\n{notes}\n", title(fleet), render_table(hosts, ColourStyle::Plain)))?;
         } else if self.refresh_count.is_multiple_of(REFRESHES_PER_STATUS_LINE) {
             let (known_count, eligible_count) = (hosts.len(), ranking.eligible.len());
             console.print(&format!(
@@ -167,9 +193,9 @@ impl DemoView {
 fn title(fleet: &DemoFleet) -> String {
     let count = fleet.members().len();
     if count == 1 {
-        return "One real daemon at 127.0.0.1, with simulated hardware and load.".to_owned();
+        return "One real daemon at 127.0.0.1, with simulated hardware, load and history.".to_owned();
     }
-    format!("{count} real daemons at 127.0.0.1 to 127.0.0.{count}, with simulated hardware and loads.")
+    format!("{count} real daemons on this machine, with simulated hardware, users and history.")
 }
 
 /// In the order of their addresses, so that each host keeps its line.
@@ -188,12 +214,16 @@ fn best_host_names(ranking: &Ranking<'_>) -> String {
 /// Suggested commands for a second terminal.
 fn suggested_commands(fleet: &DemoFleet, ranking: &Ranking<'_>) -> Vec<String> {
     let program_name = executable_name();
-    let mut lines =
-        vec![String::new(), format!("Best hosts: {}. Try these in a second terminal:", best_host_names(ranking))];
+    let mut lines = vec![format!("Best hosts: {}. Try these in a second terminal:", best_host_names(ranking))];
     if let Some(queried) = fleet.first_running_daemon() {
         lines.push(format!("    export PEERMON_SOCKET={}", crate::os::shell::quote_path(&queried.socket)));
     }
-    lines.extend(["top", "gpus", "jobs --all", "serve"].map(|command| format!("    {program_name} {command}")));
+
+    let host_count = fleet.members().len();
+    let history = format!("history {}", fleet.members()[history::crashed_host(host_count)].name);
+    let commands = ["top", "jobs --all", suggested_job(host_count), &history, "serve"];
+    lines.extend(commands.map(|command| format!("    {program_name} {command}")));
+
     let mut last_line = "Ctrl-C stops the demo.".to_owned();
     if let Some(victim) = fleet.second_running_daemon() {
         lines.push(format!("    kill -9 {}", victim.pid()));
@@ -201,6 +231,15 @@ fn suggested_commands(fleet: &DemoFleet, ranking: &Ranking<'_>) -> Vec<String> {
     }
     lines.push(last_line);
     lines
+}
+
+/// node2 is the first host with GPUs, and node11 the first on which four become free after a wait.
+fn suggested_job(host_count: usize) -> &'static str {
+    match host_count {
+        ..=2 => "run -- echo hello",
+        3..=11 => "run --gpu 1 -- printenv PEERMON_GPUS",
+        _ => "run --gpu 4 -- printenv PEERMON_GPUS",
+    }
 }
 
 /// What the user would type to run this executable.

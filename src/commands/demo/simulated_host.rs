@@ -4,7 +4,8 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use super::jobs;
-use crate::model::SeededRng;
+use crate::facts::Gpus;
+use crate::model::{HostView, SeededRng};
 
 /// A machine's hardware and location.
 #[derive(Clone, Copy, Debug)]
@@ -34,9 +35,13 @@ const GPU_MEMORY_BYTES: u64 = 64 << 30;
 /// The number of the host that starts drained.
 const DRAINED_HOST_INDEX: usize = 6;
 const DRAIN_REASON: &str = "new fan on Monday";
+pub(super) const DRAIN_AGE_SECONDS: u32 = 9_000;
 
 /// The simulated process that uses the busy GPUs. Its owner is the owner of its directory.
 const GPU_PROCESS_PID: u32 = 4242;
+
+/// That process frees its GPUs when a job has waited this long, so that the user sees a job wait and then start.
+const GPU_RELEASE_DELAY: Duration = Duration::from_secs(4);
 
 const AMD_GPU_DRIVER_DIR: &str = "sysfs/class/kfd/kfd";
 
@@ -60,7 +65,11 @@ pub struct DemoMachine {
     /// The time until the jobs change.
     job_time_left: Duration,
     load: f64,
-    uptime: Duration,
+    /// The time since it booted.
+    pub uptime: Duration,
+    /// How long jobs have been waiting for its GPUs.
+    gpu_wait: Duration,
+    reserved_gpu_mask: u32,
 }
 
 impl DemoMachine {
@@ -69,8 +78,16 @@ impl DemoMachine {
         let model = HARDWARE_MODELS[index % HARDWARE_MODELS.len()];
         let uptime_days = 1 + rng.number_below(90) as u64;
         let uptime = Duration::from_secs(uptime_days * 86_400 + rng.number_below(86_400) as u64);
-        let mut machine =
-            Self { model, index, runnable_processes: 0, job_time_left: Duration::ZERO, load: 0.0, uptime };
+        let mut machine = Self {
+            model,
+            index,
+            runnable_processes: 0,
+            job_time_left: Duration::ZERO,
+            load: 0.0,
+            uptime,
+            gpu_wait: Duration::ZERO,
+            reserved_gpu_mask: 0,
+        };
         for _ in 0..WARM_UP_STEPS {
             machine.advance(LOAD_TIME_CONSTANT, rng);
         }
@@ -100,6 +117,50 @@ impl DemoMachine {
         self.load = self.load * decay + f64::from(self.runnable_processes) * (1.0 - decay);
     }
 
+    /// Lets the simulation react to the reservations and the queue that its daemon reports.
+    pub fn observe_jobs(&mut self, host: &HostView, elapsed: Duration) {
+        let gpus = Gpus::from_host(host).unwrap_or_default().list;
+        self.reserved_gpu_mask = gpus.iter().filter(|gpu| gpu.reserved).map(|gpu| 1 << gpu.slot).sum();
+
+        let has_queue = Gpus::queued_request_count(host).is_some_and(|count| count > 0);
+        self.gpu_wait = if has_queue { self.gpu_wait + elapsed } else { Duration::ZERO };
+    }
+
+    /// The load average divided by the number of cores.
+    pub fn load_per_core(&self) -> f64 {
+        self.load / f64::from(self.model.cores)
+    }
+
+    /// The system uses 10% of the memory, and jobs use another 70% at full load.
+    pub fn used_memory_fraction(&self) -> f64 {
+        0.1 + 0.7 * self.load_per_core().min(1.2)
+    }
+
+    /// The fraction of its GPUs that were in use `age_seconds` before the demo started. `None` if it has none.
+    pub fn busy_gpu_fraction(&self, age_seconds: u32) -> Option<f64> {
+        let gpus = self.model.gpus;
+        if gpus == 0 {
+            return None;
+        }
+        let is_busy =
+            |gpu: &u32| jobs::was_gpu_reserved(self.index, *gpu, age_seconds) || self.is_used_by_process(*gpu);
+        Some((0..gpus).filter(is_busy).count() as f64 / f64::from(gpus))
+    }
+
+    /// Why it was drained `age_seconds` before the demo started, if it was.
+    pub fn drain_reason(&self, age_seconds: u32) -> Option<&'static str> {
+        (self.index == DRAINED_HOST_INDEX && age_seconds <= DRAIN_AGE_SECONDS).then_some(DRAIN_REASON)
+    }
+
+    /// The process without a reservation uses about the same fraction of the GPUs as of the cores.
+    fn is_used_by_process(&self, gpu: u32) -> bool {
+        if self.gpu_wait >= GPU_RELEASE_DELAY || self.reserved_gpu_mask & (1 << gpu) != 0 {
+            return false;
+        }
+        let HardwareModel { cores, gpus, .. } = self.model;
+        gpu < (gpus * self.runnable_processes).div_ceil(cores).max(gpus.saturating_sub(jobs::FREE_GPUS_MAX))
+    }
+
     /// Of five hosts, two are idle, two are up to half busy and one is overloaded.
     fn start_jobs(&mut self, rng: &mut SeededRng) {
         let cores = self.model.cores as usize;
@@ -116,7 +177,7 @@ impl DemoMachine {
     pub fn static_proc_files(&self) -> Vec<(String, String)> {
         let mut cpuinfo_text = String::new();
         for core in 0..self.model.cores {
-            write!(cpuinfo_text, "processor\t: {core}\nmodel name\t: invented\n\n")
+            write!(cpuinfo_text, "processor\t: {core}\nmodel name\t: simulated\n\n")
                 .expect("writing to a String cannot fail");
         }
         let mut files =
@@ -127,9 +188,6 @@ impl DemoMachine {
         }
         if self.model.gpus > 0 {
             files.push((format!("{GPU_PROCESS_PID}/comm"), "train\n".to_owned()));
-        }
-        if self.index == DRAINED_HOST_INDEX {
-            files.push(("etc/peermon/drain".to_owned(), format!("{DRAIN_REASON}\n")));
         }
         for gpu in 0..self.model.gpus {
             let file = |name: &str, text: &str| (gpu_file(gpu, name), format!("{text}\n"));
@@ -149,26 +207,22 @@ impl DemoMachine {
     /// The changing files, by path relative to the machine's `/proc`.
     pub fn dynamic_proc_files(&self) -> Vec<(String, String)> {
         let Self {
-            model: HardwareModel { cores, memory_gib, gpus, is_workstation, .. },
+            model: HardwareModel { memory_gib, gpus, is_workstation, .. },
             runnable_processes,
             load,
             uptime,
             ..
         } = *self;
         let total_kib = f64::from(memory_gib) * f64::from(1 << 20);
-        // The system uses 10% of the memory, and jobs use another 70% at full load.
-        let used_fraction = 0.1 + 0.7 * (load / f64::from(cores)).min(1.2);
-        let available_kib = total_kib * (1.0 - used_fraction);
+        let available_kib = total_kib * (1.0 - self.used_memory_fraction());
         let mut files = vec![
             ("loadavg".to_owned(), format!("{load:.2} {load:.2} {load:.2} {}/200 1\n", runnable_processes + 1)),
             ("meminfo".to_owned(), format!("MemTotal: {total_kib:.0} kB\nMemAvailable: {available_kib:.0} kB\n")),
             ("uptime".to_owned(), format!("{:.2} 0.00\n", uptime.as_secs_f64())),
         ];
-        // Of the GPUs that the simulated jobs leave alone, the busy fraction is about that of the cores.
-        let busy_gpus = (gpus * runnable_processes).div_ceil(cores).max(gpus.saturating_sub(jobs::FREE_GPUS_MAX));
         for gpu in 0..gpus {
             let is_busy_with_job = jobs::is_gpu_busy(self.index, gpu);
-            let is_busy = is_busy_with_job.unwrap_or(gpu < busy_gpus);
+            let is_busy = is_busy_with_job.unwrap_or_else(|| self.is_used_by_process(gpu));
             let (percent, bytes, celsius) = if is_busy { (93, GPU_MEMORY_BYTES / 10 * 7, 71) } else { (0, 0, 34) };
             // The process belongs to the real user, who must not appear on the GPUs of simulated ones.
             let process_bytes = if is_busy_with_job.is_some() { 0 } else { bytes };

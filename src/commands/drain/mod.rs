@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 
 use crate::cli::args::ClientArgs;
 use crate::cli::console::Console;
-use crate::cli::demo;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::fold::fold_host_names;
@@ -107,10 +106,6 @@ fn apply_drain_change(
     let find_host_id = |host: &SshHost| Some(targets::find_host(&host.host(), table?)?.id);
     let (mut remote_hosts, mut updated_hosts): (Vec<_>, Vec<_>) =
         hosts.iter().partition(|host| local_id.is_none() || find_host_id(host) != local_id);
-    // A real host may have the same name as a simulated one.
-    if !remote_hosts.is_empty() && demo::is_demo(&local_daemon.daemon) {
-        return Err(Failure::new(Exit::Failed, demo::NO_SSH_MESSAGE, ""));
-    }
     let remote = (!remote_hosts.is_empty())
         .then(|| SshDrainClient::new(&local_daemon.args, &local_daemon.settings, &local_daemon.daemon))
         .transpose()?;

@@ -6,6 +6,7 @@ use std::process::{ExitStatus, Stdio};
 
 use crate::admin::deploy::store::{DataDir, SavedNetwork};
 use crate::cli::args::ClientArgs;
+use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::fold::fold_host_names;
 use crate::cli::settings::LoadedSettings;
@@ -37,6 +38,11 @@ impl SshDrainClient {
             let message = format!("only {owner}, who owns this network, may drain or undrain its hosts");
             return Err(Failure::new(Exit::Refused, message, format_args!("ask {owner}")));
         }
+        if let Some(ssh) = demo::ssh_program(daemon) {
+            let saved_network = SavedNetwork::default();
+            return Ok(Self { ssh, saved_network, port: None, is_private_daemon: true, port_to_suggest: None });
+        }
+        demo::require_real_hosts(daemon)?;
         let deployed_port = deployment::client_port(&settings.environment);
         let is_selected_daemon_port = |port: Port| match daemon {
             DaemonSelector::OfPort(selected) => *selected == port,

@@ -12,6 +12,7 @@ use std::time::Duration;
 use crate::admin::deploy::invitation::JoinTicket;
 use crate::admin::deploy::invitation::server::{Invitation, JoinAttemptCounts, WRONG_JOIN_CODES_MAX};
 use crate::cli::console::Console;
+use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::settings::LoadedSettings;
 use crate::client::{HostTable, Port};
@@ -32,6 +33,11 @@ const MAX_SHARED_SEEDS: usize = 5;
 pub fn run(args: &InviteArgs, console: &Console) -> Result<Exit, Failure> {
     let settings = LoadedSettings::load(console)?;
     let daemon = settings.daemon(&args.client)?;
+    if demo::is_demo(&daemon) {
+        let hint = "unset PEERMON_SOCKET to invite hosts to your own network";
+        return Err(Failure::new(Exit::Failed, "real hosts cannot join the demo's simulated network", hint));
+    }
+
     let (_, (status, table, diagnostics), warnings) =
         settings.request(&daemon, |client| Ok((client.status()?, client.hosts()?, client.checkup()?)))?;
     warnings.iter().for_each(|warning| console.warn(warning));

@@ -6,6 +6,7 @@ use std::{slice, thread};
 
 use crate::cli::args::ClientArgs;
 use crate::cli::console::Console;
+use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::settings::{LoadedSettings, client_failure};
 use crate::client::{Client, DaemonSelector, HostTable};
@@ -62,8 +63,9 @@ pub(crate) struct ActionReply {
 
 impl<'a> JobSession<'a> {
     pub fn open(args: &ClientArgs, console: &'a Console) -> Result<Self, Failure> {
-        let settings = LoadedSettings::load(console)?;
+        let mut settings = LoadedSettings::load(console)?;
         let daemon = settings.daemon(args)?;
+        demo::adapt_settings(&mut settings, &daemon, console);
         let store = JobStore::open(&settings.environment).map_err(|error| {
             Failure::new(Exit::Failed, format_args!("cannot find your job records: {error}"), "set HOME")
         })?;

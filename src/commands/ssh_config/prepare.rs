@@ -41,7 +41,8 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
     let query = HostQuery::from_args(&choose, &client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     let table = query.fetch_and_print_warnings(console)?.table;
     if demo::is_demo(&query.daemon) {
-        return Err(Failure::new(Exit::Failed, demo::NO_SSH_MESSAGE, ""));
+        console.info("nothing to prepare: the demo's simulated hosts need no keys");
+        return Ok(Exit::Success);
     }
     let login =
         LoginSettings::new(&query.settings, SshOptions { login, options, jump, config, ..SshOptions::default() });

@@ -138,6 +138,11 @@ impl HistoryStore {
     }
 }
 
+/// Writes the file from which a daemon that starts now restores `history`.
+pub(crate) fn write_history_file(path: &Path, history: &History) -> io::Result<()> {
+    save(path, &HistoryFile { wall_seconds: clock::wall_seconds(), past: history.save(), machine_id: machine_id() })
+}
+
 fn save(path: &Path, file: &HistoryFile) -> io::Result<()> {
     atomic_file::create_parent_dirs(path)?;
     // Unbuffered, because nearly all of the file is one byte string.

@@ -18,6 +18,8 @@ struct Overview<'a> {
     /// An open page reloads when this changes.
     assets: &'a str,
     isolated: bool,
+    /// Whether the hosts are those of `peermon demo`.
+    simulated: bool,
     filter_error: Option<&'a String>,
     rooms: &'a [Room],
     hosts: Vec<HostSummary<'a>>,
@@ -74,6 +76,7 @@ pub(super) fn overview_json(
     filter: &str,
     rooms: &[Room],
     show_users: bool,
+    simulated: bool,
 ) -> String {
     let search_matches = search::match_hosts_to_search(filter, table, show_users);
     let ranks: BTreeMap<NodeId, usize> = ranking.eligible.iter().map(|ranked| ranked.host.id).zip(1..).collect();
@@ -107,6 +110,7 @@ pub(super) fn overview_json(
     let overview = Overview {
         assets: &assets::ASSETS_HASH,
         isolated: table.isolated,
+        simulated,
         filter_error: search_matches.as_ref().err(),
         rooms,
         hosts: hosts.collect(),

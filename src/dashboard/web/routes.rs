@@ -11,6 +11,7 @@ use super::jobs::JobSource;
 use super::seats::Room;
 use super::source::{DataSource, Snapshot};
 use super::{assets, dashboard, feeds};
+use crate::cli::demo;
 use crate::cli::render::names::HostNamingMode;
 use crate::cli::render::{self, ColourStyle};
 use crate::client::HostTable;
@@ -77,7 +78,9 @@ impl WebApp {
             "overview" => {
                 let table = &self.source.snapshot_with_down_hosts()?.table;
                 let filter = query.get("q").unwrap_or_default();
-                dashboard::overview_json(table, &self.source.query.rank(table), filter, &self.rooms, self.show_users)
+                let ranking = self.source.query.rank(table);
+                let is_demo = demo::is_demo(&self.source.query.daemon);
+                dashboard::overview_json(table, &ranking, filter, &self.rooms, self.show_users, is_demo)
             }
             "host" => self.host_details(query.get("name").unwrap_or_default())?.to_string(),
             "jobs" => self.jobs.dashboard_json(self.show_users)?,

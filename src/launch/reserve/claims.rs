@@ -111,6 +111,9 @@ impl ReservationRequester {
                 "all matching GPUs are reserved or busy, or set aside for another job"
             }
             (Some(WaitReason::SetAside), None) => "all matching hosts are reserved, or set aside for another job",
+            (_, Some(gpus)) if gpus.count > 1 => {
+                &format!("needs {} GPUs on one host, but too many are reserved or busy", gpus.count)
+            }
             (_, Some(_)) => "all matching GPUs are reserved or busy",
             (_, None) => "all matching hosts are reserved",
         };

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use super::ssh::candidates::is_name_allowed;
 use crate::cli::console::Console;
+use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::{HostQuery, HostTableReply};
 use crate::client::notifications::Subscription;
@@ -351,6 +352,7 @@ impl ReservationRequester {
         console: &Console,
         fetch: impl Fn() -> Result<HostTableReply, Failure>,
     ) -> Result<HostTableReply, Failure> {
+        demo::register_caller(&query.daemon);
         let (started, mut pause) = (clock::now(), RESTART_POLL_INTERVAL);
         loop {
             match fetch() {

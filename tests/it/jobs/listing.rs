@@ -4,8 +4,10 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 
 use nix::sys::signal::Signal;
-use peermon::model::job::{JobId, JobRequest, Resources};
-use peermon::model::reservation::{HoldReservationRequest, JOBS_PER_REQUEST_MAX, ProcessToken, QueueRequest};
+use peermon::model::job::{JobId, JobRequest, Resources, WaitReason};
+use peermon::model::reservation::{
+    HoldReservationRequest, JOBS_PER_REQUEST_MAX, ProcessToken, QueueRequest, WaitStatus,
+};
 use peermon::os::process::{privileges, processes};
 use peermon::wire::client::{FRAME_HEADER_LEN, Reply, Request, decode_reply, encode_request, reply_len};
 
@@ -51,6 +53,33 @@ fn remote_queue_is_listed_completely_and_in_order() {
     for host in &cluster.hosts {
         let rejects = host.client().status().unwrap().rejects;
         assert!(rejects.iter().all(|reject| !reject.reason.ends_with("budget")), "{rejects:?}");
+    }
+}
+
+#[test]
+fn wait_reason_states_what_job_needs() {
+    let cluster = Cluster::start(&[0]);
+    let cases = [
+        (WaitReason::Gpus, 1, 1, "no free GPUs"),
+        (WaitReason::Gpus, 4, 1, "needs 4 GPUs on one host"),
+        (WaitReason::Gpus, 1, 3, "needs 1 GPU on each of 3 hosts"),
+        (WaitReason::Cpus, 8, 1, "needs 8 CPUs on one host"),
+        (WaitReason::Cpus, 8, 2, "needs 8 CPUs on each of 2 hosts"),
+    ];
+    for (number, (reason, count, hosts, expected)) in (1..).zip(cases) {
+        let job = JobRequest {
+            id: JobId::from_random(number),
+            label: "train".to_owned(),
+            resources: Resources { gpus: count, cpus: count.into(), memory_mib: 0 },
+            min_free_memory_mib: 0,
+            hosts,
+            time_limit_seconds: None,
+            age_seconds: 0,
+            shape: number,
+        };
+        let status = WaitStatus { submitted_unix_micros: number, reason: Some(reason), is_avoiding_hosts: false };
+        exchange(&cluster.hosts[0], &Request::Queue(QueueRequest::Wait(ProcessToken(1), job, status)));
+        cluster.hosts[0].wait_until("jobs --all", |stdout| stdout.contains(expected));
     }
 }
 

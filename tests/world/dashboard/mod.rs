@@ -49,6 +49,7 @@ fn dashboard_shows_live_state_of_real_daemons() {
     let (site, browser) = (DemoServer::start(), Browser::launch());
     browser.visit(site.port, "");
     browser.wait_until(&texts_script("td.name"), &json!(["login", "node1", "node2", "node3"]));
+    browser.wait_for_text("are simulated");
     browser.interact("th button", None);
     browser.wait_until(&texts_script("td.name"), &json!(["node3", "node2", "node1", "login"]));
     browser.interact("#filter", Some("node2"));

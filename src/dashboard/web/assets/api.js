@@ -4,6 +4,7 @@
  * @typedef {object} Overview
  * @property {string} assets
  * @property {boolean} isolated
+ * @property {boolean} simulated
  * @property {string | null} filter_error
  * @property {{name: string, rows: (string | null)[][]}[]} rooms
  * @property {Host[]} hosts

@@ -225,6 +225,8 @@ function draw() {
   patch(header, navigation());
   patch(main, [
     warning && h("p", { class: "notice bad", role: "alert" }, warning),
+    overview.value?.simulated &&
+      h("p", { class: "notice info" }, "Demo: the hosts, their history and the other users' jobs are simulated."),
     h("div", { key: `${route.view}/${route.host}`, class: warning ? "view stale" : "view" }, content(title)),
   ]);
 }

@@ -12,6 +12,7 @@ use super::directory::{SshDirectory, USED_HOST_CHOICES_DIR, ssh_safe_path};
 use super::failure_from_write_error;
 use super::options::AliasOptions;
 use crate::cli::console::Console;
+use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::launch::ssh::banner;
@@ -69,6 +70,7 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
     }
     remove_orphaned_choice_files(directory, &pid_namespace);
     let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    demo::require_real_hosts(&query.daemon)?;
     let mut chooser = if args.sticky {
         HostChooser::sticky(&query, &args.choose, console)
     } else {

@@ -14,6 +14,7 @@ use super::command::program;
 use super::effective::EffectiveConfig;
 use crate::cli::args::{ChooseArgs, ClientArgs};
 use crate::cli::console::Console;
+use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::client::Port;
@@ -36,7 +37,9 @@ pub struct GatewayOptions {
 
 impl GatewayOptions {
     fn host_query(&self, console: &Console) -> Result<HostQuery, Failure> {
-        HostQuery::from_args(&self.choose, &self.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)
+        let query = HostQuery::from_args(&self.choose, &self.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+        demo::require_real_hosts(&query.daemon)?;
+        Ok(query)
     }
 
     /// The gateway's ssh configuration for `host`, or the defaults if it has no ssh client.

@@ -3,6 +3,8 @@
 //! Each demo has its own temporary directory. Its processes are found by that path, which is on all their command
 //! lines.
 
+mod commands;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -191,20 +193,21 @@ fn simulated_loads_change_and_propagate() {
 fn commands_suggested_by_demo_work() {
     let demo = Demo::start(4);
     let commands = demo.commands();
-    assert_eq!(commands.len(), 6, "{commands:?}");
+    assert_eq!(commands.len(), 7, "{commands:?}");
     let run = |line: &str| {
         let Output { status, stdout, stderr } = demo.shell(line);
         assert!(status.success() && stderr.is_empty(), "{line}: {}", String::from_utf8_lossy(&stderr));
         String::from_utf8(stdout).unwrap()
     };
     assert!(word_set(&run(commands[1])).is_superset(&["login", "node1", "node2", "node3"].into()));
-    assert_eq!(run(commands[2]).matches("MI210").count(), 4);
     wait_until("jobs are listed", Duration::from_secs(5), || {
-        word_set(&run(commands[3])).is_superset(&["ada", "bob"].into())
+        word_set(&run(commands[2])).is_superset(&["ada", "bob"].into())
     });
+    assert_eq!(demo.shell(commands[3]).stdout, b"1\n");
+    assert!(run(commands[4]).contains("node3  dead"));
     // The server's default port may be in use.
-    assert!(run(&format!("{} --help", commands[4])).contains("--listen"));
-    assert_eq!(run(commands[5]), "");
+    assert!(run(&format!("{} --help", commands[5])).contains("--listen"));
+    assert_eq!(run(commands[6]), "");
     demo.stop();
 }
 
@@ -223,6 +226,7 @@ fn demo_includes_queued_gpu_request_and_seat_labels() {
                 && gpu["temperature_celsius"].is_number()
         })
     });
+    assert_eq!(run("gpus").matches("MI210").count(), 4);
     assert_eq!(demo.query(&["--all", "--where", "seat == lab1-02"]), "node1\n");
     let report = run("doctor");
     assert!(report.contains("loopback address of the demo") && !report.contains("kill "), "{report}");
@@ -240,8 +244,8 @@ fn demo_has_jobs_of_several_users() {
     wait_until("all jobs are listed", Duration::from_secs(10), || {
         has("top --view jobs", "13 jobs: 10 running, 3 waiting")
     });
-    let waiting = lines("top --view jobs").into_iter().filter(|line| line.ends_with("no free GPUs"));
-    assert_eq!(waiting.filter(|line| line.contains(" 4 GPUs ") || line.contains(" 8 GPUs ")).count(), 3);
+    let waiting = lines("top --view jobs").into_iter().filter(|line| line.ends_with(" GPUs on one host"));
+    assert_eq!(waiting.filter(|line| line.contains(" needs 4 GPUs ") || line.contains(" needs 8 GPUs ")).count(), 3);
     assert_eq!(lines("query --count --where 'gpus_free >= 4'"), ["0"], "a waiting job could start");
     assert!(has("top --view jobs", "resnet-ddp carol running node[5,11] 2 GPUs"));
     wait_until("a GPU is set aside", Duration::from_secs(10), || has("gpus node8", "set aside"));
@@ -250,13 +254,9 @@ fn demo_has_jobs_of_several_users() {
 }
 
 #[test]
-fn demo_reports_physical_cores_and_refuses_remote_drain() {
+fn demo_reports_physical_cores() {
     let demo = Demo::start(2);
     assert_eq!(demo.query(&["--fields", "physical_cores", "--output", "csv"]), "physical_cores\n8\n");
-    // Without a PATH, a regression cannot start ssh.
-    let output = demo.shell(&format!("PATH=/nonexistent '{}' drain node1 --reason fan", binary().display()));
-    let error = String::from_utf8(output.stderr).unwrap();
-    assert!(!output.status.success() && error.lines().count() == 1 && error.contains("simulated"), "{error}");
     demo.stop();
 }
 
