@@ -48,6 +48,12 @@ fn host_file_uses_host_without_sshd_last() {
 }
 
 #[test]
+fn local_host_file_needs_no_sshd() {
+    let outcome = run_against(&FakeDaemon::with_hosts(lab()), "mpigen -I --exclude node2 -");
+    assert_eq!((outcome.stdout.trim(), outcome.stderr.as_str()), (lab()[0].address.to_string().as_str(), ""));
+}
+
+#[test]
 fn dns_drops_host_without_sshd() {
     let (hosts, families) = (lab(), AddressFamilies::Both);
     let selection = DnsSelection { count: 2, hysteresis: 0.15, families, networks: NetworkList::default() };

@@ -31,8 +31,8 @@ pub(super) fn find(settings: &DaemonSettings, environment: &Environment) -> Opti
     let name = if daemon.is_private { "your private daemon" } else { "the system daemon" };
     let message = format!("{name} is already running (process {pid}, port {port}, client port {client_port})");
     let hint = match (settings.is_monitor_only, daemon.is_collector) {
-        (true, false) => format!("to make it a collector: {}", daemon.collector_commands(true)),
-        (false, true) => format!("it is a collector; to make it accept work: {}", daemon.collector_commands(false)),
+        (true, false) => format!("to make it a collector, {}", daemon.collector_commands(true)),
+        (false, true) => format!("it is a collector; to make it accept work, {}", daemon.collector_commands(false)),
         (true, true) => format!("it is a collector already; {OTHER_PORTS_HINT}"),
         (false, false) => format!("inspect it with 'peermon status'; {OTHER_PORTS_HINT}"),
     };
@@ -76,29 +76,31 @@ impl RunningDaemon {
         })
     }
 
-    /// The command line that sets `host.collector` and restarts this daemon.
+    /// The instruction to set `host.collector` and restart this daemon.
     fn collector_commands(&self, is_collector: bool) -> String {
         if self.is_private {
-            return format!("peermon settings set --user host.collector {is_collector} && {}", self.private_restart());
+            return self.private_commands(&format!("peermon settings set --user host.collector {is_collector}"));
         }
 
         let sudo = if privileges::current_uid() == 0 { "" } else { "sudo " };
         let set = format!("{sudo}peermon settings set host.collector {is_collector}");
         match ServiceManager::for_service("peermon") {
-            Some(manager) => format!("{set} && {sudo}{}", manager.command("restart", "peermon")),
-            None => format!("{set} && {sudo}kill {}, then start it again", self.pid),
+            Some(manager) => format!("run: {set} && {sudo}{}", manager.command("restart", "peermon")),
+            None => format!("run this, then start it again: {set} && {sudo}kill {}", self.pid),
         }
     }
 
-    fn private_restart(&self) -> String {
+    fn private_commands(&self, set: &str) -> String {
         if has_user_unit() && ServiceManager::for_service("peermon") == Some(ServiceManager::Systemd) {
-            return "systemctl --user restart peermon".to_owned();
+            return format!("run: {set} && systemctl --user restart peermon");
         }
 
         let mut command = "peermon daemon --user".to_owned();
         if self.port != Port::GOSSIP.get() || self.client_port != Port::CLIENT {
             command += &format!(" -p {} -l {}", self.port, self.client_port);
         }
-        format!("{command} --stop && {command} --detach")
+        format!(
+            "run this, followed by any other options that it needs: {set} && {command} --stop && {command} --detach"
+        )
     }
 }

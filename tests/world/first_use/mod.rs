@@ -2,6 +2,7 @@
 
 use crate::command::Outcome;
 use crate::machine::{HOSTS_SCRIPT, Machine};
+use crate::skip;
 
 /// Runs a function of `scenarios.bash` for an ordinary user and for root, each on a new machine.
 #[track_caller]
@@ -22,6 +23,14 @@ fn commands_work_on_lone_host() {
 #[test]
 fn commands_work_with_only_loopback() {
     check_scenario("ip link del lan0; lone_host 127.0.0.1");
+}
+
+#[test]
+fn preview_tolerates_unrelated_name_server() {
+    if skip::unless_installed(&["/usr/sbin/named"]) {
+        return;
+    }
+    check_scenario("unrelated_name_server");
 }
 
 #[test]

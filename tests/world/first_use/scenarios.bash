@@ -49,6 +49,17 @@ lone_host() {
     stdout_has box
 }
 
+unrelated_name_server() {
+    echo 'options { directory "/tmp"; pid-file none; recursion no; dnssec-validation no; };' >/tmp/named.conf
+    named -g -n 1 -c /tmp/named.conf &>"$LAB_DIR/named.log" &
+    exits 0 peermon daemon --detach
+
+    eventually exits 6 "${dns_update[@]}" --dry-run --server 127.0.0.1
+    exits 0 "${dns_update[@]}" --dry-run
+    stdout_has ' IN A 10.9.8.7 '
+    stderr_has 'could not check.*REFUSED'
+}
+
 lone_collector() {
     as_user peermon daemon -p 1288 -c &>"$LAB_DIR/daemon.log" &
     eventually exits 0 peermon query --status --json
