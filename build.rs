@@ -55,9 +55,10 @@ fn is_development_build() -> bool {
 }
 
 fn is_profile(name: &str) -> bool {
-    // PROFILE names only the base profile. OUT_DIR is PROFILE/build/PACKAGE/out.
+    // PROFILE names only the base profile. OUT_DIR is below PROFILE/build, at a depth that depends on Cargo's version.
     let out_dir = env::var_os("OUT_DIR").unwrap_or_default();
-    Path::new(&out_dir).ancestors().nth(3).is_some_and(|dir| dir.ends_with(name))
+    let build_dir = Path::new(&out_dir).ancestors().find(|dir| dir.ends_with("build"));
+    build_dir.and_then(Path::parent).is_some_and(|dir| dir.ends_with(name))
 }
 
 fn find_commit() -> Option<String> {

@@ -236,7 +236,7 @@ mod tests {
     /// Runs the command with /bin/sh as the login shell.
     fn run_in_shell(devices: &SelectedGpus, user_command: &[&str]) -> Output {
         let user_command: Vec<OsString> = user_command.iter().map(OsString::from).collect();
-        let dir = tempfile::tempdir().unwrap();
+        let dir = crate::os::fs::executable_tempdir();
         let smi_output = "GPU 0: A100 (UUID: GPU-a)\n  MIG 1g.5gb Device 0: (UUID: MIG-b)\n  MIG 1g.5gb Device 1: (UUID: MIG-c)\n\
                    GPU 1: A100 (UUID: GPU-d)\nUnable to determine the device handle\nGPU 3: A100 (UUID: GPU-e)";
         let script = format!("#!/bin/sh\ncat <<'END'\n{smi_output}\nEND\n");

@@ -1,6 +1,7 @@
 //! What `run --detach` stores. `jobs` has the records and the queue file as the release wrote them, and jobs.json is what
 //! it printed for them.
 
+use std::ffi::OsString;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -96,6 +97,14 @@ impl Relocation {
     }
 }
 
+/// A job starts with its saved environment, which must not lead to the settings of a peermon installed on this machine.
+fn hide_system_settings(submission: &mut Value, host: &Host) {
+    let variable = [OsString::from("PEERMON_CONFIG_DIR"), host.sandbox.system_config_dir().into()];
+    fixture::visit(submission, &["environment"], &|environment| {
+        environment.as_array_mut().unwrap().push(Value::serialized(&variable).unwrap());
+    });
+}
+
 /// Installs the release's files, with `suffix` after the name of the queue file. Returns the jobs that the release listed.
 pub fn install(release: &Path, host: &Host, suffix: &str) -> Vec<Json> {
     let mut listed: Value = serde_json::from_str(&fixture::read(&release.join("jobs.json"))).unwrap();
@@ -118,6 +127,7 @@ pub fn install(release: &Path, host: &Host, suffix: &str) -> Vec<Json> {
             let suffix = if file.starts_with("queue") { suffix } else { "" };
             let mut submission = cbor(&bytes[1..]);
             relocation.apply(&mut submission);
+            hide_system_settings(&mut submission, host);
             host.write(&(path + suffix), [&bytes[..1], &to_frame(&submission)].concat());
         } else {
             let mut record = serde_json::from_slice(&bytes).unwrap();
@@ -206,7 +216,7 @@ pub fn record(directory: &Path) {
     codes.extend(["stopped", "withdrawn"].map(wait));
     fixture::write_lines(&directory.join("wait.txt"), codes);
     // The drain keeps the next job waiting.
-    host.stdout("drain test");
+    host.change_drain("drain test");
     blocker.0.stdin.take();
     blocker.wait();
     host.wait_until("jobs", |jobs| !jobs.contains("blocker"));

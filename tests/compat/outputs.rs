@@ -89,9 +89,9 @@ fn start() -> (Process, Host) {
     let host = Host::running();
     host.wait_for("query --gpu 1", "node1");
     host.wait_for("history node1 --json", "load_percent");
-    host.stdout("drain maintenance");
+    host.change_drain("drain maintenance");
     host.wait_for("events --json", "maintenance");
-    host.stdout("undrain");
+    host.change_drain("undrain");
     host.wait_for("query", "node1");
     let listen = format!("unix:{}", host.path("http").display());
     (Process(host.command("serve --people --listen").arg(listen).stderr(Stdio::null()).spawn().unwrap()), host)

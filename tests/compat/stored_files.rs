@@ -159,7 +159,7 @@ pub fn record(directory: &Path) {
     let mut host = host::stopped();
     host.start("recorded");
     host.wait_for("history recorded --json", "gpus_busy_percent");
-    host.stdout("drain maintenance");
+    host.change_drain("drain maintenance");
     host.wait_for("events", "maintenance");
     fs::write(directory.join("history.json"), host.stdout("history recorded --json")).unwrap();
     host.stop();

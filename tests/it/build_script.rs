@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use crate::skip;
+use crate::support::scratch::executable_tempdir;
 
 /// Prints one line for each case: the version that the build script chose.
 const SCRIPT: &str = r#"
@@ -19,6 +20,8 @@ hash=$(git rev-parse HEAD | cut -c1-7)
 show checkout .
 (PROFILE=debug; show dev .; "$script" | grep rerun)
 (OUT_DIR=/t/optimised/build/p/out; show optimised .)
+(OUT_DIR=/t/optimised/build/p/1f/out; show nested .)
+(OUT_DIR=/optimised/build/t/release/build/p/1f/out; show release .)
 mkdir copy archive tar crate
 cp -R packaging copy && show copy copy
 git archive HEAD | tar -xC archive && show archive archive
@@ -32,11 +35,12 @@ fn version_includes_git_hash_except_in_dev_builds() {
     if Command::new("git").arg("--version").output().is_err() {
         return skip::because("git is not installed");
     }
-    let dir = tempfile::tempdir().unwrap();
+    let dir = executable_tempdir();
     let mut command = Command::new("sh");
     command.args(["-ec", SCRIPT]).env("PROJECT", env!("CARGO_MANIFEST_DIR")).current_dir(&dir);
     let output = command.output().unwrap();
-    let expected = "checkout: 9 (HASH)\ndev: 9\ncargo::rerun-if-changed=build.rs\noptimised: 9\ncopy: 9\n\
+    let expected = "checkout: 9 (HASH)\ndev: 9\ncargo::rerun-if-changed=build.rs\noptimised: 9\n\
+                    nested: 9\nrelease: 9 (HASH)\ncopy: 9\n\
                     archive: 9 (HASH)\ntar: 9 (HASH)\ncrate: 9 (HASH)\nmodified: 9 (HASH-dirty)\n";
     assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{}", String::from_utf8_lossy(&output.stderr));
 }

@@ -9,6 +9,7 @@ use peermon::model::HostView;
 use crate::command::{check_failure, run_against};
 use crate::fake_daemon::FakeDaemon;
 use crate::rows::host_with_load;
+use crate::support::scratch::executable_tempdir;
 
 /// One character per GPU: `.` a free T4, `#` a busy one, `x` a failed one, `A` a free A100, `M` a free AMD card.
 fn host(address: &str, gpus: &str) -> HostView {
@@ -31,7 +32,7 @@ fn host(address: &str, gpus: &str) -> HostView {
 
 #[test]
 fn deepspeed_output_selects_free_gpus() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = executable_tempdir();
     let path = directory.path().join("hosts");
     for (gpus, options, slots, devices) in [
         ("##..", "-s gpus", 4, "2,3"),

@@ -14,6 +14,7 @@ fn run_doctor(args: &[&str]) -> Output {
     let dir = tempfile::tempdir().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_peermon"));
     command.arg("doctor").args(args).env_clear().env("PATH", std::env::var_os("PATH").unwrap());
+    command.env("HOME", dir.path()).env("PEERMON_CONFIG_DIR", dir.path().join("etc"));
     command.env("XDG_CONFIG_HOME", dir.path()).env("XDG_RUNTIME_DIR", dir.path()).output().unwrap()
 }
 

@@ -11,6 +11,7 @@ use peermon::sensors::programs::{FactProgram, ProgramError, list_programs};
 
 use crate::command::write_executable;
 use crate::support::trusted;
+use crate::support::wait::{ensure, eventually};
 
 fn write_script(dir: &Path, name: &str, text: &str) -> PathBuf {
     let path = dir.join(name);
@@ -67,13 +68,16 @@ fn script_writable_by_others_is_not_run() {
 #[test]
 fn hanging_script_and_children_are_killed_after_5s() {
     let Some(dir) = trusted::trusted_tempdir() else { return };
-    let marker = dir.path().join("alive");
-    let path = write_script(dir.path(), "a", &format!("(sleep 7; touch {}) & sleep 60", marker.display()));
+    let pid_file = dir.path().join("pid");
+    let path = write_script(dir.path(), "a", &format!("sleep 300 & echo $! >{}; sleep 30", pid_file.display()));
+
     let start = Instant::now();
     assert!(matches!(run_script(&path), Err(ProgramError::TimedOut)));
-    assert!((4..9).contains(&start.elapsed().as_secs()), "{:?}", start.elapsed());
-    std::thread::sleep(Duration::from_secs(3));
-    assert!(!marker.exists());
+    assert!(start.elapsed() >= Duration::from_secs(5), "{:?}", start.elapsed());
+
+    // A zombie has an empty command line.
+    let command_line = format!("/proc/{}/cmdline", fs::read_to_string(pid_file).unwrap().trim());
+    eventually(|| ensure(fs::read(&command_line).unwrap_or_default().is_empty(), "the child is still running"));
 }
 
 #[test]

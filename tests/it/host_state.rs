@@ -81,7 +81,7 @@ fn damaged_drain_file_keeps_host_drained() {
         assert_eq!(local_row(&host)["drained"], true);
         host.wait_for_log("stays drained");
     }
-    assert_eq!(host.run("undrain").code, Some(0));
+    host.change_drain("undrain");
     wait_for_field(&host, "drained", json!(false));
     assert_eq!(fs::read_to_string(state_file(&host, "drained.unreadable.1")).unwrap(), truncated);
 }
@@ -96,7 +96,7 @@ fn drain_times_and_reason_are_preserved() {
     assert!((5_000..5_100).contains(&row["drained_seconds"].as_u64().unwrap()), "{row}");
     assert_eq!(row["drained_until"], now + 900);
     wait_until(&host, || run_json(&host, "history n1 --json")["hosts"][0]["state"] == "drained");
-    assert_eq!(host.run("drain --reason Lüfter故障").code, Some(0));
+    host.change_drain("drain --reason Lüfter故障");
     wait_for_field(&host, "drain_reason", json!("Lüfter故障"));
     for args in ["query --all --output csv", "drain --list", "events"] {
         wait_until(&host, || host.run(args).stdout.contains("Lüfter故障"));

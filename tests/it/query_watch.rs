@@ -1,7 +1,7 @@
 //! `peermon query` on a terminal, and `--watch`.
 
 use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use peermon::model::HostState;
 
@@ -9,11 +9,13 @@ use crate::command::{Outcome, Sandbox, binary};
 use crate::fake_daemon::{Behavior, FakeDaemon, table};
 use crate::rows::host;
 use crate::skip;
+use crate::support::wait::{ensure, eventually};
 
 /// Runs a shell command on a 10-line terminal and returns its output, or `None` if `script` is missing.
+/// The file `screen` has the output so far.
 fn run_on_terminal(sandbox: &Sandbox, command: &str) -> Option<String> {
-    let mut script = sandbox.program("script", "--quiet --return --command");
-    let output = script.arg(format!("stty rows 10 cols 60; {command}")).arg("/dev/null").env("TERM", "xterm").output();
+    let mut script = sandbox.program("script", "--quiet --flush --return --command");
+    let output = script.arg(format!("stty rows 10 cols 60; {command}")).arg("screen").env("TERM", "xterm").output();
     let Ok(output) = output else {
         skip::because("needs script (bsdutils)");
         return None;
@@ -23,6 +25,13 @@ fn run_on_terminal(sandbox: &Sandbox, command: &str) -> Option<String> {
 
 fn query_command(daemon: &FakeDaemon, arguments: &str) -> String {
     format!("{} query {arguments} --socket {}", binary().display(), daemon.socket().display())
+}
+
+/// Waits until the watcher has completed at least three more refreshes.
+fn wait_for_refreshes(daemon: &FakeDaemon) {
+    // The first of these connections may have been accepted already, and the last is not finished.
+    let target = daemon.connections() + 5;
+    eventually(|| ensure(daemon.connections() >= target, "the command has stopped refreshing"));
 }
 
 #[test]
@@ -44,8 +53,12 @@ fn terminal_table_is_coloured_unless_disabled() {
 #[test]
 fn watch_redraws_in_place_and_fits_terminal() {
     let daemon = FakeDaemon::with_hosts((0..30).map(|number| host(&format!("n{number}"))).collect());
-    let command = format!("timeout 1 {}", query_command(&daemon, "--watch 0.1"));
-    let Some(text) = run_on_terminal(&Sandbox::new(), &command) else { return };
+    let watch = query_command(&daemon, "--watch 0.1");
+    let three_frames = "until [ $(grep -c 'more)' screen) -ge 3 ]; do sleep 0.1; done";
+    let sandbox = Sandbox::new();
+    sandbox.write_script("wait", three_frames);
+
+    let Some(text) = run_on_terminal(&sandbox, &format!("{watch} & timeout 60 ./wait; kill $!; wait")) else { return };
     let frames: Vec<&str> = text.split("\x1b[H").skip(1).collect();
     assert!(frames.len() > 2, "{text:?}");
     for frame in frames {
@@ -71,7 +84,7 @@ fn watch_streams_json_lines_until_pipe_closes() {
     assert_eq!([next_line(), next_line()], [expected, expected]);
     // While the daemon is unavailable, the command keeps waiting and reports it once.
     daemon.set_behavior(Behavior::Bytes(Vec::new()));
-    std::thread::sleep(std::time::Duration::from_millis(600));
+    wait_for_refreshes(&daemon);
     daemon.set_behavior(Behavior::Table(Box::new(table(vec![host("b")]))));
     while !next_line().contains(r#""self":"b""#) {}
     drop(lines);
@@ -82,6 +95,5 @@ fn watch_streams_json_lines_until_pipe_closes() {
 
 #[test]
 fn watch_exits_if_no_daemon_at_start() {
-    let output = Command::new(binary()).args(["query", "--watch", "--socket", "/no/such"]).output().unwrap();
-    assert_eq!(Outcome::from(output).code, Some(3));
+    assert_eq!(Sandbox::new().run("query --watch --socket /no/such").code, Some(3));
 }

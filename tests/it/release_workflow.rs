@@ -5,6 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
+use crate::support::scratch::executable_tempdir;
+
 const PROJECT_DIR: &str = env!("CARGO_MANIFEST_DIR");
 
 /// Returns the workflow's shell commands in order.
@@ -25,7 +27,7 @@ fn tag_workflow_runs_tests_before_release() {
     }
     assert_eq!([tests, artefacts], [".ci/run", ".ci/release"], "packaging/release requires both");
     // With a mismatched version, the script shows that it parsed its arguments but builds nothing.
-    let dir = tempfile::tempdir().unwrap();
+    let dir = executable_tempdir();
     let output_dir = dir.path().join("release").display().to_string();
     let output = Command::new("sh")
         .args(["-c", &release.replace("target/release-folder", &output_dir)])
@@ -46,7 +48,7 @@ fn wheel_with_wrong_platform_tag_is_refused() {
     for (libc, required_glibc, is_built) in
         [("gnu", "2.17", true), ("gnu", "2.3", true), ("gnu", "2.18", false), ("musl", "2.17", false)]
     {
-        let directory = tempfile::tempdir().unwrap();
+        let directory = executable_tempdir();
         let executable = directory.path().join("program");
         fs::write(&executable, format!("GLIBC_2.2.5\0GLIBC_{required_glibc}\0")).unwrap();
         let output = Command::new(Path::new(PROJECT_DIR).join("packaging/build"))

@@ -8,6 +8,7 @@ use std::process::{Command, Output, Stdio};
 
 use tempfile::TempDir;
 
+use super::scratch::executable_tempdir;
 use crate::fake_daemon::FakeDaemon;
 
 /// A client port that no daemon uses. A real daemon may be listening on the default port, where clients would find it.
@@ -63,7 +64,7 @@ pub struct Sandbox {
 
 impl Sandbox {
     pub fn new() -> Self {
-        Self { home: tempfile::tempdir().unwrap(), has_daemon_setting: false }
+        Self { home: executable_tempdir(), has_daemon_setting: false }
     }
 
     /// Writes the user's peermon.toml.
@@ -82,6 +83,11 @@ impl Sandbox {
         fs::write(dir.join("valid_ips.txt"), prefixes).unwrap();
     }
 
+    /// Replaces /etc/peermon. It does not exist unless the test creates it.
+    pub fn system_config_dir(&self) -> PathBuf {
+        self.home.path().join("etc/peermon")
+    }
+
     /// Builds a command for `program` in this sandbox. Its runtime directory is `run` in the home directory.
     pub fn program(&self, program: impl AsRef<OsStr>, arguments: &str) -> Command {
         let mut command = Command::new(program);
@@ -91,6 +97,7 @@ impl Sandbox {
             .env("PATH", env::var_os("PATH").unwrap_or_default())
             .env("HOME", self.home.path())
             .env("XDG_RUNTIME_DIR", self.home.path().join("run"))
+            .env("PEERMON_CONFIG_DIR", self.system_config_dir())
             .env("LC_ALL", "C")
             .current_dir(self.home.path())
             .stdin(Stdio::null());

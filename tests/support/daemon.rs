@@ -166,6 +166,16 @@ impl Host {
         outcome.stdout
     }
 
+    /// Runs `drain` or `undrain`. If a busy disk delays the daemon's write, repeats the command as its hint advises.
+    #[track_caller]
+    pub fn change_drain(&self, arguments: &str) {
+        let outcome = eventually(|| {
+            let outcome = self.run(arguments);
+            if outcome.stderr.contains(client::DRAIN_NOT_SAVED_MESSAGE) { Err(outcome.stderr) } else { Ok(outcome) }
+        });
+        assert_eq!(outcome.code, Some(0), "{arguments}: {outcome:?}");
+    }
+
     /// Repeats a command until it succeeds and its stdout satisfies `condition`.
     #[track_caller]
     pub fn wait_until(&self, arguments: &str, condition: impl Fn(&str) -> bool) {

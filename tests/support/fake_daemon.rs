@@ -43,6 +43,7 @@ pub struct FakeDaemon {
     dir: TempDir,
     placements: Arc<Mutex<Vec<Placement>>>,
     job_listings: Arc<AtomicU64>,
+    connections: Arc<AtomicU64>,
     behavior: Arc<Mutex<Behavior>>,
     tcp: Option<SocketAddr>,
 }
@@ -75,6 +76,7 @@ impl FakeDaemon {
             dir,
             placements: Arc::default(),
             job_listings: Arc::default(),
+            connections: Arc::default(),
             behavior: Arc::new(Mutex::new(behavior)),
             tcp,
         }
@@ -83,10 +85,12 @@ impl FakeDaemon {
     fn serve<S: Stream>(&self, accept: impl Fn() -> io::Result<S> + Send + 'static) {
         let (placements, behavior) = (Arc::clone(&self.placements), Arc::clone(&self.behavior));
         let job_listings = Arc::clone(&self.job_listings);
+        let connections = Arc::clone(&self.connections);
         thread::spawn(move || {
             while let Ok(stream) = accept() {
                 let (placements, behavior) = (Arc::clone(&placements), behavior.lock().unwrap().clone());
                 let job_listings = Arc::clone(&job_listings);
+                connections.fetch_add(1, Ordering::Relaxed);
                 thread::spawn(move || serve_client(stream, &behavior, &placements, &job_listings));
             }
         });
@@ -95,6 +99,11 @@ impl FakeDaemon {
     /// Changes the behaviour for new connections.
     pub fn set_behavior(&self, behavior: Behavior) {
         *self.behavior.lock().unwrap() = behavior;
+    }
+
+    /// How many connections it has accepted.
+    pub fn connections(&self) -> u64 {
+        self.connections.load(Ordering::Relaxed)
     }
 
     /// The path of its Unix socket.

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use super::command::binary;
 use super::daemon::{CLIENT_PORT, Host};
+use super::default_signals;
 
 /// The client. `hosts` has a link to the home directory of each destination.
 const SSH: &str = r#"exec bash -c '
@@ -21,8 +22,8 @@ exit 255' "$0" "$@""#;
 const SSHD: &str = r#"cd "${0%/*}" || exit 255
 umask 022
 exec 3<&0
-setsid env -i --default-signal HOME="$PWD" PATH="$PWD/bin:/usr/bin:/bin" SHELL=/bin/sh USER="$(id -un)" \
-    XDG_RUNTIME_DIR="$PWD/run" PEERMON_CLIENT_PORT=CLIENT_PORT_NUMBER \
+setsid ./default-signals env -i HOME="$PWD" PATH="$PWD/bin:/usr/bin:/bin" SHELL=/bin/sh USER="$(id -un)" \
+    XDG_RUNTIME_DIR="$PWD/run" PEERMON_CONFIG_DIR="$PWD/etc/peermon" PEERMON_CLIENT_PORT=CLIENT_PORT_NUMBER \
     bash -c '. ./login; exec sh -c "$1"' login "$1" <&3 3<&- &
 exec 3<&- <&- >&- 2>&-
 wait $!"#;
@@ -32,6 +33,7 @@ impl Host {
     /// remote command in `$1`.
     pub fn install_sshd(&self, login: &str) {
         self.sandbox.write_script("sshd", &SSHD.replace("CLIENT_PORT_NUMBER", &CLIENT_PORT.to_string()));
+        symlink(default_signals::program(), self.path("default-signals")).unwrap();
         self.write("login", login);
         fs::create_dir(self.path("bin")).unwrap();
         symlink(binary(), self.path("bin/peermon")).unwrap();

@@ -4,6 +4,7 @@
 
 pub mod command;
 pub mod daemon;
+pub mod default_signals;
 pub mod fake_daemon;
 pub mod local_ssh;
 pub mod nvml;
@@ -12,6 +13,7 @@ pub mod process;
 pub mod python;
 pub mod records;
 pub mod rows;
+pub mod scratch;
 pub mod simulation;
 pub mod skip;
 pub mod troubled_lab;

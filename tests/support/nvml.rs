@@ -10,7 +10,7 @@ use tempfile::TempDir;
 pub fn library_dir() -> &'static Path {
     static LIBRARY_DIR: OnceLock<TempDir> = OnceLock::new();
     let dir = LIBRARY_DIR.get_or_init(|| {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = super::scratch::executable_tempdir();
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/nvml/stub.c");
         let output = Command::new("cc")
             .args(["-shared", "-fPIC", "-O1", "-o"])

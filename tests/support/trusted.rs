@@ -5,7 +5,6 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use nix::sys::statvfs::{FsFlags, statvfs};
 use nix::unistd::geteuid;
 use tempfile::TempDir;
 
@@ -17,7 +16,7 @@ pub fn trusted_tempdir() -> Option<TempDir> {
         .chain([env!("CARGO_TARGET_TMPDIR").into(), "/var/lib".into()])
         .filter_map(|parent| parent.canonicalize().ok())
         .filter(|parent| parent.ancestors().all(is_trusted))
-        .filter(|parent| statvfs(parent).is_ok_and(|mount| !mount.flags().contains(FsFlags::ST_NOEXEC)))
+        .filter(|parent| super::scratch::allows_execution(parent))
         .find_map(|parent| tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir_in(parent).ok());
     if created.is_none() {
         super::skip::because("needs a home or runtime directory that other users cannot write to");

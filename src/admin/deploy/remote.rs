@@ -265,7 +265,7 @@ mod tests {
 
     #[test]
     fn hung_ssh_session_times_out() {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = crate::os::fs::executable_tempdir();
         let program = dir.path().join("ssh");
         write_executable(&program, "#!/bin/sh\necho peermon-net system Linux\nexec sleep 60\n");
         let transport = SshTransport { program: program.into(), args: Vec::new(), jobs: 1 };
@@ -278,7 +278,7 @@ mod tests {
 
     #[test]
     fn large_request_with_metacharacters_reaches_agent_intact() {
-        let home = tempfile::tempdir().unwrap();
+        let home = crate::os::fs::executable_tempdir();
         let bin = home.path().join("peermon/net/bin");
         fs::create_dir_all(&bin).unwrap();
         let program = bin.join("peermon");

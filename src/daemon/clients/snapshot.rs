@@ -190,17 +190,14 @@ mod tests {
         });
         let start = clock::now();
         let mut reads = 0;
-        while clock::now().since(start) < SNAPSHOT_MAX_AGE * 3 {
+        while reads < 1_000 || clock::now().since(start) < SNAPSHOT_MAX_AGE * 3 {
             assert!(reader.current().kernel_dropped_datagrams > 0);
             reads += 1;
         }
         let max_snapshots = clock::now().since(start).as_millis() / SNAPSHOT_MAX_AGE.as_millis() + 1;
         drop(reader);
         let snapshot_count = core.join().unwrap();
-        assert!(
-            (1..=max_snapshots).contains(&(snapshot_count as u128)) && reads > 1_000,
-            "{snapshot_count} for {reads} reads"
-        );
+        assert!((1..=max_snapshots).contains(&(snapshot_count as u128)), "{snapshot_count} for {reads} reads");
     }
 
     #[test]

@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn detects_shells_that_print_at_startup() {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = crate::os::fs::executable_tempdir();
         let is_quiet_script = |text: &str| {
             let path = dir.path().join("fish");
             crate::os::fs::write_executable(&path, text);

@@ -15,3 +15,10 @@ pub(crate) fn write_executable(path: &std::path::Path, text: &str) {
     let write = ["-c", r#"printf %s "$1" >"$0" && chmod 755 "$0""#];
     assert!(std::process::Command::new("/bin/sh").args(write).arg(path).arg(text).status().unwrap().success());
 }
+
+/// A temporary directory beside the test program, because /tmp may be mounted `noexec`.
+#[cfg(test)]
+pub(crate) fn executable_tempdir() -> tempfile::TempDir {
+    let test_program = std::env::current_exe().unwrap();
+    tempfile::tempdir_in(test_program.parent().unwrap()).unwrap()
+}

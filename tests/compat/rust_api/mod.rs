@@ -6,13 +6,15 @@ mod release_9c0b05fd;
 mod release_e0050a6;
 
 use crate::host::Host;
+use crate::support::wait::eventually;
 
 #[test]
 fn released_rust_programs_run() {
     let host = Host::running();
     let mut client = release_e0050a6::connect(&host.socket()).unwrap();
     assert_eq!(release_e0050a6::place_job(&mut client).unwrap(), "node1 fresh rack=7 2 cores");
-    release_11a464b::drain(&mut client, "new disk").unwrap();
+    // On a busy disk, the daemon may ask for the request to be repeated.
+    eventually(|| release_11a464b::drain(&mut client, "new disk").map_err(|error| error.to_string()));
     host.wait_for("query --all --json", "new disk");
 
     let error = release_e0050a6::connect(&host.path("missing")).unwrap_err();

@@ -13,6 +13,7 @@ use tempfile::TempDir;
 use super::{host_with_gpus, matching_slots};
 use crate::command::{binary, write_executable};
 use crate::support::nvml;
+use crate::support::scratch::executable_tempdir;
 
 /// A fake machine whose files a test creates.
 pub(super) struct Workstation {
@@ -22,7 +23,7 @@ pub(super) struct Workstation {
 
 impl Workstation {
     pub fn new() -> Self {
-        Self { root: tempfile::tempdir().unwrap(), with_library: true }
+        Self { root: executable_tempdir(), with_library: true }
     }
 
     pub fn write(&self, files: &[(&str, &str)]) -> &Self {
@@ -86,6 +87,7 @@ impl Workstation {
         let mut command = Command::new(binary());
         command.args(["sense", "--read", "--glance", "--proc-root"]).arg(self.root.path());
         command.env_clear().env("HOME", self.root.path()).env("NVML_STUB", self.path("nvml"));
+        command.env("PEERMON_CONFIG_DIR", self.path("etc/peermon"));
         command.env("PATH", format!("{}:/usr/bin:/bin", self.path("bin").display()));
         if self.with_library {
             command.env("LD_LIBRARY_PATH", nvml::library_dir());

@@ -8,6 +8,7 @@ use tempfile::TempDir;
 use crate::command::Outcome;
 use crate::support::daemon::Host;
 use crate::support::process::Process;
+use crate::support::scratch::executable_tempdir;
 use crate::support::wait::{ensure, eventually};
 
 /// Hosts named node1, node2 and so on. Jobs are submitted on node1.
@@ -31,7 +32,7 @@ impl Cluster {
             host.install_sshd("");
             host.start(name);
         }
-        let cluster = Self { hosts, directory: tempfile::tempdir().unwrap() };
+        let cluster = Self { hosts, directory: executable_tempdir() };
         cluster.hosts[0].wait_until("query", |stdout| stdout.lines().count() == gpus.len());
         if gpus.iter().any(|count| *count > 0) {
             cluster.wait_for_free_gpus(gpus.iter().sum());
