@@ -13,6 +13,9 @@ use crate::command::{Outcome, Sandbox, check_failure};
 use crate::support::process::Process;
 use crate::support::wait::{ensure, eventually};
 
+/// A peermon that is installed on this machine holds the default UDP ports.
+const GOSSIP_PORT: u16 = 21_288;
+
 /// A host of a private network, with its own loopback address.
 struct Host {
     sandbox: Sandbox,
@@ -26,7 +29,7 @@ impl Host {
         let address = format!("127.71.{test_number}.{host}");
         let port = 21_000 + u16::from(test_number) * 10 + u16::from(host);
         let settings = format!(
-            "# mine\n[gossip]\ninterval = 0.5\n[host]\nadvertise = \"{address}\"\nname = \"host{host}\"\n[client]\nport = {port}\ntcp = false\n"
+            "# mine\n[gossip]\nport = {GOSSIP_PORT}\ninterval = 0.5\n[host]\nadvertise = \"{address}\"\nname = \"host{host}\"\n[client]\nport = {port}\ntcp = false\n"
         );
         let sandbox = Sandbox::new().with_settings(&settings);
         fs::create_dir(sandbox.home.path().join("run")).unwrap();
@@ -61,7 +64,12 @@ impl Host {
         text.lines().map(|line| line.split('#').next().unwrap().trim().to_owned()).find(|key| !key.is_empty())
     }
 
+    /// Invites on the TCP port that `join` tries by default.
     fn invite(&self, options: &str) -> Invitation {
+        self.spawn_invite(&format!("--listen 1288 {options}"))
+    }
+
+    fn spawn_invite(&self, options: &str) -> Invitation {
         let mut command = self.sandbox.peermon(&format!("invite {options}"));
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let stdout = BufReader::new(child.stdout.take().unwrap());
@@ -200,7 +208,7 @@ fn invite_address(host: &str) -> SocketAddr {
 #[test]
 fn join_transfers_key_and_connects_daemons() {
     let (inviter, joiner) = (Host::new(1, 1).with_key().with_daemon(), Host::new(1, 2));
-    let seeds = "# ours\n127.71.1.9:1288 # is off\nno end";
+    let seeds = "# ours\n127.71.1.9:21288 # is off\nno end";
     fs::write(joiner.config_path("machines.txt"), seeds).unwrap();
     let joiner = joiner.with_daemon();
     let invitation = inviter.invite("");
@@ -216,7 +224,7 @@ fn join_transfers_key_and_connects_daemons() {
 
     assert_eq!(joiner.key(), inviter.key());
     assert_eq!(fs::metadata(joiner.config_path("gossip.key")).unwrap().permissions().mode() & 0o7777, 0o600);
-    let expected_seeds = format!("{seeds}\n{}:1288\n", inviter.address);
+    let expected_seeds = format!("{seeds}\n{}:{GOSSIP_PORT}\n", inviter.address);
     assert_eq!(fs::read_to_string(joiner.config_path("machines.txt")).unwrap(), expected_seeds);
     let settings = fs::read_to_string(joiner.config_path("peermon.toml")).unwrap();
     assert!(settings.starts_with("# mine\n") && settings.contains("require_key = true"), "{settings}");
@@ -403,12 +411,12 @@ fn invite_fails_on_expiry_missing_key_or_busy_port() {
     assert_eq!((invite_outcome.stdout.as_str(), invite_outcome.code), ("", Some(5)), "{invite_outcome:?}");
     assert!(invite_outcome.stderr.contains("the code expired; 0 of 1 hosts joined"), "{invite_outcome:?}");
     check_failure(&keyless_host.sandbox.run("invite"), 2, "this network is open", "peermon keygen");
-    let occupied_port = TcpListener::bind(invite_address(&inviter.address)).unwrap();
-    let mut invitation = inviter.invite("--uses 3");
-    let join_outcome = Host::new(6, 3).join(&format!("{}:1289", inviter.address), &invitation.code);
+    let occupied_port = TcpListener::bind((inviter.address.as_str(), GOSSIP_PORT)).unwrap();
+    let mut invitation = inviter.spawn_invite("--uses 3");
+    let join_outcome = Host::new(6, 3).join(&format!("{}:21289", inviter.address), &invitation.code);
     assert_eq!(join_outcome.code, Some(0), "{join_outcome:?}");
     assert!(invitation.next_line().contains("has joined"));
     invitation.stop();
-    check_failure(&inviter.sandbox.run("invite --listen 1288"), 2, "cannot listen on TCP port 1288", "--listen PORT");
+    check_failure(&inviter.sandbox.run("invite --listen 21288"), 2, "cannot listen on TCP port 21288", "--listen PORT");
     drop(occupied_port);
 }
