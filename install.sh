@@ -111,11 +111,17 @@ read_options() {
     [ $purge = no ] || [ $uninstall = yes ] || fail 2 "--purge requires --uninstall" "sudo ./install.sh --uninstall --purge"
     [ $user = no ] || [ -z "$machine_option" ] ||
         fail 2 "$machine_option cannot be used with --user" "see ./install.sh --help"
+}
+
+check_prerequisites() {
+    [ "$(uname -s)" = Linux ] ||
+        fail 1 "peermon runs only on Linux, and this is $(uname -s)" "a laptop needs only ssh to use a lab; see 'From a laptop' in docs/user-guide.md"
     [ $user = yes ] || [ -n "$destdir" ] || [ "$(id -u)" = 0 ] ||
         fail 2 "a system-wide installation requires root" "run sudo ./install.sh, or ./install.sh --user to install without root"
 }
 
 read_options "$@"
+check_prerequisites
 # The caller's environment may select a different daemon.
 unset PEERMON_SOCKET PEERMON_CLIENT_PORT PEERMON_CONFIG_DIR
 case $user-$uninstall in

@@ -6,7 +6,7 @@ find_builder() {
     builder=
     builder_home=${HOME:-/}
     if [ "$(id -u)" = 0 ] && [ "${SUDO_USER:-root}" != root ] && has runuser; then
-        home=$(awk -F: -v name="$SUDO_USER" '$1 == name { print $6 }' /etc/passwd)
+        home=$(entry passwd "$SUDO_USER" | awk -F: '{ print $6 }')
         [ -z "$home" ] || builder=$SUDO_USER builder_home=$home
     fi
 }
@@ -23,11 +23,21 @@ as_builder() {
 # Sets $build_path, which only builds use: under sudo, root must not run programs from a user's directory.
 find_rust() {
     build_path=$PATH
-    if ! has cargo || ! has rustc; then
-        # rustup's directory is not in PATH until the next login.
+    if ! has cargo || ! is_recent_rust "$(rust_version)"; then
+        # rustup's directory is not in sudo's PATH, nor in the user's until the next login.
         build_path="${CARGO_HOME:-$builder_home/.cargo}/bin:$PATH"
     fi
     where cargo >/dev/null && where rustc >/dev/null
+}
+
+# Prints the version of the rustc in $build_path, or nothing if it does not run.
+rust_version() {
+    as_builder rustc --version 2>/dev/null | sed -n 's/^rustc \([0-9][0-9.]*\).*/\1/p'
+}
+
+# is_recent_rust VERSION
+is_recent_rust() {
+    [ -n "$1" ] && echo "$1.$OLDEST_RUST" | awk -F. '{ exit !($1 > $4 || $1 == $4 && $2 >= $5) }'
 }
 
 # where PROGRAM: looks it up in $build_path, as the builder, whose home root may be unable to read.
@@ -40,9 +50,9 @@ require_rust() {
     get_rust="curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh, then run ./install.sh again"
     needed="Rust $OLDEST_RUST or newer is needed to build"
     find_rust || fail 1 "$needed (no cargo and rustc in PATH or ${CARGO_HOME:-$builder_home/.cargo}/bin)" "$get_rust"
-    found=$(as_builder rustc --version 2>/dev/null | sed -n 's/^rustc \([0-9][0-9.]*\).*/\1/p')
+    found=$(rust_version)
     [ -n "$found" ] || fail 1 "rustc does not run (tried $(where rustc) --version)" "rustup default stable, or $get_rust"
-    if ! echo "$found.$OLDEST_RUST" | awk -F. '{ exit !($1 > $4 || $1 == $4 && $2 >= $5) }'; then
+    if ! is_recent_rust "$found"; then
         ! where rustup >/dev/null || get_rust="rustup update stable && rustup default stable, then run ./install.sh again"
         fail 1 "$needed (found $found, $(where rustc))" "$get_rust"
     fi
@@ -71,7 +81,7 @@ build() {
 }
 
 run_cargo() {
-    say "building peermon; the first build takes a few minutes"
+    say "building peermon; the first build takes about 4 minutes on two cores and needs 2 GiB of memory"
     as_builder cargo build --release --locked --bin peermon ||
         fail 1 "cargo build --release --locked failed (see above)" "to build offline, run cargo fetch --locked on a connected host and copy its CARGO_HOME"
     # Ask Cargo, because the environment or a configuration file can move the target directory.

@@ -65,3 +65,27 @@ answers() {
         sleep 0.2
     done
 }
+
+# quoted TEXT: prints TEXT as one shell word.
+quoted() {
+    case $1 in
+    *[!A-Za-z0-9/._+-]*) printf "'%s'\n" "$(printf '%s\n' "$1" | sed "s/'/'\\\\''/g")" ;;
+    *) printf '%s\n' "$1" ;;
+    esac
+}
+
+# Prints three commands that work as they are, even before PATH is changed.
+suggest_commands() {
+    invocation=peermon
+    [ "$(command -v peermon)" = "$peermon" ] || invocation=$(quoted "$peermon")
+    [ "$sysconfdir" = /etc ] || invocation="env PEERMON_CONFIG_DIR=$settings $invocation"
+
+    if [ "$(setting host.collector false)" = true ]; then
+        # A job would wait until another host joins.
+        printf '\nNow list the hosts, check the daemon, or open the live view:\n'
+        printf '    %s\n' "$invocation query --all" "$invocation status" "$invocation top"
+    else
+        printf '\nNow list the hosts, run a job, or open the live view:\n'
+        printf '    %s\n' "$invocation query" "$invocation run -- echo hello" "$invocation top"
+    fi
+}

@@ -120,6 +120,7 @@ install_machine() {
     settle_network --mark "$unfinished"
     begin_manifest
     require_settings
+    keep_replaced_program
     put_files
     service enable
     if [ "$start" = no ]; then
@@ -131,6 +132,7 @@ install_machine() {
     bring_up
     # shellcheck disable=SC2086 # Each is a word.
     "$peermon" setup next $joins
+    suggest_commands
 }
 
 uninstall_machine() {
@@ -144,6 +146,7 @@ uninstall_machine() {
         # Remove the runtime files of all ports, runtime drop-ins and the restart marker.
         rm -rf /run/peermon /run/peermon.stopped /run/systemd/system/peermon.service.d "$unfinished"
         [ "$purge" = no ] || rm -rf "$settings" /var/lib/peermon
+        rm -f "$binaries"/.peermon.replaced.*
         remove_files "$manifest"
         ! systemd_runs || systemctl daemon-reload
     elif is_packaged; then

@@ -99,14 +99,6 @@ start_user_daemon() {
     answers 15 || fail 1 "the daemon does not answer (tried $peermon query --status)" "run $peermon daemon --user in the foreground to see the error"
 }
 
-# Other hosts with this home may still run the old executable, and NFS would take a deleted one from under them.
-keep_replaced_program() {
-    [ -f "$peermon" ] && ! cmp -s "$stage$peermon" "$peermon" || return 0
-    find "$binaries/" -maxdepth 1 -name '.peermon.replaced.*' -ctime +30 -exec rm -f {} +
-    ln -f "$peermon" "$binaries/.peermon.replaced.$(stat -c %i "$peermon")" ||
-        say "cannot keep the old executable; jobs that use it on other hosts may end"
-}
-
 # shellcheck disable=SC2086 # Each of those to join is a word.
 install_user() {
     set_user_folders
@@ -125,6 +117,7 @@ install_user() {
     program setup private-ports
     start_user_daemon
     "$peermon" setup next --user $joins
+    suggest_commands
 }
 
 uninstall_user() {

@@ -1,5 +1,7 @@
 //! POSIX shell quoting, so that suggested commands are safe whatever a path contains.
 
+use std::env;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// Quotes `text` as one shell word.
@@ -23,6 +25,19 @@ pub fn join(words: &[String]) -> String {
 #[must_use]
 pub fn quote_path(path: &Path) -> String {
     quote(&path.to_string_lossy())
+}
+
+/// The command line that runs peermon as root. It has the full path, because sudo does not search /usr/local/bin on RHEL.
+/// It never names a user's own copy, which root should not run.
+#[must_use]
+pub fn sudo_peermon(arguments: &str) -> String {
+    let executable = env::current_exe().unwrap_or_default();
+    let is_owned_by_root = executable.metadata().is_ok_and(|metadata| metadata.uid() == 0);
+    if is_owned_by_root && executable != Path::new("/usr/bin/peermon") {
+        format!("sudo {} {arguments}", quote_path(&executable))
+    } else {
+        format!("sudo peermon {arguments}")
+    }
 }
 
 #[cfg(test)]

@@ -73,13 +73,16 @@ fn suggested_commands(install_output: &str) -> Vec<&str> {
 fn commands_suggested_by_installer_work() {
     let Some(machine) = Machine::new("ada") else { return };
     let install_output = machine.install("--user --open");
-    let [keygen, set_path, start_daemon] = suggested_commands(&install_output)[..] else { panic!("{install_output}") };
+    // install_first_use.rs runs the last three.
+    let [keygen, set_path, start_daemon, _, _, _] = suggested_commands(&install_output)[..] else {
+        panic!("{install_output}")
+    };
     machine.stdout_of(keygen);
     assert_eq!(fs::metadata(machine.home_path(".config/peermon/gossip.key")).unwrap().mode() & 0o777, 0o600);
     check_contains(&machine.daemon_status(), &[r#""keyed":false"#]);
     let install_output = machine.install("--user");
     check_contains(&machine.daemon_status(), &[r#""keyed":true"#]);
-    let [invite, _, _] = suggested_commands(&install_output)[..] else { panic!("{install_output}") };
+    let [invite, _, _, _, _, _] = suggested_commands(&install_output)[..] else { panic!("{install_output}") };
     let invitation = machine.shell(&format!("{invite} --expire 1"));
     assert_eq!((invitation.stdout.len(), invitation.code), ("123-456-788\n".len(), Some(5)), "{invitation:?}");
     assert_eq!(machine.stdout_of(&format!("{set_path}\npeermon query")), "ada\n");
@@ -330,7 +333,7 @@ fn xdg_directories_are_honoured() {
     assert_eq!(files, expected.into_iter().collect());
     assert!(machine.list_files("/mnt/my config").contains("peermon/peermon.toml"));
     assert!(machine.list_files("/mnt/data").contains("peermon/installed"));
-    let start_command = outcome.stdout.lines().last().unwrap();
+    let start_command = outcome.stdout.lines().skip_while(|line| !line.starts_with("After a reboot")).nth(1).unwrap();
     assert!(start_command.starts_with("    XDG_CONFIG_HOME='/mnt/my config' "), "{start_command}");
     let outcome = machine.install_with(variables, "--uninstall --user");
     assert_eq!(outcome.code, Some(0), "{outcome:?}");

@@ -37,7 +37,7 @@ fn check_command_fails(machine: &Machine, setup_script: &str, line: &str, code: 
 fn install_command_with_stubs(machine: &Machine, programs: &[(&str, &str)]) -> String {
     machine.stdout_of(
         "rm -rf /mnt/bin && mkdir /mnt/bin && cd /usr/bin &&
-         for tool in awk cat cmp df dirname du env grep id mkdir readlink rm sed stat tr dash dpkg; do ln -s /usr/bin/$tool /mnt/bin/$tool; done",
+         for tool in awk cat cmp df dirname du env grep id mkdir readlink rm sed stat tr uname dash dpkg; do ln -s /usr/bin/$tool /mnt/bin/$tool; done",
     );
     for (name, lines) in programs {
         fs::write(machine.path("/mnt/bin").join(name), format!("#!/usr/bin/dash\n{lines}\n")).unwrap();
@@ -82,6 +82,17 @@ fn outdated_rust_is_reported_with_version() {
         let message = format!("Rust 1.88 or newer is needed to build (found {version}, /mnt/bin/rustc)");
         check_command_fails(&machine, "", &line, 1, &message, "sh.rustup.rs");
     }
+}
+
+#[test]
+fn macos_gets_laptop_hint() {
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
+    machine.install_stub("uname", "echo Darwin");
+    for arguments in ["", "--user"] {
+        let line = format!("dash '{SOURCE}/install.sh' {arguments}");
+        check_command_fails(&machine, "", &line, 1, "only on Linux", "'From a laptop' in docs/user-guide.md");
+    }
+    assert!(crate::doc_pages::read_page("user-guide.md").contains("# From a laptop\n"));
 }
 
 #[test]

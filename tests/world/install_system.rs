@@ -704,6 +704,57 @@ fn sudo_install_builds_as_invoking_user() {
 }
 
 #[test]
+fn sudo_install_finds_directory_account() {
+    let Some(machine) = fresh_machine() else { return };
+    add_user_with_rust(&machine, &[]);
+    // As with LDAP, only the name service knows ben.
+    machine.stdout_of("grep ^ben: /etc/passwd >/mnt/directory && sed -i /^ben:/d /etc/passwd");
+    machine.install_stub("getent", r#"[ "$*" != "passwd ben" ] || exec cat /mnt/directory; exec /usr/bin/getent "$@""#);
+    machine.install_stub("runuser", r#"echo "$2" >/mnt/builder; shift 3; exec "$@""#);
+
+    let outcome = install_with_sudo(&machine);
+    assert_eq!(outcome.code, Some(0), "{outcome:?}");
+    assert_eq!(machine.stdout_of("cat /mnt/builder"), "ben\n");
+}
+
+#[test]
+fn old_system_rust_yields_to_rustup() {
+    let Some(machine) = fresh_machine() else { return };
+    add_user_with_rust(&machine, &[]);
+    machine.install_stub("rustc", "echo 'rustc 1.85.0 (0123456789 2025-01-01)'");
+    machine.install_stub("cargo", "exit 1");
+
+    let outcome = install_with_sudo(&machine);
+    assert_eq!(outcome.code, Some(0), "{outcome:?}");
+    assert_eq!(machine.stdout_of("cat /mnt/built/by"), "ben\n");
+}
+
+#[test]
+fn upgrade_keeps_replaced_program() {
+    let Some(machine) = fresh_machine() else { return };
+    machine.install("--no-start --prefix /mnt/shared");
+    let inode = machine.stdout_of("stat -c %i /mnt/shared/bin/peermon");
+
+    machine.stdout_of("echo newer >>/mnt/peermon");
+    machine.install("--no-start --prefix /mnt/shared");
+    assert_eq!(machine.stdout_of("stat -c %i /mnt/shared/bin/.peermon.replaced.*"), inode);
+
+    machine.install("--uninstall --prefix /mnt/shared");
+    assert!(!machine.path("/mnt/shared/bin").exists());
+}
+
+#[test]
+fn sudo_hints_have_full_path() {
+    let Some(machine) = fresh_machine() else { return };
+    machine.install("");
+
+    let refused = machine.shell("runuser -u nobody -- peermon invite");
+    check_contains(&refused.stderr, &["sudo /usr/local/bin/peermon invite"]);
+    let invitation = machine.shell("peermon invite --expire 1");
+    check_contains(&invitation.stderr, &["sudo /usr/local/bin/peermon join 10.9.8.7"]);
+}
+
+#[test]
 fn root_runs_no_tool_from_user_directories() {
     let Some(machine) = fresh_machine() else { return };
     let logging_wrapper =

@@ -23,7 +23,7 @@ use crate::model::HostName;
 use crate::os::net::listeners;
 use crate::os::net::udp::{self, UdpSocket};
 use crate::os::process::{privileges, processes, tool};
-use crate::os::services;
+use crate::os::{services, shell};
 
 /// Timeout for systemctl and journalctl.
 const SYSTEMD_COMMAND_TIMEOUT: Duration = Duration::from_millis(500);
@@ -194,7 +194,8 @@ fn diagnose_missing_daemon(input: &DoctorInput, symptom: &str) -> Finding {
             let start_command = match input.daemon_scope {
                 DaemonScope::System if Path::new(INIT_SCRIPT).exists() => services::service_command("start", "peermon"),
                 DaemonScope::System => {
-                    "sudo peermon daemon --detach, or peermon daemon --user --detach for a private network".to_owned()
+                    let start = shell::sudo_peermon("daemon --detach");
+                    format!("{start}, or peermon daemon --user --detach for a private network")
                 }
                 DaemonScope::User => "peermon daemon --user --detach".to_owned(),
             };

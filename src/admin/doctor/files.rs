@@ -190,7 +190,7 @@ pub(crate) fn check_files(input: &DoctorInput, config_files: &ConfigFiles) -> Fi
         [config_files.seeds.as_ref().err(), config_files.valid_ips.as_ref().err(), config_files.key.as_ref().err()];
     if let Some(error) = errors.into_iter().flatten().next() {
         return match is_expected_permission_error(error, input.uid) {
-            true => DoctorCheck::Files.skip(format!("{error}; run sudo peermon doctor to check it")),
+            true => DoctorCheck::Files.skip(format!("{error}; run {} to check it", shell::sudo_peermon("doctor"))),
             false => DoctorCheck::Files.fail(error.to_string(), file_error_hint(error)),
         };
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::config::paths::DaemonScope;
 use crate::os::process::{privileges, tool};
+use crate::os::shell;
 
 /// Timeout for firewall tools.
 const FIREWALL_COMMAND_TIMEOUT: Duration = Duration::from_millis(500);
@@ -48,7 +49,8 @@ pub(crate) fn open_ports_command(port: u16, scope: DaemonScope) -> String {
     match scope {
         DaemonScope::System => {
             format!(
-                "sudo nft insert rule inet filter input {accept_rule}; run sudo peermon doctor to find the exact chain"
+                "sudo nft insert rule inet filter input {accept_rule}; run {} to find the exact chain",
+                shell::sudo_peermon("doctor")
             )
         }
         // Under sudo, doctor would check the system daemon instead.

@@ -307,7 +307,7 @@ impl DoctorInput {
                 format!("kill {} and start the daemon again", running_daemon.status.pid)
             }
             (_, Err(_)) if self.deployment.is_some() => "peermon net up".to_owned(),
-            (DaemonScope::System, Err(_)) => "sudo peermon daemon --detach".to_owned(),
+            (DaemonScope::System, Err(_)) => shell::sudo_peermon("daemon --detach"),
             (DaemonScope::User, Err(_)) => "peermon daemon --user --detach".to_owned(),
         }
     }

@@ -95,7 +95,7 @@ fn read_keys(status: &DaemonStatus, diagnostics: &Checkup) -> Result<Vec<String>
             return Err(Failure::new(
                 Exit::Refused,
                 error,
-                "run sudo peermon invite; inviting requires read access to the key",
+                format!("run {}; inviting requires read access to the key", shell::sudo_peermon("invite")),
             ));
         }
         Err(error) => return Err(key_file_failure(&error.into())),
@@ -136,7 +136,11 @@ fn join_instructions(args: &InviteArgs, diagnostics: &Checkup, address: SocketAd
         SocketAddr::V6(v6) => format!("[{}]", v6.ip()),
         SocketAddr::V4(v4) => v4.ip().to_string(),
     };
-    let (sudo, user) = if diagnostics.private { ("", " --user") } else { ("sudo ", "") };
+    let (join, install) = if diagnostics.private {
+        ("peermon join".to_owned(), "./install.sh --user")
+    } else {
+        (shell::sudo_peermon("join"), "sudo ./install.sh")
+    };
     let target_hosts_phrase =
         if args.uses == 1 { "On the new host".to_owned() } else { format!("On each of the {} new hosts", args.uses) };
     let expiry_text = match (args.expire / 60, args.expire % 60) {
@@ -144,8 +148,8 @@ fn join_instructions(args: &InviteArgs, diagnostics: &Checkup, address: SocketAd
         _ => format!("{} seconds", args.expire),
     };
     format!(
-        "{target_hosts_phrase}, run one of these commands within {expiry_text} and enter the code below:\n    {sudo}peermon join {host}\n    \
-         {sudo}./install.sh{user} --join {host}      # if peermon is not installed yet\n"
+        "{target_hosts_phrase}, run one of these commands within {expiry_text} and enter the code below:\n    {join} {host}\n    \
+         {install} --join {host}      # if peermon is not installed yet\n"
     )
 }
 
