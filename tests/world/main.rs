@@ -48,6 +48,7 @@ mod simulate;
 mod ssh_placement;
 mod systemd_units;
 mod top;
+mod transcripts;
 
 #[allow(dead_code, reason = "shared with the fleets")]
 #[path = "../fleets/forged.rs"]

@@ -4,7 +4,6 @@
 //! output must have the shape shown. Blocks marked `not run` need several hosts, so only their programs and options
 //! are checked.
 
-use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs;
 use std::path::Path;
@@ -14,6 +13,8 @@ use peermon::commands::invocation::Invocation;
 
 use crate::doc_pages::read_page;
 use crate::machine::{Machine, SOURCE};
+use crate::support::wait::eventually;
+use crate::transcripts::{compare_output, parse_transcript};
 
 /// Returns the README without HTML comments.
 fn readme() -> String {
@@ -57,74 +58,103 @@ pub fn code_blocks(text: &str) -> Vec<Block> {
     blocks
 }
 
-/// Returns each command of a transcript with its documented output.
-fn parse_transcript(block: &Block) -> Vec<(&str, Vec<&str>)> {
-    let mut entries = Vec::new();
-    for line in &block.lines {
-        match (line.strip_prefix("$ "), entries.last_mut()) {
-            (Some(command), _) => entries.push((command, Vec::new())),
-            (None, Some((_, output))) => output.push(line.as_str()),
-            (None, None) => panic!("a transcript begins with a command, not with '{line}'"),
-        }
-    }
-    entries
-}
-
-/// Normalises lines for comparison, ignoring numbers, numbered names, units and column widths.
-fn shapes<'a>(lines: impl IntoIterator<Item = &'a str>) -> BTreeSet<String> {
-    lines.into_iter().map(shape).filter(|shape| !shape.is_empty()).collect()
-}
-
-fn shape(line: &str) -> String {
-    const UNITS: [&str; 8] = ["s", "min", "h", "d", "bytes", "KiB", "MiB", "GiB"];
-    let mut args: Vec<&str> = Vec::new();
-    for word in line.split_whitespace() {
-        let bare = word.trim_end_matches([',', '.', ';', ')']);
-        let is_number = word.contains(|char: char| char.is_ascii_digit());
-        let follows_number = args.last() == Some(&"#");
-        if !(follows_number && (is_number || UNITS.contains(&bare))) {
-            args.push(if is_number { "#" } else { word });
-        }
-    }
-    args.join(" ")
-}
-
-/// A machine on which peermon is installed and a demo is running.
+/// A machine on which peermon is installed. Once a demo is running, commands use that instead of the installed daemon.
 struct ExampleRunner {
     machine: Machine,
-    demo_output: String,
+    demo_output: Option<String>,
 }
 
 impl ExampleRunner {
-    fn new() -> Option<Self> {
-        let machine = Machine::new("ada")?;
+    fn without_demo(host_name: &str) -> Option<Self> {
+        let machine = Machine::new(host_name)?;
         machine.install("--user");
-        let demo_output = machine.start_demo("");
-        Some(Self { machine, demo_output })
+        Some(Self { machine, demo_output: None })
+    }
+
+    fn new() -> Option<Self> {
+        let mut runner = Self::without_demo("ada")?;
+        runner.demo_output = Some(runner.machine.start_demo(""));
+        Some(runner)
     }
 
     /// Runs `script` in the project directory and returns its output.
     #[track_caller]
     fn run(&self, script: &str) -> String {
-        let export_socket = self.demo_output.lines().find(|line| line.contains("export PEERMON_SOCKET=")).unwrap();
-        let exports = r#"export PATH="$HOME/.local/bin:$PATH" PEERMON_BINARY=/mnt/peermon TERM=dumb"#;
+        let export_socket = match &self.demo_output {
+            Some(output) => output.lines().find(|line| line.contains("export PEERMON_SOCKET=")).unwrap(),
+            None => "",
+        };
+        let exports = r#"export PATH="$HOME/.local/bin:$PATH" PEERMON_BINARY=/mnt/peermon TERM=dumb LC_ALL=C.UTF-8"#;
         self.machine.stdout_of(&format!("set -e\ncd '{SOURCE}'\n{exports}\n{export_socket}\n{script}"))
     }
 
     #[track_caller]
-    fn check_transcript(&self, command: &str, output: Vec<&str>) {
-        let actual = match command {
-            "peermon demo" => self.demo_output.clone(),
-            command => self.run(&format!("script -qec '{command}' /dev/null")),
-        };
-        let missing: Vec<String> = shapes(output).difference(&shapes(actual.lines())).cloned().collect();
-        assert!(missing.is_empty(), "{command}: no line matches {missing:#?} in\n{actual}");
+    fn run_on_terminal(&self, command: &str) -> String {
+        match command {
+            "peermon demo" => self.demo_output.clone().unwrap(),
+            command => self.run(&format!("script -qec {} /dev/null", shlex::try_quote(command).unwrap())),
+        }
     }
+
+    #[track_caller]
+    fn check_transcript(&self, block: &Block) {
+        for (command, documented) in parse_transcript(block) {
+            let compare = || compare_output(command, &documented, &self.run_on_terminal(command));
+            if self.demo_output.is_some() && command.starts_with("peermon ") {
+                // Some columns, such as GPU IDLE, appear only once the demo has run for a few seconds.
+                eventually(compare);
+            } else {
+                compare().unwrap_or_else(|error| panic!("{error}"));
+            }
+        }
+    }
+
+    #[track_caller]
+    fn run_examples(&self, examples: impl IntoIterator<Item = Block>) {
+        let mut examples_run = 0;
+        for block in examples {
+            let text = block.lines.join("\n");
+            match block.kind.as_str() {
+                "sh" => {
+                    assert_ne!(self.run(&text), "", "{text}");
+                    examples_run += 1;
+                }
+                "console" => {
+                    self.check_transcript(&block);
+                    examples_run += 1;
+                }
+                "toml" => {
+                    self.run(&format!("cat >>~/.config/peermon/peermon.toml <<'END'\n{text}\nEND"));
+                }
+                "sh not run" | "console not run" => {}
+                other => panic!("unknown kind of code block: '{other}'"),
+            }
+        }
+        assert!(examples_run > 0, "the page has no executable example");
+    }
+}
+
+/// The README's examples above this heading use the installed daemon.
+const DEMO_HEADING: &str = "\n## Demo\n";
+
+#[test]
+fn readme_one_machine_output_matches() {
+    let Some(runner) = ExampleRunner::without_demo("node1") else { return };
+    runner.run_examples(code_blocks(readme().split_once(DEMO_HEADING).unwrap().0));
 }
 
 #[test]
 fn readme_examples_run() {
-    run_examples(code_blocks(&readme()));
+    run_examples(code_blocks(readme().split_once(DEMO_HEADING).unwrap().1));
+}
+
+/// Other tests run the `sh` blocks of these pages.
+#[test]
+fn guide_transcripts_match_demo() {
+    let Some(runner) = ExampleRunner::new() else { return };
+    for page in ["jobs.md", "monitoring.md", "troubleshooting.md", "integrations.md", "teaching-lab.md"] {
+        runner.run_examples(code_blocks(&read_page(page)).into_iter().filter(|block| block.kind == "console"));
+    }
 }
 
 #[test]
@@ -141,25 +171,7 @@ fn quickstart_transcripts_match_actual_output() {
 #[track_caller]
 fn run_examples(examples: impl IntoIterator<Item = Block>) {
     let Some(runner) = ExampleRunner::new() else { return };
-    let mut examples_run = 0;
-    for block in examples {
-        match block.kind.as_str() {
-            "sh" => {
-                assert_ne!(runner.run(&block.lines.join("\n")), "", "{:?}", block.lines);
-                examples_run += 1;
-            }
-            "console" => parse_transcript(&block).into_iter().for_each(|(command, output)| {
-                runner.check_transcript(command, output);
-                examples_run += 1;
-            }),
-            "toml" => {
-                runner.run(&format!("cat >>~/.config/peermon/peermon.toml <<'END'\n{}\nEND", block.lines.join("\n")));
-            }
-            "sh not run" | "console not run" => {}
-            other => panic!("unknown kind of code block: '{other}'"),
-        }
-    }
-    assert!(examples_run > 0, "the page has no executable example");
+    runner.run_examples(examples);
 }
 
 /// Upper bound on the resident memory of the shipped daemon in a small network.

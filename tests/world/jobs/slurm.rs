@@ -7,7 +7,8 @@ use crate::readme::code_blocks;
 #[test]
 fn documented_array_is_converted() {
     let mut script = format!("{}\nstart_ada_network 1 1\n", include_str!("detached.bash"));
-    for (name, block) in ["slurm.sh", "fit.sh", "submit.sh"].into_iter().zip(code_blocks(&read_page("slurm.md"))) {
+    let scripts = code_blocks(&read_page("slurm.md")).into_iter().filter(|block| block.kind == "sh");
+    for (name, block) in ["slurm.sh", "fit.sh", "submit.sh"].into_iter().zip(scripts) {
         script += &format!("cat >{name} <<'END'\n{}\nEND\n", block.lines.join("\n"));
     }
     script += r#"

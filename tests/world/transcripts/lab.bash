@@ -1,0 +1,27 @@
+# shellcheck shell=bash
+# The lab of the manual's transcripts, built on ../jobs/detached.bash: two hosts with two GPUs each.
+start_ada_network 2 2
+
+printf '#!/bin/sh\nexec python3 "$@"\n' >/mnt/stand-ins/python
+chmod +x /mnt/stand-ins/python
+cat >train.py <<'END'
+import sys
+print("epoch 1: loss 0.93", flush=True)
+if sys.argv[1:] == ["--seed", "2"]:
+    raise RuntimeError("out of memory")
+print("epoch 2: loss 0.41")
+END
+
+run_on_terminal() {
+    echo '=== next command ==='
+    TERM=dumb script -qec "$1" /dev/null </dev/null
+}
+
+# Runs three jobs, of which the second fails.
+run_sweep() {
+    local seed
+    for seed in 1 2 3; do
+        peermon run --detach --gpu 1 --name "seed$seed" -- python train.py --seed "$seed"
+    done
+    exits 1 failed peermon wait 'seed*'
+}
