@@ -33,6 +33,7 @@ use crate::model::{
 };
 use crate::os::clock;
 use crate::os::net::peer::PeerConnection;
+use crate::os::process::identity::machine_identity;
 use crate::wire::client::{FRAME_HEADER_LEN, FrameError, Reply, Request, decode_reply, encode_request, reply_len};
 
 #[doc(inline)]
@@ -197,6 +198,14 @@ impl Client {
         }
     }
 
+    /// Whether the daemon runs on this machine and in this container, and not behind a forwarded or mounted socket.
+    pub(crate) fn is_on_this_machine(&mut self) -> Result<bool, ClientError> {
+        match self.exchange(&Request::MachineIdentity)? {
+            Reply::MachineIdentity(identity) => Ok(machine_identity().is_ok_and(|own| own == identity)),
+            other => Err(self.unexpected_reply(other)),
+        }
+    }
+
     /// The daemon's admin socket, through which authorised users other than root can drain the host.
     pub(crate) fn admin_socket(&self) -> Option<DaemonSelector> {
         let DaemonEndpoint::Unix(path) = &self.daemon else { return None };
@@ -281,6 +290,7 @@ impl Client {
             | Reply::Jobs(_)
             | Reply::GpuProcesses(_)
             | Reply::GpuIds(_)
+            | Reply::MachineIdentity(_)
             | Reply::History(_) => ClientError::OtherReply(self.daemon.clone()),
         }
     }

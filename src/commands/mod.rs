@@ -108,7 +108,7 @@ fn run(command: Command, console: &Console) -> Result<Exit, Failure> {
         Command::Wait(args) => wait::run(&args, console),
         Command::Rerun(args) => rerun::run(&args, console),
         Command::Workers(args) => workers::run(&args, console),
-        Command::Hold(args) => hold::run(&args.step, console),
+        Command::Hold(args) => hold::run(&args, console),
         Command::Ssh(args) => ssh::run(&args, console),
         Command::Connect(args) => connect::run(&args, console),
         Command::SshConfig(args) => ssh_config::run(&args.action, console),

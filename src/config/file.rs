@@ -159,6 +159,8 @@ table! {
         probe: bool,
         /// Whether a job may reuse the connection of an earlier one.
         reuse: bool,
+        /// Whether work on this host goes through ssh too.
+        always: bool,
         /// Whether a detached job's environment is kept for `rerun`.
         keep_environment: bool,
         /// Whether jobs keep and renew a copy of the Kerberos ticket.
@@ -473,6 +475,7 @@ mod tests {
             program = "ssh"
             probe = false
             reuse = false
+            always = true
             keep_environment = false
             keep_kerberos_ticket = false
             tries = 3

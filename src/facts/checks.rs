@@ -159,6 +159,25 @@ pub fn lacks_sshd(host: &HostView) -> bool {
     HealthCheckResult::all_reported_by_host(host).iter().any(|result| result.reason == SSHD_MISSING_REASON)
 }
 
+/// Removes the warning of the default sshd check from `host`, for work that needs no login there.
+pub fn ignore_missing_sshd(host: &mut HostView) {
+    if !lacks_sshd(host) {
+        return;
+    }
+
+    let mut results = HealthCheckResult::all_reported_by_host(host);
+    results.retain(|result| result.reason != SSHD_MISSING_REASON);
+    let mut facts = HostFacts::default();
+    HealthCheckResult::add_results_to_facts(&results, &mut facts);
+
+    for number in [FACT_NUMBER, EXTRA_CHECK_RESULTS_FACT_NUMBER] {
+        match facts.metadata_facts.get(number) {
+            Some(bytes) => host.further.put(number, bytes),
+            None => host.further.remove(number),
+        }
+    }
+}
+
 fn read(bytes: &[u8]) -> Option<HealthCheckResult> {
     let (level, reason) = bytes.split_first()?;
     let level = match level {

@@ -38,7 +38,9 @@ mod varint;
 mod view;
 
 pub use body::{HostFacts, Load};
-pub use checks::{HealthCheckLevel, HealthCheckResult, lacks_sshd, mark_sshd_missing, may_drain_local_host};
+pub use checks::{
+    HealthCheckLevel, HealthCheckResult, ignore_missing_sshd, lacks_sshd, mark_sshd_missing, may_drain_local_host,
+};
 pub use custom::{
     CustomFact, CustomFactError, CustomValue, add_custom_facts, add_fact_program_error, from_host as custom_facts_of,
     has_program_helper, parse_quantity, program_error_from_host as custom_error_of,

@@ -1,4 +1,4 @@
-//! Chooses a host, obtains its grant and prepares the ssh command that connects to it.
+//! Chooses a host, obtains its grant and prepares the ssh command that connects to it, if it needs one.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::burst;
 use super::exclusions::{ExcludedHosts, Exclusion};
+use super::local::{self, Access, LocalHost, Work};
 use super::reserve::{GrantedReservation, HostSelectionRound, ReservationRequester};
 use super::ssh::candidates::{
     ProbeResults, exclude_untrusted_host_names, is_probing_enabled, report_retry, select_candidates,
@@ -15,9 +16,9 @@ use super::ssh::command::{LoginSettings, SshCommand};
 use super::ssh::effective::EffectiveConfig;
 use super::ssh::forwarding::report_disabled_forwardings;
 use super::ssh::handover::SshSocketPasser;
-use super::ssh::last_host;
 use super::ssh::reuse::{ConnectionReuse, PooledConnection};
 use super::ssh::route::Route;
+use super::ssh::{last_host, refusals};
 use crate::cli::args::ClientArgs;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
@@ -25,6 +26,7 @@ use crate::cli::host_query::{HostQuery, report_job_placements};
 use crate::cli::render::{self, table};
 use crate::client::{Client, HostTable};
 use crate::config::values::Count;
+use crate::facts::ignore_missing_sshd;
 use crate::model::{HostName, HostView, NodeId};
 use crate::os::net::probe;
 use crate::os::process::privileges;
@@ -50,8 +52,23 @@ pub(crate) enum HostSelectionMode {
 pub(crate) struct Connection {
     pub host: HostView,
     pub grant: Option<GrantedReservation>,
+    /// `None` if the work starts on this machine without ssh.
+    pub ssh: Option<SshConnection>,
+    /// Whether the job could do without this host, if necessary by waiting.
+    pub has_alternative: bool,
+}
+
+impl Connection {
+    fn new(host: &HostView, ssh: Option<SshConnection>) -> Self {
+        Self { host: host.clone(), grant: None, ssh, has_alternative: false }
+    }
+}
+
+/// How ssh logs in to a chosen host.
+#[derive(Debug)]
+pub(crate) struct SshConnection {
     /// The ssh command up to the destination. The remote command follows.
-    pub ssh: SshCommand,
+    pub command: SshCommand,
     /// False if only the host itself vouches for its name. It then gets neither the user's agent nor the whole environment.
     pub is_name_trusted: bool,
     /// ssh's configuration for the host, if it is known.
@@ -59,8 +76,6 @@ pub(crate) struct Connection {
     pub pooled: Option<PooledConnection>,
     /// A second descriptor of the connection that ssh will take over from the probe.
     pub probed_socket: Option<TcpStream>,
-    /// Whether the job could do without this host, if necessary by waiting.
-    pub has_alternative: bool,
 }
 
 /// Finds hosts for one command.
@@ -68,6 +83,7 @@ pub(crate) struct Connection {
 pub(crate) struct Launcher<'a> {
     pub query: HostQuery,
     pub login: LoginSettings,
+    pub local: LocalHost,
     pub selection: HostSelectionMode,
     /// The number of hosts to try.
     pub max_candidates: Option<Count>,
@@ -91,6 +107,7 @@ impl<'a> Launcher<'a> {
             should_probe: is_probing_enabled(&query.settings),
             query,
             login,
+            local: LocalHost::default(),
             selection: HostSelectionMode::Best,
             max_candidates: None,
             should_add_pending_load: true,
@@ -120,13 +137,23 @@ impl<'a> Launcher<'a> {
         if matches!(self.selection, HostSelectionMode::Named(_) | HostSelectionMode::Last) {
             requester.use_separate_queue();
         }
+
+        let local = self.local.clone();
+        let login = self.login.clone();
+        let prepare_table = |table: &mut HostTable| {
+            local.identify(table, &query, &login);
+            let local_id = local.id_if_ssh_is_optional();
+            table.hosts.iter_mut().filter(|host| Some(host.id) == local_id).for_each(ignore_missing_sshd);
+        };
+
         let mut alternatives = Vec::new();
         let (mut connections, mut reply) =
-            requester.retry_until_hosts_acquired(&query, self.console, |requester, round| {
+            requester.retry_until_hosts_acquired(&query, self.console, prepare_table, |requester, round| {
                 if round.ranking.eligible.iter().any(|ranked| self.exclusions.has_failed(ranked.host.id)) {
                     requester.record_avoided_host();
                 }
                 self.adjust_ranking(&mut round.ranking, requester.is_first_round());
+                self.demote_refusing_hosts(&mut round.ranking, requester.is_first_round());
                 filter_ranking(&mut round.ranking)?;
                 alternatives = self.remove_avoided_hosts(requester, round);
                 let place_job = || burst::place_on_best_host(&query, &mut round.ranking);
@@ -146,8 +173,8 @@ impl<'a> Launcher<'a> {
         Ok(connections)
     }
 
-    /// Returns the best host without contacting it.
-    pub fn plan_connection(&self) -> Result<Connection, Failure> {
+    /// Returns the best host and an ssh command for it, without contacting it.
+    pub fn plan_connection(&self) -> Result<(HostView, SshCommand), Failure> {
         let table = self.query.fetch_and_print_warnings(self.console)?.table;
         let mut ranking = self.query.rank(&table);
         self.adjust_ranking(&mut ranking, true);
@@ -163,16 +190,25 @@ impl<'a> Launcher<'a> {
             let reason = route.probe_addresses.as_ref().err().map_or("--print does not connect", String::as_str);
             self.console.info(format_args!("no probe: {reason}"));
         }
-        Ok(self.build_connection(host, route))
+        Ok((host.clone(), self.build_ssh_connection(&self.login, host, route).command))
     }
 
     /// Returns a new connection to `host`, for a login that reserves and starts nothing.
     pub fn connection_for_check(&self, host: &HostView, is_unattended: bool) -> Connection {
+        if self.is_direct(host.id) {
+            return Connection::new(host, None);
+        }
+
         let mut login = self.login.clone();
         let options = UNATTENDED_CHECK_OPTIONS.into_iter().filter(|_| is_unattended).chain([CHECK_TIMEOUT_OPTION]);
         login.options.options.extend(options.map(Into::into));
         let route = if self.should_probe { Route::resolve(&login, host) } else { Route::without_probing(&login, host) };
-        self.build_connection_with(&login, host, route)
+        Connection::new(host, Some(self.build_ssh_connection(&login, host, route)))
+    }
+
+    /// Whether work on `host` starts without ssh.
+    pub fn is_direct(&self, host: NodeId) -> bool {
+        self.local.access(host) == Some(Access::Direct)
     }
 
     /// Returns the grants that no job took over, and leaves the queues. If the daemon is down, the grants expire instead.
@@ -250,6 +286,18 @@ impl<'a> Launcher<'a> {
         if should_explain {
             self.console.print_stderr(&self.query.explanation(ranking, self.login.host_naming));
         }
+    }
+
+    /// A login cannot see ssh's result and try again, so it relies on the refusals that jobs have recorded.
+    fn demote_refusing_hosts(&self, ranking: &mut Ranking<'_>, should_explain: bool) {
+        let is_chosen_by_rank = matches!(self.selection, HostSelectionMode::Best | HostSelectionMode::Sticky);
+        if self.local.work != Work::Login || !is_chosen_by_rank {
+            return;
+        }
+
+        let mut hosts = refusals::refusing_hosts(&self.query.settings.environment);
+        hosts.retain(|host| !self.is_direct(*host));
+        refusals::demote_refusing_hosts(&hosts, ranking, should_explain.then_some(self.console));
     }
 
     /// Returns at least one host, best first, and how many of them to try.
@@ -387,16 +435,28 @@ impl<'a> Launcher<'a> {
 
     /// Probes the hosts in order and hands the first successful connection to ssh.
     fn connect_first_reachable(&self, candidates: &[&HostView]) -> Result<Connection, Failure> {
+        if self.is_direct(candidates[0].id) {
+            return Ok(Connection::new(candidates[0], None));
+        }
         if !self.should_probe {
             let mut route = Route::without_probing(&self.login, candidates[0]);
             let pooled = self.take_pooled_connection(candidates[0], &mut route);
-            return Ok(Connection { pooled, ..self.build_connection(candidates[0], route) });
+            let ssh = SshConnection { pooled, ..self.build_ssh_connection(&self.login, candidates[0], route) };
+            return Ok(Connection::new(candidates[0], Some(ssh)));
         }
+
         let (socket_passer, console) = (OnceCell::new(), self.console);
         let mut routes: Vec<Option<Route>> = vec![None; candidates.len()];
         let mut pooled = BTreeMap::new();
         let target = |index: usize| {
+            if self.is_direct(candidates[index].id) {
+                return probe::ProbeTarget::SkipProbe;
+            }
+
             let mut route = Route::resolve(&self.login, candidates[index]);
+            if self.local.access(candidates[index].id) == Some(Access::SshIfPossible) {
+                route.probe_addresses = Err("the job can start on this host even if its sshd is down".to_owned());
+            }
             if let Some(connection) = self.take_pooled_connection(candidates[index], &mut route) {
                 if connection.master.is_some() {
                     route.probe_addresses = Err("an earlier job's connection is reused".to_owned());
@@ -421,22 +481,34 @@ impl<'a> Launcher<'a> {
         // Each host's failure is reported once, however long the outage lasts.
         let is_repeated_failure = candidates.iter().all(|host| self.exclusions.has_failed(host.id));
         if is_repeated_failure && !outcome.results.contains(&probe::ProbeResult::Chosen) {
-            return Err(results.no_host_answered_error());
+            return Err(self.explain_local_login(results.no_host_answered_error(), candidates));
         }
-        let chosen = results.chosen_index(console)?;
+        let chosen = results.chosen_index(console).map_err(|failure| self.explain_local_login(failure, candidates))?;
+        if self.is_direct(candidates[chosen].id) {
+            return Ok(Connection::new(candidates[chosen], None));
+        }
+
         let route = routes[chosen].take().expect("the chosen host was probed");
         // If the handover fails, ssh opens its own connection.
         let socket_passer = outcome.connection.zip(socket_passer.into_inner().and_then(Result::ok));
         let (options, probed_socket) = socket_passer
             .and_then(|(socket, passer)| Some((passer.send_connection(&socket, route.keep_alive).ok()?, socket)))
             .unzip();
-        let connection = self.build_connection(candidates[chosen], route);
-        Ok(Connection {
-            ssh: connection.ssh.with_options(options.as_ref().map_or(&[], |options| &options[..])),
-            pooled: pooled.remove(&chosen),
-            probed_socket,
-            ..connection
-        })
+        let mut ssh = self.build_ssh_connection(&self.login, candidates[chosen], route);
+        ssh.command = ssh.command.with_options(options.as_ref().map_or(&[], |options| &options[..]));
+        ssh.pooled = pooled.remove(&chosen);
+        ssh.probed_socket = probed_socket;
+        Ok(Connection::new(candidates[chosen], Some(ssh)))
+    }
+
+    /// If the daemon's own host was the only candidate, adds why it needed a login at all.
+    fn explain_local_login(&self, mut failure: Failure, candidates: &[&HostView]) -> Failure {
+        if let [host] = candidates
+            && let Some(Access::Ssh(reason)) = self.local.access(host.id)
+        {
+            failure.message += &format!("; ssh is needed because {reason}");
+        }
+        failure
     }
 
     fn take_pooled_connection(&self, host: &HostView, route: &mut Route) -> Option<PooledConnection> {
@@ -447,13 +519,12 @@ impl<'a> Launcher<'a> {
         result.ok()
     }
 
-    fn build_connection(&self, host: &HostView, route: Route) -> Connection {
-        self.build_connection_with(&self.login, host, route)
-    }
-
     /// Disables configured agent and X11 forwarding if only the host itself vouches for its name.
-    fn build_connection_with(&self, login: &LoginSettings, host: &HostView, mut route: Route) -> Connection {
-        let is_name_trusted = route.is_name_verified || self.query.settings.files.ssh.names.is_some();
+    fn build_ssh_connection(&self, login: &LoginSettings, host: &HostView, mut route: Route) -> SshConnection {
+        // A machine's own name often resolves only to a loopback address.
+        let is_this_machine = || self.local.access(host.id).is_some() && local::is_daemon_on_this_machine(&self.query);
+        let is_name_trusted =
+            route.is_name_verified || self.query.settings.files.ssh.names.is_some() || is_this_machine();
         if !is_name_trusted && !route.forwardings_to_unverified_host.is_empty() {
             report_disabled_forwardings(&route.forwardings_to_unverified_host, login, host, self.console);
             route.options.extend(
@@ -463,17 +534,9 @@ impl<'a> Launcher<'a> {
                     .flat_map(|keyword| ["-o".into(), format!("{keyword}=no").into()]),
             );
         }
-        let ssh = SshCommand::for_route(login, &route);
-        Connection {
-            host: host.clone(),
-            grant: None,
-            ssh,
-            is_name_trusted,
-            config: route.config,
-            pooled: None,
-            probed_socket: None,
-            has_alternative: false,
-        }
+
+        let command = SshCommand::for_route(login, &route);
+        SshConnection { command, is_name_trusted, config: route.config, pooled: None, probed_socket: None }
     }
 }
 

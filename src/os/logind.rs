@@ -12,6 +12,9 @@ use super::process::{privileges, processes, tool};
 /// The directory in which loginctl creates a file for each lingering user.
 pub const LINGER_DIR: &str = "/var/lib/systemd/linger";
 
+/// Exists if systemd is the init system.
+const SYSTEMD_RUNTIME_DIR: &str = "/run/systemd/system";
+
 /// logind responds immediately if it is running.
 const BUSCTL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -43,8 +46,9 @@ impl LogoutPolicy {
     pub fn detect() -> Self {
         let user = processes::user_name(privileges::current_uid());
         let cgroup = read_cgroup("self");
-        if is_under_user_manager(&cgroup) && SCOPE_OPTIONS.is_some() {
-            // A terminal's own scope is stopped with the desktop, even if the user lingers.
+        let should_leave_unit = is_under_user_manager(&cgroup) || is_in_system_unit(&cgroup) && is_lingering();
+        if should_leave_unit && SCOPE_OPTIONS.is_some() {
+            // A service, or a terminal's scope, is stopped with all its processes, even if the user lingers.
             Self::SurvivesInUserScope
         } else if !is_in_login_session(&cgroup) || !is_killed_at_logout(&user, get_logind_property) {
             Self::Survives
@@ -68,6 +72,16 @@ pub fn command_surviving_logout(program: &Path) -> Option<Command> {
         }
         LogoutPolicy::Killed => None,
     }
+}
+
+/// Whether even [`command_surviving_logout`] would end with the desktop or service in which this process runs.
+#[must_use]
+pub fn is_confined_to_unit() -> bool {
+    let cgroup = read_cgroup("self");
+    if !is_under_user_manager(&cgroup) && !is_in_system_unit(&cgroup) {
+        return false;
+    }
+    !is_lingering() || SCOPE_OPTIONS.is_none()
 }
 
 /// Makes `systemd_run` execute `program` under the user's service manager.
@@ -117,6 +131,17 @@ fn is_under_user_manager(cgroup: &str) -> bool {
         && cgroup.split(['/', '\n']).any(|part| part.starts_with("user@") && part.ends_with(".service"))
 }
 
+/// In a container without systemd, the cgroup can name a unit of the machine outside, which a login would not leave either.
+fn is_in_system_unit(cgroup: &str) -> bool {
+    names_system_unit(cgroup) && Path::new(SYSTEMD_RUNTIME_DIR).exists()
+}
+
+/// sshd's own unit does not count: without pam_systemd, every login runs there.
+fn names_system_unit(cgroup: &str) -> bool {
+    let is_sshd = |part: &str| matches!(part.split(['.', '@']).next(), Some("ssh" | "sshd"));
+    cgroup.contains(".slice/") && !is_in_login_session(cgroup) && !cgroup.split('/').any(is_sshd)
+}
+
 fn is_in_login_session(cgroup: &str) -> bool {
     cgroup.split(['/', '\n']).any(|part| part.starts_with("session-") && part.ends_with(".scope"))
 }
@@ -141,6 +166,21 @@ fn is_killed_at_logout(user: &str, get_property: impl Fn(&str) -> String) -> boo
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn services_are_distinguished_from_logins() {
+        for (path, expected) in [
+            ("/system.slice/jupyter-ada.service", true),
+            ("/system.slice/slurmstepd.scope/job_7/step_batch", true),
+            ("/system.slice/ssh.service", false),
+            ("/system.slice/system-sshd.slice/sshd@3.service", false),
+            ("/user.slice/user-7.slice/session-3.scope", false),
+            ("/init.scope", false),
+            ("/", false),
+        ] {
+            assert_eq!(names_system_unit(&format!("0::{path}\n")), expected, "{path}");
+        }
+    }
 
     #[test]
     fn logind_settings_determine_whether_logout_kills_processes() {

@@ -64,6 +64,8 @@ pub enum Request {
     GpuProcesses,
     /// The names under which this host's GPUs are marked for other networks.
     GpuIds,
+    /// What distinguishes the daemon's machine or container from all others.
+    MachineIdentity,
     /// Queues, reserves or holds a job.
     Queue(QueueRequest),
     /// Asks for the network's jobs. The client repeats it until the list is ready.
@@ -139,6 +141,8 @@ pub enum Reply {
     Queue(QueueReply),
     /// To [`Request::GpuIds`].
     GpuIds(Vec<GpuId>),
+    /// To [`Request::MachineIdentity`].
+    MachineIdentity(Vec<u8>),
     /// To [`Request::Jobs`]; `None`: the list is not ready yet.
     Jobs(Option<Box<JobList>>),
     /// The request was not understood or not granted.
@@ -201,6 +205,7 @@ mod request {
     // `queue` defines 23 to 29.
     pub const JOBS_CODE: u64 = 30;
     pub const PLACE_ON_BEST_HOST_CODE: u64 = 36;
+    pub const MACHINE_IDENTITY_CODE: u64 = 37;
     pub const GPU_IDS_CODE: u64 = 34;
 }
 
@@ -219,6 +224,7 @@ mod reply {
     // `queue` defines 22 to 27.
     pub const JOBS_CODE: u64 = 30;
     pub const CHOSEN_HOST_CODE: u64 = 36;
+    pub const MACHINE_IDENTITY_CODE: u64 = 37;
     pub const GPU_IDS_CODE: u64 = 34;
 }
 
@@ -268,6 +274,7 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
         }
         Request::GpuProcesses => frame(0, request::GPU_PROCESSES_CODE, |_| {}),
         Request::GpuIds => frame(0, request::GPU_IDS_CODE, |_| {}),
+        Request::MachineIdentity => frame(0, request::MACHINE_IDENTITY_CODE, |_| {}),
         Request::Drain(None) => frame(0, request::UNDRAIN_CODE, |_| {}),
         Request::Claim(host, claim_request) => frame(5, request::REQUEST_RESERVATION_CODE, |out| {
             out.id(*host);
@@ -332,6 +339,7 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
         request::SUBMIT_GPU_PROCESSES_CODE => fields.read(1, hold::read_processes).map(Request::SubmitGpuProcesses),
         request::GPU_PROCESSES_CODE => fields.read(0, |_| Ok(Request::GpuProcesses)),
         request::GPU_IDS_CODE => fields.read(0, |_| Ok(Request::GpuIds)),
+        request::MACHINE_IDENTITY_CODE => fields.read(0, |_| Ok(Request::MachineIdentity)),
         request::UNDRAIN_CODE => fields.read(0, |_| Ok(Request::Drain(None))),
         request::REQUEST_RESERVATION_CODE => {
             fields.read(5, |reader| Ok(Request::Claim(reader.id()?, claim::read(reader)?)))
@@ -376,6 +384,7 @@ pub fn encode_reply(reply: &Reply) -> Vec<u8> {
         Reply::Jobs(list) => frame(1, reply::JOBS_CODE, |out| out.serde_value(list)),
         Reply::Queue(reply) => queue::encode_reply(reply),
         Reply::GpuIds(ids) => frame(1, reply::GPU_IDS_CODE, |out| out.bytes(&GpuId::encode_all(ids))),
+        Reply::MachineIdentity(identity) => frame(1, reply::MACHINE_IDENTITY_CODE, |out| out.bytes(identity)),
         Reply::Ack => frame(0, reply::ACK_CODE, |_| {}),
         Reply::Claimed(answer) => frame(2, reply::RESERVATION_ANSWER_CODE, |out| claim::write_answer(out, *answer)),
         Reply::History(history) => frame(1, reply::HISTORY_CODE, |out| out.serde_value(history)),
@@ -425,6 +434,7 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
         reply::GPU_IDS_CODE => {
             fields.read(1, |reader| GpuId::decode_all(reader.bytes()?).ok_or(CborError::OutOfRange)).map(Reply::GpuIds)
         }
+        reply::MACHINE_IDENTITY_CODE => fields.read(1, |reader| Ok(Reply::MachineIdentity(reader.bytes()?.to_vec()))),
         reply::ACK_CODE => fields.read(0, |_| Ok(Reply::Ack)),
         reply::RESERVATION_ANSWER_CODE => fields.read(2, |reader| Ok(Reply::Claimed(claim::read_answer(reader)?))),
         reply::HISTORY_CODE => fields.read(1, |reader| Ok(Reply::History(reader.serde_value()?))),

@@ -50,10 +50,21 @@ impl Host {
         }
     }
 
+    /// Puts the stand-in ssh in the PATH, where it is no request for ssh, and makes logins to this host fail.
+    pub fn use_ssh_only_for_other_hosts(&self, own_name: &str) {
+        self.sandbox.write_script("bin/ssh", r#"exec "${0%/*}/../ssh" "$@""#);
+        for destination in [own_name, &self.address.to_string()] {
+            fs::remove_file(self.path("hosts").join(destination)).unwrap();
+        }
+    }
+
     /// Like `command`, but with the stand-in ssh. It selects the daemon by port, so that jobs contain no temporary path.
     pub fn job_command(&self, arguments: &str) -> Command {
         let mut command = self.command(arguments);
         command.env_remove("PEERMON_SOCKET").env("PEERMON_SSH", self.path("ssh")).env("PATH", "/usr/bin:/bin");
+        if self.path("bin/ssh").exists() {
+            command.env_remove("PEERMON_SSH").env("PATH", format!("{}:/usr/bin:/bin", self.path("bin").display()));
+        }
         command
     }
 }

@@ -266,7 +266,8 @@ impl Canceller<'_> {
         requests: &mut JobsByHost,
     ) {
         for host in pids.iter().map(|(host, _)| host).collect::<BTreeSet<_>>() {
-            let place = if ssh.login.is_none() && snapshot.local_host_view().is_some_and(|own| own.name == *host) {
+            let is_daemon_host = snapshot.local_host_view().is_some_and(|own| own.name == *host);
+            let place = if is_daemon_host && ssh.is_own_account() && !self.session.is_daemon_elsewhere() {
                 JobLocation::Local
             } else if self.session.may_log_in_to(host) {
                 JobLocation::Remote { host: host.to_string(), ssh: ssh.clone() }

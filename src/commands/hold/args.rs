@@ -10,6 +10,12 @@ use crate::cli::args::ClientArgs;
 /// `peermon hold`
 #[derive(Debug, Args)]
 pub struct HoldArgs {
+    /// Leave the caller's session first, as a login would
+    #[arg(long)]
+    pub new_session: bool,
+    /// Lower that session's priority by N
+    #[arg(long, value_name = "N", default_value = "0")]
+    pub nice: u8,
     /// The step to run.
     #[command(subcommand)]
     pub step: HoldStep,
@@ -28,6 +34,11 @@ pub enum HoldStep {
         command: OsString,
         /// The sh command to run if the daemon belongs to another user
         unheld: OsString,
+    },
+    /// Execute the user's shell, as sshd would
+    Login {
+        /// The shell command; empty for a login
+        command: OsString,
     },
     /// Run the job described on standard input
     Supervise,

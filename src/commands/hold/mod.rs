@@ -14,15 +14,20 @@ use crate::launch::job::detached::runner;
 use crate::launch::job::execution::{detach, holder, standby, supervisor, takeover, terminal};
 use crate::launch::job::kerberos::renewer;
 use crate::launch::job::records::JobStore;
-use args::HoldStep;
+use crate::launch::local::login;
+use args::{HoldArgs, HoldStep};
 
 /// Runs one step.
-pub fn run(step: &HoldStep, console: &Console) -> Result<Exit, Failure> {
-    dispatch(step, console).map_err(|error| Failure::new(Exit::WrapperFailed, error, ""))
+pub fn run(args: &HoldArgs, console: &Console) -> Result<Exit, Failure> {
+    dispatch(args, console).map_err(|error| Failure::new(Exit::WrapperFailed, error, ""))
 }
 
-fn dispatch(step: &HoldStep, console: &Console) -> Result<Exit, Box<dyn Error>> {
-    match step {
+fn dispatch(args: &HoldArgs, console: &Console) -> Result<Exit, Box<dyn Error>> {
+    if args.new_session {
+        login::enter_new_session(args.nice)?;
+    }
+
+    match &args.step {
         HoldStep::Protocol => console
             .print(&format!("{}\n{}\n", bootstrap::RESERVATION_PROTOCOL_VERSION, bootstrap::DETACH_PROTOCOL_VERSION))
             .map_err(|failure| failure.message)?,
@@ -30,6 +35,7 @@ fn dispatch(step: &HoldStep, console: &Console) -> Result<Exit, Box<dyn Error>> 
             let warn = |warning: &str| console.warn(warning);
             return Err(takeover::exec_shell(&serde_json::from_str(ticket)?, command, unheld, warn).into());
         }
+        HoldStep::Login { command } => match super::ssh::local::exec_shell(command)? {},
         HoldStep::Supervise => supervisor::supervise()?,
         HoldStep::SuperviseDetached => detach::start_supervisor()?,
         HoldStep::Runner { store } => runner::run(JobStore::at(store.clone()))?,

@@ -86,6 +86,12 @@ impl<'a> JobSession<'a> {
         self.settings.files.ssh.names.as_ref().is_none_or(|names| names.iter().any(|pattern| pattern.matches(host)))
     }
 
+    /// Whether the daemon is known to run on another machine or in another container, where process ids differ.
+    pub fn is_daemon_elsewhere(&self) -> bool {
+        let client = Client::connect(&self.daemon, &self.settings.environment);
+        matches!(client.and_then(|mut client| client.is_on_this_machine()), Ok(false))
+    }
+
     pub fn resume_stalled_jobs(&self) {
         detached::resume_local_jobs(&self.store, self.console);
     }
@@ -284,7 +290,7 @@ impl JobSnapshot {
             !may_be_clone && self.local_host_view().is_some_and(|own| own.name.as_str() == host)
         };
         let is_visible = start.owner.host == local_hostname() && start.owner.is_running().is_some();
-        if ssh.login.is_none() && is_visible && (start.owner.is_of_this_boot() || has_rebooted()) {
+        if ssh.is_own_account() && is_visible && (start.owner.is_of_this_boot() || has_rebooted()) {
             JobLocation::Local
         } else {
             JobLocation::Remote { host, ssh }

@@ -35,6 +35,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = help::format_examples(EXAMPLES))]
 #[command(mut_arg("command", |command| command.required(false).required_unless_present("terminal")))]
+#[command(mut_arg("gpu", |gpu| gpu.help_heading(None).display_order(0)))]
 pub struct RunArgs {
     /// Allocate a terminal; without COMMAND, run your shell
     #[arg(short = 't', long, conflicts_with = "num")]

@@ -18,6 +18,7 @@ use crate::launch::job::caller::status::io_error_mapper;
 use crate::launch::job::frames::{self, JobRole, JobSpec};
 use crate::launch::job::sweep;
 use crate::launch::launcher::Launcher;
+use crate::launch::local::Work;
 use crate::launch::reserve::request_constraints_hash;
 use crate::launch::ssh::command::LoginSettings;
 use crate::launch::ssh::config_cache::ConfigCache;
@@ -52,8 +53,14 @@ pub(crate) fn prepare_run<'a>(args: &RunArgs, console: &'a Console) -> Result<(J
     // Reservations spread the jobs that ask for GPUs or CPUs.
     let Resources { gpus, cpus, .. } = plan.request.resources;
     launcher.should_use_daemon_placement = plan.request.hosts == 1 && gpus == 0 && cpus == 0;
-    // A forwarded port would outlive the job.
-    launcher.reuse.take_if(|_| !args.forwards.is_empty());
+    if !args.forwards.is_empty() {
+        // A forwarded port would outlive the job.
+        launcher.reuse = None;
+        launcher.local.work = Work::JobWithForwardedPorts;
+    } else if args.detach && plan.request.hosts == 1 {
+        launcher.local.work = Work::DetachedJob;
+    }
+
     plan.spec.nice = args.nice;
     let may_wait = !args.no_wait && args.wait.flatten().is_none_or(|WaitTime(limit)| !limit.is_zero());
     plan.is_sweep_job = may_wait && (args.detach || !io::stdin().is_terminal());
@@ -132,6 +139,7 @@ pub(crate) fn prepare_job<'a>(
     let login = LoginSettings::new(&query.settings, SshOptions { login, options, config, ..SshOptions::default() });
     let mut launcher = Launcher::new(query, login, console);
     launcher.verbose = args.verbose;
+    launcher.local.work = Work::Job;
     launcher.reuse = ConnectionReuse::new(&launcher.query.settings);
     if launcher.reuse.is_some() {
         launcher.login.config_cache = sweep::local_directory().ok().map(|path| ConfigCache(path.join("ssh-config")));

@@ -30,6 +30,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("ssh.program", "ssh"),
     ("ssh.probe", "true"),
     ("ssh.reuse", "true"),
+    ("ssh.always", "false"),
     ("ssh.keep_environment", "true"),
     ("ssh.keep_kerberos_ticket", "true"),
     ("ssh.sticky", "false"),

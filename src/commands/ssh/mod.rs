@@ -1,6 +1,7 @@
 //! `peermon ssh` and `smarterSSH`: choose the best host and execute ssh.
 
 pub mod args;
+pub(super) mod local;
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
@@ -14,13 +15,14 @@ use crate::cli::render::{self, table};
 use crate::config::values::Count;
 use crate::launch::gpu_env::SelectedGpus;
 use crate::launch::job::caller::bootstrap;
+use crate::launch::job::caller::status::io_error_mapper;
 use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::ticket::{ReservationTicket, default_held_job};
 use crate::launch::launcher::{Connection, HostSelectionMode, Launcher, add_port_hint};
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
 use crate::launch::ssh::candidates::exclude_untrusted_host_names;
 use crate::launch::ssh::command::{LoginSettings, SshCommand};
-use crate::launch::ssh::{last_host, refusals};
+use crate::launch::ssh::last_host;
 use crate::scheduler::placement::Policy;
 use args::SshArgs;
 
@@ -90,7 +92,7 @@ fn build_launcher<'a>(args: &SshArgs, query: HostQuery, console: &'a Console) ->
 }
 
 fn print_ssh_command(args: &SshArgs, launcher: &Launcher<'_>, console: &Console) -> Result<Exit, Failure> {
-    let Connection { host, ssh, .. } = launcher.plan_connection()?;
+    let (host, ssh) = launcher.plan_connection()?;
     let devices = args.choose.gpu.as_ref().and_then(|request| SelectedGpus::from_first_free_gpus(&host, request));
     let gpu_command_wrapper = devices.map(|devices| move |command: &[OsString]| devices.remote_command(command));
     let command = append_remote_command(ssh, args, gpu_command_wrapper, console);
@@ -109,13 +111,7 @@ fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Res
     }
     let environment = launcher.query.settings.environment.clone();
     let is_chosen_by_rank = matches!(launcher.selection, HostSelectionMode::Best | HostSelectionMode::Sticky);
-    let mut first_round_console = Some(console);
-    let mut connections = launcher.connect_with_ranking_filter(&mut gpu_requester, |ranking| {
-        if is_chosen_by_rank {
-            refusals::demote_refusing_hosts(&environment, ranking, first_round_console.take());
-        }
-        Ok(())
-    })?;
+    let mut connections = launcher.connect_to_best_hosts(&mut gpu_requester)?;
     let Connection { host, grant, ssh, has_alternative, .. } = connections.remove(0);
     let gpu_command_wrapper = grant.and_then(|grant| {
         let devices = SelectedGpus::new(&host, grant.gpu_mask, args.gpu_uuid)?;
@@ -125,6 +121,22 @@ fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Res
         console.info(format_args!("{}: {devices}", host.name));
         Some(move |command: &[OsString]| bootstrap::reserved_gpu_shell_command(&ticket, &devices, command))
     });
+
+    let Some(ssh) = ssh else {
+        if args.verbose || console.is_stderr_terminal() {
+            console.info(format_args!("using {}, which is this host", host.name));
+        }
+        last_host::save_last_host(&environment, &host);
+
+        let command_line = match gpu_command_wrapper {
+            Some(wrap) => wrap(&args.command).into(),
+            None => args.command.join(" ".as_ref()),
+        };
+        let Err(error) = local::run(&command_line, gets_terminal(args), &launcher.query.daemon);
+        launcher.cancel_reservations(&mut gpu_requester);
+        return Err(io_error_mapper("run the shell")(error));
+    };
+
     if args.verbose || console.is_stderr_terminal() {
         if is_chosen_by_rank && has_alternative && last_host::is_repeated(&environment, &host) {
             console.info(format_args!("if {0} refuses your login, add --exclude {0}", host.name));
@@ -132,9 +144,14 @@ fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Res
         console.info(format_args!("connecting to {}", host.name));
     }
     last_host::save_last_host(&environment, &host);
-    let error = append_remote_command(ssh, args, gpu_command_wrapper, console).into_std_command().exec();
+    let error = append_remote_command(ssh.command, args, gpu_command_wrapper, console).into_std_command().exec();
     launcher.cancel_reservations(&mut gpu_requester);
     Err(exec_failure(&launcher.login.program.to_string_lossy(), &error))
+}
+
+/// Whether ssh would allocate a terminal.
+fn gets_terminal(args: &SshArgs) -> bool {
+    (args.command.is_empty() || args.ssh.terminal > 0) && !args.ssh.no_terminal && io::stdin().is_terminal()
 }
 
 /// Whether ssh will start a command or a shell.

@@ -15,6 +15,7 @@ use crate::cli::host_query::HostQuery;
 use crate::cli::render::fold::fold_host_names;
 use crate::client::HostTable;
 use crate::launch::job::detached;
+use crate::launch::local::{LocalHost, Work};
 use crate::launch::ssh::command::{LoginSettings, SshCommand};
 use crate::launch::ssh::login_error::LoginError;
 use crate::launch::ssh::options::SshOptions;
@@ -71,6 +72,22 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
         );
     }
     detached::forget_refused_logins(&query.settings.environment);
+
+    // This host is tested too, because hosts that share the home directory need its key.
+    let mut local = LocalHost::default();
+    local.work = Work::Job;
+    local.identify(&table, &query, &login);
+    let is_optional_failure = |(host, result): &mut (&HostView, LoginCheckResult)| {
+        local.id_if_ssh_is_optional() == Some(host.id) && matches!(result, LoginCheckResult::OtherFailure { .. })
+    };
+    for (host, result) in results.extract_if(.., is_optional_failure) {
+        console.print(&format!("No login is needed: {} (this host)\n", host.name))?;
+        if let LoginCheckResult::OtherFailure { cause, .. } = result
+            && table.hosts.len() > 1
+        {
+            console.warn(format_args!("jobs from other hosts may not reach {}: {cause}", host.name));
+        }
+    }
     report_login_results(&results, console)
 }
 

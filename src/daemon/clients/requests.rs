@@ -26,6 +26,7 @@ use crate::model::{
     PlacementCandidate, Reachability, RejectCount, Row, SeedFinding, SeedState, Timestamp,
 };
 use crate::os::clock;
+use crate::os::process::identity::machine_identity;
 use crate::scheduler::placement::pending::{ClientProcess, PendingJobs, PlacedJobs, UserId, choose_candidate};
 use crate::wire::client::{
     DRAIN_NOT_SAVED_MESSAGE, DrainOrder, FrameError, HostTable, Placement, Reply, Request, decode_request,
@@ -161,6 +162,10 @@ impl RequestHandler {
                 self.gpu_processes.iter().copied().filter(|process| UserId(process.uid) == client.user).collect(),
             ),
             Request::GpuIds => Reply::GpuIds(self.gpu_ids.clone()),
+            Request::MachineIdentity => match machine_identity() {
+                Ok(identity) => Reply::MachineIdentity(identity.to_vec()),
+                Err(error) => Reply::Refused(format!("cannot identify this machine: {error}")),
+            },
             Request::Drain(order) => self.drain(client, is_admin, order),
             Request::Claim(host, claim) => {
                 self.handle_reservation_request(now, client, ReservationOperation::Claim(host, claim))

@@ -292,7 +292,7 @@ pub(super) fn read<T: DeserializeOwned>(mut reader: impl Read) -> io::Result<T> 
 }
 
 /// Reads the payload of one frame. Returns `None` at the end of the stream.
-pub(super) fn read_chunk(reader: impl Read) -> io::Result<Option<ByteBuf>> {
+pub(crate) fn read_chunk(reader: impl Read) -> io::Result<Option<ByteBuf>> {
     read_at_most(reader, CHUNK_BYTES)
 }
 

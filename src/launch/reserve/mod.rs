@@ -274,6 +274,7 @@ impl ReservationRequester {
         &mut self,
         query: &HostQuery,
         console: &Console,
+        prepare_table: impl Fn(&mut HostTable),
         attempt: impl FnMut(&mut Self, &mut HostSelectionRound<'_>) -> Result<T, Failure>,
     ) -> Result<(T, HostTableReply), Failure> {
         if self.purpose == ReservationPurpose::Worker {
@@ -283,7 +284,7 @@ impl ReservationRequester {
             self.job.shape = request_constraints_hash(query, self.job.resources, self.job.hosts);
         }
         // Gossip lags behind releases, so hosts whose GPUs look taken are asked too.
-        let result = self.run_rounds(&query.clone().including_busy_gpus(), console, attempt);
+        let result = self.run_rounds(&query.clone().including_busy_gpus(), console, prepare_table, attempt);
         self.leave_queue(query, result.is_ok());
         result
     }
@@ -292,10 +293,12 @@ impl ReservationRequester {
         &mut self,
         query: &HostQuery,
         console: &Console,
+        prepare_table: impl Fn(&mut HostTable),
         mut attempt: impl FnMut(&mut Self, &mut HostSelectionRound<'_>) -> Result<T, Failure>,
     ) -> Result<(T, HostTableReply), Failure> {
         loop {
-            let HostTableReply { mut client, table, .. } = self.begin_selection_round(query, console)?;
+            let HostTableReply { mut client, mut table, .. } = self.begin_selection_round(query, console)?;
+            prepare_table(&mut table);
             let mut ranking = query.rank(&table);
             self.exclude_unsuitable_hosts(query, &table, &mut ranking, console);
             let mut round =
@@ -447,16 +450,21 @@ impl ReservationRequester {
             self.use_separate_queue();
         }
         let has_enough_hosts = |hosts: &[RankedHost<'_>]| hosts.len() >= min_hosts && count_missing_cpus(hosts) == 0;
-        let (grants, reply) = self.retry_until_hosts_acquired(query, console, |requester, round| {
-            query.require_requested_host_count(&round.ranking, round.table, host_count)?;
-            if let shortfall @ 1.. = count_missing_cpus(&round.ranking.eligible) {
-                let requested = count_missing_cpus(&[]);
-                let message = format!("{} of {requested} CPUs are eligible", requested.saturating_sub(shortfall));
-                let hint = "run with --explain and without --wait to see why";
-                return Err(Failure::new(Exit::NoEligibleHost, message, hint));
-            }
-            requester.reserve_enough_hosts_or_none(round, has_enough_hosts, console)
-        })?;
+        let (grants, reply) = self.retry_until_hosts_acquired(
+            query,
+            console,
+            |_| {},
+            |requester, round| {
+                query.require_requested_host_count(&round.ranking, round.table, host_count)?;
+                if let shortfall @ 1.. = count_missing_cpus(&round.ranking.eligible) {
+                    let requested = count_missing_cpus(&[]);
+                    let message = format!("{} of {requested} CPUs are eligible", requested.saturating_sub(shortfall));
+                    let hint = "run with --explain and without --wait to see why";
+                    return Err(Failure::new(Exit::NoEligibleHost, message, hint));
+                }
+                requester.reserve_enough_hosts_or_none(round, has_enough_hosts, console)
+            },
+        )?;
         *query = query.clone().including_busy_gpus();
         query.limit_to_hosts(grants.iter().map(|(host, _)| *host).collect());
         self.grants = grants;

@@ -32,6 +32,11 @@ impl LoginSettings {
         Self { program: program(settings), options, user: None, host_naming: HostNamingMode::Names, config_cache: None }
     }
 
+    /// The names from `USER@` and `-l`.
+    pub fn login_names(&self) -> impl Iterator<Item = &OsStr> {
+        self.user.iter().map(OsStr::new).chain(self.options.login.as_deref())
+    }
+
     /// The configuration for a command that was built from these settings.
     pub fn effective_config(&self, ssh: &SshCommand) -> EffectiveConfig {
         self.config_cache

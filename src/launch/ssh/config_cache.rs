@@ -27,7 +27,7 @@ const INCLUDE_DEPTH_MAX: usize = 16;
 const DYNAMIC_WORDS: [&str; 4] = ["exec", "localnetwork", "canonicalize", "$"];
 
 /// A file that ssh reads by itself.
-pub(super) struct ConfigFile {
+pub(crate) struct ConfigFile {
     path: PathBuf,
     /// What a relative `Include` refers to.
     include_directory: Option<PathBuf>,
@@ -52,16 +52,29 @@ impl ConfigFile {
         self.path.is_file().then(|| fs::read(&self.path).ok()).flatten().unwrap_or_default()
     }
 
-    /// Hashes this file and those that it includes. Returns `None` if they do not determine the configuration.
-    fn hash_tree(&self, hasher: &mut DefaultHasher, depth: usize) -> Option<()> {
+    /// Returns false only if no file uses any of the lower-case `keywords`.
+    pub fn may_set_any(options: &SshOptions, keywords: &[&str]) -> bool {
+        let Some(texts) = Self::read_all(options) else { return true };
+        let mut lines = texts.iter().flat_map(|text| text.lines());
+        lines.any(|line| keywords.contains(&split_keyword(line.trim()).0.as_str()))
+    }
+
+    /// The texts of all files, including those that they include. `None` if they do not determine the configuration.
+    fn read_all(options: &SshOptions) -> Option<Vec<String>> {
+        let mut texts = Vec::new();
+        Self::list(options).iter().try_for_each(|file| file.read_tree(&mut texts, 0))?;
+        Some(texts)
+    }
+
+    fn read_tree(&self, texts: &mut Vec<String>, depth: usize) -> Option<()> {
         let text = String::from_utf8(self.read()).ok().filter(|_| depth <= INCLUDE_DEPTH_MAX)?;
-        text.hash(hasher);
+        texts.push(text.clone());
         for line in text.lines().map(str::trim).filter(|line| !line.starts_with('#')) {
             if is_dynamic(line) {
                 return None;
             }
-            let (keyword, value) = line.split_once([' ', '\t', '=']).unwrap_or_default();
-            if !keyword.trim_matches('"').eq_ignore_ascii_case("include") {
+            let (keyword, value) = split_keyword(line);
+            if keyword != "include" {
                 continue;
             }
             for pattern in shlex::split(value.trim_start_matches([' ', '\t', '=']))? {
@@ -69,12 +82,18 @@ impl ConfigFile {
                 let directory = self.include_directory.as_ref().filter(|_| !pattern.contains(['~', '%']))?;
                 for path in glob::glob(directory.join(pattern).to_str()?).ok()? {
                     Self { path: path.ok()?, include_directory: Some(directory.clone()) }
-                        .hash_tree(hasher, depth + 1)?;
+                        .read_tree(texts, depth + 1)?;
                 }
             }
         }
         Some(())
     }
+}
+
+/// The line's keyword in lower case, and the rest.
+fn split_keyword(line: &str) -> (String, &str) {
+    let (keyword, value) = line.split_once([' ', '\t', '=']).unwrap_or_default();
+    (keyword.trim_matches('"').to_ascii_lowercase(), value)
 }
 
 fn is_dynamic(text: &str) -> bool {
@@ -118,7 +137,7 @@ fn entry_name(ssh: &SshCommand, options: &SshOptions) -> Option<String> {
     }
     let mut hasher = DefaultHasher::new();
     (ssh.args(), env::var_os("PATH"), gethostname().ok()).hash(&mut hasher);
-    ConfigFile::list(options).iter().try_for_each(|file| file.hash_tree(&mut hasher, 0))?;
+    ConfigFile::read_all(options)?.hash(&mut hasher);
     Some(format!("{:016x}", hasher.finish()))
 }
 

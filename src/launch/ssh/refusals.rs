@@ -29,20 +29,23 @@ pub(crate) fn record_login(environment: &Environment, host: NodeId, was_refused:
     };
 }
 
-/// Ranks those hosts last. They remain eligible, because they may accept a password.
-pub(crate) fn demote_refusing_hosts(environment: &Environment, ranking: &mut Ranking<'_>, console: Option<&Console>) {
+pub(crate) fn refusing_hosts(environment: &Environment) -> Vec<NodeId> {
     let read = |file: fs::DirEntry| {
         let refused_at: u64 = fs::read_to_string(file.path()).ok()?.parse().ok()?;
         let host = NodeId::from_u64(file.file_name().to_str()?.parse().ok()?);
         (clock::wall_seconds().abs_diff(refused_at) < REFUSAL_LIFETIME_SECONDS).then_some(host)
     };
-    let hosts: Vec<NodeId> = directory(environment)
+    directory(environment)
         .into_iter()
         .flat_map(|path| nfs::read_dir(&path))
         .flatten()
         .flatten()
         .filter_map(read)
-        .collect();
+        .collect()
+}
+
+/// Ranks `hosts` last. They remain eligible, because they may accept a password.
+pub(crate) fn demote_refusing_hosts(hosts: &[NodeId], ranking: &mut Ranking<'_>, console: Option<&Console>) {
     let Some(best) = ranking.eligible.first().map(|ranked| ranked.host) else { return };
     ranking.eligible.sort_by_key(|ranked| hosts.contains(&ranked.host.id));
     if let Some(console) = console.filter(|_| ranking.eligible[0].host.id != best.id) {

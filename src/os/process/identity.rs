@@ -1,11 +1,14 @@
 //! Identifies a process in a way that survives the reuse of its id.
 
 use std::num::ParseIntError;
+use std::os::unix::fs::MetadataExt;
 use std::str::FromStr;
+use std::sync::OnceLock;
 use std::{fmt, fs, io};
 
 use procfs::process::{Process, Stat};
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 
 use crate::os::to_io_error;
 
@@ -61,6 +64,25 @@ pub fn pid_namespace_id() -> io::Result<String> {
     let namespace_link = fs::read_link("/proc/self/ns/pid")?;
     let digits: String = namespace_link.to_string_lossy().chars().filter(char::is_ascii_digit).collect();
     Ok(format!("{}-{digits}", boot_id.split('-').next().unwrap_or_default()))
+}
+
+/// A value that two processes share only if they have the same kernel, process ids, network and root directory. The mount and
+/// UTS namespaces do not count, because systemd gives a hardened service its own.
+pub fn machine_identity() -> io::Result<&'static [u8]> {
+    /// The root directory may be on NFS, so a daemon examines it only once.
+    static IDENTITY: OnceLock<Vec<u8>> = OnceLock::new();
+    if let Some(identity) = IDENTITY.get() {
+        return Ok(identity);
+    }
+
+    let mut hash = Sha256::new();
+    hash.update(procfs::sys::kernel::random::boot_id().map_err(to_io_error)?);
+    for path in ["/proc/self/ns/pid", "/proc/self/ns/net", "/"] {
+        let metadata = fs::metadata(path)?;
+        hash.update(metadata.dev().to_be_bytes());
+        hash.update(metadata.ino().to_be_bytes());
+    }
+    Ok(IDENTITY.get_or_init(|| hash.finalize().to_vec()))
 }
 
 #[cfg(test)]

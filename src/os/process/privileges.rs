@@ -1,5 +1,6 @@
 //! Drops root privileges permanently by switching to user `peermon`.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -67,6 +68,12 @@ pub fn uid_of_user(name: &str) -> Option<u32> {
 #[must_use]
 pub fn name_of_user(uid: u32) -> Option<String> {
     User::from_uid(Uid::from_raw(uid)).ok().flatten().map(|user| user.name)
+}
+
+/// Whether `name` is the login name of this process's user.
+#[must_use]
+pub fn is_current_user(name: &OsStr) -> bool {
+    name_of_user(current_uid()).is_some_and(|own| name == own.as_str())
 }
 
 /// User `peermon`, or `None` if it does not exist.

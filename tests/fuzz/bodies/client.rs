@@ -67,6 +67,7 @@ pub fn reply(bytes: &[u8]) -> bool {
         | Reply::Held(_)
         | Reply::GpuProcesses(_)
         | Reply::GpuIds(_)
+        | Reply::MachineIdentity(_)
         | Reply::Queue(_)
         | Reply::Jobs(_) => {}
         Reply::History(history) => history.events.iter().for_each(|event| check_one_line(&event.reason)),

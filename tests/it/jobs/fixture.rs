@@ -32,6 +32,10 @@ impl Cluster {
             host.install_sshd("");
             host.start(name);
         }
+        if !super::USES_SSH_TO_OWN_HOST {
+            hosts[0].use_ssh_only_for_other_hosts(&names[0]);
+        }
+
         let cluster = Self { hosts, directory: executable_tempdir() };
         cluster.hosts[0].wait_until("query", |stdout| stdout.lines().count() == gpus.len());
         if gpus.iter().any(|count| *count > 0) {

@@ -6,9 +6,13 @@ mod detach;
 mod fixture;
 mod gpus;
 mod listing;
+mod local;
 mod ranks;
 mod run;
 mod signals;
 mod slurm;
 mod waiting;
 mod workers;
+
+/// Whether jobs for node1 go through the stand-in too. `local` repeats the tests without it.
+const USES_SSH_TO_OWN_HOST: bool = true;

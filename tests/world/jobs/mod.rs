@@ -16,6 +16,7 @@ mod kerberos;
 pub mod lab;
 mod large_queues;
 mod listing;
+mod local;
 mod next_morning;
 mod open_output;
 mod outages;

@@ -52,9 +52,14 @@ pub(crate) fn supervisor_command(spec: &JobSpec) -> String {
         Some(_) => DETACH_PROTOCOL_VERSION,
         None => required_protocol_version(spec.shared_network_owner()),
     };
-    let action = if spec.log().is_some() { "supervise-detached" } else { "supervise" };
+    let action = supervisor_step(spec);
     let fallback_script = format!("echo {PEERMON_NOT_FOUND_MARKER}");
     build_remote_launch_script(version, spec.shared_network_owner(), &command_prefix, action, &fallback_script, &[])
+}
+
+/// The step of `peermon hold` that runs the job.
+pub(super) fn supervisor_step(spec: &JobSpec) -> &'static str {
+    if spec.log().is_some() { "supervise-detached" } else { "supervise" }
 }
 
 /// Starts `peermon hold job`. It prints nothing if no suitable program is found.

@@ -115,7 +115,7 @@ fn try_until_started(
         let connections = search.connect()?;
         let Attempt { mut outcomes, is_committed } =
             attempt(search.plan, connections, rank_mode, &monitor, signals, search.observer)
-                .map_err(io_error_mapper("start ssh"))?;
+                .map_err(io_error_mapper("start the job"))?;
         if is_committed || StartFailure::of(&outcomes[0].1).is_none() || signals.first_received_signal().is_some() {
             return Ok(outcomes.remove(0));
         }

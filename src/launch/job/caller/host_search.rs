@@ -11,13 +11,16 @@ use super::remote::{JobNotice, JobOutcome};
 use super::start_policy::{NextStep, StartFailure, StartMode, StartPolicy};
 use super::status::{JobStatus, io_error_mapper};
 use super::streams::Streams;
+use super::transport::can_prompt_user;
 use crate::cli::exit::Failure;
 use crate::client::HostTable;
 use crate::launch::job::frames::JobEnd;
 use crate::launch::job::sweep::AvoidedHosts;
 use crate::launch::launcher::{Connection, Launcher};
+use crate::launch::local::Access;
 use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
+use crate::launch::ssh::login_error::LoginError;
 use crate::launch::ssh::refusals;
 use crate::model::{HostView, NodeId};
 use crate::os::clock;
@@ -73,6 +76,8 @@ pub(crate) struct HostSearch<'a> {
     mode: StartMode,
     policy: StartPolicy,
     excluded_hosts: BTreeMap<NodeId, JobStatus>,
+    /// Set when too many logins have failed, but this host needs none.
+    only_host: Option<NodeId>,
 }
 
 impl<'a> HostSearch<'a> {
@@ -93,7 +98,7 @@ impl<'a> HostSearch<'a> {
             }
         }
         let (policy, excluded_hosts) = (StartPolicy::new(mode), BTreeMap::new());
-        Self { plan, launcher, requester, observer, avoided_hosts, mode, policy, excluded_hosts }
+        Self { plan, launcher, requester, observer, avoided_hosts, mode, policy, excluded_hosts, only_host: None }
     }
 
     /// Waits for the hosts of the next attempt.
@@ -101,7 +106,13 @@ impl<'a> HostSearch<'a> {
         self.adopt_refused_logins()?;
         loop {
             let result = self.launcher.connect_to_best_hosts(&mut self.requester);
-            let connections = result.map_err(|failure| self.explain(failure))?;
+            let mut connections = result.map_err(|failure| self.explain(failure))?;
+            for connection in &mut connections {
+                if self.skip_refused_local_login(connection.host.id) {
+                    connection.ssh = None;
+                }
+            }
+
             self.observer.begin_logins(&connections);
             // Another launch may have been refused while this one waited.
             if !self.adopt_refused_logins()? {
@@ -113,7 +124,8 @@ impl<'a> HostSearch<'a> {
     }
 
     /// Prepares the next attempt after one that started nothing. `outcomes` are those of the hosts that failed.
-    pub fn recover(&mut self, outcomes: Vec<(HostView, JobOutcome)>) -> Result<(), GiveUp> {
+    pub fn recover(&mut self, mut outcomes: Vec<(HostView, JobOutcome)>) -> Result<(), GiveUp> {
+        outcomes.retain(|(host, outcome)| !self.recover_from_local_login(host.id, outcome));
         let failed_hosts: Vec<FailedHost> =
             outcomes.into_iter().filter_map(|(host, outcome)| self.record_failure(host, outcome)).collect();
         self.observer.end_logins();
@@ -156,6 +168,8 @@ impl<'a> HostSearch<'a> {
 
     /// The hosts that could ever run the job: the eligible ones, best first, and then those that are busy, drained or down.
     pub fn possible_hosts<'t>(&self, table: &'t HostTable) -> Vec<&'t HostView> {
+        self.launcher.local.identify(table, &self.launcher.query, &self.launcher.login);
+
         let query = self.launcher.query.clone().including_busy_gpus();
         let ranking = query.rank(table);
         let mut hosts = ranking.best(usize::MAX);
@@ -171,7 +185,12 @@ impl<'a> HostSearch<'a> {
         let mut result = CheckResult::default();
         let mut causes = Vec::new();
         for host in hosts {
-            let outcome = self.check_host(host)?;
+            self.skip_refused_local_login(host.id);
+            let mut outcome = self.check_host(host)?;
+            if self.recover_from_local_login(host.id, &outcome) {
+                outcome = self.check_host(host)?;
+            }
+
             // The ranks of a coordinator do not detach, so a peermon that is too old for the check will do.
             let can_run_rank = self.mode != StartMode::Foreground
                 && self.plan.spec.log().is_none()
@@ -197,14 +216,71 @@ impl<'a> HostSearch<'a> {
     }
 
     fn should_check(&self, host: &HostView) -> bool {
-        host.is_available() && self.policy.should_check(host.id)
+        host.is_available() && self.policy.should_check(host.id) && self.only_host.is_none_or(|only| only == host.id)
+    }
+
+    /// Gives up an optional login to this host if it was refused recently. Returns whether it did.
+    fn skip_refused_local_login(&self, host: NodeId) -> bool {
+        let should_skip = self.launcher.local.access(host) == Some(Access::SshIfPossible)
+            && (self.mode == StartMode::Queued || !can_prompt_user())
+            && refusals::refusing_hosts(&self.launcher.query.settings.environment).contains(&host);
+        if should_skip {
+            self.give_up_local_login();
+        }
+        should_skip
+    }
+
+    /// Gives up an optional login to this host if `outcome` shows that it cannot work. Returns whether it did.
+    fn recover_from_local_login(&self, host: NodeId, outcome: &JobOutcome) -> bool {
+        if self.launcher.local.access(host) != Some(Access::SshIfPossible) {
+            return false;
+        }
+        let JobOutcome::NotConnected { error, .. } = outcome else { return false };
+
+        match StartFailure::of(outcome) {
+            // The user is present, and can type a password.
+            Some(StartFailure::Refused) if self.mode == StartMode::Submission && can_prompt_user() => return false,
+            Some(StartFailure::Refused) => self.record_login(host, true),
+            // sshd may only be busy. If this repeats, it is recorded as a refusal.
+            _ if *error == LoginError::Closed => return false,
+            _ => {}
+        }
+        self.give_up_local_login();
+        true
+    }
+
+    fn give_up_local_login(&self) {
+        self.launcher.local.give_up_ssh();
+        self.plan.console.warn(
+            "on this host, detached jobs will end with the desktop session or service that submits them, because ssh to \
+             this host fails; to prevent that, run 'loginctl enable-linger'",
+        );
+    }
+
+    /// After too many failed logins, leaves the job only this host. Returns false if it cannot run here.
+    fn limit_to_local_host(&mut self) -> bool {
+        let Some(id) = self.launcher.local.id_if_ssh_is_optional() else { return false };
+        if self.only_host.is_some() {
+            return true;
+        }
+        if self.mode != StartMode::Queued || self.requester.host_count() > 1 {
+            return false;
+        }
+
+        let Ok(reply) = self.launcher.query.fetch_host_table() else { return false };
+        if !self.possible_hosts(&reply.table).iter().any(|host| host.id == id) {
+            return false;
+        }
+        self.launcher.query.limit_to_hosts(vec![id]);
+        self.only_host = Some(id);
+        true
     }
 
     fn check_host(&self, host: &HostView) -> Result<JobOutcome, Failure> {
         let is_unattended = self.mode != StartMode::Foreground;
         let connection = self.launcher.connection_for_check(host, is_unattended);
         let check = self.plan.assign_check_to_host(connection, is_unattended);
-        let job = check.start(Streams::discarded()).map_err(io_error_mapper("start ssh"))?;
+        let job = check.start(Streams::discarded()).map_err(io_error_mapper("start the check"))?;
         let handle = job.handle();
         let monitor = HostMonitor::new(self.launcher.query.clone());
         let started_at = clock::now();
@@ -232,9 +308,9 @@ impl<'a> HostSearch<'a> {
         Some(FailedHost { host, kind, step, status, concerns_log_file })
     }
 
-    /// Tells the user's interactive logins, unless the job uses another account.
+    /// Tells the user's interactive logins, unless the job uses another account or no login.
     pub fn record_login(&self, host: NodeId, was_refused: bool) {
-        if self.launcher.login.options.login.is_none() {
+        if self.launcher.login.options.login.is_none() && !self.launcher.is_direct(host) {
             refusals::record_login(&self.launcher.query.settings.environment, host, was_refused);
         }
     }
@@ -256,6 +332,7 @@ impl<'a> HostSearch<'a> {
                 self.launcher.exclude_host(host.id, failure, Some(delay));
             }
             NextStep::CheckOtherHosts(_) | NextStep::Exclude => self.exclude_host(host.id, failure, status.code),
+            NextStep::Fail if self.limit_to_local_host() => self.exclude_host(host.id, failure, status.code),
             NextStep::Fail => return Err(GiveUp::LoginFailed(status)),
         }
         Ok(())
@@ -273,13 +350,18 @@ impl<'a> HostSearch<'a> {
         if !refusals.is_empty()
             && let Ok(reply) = self.launcher.query.fetch_host_table()
         {
+            self.launcher.local.identify(&reply.table, &self.launcher.query, &self.launcher.login);
+            refusals.retain(|(id, _)| self.launcher.local.id_if_ssh_is_optional() != Some(*id));
+
             // Other jobs may have asked for a pool to which the user has no access.
             let is_irrelevant =
                 |host: &HostView| !self.requester.could_ever_use(&self.launcher.query, &reply.table, host);
             refusals.retain(|(id, _)| !reply.table.hosts.iter().any(|host| host.id == *id && is_irrelevant(host)));
         }
         for (host, failure) in &refusals {
-            if self.policy.next_step(*host, StartFailure::Refused, true) == NextStep::Fail {
+            if self.policy.next_step(*host, StartFailure::Refused, true) == NextStep::Fail
+                && !self.limit_to_local_host()
+            {
                 return Err(GiveUp::LoginFailed(JobStatus { code: EXIT_SSH_FAILED, failure: Some(failure.clone()) }));
             }
             self.exclude_host(*host, failure.clone(), EXIT_SSH_FAILED);

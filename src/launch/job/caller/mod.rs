@@ -1,8 +1,9 @@
 //! The side of a job that runs on the caller's host.
 //!
-//! A [`plan`] becomes a job for each chosen host. `transport` starts ssh with the command line from [`bootstrap`], and
-//! [`remote`] controls the job through it. [`foreground`] runs one job or several `ranks`, on the hosts that
-//! [`host_search`] finds. [`start_policy`] decides what follows a failure before the start.
+//! A [`plan`] becomes a job for each chosen host. `transport` starts ssh with the command line from [`bootstrap`], or a
+//! local supervisor, and [`remote`] controls the job through it.
+//! [`foreground`] runs one job or several `ranks`, on the hosts that [`host_search`] finds.
+//! [`start_policy`] decides what follows a failure before the start.
 
 pub mod bootstrap;
 pub mod environment;

@@ -6,13 +6,11 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{env, io};
 
-use nix::unistd::{Uid, User};
-
 use super::environment::{CallerEnvironment, EnvInheritance};
 use super::remote::{JobHandle, RemoteJob};
 use super::streams::Streams;
 use super::terminal;
-use super::transport::Transport;
+use super::transport::{SshTransport, Transport};
 use crate::cli::console::Console;
 use crate::client::DaemonSelector;
 use crate::config::export::Export;
@@ -25,6 +23,7 @@ use crate::launch::job::ticket::{ReservationTicket, held_job_from_request};
 use crate::launch::launcher::Connection;
 use crate::model::HostView;
 use crate::model::job::{HeldJob, JobId, JobRequest};
+use crate::os::process::privileges;
 
 /// What a command's jobs have in common.
 pub(crate) struct JobPlan {
@@ -79,20 +78,26 @@ impl JobPlan {
     pub(super) fn assign_check_to_host(&self, connection: Connection, is_unattended: bool) -> PlacedJob {
         let mut check = self.place(self.request.id, connection, JobRole::Single, &[], true);
         check.spec.detachment = Some(Detachment::Check { log: self.spec.log().map(Into::into) });
-        check.transport.omits_forwarded_agent = is_unattended;
+        if let Transport::Ssh(ssh) = &mut check.transport {
+            ssh.omits_forwarded_agent = is_unattended;
+        }
         check
     }
 
     fn place(
         &self,
         id: JobId,
-        Connection { host, grant, ssh, is_name_trusted, config, pooled, probed_socket, has_alternative }: Connection,
+        Connection { host, grant, ssh, has_alternative }: Connection,
         role: JobRole,
         port_forwards: &[OsString],
         must_not_prompt: bool,
     ) -> PlacedJob {
-        let transport = Transport::new(ssh, config, pooled, probed_socket, port_forwards, must_not_prompt);
-        let env_inheritance = self.env_inheritance(&host, is_name_trusted, transport.user.as_deref(), &role);
+        let is_name_trusted = ssh.as_ref().is_none_or(|ssh| ssh.is_name_trusted);
+        let ssh = ssh.map(|ssh| Box::new(SshTransport::new(ssh, port_forwards, must_not_prompt)));
+        let user = ssh.as_ref().and_then(|ssh| ssh.user.as_deref());
+        let env_inheritance = self.env_inheritance(&host, is_name_trusted, user, &role);
+        let transport = ssh.map_or_else(|| Transport::Local(self.daemon.clone()), Transport::Ssh);
+
         let mut variables = self.context.variables(env_inheritance, self.request.resources.cpus);
         if self.needs_unbuffered_output && self.spec.terminal.is_none() {
             // Python would buffer its output, because it sees a pipe.
@@ -137,9 +142,7 @@ impl JobPlan {
         user: Option<&str>,
         role: &JobRole,
     ) -> EnvInheritance {
-        let is_own_account =
-            |user: &&str| User::from_uid(Uid::current()).ok().flatten().is_some_and(|own| own.name == *user);
-        let reason = match (self.export, user.filter(|user| !is_own_account(user))) {
+        let reason = match (self.export, user.filter(|user| !privileges::is_current_user(user.as_ref()))) {
             (Export::All, _) => return EnvInheritance::All,
             (Export::Minimal, _) => return EnvInheritance::Minimal,
             (Export::Auto, Some(user)) => format!("the login is to another account ({user})"),

@@ -1,4 +1,4 @@
-//! The caller's side of a job: starts ssh, relays the streams and watches the connection.
+//! The caller's side of a job: starts its supervisor, relays the streams and watches the connection.
 //!
 //! A [`RemoteJob`] installs no signal handlers and uses only the streams given to it, so one process can control several.
 
@@ -12,7 +12,7 @@ use crossbeam::channel::{self, Receiver, RecvTimeoutError, Sender};
 use nix::sys::signal::Signal;
 
 use super::reader::{ReaderActivity, SupervisorMessageReader};
-use super::session::{SessionStreams, SshSession};
+use super::session::{Session, SessionStreams};
 use super::ssh_messages::SshMessages;
 use super::streams::{Streams, forward_input};
 use super::transport::Transport;
@@ -158,9 +158,9 @@ impl JobHandle {
     }
 }
 
-/// A job on another host.
+/// A job under a supervisor, on this host or another.
 pub(crate) struct RemoteJob {
-    ssh: SshSession,
+    session: Session,
     spec: JobSpec,
     sender: Sender<Event>,
     events: Receiver<Event>,
@@ -182,12 +182,12 @@ impl RemoteJob {
         streams: Streams,
         on_start: impl FnOnce(u8, JobHandle) + Send + 'static,
     ) -> io::Result<Self> {
-        let (ssh, SessionStreams { stdin, stdout, stderr }) = transport.spawn_supervisor_over_ssh(&spec)?;
+        let (session, SessionStreams { stdin, stdout, stderr }) = transport.spawn_supervisor(&spec)?;
         let ((sender, events), (control_sender, control_receiver)) = (channel::unbounded(), channel::unbounded());
         let (input_request_tx, input_requests) = channel::unbounded();
         let Streams { input, is_terminal, output, stderr_writer: errors } = streams;
         let (output, errors) = (Arc::new(Mutex::new(output)), Arc::new(Mutex::new(errors)));
-        let ssh_messages = SshMessages::relay(stderr, Arc::clone(&errors), transport.may_prompt);
+        let ssh_messages = SshMessages::relay(stderr, Arc::clone(&errors), transport.may_prompt());
         let reader_activity = Arc::new(AtomicCell::new(ReaderActivity::with_last_contact_now()));
         let reader = SupervisorMessageReader {
             activity: Arc::clone(&reader_activity),
@@ -205,7 +205,7 @@ impl RemoteJob {
             }
         });
         Ok(Self {
-            ssh,
+            session,
             is_awaiting_start_command: needs_explicit_start(&spec),
             spec,
             sender,
@@ -214,7 +214,7 @@ impl RemoteJob {
             pending_control_channel: Some((stdin, control_receiver)),
             reader_activity,
             ssh_messages,
-            was_ssh_prompt_allowed: transport.may_prompt,
+            was_ssh_prompt_allowed: transport.may_prompt(),
         })
     }
 
@@ -224,7 +224,9 @@ impl RemoteJob {
 
     /// Waits for the end of the job, then closes the connection.
     pub fn wait(mut self, notify: impl FnMut(JobNotice)) -> JobOutcome {
-        let (is_reused, is_open) = (self.ssh.is_reused(), self.ssh.wait_until_open());
+        let is_local = self.session.is_local();
+        let is_reused = self.session.is_reused();
+        let is_open = self.session.wait_until_open();
         let outcome = if is_open { self.monitor_until_job_ends(notify) } else { None };
         let should_force_close = !is_open
             || matches!(
@@ -237,10 +239,11 @@ impl RemoteJob {
                         | JobOutcome::Rebooted
                 )
             );
-        let code = self.ssh.close(should_force_close, || self.ssh_messages.wait_for_stderr_eof(SSH_EXIT_TIMEOUT));
+        let code = self.session.close(should_force_close, || self.ssh_messages.wait_for_stderr_eof(SSH_EXIT_TIMEOUT));
         let outcome = match outcome {
             None | Some(JobOutcome::Interrupted) if is_reused => JobOutcome::StaleConnection,
             Some(outcome) => outcome,
+            None if is_local => JobOutcome::Ended(JobEnd::SetupFailed("the job's supervisor did not start".to_owned())),
             None => {
                 let error = LoginError::from_messages(&self.ssh_messages.text());
                 JobOutcome::NotConnected { code, error, was_ssh_prompt_allowed: self.was_ssh_prompt_allowed }

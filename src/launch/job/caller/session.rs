@@ -1,8 +1,11 @@
-//! The ssh session of one job: an ssh process, or a channel of a connection that an earlier job has left.
+//! The session of one job: an ssh process, a channel of a connection that an earlier job has left, or a local supervisor.
 
 use std::io::{self, PipeReader, PipeWriter};
+use std::net::Shutdown;
 use std::os::fd::{AsFd, OwnedFd};
-use std::process::Child;
+use std::os::unix::net::UnixStream;
+use std::process::{Child, Command};
+use std::thread;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -17,13 +20,15 @@ pub(super) struct SessionStreams {
     pub stderr: PipeReader,
 }
 
-pub(super) enum SshSession {
+pub(super) enum Session {
     /// With a slot, ssh leaves its connection there.
     Login(Child, Option<ConnectionSlot>),
     Reused(ControlClient, ConnectionSlot),
+    /// The supervisor's input is a socket, which can be shut down while another thread still writes to it.
+    Local(Child, UnixStream),
 }
 
-impl SshSession {
+impl Session {
     /// All three streams of `ssh` must be piped.
     pub fn from_ssh_process(mut ssh: Child, slot: Option<ConnectionSlot>) -> (Self, SessionStreams) {
         let pipes = ssh.stdin.take().zip(ssh.stdout.take()).zip(ssh.stderr.take());
@@ -34,6 +39,16 @@ impl SshSession {
             stderr: OwnedFd::from(stderr).into(),
         };
         (Self::Login(ssh, slot), streams)
+    }
+
+    pub fn spawn_local(mut supervisor: Command) -> io::Result<(Self, SessionStreams)> {
+        let (socket, input) = UnixStream::pair()?;
+        let stdin = OwnedFd::from(socket.try_clone()?).into();
+        let (stdout, output) = io::pipe()?;
+        let (stderr, errors) = io::pipe()?;
+
+        let child = supervisor.stdin(OwnedFd::from(input)).stdout(output).stderr(errors).spawn()?;
+        Ok((Self::Local(child, socket), SessionStreams { stdin, stdout, stderr }))
     }
 
     /// Runs `command` over an idle connection.
@@ -53,15 +68,19 @@ impl SshSession {
         matches!(self, Self::Reused(..))
     }
 
+    pub fn is_local(&self) -> bool {
+        matches!(self, Self::Local(..))
+    }
+
     /// Returns false if a reused connection is dead or refuses the session. Call it once.
     pub fn wait_until_open(&self) -> bool {
         match self {
-            Self::Login(..) => true,
+            Self::Login(..) | Self::Local(..) => true,
             Self::Reused(master, _) => master.wait_until_session_opens(),
         }
     }
 
-    /// Ends the session and returns its exit code. Unless it `is_abandoned`, it gets time to end by itself. Only a session that
+    /// Ends the session and returns ssh's exit code. Unless it `is_abandoned`, it gets time to end by itself. Only a session that
     /// does so leaves its connection to the next job. `wait_for_eof` waits briefly for the end of the error stream.
     pub fn close(self, is_abandoned: bool, wait_for_eof: impl Fn()) -> Option<i32> {
         let (code, slot) = match self {
@@ -78,6 +97,15 @@ impl SshSession {
                 wait_for_eof();
                 let _ = ssh.kill();
                 (ssh.wait().ok().and_then(|status| status.code()), slot)
+            }
+            Self::Local(mut supervisor, socket) => {
+                if !is_abandoned {
+                    wait_for_eof();
+                }
+                // As after a broken connection, a supervisor that is still running ends its job and then itself.
+                let _ = socket.shutdown(Shutdown::Both);
+                thread::spawn(move || supervisor.wait());
+                (None, None)
             }
             Self::Reused(master, slot) => {
                 ((!is_abandoned).then(|| master.wait_until_session_closes()).flatten(), Some(slot))

@@ -117,7 +117,7 @@ impl SignalRelay {
 }
 
 /// Whether this process ignores `signal`, as it does HUP under nohup and INT in the background of a script.
-pub(super) fn is_ignored(signal: Signal) -> bool {
+pub(crate) fn is_ignored(signal: Signal) -> bool {
     let status = Process::myself().and_then(|process| process.status());
     status.is_ok_and(|status| status.sigign >> (signal as u32 - 1) & 1 == 1)
 }

@@ -1,4 +1,4 @@
-//! Starts the ssh client that carries a job, so that only the job's own rules end the connection.
+//! Starts a job's supervisor: on this machine, or through an ssh connection that only the job's own rules end.
 
 use std::cell::Cell;
 use std::ffi::OsString;
@@ -9,9 +9,12 @@ use std::{env, io};
 use nix::sys::signal::{SigSet, SigmaskHow, Signal};
 use procfs::process::Process;
 
-use super::session::{SessionStreams, SshSession};
+use super::session::{Session, SessionStreams};
 use super::{bootstrap, signals};
+use crate::client::DaemonSelector;
 use crate::launch::job::frames::JobSpec;
+use crate::launch::launcher::SshConnection;
+use crate::launch::local::login;
 use crate::launch::ssh::command::SshCommand;
 use crate::launch::ssh::effective::EffectiveConfig;
 use crate::launch::ssh::reuse::{self, PooledConnection};
@@ -19,8 +22,35 @@ use crate::launch::ssh::unattended::{AGENT_VAR, SshAgentState};
 use crate::os::net::quick_ack;
 use crate::os::process::background;
 
+/// How one job reaches its supervisor.
+pub(super) enum Transport {
+    /// The supervisor is a child of this process, and uses this daemon.
+    Local(DaemonSelector),
+    Ssh(Box<SshTransport>),
+}
+
+impl Transport {
+    pub fn spawn_supervisor(&self, spec: &JobSpec) -> io::Result<(Session, SessionStreams)> {
+        match self {
+            Self::Local(daemon) => {
+                let mut command = login::hold_command(daemon);
+                command.args(["--new-session", "--nice", &spec.nice.to_string(), bootstrap::supervisor_step(spec)]);
+                // If this caller is itself part of a job, the new job must not count as part of that one.
+                background::set_background_process_env(&mut command);
+                Session::spawn_local(command)
+            }
+            Self::Ssh(ssh) => ssh.spawn_supervisor(spec),
+        }
+    }
+
+    /// Whether the login may ask for a password or about a host key.
+    pub fn may_prompt(&self) -> bool {
+        matches!(self, Self::Ssh(ssh) if ssh.may_prompt)
+    }
+}
+
 /// The ssh command for one job.
-pub(super) struct Transport {
+pub(super) struct SshTransport {
     ssh: SshCommand,
     config: EffectiveConfig,
     /// Taken by the session.
@@ -28,23 +58,17 @@ pub(super) struct Transport {
     /// Taken when the login starts.
     probed_socket: Cell<Option<TcpStream>>,
     /// Whether ssh may ask for a password or about a host key.
-    pub may_prompt: bool,
+    may_prompt: bool,
     /// Whether the login must work without an agent that ends when the user logs out.
     pub omits_forwarded_agent: bool,
     /// The account that ssh will log in to, if it says so.
     pub user: Option<String>,
 }
 
-impl Transport {
-    /// Adapts `ssh` to a job. `forwards` are the values of `-L`, and `has_concurrent_logins` says that other logins are starting too.
-    pub fn new(
-        ssh: SshCommand,
-        config: Option<EffectiveConfig>,
-        pooled_connection: Option<PooledConnection>,
-        probed_socket: Option<TcpStream>,
-        forwards: &[OsString],
-        has_concurrent_logins: bool,
-    ) -> Self {
+impl SshTransport {
+    /// Adapts `connection` to a job. `forwards` are the values of `-L`, and `has_concurrent_logins` says that other logins are starting too.
+    pub fn new(connection: SshConnection, forwards: &[OsString], has_concurrent_logins: bool) -> Self {
+        let SshConnection { command: ssh, config, pooled: pooled_connection, probed_socket, .. } = connection;
         let config = config.unwrap_or_else(|| ssh.effective_config());
         // ssh's own keep-alive would end the job during an outage that `lost_after` allows.
         let mut ssh = ssh.with_options(&[("ServerAliveInterval", "0".to_owned())]).with_flag("-T");
@@ -92,11 +116,11 @@ impl Transport {
     }
 
     /// Starts a supervisor. All three streams are piped: ssh would make a shared stderr non-blocking.
-    pub fn spawn_supervisor_over_ssh(&self, spec: &JobSpec) -> io::Result<(SshSession, SessionStreams)> {
+    fn spawn_supervisor(&self, spec: &JobSpec) -> io::Result<(Session, SessionStreams)> {
         let remote_command = bootstrap::supervisor_command(spec);
         let slot = match self.pooled_connection.take() {
             Some(PooledConnection { slot, master: Some(master) }) => {
-                return SshSession::reuse(master, slot, &remote_command, &reuse::variables_to_send(&self.config));
+                return Session::reuse(master, slot, &remote_command, &reuse::variables_to_send(&self.config));
             }
             pooled_connection => pooled_connection.map(|pooled_connection| pooled_connection.slot),
         };
@@ -125,7 +149,7 @@ impl Transport {
         if let Some(socket) = self.probed_socket.take() {
             quick_ack::acknowledge_during_login(socket);
         }
-        Ok(SshSession::from_ssh_process(child?, slot))
+        Ok(Session::from_ssh_process(child?, slot))
     }
 }
 

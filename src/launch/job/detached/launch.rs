@@ -290,7 +290,9 @@ impl LaunchObserver for DetachedLaunch {
         let Some(key) = self.login_key() else { return };
         let history = LoginHistory::for_queue(&self.queue);
         let name = if let [only] = connections { only.host.id.as_u64().to_string() } else { "ranks".to_owned() };
-        let has_worked = |connection: &Connection| history.has_check_passed_recently(&(&key, connection.host.id));
+        let has_worked = |connection: &Connection| {
+            connection.ssh.is_none() || history.has_check_passed_recently(&(&key, connection.host.id))
+        };
         let lock = history.lock(&name, || connections.iter().all(has_worked));
         self.state().login_lock = lock;
     }

@@ -37,7 +37,12 @@ pub(super) fn check(
 ) -> Result<PrecheckOutcome, Failure> {
     // The default name differs for every job, so only its directory counts.
     let log = Some(&*record.log).filter(|log| log.exists()).or(record.log.parent());
-    let login = format!("{:?}", (&record.ssh, &launcher.login.program, env::var_os(AGENT_VAR), record.host_count > 1));
+    launcher.local.identify(table, &launcher.query, &launcher.login);
+    let local_access = launcher.local.access(table.own);
+    let login = format!(
+        "{:?}",
+        (&record.ssh, &launcher.login.program, env::var_os(AGENT_VAR), record.host_count > 1, local_access)
+    );
     plan.spec.detachment = Some(Detachment::Check { log: (record.host_count == 1).then(|| record.log.clone().into()) });
     let local_spec = JobSpec { variables: env::vars_os().collect(), ..plan.spec.clone() };
     // The files are probably shared if they are here too.
@@ -50,19 +55,28 @@ pub(super) fn check(
     };
     let mut search = HostSearch::new(plan, launcher, requester, StartMode::Submission, &NoopLaunchObserver);
     let mut hosts = search.possible_hosts(table);
+    if record.host_count > 1 {
+        // The job needs a login in any case, and this host would not show whether that works.
+        hosts.retain(|host| !search.launcher.is_direct(host.id));
+    }
     let has_any_passed = || hosts.iter().any(|host| host.is_available() && has_check_passed_recently(host));
     let _lock = history.lock("check", has_any_passed);
     if has_any_passed() {
         return Ok(PrecheckOutcome::Unattended);
     }
     let current_key = || LoginKey::new(&record.ssh, &Credentials::current(false), false);
-    let refusals = history.recently_refused_logins(&current_key());
+    let mut refusals = history.recently_refused_logins(&current_key());
+    refusals.retain(|(id, _)| !search.launcher.is_direct(*id));
     let has_refused = |host: &HostView| refusals.iter().any(|(id, _)| *id == host.id);
     let earlier_refusal = hosts.iter().find(|host| has_refused(host));
     let earlier_refusal = earlier_refusal.map(|host| PrecheckOutcome::NeedsInteractiveLogin(host.name.to_string()));
     let refusal_count = hosts.iter().filter(|host| has_refused(host)).count();
     hosts.retain(|host| host.is_available() && !has_refused(host));
-    if hosts.is_empty() || refusal_count >= FAILED_LOGINS_MAX {
+    if refusal_count >= FAILED_LOGINS_MAX {
+        hosts.truncate(1);
+        hosts.retain(|host| search.launcher.is_direct(host.id));
+    }
+    if hosts.is_empty() {
         return Ok(earlier_refusal.unwrap_or(PrecheckOutcome::Unattended));
     }
     // If the best host fails, the busy ones are the most likely to work.
@@ -85,7 +99,14 @@ pub(super) fn check(
     {
         plan.console.warn(&failure.message);
     }
-    history.record_passed_check(&(&key, host.id));
+    if !search.launcher.is_direct(host.id) {
+        history.record_passed_check(&(&key, host.id));
+    } else if let Some(failed) = failed_hosts.iter().find(|failed| failed.kind == StartFailure::Refused) {
+        let name = &failed.host.name;
+        plan.console.warn(format_args!(
+            "{name} refuses unattended logins, so the job will not run there; see 'peermon ssh-config prepare'"
+        ));
+    }
     history.record_passed_check(&(&login, host.id));
     history.record_passed_check(&(&login, host.id, &paths_cache_key));
     Ok(PrecheckOutcome::Unattended)

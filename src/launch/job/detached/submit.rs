@@ -17,6 +17,7 @@ use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::caller::status::io_error_mapper;
 use crate::launch::job::records::{EndRecord, JobRecord, JobStore, SshArgs, SubmissionDetails, local_hostname};
 use crate::launch::launcher::Launcher;
+use crate::launch::local::Access;
 use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::unattended::SshAgentState;
@@ -55,6 +56,7 @@ pub(crate) fn submit(
     }
     // A job that may not wait would expire in the queue before its first attempt.
     if wait_limit != WaitLimit::None && limit.is_none_or(|limit| !limit.is_zero()) {
+        let local = launcher.local.clone();
         match precheck::check(
             &submission.record,
             &mut plan,
@@ -76,6 +78,9 @@ pub(crate) fn submit(
                     "the login to {host} needs {login_requirement_text}, so this command waits until the job has started; \
                      'peermon ssh-config prepare' shows how to allow unattended logins"
                 ));
+                if local.access(table.own) == Some(Access::SshIfPossible) {
+                    console.info("after 'loginctl enable-linger', a detached job on this host needs no login");
+                }
             }
         }
     }

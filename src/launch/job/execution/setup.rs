@@ -29,7 +29,7 @@ use crate::launch::job::ticket::ReservationTicket;
 use crate::launch::job::{kerberos, paths, rendezvous};
 use crate::launch::mpi::MpiSettings;
 use crate::os::kerberos::CACHE_VAR;
-use crate::os::process::background::JOB_MARKER_VAR;
+use crate::os::process::background::{BACKGROUND_MARKER_VAR, JOB_MARKER_VAR};
 use crate::os::{clock, entropy};
 
 /// The supervisor ends the job this long after its time limit if the holder has not, because it was killed.
@@ -137,6 +137,8 @@ fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
     if spec.detachment.is_some() || env::var(CACHE_VAR).is_ok_and(|cache| cache.starts_with("FILE:")) {
         command.envs(kerberos::own_cache().map(|cache| (CACHE_VAR, cache)));
     }
+    // A local supervisor has the marker, which would hide the job's processes.
+    command.env_remove(BACKGROUND_MARKER_VAR);
     command.args(words).env("PWD", &spec.directory).envs(spec.variables.iter().cloned());
     command.env(JOB_MARKER_VAR, entropy::random_u64().to_string());
     if let Some(missing) =

@@ -179,6 +179,7 @@ fn termination_signal() -> Option<Signal> {
 fn build_retire_command(command_line: &OsStr, variables: Vec<(OsString, OsString)>, worker: Pid) -> Command {
     let mut shell = Command::new("/bin/sh");
     shell.arg("-c").arg(command_line).envs(variables).env("PEERMON_WORKER_PID", worker.to_string()).process_group(0);
+    shell.env_remove(background::BACKGROUND_MARKER_VAR);
     shell.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     shell
 }

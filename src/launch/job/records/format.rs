@@ -12,6 +12,7 @@ use super::process::HostProcess;
 use crate::model::HostName;
 use crate::model::job::{JobId, JobState, Resources};
 use crate::os::clock;
+use crate::os::process::privileges;
 
 const FORMAT_VERSION: u64 = 1;
 
@@ -73,6 +74,13 @@ pub(crate) struct SshArgs {
     pub options: Vec<OsString>,
     /// An absolute path.
     pub config: Option<OsString>,
+}
+
+impl SshArgs {
+    /// Whether `-l` is absent or names the current user.
+    pub fn is_own_account(&self) -> bool {
+        self.login.as_deref().is_none_or(privileges::is_current_user)
+    }
 }
 
 #[derive(Serialize, Deserialize)]

@@ -100,7 +100,11 @@ impl<'a> HostChooser<'a> {
             }
         }
         exclude_untrusted_host_names(query, &mut ranking, Some(console));
-        refusals::demote_refusing_hosts(&query.settings.environment, &mut ranking, Some(console));
+        refusals::demote_refusing_hosts(
+            &refusals::refusing_hosts(&query.settings.environment),
+            &mut ranking,
+            Some(console),
+        );
         try_connect(
             &select_candidates(query, &table, &ranking, max_candidates)
                 .map_err(|failure| previous_failure.unwrap_or(failure))?,

@@ -1,0 +1,149 @@
+//! Work on the caller's own host, which needs no ssh.
+//!
+//! [`LocalHost`] decides whether the work may start without ssh, and [`login`] then does what sshd would have done.
+
+pub mod login;
+
+use std::sync::Arc;
+
+use crossbeam::atomic::AtomicCell;
+
+use super::ssh::command::{LoginSettings, SshCommand, passthrough_args};
+use super::ssh::config_cache::ConfigFile;
+use super::ssh::options::SshOptions;
+use crate::cli::host_query::HostQuery;
+use crate::client::{Client, HostTable};
+use crate::model::NodeId;
+use crate::os::logind;
+use crate::os::process::privileges;
+
+/// The ssh_config keywords that can ask for a real login. Without them, `ssh -G` need not run.
+const LOGIN_KEYWORDS: [&str; 5] = ["user", "remotecommand", "localforward", "remoteforward", "dynamicforward"];
+
+/// What is to be started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Work {
+    /// The shell or command of `smarterSSH`.
+    #[default]
+    Login,
+    /// A job that ends with its caller or coordinator.
+    Job,
+    JobWithForwardedPorts,
+    DetachedJob,
+}
+
+/// How work reaches the daemon's own host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Access {
+    Direct,
+    /// A detached job outlives this desktop or service only through ssh. If the login fails, it starts directly.
+    SshIfPossible,
+    /// Only through ssh, for this reason.
+    Ssh(&'static str),
+}
+
+/// The daemon's own host, and how this command reaches it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LocalHost {
+    pub work: Work,
+    /// `None` until the daemon has answered. Clones share it.
+    decision: Arc<AtomicCell<Option<(NodeId, Access)>>>,
+}
+
+impl LocalHost {
+    /// Learns from `table` which host is the daemon's. If the daemon does not answer now, the next table decides.
+    pub fn identify(&self, table: &HostTable, query: &HostQuery, login: &LoginSettings) {
+        if self.access(table.own).is_none() {
+            self.decision.store(self.decide(table, query, login).map(|access| (table.own, access)));
+        }
+    }
+
+    /// Returns `None` for any other host.
+    pub fn access(&self, host: NodeId) -> Option<Access> {
+        let (own, access) = self.decision.load()?;
+        (own == host).then_some(access)
+    }
+
+    /// This host, if the work can start there whatever the state of its sshd.
+    pub fn id_if_ssh_is_optional(&self) -> Option<NodeId> {
+        match self.decision.load()? {
+            (own, Access::Direct | Access::SshIfPossible) => Some(own),
+            (_, Access::Ssh(_)) => None,
+        }
+    }
+
+    /// Changes [`Access::SshIfPossible`] to [`Access::Direct`].
+    pub fn give_up_ssh(&self) {
+        if let Some((own, Access::SshIfPossible)) = self.decision.load() {
+            self.decision.store(Some((own, Access::Direct)));
+        }
+    }
+
+    fn decide(&self, table: &HostTable, query: &HostQuery, login: &LoginSettings) -> Option<Access> {
+        if let Some(reason) = self.explicit_ssh_request(query, login) {
+            return Some(Access::Ssh(reason));
+        }
+
+        let host = table.hosts.iter().find(|host| host.id == table.own && !host.collector)?;
+        let mut client = Client::connect(&query.daemon, &query.settings.environment).ok()?;
+        match client.is_on_this_machine() {
+            Ok(true) => {}
+            Ok(false) => return Some(Access::Ssh("this command runs in another container or on another machine")),
+            Err(error) if error.is_unsupported_request() => return Some(Access::Ssh("its daemon is an older version")),
+            Err(_) => return None,
+        }
+
+        if let Some(reason) = self.configured_ssh_request(login, host.name.as_str()) {
+            return Some(Access::Ssh(reason));
+        }
+        if self.work == Work::DetachedJob && logind::is_confined_to_unit() {
+            return Some(Access::SshIfPossible);
+        }
+        Some(Access::Direct)
+    }
+
+    /// What asks for ssh on the command line or in peermon's settings.
+    fn explicit_ssh_request(&self, query: &HostQuery, login: &LoginSettings) -> Option<&'static str> {
+        let settings = &query.settings;
+        if settings.files.ssh.always == Some(true) {
+            return Some("ssh.always is set");
+        }
+        if settings.environment.ssh.is_some() || settings.files.ssh.program.is_some() {
+            return Some("PEERMON_SSH or ssh.program is set");
+        }
+        if login.login_names().any(|name| !privileges::is_current_user(name)) {
+            return Some("the login is to another account");
+        }
+
+        // A single -t or -T only chooses between this terminal and none, but -tt creates one.
+        let terminal = login.options.terminal.saturating_sub(1);
+        let other_options = SshOptions { login: None, terminal, no_terminal: false, ..login.options.clone() };
+        if self.work == Work::JobWithForwardedPorts || !passthrough_args(&other_options).is_empty() {
+            return Some("an ssh option or a forwarding was given");
+        }
+        None
+    }
+
+    /// What asks for ssh in its own configuration. Jobs ignore configured commands and forwardings on every host.
+    fn configured_ssh_request(&self, login: &LoginSettings, host_name: &str) -> Option<&'static str> {
+        if !ConfigFile::may_set_any(&login.options, &LOGIN_KEYWORDS) {
+            return None;
+        }
+
+        let config = login.effective_config(&SshCommand::new(&login.program, [], host_name));
+        let has_other_user = config.user.is_some_and(|user| !privileges::is_current_user(user.as_ref()));
+        if has_other_user && login.login_names().next().is_none() {
+            return Some("the ssh configuration names another account");
+        }
+        if self.work == Work::Login && (config.has_port_forwards || config.remote_command.is_some()) {
+            return Some("the ssh configuration has a forwarding or a RemoteCommand");
+        }
+        None
+    }
+}
+
+/// Whether the daemon confirms that it runs on this machine.
+pub(crate) fn is_daemon_on_this_machine(query: &HostQuery) -> bool {
+    let client = Client::connect(&query.daemon, &query.settings.environment);
+    matches!(client.and_then(|mut client| client.is_on_this_machine()), Ok(true))
+}
