@@ -88,6 +88,7 @@ fn dns_page_has_valid_commands_and_links() {
 fn user_docs_mention_only_valid_commands() {
     for name in [
         "quickstart",
+        "one-server",
         "gpu-group",
         "teaching-lab",
         "user-guide",
