@@ -23,7 +23,7 @@ use args::CancelArgs;
 /// Cancels every job that it can, and fails if there is one that it cannot.
 pub fn run(args: &CancelArgs, console: &Console) -> Result<Exit, Failure> {
     let session = JobSession::open(&args.client, console)?;
-    let Selection { snapshot, ids, explicit_ids, failures } =
+    let Selection { snapshot, ids, explicit_ids, failures, .. } =
         select(&session, &args.jobs, &args.filter, Scope::Unfinished)?.narrow(&session, &args.filter);
     let ssh = SshArgs { login: args.login.clone(), options: args.options.clone(), config: args.config.clone() };
     let mut canceller = Canceller {
@@ -86,9 +86,6 @@ impl Canceller<'_> {
 
     /// Says which of the user's jobs could not be found.
     fn report_missing_jobs(&mut self, snapshot: &JobSnapshot) {
-        for (id, error) in &snapshot.unusable_records {
-            self.session.console.warn(format_args!("skipped the record of job {id}: {error}"));
-        }
         for notice in notices(&snapshot.list) {
             self.session.console.warn(notice);
         }

@@ -1,50 +1,118 @@
 //! Divides the jobs of each name into batches, because users reuse a name for each new attempt.
 //!
-//! A job starts a new batch if no job of its name is unfinished, unless the loop that submits it has already submitted one. A
-//! rerun joins the batch of its original. The records determine all this, so no batch is stored.
+//! A job starts a new batch if the user has seen the results of the previous one, so a failure that no command has shown
+//! stays in the latest batch. A rerun joins the batch of its original. The records determine all this, so no batch is stored.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use crate::launch::job::records::{JobProgress, JobRecord, LOOP_PAUSE_MAX, StoredJob};
-use crate::model::job::JobId;
+use crate::launch::job::records::{JobProgress, JobRecord, JobStore, StoredJob};
+use crate::model::job::{JobId, JobState};
+
+/// Records without submission details belong to one loop if they are at most this far apart.
+const LOOP_PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// The time of an event that has not happened.
+const NEVER: Duration = Duration::MAX;
 
 /// The order in which jobs were submitted.
-pub(super) fn submission_order(record: &JobRecord) -> (u64, Option<u64>, JobId) {
-    (record.submitted_at, record.submission.as_ref().map(|details| details.at_micros), record.id)
+pub(super) fn submission_order(record: &JobRecord) -> (Duration, Option<u64>, JobId) {
+    (submission_time(record), record.submission.as_ref().map(|details| details.at_micros), record.id)
+}
+
+fn submission_time(record: &JobRecord) -> Duration {
+    record.store_time().unwrap_or(Duration::from_secs(record.submitted_at))
 }
 
 /// The named jobs that are not in the latest batch of their name.
-pub(super) fn jobs_of_earlier_batches(jobs: &[StoredJob]) -> BTreeSet<JobId> {
+pub(super) fn jobs_of_earlier_batches(store: &JobStore, jobs: &[StoredJob]) -> BTreeSet<JobId> {
     let mut jobs_by_name: BTreeMap<&str, Vec<&StoredJob>> = BTreeMap::new();
     for job in jobs.iter().filter(|job| !job.record.name.is_empty()) {
         jobs_by_name.entry(job.record.name.trim()).or_default().push(job);
     }
-    jobs_by_name.into_values().flat_map(earlier_jobs_of_one_name).collect()
+    let shared_names = jobs_by_name.into_values().filter(|jobs| jobs.len() > 1);
+    shared_names.flat_map(|jobs| earlier_jobs_of_one_name(store, jobs)).collect()
 }
 
-fn earlier_jobs_of_one_name(mut jobs: Vec<&StoredJob>) -> BTreeSet<JobId> {
+fn earlier_jobs_of_one_name(store: &JobStore, mut jobs: Vec<&StoredJob>) -> BTreeSet<JobId> {
     jobs.sort_by_key(|job| submission_order(&job.record));
-    let (mut earlier_jobs, mut latest_batch) = (BTreeSet::new(), BTreeSet::new());
-    let (mut previous, mut unfinished_until) = (None, 0);
-    for StoredJob { record, progress } in jobs {
+    let rerun_times: BTreeMap<JobId, Duration> =
+        jobs.iter().filter_map(|job| Some((job.record.rerun_of()?, job.record.store_time()?))).collect();
+
+    let mut earlier_jobs = BTreeSet::new();
+    let mut batch = Batch::default();
+    let mut previous = None;
+    for job @ StoredJob { record, .. } in jobs {
         match record.rerun_of() {
-            Some(original) if latest_batch.contains(&original) => drop(latest_batch.insert(record.id)),
-            Some(original) if earlier_jobs.contains(&original) => drop(earlier_jobs.insert(record.id)),
+            Some(original) if batch.ids.contains(&original) => {
+                batch.ids.insert(record.id);
+            }
+            Some(original) if earlier_jobs.contains(&original) => {
+                earlier_jobs.insert(record.id);
+                // No command for the name would show its result.
+                if record.store_time().is_some() {
+                    continue;
+                }
+            }
             _ => {
                 let continues_loop = previous.replace(record).is_some_and(|previous| is_same_loop(previous, record));
-                if unfinished_until <= record.submitted_at && !continues_loop {
-                    earlier_jobs.extend(std::mem::take(&mut latest_batch));
+                if batch.has_ended_by(submission_time(record)) && !continues_loop {
+                    earlier_jobs.extend(std::mem::take(&mut batch).ids);
                 }
-                latest_batch.insert(record.id);
+                batch.ids.insert(record.id);
             }
         }
-        let ended_at = if let JobProgress::Ended(_, end) = progress { end.at } else { u64::MAX };
-        unfinished_until = unfinished_until.max(ended_at);
+        batch.await_result(store, job, rerun_times.get(&record.id).copied());
     }
     earlier_jobs
 }
 
+#[derive(Default)]
+struct Batch {
+    ids: BTreeSet<JobId>,
+    /// When all jobs had ended and all failures had been seen.
+    settled_at: Duration,
+    /// When the user saw each result.
+    seen_times: BTreeSet<Duration>,
+}
+
+impl Batch {
+    /// Whether the user had seen a result of the settled batch.
+    fn has_ended_by(&self, time: Duration) -> bool {
+        self.seen_times.range(self.settled_at..).next().is_some_and(|seen_at| *seen_at <= time)
+    }
+
+    /// Makes the batch last until the result of `job` is known.
+    fn await_result(&mut self, store: &JobStore, job: &StoredJob, rerun_at: Option<Duration>) {
+        let id = job.record.id;
+        let shown_at = || store.shown_at(id).unwrap_or(NEVER);
+        let seen_at = match &job.progress {
+            JobProgress::Waiting | JobProgress::Started(_) => NEVER,
+            // Earlier releases did not record what they had shown.
+            JobProgress::Ended(_, end) if job.record.store_time().is_none() => Duration::from_secs(end.at),
+            JobProgress::Ended(_, end) if end.state == JobState::Cancelled => {
+                shown_at().min(store.end_stored_at(id, end))
+            }
+            JobProgress::Ended(..) => shown_at(),
+        };
+        let seen_at = seen_at.min(rerun_at.unwrap_or(NEVER));
+        self.seen_times.insert(seen_at);
+
+        let settled_at = match &job.progress {
+            JobProgress::Ended(_, end) if end.state == JobState::Done && job.record.store_time().is_some() => {
+                seen_at.min(store.end_stored_at(id, end))
+            }
+            _ => seen_at,
+        };
+        self.settled_at = self.settled_at.max(settled_at);
+    }
+}
+
+/// Whether an earlier release submitted both jobs without a pause, which made them one batch.
 fn is_same_loop(earlier: &JobRecord, later: &JobRecord) -> bool {
+    if later.store_time().is_some() {
+        return false;
+    }
     match (&earlier.submission, &later.submission) {
         (Some(earlier), Some(later)) => earlier.loop_started_at_micros == later.loop_started_at_micros,
         _ => later.submitted_at.abs_diff(earlier.submitted_at) <= LOOP_PAUSE_MAX.as_secs(),
@@ -56,9 +124,8 @@ mod tests {
     use super::*;
     use crate::launch::job::records::tests::sample_record;
     use crate::launch::job::records::{EndRecord, SubmissionDetails};
-    use crate::model::job::JobState;
 
-    /// Job N is the Nth of `(submitted, ended, loop, original)`. Returns the numbers of those in earlier batches.
+    /// Job N is the Nth of `(submitted, ended, loop, original)`, without a store time. Returns those in earlier batches.
     fn earlier(jobs: &[(u64, Option<u64>, u64, Option<u64>)]) -> Vec<u64> {
         let build =
             |(number, &(submitted_at, ended_at, loop_start, original)): (u64, &(_, Option<_>, _, Option<_>))| {
@@ -75,7 +142,12 @@ mod tests {
                     progress: ended_at.map_or(JobProgress::Waiting, end),
                 }
             };
-        jobs_of_earlier_batches(&(0..).zip(jobs).map(build).collect::<Vec<_>>()).iter().map(|id| id.as_u64()).collect()
+        let directory = tempfile::tempdir().unwrap();
+        let store = JobStore::at(directory.path().to_owned());
+        jobs_of_earlier_batches(&store, &(0..).zip(jobs).map(build).collect::<Vec<_>>())
+            .iter()
+            .map(|id| id.as_u64())
+            .collect()
     }
 
     #[test]

@@ -6,6 +6,7 @@
 pub mod args;
 mod batch;
 pub(super) mod deferred_cancel;
+pub(super) mod omissions;
 pub(super) mod select;
 pub(super) mod session;
 mod state;
@@ -21,7 +22,7 @@ use crate::cli::render::jobs::{self, DetachedJobDetails, JobRow};
 use crate::cli::time::format_rfc3339;
 use crate::facts::QueueState;
 use crate::launch::job::control::remote::RemoteHost;
-use crate::launch::job::records::{JobProgress, StoredJob, rerun_id};
+use crate::launch::job::records::{JobProgress, JobStore, StoredJob, rerun_id};
 use crate::launch::job::sweep::AvoidedHosts;
 use crate::model::job::{JobId, JobState};
 use crate::os::{clock, shell};
@@ -46,9 +47,15 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
     let rerun_ids = selection.snapshot.stored.iter().filter(|job| job.record.rerun_of().is_some());
     let rerun_ids: BTreeSet<JobId> = rerun_ids.map(|job| job.record.id).collect();
     let mut jobs = selection.survey(&session, &args.filter);
-    let Selection { snapshot, ids, explicit_ids, .. } = selection;
+    let Selection { snapshot, ids, explicit_ids, is_incomplete, .. } = selection;
     if args.jobs.is_empty() {
-        jobs.retain(|job| if args.all { job.is_cancellable() } else { job.stored.as_ref().is_none_or(is_recent) });
+        jobs.retain(|job| {
+            if args.all {
+                job.is_cancellable()
+            } else {
+                job.stored.as_ref().is_none_or(|job| is_recent(&session.store, job))
+            }
+        });
     }
     for (id, _) in snapshot.unusable_records.iter().filter(|(id, _)| explicit_ids.contains(id)) {
         watch::require_record(&snapshot, *id, "state")?;
@@ -84,15 +91,18 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
     } else {
         jobs::format_table(&rows, args.all, console.colour_style())
     })?;
+    // Programs such as submitit poll the whole list as JSON, and read only their own jobs.
+    if !args.json || !args.jobs.is_empty() || args.filter.failed {
+        for stored in jobs.iter().filter(|job| job.end().is_some()).filter_map(|job| job.stored.as_ref()) {
+            session.store.mark_shown(&stored.record);
+        }
+    }
     if rows.is_empty() && !args.json && snapshot.daemon_error.is_none() {
         console.info(match (args.filter.is_empty(), args.all) {
             (false, _) => NO_JOB_IN_STATE_MESSAGE,
             (true, true) => "no job is running or waiting",
             (true, false) => "you have no jobs",
         });
-    }
-    for (id, error) in &snapshot.unusable_records {
-        console.warn(format_args!("skipped the record of job {id}: {error}"));
     }
     for notice in jobs::notices(&snapshot.list).into_iter().chain(AvoidedHosts::of_store(&session.store).warnings()) {
         console.warn(notice);
@@ -104,6 +114,7 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
             let omitted_job_kinds = if args.all { "foreground jobs and other users' jobs" } else { "foreground jobs" };
             Err(Failure { message: format!("{omitted_job_kinds} are not listed: {}", failure.message), ..failure })
         }
+        None if is_incomplete => Ok(Exit::Failed),
         None => Ok(Exit::Success),
     }
 }
@@ -119,11 +130,16 @@ fn select_jobs(session: &JobSession, args: &JobsArgs) -> Result<Selection, Failu
         snapshot.stored.iter().map(|job| (job.record.id, &job.progress)).collect();
     let progress = |id| known.get(&id).map_or_else(|| session.store.progress(id), |progress| Ok((*progress).clone()));
     session.store.expire_saved_submissions(progress);
-    Ok(Selection { snapshot, ids: Vec::new(), explicit_ids: BTreeSet::new(), failures: Vec::new() })
+
+    for (id, error) in &snapshot.unusable_records {
+        omissions::warn_of_unusable_record(session, *id, error);
+    }
+    Ok(Selection { snapshot, ..Selection::default() })
 }
 
-fn is_recent(job: &StoredJob) -> bool {
-    !matches!(&job.progress, JobProgress::Ended(_, end) if clock::wall_seconds().saturating_sub(end.at) > ENDED_JOB_DISPLAY_SECONDS)
+fn is_recent(store: &JobStore, job: &StoredJob) -> bool {
+    let JobProgress::Ended(_, end) = &job.progress else { return true };
+    !store.has_ended_for(job.record.id, end, ENDED_JOB_DISPLAY_SECONDS)
 }
 
 /// Asks a running job's host which processes keep the job open, because its home directory may not be this one.
@@ -173,15 +189,16 @@ fn completion_words(session: &JobSession, kind: CompletionKind) -> Result<String
         CompletionKind::Detached => session.add_stored_jobs(JobSnapshot::default())?,
         CompletionKind::Unfinished | CompletionKind::Any => session.snapshot(true)?,
     };
-    snapshot.stored.retain(is_recent);
+    snapshot.stored.retain(|job| is_recent(&session.store, job));
     // bash expands the words that it offers.
     let is_shell_safe = |name: &str| {
         name.starts_with(char::is_alphanumeric)
             && name.chars().all(|char| char.is_alphanumeric() || "-_.+".contains(char))
     };
     let mut words = BTreeSet::new();
-    for job in
-        select::candidates(&snapshot).iter().filter(|job| job.is_unfinished || kind != CompletionKind::Unfinished)
+    for job in select::candidates(&session.store, &snapshot)
+        .iter()
+        .filter(|job| job.is_unfinished || kind != CompletionKind::Unfinished)
     {
         words.insert(format!("{}\n", job.id));
         words.extend(is_shell_safe(job.name).then(|| format!("{}\n", job.name)));

@@ -6,11 +6,11 @@ use std::path::Path;
 use super::args::StateFilter;
 use super::session::{JobSession, JobSnapshot};
 use super::survey::{Job, survey};
-use super::{batch, is_recent};
+use super::{batch, is_recent, omissions};
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::excerpt;
-use crate::launch::job::records::{JobProgress, StoredJob};
-use crate::model::job::{JOB_LABEL_BYTES_MAX, JobId};
+use crate::launch::job::records::{JobProgress, JobStore, StoredJob};
+use crate::model::job::{JOB_LABEL_BYTES_MAX, JobId, JobState};
 use crate::os::fs::nfs;
 
 /// With fewer characters, a mistyped name would too often be the start of some id.
@@ -30,6 +30,7 @@ pub(crate) enum Scope {
 }
 
 /// The jobs that a command acts on.
+#[derive(Default)]
 pub(crate) struct Selection {
     /// It has only the selected jobs.
     pub snapshot: JobSnapshot,
@@ -39,6 +40,8 @@ pub(crate) struct Selection {
     pub explicit_ids: BTreeSet<JobId>,
     /// One for each argument that selects nothing.
     pub failures: Vec<Failure>,
+    /// Whether a job that the user may mean has an unusable record.
+    pub is_incomplete: bool,
 }
 
 /// One of the user's jobs.
@@ -68,7 +71,7 @@ enum SelectError {
 }
 
 /// The user's jobs, with the detached ones in the order of submission.
-pub(crate) fn candidates(snapshot: &JobSnapshot) -> Vec<JobCandidate<'_>> {
+pub(crate) fn candidates<'a>(store: &JobStore, snapshot: &'a JobSnapshot) -> Vec<JobCandidate<'a>> {
     let plain = |id, name, is_unfinished| JobCandidate {
         id,
         name,
@@ -79,7 +82,7 @@ pub(crate) fn candidates(snapshot: &JobSnapshot) -> Vec<JobCandidate<'_>> {
         has_been_rerun: false,
     };
     let listed_ids: BTreeSet<JobId> = snapshot.list.jobs.iter().map(|job| job.id).collect();
-    let earlier_jobs = batch::jobs_of_earlier_batches(&snapshot.stored);
+    let earlier_jobs = batch::jobs_of_earlier_batches(store, &snapshot.stored);
     let rerun_jobs: BTreeSet<JobId> = snapshot.stored.iter().filter_map(|job| job.record.rerun_of()).collect();
     let mut stored: Vec<&StoredJob> = snapshot.stored.iter().collect();
     stored.sort_by_key(|job| batch::submission_order(&job.record));
@@ -105,36 +108,79 @@ pub(crate) fn select(
     scope: Scope,
 ) -> Result<Selection, Failure> {
     let mut snapshot = take_snapshot(session, words)?;
-    let candidates = candidates(&snapshot);
+    let candidates = candidates(&session.store, &snapshot);
     let scope = if filter.failed { Scope::LatestBatch } else { scope };
     let (mut ids, mut explicit_ids, mut failures) = (Vec::new(), BTreeSet::new(), Vec::new());
+    // The jobs that match, in any scope.
+    let mut matches: Vec<&JobCandidate> = Vec::new();
     if words.is_empty() {
         // An old job may still have left processes to cancel.
-        let old_jobs = snapshot.stored.iter().filter(|job| scope != Scope::Unfinished && !is_recent(job));
+        let old_jobs =
+            snapshot.stored.iter().filter(|job| scope != Scope::Unfinished && !is_recent(&session.store, job));
         let old_ids: BTreeSet<JobId> = old_jobs.map(|job| job.record.id).collect();
-        ids.extend(
-            candidates.iter().filter(|job| is_in_scope(job, scope) && !old_ids.contains(&job.id)).map(|job| job.id),
-        );
+        matches.extend(candidates.iter().filter(|job| !old_ids.contains(&job.id)));
+        ids.extend(matches.iter().filter(|job| is_in_scope(job, scope)).map(|job| job.id));
     }
+
+    let mut names = Vec::new();
     for word in words {
         match find_jobs(word, &candidates, scope) {
             Ok(Match::Id(id)) => {
                 ids.push(id);
                 explicit_ids.insert(id);
+                continue;
             }
-            Ok(Match::Names(matches)) => ids.extend(matches),
+            Ok(Match::Names(found_ids)) => ids.extend(found_ids),
             Err(error) => failures.push(describe_error(session, &snapshot, word, error)),
         }
+        names.push(word.trim());
+        matches.extend(find_by_name(word.trim(), &candidates));
     }
+
     let mut selected_ids = BTreeSet::new();
     ids.retain(|id| selected_ids.insert(*id));
     if filter.failed {
         ids.retain(|id| !explicit_ids.contains(id) || session.store.read_rerun(*id).is_none());
     }
-    // A command without arguments warns of the records that it skips.
-    let skipped_ids = snapshot.unusable_records.iter().filter(|_| words.is_empty()).map(|(id, _)| *id);
-    snapshot.retain_jobs(&ids.iter().copied().chain(skipped_ids).collect());
-    Ok(Selection { snapshot, ids, explicit_ids, failures })
+
+    if scope == Scope::LatestBatch {
+        matches.retain(|job| !job.has_been_rerun && !selected_ids.contains(&job.id));
+        omissions::warn_of_earlier_failures(session, &failures_among(&matches, &snapshot, filter), words);
+    }
+
+    let mut is_incomplete = false;
+    for (id, error) in &snapshot.unusable_records {
+        // The command itself reports a job that was given by id, unless a filter drops it.
+        let is_skipped = if explicit_ids.contains(id) {
+            !filter.is_empty()
+        } else {
+            words.is_empty() || may_have_name(&session.store, *id, &names)
+        };
+        if is_skipped {
+            omissions::warn_of_unusable_record(session, *id, error);
+            is_incomplete = true;
+        }
+    }
+
+    snapshot.retain_jobs(&ids.iter().copied().collect());
+    Ok(Selection { snapshot, ids, explicit_ids, failures, is_incomplete })
+}
+
+/// Those of `jobs` that have failed and pass `filter`.
+fn failures_among(jobs: &[&JobCandidate], snapshot: &JobSnapshot, filter: &StateFilter) -> Vec<JobId> {
+    let ids: BTreeSet<JobId> = jobs.iter().map(|job| job.id).collect();
+    let failed_jobs = snapshot.stored.iter().filter(|job| match &job.progress {
+        JobProgress::Ended(_, end) => end.state.is_failure() && filter.accepts(end.state),
+        JobProgress::Waiting | JobProgress::Started(_) => false,
+    });
+    failed_jobs.map(|job| job.record.id).filter(|id| ids.contains(id)).collect()
+}
+
+/// Whether one of these names or patterns may match a job whose record is unusable.
+fn may_have_name(store: &JobStore, id: JobId, words: &[&str]) -> bool {
+    let Ok(record) = store.read(id) else { return !words.is_empty() };
+    let name = record.name.trim();
+    words.iter().any(|word| *word == name || parse_pattern(word).is_some_and(|pattern| pattern.matches(name)))
 }
 
 impl Selection {
@@ -154,13 +200,21 @@ impl Selection {
     /// Finds out the state of each job, and keeps those that pass `filter`.
     pub fn survey(&mut self, session: &JobSession, filter: &StateFilter) -> Vec<Job> {
         let mut jobs = survey(session, &self.snapshot, false);
+        if filter.accepts(JobState::Lost) && !filter.accepts(JobState::Running) {
+            omissions::warn_of_unconfirmed_jobs(session, &jobs);
+        }
+        self.apply_filter(&mut jobs, filter);
+        jobs
+    }
+
+    /// Keeps the surveyed `jobs` that pass `filter`.
+    pub fn apply_filter(&mut self, jobs: &mut Vec<Job>, filter: &StateFilter) {
         jobs.retain(|job| filter.accepts(job.summary.state));
         if !filter.is_empty() {
             let ids: BTreeSet<JobId> = jobs.iter().map(|job| job.summary.id).collect();
             self.ids.retain(|id| ids.contains(id));
             self.snapshot.retain_jobs(&ids);
         }
-        jobs
     }
 }
 
@@ -186,16 +240,10 @@ fn is_in_scope(job: &JobCandidate, scope: Scope) -> bool {
 
 fn find_jobs(word: &str, candidates: &[JobCandidate], scope: Scope) -> Result<Match, SelectError> {
     let word = word.trim();
-    let matching = |is_match: &dyn Fn(&JobCandidate) -> bool| -> Vec<&JobCandidate> {
-        candidates.iter().filter(|job| is_match(job)).collect()
-    };
     if let Some(id) = word.parse().ok().filter(|id| candidates.iter().any(|job| job.id == *id)) {
         return Ok(Match::Id(id));
     }
-    let mut matches = matching(&|job| !word.is_empty() && job.name.trim() == word);
-    if let Some(pattern) = parse_pattern(word).filter(|_| matches.is_empty()) {
-        matches = matching(&|job| pattern.matches(job.name.trim()));
-    }
+    let matches = find_by_name(word, candidates);
     // Without a job in the scope, the command explains what is wrong with the others.
     for scope in [scope, Scope::LatestBatch, Scope::AllBatches] {
         let ids: Vec<JobId> = matches.iter().filter(|job| is_in_scope(job, scope)).map(|job| job.id).collect();
@@ -204,8 +252,8 @@ fn find_jobs(word: &str, candidates: &[JobCandidate], scope: Scope) -> Result<Ma
         }
     }
     let lowercase_word = word.to_lowercase();
-    let mut matches =
-        matching(&|job| word.len() >= PREFIX_CHARS_MIN && job.id.to_string().starts_with(&lowercase_word));
+    let has_prefix = |id: JobId| word.len() >= PREFIX_CHARS_MIN && id.to_string().starts_with(&lowercase_word);
+    let mut matches: Vec<_> = candidates.iter().filter(|job| has_prefix(job.id)).collect();
     if scope == Scope::Unfinished && matches.iter().any(|job| job.is_unfinished) {
         matches.retain(|job| job.is_unfinished);
     }
@@ -215,6 +263,17 @@ fn find_jobs(word: &str, candidates: &[JobCandidate], scope: Scope) -> Result<Ma
         [] if parse_pattern(word).is_some() => Err(SelectError::Unknown(None)),
         [] => Err(SelectError::Unknown(closest_id_or_name(&lowercase_word, candidates))),
         _ => Err(SelectError::Ambiguous(matches.iter().map(|job| job.id).collect())),
+    }
+}
+
+/// The jobs with this name or, if there is none, those that match it as a pattern.
+fn find_by_name<'a>(word: &str, candidates: &'a [JobCandidate<'a>]) -> Vec<&'a JobCandidate<'a>> {
+    let matches: Vec<_> = candidates.iter().filter(|job| !word.is_empty() && job.name.trim() == word).collect();
+    match parse_pattern(word) {
+        Some(pattern) if matches.is_empty() => {
+            candidates.iter().filter(|job| pattern.matches(job.name.trim())).collect()
+        }
+        _ => matches,
     }
 }
 

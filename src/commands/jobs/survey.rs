@@ -25,6 +25,8 @@ pub(crate) struct Job {
     pub stored: Option<StoredJob>,
     /// An explanation of the state.
     pub note: Option<String>,
+    /// Whether the job counts as running although no daemon lists it and its host cannot be asked.
+    pub is_presumed_running: bool,
 }
 
 impl Job {
@@ -67,11 +69,15 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
     let mut jobs = BTreeMap::new();
     for summary in &snapshot.list.jobs {
         let note = (summary.is_own && summary.state == JobState::Running).then(|| session.store.note(summary.id));
-        jobs.insert(summary.id, Job { summary: summary.clone(), stored: None, note: note.flatten() });
+        jobs.insert(
+            summary.id,
+            Job { summary: summary.clone(), stored: None, note: note.flatten(), is_presumed_running: false },
+        );
     }
     for mut stored in snapshot.stored.iter().cloned() {
         let (id, origin) = (stored.record.id, stored.record.origin.clone());
         let job_end_result = end_results_by_job.remove(&id);
+        let is_unconfirmed = matches!(job_end_result, Some(Err(_))) && listed(id).is_none();
         if let Some(start) = snapshot.unfinished_start(&stored).cloned() {
             stored.progress = match &job_end_result {
                 Some(Ok(Some(end))) => JobProgress::Ended(Some(start), end.clone()),
@@ -117,7 +123,8 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
         {
             note = Some(state::describe_cancel_request(request, note));
         }
-        jobs.insert(id, merge_record_and_summary(stored, listed(id), (state, note), &user, snapshot));
+        let job = merge_record_and_summary(stored, listed(id), (state, note), &user, snapshot);
+        jobs.insert(id, Job { is_presumed_running: is_unconfirmed && state == JobState::Running, ..job });
     }
     let mut jobs: Vec<Job> = jobs.into_values().collect();
     jobs.sort_by_cached_key(|job| {
@@ -210,7 +217,7 @@ fn merge_record_and_summary(
         time_limit_seconds: same_state_summary.and_then(|job| job.time_limit_seconds).or(record.time_limit_seconds),
         pids: listed.map(|job| job.pids.clone()).unwrap_or_default(),
     };
-    let mut job = Job { summary, stored: Some(stored), note };
+    let mut job = Job { summary, stored: Some(stored), note, is_presumed_running: false };
     if job.has_leftover_processes() {
         job.note = Some("it has left processes running; 'peermon cancel' ends them".to_owned());
     }

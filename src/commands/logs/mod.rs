@@ -27,14 +27,14 @@ pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
     let session = JobSession::open(&args.client, console)?;
     session.resume_stalled_jobs();
     let selection = select(&session, &args.jobs, &args.filter, Scope::LatestBatch)?.require_all()?;
-    let Selection { snapshot, ids, .. } = selection.narrow(&session, &args.filter);
+    let Selection { snapshot, ids, is_incomplete, .. } = selection.narrow(&session, &args.filter);
     deferred_cancel::resume(&session, &snapshot);
     if ids.is_empty() {
         console.info(NO_JOB_IN_STATE_MESSAGE);
     }
     let has_waiting_job = snapshot.stored.iter().any(|job| job.progress == JobProgress::Waiting);
     let surveyed_jobs = if has_waiting_job { survey(&session, &snapshot, false) } else { Vec::new() };
-    let mut exit = Exit::Success;
+    let mut exit = if is_incomplete { Exit::Failed } else { Exit::Success };
     for (index, &id) in ids.iter().enumerate() {
         let result = require_record(&snapshot, id, "output").and_then(|record| {
             if ids.len() > 1 {
@@ -71,13 +71,12 @@ fn print_job(
         let reason = job.note.clone().or(job.summary.reason.map(|reason| reason.to_string()));
         console.info(describe_job_state(id, job.summary.state, None, reason.as_deref()));
     }
-    if matches!(progress, JobProgress::Ended(..)) {
-        session.store.end_loop();
-    }
+    let has_ended = matches!(progress, JobProgress::Ended(..));
     let start = loop {
         match progress {
             JobProgress::Started(start) | JobProgress::Ended(Some(start), _) => break start,
             JobProgress::Ended(None, end) => {
+                session.store.mark_shown(record);
                 return Err(Failure::new(Exit::Failed, format_args!("no output: {}", describe_job_end(id, &end)), ""));
             }
             JobProgress::Waiting if !args.follow => return Ok(true),
@@ -93,6 +92,9 @@ fn print_job(
         && end.state != JobState::Done
     {
         console.info(describe_job_end(id, &end));
+    }
+    if has_ended || args.follow && is_output_open && matches!(session.store.progress(id), Ok(JobProgress::Ended(..))) {
+        session.store.mark_shown(record);
     }
     Ok(is_output_open)
 }

@@ -1,14 +1,17 @@
 //! `peermon rerun`: submits detached jobs again, each from a process that has its saved environment.
 
 pub mod args;
+mod failures;
 mod overrides;
 
 use std::collections::BTreeMap;
 use std::io;
+use std::process::ExitStatus;
 
-use super::jobs::select::{Scope, select};
+use super::jobs::omissions::{join_ids, warn_of_unconfirmed_jobs};
+use super::jobs::select::{Scope, Selection, select};
 use super::jobs::session::{JobSession, JobSnapshot};
-use super::jobs::survey::Job;
+use super::jobs::survey::{Job, survey};
 use super::jobs::watch::require_record;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
@@ -18,10 +21,8 @@ use crate::launch::job::detached::Submission;
 use crate::launch::job::records::JobRecord;
 use crate::model::job::{JobId, JobState};
 use args::RerunArgs;
+use failures::{CONSECUTIVE_FAILURES_MAX, FailureCounts};
 use overrides::Overrides;
-
-/// Each failed submission may have cost a login, and the next would probably fail for the same reason.
-const CONSECUTIVE_FAILURES_MAX: usize = 3;
 
 /// Submits every job that it can, and fails if there is one that it cannot.
 pub fn run(args: &RerunArgs, console: &Console) -> Result<Exit, Failure> {
@@ -30,46 +31,80 @@ pub fn run(args: &RerunArgs, console: &Console) -> Result<Exit, Failure> {
     let session = JobSession::open(&args.client, console)?;
     session.resume_stalled_jobs();
     let mut selection = select(&session, &args.jobs, &args.filter, Scope::LatestBatch)?.require_all()?;
-    let jobs = selection.survey(&session, &args.filter);
+    let mut jobs = survey(&session, &selection.snapshot, false);
+    let unconfirmed_ids =
+        if args.filter.accepts(JobState::Lost) { warn_of_unconfirmed_jobs(&session, &jobs) } else { Vec::new() };
+    selection.apply_filter(&mut jobs, &args.filter);
+
     let jobs: BTreeMap<JobId, &Job> = jobs.iter().map(|job| (job.summary.id, job)).collect();
-    let (mut exit, mut has_candidate, mut consecutive_failures) = (Exit::Success, false, 0);
-    for id in &selection.ids {
-        let job = jobs.get(id).filter(|job| job.summary.state.is_failure() || job.summary.state == JobState::Cancelled);
-        if job.is_none() && !selection.explicit_ids.contains(id) && jobs.get(id).is_some_and(|job| job.stored.is_some())
-        {
-            continue;
-        }
-        if consecutive_failures == CONSECUTIVE_FAILURES_MAX {
-            let message = format!("stopped after {CONSECUTIVE_FAILURES_MAX} failed submissions in a row");
-            return Err(Failure::new(
-                Exit::Failed,
-                message,
-                "repeat the command to continue; no job is submitted twice",
-            ));
-        }
-        has_candidate = true;
-        let result = require_record(&selection.snapshot, *id, "command").and_then(|record| {
-            check_state(&session, &selection.snapshot, jobs[id], args.force)?;
-            resubmit(&session, record, &overrides)
-        });
-        match result {
-            Ok(true) => consecutive_failures = 0,
-            Ok(false) => (exit, consecutive_failures) = (Exit::Failed, consecutive_failures + 1),
-            Err(failure) => {
-                console.print_failure(&failure);
-                exit = Exit::Failed;
-            }
-        }
+    let needs_no_rerun = |job: &&Job| job.stored.is_some() && !can_be_rerun(job.summary.state);
+    selection.ids.retain(|id| selection.explicit_ids.contains(id) || !jobs.get(id).is_some_and(needs_no_rerun));
+    let exit = resubmit_all(&session, &selection, &jobs, &overrides, args.force);
+
+    if !unconfirmed_ids.is_empty() {
+        let ids = join_ids(&unconfirmed_ids);
+        let hint =
+            format!("if their hosts stay down, run: peermon cancel --force {ids} && peermon rerun --force {ids}");
+        return Err(Failure::new(Exit::Failed, "jobs that may still be running have not been rerun", hint));
     }
-    if !has_candidate {
+    if selection.is_incomplete {
+        return Ok(Exit::Failed);
+    }
+    if selection.ids.is_empty() {
         console.info("no selected job needs a rerun");
     }
     Ok(exit)
 }
 
+/// Reports each selected job that it does not submit.
+fn resubmit_all(
+    session: &JobSession,
+    selection: &Selection,
+    jobs: &BTreeMap<JobId, &Job>,
+    overrides: &Overrides,
+    is_forced: bool,
+) -> Exit {
+    let mut exit = Exit::Success;
+    let mut failures = FailureCounts::default();
+    let mut skipped_ids = Vec::new();
+    for id in &selection.ids {
+        let result = require_record(&selection.snapshot, *id, "command").and_then(|record| {
+            check_state(session, &selection.snapshot, jobs[id], is_forced)?;
+            let is_explicit = selection.explicit_ids.contains(id);
+            if failures.has_login_failed(record) || !is_explicit && failures.have_similar_jobs_failed(record) {
+                skipped_ids.push(*id);
+            } else if let Some(status) = resubmit(session, record, overrides)? {
+                failures.record(record, status);
+                if !status.success() {
+                    exit = Exit::Failed;
+                }
+            }
+            Ok(())
+        });
+        if let Err(failure) = result {
+            session.console.print_failure(&failure);
+            exit = Exit::Failed;
+        }
+    }
+
+    if !skipped_ids.is_empty() {
+        let message = format!(
+            "skipped after {CONSECUTIVE_FAILURES_MAX} similar submissions had failed: {}",
+            join_ids(&skipped_ids)
+        );
+        let hint = "correct the cause and repeat the command, or give these ids to try them nevertheless";
+        session.console.print_failure(&Failure::new(Exit::Failed, message, hint));
+    }
+    exit
+}
+
+fn can_be_rerun(state: JobState) -> bool {
+    state.is_failure() || state == JobState::Cancelled
+}
+
 fn check_state(session: &JobSession, snapshot: &JobSnapshot, job: &Job, is_forced: bool) -> Result<(), Failure> {
     let (id, state) = (job.summary.id, job.summary.state);
-    if !state.is_failure() && state != JobState::Cancelled {
+    if !can_be_rerun(state) {
         let hint = "only jobs that failed, timed out, were lost or were cancelled can be rerun";
         return Err(Failure::new(Exit::Failed, format_args!("job {id} is {}", state.name()), hint));
     }
@@ -88,8 +123,8 @@ fn check_state(session: &JobSession, snapshot: &JobSnapshot, job: &Job, is_force
     Ok(())
 }
 
-/// Returns false if the submission has failed, which its process has reported.
-fn resubmit(session: &JobSession, record: &JobRecord, overrides: &Overrides) -> Result<bool, Failure> {
+/// Returns the status of the submitting process, which reports its own errors, or `None` if another command was first.
+fn resubmit(session: &JobSession, record: &JobRecord, overrides: &Overrides) -> Result<Option<ExitStatus>, Failure> {
     let (id, store, console) = (record.id, &session.store, session.console);
     let to_failure = |error: io::Error| Failure::new(Exit::Failed, format_args!("cannot rerun job {id}: {error}"), "");
     let saved = store.saved_submission(id).map_err(to_failure)?;
@@ -98,11 +133,11 @@ fn resubmit(session: &JobSession, record: &JobRecord, overrides: &Overrides) -> 
     if let Some(rerun) = store.read_rerun(id) {
         store.remove_saved_submission(id);
         console.info(format_args!("job {id} has already been rerun as {}", rerun.id));
-        return Ok(true);
+        return Ok(None);
     }
     if matches!(lock, Some(Ok(None))) {
         console.info(format_args!("another command is rerunning job {id}"));
-        return Ok(true);
+        return Ok(None);
     }
     let Some(Ok(mut submission)) = saved.map(|bytes| Submission::decode(&*bytes)) else {
         let message = format!("cannot rerun job {id}: its environment was not kept, or is no longer available");
@@ -119,5 +154,5 @@ fn resubmit(session: &JobSession, record: &JobRecord, overrides: &Overrides) -> 
     } else {
         console.info(format_args!("job {id} has not been rerun"));
     }
-    Ok(status.success())
+    Ok(Some(status))
 }

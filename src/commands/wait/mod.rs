@@ -2,7 +2,7 @@
 
 pub mod args;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 use std::{env, process, thread};
 
@@ -13,7 +13,7 @@ use super::jobs::watch::{JobWatcher, POLL_INTERVAL, describe_job_end, require_re
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::values::WaitTime;
-use crate::launch::job::records::{EndRecord, JobProgress, StoredJob};
+use crate::launch::job::records::{EndRecord, JobProgress, JobRecord, StoredJob};
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
@@ -36,9 +36,13 @@ fn wait(args: &WaitArgs, console: &Console) -> Result<i32, Failure> {
     let started = clock::now();
     let session = JobSession::open(&args.client, console)?;
     session.resume_stalled_jobs();
-    let Selection { ids, explicit_ids, snapshot, .. } = select_detached_jobs(&session, args)?;
+    let Selection { ids, explicit_ids, snapshot, is_incomplete, .. } = select_detached_jobs(&session, args)?;
     let mut watcher = JobWatcher::new(&session, ids.iter().copied());
     let directories = output_directories(&snapshot.stored, &ids);
+    let records_by_id: BTreeMap<JobId, &JobRecord> =
+        snapshot.stored.iter().map(|job| (job.record.id, &job.record)).collect();
+    let mut records: Vec<JobRecord> = ids.iter().map(|id| records_by_id[id].clone()).collect();
+
     let (mut remaining_ids, mut failed_jobs) = (VecDeque::from(ids), Vec::new());
     while let Some(id) = remaining_ids.pop_front() {
         let end = loop {
@@ -62,17 +66,50 @@ fn wait(args: &WaitArgs, console: &Console) -> Result<i32, Failure> {
         if remaining_ids.is_empty() {
             // A job that was rerun during the wait is judged by its successor.
             failed_jobs.retain(|(id, _)| {
-                let rerun = (!explicit_ids.contains(id)).then(|| session.store.read_rerun(*id)).flatten();
-                remaining_ids.extend(rerun.as_ref().map(|record| record.id));
-                rerun.is_none()
+                if explicit_ids.contains(id) {
+                    return true;
+                }
+                let Some(rerun) = session.store.read_rerun(*id) else { return true };
+                remaining_ids.push_back(rerun.id);
+                records.push(rerun);
+                false
             });
             watcher.add_jobs(remaining_ids.iter().copied());
         }
     }
     // The user's next command probably reads what the jobs have written on other hosts.
     directories.into_iter().for_each(nfs::revalidate_ancestors);
-    session.store.end_loop();
-    Ok(failed_jobs.first().map_or(0, |(_, code)| *code))
+
+    for record in &records {
+        session.store.mark_shown(record);
+    }
+    records.retain(|record| !explicit_ids.contains(&record.id));
+    suggest_latest_job(&records, &failed_jobs, console);
+
+    match failed_jobs.first() {
+        Some((_, code)) => Ok(*code),
+        None if is_incomplete => Err(Failure::new(
+            Exit::Failed,
+            "the result of a skipped job is unknown",
+            "to wait only for the other jobs, give their ids",
+        )),
+        None => Ok(0),
+    }
+}
+
+/// If the last job has succeeded after a failure of the same name, the user may have meant it as a correction.
+fn suggest_latest_job(records: &[JobRecord], failed_jobs: &[(JobId, i32)], console: &Console) {
+    let failed_ids: BTreeSet<JobId> = failed_jobs.iter().map(|(id, _)| *id).collect();
+    let Some(latest) = records.last() else { return };
+    if latest.name.is_empty() || latest.rerun_of().is_some() || failed_ids.contains(&latest.id) {
+        return;
+    }
+    if records.iter().any(|record| record.name == latest.name && failed_ids.contains(&record.id)) {
+        console.info(format_args!(
+            "the latest job of this batch is done; to select it alone, run 'peermon wait {}'",
+            latest.id
+        ));
+    }
 }
 
 /// The directories in which the jobs `ids` run and write their logs.

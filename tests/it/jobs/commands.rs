@@ -1,12 +1,13 @@
 //! `peermon jobs`, `logs`, `cancel` and `wait`: on prepared records without a daemon, and on real jobs.
 
 use std::fs;
+use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
 
 use super::fixture::{Caller, Cluster, wait_until_ended};
 use crate::command::{Outcome, Sandbox, check_failure};
-use crate::support::records::Records;
+use crate::support::records::{Record, Records};
 use crate::support::wait::{ensure, eventually};
 
 const DAY: u64 = 24 * 3600;
@@ -22,6 +23,12 @@ fn home() -> (Sandbox, Records) {
 
 fn run(sandbox: &Sandbox, arguments: &str) -> Outcome {
     sandbox.peermon(arguments).env("PEERMON_SSH", sandbox.home.path().join("ssh")).output().unwrap().into()
+}
+
+/// Makes the file system agree that the job ended this long ago.
+fn backdate_end(record: &Record, seconds: u64) {
+    let file = fs::File::open(record.0.join("end.json")).unwrap();
+    file.set_modified(SystemTime::now() - Duration::from_secs(seconds)).unwrap();
 }
 
 /// The name, state and exit code of each job.
@@ -58,6 +65,8 @@ fn old_job_records_are_deleted_but_logs_are_kept() {
     let (sandbox, records) = home();
     let hidden = records.add("aaaaaaaa", "").start("node3").end("failed", Some(3), 8 * DAY);
     let expired = records.add("bbbbbbbb", "").start("node3").end("done", Some(0), 31 * DAY);
+    backdate_end(&hidden, 8 * DAY);
+    backdate_end(&expired, 31 * DAY);
     let log = sandbox.home.path().join("bbbbbbbb.out");
     fs::write(&log, "result").unwrap();
     assert_eq!(states(&run(&sandbox, "jobs --json")), json!([]));
@@ -172,7 +181,8 @@ fn filters_narrow_a_selection() {
 #[test]
 fn filter_alone_omits_jobs_that_are_no_longer_listed() {
     let (sandbox, records) = home();
-    records.add("aaaaaaaa", "old").start("node3").end("failed", Some(3), 8 * DAY);
+    let old = records.add("aaaaaaaa", "old").start("node3").end("failed", Some(3), 8 * DAY);
+    backdate_end(&old, 8 * DAY);
     for command in ["rerun", "wait", "logs"] {
         assert_eq!(run(&sandbox, &format!("{command} --failed")).code, Some(0), "{command}");
     }

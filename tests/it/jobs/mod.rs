@@ -8,6 +8,7 @@ mod gpus;
 mod listing;
 mod local;
 mod ranks;
+mod results;
 mod run;
 mod signals;
 mod slurm;

@@ -67,8 +67,6 @@ fn reused_name_starts_new_batch() {
 start_ada_network 1
 first=$(submit --name try -- false)
 eventually test -e $RECORDS/$first/end.json
-# However long this machine takes between two submissions, they are one loop.
-sed -i "s/,.*/,$(date -d '3 seconds' +%s%6N)]/" $RECORDS/loop
 submit --name try -- true
 exits 1 "job $first failed" pm wait try
 submit --name try -- echo corrected
@@ -131,12 +129,14 @@ start_ada_network 1
 old=$(submit --gpu 1 --name old -- sh -c 'exit 3') recent=$(submit -- false)
 pm wait $old $recent || true
 sed -i "s/\"at\": [0-9]*/\"at\": $(date -d '8 days ago' +%s)/" $RECORDS/$old/end.json
+touch -d '8 days ago' $RECORDS/$old/end.json
 exits 1 "&& peermon run --gpu 1 --name old --detach -- sh -c 'exit 3'" pm rerun $old
 exits 1 '' is_saved $old
 # Any job command removes a copy when it is due.
 pm logs $recent
 is_saved $recent
 sed -i "s/\"at\": [0-9]*/\"at\": $(date -d '8 days ago' +%s)/" $RECORDS/$recent/end.json
+touch -d '8 days ago' $RECORDS/$recent/end.json
 date -d '1 day ago' +%s | tr -d '\n' >$RECORDS/saved/next-scan
 pm logs $old
 exits 1 '' is_saved $recent
@@ -159,6 +159,7 @@ power_off 3
 has_left_list() { job_field 2 $id reason | grep -q 'no contact'; }
 eventually has_left_list
 exits 1 'is running' pm rerun $id
+exits 1 "cancel --force $id" pm rerun --failed
 pm cancel --force $id
 exits 1 'may still be running' pm rerun --failed
 touch finish

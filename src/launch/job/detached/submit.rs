@@ -114,7 +114,8 @@ fn build_record(plan: &JobPlan, ssh: &SshOptions, command_line: &CommandLine, st
         },
         submission: Some(SubmissionDetails {
             at_micros: now_micros,
-            loop_started_at_micros: store.loop_start_micros(now_micros),
+            store_time_micros: store.read_clock().unwrap_or_default().as_micros().try_into().ok(),
+            loop_started_at_micros: 0,
             rerun_of: *rerun_of,
             directory: to_text(&plan.spec.directory),
             options: options.filter(|word| *word != "--" && *word != "--detach").map(to_text).collect(),
@@ -148,9 +149,9 @@ fn enqueue(submission: &Submission, store: &JobStore, queue: &Queue, console: &C
     Ok(())
 }
 
-/// Prints the id of a job that has been accepted, and keeps what `rerun` and the next submission need.
+/// Prints the id of a job that has been accepted, and keeps what `rerun` needs.
 fn announce(submission: &Submission, keeps_environment: bool, console: &Console) -> Result<(), Failure> {
-    let (store, JobRecord { id, submission: details, .. }) = (submission.store(), &submission.record);
+    let (store, JobRecord { id, .. }) = (submission.store(), &submission.record);
     if !keeps_environment {
         store.expire_saved_submissions_if_due();
     } else if let Err(error) = submission.encode().and_then(|bytes| store.save_submission(*id, &bytes)) {
@@ -165,7 +166,6 @@ fn announce(submission: &Submission, keeps_environment: bool, console: &Console)
             ));
         }
     }
-    details.as_ref().inspect(|details| store.continue_loop(details.loop_started_at_micros));
     console.print(&format!("{id}\n"))
 }
 

@@ -4,6 +4,7 @@
 use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -45,6 +46,11 @@ impl JobRecord {
     pub fn rerun_of(&self) -> Option<JobId> {
         self.submission.as_ref()?.rerun_of
     }
+
+    /// See [`SubmissionDetails::store_time_micros`].
+    pub fn store_time(&self) -> Option<Duration> {
+        self.submission.as_ref()?.store_time_micros.map(Duration::from_micros)
+    }
 }
 
 /// How a job was submitted.
@@ -52,7 +58,10 @@ impl JobRecord {
 pub(crate) struct SubmissionDetails {
     /// Unix time, in microseconds.
     pub at_micros: u64,
-    /// The time of the first submission of the same loop.
+    /// The same by the clock of the store's file system, or 0 if there was no store yet. Earlier releases omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store_time_micros: Option<u64>,
+    /// Earlier releases require it, and keep jobs with the same value in one batch. It is 0 in new records.
     pub loop_started_at_micros: u64,
     pub rerun_of: Option<JobId>,
     /// For display only.

@@ -6,7 +6,7 @@ use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use super::store::{JobStore, RETENTION_SECONDS, is_older_than};
+use super::store::{JobStore, RETENTION_SECONDS};
 use crate::model::job::JobId;
 use crate::os::fs::{atomic_file, nfs};
 
@@ -26,7 +26,7 @@ impl JobStore {
 
     pub(super) fn prune_last_uses(&self) {
         for entry in fs::read_dir(self.path().join(DIRECTORY)).into_iter().flatten().flatten() {
-            if is_older_than(&entry.path(), Duration::from_secs(RETENTION_SECONDS)) {
+            if self.is_older_than(&entry.path(), Duration::from_secs(RETENTION_SECONDS)) {
                 let _ = fs::remove_file(entry.path());
             }
         }

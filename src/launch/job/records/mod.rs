@@ -8,6 +8,7 @@
 //! | `start.json` | the [`StartRecord`], or the [`EndRecord`] of a job that never started |
 //! | `end.json` | the [`EndRecord`] of a job that started |
 //! | `cancel`, `cancel.refused` | only their names count: see [`CancelRequest`] |
+//! | `shown` | nothing; it is created when the user first sees the result of a named job |
 //!
 //! Hosts may share the directory over NFS, so nothing is locked. Files appear complete, through link(2), which fails if
 //! the name exists. The process that creates `start.json` therefore decides, once, whether the job starts.
@@ -15,20 +16,19 @@
 mod cancellation;
 mod format;
 mod last_use;
-mod loops;
 mod notes;
 mod process;
 mod saved;
 mod store;
 #[cfg(test)]
 pub(crate) mod tests;
+mod times;
 mod unsaved;
 
 pub(crate) use cancellation::CancelRequest;
 pub(crate) use format::{
     EndRecord, JobProgress, JobRecord, RecordError, ResourceUsage, SshArgs, StartRecord, SubmissionDetails, rerun_id,
 };
-pub(crate) use loops::LOOP_PAUSE_MAX;
 pub(crate) use process::{HostProcess, local_hostname};
 pub(crate) use store::{JobStore, StoredJob};
 pub(crate) use unsaved::{retry_saving_end, retry_write};

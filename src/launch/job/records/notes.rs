@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use std::{fs, io};
 
-use super::store::{JobStore, is_older_than};
+use super::store::JobStore;
 use crate::model::job::JobId;
 use crate::os::fs::{atomic_file, text_file};
 
@@ -28,7 +28,7 @@ impl JobStore {
 
     pub(super) fn prune_notes(&self) {
         let paths = fs::read_dir(self.notes_dir()).into_iter().flatten().flatten().map(|entry| entry.path());
-        paths.filter(|path| is_older_than(path, NOTE_AGE_MAX)).for_each(|path| drop(fs::remove_file(path)));
+        paths.filter(|path| self.is_older_than(path, NOTE_AGE_MAX)).for_each(|path| drop(fs::remove_file(path)));
     }
 
     fn notes_dir(&self) -> PathBuf {

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::format::{JobProgress, RecordError};
-use super::store::{JobStore, is_older_than};
+use super::store::JobStore;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
 use crate::os::fs::lock::{self, Lock};
@@ -77,14 +77,20 @@ impl JobStore {
 
     fn remove_if_due(&self, id: JobId, progress: &Result<JobProgress, RecordError>) -> Option<u64> {
         let expires_at = match progress {
-            Ok(JobProgress::Ended(_, end)) if end.state != JobState::Done => end.at.saturating_add(KEEP_SECONDS),
+            Ok(JobProgress::Ended(_, end)) if end.state != JobState::Done => {
+                end.at.max(self.end_stored_at(id, end).as_secs()).saturating_add(KEEP_SECONDS)
+            }
             Ok(JobProgress::Ended(..)) => 0,
             Ok(JobProgress::Waiting | JobProgress::Started(_)) => u64::MAX,
             // NFS may not show a new record yet.
-            Err(RecordError::Missing) if is_older_than(&self.saved_path(id), Duration::from_secs(KEEP_SECONDS)) => 0,
+            Err(RecordError::Missing)
+                if self.is_older_than(&self.saved_path(id), Duration::from_secs(KEEP_SECONDS)) =>
+            {
+                0
+            }
             Err(_) => u64::MAX,
         };
-        if expires_at <= clock::wall_seconds() {
+        if expires_at == 0 || self.has_passed(expires_at) {
             self.remove_saved_submission(id);
             return None;
         }

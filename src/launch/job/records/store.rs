@@ -4,6 +4,7 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::thread;
 use std::time::Duration;
 
@@ -16,12 +17,12 @@ use super::format::{
 use super::unsaved::retry_saving_end;
 use crate::config::Environment;
 use crate::model::job::{JobId, JobState};
+use crate::os::entropy;
 use crate::os::fs::{atomic_file, nfs, text_file};
-use crate::os::{clock, entropy};
 
 pub(super) const JOB_FILE: &str = "job.json";
 pub(super) const START_FILE: &str = "start.json";
-const END_FILE: &str = "end.json";
+pub(super) const END_FILE: &str = "end.json";
 
 /// How long a record outlives its job.
 pub(super) const RETENTION_SECONDS: u64 = 30 * 24 * 3600;
@@ -38,7 +39,11 @@ const RECORDS_PER_THREAD_MIN: usize = 32;
 
 /// The directory of a user's records.
 #[derive(Clone, Debug)]
-pub(crate) struct JobStore(PathBuf);
+pub(crate) struct JobStore {
+    path: PathBuf,
+    /// The file system's time when an expiry first needed it. An outdated value only delays expiry.
+    pub(super) cached_time: OnceLock<Option<Duration>>,
+}
 
 /// Everything that a record says.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,15 +60,15 @@ impl JobStore {
     }
 
     pub fn at(path: PathBuf) -> Self {
-        Self(path)
+        Self { path, cached_time: OnceLock::new() }
     }
 
     pub fn path(&self) -> &Path {
-        &self.0
+        &self.path
     }
 
     pub fn dir(&self, id: JobId) -> PathBuf {
-        self.0.join(id.to_string())
+        self.path.join(id.to_string())
     }
 
     /// Adds a record, atomically and durably. A failure, such as a full disk or an id in use, leaves nothing behind.
@@ -79,7 +84,7 @@ impl JobStore {
         };
         write().inspect_err(|_| drop(fs::remove_dir_all(&temp_dir)))?;
         // Some file systems cannot sync a directory.
-        let _ = File::open(&self.0).and_then(|dir| dir.sync_all());
+        let _ = File::open(&self.path).and_then(|dir| dir.sync_all());
         Ok(())
     }
 
@@ -196,12 +201,12 @@ impl JobStore {
         self.prune_notes();
         self.prune_last_uses();
         let names = self.entry_names().unwrap_or_default();
-        let is_old = |name: &&String| is_older_than(&self.0.join(name), Duration::from_secs(RETENTION_SECONDS));
+        let is_old = |name: &&String| self.is_older_than(&self.path.join(name), Duration::from_secs(RETENTION_SECONDS));
         for job in names.iter().filter(is_old).flat_map(|name| name.parse()).flat_map(|id| self.load(id)) {
             self.remove_if_expired(&job);
         }
-        for path in names.iter().filter(|name| name.starts_with(TEMP_DIR_PREFIX)).map(|name| self.0.join(name)) {
-            if is_older_than(&path, TEMP_DIR_AGE_MAX) {
+        for path in names.iter().filter(|name| name.starts_with(TEMP_DIR_PREFIX)).map(|name| self.path.join(name)) {
+            if self.is_older_than(&path, TEMP_DIR_AGE_MAX) {
                 let _ = fs::remove_dir_all(path);
             }
         }
@@ -209,13 +214,13 @@ impl JobStore {
 
     /// Removes the record if the job ended 30 days ago, and returns whether it did. A log is never removed.
     pub fn remove_if_expired(&self, StoredJob { record, progress }: &StoredJob) -> bool {
-        matches!(progress, JobProgress::Ended(_, end) if clock::wall_seconds().saturating_sub(end.at) >= RETENTION_SECONDS)
+        matches!(progress, JobProgress::Ended(_, end) if self.has_ended_for(record.id, end, RETENTION_SECONDS))
             && !record.log.starts_with(self.dir(record.id))
             && self.remove(record.id).is_ok()
     }
 
     fn entry_names(&self) -> io::Result<Vec<String>> {
-        match nfs::read_dir(&self.0) {
+        match nfs::read_dir(&self.path) {
             Ok(entries) => entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
             Err(error) => Err(error),
@@ -223,13 +228,8 @@ impl JobStore {
     }
 
     fn temp_dir_path(&self) -> PathBuf {
-        self.0.join(format!("{TEMP_DIR_PREFIX}{:016x}", entropy::random_u64()))
+        self.path.join(format!("{TEMP_DIR_PREFIX}{:016x}", entropy::random_u64()))
     }
-}
-
-pub(super) fn is_older_than(path: &Path, age: Duration) -> bool {
-    let modified = fs::metadata(path).and_then(|metadata| metadata.modified());
-    modified.is_ok_and(|time| time.elapsed().is_ok_and(|elapsed| elapsed >= age))
 }
 
 /// Returns false if the file exists with other contents. On NFS, a retransmitted link(2) fails although it took effect.

@@ -162,6 +162,7 @@ fn pruning_removes_only_expired_records() {
         let record = JobRecord { log: log.clone(), ..sample_record(id) };
         store.create(&record, Some(&sample_start())).unwrap();
         store.end(record.id, &EndRecord { at: clock::wall_seconds() - days * DAY, ..failure() }).unwrap();
+        set_age(&store.dir(record.id).join("end.json"), days * DAY);
         fs::write(log, "output").unwrap();
         set_age(&store.dir(record.id), 99 * DAY);
     }

@@ -1,0 +1,238 @@
+//! A failed job never looks like a success: batches, damaged records, wrong clocks and partial reruns.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+use std::process::Command;
+
+use serde_json::Value;
+
+use super::fixture::Cluster;
+use crate::command::Outcome;
+use crate::support::records::Records;
+use crate::support::wait::{ensure, eventually};
+
+const HOUR: u64 = 3600;
+const DAY: u64 = 24 * HOUR;
+
+/// A user of one host.
+struct User(Cluster);
+
+impl User {
+    fn new() -> Self {
+        Self(Cluster::start(&[0]))
+    }
+
+    fn file(&self, id: &str, name: &str) -> PathBuf {
+        self.0.hosts[0].path(&format!(".local/state/peermon/jobs/{id}/{name}"))
+    }
+
+    /// Runs a detached job to its end without showing its result, and returns its id.
+    #[track_caller]
+    fn finish_job(&self, name: &str, program: &str) -> String {
+        self.finish_submission(self.0.command(&format!("run --detach --name {name}")).arg(program))
+    }
+
+    #[track_caller]
+    fn finish_submission(&self, command: &mut Command) -> String {
+        let id = expect_exit(0, command).stdout.trim().to_owned();
+        eventually(|| ensure(self.file(&id, "end.json").exists(), "the job has not ended"));
+        id
+    }
+
+    #[track_caller]
+    fn expect(&self, code: i32, arguments: &str) -> Outcome {
+        expect_exit(code, &mut self.0.hosts[0].job_command(arguments))
+    }
+
+    fn shift_clock(&self, mut command: Command, days: i32) -> Command {
+        let library = self.0.hosts[0].path("shifted_clock.so");
+        let source = self.0.hosts[0].path("shifted_clock.c");
+        fs::write(&source, include_str!("shifted_clock.c")).unwrap();
+        expect_exit(0, Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).arg("-ldl"));
+
+        command.env("LD_PRELOAD", library).env("CLOCK_SHIFT_DAYS", days.to_string());
+        command
+    }
+}
+
+#[track_caller]
+fn expect_exit(code: i32, command: &mut Command) -> Outcome {
+    let outcome = Outcome::from(command.output().unwrap());
+    assert_eq!(outcome.code, Some(code), "{:?}: {outcome:?}", command.get_args());
+    outcome
+}
+
+#[track_caller]
+fn assert_mentions(text: &str, part: &str) {
+    assert!(text.contains(part), "no '{part}' in:\n{text}");
+}
+
+#[test]
+fn unseen_failure_stays_in_batch() {
+    let user = User::new();
+    user.finish_job("other", "true");
+    let seen = user.finish_job("sweep", "false");
+    let unseen = user.finish_job("sweep", "false");
+    for command in
+        ["logs other", "wait other", "jobs other", "jobs --json", "jobs --state done", &format!("logs {seen}")]
+    {
+        user.expect(0, command);
+    }
+    let latest = user.finish_job("sweep", "true");
+
+    assert_mentions(&user.expect(1, "wait sweep").stderr, &format!("peermon wait {latest}"));
+    assert_mentions(&user.expect(0, "jobs --failed").stdout, &unseen);
+    assert_eq!(user.expect(0, "rerun --failed").stdout.lines().count(), 2);
+    user.expect(1, "wait sweep");
+
+    user.finish_job("sweep", "true");
+    user.expect(0, "wait sweep");
+}
+
+#[test]
+fn shown_results_end_batch() {
+    let user = User::new();
+    for (code, command) in [(0, "jobs"), (0, "jobs --failed"), (0, "logs fit"), (0, "logs ID"), (1, "wait ID")] {
+        let failed = user.finish_job("fit", "false");
+        user.finish_job("fit", "true");
+        user.expect(code, &command.replace("ID", &failed));
+        user.finish_job("fit", "true");
+        user.expect(0, "wait fit");
+    }
+}
+
+#[test]
+fn cancellation_ends_batch() {
+    let user = User::new();
+    user.finish_job("fit", "true");
+    expect_exit(0, &mut user.0.shell("run --detach --name fit", "exec sleep 100"));
+    user.expect(0, "cancel fit");
+    user.finish_job("fit", "true");
+    user.expect(0, "wait fit");
+}
+
+#[test]
+fn failures_of_earlier_batches_are_counted() {
+    let user = User::new();
+    let mut ids = ["false"; 2].map(|program| user.finish_job("fit", program));
+    ids.sort();
+    let ids = ids.join(" ");
+    user.expect(1, "wait fit");
+    user.finish_job("fit", "true");
+
+    for command in ["wait fit", "logs f*", "jobs --failed", "rerun --failed", "rerun fit"] {
+        let messages = user.expect(0, command).stderr;
+        assert_mentions(&messages, "left out 2 failed jobs");
+        assert_mentions(&messages, &ids);
+    }
+    assert_eq!(user.expect(0, "wait fit --state done").stderr, "");
+    assert!(!user.expect(1, &format!("wait fit {ids}")).stderr.contains("left out"));
+}
+
+#[test]
+fn damaged_record_fails_selection() {
+    let user = User::new();
+    let damaged = user.finish_job("e1", "false");
+    let intact = user.finish_job("e2", "true");
+    for file in ["end.json", "start.json", "job.json"] {
+        user.expect(0, "wait e2");
+        fs::write(user.file(&damaged, file), "").unwrap();
+
+        let warning = format!("{damaged}/{file} is damaged");
+        for selection in ["e*", "e1", "--all", "--failed", &format!("{damaged} --failed")] {
+            assert_mentions(&user.expect(125, &format!("wait {selection}")).stderr, &warning);
+        }
+        for command in ["jobs e*", "jobs --failed", "logs e*", "rerun --failed"] {
+            assert_mentions(&user.expect(1, command).stderr, &warning);
+        }
+        assert_mentions(&user.expect(0, "jobs").stderr, &warning);
+        user.expect(0, &format!("wait {intact}"));
+    }
+}
+
+#[test]
+fn slow_clock_of_target_hides_nothing() {
+    for lag in [2 * HOUR, 8 * DAY, 400 * DAY] {
+        let user = User::new();
+        let id = user.finish_job("fit", "false");
+        let path = user.file(&id, "end.json");
+        let mut end: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+        end["at"] = (end["at"].as_u64().unwrap() - lag).into();
+        fs::write(path, end.to_string()).unwrap();
+        user.finish_job("fit", "true");
+
+        assert_mentions(&user.expect(0, "jobs").stdout, &id);
+        assert_eq!(user.expect(0, "rerun --failed").stdout.lines().count(), 1);
+        user.expect(1, "wait fit");
+    }
+}
+
+#[test]
+fn slow_clock_of_submitter_hides_nothing() {
+    let user = User::new();
+    user.finish_job("fit", "true");
+    user.expect(0, "wait fit");
+    user.finish_submission(user.shift_clock(user.0.command("run --detach --name fit"), -1).arg("false"));
+    user.expect(1, "wait fit");
+}
+
+#[test]
+fn fast_clock_deletes_nothing() {
+    let user = User::new();
+    let id = user.finish_job("fit", "false");
+    let listed = expect_exit(0, &mut user.shift_clock(user.0.hosts[0].job_command("jobs --json"), 40));
+    let list: Value = serde_json::from_str(&listed.stdout).unwrap();
+    assert!(list["jobs"][0]["age_seconds"].as_u64() >= Some(40 * DAY), "{list}");
+
+    user.expect(0, &format!("rerun {id}"));
+    user.expect(1, "wait fit");
+}
+
+#[test]
+fn rerun_names_jobs_of_silent_host() {
+    let user = User::new();
+    let sandbox = &user.0.hosts[0].sandbox;
+    sandbox.write_script("ssh", "echo 'ssh: connect to host node3 port 22: No route to host' >&2; exit 255");
+    Records::in_home(sandbox.home.path()).add("aaaaaaaa", "fit").start("node3");
+
+    for command in ["rerun --failed", "rerun fit", "rerun --force --state lost"] {
+        assert_mentions(&user.expect(1, command).stderr, "peermon cancel --force aaaaaaaa");
+    }
+    assert_mentions(&user.expect(0, "jobs --failed").stderr, "job aaaaaaaa may be lost");
+    user.expect(0, "rerun --state timeout");
+}
+
+#[test]
+fn rerun_continues_after_failed_submissions() {
+    let user = User::new();
+    let program = user.0.directory.path().join("false");
+    symlink("/bin/false", &program).unwrap();
+    let ids = ["s1", "s2", "s3", "s4"].map(|name| user.finish_job(name, "./false"));
+    user.finish_job("s5", "false");
+    fs::remove_file(&program).unwrap();
+
+    let outcome = user.expect(1, "rerun --failed");
+    assert_eq!(outcome.stdout.lines().count(), 1, "{outcome:?}");
+    assert_eq!(outcome.stderr.matches("command not found").count(), 3, "{outcome:?}");
+    for id in &ids {
+        assert_mentions(&outcome.stderr, id);
+    }
+
+    let outcome = user.expect(1, &format!("rerun {}", ids.join(" ")));
+    assert_eq!(outcome.stderr.matches("command not found").count(), 4, "{outcome:?}");
+    user.expect(1, "wait s*");
+}
+
+#[test]
+fn rerun_limits_refused_logins() {
+    let user = User::new();
+    for hours in 1..=4 {
+        user.finish_submission(user.0.command(&format!("run --detach --no-wait --time {hours}h")).arg("false"));
+    }
+    let refuse = "echo 'ada@node1: Permission denied (publickey).' >&2; exit 255";
+    user.0.hosts[0].sandbox.write_script("ssh", &format!(r#"case " $* " in *" -G "*) exit 0 ;; esac; {refuse}"#));
+
+    let messages = user.expect(1, "rerun --failed").stderr;
+    assert_eq!(messages.matches("has not been rerun").count(), 3, "{messages}");
+}
