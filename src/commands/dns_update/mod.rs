@@ -12,6 +12,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::cli::console::Console;
+use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::{HostQuery, is_lone_collector};
 use crate::cli::render::names::HostNamingMode;
@@ -72,6 +73,11 @@ pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
     let mut query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     let settings = &query.settings;
     let mut options = DnsUpdateOptions::from_args(&args, settings)?;
+    if !options.dry_run && demo::is_demo(&query.daemon) {
+        let message = "the demo's simulated hosts cannot be published";
+        return Err(Failure::new(Exit::NoEligibleHost, message, "add --dry-run to see the records"));
+    }
+
     let key = key::load_tsig_key(&args, settings)?;
     let _lock = if options.dry_run {
         None

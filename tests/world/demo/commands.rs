@@ -180,6 +180,7 @@ fn dns_preview_has_five_hosts() {
     let records = terminal.stdout("peermon dns-update --zone cs.example.edu --n 5 --dry-run");
     let addresses = word_set(&records).into_iter().filter(|word| word.starts_with("127.0.0."));
     assert_eq!(addresses.count(), 5, "{records}");
+    terminal.check("! peermon dns-update --zone cs.example.edu --n 5 2>&1", "add --dry-run");
     terminal.stop();
 }
 
