@@ -22,6 +22,7 @@ mod guest;
 mod history;
 mod install;
 mod install_errors;
+mod install_first_use;
 mod install_system;
 mod jobs;
 mod lab;
