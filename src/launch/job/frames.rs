@@ -82,6 +82,9 @@ pub(crate) struct JobSpec {
     /// Set if the caller's settings forbid copies of a Kerberos ticket. Older supervisors make none.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub forbids_kerberos_copy: bool,
+    /// A warning for the log of a detached job, whose caller may have no terminal. Older supervisors omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_warning: Option<String>,
 }
 
 /// What a host on which the user's jobs keep failing needs to know about the next one.

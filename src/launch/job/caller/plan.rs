@@ -129,6 +129,10 @@ impl JobPlan {
         };
         if let Some(Detachment::Job { host: name, .. }) = &mut spec.detachment {
             *name = Some(host.name.clone());
+            // Unlike -l, this differs between the hosts of one sweep, and the submission has checked only one of them.
+            if self.export == Export::Auto && !is_name_trusted {
+                spec.log_warning = Some(minimal_env_notice(&untrusted_name_reason(&host)));
+            }
         }
         let start_message = self.prints_host_name.then(|| format!("running on {}{devices}", host.name));
         PlacedJob { host, spec, transport, start_message, console: self.console.clone() }
@@ -146,19 +150,23 @@ impl JobPlan {
             (Export::All, _) => return EnvInheritance::All,
             (Export::Minimal, _) => return EnvInheritance::Minimal,
             (Export::Auto, Some(user)) => format!("the login is to another account ({user})"),
-            (Export::Auto, None) if !is_name_trusted => {
-                format!("the name {} does not resolve to that host and [ssh] names is not set", host.name)
-            }
+            (Export::Auto, None) if !is_name_trusted => untrusted_name_reason(host),
             (Export::Auto, None) if matches!(role, JobRole::Worker { .. }) => return EnvInheritance::SearchPaths,
             (Export::Auto, None) => return EnvInheritance::All,
         };
         if !self.has_shown_minimal_env_notice.swap(true, Ordering::Relaxed) {
-            self.console.info(format_args!(
-                "passing only a minimal environment, because {reason}; use --export all to pass everything"
-            ));
+            self.console.info(minimal_env_notice(&reason));
         }
         EnvInheritance::Minimal
     }
+}
+
+fn untrusted_name_reason(host: &HostView) -> String {
+    format!("the name {} does not resolve to that host and [ssh] names is not set", host.name)
+}
+
+fn minimal_env_notice(reason: &str) -> String {
+    format!("passing only a minimal environment, because {reason}; use --export all to pass everything")
 }
 
 impl PlacedJob {

@@ -62,6 +62,10 @@ impl DetachedJob {
         }
         paths::check(spec, Some(&record.log))?;
         log::set(paths::open_log(&record.log).map_err(JobEnd::SetupFailed)?);
+        if let Some(warning) = &spec.log_warning {
+            log::write_notice(warning);
+        }
+
         let owner = HostProcess::this_process().map_err(to_setup_error)?;
         let _ = send_to_caller(&SupervisorMessage::Owner(owner.clone()));
         let start = StartRecord { at: clock::wall_seconds(), hosts: vec![host.clone()], owner };

@@ -48,6 +48,18 @@ fn own_host_needs_no_resolvable_name() {
 }
 
 #[test]
+fn reduced_environment_is_noted_in_log() {
+    let cluster = Cluster::start(&[0, 0]);
+    cluster.hosts[0].write(".config/peermon/peermon.toml", "");
+    for (excluded, is_reduced) in [("node2", false), ("node1", true)] {
+        let id = cluster.run(&format!("run --detach --exclude {excluded}"), "echo started").stdout;
+        assert_eq!(peermon(&cluster, &format!("wait {id}")).code, Some(0));
+        let log = peermon(&cluster, &format!("logs {id}")).stdout;
+        assert_eq!(log.contains("minimal environment"), is_reduced, "{log}");
+    }
+}
+
+#[test]
 fn job_commands_need_no_ssh() {
     let cluster = Cluster::start(&[1]);
     for (name, script) in [("first", "echo pid $$; exec sleep 120"), ("second", "echo result; exit 3")] {
