@@ -357,6 +357,10 @@ pub(crate) fn check_sshd(input: &DoctorInput, config_files: &ConfigFiles) -> Fin
     let Some(mut listener) = find_listener() else {
         return DoctorCheck::Sshd.skip("cannot read /proc/net/tcp");
     };
+    if listener.is_none() && running_daemon.is_some_and(|running_daemon| running_daemon.table.hosts.len() == 1) {
+        return DoctorCheck::Sshd.ok("none is listening, and none is needed until there are other hosts");
+    }
+
     if listener.is_some_and(|listener| listener.pending_connections > 0) {
         // The queued connection may have only just arrived.
         thread::sleep(SSHD_ACCEPT_TIMEOUT);
@@ -368,7 +372,7 @@ pub(crate) fn check_sshd(input: &DoctorInput, config_files: &ConfigFiles) -> Fin
 
 fn evaluate_sshd(address: SocketAddr, listener: Option<Listener>, listening_process: Option<Process>) -> Finding {
     let Some(Listener { uid, pending_connections: queued, .. }) = listener else {
-        let message = format!("sshd is not listening at {address}, so smarterSSH skips this host");
+        let message = format!("sshd is not listening at {address}, so other hosts cannot send work here");
         return DoctorCheck::Sshd.fail(message, suggest_sshd_fix());
     };
     let user = processes::user_name(uid);

@@ -28,7 +28,9 @@ use crate::cluster::session::pairing::JoinCode;
 use crate::config::paths::{DaemonScope, RuntimeDirs, socket_path};
 use crate::config::seeds::{self, HostAddress};
 use crate::config::values::NetworkName;
-use crate::config::{AllowedFileTypes, DaemonConfigSources, DaemonSettings, Environment, FileSettings, valid_ips};
+use crate::config::{
+    AllowedFileTypes, DaemonConfigSources, DaemonSettings, Environment, FileSettings, system_install, valid_ips,
+};
 use crate::os::clock;
 use crate::os::fs::{atomic_file, nfs};
 use crate::os::process::privileges;
@@ -41,9 +43,19 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum number of prompts for the code.
 const CODE_PROMPTS_MAX: u32 = 5;
 
+/// Whether this user runs a private daemon on a host without a system installation, as root does in a container.
+fn has_only_private_daemon() -> bool {
+    system_install::default_scope(&Environment::of_process()) == DaemonScope::User
+        && LocalDaemonConfig::for_scope(DaemonScope::User).is_ok_and(|config| config.connect_daemon().is_some())
+}
+
 /// Joins the network and reloads the daemon.
 pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
-    let scope = if args.user || privileges::current_uid() != 0 { DaemonScope::User } else { DaemonScope::System };
+    let scope = if args.user || privileges::current_uid() != 0 || has_only_private_daemon() {
+        DaemonScope::User
+    } else {
+        DaemonScope::System
+    };
     let daemon_config = LocalDaemonConfig::for_scope(scope)?;
     let needs_restart =
         daemon_config.join(&args.host, args.replace || daemon_config.has_no_seeds_or_peers(), console)?;

@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::assets;
 use super::seats::Room;
+use crate::cli::host_query::is_loopback_only_host;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::search::{self, state_label};
 use crate::client::HostTable;
@@ -109,7 +110,7 @@ pub(super) fn overview_json(
     });
     let overview = Overview {
         assets: &assets::ASSETS_HASH,
-        isolated: table.isolated,
+        isolated: table.isolated && !is_loopback_only_host(table),
         simulated,
         filter_error: search_matches.as_ref().err(),
         rooms,

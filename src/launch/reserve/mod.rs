@@ -19,7 +19,7 @@ use super::ssh::candidates::is_name_allowed;
 use crate::cli::console::Console;
 use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::{HostQuery, HostTableReply};
+use crate::cli::host_query::{HostQuery, HostTableReply, is_lone_collector};
 use crate::client::notifications::Subscription;
 use crate::client::{Client, ClientError, HostTable};
 use crate::config::values::WaitTime;
@@ -430,6 +430,11 @@ impl ReservationRequester {
                 self.send_claim(client, host.id, claim).and_then(|_| self.send_claim(client, host.id, claim));
             }
         }
+        if is_lone_collector(table) && self.wait_limit != WaitLimit::None {
+            // Progress messages have no hint, and this wait may never end.
+            failure.message += &format!("\n    {}", std::mem::take(&mut failure.hint));
+        }
+
         let result = if is_retryable { self.wait_for_next_round(query, failure, console) } else { Err(failure) };
         result.inspect_err(|_| self.cancel_claims(client, |_| true))
     }

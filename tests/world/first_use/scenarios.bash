@@ -43,6 +43,10 @@ lone_host() {
 
     exits 0 peermon query
     [ ! -s "$LAB_DIR/stderr.log" ]
+    exits 0 smarterSSH -- id -un
+    stdout_has "^$user$"
+    exits 0 sh -c 'peermon doctor | grep sshd'
+    stdout_has 'none is needed'
     exits 0 peermon show
     stdout_has box
     eventually exits 0 peermon history
@@ -69,6 +73,8 @@ lone_collector() {
     [ ! -e /etc/peermon ]
 
     local command advice='this host is a collector.*without -c.*peermon invite'
+    exits 125 peermon run --wait 2 -- true
+    stderr_has "^    $advice"
     exits 125 smarterSSH
     stderr_has "$advice"
     for command in 'peermon mpigen -n 20 hosts' 'peermon query' "${dns_update[*]}" "${dns_update[*]} --dry-run"; do
