@@ -52,13 +52,31 @@ pub(crate) fn adapt_settings(settings: &mut LoadedSettings, daemon: &DaemonSelec
     let Some(directory) = own_directory(daemon) else { return };
 
     settings.environment.state_folder = Some(directory.join(STATE_DIR));
+    let notice = match settings.environment.ssh {
+        Some(_) => {
+            "demo with simulated hosts; PEERMON_SSH gets their names, so unset it to run commands on this machine"
+        }
+        None => "demo with simulated hosts; your commands run on this machine",
+    };
     settings.environment.ssh.get_or_insert_with(|| directory.join(SSH_PROGRAM).into());
     // These patterns describe the user's real hosts.
     settings.files.ssh.names = None;
 
     if console.is_stderr_terminal() {
-        NOTICE_ONCE.call_once(|| console.info("demo with simulated hosts; your commands run on this machine"));
+        NOTICE_ONCE.call_once(|| console.info(notice));
     }
+}
+
+/// Fails if `daemon` belongs to a demo that has ended or is another user's. The command would act on real jobs or hosts.
+pub(crate) fn reject_unusable_demo(daemon: &DaemonSelector) -> Result<(), Failure> {
+    let DaemonSelector::At(DaemonLocation::Socket(socket)) = daemon else { return Ok(()) };
+    let directory_name = socket.ancestors().nth(2).and_then(Path::file_name).unwrap_or_default();
+    if !directory_name.to_string_lossy().starts_with(DIRECTORY_PREFIX) || own_directory(daemon).is_some() {
+        return Ok(());
+    }
+
+    let message = format!("{} belongs to a demo that has ended, or that another user started", socket.display());
+    Err(Failure::new(Exit::NoDaemon, message, "to use your real hosts and jobs, unset PEERMON_SOCKET"))
 }
 
 /// Makes this process end with the demo, if `daemon` belongs to one. It would otherwise wait for the daemon to restart.

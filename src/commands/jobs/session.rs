@@ -65,6 +65,7 @@ impl<'a> JobSession<'a> {
     pub fn open(args: &ClientArgs, console: &'a Console) -> Result<Self, Failure> {
         let mut settings = LoadedSettings::load(console)?;
         let daemon = settings.daemon(args)?;
+        demo::reject_unusable_demo(&daemon)?;
         demo::adapt_settings(&mut settings, &daemon, console);
         let store = JobStore::open(&settings.environment).map_err(|error| {
             Failure::new(Exit::Failed, format_args!("cannot find your job records: {error}"), "set HOME")

@@ -13,6 +13,7 @@ use std::io::IsTerminal;
 use std::{env, io, process};
 
 use crate::cli::console::Console;
+use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::commands::args::Command;
 use crate::commands::invocation::Invocation;
@@ -78,7 +79,7 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     let signals = install_signal_relay(&plan)?;
     let search = HostSearch::new(&plan, launcher, requester, StartMode::Foreground, &NoopLaunchObserver);
     let result = foreground::run(search, rank_mode(args), &signals);
-    if plan.is_sweep_job {
+    if is_real_sweep_job(&plan) {
         activity::record_foreground_end();
     }
     let status = match result {
@@ -141,8 +142,13 @@ pub(super) fn resubmit() -> io::Result<()> {
     process::exit(result.inspect_err(|failure| console.print_failure(failure)).unwrap_or(Exit::Failed as i32))
 }
 
+/// A job in the demo must not make a real sweep try its failing hosts again.
+fn is_real_sweep_job(plan: &JobPlan) -> bool {
+    plan.is_sweep_job && !demo::is_demo(&plan.daemon)
+}
+
 fn note_submission(plan: &JobPlan, launcher: &Launcher<'_>) {
-    if plan.is_sweep_job && activity::record_submission() {
+    if is_real_sweep_job(plan) && activity::record_submission() {
         detached::retry_avoided_hosts(&launcher.query.settings.environment);
     }
 }

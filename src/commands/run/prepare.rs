@@ -9,6 +9,7 @@ use nix::sys::resource::{Resource, getrlimit, rlim_t, setrlimit};
 
 use super::args::{JobArgs, RunArgs};
 use crate::cli::console::Console;
+use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::config::values::{Count, MemorySize, TimeLimit, WaitTime};
@@ -95,6 +96,7 @@ pub(crate) fn prepare_job<'a>(
     let directory =
         environment::working_directory(args.chdir.as_deref()).map_err(io_error_mapper("find the current directory"))?;
     let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    demo::reject_unusable_demo(&query.daemon)?;
     let uses_concurrent_logins = !matches!(launch_mode, JobLaunchMode::Single | JobLaunchMode::Ranks(1));
     if uses_concurrent_logins {
         // Each login needs three descriptors. If this fails, starting ssh reports the limit.

@@ -190,6 +190,15 @@ fn filter_alone_omits_jobs_that_are_no_longer_listed() {
 }
 
 #[test]
+fn ended_demo_does_not_expose_real_jobs() {
+    let (sandbox, records) = home();
+    records.add("aaaaaaaa", "real");
+    let outcome = run(&sandbox, "cancel --all --socket /nonexistent/peermon-demo-1/peermon/1.sock");
+    check_failure(&outcome, 3, "demo that has ended", "unset PEERMON_SOCKET");
+    assert_ne!(states(&run(&sandbox, "jobs --json"))[0][1], "cancelled");
+}
+
+#[test]
 fn job_cancels_itself_but_does_not_wait_for_itself() {
     let (sandbox, records) = home();
     records.add("aaaaaaaa", "mine");
