@@ -74,14 +74,17 @@ pub fn command_surviving_logout(program: &Path) -> Option<Command> {
     }
 }
 
-/// Whether even [`command_surviving_logout`] would end with the desktop or service in which this process runs.
+/// Whether `process`, an id or "self", belongs to a desktop or a service, and ends with it.
 #[must_use]
-pub fn is_confined_to_unit() -> bool {
-    let cgroup = read_cgroup("self");
-    if !is_under_user_manager(&cgroup) && !is_in_system_unit(&cgroup) {
-        return false;
-    }
-    !is_lingering() || SCOPE_OPTIONS.is_none()
+pub fn is_in_unit(process: &str) -> bool {
+    let cgroup = read_cgroup(process);
+    is_under_user_manager(&cgroup) || is_in_system_unit(&cgroup)
+}
+
+/// Whether [`command_surviving_logout`] outlives such a unit.
+#[must_use]
+pub fn can_leave_unit() -> bool {
+    is_lingering() && SCOPE_OPTIONS.is_some()
 }
 
 /// Makes `systemd_run` execute `program` under the user's service manager.

@@ -8,6 +8,7 @@ use std::io::{self, IsTerminal};
 use std::os::unix::process::CommandExt;
 
 use crate::cli::console::Console;
+use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::names::HostNamingMode;
@@ -23,6 +24,7 @@ use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_l
 use crate::launch::ssh::candidates::exclude_untrusted_host_names;
 use crate::launch::ssh::command::{LoginSettings, SshCommand};
 use crate::launch::ssh::last_host;
+use crate::os::logind;
 use crate::scheduler::placement::Policy;
 use args::SshArgs;
 
@@ -101,6 +103,7 @@ fn print_ssh_command(args: &SshArgs, launcher: &Launcher<'_>, console: &Console)
 }
 
 fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Result<Exit, Failure> {
+    demo::reject_unusable_demo(&launcher.query.daemon)?;
     if args.choose.gpu.is_some() && !starts_command_or_shell(args) {
         console.warn("without a remote command or shell, the GPUs are reserved for only 30 seconds");
     }
@@ -124,7 +127,12 @@ fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Res
 
     let Some(ssh) = ssh else {
         if args.verbose || console.is_stderr_terminal() {
-            console.info(format_args!("using {}, which is this host", host.name));
+            let note = if logind::is_in_unit("self") {
+                "; background processes end with this desktop session or service"
+            } else {
+                ""
+            };
+            console.info(format_args!("using {}, which is this host{note}", host.name));
         }
         last_host::save_last_host(&environment, &host);
 

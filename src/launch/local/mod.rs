@@ -46,6 +46,8 @@ pub(crate) enum Access {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LocalHost {
     pub work: Work,
+    /// The process that will start a queued job, if it is running already.
+    pub runner_pid: Option<i32>,
     /// `None` until the daemon has answered. Clones share it.
     decision: Arc<AtomicCell<Option<(NodeId, Access)>>>,
 }
@@ -96,10 +98,15 @@ impl LocalHost {
         if let Some(reason) = self.configured_ssh_request(login, host.name.as_str()) {
             return Some(Access::Ssh(reason));
         }
-        if self.work == Work::DetachedJob && logind::is_confined_to_unit() {
+        if self.work == Work::DetachedJob && self.would_end_with_unit() {
             return Some(Access::SshIfPossible);
         }
         Some(Access::Direct)
+    }
+
+    fn would_end_with_unit(&self) -> bool {
+        let is_runner_in_unit = self.runner_pid.is_some_and(|pid| logind::is_in_unit(&pid.to_string()));
+        (is_runner_in_unit || logind::is_in_unit("self")) && !logind::can_leave_unit()
     }
 
     /// What asks for ssh on the command line or in peermon's settings.

@@ -20,7 +20,6 @@ use crate::launch::launcher::{Connection, Launcher};
 use crate::launch::local::Access;
 use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
-use crate::launch::ssh::login_error::LoginError;
 use crate::launch::ssh::refusals;
 use crate::model::{HostView, NodeId};
 use crate::os::clock;
@@ -235,14 +234,16 @@ impl<'a> HostSearch<'a> {
         if self.launcher.local.access(host) != Some(Access::SshIfPossible) {
             return false;
         }
-        let JobOutcome::NotConnected { error, .. } = outcome else { return false };
+        if !matches!(outcome, JobOutcome::NotConnected { .. } | JobOutcome::LoginTimedOut) {
+            return false;
+        }
 
         match StartFailure::of(outcome) {
             // The user is present, and can type a password.
             Some(StartFailure::Refused) if self.mode == StartMode::Submission && can_prompt_user() => return false,
             Some(StartFailure::Refused) => self.record_login(host, true),
-            // sshd may only be busy. If this repeats, it is recorded as a refusal.
-            _ if *error == LoginError::Closed => return false,
+            // sshd may only be busy. If this repeats, `take_step` gives the login up.
+            Some(StartFailure::Disconnected) => return false,
             _ => {}
         }
         self.give_up_local_login();
@@ -315,9 +316,13 @@ impl<'a> HostSearch<'a> {
         }
     }
 
-    fn take_step(&mut self, FailedHost { host, step, status, .. }: FailedHost) -> Result<(), GiveUp> {
+    fn take_step(&mut self, FailedHost { host, kind, step, status, .. }: FailedHost) -> Result<(), GiveUp> {
         let Some(failure) = status.failure.clone() else { return Err(GiveUp::NoHost(status)) };
+        let is_login_optional = self.launcher.local.access(host.id) == Some(Access::SshIfPossible);
         match step {
+            NextStep::Exclude | NextStep::Fail if is_login_optional && kind == StartFailure::Disconnected => {
+                self.give_up_local_login()
+            }
             NextStep::Retry => {
                 self.launcher.reuse.iter_mut().for_each(|reuse| reuse.should_reuse_idle_connections = false);
             }

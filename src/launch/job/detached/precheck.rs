@@ -10,13 +10,15 @@ use crate::launch::job::caller::foreground::NoopLaunchObserver;
 use crate::launch::job::caller::host_search::{CheckResult, FailedHost, GiveUp, HostSearch};
 use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::caller::start_policy::{FAILED_LOGINS_MAX, NextStep, StartFailure, StartMode};
+use crate::launch::job::caller::transport::can_prompt_user;
 use crate::launch::job::frames::{Detachment, JobEnd, JobSpec};
 use crate::launch::job::paths;
 use crate::launch::job::records::JobRecord;
 use crate::launch::launcher::Launcher;
+use crate::launch::local::Access;
 use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::credentials::Credentials;
-use crate::launch::ssh::unattended::AGENT_VAR;
+use crate::launch::ssh::unattended::{AGENT_VAR, SshAgentState};
 use crate::model::HostView;
 
 pub(super) enum PrecheckOutcome {
@@ -59,7 +61,12 @@ pub(super) fn check(
         // The job needs a login in any case, and this host would not show whether that works.
         hosts.retain(|host| !search.launcher.is_direct(host.id));
     }
-    let has_any_passed = || hosts.iter().any(|host| host.is_available() && has_check_passed_recently(host));
+
+    let needs_login =
+        local_access == Some(Access::Direct) && may_want_interactive_login(&search.launcher, table, &hosts);
+    let is_conclusive = |host: &HostView| !needs_login || host.id != table.own;
+    let has_any_passed =
+        || hosts.iter().any(|host| host.is_available() && is_conclusive(host) && has_check_passed_recently(host));
     let _lock = history.lock("check", has_any_passed);
     if has_any_passed() {
         return Ok(PrecheckOutcome::Unattended);
@@ -81,6 +88,9 @@ pub(super) fn check(
     }
     // If the best host fails, the busy ones are the most likely to work.
     hosts[1..].reverse();
+    if hosts.len() > 1 && !is_conclusive(hosts[0]) {
+        hosts.swap(0, 1);
+    }
     let host_count = hosts.len();
     let CheckResult { accepting_host, failed_hosts } = match search.check_hosts(hosts) {
         Err(GiveUp::Error(failure)) => return Err(failure),
@@ -91,7 +101,9 @@ pub(super) fn check(
     for FailedHost { host, status, .. } in failed_hosts.iter().filter(|failed| failed.kind == StartFailure::Refused) {
         status.failure.as_ref().inspect(|failure| history.record_refusal(&key, host.id, failure));
     }
-    let Some(host) = accepting_host else {
+    let was_refused =
+        earlier_refusal.is_some() || failed_hosts.iter().any(|failed| failed.kind == StartFailure::Refused);
+    let Some(host) = accepting_host.filter(|host| is_conclusive(host) || !was_refused) else {
         return earlier_refusal.map_or_else(|| judge_failures(&failed_hosts, host_count, plan), Ok);
     };
     for failure in
@@ -101,6 +113,7 @@ pub(super) fn check(
     }
     if !search.launcher.is_direct(host.id) {
         history.record_passed_check(&(&key, host.id));
+        search.record_login(host.id, false);
     } else if let Some(failed) = failed_hosts.iter().find(|failed| failed.kind == StartFailure::Refused) {
         let name = &failed.host.name;
         plan.console.warn(format_args!(
@@ -110,6 +123,14 @@ pub(super) fn check(
     history.record_passed_check(&(&login, host.id));
     history.record_passed_check(&(&login, host.id, &paths_cache_key));
     Ok(PrecheckOutcome::Unattended)
+}
+
+/// Whether the job may run on another host, to which the user could log in now but not later. A check of this host would
+/// then queue a job that could have started.
+fn may_want_interactive_login(launcher: &Launcher<'_>, table: &HostTable, hosts: &[&HostView]) -> bool {
+    let has_other_host = hosts.iter().any(|host| host.id != table.own && host.is_available());
+    let is_this_host_best = launcher.query.rank(table).best(1).iter().any(|host| host.id == table.own);
+    has_other_host && !is_this_host_best && (can_prompt_user() || SshAgentState::detect() == SshAgentState::Forwarded)
 }
 
 fn cannot_start_job(failed: &FailedHost) -> bool {

@@ -36,7 +36,7 @@ pub(crate) struct CommandLine<'a> {
 /// Checks the job, queues or starts it, and prints its id. Returns the exit code.
 pub(crate) fn submit(
     mut plan: JobPlan,
-    launcher: Launcher<'_>,
+    mut launcher: Launcher<'_>,
     mut requester: ReservationRequester,
     wait_limit: WaitLimit,
     command_line: CommandLine<'_>,
@@ -56,6 +56,7 @@ pub(crate) fn submit(
     }
     // A job that may not wait would expire in the queue before its first attempt.
     if wait_limit != WaitLimit::None && limit.is_none_or(|limit| !limit.is_zero()) {
+        launcher.local.runner_pid = runner_pid(&queue);
         let local = launcher.local.clone();
         match precheck::check(
             &submission.record,
@@ -87,6 +88,10 @@ pub(crate) fn submit(
     queue.check_writable().map_err(queue.failure("write to"))?;
     super::restart_stalled_jobs(&store, &queue, &console);
     launch_interactively(&submission, keeps_environment, &console)
+}
+
+fn runner_pid(queue: &Queue) -> Option<i32> {
+    queue.runner().filter(|runner| runner.is_running() == Some(true)).map(|runner| runner.pid)
 }
 
 fn build_record(plan: &JobPlan, ssh: &SshOptions, command_line: &CommandLine, store: &JobStore) -> JobRecord {
@@ -158,8 +163,7 @@ fn announce(submission: &Submission, keeps_environment: bool, console: &Console)
         console.warn(format_args!("cannot keep the job's environment for 'peermon rerun': {error}"));
     }
     if !submission.is_attended || submission.has_coordinator() {
-        let runner = Queue::of_host(&store, &submission.record.origin).runner();
-        let runner_pid = runner.filter(|runner| runner.is_running() == Some(true)).map(|runner| runner.pid);
+        let runner_pid = runner_pid(&Queue::of_host(&store, &submission.record.origin));
         if let Some(remedy) = logind::desktop_logout_warning(runner_pid) {
             console.warn(format_args!(
                 "when you log out of this host, waiting jobs will stall and jobs on several hosts will end; {remedy}"

@@ -39,3 +39,8 @@ fn desktop_job_uses_ssh_to_survive() {
 fn keyless_queue_finishes_on_own_host() {
     run("keyless_queue_finishes_on_own_host");
 }
+
+#[test]
+fn password_user_still_gets_other_hosts() {
+    run("password_user_still_gets_other_hosts");
+}

@@ -148,9 +148,28 @@ desktop_job_uses_ssh_to_survive() {
     exits 0 'will end with the desktop session' submit_on_desktop
 
     start_sshd 3
-    rm "$ADA"/.ssh/id_*
+    mv "$ADA/.ssh/id_ed25519" /tmp/key
     for _ in 1 2; do exits 0 'will end with the desktop session' submit_on_desktop; done
     prints 1 grep -c 'authenticating user ada' "$LAB_DIR/sshd-3.log"
+
+    # Once the key works, the queue must not rely on that refusal.
+    refusals=$ADA/.local/state/peermon/refused
+    compgen -G "$refusals/*"
+    mv /tmp/key "$ADA/.ssh/id_ed25519"
+    SSH_ASKPASS_REQUIRE=force SSH_ASKPASS=false submit_on_desktop
+    prints '' ls "$refusals"
+}
+
+password_user_still_gets_other_hosts() {
+    start_ada_network 1 1
+    rm "$ADA"/.ssh/id_*
+    printf '#!/bin/sh\necho secret\n' | install /dev/stdin /tmp/askpass
+    export SSH_ASKPASS_REQUIRE=force SSH_ASKPASS=/tmp/askpass
+
+    pm run --detach --gpu 1 --exclude node4 -- ./job
+    eventually prints node4 pm query --gpu 1
+    id=$(pm run --detach --gpu 1 -- ./job)
+    eventually prints node4 cat "runs.$id"
 }
 
 keyless_queue_finishes_on_own_host() {
