@@ -59,7 +59,10 @@ impl LocalMachine {
 }
 
 impl LoggedInUsers {
-    fn from_logins(logins: Vec<Login>) -> Self {
+    fn from_logins(mut logins: Vec<Login>) -> Self {
+        // A user's last login gives the name, so those that have only an id come first.
+        logins.sort_by_key(|login| login.name != login.user);
+
         let is_console_in_use = logins.iter().any(|login| login.is_at_console);
         let users: BTreeMap<String, String> = logins.into_iter().map(|login| (login.user, login.name)).collect();
         let mut names: Vec<String> = users.into_values().collect();
@@ -151,6 +154,7 @@ mod tests {
     fn tolerates_missing_session_fields() {
         assert_logged_in_users(&["USER=ada\nSEAT=seat0\nSTATE=active\n"], &["ada"], true);
         assert_logged_in_users(&["UID=1000\n", "UID=1000\nUSER=ada\n"], &["ada"], false);
+        assert_logged_in_users(&["UID=1000\nUSER=ada\n", "UID=1000\n"], &["ada"], false);
         assert_logged_in_users(&["", "\u{e9}\0=\n", "CLASS=user\nACTIVE=1\n", "UID"], &[], false);
     }
 
