@@ -1,7 +1,7 @@
 //! Measures the history, `peermon serve`, the dashboard in Chromium and `peermon top` with many hosts.
 //!
 //!     cargo bench --bench views                            every part
-//!     cargo bench --bench views -- --rows dashboard,top    selected parts: history, serve, dashboard, top
+//!     cargo bench --bench views -- --rows dashboard,top    selected parts: history, month, serve, dashboard, top
 //!
 //! A stand-in daemon supplies the hosts. `PEERMON_BINARY` selects the executable. Exits 1 if a limit is exceeded;
 //! the figures of `serve` and `top` are goals.
@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 
 use nix::pty::{Winsize, openpty};
 use peermon::cluster::history::{History, STEP_DURATION};
-use peermon::model::Timestamp;
+use peermon::model::{HostState, HostView, Timestamp};
 use peermon::wire::client::{Reply, encode_reply};
 
 use driver::Browser;
@@ -43,8 +43,9 @@ const RUNS: usize = 30;
 /// A name, and a measurement that returns whether its limits were met.
 type Part = (&'static str, fn() -> bool);
 
-const PARTS: [Part; 4] = [
+const PARTS: [Part; 5] = [
     ("history", || history_memory(100, 0.4) & history_memory(500, 1.6)),
+    ("month", || month_memory(100)),
     ("serve", || serve(500)),
     ("dashboard", || dashboard(2_000)),
     ("top", || top(16_384)),
@@ -85,13 +86,40 @@ fn history_memory(count: u32, limit: f64) -> bool {
         & print_result("  per host", kib_per_host, "KiB", 3.0)
 }
 
+/// Measures what the rest of a month adds to the day, for `count` hosts with all metrics that reboot every night.
+fn month_memory(count: u32) -> bool {
+    const SAMPLE_INTERVAL: Duration = Duration::from_secs(300);
+    const SAMPLES_PER_DAY: u32 = 288;
+    let hosts: Vec<_> =
+        (1..=count).map(|number| with_all_facts(host_with_load(&format!("node{number}"), 1.0, 16, 64))).collect();
+    let mut history = History::new(Timestamp::ZERO, 720, true);
+    let mut before = 0.0;
+    for sample in 0..31 * SAMPLES_PER_DAY {
+        if sample == SAMPLES_PER_DAY {
+            before = status_mib("self", "RssAnon:");
+        }
+        let state = if sample % SAMPLES_PER_DAY == 40 { HostState::Left } else { HostState::Fresh };
+        let samples = hosts.iter().map(|host| HostView { state, ..host.clone() });
+        history.record_host_samples(Timestamp::ZERO.after(SAMPLE_INTERVAL * sample), samples);
+    }
+
+    let resident_kib = (status_mib("self", "RssAnon:") - before) * 1_024.0 / f64::from(count);
+    let allocated_kib = history.archive_bytes() as f64 / 1_024.0 / f64::from(count);
+    print_result(&format!("month of {count} hosts: resident per host"), resident_kib, "KiB", 8.0)
+        & print_result("  allocated per host", allocated_kib, "KiB", 8.0)
+}
+
 fn peermon_command() -> Command {
     Command::new(std::env::var_os("PEERMON_BINARY").unwrap_or_else(|| env!("CARGO_BIN_EXE_peermon").into()))
 }
 
 fn resident_mib(process: &str) -> f64 {
+    status_mib(process, "VmRSS:")
+}
+
+fn status_mib(process: &str, key: &str) -> f64 {
     let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix(key)).unwrap();
     line.trim().trim_end_matches(" kB").parse::<f64>().unwrap() / 1_024.0
 }
 

@@ -75,7 +75,7 @@ complete -c peermon -n "__fish_peermon_needs_command" -f -a "query" -d 'List ava
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "top" -d 'Show a live view of all hosts'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "status" -d 'Show the daemon\'s health and the hosts in each state'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "serve" -d 'Serve a dashboard, a JSON API and Prometheus metrics'
-complete -c peermon -n "__fish_peermon_needs_command" -f -a "history" -d 'Show a host\'s recent metrics, even if it is down'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "history" -d 'Show a host\'s past metrics, or summarise all hosts'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "events" -d 'List when hosts joined, left, failed or were drained'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "inventory" -d 'Print an Ansible inventory'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "show" -d 'Show the details of one host'
@@ -227,18 +227,21 @@ complete -c peermon -n "__fish_peermon_using_subcommand serve" -l people -d 'Sho
 complete -c peermon -n "__fish_peermon_using_subcommand serve" -l no-people -d 'Hide users and job names, for example behind a reverse proxy'
 complete -c peermon -n "__fish_peermon_using_subcommand serve" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand serve" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand history" -l since -d 'Start at TIME, such as 3h (ago), 03:00 or \'yesterday 22:00\'' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand history" -l since -d 'Start at TIME, such as 3h or 7d (ago), 03:00 or \'friday 22:00\'' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand history" -l until -d 'End at TIME instead of now' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand history" -l field -d 'Show only this metric' -r -f -a "load\t''
 memory\t''
 gpus\t''
 users\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand history" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand history" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand history" -s a -l all -d 'Summarise each host and the whole lab'
 complete -c peermon -n "__fish_peermon_using_subcommand history" -l json -d 'Print JSON'
-complete -c peermon -n "__fish_peermon_using_subcommand history" -l csv -d 'Print CSV with one line per sample'
+complete -c peermon -n "__fish_peermon_using_subcommand history" -l csv -d 'Print CSV with one line per sample, or per host with --all'
 complete -c peermon -n "__fish_peermon_using_subcommand history" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand history" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand events" -l since -d 'Start at TIME, such as 3h (ago), 03:00 or \'yesterday 22:00\'' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand events" -l since -d 'Start at TIME, such as 3h or 7d (ago), 03:00 or \'friday 22:00\'' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand events" -l until -d 'End at TIME instead of now' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand events" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand events" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand events" -s f -l follow -d 'Print new events as they happen, until interrupted'
@@ -390,6 +393,8 @@ complete -c peermon -n "__fish_peermon_using_subcommand run" -l strict -d 'Fail 
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l explain -d 'Show each host\'s cost, or why it is excluded'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand jobs" -l host -d 'List only jobs that run or ran on these hosts' -r -f -a "(__peermon_list __peermon_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand jobs" -s u -l user -d 'List the running and waiting jobs of these users' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand jobs" -l state -d 'Select only jobs in these states, such as waiting,running' -r -f -a "(__peermon_list printf '%s\\n' running waiting stalled failed timeout lost cancelled done)"
 complete -c peermon -n "__fish_peermon_using_subcommand jobs" -l words -d 'Print ids and names for shell completion' -r -f -a "detached\t''
 unfinished\t''
@@ -870,6 +875,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand simulate" -s h -l help -
 complete -c peermon -n "__fish_peermon_using_subcommand demo" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand demo" -s h -l help -d 'Print help'
 complete -c peermon -n "__fish_peermon_using_subcommand history" -f -a "(__peermon_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand events" -f -a "(__peermon_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand show" -f -a "(__peermon_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -f -a "(__peermon_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -f -a "(__peermon_target)"

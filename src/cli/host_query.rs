@@ -23,7 +23,7 @@ use crate::client::{Client, DaemonSelector, HostTable, Placement};
 use crate::config::closest_match;
 use crate::config::values::{Count, RandomSeed};
 use crate::facts::FIELDS;
-use crate::model::{HistoryQuery, HistoryReply, HostView, NodeId};
+use crate::model::{HistoryPeriod, HistoryQuery, HistoryReply, HistorySummary, HostName, HostView, NodeId};
 use crate::os::entropy;
 use crate::scheduler::placement::{
     ExclusionReason, Filter, FilterError, HostPattern, Policy, Ranking, SelectionCriteria, rank,
@@ -112,6 +112,16 @@ impl HostQuery {
     /// Fetches history.
     pub fn fetch_history(&self, query: &HistoryQuery) -> Result<HistoryReply, Failure> {
         Ok(self.settings.request(&self.daemon, |client| client.history(query))?.1)
+    }
+
+    /// Fetches at least `period` of the host `name`, or without one, of the events of all hosts.
+    pub fn fetch_period(&self, name: Option<HostName>, period: HistoryPeriod) -> Result<HistoryReply, Failure> {
+        Ok(self.settings.request(&self.daemon, |client| client.history_of_period(name, period))?.1)
+    }
+
+    /// Fetches the use of all hosts in `period`.
+    pub fn fetch_summary(&self, period: HistoryPeriod) -> Result<HistorySummary, Failure> {
+        Ok(self.settings.request(&self.daemon, |client| client.history_summary(period))?.1)
     }
 
     /// Fetches the host table and prints its warnings.

@@ -163,6 +163,9 @@ pub fn client_failure(error: &ClientError, daemon: &DaemonSelector) -> Failure {
             let message = reason.replacen(DRAIN_NOT_SAVED_MESSAGE, "the change took effect but could not be saved", 1);
             return Failure::new(Exit::Failed, message, hint);
         }
+        ClientError::Refused(reason) if reason.starts_with("history is disabled") => {
+            (Exit::Refused, "use another host, or change the setting and restart the daemon".to_owned())
+        }
         ClientError::Refused(reason) if reason.contains("root") => {
             (Exit::Refused, "run the command with sudo".to_owned())
         }

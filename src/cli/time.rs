@@ -4,11 +4,9 @@ use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 
 use super::exit::{Exit, Failure};
+use crate::model::HistoryPeriod;
 use crate::model::parse::{self, ValueError};
 use crate::os::clock;
-
-/// The longest history that a daemon keeps, in seconds.
-const HISTORY_SECONDS_MAX: u64 = 24 * 3_600;
 
 fn to_local_time(unix_seconds: u64) -> Option<Zoned> {
     Some(Timestamp::from_second(unix_seconds.try_into().ok()?).ok()?.to_zoned(TimeZone::system()))
@@ -32,9 +30,26 @@ pub(crate) fn parse_seconds_ago(text: &str) -> Result<u64, Failure> {
     let now = now();
     let time = parse::time::parse_past(text, &now).map_err(usage_error)?;
     match now.timestamp().as_second().abs_diff(time.as_second()) {
-        seconds_ago @ 0..=HISTORY_SECONDS_MAX => Ok(seconds_ago),
-        _ => Err(usage_error(ValueError::with_problem(text, "is too long ago: history covers at most 24 hours"))),
+        seconds_ago @ 0..=HistoryPeriod::MONTH_SECONDS => Ok(seconds_ago),
+        _ => Err(usage_error(ValueError::with_problem(text, "is too long ago: history covers at most 30 days"))),
     }
+}
+
+/// Parses `--since` and `--until`. The default start is a day ago or, if the end is older than that, a day before the end.
+pub(crate) fn parse_period(since: Option<&str>, until: Option<&str>) -> Result<HistoryPeriod, Failure> {
+    let until_seconds = until.map_or(Ok(0), parse_seconds_ago)?;
+    let since_seconds = match since {
+        Some(since) => parse_seconds_ago(since)?,
+        None if until_seconds < HistoryPeriod::DAY_SECONDS => HistoryPeriod::DAY_SECONDS,
+        None => (until_seconds + HistoryPeriod::DAY_SECONDS).min(HistoryPeriod::MONTH_SECONDS),
+    };
+
+    if since_seconds < until_seconds {
+        let [since, until] = [since_seconds, until_seconds].map(past_time_formatter(HistoryPeriod::MONTH_SECONDS));
+        let message = format!("--since ({since}) is later than --until ({until})");
+        return Err(Failure::new(Exit::Usage, message, "swap them, or name the day, as in 'yesterday 22:00'"));
+    }
+    Ok(HistoryPeriod { since_seconds, until_seconds })
 }
 
 fn format_local_strftime(unix_seconds: u64, layout: &str) -> String {
@@ -51,8 +66,10 @@ pub(crate) fn format_rfc3339(unix_seconds: u64) -> String {
     format_local_strftime(unix_seconds, "%Y-%m-%dT%H:%M:%S%:z")
 }
 
-/// Returns a function that formats "this many seconds ago" as the time that the local clock showed then.
-pub(crate) fn past_time_formatter() -> impl Fn(u64) -> String {
+/// Returns a function that formats "this many seconds ago" as the time that the local clock showed then. It includes
+/// the date if `oldest_seconds` is more than a day.
+pub(crate) fn past_time_formatter(oldest_seconds: u64) -> impl Fn(u64) -> String {
     let now = clock::wall_seconds();
-    move |seconds_ago| format_local_strftime(now.saturating_sub(seconds_ago), "%H:%M:%S")
+    let layout = if oldest_seconds > HistoryPeriod::DAY_SECONDS { "%a %Y-%m-%d %H:%M" } else { "%H:%M:%S" };
+    move |seconds_ago| format_local_strftime(now.saturating_sub(seconds_ago), layout)
 }

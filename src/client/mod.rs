@@ -17,6 +17,7 @@
 
 mod aliases;
 mod discover;
+mod history;
 mod holding;
 mod job_list;
 pub(crate) mod notifications;
@@ -291,6 +292,7 @@ impl Client {
             | Reply::GpuProcesses(_)
             | Reply::GpuIds(_)
             | Reply::MachineIdentity(_)
+            | Reply::HistorySummary(_)
             | Reply::History(_) => ClientError::OtherReply(self.daemon.clone()),
         }
     }

@@ -65,7 +65,7 @@ pub enum Command {
     Status(StatusArgs),
     /// Serve a dashboard, a JSON API and Prometheus metrics
     Serve(ServeArgs),
-    /// Show a host's recent metrics, even if it is down
+    /// Show a host's past metrics, or summarise all hosts
     History(HistoryArgs),
     /// List when hosts joined, left, failed or were drained
     Events(EventsArgs),

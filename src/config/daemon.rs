@@ -91,7 +91,7 @@ pub struct DaemonSettings {
     /// The directories whose free space is published, by name.
     pub monitored_dirs: Vec<(Arc<str>, PathBuf)>,
     /// The history retention in hours.
-    pub history_hours: u8,
+    pub history_hours: u16,
     /// Whether the history records user counts.
     pub history_records_users: bool,
     /// Whether any built-in health check is enabled.

@@ -136,11 +136,11 @@ table! {
 
 /// The history retention in hours; 0 disables history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HistoryHours(pub u8);
+pub struct HistoryHours(pub u16);
 
 impl HistoryHours {
-    /// One day, so that the night's events are available in the morning.
-    pub const MAX: u8 = 24;
+    /// Thirty days.
+    pub const MAX: u16 = 720;
 }
 
 impl FromStr for HistoryHours {
@@ -150,9 +150,9 @@ impl FromStr for HistoryHours {
         let parse_duration_as_hours = || Some(parse::duration::parse(text).ok()?.as_secs_f64() / 3_600.0);
         match parse::number(text).or_else(parse_duration_as_hours) {
             Some(hours) if hours.fract() == 0.0 && (0.0..=f64::from(Self::MAX)).contains(&hours) => {
-                Ok(Self(hours as u8))
+                Ok(Self(hours as u16))
             }
-            Some(_) | None => Err(ValueError::expected(text, "a whole number of hours (0 to 24)")),
+            Some(_) | None => Err(ValueError::expected(text, "a whole number of hours (0 to 720)")),
         }
     }
 }

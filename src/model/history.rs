@@ -8,12 +8,47 @@ use super::serde_adapters;
 /// A history query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HistoryQuery {
-    /// The full history of one host.
+    /// The last day of one host.
     Host(HostName),
     /// All hosts as they were this many seconds ago.
     Then(u32),
-    /// The events of all hosts.
+    /// The last day's events of all hosts.
     Events,
+}
+
+/// A past period, in seconds before now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HistoryPeriod {
+    /// The age of its start.
+    pub since_seconds: u64,
+    /// The age of its end.
+    pub until_seconds: u64,
+}
+
+impl HistoryPeriod {
+    /// The age up to which a daemon keeps five-minute cells.
+    pub const DAY_SECONDS: u64 = 24 * 3_600;
+
+    /// The longest history that a daemon keeps.
+    pub const MONTH_SECONDS: u64 = 30 * Self::DAY_SECONDS;
+
+    /// The period of this length that ends now.
+    #[must_use]
+    pub const fn last(seconds: u64) -> Self {
+        Self { since_seconds: seconds, until_seconds: 0 }
+    }
+
+    /// Whether it includes the time `age_seconds` ago.
+    #[must_use]
+    pub fn contains(self, age_seconds: u64) -> bool {
+        (self.until_seconds..=self.since_seconds).contains(&age_seconds)
+    }
+
+    /// Whether it starts within the last day.
+    #[must_use]
+    pub fn is_within_day(self) -> bool {
+        self.since_seconds <= Self::DAY_SECONDS
+    }
 }
 
 /// An encoded backfill message, with which a daemon fills a gap in its history from a peer.
@@ -69,12 +104,12 @@ pub struct HostHistory {
     /// The host name.
     #[serde(with = "serde_adapters::text")]
     pub name: HostName,
-    /// The state at the end of the period: `up`, `drained`, `suspected`, `left` or `dead`.
+    /// The latest state, or that at the requested time: `up`, `drained`, `suspected`, `left` or `dead`.
     #[serde(deserialize_with = "serde_adapters::plain")]
     pub state: String,
     /// The last ten minutes at full resolution, or the requested point in time.
     pub recent: HistorySpan,
-    /// The whole retention period, downsampled to means and maxima.
+    /// The last day or the requested period, downsampled to means and maxima.
     pub day: HistorySpan,
 }
 

@@ -16,6 +16,7 @@ mod claim;
 #[doc(hidden)]
 pub mod gpu_id;
 mod history;
+mod history_summary;
 mod id_map;
 #[doc(hidden)]
 pub mod job;
@@ -33,7 +34,7 @@ mod record;
 pub mod reservation;
 pub(crate) mod rng;
 mod row;
-mod serde_adapters;
+pub(crate) mod serde_adapters;
 mod time;
 mod view;
 
@@ -45,8 +46,10 @@ pub use checkup::{
 };
 pub use claim::{Claim, ClaimAnswer};
 pub use history::{
-    BackfillMessage, BackfilledPeriod, HistoryQuery, HistoryReply, HistorySpan, HostHistory, LabEvent, MetricSeries,
+    BackfillMessage, BackfilledPeriod, HistoryPeriod, HistoryQuery, HistoryReply, HistorySpan, HostHistory, LabEvent,
+    MetricSeries,
 };
+pub use history_summary::{HistorySummary, HostCapacity, HostUsage, UsageSummary};
 pub(crate) use id_map::IdMap;
 pub use message::{Destination, Inquiry, KnownVersion, Member, Message, Sender, Urgency, Verdict};
 pub use metadata::{Endpoint, HostMetadata, LABELS_MAX, Label, LabelError, NETWORK_ADDRESSES_MAX, OriginProof};

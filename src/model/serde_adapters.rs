@@ -42,7 +42,7 @@ pub(super) mod maybe_seconds {
 }
 
 /// Serialises a name or an address as a string.
-pub(super) mod text {
+pub(crate) mod text {
     use super::{Deserializer, Display, FromStr, deserialize_from_str};
     use serde::Serializer;
 

@@ -5,8 +5,8 @@
 
 use crate::facts::{AUTHOR_LEN_MAX, REASON_CHARS_MAX};
 use crate::model::{
-    BlockedOperation, Checkup, Claim, ClaimAnswer, DaemonStatus, HistoryQuery, HistoryReply, HostView, NodeId,
-    OptionalFacts, PLACEMENT_CANDIDATES_MAX, PlacementCandidate,
+    BlockedOperation, Checkup, Claim, ClaimAnswer, DaemonStatus, HistoryPeriod, HistoryQuery, HistoryReply,
+    HistorySummary, HostName, HostView, NodeId, OptionalFacts, PLACEMENT_CANDIDATES_MAX, PlacementCandidate,
 };
 
 use serde::{Deserialize, Serialize};
@@ -52,6 +52,10 @@ pub enum Request {
     Claim(NodeId, Claim),
     /// Queries the history.
     History(HistoryQuery),
+    /// The hourly history of one host or, without a name, the events of all hosts.
+    HistoryPeriod(Option<HostName>, HistoryPeriod),
+    /// The use of all hosts over a period.
+    HistorySummary(HistoryPeriod),
     /// Takes over, renews or restores a reservation on this host.
     Hold(HoldReservationRequest),
     /// Ends the reservation with this request number.
@@ -131,8 +135,10 @@ pub enum Reply {
     Ack,
     /// To [`Request::Claim`]; `None`: that host has not answered yet.
     Claimed(Option<ClaimAnswer>),
-    /// To [`Request::History`].
+    /// To [`Request::History`] and [`Request::HistoryPeriod`].
     History(Box<HistoryReply>),
+    /// To [`Request::HistorySummary`].
+    HistorySummary(Box<HistorySummary>),
     /// To [`Request::Hold`].
     Held(HoldReservationAnswer),
     /// To [`Request::GpuProcesses`].
@@ -195,6 +201,9 @@ mod request {
     pub const HOST_HISTORY_CODE: u64 = 8;
     pub const HISTORY_SNAPSHOT_CODE: u64 = 9;
     pub const EVENTS_CODE: u64 = 10;
+    pub const HOST_PERIOD_CODE: u64 = 38;
+    pub const EVENTS_PERIOD_CODE: u64 = 39;
+    pub const HISTORY_SUMMARY_CODE: u64 = 40;
     pub const HOLD_RESERVATION_CODE: u64 = 16;
     pub const RELEASE_RESERVATION_CODE: u64 = 17;
     pub const SUBSCRIBE_GPU_SAMPLE_REQUESTS_CODE: u64 = 18;
@@ -219,6 +228,7 @@ mod reply {
     pub const ACK_CODE: u64 = 5;
     pub const RESERVATION_ANSWER_CODE: u64 = 6;
     pub const HISTORY_CODE: u64 = 7;
+    pub const HISTORY_SUMMARY_CODE: u64 = 40;
     pub const HOLD_RESERVATION_ANSWER_CODE: u64 = 16;
     pub const GPU_PROCESSES_CODE: u64 = 17;
     // `queue` defines 22 to 27.
@@ -287,6 +297,12 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
             frame(1, request::HISTORY_SNAPSHOT_CODE, |out| out.uint(*seconds_ago))
         }
         Request::History(HistoryQuery::Events) => frame(0, request::EVENTS_CODE, |_| {}),
+        Request::HistoryPeriod(Some(name), period) => frame(3, request::HOST_PERIOD_CODE, |out| {
+            out.text(name.as_str());
+            write_period(out, *period);
+        }),
+        Request::HistoryPeriod(None, period) => frame(2, request::EVENTS_PERIOD_CODE, |out| write_period(out, *period)),
+        Request::HistorySummary(period) => frame(2, request::HISTORY_SUMMARY_CODE, |out| write_period(out, *period)),
         Request::Drain(Some(order)) => {
             // The second field must be ASCII. Any other reason is repeated in a fourth, which older daemons skip.
             let reason: String = order.reason.chars().take(REASON_CHARS_MAX).collect();
@@ -349,6 +365,11 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
             fields.read(1, |reader| Ok(Request::History(HistoryQuery::Then(reader.uint()?))))
         }
         request::EVENTS_CODE => fields.read(0, |_| Ok(Request::History(HistoryQuery::Events))),
+        request::HOST_PERIOD_CODE => {
+            fields.read(3, |reader| Ok(Request::HistoryPeriod(Some(reader.name()?), read_period(reader)?)))
+        }
+        request::EVENTS_PERIOD_CODE => fields.read(2, |reader| Ok(Request::HistoryPeriod(None, read_period(reader)?))),
+        request::HISTORY_SUMMARY_CODE => fields.read(2, read_period).map(Request::HistorySummary),
         request::DRAIN_CODE => fields.read(3, |reader| Ok(Request::Drain(Some(read_drain(reader)?)))),
         request::PLACE_ON_BEST_HOST_CODE => fields.read(1, read_candidates).map(Request::PlaceOnBest),
         request::RECORD_PLACEMENTS_CODE => fields.read(1, |reader| Ok(Request::Place(read_placements(reader)?))),
@@ -388,6 +409,7 @@ pub fn encode_reply(reply: &Reply) -> Vec<u8> {
         Reply::Ack => frame(0, reply::ACK_CODE, |_| {}),
         Reply::Claimed(answer) => frame(2, reply::RESERVATION_ANSWER_CODE, |out| claim::write_answer(out, *answer)),
         Reply::History(history) => frame(1, reply::HISTORY_CODE, |out| out.serde_value(history)),
+        Reply::HistorySummary(summary) => frame(1, reply::HISTORY_SUMMARY_CODE, |out| out.serde_value(summary)),
         Reply::Checkup(checkup) => frame(1, reply::DIAGNOSTICS_CODE, |out| out.serde_value(checkup)),
     }
 }
@@ -437,6 +459,7 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
         reply::MACHINE_IDENTITY_CODE => fields.read(1, |reader| Ok(Reply::MachineIdentity(reader.bytes()?.to_vec()))),
         reply::ACK_CODE => fields.read(0, |_| Ok(Reply::Ack)),
         reply::RESERVATION_ANSWER_CODE => fields.read(2, |reader| Ok(Reply::Claimed(claim::read_answer(reader)?))),
+        reply::HISTORY_SUMMARY_CODE => fields.read(1, |reader| Ok(Reply::HistorySummary(reader.serde_value()?))),
         reply::HISTORY_CODE => fields.read(1, |reader| Ok(Reply::History(reader.serde_value()?))),
         reply::DIAGNOSTICS_CODE => fields.read(1, |reader| Ok(Reply::Checkup(reader.serde_value()?))),
         reply::JOBS_CODE => fields.read(1, |reader| Ok(Reply::Jobs(reader.serde_value()?))),
@@ -489,6 +512,15 @@ fn parse_body_header(body: &[u8]) -> Result<(u64, FrameFieldReader<'_>), FrameEr
         return Err(FrameError::Version(version));
     }
     Ok((reader.uint()?, FrameFieldReader { reader, count }))
+}
+
+fn write_period(out: &mut Writer, period: HistoryPeriod) {
+    out.uint(period.since_seconds);
+    out.uint(period.until_seconds);
+}
+
+fn read_period(reader: &mut Reader<'_>) -> Result<HistoryPeriod, CborError> {
+    Ok(HistoryPeriod { since_seconds: reader.uint()?, until_seconds: reader.uint()? })
 }
 
 fn read_drain(reader: &mut Reader<'_>) -> Result<DrainOrder, CborError> {

@@ -20,6 +20,7 @@ mod fact_scripts;
 mod fuzz;
 mod generated_files;
 mod gpus;
+mod history;
 mod host_facts;
 mod host_file;
 mod host_names;

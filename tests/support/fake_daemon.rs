@@ -206,6 +206,12 @@ fn serve_client(
                 Reply::Jobs(Some(Box::new(state.1.clone())))
             }
             (Behavior::WithHistory(state), Request::Hosts) => Reply::Hosts(state.0.clone()),
+            (Behavior::WithHistory(state), Request::HistoryPeriod(name, period)) => {
+                Reply::History(Box::new(state.1.query_period(state.2, name.as_ref(), period)))
+            }
+            (Behavior::WithHistory(state), Request::HistorySummary(period)) => {
+                Reply::HistorySummary(Box::new(state.1.summarise(state.2, period)))
+            }
             (Behavior::WithHistory(state), Request::History(query)) => {
                 Reply::History(Box::new(state.1.query(state.2, &query)))
             }

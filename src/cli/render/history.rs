@@ -4,7 +4,7 @@ use super::ColourStyle;
 use super::table::format_plain;
 use super::units;
 use crate::model::parse::hostlist::natural_order;
-use crate::model::{HistoryReply, HistorySpan, HostHistory, LabEvent, MetricSeries};
+use crate::model::{HistoryPeriod, HistoryReply, HistorySpan, HostHistory, HostName, LabEvent, MetricSeries};
 
 /// The sparkline characters. The lowest is still visible.
 const SPARKLINE_CHARS: [&str; 8] = ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
@@ -14,7 +14,9 @@ const SPARKLINE_CHARS_ASCII: [&str; 8] = ["_", ".", ".", "-", "-", "=", "=", "#"
 const SPARKLINE_LEN_MAX: usize = 60;
 const ROWS_MAX: usize = 24;
 
-/// The full-scale value of each metric. A load above the core count exceeds it.
+const HOUR_SECONDS: u32 = 3_600;
+
+/// The smallest full-scale value of a percentage, so that an idle host looks idle.
 const FULL_SCALE_PERCENT: u16 = 100;
 
 /// Converts an age to a time of day.
@@ -23,7 +25,7 @@ pub type TimeFormatter<'a> = &'a dyn Fn(u64) -> String;
 /// The headings and unit suffixes.
 fn heading_and_unit(metric: &str) -> (&'static str, &'static str) {
     match metric {
-        "load_percent" => ("LOAD", " %"),
+        "load_percent" => ("LOAD", " % per core"),
         "memory_used_percent" => ("MEM USED", " %"),
         "gpus_busy_percent" => ("GPUS BUSY", " %"),
         "users" => ("USERS", ""),
@@ -31,19 +33,35 @@ fn heading_and_unit(metric: &str) -> (&'static str, &'static str) {
     }
 }
 
-/// The part of a span within the given number of seconds.
+/// Formats a value. Load is a number of tasks, as in every other table, if the host's `cores` are known.
+fn format_value(metric: &str, value: u64, cores: Option<u64>) -> String {
+    match (metric, cores) {
+        ("load_percent", Some(cores)) => format!("{:.1}", value as f64 * cores as f64 / 100.0),
+        _ => format!("{value}{}", heading_and_unit(metric).1),
+    }
+}
+
+/// The part of a span within `period`.
 #[must_use]
-pub fn trim_to_last_seconds(span: &HistorySpan, seconds: u64) -> HistorySpan {
-    let kept_step_count =
-        seconds.saturating_sub(span.ended_seconds).div_ceil(u64::from(span.step_seconds.max(1))).max(1);
-    let keep_last_steps =
-        |values: &Vec<Option<u16>>| values[values.len().saturating_sub(kept_step_count as usize)..].to_vec();
-    let trim_series = |full_series: &MetricSeries| MetricSeries {
-        figure: full_series.figure.clone(),
-        mean: keep_last_steps(&full_series.mean),
-        max: keep_last_steps(&full_series.max),
+pub fn trim_to_period(span: &HistorySpan, period: HistoryPeriod) -> HistorySpan {
+    let step_seconds = u64::from(span.step_seconds.max(1));
+    let steps_after = |age: u64| age.saturating_sub(span.ended_seconds).div_ceil(step_seconds) as usize;
+    let dropped_steps = steps_after(period.until_seconds);
+    let steps_from_start = steps_after(period.since_seconds).max(dropped_steps + 1);
+
+    let trim = |values: &[Option<u16>]| {
+        values[values.len().saturating_sub(steps_from_start)..values.len().saturating_sub(dropped_steps)].to_vec()
     };
-    HistorySpan { figures: span.figures.iter().map(trim_series).collect(), ..*span }
+    let trim_series = |series: &MetricSeries| MetricSeries {
+        figure: series.figure.clone(),
+        mean: trim(&series.mean),
+        max: trim(&series.max),
+    };
+    HistorySpan {
+        step_seconds: span.step_seconds,
+        ended_seconds: span.ended_seconds + dropped_steps as u64 * step_seconds,
+        figures: span.figures.iter().map(trim_series).collect(),
+    }
 }
 
 /// Downsamples a series to at most `max_points` means.
@@ -55,24 +73,28 @@ fn downsample(values: &[Option<u16>], max_points: usize) -> Vec<Option<u16>> {
     values.chunks(values.len().div_ceil(max_points).max(1)).map(mean).collect()
 }
 
-/// One sparkline of the means per metric. A percentage fills its bar at 100 %, and a count at its maximum.
+/// One sparkline of the means per metric. A full bar is the highest point, but at least 100 %.
 #[must_use]
-pub fn sparklines(span: &HistorySpan, is_ascii: bool) -> String {
+pub fn sparklines(span: &HistorySpan, cores: Option<u64>, is_ascii: bool) -> String {
     let format_series_line = |series: &MetricSeries| {
         let peak_values = if series.max.is_empty() { &series.mean } else { &series.max };
         let max_value = peak_values.iter().flatten().max().copied()?;
         let mean_values: Vec<u64> = series.mean.iter().flatten().map(|value| (*value).into()).collect();
         let (heading, unit) = heading_and_unit(&series.figure);
-        let full_scale = if unit.is_empty() { max_value.max(1) } else { FULL_SCALE_PERCENT };
+
+        let points = downsample(&series.mean, SPARKLINE_LEN_MAX);
+        let highest_point = points.iter().flatten().max().copied()?;
+        let full_scale = if unit.is_empty() { max_value.max(1) } else { highest_point.max(FULL_SCALE_PERCENT) };
         let spark_chars = if is_ascii { SPARKLINE_CHARS_ASCII } else { SPARKLINE_CHARS };
         let to_spark_char = |value: Option<u16>| {
             value.map_or(" ", |value| {
                 spark_chars[usize::from(value.min(full_scale)) * (spark_chars.len() - 1) / usize::from(full_scale)]
             })
         };
-        let sparkline: String = downsample(&series.mean, SPARKLINE_LEN_MAX).into_iter().map(to_spark_char).collect();
+        let sparkline: String = points.into_iter().map(to_spark_char).collect();
         let mean = mean_values.iter().sum::<u64>() / (mean_values.len() as u64).max(1);
-        Some(format!("{heading:<9} {sparkline}  mean {mean}{unit}, max {max_value}{unit}\n"))
+        let [mean, max] = [mean, max_value.into()].map(|value| format_value(&series.figure, value, cores));
+        Some(format!("{heading:<9} {sparkline}  mean {mean}, max {max}\n"))
     };
     span.figures.iter().filter_map(format_series_line).collect()
 }
@@ -85,25 +107,41 @@ fn last_sample_age(span: &HistorySpan) -> Option<u64> {
     Some(span.ended_seconds + steps_since_last_sample as u64 * u64::from(span.step_seconds))
 }
 
-/// The history of one host: sparklines, a table of at most one screen, and its events.
+/// The first line of a host's history, which must not have been trimmed.
+#[must_use]
+pub fn format_state(history: &HostHistory, format_time: TimeFormatter<'_>) -> String {
+    let mut text = format!("{}: {}", history.name, history.state);
+    if !matches!(&*history.state, "up" | "drained")
+        && history.day.step_seconds < HOUR_SECONDS
+        && let Some(last_seen) = last_sample_age(&history.recent).or_else(|| last_sample_age(&history.day))
+    {
+        text += &format!(", last seen at {}", format_time(last_seen));
+    }
+    text + "\n"
+}
+
+/// Rows of hourly steps divide a day evenly, so that days can be compared.
+fn steps_per_row(step_count: usize, step_seconds: u32) -> usize {
+    let steps = step_count.div_ceil(ROWS_MAX).max(1);
+    if step_seconds < HOUR_SECONDS {
+        return steps;
+    }
+    (steps..24).find(|hours| 24_usize.is_multiple_of(*hours)).unwrap_or(24)
+}
+
+/// The history of one host: sparklines, a table of about one screen, and its events.
 #[must_use]
 pub fn format_host(
-    history: &HostHistory,
     span: &HistorySpan,
+    cores: Option<u64>,
     events: &[LabEvent],
     format_time: TimeFormatter<'_>,
     is_ascii: bool,
 ) -> String {
     let step_count = span.figures.iter().map(|series| series.mean.len()).max().unwrap_or(0);
-    let mut text = format!("{}: {}", history.name, history.state);
-    if !matches!(&*history.state, "up" | "drained")
-        && let Some(last_seen) = last_sample_age(&history.recent).or_else(|| last_sample_age(span))
-    {
-        text += &format!(", last seen at {}", format_time(last_seen));
-    }
-    text.push('\n');
-    text += &sparklines(span, is_ascii);
-    let steps_per_row = step_count.div_ceil(ROWS_MAX).max(1);
+    let mut text = sparklines(span, cores, is_ascii);
+
+    let steps_per_row = steps_per_row(step_count, span.step_seconds);
     let mut rows = vec![vec!["TIME".to_owned()]];
     rows[0].extend(span.figures.iter().flat_map(|series| {
         let heading = heading_and_unit(&series.figure).0;
@@ -113,8 +151,8 @@ pub fn format_host(
         let age_seconds = span.ended_seconds + (step_count - 1 - first_step) as u64 * u64::from(span.step_seconds);
         let mut row = vec![format_time(age_seconds)];
         for series in &span.figures {
-            let unit = heading_and_unit(&series.figure).1;
-            let format_value = |value: Option<u64>| value.map_or("-".to_owned(), |value| format!("{value}{unit}"));
+            let format_value =
+                |value: Option<u64>| value.map_or("-".to_owned(), |value| format_value(&series.figure, value, cores));
             let row_values = |values: &[Option<u16>]| -> Vec<u64> {
                 values.iter().skip(first_step).take(steps_per_row).flatten().map(|value| (*value).into()).collect()
             };
@@ -126,8 +164,10 @@ pub fn format_host(
         }
         rows.push(row);
     }
-    text += "\n";
-    text += &format_plain(&rows);
+    if step_count > 0 {
+        text += "\n";
+        text += &format_plain(&rows);
+    }
     if !events.is_empty() {
         text += "\n";
         text += &format_events(events, format_time);
@@ -146,7 +186,7 @@ pub fn format_events(events: &[LabEvent], format_time: TimeFormatter<'_>) -> Str
 
 /// All hosts at a past time.
 #[must_use]
-pub fn format_past_snapshot(hosts: &[HostHistory]) -> String {
+pub fn format_past_snapshot(hosts: &[HostHistory], cores: impl Fn(&HostName) -> Option<u64>) -> String {
     let metrics = ["load_percent", "memory_used_percent", "gpus_busy_percent", "users"];
     let has_metric = |metric: &str| hosts.iter().any(|host| first_mean_value(host, metric).is_some());
     let metrics: Vec<&str> = metrics.into_iter().filter(|metric| has_metric(metric)).collect();
@@ -158,7 +198,7 @@ pub fn format_past_snapshot(hosts: &[HostHistory]) -> String {
         let mut row = vec![host.name.to_string(), host.state.clone()];
         row.extend(metrics.iter().map(|metric| {
             first_mean_value(host, metric)
-                .map_or("-".to_owned(), |value| format!("{value}{}", heading_and_unit(metric).1))
+                .map_or("-".to_owned(), |value| format_value(metric, value.into(), cores(&host.name)))
         }));
         rows.push(row);
     }
@@ -169,24 +209,25 @@ fn first_mean_value(host: &HostHistory, metric: &str) -> Option<u16> {
     host.recent.figures.iter().find(|series| series.figure == metric)?.mean.first().copied()?
 }
 
-/// One line per step: its age in seconds, then the means and maxima.
+/// One line per step: its age in seconds, the means and maxima, and its time.
 #[must_use]
-pub fn format_csv(span: &HistorySpan) -> String {
+pub fn format_csv(span: &HistorySpan, format_time: TimeFormatter<'_>) -> String {
     let step_count = span.figures.iter().map(|series| series.mean.len()).max().unwrap_or(0);
     let heading = |series: &MetricSeries| match series.max.is_empty() {
         true => format!(",{}", series.figure),
         false => format!(",{0}_mean,{0}_max", series.figure),
     };
-    let mut text = "seconds_ago".to_owned() + &span.figures.iter().map(heading).collect::<String>() + "\n";
+    let mut text = "seconds_ago".to_owned() + &span.figures.iter().map(heading).collect::<String>() + ",time\n";
     for step in 0..step_count {
-        text += &(span.ended_seconds + (step_count - 1 - step) as u64 * u64::from(span.step_seconds)).to_string();
+        let age_seconds = span.ended_seconds + (step_count - 1 - step) as u64 * u64::from(span.step_seconds);
+        text += &age_seconds.to_string();
         for values in span.figures.iter().flat_map(|series| [&series.mean, &series.max]) {
             if !values.is_empty() {
                 text.push(',');
                 text += &values.get(step).copied().flatten().map(|value| value.to_string()).unwrap_or_default();
             }
         }
-        text.push('\n');
+        text += &format!(",{}\n", format_time(age_seconds));
     }
     text
 }
@@ -235,19 +276,27 @@ mod tests {
         let (host_history, day) = sample_history();
         let event =
             LabEvent { ago_seconds: 9, name: "node7".parse().unwrap(), what: "dead".to_owned(), reason: String::new() };
-        let text = format_host(&host_history, &day, &[event], &format_time, false);
-        let expected = "node7: dead, last seen at -2\nLOAD      ▁ ▄█  mean 50 %, max 200 %\n\n\
-                        TIME  LOAD   MAX\n-902  0 %    0 %\n-602  -      -\n-302  50 %   100 %\n-2    100 %  200 %\n\n-9  node7  dead\n";
+        let text =
+            format_state(&host_history, &format_time) + &format_host(&day, Some(4), &[event], &format_time, false);
+        let expected = "node7: dead, last seen at -2\nLOAD      ▁ ▄█  mean 2.0, max 8.0\n\n\
+                        TIME  LOAD  MAX\n-902  0.0   0.0\n-602  -     -\n-302  2.0   4.0\n-2    4.0   8.0\n\n-9  node7  dead\n";
         assert_eq!(text, expected);
-        assert_eq!(trim_to_last_seconds(&day, 400).figures[0].mean, [Some(50), Some(100)]);
+        assert_eq!(trim_to_period(&day, HistoryPeriod::last(400)).figures[0].mean, [Some(50), Some(100)]);
     }
 
     #[test]
     fn sparkline_draws_means_rather_than_peaks() {
         let load = series("load_percent", &[Some(15), Some(45)], &[Some(120), Some(126)]);
         let span = HistorySpan { step_seconds: 300, ended_seconds: 0, figures: vec![load] };
-        assert_eq!(sparklines(&span, false), "LOAD      ▂▄  mean 30 %, max 126 %\n");
+        assert_eq!(sparklines(&span, None, false), "LOAD      ▂▄  mean 30 % per core, max 126 % per core\n");
         assert_eq!(downsample(&[Some(0), Some(100), None, None], 2), [Some(50), None]);
+    }
+
+    #[test]
+    fn sparkline_scale_fits_overload() {
+        let load = series("load_percent", &[Some(248), Some(450), Some(681)], &[]);
+        let span = HistorySpan { step_seconds: 5, ended_seconds: 0, figures: vec![load] };
+        assert_eq!(sparklines(&span, Some(2), false), "LOAD      ▃▅█  mean 9.2, max 13.6\n");
     }
 
     #[test]
@@ -261,7 +310,10 @@ mod tests {
 
     #[test]
     fn history_csv_has_one_line_per_time_step() {
-        let text = format_csv(&sample_history().1);
-        assert_eq!(text, "seconds_ago,load_percent_mean,load_percent_max\n902,0,0\n602,,\n302,50,100\n2,100,200\n");
+        let text = format_csv(&sample_history().1, &format_time);
+        assert_eq!(
+            text,
+            "seconds_ago,load_percent_mean,load_percent_max,time\n902,0,0,-902\n602,,,-602\n302,50,100,-302\n2,100,200,-2\n"
+        );
     }
 }

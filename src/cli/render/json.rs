@@ -6,7 +6,7 @@ use serde_json::{Map, json};
 use super::doctor::{CheckVerdict, Finding};
 use super::escape_to_ascii;
 use crate::facts::{DRAIN_REASON_FIELD, FIELDS, Field, Value};
-use crate::model::{DaemonStatus, HistoryReply, HostName, HostView, LabEvent};
+use crate::model::{DaemonStatus, HostName, HostView, LabEvent};
 
 /// Incremented when a name or a meaning changes, but not when a name is added.
 const JSON_SCHEMA_VERSION: u32 = 1;
@@ -52,12 +52,12 @@ pub fn status(status: &DaemonStatus) -> String {
 
 /// The result of a history query.
 #[must_use]
-pub fn history(history: &HistoryReply) -> String {
+pub fn history(history: &impl serde::Serialize) -> String {
     #[derive(serde::Serialize)]
-    struct HistoryJson<'a> {
+    struct HistoryJson<'a, T> {
         schema: u32,
         #[serde(flatten)]
-        past: &'a HistoryReply,
+        past: &'a T,
     }
     to_json_line(&HistoryJson { schema: JSON_SCHEMA_VERSION, past: history })
 }

@@ -11,6 +11,7 @@ pub mod explain;
 pub mod fold;
 pub mod gpus;
 pub mod history;
+pub mod history_summary;
 pub mod host_details;
 pub mod host_naming;
 pub mod hostfile;

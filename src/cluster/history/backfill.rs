@@ -402,6 +402,7 @@ impl History {
         let (host, name) = (column.host, column.name.clone());
         push_event(
             &mut self.events,
+            &mut self.archive,
             StateChange { step, host, name, old_state: Some(RecordedHostState::Up), new_state: state },
         );
         self.events.make_contiguous().sort_by_key(|event| event.step);

@@ -1,15 +1,22 @@
 //! The recent history of all hosts, without interpolation. This module does no I/O.
 //!
 //! Samples are [`STEP_DURATION`] apart on the boot clock, so wall-clock changes have no effect and a suspend leaves a gap. The
-//! last ten minutes are kept in full. Older data is reduced to five-minute cells of mean and maximum. Each value takes
-//! one byte; [`Metric`] describes the scales.
+//! last ten minutes are kept in full. The last day is reduced to five-minute cells of mean and maximum, and the rest
+//! of the month to the hourly cells of the archive. Each value takes one byte; [`Metric`] describes the scales.
 
+mod archive;
+mod archived_events;
 mod backfill;
+mod cell;
 mod contact;
 mod metric;
+mod period;
 mod persistence;
 mod problems;
 mod ring;
+mod simulated;
+mod summary;
+mod timeline;
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -21,6 +28,7 @@ use crate::facts::{Problem, drain_of};
 use crate::model::{
     HistoryQuery, HistoryReply, HistorySpan, HostHistory, HostName, HostState, HostView, LabEvent, NodeId, Timestamp,
 };
+use archive::Archive;
 use backfill::{BackfilledRange, HistoryGap};
 pub use contact::Contact;
 use contact::ContactTracker;
@@ -41,7 +49,12 @@ const STEPS_PER_AGGREGATE: usize = 60;
 /// Cells per hour.
 const AGGREGATES_PER_HOUR: usize = 12;
 
-/// Memory limit for all hosts together. At the limit, new hosts get no history.
+const STEPS_PER_HOUR: u64 = (AGGREGATES_PER_HOUR * STEPS_PER_AGGREGATE) as u64;
+
+/// Hours for which five-minute cells are kept, and for which a host that is down stays listed.
+const DAY_HOURS: u16 = 24;
+
+/// Memory limit for the last day of all hosts. At the limit, new hosts get no history.
 const HISTORY_BYTES_MAX: usize = 16 << 20;
 
 const HOSTS_MAX: usize = HISTORY_BYTES_MAX / HOST_HISTORY_BYTES_MAX;
@@ -102,11 +115,17 @@ struct StateChange {
 /// An entry in one of the event logs.
 trait HostEvent {
     fn host(&self) -> NodeId;
+
+    fn move_to(self, archive: &mut Archive);
 }
 
 impl HostEvent for StateChange {
     fn host(&self) -> NodeId {
         self.host
+    }
+
+    fn move_to(self, archive: &mut Archive) {
+        archive.record_event(self.host, self.step, &to_lab_event(&self, None, 0));
     }
 }
 
@@ -130,6 +149,7 @@ pub struct History {
     first_step: u64,
     /// The step of the latest sample.
     step: u64,
+    retention_hours: u16,
     aggregate_count: usize,
     should_record_user_counts: bool,
     hosts: BTreeMap<NodeId, HostRingBuffers>,
@@ -142,18 +162,20 @@ pub struct History {
     gap: Option<HistoryGap>,
     backfilled_ranges: Vec<BackfilledRange>,
     contact: ContactTracker,
+    archive: Archive,
 }
 
 impl History {
     /// An empty history that retains `hours`. User counts are recorded only if `should_record_user_counts` is set.
     #[must_use]
-    pub fn new(now: Timestamp, hours: u8, should_record_user_counts: bool) -> Self {
-        let aggregate_count = usize::from(hours) * AGGREGATES_PER_HOUR;
+    pub fn new(now: Timestamp, hours: u16, should_record_user_counts: bool) -> Self {
+        let aggregate_count = usize::from(hours.min(DAY_HOURS)) * AGGREGATES_PER_HOUR;
         let first_step = (aggregate_count * STEPS_PER_AGGREGATE) as u64;
         Self {
             step_zero_time: now.before(STEP_DURATION * u32::try_from(first_step).unwrap_or(u32::MAX)),
             first_step,
             step: first_step,
+            retention_hours: hours,
             aggregate_count,
             should_record_user_counts,
             hosts: BTreeMap::new(),
@@ -164,7 +186,14 @@ impl History {
             gap: HistoryGap::from_step_range(0, first_step, &[]),
             backfilled_ranges: Vec::new(),
             contact: ContactTracker::default(),
+            archive: Archive::new(hours),
         }
+    }
+
+    /// The memory that the history before the last day occupies.
+    #[must_use]
+    pub fn archive_bytes(&self) -> usize {
+        self.archive.hosts.values().map(|host| host.size_bytes()).sum()
     }
 
     /// When the next sample is due.
@@ -175,6 +204,16 @@ impl History {
 
     fn time_of_step(&self, step: u64) -> Timestamp {
         self.step_zero_time.after(STEP_DURATION * u32::try_from(step).unwrap_or(u32::MAX))
+    }
+
+    fn age_of_step(&self, now: Timestamp, step: u64) -> u64 {
+        now.since(self.time_of_step(step)).as_secs()
+    }
+
+    /// The step `age_seconds` ago, or the nearest one that exists.
+    fn step_at_age(&self, now: Timestamp, age_seconds: u64) -> u64 {
+        let time = now.before(Duration::from_secs(age_seconds));
+        (time.since(self.step_zero_time).as_secs() / STEP_DURATION.as_secs()).min(self.step)
     }
 
     /// Sets this host's contact with its peers for the following samples.
@@ -192,6 +231,11 @@ impl History {
             self.record_host(&host);
         }
         self.mark_missing_hosts_dead();
+        self.expire_day();
+    }
+
+    /// Removes the hosts that have left the last day, and archives such events.
+    fn expire_day(&mut self) {
         let retention_start_step = self.step.saturating_sub((self.aggregate_count * STEPS_PER_AGGREGATE) as u64);
         // Short-lived hosts may be fake, so they expire early.
         let recent_start_step = self.step.saturating_sub(RECENT_SAMPLE_COUNT as u64);
@@ -200,17 +244,16 @@ impl History {
                 >= if ring.has_enough_history_to_aggregate() { retention_start_step } else { recent_start_step }
         });
         while self.events.front().is_some_and(|event| event.step < retention_start_step) {
-            self.events.pop_front();
+            evict_event(&mut self.events, &mut self.archive, 0);
         }
-        self.problem_events.retain(|event| event.step >= retention_start_step);
-        self.backfilled_ranges.retain(|range| range.ends_after_step(retention_start_step));
-    }
+        while self.problem_events.front().is_some_and(|event| event.step < retention_start_step) {
+            evict_event(&mut self.problem_events, &mut self.archive, 0);
+        }
 
-    /// Sets one metric in the latest sample of `host`, unless the host is down.
-    pub(crate) fn record_value(&mut self, host: NodeId, metric: Metric, value: f64) {
-        if let Some(ring) = self.hosts.get_mut(&host).filter(|ring| ring.state.is_alive()) {
-            ring.record_sample(self.step, metric, Some(value));
-        }
+        // A backfilled range lives on in the archive.
+        self.first_step =
+            self.backfilled_ranges.iter().map(BackfilledRange::first_step).fold(self.first_step, u64::min);
+        self.backfilled_ranges.retain(|range| range.ends_after_step(retention_start_step));
     }
 
     /// Marks hosts as dead that vanished while this daemon was down.
@@ -226,6 +269,7 @@ impl History {
             let (step, name) = (self.step, ring.name.clone());
             push_event(
                 &mut self.events,
+                &mut self.archive,
                 StateChange { step, host: *id, name, old_state: Some(old_state), new_state: RecordedHostState::Dead },
             );
         }
@@ -233,6 +277,8 @@ impl History {
 
     /// Advances the ring buffers to `target_step`, leaving gaps for skipped steps.
     fn advance_to_step(&mut self, target_step: u64) {
+        self.archive_expiring_hours(target_step);
+
         let retained_steps = ((self.aggregate_count + 1) * STEPS_PER_AGGREGATE) as u64;
         for step in (self.step + 1).max(target_step.saturating_sub(retained_steps))..=target_step {
             for ring in self.hosts.values_mut() {
@@ -255,15 +301,16 @@ impl History {
             }
             Entry::Vacant(entry) => {
                 let ring = entry.insert(HostRingBuffers::new(host.name.clone(), self.step, state.clone()));
-                if self.step >= self.startup_end_step {
+                let has_returned = self.archive.hosts.get(&host.id).is_some_and(|archived| archived.is_down());
+                if has_returned || self.step >= self.startup_end_step {
                     let event = StateChange {
                         step: self.step,
                         host: host.id,
                         name: host.name.clone(),
-                        old_state: None,
+                        old_state: has_returned.then_some(RecordedHostState::Dead),
                         new_state: state.clone(),
                     };
-                    push_event(&mut self.events, event);
+                    push_event(&mut self.events, &mut self.archive, event);
                 }
                 ring
             }
@@ -282,7 +329,7 @@ impl History {
                 old_state: Some(old_state),
                 new_state: state,
             };
-            push_event(&mut self.events, event);
+            push_event(&mut self.events, &mut self.archive, event);
         }
         if ring.state.is_alive() {
             ring.name.clone_from(&host.name);
@@ -296,7 +343,15 @@ impl History {
                 }
             }
             let problems = Problem::list(host).into_iter().chain(self.contact.problem_of(host.id));
-            problems::record_problem_changes(self.step, host, problems, &mut ring.problems, &mut self.problem_events);
+            problems::record_problem_changes(
+                self.step,
+                host,
+                problems,
+                &mut ring.problems,
+                &mut self.problem_events,
+                &mut self.archive,
+            );
+            ring.update_capacity(self.step, host);
             ring.last_step = self.step;
             for metric in
                 Metric::ALL.into_iter().filter(|metric| self.should_record_user_counts || *metric != Metric::Users)
@@ -306,27 +361,37 @@ impl History {
         }
     }
 
-    /// Answers a client's query.
-    #[must_use]
-    pub fn query(&self, now: Timestamp, query: &HistoryQuery) -> HistoryReply {
-        let seconds_ago = |step: u64| now.since(self.time_of_step(step)).as_secs();
-        let mut reply = HistoryReply {
-            since_seconds: seconds_ago(
-                self.backfilled_ranges.iter().map(BackfilledRange::first_step).fold(self.first_step, u64::min),
-            ),
+    /// A reply without hosts and events, to a query that reaches back at most `hours`.
+    fn empty_reply(&self, now: Timestamp, hours: u16) -> HistoryReply {
+        let first_step = self.backfilled_ranges.iter().map(BackfilledRange::first_step).fold(self.first_step, u64::min);
+        HistoryReply {
+            since_seconds: self.age_of_step(now, first_step).min(u64::from(hours.min(self.retention_hours)) * 3_600),
             without: self.unrecorded_host_count,
             hosts: Vec::new(),
             events: Vec::new(),
             heard_from: self.backfilled_periods(now),
-        };
+        }
+    }
+
+    fn day_events(&self, now: Timestamp) -> impl Iterator<Item = (NodeId, LabEvent)> {
+        let seconds_ago = move |step: u64| self.age_of_step(now, step);
         let seat = |host| self.hosts.get(&host)?.seat.as_deref();
         let state_events = self
             .events
             .iter()
-            .map(|event| (event.host, to_lab_event(event, seat(event.host), seconds_ago(event.step))));
+            .map(move |event| (event.host, to_lab_event(event, seat(event.host), seconds_ago(event.step))));
         let problems =
-            self.problem_events.iter().map(|event| (event.host, event.to_lab_event(seconds_ago(event.step))));
-        let events = state_events.chain(problems);
+            self.problem_events.iter().map(move |event| (event.host, event.to_lab_event(seconds_ago(event.step))));
+        state_events.chain(problems)
+    }
+
+    /// Answers a client's query.
+    #[must_use]
+    pub fn query(&self, now: Timestamp, query: &HistoryQuery) -> HistoryReply {
+        let seconds_ago = |step: u64| self.age_of_step(now, step);
+        let hours = if matches!(query, HistoryQuery::Then(_)) { self.retention_hours } else { DAY_HOURS };
+        let mut reply = self.empty_reply(now, hours);
+        let events = self.day_events(now);
         match query {
             HistoryQuery::Events => reply.events = events.map(|(_, event)| event).collect(),
             HistoryQuery::Host(name) => {
@@ -344,12 +409,13 @@ impl History {
                 reply.events = events.map(|(_, event)| event).collect();
             }
             HistoryQuery::Then(age_seconds) => {
-                let step = now.before(Duration::from_secs((*age_seconds).into())).since(self.step_zero_time).as_secs()
-                    / STEP_DURATION.as_secs();
-                let step = step.min(self.step);
-                // Older cells have been overwritten.
-                if self.step.saturating_sub(step) <= (self.aggregate_count * STEPS_PER_AGGREGATE) as u64 {
+                let age_seconds = u64::from(*age_seconds);
+                let step = self.step_at_age(now, age_seconds);
+                let is_in_day = self.step - step <= (self.aggregate_count * STEPS_PER_AGGREGATE) as u64;
+                if is_in_day && age_seconds <= seconds_ago(0) {
                     reply.hosts = self.snapshot_at(step, seconds_ago(step));
+                } else if age_seconds <= reply.since_seconds {
+                    reply.hosts = self.archived_snapshot_at(step, seconds_ago(step));
                 }
             }
         }
@@ -387,16 +453,22 @@ impl History {
 }
 
 /// Appends an event. At a limit, evicts the oldest event of the same host, or else the oldest of all.
-fn push_event<E: HostEvent>(events: &mut VecDeque<E>, event: E) {
+fn push_event<E: HostEvent>(events: &mut VecDeque<E>, archive: &mut Archive, event: E) {
     let host_event_count = events.iter().filter(|other| other.host() == event.host()).count();
     if host_event_count >= EVENTS_PER_HOST_MAX
         && let Some(index) = events.iter().position(|other| other.host() == event.host())
     {
-        events.remove(index);
+        evict_event(events, archive, index);
     } else if events.len() >= EVENTS_MAX {
-        events.pop_front();
+        evict_event(events, archive, 0);
     }
     events.push_back(event);
+}
+
+fn evict_event<E: HostEvent>(events: &mut VecDeque<E>, archive: &mut Archive, index: usize) {
+    if let Some(event) = events.remove(index) {
+        event.move_to(archive);
+    }
 }
 
 /// The event of a host that went down includes its seat label, which outlives the host's row in the table.

@@ -5,14 +5,18 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize, Serializer};
 
+use super::archive::{self, ArchivedHost};
 use super::backfill::{BackfilledRange, HistoryGap};
 use super::metric::MISSING_SAMPLE;
 use super::problems::{OpenProblem, ProblemChange};
 use super::ring::{HostRingBuffers, MetricRingBuffer, ring_index};
-use super::{History, Metric, RECENT_SAMPLE_COUNT, RecordedHostState, STEP_DURATION, STEPS_PER_AGGREGATE, StateChange};
+use super::{
+    History, Metric, RECENT_SAMPLE_COUNT, RecordedHostState, STEP_DURATION, STEPS_PER_AGGREGATE, STEPS_PER_HOUR,
+    StateChange,
+};
 use crate::facts::Severity;
 use crate::model::cbor::{Reader, Writer};
-use crate::model::{NodeId, Timestamp};
+use crate::model::{HostCapacity, NodeId, Timestamp};
 
 /// Version of the file format. Readers ignore unknown fields, so a new field with a default needs no new version.
 const FORMAT_VERSION: u8 = 2;
@@ -35,7 +39,7 @@ struct Header {
 }
 
 #[derive(Serialize, Deserialize)]
-struct SavedHistory<Hosts = Vec<SavedHost>, Events = Vec<SavedEvent>> {
+struct SavedHistory<Hosts = Vec<SavedHost>, Events = Vec<SavedEvent>, Archived = Box<ArchivedHost>> {
     form: u8,
     step: u64,
     cells: usize,
@@ -47,6 +51,10 @@ struct SavedHistory<Hosts = Vec<SavedHost>, Events = Vec<SavedEvent>> {
     hearsay: Vec<BackfilledRange>,
     #[serde(default)]
     problem_events: Vec<SavedProblemEvent>,
+    #[serde(default)]
+    archive_end_hour: u64,
+    #[serde(default = "Vec::new")]
+    archive: Vec<([u8; 6], Archived)>,
 }
 
 /// Serialises like a `Vec`, but one item at a time. The heap that a whole copy needs would stay resident.
@@ -71,6 +79,8 @@ struct SavedHost {
     problems: BTreeMap<String, Severity>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     seat: Option<String>,
+    #[serde(default)]
+    capacity: HostCapacity,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -115,6 +125,7 @@ impl History {
             heard: host_buffers.last_step,
             condition: host_buffers.state.clone(),
             seat: host_buffers.seat.clone(),
+            capacity: host_buffers.capacity,
             columns: host_buffers.columns.iter().map(|metric_ring| metric_ring.as_deref().map(column)).collect(),
             problems: host_buffers.problems.iter().map(|(name, problem)| (name.clone(), problem.severity)).collect(),
         };
@@ -143,6 +154,8 @@ impl History {
             absent_from: self.gap.map(|gap| gap.from),
             hearsay: self.backfilled_ranges.clone(),
             problem_events: self.problem_events.iter().map(to_saved_problem_event).collect(),
+            archive_end_hour: self.archive.end_hour,
+            archive: self.archive.hosts.iter().map(|(id, host)| (*id.as_bytes(), host)).collect(),
         });
         out.into_bytes()
     }
@@ -154,7 +167,7 @@ impl History {
             return Err(RestoreError::UnsupportedFormat(version));
         }
         let saved: SavedHistory = Reader::new(bytes).serde_value().map_err(|_| RestoreError::Damaged)?;
-        if age.as_secs() >= STEP_DURATION.as_secs() * (self.aggregate_count * STEPS_PER_AGGREGATE) as u64 {
+        if age.as_secs() >= u64::from(self.retention_hours) * 3_600 {
             return Ok(self);
         }
         self.restore_from_saved(now, saved, age).ok_or(RestoreError::Damaged)
@@ -176,6 +189,7 @@ impl History {
                 HostRingBuffers::new(host.name.parse().ok()?, host.since.min(saved.step), host.condition);
             host_buffers.last_step = host.heard.clamp(host_buffers.first_step, saved.step);
             host_buffers.seat = host.seat;
+            host_buffers.capacity = host.capacity;
             let to_open_problem = |(name, severity)| (name, OpenProblem::after_outage(severity, restart_step));
             host_buffers.problems = host.problems.into_iter().map(to_open_problem).collect();
             let columns = host_buffers.columns.iter_mut().zip(host.columns).zip(Metric::ALL);
@@ -210,12 +224,39 @@ impl History {
         self.step_zero_time = now.before(age + STEP_DURATION * u32::try_from(saved.step).ok()?);
         // Hosts in the first samples after a restart have not newly joined.
         self.startup_end_step = restart_step + super::STARTUP_STEPS;
+
+        self.restore_archive(saved.archive_end_hour, saved.archive)?;
+        if restart_step - saved.step >= (self.aggregate_count * STEPS_PER_AGGREGATE) as u64 {
+            self.advance_to_step(restart_step);
+            self.expire_day();
+        }
+
         self.gap = HistoryGap::from_step_range(
             saved.absent_from.unwrap_or(saved.step + 1),
             restart_step,
             &self.backfilled_ranges,
         );
         Some(self)
+    }
+
+    fn restore_archive(&mut self, end_hour: u64, hosts: Vec<([u8; 6], Box<ArchivedHost>)>) -> Option<()> {
+        if !self.archive.is_enabled() {
+            return Some(());
+        }
+        if end_hour > self.step / STEPS_PER_HOUR {
+            return None;
+        }
+        if end_hour == 0 {
+            // The file was written without an archive, so its older hours are gone.
+            self.first_step = self.first_step.max(self.day_cells().start * STEPS_PER_AGGREGATE as u64);
+        }
+
+        for (id, host) in hosts.into_iter().take(archive::HOSTS_MAX) {
+            self.archive.restore_host(NodeId::from_bytes(id), host, self.should_record_user_counts)?;
+        }
+        self.archive.end_hour = end_hour;
+        self.archive.expire_events();
+        Some(())
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::archive::Archive;
 use super::{HostEvent, push_event};
 use crate::facts::{Problem, Severity};
 use crate::model::{HostName, HostView, LabEvent, NodeId};
@@ -50,6 +51,10 @@ impl HostEvent for ProblemChange {
     fn host(&self) -> NodeId {
         self.host
     }
+
+    fn move_to(self, archive: &mut Archive) {
+        archive.record_event(self.host, self.step, &self.to_lab_event(0));
+    }
 }
 
 impl ProblemChange {
@@ -66,9 +71,10 @@ pub(super) fn record_problem_changes(
     problems: impl Iterator<Item = Problem>,
     open_problems: &mut BTreeMap<String, OpenProblem>,
     log: &mut VecDeque<ProblemChange>,
+    archive: &mut Archive,
 ) {
     let mut log_change = |severity, reason| {
-        push_event(log, ProblemChange { step, host: host.id, name: host.name.clone(), severity, reason })
+        push_event(log, archive, ProblemChange { step, host: host.id, name: host.name.clone(), severity, reason })
     };
     for problem in problems {
         let current = OpenProblem { severity: problem.severity, expiry_step: step + RECOVERY_STEPS };

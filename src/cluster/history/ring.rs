@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use super::metric::MISSING_SAMPLE;
 use super::problems::OpenProblem;
 use super::{Metric, RECENT_SAMPLE_COUNT, RecordedHostState, STEP_DURATION, STEPS_PER_AGGREGATE};
-use crate::model::{HistorySpan, HostHistory, HostName, MetricSeries};
+use crate::facts::Gpus;
+use crate::model::{HistorySpan, HostCapacity, HostHistory, HostName, HostView, MetricSeries};
 
 /// Steps before a host gets cells, which limits the cost of fake hosts. Until then, the recent samples hold all its
 /// data.
@@ -39,6 +40,7 @@ pub(super) struct HostRingBuffers {
     pub is_down_in_table: bool,
     /// The value of its seat label.
     pub seat: Option<String>,
+    pub capacity: HostCapacity,
     /// By name.
     pub problems: BTreeMap<String, OpenProblem>,
     /// In the order of [`Metric::ALL`]; `None` for metrics that the host never reported.
@@ -58,6 +60,7 @@ impl HostRingBuffers {
             state,
             is_down_in_table: false,
             seat: None,
+            capacity: HostCapacity::default(),
             problems: BTreeMap::new(),
             columns: Default::default(),
         }
@@ -66,6 +69,21 @@ impl HostRingBuffers {
     /// Whether the host has lived long enough to get cells.
     pub fn has_enough_history_to_aggregate(&self) -> bool {
         self.last_step - self.first_step >= STEPS_BEFORE_FIRST_AGGREGATE
+    }
+
+    /// Notes the size of the host. After its first minutes, once per cell is enough.
+    pub fn update_capacity(&mut self, step: u64, host: &HostView) {
+        let is_known = self.capacity.cores.is_some() && self.has_enough_history_to_aggregate();
+        if is_known && step / STEPS_PER_AGGREGATE as u64 == self.last_step / STEPS_PER_AGGREGATE as u64 {
+            return;
+        }
+
+        let current = HostCapacity {
+            cores: host.cores.map(u64::from),
+            memory_total_bytes: host.memory_total_mib.map(|mib| u64::from(mib) << 20),
+            gpus: Gpus::from_host(host).map(|gpus| gpus.list.len() as u64).filter(|count| *count > 0),
+        };
+        self.capacity = current.or(self.capacity);
     }
 
     /// Starts an empty step. At a cell boundary, aggregates the finished cell.
@@ -192,15 +210,19 @@ impl MetricRingBuffer {
         (metric.encode(values.iter().sum::<f64>() / values.len() as f64), bytes.max().unwrap_or(MISSING_SAMPLE))
     }
 
-    /// Decoded mean and maximum of a cell. The cell may still be open at `step`, the latest step.
     fn decode_aggregate(&self, metric: Metric, cell: u64, step: u64, aggregates: usize) -> (Option<u16>, Option<u16>) {
+        let (mean, max) = self.aggregate(metric, cell, step, aggregates);
+        (metric.decode_rounded(mean), metric.decode_rounded(max))
+    }
+
+    /// The encoded mean and maximum of a cell. The cell may still be open at `step`, the latest step.
+    pub fn aggregate(&self, metric: Metric, cell: u64, step: u64, aggregates: usize) -> (u8, u8) {
         let (from, to) = (cell * STEPS_PER_AGGREGATE as u64, ((cell + 1) * STEPS_PER_AGGREGATE as u64).min(step + 1));
         let stored = self.aggregates.get(ring_index(cell, aggregates.max(1))).copied();
-        let (mean, max) = match stored.filter(|_| (cell + 1) * STEPS_PER_AGGREGATE as u64 <= step) {
+        match stored.filter(|_| (cell + 1) * STEPS_PER_AGGREGATE as u64 <= step) {
             Some(stored) => stored,
             None if step - from < RECENT_SAMPLE_COUNT as u64 => self.mean_and_max(metric, from, to),
             None => (MISSING_SAMPLE, MISSING_SAMPLE),
-        };
-        (metric.decode_rounded(mean), metric.decode_rounded(max))
+        }
     }
 }

@@ -106,7 +106,7 @@ impl DemoFleet {
         login::install(&fleet.dir.path).map_err(|error| fleet.dir.to_create_dir_error(error))?;
 
         let mut machines: Vec<_> = (0..count).map(|index| DemoMachine::generate(index, &mut fleet.rng)).collect();
-        let history = history::simulate_day(&mut machines, port, &mut fleet.rng);
+        let history = history::simulate_month(&mut machines, port, &mut fleet.rng);
         for (index, machine) in machines.into_iter().enumerate() {
             fleet.write_state(index, &machine, &history).map_err(|error| fleet.dir.to_create_dir_error(error))?;
             let member = fleet.start_daemon(index, machine, port, count)?;

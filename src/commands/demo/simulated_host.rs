@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::jobs;
 use crate::facts::Gpus;
-use crate::model::{HostView, SeededRng};
+use crate::model::{HostCapacity, HostView, SeededRng};
 
 /// A machine's hardware and location.
 #[derive(Clone, Copy, Debug)]
@@ -92,6 +92,16 @@ impl DemoMachine {
             machine.advance(LOAD_TIME_CONSTANT, rng);
         }
         machine
+    }
+
+    /// Its cores, memory and GPUs.
+    pub fn capacity(&self) -> HostCapacity {
+        let HardwareModel { cores, memory_gib, gpus, .. } = self.model;
+        HostCapacity {
+            cores: Some(cores.into()),
+            memory_total_bytes: Some(u64::from(memory_gib) << 30),
+            gpus: (gpus > 0).then_some(gpus.into()),
+        }
     }
 
     /// The value of its `room` label.

@@ -12,7 +12,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::json;
 use crate::cli::time;
-use crate::model::{HistoryQuery, HostName, LabEvent, Timestamp};
+use crate::model::{HistoryPeriod, HostName, LabEvent, Timestamp};
 use crate::os::clock;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -25,11 +25,21 @@ const REPLY_LATENCY_MAX: Duration = Duration::from_secs(2);
 const TIME_TOLERANCES_SECONDS: [u64; 2] = [3, 10];
 
 /// Prints new events until interrupted, after those of the last `since` seconds. Only the first query must succeed.
-pub(super) fn run(query: &HostQuery, since: Option<u64>, is_json: bool, console: &Console) -> Result<Exit, Failure> {
-    let (start, mut filter, mut is_connected) = (clock::now(), None, true);
+pub(super) fn run(
+    query: &HostQuery,
+    host: Option<&HostName>,
+    since: Option<u64>,
+    is_json: bool,
+    console: &Console,
+) -> Result<Exit, Failure> {
+    let start = clock::now();
+    let mut filter: Option<NewEventFilter> = None;
+    let mut is_connected = true;
     loop {
         let requested_at = clock::now();
-        match query.fetch_history(&HistoryQuery::Events) {
+        // Every reply covers the last day. Only the first needs more.
+        let period = HistoryPeriod::last(if filter.is_none() { since.unwrap_or(0) } else { 0 });
+        match query.fetch_period(host.cloned(), period) {
             Ok(history) if clock::now().since(requested_at) <= REPLY_LATENCY_MAX => {
                 if !std::mem::replace(&mut is_connected, true) {
                     console.info("the daemon answers again");

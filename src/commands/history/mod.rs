@@ -2,118 +2,178 @@
 
 pub mod args;
 mod follow;
+mod hosts;
 
 use std::env;
 
 use super::query::args::QueryArgs;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::{HostQuery, local_host, unknown_host_hint};
-use crate::cli::render::{history, json};
+use crate::cli::host_query::HostQuery;
+use crate::cli::render::{history, history_summary, json};
 use crate::cli::time;
-use crate::model::{HistoryQuery, HistoryReply, HistorySpan};
+use crate::model::parse::hostlist::natural_order;
+use crate::model::{HistoryPeriod, HistoryQuery, HistoryReply, HostHistory};
+use crate::os::clock;
 use args::{EventsArgs, HistoryArgs, HistoryField};
+use hosts::KnownHosts;
 
-/// Periods up to this length use individual samples; longer ones use five-minute aggregates.
+/// Periods up to this length use individual samples; longer ones use aggregates.
 const RECENT_HISTORY_SECONDS: u64 = 600;
 
-/// Prints the last hours of one host.
+/// Prints the history of one host, or a summary of all.
 pub fn run(args: &HistoryArgs, console: &Console) -> Result<Exit, Failure> {
-    let since = args.since.as_deref().map(time::parse_seconds_ago).transpose()?;
+    let period = time::parse_period(args.since.as_deref(), args.until.as_deref())?;
     let query = HostQuery::with_defaults(&args.client, console)?;
-    let table = query.fetch_host_table()?.table;
-    let (host_arg, row) = match &args.host {
-        Some(pattern) => (pattern.to_string(), table.hosts.iter().find(|host| pattern.matches(host))),
-        None => {
-            let host = local_host(&table)?;
-            (host.name.to_string(), Some(host))
-        }
-    };
-
-    // The history can have hosts that the table has dropped.
-    let name = row.map(|host| host.name.clone()).or_else(|| host_arg.parse().ok());
-    let mut history = match name {
-        Some(name) => query.fetch_history(&HistoryQuery::Host(name))?,
-        None => HistoryReply::default(),
-    };
-    let Some(host) = history.hosts.first_mut() else {
-        if row.is_some() {
-            let message = format!("no history for {host_arg} yet");
-            return Err(Failure::new(
-                Exit::NoEligibleHost,
-                message,
-                "try again in 5 seconds, and check that [history] hours is not 0",
-            ));
-        }
-        let hint = unknown_host_hint(&host_arg, &table);
-        return Err(Failure::new(Exit::NoEligibleHost, format_args!("unknown host '{host_arg}'"), hint));
-    };
-    let is_selected = |metric: &str| args.field.is_none_or(|field| field.metric_name() == metric);
-    for span in [&mut host.recent, &mut host.day] {
-        span.figures.retain(|series| is_selected(&series.figure));
-        *span = history::trim_to_last_seconds(span, since.unwrap_or(u64::MAX));
+    if args.all {
+        print_summary(&query, period, args, console)?;
+    } else {
+        print_host(&query, period, args, console)?;
     }
+    Ok(Exit::Success)
+}
+
+fn print_host(query: &HostQuery, period: HistoryPeriod, args: &HistoryArgs, console: &Console) -> Result<(), Failure> {
+    let known_hosts = KnownHosts::fetch(query)?;
+    let name = match &args.host {
+        Some(pattern) => known_hosts.resolve(pattern)?,
+        None => known_hosts.local_name()?,
+    };
+    let mut history = query.fetch_period(Some(name.clone()), period)?;
+    let Some(host) = history.hosts.first() else { return Err(known_hosts.no_history_error(&name)) };
+    if period.until_seconds > history.since_seconds {
+        return Err(no_history_error(&history, period.until_seconds));
+    }
+
+    let format_time = time::past_time_formatter(period.since_seconds);
+    let state_line = history::format_state(host, &format_time);
+    history.events.retain(|event| period.contains(event.ago_seconds));
+    for host in &mut history.hosts {
+        select_samples(host, args.field, period);
+    }
+    let host = &history.hosts[0];
     if host.day.figures.is_empty() && args.field == Some(HistoryField::Users) {
         let message = "user counts are not recorded";
         return Err(Failure::new(Exit::NoEligibleHost, message, "set people = true under [history] in peermon.toml"));
     }
-    history.events.retain(|event| event.ago_seconds <= since.unwrap_or(u64::MAX));
-    let host = &history.hosts[0];
-    let period_seconds = since.unwrap_or(u64::MAX).min(history.since_seconds);
-    let span: &HistorySpan = if period_seconds <= RECENT_HISTORY_SECONDS { &host.recent } else { &host.day };
+
+    let is_recent = period.is_within_day() && period.since_seconds.min(history.since_seconds) <= RECENT_HISTORY_SECONDS;
+    let span = if is_recent { &host.recent } else { &host.day };
     let text = if args.json {
         json::history(&history)
     } else if args.csv {
-        history::format_csv(span)
+        history::format_csv(span, &rfc3339_formatter())
     } else {
-        history::format_host(host, span, &history.events, &time::past_time_formatter(), is_ascii_only(console))
+        let cores = known_hosts.cores(&name);
+        state_line + &history::format_host(span, cores, &history.events, &format_time, is_ascii_only(console))
     };
     console.print(&text)?;
-    report_history_gaps(&history, since, console);
-    Ok(Exit::Success)
+
+    if span.figures.iter().all(|series| series.mean.iter().all(Option::is_none)) {
+        console.info(format_args!("{name} has no matching samples in this period"));
+    }
+    report_history_gaps(&history, period, args.since.is_some(), console);
+    Ok(())
+}
+
+fn select_samples(host: &mut HostHistory, field: Option<HistoryField>, period: HistoryPeriod) {
+    for span in [&mut host.recent, &mut host.day] {
+        span.figures.retain(|series| field.is_none_or(|field| field.metric_name() == series.figure));
+        // The daemon has already trimmed a longer period.
+        if period.is_within_day() {
+            *span = history::trim_to_period(span, period);
+        }
+    }
+}
+
+fn print_summary(
+    query: &HostQuery,
+    period: HistoryPeriod,
+    args: &HistoryArgs,
+    console: &Console,
+) -> Result<(), Failure> {
+    let mut summary = query.fetch_summary(period)?;
+    let coverage = HistoryReply {
+        since_seconds: summary.covered_seconds,
+        without: summary.unrecorded_hosts,
+        ..HistoryReply::default()
+    };
+    if summary.hosts.is_empty() {
+        return Err(no_history_error(&coverage, period.until_seconds));
+    }
+    summary.hosts.sort_by(|a, b| natural_order(a.name.as_str(), b.name.as_str()));
+
+    let ages = [period.since_seconds, period.until_seconds];
+    let text = if args.json {
+        json::history(&summary)
+    } else if args.csv {
+        let [since, until] = ages.map(rfc3339_formatter());
+        history_summary::format_csv(&summary, &since, &until)
+    } else {
+        let [since, until] = ages.map(time::past_time_formatter(HistoryPeriod::MONTH_SECONDS));
+        format!("From {since} to {until}\n\n{}", history_summary::format_table(&summary, console.colour_style()))
+    };
+    console.print(&text)?;
+
+    for host in summary.hosts.iter().filter(|host| host.usage.capacity.cores.is_none()) {
+        console.warn(format_args!("the size of {} was not recorded, so the totals understate it", host.name));
+    }
+    report_history_gaps(&coverage, period, true, console);
+    Ok(())
 }
 
 /// Prints the event log.
 pub fn run_events(args: &EventsArgs, console: &Console) -> Result<Exit, Failure> {
-    let since = args.since.as_deref().map(time::parse_seconds_ago).transpose()?;
+    let period = time::parse_period(args.since.as_deref(), args.until.as_deref())?;
+    let query = HostQuery::with_defaults(&args.client, console)?;
+    let name = args.host.as_ref().map(|pattern| KnownHosts::fetch(&query)?.resolve(pattern)).transpose()?;
     if args.follow {
-        return follow::run(&HostQuery::with_defaults(&args.client, console)?, since, args.json, console);
+        let since = args.since.is_some().then_some(period.since_seconds);
+        return follow::run(&query, name.as_ref(), since, args.json, console);
     }
-    let mut history = fetch_history(&args.client, &HistoryQuery::Events, console)?;
-    history.events.retain(|event| event.ago_seconds <= since.unwrap_or(u64::MAX));
-    let format_time = time::past_time_formatter();
+
+    let mut history = query.fetch_period(name, period)?;
+    history.hosts.clear();
+    history.events.retain(|event| period.contains(event.ago_seconds));
+    let format_time = time::past_time_formatter(period.since_seconds);
     console.print(&if args.json {
         json::history(&history)
     } else {
         history::format_events(&history.events, &format_time)
     })?;
+
     if history.events.is_empty() && console.is_stderr_terminal() {
-        console.info(format_args!(
-            "no events since {}",
-            format_time(since.unwrap_or(u64::MAX).min(history.since_seconds))
-        ));
+        console.info(match args.until {
+            Some(_) => "no events in this period".to_owned(),
+            None => format!("no events since {}", format_time(period.since_seconds.min(history.since_seconds))),
+        });
     }
-    report_history_gaps(&history, since, console);
+    report_history_gaps(&history, period, args.since.is_some(), console);
     Ok(Exit::Success)
 }
 
 /// Prints the table as it was.
 pub(super) fn run_query_at_past_time(time_arg: &str, args: &QueryArgs, console: &Console) -> Result<Exit, Failure> {
     let seconds_ago = time::parse_seconds_ago(time_arg)?;
-    let history =
-        fetch_history(&args.client, &HistoryQuery::Then(u32::try_from(seconds_ago).unwrap_or(u32::MAX)), console)?;
+    let query = HostQuery::with_defaults(&args.client, console)?;
+    if seconds_ago > HistoryPeriod::DAY_SECONDS {
+        // An older daemon refuses this request. Its reply to the next one would not reveal that it keeps only a day.
+        query.fetch_period(None, HistoryPeriod { since_seconds: seconds_ago, until_seconds: seconds_ago })?;
+    }
+    let history = query.fetch_history(&HistoryQuery::Then(u32::try_from(seconds_ago).unwrap_or(u32::MAX)))?;
     if history.hosts.is_empty() {
-        let hint = history::incomplete_history_warning(&history, u64::MAX).unwrap_or_default();
-        return Err(Failure::new(
-            Exit::NoEligibleHost,
-            format_args!("no history for {}", time::past_time_formatter()(seconds_ago)),
-            hint,
-        ));
+        return Err(no_history_error(&history, seconds_ago));
     }
+
     if console.is_stderr_terminal() {
-        console.info(format_args!("hosts at {}", time::past_time_formatter()(seconds_ago)));
+        console.info(format_args!("hosts at {}", time::past_time_formatter(seconds_ago)(seconds_ago)));
     }
-    console.print(&if args.json { json::history(&history) } else { history::format_past_snapshot(&history.hosts) })?;
+    console.print(&if args.json {
+        json::history(&history)
+    } else {
+        let known_hosts = KnownHosts::fetch(&query)?;
+        history::format_past_snapshot(&history.hosts, |name| known_hosts.cores(name))
+    })?;
     if let Some(backfill) = history
         .heard_from
         .iter()
@@ -124,22 +184,32 @@ pub(super) fn run_query_at_past_time(time_arg: &str, args: &QueryArgs, console: 
     Ok(Exit::Success)
 }
 
-fn fetch_history(
-    client: &crate::cli::args::ClientArgs,
-    history_query: &HistoryQuery,
-    console: &Console,
-) -> Result<HistoryReply, Failure> {
-    HostQuery::with_defaults(client, console)?.fetch_history(history_query)
+fn rfc3339_formatter() -> impl Fn(u64) -> String {
+    let now = clock::wall_seconds();
+    move |seconds_ago| time::format_rfc3339(now.saturating_sub(seconds_ago))
 }
 
-/// Reports the periods that are missing or were fetched from a peer.
-fn report_history_gaps(history: &HistoryReply, since: Option<u64>, console: &Console) {
-    let format_time = time::past_time_formatter();
-    for backfill in history.heard_from.iter().filter(|backfill| backfill.until_seconds <= since.unwrap_or(u64::MAX)) {
+fn no_history_error(history: &HistoryReply, seconds_ago: u64) -> Failure {
+    let time = time::past_time_formatter(seconds_ago)(seconds_ago);
+    let hint = history::incomplete_history_warning(history, seconds_ago).unwrap_or_else(|| {
+        "this daemon has no sample of that time; try another host, or wait if it has just started".to_owned()
+    });
+    Failure::new(Exit::NoEligibleHost, format_args!("no history for {time}"), hint)
+}
+
+/// Reports the parts of `period` that are missing or were fetched from a peer.
+fn report_history_gaps(history: &HistoryReply, period: HistoryPeriod, needs_start: bool, console: &Console) {
+    let format_time = time::past_time_formatter(period.since_seconds);
+    for backfill in &history.heard_from {
+        if backfill.until_seconds > period.since_seconds || backfill.from_seconds < period.until_seconds {
+            continue;
+        }
         let (from, until) = (format_time(backfill.from_seconds), format_time(backfill.until_seconds));
         console.info(format_args!("history from {from} to {until} was fetched from {}", backfill.name));
     }
-    if let Some(missing) = history::incomplete_history_warning(history, since.unwrap_or(0)) {
+
+    let needed_seconds = if needs_start { period.since_seconds } else { period.until_seconds };
+    if let Some(missing) = history::incomplete_history_warning(history, needed_seconds) {
         console.warn(missing);
     }
 }

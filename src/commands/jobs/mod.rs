@@ -6,6 +6,7 @@
 pub mod args;
 mod batch;
 pub(super) mod deferred_cancel;
+mod filters;
 pub(super) mod omissions;
 pub(super) mod select;
 pub(super) mod session;
@@ -39,6 +40,7 @@ pub(super) const NO_JOB_IN_STATE_MESSAGE: &str = "no selected job is in that sta
 
 /// Lists jobs.
 pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
+    let args = &JobsArgs { all: args.all || !args.user.is_empty(), ..args.clone() };
     let session = JobSession::open(&args.client, console)?;
     if let Some(kind) = args.words {
         return console.print(&completion_words(&session, kind)?).map(|()| Exit::Success);
@@ -48,6 +50,8 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
     let rerun_ids: BTreeSet<JobId> = rerun_ids.map(|job| job.record.id).collect();
     let mut jobs = selection.survey(&session, &args.filter);
     let Selection { snapshot, ids, explicit_ids, is_incomplete, .. } = selection;
+    filters::retain_on_hosts(&mut jobs, &args.host, snapshot.table.as_ref())?;
+    filters::retain_of_users(&mut jobs, &args.user);
     if args.jobs.is_empty() {
         jobs.retain(|job| {
             if args.all {
@@ -99,6 +103,7 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
     }
     if rows.is_empty() && !args.json && snapshot.daemon_error.is_none() {
         console.info(match (args.filter.is_empty(), args.all) {
+            _ if !args.host.is_empty() || !args.user.is_empty() => "no job matches the filters",
             (false, _) => NO_JOB_IN_STATE_MESSAGE,
             (true, true) => "no job is running or waiting",
             (true, false) => "you have no jobs",

@@ -20,7 +20,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("sense.gpu_idle_memory", "10"),
     ("sense.gpu_idle_processes", "0"),
     ("sense.gpu_integrated", "false"),
-    ("history.hours", "24"),
+    ("history.hours", "720"),
     ("history.people", "false"),
     ("client.port", "1981"),
     ("client.tcp", "true"),

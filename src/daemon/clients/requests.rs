@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::job_lists::JobListingTasks;
 use super::row_cache::RowCache;
 use super::snapshot::{CoreThreadBusyError, NetworkDiagnostics, Snapshot, SnapshotReader};
+use crate::cluster::history::History;
 use crate::daemon::command::{CoreCommand, ReservationOperation};
 use crate::daemon::files::ConfigFilesInUse;
 use crate::daemon::net::seeds::ResolvedSeedEntry;
@@ -182,16 +183,26 @@ impl RequestHandler {
                 client,
                 ReservationOperation::Subscribe(*subscription.insert(topic)),
             ),
-            Request::History(query) => match &self.history {
-                Some(history) => Reply::History(Box::new(history.query(now, &query))),
-                None => Reply::Refused("history is disabled ([history] hours = 0)".to_owned()),
-            },
+            Request::History(query) => self.read_history(|history| Reply::History(history.query(now, &query).into())),
+            Request::HistoryPeriod(name, period) => {
+                self.read_history(|history| Reply::History(history.query_period(now, name.as_ref(), period).into()))
+            }
+            Request::HistorySummary(period) => {
+                self.read_history(|history| Reply::HistorySummary(history.summarise(now, period).into()))
+            }
             Request::Checkup => match self.diagnostics() {
                 Ok(diagnostics) => Reply::Checkup(Box::new(diagnostics)),
                 Err(error) => Reply::Refused(error.to_string()),
             },
         };
         Ok(encode_reply(&reply).into())
+    }
+
+    fn read_history(&self, read: impl FnOnce(&History) -> Reply) -> Reply {
+        match &self.history {
+            Some(store) => read(store.history()),
+            None => Reply::Refused("history is disabled ([history] hours = 0)".to_owned()),
+        }
     }
 
     /// Whether `user` may connect over TCP. A private daemon serves only its owner and root; directory permissions

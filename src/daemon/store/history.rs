@@ -13,7 +13,7 @@ use tracing::warn;
 use super::history_feed::HistorySample;
 use crate::cluster::history::{Contact, History, RestoreError};
 use crate::facts;
-use crate::model::{BackfillMessage, HistoryQuery, HistoryReply, HostState, NodeId, Timestamp};
+use crate::model::{BackfillMessage, HostState, NodeId, Timestamp};
 use crate::os::clock;
 use crate::os::fs::atomic_file;
 
@@ -50,7 +50,7 @@ impl HistoryStore {
     pub fn open(
         now: Timestamp,
         path: PathBuf,
-        hours: u8,
+        hours: u16,
         should_record_users: bool,
         backfill_receiver: Receiver<(NodeId, BackfillMessage)>,
         samples: Receiver<HistorySample>,
@@ -107,8 +107,8 @@ impl HistoryStore {
         outgoing
     }
 
-    pub fn query(&self, now: Timestamp, query: &HistoryQuery) -> HistoryReply {
-        self.history.query(now, query)
+    pub fn history(&self) -> &History {
+        &self.history
     }
 
     /// Saves the history at shutdown.

@@ -11,7 +11,7 @@ use std::{fs, io};
 use tracing::warn;
 
 /// Larger than any state file that the daemon writes.
-const FILE_SIZE_MAX: u64 = 32 << 20;
+const FILE_SIZE_MAX: u64 = 64 << 20;
 
 /// Reads a state file. An error means that the file exists but is unusable.
 fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {

@@ -122,8 +122,10 @@ impl App<'_> {
     }
 
     fn load_host_details(&mut self, name: HostName) {
+        let row = self.screen.listing.table.hosts.iter().find(|host| host.name == name);
+        let cores = row.and_then(|host| host.cores).map(u64::from);
         let charts = match self.query.fetch_history(&HistoryQuery::Host(name)) {
-            Ok(reply) => reply.hosts.first().map(|host| history::sparklines(&host.day, self.screen.theme.ascii)),
+            Ok(reply) => reply.hosts.first().map(|host| history::sparklines(&host.day, cores, self.screen.theme.ascii)),
             Err(failure) => Some(format!("  unavailable: {}", failure.message)),
         };
         self.host_history_text = charts.map(|charts| format!("History (up to 24 h)\n{charts}")).unwrap_or_default();

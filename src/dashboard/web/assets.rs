@@ -26,6 +26,7 @@ const STATIC_FILES: &[(&str, &str, &str)] = &[
     ("jobs.js", SCRIPT_CONTENT_TYPE, include_str!("assets/jobs.js")),
     ("main.js", SCRIPT_CONTENT_TYPE, include_str!("assets/main.js")),
     ("map.js", SCRIPT_CONTENT_TYPE, include_str!("assets/map.js")),
+    ("ranges.js", SCRIPT_CONTENT_TYPE, include_str!("assets/ranges.js")),
     ("route.js", SCRIPT_CONTENT_TYPE, include_str!("assets/route.js")),
     ("summary.js", SCRIPT_CONTENT_TYPE, include_str!("assets/summary.js")),
     ("table.js", SCRIPT_CONTENT_TYPE, include_str!("assets/table.js")),

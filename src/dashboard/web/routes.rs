@@ -18,13 +18,15 @@ use crate::client::HostTable;
 use crate::facts::{FIELDS, Field, UserPresence};
 use crate::model::parse::hostlist::natural_order;
 use crate::model::parse::{excerpt, parse_boolean};
-use crate::model::{HistoryQuery, HistoryReply, HostView};
+use crate::model::{HistoryPeriod, HistoryReply, HostView};
 use crate::scheduler::placement::{Policy, SelectionCriteria, find_hosts_by_name, rank};
 
 /// The API rejects other parameters, so that a misspelt one is not silently ignored.
 const API_PARAMETERS: [&str; 3] = ["all", "port", "state"];
 
 const KNOWN_PATHS_TEXT: &str = "/, /api/v1/hosts, /api/v1/hosts/NAME, /api/v1/hosts/NAME/history, /api/v1/gpus, /api/v1/jobs, /api/v1/events, /metrics, /sd, /healthz";
+
+const LAST_DAY: HistoryPeriod = HistoryPeriod::last(HistoryPeriod::DAY_SECONDS);
 
 /// Decoded query parameters.
 struct Query(Vec<(String, String)>);
@@ -74,6 +76,9 @@ impl WebApp {
 
     /// History is `null` if the daemon cannot provide it; the page then says so and shows the rest.
     fn dashboard_data_reply(&mut self, name: &str, query: &Query) -> Result<Reply, String> {
+        let Ok(period) = query.get("seconds").map_or(Ok(LAST_DAY), |text| text.parse().map(HistoryPeriod::last)) else {
+            return Ok(Reply::error(StatusCode::BAD_REQUEST, "seconds must be a whole number"));
+        };
         Ok(Reply::json(match name {
             "overview" => {
                 let table = &self.source.snapshot_with_down_hosts()?.table;
@@ -82,22 +87,22 @@ impl WebApp {
                 let is_demo = demo::is_demo(&self.source.query.daemon);
                 dashboard::overview_json(table, &ranking, filter, &self.rooms, self.show_users, is_demo)
             }
-            "host" => self.host_details(query.get("name").unwrap_or_default())?.to_string(),
+            "host" => self.host_details(query.get("name").unwrap_or_default(), period)?.to_string(),
             "jobs" => self.jobs.dashboard_json(self.show_users)?,
             "trends" => json!(self.source.trends().ok()).to_string(),
-            "events" => json!(self.source.history(&HistoryQuery::Events).ok()).to_string(),
+            "events" => json!(self.source.history(None, period).ok()).to_string(),
             _ => return Ok(not_found()),
         }))
     }
 
-    fn host_details(&mut self, name: &str) -> Result<Value, String> {
+    fn host_details(&mut self, name: &str, period: HistoryPeriod) -> Result<Value, String> {
         let snapshot = self.source.snapshot()?;
         let matching_hosts = find_hosts_by_name(&snapshot.table.hosts, name).into_iter();
         let mut fields = matching_hosts.min_by_key(|host| host.age_hundredths).map(render::json::host_json_object);
         if let Some(fields) = &mut fields {
             fields.retain(|name, _| self.is_field_visible(name));
         }
-        Ok(json!({ "fields": fields, "history": self.host_history(name, &snapshot.table) }))
+        Ok(json!({ "fields": fields, "history": self.host_history(name, &snapshot.table, period) }))
     }
 
     fn api_reply(&mut self, path: &[&str], query: &Query, request: &Parts) -> Result<Reply, String> {
@@ -106,7 +111,7 @@ impl WebApp {
         let unknown_parameter = query.0.iter().find(|(key, _)| !API_PARAMETERS.contains(&key.as_str()));
         let include_all_hosts = query.get("all").is_some_and(|all| all != "0" && parse_boolean(all) != Some(false));
         Ok(match (path, unknown_parameter) {
-            (["api", "v1", "hosts", name, "history"], _) => match self.host_history(name, table) {
+            (["api", "v1", "hosts", name, "history"], _) => match self.host_history(name, table, LAST_DAY) {
                 Some(history) => Reply::json(render::json::history(&history)),
                 None => Reply::error(StatusCode::NOT_FOUND, "no history for this host"),
             },
@@ -130,9 +135,7 @@ impl WebApp {
                 Reply::json(render::gpus::format_json(&rows))
             }
             (["api", "v1", "jobs"], _) => Reply::json(self.jobs.api_json()?),
-            (["api", "v1", "events"], _) => {
-                Reply::json(render::json::history(&self.source.history(&HistoryQuery::Events)?))
-            }
+            (["api", "v1", "events"], _) => Reply::json(render::json::history(&self.source.history(None, LAST_DAY)?)),
             (["metrics"], _) => self.metrics_reply(&snapshot, include_all_hosts, request)?,
             (["sd"], _) => feeds::prometheus_targets_reply(table, query.get("port"), query.get("state")),
             (["healthz"], _) if table.isolated => Reply::unavailable("the daemon has lost contact with all peers"),
@@ -151,10 +154,10 @@ impl WebApp {
         Reply::json(render::json::hosts(local_name, table.interval_hundredths, hosts, &fields))
     }
 
-    fn host_history(&self, name: &str, table: &HostTable) -> Option<HistoryReply> {
+    fn host_history(&self, name: &str, table: &HostTable, period: HistoryPeriod) -> Option<HistoryReply> {
         // The history may also know a host that has expired from the table.
         let name = find_hosts_by_name(&table.hosts, name).first().map_or(name, |host| host.name.as_str());
-        let mut history = self.source.history(&HistoryQuery::Host(name.parse().ok()?)).ok()?;
+        let mut history = self.source.history(Some(name.parse().ok()?), period).ok()?;
         for span in history.hosts.iter_mut().flat_map(|host| [&mut host.recent, &mut host.day]) {
             span.figures.retain(|series| self.is_field_visible(&series.figure));
         }

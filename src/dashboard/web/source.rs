@@ -7,7 +7,7 @@ use crate::cli::down_hosts;
 use crate::cli::host_query::HostQuery;
 use crate::cli::trends::{LoadTrendByHost, TrendCache};
 use crate::client::HostTable;
-use crate::model::{DaemonStatus, HistoryQuery, HistoryReply, HostView};
+use crate::model::{DaemonStatus, HistoryPeriod, HistoryReply, HostName, HostView};
 
 const HOST_TABLE_CACHE_TTL: Duration = Duration::from_millis(500);
 
@@ -68,8 +68,8 @@ impl DataSource {
         Ok(snapshot)
     }
 
-    pub(super) fn history(&self, query: &HistoryQuery) -> Result<HistoryReply, String> {
-        self.query.fetch_history(query).map_err(|failure| failure.message)
+    pub(super) fn history(&self, name: Option<HostName>, period: HistoryPeriod) -> Result<HistoryReply, String> {
+        self.query.fetch_period(name, period).map_err(|failure| failure.message)
     }
 
     pub(super) fn trends(&mut self) -> Result<LoadTrendByHost, String> {

@@ -28,14 +28,19 @@ impl HostPattern {
     #[must_use]
     pub fn matches(&self, host: &HostView) -> bool {
         match self {
-            Self::Address(address) => {
-                host.address == *address
-                    || host.addresses.contains(address)
-                    || host.name.as_str().parse() == Ok(*address)
-            }
+            Self::Address(address) if host.address == *address || host.addresses.contains(address) => true,
+            Self::Address(_) | Self::Name(_) => self.matches_name(&host.name),
+        }
+    }
+
+    /// Whether this matches a host of which only the name is known.
+    #[must_use]
+    pub fn matches_name(&self, name: &HostName) -> bool {
+        match self {
+            Self::Address(address) => name.as_str().parse() == Ok(*address),
             Self::Name(pattern_name) => {
                 let (pattern_name, name) =
-                    (strip_trailing_dot(pattern_name.as_str()), strip_trailing_dot(host.name.as_str()));
+                    (strip_trailing_dot(pattern_name.as_str()), strip_trailing_dot(name.as_str()));
                 let first_label = |name| str::split(name, '.').next().unwrap_or_default();
                 let are_both_fqdns = pattern_name.contains('.') && name.contains('.');
                 let (pattern_name, name) =

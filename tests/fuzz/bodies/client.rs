@@ -43,6 +43,14 @@ pub fn reply(bytes: &[u8]) -> bool {
         Err(error) => return check_rejection(error),
     };
     let body = check_frame(&client::encode_reply(&reply), client::reply_len);
+    // A summary can contain NaN, which is unequal to itself.
+    if matches!(reply, Reply::HistorySummary(_)) {
+        assert_eq!(
+            client::decode_reply(&body).map(|copy| client::encode_reply(&copy)),
+            Ok(client::encode_reply(&reply))
+        );
+        return true;
+    }
     // Replies that serde decodes have more than one encoding.
     if !matches!(reply, Reply::Status(_) | Reply::Checkup(_) | Reply::History(_) | Reply::Jobs(_)) {
         check_canonical(bytes);
@@ -64,6 +72,7 @@ pub fn reply(bytes: &[u8]) -> bool {
         | Reply::PlacedOn(_)
         | Reply::Ack
         | Reply::Claimed(_)
+        | Reply::HistorySummary(_)
         | Reply::Held(_)
         | Reply::GpuProcesses(_)
         | Reply::GpuIds(_)

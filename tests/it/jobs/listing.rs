@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 
 use nix::sys::signal::Signal;
-use peermon::model::job::{JobId, JobRequest, Resources, WaitReason};
+use peermon::model::job::{JobId, JobList, JobRequest, JobState, JobSummary, Resources, WaitReason};
 use peermon::model::reservation::{
     HoldReservationRequest, JOBS_PER_REQUEST_MAX, ProcessToken, QueueRequest, WaitStatus,
 };
@@ -12,6 +12,9 @@ use peermon::os::process::{privileges, processes};
 use peermon::wire::client::{FRAME_HEADER_LEN, Reply, Request, decode_reply, encode_request, reply_len};
 
 use super::fixture::Cluster;
+use crate::command::{check_failure, run_against};
+use crate::fake_daemon::{Behavior, FakeDaemon, table};
+use crate::rows;
 use crate::support::daemon::Host;
 
 fn exchange(host: &Host, request: &Request) -> Reply {
@@ -115,4 +118,40 @@ fn gpu_listing_shows_own_name_for_unreserved_use() {
     host.start("node1");
     let name = processes::user_name(privileges::current_uid());
     host.wait_until("gpus", |stdout| stdout.contains("busy") && stdout.split_whitespace().any(|word| word == name));
+}
+
+#[test]
+fn jobs_filter_by_host_and_user() {
+    let job = |number, user: &str, host: &str| JobSummary {
+        id: JobId::from_random(number),
+        user: Some(user.to_owned()),
+        is_own: false,
+        label: Some(format!("job-{number}")),
+        state: JobState::Running,
+        origin: None,
+        hosts: vec![host.parse().unwrap()],
+        host_count: 1,
+        resources: Resources { gpus: 1, cpus: 0, memory_mib: 0 },
+        age_seconds: 0,
+        gpu_idle_seconds: None,
+        reason: None,
+        time_limit_seconds: None,
+        pids: Vec::new(),
+    };
+    let jobs = vec![job(1, "ada", "node1"), job(2, "bob", "node1"), job(3, "bob", "node2.example.edu")];
+    let hosts = table(["node1", "node2.example.edu", "node3"].map(rows::host).to_vec());
+    let daemon = FakeDaemon::with_behavior(Behavior::WithJobs((hosts, JobList { jobs, ..JobList::default() }).into()));
+
+    for (options, expected) in [
+        ("--all --host node1", "12"),
+        ("--all --host NODE2,node3", "3"),
+        ("--user bob", "23"),
+        ("-u ada,bob --host node1", "12"),
+        ("--all --host node3", ""),
+    ] {
+        let outcome = run_against(&daemon, &format!("jobs {options}"));
+        let listed: String = outcome.stdout.split_whitespace().filter_map(|word| word.strip_prefix("job-")).collect();
+        assert_eq!((outcome.code, listed.as_str()), (Some(0), expected), "{options}: {outcome:?}");
+    }
+    check_failure(&run_against(&daemon, "jobs --all --host nod1"), 4, "unknown host", "node1");
 }

@@ -17,7 +17,7 @@ use crate::rows;
 const DAY_SECONDS: u32 = 86_400;
 
 fn time_ago(seconds_ago: u32) -> Timestamp {
-    Timestamp::ZERO.after(Duration::from_secs((DAY_SECONDS - seconds_ago).into()))
+    Timestamp::ZERO.before(Duration::from_secs(seconds_ago.into()))
 }
 
 fn with_facts(host: HostView, mut facts: HostFacts) -> HostView {
@@ -116,6 +116,17 @@ pub fn lab(size: u32) -> FakeDaemon {
         );
     }
     FakeDaemon::with_behavior(Behavior::WithHistory(Arc::new((table(table_at(&hosts, 0)), history, time_ago(0)))))
+}
+
+/// node2 was fully loaded until it died nine days ago.
+pub fn lab_with_retired_host() -> FakeDaemon {
+    let mut history = History::new(time_ago(12 * DAY_SECONDS), 720, false);
+    for seconds_ago in (0..=12 * DAY_SECONDS).rev().step_by(300) {
+        let state = if seconds_ago > 9 * DAY_SECONDS { HostState::Fresh } else { HostState::Dead };
+        let hosts = [rows::host("node1"), HostView { state, ..rows::host_with_load("node2", 4.0, 4, 8) }];
+        history.record_host_samples(time_ago(seconds_ago), hosts.into_iter());
+    }
+    FakeDaemon::with_behavior(Behavior::WithHistory(Arc::new((table(vec![rows::host("node1")]), history, time_ago(0)))))
 }
 
 /// One host, node1, with `<i>` in every text that can hold it. Names and labels cannot.

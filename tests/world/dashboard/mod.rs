@@ -98,6 +98,24 @@ fn overview_shows_totals() {
 }
 
 #[test]
+fn month_shows_retired_host() {
+    if is_browser_missing() {
+        return;
+    }
+    let daemon = example::lab_with_retired_host();
+    let (_server, browser) = open_page(&daemon, "#/events");
+    browser.wait_for_text("No events in the last 1 d");
+    browser.interact(".ranges button:last-child", None);
+    browser.wait_for_text("node2");
+
+    browser.interact("td.name a", None);
+    browser.wait_for_text("mean 100%");
+    browser.interact(".ranges button:nth-child(2)", None);
+    browser.wait_for_text("No history is available");
+    browser.check_log();
+}
+
+#[test]
 fn host_page_charts_show_gaps_for_missing_data() {
     if is_browser_missing() {
         return;
@@ -215,9 +233,18 @@ fn dashboard_views_pass_accessibility_checks() {
             }
             assert_eq!(browser.evaluate(violations), json!([]), "{view}, {theme}");
             assert_eq!(browser.evaluate("document.documentElement.scrollWidth"), screen.0, "{view}");
+            let clipped_tables = "[...document.querySelectorAll('.table')].filter(table => table.scrollWidth > table.clientWidth).length";
+            assert_eq!(browser.evaluate(clipped_tables), 0, "{view}, {theme}");
+            let cards_height = browser.evaluate("document.querySelector('.cards').offsetHeight");
+            assert!(cards_height.as_u64().unwrap() < u64::from(screen.1) / 4, "{view}: {cards_height}");
+            if view == "jobs" {
+                assert_eq!(browser.evaluate("document.querySelector('td.hosts a').checkVisibility()"), true);
+            }
             if let Some(column) = [("gpus", "user"), ("jobs", "note")].iter().find(|(name, _)| *name == view) {
-                let script =
-                    format!("document.querySelector('th.{}').getBoundingClientRect().right <= innerWidth", column.1);
+                let script = format!(
+                    "document.querySelector('td.{}:not(:empty)').getBoundingClientRect().right <= innerWidth",
+                    column.1
+                );
                 assert_eq!(browser.evaluate(&script), true, "{view}, {theme}");
             }
         }

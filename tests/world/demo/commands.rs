@@ -185,7 +185,7 @@ fn dns_preview_has_five_hosts() {
 }
 
 #[test]
-fn history_has_day_with_crash() {
+fn history_has_month_with_crash() {
     let terminal = Terminal::start(8);
     let history = || serde_json::from_str::<Value>(&terminal.stdout("peermon history node7 --json")).unwrap();
     let first = history();
@@ -193,6 +193,10 @@ fn history_has_day_with_crash() {
     assert_eq!(load.len(), 24 * 12);
     assert!((22..=25).contains(&load.iter().filter(|value| value.is_null()).count()), "{load:?}");
     terminal.check("peermon query --at 6h", "node7  dead");
+    terminal.check("peermon query --at 5d", "node7  dead");
+    terminal.check("peermon events node7 --since 7d --until 2d", "node7  back");
+    let summary: Value = serde_json::from_str(&terminal.stdout("peermon history --all --since 30d --json")).unwrap();
+    assert!(summary["total"]["observed_percent"].as_f64().unwrap() > 99.0, "{summary}");
 
     // Live samples continue the simulated ones.
     let recent = |history: &Value| history["hosts"][0]["recent"]["figures"].clone();

@@ -1,11 +1,12 @@
 // Sparklines and time-series charts. Lines are drawn in a stretched 100 x 100 SVG; labels are HTML, so they keep their size.
 
 import { h, redraw } from "./dom.js";
-import { clock, preciseClock } from "./format.js";
+import { clock, date, dateTime, preciseClock } from "./format.js";
+import { DAY } from "./ranges.js";
 import { panel } from "./widgets.js";
 
 /** @import { Series, Span } from "./api.js" */
-/** @typedef {{title: string, seconds: number, tickSeconds: number, span: "recent" | "day"}} Range */
+/** @import { Range } from "./ranges.js" */
 
 const CANVAS = { viewBox: "0 0 100 100", preserveAspectRatio: "none" };
 
@@ -70,7 +71,9 @@ function timeAxis(range, end) {
   const local = end - new Date(end).getTimezoneOffset() * 60_000;
   const labels = [];
   for (let ago = local % step; ago <= width; ago += step) {
-    labels.push(h("span", { style: `left: ${100 - (100 * ago) / width}%` }, clock(end - ago)));
+    // Noon has the right date even across a daylight saving change.
+    const label = range.seconds > DAY ? date(end - ago + (DAY * 1000) / 2) : clock(end - ago);
+    labels.push(h("span", { style: `left: ${100 - (100 * ago) / width}%` }, label));
   }
   return h("div", { class: "x-axis", "aria-hidden": "true" }, labels);
 }
@@ -125,7 +128,8 @@ export function chart(series, span, range, fetched) {
   const top = Math.max(Math.ceil(peak / round), 1) * round;
 
   const index = Math.round((cursor ?? 1) * steps);
-  const time = (range.span === "recent" ? preciseClock : clock)(end - (steps - index) * span.step_seconds * 1000);
+  const timeOfDay = range.span === "recent" ? preciseClock : clock;
+  const time = (range.seconds > DAY ? dateTime : timeOfDay)(end - (steps - index) * span.step_seconds * 1000);
   const value = means[index] === null ? "no data" : `${means[index]}${unit}`;
   const reading = `${time} · ${value}${peaks[index] === null ? "" : ` · peak ${peaks[index]}${unit}`}`;
   const mean = Math.round(known.reduce((total, sample) => total + sample, 0) / known.length);

@@ -8,6 +8,7 @@ export const naturalOrder = new Intl.Collator("en", { numeric: true }).compare;
 export const count = new Intl.NumberFormat("en", { maximumFractionDigits: 0 }).format;
 export const clock = new Intl.DateTimeFormat(undefined, { timeStyle: "short", hourCycle: "h23" }).format;
 export const preciseClock = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" }).format;
+export const date = new Intl.DateTimeFormat(undefined, { month: "short", day: "numeric" }).format;
 export const dateTime = new Intl.DateTimeFormat(undefined, {
   dateStyle: "medium",
   timeStyle: "short",

@@ -6,20 +6,14 @@ import { eventTable } from "./events.js";
 import { bytes, dateTime, duration, percent, plural } from "./format.js";
 import { hostGpuTable } from "./gpus.js";
 import { loadShare, note } from "./hosts.js";
-import { route, setOptions } from "./route.js";
+import { DAY, hostRange, rangeButtons } from "./ranges.js";
+import { route } from "./route.js";
 import { capacityCard, freeGpus } from "./summary.js";
 import { badge, bar, card, panel, placeholder, sshCommand } from "./widgets.js";
 
-/** @import { Details, Fields, History, Host } from "./api.js" */
-/** @import { Range } from "./chart.js" */
+/** @import { Details, Fields, Host } from "./api.js" */
+/** @import { Range } from "./ranges.js" */
 /** @import { Child } from "./dom.js" */
-
-/** @type {Record<string, Range>} */
-const RANGES = {
-  "10m": { title: "10 minutes", seconds: 600, tickSeconds: 120, span: "recent" },
-  "1h": { title: "1 hour", seconds: 3600, tickSeconds: 900, span: "day" },
-  "24h": { title: "24 hours", seconds: 86400, tickSeconds: 21600, span: "day" },
-};
 
 /**
  * A panel of names and values. Empty values are omitted, and so is a panel without any.
@@ -64,25 +58,37 @@ function liveCards(host) {
 }
 
 /**
- * @param {Host} host
- * @param {History | null} history
+ * @param {Range} range
+ * @param {Details | undefined} details Undefined while loading.
  * @param {number} fetched
  */
-function charts(host, history, fetched) {
-  if (!history) return [placeholder("No history is available for this host.")];
-  const fallback = host.status === "down" ? "24h" : "10m";
-  const range = RANGES[Object.hasOwn(RANGES, route.range) ? route.range : fallback];
-  const buttons = Object.entries(RANGES).map(([id, option]) =>
-    h("button", { "aria-pressed": String(option === range), onclick: () => setOptions({ range: id }) }, option.title),
+function charts(range, details, fetched) {
+  if (!details) return placeholder("Loading…");
+  const span = details.history?.hosts[0][range.span];
+  if (!span?.figures.length) return placeholder("No history is available for this host in this range.");
+  return h(
+    "div",
+    { class: "panels" },
+    span.figures.map((series) => chart(series, span, range, fetched)),
   );
-  const span = history.hosts[0][range.span];
+}
+
+/**
+ * A host that has been down for more than a day has only its history.
+ * @param {Details | undefined} details
+ * @param {number} fetched
+ */
+function unlistedHostPage(details, fetched) {
+  const title = h("h1", {}, route.host || "Host");
+  if (details && !details.history && !route.range) return [title, placeholder("No host has this name.")];
+  const range = hostRange(undefined);
+  const events = details?.history?.events ?? [];
   return [
-    h("div", { class: "ranges", role: "group", "aria-label": "Time range" }, buttons),
-    h(
-      "div",
-      { class: "panels" },
-      span.figures.map((series) => chart(series, span, range, fetched)),
-    ),
+    title,
+    h("p", { class: "notice neutral" }, "This host has not been seen in the last 24 hours."),
+    rangeButtons(range, DAY),
+    charts(range, details, fetched),
+    events.length > 0 && eventTable(events, fetched),
   ];
 }
 
@@ -133,7 +139,7 @@ function propertyPanels(host, fields) {
  * @param {number} fetched When `details` arrived.
  */
 export function hostPage(host, details, fetched) {
-  if (!host) return [h("h1", {}, route.host || "Host"), placeholder("No host has this name.")];
+  if (!host) return unlistedHostPage(details, fetched);
   const isDown = host.status === "down";
   const labels = Object.entries(host.labels).map(([key, value]) => h("span", { class: "label" }, `${key}=${value}`));
   const events = details?.history?.events ?? [];
@@ -142,7 +148,8 @@ export function hostPage(host, details, fetched) {
     host.status !== "drained" && note(host) && h("p", { class: `notice ${isDown ? "bad" : "warn"}` }, note(host)),
     details?.fields?.drained && drainNotice(details.fields),
     !isDown && liveCards(host),
-    ...(details ? charts(host, details.history, fetched) : [placeholder("Loading…")]),
+    rangeButtons(hostRange(host)),
+    charts(hostRange(host), details, fetched),
     host.gpus.length > 0 && hostGpuTable(host),
     details?.fields && propertyPanels(host, details.fields),
     events.length > 0 && eventTable(events, fetched),

@@ -9,6 +9,7 @@ import { hostPage } from "./host.js";
 import { hostTable } from "./hosts.js";
 import { jobCards, jobTable, matchingJobs, userTotals } from "./jobs.js";
 import { grid, hasRooms, roomMap } from "./map.js";
+import { DAY, hostRange, rangeButtons, requestedSeconds, selectedRange } from "./ranges.js";
 import { link, reloadRoute, route, setOptions } from "./route.js";
 import { summaryCards } from "./summary.js";
 import { placeholder, select } from "./widgets.js";
@@ -53,14 +54,19 @@ function currentHost() {
 }
 
 function detailsQuery() {
-  return String(new URLSearchParams({ name: currentHost()?.name ?? route.host }));
+  const host = currentHost();
+  return String(new URLSearchParams({ name: host?.name ?? route.host, seconds: requestedSeconds(hostRange(host)) }));
+}
+
+function eventsQuery() {
+  return `seconds=${requestedSeconds(selectedRange())}`;
 }
 
 async function refresh() {
   await overview.refresh(String(new URLSearchParams({ q: route.q })));
   if (route.view === "hosts") await trends.refresh();
   else if (route.view === "jobs") await jobs.refresh();
-  else if (route.view === "events") await events.refresh();
+  else if (route.view === "events") await events.refresh(eventsQuery());
   else if (route.view === "host") await details.refresh(detailsQuery());
 }
 
@@ -169,13 +175,12 @@ function jobsPage() {
 
 /** @param {Host[]} hosts */
 function eventLog(hosts) {
-  if (events.value === undefined) return placeholder(events.error || "Loading…");
-  if (events.value === null) return placeholder("The daemon provides no history.");
+  if (events.value === undefined || events.query !== eventsQuery()) return placeholder(events.error || "Loading…");
+  if (events.value === null) return placeholder("The daemon provides no history for this range.");
   const names = new Set(hosts.map((host) => host.name));
   const shown = events.value.events.filter((event) => !route.q || names.has(event.name));
-  return shown.length
-    ? eventTable(shown, events.time)
-    : placeholder(`No events in the last ${duration(events.value.since_seconds)}.`);
+  const seconds = Math.min(events.value.since_seconds, selectedRange().seconds);
+  return shown.length ? eventTable(shown, events.time) : placeholder(`No events in the last ${duration(seconds)}.`);
 }
 
 /**
@@ -194,7 +199,7 @@ function listing(data, hosts) {
     case "gpus":
       return [gpuTable(hosts)];
     case "events":
-      return [eventLog(hosts)];
+      return [rangeButtons(selectedRange(), DAY), eventLog(hosts)];
     default:
       return [placeholder("This view does not exist.")];
   }
@@ -253,6 +258,7 @@ window.addEventListener("keydown", (event) => {
   filter.focus();
 });
 window.addEventListener("redraw", draw);
+window.addEventListener("refresh", refresh);
 document.addEventListener("visibilitychange", poll);
 setInterval(poll, POLL_MS);
 refresh();

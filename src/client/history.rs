@@ -1,0 +1,40 @@
+//! The history requests that reach beyond the last day.
+
+use super::{Client, ClientError};
+use crate::model::{HistoryPeriod, HistoryQuery, HistoryReply, HistorySummary, HostName};
+use crate::wire::client::{Reply, Request};
+
+impl Client {
+    /// The history of the host `name`, or without one, the events of all hosts. For a period within the last day, the
+    /// reply covers that whole day.
+    pub(crate) fn history_of_period(
+        &mut self,
+        name: Option<HostName>,
+        period: HistoryPeriod,
+    ) -> Result<HistoryReply, ClientError> {
+        if period.is_within_day() {
+            return self.history(&name.map_or(HistoryQuery::Events, HistoryQuery::Host));
+        }
+        match self.exchange(&Request::HistoryPeriod(name, period))? {
+            Reply::History(history) => Ok(*history),
+            other => Err(self.history_error(other)),
+        }
+    }
+
+    /// The use of all hosts in `period`.
+    pub(crate) fn history_summary(&mut self, period: HistoryPeriod) -> Result<HistorySummary, ClientError> {
+        match self.exchange(&Request::HistorySummary(period))? {
+            Reply::HistorySummary(summary) => Ok(*summary),
+            other => Err(self.history_error(other)),
+        }
+    }
+
+    fn history_error(&self, reply: Reply) -> ClientError {
+        match reply {
+            Reply::Refused(reason) if reason.starts_with("unknown frame type") => {
+                ClientError::Refused("its version keeps only 24 hours of history, and no summary".to_owned())
+            }
+            other => self.unexpected_reply(other),
+        }
+    }
+}

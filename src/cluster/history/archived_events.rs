@@ -1,0 +1,105 @@
+//! One host's archived events. A text is stored once, so a repeated event takes eight bytes.
+
+use serde::{Deserialize, Serialize};
+
+use super::archive::ALLOCATION_OVERHEAD_BYTES;
+
+/// Problems cannot evict this many state changes: four for each night of a month.
+const PROTECTED_STATE_CHANGES: usize = 120;
+
+/// More than fit in a host's memory limit.
+const EVENTS_MAX: usize = 1_024;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct ArchivedEvents {
+    /// The step of each event and the index of its text, oldest first.
+    entries: Vec<(u32, u16)>,
+    /// The kind of an event, a space and its reason.
+    texts: Vec<Box<str>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ArchivedEvent<'a> {
+    pub step: u64,
+    pub what: &'a str,
+    pub reason: &'a str,
+}
+
+impl ArchivedEvent<'_> {
+    /// The state of the host after the event. `None` for the event of a problem.
+    pub fn state(&self) -> Option<&'static str> {
+        match self.what {
+            "joined" | "back" | "undrained" => Some("up"),
+            what => ["drained", "suspected", "left", "dead"].into_iter().find(|state| *state == what),
+        }
+    }
+}
+
+impl ArchivedEvents {
+    /// The events, oldest first.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = ArchivedEvent<'_>> {
+        self.entries.iter().map(|(step, index)| {
+            let (what, reason) = self.texts[usize::from(*index)].split_once(' ').unwrap_or_default();
+            ArchivedEvent { step: u64::from(*step), what, reason }
+        })
+    }
+
+    pub fn insert(&mut self, step: u64, what: &str, reason: &str) {
+        let text: Box<str> = format!("{what} {reason}").into();
+        let index = self.texts.iter().position(|known| *known == text).unwrap_or(self.texts.len());
+        if index == self.texts.len() {
+            self.texts.reserve_exact(1);
+            self.texts.push(text);
+        }
+
+        let step = u32::try_from(step).unwrap_or(u32::MAX);
+        let position = self.entries.partition_point(|(other, _)| *other <= step);
+        self.entries.reserve_exact(1);
+        self.entries.insert(position, (step, index as u16));
+    }
+
+    pub fn remove_before(&mut self, step: u64) {
+        while self.entries.first().is_some_and(|(first, _)| u64::from(*first) < step) {
+            self.remove(0);
+        }
+    }
+
+    /// Removes the oldest events until the others fit in `bytes`.
+    pub fn shrink_to(&mut self, bytes: usize) {
+        while self.size_bytes() > bytes && !self.entries.is_empty() {
+            let state_changes = self.iter().filter(|event| event.state().is_some()).count();
+            let evicts_state_change = state_changes > PROTECTED_STATE_CHANGES;
+            let position = self.iter().position(|event| event.state().is_some() == evicts_state_change);
+            self.remove(position.unwrap_or(0));
+        }
+    }
+
+    fn remove(&mut self, position: usize) {
+        let (_, removed) = self.entries.remove(position);
+        self.entries.shrink_to_fit();
+        if self.entries.iter().any(|(_, index)| *index == removed) {
+            return;
+        }
+
+        self.texts.remove(removed.into());
+        self.texts.shrink_to_fit();
+        for (_, index) in self.entries.iter_mut().filter(|(_, index)| *index > removed) {
+            *index -= 1;
+        }
+    }
+
+    /// The heap memory that the events occupy.
+    pub fn size_bytes(&self) -> usize {
+        let lists = [self.entries.capacity() * size_of::<(u32, u16)>(), self.texts.capacity() * size_of::<Box<str>>()];
+        let texts = self.texts.iter().map(|text| text.len());
+        texts.chain(lists).map(|bytes| bytes + ALLOCATION_OVERHEAD_BYTES).sum()
+    }
+
+    /// Whether events that were read from a file are usable.
+    pub fn is_consistent(&self) -> bool {
+        (self.texts.len()..=EVENTS_MAX).contains(&self.entries.len())
+            && self.entries.is_sorted_by_key(|(step, _)| *step)
+            && self.entries.iter().all(|(_, index)| usize::from(*index) < self.texts.len())
+            && self.texts.iter().all(|text| text.contains(' '))
+    }
+}

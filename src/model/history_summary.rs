@@ -1,0 +1,88 @@
+//! The use of hosts over a period.
+
+use serde::{Deserialize, Serialize};
+
+use super::node::HostName;
+use super::serde_adapters;
+
+/// The result of `peermon history --all`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct HistorySummary {
+    /// The age of the period's start.
+    pub since_seconds: u64,
+    /// The age of its end.
+    pub until_seconds: u64,
+    /// How far back the history reaches.
+    pub covered_seconds: u64,
+    /// The number of hosts not recorded because of the memory limit.
+    pub unrecorded_hosts: u32,
+    /// The hosts that were up in the period, and those that were down but are still listed.
+    pub hosts: Vec<HostUsage>,
+    /// All these hosts, weighted by their size. Its maxima are those of five-minute or hourly means.
+    pub total: UsageSummary,
+}
+
+/// One host of a summary.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct HostUsage {
+    /// The host name.
+    #[serde(with = "serde_adapters::text")]
+    pub name: HostName,
+    /// Its use.
+    #[serde(flatten)]
+    pub usage: UsageSummary,
+}
+
+/// The use of one host or of all. Means cover the time in which a host was up.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct UsageSummary {
+    /// The latest known size.
+    #[serde(flatten)]
+    pub capacity: HostCapacity,
+    /// The share of the period in which the host is known to have been up or down.
+    pub observed_percent: Option<f64>,
+    /// The share of the observed time in which it was up.
+    pub up_percent: Option<f64>,
+    /// The time in which it was up, in steps of five minutes.
+    pub up_seconds: u64,
+    /// The mean number of running and waiting tasks.
+    pub load_mean: Option<f64>,
+    /// The highest load.
+    pub load_max: Option<f64>,
+    /// The mean share of the memory in use.
+    pub memory_used_percent_mean: Option<f64>,
+    /// The highest share of the memory in use.
+    pub memory_used_percent_max: Option<f64>,
+    /// The mean share of the GPUs that were not free.
+    pub gpus_busy_percent_mean: Option<f64>,
+    /// The highest share of the GPUs that were not free.
+    pub gpus_busy_percent_max: Option<f64>,
+    /// The share of the time in which no GPU was free for a whole five-minute or hourly cell.
+    pub gpus_all_busy_percent: Option<f64>,
+}
+
+/// The size of a host, as far as it is known.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct HostCapacity {
+    /// The number of cores.
+    pub cores: Option<u64>,
+    /// The installed memory.
+    pub memory_total_bytes: Option<u64>,
+    /// The number of GPUs.
+    pub gpus: Option<u64>,
+}
+
+impl HostCapacity {
+    /// Takes unknown values from `earlier`.
+    pub(crate) fn or(self, earlier: Self) -> Self {
+        Self {
+            cores: self.cores.or(earlier.cores),
+            memory_total_bytes: self.memory_total_bytes.or(earlier.memory_total_bytes),
+            gpus: self.gpus.or(earlier.gpus),
+        }
+    }
+}
