@@ -220,6 +220,11 @@ fn check_unexecuted_command(line: &str, install_script: &str) {
         }
         // Another test parses these.
         Some("peermon" | "smarterSSH" | "autoMPIgen") => {}
+        // The installed program, which some systems' sudo finds only by its full path.
+        Some("/usr/local/bin/peermon") => {
+            let arguments: Vec<&str> = args.collect();
+            check_mentioned_commands(&format!("`peermon {}`", arguments.join(" ")));
+        }
         Some("cargo") if args.next() == Some("bench") => {
             let bench = args.nth(1).unwrap_or_default();
             let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("benches").join(bench);
