@@ -10,6 +10,9 @@ const PROTECTED_STATE_CHANGES: usize = 120;
 /// More than fit in a host's memory limit.
 const EVENTS_MAX: usize = 1_024;
 
+/// The list grows and shrinks by this many entries, because each reallocation leaves a hole in the heap.
+const ENTRIES_PER_BLOCK: usize = 32;
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct ArchivedEvents {
     /// The step of each event and the index of its text, oldest first.
@@ -54,7 +57,7 @@ impl ArchivedEvents {
 
         let step = u32::try_from(step).unwrap_or(u32::MAX);
         let position = self.entries.partition_point(|(other, _)| *other <= step);
-        self.entries.reserve_exact(1);
+        self.entries.reserve_exact(ENTRIES_PER_BLOCK - self.entries.len() % ENTRIES_PER_BLOCK);
         self.entries.insert(position, (step, index as u16));
     }
 
@@ -76,7 +79,7 @@ impl ArchivedEvents {
 
     fn remove(&mut self, position: usize) {
         let (_, removed) = self.entries.remove(position);
-        self.entries.shrink_to_fit();
+        self.entries.shrink_to(self.entries.len().next_multiple_of(ENTRIES_PER_BLOCK));
         if self.entries.iter().any(|(_, index)| *index == removed) {
             return;
         }

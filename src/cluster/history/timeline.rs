@@ -101,8 +101,7 @@ impl History {
             .collect()
     }
 
-    /// The timelines of each name, starting with the one that was seen last.
-    pub(super) fn timelines(&self) -> BTreeMap<&HostName, Vec<Timeline<'_>>> {
+    fn timelines_by_id(&self) -> impl Iterator<Item = Timeline<'_>> {
         let mut state_changes: BTreeMap<NodeId, Vec<&StateChange>> = BTreeMap::new();
         for change in &self.events {
             state_changes.entry(change.host).or_default().push(change);
@@ -110,10 +109,9 @@ impl History {
         let mut names: BTreeMap<_, _> = self.archive.hosts.iter().map(|(id, host)| (*id, &host.name)).collect();
         names.extend(self.hosts.iter().map(|(id, ring)| (*id, &ring.name)));
 
-        let mut by_name: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for (id, name) in names {
+        names.into_iter().map(move |(id, name)| {
             let archived = self.archive.hosts.get(&id).map(Box::as_ref);
-            by_name.entry(name).or_default().push(Timeline {
+            Timeline {
                 history: self,
                 id,
                 name,
@@ -121,7 +119,15 @@ impl History {
                 archived,
                 is_down_in_archive: archived.is_some_and(ArchivedHost::is_down),
                 state_changes: state_changes.remove(&id).unwrap_or_default(),
-            });
+            }
+        })
+    }
+
+    /// The timelines of each name, starting with the one that was seen last.
+    pub(super) fn timelines(&self) -> BTreeMap<&HostName, Vec<Timeline<'_>>> {
+        let mut by_name: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for timeline in self.timelines_by_id() {
+            by_name.entry(timeline.name).or_default().push(timeline);
         }
         for timelines in by_name.values_mut() {
             timelines.sort_by_key(|timeline| std::cmp::Reverse(timeline.ring.map(|ring| ring.last_step)));
@@ -148,7 +154,7 @@ impl History {
         let slot = hour_slot(hour);
         let observed = self.observed_cells(slot.clone());
         let read = |host: Timeline<'_>| (host.id, host.name.clone(), host.capacity(), host.read(&slot, &observed));
-        let hosts: Vec<_> = self.timelines().into_values().flatten().map(read).collect();
+        let hosts: Vec<_> = self.timelines_by_id().map(read).collect();
 
         self.archive.advance_to_hour(hour + 1);
         for (id, name, capacity, cell) in hosts {
