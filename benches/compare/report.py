@@ -20,19 +20,23 @@ COLUMNS: list[tuple[str, str, Callable[[Result], float | None]]] = [
     ("Syscalls/s", ".1f", lambda result: result.system_calls),
 ]
 
-# The most that the daemon may use of gmond's CPU time and resident memory. gmond reads no GPUs, so the GPU row has no limit.
-LIMITS = {"CPU %": 0.6, "RSS MiB": 0.8}
+# The most that the daemon may use, relative to other systems. gmond reads no GPUs, so the GPU row has no limit.
+LIMITS = {
+    "gmond": {"CPU %": 0.6, "RSS MiB": 0.8},
+    "baseline": {"CPU %": 1.15, "Sent B/s": 1.15, "Received B/s": 1.15},
+}
 
 
 def missed_limits(size: int, results: list[Result]) -> list[str]:
     by_name = {result.name: result for result in results}
-    if not {"peermon", "gmond"} <= by_name.keys():
-        return []
     missed = []
-    for heading, _, value in COLUMNS:
-        own, other = value(by_name["peermon"]), value(by_name["gmond"])
-        if heading in LIMITS and own and other and own / other > LIMITS[heading]:
-            missed.append(f"{size} hosts: {heading} is {own / other:.2f} of gmond's; the limit is {LIMITS[heading]}")
+    for name, limits in LIMITS.items():
+        if not {"peermon", name} <= by_name.keys():
+            continue
+        for heading, _, value in COLUMNS:
+            own, other = value(by_name["peermon"]), value(by_name[name])
+            if heading in limits and own and other and own / other > limits[heading]:
+                missed.append(f"{size} hosts: {heading} is {own / other:.2f} of {name}'s; the limit is {limits[heading]}")
     return missed
 
 

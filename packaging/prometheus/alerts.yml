@@ -20,7 +20,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has lost contact with all other hosts"
 
-      # Hosts publish free space when it halves, so the forecast is coarse and counts only below 50 GiB.
+      # Older hosts publish free space only when it halves, so the forecast counts only below 50 GiB.
       - alert: PeermonDiskFilling
         expr: >
           peermon_disk_free_bytes < 100 * 2^20
@@ -37,12 +37,27 @@ groups:
         annotations:
           summary: "Check {{ $labels.check }} fails on {{ $labels.instance }}"
 
+      # This includes the warnings that need no configuration, such as memory, disk, io and heat.cpu.
       - alert: PeermonCheckWarning
-        expr: peermon_check_failing{level="warning"} == 1
+        expr: peermon_check_failing{level="warning",check!="oom"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "Check {{ $labels.check }} warns on {{ $labels.instance }}"
+
+      # A host reports a kill for five minutes.
+      - alert: PeermonOutOfMemory
+        expr: peermon_check_failing{check="oom"} == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} ran out of memory and killed a process"
+
+      - alert: PeermonRebootRequired
+        expr: peermon_reboot_required == 1
+        for: 7d
+        labels: { severity: info }
+        annotations:
+          summary: "{{ $labels.instance }} has needed a reboot for a week"
 
       - alert: PeermonGpuFailed
         expr: peermon_gpu_state{state="failed"} == 1

@@ -22,7 +22,7 @@ pub(crate) fn merge_expired_hosts(table: &mut HostTable, expired_hosts: &[HostVi
     table.hosts.extend(expired_hosts.iter().filter(|host| names.insert(host.name.clone())).cloned());
 }
 
-/// A row without metrics for each host that the history records as down. `None` if the daemon keeps no history.
+/// A row for each host that the history records as down. `None` if the daemon keeps no history.
 pub(crate) fn fetch_expired_hosts(settings: &LoadedSettings, daemon: &DaemonSelector) -> Option<Vec<HostView>> {
     let (mut client, mut history, _) =
         settings.request(daemon, |client| client.history(&HistoryQuery::Then(0))).ok()?;
@@ -59,5 +59,15 @@ pub(crate) fn fetch_expired_hosts(settings: &LoadedSettings, daemon: &DaemonSele
             further: OptionalFacts::default(),
         }
     };
-    Some(history.hosts.iter().map(to_host_view).collect())
+
+    // An older daemon keeps no readings.
+    let last_rows = client.down_hosts().map(|table| table.hosts).unwrap_or_default();
+    Some(history.hosts.iter().map(|host| with_last_readings(to_host_view(host), &last_rows)).collect())
+}
+
+fn with_last_readings(host: HostView, last_rows: &[HostView]) -> HostView {
+    match last_rows.iter().filter(|row| row.name == host.name).min_by_key(|row| row.age_hundredths) {
+        Some(row) => HostView { state: host.state, not_offered: true, ..row.clone() },
+        None => host,
+    }
 }

@@ -129,6 +129,14 @@ impl Client {
         }
     }
 
+    /// Returns the last readings of the hosts that are down, including those that have expired from the table.
+    pub(crate) fn down_hosts(&mut self) -> Result<HostTable, ClientError> {
+        match self.exchange(&Request::DownHosts)? {
+            Reply::Hosts(table) => Ok(without_unreachable_addresses(table)),
+            other => Err(self.unexpected_reply(other)),
+        }
+    }
+
     /// Returns the daemon's health and traffic counters.
     pub fn status(&mut self) -> Result<DaemonStatus, ClientError> {
         match self.exchange(&Request::Status)? {

@@ -98,6 +98,8 @@ pub struct DaemonSettings {
     pub has_health_checks: bool,
     /// Whether `checks.sshd` is unset, so that the daemon itself watches for sshd's listener.
     pub has_default_sshd_check: bool,
+    /// How full a file system is when the host warns; `None` if it never does.
+    pub disk_warning_percent: Option<u8>,
     /// The log level.
     pub log: LogLevel,
     /// Doubtful values in the settings file, for the log.
@@ -111,6 +113,8 @@ pub struct UserSharingSettings {
     pub publishes_user_count: bool,
     /// Whether their names are published.
     pub publishes_user_names: bool,
+    /// Whether the names of their heaviest programs are published.
+    pub publishes_program_names: bool,
     /// How the host is treated while its console is in use.
     pub console: ConsolePolicy,
 }
@@ -219,6 +223,7 @@ impl DaemonConfigSources {
             user_sharing: UserSharingSettings {
                 publishes_user_count: host.share_presence.unwrap_or(true),
                 publishes_user_names: host.share_users.unwrap_or(false),
+                publishes_program_names: host.share_programs.unwrap_or(false),
                 console: host.console.map(|ConsoleSetting(policy)| policy).unwrap_or_default(),
             },
             scheduling: SchedulingPolicy {
@@ -229,6 +234,7 @@ impl DaemonConfigSources {
             history_records_users: history.people.unwrap_or(false),
             has_health_checks: sense.checks.as_ref().is_some_and(EnabledChecks::is_any_enabled),
             has_default_sshd_check: sense.checks.as_ref().is_none_or(|checks| checks.sshd.is_none()),
+            disk_warning_percent: sense.disk_warning_percent(),
             monitored_dirs: sense
                 .paths
                 .unwrap_or_default()

@@ -103,6 +103,8 @@ table! {
         share_presence: bool,
         /// Whether user names are published.
         share_users: bool,
+        /// Whether the names of the heaviest programs are published.
+        share_programs: bool,
         /// The most GPUs that one user can reserve on this host.
         #[serde(deserialize_with = "deserialize_parsed")]
         max_gpus_per_user: Count,
@@ -449,10 +451,12 @@ mod tests {
             console = "exclude"
             share_presence = false
             share_users = true
+            share_programs = true
             max_gpus_per_user = 2
             max_job_time = "2d"
             [sense]
             paths.scratch = "/scratch"
+            disk_warning = 90
             gpu_idle_memory = 5
             gpu_idle_processes = 1
             gpu_integrated = true

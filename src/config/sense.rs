@@ -82,6 +82,33 @@ impl EnabledChecks {
     }
 }
 
+/// How full a file system is when its host begins to warn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskWarningPercent(pub u8);
+
+impl FromStr for DiskWarningPercent {
+    type Err = ValueError;
+
+    fn from_str(text: &str) -> Result<Self, ValueError> {
+        match text.trim().trim_end_matches('%').parse() {
+            Ok(percent @ 1..=100) => Ok(Self(percent)),
+            Ok(_) | Err(_) => Err(ValueError::expected(text, "a percentage in use (1 to 100)")),
+        }
+    }
+}
+
+impl Sense {
+    const DEFAULT_DISK_WARNING_PERCENT: u8 = 95;
+
+    /// The threshold of the disk warnings, unless `checks.disk` turns them off.
+    pub(super) fn disk_warning_percent(&self) -> Option<u8> {
+        if self.checks.as_ref().is_some_and(|checks| checks.disk == Some(CheckAction::Off)) {
+            return None;
+        }
+        Some(self.disk_warning.map_or(Self::DEFAULT_DISK_WARNING_PERCENT, |DiskWarningPercent(percent)| percent))
+    }
+}
+
 /// The directories whose free space is published, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MonitoredDirs(pub BTreeMap<String, PathBuf>);
@@ -112,6 +139,9 @@ table! {
     Sense {
         /// `NAME = DIRECTORY` entries whose free space is published.
         paths: MonitoredDirs,
+        /// The percentage of a file system's space or inodes in use from which the host warns.
+        #[serde(deserialize_with = "deserialize_parsed")]
+        disk_warning: DiskWarningPercent,
         /// The percentage of memory in use up to which a GPU is free.
         gpu_idle_memory: u8,
         /// The number of compute processes up to which a GPU is free.

@@ -17,6 +17,7 @@ use super::command::{CoreCommand, ReloadedConfig};
 use super::file_limit::LOW_FILE_LIMIT_THRESHOLD;
 use super::files::ConfigFilesInUse;
 use super::gpu_locks::GpuLocks;
+use super::last_rows::LastRows;
 use super::log::{self, RejectedDatagramLogger};
 use super::net::address::AddressTracker;
 use super::net::job_list::{JobListService, LocalUserContext};
@@ -27,9 +28,11 @@ use super::placements::RecentPlacements;
 use super::reload::ReloadState;
 use super::reservations::{self, ReservationService};
 use super::sensors::Sensors;
+use super::sensors::consumers::ConsumerTracker;
 use super::sensors::external::ExternalFacts;
 use super::sensors::health::HealthState;
 use super::sensors::sshd::SshdCheck;
+use super::sensors::warnings::Warnings;
 use super::shared::SharedState;
 use super::startup;
 use super::store::drain::DrainRecord;
@@ -69,6 +72,7 @@ pub(super) struct CoreThread {
     pub snapshot_replies: Sender<Snapshot>,
     /// The rows of the last snapshot, reused if unchanged.
     pub rows: Vec<Arc<Row>>,
+    pub last_rows: LastRows,
     /// `None` if history is disabled.
     pub history: Option<HistorySampleSender>,
     /// Set when a reload is requested.
@@ -90,6 +94,8 @@ pub(super) struct CoreThread {
     /// The drain state caused by health checks.
     pub health: HealthState,
     pub sshd_check: SshdCheck,
+    pub warnings: Warnings,
+    pub consumers: ConsumerTracker,
     /// Jobs that local clients placed recently.
     pub recent_placements: RecentPlacements,
     /// Number of facts that do not fit in the host metadata.
@@ -210,6 +216,9 @@ impl CoreThread {
 
     /// Starts a sample if one is due, and publishes a finished one.
     fn poll_sensors(&mut self) {
+        if self.consumers.collect(clock::now()) {
+            self.transport.handle_input(NodeInput::LocalStateChanged);
+        }
         while std::mem::take(&mut self.transport.is_sample_due) {
             match self.sensors.take_initial_sample() {
                 Some(sample) => self.publish_sample(sample),
@@ -222,7 +231,15 @@ impl CoreThread {
     }
 
     fn publish_sample(&mut self, sample: HostFacts) {
-        let sample = self.apply_configured_overrides(sample);
+        let sharing = self.settings.user_sharing;
+        if let Some(busy_cpu_hundredths) = self.sensors.busy_cpu_hundredths() {
+            self.consumers.measure_if_due(clock::now(), &sample, busy_cpu_hundredths, sharing);
+        }
+
+        let mut sample = self.apply_configured_overrides(sample);
+        if let Some(consumers) = self.consumers.to_publish(sharing) {
+            consumers.add_to_facts(&mut sample, self.address_tracker.metadata_bytes_available());
+        }
         reservations::update_ledger(&mut self.transport, &self.settings, &sample);
         self.transport.publish_local_sample(&sample);
     }
@@ -253,6 +270,7 @@ impl CoreThread {
     fn current_rows(&mut self, now: Timestamp) -> Vec<Arc<Row>> {
         self.rows = self.transport.membership.node().host_table_rows(now, &self.rows);
         self.rows.retain(|row| !row.card.endpoint.address.is_unspecified());
+        self.last_rows.update(now, &self.rows);
         self.rows.clone()
     }
 
@@ -270,6 +288,7 @@ impl CoreThread {
             request,
             local_id: node.id(),
             rows,
+            down_rows: self.last_rows.to_vec(),
             summary: node.summary(now),
             has_cluster_key: session.uses_cluster_key(),
             rejected_datagram_counts: session.reject_counts(),
@@ -421,6 +440,7 @@ impl CoreThread {
             user_settings.publishes_user_names,
         );
         self.drain_record.iter().for_each(|drain_record| drain_record.add_to_facts(&mut sample));
+        self.add_warnings(&mut sample);
         if self.settings.has_default_sshd_check
             && !self.settings.is_monitor_only
             && let Some(reading) = self.sensors.sshd()
@@ -439,6 +459,14 @@ impl CoreThread {
             warn!("host metadata is too large, so {omitted_fact_count} facts are omitted; use fewer or shorter labels");
         }
         sample
+    }
+
+    fn add_warnings(&mut self, sample: &mut HostFacts) {
+        let now = clock::now();
+        if self.warnings.is_update_due(now) {
+            self.warnings.update(now, sample, &self.sensors.symptoms(now), self.settings.disk_warning_percent);
+        }
+        facts::add_warnings(self.warnings.current(), sample);
     }
 
     /// Follows changes of the host name, which DHCP may set after startup. A configured name takes precedence.

@@ -11,7 +11,7 @@ use crate::model::reservation::QueueRequest;
 pub const DEMO_USERS_VAR: &str = "PEERMON_DEMO_USERS";
 
 /// Their uids start here, in a range that systemd keeps free of accounts.
-const FIRST_DEMO_UID: u32 = 1 << 31;
+pub const FIRST_DEMO_UID: u32 = 1 << 31;
 
 static DEMO_USER_NAMES: LazyLock<Vec<String>> =
     LazyLock::new(|| env::var(DEMO_USERS_VAR).iter().flat_map(|names| names.split(',')).map(str::to_owned).collect());

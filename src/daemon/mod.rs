@@ -15,6 +15,7 @@ mod file_limit;
 mod files;
 mod gpu_locks;
 mod hints;
+mod last_rows;
 mod log;
 mod net;
 mod notify;
@@ -45,7 +46,7 @@ use crate::os::process::privileges;
 use crate::os::process::restarts::FailedStartCounter;
 use crate::os::shell;
 
-pub use demo_users::DEMO_USERS_VAR;
+pub use demo_users::{DEMO_USERS_VAR, FIRST_DEMO_UID};
 pub use files::{ConfigFileError, load_keyring, load_seeds, load_valid_ips, trusted_owners};
 pub(crate) use hints::{file_error_hint, settings_error_hint};
 pub use net::address::{IdentityError, address_preference};

@@ -15,15 +15,18 @@ use super::command::CoreCommand;
 use super::core::CoreThread;
 use super::files::ConfigFilesInUse;
 use super::gpu_locks::GpuLocks;
+use super::last_rows::LastRows;
 use super::log::Log;
 use super::net::transport::Transport;
 use super::net::{address, seeds};
 use super::placements::RecentPlacements;
 use super::sensors::Sensors;
+use super::sensors::consumers::ConsumerTracker;
 use super::sensors::external::ExternalFacts;
 use super::sensors::health::HealthState;
 use super::sensors::helper::{self, CHECKS_DIR, FACTS_DIR, HelperProcessKind};
 use super::sensors::sshd::SshdCheck;
+use super::sensors::warnings::Warnings;
 use super::shared::SharedState;
 use super::stalls::StallTracker;
 use super::startup::{Listeners, StartError, StartupResources};
@@ -164,6 +167,9 @@ impl Threads {
             sensors,
             omitted_fact_count: 0,
             health: HealthState::default(),
+            warnings: Warnings::default(),
+            consumers: ConsumerTracker::new(machine.clone(), settings.scope),
+            last_rows: LastRows::default(),
             sshd_check: SshdCheck::new(now, drain_path.with_extension("sshd")),
             recent_placements: RecentPlacements::default(),
             drain_record: drain::read(&drain_path),

@@ -3,7 +3,11 @@
 //! A body starts with the mandatory facts, one item each, in order of fact number. Each optional fact follows as its
 //! number and a byte string, in ascending order. Absent facts take no space.
 
+use std::borrow::Cow;
+
 use super::FACTS;
+use super::activity::ACTIVITY_FACT;
+use super::custom::ORIGINAL_TEXT_FACT;
 use super::fact::{Encoding, FactKind};
 use crate::model::cbor::limits::REPORT_LEN_MAX;
 use crate::model::cbor::{CborError, Reader, Writer};
@@ -66,14 +70,16 @@ impl HostFacts {
     /// Encodes the report body.
     #[must_use]
     pub fn encode_report(&self) -> Body {
-        let body = self.write(FactKind::Report, &self.report_facts);
-        if REPORT_HEADER_BYTES_MAX + body.0.len() <= REPORT_LEN_MAX {
-            return body;
+        let mut facts = Cow::Borrowed(&self.report_facts);
+        let mut body = self.write(FactKind::Report, &facts);
+        // An oversized report would not be sent at all.
+        for expendable in [ACTIVITY_FACT.number, ORIGINAL_TEXT_FACT.number] {
+            if REPORT_HEADER_BYTES_MAX + body.0.len() > REPORT_LEN_MAX {
+                facts.to_mut().remove(expendable);
+                body = self.write(FactKind::Report, &facts);
+            }
         }
-        // An oversized report would not be sent at all. The spelling of custom numbers is expendable.
-        let mut essential_facts = self.report_facts.clone();
-        essential_facts.remove(super::custom::ORIGINAL_TEXT_FACT.number);
-        self.write(FactKind::Report, &essential_facts)
+        body
     }
 
     /// Encodes the metadata body.

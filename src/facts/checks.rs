@@ -145,12 +145,27 @@ impl HealthCheckResult {
 
 /// Adds the warning of the default sshd check to the results in this host's facts, ahead of other warnings.
 pub fn mark_sshd_missing(facts: &mut HostFacts) {
-    let extra_results = facts.metadata_facts.get(EXTRA_CHECK_RESULTS_FACT_NUMBER).and_then(read_extra_results);
     let mut results =
         vec![HealthCheckResult { level: HealthCheckLevel::Warning, reason: SSHD_MISSING_REASON.to_owned() }];
-    results.extend(HealthCheckResult::from_facts(facts).into_iter().chain(extra_results.unwrap_or_default()));
+    results.extend(results_in_facts(facts));
     results.sort_by_key(|result| std::cmp::Reverse(result.level));
     HealthCheckResult::add_results_to_facts(&results, facts);
+}
+
+/// Appends the daemon's own `warnings` to the results in this host's facts. A check with the same name takes precedence.
+pub fn add_warnings(mut warnings: Vec<HealthCheckResult>, facts: &mut HostFacts) {
+    if warnings.is_empty() {
+        return;
+    }
+    let mut results = results_in_facts(facts);
+    warnings.retain(|warning| results.iter().all(|result| result.name_and_message().0 != warning.name_and_message().0));
+    results.extend(warnings);
+    HealthCheckResult::add_results_to_facts(&results, facts);
+}
+
+fn results_in_facts(facts: &HostFacts) -> Vec<HealthCheckResult> {
+    let extra_results = facts.metadata_facts.get(EXTRA_CHECK_RESULTS_FACT_NUMBER).and_then(read_extra_results);
+    HealthCheckResult::from_facts(facts).into_iter().chain(extra_results.unwrap_or_default()).collect()
 }
 
 /// Whether `host` reports that its sshd no longer listens.

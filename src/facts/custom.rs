@@ -222,6 +222,12 @@ pub fn program_error_from_host(host: &HostView) -> Option<String> {
         .map(str::to_owned)
 }
 
+/// Whether this host's facts include such a problem.
+#[must_use]
+pub fn has_fact_program_error(facts: &HostFacts) -> bool {
+    facts.metadata_facts.get(PROGRAM_ERROR_FACT_NUMBER).is_some_and(|error| !error.is_empty())
+}
+
 /// Whether the helper for `facts.d` and the health checks reports on `host`. It sends this fact even without an error.
 #[must_use]
 pub fn has_program_helper(host: &HostView) -> bool {

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::{CustomValue, FACTS, Gpu};
+use super::{Consumer, CustomValue, FACTS, Gpu};
 use crate::model::{HostView, Label};
 
 /// One column, or one member of a JSON object.
@@ -51,10 +51,14 @@ pub enum Unit {
     JobsPerCore,
     /// An amount of memory or disk space.
     Bytes,
+    /// Bytes per second.
+    ByteRate,
     /// A map from names to byte counts.
     NamedByteCounts,
     /// A list of GPUs.
     GpuList,
+    /// A list of consumers.
+    ConsumerList,
     /// A map from names to numbers or strings.
     Facts,
     /// An age in hundredths of a second.
@@ -67,7 +71,7 @@ impl Unit {
     /// Whether it is compared as a number.
     #[must_use]
     pub fn is_number(self) -> bool {
-        !matches!(self, Self::Text | Self::State | Self::TextList | Self::Labels | Self::Flag)
+        !matches!(self, Self::Text | Self::State | Self::TextList | Self::Labels | Self::Flag | Self::ConsumerList)
     }
 
     /// The number of stored units per displayed unit. For example, load is stored in hundredths.
@@ -85,6 +89,8 @@ impl Unit {
             | Self::Bytes
             | Self::NamedByteCounts
             | Self::GpuList
+            | Self::ByteRate
+            | Self::ConsumerList
             | Self::Facts
             | Self::Seconds => 1,
         }
@@ -106,6 +112,8 @@ pub enum Value<'a> {
     NamedByteCounts(Vec<(String, Option<u64>)>),
     /// A list of GPUs.
     GpuList(Vec<Gpu>),
+    /// A list of consumers.
+    ConsumerList(Vec<Consumer>),
     /// A map from names to custom values.
     Facts(Vec<(String, Option<CustomValue>)>),
     /// A boolean.
@@ -226,6 +234,7 @@ pub enum HostDetailSection {
     Cpu,
     Memory,
     Disks,
+    Network,
     Users,
     Health,
     CustomFacts,

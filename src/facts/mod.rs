@@ -5,8 +5,10 @@
 //! CSV, JSON, completions, the man page's list and the names in `peermonlib` are generated from [`FIELDS`], which is
 //! derived from the facts.
 
+mod activity;
 mod body;
 mod checks;
+mod consumers;
 mod contact;
 mod cores;
 mod custom;
@@ -37,13 +39,16 @@ mod users;
 mod varint;
 mod view;
 
+pub use activity::Activity;
 pub use body::{HostFacts, Load};
 pub use checks::{
-    HealthCheckLevel, HealthCheckResult, ignore_missing_sshd, lacks_sshd, mark_sshd_missing, may_drain_local_host,
+    HealthCheckLevel, HealthCheckResult, add_warnings, ignore_missing_sshd, lacks_sshd, mark_sshd_missing,
+    may_drain_local_host,
 };
+pub use consumers::{CONSUMERS_MAX, Consumer, Consumers, Usage};
 pub use custom::{
     CustomFact, CustomFactError, CustomValue, add_custom_facts, add_fact_program_error, from_host as custom_facts_of,
-    has_program_helper, parse_quantity, program_error_from_host as custom_error_of,
+    has_fact_program_error, has_program_helper, parse_quantity, program_error_from_host as custom_error_of,
     text_values_from_host as custom_text_of,
 };
 pub use drain::{
@@ -108,6 +113,9 @@ pub const FACTS: &[Fact] = &[
     custom::PROGRAM_ERROR_FACT,
     isolation::ISOLATED_HOST_FACT,
     checks::EXTRA_CHECK_RESULTS_FACT,
+    activity::ACTIVITY_FACT,
+    space::PRECISE_SPACE_FACT,
+    consumers::CONSUMERS_FACT,
     #[cfg(feature = "test-fact")]
     memory_used::MEMORY_USED_FACT,
 ];

@@ -12,7 +12,7 @@ use crate::model::HostView;
 const FACT_NUMBER: u32 = 17;
 
 /// Lower values are reported as 0.
-const REPORTED_PERCENT_MIN: u8 = 5;
+pub(super) const REPORTED_PERCENT_MIN: u8 = 5;
 
 pub(super) const PRESSURE_FACT: Fact =
     Fact::optional(FACT_NUMBER, FactKind::Report, FIELDS, |bytes| read(bytes).is_some(), |_, _| false);
@@ -43,7 +43,7 @@ const FIELDS: &[Field] = &[
         Unit::Count,
         |host| number(Pressure::from_host(host).map(|pressure| pressure.io)),
     )
-    .with_detail_row(HostDetailSection::Disks, "I/O pressure")
+    .with_detail_row(HostDetailSection::Disks, "All tasks wait")
     .may_be_unknown(),
 ];
 

@@ -60,6 +60,12 @@ impl SchedulingPolicy {
         })
     }
 
+    /// Whether `host` answers requests for its jobs. One that is down or runs an older version does not.
+    #[must_use]
+    pub fn can_list_jobs(host: &HostView) -> bool {
+        host.state.is_available() && Self::from_host(host).is_some()
+    }
+
     /// Adds the policy to this host's facts.
     pub fn add_to_facts(self, facts: &mut HostFacts) {
         let numbers = [

@@ -1,13 +1,20 @@
 //! Free disk space and swap use, one byte each in the host metadata. A change is broadcast when a value doubles or
-//! halves, at most once a minute.
+//! halves. A second fact has the precise free space, which older versions do not read.
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
 use super::fields::{Field, HostDetailSection, Unit, Value, number};
 use super::varint::amount;
 use crate::model::HostView;
+use crate::model::cbor::{Reader, Writer};
 
 const FACT_NUMBER: u32 = 22;
+
+/// Layout: the free KiB of each directory of the first fact, as optional CBOR integers.
+const PRECISE_FACT_NUMBER: u32 = 50;
+
+/// The precise free space is broadcast when it changes by one part in this many.
+const PRECISE_CHANGE_DIVISOR: u64 = 32;
 
 /// The name under which the free space of `/tmp` is reported.
 pub const TMP_DIR_NAME: &str = "tmp";
@@ -20,13 +27,21 @@ pub const DIR_NAME_LEN_MAX: usize = 12;
 pub(super) const DISK_SPACE_FACT: Fact =
     Fact::optional(FACT_NUMBER, FactKind::Metadata, FIELDS, |bytes| read(bytes).is_some(), is_urgent_change);
 
+pub(super) const PRECISE_SPACE_FACT: Fact = Fact::optional(
+    PRECISE_FACT_NUMBER,
+    FactKind::Metadata,
+    &[],
+    |bytes| read_precise(bytes).is_some(),
+    is_urgent_precise_change,
+);
+
 const FIELDS: &[Field] = &[
     Field::new("swap_used_bytes", "SWAPPED", "swap space in use, rounded down by up to a sixth", Unit::Bytes, |host| {
         number(from_host(host).and_then(|space| space.swap_used))
     })
     .with_detail_row(HostDetailSection::Memory, "Swap used")
     .may_be_unknown(),
-    Field::new("tmp_free_bytes", "TMP", "free space in /tmp, rounded down by up to a sixth", Unit::Bytes, |host| {
+    Field::new("tmp_free_bytes", "TMP", "free space in /tmp", Unit::Bytes, |host| {
         number(from_host(host).and_then(|space| space.free.first().and_then(|(_, free)| *free)))
     })
     .with_detail_row(HostDetailSection::Disks, "Free in /tmp")
@@ -56,7 +71,12 @@ pub struct DiskSpace<'a> {
 /// The values that `host` reports.
 #[must_use]
 pub fn from_host(host: &HostView) -> Option<DiskSpace<'_>> {
-    read(host.further.get(FACT_NUMBER)?)
+    let mut space = read(host.further.get(FACT_NUMBER)?)?;
+    let precise_sizes = host.further.get(PRECISE_FACT_NUMBER).and_then(read_precise).unwrap_or_default();
+    for ((_, free), precise) in space.free.iter_mut().zip(precise_sizes) {
+        *free = precise.or(*free);
+    }
+    Some(space)
 }
 
 /// The free bytes in the named directory, if `host` reports them.
@@ -71,14 +91,43 @@ impl DiskSpace<'_> {
         let tmp_free_bytes = self.free.iter().find(|(name, _)| *name == TMP_DIR_NAME).and_then(|(_, free)| *free);
         let dirs = self.free.iter().filter(|(name, _)| *name != TMP_DIR_NAME).take(MONITORED_DIRS_MAX);
         let mut bytes = vec![amount::write(self.swap_used), amount::write(tmp_free_bytes)];
+        let mut precise = Writer::default();
+        write_precise(&mut precise, tmp_free_bytes);
         for (name, free) in dirs {
+            write_precise(&mut precise, *free);
             bytes.extend([amount::write(*free), name.len() as u8]);
             bytes.extend(name.bytes());
         }
         if bytes != [amount::UNKNOWN_SIZE_CODE; 2] {
             facts.metadata_facts.put(FACT_NUMBER, &bytes);
+            facts.metadata_facts.put(PRECISE_FACT_NUMBER, &precise.into_bytes());
         }
     }
+}
+
+/// As in the first fact, less than 1 MiB counts as nothing.
+fn write_precise(out: &mut Writer, bytes: Option<u64>) {
+    out.optional_uint(bytes.map(|bytes| if bytes < 1 << 20 { 0 } else { bytes >> 10 }));
+}
+
+fn read_precise(bytes: &[u8]) -> Option<[Option<u64>; 1 + MONITORED_DIRS_MAX]> {
+    let mut reader = Reader::new(bytes);
+    let mut sizes = [None; 1 + MONITORED_DIRS_MAX];
+    for size in &mut sizes {
+        if !reader.is_empty() {
+            *size = reader.optional_uint::<u64>().ok()?.map(|kib| kib.saturating_mul(1 << 10));
+        }
+    }
+    Some(sizes)
+}
+
+fn is_urgent_precise_change(published: &HostFacts, current: &HostFacts) -> bool {
+    let sizes =
+        |facts: &HostFacts| facts.metadata_facts.get(PRECISE_FACT_NUMBER).and_then(read_precise).unwrap_or_default();
+    sizes(published).into_iter().zip(sizes(current)).any(|pair| match pair {
+        (Some(published), Some(current)) => published.abs_diff(current) > current / PRECISE_CHANGE_DIVISOR,
+        (published, current) => published != current,
+    })
 }
 
 fn read(bytes: &[u8]) -> Option<DiskSpace<'_>> {

@@ -27,7 +27,9 @@ pub(super) mod amount {
 
     pub fn write(bytes: Option<u64>) -> u8 {
         bytes.map_or(UNKNOWN_SIZE_CODE, |bytes| {
-            (0..=SIZE_CODE_MAX).rev().find(|code| size_code_to_bytes(*code) <= bytes).unwrap_or(0)
+            // Skips the doublings above that of `bytes`, because this runs for every sample.
+            let doublings = (bytes >> 20).checked_ilog2().map_or(0, |log| log as u8 + 1);
+            (0..=SIZE_CODE_MAX.min(4 * doublings)).rev().find(|code| size_code_to_bytes(*code) <= bytes).unwrap_or(0)
         })
     }
 

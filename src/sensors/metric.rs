@@ -4,9 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::activity::Counters;
 use super::cgroup::CgroupLimits;
 use super::condition::HostCondition;
 use super::cpus::CPU_DIRECTORY;
+use super::disk_usage::DiskUsage;
 use super::drain_files::DrainFile;
 use super::machine::LocalMachine;
 use super::mounts::MountTable;
@@ -14,6 +16,9 @@ use super::procfs::Memory;
 use super::sshd::SshdReading;
 use super::users::LoggedInUsers;
 use crate::facts::{Pressure, TMP_DIR_NAME};
+
+/// The name under which `/` is read. Its free space can cause a warning, but is not published.
+pub const ROOT_DIR_NAME: &str = "/";
 
 /// A metric, or a group of metrics with one source.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +39,8 @@ pub enum Metric {
     Limits,
     /// Pressure stall information.
     Pressure,
+    /// CPU time, transferred bytes and out-of-memory kills.
+    Activity,
     /// Logged-in users.
     Users,
     /// Pending reboot, thermal throttling and the presence of GPUs.
@@ -63,8 +70,10 @@ pub enum MetricValue {
     Uptime(Option<Duration>),
     /// If `None`, the usable CPUs and memory are unknown.
     Limits(Option<CgroupLimits>),
-    /// `None` if the kernel does not report pressure.
-    Pressure(Option<Pressure>),
+    /// The pressure and the `some` value for I/O, if the kernel reports them.
+    Pressure(Option<(Pressure, Option<u8>)>),
+    /// The current counters.
+    Activity(Counters),
     /// `None` if the host does not record logins.
     Users(Option<LoggedInUsers>),
     /// The host's condition.
@@ -73,8 +82,8 @@ pub enum MetricValue {
     DrainFile(Option<DrainFile>),
     /// Where sshd listens.
     Sshd(SshdReading),
-    /// A directory's name and free bytes.
-    FreeSpace(Arc<str>, Option<u64>),
+    /// A directory's name and the state of its file system.
+    FreeSpace(Arc<str>, Option<DiskUsage>),
 }
 
 impl Metric {
@@ -83,11 +92,19 @@ impl Metric {
     pub fn all(machine: &LocalMachine, dirs: impl IntoIterator<Item = (Arc<str>, PathBuf)>) -> Vec<Self> {
         let basic_metrics = [Self::Mounts, Self::Memory, Self::Cores, Self::Uptime, Self::Limits];
         let optional_metrics =
-            [Self::Pressure, Self::Users, Self::DrainFile, Self::Sshd, Self::Condition, Self::Topology];
+            [Self::Pressure, Self::Activity, Self::Users, Self::DrainFile, Self::Sshd, Self::Condition, Self::Topology];
         let tmp = machine.uses_real_proc.then(|| Self::FreeSpace(TMP_DIR_NAME.into(), "/tmp".into()));
+        let root = machine.uses_real_proc.then(|| Self::FreeSpace(ROOT_DIR_NAME.into(), "/".into()));
         let dirs = dirs.into_iter().map(|(name, path)| Self::FreeSpace(name, path));
         // The load comes last, so that the thread that requested the sample is asleep and not counted as runnable.
-        basic_metrics.into_iter().chain(optional_metrics).chain(tmp).chain(dirs).chain([Self::Load]).collect()
+        basic_metrics
+            .into_iter()
+            .chain(optional_metrics)
+            .chain(tmp)
+            .chain(root)
+            .chain(dirs)
+            .chain([Self::Load])
+            .collect()
     }
 
     /// The main file or directory that is read.
@@ -101,6 +118,7 @@ impl Metric {
             Self::Uptime => machine.proc.join("uptime"),
             Self::Limits => machine.proc.join("self/cgroup"),
             Self::Pressure => machine.proc.join("pressure"),
+            Self::Activity => machine.proc.join("stat"),
             Self::Topology => machine.sys.join(CPU_DIRECTORY),
             Self::Users => machine.run.join("systemd/sessions"),
             Self::DrainFile => machine.etc.join("nologin"),

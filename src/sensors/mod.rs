@@ -5,10 +5,13 @@
 //! (docs/internals/failures.md).
 #![allow(clippy::disallowed_methods, reason = "I/O layer: reads kernel interfaces")]
 
+mod activity;
 mod cgroup;
 pub mod checks;
 mod condition;
+pub mod consumers;
 mod cpus;
+mod disk_usage;
 mod drain_files;
 pub mod gpu;
 mod machine;
@@ -27,9 +30,10 @@ mod tests;
 mod users;
 mod utmp;
 
+pub use disk_usage::DiskUsage;
 pub use machine::{LocalMachine, SystemdSlice};
-pub use metric::{Metric, MetricValue};
+pub use metric::{Metric, MetricValue, ROOT_DIR_NAME};
 pub use probe::MetricProbe;
-pub use reading::{Readings, sample};
+pub use reading::{Readings, Symptoms, sample};
 pub use source::{OpenFileLimit, ReadContext};
 pub use sshd::SshdReading;

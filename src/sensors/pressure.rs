@@ -14,12 +14,15 @@ impl PressureFiles {
         Self(["cpu", "memory", "io"].map(|file| CachedFile::optional(proc.join("pressure").join(file))))
     }
 
-    /// `None` if the kernel does not report pressure.
-    pub fn read(&mut self, cx: &ReadContext<'_>) -> Option<Pressure> {
+    /// Also returns the `some` value for I/O. `None` if the kernel does not report pressure.
+    pub fn read(&mut self, cx: &ReadContext<'_>) -> Option<(Pressure, Option<u8>)> {
         let [cpu, memory, io] = &mut self.0;
         let read = |file: &mut CachedFile, line: &str| parse_avg10(&file.read_text(cx)?, line);
+        let io = io.read_text(cx)?;
         // "full" is undefined for the CPUs of a whole machine. Memory and I/O matter when all tasks stall.
-        Some(Pressure { cpu: read(cpu, "some")?, memory: read(memory, "full")?, io: read(io, "full")? })
+        let pressure =
+            Pressure { cpu: read(cpu, "some")?, memory: read(memory, "full")?, io: parse_avg10(&io, "full")? };
+        Some((pressure, parse_avg10(&io, "some")))
     }
 }
 

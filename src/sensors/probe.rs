@@ -1,13 +1,14 @@
 //! Reads one metric repeatedly, keeping its open files and cached results between samples.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::activity::CounterFiles;
 use super::cgroup::Cgroups;
-use super::checks::stat_file_system;
 use super::condition::HostCondition;
 use super::cpus::{LogicalCpuCounter, PhysicalCoreCounter};
+use super::disk_usage::DiskUsage;
 use super::drain_files::DrainFile;
 use super::machine::LocalMachine;
 use super::metric::{Metric, MetricValue};
@@ -24,6 +25,9 @@ const SHORT_SAMPLE_PERIOD: Duration = Duration::from_secs(5);
 
 /// For settings that an administrator changes: online CPUs and cgroup limits.
 const MEDIUM_SAMPLE_PERIOD: Duration = Duration::from_secs(10);
+
+/// For rates: the default report interval. The kernel sums these counters over all CPUs for each read.
+const RATE_SAMPLE_PERIOD: Duration = Duration::from_secs(20);
 
 /// For state that changes slowly or is host metadata, where an update costs each peer as much as ten reports.
 const LONG_SAMPLE_PERIOD: Duration = Duration::from_secs(60);
@@ -47,6 +51,7 @@ enum MetricReader {
     Uptime(CachedFile),
     Limits(Box<Cgroups>),
     Pressure(Box<PressureFiles>),
+    Activity(Box<CounterFiles>),
     Users(LoginSessionReader),
     Condition,
     DrainFile,
@@ -65,6 +70,7 @@ impl MetricReader {
             Metric::Uptime => Self::Uptime(CachedFile::required(metric.path(machine))),
             Metric::Limits => Self::Limits(Box::new(Cgroups::new(machine))),
             Metric::Pressure => Self::Pressure(Box::new(PressureFiles::new(&machine.proc))),
+            Metric::Activity => Self::Activity(Box::new(CounterFiles::new(machine))),
             Metric::Users => Self::Users(LoginSessionReader::default()),
             Metric::Condition => Self::Condition,
             Metric::DrainFile => Self::DrainFile,
@@ -101,7 +107,11 @@ impl MetricProbe {
             MetricReader::Limits(_) => MEDIUM_SAMPLE_PERIOD,
             MetricReader::Cores(cpus) => period_if_kernel_file(&cpus.cpuinfo, MEDIUM_SAMPLE_PERIOD),
             MetricReader::Uptime(file) => period_if_kernel_file(file, LONG_SAMPLE_PERIOD),
+            MetricReader::Activity(files) if files.has_rates() => {
+                period_if_kernel_file(&files.stat, RATE_SAMPLE_PERIOD).max(SHORT_SAMPLE_PERIOD)
+            }
             MetricReader::Mounts(_)
+            | MetricReader::Activity(_)
             | MetricReader::Pressure(_)
             | MetricReader::Users(_)
             | MetricReader::DrainFile
@@ -142,19 +152,14 @@ impl MetricProbe {
             }
             MetricReader::Limits(cgroups) => MetricValue::Limits(Some(cgroups.read(machine, cx))),
             MetricReader::Pressure(files) => MetricValue::Pressure(files.read(cx)),
+            MetricReader::Activity(files) => MetricValue::Activity(files.read(cx)),
             MetricReader::Users(sessions) => MetricValue::Users(sessions.read(machine)),
             MetricReader::DrainFile => MetricValue::DrainFile(DrainFile::find(machine)),
             MetricReader::Sshd(reader) => {
                 MetricValue::Sshd(SshdReading { read_at: cx.now, addresses: reader.read(machine, cx) })
             }
             MetricReader::Condition => MetricValue::Condition(HostCondition::read(machine)),
-            MetricReader::FreeSpace(name, path) => MetricValue::FreeSpace(Arc::clone(name), free_bytes(path)),
+            MetricReader::FreeSpace(name, path) => MetricValue::FreeSpace(Arc::clone(name), DiskUsage::read(path)),
         }
     }
-}
-
-/// The space available to unprivileged users.
-fn free_bytes(path: &Path) -> Option<u64> {
-    let disk = stat_file_system(path).ok()?;
-    Some(disk.blocks_available().saturating_mul(disk.fragment_size()))
 }

@@ -1,4 +1,4 @@
-//! Reads load, uptime and memory from `/proc`.
+//! Reads load, CPU time, uptime and memory from `/proc`.
 
 use std::path::Path;
 use std::time::Duration;
@@ -20,6 +20,39 @@ pub(super) fn parse_uptime(text: &str) -> Option<Duration> {
     let seconds = Uptime::from_read(text.as_bytes()).ok()?.uptime;
     // More than a century is invalid.
     (0.0..3.2e9).contains(&seconds).then(|| Duration::from_secs_f64(seconds))
+}
+
+/// The time of all CPUs together, in clock ticks.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct CpuTicks {
+    pub busy: u64,
+    pub total: u64,
+}
+
+impl CpuTicks {
+    /// Parses the first line of `/proc/stat`. Its guest times are already part of the user times.
+    pub fn parse(stat: &str) -> Option<Self> {
+        let mut words = stat.lines().next()?.strip_prefix("cpu ")?.split_ascii_whitespace();
+        let [user, nice, system, idle, iowait, irq, softirq, steal] =
+            std::array::from_fn(|_| words.next()?.parse::<u64>().ok());
+        let busy = [user?, nice?, system?, irq?, softirq?].into_iter().try_fold(0, u64::checked_add)?;
+        let total = [idle?, iowait?, steal?].into_iter().try_fold(busy, u64::checked_add)?;
+        Some(Self { busy, total })
+    }
+
+    /// `None` if the counters were reset.
+    pub fn since(self, earlier: Self) -> Option<Self> {
+        Some(Self { busy: self.busy.checked_sub(earlier.busy)?, total: self.total.checked_sub(earlier.total)? })
+    }
+
+    pub fn busy_percent(self) -> Option<u8> {
+        (self.total > 0).then(|| (100.0 * self.busy as f64 / self.total as f64).round().min(100.0) as u8)
+    }
+
+    /// The mean number of CPUs that were busy if `ticks` were spent during `elapsed`.
+    pub fn to_cpu_hundredths(ticks: u64, elapsed: Duration) -> u32 {
+        (100.0 * ticks as f64 / procfs::ticks_per_second() as f64 / elapsed.as_secs_f64()).round() as u32
+    }
 }
 
 /// The part of the ZFS cache (ARC) that is released under memory pressure. `MemAvailable` does not include it.

@@ -5,11 +5,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::activity::ActivityTracker;
 use super::cgroup::CgroupLimits;
 use super::condition::{HostCondition, ThermalThrottleTracker};
+use super::disk_usage::DiskUsage;
 use super::drain_files::DrainFile;
 use super::machine::{LocalMachine, SystemdSlice};
-use super::metric::{Metric, MetricValue};
+use super::metric::{Metric, MetricValue, ROOT_DIR_NAME};
 use super::mounts::MountTable;
 use super::probe::MetricProbe;
 use super::procfs::{Memory, apply_limits};
@@ -17,7 +19,9 @@ use super::run_queue::RunQueueSamples;
 use super::source::{OpenFileLimit, ReadContext};
 use super::sshd::SshdReading;
 use super::users::LoggedInUsers;
-use crate::facts::{DiskSpace, HostFacts, HostFlags, Load, Pressure, UserPresence, physical_cores, recent_load};
+use crate::facts::{
+    Activity, DiskSpace, HostFacts, HostFlags, Load, Pressure, UserPresence, physical_cores, recent_load,
+};
 use crate::model::Timestamp;
 use crate::os::clock;
 
@@ -34,13 +38,28 @@ pub struct Readings {
     uptime: Option<(Duration, Timestamp)>,
     limits: Option<CgroupLimits>,
     pressure: Option<Pressure>,
+    io_waiting_percent: Option<u8>,
+    activity: ActivityTracker,
     users: Option<LoggedInUsers>,
     drain_file: Option<DrainFile>,
     sshd: Option<SshdReading>,
     needs_reboot: Option<bool>,
     throttle_tracker: ThermalThrottleTracker,
     has_gpus: Option<bool>,
-    free_space: BTreeMap<Arc<str>, Option<u64>>,
+    free_space: BTreeMap<Arc<str>, Option<DiskUsage>>,
+}
+
+/// The readings that can announce trouble.
+#[derive(Clone, Debug, Default)]
+pub struct Symptoms {
+    /// Zero if it is unknown.
+    pub pressure: Pressure,
+    /// Whether the CPU was throttled recently.
+    pub is_throttled: bool,
+    /// When an out-of-memory kill was last noticed.
+    pub last_oom_kill_at: Option<Timestamp>,
+    /// The watched directories by name.
+    pub disks: BTreeMap<Arc<str>, Option<DiskUsage>>,
 }
 
 impl Readings {
@@ -56,6 +75,23 @@ impl Readings {
         self.sshd.as_ref()
     }
 
+    /// The number of busy CPUs, which on a large machine is more precise than the published percentage.
+    #[must_use]
+    pub fn busy_cpu_hundredths(&self) -> Option<u32> {
+        self.activity.busy_cpu_hundredths
+    }
+
+    /// What the daemon's warnings depend on, besides the facts.
+    #[must_use]
+    pub fn symptoms(&self, now: Timestamp) -> Symptoms {
+        Symptoms {
+            pressure: self.pressure.unwrap_or_default(),
+            is_throttled: self.throttle_tracker.is_throttled(now) == Some(true),
+            last_oom_kill_at: self.activity.last_oom_kill_at,
+            disks: self.free_space.clone(),
+        }
+    }
+
     /// Stores a value that was read at `now`.
     pub fn update(&mut self, now: Timestamp, value: MetricValue) {
         match value {
@@ -69,7 +105,11 @@ impl Readings {
             MetricValue::Topology(cores) => self.physical_cores = cores,
             MetricValue::Uptime(uptime) => self.uptime = uptime.map(|uptime| (uptime, now)),
             MetricValue::Limits(limits) => self.limits = limits,
-            MetricValue::Pressure(pressure) => self.pressure = pressure,
+            MetricValue::Pressure(reading) => {
+                self.pressure = reading.map(|(pressure, _)| pressure);
+                self.io_waiting_percent = reading.and_then(|(_, percent)| percent);
+            }
+            MetricValue::Activity(counters) => self.activity.record(now, counters),
             MetricValue::Users(users) => self.users = users,
             MetricValue::DrainFile(drain_file) => self.drain_file = drain_file,
             MetricValue::Sshd(reading) => self.sshd = Some(reading),
@@ -78,8 +118,8 @@ impl Readings {
                 self.needs_reboot = needs_reboot;
                 self.throttle_tracker.record(now, throttles);
             }
-            MetricValue::FreeSpace(name, bytes) => {
-                self.free_space.insert(name, bytes);
+            MetricValue::FreeSpace(name, usage) => {
+                self.free_space.insert(name, usage);
             }
         }
     }
@@ -93,7 +133,8 @@ impl Readings {
             Metric::Topology => self.physical_cores = None,
             Metric::Uptime => self.uptime = None,
             Metric::Limits => self.limits = None,
-            Metric::Pressure => self.pressure = None,
+            Metric::Pressure => (self.pressure, self.io_waiting_percent) = (None, None),
+            Metric::Activity => self.activity = ActivityTracker::default(),
             Metric::Users => self.users = None,
             // A drained host stays drained while its disk hangs, and the last known mounts remain in use.
             Metric::DrainFile | Metric::Mounts | Metric::Sshd => {}
@@ -125,6 +166,9 @@ impl Readings {
         self.run_queue.mean(now).into_iter().for_each(|hundredths| recent_load::add_to_facts(&mut facts, hundredths));
         self.physical_cores.into_iter().for_each(|cores| physical_cores::add_to_facts(&mut facts, cores));
         self.pressure.into_iter().for_each(|pressure| pressure.add_to_facts(&mut facts));
+        if self.activity.rates != Activity::default() {
+            Activity { io_waiting_percent: self.io_waiting_percent, ..self.activity.rates }.add_to_facts(&mut facts);
+        }
         if let Some(users) = &self.users {
             let user_count = u32::try_from(users.names.len()).unwrap_or(u32::MAX);
             UserPresence { users: user_count, console: users.is_console_in_use, should_avoid_host: true }
@@ -140,9 +184,10 @@ impl Readings {
         flags.add_to_facts(&mut facts);
         self.drain_file.iter().for_each(|drain_file| drain_file.to_drain(uptime).add_to_facts(&mut facts));
         let swap_used = self.memory.swap_used_kib.map(|kib| kib << 10);
+        let published_dirs = self.free_space.iter().filter(|(name, _)| name.as_ref() != ROOT_DIR_NAME);
         DiskSpace {
             swap_used,
-            free: self.free_space.iter().map(|(name, free_space)| (name.as_ref(), *free_space)).collect(),
+            free: published_dirs.map(|(name, usage)| (name.as_ref(), usage.map(|usage| usage.free_bytes))).collect(),
         }
         .add_to_facts(&mut facts);
         #[cfg(feature = "test-fact")]

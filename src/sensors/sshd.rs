@@ -2,7 +2,7 @@
 //! without a login.
 
 use std::fs;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use nix::errno::Errno;
@@ -51,7 +51,7 @@ impl SshdReader {
         let addresses: Vec<IpAddr> = on_ssh_ports.map(SocketAddr::ip).collect();
         if addresses.is_empty() && is_sshd_running(machine) {
             // Its port is on its command line, or in a file that only root can read.
-            return Ok(vec![Ipv6Addr::UNSPECIFIED.into()]);
+            return Ok(vec![Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()]);
         }
         self.previous = Some((listeners, addresses.clone()));
         Ok(addresses)

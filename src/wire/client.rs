@@ -35,6 +35,8 @@ const TABLE_HEADER_BUFFER_BYTES: usize = 64;
 pub enum Request {
     /// The whole table.
     Hosts,
+    /// A table of the last rows of the hosts that have gone down within a day.
+    DownHosts,
     /// The daemon's status.
     Status,
     /// Reports placements per host, which count as `pending`. At most [`PLACEMENTS_MAX`], each host once.
@@ -121,7 +123,7 @@ pub struct HostTable<H = HostView> {
 /// A reply from the daemon.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
-    /// To [`Request::Hosts`].
+    /// To [`Request::Hosts`] and [`Request::DownHosts`].
     Hosts(HostTable),
     /// To [`Request::Status`].
     Status(Box<DaemonStatus>),
@@ -213,6 +215,7 @@ mod request {
     pub const SUBSCRIBE_ACTIVE_JOBS_CODE: u64 = 22;
     // `queue` defines 23 to 29.
     pub const JOBS_CODE: u64 = 30;
+    pub const DOWN_HOSTS_CODE: u64 = 42;
     pub const PLACE_ON_BEST_HOST_CODE: u64 = 36;
     pub const MACHINE_IDENTITY_CODE: u64 = 37;
     pub const GPU_IDS_CODE: u64 = 34;
@@ -258,6 +261,7 @@ fn frame_len(header: [u8; FRAME_HEADER_LEN], max: usize) -> Result<usize, FrameE
 pub fn encode_request(request: &Request) -> Vec<u8> {
     match request {
         Request::Hosts => frame(0, request::HOSTS_CODE, |_| {}),
+        Request::DownHosts => frame(0, request::DOWN_HOSTS_CODE, |_| {}),
         Request::Status => frame(0, request::STATUS_CODE, |_| {}),
         Request::Checkup => frame(0, request::DIAGNOSTICS_CODE, |_| {}),
         Request::SubmitFacts(facts) => {
@@ -339,6 +343,7 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
     let (kind, fields) = parse_body_header(body)?;
     match kind {
         request::HOSTS_CODE => fields.read(0, |_| Ok(Request::Hosts)),
+        request::DOWN_HOSTS_CODE => fields.read(0, |_| Ok(Request::DownHosts)),
         request::STATUS_CODE => fields.read(0, |_| Ok(Request::Status)),
         request::DIAGNOSTICS_CODE => fields.read(0, |_| Ok(Request::Checkup)),
         request::SUBMIT_FACTS_CODE => {

@@ -91,9 +91,9 @@ fn python_attribute(field: &Field) -> String {
         Unit::Labels => "Dict[str, str]",
         Unit::NamedByteCounts => "Dict[str, Optional[int]]",
         Unit::Facts => "Dict[str, Any]",
-        Unit::GpuList => "List[Dict[str, Any]]",
+        Unit::GpuList | Unit::ConsumerList => "List[Dict[str, Any]]",
         Unit::Flag => "bool",
-        Unit::Count | Unit::Bytes | Unit::Seconds => "int",
+        Unit::Count | Unit::Bytes | Unit::ByteRate | Unit::Seconds => "int",
         Unit::Jobs | Unit::JobsPerCore | Unit::Age => "float",
     };
     let kind = if field.may_be_unknown { format!("Optional[{kind}]") } else { kind.to_owned() };

@@ -47,6 +47,7 @@ mod reminders;
 mod settings;
 mod setup_network;
 mod simulate;
+mod slow_host;
 mod ssh;
 mod ssh_config;
 #[path = "../support/mod.rs"]

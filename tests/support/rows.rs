@@ -3,7 +3,8 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use peermon::facts::{
-    DiskSpace, Drain, Gpu, Gpus, HostFacts, HostFlags, Pressure, TMP_DIR_NAME, UserPresence, recent_load,
+    Activity, Consumers, DiskSpace, Drain, Gpu, Gpus, HostFacts, HostFlags, Pressure, TMP_DIR_NAME, UserPresence,
+    recent_load,
 };
 use peermon::model::{HostName, HostState, HostView, NodeId};
 
@@ -78,6 +79,17 @@ pub fn with_all_facts(host: HostView) -> HostView {
     Gpus { trouble: None, list: vec![gpu] }.add_to_facts(&mut facts);
     Drain { until: Some(4_000_000_000), ..Drain::default() }.add_to_facts(&mut facts);
     peermon::facts::physical_cores::add_to_facts(&mut facts, host.cores.unwrap_or(1));
+    let rate = Some(1 << 20);
+    Activity {
+        cpu_percent: Some(50),
+        io_waiting_percent: Some(0),
+        disk_read: rate,
+        disk_write: rate,
+        net_receive: rate,
+        net_send: rate,
+    }
+    .add_to_facts(&mut facts);
+    Consumers::default().add_to_facts(&mut facts, usize::MAX);
     let mut optional_facts = facts.metadata_facts;
     facts.report_facts.iter().for_each(|(number, bytes)| optional_facts.put(number, bytes));
     HostView { further: optional_facts, ..host }

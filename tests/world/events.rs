@@ -67,7 +67,7 @@ fn follow_option_fails_immediately_without_a_daemon() {
 
 #[test]
 fn example_notifiers_send_each_event_once_across_restarts() {
-    if skip::unless_root("can mount a file system") || skip::unless_installed(&["/usr/bin/curl"]) {
+    if skip::unless_root("can mount a file system") || skip::unless_installed(&["/usr/bin/curl", "/usr/bin/jq"]) {
         return;
     }
     let (mut host, scratch) = (Host::new(), tempfile::tempdir().unwrap());
@@ -93,6 +93,9 @@ fn example_notifiers_send_each_event_once_across_restarts() {
     let mut expect_post = |what: &str, reason: &str| {
         let event = posts.recv_timeout(TIMEOUT).unwrap();
         assert!(event["name"] == "alone" && event["what"] == what && event["reason"] == reason, "{what}: {event}");
+        // Chat services reject a post without one of these.
+        let text = format!("alone: {what} {reason}");
+        assert!(event["text"] == text && event["content"] == text, "{event}");
         event["time"].as_str().unwrap().parse::<jiff::Timestamp>().unwrap();
         posted.push(format!("alone: {what} / alone {what} {reason}"));
     };

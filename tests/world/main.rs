@@ -46,6 +46,7 @@ mod serve;
 mod service;
 mod shell_completion;
 mod simulate;
+mod slow_host;
 mod ssh_placement;
 mod systemd_units;
 mod top;

@@ -34,6 +34,15 @@ fn every_shipped_unit_works() {
 }
 
 #[test]
+fn sensor_finds_consumers_for_sandboxed_daemon() {
+    let unit = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/systemd/peermon-sense.service");
+    let settings = "[host]\nadvertise = \"127.0.0.1\"\nshare_users = true\nshare_programs = true\n";
+    let container = Container { settings, files: &[&unit], ..Container::default() };
+    let Some(output) = container.run(include_str!("systemd_units/consumers.sh")) else { return };
+    assert!(output.lines().any(|line| line.starts_with("false,") && line.contains("bob:xargs:")), "{output}");
+}
+
+#[test]
 fn sandboxed_daemon_reports_lxcfs_metrics() {
     // Like LXC, LXD and Proxmox, bind-mount other files over those in /proc before systemd starts.
     let mount_lxcfs = "echo 7.25 7.00 6.00 1/100 7 >/run/loadavg; mount --bind /run/loadavg /proc/loadavg\n\

@@ -132,6 +132,16 @@ class Node(Mapping[str, Any]):
     drained_until: Optional[int]
     facts_text: Dict[str, Any]
     facts_error: str
+    cpu_used_percent: Optional[int]
+    io_waiting_percent: Optional[int]
+    disk_read_bytes: Optional[int]
+    disk_write_bytes: Optional[int]
+    net_receive_bytes: Optional[int]
+    net_send_bytes: Optional[int]
+    consumers: Optional[List[Dict[str, Any]]]
+    other_cpus: Optional[float]
+    other_memory_bytes: Optional[int]
+    processes_hidden: Optional[bool]
 
     def __init__(self, row: Mapping[str, Any], interval_seconds: float = 20.0, score: int = 0) -> None:
         self._row = dict(row)

@@ -103,7 +103,7 @@ fn evaluate_sensors(state: &SensorState) -> Finding {
     }
     if state.has_gpus && advertised_gpus.list.is_empty() {
         let fix = if state.helpers_run_under_systemd {
-            "systemctl start peermon-sense; if it fails, see journalctl -u peermon-sense -n 20"
+            "systemctl restart peermon-sense; if it fails, see journalctl -u peermon-sense -n 20"
         } else if !state.is_user_daemon {
             "without systemd, start the GPU sensor at each boot: su -s /bin/sh peermon -c 'setsid -f peermon sense'"
         } else {

@@ -1,6 +1,6 @@
 //! CSV output: a header and one line per host, quoted as in RFC 4180 but with Unix line endings.
 
-use super::{escape_to_ascii, escape_to_one_line};
+use super::{consumers, escape_to_ascii, escape_to_one_line};
 use crate::facts::{CustomValue, DRAIN_REASON_FIELD, Field, Gpu, Value};
 use crate::model::HostView;
 
@@ -24,6 +24,7 @@ pub(super) fn format_cell(field: &Field, host: &HostView) -> String {
         Value::TextList(texts) => texts.join(" "),
         Value::Labels(labels) => labels.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
         Value::NamedByteCounts(amounts) => format_name_value_pairs(amounts, |bytes| bytes.to_string()),
+        Value::ConsumerList(list) => consumers::format_line(&list, |bytes| bytes.to_string()),
         Value::GpuList(gpus) => gpus.iter().map(format_gpu).collect::<Vec<_>>().join(" "),
         Value::Facts(facts) => facts.iter().map(format_custom_metric).collect::<Vec<_>>().join(" "),
         Value::Flag(flag) => flag.to_string(),

@@ -1,29 +1,40 @@
 //! The details of one host, for `peermon show` and `top`.
 
+use super::jobs::{self, JobRow};
 use super::table::{Alignment, Cell, Emphasis, cell, format_rows, severity_emphasis};
-use super::{ColourStyle, explain, gpus, units};
+use super::{ColourStyle, consumers, explain, gpus, units};
 use crate::facts::{
-    DRAINED_UNTIL_FIELD, FIELDS, Field, HostDetailSection, Problem, QueueState, SchedulingPolicy, Value,
+    Consumers, DRAINED_UNTIL_FIELD, FIELDS, Field, HostDetailSection, Problem, QueueState, SchedulingPolicy, Value,
 };
 use crate::model::HostView;
+use crate::model::job::{JobList, JobState};
 use crate::scheduler::placement::{Policy, Ranking};
 
 /// The sections in display order.
-const SECTIONS: [(HostDetailSection, &str); 8] = [
+const SECTIONS: [(HostDetailSection, &str); 9] = [
     (HostDetailSection::Drain, "Drain"),
     (HostDetailSection::Cpu, "CPU"),
     (HostDetailSection::Memory, "Memory"),
     (HostDetailSection::Disks, "Disks"),
+    (HostDetailSection::Network, "Network"),
     (HostDetailSection::Users, "Users"),
     (HostDetailSection::Health, "Health"),
     (HostDetailSection::CustomFacts, "Custom facts"),
     (HostDetailSection::System, "System"),
 ];
 
+/// The jobs of `list` that run on any of `hosts`.
+#[must_use]
+pub fn running_jobs<'a>(list: &'a JobList, hosts: &[&HostView]) -> Vec<JobRow<'a>> {
+    let running = list.jobs.iter().filter(|job| job.state == JobState::Running);
+    running.filter(|job| hosts.iter().any(|host| job.hosts.contains(&host.name))).map(JobRow::from).collect()
+}
+
 /// Renders `host` as labelled sections, omitting unknown values. `format_date` formats a Unix time.
 #[must_use]
 pub fn host(
     host: &HostView,
+    job_list: Option<&JobList>,
     ranking: &Ranking<'_>,
     policy: &Policy,
     format_date: fn(u64) -> String,
@@ -47,9 +58,18 @@ pub fn host(
         };
         FIELDS.iter().filter_map(line).collect()
     };
-    let summary = row("State", state_cell(host))
+    let mut summary = row("State", state_cell(host))
         + &row("Last seen", format!("{} ago", units::format_age(host.age_hundredths)).into())
         + &row("Eligible", describe_eligibility(host, ranking, policy).into());
+    if host.address.is_unspecified() {
+        summary += &row("Readings", "none since the local daemon started; see peermon history".to_owned().into());
+    } else if !host.state.is_available() {
+        let text = format!("from its last report, {} ago", units::format_age(host.age_hundredths));
+        summary += &row("Readings", Cell { text, emphasis: Emphasis::Warning });
+    }
+
+    let consumers = Consumers::from_host(host).map(|found| consumers::format_table(&found, style));
+    let jobs = job_list.map(|list| format_jobs(list, host, style));
     let problem_row = |problem: Problem| {
         row(&problem.name, Cell { text: problem.message, emphasis: severity_emphasis(problem.severity) })
     };
@@ -57,6 +77,8 @@ pub fn host(
     let mut sections = vec![
         format_section(host.name.as_str(), summary),
         format_section("Problems", problems),
+        format_section("Heaviest consumers", consumers.unwrap_or_default()),
+        format_section("Running jobs", jobs.unwrap_or_default()),
         format_section("GPUs", gpus::format_table(&gpus::rows(host), style)),
         format_section(
             "Jobs",
@@ -68,6 +90,13 @@ pub fn host(
         sections.extend(SECTIONS.iter().map(|(kind, title)| format_section(title, fields(*kind))));
     }
     sections.into_iter().flatten().collect::<Vec<_>>().join("\n")
+}
+
+fn format_jobs(list: &JobList, host: &HostView, style: ColourStyle) -> String {
+    if list.silent_hosts.contains(&host.name) {
+        return "unknown: the host did not answer".to_owned();
+    }
+    jobs::format_table(&running_jobs(list, &[host]), true, style)
 }
 
 /// What jobs have reserved besides GPUs, what is set aside, and the host's limits. Zeros are omitted.
@@ -101,6 +130,8 @@ fn state_cell(host: &HostView) -> Cell {
 fn value_cell(host: &HostView, field: &Field, format_date: fn(u64) -> String) -> Option<Cell> {
     match field.value(host) {
         Value::Unknown => None,
+        // The uptime is extrapolated.
+        Value::Number(_) if field.name == "uptime_seconds" && !host.state.is_available() => None,
         Value::Number(unix_seconds) if field.name == DRAINED_UNTIL_FIELD => Some(format_date(unix_seconds).into()),
         Value::Number(_) if field.name.ends_with("_percent") => Some(format!("{}%", cell(field, host).text).into()),
         _ => Some(cell(field, host)).filter(|cell| !cell.text.is_empty()),

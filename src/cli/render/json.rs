@@ -5,6 +5,7 @@ use serde_json::{Map, json};
 
 use super::doctor::{CheckVerdict, Finding};
 use super::escape_to_ascii;
+use super::jobs::{JobJson, JobRow};
 use crate::facts::{DRAIN_REASON_FIELD, FIELDS, Field, Value};
 use crate::model::{DaemonStatus, HostName, HostView, LabEvent};
 
@@ -36,6 +37,14 @@ pub fn hosts(local_name: Option<&HostName>, interval_hundredths: u32, hosts: &[&
     }
     out.extend_from_slice(b"]}\n");
     String::from_utf8(out).expect("JSON is UTF-8")
+}
+
+/// Adds the member `jobs` to the output of [`hosts`]. It is `null` if the jobs are unknown.
+#[must_use]
+pub fn append_jobs(hosts: &str, jobs: Option<&[JobRow<'_>]>) -> String {
+    let members = hosts.strip_suffix("}\n").expect("the hosts are an object on one line");
+    let jobs: Option<Vec<JobJson<'_>>> = jobs.map(|rows| rows.iter().map(JobJson::from).collect());
+    format!("{members},\"jobs\":{}}}\n", to_json_line(&jobs).trim_end())
 }
 
 /// The output of `--status --json`.
@@ -148,6 +157,7 @@ impl Serialize for FieldValueJson<'_> {
                 serializer.collect_map(labels.iter().map(|label| (label.key(), label.value())))
             }
             (Value::NamedByteCounts(amounts), _) => serializer.collect_map(amounts),
+            (Value::ConsumerList(list), _) => list.serialize(serializer),
             (Value::GpuList(gpus), _) => gpus.serialize(serializer),
             (Value::Facts(facts), _) => serializer.collect_map(facts),
             (Value::Flag(flag), _) => serializer.serialize_bool(flag),

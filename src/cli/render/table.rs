@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::fold::fold_host_names;
 use super::names::HostNamingMode;
-use super::{ColourStyle, csv, units};
+use super::{ColourStyle, consumers, csv, units};
 use crate::facts::{FIELDS, Field, Gpus, Severity, Unit, Value, custom_text_of, drain_of};
 use crate::model::{HostState, HostView};
 
@@ -182,12 +182,22 @@ fn styled_text(cell: &Cell, style: ColourStyle) -> Cow<'_, str> {
 
 fn alignment_for(unit: Unit) -> Alignment {
     match unit {
-        Unit::Text | Unit::State | Unit::TextList | Unit::Labels | Unit::Flag | Unit::NamedByteCounts | Unit::Facts => {
-            Alignment::Left
-        }
-        Unit::Count | Unit::Jobs | Unit::JobsPerCore | Unit::Bytes | Unit::Age | Unit::Seconds | Unit::GpuList => {
-            Alignment::Right
-        }
+        Unit::Text
+        | Unit::State
+        | Unit::TextList
+        | Unit::Labels
+        | Unit::Flag
+        | Unit::NamedByteCounts
+        | Unit::Facts
+        | Unit::ConsumerList => Alignment::Left,
+        Unit::Count
+        | Unit::Jobs
+        | Unit::JobsPerCore
+        | Unit::ByteRate
+        | Unit::Bytes
+        | Unit::Age
+        | Unit::Seconds
+        | Unit::GpuList => Alignment::Right,
     }
 }
 
@@ -202,6 +212,7 @@ pub(super) fn cell(field: &Field, host: &HostView) -> Cell {
             Unit::Jobs => units::format_hundredths(number),
             Unit::JobsPerCore => format!("{:.2}", number as f64 / f64::from(field.unit.display_divisor())),
             Unit::Bytes => units::format_bytes(number),
+            Unit::ByteRate => format!("{}/s", units::format_bytes(number)),
             Unit::Age => units::format_age(number),
             Unit::Seconds => units::format_duration(number),
             Unit::Text
@@ -212,12 +223,14 @@ pub(super) fn cell(field: &Field, host: &HostView) -> Cell {
             | Unit::Count
             | Unit::NamedByteCounts
             | Unit::GpuList
+            | Unit::ConsumerList
             | Unit::Facts => number.to_string(),
         },
         // No space, because spaces separate the entries.
         Value::NamedByteCounts(amounts) => {
             csv::format_name_value_pairs(amounts, |bytes| units::format_bytes(bytes).replace(' ', ""))
         }
+        Value::ConsumerList(list) => consumers::format_line(&list, units::format_bytes),
         Value::GpuList(_) => format_gpu_counts(host),
         Value::Text(_) | Value::TextList(_) | Value::Labels(_) => csv::format_cell(field, host),
         Value::Facts(_) => custom_text_of(host).iter().map(csv::format_custom_metric).collect::<Vec<_>>().join(" "),

@@ -127,7 +127,7 @@ impl DemoFleet {
             &format_key_file(&entropy::random_bytes()),
             None,
         )?;
-        fs::write(settings_dir.join("peermon.toml"), "[host]\nshare_users = true\n")?;
+        fs::write(settings_dir.join("peermon.toml"), "[host]\nshare_users = true\nshare_programs = true\n")?;
         let seeds: String = (0..count.min(MAX_SEEDS)).map(|index| format!("{}\n", loopback_address(index))).collect();
         fs::write(settings_dir.join("machines.txt"), seeds)
     }
@@ -217,6 +217,7 @@ impl DemoFleet {
             if let Some(host) = hosts.iter().find(|host| host.name.as_str() == member.name) {
                 member.machine.observe_jobs(host, elapsed);
             }
+            member.machine.advance_counters(elapsed);
             member.machine.advance(elapsed, &mut self.rng);
             write_files(&member.proc_root, member.machine.dynamic_proc_files())
                 .map_err(|error| self.dir.to_create_dir_error(error))?;

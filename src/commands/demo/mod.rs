@@ -7,6 +7,7 @@ mod history;
 mod jobs;
 mod login;
 mod simulated_host;
+mod workload;
 
 use std::borrow::Cow;
 use std::env;

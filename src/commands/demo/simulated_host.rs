@@ -4,6 +4,7 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use super::jobs;
+use super::workload::Workload;
 use crate::facts::Gpus;
 use crate::model::{HostCapacity, HostView, SeededRng};
 
@@ -70,6 +71,7 @@ pub struct DemoMachine {
     /// How long jobs have been waiting for its GPUs.
     gpu_wait: Duration,
     reserved_gpu_mask: u32,
+    workload: Workload,
 }
 
 impl DemoMachine {
@@ -87,6 +89,7 @@ impl DemoMachine {
             uptime,
             gpu_wait: Duration::ZERO,
             reserved_gpu_mask: 0,
+            workload: Workload::default(),
         };
         for _ in 0..WARM_UP_STEPS {
             machine.advance(LOAD_TIME_CONSTANT, rng);
@@ -125,6 +128,11 @@ impl DemoMachine {
         }
         let decay = 1.0 / (1.0 + elapsed.as_secs_f64() / LOAD_TIME_CONSTANT.as_secs_f64());
         self.load = self.load * decay + f64::from(self.runnable_processes) * (1.0 - decay);
+    }
+
+    /// Advances the kernel's counters, which start with the demo and not with its example history.
+    pub fn advance_counters(&mut self, elapsed: Duration) {
+        self.workload.advance(elapsed, self.runnable_processes.min(self.model.cores));
     }
 
     /// Lets the simulation react to the reservations and the queue that its daemon reports.
@@ -196,6 +204,7 @@ impl DemoMachine {
             let path = format!("sysfs/devices/system/cpu/cpu{core}/topology/thread_siblings_list");
             files.push((path, format!("{core}\n")));
         }
+        files.extend(Workload::static_proc_files(self.index));
         if self.model.gpus > 0 {
             files.push((format!("{GPU_PROCESS_PID}/comm"), "train\n".to_owned()));
         }
@@ -230,6 +239,7 @@ impl DemoMachine {
             ("meminfo".to_owned(), format!("MemTotal: {total_kib:.0} kB\nMemAvailable: {available_kib:.0} kB\n")),
             ("uptime".to_owned(), format!("{:.2} 0.00\n", uptime.as_secs_f64())),
         ];
+        files.extend(self.workload.dynamic_proc_files(self.index, self.model.cores, total_kib - available_kib));
         for gpu in 0..gpus {
             let is_busy_with_job = jobs::is_gpu_busy(self.index, gpu);
             let is_busy = is_busy_with_job.unwrap_or_else(|| self.is_used_by_process(gpu));

@@ -21,6 +21,9 @@ pub struct SenseArgs {
     /// Run the programs in DIR and publish their output instead of reading GPUs
     #[arg(long, value_name = "DIR", conflicts_with = "read")]
     pub programs: Option<PathBuf>,
+    /// Also find the heaviest processes when the system daemon asks
+    #[arg(long, conflicts_with_all = ["read", "programs"])]
+    pub consumers: bool,
     /// Run each program once and exit
     #[arg(long, requires = "programs")]
     pub once: bool,

@@ -104,6 +104,10 @@ impl IdleTimer {
 pub(super) fn supervise_gpu_reader(machine: &LocalMachine, proc_root: &Path, reporter: &FactReporter) {
     let includes_integrated_gpus = reporter.settings.files.sense.gpu_integrated.unwrap_or(false);
     let has_gpus = if includes_integrated_gpus { gpu::has_any_gpu } else { gpu::has_discrete_gpu };
+    if !has_gpus(machine) {
+        return;
+    }
+
     let (sender, events) = channel::unbounded();
     let request_sender = sender.clone();
     spawn_sample_request_listener(reporter.daemon.clone(), reporter.settings.environment.clone(), move || {

@@ -1,4 +1,4 @@
-//! `peermon sense`: the helper process that reads GPUs, or runs `facts.d` and the health checks, for the daemon.
+//! `peermon sense`: the helper process that reads GPUs and processes, or runs `facts.d` and the health checks, for the daemon.
 
 pub mod args;
 mod checks;
@@ -7,7 +7,8 @@ mod programs;
 
 use std::fmt::Display;
 use std::io::Write;
-use std::{env, io};
+use std::os::unix::net::UnixListener;
+use std::{env, io, thread};
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
@@ -19,6 +20,7 @@ use crate::daemon::{CHECKS_DIR, EXIT_ON_STDIN_EOF_VAR};
 use crate::facts::{Gpus, HostFacts};
 use crate::model::reservation::GpuProcess;
 use crate::sensors::checks::{BuiltInCheck, CheckOutcome};
+use crate::sensors::consumers::{ConsumerFinder, service};
 use crate::sensors::{LocalMachine, SystemdSlice};
 use args::SenseArgs;
 
@@ -41,8 +43,28 @@ pub fn run(args: &SenseArgs, console: &Console) -> Result<Exit, Failure> {
         programs::run(dir, checks, &machine, &reporter, args.once);
         return Ok(Exit::Success);
     }
-    gpus::supervise_gpu_reader(&machine, &args.proc_root, &reporter);
+    thread::scope(|scope| {
+        if args.consumers {
+            scope.spawn(|| serve_consumers(&machine));
+        }
+        gpus::supervise_gpu_reader(&machine, &args.proc_root, &reporter);
+    });
     Ok(Exit::Success)
+}
+
+/// Returns only if the socket cannot be created, which must not stop the GPU readings.
+fn serve_consumers(machine: &LocalMachine) {
+    let listener = match UnixListener::bind(service::SOCKET_PATH) {
+        Ok(listener) => listener,
+        Err(error) => return log(format_args!("cannot listen at {}: {error}", service::SOCKET_PATH)),
+    };
+
+    let mut finder = ConsumerFinder::new(machine.clone());
+    loop {
+        if let Err(error) = service::answer_request(&listener, &mut finder) {
+            log(format_args!("cannot report the heaviest processes: {error}"));
+        }
+    }
 }
 
 /// The enabled built-in checks and their actions.

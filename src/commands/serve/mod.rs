@@ -51,7 +51,7 @@ pub fn run(args: &ServeArgs, console: &Console) -> Result<Exit, Failure> {
     }
     let show_users = args.people || (args.listen.is_local() && !args.no_people);
     let jobs = JobSource::start(query.clone(), show_users).map_err(to_failure)?;
-    let web_app = WebApp { source: DataSource::new(query), jobs, show_users, rooms };
+    let web_app = WebApp { source: DataSource::new(query, show_users), jobs, show_users, rooms };
     let Err(error) = server::run(http_listener, haproxy_listener, access, web_app);
     Err(to_failure(error))
 }

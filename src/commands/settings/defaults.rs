@@ -17,6 +17,8 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("host.console", "avoid"),
     ("host.share_presence", "true"),
     ("host.share_users", "false"),
+    ("host.share_programs", "false"),
+    ("sense.disk_warning", "95"),
     ("sense.gpu_idle_memory", "10"),
     ("sense.gpu_idle_processes", "0"),
     ("sense.gpu_integrated", "false"),

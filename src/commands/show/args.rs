@@ -19,7 +19,7 @@ pub struct ShowArgs {
     /// Show the host with this name or address [default: this host]
     #[arg(value_name = "HOST")]
     pub host: Option<HostPattern>,
-    /// Print JSON in the format of peermon query --json
+    /// Print JSON in the format of peermon query --json, with the running jobs
     #[arg(long)]
     pub json: bool,
     /// The daemon to query.

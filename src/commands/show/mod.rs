@@ -1,16 +1,21 @@
 //! `peermon show`: prints the details of one host.
 
 pub mod args;
+mod local;
+
+use std::sync::Arc;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::{HostQuery, local_host, unknown_host_hint};
-use crate::cli::job_list::OwnGpuCache;
+use crate::cli::job_list::{JobListCache, OwnGpuCache};
 use crate::cli::render::{host_details, json};
 use crate::cli::{down_hosts, time};
 use crate::client::HostTable;
-use crate::facts::FIELDS;
+use crate::facts::{FIELDS, SchedulingPolicy};
 use crate::model::HostView;
+use crate::model::job::JobList;
+use crate::model::job_list::JobScope;
 use crate::scheduler::placement::HostPattern;
 use args::ShowArgs;
 
@@ -23,22 +28,55 @@ pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
     }
     down_hosts::append_expired_hosts(&query, &mut table);
 
+    if let Some(host) = table.hosts.iter_mut().find(|host| host.id == table.own)
+        && args.host.as_ref().is_none_or(|pattern| pattern.matches(host))
+        && let Err(error) = local::replace_consumers(host)
+    {
+        console.warn(format_args!("cannot read this host's processes: {error}; showing what it has published"));
+    }
+
     let matching_hosts = match &args.host {
         Some(pattern) => find_hosts(pattern, &table)?,
         None => vec![local_host(&table)?],
     };
+    let jobs = fetch_jobs(&query, &matching_hosts, console);
+
     if args.json {
         let local_name = table.hosts.iter().find(|host| host.id == table.own).map(|host| &host.name);
-        console.print(&json::hosts(local_name, table.interval_hundredths, &matching_hosts, &FIELDS))?;
+        let hosts = json::hosts(local_name, table.interval_hundredths, &matching_hosts, &FIELDS);
+        let rows = jobs.as_ref().map(|list| host_details::running_jobs(list, &matching_hosts));
+        console.print(&json::append_jobs(&hosts, rows.as_deref()))?;
         return Ok(Exit::Success);
     }
     let ranking = query.rank(&table);
     let host_reports: Vec<String> = matching_hosts
         .into_iter()
-        .map(|host| host_details::host(host, &ranking, query.policy(), time::format_local_time, console.colour_style()))
+        .map(|host| {
+            host_details::host(
+                host,
+                jobs.as_deref(),
+                &ranking,
+                query.policy(),
+                time::format_local_time,
+                console.colour_style(),
+            )
+        })
         .collect();
     console.print(&host_reports.join("\n"))?;
     Ok(Exit::Success)
+}
+
+fn fetch_jobs(query: &HostQuery, hosts: &[&HostView], console: &Console) -> Option<Arc<JobList>> {
+    if !hosts.iter().copied().any(SchedulingPolicy::can_list_jobs) {
+        return None;
+    }
+    match JobListCache::new(JobScope::All).fetch(query) {
+        Ok(list) => Some(list),
+        Err(failure) => {
+            console.warn(format_args!("cannot list the jobs: {}", failure.message));
+            None
+        }
+    }
 }
 
 fn find_hosts<'a>(pattern: &HostPattern, table: &'a HostTable) -> Result<Vec<&'a HostView>, Failure> {

@@ -154,6 +154,7 @@ impl RequestHandler {
             Request::Jobs { ticket, scope } => {
                 return Ok(self.job_listings.poll(client.user, ticket, scope, &self.core_commands).into());
             }
+            Request::DownHosts => Reply::Hosts(self.down_hosts(now)),
             Request::Status => Reply::Status(Box::new(self.status(now))),
             Request::Place(placements) => self.record_job_placements(now, client, &placements),
             Request::PlaceOnBest(candidates) => self.place_on_best_host(now, client, &candidates),
@@ -267,6 +268,18 @@ impl RequestHandler {
             hosts: self.rows.current_rows(clock::now(), pending),
             hanging: self.shared.stalls.stalled_calls(now),
         })
+    }
+
+    fn down_hosts(&mut self, now: Timestamp) -> HostTable {
+        let snapshot = self.snapshots.current();
+        HostTable {
+            own: snapshot.local_id,
+            interval_hundredths: to_centiseconds_u32(self.info.interval),
+            isolated: snapshot.is_isolated(),
+            up_seconds: now.since(self.info.started_at).as_secs(),
+            hosts: snapshot.down_rows.iter().map(|row| facts::host_view_from_row(row, now)).collect(),
+            hanging: Vec::new(),
+        }
     }
 
     fn record_job_placements(&mut self, now: Timestamp, client: ClientProcess, placements: &[Placement]) -> Reply {

@@ -41,6 +41,8 @@ pub(crate) struct Snapshot {
     pub local_id: NodeId,
     /// All hosts, sorted by id. This host is included once it has an address.
     pub rows: Vec<Arc<Row>>,
+    /// The last rows of the hosts that are down, including those that have expired from `rows`.
+    pub down_rows: Vec<Arc<Row>>,
     pub summary: MembershipSummary,
     pub has_cluster_key: bool,
     pub rejected_datagram_counts: Vec<RejectCount>,
@@ -149,6 +151,7 @@ mod tests {
             request,
             local_id: NodeId::derive([127, 0, 0, 1].into(), 1, 0),
             rows: Vec::new(),
+            down_rows: Vec::new(),
             summary: MembershipSummary {
                 hosts,
                 last_heard: None,

@@ -1,10 +1,12 @@
 //! Samples this host's metrics in a background thread. If a read hangs, that metric becomes unknown and another thread
 //! takes over the rest. A sample that needs only reads that cannot hang is taken by the caller and wakes no thread.
 
+pub(super) mod consumers;
 pub(super) mod external;
 pub(super) mod health;
 pub(super) mod helper;
 pub(super) mod sshd;
+pub(super) mod warnings;
 
 use std::borrow::Cow;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
@@ -19,7 +21,7 @@ use super::waker::Waker;
 use crate::facts::HostFacts;
 use crate::model::Timestamp;
 use crate::os::clock;
-use crate::sensors::{LocalMachine, Metric, MetricProbe, OpenFileLimit, ReadContext, Readings, SshdReading};
+use crate::sensors::{LocalMachine, Metric, MetricProbe, OpenFileLimit, ReadContext, Readings, SshdReading, Symptoms};
 
 /// Poll interval while waiting for the first sample.
 const FIRST_SAMPLE_POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -211,6 +213,16 @@ impl Sensors {
     /// The latest reading of sshd's listeners.
     pub fn sshd(&self) -> Option<SshdReading> {
         self.shared.lock_state().metric_readings.sshd().cloned()
+    }
+
+    /// The latest number of busy CPUs.
+    pub fn busy_cpu_hundredths(&self) -> Option<u32> {
+        self.shared.lock_state().metric_readings.busy_cpu_hundredths()
+    }
+
+    /// The latest readings that can announce trouble.
+    pub fn symptoms(&self, now: Timestamp) -> Symptoms {
+        self.shared.lock_state().metric_readings.symptoms(now)
     }
 
     /// Time until the deadline of the requested sample.

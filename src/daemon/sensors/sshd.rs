@@ -37,7 +37,14 @@ impl SshdCheck {
 
     /// Takes the latest reading, and returns whether sshd is missing at the advertised `address`.
     pub fn is_failing(&mut self, reading: &SshdReading, address: IpAddr) -> bool {
-        let is_reachable = |listener: &IpAddr| listener.is_unspecified() || *listener == address;
+        let is_reachable = |listener: &IpAddr| {
+            *listener == address || (listener.is_unspecified() && listener.is_ipv4() == address.is_ipv4())
+        };
+        // An sshd that serves only the other address family still shows that this host is meant to accept logins.
+        if reading.addresses.iter().flatten().any(IpAddr::is_unspecified) {
+            self.record_sshd_seen();
+        }
+
         match &reading.addresses {
             Ok(listeners) if listeners.iter().any(is_reachable) => self.record_sshd_seen(),
             Ok(_) if self.has_seen_sshd && self.grace_period_end.is_none_or(|end| reading.read_at >= end) => {

@@ -31,12 +31,26 @@ use crate::os::fs::atomic_file;
 /// The redraw interval, and the shortest refresh interval.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The hosts, their trends and, in the jobs view, the jobs.
+/// The hosts, their trends and, if they are needed, the jobs.
 type PollResult = Result<(HostTable, LoadTrendByHost, Option<Result<Arc<JobList>, Failure>>), Failure>;
+
+/// What the screen needs that only other hosts can tell.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Needs {
+    own_gpus: bool,
+    jobs: bool,
+}
+
+impl Needs {
+    fn of(screen: &Screen) -> Self {
+        let view = screen.listing.view;
+        Self { own_gpus: view == View::Gpus, jobs: view == View::Jobs || screen.host_shown_in_details().is_some() }
+    }
+}
 
 /// Runs until the user quits.
 pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interval: Duration) -> io::Result<()> {
-    let (updates, refresh_sender) = start_polling(query.clone(), screen.listing.view, interval.max(REDRAW_INTERVAL))?;
+    let (updates, refresh_sender) = start_polling(query.clone(), Needs::of(&screen), interval.max(REDRAW_INTERVAL))?;
     let mut app = App { screen, query, client, terminal: RawTerminal::open()?, host_history_text: String::new() };
     loop {
         updates.try_iter().for_each(|update| app.update(update));
@@ -44,6 +58,7 @@ pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interv
         if !poll(REDRAW_INTERVAL)? {
             continue;
         }
+        let previous_needs = Needs::of(&app.screen);
         let action = match read()? {
             Event::Key(key) if key.kind != KeyEventKind::Release => app.screen.handle_key(key),
             Event::Mouse(mouse) => {
@@ -53,9 +68,9 @@ pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interv
             _ => EventLoopAction::None,
         };
         match action {
-            EventLoopAction::None => continue,
+            EventLoopAction::None if Needs::of(&app.screen) == previous_needs => continue,
             EventLoopAction::Quit => return Ok(()),
-            EventLoopAction::Refresh => {}
+            EventLoopAction::None | EventLoopAction::Refresh => {}
             EventLoopAction::Suspend => app.terminal.run_with_terminal_restored(|| raise(Signal::SIGTSTP))??,
             EventLoopAction::ShowDetails(name) => app.load_host_details(name),
             EventLoopAction::Login(name) => app.run_subcommand("ssh", &[format!("--host={name}")])?,
@@ -70,31 +85,31 @@ pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interv
                 };
             }
         }
-        let _ = refresh_sender.send(app.screen.listing.view);
+        let _ = refresh_sender.send(Needs::of(&app.screen));
     }
 }
 
 /// Returns the updates, and a channel that requests one immediately. Other hosts are asked only if the view needs it.
 fn start_polling(
     query: HostQuery,
-    mut view: View,
+    mut needs: Needs,
     interval: Duration,
-) -> io::Result<(Receiver<PollResult>, Sender<View>)> {
+) -> io::Result<(Receiver<PollResult>, Sender<Needs>)> {
     let (sender, updates) = channel::bounded(1);
     let (refresh_sender, requests) = channel::unbounded();
     let (mut trends, mut own_gpus, mut jobs) =
         (TrendCache::new(), OwnGpuCache::new(), JobListCache::new(JobScope::All));
-    let mut fetch = move |view: View| -> PollResult {
+    let mut fetch = move |needs: Needs| -> PollResult {
         let mut table = query.fetch_host_table()?.table;
-        if view == View::Gpus {
+        if needs.own_gpus {
             own_gpus.annotate_own_gpus(&query, &mut table)?;
         }
         down_hosts::append_expired_hosts(&query, &mut table);
-        Ok((table, trends.fetch(&query).unwrap_or_default(), (view == View::Jobs).then(|| jobs.fetch(&query))))
+        Ok((table, trends.fetch(&query).unwrap_or_default(), needs.jobs.then(|| jobs.fetch(&query))))
     };
     thread::Builder::new().name("poll".to_owned()).spawn(move || {
-        while sender.send(fetch(view)).is_ok() {
-            view = requests.recv_timeout(interval).into_iter().chain(requests.try_iter()).last().unwrap_or(view);
+        while sender.send(fetch(needs)).is_ok() {
+            needs = requests.recv_timeout(interval).into_iter().chain(requests.try_iter()).last().unwrap_or(needs);
         }
     })?;
     Ok((updates, refresh_sender))
@@ -136,10 +151,21 @@ impl App<'_> {
         let Some(name) = self.screen.host_shown_in_details() else { return };
         let table = &self.screen.listing.table;
         let ranking = self.query.rank(table);
+        let jobs = self.screen.jobs.list();
         let render = |host| {
-            host_details::host(host, &ranking, self.query.policy(), time::format_local_time, ColourStyle::Plain) + "\n"
+            host_details::host(
+                host,
+                jobs.and_then(Result::ok),
+                &ranking,
+                self.query.policy(),
+                time::format_local_time,
+                ColourStyle::Plain,
+            ) + "\n"
         };
-        let text: String = table.hosts.iter().filter(|host| host.name == *name).map(render).collect();
+        let mut text: String = table.hosts.iter().filter(|host| host.name == *name).map(render).collect();
+        if let Some(Err(message)) = jobs {
+            text = format!("{text}Cannot list jobs: {message}\n\n");
+        }
         self.screen.set_details(text + &self.host_history_text);
     }
 

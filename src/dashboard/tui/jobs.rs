@@ -50,6 +50,11 @@ impl JobsView {
         self.list = Some(list);
     }
 
+    /// The latest list, or why it could not be fetched.
+    pub(super) fn list(&self) -> Option<Result<&JobList, &String>> {
+        self.list.as_ref().map(Result::as_deref)
+    }
+
     pub(super) fn scroll(&mut self, key: KeyCode) {
         match key {
             KeyCode::Left => self.first_column = self.first_column.saturating_sub(HORIZONTAL_SCROLL_STEP),

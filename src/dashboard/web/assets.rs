@@ -17,6 +17,7 @@ const STATIC_FILES: &[(&str, &str, &str)] = &[
     ("style.css", "text/css; charset=utf-8", include_str!("assets/style.css")),
     ("api.js", SCRIPT_CONTENT_TYPE, include_str!("assets/api.js")),
     ("chart.js", SCRIPT_CONTENT_TYPE, include_str!("assets/chart.js")),
+    ("consumers.js", SCRIPT_CONTENT_TYPE, include_str!("assets/consumers.js")),
     ("dom.js", SCRIPT_CONTENT_TYPE, include_str!("assets/dom.js")),
     ("events.js", SCRIPT_CONTENT_TYPE, include_str!("assets/events.js")),
     ("format.js", SCRIPT_CONTENT_TYPE, include_str!("assets/format.js")),

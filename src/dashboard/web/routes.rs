@@ -15,7 +15,7 @@ use crate::cli::demo;
 use crate::cli::render::names::HostNamingMode;
 use crate::cli::render::{self, ColourStyle};
 use crate::client::HostTable;
-use crate::facts::{FIELDS, Field, UserPresence};
+use crate::facts::{FIELDS, Field, SchedulingPolicy, UserPresence};
 use crate::model::parse::hostlist::natural_order;
 use crate::model::parse::{excerpt, parse_boolean};
 use crate::model::{HistoryPeriod, HistoryReply, HostView};
@@ -96,13 +96,19 @@ impl WebApp {
     }
 
     fn host_details(&mut self, name: &str, period: HistoryPeriod) -> Result<Value, String> {
-        let snapshot = self.source.snapshot()?;
-        let matching_hosts = find_hosts_by_name(&snapshot.table.hosts, name).into_iter();
-        let mut fields = matching_hosts.min_by_key(|host| host.age_hundredths).map(render::json::host_json_object);
+        let snapshot = self.source.snapshot_with_down_hosts()?;
+        // A host without an address is known only from the history, and has no fields.
+        let matching_hosts =
+            find_hosts_by_name(&snapshot.table.hosts, name).into_iter().filter(|host| !host.address.is_unspecified());
+        let host = matching_hosts.min_by_key(|host| host.age_hundredths);
+        let lists_jobs = host.is_some_and(SchedulingPolicy::can_list_jobs);
+
+        let mut fields = host.map(render::json::host_json_object);
         if let Some(fields) = &mut fields {
             fields.retain(|name, _| self.is_field_visible(name));
         }
-        Ok(json!({ "fields": fields, "history": self.host_history(name, &snapshot.table, period) }))
+        let history = self.host_history(name, &snapshot.table, period);
+        Ok(json!({ "fields": fields, "lists_jobs": lists_jobs, "history": history }))
     }
 
     fn api_reply(&mut self, path: &[&str], query: &Query, request: &Parts) -> Result<Reply, String> {

@@ -7,6 +7,7 @@ use crate::cli::down_hosts;
 use crate::cli::host_query::HostQuery;
 use crate::cli::trends::{LoadTrendByHost, TrendCache};
 use crate::client::HostTable;
+use crate::facts::Consumers;
 use crate::model::{DaemonStatus, HistoryPeriod, HistoryReply, HostName, HostView};
 
 const HOST_TABLE_CACHE_TTL: Duration = Duration::from_millis(500);
@@ -41,16 +42,29 @@ pub(crate) struct DataSource {
     snapshot: CachedValue<Result<Arc<Snapshot>, String>>,
     down_hosts_cache: CachedValue<Vec<HostView>>,
     trends: TrendCache,
+    show_users: bool,
 }
 
 impl DataSource {
-    pub fn new(query: HostQuery) -> Self {
-        Self { query, snapshot: CachedValue(None), down_hosts_cache: CachedValue(None), trends: TrendCache::new() }
+    /// Without `show_users`, consumers lose their names here, so that no page or filter can reveal them.
+    pub fn new(query: HostQuery, show_users: bool) -> Self {
+        Self {
+            query,
+            snapshot: CachedValue(None),
+            down_hosts_cache: CachedValue(None),
+            trends: TrendCache::new(),
+            show_users,
+        }
     }
 
     pub(super) fn snapshot(&mut self) -> Result<Arc<Snapshot>, String> {
         let fetch = || match self.query.fetch_host_table() {
-            Ok(mut response) => Ok(Arc::new(Snapshot { status: response.client.status().ok(), table: response.table })),
+            Ok(mut response) => {
+                if !self.show_users {
+                    response.table.hosts.iter_mut().for_each(Consumers::anonymize);
+                }
+                Ok(Arc::new(Snapshot { status: response.client.status().ok(), table: response.table }))
+            }
             Err(failure) => Err(failure.message),
         };
         self.snapshot.get(HOST_TABLE_CACHE_TTL, fetch).clone()
@@ -60,7 +74,12 @@ impl DataSource {
     pub(super) fn snapshot_with_down_hosts(&mut self) -> Result<Arc<Snapshot>, String> {
         let mut snapshot = self.snapshot()?;
         let cached_down_hosts = self.down_hosts_cache.get(HISTORY_CACHE_TTL, || {
-            down_hosts::fetch_expired_hosts(&self.query.settings, &self.query.daemon).unwrap_or_default()
+            let mut hosts =
+                down_hosts::fetch_expired_hosts(&self.query.settings, &self.query.daemon).unwrap_or_default();
+            if !self.show_users {
+                hosts.iter_mut().for_each(Consumers::anonymize);
+            }
+            hosts
         });
         if !cached_down_hosts.is_empty() {
             down_hosts::merge_expired_hosts(&mut Arc::make_mut(&mut snapshot).table, cached_down_hosts);

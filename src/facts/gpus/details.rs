@@ -15,7 +15,7 @@ pub(super) const USERS_FACT_NUMBER: u32 = 34;
 const UNUSABLE_REASON_MASK: u8 = 0x0f;
 const GPU_RESERVED_BIT: u8 = 0x10;
 
-const NO_TEMPERATURE: u8 = u8::MAX;
+pub(super) const NO_TEMPERATURE: u8 = u8::MAX;
 
 /// A duration has two bits that select one of these units, in seconds, and a 14-bit count.
 const DURATION_UNIT_SECONDS: [u64; 4] = [1, 60, 3_600, 86_400];

@@ -233,6 +233,13 @@ impl Gpus {
         }
     }
 
+    /// The temperature of the hottest GPU in this host's facts, in degrees Celsius.
+    #[must_use]
+    pub fn highest_temperature(facts: &HostFacts) -> Option<u8> {
+        let temperatures = facts.report_facts.get(details::TEMPERATURES_FACT_NUMBER)?;
+        temperatures.iter().copied().filter(|celsius| *celsius != details::NO_TEMPERATURE).max()
+    }
+
     /// Removes what `[host] share_presence` and `share_users` keep private from a sensor reading.
     pub fn redact_user_data(facts: &mut HostFacts, share_presence: bool, share_users: bool) {
         if !(share_presence && share_users) {

@@ -2,6 +2,7 @@
 
 use super::{GpuState, Gpus, details, usage};
 use crate::facts::HostFacts;
+use crate::facts::activity::ACTIVITY_FACT;
 use crate::model::Timestamp;
 use crate::model::cbor::limits::REPORT_LEN_MAX;
 
@@ -65,6 +66,9 @@ impl GpuPublisher {
             report,
         );
         report.remove(details::USERS_FACT_NUMBER);
+        // The activity gets only the room that the GPUs leave.
+        let activity = report.get(ACTIVITY_FACT.number).map(<[u8]>::to_vec);
+        report.remove(ACTIVITY_FACT.number);
         for optional in
             [details::STATE_DURATIONS_FACT_NUMBER, details::TEMPERATURES_FACT_NUMBER, details::STATUS_FACT_NUMBER]
         {
@@ -74,5 +78,8 @@ impl GpuPublisher {
         }
         let available_bytes = REPORT_BODY_BYTES_MAX.saturating_sub(facts.encode_report().0.len() + FACT_HEADER_BYTES);
         details::write_users(&gpus, available_bytes, &mut facts.report_facts);
+        if let Some(activity) = activity {
+            facts.report_facts.put(ACTIVITY_FACT.number, &activity);
+        }
     }
 }

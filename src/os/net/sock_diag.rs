@@ -2,7 +2,7 @@
 //! which takes milliseconds.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::{AsRawFd, OwnedFd};
 
 use nix::libc;
@@ -19,6 +19,10 @@ const REQUEST_LEN: usize = HEADER_LEN + 60;
 /// The offset of `idiag_states` in a request.
 const STATES_OFFSET: usize = HEADER_LEN + 52;
 
+/// The size of `inet_diag_msg`, which attributes follow, and the type of the attribute for `IPV6_V6ONLY`.
+const MESSAGE_LEN: usize = 72;
+const INET_DIAG_SKV6ONLY: u16 = 11;
+
 /// The kernel sends no larger datagram to a reader that has never offered more room.
 const REPLY_LEN_MAX: usize = 8 << 10;
 
@@ -32,7 +36,7 @@ impl SockDiag {
         Ok(Self(socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC, SockProtocol::NetlinkSockDiag)?))
     }
 
-    /// The addresses of all TCP listeners in this network namespace.
+    /// The addresses of all TCP listeners in this network namespace. A dual-stack listener appears once per family.
     pub fn tcp_listeners(&self) -> io::Result<Vec<SocketAddr>> {
         let mut request = [0; REQUEST_LEN];
         request[..4].copy_from_slice(&(REQUEST_LEN as u32).to_ne_bytes());
@@ -54,7 +58,11 @@ impl SockDiag {
                         error => Err(io::Error::from_raw_os_error(-error)),
                     };
                 }
-                listeners.push(parse_local_address(payload).ok_or(io::ErrorKind::InvalidData)?);
+                let address = parse_local_address(payload).ok_or(io::ErrorKind::InvalidData)?;
+                listeners.push(address);
+                if address.ip() == Ipv6Addr::UNSPECIFIED && !is_ipv6_only(payload) {
+                    listeners.push((Ipv4Addr::UNSPECIFIED, address.port()).into());
+                }
                 messages = rest;
             }
         }
@@ -67,6 +75,19 @@ fn split_message(messages: &[u8]) -> Option<(u16, &[u8], &[u8])> {
     let payload = messages.get(HEADER_LEN..len)?;
     let rest = messages.get(len.next_multiple_of(4)..).unwrap_or_default();
     Some((u16::from_ne_bytes([messages[4], messages[5]]), payload, rest))
+}
+
+/// Kernels before 4.2 do not report the flag.
+fn is_ipv6_only(message: &[u8]) -> bool {
+    let mut attributes = message.get(MESSAGE_LEN..).unwrap_or_default();
+    while let [len_0, len_1, kind_0, kind_1, value, ..] = *attributes {
+        if u16::from_ne_bytes([kind_0, kind_1]) == INET_DIAG_SKV6ONLY {
+            return value != 0;
+        }
+        let len = usize::from(u16::from_ne_bytes([len_0, len_1])).max(1);
+        attributes = attributes.get(len.next_multiple_of(4)..).unwrap_or_default();
+    }
+    false
 }
 
 /// Reads the source of an `inet_diag_msg`.

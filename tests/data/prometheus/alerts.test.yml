@@ -121,3 +121,20 @@ tests:
         exp_samples:
           - { labels: '{user="ada"}', value: 2.5 }
           - { labels: '{user="bob"}', value: 0.5 }
+
+  - name: an out-of-memory kill alerts at once, and a shortage if it lasts
+    interval: 1m
+    input_series:
+      - { series: 'peermon_check_failing{instance="a",check="oom",level="warning"}', values: 1x9 }
+      - { series: 'peermon_check_failing{instance="a",check="memory",level="warning"}', values: 1x9 }
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: PeermonOutOfMemory
+        exp_alerts:
+          - exp_labels: { instance: a, check: oom, level: warning, severity: warning }
+            exp_annotations: { summary: a ran out of memory and killed a process }
+      - eval_time: 8m
+        alertname: PeermonCheckWarning
+        exp_alerts:
+          - exp_labels: { instance: a, check: memory, level: warning, severity: warning }
+            exp_annotations: { summary: Check memory warns on a }

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use peermon::cluster::history::History;
 use peermon::facts::{
-    DiskSpace, Drain, Gpu, GpuPublisher, GpuReservation, Gpus, HealthCheckLevel, HealthCheckResult, HostFacts,
-    HostFlags, TMP_DIR_NAME, UserPresence, add_custom_facts, add_fact_program_error,
+    Consumer, Consumers, DiskSpace, Drain, Gpu, GpuPublisher, GpuReservation, Gpus, HealthCheckLevel,
+    HealthCheckResult, HostFacts, HostFlags, TMP_DIR_NAME, Usage, UserPresence, add_custom_facts,
+    add_fact_program_error,
 };
 use peermon::model::job::{JobId, JobList, JobState, JobSummary, Resources, WaitReason};
 use peermon::model::{HostState, HostView, Timestamp};
@@ -141,6 +142,9 @@ pub fn lab_with_markup() -> FakeDaemon {
     Gpus { trouble: None, list: vec![gpu("<i>model", 8, Some("<i>user"))] }.add_to_facts(&mut facts);
     add_custom_facts(&["os=<i>fact".parse().unwrap()], &mut facts);
     add_fact_program_error("<i>error", &mut facts);
+    let consumer =
+        Consumer { user: Some("<i>owner".to_owned()), program: Some("<i>program".to_owned()), usage: Usage::default() };
+    Consumers { list: vec![consumer], ..Consumers::default() }.add_to_facts(&mut facts, usize::MAX);
     let host = with_facts(HostView { not_offered: true, software: "<i>version".into(), ..rows::host("node1") }, facts);
     let mut history = History::new(time_ago(100), 24, true);
     history.record_host_samples(time_ago(50), [rows::host("node1")].into_iter());

@@ -171,7 +171,7 @@ fn markup_in_host_data_is_escaped() {
     let daemon = example::lab_with_markup();
     let (server, browser) = open_page(&daemon, "");
     for (view, markers) in [
-        ("host/node1", "by reason check model fact error version"),
+        ("host/node1", "by reason check model fact error version owner program"),
         ("hosts?group=<i>group", "reason group"),
         ("gpus", "model"),
         ("grid", "reason"),

@@ -250,6 +250,9 @@ fn demo_has_jobs_of_several_users() {
     assert!(has("top --view jobs", "resnet-ddp carol running node[5,11] 2 GPUs"));
     wait_until("a GPU is set aside", Duration::from_secs(10), || has("gpus node8", "set aside"));
     wait_until("CPUs are reserved", Duration::from_secs(5), || has("show node4", "CPUs 8 reserved"));
+    assert!(has("show node5", "resnet-ddp carol running") && has("show node5 --json", r#""name":"resnet-ddp""#));
+    assert!(!has("show node4", "resnet-ddp"));
+    wait_until("consumers are named", Duration::from_secs(60), || has("show node4", "ada blender"));
     demo.stop();
 }
 

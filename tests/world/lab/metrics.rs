@@ -128,8 +128,17 @@ fn sampling_stays_within_its_system_call_budget() {
         let thread = text.lines().find(|line| line.contains("/proc/loadavg")).unwrap().split(' ').next();
         let is_sampling =
             |line: &&str| line.split(' ').next() == thread || line.contains("/loadavg") || line.contains("/meminfo");
-        let calls: Vec<&str> =
-            text.lines().skip(startup_lines).filter(is_sampling).filter(|line| !line.contains("resumed>")).collect();
+        // The search for consumers is not periodic sampling. It has its own thread, and benches/consumers has its budget.
+        let scanner = text.lines().find(|line| line.contains("\"/proc\",") && line.contains("O_DIRECTORY"));
+        let scanner = scanner.and_then(|line| line.split(' ').next());
+        let calls: Vec<&str> = text
+            .lines()
+            .skip(startup_lines)
+            .filter(is_sampling)
+            .filter(|line| line.split(' ').next() != scanner)
+            .filter(|line| !line.contains("resumed>"))
+            .collect();
+        assert_ne!(scanner, thread, "a scan could block the samples");
         let count = |pattern: &str| calls.iter().filter(|line| line.contains(pattern)).count();
         assert!(count("/loadavg") >= 4, "{calls:#?}");
         assert_eq!(count("\"/proc/") + count("\"/sys/"), 0, "no kernel file is opened again: {calls:#?}");

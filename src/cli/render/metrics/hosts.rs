@@ -2,8 +2,8 @@
 
 use super::{HOST_STATES, Metric, Sample, info_sample, labels};
 use crate::facts::{
-    CustomValue, Gpus, HostFlags, Pressure, Problem, UserPresence, custom_error_of, custom_facts_of, disk_space_of,
-    drain_of, physical_cores, recent_load,
+    Activity, CustomValue, Gpus, HostFlags, Pressure, Problem, UserPresence, custom_error_of, custom_facts_of,
+    disk_space_of, drain_of, physical_cores, recent_load,
 };
 
 pub(super) const METRICS: &[Metric] = &[
@@ -125,7 +125,7 @@ pub(super) const METRICS: &[Metric] = &[
     },
     Metric {
         name: "peermon_disk_free_bytes",
-        help: "Free space in /tmp or a directory of sense.paths; updated when it halves or doubles",
+        help: "Free space in /tmp or a directory of sense.paths",
         samples: |host| {
             let dirs = disk_space_of(host).unwrap_or_default().free.into_iter();
             dirs.filter_map(|(name, free)| Some((labels(&[("disk", name)]), free? as f64))).collect()
@@ -205,6 +205,38 @@ pub(super) const METRICS: &[Metric] = &[
         name: "peermon_gpu_waiting_requests",
         help: "Number of requests queued at the host; a request can be queued at several hosts",
         samples: |host| single_sample(Gpus::queued_request_count(host)),
+    },
+    Metric {
+        name: "peermon_cpu_utilization_ratio",
+        help: "Utilisation of all CPUs over 20 seconds",
+        samples: |host| single_sample(Activity::from_host(host).cpu_percent.map(|percent| f64::from(percent) / 100.0)),
+    },
+    Metric {
+        name: "peermon_io_waiting_ratio",
+        help: "Fraction of the last 10 seconds in which some task waited for I/O",
+        samples: |host| {
+            single_sample(Activity::from_host(host).io_waiting_percent.map(|percent| f64::from(percent) / 100.0))
+        },
+    },
+    Metric {
+        name: "peermon_disk_read_bytes_per_second",
+        help: "Reads from disks over 20 seconds; 0 if below 64 KiB/s",
+        samples: |host| single_sample(Activity::from_host(host).disk_read.map(|rate| rate as f64)),
+    },
+    Metric {
+        name: "peermon_disk_write_bytes_per_second",
+        help: "Writes to disks over 20 seconds; 0 if below 64 KiB/s",
+        samples: |host| single_sample(Activity::from_host(host).disk_write.map(|rate| rate as f64)),
+    },
+    Metric {
+        name: "peermon_net_receive_bytes_per_second",
+        help: "Incoming traffic over 20 seconds; 0 if below 64 KiB/s",
+        samples: |host| single_sample(Activity::from_host(host).net_receive.map(|rate| rate as f64)),
+    },
+    Metric {
+        name: "peermon_net_send_bytes_per_second",
+        help: "Outgoing traffic over 20 seconds; 0 if below 64 KiB/s",
+        samples: |host| single_sample(Activity::from_host(host).net_send.map(|rate| rate as f64)),
     },
 ];
 

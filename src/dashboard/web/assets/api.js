@@ -107,13 +107,28 @@
  * @property {string | null} gpu_trouble
  * @property {boolean | null} reboot_required
  * @property {boolean | null} throttled
+ * @property {number | null} load1
+ * @property {number | null} memory_available_bytes
+ * @property {number | null} cpu_used_percent
+ * @property {number | null} io_waiting_percent
+ * @property {number | null} disk_read_bytes
+ * @property {number | null} disk_write_bytes
+ * @property {number | null} net_receive_bytes
+ * @property {number | null} net_send_bytes
+ * @property {number | null} other_cpus
+ * @property {number | null} other_memory_bytes
+ * @property {number | null} [users]
+ * @property {Consumer[] | null} consumers
+ * @property {boolean | null} processes_hidden
  */
+
+/** @typedef {{user: string | null, program: string | null, cpus: number, memory_bytes: number}} Consumer */
 
 /** @typedef {{figure: string, mean: (number | null)[], max: (number | null)[]}} Series */
 /** @typedef {{step_seconds: number, ended_seconds: number, figures: Series[]}} Span */
 /** @typedef {{ago_seconds: number, name: string, what: string, reason: string}} HostEvent */
 /** @typedef {{since_seconds: number, hosts: {recent: Span, day: Span}[], events: HostEvent[]}} History */
-/** @typedef {{fields: Fields | null, history: History | null}} Details */
+/** @typedef {{fields: Fields | null, lists_jobs: boolean, history: History | null}} Details */
 /** @typedef {Record<string, (number | null)[]>} Trends */
 
 const TIMEOUT_MS = 8000;

@@ -1,17 +1,19 @@
 // The page of one host.
 
 import { chart } from "./chart.js";
+import { consumerSection } from "./consumers.js";
 import { h } from "./dom.js";
 import { eventTable } from "./events.js";
 import { bytes, dateTime, duration, percent, plural } from "./format.js";
 import { hostGpuTable } from "./gpus.js";
 import { loadShare, note } from "./hosts.js";
+import { hostJobSection } from "./jobs.js";
 import { DAY, hostRange, rangeButtons } from "./ranges.js";
 import { route } from "./route.js";
 import { capacityCard, freeGpus } from "./summary.js";
 import { badge, bar, card, panel, placeholder, sshCommand } from "./widgets.js";
 
-/** @import { Details, Fields, Host } from "./api.js" */
+/** @import { Details, Fields, Host, Jobs, Resource } from "./api.js" */
 /** @import { Range } from "./ranges.js" */
 /** @import { Child } from "./dom.js" */
 
@@ -40,6 +42,23 @@ function drainNotice({ drain_reason, drained_by, drained_seconds, drained_until 
     h("b", {}, "Drained", drain_reason && ": ", h("bdi", {}, drain_reason)),
     parts.map((part) => part && ` · ${part}`),
   );
+}
+
+/** @param {number | null} value */
+function rate(value) {
+  return value !== null && `${bytes(value)}/s`;
+}
+
+/**
+ * The cards of a host that is down.
+ * @param {Host} host
+ * @param {Fields} fields
+ */
+function lastReadings(host, { load1, memory_available_bytes, users }) {
+  return [
+    h("h2", {}, `Last readings, ${duration(host.age_seconds)} ago`),
+    liveCards({ ...host, load: load1, memory_free: memory_available_bytes, users: users ?? null, gpus: [] }),
+  ];
 }
 
 /** @param {Host} host */
@@ -100,12 +119,20 @@ function propertyPanels(host, fields) {
   const stalls = {
     CPU: fields.pressure_cpu_percent,
     Memory: fields.pressure_memory_percent,
-    "I/O": fields.pressure_io_percent,
   };
   const disks = Object.entries(fields.free ?? {}).map(([path, free]) => [path, bytes(free)]);
   return h(
     "div",
     { class: "panels", key: "properties" },
+    properties("Activity", [
+      ["CPU utilisation", fields.cpu_used_percent !== null && percent(fields.cpu_used_percent)],
+      ["Disk reads", rate(fields.disk_read_bytes)],
+      ["Disk writes", rate(fields.disk_write_bytes)],
+      ["Some tasks wait for I/O", fields.io_waiting_percent !== null && percent(fields.io_waiting_percent)],
+      ["All tasks wait for I/O", fields.pressure_io_percent !== null && percent(fields.pressure_io_percent)],
+      ["Network in", rate(fields.net_receive_bytes)],
+      ["Network out", rate(fields.net_send_bytes)],
+    ]),
     properties("Health", [
       [
         "Checks",
@@ -137,8 +164,9 @@ function propertyPanels(host, fields) {
  * @param {Host | undefined} host
  * @param {Details | undefined} details Undefined while loading.
  * @param {number} fetched When `details` arrived.
+ * @param {Resource<Jobs>} jobs
  */
-export function hostPage(host, details, fetched) {
+export function hostPage(host, details, fetched, jobs) {
   if (!host) return unlistedHostPage(details, fetched);
   const isDown = host.status === "down";
   const labels = Object.entries(host.labels).map(([key, value]) => h("span", { class: "label" }, `${key}=${value}`));
@@ -148,6 +176,9 @@ export function hostPage(host, details, fetched) {
     host.status !== "drained" && note(host) && h("p", { class: `notice ${isDown ? "bad" : "warn"}` }, note(host)),
     details?.fields?.drained && drainNotice(details.fields),
     !isDown && liveCards(host),
+    ...(isDown && details?.fields ? lastReadings(host, details.fields) : []),
+    ...(details?.fields ? consumerSection(details.fields) : []),
+    ...(details?.lists_jobs ? hostJobSection(host.name, jobs) : []),
     rangeButtons(hostRange(host)),
     charts(hostRange(host), details, fetched),
     host.gpus.length > 0 && hostGpuTable(host),

@@ -6,7 +6,7 @@ import { route } from "./route.js";
 import { table } from "./table.js";
 import { badge, card, hostLink, placeholder } from "./widgets.js";
 
-/** @import { Job, Jobs, UserTotals } from "./api.js" */
+/** @import { Job, Jobs, Resource, UserTotals } from "./api.js" */
 /** @import { Column } from "./table.js" */
 
 const HIDDEN_USER = "(hidden)";
@@ -140,4 +140,17 @@ export function jobTable(all, rows) {
   if (rows.length === 0)
     return placeholder(all.length ? "No job matches the filter." : "No job is running or waiting.");
   return table("Jobs", jobColumns(all), [{ name: "", summary: "", rows }], (job) => job.id);
+}
+
+/**
+ * The jobs that run on one host.
+ * @param {string} name
+ * @param {Resource<Jobs>} jobs
+ */
+export function hostJobSection(name, { value, error }) {
+  if (error) return [h("p", { class: "notice neutral" }, `Cannot list jobs: ${error}.`)];
+  const rows = value?.jobs.filter((job) => job.state === "running" && job.hosts.includes(name)) ?? [];
+  if (rows.length === 0) return [];
+  const columns = jobColumns(rows).filter(({ id }) => !["position", "state", "hosts"].includes(id));
+  return [h("h2", {}, "Running jobs"), table("Jobs", columns, [{ name: "", summary: "", rows }], (job) => job.id)];
 }

@@ -68,6 +68,7 @@ async function refresh() {
   else if (route.view === "jobs") await jobs.refresh();
   else if (route.view === "events") await events.refresh(eventsQuery());
   else if (route.view === "host") await details.refresh(detailsQuery());
+  if (route.view === "host" && details.value?.lists_jobs) await jobs.refresh();
 }
 
 function overviewChanged() {
@@ -211,7 +212,7 @@ function content(title) {
   const heading = h("h1", { class: "visually-hidden" }, title);
   if (!data) return [heading, placeholder("Waiting for data…")];
   if (route.view === "host")
-    return hostPage(currentHost(), details.query === detailsQuery() ? details.value : undefined, details.time);
+    return hostPage(currentHost(), details.query === detailsQuery() ? details.value : undefined, details.time, jobs);
   if (route.view === "jobs") return [heading, ...jobsPage()];
   const hosts = data.hosts.filter((host) => host.matches);
   return [

@@ -67,7 +67,7 @@ fn parse_operand(name: &Identifier, comparison: Comparison, text: &str) -> Resul
         };
     };
     match field.unit {
-        Unit::Bytes => bytes(),
+        Unit::Bytes | Unit::ByteRate => bytes(),
         Unit::Age | Unit::Seconds => {
             duration::parse(text).map(|duration_value| Operand::Number(duration_value.as_secs_f64()))
         }

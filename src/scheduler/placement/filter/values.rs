@@ -39,6 +39,9 @@ impl HostValue {
             Value::TextList(texts) => Self::Texts(texts),
             Value::Labels(labels) => Self::Texts(labels.iter().map(ToString::to_string).collect()),
             Value::NamedByteCounts(amounts) => count(amounts.len()),
+            Value::ConsumerList(list) => {
+                Self::Texts(list.into_iter().flat_map(|consumer| [consumer.user, consumer.program]).flatten().collect())
+            }
             Value::GpuList(devices) => count(devices.len()),
             Value::Facts(facts) => count(facts.len()),
         }
@@ -111,7 +114,7 @@ impl HostValue {
             Self::Unknown => return None,
             Self::Absent => "no such label".to_owned(),
             Self::Flag(flag) => flag.to_string(),
-            Self::Number(bytes, Unit::Bytes) => {
+            Self::Number(bytes, Unit::Bytes | Unit::ByteRate) => {
                 let mib = bytes / f64::from(1 << 20);
                 if mib < 1024.0 {
                     format!("{}M", mib.floor())

@@ -1,0 +1,241 @@
+//! Decides when to look for this host's consumers, and which results are worth publishing.
+//!
+//! Each measurement has a thread of its own, which the core never waits for. An idle host needs none.
+
+use std::io;
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use tracing::warn;
+
+use crate::config::daemon::UserSharingSettings;
+use crate::config::paths::DaemonScope;
+use crate::daemon::demo_users;
+use crate::facts::{Consumer, Consumers, HostFacts, Usage};
+use crate::model::Timestamp;
+use crate::os::process::privileges;
+use crate::sensors::LocalMachine;
+use crate::sensors::consumers::{BACKGROUND_WINDOW, ConsumerFinder, Measurement, service};
+
+/// The time between measurements on a busy host. One that takes longer than this has hung.
+const BUSY_PERIOD: Duration = Duration::from_secs(30);
+
+/// The same on an idle host whose last result could become wrong without any change in the totals.
+const IDLE_PERIOD: Duration = Duration::from_secs(900);
+
+/// Smaller changes cause neither a measurement nor an update of the host metadata.
+const CHANGE_MIN: Usage = Usage { cpu_hundredths: 25, memory_mib: 256 };
+
+/// A published amount must also change by one part in this many.
+const RELATIVE_CHANGE_DIVISOR: u32 = 5;
+
+type Outcome = (ConsumerFinder, io::Result<Consumers>);
+
+#[derive(Debug)]
+pub(crate) struct ConsumerTracker {
+    machine: LocalMachine,
+    scope: DaemonScope,
+    finder: Option<ConsumerFinder>,
+    thread: Option<JoinHandle<Outcome>>,
+    last_start: Option<Start>,
+    /// Whether the host has been busy or has changed since then.
+    is_outdated: bool,
+    published: Option<Consumers>,
+    has_logged_error: bool,
+}
+
+/// The circumstances in which a measurement began.
+#[derive(Clone, Copy, Debug)]
+struct Start {
+    time: Timestamp,
+    available_mib: u32,
+    shares_users: bool,
+}
+
+impl ConsumerTracker {
+    pub fn new(machine: LocalMachine, scope: DaemonScope) -> Self {
+        Self {
+            machine,
+            scope,
+            finder: None,
+            thread: None,
+            last_start: None,
+            is_outdated: false,
+            published: None,
+            has_logged_error: false,
+        }
+    }
+
+    /// Starts a measurement if the host's totals call for one.
+    pub fn measure_if_due(
+        &mut self,
+        now: Timestamp,
+        sample: &HostFacts,
+        busy_cpu_hundredths: u32,
+        sharing: UserSharingSettings,
+    ) {
+        if !sharing.publishes_user_count {
+            self.last_start = None;
+            self.published = None;
+            return;
+        }
+        let available_mib = sample.load.memory_available_mib.unwrap_or(0);
+        let start = Start { time: now, available_mib, shares_users: sharing.publishes_user_names };
+
+        self.is_outdated |= busy_cpu_hundredths >= CHANGE_MIN.cpu_hundredths;
+        if let Some(last) = self.last_start {
+            self.is_outdated |= last.available_mib.abs_diff(available_mib) >= CHANGE_MIN.memory_mib;
+            self.is_outdated |= last.shares_users != start.shares_users;
+        }
+        if self.thread.is_none() && self.is_due(now) {
+            self.start_thread(start);
+        }
+    }
+
+    fn is_due(&self, now: Timestamp) -> bool {
+        let Some(last) = self.last_start else { return true };
+        let period = match &self.published {
+            Some(published) if !self.is_outdated && !is_busy(published) => {
+                if published.list.is_empty() && !published.are_processes_hidden {
+                    return false;
+                }
+                IDLE_PERIOD
+            }
+            Some(_) | None => BUSY_PERIOD,
+        };
+        now.since(last.time) >= period
+    }
+
+    fn start_thread(&mut self, start: Start) {
+        self.last_start = Some(start);
+        self.is_outdated = false;
+
+        let scope = self.scope;
+        let mut finder = self.finder.take().unwrap_or_else(|| ConsumerFinder::new(self.machine.clone()));
+        let user_name = move |uid| {
+            // A lookup loads the name service's modules, and may use the network.
+            if !start.shares_users {
+                return None;
+            }
+            demo_users::name(uid).or_else(|| privileges::name_of_user(uid))
+        };
+        let task = move || {
+            let result = measure(&mut finder, scope).map(|measurement| measurement.into_consumers(user_name));
+            (finder, result)
+        };
+
+        match thread::Builder::new().name("consumers".to_owned()).spawn(task) {
+            Ok(thread) => self.thread = Some(thread),
+            Err(error) => self.record_failure(&error),
+        }
+    }
+
+    /// Takes the result of a finished measurement. Returns whether there is something new to publish.
+    pub fn collect(&mut self, now: Timestamp) -> bool {
+        let Some(thread) = self.thread.take_if(|thread| thread.is_finished()) else {
+            if self.thread.is_some() && self.last_start.is_some_and(|start| now.since(start.time) > BUSY_PERIOD) {
+                self.record_failure(&io::ErrorKind::TimedOut.into());
+            }
+            return false;
+        };
+        let (finder, result) = thread.join().expect("a panic ends the process");
+        self.finder = Some(finder);
+
+        match result {
+            Ok(current) if self.published.as_ref().is_some_and(|published| is_similar(published, &current)) => false,
+            Ok(current) => {
+                self.published = Some(current);
+                self.has_logged_error = false;
+                true
+            }
+            Err(error) => {
+                self.record_failure(&error);
+                false
+            }
+        }
+    }
+
+    fn record_failure(&mut self, error: &io::Error) {
+        self.published = None;
+        if !std::mem::replace(&mut self.has_logged_error, true) {
+            warn!("cannot find this host's heaviest processes: {error}");
+        }
+    }
+
+    /// The consumers, with only the names that the settings share.
+    pub fn to_publish(&self, sharing: UserSharingSettings) -> Option<Consumers> {
+        if !sharing.publishes_user_count {
+            return None;
+        }
+        Some(self.published.clone()?.with_shared_names(sharing.publishes_user_names, sharing.publishes_program_names))
+    }
+}
+
+/// Without the sensor service, the daemon scans by itself. The result says so if that hides any process.
+fn measure(finder: &mut ConsumerFinder, scope: DaemonScope) -> io::Result<Measurement> {
+    if scope == DaemonScope::System
+        && let Some(measurement) = service::request_measurement()?
+    {
+        return Ok(measurement);
+    }
+    finder.measure(BACKGROUND_WINDOW)
+}
+
+fn is_busy(consumers: &Consumers) -> bool {
+    let mut usages = consumers.list.iter().map(|consumer| consumer.usage).chain([consumers.remainder]);
+    usages.any(|usage| usage.cpu_hundredths >= CHANGE_MIN.cpu_hundredths)
+}
+
+fn is_similar(published: &Consumers, current: &Consumers) -> bool {
+    let is_unchanged =
+        |consumer: &Consumer| is_similar_usage(usage_in(published, consumer), usage_in(current, consumer));
+    published.are_processes_hidden == current.are_processes_hidden
+        && is_busy(published) == is_busy(current)
+        && is_similar_usage(published.remainder, current.remainder)
+        && published.list.iter().chain(&current.list).all(is_unchanged)
+}
+
+fn usage_in(consumers: &Consumers, wanted: &Consumer) -> Usage {
+    let found = consumers.list.iter().find(|other| other.user == wanted.user && other.program == wanted.program);
+    found.map(|consumer| consumer.usage).unwrap_or_default()
+}
+
+fn is_similar_usage(a: Usage, b: Usage) -> bool {
+    let is_close = |a: u32, b: u32, min: u32| a.abs_diff(b) < min.max(a / RELATIVE_CHANGE_DIVISOR);
+    is_close(a.cpu_hundredths, b.cpu_hundredths, CHANGE_MIN.cpu_hundredths)
+        && is_close(a.memory_mib, b.memory_mib, CHANGE_MIN.memory_mib)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sensors::SystemdSlice;
+
+    fn consumers(user: &str, cpu_hundredths: u32) -> Consumers {
+        let usage = Usage { cpu_hundredths, memory_mib: 1000 };
+        Consumers { list: vec![Consumer { user: Some(user.to_owned()), program: None, usage }], ..Consumers::default() }
+    }
+
+    #[test]
+    fn only_real_changes_are_published() {
+        assert!(is_similar(&consumers("ada", 800), &consumers("ada", 700)));
+        assert!(!is_similar(&consumers("ada", 800), &consumers("ada", 400)));
+        assert!(!is_similar(&consumers("ada", 800), &consumers("bob", 800)));
+    }
+
+    #[test]
+    fn idle_host_is_not_scanned() {
+        let time = Timestamp::default();
+        let mut tracker =
+            ConsumerTracker::new(LocalMachine::new("/none".as_ref(), SystemdSlice::User), DaemonScope::User);
+        tracker.last_start = Some(Start { time, available_mib: 0, shares_users: false });
+        let mut due_after_each_period = |published| {
+            tracker.published = Some(published);
+            [BUSY_PERIOD, IDLE_PERIOD].map(|period| tracker.is_due(time.after(period)))
+        };
+
+        assert_eq!(due_after_each_period(Consumers::default()), [false, false]);
+        assert_eq!(due_after_each_period(consumers("ada", 0)), [false, true]);
+        assert_eq!(due_after_each_period(consumers("ada", 100)), [true, true]);
+    }
+}

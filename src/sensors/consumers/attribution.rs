@@ -1,0 +1,115 @@
+//! Divides the CPU time between two scans, and the used memory, among programs. No I/O.
+
+use std::collections::BTreeMap;
+
+use super::scan::{INIT_PID, Process, Scan};
+use super::{Measurement, ProgramKey};
+use crate::facts::{CONSUMERS_MAX, Usage};
+use crate::sensors::procfs::CpuTicks;
+
+/// A program is listed if it reaches one of these amounts.
+const LISTED_USAGE_MIN: Usage = Usage { cpu_hundredths: 5, memory_mib: 128 };
+
+/// A scan is not atomic, so reused ids could make the parents form a cycle.
+const ANCESTORS_MAX: usize = 64;
+
+/// A quantity of which a part may have been counted elsewhere too.
+#[derive(Clone, Copy, Debug, Default)]
+struct Estimate {
+    certain: u64,
+    possible: u64,
+}
+
+pub(super) fn compare(before: &Scan, after: &Scan) -> Measurement {
+    let elapsed = after.taken_at.since(before.taken_at);
+    let cpu = after.cpu.since(before.cpu).unwrap_or_default();
+    let to_usage = |ticks: u64, kib: u64| Usage {
+        cpu_hundredths: CpuTicks::to_cpu_hundredths(ticks, elapsed),
+        memory_mib: u32::try_from(kib >> 10).unwrap_or(u32::MAX),
+    };
+
+    let estimates = estimate_programs(before, after);
+    let ticks = fit_to_total(estimates.values().map(|(ticks, _)| *ticks), cpu.busy);
+    let kib = fit_to_total(estimates.values().map(|(_, kib)| *kib), after.used_kib);
+    let keys = estimates.keys().map(|(uid, name)| (*uid, (*name).to_owned()));
+    let mut programs = keys.zip(ticks.zip(kib).map(|(ticks, kib)| to_usage(ticks, kib))).collect();
+    keep_heaviest(&mut programs, to_usage(cpu.total, after.total_kib));
+
+    let mut remainder = to_usage(cpu.busy, after.used_kib);
+    for (_, usage) in &programs {
+        remainder.cpu_hundredths = remainder.cpu_hundredths.saturating_sub(usage.cpu_hundredths);
+        remainder.memory_mib = remainder.memory_mib.saturating_sub(usage.memory_mib);
+    }
+    Measurement { programs, remainder, are_processes_hidden: !after.processes.contains_key(&INIT_PID) }
+}
+
+/// The ticks and KiB of each user's programs. Processes that have ended count for the one that waited for them.
+fn estimate_programs<'a>(before: &Scan, after: &'a Scan) -> BTreeMap<(u32, &'a str), (Estimate, Estimate)> {
+    let excluded_ticks = excluded_child_ticks(before, after);
+    let mut programs = BTreeMap::<_, (Estimate, Estimate)>::new();
+    for (pid, process) in &after.processes {
+        let (ticks, kib) = programs.entry((process.uid, process.name.as_str())).or_default();
+
+        let (own_before, child_before) =
+            before.find(*pid, process).map_or((0, 0), |old| (old.own_ticks, old.child_ticks));
+        let excluded = excluded_ticks.get(pid).copied().unwrap_or(0);
+        ticks.certain += process.own_ticks.saturating_sub(own_before);
+        ticks.possible += process.child_ticks.saturating_sub(child_before).saturating_sub(excluded);
+
+        // Forked workers may share all their pages with the largest of them.
+        kib.possible += kib.certain.min(process.anonymous_kib);
+        kib.certain = kib.certain.max(process.anonymous_kib);
+    }
+    programs
+}
+
+/// For each process, how much of its children's time was spent before the first scan, or may be another user's.
+fn excluded_child_ticks(before: &Scan, after: &Scan) -> BTreeMap<u32, u64> {
+    // Init waits for the orphans of all users.
+    let mut excluded = BTreeMap::from([(INIT_PID, u64::MAX)]);
+    for (pid, process) in &before.processes {
+        if after.find(*pid, process).is_some() {
+            continue;
+        }
+        let Some((ancestor_pid, ancestor)) = surviving_ancestor(process, before, after) else { continue };
+
+        let ticks = if ancestor.uid == process.uid { process.own_ticks + process.child_ticks } else { u64::MAX };
+        let sum = excluded.entry(ancestor_pid).or_default();
+        *sum = sum.saturating_add(ticks);
+    }
+    excluded
+}
+
+fn surviving_ancestor<'a>(process: &Process, before: &Scan, after: &'a Scan) -> Option<(u32, &'a Process)> {
+    let mut pid = process.parent;
+    for _ in 0..ANCESTORS_MAX {
+        let ancestor = before.processes.get(&pid)?;
+        if let Some(survivor) = after.find(pid, ancestor) {
+            return Some((pid, survivor));
+        }
+        pid = ancestor.parent;
+    }
+    None
+}
+
+/// Scales the uncertain parts down if the estimates add up to more than the machine's `total`.
+fn fit_to_total(estimates: impl Iterator<Item = Estimate> + Clone, total: u64) -> impl Iterator<Item = u64> {
+    let certain: u64 = estimates.clone().map(|estimate| estimate.certain).sum();
+    let possible: u64 = estimates.clone().map(|estimate| estimate.possible).sum();
+    let scale = (total.saturating_sub(certain) as f64 / possible.max(1) as f64).min(1.0);
+    estimates.map(move |estimate| estimate.certain + (estimate.possible as f64 * scale).round() as u64)
+}
+
+/// Orders programs by the larger of their shares of the machine's CPUs and memory.
+fn keep_heaviest(programs: &mut Vec<(ProgramKey, Usage)>, capacity: Usage) {
+    let share = |usage: &Usage| {
+        let cpu_share = f64::from(usage.cpu_hundredths) / f64::from(capacity.cpu_hundredths.max(1));
+        cpu_share.max(f64::from(usage.memory_mib) / f64::from(capacity.memory_mib.max(1)))
+    };
+
+    programs.retain(|(_, usage)| {
+        usage.cpu_hundredths >= LISTED_USAGE_MIN.cpu_hundredths || usage.memory_mib >= LISTED_USAGE_MIN.memory_mib
+    });
+    programs.sort_by(|(_, a), (_, b)| share(b).total_cmp(&share(a)));
+    programs.truncate(CONSUMERS_MAX);
+}

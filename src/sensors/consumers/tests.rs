@@ -1,0 +1,69 @@
+//! Attribution on a machine with four busy CPUs and 4 GiB in use.
+
+use super::scan::{Process, parse_stat};
+use super::*;
+use crate::model::Timestamp;
+use crate::sensors::procfs::CpuTicks;
+
+fn process(name: &str, parent: u32, own_ticks: u64, child_ticks: u64) -> Process {
+    Process { name: name.to_owned(), uid: 1000, parent, own_ticks, child_ticks, ..Process::default() }
+}
+
+/// Compares two scans that are one second apart.
+fn compare(before: &[(u32, Process)], after: &[(u32, Process)]) -> Measurement {
+    let scan = |seconds: u64, processes: &[(u32, Process)]| Scan {
+        taken_at: Timestamp::default().after(Duration::from_secs(seconds)),
+        cpu: CpuTicks { busy: 400 * seconds, total: 400 * seconds },
+        total_kib: 8 << 20,
+        used_kib: 4 << 20,
+        processes: processes.iter().cloned().collect(),
+    };
+    attribution::compare(&scan(1, before), &scan(2, after))
+}
+
+fn cpus(measurement: &Measurement) -> Vec<(&str, u32)> {
+    measurement.programs.iter().map(|((_, name), usage)| (name.as_str(), usage.cpu_hundredths)).collect()
+}
+
+#[test]
+fn short_processes_count_for_their_parent() {
+    let before = [(2, process("make", 1, 0, 500)), (3, process("cc", 2, 0, 0)), (4, process("cc1", 3, 9000, 0))];
+    let after = [(2, process("make", 1, 0, 9800)), (5, process("cc1", 2, 40, 0))];
+    let measurement = compare(&before, &after);
+    assert_eq!(cpus(&measurement), [("make", 300), ("cc1", 40)]);
+    assert_eq!(measurement.remainder.cpu_hundredths, 60);
+}
+
+#[test]
+fn root_is_not_blamed_for_ended_logins() {
+    let root = |name, child_ticks| Process { uid: 0, ..process(name, 0, 0, child_ticks) };
+    let before = [(1, root("init", 0)), (2, root("sshd", 0)), (3, process("python", 2, 50, 0))];
+    let measurement = compare(&before, &[(1, root("init", 200)), (2, root("sshd", 250))]);
+    assert_eq!((cpus(&measurement), measurement.remainder.cpu_hundredths), (vec![], 400));
+}
+
+#[test]
+fn reused_id_is_a_new_process() {
+    let new = Process { start_ticks: 7, ..process("new", 1, 80, 0) };
+    assert_eq!(cpus(&compare(&[(2, process("old", 1, 9000, 0))], &[(2, new)])), [("new", 80)]);
+}
+
+#[test]
+fn forked_workers_stay_within_used_memory() {
+    let holding = |name, gib: u64| Process { anonymous_kib: gib << 20, ..process(name, 1, 0, 0) };
+    let mut processes: Vec<_> = (3..20).map(|pid| (pid, holding("worker", 2))).collect();
+    processes.push((2, holding("editor", 1)));
+
+    let programs = compare(&processes, &processes).programs;
+    assert_eq!(programs.iter().map(|(_, usage)| usage.memory_mib).collect::<Vec<_>>(), [3072, 1024]);
+}
+
+#[test]
+fn name_cannot_forge_counters() {
+    let process = parse_stat("7 (a) R 9\n(b) S 3 0 0 0 -1 0 0 0 0 0 10 20 30 40 20 0 1 0 555 0 66 0").unwrap();
+    assert_eq!((process.name.as_str(), process.parent), ("a) R 9\n(b", 3));
+    assert_eq!(
+        [process.own_ticks, process.child_ticks, process.start_ticks, process.resident_pages],
+        [30, 70, 555, 66]
+    );
+}

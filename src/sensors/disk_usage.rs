@@ -1,0 +1,32 @@
+//! How full a file system is.
+
+use std::path::Path;
+
+use super::checks::stat_file_system;
+
+/// The state of one file system, as `df` shows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskUsage {
+    /// The space available to unprivileged users.
+    pub free_bytes: u64,
+    /// The share of their space that is used, rounded down.
+    pub used_percent: u8,
+    /// The same for inodes, or 0 if the file system has no limit.
+    pub used_inodes_percent: u8,
+}
+
+impl DiskUsage {
+    pub(super) fn read(path: &Path) -> Option<Self> {
+        let disk = stat_file_system(path).ok()?;
+        Some(Self {
+            free_bytes: disk.blocks_available().saturating_mul(disk.fragment_size()),
+            used_percent: percent(disk.blocks().saturating_sub(disk.blocks_free()), disk.blocks_available()),
+            used_inodes_percent: percent(disk.files().saturating_sub(disk.files_free()), disk.files_available()),
+        })
+    }
+}
+
+fn percent(used: u64, available: u64) -> u8 {
+    let total = u128::from(used) + u128::from(available);
+    (100 * u128::from(used)).checked_div(total).unwrap_or(0) as u8
+}
