@@ -150,11 +150,11 @@ fn is_fresh(path: &Path) -> bool {
 mod tests {
     use super::*;
 
-    fn digest(directory: &Path, text: &str) -> Option<u64> {
+    fn digest(directory: &Path, text: &str) -> Option<Vec<String>> {
         let file = ConfigFile { path: directory.join("config"), include_directory: Some(directory.to_owned()) };
         fs::write(&file.path, text).unwrap();
-        let mut hasher = DefaultHasher::new();
-        file.hash_tree(&mut hasher, 0).map(|()| hasher.finish())
+        let mut texts = Vec::new();
+        file.read_tree(&mut texts, 0).map(|()| texts)
     }
 
     #[test]
