@@ -164,7 +164,7 @@ mod tests {
         let texts = ["Include a*", "\tinclude=a*\r\n", "Host x\nINCLUDE = 'a b.conf' # note", &absolute];
         for (port, text) in texts.into_iter().enumerate() {
             let before = digest(directory.path(), text).unwrap();
-            assert_eq!(digest(directory.path(), text), Some(before));
+            assert_eq!(digest(directory.path(), text), Some(before.clone()));
             fs::write(directory.path().join("a b.conf"), format!("Port {port}")).unwrap();
             assert_ne!(digest(directory.path(), text).unwrap(), before, "{text}");
         }
