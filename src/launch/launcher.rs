@@ -521,8 +521,12 @@ impl<'a> Launcher<'a> {
 
     /// Disables configured agent and X11 forwarding if only the host itself vouches for its name.
     fn build_ssh_connection(&self, login: &LoginSettings, host: &HostView, mut route: Route) -> SshConnection {
-        // A machine's own name often resolves only to a loopback address.
-        let is_this_machine = || self.local.access(host.id).is_some() && local::is_daemon_on_this_machine(&self.query);
+        // A machine's own name often resolves only to a loopback address. Another client than ssh may connect anywhere.
+        let is_this_machine = || {
+            login.program == "ssh"
+                && self.local.access(host.id).is_some()
+                && local::is_daemon_on_this_machine(&self.query)
+        };
         let is_name_trusted =
             route.is_name_verified || self.query.settings.files.ssh.names.is_some() || is_this_machine();
         if !is_name_trusted && !route.forwardings_to_unverified_host.is_empty() {
