@@ -440,7 +440,7 @@ impl CoreThread {
             user_settings.publishes_user_names,
         );
         self.drain_record.iter().for_each(|drain_record| drain_record.add_to_facts(&mut sample));
-        self.add_warnings(&mut sample);
+        self.update_warnings(&sample);
         if self.settings.has_default_sshd_check
             && !self.settings.is_monitor_only
             && let Some(reading) = self.sensors.sshd()
@@ -454,19 +454,21 @@ impl CoreThread {
         });
         self.recent_placements.add_to_facts(now, &mut sample);
         self.settings.scheduling.add_to_facts(&mut sample);
-        let omitted_fact_count = sample.trim_metadata(self.address_tracker.metadata_bytes_available());
+
+        let metadata_len_max = self.address_tracker.metadata_bytes_available();
+        let omitted_fact_count = sample.trim_metadata(metadata_len_max);
         if std::mem::replace(&mut self.omitted_fact_count, omitted_fact_count) < omitted_fact_count {
             warn!("host metadata is too large, so {omitted_fact_count} facts are omitted; use fewer or shorter labels");
         }
+        facts::add_warnings(self.warnings.current(), &mut sample, metadata_len_max);
         sample
     }
 
-    fn add_warnings(&mut self, sample: &mut HostFacts) {
+    fn update_warnings(&mut self, sample: &HostFacts) {
         let now = clock::now();
         if self.warnings.is_update_due(now) {
             self.warnings.update(now, sample, &self.sensors.symptoms(now), self.settings.disk_warning_percent);
         }
-        facts::add_warnings(self.warnings.current(), sample);
     }
 
     /// Follows changes of the host name, which DHCP may set after startup. A configured name takes precedence.

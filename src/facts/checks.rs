@@ -153,14 +153,29 @@ pub fn mark_sshd_missing(facts: &mut HostFacts) {
 }
 
 /// Appends the daemon's own `warnings` to the results in this host's facts. A check with the same name takes precedence.
-pub fn add_warnings(mut warnings: Vec<HealthCheckResult>, facts: &mut HostFacts) {
+///
+/// Warnings displace no fact. To fit in `metadata_len_max` bytes, they lose their messages and are then omitted, last first.
+pub fn add_warnings(mut warnings: Vec<HealthCheckResult>, facts: &mut HostFacts, metadata_len_max: usize) {
     if warnings.is_empty() {
         return;
     }
-    let mut results = results_in_facts(facts);
+    let results = results_in_facts(facts);
     warnings.retain(|warning| results.iter().all(|result| result.name_and_message().0 != warning.name_and_message().0));
-    results.extend(warnings);
-    HealthCheckResult::add_results_to_facts(&results, facts);
+
+    while !warnings.is_empty() {
+        let mut extended = facts.clone();
+        HealthCheckResult::add_results_to_facts(&[results.as_slice(), warnings.as_slice()].concat(), &mut extended);
+        if extended.trim_metadata(metadata_len_max) == 0 {
+            *facts = extended;
+            return;
+        }
+
+        if let Some(warning) = warnings.iter_mut().rfind(|warning| !warning.name_and_message().1.is_empty()) {
+            warning.reason = warning.name_and_message().0.to_owned();
+        } else {
+            warnings.pop();
+        }
+    }
 }
 
 fn results_in_facts(facts: &HostFacts) -> Vec<HealthCheckResult> {
@@ -266,5 +281,20 @@ mod tests {
             HealthCheckResult::new(HealthCheckLevel::Warning, "x", &"y".repeat(99)).reason.len(),
             REASON_LEN_MAX
         );
+    }
+
+    #[test]
+    fn warnings_displace_no_fact() {
+        for (len_max, expected) in [(200, Some("memory: almost none is available")), (125, Some("memory")), (108, None)]
+        {
+            let mut facts = HostFacts::default();
+            facts.metadata_facts.put(41, &[0; 100]);
+            let warning = HealthCheckResult::new(HealthCheckLevel::Warning, "memory", "almost none is available");
+            add_warnings(vec![warning], &mut facts, len_max);
+
+            assert_eq!(facts.trim_metadata(len_max), 0);
+            assert!(facts.metadata_facts.get(41).is_some());
+            assert_eq!(HealthCheckResult::from_facts(&facts).map(|result| result.reason).as_deref(), expected);
+        }
     }
 }

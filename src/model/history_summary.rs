@@ -20,6 +20,7 @@ pub struct HistorySummary {
     /// The hosts that were up in the period, and those that were down but are still listed.
     pub hosts: Vec<HostUsage>,
     /// All these hosts, weighted by their size. Its maxima are those of five-minute or hourly means.
+    /// A retired host counts only until it went down, and is not part of the capacity.
     pub total: UsageSummary,
 }
 

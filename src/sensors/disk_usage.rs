@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::checks::stat_file_system;
+use super::mounts::MountTable;
 
 /// The state of one file system, as `df` shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,8 +17,13 @@ pub struct DiskUsage {
 }
 
 impl DiskUsage {
-    pub(super) fn read(path: &Path) -> Option<Self> {
+    pub(super) fn read(path: &Path, mounts: &MountTable) -> Option<Self> {
         let disk = stat_file_system(path).ok()?;
+        // An image such as squashfs has no free space by design.
+        if disk.blocks_available() == 0 && path == Path::new("/") && mounts.is_root_read_only() {
+            return Some(Self { free_bytes: 0, used_percent: 0, used_inodes_percent: 0 });
+        }
+
         Some(Self {
             free_bytes: disk.blocks_available().saturating_mul(disk.fragment_size()),
             used_percent: percent(disk.blocks().saturating_sub(disk.blocks_free()), disk.blocks_available()),

@@ -20,6 +20,13 @@ impl MountTable {
         fuse::is_on_fuse(&self.0, path)
     }
 
+    /// Reads the superblock options, because `ProtectSystem` makes every mount's own flags read-only.
+    pub(super) fn is_root_read_only(&self) -> bool {
+        let table = String::from_utf8_lossy(&self.0);
+        let root = table.lines().rfind(|line| line.split(' ').nth(4) == Some("/"));
+        root.and_then(|line| line.rsplit(' ').next()?.split(',').next()) == Some("ro")
+    }
+
     pub(super) fn cgroup_lines(&self) -> impl Iterator<Item = &[u8]> {
         self.0.split(|byte| *byte == b'\n').filter(|line| is_cgroup_mount(line))
     }
@@ -76,4 +83,18 @@ fn is_relevant_mount(line: &[u8], machine: &LocalMachine) -> bool {
 fn is_cgroup_mount(line: &[u8]) -> bool {
     let fs_type = line.split(|byte| *byte == b' ').skip_while(|field| *field != b"-").nth(1);
     matches!(fs_type, Some(b"cgroup" | b"cgroup2"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_superblock_makes_root_read_only() {
+        let is_read_only =
+            |source| MountTable(Arc::new(format!("2 1 7:0 / / ro - {source}\n").into_bytes())).is_root_read_only();
+        assert!(is_read_only("squashfs /dev/loop0 ro"));
+        assert!(is_read_only("overlay composefs ro,lowerdir=/a::/b"));
+        assert!(!is_read_only("ext4 /dev/sda1 rw,errors=remount-ro"));
+    }
 }

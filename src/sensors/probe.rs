@@ -159,7 +159,9 @@ impl MetricProbe {
                 MetricValue::Sshd(SshdReading { read_at: cx.now, addresses: reader.read(machine, cx) })
             }
             MetricReader::Condition => MetricValue::Condition(HostCondition::read(machine)),
-            MetricReader::FreeSpace(name, path) => MetricValue::FreeSpace(Arc::clone(name), DiskUsage::read(path)),
+            MetricReader::FreeSpace(name, path) => {
+                MetricValue::FreeSpace(Arc::clone(name), DiskUsage::read(path, cx.mounts))
+            }
         }
     }
 }

@@ -134,7 +134,7 @@ impl Readings {
             Metric::Uptime => self.uptime = None,
             Metric::Limits => self.limits = None,
             Metric::Pressure => (self.pressure, self.io_waiting_percent) = (None, None),
-            Metric::Activity => self.activity = ActivityTracker::default(),
+            Metric::Activity => self.activity.clear_rates(),
             Metric::Users => self.users = None,
             // A drained host stays drained while its disk hangs, and the last known mounts remain in use.
             Metric::DrainFile | Metric::Mounts | Metric::Sshd => {}

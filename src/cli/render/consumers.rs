@@ -7,7 +7,7 @@ use crate::facts::{Consumer, Consumers, Usage};
 const HIDDEN_NAME: &str = "(hidden)";
 
 /// The table, followed by the reasons for anything that it lacks.
-pub(super) fn format_table(consumers: &Consumers, style: ColourStyle) -> String {
+pub(crate) fn format_table(consumers: &Consumers, style: ColourStyle) -> String {
     let row = |user: Option<&str>, program: Option<&str>, usage: Usage| {
         [
             user.unwrap_or(HIDDEN_NAME).to_owned(),

@@ -4,7 +4,7 @@
 //! terminal. Text from other hosts is either safe by its type (`HostName`, `Label`) or passes through [`escape_to_ascii`].
 #![deny(clippy::disallowed_methods, clippy::disallowed_macros, reason = "the exemption of `cli` does not apply here")]
 
-mod consumers;
+pub(crate) mod consumers;
 pub mod csv;
 pub mod deepspeed;
 pub mod doctor;

@@ -41,7 +41,13 @@ impl ArchivedEvent<'_> {
 impl ArchivedEvents {
     /// The events, oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = ArchivedEvent<'_>> {
-        self.entries.iter().map(|(step, index)| {
+        self.since(0)
+    }
+
+    /// The events from `first_step` on, oldest first.
+    pub fn since(&self, first_step: u64) -> impl DoubleEndedIterator<Item = ArchivedEvent<'_>> {
+        let start = self.entries.partition_point(|(step, _)| u64::from(*step) < first_step);
+        self.entries[start..].iter().map(|(step, index)| {
             let (what, reason) = self.texts[usize::from(*index)].split_once(' ').unwrap_or_default();
             ArchivedEvent { step: u64::from(*step), what, reason }
         })

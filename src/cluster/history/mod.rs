@@ -391,7 +391,7 @@ impl History {
         let seconds_ago = |step: u64| self.age_of_step(now, step);
         let hours = if matches!(query, HistoryQuery::Then(_)) { self.retention_hours } else { DAY_HOURS };
         let mut reply = self.empty_reply(now, hours);
-        let events = self.day_events(now);
+        let events = self.evicted_day_events(now).chain(self.day_events(now));
         match query {
             HistoryQuery::Events => reply.events = events.map(|(_, event)| event).collect(),
             HistoryQuery::Host(name) => {

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use super::archived_events::ArchivedEvent;
 use super::cell::{Cell, Reading};
 use super::timeline::{Timeline, hour_slot, read_host};
-use super::{DAY_HOURS, History, Metric, STEPS_PER_HOUR, archive};
+use super::{DAY_HOURS, EVENTS_MAX, History, Metric, STEPS_PER_HOUR, archive};
 use crate::model::{
     HistoryPeriod, HistoryReply, HistorySpan, HostHistory, HostName, LabEvent, MetricSeries, NodeId, Timestamp,
 };
@@ -52,14 +53,26 @@ impl History {
 
     fn archived_events(&self, now: Timestamp, timeline: &Timeline<'_>) -> Vec<LabEvent> {
         let events = timeline.archived.into_iter().flat_map(|host| host.events.iter());
-        events
-            .map(|event| LabEvent {
-                ago_seconds: self.age_of_step(now, event.step),
-                name: timeline.name.clone(),
-                what: event.what.to_owned(),
-                reason: event.reason.to_owned(),
-            })
-            .collect()
+        events.map(|event| self.restore_event(now, timeline.name, event)).collect()
+    }
+
+    /// The events of the last day that were archived early because one of the two logs was full.
+    pub(super) fn evicted_day_events(&self, now: Timestamp) -> impl Iterator<Item = (NodeId, LabEvent)> {
+        let first_step = self.step.saturating_sub(u64::from(DAY_HOURS) * STEPS_PER_HOUR);
+        let events = self.archive.hosts.iter().flat_map(move |(id, host)| {
+            let name = self.hosts.get(id).map_or(&host.name, |ring| &ring.name);
+            host.events.since(first_step).map(move |event| (*id, self.restore_event(now, name, event)))
+        });
+        events.take(REPLY_EVENTS_MAX - 2 * EVENTS_MAX)
+    }
+
+    fn restore_event(&self, now: Timestamp, name: &HostName, event: ArchivedEvent<'_>) -> LabEvent {
+        LabEvent {
+            ago_seconds: self.age_of_step(now, event.step),
+            name: name.clone(),
+            what: event.what.to_owned(),
+            reason: event.reason.to_owned(),
+        }
     }
 
     fn hourly_history(&self, now: Timestamp, timelines: &[Timeline<'_>], period: HistoryPeriod) -> HostHistory {

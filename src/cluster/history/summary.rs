@@ -29,11 +29,13 @@ impl History {
         let since_seconds = period.since_seconds.min(covered_seconds);
         let slots = self.slots(now, HistoryPeriod { since_seconds, ..period });
         let uncovered_cells = (period.since_seconds - since_seconds) / CELL_SECONDS;
-        let period_cells = (uncovered_cells + slots.iter().map(|slot| slot.end - slot.start).sum::<u64>()) as f64;
+        let period_cells = (uncovered_cells + cell_count(&slots)) as f64;
         let observed = self.observed_cells(self.day_cells());
 
         let mut hosts = Vec::new();
         let mut lab_slots = vec![LabSlot::default(); slots.len()];
+        let mut lab_capacities = Vec::new();
+        let mut lab_period_cells = 0.0;
         for (name, timelines) in self.timelines() {
             let cells: Vec<Cell> = slots.iter().map(|slot| read_host(&timelines, slot, &observed)).collect();
             let is_listed = timelines[0].ring.is_some();
@@ -42,7 +44,12 @@ impl History {
             }
 
             let capacity = timelines[0].capacity();
-            for (lab_slot, cell) in lab_slots.iter_mut().zip(&cells) {
+            let member_slots = if is_listed { cells.len() } else { slots_before_retirement(&cells) };
+            if member_slots == cells.len() {
+                lab_capacities.push(capacity);
+            }
+            lab_period_cells += period_cells - cell_count(&slots[member_slots..]) as f64;
+            for (lab_slot, cell) in lab_slots.iter_mut().zip(&cells[..member_slots]) {
                 lab_slot.add(*cell, capacity);
             }
             hosts.push(HostUsage { name: name.clone(), usage: usage(&cells, capacity, period_cells) });
@@ -57,7 +64,7 @@ impl History {
             } else {
                 self.unarchived_host_count()
             },
-            total: lab_usage(&lab_slots, &hosts, period_cells),
+            total: lab_usage(&lab_slots, &lab_capacities, lab_period_cells),
             hosts,
         }
     }
@@ -104,10 +111,20 @@ impl LabSlot {
     }
 }
 
-fn lab_usage(slots: &[LabSlot], hosts: &[HostUsage], period_cells: f64) -> UsageSummary {
-    let sum = |size: fn(HostCapacity) -> Option<u64>| {
-        hosts.iter().filter_map(|host| size(host.usage.capacity)).reduce(u64::saturating_add)
-    };
+fn cell_count(slots: &[Slot]) -> u64 {
+    slots.iter().map(|slot| slot.end - slot.start).sum()
+}
+
+/// A host that is no longer listed left the lab when it went down for the last time.
+fn slots_before_retirement(cells: &[Cell]) -> usize {
+    let end = cells.iter().rposition(|cell| cell.up > 0).map_or(0, |last_up| last_up + 1);
+    if cells[end..].iter().any(|cell| cell.down > 0) { end } else { cells.len() }
+}
+
+/// `period_cells` is the sum over all hosts.
+fn lab_usage(slots: &[LabSlot], capacities: &[HostCapacity], period_cells: f64) -> UsageSummary {
+    let sum =
+        |size: fn(HostCapacity) -> Option<u64>| capacities.iter().copied().filter_map(size).reduce(u64::saturating_add);
     let capacity = HostCapacity {
         cores: sum(|capacity| capacity.cores),
         memory_total_bytes: sum(|capacity| capacity.memory_total_bytes),
@@ -115,7 +132,7 @@ fn lab_usage(slots: &[LabSlot], hosts: &[HostUsage], period_cells: f64) -> Usage
     };
 
     let cells: Vec<Cell> = slots.iter().map(LabSlot::without_host_maxima).collect();
-    let total = usage(&cells, capacity, period_cells * hosts.len() as f64);
+    let total = usage(&cells, capacity, period_cells);
     if total.load_mean.is_none() {
         return total;
     }

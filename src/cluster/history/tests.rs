@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::facts::{Drain, HealthCheckLevel, HealthCheckResult, HostFacts};
-use crate::model::{BackfillMessage, HostName, OptionalFacts};
+use crate::model::{BackfillMessage, HistoryPeriod, HostName, OptionalFacts};
 
 fn host(name: &str, load: f64) -> HostView {
     let address = [10, 0, name.len() as u8, name.as_bytes()[0]].into();
@@ -158,6 +158,37 @@ fn flapping_health_check_does_not_evict_host_state_events() {
     }
     let events = event_texts(&history, now);
     assert_eq!((events[0].as_str(), events.len()), ("joined ", 1 + EVENTS_PER_HOST_MAX));
+}
+
+#[test]
+fn day_includes_events_that_were_archived_early() {
+    let mut history = History::new(START, 720, false);
+    let mut now = START;
+    for step in 0..=100 {
+        let state = if step % 2 == 0 { HostState::Fresh } else { HostState::Left };
+        now = record_steps(&mut history, step..=step, &[HostView { state, ..host("a", 0.5) }]);
+    }
+
+    let all = history.query_period(now, None, HistoryPeriod::last(25 * 3_600)).events;
+    assert_eq!(all.len(), 100);
+    assert_eq!(history.query(now, &HistoryQuery::Events).events, all);
+    assert_eq!(history.query(now, &HistoryQuery::Host("a".parse().unwrap())).events, all);
+}
+
+#[test]
+fn retired_host_leaves_lab_total() {
+    const DAY: u32 = 17_280;
+    let mut history = History::new(START, 720, false);
+    record_steps(&mut history, 0..=DAY - 1, &[host("a", 0.5), host("b", 0.5)]);
+    let retired = HostView { state: HostState::Left, ..host("b", 0.5) };
+    let now = record_steps(&mut history, DAY..=3 * DAY, &[host("a", 0.5), retired]);
+
+    let period = HistoryPeriod::last(72 * 3_600);
+    let total = history.summarise(now, period).total;
+    assert_eq!((total.capacity.cores, total.up_percent, total.observed_percent), (Some(1), Some(100.0), Some(100.0)));
+
+    let earlier = history.summarise(now, HistoryPeriod { until_seconds: 60 * 3_600, ..period }).total;
+    assert_eq!(earlier.capacity.cores, Some(2));
 }
 
 #[test]

@@ -23,9 +23,11 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const UPTIME_TOLERANCE_SECONDS: u64 = 10;
 
 /// Replaces the published consumers of the daemon's own `host`, if that is this machine.
-pub(super) fn replace_consumers(host: &mut HostView) -> io::Result<()> {
+///
+/// If only the daemon sees all processes, its list stays, and the caller's own consumers are returned.
+pub(super) fn replace_consumers(host: &mut HostView) -> io::Result<Option<Consumers>> {
     if !is_this_machine(host) {
-        return Ok(());
+        return Ok(None);
     }
 
     let (sender, result) = channel::bounded(1);
@@ -37,10 +39,14 @@ pub(super) fn replace_consumers(host: &mut HostView) -> io::Result<()> {
     let consumers = result.recv_timeout(TIMEOUT).map_err(|_| io::ErrorKind::TimedOut)??;
 
     let daemon_sees_all = Consumers::from_host(host).is_some_and(|published| !published.are_processes_hidden);
-    if !(consumers.are_processes_hidden && daemon_sees_all) {
-        consumers.add_to_host(host);
+    if consumers.are_processes_hidden && daemon_sees_all {
+        // Encoding makes the names printable.
+        let mut own_view = host.clone();
+        consumers.add_to_host(&mut own_view);
+        return Ok(Consumers::from_host(&own_view).filter(|own| !own.list.is_empty()));
     }
-    Ok(())
+    consumers.add_to_host(host);
+    Ok(None)
 }
 
 /// A daemon describes another machine if its socket is forwarded or its `/proc` is simulated.

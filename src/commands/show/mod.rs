@@ -9,7 +9,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::{HostQuery, local_host, unknown_host_hint};
 use crate::cli::job_list::{JobListCache, OwnGpuCache};
-use crate::cli::render::{host_details, json};
+use crate::cli::render::{consumers, host_details, json};
 use crate::cli::{down_hosts, time};
 use crate::client::HostTable;
 use crate::facts::{FIELDS, SchedulingPolicy};
@@ -28,11 +28,16 @@ pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
     }
     down_hosts::append_expired_hosts(&query, &mut table);
 
+    let mut own_consumers = None;
     if let Some(host) = table.hosts.iter_mut().find(|host| host.id == table.own)
         && args.host.as_ref().is_none_or(|pattern| pattern.matches(host))
-        && let Err(error) = local::replace_consumers(host)
     {
-        console.warn(format_args!("cannot read this host's processes: {error}; showing what it has published"));
+        match local::replace_consumers(host) {
+            Ok(own) => own_consumers = own,
+            Err(error) => {
+                console.warn(format_args!("cannot read this host's processes: {error}; showing what it has published"));
+            }
+        }
     }
 
     let matching_hosts = match &args.host {
@@ -63,6 +68,10 @@ pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
         })
         .collect();
     console.print(&host_reports.join("\n"))?;
+    if let Some(own) = own_consumers {
+        let own_table = consumers::format_table(&own, console.colour_style());
+        console.print(&format!("\nYour processes on this host:\n{own_table}"))?;
+    }
     Ok(Exit::Success)
 }
 

@@ -23,6 +23,9 @@ const BUSY_PERIOD: Duration = Duration::from_secs(30);
 /// The same on an idle host whose last result could become wrong without any change in the totals.
 const IDLE_PERIOD: Duration = Duration::from_secs(900);
 
+/// How long the last result stays published while measurements fail, as they do on a thrashing host.
+const FAILURE_GRACE_PERIOD: Duration = Duration::from_secs(600);
+
 /// Smaller changes cause neither a measurement nor an update of the host metadata.
 const CHANGE_MIN: Usage = Usage { cpu_hundredths: 25, memory_mib: 256 };
 
@@ -41,6 +44,7 @@ pub(crate) struct ConsumerTracker {
     /// Whether the host has been busy or has changed since then.
     is_outdated: bool,
     published: Option<Consumers>,
+    failing_since: Option<Timestamp>,
     has_logged_error: bool,
 }
 
@@ -62,6 +66,7 @@ impl ConsumerTracker {
             last_start: None,
             is_outdated: false,
             published: None,
+            failing_since: None,
             has_logged_error: false,
         }
     }
@@ -126,7 +131,7 @@ impl ConsumerTracker {
 
         match thread::Builder::new().name("consumers".to_owned()).spawn(task) {
             Ok(thread) => self.thread = Some(thread),
-            Err(error) => self.record_failure(&error),
+            Err(error) => self.record_failure(start.time, &error),
         }
     }
 
@@ -134,12 +139,15 @@ impl ConsumerTracker {
     pub fn collect(&mut self, now: Timestamp) -> bool {
         let Some(thread) = self.thread.take_if(|thread| thread.is_finished()) else {
             if self.thread.is_some() && self.last_start.is_some_and(|start| now.since(start.time) > BUSY_PERIOD) {
-                self.record_failure(&io::ErrorKind::TimedOut.into());
+                self.record_failure(now, &io::ErrorKind::TimedOut.into());
             }
             return false;
         };
         let (finder, result) = thread.join().expect("a panic ends the process");
         self.finder = Some(finder);
+        if result.is_ok() {
+            self.failing_since = None;
+        }
 
         match result {
             Ok(current) if self.published.as_ref().is_some_and(|published| is_similar(published, &current)) => false,
@@ -149,14 +157,17 @@ impl ConsumerTracker {
                 true
             }
             Err(error) => {
-                self.record_failure(&error);
+                self.record_failure(now, &error);
                 false
             }
         }
     }
 
-    fn record_failure(&mut self, error: &io::Error) {
-        self.published = None;
+    fn record_failure(&mut self, now: Timestamp, error: &io::Error) {
+        self.is_outdated = true;
+        if now.since(*self.failing_since.get_or_insert(now)) >= FAILURE_GRACE_PERIOD {
+            self.published = None;
+        }
         if !std::mem::replace(&mut self.has_logged_error, true) {
             warn!("cannot find this host's heaviest processes: {error}");
         }
@@ -237,5 +248,18 @@ mod tests {
         assert_eq!(due_after_each_period(Consumers::default()), [false, false]);
         assert_eq!(due_after_each_period(consumers("ada", 0)), [false, true]);
         assert_eq!(due_after_each_period(consumers("ada", 100)), [true, true]);
+    }
+
+    #[test]
+    fn last_result_outlasts_short_failures() {
+        let time = Timestamp::default();
+        let mut tracker =
+            ConsumerTracker::new(LocalMachine::new("/none".as_ref(), SystemdSlice::User), DaemonScope::User);
+        tracker.published = Some(consumers("ada", 800));
+
+        for (elapsed, is_kept) in [(Duration::ZERO, true), (BUSY_PERIOD, true), (FAILURE_GRACE_PERIOD, false)] {
+            tracker.record_failure(time.after(elapsed), &io::ErrorKind::TimedOut.into());
+            assert_eq!(tracker.published.is_some(), is_kept);
+        }
     }
 }

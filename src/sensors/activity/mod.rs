@@ -78,6 +78,12 @@ pub(super) struct ActivityTracker {
 }
 
 impl ActivityTracker {
+    /// Keeps the counters, so that the next reading reveals an out-of-memory kill in between.
+    pub fn clear_rates(&mut self) {
+        self.rates = Activity::default();
+        self.busy_cpu_hundredths = None;
+    }
+
     pub fn record(&mut self, now: Timestamp, current: Counters) {
         if let Some((read_at, previous)) = &self.previous {
             let elapsed = now.since(*read_at);

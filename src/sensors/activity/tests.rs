@@ -3,7 +3,9 @@
 use std::fs;
 
 use super::*;
+use crate::sensors::metric::{Metric, MetricValue};
 use crate::sensors::mounts::MountTable;
+use crate::sensors::reading::Readings;
 use crate::sensors::{OpenFileLimit, SystemdSlice};
 
 /// The rates after readings ten seconds apart. In each, the listed devices have transferred that many KiB in, and twice
@@ -79,4 +81,21 @@ fn reset_and_new_devices_cause_no_spike() {
 #[test]
 fn waiting_and_stolen_time_are_not_utilisation() {
     assert_eq!(rates(&[], &[&[], &[]]).cpu_percent, Some(25));
+}
+
+#[test]
+fn oom_kill_survives_stalled_reads() {
+    let later = Timestamp::default().after(Duration::from_secs(60));
+    let mut readings = Readings::default();
+    for (now, kills) in [(Timestamp::default(), 3), (later, 4)] {
+        let counters = Counters {
+            cpu: None,
+            disks: ByteCounters::default(),
+            interfaces: ByteCounters::default(),
+            oom_kills: Some(kills),
+        };
+        readings.update(now, MetricValue::Activity(counters));
+        readings.mark_unknown(&Metric::Activity);
+    }
+    assert_eq!(readings.symptoms(later).last_oom_kill_at, Some(later));
 }

@@ -21,7 +21,7 @@ pub fn answer_request(listener: &UnixListener, finder: &mut ConsumerFinder) -> i
 pub fn request_measurement() -> io::Result<Option<Measurement>> {
     match UnixStream::connect(SOCKET_PATH) {
         Ok(sensor) => Ok(Some(serde_json::from_reader(BufReader::new(sensor))?)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) => Ok(None),
         Err(error) => Err(error),
     }
 }
