@@ -123,6 +123,8 @@ same "$(xargs <order)" 'ada carol ada ada ada'
 fn job_is_requeued_after_losing_race_for_gpu() {
     // A name that is bound but not yet listening looks free to the daemon, as the lock of a holder that is just starting does.
     let script = r#"
+# sshd's log counts the attempts.
+export PEERMON_SSH=ssh
 as ada peermon run --gpu 2 -- grep -o 'peermon/gpu/.*/job' /proc/net/unix | sort -u >/tmp/locks
 same "$(wc -l </tmp/locks)" 2
 python3 -c 'import socket, time
