@@ -7,6 +7,7 @@ use std::{io, thread};
 use crossbeam::channel;
 use procfs::{Current, Uptime};
 
+use crate::client::Client;
 use crate::facts::Consumers;
 use crate::model::HostView;
 use crate::os::process::privileges;
@@ -25,8 +26,8 @@ const UPTIME_TOLERANCE_SECONDS: u64 = 10;
 /// Replaces the published consumers of the daemon's own `host`, if that is this machine.
 ///
 /// If only the daemon sees all processes, its list stays, and the caller's own consumers are returned.
-pub(super) fn replace_consumers(host: &mut HostView) -> io::Result<Option<Consumers>> {
-    if !is_this_machine(host) {
+pub(super) fn replace_consumers(host: &mut HostView, client: &mut Client) -> io::Result<Option<Consumers>> {
+    if !has_this_uptime(host) || matches!(client.is_on_this_machine(), Ok(false)) {
         return Ok(None);
     }
 
@@ -49,8 +50,8 @@ pub(super) fn replace_consumers(host: &mut HostView) -> io::Result<Option<Consum
     Ok(None)
 }
 
-/// A daemon describes another machine if its socket is forwarded or its `/proc` is simulated.
-fn is_this_machine(host: &HostView) -> bool {
+/// Even a daemon on this machine describes another if its `/proc` is simulated.
+fn has_this_uptime(host: &HostView) -> bool {
     let (Some(reported), Ok(local)) = (host.uptime_seconds, Uptime::current()) else { return false };
     reported.abs_diff(local.uptime as u64) <= UPTIME_TOLERANCE_SECONDS
 }

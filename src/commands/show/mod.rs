@@ -22,7 +22,8 @@ use args::ShowArgs;
 /// Prints every host with the given name or address, or else this host.
 pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
     let query = HostQuery::with_defaults(&args.client, console)?;
-    let mut table = query.fetch_and_print_warnings(console)?.table;
+    let mut reply = query.fetch_and_print_warnings(console)?;
+    let mut table = reply.table;
     if !args.json {
         OwnGpuCache::annotate_own_gpus_or_warn(&query, &mut table, console);
     }
@@ -32,7 +33,7 @@ pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
     if let Some(host) = table.hosts.iter_mut().find(|host| host.id == table.own)
         && args.host.as_ref().is_none_or(|pattern| pattern.matches(host))
     {
-        match local::replace_consumers(host) {
+        match local::replace_consumers(host, &mut reply.client) {
             Ok(own) => own_consumers = own,
             Err(error) => {
                 console.warn(format_args!("cannot read this host's processes: {error}; showing what it has published"));
