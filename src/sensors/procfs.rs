@@ -7,6 +7,7 @@ use procfs::{FromRead, LoadAverage, Uptime};
 
 use super::cgroup::CgroupLimits;
 use super::source::{CachedFile, ReadContext};
+use crate::os::sysconf;
 
 /// Parses the 1-minute load, in hundredths.
 pub(super) fn parse_load1(loadavg: &str) -> Option<u32> {
@@ -51,7 +52,7 @@ impl CpuTicks {
 
     /// The mean number of CPUs that were busy if `ticks` were spent during `elapsed`.
     pub fn to_cpu_hundredths(ticks: u64, elapsed: Duration) -> u32 {
-        (100.0 * ticks as f64 / procfs::ticks_per_second() as f64 / elapsed.as_secs_f64()).round() as u32
+        (100.0 * ticks as f64 / sysconf::ticks_per_second() as f64 / elapsed.as_secs_f64()).round() as u32
     }
 }
 

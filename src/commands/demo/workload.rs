@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::jobs::USERS;
 use crate::daemon::FIRST_DEMO_UID;
+use crate::os::sysconf;
 
 const PROGRAMS: [&str; 7] = ["python3", "make", "gmx_mpi", "matlab", "blender", "R", "julia"];
 
@@ -68,7 +69,7 @@ impl Workload {
 
 fn process_files(pid: usize, name: &str, cpu_seconds: f64, kib: f64) -> [(String, String); 2] {
     let ticks = to_ticks(cpu_seconds);
-    let pages = kib as u64 / (procfs::page_size() >> 10);
+    let pages = kib as u64 / (sysconf::page_bytes() >> 10);
     [
         (format!("{pid}/statm"), format!("{pages} {pages} 0\n")),
         (format!("{pid}/stat"), format!("{pid} ({name}) R 0 0 0 0 0 0 0 0 0 0 {ticks} 0 0 0 20 0 1 0 1 0 {pages}\n")),
@@ -76,5 +77,5 @@ fn process_files(pid: usize, name: &str, cpu_seconds: f64, kib: f64) -> [(String
 }
 
 fn to_ticks(seconds: f64) -> u64 {
-    (seconds * procfs::ticks_per_second() as f64) as u64
+    (seconds * sysconf::ticks_per_second() as f64) as u64
 }

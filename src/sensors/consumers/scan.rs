@@ -8,6 +8,7 @@ use std::path::Path;
 
 use crate::model::Timestamp;
 use crate::os::clock;
+use crate::os::sysconf;
 use crate::sensors::machine::{LocalMachine, read, to_ascii, try_read};
 use crate::sensors::procfs::{CpuTicks, Memory};
 
@@ -114,5 +115,5 @@ pub(super) fn parse_stat(stat: &str) -> Option<Process> {
 /// Resident memory without mapped files, which many processes share and the kernel can reclaim.
 fn parse_anonymous_kib(statm: &str) -> Option<u64> {
     let pages = |index: usize| statm.split_ascii_whitespace().nth(index)?.parse::<u64>().ok();
-    pages(1)?.saturating_sub(pages(2)?).checked_mul(procfs::page_size() >> 10)
+    pages(1)?.saturating_sub(pages(2)?).checked_mul(sysconf::page_bytes() >> 10)
 }

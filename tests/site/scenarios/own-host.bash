@@ -38,7 +38,7 @@ step "an ssh login without a key"
 new_user ada
 remove_key "$ada"
 submit "$ada" as "$ada" gpu1 ./submit
-not_printed warning
+not_printed 'warning|password'
 runs_in "$ada" '^ssh= .*/session-'
 
 step "a desktop with lingering and without a key"
