@@ -15,6 +15,7 @@ pub mod process;
 pub(crate) mod services;
 pub(crate) mod shell;
 pub(crate) mod stdout;
+pub(crate) mod sysconf;
 
 use std::io;
 
