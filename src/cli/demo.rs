@@ -71,7 +71,8 @@ pub(crate) fn adapt_settings(settings: &mut LoadedSettings, daemon: &DaemonSelec
 pub(crate) fn reject_unusable_demo(daemon: &DaemonSelector) -> Result<(), Failure> {
     let DaemonSelector::At(DaemonLocation::Socket(socket)) = daemon else { return Ok(()) };
     let directory_name = socket.ancestors().nth(2).and_then(Path::file_name).unwrap_or_default();
-    if !directory_name.to_string_lossy().starts_with(DIRECTORY_PREFIX) || own_directory(daemon).is_some() {
+    let has_ended = directory_name.to_string_lossy().starts_with(DIRECTORY_PREFIX) && !socket.exists();
+    if !(has_ended || is_demo(daemon)) || own_directory(daemon).is_some() {
         return Ok(());
     }
 
