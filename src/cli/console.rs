@@ -98,6 +98,7 @@ pub fn install_panic_hook() {
         let payload = panic.payload();
         let text = payload.downcast_ref::<&str>().copied();
         let message = text.or_else(|| payload.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message");
+
         write_diagnostic(
             JournalPriority::Error,
             &format!("peermon: internal error: {message}{location}"),
@@ -117,6 +118,7 @@ fn write_diagnostic(priority: JournalPriority, message: &str, hint: Option<&str>
         .map_or(String::new(), |hint| format!("{priority}hint: {}\n", escape_to_one_line(hint)));
     let lines: Vec<String> = message.split(CONTINUATION_LINE_PREFIX).map(escape_to_one_line).collect();
     let text = lines.join(&format!("{}{priority}{}", &CONTINUATION_LINE_PREFIX[..1], &CONTINUATION_LINE_PREFIX[1..]));
+
     let _ = io::stderr().write_all(format!("{priority}{text}\n{hint}").as_bytes());
 }
 

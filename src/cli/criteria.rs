@@ -35,6 +35,7 @@ pub(crate) fn build_criteria(
     if let (Some(policy), Some(_)) = (flags.policy.filter(|policy| *policy != PolicyName::Classic), short_flag_policy) {
         return Err(CriteriaError::ConflictingPolicies(policy));
     }
+
     let configured_policy = match flags.policy {
         None => parse_env_variable("PEERMON_POLICY", environment.policy.as_deref())?.or(files.policy),
         Some(_) => flags.policy,
@@ -44,6 +45,7 @@ pub(crate) fn build_criteria(
         (_, Some(short_flag_policy)) => short_flag_policy,
         (configured_policy, None) => configured_policy.unwrap_or_default(),
     };
+
     let cpu_tie_tolerance = flags
         .cpu_delta
         .or(files.cpu_delta)
@@ -58,6 +60,7 @@ pub(crate) fn build_criteria(
         PolicyName::Classic => classic_sort_key(flags)
             .map_or(Policy::Random, |key| Policy::Classic { key, memory_step_kib: classic_memory_step_kib }),
     };
+
     let exclude =
         if flags.exclude.is_empty() { files.exclude.clone() } else { Some(HostList::flatten(&flags.exclude)) };
     Ok(SelectionCriteria {

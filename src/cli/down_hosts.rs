@@ -19,7 +19,11 @@ pub(crate) fn append_expired_hosts(query: &HostQuery, table: &mut HostTable) {
 /// Appends the hosts in `expired_hosts` whose names are not in `table`.
 pub(crate) fn merge_expired_hosts(table: &mut HostTable, expired_hosts: &[HostView]) {
     let mut names: BTreeSet<HostName> = table.hosts.iter().map(|host| host.name.clone()).collect();
-    table.hosts.extend(expired_hosts.iter().filter(|host| names.insert(host.name.clone())).cloned());
+    for host in expired_hosts {
+        if names.insert(host.name.clone()) {
+            table.hosts.push(host.clone());
+        }
+    }
 }
 
 /// A row for each host that the history records as down. `None` if the daemon keeps no history.
@@ -30,6 +34,7 @@ pub(crate) fn fetch_expired_hosts(settings: &LoadedSettings, daemon: &DaemonSele
     if history.hosts.is_empty() {
         return Some(Vec::new());
     }
+
     let events = client.history(&HistoryQuery::Events).ok()?.events;
     let to_host_view = |host: &HostHistory| {
         let last_event = events.iter().rfind(|event| event.name == host.name);

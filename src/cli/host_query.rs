@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
-//! let reply = query.fetch_and_warn(console)?;
+//! let reply = query.fetch_and_print_warnings(console)?;
 //! let ranking = query.rank(&reply.table);
 //! console.print_stderr(&query.explanation(&ranking, naming));
 //! query.check_enough_hosts(&ranking, &reply.table, requested)?;
@@ -70,9 +70,10 @@ impl HostQuery {
         console: &Console,
     ) -> Result<Self, Failure> {
         let mut settings = LoadedSettings::load(console)?;
+
         let criteria =
             criteria::build_criteria(flags, &settings.environment, &settings.files.choose, classic_memory_step_kib);
-        let criteria = criteria.map_err(|error| {
+        let mut criteria = criteria.map_err(|error| {
             let hint = match &error {
                 CriteriaError::ConflictingPolicies(_) => {
                     "remove one of them; only --policy classic can be combined with these flags".to_owned()
@@ -81,7 +82,7 @@ impl HostQuery {
             };
             Failure::new(Exit::Usage, error, hint)
         })?;
-        let mut criteria = criteria;
+
         if let Some(name) = &flags.pool {
             let pools = &settings.files.pool.0;
             let find_pool_ignoring_case =
@@ -91,6 +92,7 @@ impl HostQuery {
             };
             criteria.filters.push(filter.clone());
         }
+
         let daemon = settings.daemon(client)?;
         super::demo::adapt_settings(&mut settings, &daemon, console);
         Ok(Self {
@@ -142,8 +144,8 @@ impl HostQuery {
     /// Also accepts hosts whose matching GPUs are busy, so that the request can queue there.
     pub fn including_busy_gpus(mut self) -> Self {
         if let Some(request) = &self.flags.gpu {
-            let (free_gpu_filter, any_gpu_filter) =
-                (Filter::for_gpus(request.clone()), Filter::for_gpus(request.clone().including_busy()));
+            let free_gpu_filter = Filter::for_gpus(request.clone());
+            let any_gpu_filter = Filter::for_gpus(request.clone().including_busy());
             self.criteria
                 .filters
                 .iter_mut()
@@ -238,6 +240,8 @@ impl HostQuery {
 
     /// Warnings about options that have no effect.
     fn unused_option_warnings(&self, table: &HostTable) -> Vec<String> {
+        let mut warnings = Vec::new();
+
         let matches_no_host = |pattern: &&HostPattern| !table.hosts.iter().any(|host| pattern.matches(host));
         let unknown_hosts: Vec<String> = self
             .flags
@@ -247,11 +251,11 @@ impl HostQuery {
             .filter(matches_no_host)
             .map(ToString::to_string)
             .collect();
-        let mut warnings = Vec::new();
         if !unknown_hosts.is_empty() {
             let names = render::fold::fold_host_names(unknown_hosts.iter().map(String::as_str));
             warnings.push(format!("--exclude: unknown host {names}; run 'peermon query --all' to list the hosts"));
         }
+
         if self.flags.mem_delta.is_some() && !matches!(self.policy(), Policy::Memory { .. }) {
             let message = "--mem-delta has no effect unless hosts are ranked by memory alone (-m); use --cpu-delta";
             warnings.push(message.to_owned());
@@ -283,6 +287,7 @@ impl HostQuery {
         if eligible >= requested {
             return Ok(());
         }
+
         let message = format!(
             "{eligible} of {requested} hosts are eligible ({}){}",
             summarize_exclusions(ranking),
@@ -310,16 +315,19 @@ impl HostQuery {
         let HostCounts { eligible, listed_host_count, min_hosts, requested } = *counts;
         let min_hosts = self.min.map_or(min_hosts, |Count(min)| min as usize);
         let exclusion_summary = || summarize_exclusions(ranking);
+
         if eligible == 0 && min_hosts > 0 {
             let message = format!("no host is eligible ({}){}", exclusion_summary(), self.explain_filters(table));
             return Some(self.too_few_hosts_error(message, table));
         }
+
         if eligible < min_hosts {
             let (subject, verb) = if eligible == 1 { ("1 host", "is") } else { (&*format!("{eligible} hosts"), "are") };
             let message = format!("{subject} {verb} eligible, fewer than --min {min_hosts} ({})", exclusion_summary());
             return Some(self.too_few_hosts_error(message, table));
         }
-        let requested = requested.filter(|_| self.is_strict()).unwrap_or(0);
+
+        let requested = if self.is_strict() { requested.unwrap_or(0) } else { 0 };
         if listed_host_count < requested {
             let message = format!(
                 "{listed_host_count} {}, fewer than -n {requested}",
@@ -327,9 +335,12 @@ impl HostQuery {
             );
             return Some(Failure::new(Exit::Partial, message, "omit --strict to accept fewer hosts"));
         }
-        (listed_host_count == 0).then(|| {
-            no_eligible_host_error(if table.hosts.is_empty() { "no host is known" } else { "no host matches" }, table)
-        })
+
+        if listed_host_count == 0 {
+            let message = if table.hosts.is_empty() { "no host is known" } else { "no host matches" };
+            return Some(no_eligible_host_error(message, table));
+        }
+        None
     }
 }
 
@@ -338,6 +349,7 @@ pub(crate) fn check_filter_names(filters: &[Filter], table: &HostTable) -> Resul
     let mut unknown_names =
         filters.iter().filter_map(|filter| Some((filter, filter.first_unknown_name(&table.hosts)?)));
     let Some((filter, (name, position))) = unknown_names.next() else { return Ok(()) };
+
     let labels = table.hosts.iter().flat_map(|host| &host.labels).map(|label| label.key());
     let names: Vec<&str> = FIELDS.iter().flat_map(|field| [field.name, field.short_name()]).chain(labels).collect();
     let hint = closest_match(name, &names).map_or_else(
@@ -356,6 +368,7 @@ pub(crate) fn unknown_host_hint(name: &str, table: &HostTable) -> String {
         |name: &str| name.replace(|char: char| !char.is_ascii_digit(), "").trim_start_matches('0').to_owned();
     let names: Vec<&str> =
         names.into_iter().filter(|known_name| host_number(known_name) == host_number(name)).collect();
+
     closest_match(name, &names).map_or_else(
         || "run 'peermon query --all' to list the hosts".to_owned(),
         |suggestion| format!("did you mean '{suggestion}'?"),
@@ -445,6 +458,7 @@ fn summarize_exclusions(ranking: &Ranking<'_>) -> String {
     if ranking.excluded.is_empty() {
         return (if ranking.eligible.is_empty() { "no hosts are known" } else { "none excluded" }).to_owned();
     }
+
     let mut reasons: Vec<&ExclusionReason> = ranking.excluded.iter().map(|(_, reason)| reason).collect();
     reasons.sort_unstable();
     let groups = reasons.chunk_by(|a, b| a.short_label() == b.short_label());

@@ -21,10 +21,12 @@ pub(crate) fn missing_cluster_key_warning(client: &mut Client, environment: &Env
     if !is_warning_due(&last_warning_file, now) {
         return None;
     }
+
     let status = client.status().ok().filter(|status| !status.keyed)?;
     fs::create_dir_all(last_warning_file.parent()?)
         .and_then(|()| atomic_file::write_unsynced(&last_warning_file, now.to_string()))
         .ok()?;
+
     Some(format!(
         "this network is open: anyone who can reach UDP port {} can join it and send false metrics; \
          run 'peermon status' to see how to add a key (shown once a day)",
@@ -42,6 +44,7 @@ pub(crate) fn old_version_hosts_warning(hosts: &[HostView], environment: &Enviro
     if outdated_host_count == 0 || outdated_host_count == available.len() {
         return None;
     }
+
     let last_warning_file = environment.state_folder.as_ref()?.join("peermon/told-silent");
     if last_warning_file.exists() || !is_warning_due(&last_warning_file, clock::wall_seconds()) {
         return None;
@@ -49,6 +52,7 @@ pub(crate) fn old_version_hosts_warning(hosts: &[HostView], environment: &Enviro
     fs::create_dir_all(last_warning_file.parent()?)
         .and_then(|()| atomic_file::write_unsynced(&last_warning_file, ""))
         .ok()?;
+
     Some(format!(
         "{outdated_host_count} of {} hosts run an older peermon and do not report GPUs, users or free disk space (shown once)",
         available.len()

@@ -22,10 +22,12 @@ pub(crate) fn match_hosts_to_search(text: &str, table: &HostTable, show_users: b
     if text.contains(FILTER_OPERATORS) {
         return evaluate_filter(&parse_expression(text, table)?, table, show_users);
     }
+
     let text_matches = match_hosts_to_text(&text.to_lowercase(), &table.hosts);
     if text_matches.contains(&true) {
         return Ok(text_matches);
     }
+
     // Expressions such as `failing` and `gpus and not drained` need no operator, and neither does a host list.
     match parse_expression(text, table).or_else(|_| parse_expression(&format!("name == \"{text}\""), table)) {
         Ok(filter) => evaluate_filter(&filter, table, show_users),

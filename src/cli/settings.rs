@@ -73,6 +73,7 @@ impl LoadedSettings {
         let to_failure = |error: ClientError| client_failure(&error, daemon);
         let mut client = Client::connect(daemon, &self.environment).map_err(to_failure)?;
         let reply = send_request(&mut client).map_err(to_failure)?;
+
         let warnings = client
             .skipped_listeners()
             .iter()
@@ -85,6 +86,7 @@ impl LoadedSettings {
 /// Calls `read`, a command's first access to the home directory, and tells the user if that blocks.
 fn with_file_server_notice<T>(environment: &Environment, console: &Console, read: fn(&Environment) -> T) -> T {
     let Some(directory) = &environment.config_folder else { return read(environment) };
+
     let (finished, receiver) = mpsc::channel::<()>();
     let notice = format!("waiting for the file system of {}; its server may be down", directory.display());
     let console = console.clone();
@@ -93,9 +95,11 @@ fn with_file_server_notice<T>(environment: &Environment, console: &Console, read
             console.info(notice);
         }
     });
+
     // If the settings came from a cache, a later access would block instead.
     nfs::revalidate_parent(directory);
     let result = read(environment);
+
     drop(finished);
     // The command may go on to block signals, which this thread would still receive.
     let _ = timer.map(thread::JoinHandle::join);
@@ -121,6 +125,7 @@ pub fn client_failure(error: &ClientError, daemon: &DaemonSelector) -> Failure {
         let exit = if matches!(error, ClientError::NoDaemon(_)) { Exit::NoDaemon } else { Exit::Refused };
         return Failure::new(exit, error, hint);
     }
+
     let (exit, hint) = match error {
         ClientError::Settings(_) => {
             (Exit::Usage, "use an IP address instead of the name, or correct the settings".to_owned())
@@ -223,6 +228,7 @@ fn hint_for_write_error(reason: &str) -> &'static str {
         ("read-only", "remount the daemon's state directory read-write"),
         ("permission denied", "give the daemon write access to its state directory"),
     ];
+
     let reason = reason.to_ascii_lowercase();
     let matching_entry = HINTS_BY_CAUSE.iter().find(|(cause, _)| reason.contains(cause));
     matching_entry.map_or("check the file system of the daemon's state directory", |(_, remedy)| remedy)
@@ -245,6 +251,7 @@ fn no_daemon_hint(daemon: &DaemonSelector) -> String {
                 Ok(_) => deployment::port_selection_hint(deployed_port),
                 Err(_) => DEPLOYED_DAEMON_HINT.to_owned(),
             };
+
             let has_user_config =
                 DaemonPaths::for_scope(DaemonScope::User, &environment).is_some_and(|paths| paths.seeds.exists());
             if *port == Port::CLIENT
@@ -265,11 +272,13 @@ fn start_hint(daemon: &DaemonSelector) -> String {
             if let Some(socket) = demo::find_running_demo_socket() {
                 return format!("to use the running demo: export PEERMON_SOCKET={}", shell::quote_path(&socket));
             }
+
             let is_colleague =
                 |owner: &String| privileges::uid_of_user(owner).is_some_and(|uid| uid != privileges::current_uid());
             if let Some(owner) = shared_socket::apparent_owners().into_iter().find(is_colleague) {
                 return format!("this host runs {}", other_users_network_advice(&owner));
             }
+
             let user_daemon_hint = "'peermon daemon --user --detach' for a daemon of your own";
             match ServiceManager::for_service("peermon") {
                 Some(ServiceManager::Systemd) if has_user_unit() => {

@@ -35,13 +35,16 @@ impl TrendCache {
         let first_step = elapsed_seconds / TREND_STEP_SECONDS;
         let last_step = first_step + TREND_POINTS as u64 - 1;
         self.loads.retain(|step, _| *step >= first_step);
+
         let missing_steps: Vec<u64> = (first_step..=last_step).filter(|step| !self.loads.contains_key(step)).collect();
         for step in missing_steps {
             let seconds_ago = (last_step - step) * TREND_STEP_SECONDS + elapsed_seconds % TREND_STEP_SECONDS;
             let history = query.fetch_history(&HistoryQuery::Then(seconds_ago as u32))?;
-            let hosts = history.hosts.iter().filter(|_| seconds_ago <= history.since_seconds);
-            self.loads.insert(step, hosts.filter_map(|host| Some((host.name.clone(), load_percent(host)?))).collect());
+            let hosts = if seconds_ago <= history.since_seconds { history.hosts } else { Vec::new() };
+            let loads = hosts.iter().filter_map(|host| Some((host.name.clone(), load_percent(host)?)));
+            self.loads.insert(step, loads.collect());
         }
+
         let mut trends = BTreeMap::new();
         for (point, loads) in self.loads.values().enumerate() {
             for (name, load) in loads {

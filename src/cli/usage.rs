@@ -43,6 +43,7 @@ fn usage_failure(error: &Error, command: &Command, path: &str) -> Failure {
     let context = |kind| error.get(kind).map(format_context_value).filter(|text| !text.is_empty());
     let argument = context(ContextKind::InvalidArg).unwrap_or_default();
     let value = context(ContextKind::InvalidValue).unwrap_or_default();
+
     let message = match error.kind() {
         ErrorKind::UnknownArgument => format!("unknown option or argument '{argument}'"),
         ErrorKind::InvalidSubcommand => {

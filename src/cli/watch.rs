@@ -60,8 +60,8 @@ pub fn write_to_file(
     path: &Path,
     console: &Console,
 ) -> Result<Exit, Failure> {
-    let (mut last_written, mut screen) =
-        (String::new(), WatchScreen { is_terminal: false, ..WatchScreen::new(console) });
+    let mut last_written = String::new();
+    let mut screen = WatchScreen { is_terminal: false, ..WatchScreen::new(console) };
     let mut has_succeeded = false;
     loop {
         let output = render().or_else(|failure| match interval {
@@ -72,6 +72,7 @@ pub fn write_to_file(
             _ => Err(failure),
         })?;
         has_succeeded = true;
+
         if !output.text.is_empty() && output.text != last_written {
             atomic_file::replace(path, &output.text).map_err(|error| {
                 let message = format!("cannot write {} ({error})", path.display());
@@ -79,6 +80,7 @@ pub fn write_to_file(
             })?;
             last_written = output.text;
         }
+
         match interval {
             Some(interval) => {
                 screen.print_diagnostics(output.warnings, output.incomplete_result_error, console);
@@ -155,6 +157,7 @@ fn render_frame(text: &str, notes: &[String], height: usize) -> String {
     let available_line_count = height.saturating_sub(1 + notes.len()).max(1);
     let visible_line_count = if lines.len() > available_line_count { available_line_count - 1 } else { lines.len() };
     let hidden_line_count = lines.len() - visible_line_count;
+
     let mut frame = "\x1b[H\x1b[?7l".to_owned();
     let mut push_line =
         |push_line: &str| write!(frame, "{push_line}\x1b[K\r\n").expect("writing to a String cannot fail");

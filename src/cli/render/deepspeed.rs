@@ -25,6 +25,7 @@ impl GpuSelection {
         let is_usable = |gpu: &&Gpu| {
             is_gpu_in_mask(granted_gpu_mask, gpu) || is_gpu_in_mask(matching_gpu_mask, gpu) && gpu.free == Some(true)
         };
+
         let mut usable_gpus: Vec<&Gpu> = gpus.iter().filter(is_usable).collect();
         usable_gpus.sort_by_key(|gpu| (!is_gpu_in_mask(granted_gpu_mask, gpu), gpu.vendor as u8));
         // Each vendor numbers its devices separately.
@@ -38,8 +39,10 @@ impl GpuSelection {
                 (!gpus.is_empty()).then_some("it has fewer free GPUs than slots; use -s gpus or --gpu N");
             return Self { device_indices: (0..count).collect(), selection_warning };
         }
+
         let mut device_indices: Vec<usize> = usable_gpus[..count].iter().map(|gpu| gpu.index).collect();
         device_indices.sort_unstable();
+
         let has_uncertain_gpu_numbering = vendor == Some(GpuVendor::Nvidia)
             && gpus.iter().any(|gpu| gpu.vendor == GpuVendor::Nvidia && (gpu.mig || gpu.unusable.is_some()));
         let selection_warning =

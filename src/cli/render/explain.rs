@@ -19,6 +19,7 @@ pub fn ranking(
 ) -> String {
     let heading_cell = |text: &str| Cell { text: text.to_owned(), emphasis: Emphasis::Heading };
     let mut rows = vec![["RANK", "NAME", "COST", "WHY"].map(heading_cell).to_vec()];
+
     for (index, ranked) in ranking.eligible.iter().enumerate() {
         let core_cap_note = reported_cores_if_capped(ranked)
             .map(|reported_cores| format!("; {reported_cores} cores capped at {} (8 times the median)", ranked.cores));
@@ -32,6 +33,7 @@ pub fn ranking(
             (format_cost_terms(ranked, policy) + &notes).into(),
         ]);
     }
+
     let mut excluded: Vec<_> = ranking.excluded.iter().collect();
     excluded
         .sort_by(|(a, _), (b, _)| a.state.cmp(&b.state).then_with(|| natural_order(a.name.as_str(), b.name.as_str())));
@@ -39,6 +41,7 @@ pub fn ranking(
         let rank = Cell { text: "excluded".to_owned(), emphasis: Emphasis::Dim };
         rows.push(vec![rank, naming.format_host(host).into(), String::new().into(), reason.to_string().into()]);
     }
+
     let table = format_rows(&rows, &[Alignment::Right, Alignment::Left, Alignment::Right, Alignment::Left], style);
     format!("{table}\n{}\n--seed {seed} reproduces this order.\n", describe_policy(policy))
 }
@@ -62,6 +65,7 @@ pub(super) fn format_cost_terms(ranked: &RankedHost<'_>, policy: &Policy) -> Str
     let pending_load = units::format_hundredths(host.pending_hundredths.into());
     let console_penalty = if UserPresence::has_console_user_penalty(host) { " + 1 (console in use)" } else { "" };
     let memory = host.memory_available_mib;
+
     match *cost {
         Cost::Balanced { load_cost: crowding, memory_cost: scarcity } => {
             let memory_formula =

@@ -44,6 +44,7 @@ pub fn fold_host_names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
             None => folded_parts.push(name.to_owned()),
         }
     }
+
     folded_parts.extend(groups.into_iter().flat_map(|(prefix, numbers)| compress_names_with_prefix(prefix, &numbers)));
     folded_parts.join(",")
 }
@@ -58,6 +59,7 @@ fn compress_names_with_prefix(prefix: &str, names: &[NumberedName<'_>]) -> Vec<S
         let number = name.digits.parse().expect("the digits fit in 64 bits");
         numbers_by_width.entry(width).or_default().insert(number);
     }
+
     let folded_parts = numbers_by_width.into_iter().map(|(width, numbers)| {
         let ranges = format_ranges(&numbers, width);
         let can_omit_brackets = !prefix.ends_with(is_digit);
@@ -79,6 +81,7 @@ fn format_ranges(numbers: &BTreeSet<u64>, width: usize) -> String {
             Some(_) | None => ranges.push((*number, *number)),
         }
     }
+
     let texts: Vec<String> = ranges
         .into_iter()
         .map(

@@ -64,8 +64,11 @@ pub fn rows(host: &HostView) -> Vec<GpuRow> {
 /// The rows of those GPUs of `host` that `predicate` accepts.
 #[must_use]
 pub fn rows_for_matching_gpus(host: &HostView, predicate: impl Fn(&Gpu) -> bool) -> Vec<GpuRow> {
-    let is_up = !matches!(host.state, HostState::Dead | HostState::Left);
-    let Gpus { trouble: fault, list } = Gpus::from_host_including_unusable(host).filter(|_| is_up).unwrap_or_default();
+    if matches!(host.state, HostState::Dead | HostState::Left) {
+        return Vec::new();
+    }
+
+    let Gpus { trouble: fault, list } = Gpus::from_host_including_unusable(host).unwrap_or_default();
     let listed_gpus =
         list.into_iter().filter(|gpu| gpu.unusable != Some(GpuUnusableReason::Integrated) && predicate(gpu));
     listed_gpus.map(|gpu| GpuRow::new(host, fault, gpu)).collect()
@@ -92,8 +95,9 @@ impl GpuRow {
             (None, GpuState::Free, Some(reason)) => (GpuState::Unavailable, Some(reason)),
             (None, state, reason) => (state, reason.or(gpu.asleep.then_some("asleep"))),
         };
-        let state_seconds = gpu.state_seconds.filter(|_| state == gpu.state());
+        let state_seconds = if state == gpu.state() { gpu.state_seconds } else { None };
         let memory_used_bytes = gpu.memory_used_bytes();
+
         Self {
             host: host.name.to_string(),
             index: gpu.index,
@@ -157,6 +161,7 @@ pub fn format_table_within(width: usize, rows: &[GpuRow]) -> String {
         let omitted = [&MINOR_COLUMNS[..*count], &["WAITING", "NOTE"]].concat();
         format_table_without(&omitted, rows, ColourStyle::Plain).lines().all(|line| line.len() <= width)
     };
+
     let omitted_count = (0..MINOR_COLUMNS.len()).find(fits).unwrap_or(MINOR_COLUMNS.len());
     format_table_without(&MINOR_COLUMNS[..omitted_count], rows, ColourStyle::Plain)
 }
@@ -173,6 +178,7 @@ fn format_table_without(omitted_headings: &[&str], rows: &[GpuRow], style: Colou
         }
         cells
     };
+
     let alignment_for_heading = |heading: &str| match heading {
         "HOST" | "MODEL" | "STATE" | "USER" | "NOTE" => Alignment::Left,
         _ => Alignment::Right,

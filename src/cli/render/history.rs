@@ -92,6 +92,7 @@ pub fn sparklines(span: &HistorySpan, cores: Option<u64>, is_ascii: bool) -> Str
             })
         };
         let sparkline: String = points.into_iter().map(to_spark_char).collect();
+
         let mean = mean_values.iter().sum::<u64>() / (mean_values.len() as u64).max(1);
         let [mean, max] = [mean, max_value.into()].map(|value| format_value(&series.figure, value, cores));
         Some(format!("{heading:<9} {sparkline}  mean {mean}, max {max}\n"))
@@ -147,6 +148,7 @@ pub fn format_host(
         let heading = heading_and_unit(&series.figure).0;
         if series.max.is_empty() { vec![heading.to_owned()] } else { vec![heading.to_owned(), "MAX".to_owned()] }
     }));
+
     for first_step in (0..step_count).step_by(steps_per_row) {
         let age_seconds = span.ended_seconds + (step_count - 1 - first_step) as u64 * u64::from(span.step_seconds);
         let mut row = vec![format_time(age_seconds)];
@@ -156,6 +158,7 @@ pub fn format_host(
             let row_values = |values: &[Option<u16>]| -> Vec<u64> {
                 values.iter().skip(first_step).take(steps_per_row).flatten().map(|value| (*value).into()).collect()
             };
+
             let means = row_values(&series.mean);
             row.push(format_value((!means.is_empty()).then(|| means.iter().sum::<u64>() / means.len() as u64)));
             if !series.max.is_empty() {
@@ -164,6 +167,7 @@ pub fn format_host(
         }
         rows.push(row);
     }
+
     if step_count > 0 {
         text += "\n";
         text += &format_plain(&rows);
@@ -192,6 +196,7 @@ pub fn format_past_snapshot(hosts: &[HostHistory], cores: impl Fn(&HostName) -> 
     let metrics: Vec<&str> = metrics.into_iter().filter(|metric| has_metric(metric)).collect();
     let mut rows = vec![vec!["NAME".to_owned(), "STATE".to_owned()]];
     rows[0].extend(metrics.iter().map(|metric| heading_and_unit(metric).0.to_owned()));
+
     let mut hosts: Vec<&HostHistory> = hosts.iter().collect();
     hosts.sort_by(|a, b| natural_order(a.name.as_str(), b.name.as_str()));
     for host in hosts {
@@ -218,6 +223,7 @@ pub fn format_csv(span: &HistorySpan, format_time: TimeFormatter<'_>) -> String 
         false => format!(",{0}_mean,{0}_max", series.figure),
     };
     let mut text = "seconds_ago".to_owned() + &span.figures.iter().map(heading).collect::<String>() + ",time\n";
+
     for step in 0..step_count {
         let age_seconds = span.ended_seconds + (step_count - 1 - step) as u64 * u64::from(span.step_seconds);
         text += &age_seconds.to_string();
@@ -238,10 +244,13 @@ pub fn incomplete_history_warning(history: &HistoryReply, seconds: u64) -> Optio
     if history.without > 0 {
         return Some(format!("the history is full; {} hosts are not recorded", history.without));
     }
-    let covered_span = units::format_duration(history.since_seconds);
+
     // Allow for one sample of slack.
-    (history.since_seconds.saturating_add(10) < seconds)
-        .then(|| format!("this daemon's history covers only the last {covered_span}"))
+    if history.since_seconds.saturating_add(10) >= seconds {
+        return None;
+    }
+    let covered_span = units::format_duration(history.since_seconds);
+    Some(format!("this daemon's history covers only the last {covered_span}"))
 }
 
 /// Whether output must be limited to ASCII.

@@ -60,6 +60,7 @@ pub fn format_table(summary: &HistorySummary, style: ColourStyle) -> String {
         ];
         texts.map(|text| Cell::from(text.unwrap_or_default()))
     };
+
     let alignment = |heading: &str| if heading == "NAME" { Alignment::Left } else { Alignment::Right };
     format_nonempty_columns(HEADINGS, rows(summary).map(row).collect(), alignment, style)
 }

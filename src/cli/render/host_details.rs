@@ -46,7 +46,10 @@ pub fn host(
             &[Alignment::Left],
             style,
         );
-        (!body.is_empty()).then(|| body.lines().fold(title, |text, line| text + "  " + line + "\n"))
+        if body.is_empty() {
+            return None;
+        }
+        Some(body.lines().fold(title, |text, line| text + "  " + line + "\n"))
     };
     let row = |label: &str, value: Cell| {
         format_rows(&[vec![format!("{label:<15}").into(), value]], &[Alignment::Left; 2], style)
@@ -58,6 +61,7 @@ pub fn host(
         };
         FIELDS.iter().filter_map(line).collect()
     };
+
     let mut summary = row("State", state_cell(host))
         + &row("Last seen", format!("{} ago", units::format_age(host.age_hundredths)).into())
         + &row("Eligible", describe_eligibility(host, ranking, policy).into());
@@ -74,6 +78,7 @@ pub fn host(
         row(&problem.name, Cell { text: problem.message, emphasis: severity_emphasis(problem.severity) })
     };
     let problems = Problem::list(host).into_iter().map(problem_row).collect();
+
     let mut sections = vec![
         format_section(host.name.as_str(), summary),
         format_section("Problems", problems),
@@ -108,6 +113,7 @@ fn scheduling_rows(host: &HostView) -> Vec<(&'static str, String)> {
         let parts: Vec<String> = parts.map(|(amount, state)| format!("{} {state}", format(amount))).collect();
         (!parts.is_empty()).then(|| parts.join(", "))
     };
+
     let rows = [
         ("CPUs", format_reserved_amounts(|cpus| cpus.to_string(), state.reserved_cpus, state.set_aside_cpus)),
         ("Memory", format_reserved_amounts(units::format_mib, state.reserved_memory_mib, state.set_aside_memory_mib)),
@@ -148,6 +154,7 @@ fn describe_eligibility(host: &HostView, ranking: &Ranking<'_>, policy: &Policy)
             cost_terms.trim_end_matches([';', ' '])
         );
     }
+
     let excluded = ranking.excluded.iter().find(|(other, _)| other.id == host.id);
     excluded.map_or_else(String::new, |(_, reason)| format!("no: {reason}"))
 }

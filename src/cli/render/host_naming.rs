@@ -109,7 +109,7 @@ pub fn names_to_look_up(chosen_hosts: &[&HostView], format: HostfileFormat) -> B
     names.flat_map(|name| [name, normalized_name(name, format)]).map(str::to_owned).collect()
 }
 
-/// How to write each of `chosen_hosts`, given all `known` hosts.
+/// How to write each of `chosen_hosts`, given all `known_hosts`.
 #[must_use]
 pub fn host_entries(
     chosen_hosts: &[&HostView],
@@ -127,6 +127,7 @@ pub fn host_entries(
     let has_duplicate_name = |host: &HostView| {
         name_counts[&normalized_name(name_without_trailing_dot(host), format).to_ascii_lowercase()] > 1
     };
+
     let to_entry = |host: &&HostView| {
         let problem = match naming {
             HostNamingMode::Addresses => None,
@@ -136,6 +137,7 @@ pub fn host_entries(
             HostNamingMode::Names => find_name_syntax_problem(host, format)
                 .or_else(|| find_name_resolution_problem(host, known_hosts, format, context)),
         };
+
         let should_use_host_name = problem.is_none() || format == HostfileFormat::Slurm;
         let text = match naming {
             HostNamingMode::Names if should_use_host_name => Some(name_without_trailing_dot(host).to_owned()),
@@ -172,12 +174,14 @@ fn find_name_resolution_problem(
     if is_same_name(short_name(name), short_name(&context.local_name)) {
         return (!is_local_host).then_some(HostNameProblem::RefersToLocalHost);
     }
+
     let is_host_address = |address: &IpAddr| host.address == *address || host.addresses.contains(address);
     let belongs_to_other_host = |address: &IpAddr| {
         known_hosts
             .iter()
             .any(|other| other.id != host.id && (other.address == *address || other.addresses.contains(address)))
     };
+
     let check_resolution = |name: &str| match context.addresses_by_name.get(name).map(Vec::as_slice) {
         None => Some(HostNameProblem::LookupTimedOut),
         Some([]) => Some(HostNameProblem::Unresolved),

@@ -90,7 +90,7 @@ impl fmt::Display for HostfileFormat {
 /// torchrun's default rendezvous port.
 const TORCHRUN_PORT: u16 = 29_400;
 
-/// Formats `shares` in `format`, using the given name for each host.
+/// Formats `slots_per_host` in `format`, using the given name for each host.
 #[must_use]
 pub fn format_hostfile(slots_per_host: &[HostSlots<'_>], host_names: &[String], format: HostfileFormat) -> String {
     match format {
@@ -98,6 +98,7 @@ pub fn format_hostfile(slots_per_host: &[HostSlots<'_>], host_names: &[String], 
         HostfileFormat::Ray => return ray_config(host_names),
         _ => {}
     }
+
     let line = |(host_slots, host_name): (&HostSlots<'_>, &String)| match (format, host_slots.slots) {
         (HostfileFormat::OpenMpi, Some(slots)) => format!("{host_name} slots={slots}\n"),
         (HostfileFormat::DeepSpeed, slots) => format!("{host_name} slots={}\n", slots.unwrap_or(1)),
@@ -116,12 +117,13 @@ fn torchrun_args(slots_per_host: &[HostSlots<'_>], host_names: &[String]) -> Str
     // torchrun needs the same number of processes on each host.
     let processes_per_node = slots_per_host.iter().map(|host_slots| host_slots.slots.unwrap_or(1)).min().unwrap_or(1);
     let count = host_names.len();
+
     format!(
         "--nnodes={count} --nproc-per-node={processes_per_node} --rdzv-backend=c10d --rdzv-endpoint={first}:{TORCHRUN_PORT}\n"
     )
 }
 
-/// The first one is the head.
+/// The first host is the head node.
 fn ray_config(host_names: &[String]) -> String {
     let Some((head, workers)) = host_names.split_first() else { return String::new() };
     let quoted: Vec<String> = workers.iter().map(|host_name| format!("\"{host_name}\"")).collect();

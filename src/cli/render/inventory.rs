@@ -40,6 +40,7 @@ pub fn format_inventory_json(hosts: &[HostView]) -> String {
             groups.entry(group).or_default().push(host.name.as_str());
         }
     }
+
     let host_variables: Map<String, Value> =
         hosts.iter().map(|host| (host.name.to_string(), host_variables(host).into())).collect();
     let mut inventory = Map::from_iter([("_meta".to_owned(), json!({ "hostvars": host_variables }))]);
@@ -84,6 +85,7 @@ fn groups_of(host: &HostView) -> Vec<String> {
         ("gpu", gpus.is_some()),
         ("gpu_free", gpus.and_then(|gpus| gpus.free_count()).is_some_and(|free| free > 0)),
     ];
+
     groups.extend(memberships.into_iter().filter(|(_, is_member)| *is_member).map(|(name, _)| name.to_owned()));
     groups.extend(host.labels.iter().map(|label| group_name(&format!("label_{}_{}", label.key(), label.value()))));
     groups

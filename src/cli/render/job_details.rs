@@ -7,7 +7,8 @@ use super::{escape_to_one_line, units};
 /// One line for each fact that is known. `format_time` formats a Unix time.
 #[must_use]
 pub fn format_details(row: JobRow<'_>, format_time: impl Fn(u64) -> String) -> String {
-    let (job, details) = (row.summary, row.record.cloned().unwrap_or_default());
+    let job = row.summary;
+    let details = row.record.cloned().unwrap_or_default();
     let is_detached = row.record.is_some();
     let per_host = if job.host_count > 1 { format!(" on each of {} hosts", job.host_count) } else { String::new() };
     let format_cpu_time = |millis: u64| {
@@ -20,6 +21,7 @@ pub fn format_details(row: JobRow<'_>, format_time: impl Fn(u64) -> String) -> S
     };
     let format_memory =
         |bytes| format!("{} (resident, of the largest process; no GPU memory)", units::format_bytes(bytes));
+
     let facts = [
         ("ID", Some(job.id.to_string())),
         ("NAME", job.label.clone()),
@@ -45,6 +47,7 @@ pub fn format_details(row: JobRow<'_>, format_time: impl Fn(u64) -> String) -> S
         ("PEAK MEMORY", details.peak_memory_bytes.map(format_memory)),
         ("LOG", is_detached.then_some(details.log)),
     ];
+
     let to_row = |(heading, value): (&str, Option<String>)| Some(vec![heading.to_owned(), escape_to_one_line(&value?)]);
     format_plain(&facts.into_iter().filter_map(to_row).collect::<Vec<_>>())
 }

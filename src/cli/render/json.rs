@@ -19,11 +19,13 @@ pub fn hosts(local_name: Option<&HostName>, interval_hundredths: u32, hosts: &[&
     // Field names are most of the output, so they are encoded once instead of once per host.
     let key = |(index, field): (usize, &Field)| format!("{}{}:", if index == 0 { "" } else { "," }, json!(field.name));
     let keys: Vec<String> = fields.iter().enumerate().map(key).collect();
-    let (local_name, interval) =
-        (json!(local_name.map(HostName::as_str)), json!(hundredths_to_seconds(interval_hundredths.into())));
+
+    let local_name = json!(local_name.map(HostName::as_str));
+    let interval = json!(hundredths_to_seconds(interval_hundredths.into()));
     let mut out =
         format!(r#"{{"schema":{JSON_SCHEMA_VERSION},"self":{local_name},"interval_seconds":{interval},"nodes":["#)
             .into_bytes();
+
     for (index, host) in hosts.iter().enumerate() {
         out.extend_from_slice(if index == 0 { b"{" } else { b",{" });
         for (key, field) in keys.iter().zip(fields) {
@@ -35,6 +37,7 @@ pub fn hosts(local_name: Option<&HostName>, interval_hundredths: u32, hosts: &[&
             out.reserve(out.len() * hosts.len());
         }
     }
+
     out.extend_from_slice(b"]}\n");
     String::from_utf8(out).expect("JSON is UTF-8")
 }
@@ -56,6 +59,7 @@ pub fn status(status: &DaemonStatus) -> String {
         #[serde(flatten)]
         status: &'a DaemonStatus,
     }
+
     to_json_line(&StatusJson { schema: JSON_SCHEMA_VERSION, status })
 }
 
@@ -68,6 +72,7 @@ pub fn history(history: &impl serde::Serialize) -> String {
         #[serde(flatten)]
         past: &'a T,
     }
+
     to_json_line(&HistoryJson { schema: JSON_SCHEMA_VERSION, past: history })
 }
 
@@ -81,6 +86,7 @@ pub fn event(time: &str, event: &LabEvent) -> String {
         #[serde(flatten)]
         event: &'a LabEvent,
     }
+
     to_json_line(&EventJson { schema: JSON_SCHEMA_VERSION, time, event })
 }
 
@@ -96,6 +102,7 @@ pub fn findings(local_name: Option<&HostName>, findings: &[Finding]) -> String {
         ok: bool,
         checks: Vec<DoctorCheckJson<'a>>,
     }
+
     #[derive(serde::Serialize)]
     struct DoctorCheckJson<'a> {
         check: &'a str,
@@ -103,6 +110,7 @@ pub fn findings(local_name: Option<&HostName>, findings: &[Finding]) -> String {
         says: String,
         fix: Option<String>,
     }
+
     let checks = findings.iter().map(|finding| DoctorCheckJson {
         check: finding.check,
         verdict: finding.verdict.as_str(),

@@ -62,7 +62,8 @@ impl HostCountCheck {
     /// Counts live hosts, of which up to `max_down` may be missing. More are a warning, or critical as usual.
     #[must_use]
     pub fn for_down_host_limit(count: usize, total: usize, max_down: usize) -> Self {
-        let (default_check, warning_threshold) = (Self::for_liveness(count, total), total.saturating_sub(max_down));
+        let default_check = Self::for_liveness(count, total);
+        let warning_threshold = total.saturating_sub(max_down);
         Self {
             warning_threshold,
             critical_threshold: default_check.critical_threshold.min(warning_threshold),
@@ -99,6 +100,7 @@ impl HostCountCheck {
     ) -> String {
         let Self { label, count, total, warning_threshold, critical_threshold } = self;
         let perf_data = format!("{label}={count};{warning_threshold}:;{critical_threshold}:;0;{total}");
+
         let mut text = format!("{count} of {total} hosts {label}{}", format_list("down", down_hosts));
         for severity in [Severity::Failing, Severity::Warning] {
             let matching_problems = problems.iter().filter(|(_, problem)| problem.severity == severity);

@@ -40,6 +40,7 @@ pub struct DeploymentStatusRow {
 pub fn format_table(rows: &[DeploymentStatusRow], style: ColourStyle) -> String {
     let header = ["HOST", "STATE", "VERSION", "UP", "DETAILS"];
     let header = header.map(|text| Cell { text: text.to_owned(), emphasis: Emphasis::Heading }).to_vec();
+
     let cells = |row: &DeploymentStatusRow| {
         let (text, tone) = match row.state {
             DeployState::Up => ("up", Emphasis::Plain),
@@ -56,6 +57,7 @@ pub fn format_table(rows: &[DeploymentStatusRow], style: ColourStyle) -> String 
             Cell::from(escape_to_ascii(&row.details)),
         ]
     };
+
     let rows: Vec<Vec<Cell>> = std::iter::once(header).chain(rows.iter().map(cells)).collect();
     format_rows(&rows, &[Alignment::Left, Alignment::Left, Alignment::Left, Alignment::Right, Alignment::Left], style)
 }

@@ -36,6 +36,7 @@ pub fn status(
             Cell::from(format!("{} {}", warning.message, warning.hint)),
         ]);
     }
+
     rows.extend(network_rows(status, key_setup));
     let address = match &status.waits_for {
         Some(_) => "none yet".to_owned(),
@@ -52,9 +53,11 @@ pub fn status(
     ));
     rows.push(row("hosts", &format_state_counts(status.hosts)));
     rows.push(row("last heard", &describe_last_contact(status)));
+
     let format_traffic = |datagrams: u64, bytes: u64| format!("{datagrams} datagrams, {}", units::format_bytes(bytes));
     rows.push(row("received", &format_traffic(status.datagrams_in, status.bytes_in)));
     rows.push(row("sent", &format_traffic(status.datagrams_out, status.bytes_out)));
+
     let describe_count = |count: u64, if_zero: &str, suffix: &str| {
         if count == 0 { if_zero.to_owned() } else { format!("{count} {suffix}") }
     };
@@ -70,6 +73,7 @@ pub fn status(
             describe_count(status.send_errors, "no send errors", "send errors (check this host's routes and firewall)")
         ),
     ));
+
     if status.log_lines_dropped > 0 {
         rows.push(row(
             "log",
@@ -77,6 +81,7 @@ pub fn status(
         ));
     }
     rows.extend(rejected_datagram_rows(&status.rejects, explain_rejection));
+
     format_rows(&rows, &[Alignment::Left, Alignment::Left], style)
 }
 
@@ -99,6 +104,7 @@ fn warnings(status: &DaemonStatus) -> Vec<StatusWarning> {
             hint: "Restart the daemon.",
         });
     }
+
     for stall in &status.hanging {
         warnings.push(StatusWarning {
             name: "BLOCKED",
@@ -106,6 +112,7 @@ fn warnings(status: &DaemonStatus) -> Vec<StatusWarning> {
             hint: "Some metrics may be missing. Check the file server, lxcfs or terminal involved.",
         });
     }
+
     if let Some(reason) = &status.waits_for {
         warnings.push(StatusWarning {
             name: "NO ADDRESS",
@@ -113,6 +120,7 @@ fn warnings(status: &DaemonStatus) -> Vec<StatusWarning> {
             hint: "Check that the network is up, or set the address with --advertise, --interface or [host] in peermon.toml.",
         });
     }
+
     if let Some(family) = &status.silent_family {
         warnings.push(StatusWarning {
             name: "NO ANSWER",
@@ -124,6 +132,7 @@ fn warnings(status: &DaemonStatus) -> Vec<StatusWarning> {
             hint: "Check routes and firewalls.",
         });
     }
+
     if status.isolated && status.waits_for.is_none() {
         warnings.push(StatusWarning {
             name: "ISOLATED",
@@ -131,6 +140,7 @@ fn warnings(status: &DaemonStatus) -> Vec<StatusWarning> {
             hint: "Check that the UDP ports are open, that the key and network name match, and that machines.txt lists a running host. Peers send this host no work until it hears from them.",
         });
     }
+
     if status.twin {
         warnings.push(StatusWarning {
             name: "DUPLICATE",
@@ -138,6 +148,7 @@ fn warnings(status: &DaemonStatus) -> Vec<StatusWarning> {
             hint: "If the machine was cloned, give the clone its own address.",
         });
     }
+
     if status.lacking_first_key > 0 {
         warnings.push(StatusWarning {
             name: "KEY MISSING",
@@ -153,6 +164,7 @@ fn network_rows(status: &DaemonStatus, key_setup: &KeySetupCommands) -> Vec<Vec<
     if status.keyed {
         return vec![row("network", &format!("{name}, protected by a cluster key"))];
     }
+
     vec![
         vec![
             Cell::from("network".to_owned()),
@@ -186,6 +198,7 @@ fn rejected_datagram_rows(
     if rejects.is_empty() {
         return vec![row("refused", "nothing")];
     }
+
     let mut rows = Vec::new();
     for RejectCount { reason, count, last_sender } in rejects {
         let label = if rows.is_empty() { "refused" } else { "" };

@@ -29,6 +29,7 @@ fn default_columns(hosts: &[HostView]) -> Vec<Field> {
     let has_values =
         |field: &Field| field.is_default_column_if_reported && hosts.iter().any(|host| is_nonzero(field.value(host)));
     let optional_columns: Vec<Field> = FIELDS.iter().filter(|field| has_values(field)).copied().collect();
+
     let mut columns: Vec<Field> = FIELDS.iter().filter(|field| field.is_default_column).copied().collect();
     columns.truncate(columns.len() - optional_columns.len());
     columns.extend(optional_columns);
@@ -56,6 +57,7 @@ pub fn format_hosts_by_state(hosts: &[HostView], style: ColourStyle) -> String {
     for host in hosts {
         groups.entry(state_cell(host).text).or_default().push(host);
     }
+
     let header = ["STATE", "HOSTS", "NODELIST"].map(|text| Cell { text: text.to_owned(), emphasis: Emphasis::Heading });
     let mut rows = vec![header.to_vec()];
     for group in groups.values() {
@@ -127,6 +129,7 @@ pub(super) fn format_nonempty_columns<const N: usize>(
     if rows.is_empty() {
         return String::new();
     }
+
     let is_column_nonempty: [bool; N] =
         std::array::from_fn(|column| rows.iter().any(|row| !row[column].text.is_empty()));
     let drop_empty_columns = |row: [Cell; N]| -> Vec<Cell> {
@@ -135,6 +138,7 @@ pub(super) fn format_nonempty_columns<const N: usize>(
             .filter_map(|(cell, is_column_nonempty)| is_column_nonempty.then_some(cell))
             .collect()
     };
+
     let header = headings.map(|text| Cell { text: text.to_owned(), emphasis: Emphasis::Heading });
     let rows: Vec<Vec<Cell>> = std::iter::once(header).chain(rows).map(drop_empty_columns).collect();
     let alignments: Vec<Alignment> = rows[0].iter().map(|heading| alignment(&heading.text)).collect();
@@ -145,6 +149,7 @@ pub(super) fn format_nonempty_columns<const N: usize>(
 pub(super) fn format_rows(rows: &[Vec<Cell>], alignments: &[Alignment], style: ColourStyle) -> String {
     let width = |column: usize| rows.iter().map(|row| row[column].width()).max().unwrap_or(0);
     let widths: Vec<usize> = (0..alignments.len()).map(width).collect();
+
     let mut text = String::new();
     for row in rows {
         // Defer the padding until something follows it.
@@ -155,6 +160,7 @@ pub(super) fn format_rows(rows: &[Vec<Cell>], alignments: &[Alignment], style: C
                 Alignment::Left => (0, padding),
                 Alignment::Right => (padding, 0),
             };
+
             if !cell.text.is_empty() {
                 text.extend(std::iter::repeat_n(' ', pending_spaces + before));
                 text += &styled_text(cell, style);
@@ -205,6 +211,7 @@ pub(super) fn cell(field: &Field, host: &HostView) -> Cell {
     if field.unit == Unit::State {
         return state_cell(host);
     }
+
     let text = match field.value(host) {
         Value::Unknown => "?".to_owned(),
         Value::Flag(flag) => (if flag { "yes" } else { "no" }).to_owned(),
@@ -261,6 +268,7 @@ fn state_cell(host: &HostView) -> Cell {
         HostState::Suspect => Emphasis::Error,
         HostState::Left | HostState::Dead => Emphasis::Dim,
     };
+
     let (text, emphasis) = match (host.state.is_available(), Severity::worst_on_host(host)) {
         (true, None) if host.collector => ("collector", emphasis),
         (true, _) if !host.collector && drain_of(host).is_some() => ("drained", Emphasis::Warning),

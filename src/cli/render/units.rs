@@ -15,14 +15,18 @@ pub fn format_bytes(bytes: u64) -> String {
     if bytes < 1024 {
         return format!("{bytes} B");
     }
+
     let tenths_of_unit = |shift: u32| (u128::from(bytes) * 10 + (1 << (shift - 1))) >> shift;
-    let (mut shift, mut unit) = (10, "KiB");
+    let mut shift = 10;
+    let mut unit = "KiB";
     for larger_unit in ["MiB", "GiB", "TiB"] {
         if tenths_of_unit(shift) < 10_240 {
             break;
         }
-        (shift, unit) = (shift + 10, larger_unit);
+        shift += 10;
+        unit = larger_unit;
     }
+
     // Values with three integer digits need no decimals.
     match tenths_of_unit(shift) {
         tenths_of_unit @ 0..1000 => format!("{}.{} {unit}", tenths_of_unit / 10, tenths_of_unit % 10),
@@ -46,6 +50,7 @@ pub fn format_duration(seconds: u64) -> String {
     const SECONDS_PER_MINUTE: u64 = 60;
     const SECONDS_PER_HOUR: u64 = 60 * SECONDS_PER_MINUTE;
     const SECONDS_PER_DAY: u64 = 24 * SECONDS_PER_HOUR;
+
     match seconds {
         0..SECONDS_PER_MINUTE => format!("{seconds} s"),
         SECONDS_PER_MINUTE..SECONDS_PER_HOUR => {

@@ -20,12 +20,14 @@ pub struct VersionGroup {
 pub fn group_by_version(hosts: &[&HostView]) -> Vec<VersionGroup> {
     let mut versions: Vec<VersionGroup> = Vec::new();
     for host in hosts {
-        let (software, name) = (host.software.to_string(), host.name.to_string());
+        let software = host.software.to_string();
+        let name = host.name.to_string();
         match versions.iter_mut().find(|version| version.software == software) {
             Some(version) => version.hosts.push(name),
             None => versions.push(VersionGroup { software, hosts: vec![name] }),
         }
     }
+
     versions.iter_mut().for_each(|version| version.hosts.sort());
     versions.sort_by_cached_key(|version| Reverse(version_sort_key(&version.software)));
     versions

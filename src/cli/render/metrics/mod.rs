@@ -69,6 +69,7 @@ pub fn text(
         let family_name = if is_openmetrics { name.trim_end_matches("_total") } else { name };
         write!(text, "# HELP {family_name} {help}\n# TYPE {family_name} {kind}\n")
             .expect("writing to a String cannot fail");
+
         // A peer can report the same name twice, and a duplicate series can fail the whole scrape.
         let mut written_labels = BTreeSet::new();
         for (labels, value) in samples.iter().filter(|(labels, _)| written_labels.insert(labels)) {
@@ -76,10 +77,12 @@ pub fn text(
             writeln!(text, "{name}{labels} {value}").expect("writing to a String cannot fail");
         }
     };
+
     let mut name_counts = BTreeMap::new();
     for host in hosts {
         *name_counts.entry(&host.name).or_insert(0) += 1;
     }
+
     let is_shown = |metric: &&Metric| include_user_presence || !USER_PRESENCE_METRICS.contains(&metric.name);
     for metric in all_metrics().filter(is_shown) {
         let host_samples = |host: &&HostView| {
@@ -96,18 +99,22 @@ pub fn text(
             };
             (metric.samples)(host).into_iter().map(add_instance)
         };
+
         let is_exported = |host: &&&HostView| host.state.is_available() || LIVENESS_METRICS.contains(&metric.name);
         let samples: Vec<Sample> = hosts.iter().filter(is_exported).flat_map(host_samples).collect();
         write_family(metric.name, "gauge", metric.help, &samples);
     }
+
     let count = |state: HostState| {
         let count = all_hosts.iter().filter(|host| host.state == state).count();
         (format!("state=\"{}\"", state.as_str()), count as f64)
     };
     write_family("peermon_hosts", "gauge", "Number of known hosts by state", &HOST_STATES.map(count));
+
     if let Some(daemon) = daemon {
         let isolated = [(String::new(), f64::from(daemon.isolated))];
         write_family("peermon_isolated", "gauge", "1 if this daemon has lost contact with all peers", &isolated);
+
         let samples_by_direction = |received: u64, sent: u64| {
             [("received", received), ("sent", sent)]
                 .map(|(direction, count)| (format!("direction=\"{direction}\""), count as f64))
@@ -125,5 +132,6 @@ pub fn text(
             &samples_by_direction(daemon.bytes_in, daemon.bytes_out),
         );
     }
+
     if is_openmetrics { text + "# EOF\n" } else { text }
 }
