@@ -35,12 +35,14 @@ pub(super) fn show_original_option(argument: Arg) -> Arg {
 
 /// Replaces clap's flat list of subcommands with the grouped one.
 pub(super) fn with_grouped_help(command: Command) -> Command {
-    let (heading, literal) = (command.get_styles().get_header(), command.get_styles().get_literal());
+    let heading = command.get_styles().get_header();
+    let literal = command.get_styles().get_literal();
     let visible_command_names =
         || command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()).map(Command::get_name);
     let width = visible_command_names().map(str::len).max().unwrap_or(0);
     let ungrouped_commands: Vec<&str> =
         visible_command_names().filter(|name| COMMAND_GROUPS.iter().all(|(_, names)| !names.contains(name))).collect();
+
     let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
     for (title, names) in COMMAND_GROUPS.into_iter().chain([(ADMINISTRATION_HEADING, &ungrouped_commands[..])]) {
         template += &format!("\n{heading}{title}:{heading:#}\n");
@@ -53,6 +55,7 @@ pub(super) fn with_grouped_help(command: Command) -> Command {
         }
     }
     template += &format!("\n{heading}Options:{heading:#}\n{{options}}{{after-help}}");
+
     command.help_template(template).after_help(format!(
         "Use 'peermon COMMAND -h' for a command's common options and '--help' for all.\n\
          Options without a command start the daemon, as in 'peermon -p 1288'.\n\n{}",

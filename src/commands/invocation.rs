@@ -90,6 +90,7 @@ fn with_version(command: clap::Command, program: &'static str) -> clap::Command 
     let command = command.version(env!("CARGO_PKG_VERSION")).long_version(env!("PEERMON_LONG_VERSION"));
     let command = command.display_name(program).disable_version_flag(true);
     let command = command.mut_subcommands(|subcommand| with_version(subcommand, program));
+
     let version =
         Arg::new("version").long("version").action(ArgAction::Version).help("Print the version").help_heading(None);
     if has_version { command } else { command.arg(version) }
@@ -118,17 +119,20 @@ impl Invocation {
         let name = Path::new(&argv0).file_name().unwrap_or_default();
         let program = Program::from_name(name);
         let mut arguments: Vec<OsString> = argv.collect();
+
         let is_option = arguments.first().is_some_and(|first| first.as_encoded_bytes().starts_with(b"-"));
         let is_help_or_version =
             arguments.len() == 1 && HELP_AND_VERSION_OPTIONS.iter().any(|option| arguments[0] == *option);
         if program == Some(Program::Peermon) && is_option && !is_help_or_version {
             arguments.insert(0, "daemon".into());
         }
+
         // Ansible runs the inventory script with options but no subcommand.
         if name == INVENTORY_LINK_NAME {
             arguments.insert(0, "inventory".into());
             return Self { program: Program::Peermon, arguments, unknown_program_name: None };
         }
+
         // Never start a daemon implicitly under an unknown name.
         let unknown_program_name = (program.is_none() && is_option && !is_help_or_version).then(|| name.to_owned());
         let mut invocation = Self { program: program.unwrap_or(Program::Peermon), arguments, unknown_program_name };
@@ -146,11 +150,13 @@ impl Invocation {
         if !is_help_subcommand || self.program != Program::Peermon && self.arguments.len() > 1 {
             return;
         }
+
         self.arguments.remove(0);
         if let Some(program) = self.arguments.first().and_then(|first| Program::from_name(first)) {
             self.arguments.remove(0);
             self.program = program;
         }
+
         self.arguments.retain(|argument| argument != "--help" && argument != "-h");
         self.arguments.push("--help".into());
     }
@@ -171,6 +177,7 @@ impl Invocation {
             Program::Peermon => subcommand == Some("ssh"),
             Program::AutoMpigen => false,
         };
+
         const LISTING_OPTIONS: [&str; 3] = ["-i", "--info", "--print"];
         let args_before_separator = self.arguments.iter().take_while(|argument| *argument != "--");
         is_ssh_command
@@ -192,8 +199,11 @@ impl Invocation {
     #[must_use]
     pub fn message_prefix(&self) -> String {
         let name = self.program.name();
-        let subcommand =
-            self.arguments.first().and_then(|first| first.to_str()).filter(|_| self.program == Program::Peermon);
+        if self.program != Program::Peermon {
+            return name.to_owned();
+        }
+
+        let subcommand = self.arguments.first().and_then(|first| first.to_str());
         let known_subcommand = subcommand.filter(|subcommand| {
             Command::has_subcommand(subcommand) || Cli::command().find_subcommand(subcommand).is_some()
         });
@@ -227,6 +237,7 @@ impl Invocation {
         if *arguments.peek()? != name {
             return None;
         }
+
         let command = with_case_insensitive_values(A::augment_args(clap::Command::new(name)));
         let matches = with_version(command, Program::Peermon.name()).try_get_matches_from(arguments).ok()?;
         A::from_arg_matches(&matches).ok()

@@ -67,6 +67,7 @@ pub fn main() -> ExitCode {
     if let Some(exit) = demo::run_if_helper() {
         return exit.into();
     }
+
     let invocation = Invocation::from_argv(env::args_os());
     let console = Console::new(invocation.message_prefix());
     let mut start_failure_counter = None;
@@ -78,15 +79,17 @@ pub fn main() -> ExitCode {
         }
         Err(error) => handle_parse_error(error, &invocation, &console),
     };
-    result
-        .unwrap_or_else(|failure| {
+
+    match result {
+        Ok(exit) => exit.into(),
+        Err(failure) => {
             console.print_failure(&failure);
             if let Some(start_failure_counter) = start_failure_counter {
                 thread::sleep(start_failure_counter.record_failure(&failure.message));
             }
-            failure.exit
-        })
-        .into()
+            failure.exit.into()
+        }
+    }
 }
 
 fn run(command: Command, console: &Console) -> Result<Exit, Failure> {

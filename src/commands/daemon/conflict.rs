@@ -49,6 +49,7 @@ fn other_user_failure(error: &ClientError, client_port: Port) -> Option<Failure>
         })?,
         _ => return None,
     };
+
     let owner = processes::user_name(uid);
     let message = format!("user {owner} is using client port {client_port}, probably for a private daemon");
     Some(Failure::new(Exit::Usage, message, OTHER_PORTS_HINT))

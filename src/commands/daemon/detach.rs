@@ -33,6 +33,7 @@ pub(crate) fn is_detached() -> bool {
     if env::var_os(DETACHED_ENV_VAR).is_none() {
         return false;
     }
+
     // Fails only for a process group leader, which the terminal's signals do not reach either.
     let _ = setsid();
     let _ = chdir("/");
@@ -49,6 +50,7 @@ pub(crate) fn run(source: &DaemonConfigSources, client_port: Port) -> Result<Exi
             "run peermon daemon without --detach",
         )
     };
+
     let args = env::args_os().skip(1).filter(|argument| argument != "--detach");
     let mut daemon = background::set_background_process_env(&mut Command::new(env::current_exe().map_err(to_failure)?))
         .args(args)
@@ -60,6 +62,7 @@ pub(crate) fn run(source: &DaemonConfigSources, client_port: Port) -> Result<Exi
         .map_err(to_failure)?;
     let stderr = daemon.stderr.take();
     let stderr_forwarder = thread::spawn(move || stderr.map(forward_stderr));
+
     let runtime_dirs = daemon::runtime_dirs(source, true);
     let tcp_address = HostAddress::Address(([127, 0, 0, 1], client_port.get()).into());
     // Another user may own the directory in /tmp.
@@ -70,6 +73,7 @@ pub(crate) fn run(source: &DaemonConfigSources, client_port: Port) -> Result<Exi
             runtime_dirs.iter().filter(is_trusted_dir).map(|dir| DaemonLocation::Socket(socket_path(dir, client_port)));
         sockets.chain([DaemonLocation::Tcp(tcp_address.clone())]).map(DaemonSelector::At)
     };
+
     let start_time = Instant::now();
     loop {
         if let Some(status) = daemon.try_wait().map_err(to_failure)? {

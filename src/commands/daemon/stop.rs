@@ -22,6 +22,7 @@ pub(super) fn run(environment: &Environment, client_port: Port, console: &Consol
     let is_no_listener_error = |error: &io::Error| {
         matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused | io::ErrorKind::InvalidInput)
     };
+
     let mut results = own_dirs.map(|dir| listener_pid(&socket_path(dir, client_port)));
     let Some(result) = results.find(|result| !result.as_ref().is_err_and(is_no_listener_error)) else {
         let note = match deployment::client_port(environment) {
@@ -31,6 +32,7 @@ pub(super) fn run(environment: &Environment, client_port: Port, console: &Consol
         console.info(format_args!("you have no private daemon with client port {client_port} on this host{note}"));
         return Ok(Exit::Success);
     };
+
     let pid = result.map_err(|error| {
         let hint = "find its process with 'ps -C peermon -o pid,user,args', and kill it";
         Failure::new(Exit::Failed, format_args!("cannot connect to the daemon: {error}"), hint)
@@ -39,6 +41,7 @@ pub(super) fn run(environment: &Environment, client_port: Port, console: &Consol
     if pid == 0 {
         return Err(Failure::new(Exit::Failed, "the daemon runs in another container", "run this command there"));
     }
+
     processes::terminate(pid).map_err(|error| {
         Failure::new(Exit::Failed, format_args!("cannot stop the daemon: {error}"), format_args!("kill -9 {pid}"))
     })?;

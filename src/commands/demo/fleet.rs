@@ -122,6 +122,7 @@ impl DemoFleet {
         create_private_dir(&settings_dir)?;
         File::create(self.dir.path.join(MARKER_FILE))?;
         create_private_dir(&self.dir.path.join("log"))?;
+
         atomic_file::create_secret_file(
             &settings_dir.join("gossip.key"),
             &format_key_file(&entropy::random_bytes()),
@@ -156,10 +157,12 @@ impl DemoFleet {
         let name = host_name(index, count);
         let is_collector = name == COLLECTOR_NAME;
         let proc_root = self.dir.path.join(&name);
+
         let to_create_dir_error = |error| self.dir.to_create_dir_error(error);
         create_private_dir(&proc_root).map_err(to_create_dir_error)?;
         write_files(&proc_root, machine.static_proc_files()).map_err(to_create_dir_error)?;
         write_files(&proc_root, machine.dynamic_proc_files()).map_err(to_create_dir_error)?;
+
         let log = self.dir.path.join("log").join(&name);
         let daemon = Command::new(env::current_exe().map_err(FleetError::Spawn)?)
             .args(["daemon", "--user", "--no-tcp", "--interval", GOSSIP_INTERVAL_SECONDS])
@@ -184,6 +187,7 @@ impl DemoFleet {
             .process_group(0)
             .spawn()
             .map_err(FleetError::Spawn)?;
+
         let socket = daemon_socket(&self.dir.path, index);
         Ok(DemoDaemon { name, socket, machine, proc_root, log, daemon, is_alive: true })
     }
@@ -241,26 +245,30 @@ impl DemoFleet {
 
     /// Fails if any daemon has exited.
     pub fn check_all_running(&mut self) -> Result<(), FleetError> {
-        match self.members.iter_mut().find_map(|member| (!member.is_running()).then_some(member)) {
-            None => Ok(()),
-            Some(member) => {
+        for member in &mut self.members {
+            if !member.is_running() {
                 let log = fs::read_to_string(&member.log).unwrap_or_default();
                 let message =
                     log.lines().find(|line| !line.starts_with("hint:")).unwrap_or("its log is empty").to_owned();
-                Err(FleetError::DaemonExited { name: member.name.clone(), message })
+                return Err(FleetError::DaemonExited { name: member.name.clone(), message });
             }
         }
+        Ok(())
     }
 }
 
 impl Drop for DemoFleet {
     /// Closes all pipes first, so that the daemons exit in parallel.
     fn drop(&mut self) {
-        self.members.iter_mut().for_each(|member| drop(member.daemon.stdin.take()));
+        for member in &mut self.members {
+            member.daemon.stdin = None;
+        }
+
         let started = Instant::now();
         while self.members.iter_mut().any(DemoDaemon::is_running) && started.elapsed() < EXIT_TIMEOUT {
             thread::sleep(EXIT_POLL_INTERVAL);
         }
+
         for member in &mut self.members {
             let _ = member.daemon.kill();
             let _ = member.daemon.wait();
@@ -299,6 +307,7 @@ impl DemoDir {
         let path = parent.join(format!("{DIRECTORY_PREFIX}{:08x}", entropy::random_u64() >> 32));
         let to_create_dir_error = |error| FleetError::CreateDir { dir: path.clone(), error };
         create_private_dir(&path).map_err(to_create_dir_error)?;
+
         match cleanup::spawn(&path) {
             Ok(cleanup_process) => Ok(Self { path, cleanup_process }),
             Err(error) => {
@@ -331,7 +340,8 @@ fn create_private_dir(path: &Path) -> io::Result<()> {
 /// Replaces each file atomically, because the daemon may be reading it.
 fn write_files(dir: &Path, files: Vec<(String, String)>) -> io::Result<()> {
     for (name, text) in files {
-        let (temp_file, file) = (dir.join("new"), dir.join(name));
+        let temp_file = dir.join("new");
+        let file = dir.join(name);
         if let Some(parent) = file.parent() {
             fs::create_dir_all(parent)?;
         }
@@ -364,6 +374,7 @@ pub(super) fn loopback_address(index: usize) -> Ipv4Addr {
 fn find_free_port(count: usize) -> Result<Port, FleetError> {
     let is_port_free = |port: u16| (0..count).all(|index| UdpSocket::bind((loopback_address(index), port)).is_ok());
     let bind_ephemeral_port = || UdpSocket::bind((loopback_address(0), 0)).and_then(|socket| socket.local_addr());
+
     for _ in 0..MAX_PORT_ATTEMPTS {
         // Let the kernel choose, so that concurrent demos rarely collide.
         let Ok(local_address) = bind_ephemeral_port() else { continue };

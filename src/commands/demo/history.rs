@@ -41,6 +41,7 @@ pub(super) fn simulate_month(machines: &mut [DemoMachine], port: Port, rng: &mut
     let recent_ages = (0..RECENT_SECONDS).step_by(STEP_DURATION.as_secs() as usize).rev();
     let crashed = crashed_host(machines.len());
     let mut hosts: Vec<HostView> = (0..machines.len()).map(|index| host_view(index, machines.len(), port)).collect();
+
     let start = time_ago(u32::from(MONTH_HOURS) * HOUR);
     let mut history = History::new(start, MONTH_HOURS, false);
     history.record_host_samples(start, hosts.iter().cloned());

@@ -28,7 +28,7 @@ enum JobActivity {
     Computing,
     /// It runs, but does not use its GPUs.
     Idle,
-    /// It waits for exactly the GPUs of its place, which leaves the others available.
+    /// It waits for exactly the GPUs in `gpus_by_host`, so the others stay available.
     Waiting,
 }
 
@@ -61,6 +61,7 @@ fn all_jobs() -> Vec<DemoJob> {
         age_seconds,
         time_limit_seconds: None,
     };
+
     let mut jobs = vec![
         DemoJob { time_limit_seconds: Some(8 * HOUR), ..job(USER_ADA, "bert", Computing, &[(2, 0..1)], 47 * MINUTE) },
         job(USER_BOB, "evaluate", Waiting, &[(2, 0..4)], 4 * MINUTE),
@@ -104,6 +105,7 @@ pub(super) fn hold_running_jobs(client: &mut Client, host: usize, host_count: us
         if job.activity == JobActivity::Waiting || job.gpus_by_host.iter().any(|(place, _)| *place >= host_count) {
             continue;
         }
+
         let JobRequest { id, label, resources, hosts, time_limit_seconds, age_seconds, .. } = job.request(number);
         let hold_request = HoldReservationRequest {
             host: host_id,
@@ -124,8 +126,10 @@ pub(super) fn hold_running_jobs(client: &mut Client, host: usize, host_count: us
 /// Renews the waiting jobs and their claims. `host_ids` has the id of each host that is up, by its number.
 pub(super) fn queue_waiting_jobs(client: &mut Client, host_ids: &[Option<NodeId>]) -> Result<(), ClientError> {
     for (job, number) in JOBS.iter().zip(1..).filter(|(job, _)| job.activity == JobActivity::Waiting) {
-        let ((host, gpus), request) = (&job.gpus_by_host[0], job.request(number));
+        let (host, gpus) = &job.gpus_by_host[0];
+        let request = job.request(number);
         let Some(host_id) = host_ids.get(*host) else { continue };
+
         let status = WaitStatus {
             submitted_unix_micros: clock::wall_seconds().saturating_sub(job.age_seconds.into()) * 1_000_000,
             reason: Some(if host_id.is_some() { WaitReason::Gpus } else { WaitReason::Unreachable }),

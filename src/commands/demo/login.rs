@@ -54,6 +54,7 @@ fn log_in(dir: &Path, arguments: &[OsString], console: &Console) -> io::Result<i
         return Err(io::Error::other("expected [OPTION]... -- HOST [COMMAND]..."));
     };
     let has_option = |name: &str| options.iter().any(|option| option == name);
+
     let destination = destination.to_string_lossy();
     let (user, host) = destination.rsplit_once('@').unwrap_or(("", &destination));
     let index = find_host(dir, host).ok_or_else(|| io::Error::other(format!("the demo has no host {host}")))?;

@@ -57,6 +57,7 @@ pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
         Failure::new(Exit::Failed, format_args!("cannot wait for signals ({error})"), "check 'ulimit -a'")
     })?;
     let mut fleet = DemoFleet::start(args.daemons).map_err(to_failure)?;
+
     let started = Instant::now();
     while !has_converged(&fleet) && started.elapsed() < CONVERGENCE_TIMEOUT {
         if shutdown.wait_for_signal(CONVERGENCE_POLL_INTERVAL) {
@@ -64,6 +65,7 @@ pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
         }
         fleet.check_all_running().map_err(to_failure)?;
     }
+
     let mut view = DemoView { screen: WatchScreen::new(console), refresh_count: 0 };
     loop {
         fleet.renew_job_reservations();
@@ -73,6 +75,7 @@ pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
         // If the daemon was just killed, the next refresh queries another one.
         let hosts = reply.map(|table| table.hosts).unwrap_or_default();
         view.refresh(&fleet, &hosts, console)?;
+
         if shutdown.wait_for_signal(REFRESH_INTERVAL) {
             if console.is_terminal() {
                 // The terminal has written ^C where the next prompt belongs.
@@ -139,6 +142,7 @@ impl ShutdownSignal {
         let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP])?;
         let (signal_sender, signal_receiver) = channel::unbounded();
         let (ack_sender, ack_receiver) = channel::unbounded();
+
         thread::Builder::new().name("signals".to_owned()).spawn(move || {
             for _ in signals.forever() {
                 let _ = signal_sender.send(());
@@ -180,7 +184,8 @@ impl DemoView {
             let notes = suggested_commands(fleet, &ranking).join("\n");
             console.print(&format!("{}\n\n{}\n{notes}\n", title(fleet), render_table(hosts, ColourStyle::Plain)))?;
         } else if self.refresh_count.is_multiple_of(REFRESHES_PER_STATUS_LINE) {
-            let (known_count, eligible_count) = (hosts.len(), ranking.eligible.len());
+            let known_count = hosts.len();
+            let eligible_count = ranking.eligible.len();
             console.print(&format!(
                 "{known_count} hosts known, {eligible_count} eligible; best: {}\n",
                 best_host_names(&ranking)

@@ -91,6 +91,7 @@ impl DemoMachine {
             reserved_gpu_mask: 0,
             workload: Workload::default(),
         };
+
         for _ in 0..WARM_UP_STEPS {
             machine.advance(LOAD_TIME_CONSTANT, rng);
         }
@@ -114,9 +115,13 @@ impl DemoMachine {
 
     /// The value of its `seat` label, if it is a workstation.
     pub fn seat_label(&self) -> Option<String> {
+        if !self.model.is_workstation {
+            return None;
+        }
+
         let is_in_room = |index: &usize| HARDWARE_MODELS[index % HARDWARE_MODELS.len()].room == self.room();
         let seat_number = (0..=self.index).filter(is_in_room).count();
-        self.model.is_workstation.then(|| format!("{}-{seat_number:02}", self.room()))
+        Some(format!("{}-{seat_number:02}", self.room()))
     }
 
     /// Advances the simulation.
@@ -126,6 +131,7 @@ impl DemoMachine {
         if self.job_time_left.is_zero() {
             self.start_jobs(rng);
         }
+
         let decay = 1.0 / (1.0 + elapsed.as_secs_f64() / LOAD_TIME_CONSTANT.as_secs_f64());
         self.load = self.load * decay + f64::from(self.runnable_processes) * (1.0 - decay);
     }
@@ -204,10 +210,12 @@ impl DemoMachine {
             let path = format!("sysfs/devices/system/cpu/cpu{core}/topology/thread_siblings_list");
             files.push((path, format!("{core}\n")));
         }
+
         files.extend(Workload::static_proc_files(self.index));
         if self.model.gpus > 0 {
             files.push((format!("{GPU_PROCESS_PID}/comm"), "train\n".to_owned()));
         }
+
         for gpu in 0..self.model.gpus {
             let file = |name: &str, text: &str| (gpu_file(gpu, name), format!("{text}\n"));
             let total_bytes_text = GPU_MEMORY_BYTES.to_string();
@@ -240,12 +248,14 @@ impl DemoMachine {
             ("uptime".to_owned(), format!("{:.2} 0.00\n", uptime.as_secs_f64())),
         ];
         files.extend(self.workload.dynamic_proc_files(self.index, self.model.cores, total_kib - available_kib));
+
         for gpu in 0..gpus {
             let is_busy_with_job = jobs::is_gpu_busy(self.index, gpu);
             let is_busy = is_busy_with_job.unwrap_or_else(|| self.is_used_by_process(gpu));
             let (percent, bytes, celsius) = if is_busy { (93, GPU_MEMORY_BYTES / 10 * 7, 71) } else { (0, 0, 34) };
             // The process belongs to the real user, who must not appear on the GPUs of simulated ones.
             let process_bytes = if is_busy_with_job.is_some() { 0 } else { bytes };
+
             files.push((gpu_file(gpu, "hwmon/hwmon0/temp1_input"), format!("{}\n", (celsius + gpu % 3) * 1_000)));
             files.push((
                 format!("{AMD_GPU_DRIVER_DIR}/proc/{GPU_PROCESS_PID}/vram_{}", gpu + 1),
@@ -254,6 +264,7 @@ impl DemoMachine {
             files.push((gpu_file(gpu, "gpu_busy_percent"), format!("{percent}\n")));
             files.push((gpu_file(gpu, "mem_info_vram_used"), format!("{bytes}\n")));
         }
+
         if is_workstation {
             // A busy workstation has a console user.
             let state = if runnable_processes > 0 { "ACTIVE=1\nSTATE=active" } else { "STATE=closing" };

@@ -45,7 +45,7 @@ impl Workload {
         files
     }
 
-    /// Its other files.
+    /// The files of machine `index` that change.
     pub fn dynamic_proc_files(self, index: usize, cores: u32, used_kib: f64) -> Vec<(String, String)> {
         let busy = to_ticks(self.cpu_seconds);
         let idle = to_ticks(self.elapsed_seconds * f64::from(cores)).saturating_sub(busy);

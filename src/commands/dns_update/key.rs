@@ -23,6 +23,7 @@ pub(super) fn load_tsig_key(args: &DnsUpdateArgs, settings: &LoadedSettings) -> 
         (None, None) => return Ok(None),
     };
     reject_inline_key(path)?;
+
     let is_valid_tsig_key = |text: &str| TsigKey::parse(text).is_ok();
     let text = secret::read(path, TrustedOwners { uid, gid: None }, is_valid_tsig_key)
         .map_err(|error| read_failure(&error))?;
@@ -35,6 +36,7 @@ pub(super) fn load_tsig_key(args: &DnsUpdateArgs, settings: &LoadedSettings) -> 
         };
         return Err(Failure::new(Exit::Usage, message, hint));
     };
+
     TsigKey::parse(&text).map(Some).map_err(|error| {
         let message = format!("the key file {} {error}", path.display());
         let hint = match error {

@@ -94,6 +94,7 @@ pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
             }
         }
     };
+
     query.min = query.min.or(settings.files.dns.min);
     let table = query.fetch_and_print_warnings(console)?.table;
     if options.dry_run && preview::is_loopback_network(&table) {
@@ -201,12 +202,14 @@ fn update_dns_records(
             }
             return Ok(Exit::Success);
         }
+
         if attempts == UPDATE_ATTEMPTS_MAX {
             let message =
                 format!("the update of {} conflicted with another change {UPDATE_ATTEMPTS_MAX} times", options.owner);
             let hint = "check that --server is the primary and whether another host updates the same name";
             return Err(Failure::new(Exit::Failed, message, hint));
         }
+
         let change = AddressChange {
             owner: options.owner.clone(),
             old_addresses: before,
@@ -221,6 +224,7 @@ fn update_dns_records(
             console.info(change_summary(options, &current_records.addresses, &change.new_addresses, ranking));
             return Ok(Exit::Success);
         }
+
         let latest_records = dns_client.read_addresses(&options.owner).map_err(to_failure)?;
         if let Some(target) = latest_records.alias {
             // A CNAME that came from a wildcard would not have failed the prerequisite.
@@ -245,11 +249,13 @@ impl DnsUpdateOptions {
             }
         };
         let owner = resolve_owner_name(args, settings, &zone)?;
+
         let count = args.num.or(files.count).map_or(DEFAULT_HOST_COUNT, |Count(count)| count as usize);
         if count > MAX_HOST_COUNT {
             let message = format!("-n: too many hosts: {count} (maximum {MAX_HOST_COUNT})");
             return Err(Failure::new(Exit::Usage, message, "use a smaller number; five hosts are usually enough"));
         }
+
         let hysteresis = args.hysteresis.or(files.hysteresis);
         let families = match args.family {
             Some(FamilyArg::V4) => AddressFamilies::V4,
@@ -278,6 +284,7 @@ fn known_networks(settings: &LoadedSettings, console: &Console) -> NetworkList {
     let user_allowlist_path = default_path(DaemonScope::User).filter(|path| path.exists());
     let path =
         settings.files.gossip.valid_ips.clone().or(user_allowlist_path).or_else(|| default_path(DaemonScope::System));
+
     let allowed_networks = path.map(|path| valid_ips::read(&path, AllowedFileTypes::Any)).transpose();
     let allowed_networks = allowed_networks.unwrap_or_else(|error| {
         console.warn(format_args!("publishing only hosts on this host's networks: {error}"));
@@ -324,6 +331,7 @@ fn try_lock_dns_name(owner: &OwnerName, settings: &LoadedSettings) -> Result<Opt
     let session_dir = dirs.session_daemon_dir.filter(|dir| dir.parent().is_some_and(Path::is_dir));
     let mut name = format!("dns-{owner}.lock");
     name.drain(..name.len().saturating_sub(FILE_NAME_LENGTH_MAX));
+
     runtime::run_in_first_usable_dir(&session_dir.map_or(dirs.detached_daemon_dirs, |dir| vec![dir]), |dir| {
         let path = dir.join(&name);
         lock::try_acquire(&path).map_err(|error| SocketSetupError::Io { path, error })
@@ -370,6 +378,7 @@ fn describe_changes(before: &BTreeSet<IpAddr>, after: &BTreeSet<IpAddr>, ranking
             None => address.to_string(),
         }
     };
+
     let list =
         |addresses: BTreeSet<&IpAddr>| addresses.into_iter().map(describe_address).collect::<Vec<_>>().join(", ");
     let added = list(after.difference(before).collect());

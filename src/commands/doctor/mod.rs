@@ -17,11 +17,13 @@ pub fn run(args: &DoctorArgs, console: &Console) -> Result<Exit, Failure> {
         let variable = error.variable;
         Failure::new(Exit::Usage, error, format_args!("unset {variable} or correct its value"))
     })?;
+
     console.print(&if args.json {
         json::findings(host.as_ref(), &findings)
     } else {
         render::doctor::findings(&findings, console.colour_style())
     })?;
+
     let has_failure = findings.iter().any(|finding| finding.verdict == CheckVerdict::Fail);
     Ok(if has_failure { Exit::Failed } else { Exit::Success })
 }

@@ -19,6 +19,7 @@ pub(super) fn render(hosts: &[&HostView]) -> String {
         *longest_seconds = seconds.max(*longest_seconds);
         names.push(host.name.as_str());
     }
+
     let mut rows = vec![["REASON", "USER", "TIMESTAMP", "UNTIL", "NODELIST"].map(str::to_owned).to_vec()];
     for ((reason, user, until), (seconds, names)) in groups {
         let since = time::format_local_time(clock::wall_seconds().saturating_sub(seconds));

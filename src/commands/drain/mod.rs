@@ -39,6 +39,7 @@ pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
             .map_err(|error| Failure::new(Exit::Usage, format_args!("invalid drain request on stdin: {error}"), ""))?;
         return local_daemon.send_drain_request(Some(&drain_request)).map(|()| Exit::Success);
     }
+
     targets::reject_unquoted_time(args.until.as_deref(), &args.words)?;
     let (raw_reason, host_args) = match (&args.reason, args.words.split_last()) {
         _ if args.list => return print_drained_hosts(&args.words, &local_daemon, console),
@@ -47,12 +48,14 @@ pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
         (None, None) if args.until.is_some() => return Err(missing_reason_error()),
         (None, None) => return print_drained_hosts(&[], &local_daemon, console),
     };
+
     let reason = sanitize_drain_reason(raw_reason);
     if reason.is_empty() {
         return Err(missing_reason_error());
     }
     let hosts = targets::parse_hosts(host_args)?;
     let until = args.until.as_deref().map(time::parse_future_time).transpose()?;
+
     // Other hosts can be drained from a machine that runs no daemon.
     let table = local_daemon.fetch_full_table().ok();
     if args.reason.is_none() {
@@ -61,6 +64,7 @@ pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
     if let Some(table) = &table {
         targets::check_hosts_known(&hosts, table, args.reason.is_none().then_some(&args.words[..]))?;
     }
+
     if reason != raw_reason.trim() {
         console.warn(format_args!("the reason is too long or has control characters; it was shortened to '{reason}'"));
     }
@@ -84,8 +88,10 @@ fn missing_reason_error() -> Failure {
 }
 
 fn print_drained_hosts(host_args: &[String], local_daemon: &LocalDaemon, console: &Console) -> Result<Exit, Failure> {
-    let (hosts, table) = (targets::parse_hosts(host_args)?, local_daemon.fetch_full_table()?);
+    let hosts = targets::parse_hosts(host_args)?;
+    let table = local_daemon.fetch_full_table()?;
     targets::check_hosts_known(&hosts, &table, None)?;
+
     let rows: Vec<&HostView> = if hosts.is_empty() {
         table.hosts.iter().collect()
     } else {
@@ -94,7 +100,7 @@ fn print_drained_hosts(host_args: &[String], local_daemon: &LocalDaemon, console
     console.print(&list::render(&rows)).map(|()| Exit::Success)
 }
 
-/// Drains `hosts`, or this host if there are none. Undrains them if `order` is `None`.
+/// Drains `hosts`, or this host if there are none. Undrains them if `drain_request` is `None`.
 fn apply_drain_change(
     hosts: &[SshHost],
     drain_request: Option<&DrainOrder>,
@@ -106,9 +112,12 @@ fn apply_drain_change(
     let find_host_id = |host: &SshHost| Some(targets::find_host(&host.host(), table?)?.id);
     let (mut remote_hosts, mut updated_hosts): (Vec<_>, Vec<_>) =
         hosts.iter().partition(|host| local_id.is_none() || find_host_id(host) != local_id);
-    let remote = (!remote_hosts.is_empty())
-        .then(|| SshDrainClient::new(&local_daemon.args, &local_daemon.settings, &local_daemon.daemon))
-        .transpose()?;
+    let remote = if remote_hosts.is_empty() {
+        None
+    } else {
+        Some(SshDrainClient::new(&local_daemon.args, &local_daemon.settings, &local_daemon.daemon)?)
+    };
+
     if hosts.is_empty() || !updated_hosts.is_empty() {
         match local_daemon.send_drain_request(drain_request) {
             // The ssh login or sudo rule that covers the rest of the list probably covers this host too.
@@ -118,9 +127,11 @@ fn apply_drain_change(
             result => result?,
         }
     }
+
     let (updated_remote_hosts, result) =
         remote.map_or((Vec::new(), Ok(())), |remote| remote.send_drain_requests(&remote_hosts, drain_request));
     updated_hosts.extend(updated_remote_hosts);
+
     let (names, changed_ids): (String, Vec<NodeId>) = if hosts.is_empty() {
         ("this host".to_owned(), local_id.into_iter().collect())
     } else {

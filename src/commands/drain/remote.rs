@@ -38,11 +38,13 @@ impl SshDrainClient {
             let message = format!("only {owner}, who owns this network, may drain or undrain its hosts");
             return Err(Failure::new(Exit::Refused, message, format_args!("ask {owner}")));
         }
+
         if let Some(ssh) = demo::ssh_program(daemon) {
             let saved_network = SavedNetwork::default();
             return Ok(Self { ssh, saved_network, port: None, is_private_daemon: true, port_to_suggest: None });
         }
         demo::require_real_hosts(daemon)?;
+
         let deployed_port = deployment::client_port(&settings.environment);
         let is_selected_daemon_port = |port: Port| match daemon {
             DaemonSelector::OfPort(selected) => *selected == port,
@@ -50,8 +52,8 @@ impl SshDrainClient {
             DaemonSelector::At(DaemonLocation::Tcp(_)) => false,
         };
         if deployed_port.is_some_and(is_selected_daemon_port) {
-            let (ssh, saved_network) =
-                (crate::launch::ssh::command::program(settings), DataDir::for_current_user()?.load_network()?);
+            let ssh = crate::launch::ssh::command::program(settings);
+            let saved_network = DataDir::for_current_user()?.load_network()?;
             return Ok(Self {
                 ssh,
                 saved_network,
@@ -60,6 +62,7 @@ impl SshDrainClient {
                 port_to_suggest: None,
             });
         }
+
         let port = match daemon {
             DaemonSelector::OfPort(port) if args.port.is_some() || settings.environment.client_port.is_some() => {
                 Some(*port)
@@ -67,19 +70,21 @@ impl SshDrainClient {
             DaemonSelector::OfPort(_) | DaemonSelector::At(_) => None,
         };
         let diagnostics = settings.request(daemon, Client::checkup).ok();
-        let port_to_suggest = deployed_port.filter(|_| diagnostics.is_none());
+        let port_to_suggest = if diagnostics.is_none() { deployed_port } else { None };
         let is_private_daemon = diagnostics.is_some_and(|(_, diagnostics, _)| diagnostics.private);
         Ok(Self { ssh: "ssh".into(), saved_network: SavedNetwork::default(), port, is_private_daemon, port_to_suggest })
     }
 
-    /// Drains each host, or undrains it if `order` is `None`. Returns the hosts that succeeded and an error for the rest.
-    /// Hosts are contacted one at a time, so that ssh can prompt.
+    /// Drains each host, or undrains it if `drain_request` is `None`. Returns the hosts that succeeded and an error
+    /// for the rest. Hosts are contacted one at a time, so that ssh can prompt.
     pub fn send_drain_requests<'a>(
         &self,
         hosts: &[&'a SshHost],
         drain_request: Option<&DrainOrder>,
     ) -> (Vec<&'a SshHost>, Result<(), Failure>) {
-        let (mut succeeded, mut failed, mut hint) = (Vec::new(), Vec::new(), None);
+        let mut succeeded = Vec::new();
+        let mut failed = Vec::new();
+        let mut hint = None;
         for host in hosts {
             match self.run(host, drain_request) {
                 Ok(status) if status.success() => succeeded.push(*host),
@@ -89,6 +94,7 @@ impl SshDrainClient {
                 }
             }
         }
+
         let verb = if drain_request.is_some() { "drain" } else { "undrain" };
         let message = format!("failed to {verb} {}", fold_host_names(failed.iter().map(String::as_str)));
         (succeeded, hint.map_or(Ok(()), |hint| Err(Failure::new(Exit::Failed, message, hint))))
@@ -99,6 +105,7 @@ impl SshDrainClient {
         let command = self.remote_command(if drain_request.is_some() { "drain --stdin" } else { "undrain" });
         let destination = self.saved_network.resolve_saved_host(host).to_string();
         let ssh = SshCommand::new(&self.ssh, self.saved_network.ssh_args.iter().map(OsString::from), &destination);
+
         let mut child = ssh.with_remote_command(&[command.into()]).into_std_command().stdin(Stdio::piped()).spawn()?;
         let write_result = child.stdin.take().map_or(Ok(()), |mut stdin| stdin.write_all(text.as_bytes()));
         child.wait().and_then(|status| if status.success() { write_result.map(|()| status) } else { Ok(status) })
@@ -111,6 +118,7 @@ impl SshDrainClient {
             r#"p=/usr/local/bin/peermon; [ -x $p ] || p=peermon; [ "$(id -u)" = 0 ] || exec sudo -n $p {action}; "#
         );
         let sudo_script = if self.is_private_daemon { "" } else { &sudo_script };
+
         let executable_search_script =
             remote_shell::script_trying_each_executable(&format!(r#"exec "$peermon" {action}"#));
         remote_shell::command_line(&format!("{sudo_script}{executable_search_script}; exit {EXIT_NOT_FOUND}"), [])

@@ -30,6 +30,7 @@ pub(super) fn parse_hosts(args: &[String]) -> Result<Vec<SshHost>, Failure> {
     let hint = "put quotes around a reason or time that has spaces";
     let hint = if args.iter().any(|arg| arg.contains('[')) { "" } else { hint };
     let mut hosts = HostList::flatten(&host_lists.map_err(|error| Failure::new(Exit::Usage, error, hint))?);
+
     let mut seen_hosts = BTreeSet::new();
     hosts.retain(|host| seen_hosts.insert(host.clone()));
     Ok(hosts)
@@ -58,6 +59,7 @@ pub(super) fn check_hosts_known(hosts: &[SshHost], table: &HostTable, args: Opti
     let Some(unknown) = hosts.iter().map(SshHost::host).find(|host| find_host(host, table).is_none()) else {
         return Ok(());
     };
+
     let names = short_names(table);
     let resembles_no_host =
         |host: &SshHost| closest_match(&host.host(), &names).is_none() && !resembles_host(&host.host(), &names);
@@ -78,16 +80,19 @@ pub(super) fn reject_implausible_reason(
 ) -> Result<(), Failure> {
     let reason = reason.trim();
     let usage_error = |message: String, hint: String| Err(Failure::new(Exit::Usage, message, hint));
+
     if let Some((_, command)) =
         WRONG_SUBCOMMAND_HINTS.iter().find(|(aliases, _)| aliases.contains(&&*reason.to_ascii_lowercase()))
     {
         let hint = format!("did you mean '{command}'? To use the word as the reason, pass --reason {reason}");
         return usage_error(format!("'{reason}' looks like a command, not a reason"), hint);
     }
+
     if reason.starts_with(is_digit) && time::parse_future_time(reason).is_ok() {
         let hint = "use --until, with quotes around a time that has spaces: --until 'tomorrow 08:00' --reason TEXT";
         return usage_error(format!("'{reason}' looks like a time, not a reason"), hint.to_owned());
     }
+
     let host_args: Vec<String> = hosts.iter().map(SshHost::host).collect();
     let mut names = table.map(short_names).unwrap_or_default();
     names.extend(host_args.iter().map(String::as_str));
@@ -102,10 +107,12 @@ pub(super) fn reject_implausible_reason(
         let hint = "add one, such as --reason 'new disk'";
         return usage_error(format!("a reason is required to drain '{}'", excerpt(reason)), hint.to_owned());
     }
+
     // "node2 is hot" is a fine reason on node2, and a mistake on any other host.
-    let Some((first, rest)) = reason.split_once(char::is_whitespace).filter(|_| hosts.is_empty()) else {
+    if !hosts.is_empty() {
         return Ok(());
-    };
+    }
+    let Some((first, rest)) = reason.split_once(char::is_whitespace) else { return Ok(()) };
     let first = first.trim_end_matches([',', ':']);
     let is_other_host =
         |name: &String| table.is_some_and(|table| find_host(name, table).is_some_and(|host| host.id != table.own));
@@ -125,6 +132,7 @@ fn is_host_list(text: &str, names: &[&str]) -> bool {
     if text.replace(", ", ",").contains(char::is_whitespace) {
         return entries.iter().all(|entry| resembles_host(entry, names));
     }
+
     let has_range = text.split(['[', '{']).skip(1).any(|bracketed| bracketed.starts_with(is_digit));
     let is_numbered_list = entries.len() > 1 && entries.iter().all(|entry| entry.contains(is_digit));
     let is_delimited_host_list = text.split(['-', ';', ':', '/', '+', '&']).all(|part| resembles_host(part, names));
@@ -154,6 +162,7 @@ fn resembles_host(word: &str, names: &[&str]) -> bool {
         closest_match(short_host_name, names).is_some()
             || names.iter().any(|name| strip_digits(name) == strip_digits(short_host_name))
     };
+
     host.parse::<IpAddr>().is_ok()
         || names.iter().any(|name| name.eq_ignore_ascii_case(short_host_name))
         || (short_host_name.contains(is_digit) && resembles_known_name())

@@ -18,8 +18,10 @@ use args::GpusArgs;
 pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
     let choose = &args.choose;
     // Without --free, --gpu selects rows only, so that busy and failed cards of that kind are listed too.
-    let host_filters = ChooseArgs { gpu: choose.gpu.clone().filter(|_| args.free), ..choose.clone() };
+    let gpu = if args.free { choose.gpu.clone() } else { None };
+    let host_filters = ChooseArgs { gpu, ..choose.clone() };
     let query = HostQuery::from_args(&host_filters, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+
     let mut table = query.fetch_and_print_warnings(console)?.table;
     if !args.free {
         OwnGpuCache::annotate_own_gpus_or_warn(&query, &mut table, console);
@@ -36,6 +38,7 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
     if !(choose.cpu || choose.mem || choose.random || choose.policy.is_some()) {
         hosts.sort_by(|a, b| natural_order(a.name.as_str(), b.name.as_str()));
     }
+
     let mut rows: Vec<GpuRow> = Vec::new();
     for host in hosts {
         let mut host_rows = gpus::rows_for_matching_gpus(host, |gpu| {
@@ -49,11 +52,13 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
             }
         }
     }
+
     console.print(&if args.json {
         gpus::format_json(&rows)
     } else {
         gpus::format_table(&rows, console.colour_style())
     })?;
+
     if rows.is_empty() {
         return Err(no_gpus_error(args.free, &gpu_inventory(&table.hosts)));
     }
@@ -71,6 +76,7 @@ fn no_gpus_error(only_free: bool, inventory: &str) -> Failure {
             "run 'peermon doctor' on a host that has one",
         );
     }
+
     let free = if only_free { "free " } else { "" };
     let message = format!("no {free}GPU matches (known GPUs: {inventory})");
     Failure::new(Exit::NoEligibleHost, message, if only_free { "omit --free to see their states" } else { "" })

@@ -41,9 +41,11 @@ pub(super) fn run(
         let period = HistoryPeriod::last(if filter.is_none() { since.unwrap_or(0) } else { 0 });
         match query.fetch_period(host.cloned(), period) {
             Ok(history) if clock::now().since(requested_at) <= REPLY_LATENCY_MAX => {
-                if !std::mem::replace(&mut is_connected, true) {
+                if !is_connected {
+                    is_connected = true;
                     console.info("the daemon answers again");
                 }
+
                 let filter =
                     filter.get_or_insert_with(|| NewEventFilter::new(start, requested_at, since, &history.events));
                 for event in filter.extract_new_events(requested_at, history.events) {
@@ -53,7 +55,8 @@ pub(super) fn run(
             Ok(_) => {}
             Err(failure) if filter.is_none() => return Err(failure),
             Err(failure) => {
-                if std::mem::replace(&mut is_connected, false) {
+                if is_connected {
+                    is_connected = false;
                     console.warn(format_args!("{}; retrying", failure.message));
                 }
             }
@@ -124,18 +127,25 @@ impl NewEventFilter {
     fn extract_new_events(&mut self, now: Timestamp, log: Vec<LabEvent>) -> Vec<LabEvent> {
         let mut previous_event_times = std::mem::take(&mut self.seen_event_times);
         self.mark_events_seen(now, log.iter());
+
         let mut new_events = log;
         for tolerance in TIME_TOLERANCES_SECONDS {
             new_events.retain(|event| {
                 let Some(times) = previous_event_times.get_mut(&event_content(event)) else { return true };
                 let position = times.iter().position(|time| time.abs_diff(self.event_time(now, event)) <= tolerance);
-                position.map(|position| times.remove(position)).is_none()
+                let Some(position) = position else { return true };
+                times.remove(position);
+                false
             });
         }
+
         new_events.retain(|event| {
+            if self.event_time(now, event) < self.earliest_new_event_time {
+                return false;
+            }
             let host_and_problem = (event.name.clone(), problem_name(event));
-            self.event_time(now, event) >= self.earliest_new_event_time
-                && self.last_printed_events.insert(host_and_problem, event_content(event)) != Some(event_content(event))
+            let last_printed = self.last_printed_events.insert(host_and_problem, event_content(event));
+            last_printed != Some(event_content(event))
         });
         new_events
     }

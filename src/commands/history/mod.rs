@@ -39,6 +39,7 @@ fn print_host(query: &HostQuery, period: HistoryPeriod, args: &HistoryArgs, cons
         Some(pattern) => known_hosts.resolve(pattern)?,
         None => known_hosts.local_name()?,
     };
+
     let mut history = query.fetch_period(Some(name.clone()), period)?;
     let Some(host) = history.hosts.first() else { return Err(known_hosts.no_history_error(&name)) };
     if period.until_seconds > history.since_seconds {
@@ -51,6 +52,7 @@ fn print_host(query: &HostQuery, period: HistoryPeriod, args: &HistoryArgs, cons
     for host in &mut history.hosts {
         select_samples(host, args.field, period);
     }
+
     let host = &history.hosts[0];
     if host.day.figures.is_empty() && args.field == Some(HistoryField::Users) {
         let message = "user counts are not recorded";
@@ -174,6 +176,7 @@ pub(super) fn run_query_at_past_time(time_arg: &str, args: &QueryArgs, console: 
         let known_hosts = KnownHosts::fetch(&query)?;
         history::format_past_snapshot(&history.hosts, |name| known_hosts.cores(name))
     })?;
+
     if let Some(backfill) = history
         .heard_from
         .iter()
@@ -204,7 +207,8 @@ fn report_history_gaps(history: &HistoryReply, period: HistoryPeriod, needs_star
         if backfill.until_seconds > period.since_seconds || backfill.from_seconds < period.until_seconds {
             continue;
         }
-        let (from, until) = (format_time(backfill.from_seconds), format_time(backfill.until_seconds));
+        let from = format_time(backfill.from_seconds);
+        let until = format_time(backfill.until_seconds);
         console.info(format_args!("history from {from} to {until} was fetched from {}", backfill.name));
     }
 

@@ -16,6 +16,7 @@ pub fn run(args: &InventoryArgs, console: &Console) -> Result<Exit, Failure> {
     for host in hosts.iter().filter(|host| inventory::has_ansible_reserved_keys(host)) {
         console.warn(format_args!("{}: omitting keys that start with __ansible, which Ansible reserves", host.name));
     }
+
     let text = match &args.host {
         Some(name) => inventory::host(find_hosts_by_name(&hosts, name).first().copied()),
         None => inventory::format_inventory_json(&hosts),

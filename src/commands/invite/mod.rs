@@ -41,6 +41,7 @@ pub fn run(args: &InviteArgs, console: &Console) -> Result<Exit, Failure> {
     let (_, (status, table, diagnostics), warnings) =
         settings.request(&daemon, |client| Ok((client.status()?, client.hosts()?, client.checkup()?)))?;
     warnings.iter().for_each(|warning| console.warn(warning));
+
     let seeds = seed_addresses(&table);
     let Some(local_address) = seeds.first().copied() else {
         let hint = "run peermon doctor to find the cause";
@@ -49,6 +50,7 @@ pub fn run(args: &InviteArgs, console: &Console) -> Result<Exit, Failure> {
     let ticket =
         JoinTicket { network: status.network.clone(), keys: read_keys(&status, &diagnostics)?, machines: seeds };
     let ticket = serde_json::to_vec(&ticket).expect("strings and addresses serialise");
+
     let gossip_port = Port::try_from(status.port).unwrap_or(Port::GOSSIP);
     let (listener, port) = listen(local_address.ip(), args.listen, gossip_port)?;
     let invitation = Invitation {
@@ -58,6 +60,7 @@ pub fn run(args: &InviteArgs, console: &Console) -> Result<Exit, Failure> {
         expires_at: clock::now().after(Duration::from_secs(args.expire.into())),
         console,
     };
+
     console.print_stderr(&join_instructions(args, &diagnostics, SocketAddr::new(local_address.ip(), port)));
     console.print(&format!("{}\n", invitation.code))?;
     let attempts = invitation.serve(&listener);
@@ -86,6 +89,7 @@ fn read_keys(status: &DaemonStatus, diagnostics: &Checkup) -> Result<Vec<String>
             format!("join it with ./install.sh --open --join HOST, or create a key with peermon keygen {key_path}");
         return Err(Failure::new(Exit::Usage, message, hint));
     }
+
     let scope = if diagnostics.private { DaemonScope::User } else { DaemonScope::System };
     let allowed_key_owners = daemon::trusted_owners(scope, privileges::current_uid());
     let text = match secret::read(path, allowed_key_owners, |text| Keyring::parse(text).is_ok()) {
@@ -101,6 +105,7 @@ fn read_keys(status: &DaemonStatus, diagnostics: &Checkup) -> Result<Vec<String>
         Err(error) => return Err(key_file_failure(&error.into())),
     };
     Keyring::parse(&text).map_err(|error| key_file_failure(&ConfigFileError::Key { path: path.to_owned(), error }))?;
+
     let keys = text.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
     Ok(keys.filter(|key| !key.is_empty()).map(str::to_owned).collect())
 }
@@ -118,6 +123,7 @@ fn listen(local_ip: IpAddr, requested_port: Option<Port>, gossip_port: Port) -> 
         vec![Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()]
     };
     let ports = requested_port.map_or(vec![gossip_port.get(), gossip_port.next_port()], |port| vec![port.get()]);
+
     let mut last_error = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for (port, address) in ports.iter().flat_map(|port| addresses.iter().map(move |address| (*port, *address))) {
         match TcpListener::bind((address, port)) {
@@ -125,6 +131,7 @@ fn listen(local_ip: IpAddr, requested_port: Option<Port>, gossip_port: Port) -> 
             Err(error) => last_error = error,
         }
     }
+
     let ports: Vec<String> = ports.iter().map(ToString::to_string).collect();
     let message = format!("cannot listen on TCP port {} ({last_error})", ports.join(" or "));
     Err(Failure::new(Exit::Usage, message, "stop the other invitation, if any, or choose a port with --listen PORT"))
@@ -147,6 +154,7 @@ fn join_instructions(args: &InviteArgs, diagnostics: &Checkup, address: SocketAd
         (minutes @ 2.., 0) => format!("{minutes} minutes"),
         _ => format!("{} seconds", args.expire),
     };
+
     format!(
         "{target_hosts_phrase}, run one of these commands within {expiry_text} and enter the code below:\n    {join} {host}\n    \
          {install} --join {host}      # if peermon is not installed yet\n"
@@ -158,6 +166,7 @@ fn exit_status(args: &InviteArgs, attempts: JoinAttemptCounts) -> Result<Exit, F
     if admitted == args.uses {
         return Ok(Exit::Success);
     }
+
     let hint = "run peermon invite again for a new code";
     if guesses == WRONG_JOIN_CODES_MAX {
         let message = format!("invitation cancelled after {WRONG_JOIN_CODES_MAX} wrong codes");

@@ -59,6 +59,7 @@ pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
     let daemon_config = LocalDaemonConfig::for_scope(scope)?;
     let needs_restart =
         daemon_config.join(&args.host, args.replace || daemon_config.has_no_seeds_or_peers(), console)?;
+
     match daemon_config.connect_daemon() {
         Some((_, pid)) if needs_restart => {
             let message = format!("the network name changed; restart the daemon (process {pid}) to finish joining");
@@ -142,8 +143,10 @@ impl LocalDaemonConfig {
             Some(code) => code.clone(),
             None => prompt_for_code()?,
         };
+
         let (mut connection, session_keys, ticket, peer_address) = fetch_join_ticket(&inviter.address, &code)?;
         let has_network_changed = self.save_join_ticket(&ticket, &inviter.address, peer_address)?;
+
         let name = gethostname().unwrap_or_default();
         // The confirmation is only informational; the key is already saved.
         let _ = connection.send_encrypted(&session_keys, name.to_string_lossy().as_bytes());
@@ -156,6 +159,7 @@ impl LocalDaemonConfig {
             // The daemon reads these files as user peermon. The key's mode is set separately.
             umask(Mode::from_bits_truncate(0o022));
         }
+
         let key_path = self.key_path();
         if !replace_key && nfs::confirm_missing(key_path, fs::symlink_metadata).is_ok() {
             let message = format!("{} exists: this host already has a cluster key", key_path.display());
@@ -163,6 +167,7 @@ impl LocalDaemonConfig {
                 "use --replace to overwrite it; this host will lose contact with peers that have only the old key";
             return Err(Failure::new(Exit::Failed, message, hint));
         }
+
         for file in [key_path, self.seeds_path()] {
             let dir = file.parent().unwrap_or(Path::new("/"));
             fs::create_dir_all(dir).map_err(|error| failure_from_write_error(file, &error))?;
@@ -189,6 +194,7 @@ impl LocalDaemonConfig {
         let keys: String = ticket.keys.iter().map(|key| format!("{key}\n")).collect();
         let keyring = Keyring::parse(&keys).map_err(|_| invalid_ticket_error())?;
         debug_assert!(keyring.has_secret_key());
+
         let mut seeds: Vec<String> = ticket.machines.iter().map(ToString::to_string).collect();
         // If the inviter was reached at an address that it does not advertise, prefer that address.
         if let Some(first) = ticket.machines.first()
@@ -201,11 +207,13 @@ impl LocalDaemonConfig {
             seeds.insert(0, inviter_seed);
         }
         append_missing_lines(self.seeds_path(), &seeds, || Ok(()))?;
+
         let mut file = SettingsFile::open(&SettingsFileArgs { user: self.scope == DaemonScope::User, file: None })?;
         let has_network_changed = network != self.settings.network;
         if has_network_changed {
             file.set(&"gossip.network".parse().expect("the setting exists"), &[network.as_str().to_owned()])?;
         }
+
         let key_path = self.key_path();
         atomic_file::replace_secret_file(key_path, &keys, keygen::key_file_group(key_path))
             .map_err(|error| failure_from_write_error(key_path, &error))?;
@@ -221,10 +229,14 @@ impl LocalDaemonConfig {
             DaemonScope::System => vec![system],
             DaemonScope::User => session.into_iter().chain(detached).collect(),
         };
+
         dirs.iter().find_map(|dir| {
             let socket = DaemonLocation::Socket(socket_path(dir, self.settings.client_port));
             let client = Client::connect(&DaemonSelector::At(socket), &self.environment).ok()?;
-            let pid = client.daemon_pid().filter(|_| client.is_trusted())?;
+            let pid = client.daemon_pid()?;
+            if !client.is_trusted() {
+                return None;
+            }
             Some((client, Pid::from_raw(pid)))
         })
     }
@@ -249,6 +261,7 @@ impl LocalDaemonConfig {
                 return console.info(format_args!("joined the network (peers: {peer_count})"));
             }
         }
+
         let ports = format!("{} and {}", self.settings.port, self.settings.port.next_port());
         console.warn(format_args!(
             "no peer has responded yet; check that firewalls allow UDP ports {ports}, or run peermon doctor"
@@ -268,6 +281,7 @@ fn prompt_for_code() -> Result<JoinCode, Failure> {
         if !io::stdin().is_terminal() {
             let _ = io::stderr().write_all(b"\n");
         }
+
         if bytes_read == 0 {
             return Err(Failure::new(Exit::Usage, "no code was entered", hint));
         }

@@ -23,6 +23,7 @@ pub fn run(args: &KeygenArgs, console: &Console) -> Result<Exit, Failure> {
     if !args.check.is_empty() {
         return check_key_files(&args.check);
     }
+
     let text = format_key_file(&entropy::random_bytes());
     if args.file == Path::new("-") {
         console.print(&text)?;
@@ -87,6 +88,7 @@ fn is_system_key_path(path: &Path) -> bool {
     {
         return true;
     }
+
     let settings =
         DaemonConfigSources { flags: FileSettings::default(), scope: DaemonScope::System, environment }.read();
     let configured_path = settings.ok().map(|settings| settings.key.path().to_owned());
@@ -105,6 +107,7 @@ fn failure_from_write_error(path: &Path, error: &io::Error) -> Failure {
         let hint = format!("choose another file, or append a key with peermon keygen >> {path}");
         return Failure::new(Exit::Failed, format_args!("{path} already exists and was not changed"), hint);
     }
+
     let hint = match error.kind() {
         io::ErrorKind::NotFound => "create the directory first (mkdir -p)",
         io::ErrorKind::PermissionDenied => "run as root, or choose a directory that you can write to",

@@ -45,12 +45,14 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     let format = resolve_format(args, &query.settings)?;
     let slots = resolve_slots(args)?;
     let request = slot_request_from_args(args)?;
+
     let path = args.hostfile.as_deref().unwrap_or(Path::new("-"));
     let writes_to_stdout = args.info || path == Path::new("-") || atomic_file::is_stdout(path);
     if args.print_include && (writes_to_stdout || format != HostfileFormat::DeepSpeed) {
         let message = "--print-include requires --format deepspeed and a HOSTFILE other than stdout";
         return Err(Failure::new(Exit::Usage, message, ""));
     }
+
     if slots == SlotsPerHost::PerFreeGpu {
         query.add_filter("gpus_free >= 1");
     }
@@ -67,9 +69,11 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     } else {
         query.fetch_and_print_warnings(console)?
     };
+
     let ranking = query.rank(&host_table);
     let naming = if args.ip { HostNamingMode::Addresses } else { HostNamingMode::Names };
     console.print_stderr(&query.explanation(&ranking, naming));
+
     let requested_hosts = match request {
         SlotRequest::Hosts(count) => Some(count),
         SlotRequest::Cpus(_) | SlotRequest::CpusExactly(_) => None,
@@ -83,14 +87,10 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
         }
         console.warn(&failure.message);
     }
+
     let rows: Vec<&HostView> = slots_by_host.iter().map(|host_slots| host_slots.host).collect();
-    let without_sshd: Vec<&HostView> = rows.iter().copied().filter(|host| lacks_sshd(host)).collect();
-    // Launchers start the ranks of a job on this host alone without ssh.
-    let is_local_job = rows.iter().all(|host| host.id == host_table.own);
-    if !without_sshd.is_empty() && !is_local_job {
-        console
-            .warn(format_args!("sshd is down on {}, but too few other hosts are eligible", list_names(&without_sshd)));
-    }
+    warn_if_sshd_is_down(&rows, &host_table, console);
+
     if args.verbose {
         let fields = table::columns_to_show(&[], naming, &host_table.hosts);
         if args.info {
@@ -99,6 +99,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
         }
         console.print_stderr(&table::hosts(&rows, &fields, render::ColourStyle::Plain));
     }
+
     let host_entries = hostfile_entries(&rows, &host_table, format, naming, args, console)?;
     warn_if_slots_are_hyperthreads(&slots_by_host, slots, format, console);
     let mut output_slots = slots_by_host.clone();
@@ -107,16 +108,14 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     } else {
         None
     };
+
     let text = hostfile::format_hostfile(&output_slots, &host_entries, format);
     if writes_to_stdout {
         console.print(&text)?;
     } else {
-        atomic_file::replace(path, &text).map_err(|error| failure_from_write_error(path, &error))?;
-        if let (None, Ok(count)) = (args.num, path.to_string_lossy().parse::<u32>()) {
-            let name = path.display();
-            console.warn(format_args!("wrote one host to a file named '{name}'; did you mean -n {count} HOSTFILE?"));
-        }
+        write_hostfile(path, &text, args, console)?;
     }
+
     match deepspeed_include_arg {
         Some(deepspeed_include_arg) if args.print_include => console.print(&format!("{deepspeed_include_arg}\n"))?,
         Some(deepspeed_include_arg) => console.warn(format_args!(
@@ -125,6 +124,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
         )),
         None => {}
     }
+
     if args.info {
         return Ok(Exit::Success);
     }
@@ -136,6 +136,25 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     }
     network::print_options(&rows, &host_table, format, console);
     Ok(Exit::Success)
+}
+
+fn warn_if_sshd_is_down(rows: &[&HostView], host_table: &HostTable, console: &Console) {
+    let without_sshd: Vec<&HostView> = rows.iter().copied().filter(|host| lacks_sshd(host)).collect();
+    // Launchers need no ssh if all ranks run on this host.
+    let is_local_job = rows.iter().all(|host| host.id == host_table.own);
+    if !without_sshd.is_empty() && !is_local_job {
+        console
+            .warn(format_args!("sshd is down on {}, but too few other hosts are eligible", list_names(&without_sshd)));
+    }
+}
+
+fn write_hostfile(path: &Path, text: &str, args: &MpigenArgs, console: &Console) -> Result<(), Failure> {
+    atomic_file::replace(path, text).map_err(|error| failure_from_write_error(path, &error))?;
+    if let (None, Ok(count)) = (args.num, path.to_string_lossy().parse::<u32>()) {
+        let name = path.display();
+        console.warn(format_args!("wrote one host to a file named '{name}'; did you mean -n {count} HOSTFILE?"));
+    }
+    Ok(())
 }
 
 /// Sets the slot counts for DeepSpeed. Returns the value of its `--include` if that is needed or was requested.
@@ -159,6 +178,7 @@ fn select_gpus(
         host_slots.slots = Some(selection.slot_count());
         gpu_selections.push(selection);
     }
+
     if !args.print_include && !gpu_selections.iter().any(GpuSelection::needs_include_argument) {
         return Ok(None);
     }
@@ -183,6 +203,7 @@ fn warn_if_slots_are_hyperthreads(
             .collect();
         (!hosts.is_empty()).then(|| list_names(&hosts))
     };
+
     if slots == SlotsPerHost::PerCpu
         && format == HostfileFormat::OpenMpi
         && let Some(names) = names(|host_slots| {
@@ -193,6 +214,7 @@ fn warn_if_slots_are_hyperthreads(
             "-q counts hardware threads on {names}, but Open MPI binds to cores; use -s cores, or mpirun --use-hwthread-cpus"
         ));
     }
+
     if slots == SlotsPerHost::PerCore
         && let Some(names) = names(|host_slots| physical_cores::from_host(host_slots.host).is_none())
     {
@@ -254,6 +276,7 @@ fn hostfile_entries(
         HostNamingMode::Addresses => NameResolutionContext::default(),
     };
     let entries = host_naming::host_entries(hosts, &table.hosts, format, naming, &name_resolution_context);
+
     let mut hosts_by_problem: BTreeMap<HostNameProblem, Vec<&HostView>> = BTreeMap::new();
     let mut unsupported_hosts = Vec::new();
     let mut hosts_by_entry: BTreeMap<&str, Vec<&HostView>> = BTreeMap::new();
@@ -266,6 +289,7 @@ fn hostfile_entries(
             None => unsupported_hosts.push(*host),
         }
     }
+
     if !unsupported_hosts.is_empty() {
         return Err(unsupported_address_error(
             &unsupported_hosts,
@@ -273,6 +297,7 @@ fn hostfile_entries(
             hosts_by_problem.keys().next_back().copied(),
         ));
     }
+
     for (problem, hosts) in &hosts_by_problem {
         let names = list_names(hosts);
         match (format, problem) {
@@ -289,6 +314,7 @@ fn hostfile_entries(
             _ => {}
         }
     }
+
     if format == HostfileFormat::Slurm && naming == HostNamingMode::Addresses {
         console.warn("Slurm needs node names, not addresses; omit -I");
     }
@@ -299,6 +325,7 @@ fn hostfile_entries(
             "Open MPI 4 cannot launch on IPv6 addresses like {address} unless you run mpirun --mca regx naive"
         ));
     }
+
     for (text, hosts) in hosts_by_entry.iter().filter(|(_, hosts)| hosts.len() > 1) {
         let names = list_names(hosts);
         console.warn(format_args!(
@@ -337,6 +364,10 @@ fn list_names(hosts: &[&HostView]) -> String {
 }
 
 fn shortfall_error(slots_by_host: &[HostSlots<'_>], missing_count: u32, request: SlotRequest) -> Option<Failure> {
+    if missing_count == 0 {
+        return None;
+    }
+
     let (available, requested, unit) = match request {
         SlotRequest::Hosts(count) => (slots_by_host.len() as u64, count as u64, "hosts"),
         SlotRequest::Cpus(count) | SlotRequest::CpusExactly(count) => {
@@ -344,7 +375,7 @@ fn shortfall_error(slots_by_host: &[HostSlots<'_>], missing_count: u32, request:
         }
     };
     let message = format!("only {available} of {requested} {unit} are available");
-    (missing_count > 0).then(|| Failure::new(Exit::Partial, message, "omit --strict to write the available hosts"))
+    Some(Failure::new(Exit::Partial, message, "omit --strict to write the available hosts"))
 }
 
 fn failure_from_write_error(path: &Path, error: &io::Error) -> Failure {

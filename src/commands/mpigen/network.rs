@@ -27,25 +27,32 @@ pub(super) fn print_options(hosts: &[&HostView], table: &HostTable, format: Host
     let Some(own_address) = own_address.filter(|address| is_routable_ipv4(*address) && is_local(*address)) else {
         return;
     };
+
     let is_unset = |keywords: &[&str]| !MpiSettings::read(&[], &[]).mentions(keywords);
     let interfaces = local_addresses();
-    let risk = describe_risk(hosts, own_address, &interfaces).filter(|_| hosts.len() > 1);
+    let mut risk = if hosts.len() > 1 { describe_risk(hosts, own_address, &interfaces) } else { None };
+
     if format == HostfileFormat::OpenMpi {
         // Hosts do not advertise an idle bridge, which Open MPI uses nevertheless.
-        let unknown_risk = "Open MPI also uses bridges such as docker0";
-        let risk = risk.or_else(|| (hosts.len() > 1 && console.is_stderr_terminal()).then(|| unknown_risk.to_owned()));
-        if let Some(risk) = risk.filter(|_| is_unset(&["btl_tcp_if_"])) {
+        if risk.is_none() && hosts.len() > 1 && console.is_stderr_terminal() {
+            risk = Some("Open MPI also uses bridges such as docker0".to_owned());
+        }
+        if let Some(risk) = risk
+            && is_unset(&["btl_tcp_if_"])
+        {
             let subnets = covering_subnets(hosts);
             console.info(format_args!("{risk}; if the job hangs, use mpirun --mca btl_tcp_if_include {subnets}"));
         }
     } else {
-        if let Some(risk) = risk.filter(|_| is_unset(&["ucx_net_devices="]))
+        if let Some(risk) = risk
+            && is_unset(&["ucx_net_devices="])
             && let Some(LocalAddress { interface, .. }) = interfaces.iter().find(|local| local.address == own_address)
         {
             console.info(format_args!(
                 "{risk}; if the job cannot connect, list the hosts' lab interfaces as in mpiexec -genv UCX_NET_DEVICES {interface}"
             ));
         }
+
         // The other hosts connect back to mpiexec by this host's name.
         let name = gethostname().unwrap_or_default().display().to_string();
         if hosts.iter().any(|host| host.id != table.own)

@@ -58,6 +58,7 @@ fn requested_hosts(args: &UpArgs) -> Result<Vec<SshHost>, Failure> {
             })?,
         );
     }
+
     let has_host_arguments = !args.hosts.is_empty() || args.file.is_some();
     if has_host_arguments && hosts.is_empty() {
         return Err(up::no_hosts_error("the list of hosts is empty"));

@@ -18,6 +18,7 @@ pub(crate) fn run(args: &ClientArgs) -> Result<Exit, Failure> {
         let hint = format!("correct or unset {}", error.variable);
         Failure::new(Exit::Usage, error, hint)
     })?;
+
     match Client::connect(&daemon, &environment).and_then(|mut client| client.status()) {
         Ok(status) if status.is_gossip_stalled() => {
             let age = units::format_age(status.core_moved_hundredths);

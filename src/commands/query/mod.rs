@@ -66,6 +66,7 @@ pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
         let hint = "add --output nagios or --output checkmk";
         return Err(Failure::new(Exit::Usage, "--checks and --max-down apply only to monitoring output", hint));
     }
+
     if args.health {
         return health::run(&args.client);
     }
@@ -84,10 +85,12 @@ pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
     if let Some(time_arg) = &args.at {
         return history::run_query_at_past_time(time_arg, &args, console);
     }
+
     let interval = args.watch.map(watch_interval).transpose()?;
     if let Some(format) = monitoring_format(&args) {
         return monitoring::run(format, &args, console);
     }
+
     let fetch_output: Box<dyn Fn() -> Result<RenderedOutput, Failure>> = if args.status {
         let settings = LoadedSettings::load(console)?;
         let daemon = settings.daemon(&args.client)?;
@@ -105,20 +108,20 @@ pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
             let host_count = printer.count.unwrap_or(1);
             prefetched_reply.set(Some(gpu_requester.wait_for_hosts(&mut printer.query, host_count, |_| 0, console)?));
         }
+
         // Reminders are only for interactive use.
         let is_interactive = interval.is_none() && console.is_stderr_terminal();
         Box::new(move || {
             let mut reply = prefetched_reply.take().map_or_else(|| printer.query.fetch_host_table(), Ok)?;
-            let environment = &printer.query.settings.environment;
-            reply.warnings.extend(
-                is_interactive.then(|| reminder::missing_cluster_key_warning(&mut reply.client, environment)).flatten(),
-            );
-            let old_version_warning =
-                is_interactive.then(|| reminder::old_version_hosts_warning(&reply.table.hosts, environment)).flatten();
-            reply.warnings.extend(old_version_warning);
+            if is_interactive {
+                let environment = &printer.query.settings.environment;
+                reply.warnings.extend(reminder::missing_cluster_key_warning(&mut reply.client, environment));
+                reply.warnings.extend(reminder::old_version_hosts_warning(&reply.table.hosts, environment));
+            }
             Ok(printer.render(reply))
         })
     };
+
     match (interval, &args.write) {
         (interval, Some(path)) => watch::write_to_file(&fetch_output, interval, path, console),
         (None, None) => watch::print_once(&fetch_output, console),
@@ -140,6 +143,7 @@ fn completion_candidates(kind: CompletionKind, args: &QueryArgs, console: &Conso
     let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     let hosts = || query.fetch_host_table().map(|reply| reply.table.hosts).unwrap_or_default();
     let label_keys = || hosts().into_iter().flat_map(|host| host.labels).map(|label| label.key().to_owned());
+
     let candidates: BTreeSet<String> = match kind {
         CompletionKind::Pool => query.settings.files.pool.0.keys().cloned().collect(),
         CompletionKind::Label => label_keys().collect(),
@@ -195,6 +199,7 @@ impl HostListPrinter {
         if self.include_unavailable && !self.only_self && self.naming == HostNamingMode::Names {
             down_hosts::append_expired_hosts(&self.query, &mut table);
         }
+
         let ranking = self.query.rank(&table);
         let is_selected = |host: &&HostView| !self.only_self || host.id == table.own;
         let mut rows: Vec<&HostView> = ranking.eligible.iter().map(|ranked| ranked.host).filter(is_selected).collect();
@@ -204,6 +209,7 @@ impl HostListPrinter {
         }
         SortKey::sort(&self.sort, &mut rows);
         rows.truncate(self.count.unwrap_or(usize::MAX));
+
         let text = match &self.format {
             Format::Table(fields) => {
                 table::hosts(&rows, &table::columns_to_show(fields, self.naming, &table.hosts), self.style)
@@ -217,6 +223,7 @@ impl HostListPrinter {
             Format::Csv(fields) => render::csv::hosts(&rows, fields),
             Format::Count => format!("{}\n", rows.len()),
         };
+
         let no_peers_warning =
             "the daemon has no contact with any peer, so its metrics may be stale; run 'peermon status'";
         let format_blocked_io_warning = |blocked: &BlockedOperation| {
@@ -230,6 +237,7 @@ impl HostListPrinter {
             warnings.push(no_peers_warning.to_owned());
         }
         warnings.extend(table.hanging.iter().map(format_blocked_io_warning));
+
         let explanation = self.query.explanation(&ranking, self.naming);
         let shortfall = self.shortfall_error(rows.len(), eligible, &ranking, &table);
         RenderedOutput { text, explanation, warnings, incomplete_result_error: shortfall }
@@ -243,13 +251,13 @@ impl HostListPrinter {
         ranking: &Ranking<'_>,
         table: &HostTable,
     ) -> Option<Failure> {
-        let local_exclusion = ranking
-            .excluded
-            .iter()
-            .find(|(host, _)| self.only_self && !self.include_unavailable && host.id == table.own);
-        if let Some((_, reason)) = local_exclusion {
+        if self.only_self
+            && !self.include_unavailable
+            && let Some((_, reason)) = ranking.excluded.iter().find(|(host, _)| host.id == table.own)
+        {
             return Some(no_eligible_host_error(format_args!("this host is not eligible ({reason})"), table));
         }
+
         let counts = HostCounts {
             eligible,
             listed_host_count: rows,
@@ -289,6 +297,7 @@ fn resolve_format(args: &QueryArgs, console: &Console) -> Result<Format, Failure
     if args.count {
         return Ok(Format::Count);
     }
+
     let fields: Vec<Field> = args
         .fields
         .iter()
@@ -298,6 +307,7 @@ fn resolve_format(args: &QueryArgs, console: &Console) -> Result<Format, Failure
         })
         .collect();
     let all_fields_if_empty = |fields: Vec<Field>| if fields.is_empty() { FIELDS.to_vec() } else { fields };
+
     let is_interactive = console.is_terminal() && args.write.is_none();
     let output = match (args.json, args.output) {
         (true, _) => OutputFormat::Json,
@@ -305,6 +315,7 @@ fn resolve_format(args: &QueryArgs, console: &Console) -> Result<Format, Failure
         (false, None) if !fields.is_empty() || is_interactive => OutputFormat::Table,
         (false, None) => OutputFormat::Names,
     };
+
     match output {
         OutputFormat::Table => Ok(Format::Table(fields)),
         OutputFormat::Names if !fields.is_empty() => Err(Failure::new(

@@ -19,6 +19,7 @@ pub(crate) fn run(format: MonitoringFormat, args: &QueryArgs, console: &Console)
         (MonitoringState::Unknown, format_status_line(format, MonitoringState::Unknown, &failure.message, None))
     });
     console.print(&text)?;
+
     // Nagios plugins have their own exit codes. A Checkmk local check reports its state in the output line.
     Ok(match (format, state) {
         (MonitoringFormat::Checkmk, _) | (_, MonitoringState::Ok) => Exit::Success,
@@ -46,12 +47,14 @@ fn evaluate_cluster_health(
             "",
         ));
     }
+
     let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     let table = query.fetch_host_table()?.table;
     if table.isolated {
         let state = MonitoringState::Critical;
         return Ok((state, format_status_line(format, state, "this host has lost contact with all peers", None)));
     }
+
     let alive_count = table.hosts.iter().filter(|host| host.state.is_available()).count();
     let mut down_host_names: BTreeSet<String> = table
         .hosts
@@ -59,6 +62,7 @@ fn evaluate_cluster_health(
         .filter(|host| matches!(host.state, HostState::Suspect | HostState::Dead))
         .map(|host| host.name.to_string())
         .collect();
+
     // Dead hosts expire from the table within an hour, which must not clear an alert.
     let history_hosts = query.fetch_history(&HistoryQuery::Then(0)).map(|history| history.hosts).unwrap_or_default();
     let is_dead = |host: &&HostHistory| {
@@ -66,6 +70,7 @@ fn evaluate_cluster_health(
     };
     down_host_names.extend(history_hosts.iter().filter(is_dead).map(|host| host.name.to_string()));
     let down_host_names: Vec<&str> = down_host_names.iter().map(String::as_str).collect();
+
     let known_count = alive_count + down_host_names.len();
     let required = args.choose.min.or(args.num);
     let hosts = if query.has_constraints() || required.is_some() {
@@ -76,12 +81,14 @@ fn evaluate_cluster_health(
     } else {
         HostCountCheck::for_liveness(alive_count, known_count)
     };
+
     let mut problems: Vec<_> = table
         .hosts
         .iter()
         .flat_map(|host| Problem::list(host).into_iter().map(move |problem| (&host.name, problem)))
         .collect();
     problems.sort_by(|(a, _), (b, _)| natural_order(a.as_str(), b.as_str()));
+
     let mut state = hosts.state();
     if args.max_down.is_some_and(|max_down| down_host_names.len() > max_down) {
         state = state.max(MonitoringState::Warning);

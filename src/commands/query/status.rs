@@ -62,6 +62,7 @@ pub(crate) fn fetch_status(
 fn add_down_hosts_from_history(settings: &LoadedSettings, daemon: &DaemonSelector, counts: &mut StateCounts) {
     let Some(down) = down_hosts::fetch_expired_hosts(settings, daemon).filter(|down| !down.is_empty()) else { return };
     let Ok((_, mut table, _)) = settings.request(daemon, Client::hosts) else { return };
+
     let table_len = table.hosts.len();
     down_hosts::merge_expired_hosts(&mut table, &down);
     for host in &table.hosts[table_len..] {
@@ -84,6 +85,7 @@ fn key_setup_instructions(daemon: &DaemonEndpoint, pid: u32, environment: &Envir
             (DaemonScope::System, reload.unwrap_or_else(|| format!("kill -HUP {pid}")))
         }
     };
+
     let paths = DaemonPaths::for_scope(daemon_scope, environment);
     let key = paths.as_ref().map_or(Path::new("~/.config/peermon/gossip.key"), |paths| &paths.key);
     KeySetupCommands {

@@ -89,6 +89,7 @@ impl HealthChecks {
                 });
             }
         }
+
         let due_checks = self.checks.iter_mut().filter(|check| check.next_run_at <= clock::now());
         let finished_checks: Vec<_> = due_checks.map(|check| (check.run(machine, reporter), check)).collect();
         // Counting from one instant lets checks with the same interval share a wake-up and a report.
@@ -108,10 +109,12 @@ impl HealthChecks {
             problems.map(|((level, message), name)| HealthCheckResult::new(*level, &name, message)).collect();
         results.sort_by_key(|result| result.level);
         results.reverse();
+
         let omitted_result_count = HealthCheckResult::add_results_to_facts(&results, facts);
-        if std::mem::replace(&mut self.omitted_result_count, omitted_result_count) < omitted_result_count {
+        if omitted_result_count > self.omitted_result_count {
             super::log(format_args!("too many checks fail; {omitted_result_count} of them cannot be reported"));
         }
+        self.omitted_result_count = omitted_result_count;
     }
 }
 
@@ -143,6 +146,7 @@ impl HealthCheckState {
             }
             CheckSource::Program(path) => run_program(path, &mut warning),
         };
+
         match result {
             // A check that cannot run keeps its previous result.
             Err(error) => warning = Some(error),
@@ -154,7 +158,10 @@ impl HealthCheckState {
                 self.problem = problem;
             }
         }
-        if let Some(problem) = warning.as_ref().filter(|_| warning != self.last_logged_problem) {
+
+        if let Some(problem) = &warning
+            && warning != self.last_logged_problem
+        {
             super::log(format_args!("check {}: {problem}", self.source.name()));
         }
         self.last_logged_problem = warning;
@@ -172,6 +179,7 @@ fn run_program(
         Err(error) => return (Err(error.to_string()), Duration::from_secs(60)),
     };
     warning.clone_from(&program.warning);
+
     let result = program.run_without_parsing().and_then(|(status, text)| {
         let message = text.lines().next().unwrap_or_default().trim().to_owned();
         match status.code() {

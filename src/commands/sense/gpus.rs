@@ -51,7 +51,8 @@ const EXTRA_TIMEOUT_PER_GPU: Duration = Duration::from_secs(9);
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(60);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(3_600);
 
-/// The reader: prints readings until the GPUs have been idle for long, or with `exit_if_idle` if they are idle now.
+/// The reader: prints readings until the GPUs have been idle for [`READER_IDLE_TIMEOUT`].
+/// With `exit_if_idle`, it exits at once if the first reading finds them idle.
 pub(super) fn run_reader_loop(
     machine: &LocalMachine,
     settings: &Sense,
@@ -63,10 +64,12 @@ pub(super) fn run_reader_loop(
         memory_percent: settings.gpu_idle_memory.map_or(default.memory_percent, |percent| percent.min(100)),
         processes: settings.gpu_idle_processes.unwrap_or(default.processes),
     };
+
     // `sender` stays alive here, so that the end of stdin does not cut the waits short.
     let (sender, requests) = channel::unbounded();
     let request_sender = sender.clone();
     thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|_| request_sender.send(())));
+
     let mut idle_timer = IdleTimer { last_active: (!exit_if_idle).then(clock::now) };
     let mut is_reading_requested = false;
     let mut reader = GpuReader::default();
@@ -79,6 +82,7 @@ pub(super) fn run_reader_loop(
         ) {
             return Ok(Exit::Success);
         }
+
         let finished_at = clock::now();
         is_reading_requested = requests.recv_timeout(ACTIVE_READING_INTERVAL).is_ok();
         thread::sleep(MIN_READING_INTERVAL.saturating_sub(clock::now().since(finished_at)));
@@ -111,8 +115,9 @@ pub(super) fn supervise_gpu_reader(machine: &LocalMachine, proc_root: &Path, rep
     let (sender, events) = channel::unbounded();
     let request_sender = sender.clone();
     spawn_sample_request_listener(reporter.daemon.clone(), reporter.settings.environment.clone(), move || {
-        drop(request_sender.send(SupervisorEvent::ReadingRequested))
+        let _ = request_sender.send(SupervisorEvent::ReadingRequested);
     });
+
     let mut supervisor = GpuReaderSupervisor {
         machine,
         proc_root,
@@ -122,13 +127,18 @@ pub(super) fn supervise_gpu_reader(machine: &LocalMachine, proc_root: &Path, rep
         known_gpus: KnownCards::default(),
         last_gpus: Gpus::default(),
     };
-    let (mut retry_delay, mut exit_if_idle) = (RETRY_DELAY_MIN, false);
+
+    let mut retry_delay = RETRY_DELAY_MIN;
+    let mut exit_if_idle = false;
     while has_gpus(machine) {
         match supervisor.run_reader(exit_if_idle) {
-            Ok(ReaderExit::RequestPending) => (retry_delay, exit_if_idle) = (RETRY_DELAY_MIN, false),
+            Ok(ReaderExit::RequestPending) => {
+                retry_delay = RETRY_DELAY_MIN;
+                exit_if_idle = false;
+            }
             Ok(ReaderExit::Idle) => {
-                (retry_delay, exit_if_idle) =
-                    (RETRY_DELAY_MIN, supervisor.events.recv_timeout(IDLE_READING_INTERVAL).is_err())
+                retry_delay = RETRY_DELAY_MIN;
+                exit_if_idle = supervisor.events.recv_timeout(IDLE_READING_INTERVAL).is_err();
             }
             Err(error) => {
                 log(format_args!("cannot read the GPUs: {error}; retrying in {} s", retry_delay.as_secs()));
@@ -170,7 +180,10 @@ impl GpuReaderSupervisor<'_> {
         let mut input = reader.stdin.take().expect("stdin is piped");
         let gpu_count = u8::try_from(gpu::nvidia_card_count(self.machine)).unwrap_or(u8::MAX);
         let timeout = ACTIVE_READING_INTERVAL + READING_TIMEOUT + EXTRA_TIMEOUT_PER_GPU * u32::from(gpu_count);
-        let (mut last_reading_at, mut was_requested, mut is_request_forwarded) = (clock::now(), false, false);
+
+        let mut last_reading_at = clock::now();
+        let mut was_requested = false;
+        let mut is_request_forwarded = false;
         loop {
             let remaining = timeout.checked_sub(clock::now().since(last_reading_at));
             match remaining.and_then(|remaining| self.events.recv_timeout(remaining).ok()) {
@@ -183,13 +196,16 @@ impl GpuReaderSupervisor<'_> {
                     let had_processes = self.last_gpus.list.iter().any(|gpu| !gpu.compute_pids.is_empty());
                     self.last_gpus = self.known_gpus.fill_in_missing_cards(self.machine, gpus);
                     self.report_gpus(&self.last_gpus);
+
                     let processes = gpu::compute_processes(self.machine, &self.last_gpus);
                     if had_processes || !processes.is_empty() {
                         self.reporter.submit_gpu_processes(processes);
                     }
+
+                    last_reading_at = clock::now();
                     // This reading may have begun before the request, so only the next one certainly answers it.
-                    (last_reading_at, was_requested, is_request_forwarded) =
-                        (clock::now(), is_request_forwarded, false);
+                    was_requested = is_request_forwarded;
+                    is_request_forwarded = false;
                 }
                 Some(SupervisorEvent::ReaderOutputClosed) => {
                     return match reader.wait()? {
@@ -211,6 +227,7 @@ impl GpuReaderSupervisor<'_> {
         command.arg0("peermon").args(["sense", "--read", "--proc-root"]).arg(self.proc_root);
         command.args(exit_if_idle.then_some("--glance")).env_remove(EXIT_ON_STDIN_EOF_VAR);
         let mut reader = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+
         let output = reader.stdout.take().map(BufReader::new).expect("stdout is piped");
         let sender = self.sender.clone();
         thread::spawn(move || {
@@ -225,7 +242,9 @@ impl GpuReaderSupervisor<'_> {
 
     /// Waits without a limit, because a process blocked in a driver exits only when the call returns.
     fn terminate_reader(&self, reader: &mut Child) {
-        let _ = i32::try_from(reader.id()).map(|pid| kill(Pid::from_raw(pid), Signal::SIGTERM));
+        if let Ok(pid) = i32::try_from(reader.id()) {
+            let _ = kill(Pid::from_raw(pid), Signal::SIGTERM);
+        }
         while reader.try_wait().is_ok_and(|status| status.is_none()) {
             self.report_stuck_driver_for(ACTIVE_READING_INTERVAL);
         }

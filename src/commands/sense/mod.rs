@@ -31,11 +31,13 @@ pub fn run(args: &SenseArgs, console: &Console) -> Result<Exit, Failure> {
     if args.read {
         return gpus::run_reader_loop(&machine, &settings.files.sense, args.glance, console);
     }
+
     if env::var_os(EXIT_ON_STDIN_EOF_VAR).is_some() {
         exit_on_stdin_close();
     }
     // Sensors may start before their daemon, and must not report to another one instead.
     let reporter = FactReporter { daemon: settings.configured_daemon(&args.client)?.unwrap_or_default(), settings };
+
     if let Some(dir) = &args.programs {
         let sense = &reporter.settings.files.sense;
         let paths = sense.paths.clone().unwrap_or_default();
@@ -43,6 +45,7 @@ pub fn run(args: &SenseArgs, console: &Console) -> Result<Exit, Failure> {
         programs::run(dir, checks, &machine, &reporter, args.once);
         return Ok(Exit::Success);
     }
+
     thread::scope(|scope| {
         if args.consumers {
             scope.spawn(|| serve_consumers(&machine));
@@ -82,6 +85,7 @@ fn enabled_checks(settings: &Sense) -> Vec<(BuiltInCheck, CheckAction)> {
             configured.reboot.filter(|action| *action != CheckAction::Off).map(|_| CheckAction::Warn)
         }
     };
+
     let actions = BuiltInCheck::ALL.into_iter().filter_map(|check| Some((check, action_for_check(check)?)));
     actions.filter(|(_, action)| *action != CheckAction::Off).collect()
 }
@@ -100,9 +104,12 @@ impl FactReporter {
         if encoded_facts.iter().len() == 0 {
             return;
         }
+
         let result = Client::connect(&self.daemon, &self.settings.environment)
             .and_then(|mut client| client.submit_facts(&encoded_facts));
-        result.unwrap_or_else(log);
+        if let Err(error) = result {
+            log(error);
+        }
     }
 
     /// Sends the processes that compute on GPUs. An older daemon has no use for them.

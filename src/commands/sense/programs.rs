@@ -42,6 +42,7 @@ pub(super) fn run(dir: &Path, mut checks: HealthChecks, machine: &LocalMachine, 
         for path in paths {
             programs.entry(path).or_default();
         }
+
         let due_programs = programs.iter_mut().filter(|(_, state)| state.next_run_at <= clock::now());
         let finished_programs: Vec<_> = due_programs.map(|(path, state)| (state.run(path), state)).collect();
         // Counting from one instant lets programs with the same interval share a wake-up and a report.
@@ -50,6 +51,7 @@ pub(super) fn run(dir: &Path, mut checks: HealthChecks, machine: &LocalMachine, 
             state.next_run_at = now.after(interval);
         }
         let next_check_at = checks.run(machine, reporter);
+
         let (mut facts, problems) = merge_program_facts(&programs);
         for problem in problems.iter().filter(|problem| !logged_problems.contains(*problem)) {
             super::log(format_args!("{}/{problem}", dir.display()));
@@ -58,6 +60,7 @@ pub(super) fn run(dir: &Path, mut checks: HealthChecks, machine: &LocalMachine, 
         if programs.is_empty() && checks.is_empty() {
             return;
         }
+
         // Sent even when empty, so that there is always a message that clears earlier errors and failed checks.
         add_fact_program_error(logged_problems.first().map_or("", String::as_str), &mut facts);
         checks.add_problems_to_facts(&mut facts);
@@ -65,6 +68,7 @@ pub(super) fn run(dir: &Path, mut checks: HealthChecks, machine: &LocalMachine, 
         if once {
             return;
         }
+
         let now = clock::now();
         let delay = programs
             .values()
@@ -82,9 +86,11 @@ impl ProgramState {
         let program = FactProgram::open(path, privileges::current_uid());
         let (interval, warning) =
             program.as_ref().map_or((SCAN_INTERVAL, None), |program| (program.interval, program.warning.clone()));
+
         let errors = match program.and_then(|program| program.run()) {
             Ok(output) => {
-                (self.facts, self.consecutive_failures) = (output.facts, 0);
+                self.facts = output.facts;
+                self.consecutive_failures = 0;
                 output.errors
             }
             Err(error) => {
@@ -104,7 +110,9 @@ impl ProgramState {
 
 /// Combines the facts and the problems of all programs. If a key repeats, the first program by name wins.
 fn merge_program_facts(programs: &BTreeMap<PathBuf, ProgramState>) -> (HostFacts, Vec<String>) {
-    let (mut custom_facts, mut sources, mut problems) = (Vec::<CustomFact>::new(), Vec::new(), Vec::new());
+    let mut custom_facts = Vec::<CustomFact>::new();
+    let mut sources = Vec::new();
+    let mut problems = Vec::new();
     for (path, state) in programs {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         problems.extend(state.problems.iter().map(|problem| format!("{name}: {problem}")));
@@ -115,6 +123,7 @@ fn merge_program_facts(programs: &BTreeMap<PathBuf, ProgramState>) -> (HostFacts
             }
         }
     }
+
     let mut facts = HostFacts::default();
     let published_count = add_custom_facts(&custom_facts, &mut facts);
     for (fact, name) in custom_facts.iter().zip(sources).skip(published_count).take(MAX_PROBLEMS_PER_PROGRAM) {

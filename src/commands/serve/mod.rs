@@ -30,12 +30,14 @@ pub fn run(args: &ServeArgs, console: &Console) -> Result<Exit, Failure> {
             "add --listen unix:PATH",
         ));
     }
+
     let query = HostQuery::with_defaults(&args.client, console)?;
     let access = AccessPolicy::new(allowed_networks(args)?, &args.name);
     let rooms = args.seats.as_deref().map(|path| read_room_layouts(path, console)).transpose()?.unwrap_or_default();
     let http_listener = bind(&args.listen, "--listen", args)?;
     let haproxy_listener =
         args.haproxy_agent.map(|address| bind(&ListenAddress::Tcp(address), "--haproxy-agent", args)).transpose()?;
+
     if args.seats.is_some() && rooms.is_empty() {
         console.warn("the seat plan names no hosts");
     }
@@ -49,6 +51,7 @@ pub fn run(args: &ServeArgs, console: &Console) -> Result<Exit, Failure> {
         }
         Listener::Unix(_) => console.info(format_args!("listening on {}", args.listen)),
     }
+
     let show_users = args.people || (args.listen.is_local() && !args.no_people);
     let jobs = JobSource::start(query.clone(), show_users).map_err(to_failure)?;
     let web_app = WebApp { source: DataSource::new(query, show_users), jobs, show_users, rooms };
@@ -108,6 +111,7 @@ fn allowed_networks(args: &ServeArgs) -> Result<NetworkList, Failure> {
             "add --allow 192.168.7.0/24, or --allow interfaces for this host's own networks",
         ));
     }
+
     let (interfaces, networks): (Vec<&String>, Vec<&String>) = args.allow.iter().partition(|text| *text == INTERFACES);
     let parse = |text: &&String| {
         NetworkList::parse_line(text)

@@ -80,6 +80,7 @@ impl SettingsFile {
             environment: Environment::of_process(),
         };
         let paths = source.paths().map_err(settings_failure)?;
+
         let path = args.file.clone().unwrap_or_else(|| paths.settings.clone());
         let text = match text_file::read(&path) {
             Ok(text) => text,
@@ -114,6 +115,7 @@ impl SettingsFile {
     /// A table of all settings with their values and sources.
     fn list(&self) -> Result<String, Failure> {
         self.parse_and_validate()?;
+
         let mut rows = vec![["KEY", "SOURCE", "VALUE"].map(str::to_owned).to_vec()];
         for name in edit::names(&self.path, &self.text).map_err(invalid_file_failure)? {
             let (source, value) = match self.get(&name)? {
@@ -161,6 +163,7 @@ fn mpigen_and_dns_setting_errors(FileSettings { mpigen, dns, .. }: &FileSettings
         (Some(name), _) => name.parse::<Zone>().err(),
         (None, _) => None,
     };
+
     let problems = [
         ("mpigen.format", mpigen.format.as_deref().and_then(hostfile_format_error)),
         ("dns.zone", zone.and_then(Result::err).map(|error| error.to_string())),

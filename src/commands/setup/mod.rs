@@ -121,6 +121,7 @@ pub(super) fn append_missing_lines(
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         result => result.map_err(|error| failure_from_write_error(path, &error))?,
     };
+
     let mut text = original.clone();
     for new_line in lines {
         let strip_comment =
@@ -131,6 +132,7 @@ pub(super) fn append_missing_lines(
             text.extend(format!("{separator}{new_line}\n").bytes());
         }
     }
+
     if text == original {
         return Ok(());
     }
@@ -147,6 +149,7 @@ fn choose_ports(console: &Console) -> Result<Exit, Failure> {
     let mut save_port = |name: &str, port: Port| {
         file.set(&name.parse().expect("the setting exists"), &[port.to_string()]).map(|()| port)
     };
+
     let port = match gossip.port {
         Some(port) => port,
         None if ports_in_use.is_gossip_port_taken(Port::GOSSIP) => {
@@ -155,6 +158,7 @@ fn choose_ports(console: &Console) -> Result<Exit, Failure> {
         }
         None => save_port("gossip.port", Port::GOSSIP)?,
     };
+
     // A different client port keeps the system daemon reachable.
     let has_system_daemon_socket = || socket_path(Path::new(SYSTEM_RUNTIME_DIR), Port::CLIENT).exists();
     let client_port = match client.port {
@@ -164,6 +168,7 @@ fn choose_ports(console: &Console) -> Result<Exit, Failure> {
         }
         None => save_port("client.port", Port::CLIENT)?,
     };
+
     ports_in_use.check_ports_free(port, client_port).map_err(|failure| {
         let hint = format!("stop the process that uses it, or set another port in {}", shell::quote_path(&file.path));
         Failure { hint, ..failure }
@@ -179,6 +184,7 @@ fn print_next_steps(daemon_scope: DaemonScope, seeds: &[String], console: &Conso
     let daemon = DaemonSelector::resolve(DaemonPortOrSocket::default(), &environment, &FileSettings::default().client)
         .unwrap_or_default();
     let fetch_table = || Client::connect(&daemon, &environment).and_then(|mut client| client.hosts()).ok();
+
     let started = Instant::now();
     let mut latest_table = fetch_table();
     while !seeds.is_empty() && latest_table.as_ref().is_none_or(|table| table.hosts.len() < 2) {
@@ -189,6 +195,7 @@ fn print_next_steps(daemon_scope: DaemonScope, seeds: &[String], console: &Conso
         thread::sleep(POLL_INTERVAL);
         latest_table = fetch_table();
     }
+
     // --all includes hosts without metrics yet. A failed query, for example without a network, does not fail the
     // installation.
     let query = Cli::try_parse_from(["peermon", "query", "--all", "--output", "table"]).map(|cli| cli.command);
@@ -235,12 +242,14 @@ fn system_install_next_steps(settings: &DaemonSettings, address: &str) -> String
     let mut steps = zsh_completion_hint(&install_prefix().join("share"));
     // sudo's secure_path does not always include /usr/local/bin.
     let executable = shell::quote_path(&install_prefix().join("bin/peermon"));
+
     let has_gpus = gpu::has_discrete_gpu(&LocalMachine::new(Path::new("/proc"), SystemdSlice::Host));
     if has_gpus && !matches!(ServiceManager::for_service("peermon"), Some(ServiceManager::Systemd)) {
         steps += &format!(
             "\nWithout systemd, GPUs appear only while 'peermon sense' runs. Start it as root, now and at each boot:\n    su -s /bin/sh peermon -c \"setsid -f {executable} sense\"\n"
         );
     }
+
     if settings.key.path().exists() {
         steps += &format!(
             "\nTo add another host, get an invitation code here:\n    sudo {executable} invite\n\
@@ -256,10 +265,12 @@ fn system_install_next_steps(settings: &DaemonSettings, address: &str) -> String
 }
 
 fn user_install_next_steps(environment: &Environment, settings: &DaemonSettings, address: &str) -> String {
-    let (port, key) = (settings.port, settings.key.path());
+    let port = settings.port;
+    let key = settings.key.path();
     let bin_dir = install_prefix().join("bin");
     let is_on_path = env::var_os("PATH").is_some_and(|path| env::split_paths(&path).any(|dir| dir == bin_dir));
     let executable = shell::quote_path(&bin_dir.join("peermon"));
+
     let mut steps = if key.exists() {
         let command = if is_on_path { "peermon" } else { &executable };
         format!(
@@ -274,11 +285,13 @@ fn user_install_next_steps(environment: &Environment, settings: &DaemonSettings,
             shell::quote_path(key)
         )
     };
+
     let data_dir = environment.data_folder.clone().unwrap_or_default();
     steps += &zsh_completion_hint(&data_dir);
     if !is_on_path {
         steps += &format!("\nTo add peermon to your PATH:\n    export PATH=\"{}:$PATH\"\n", bin_dir.display());
     }
+
     if !data_dir.join("systemd/user/peermon.service").exists() {
         let config = env::var_os("XDG_CONFIG_HOME").filter(|dir| Path::new(dir).is_absolute());
         let config = config.map(|dir| format!("XDG_CONFIG_HOME={} ", shell::quote_path(dir.as_ref())));

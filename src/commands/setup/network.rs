@@ -56,6 +56,7 @@ pub(super) fn configure_network(args: &NetworkArgs, console: &Console) -> Result
     if args.user {
         create_private_network_files()?;
     }
+
     let has_network_options = args.open || args.new_key || args.key_file.is_some() || !args.joins.is_empty();
     let daemon_config =
         match LocalDaemonConfig::for_scope(if args.user { DaemonScope::User } else { DaemonScope::System }) {
@@ -64,10 +65,12 @@ pub(super) fn configure_network(args: &NetworkArgs, console: &Console) -> Result
             Err(_) if args.upgrade && !has_network_options => return Ok(Exit::Success),
             Err(failure) => return Err(failure),
         };
+
     let mut files = NetworkFiles::open(args, &daemon_config)?;
     let has_key = nfs::confirm_missing(files.key_path, fs::symlink_metadata).is_ok();
     let is_keyless_allowed =
         args.upgrade || args.image || files.settings.parse_and_validate()?.gossip.require_key == Some(false);
+
     let mut seeds = &args.joins[..];
     match key_source(args, has_key, is_keyless_allowed) {
         KeySource::Unchanged => {}
@@ -87,11 +90,13 @@ pub(super) fn configure_network(args: &NetworkArgs, console: &Console) -> Result
             seeds = &seeds[1..];
         }
     }
+
     if args.key_file.is_some() || args.new_key {
         files.require_key(true)?;
     }
     append_missing_lines(daemon_config.seeds_path(), seeds, || files.mark_restart_needed())?;
     files.grant_key_access()?;
+
     if fs::symlink_metadata(files.key_path).is_err() && !args.image {
         console.info(format_args!("this network is open: {}", daemon_config.describe_keyless_access()));
     }
@@ -177,6 +182,7 @@ impl<'a> NetworkFiles<'a> {
         {
             return Ok(());
         }
+
         let Some(group) = keygen::key_file_group(self.key_path) else { return Ok(()) };
         chown(self.key_path, None, Some(group))
             .and_then(|()| fs::set_permissions(self.key_path, Permissions::from_mode(0o640)))

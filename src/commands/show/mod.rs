@@ -54,6 +54,7 @@ pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
         console.print(&json::append_jobs(&hosts, rows.as_deref()))?;
         return Ok(Exit::Success);
     }
+
     let ranking = query.rank(&table);
     let host_reports: Vec<String> = matching_hosts
         .into_iter()
@@ -69,6 +70,7 @@ pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
         })
         .collect();
     console.print(&host_reports.join("\n"))?;
+
     if let Some(own) = own_consumers {
         let own_table = consumers::format_table(&own, console.colour_style());
         console.print(&format!("\nYour processes on this host:\n{own_table}"))?;

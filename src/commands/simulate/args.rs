@@ -73,9 +73,13 @@ impl FromStr for PartitionSpec {
         let parse_partition_spec = || {
             let (ratio, times) = text.split_once(',')?;
             let (first_size, second_size) = ratio.split_once(':')?;
-            let (first_size, second_size) = (first_size.parse::<u32>().ok()?, second_size.parse::<u32>().ok()?);
+            let first_size = first_size.parse::<u32>().ok()?;
+            let second_size = second_size.parse::<u32>().ok()?;
+
             let (start, end) = times.split_once("..")?;
-            let (WaitTime(start), WaitTime(end)) = (start.parse().ok()?, end.parse().ok()?);
+            let WaitTime(start) = start.parse().ok()?;
+            let WaitTime(end) = end.parse().ok()?;
+
             let fraction = f64::from(first_size) / f64::from(first_size.checked_add(second_size)?);
             (first_size > 0 && second_size > 0 && start < end).then_some(Self { fraction, start, end })
         };

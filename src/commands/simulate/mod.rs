@@ -21,14 +21,18 @@ const SIMULATED_HOURS_MAX: f64 = 24.0 * 366.0;
 /// Runs the scenario for each system and prints the results.
 pub fn run(args: &SimulateArgs, console: &Console) -> Result<Exit, Failure> {
     let scenarios = args.system.iter().map(|system| build_scenario(args, *system)).collect::<Result<Vec<_>, _>>()?;
+
     let mut results: Vec<SimulationResults> = Vec::new();
-    let (shows_progress, started, mut last_progress) = (console.is_stderr_terminal(), clock::now(), None);
+    let shows_progress = console.is_stderr_terminal();
+    let started = clock::now();
+    let mut last_progress = None;
     for scenario in &scenarios {
         let completed_runs = results.len() as f64;
         results.push(scenario.run(|fraction_done| {
             let percent = (100.0 * (completed_runs + fraction_done) / scenarios.len() as f64) as u32;
             let seconds = clock::now().since(started).as_secs();
-            if shows_progress && last_progress.replace((percent, seconds)) != Some((percent, seconds)) {
+            if shows_progress && last_progress != Some((percent, seconds)) {
+                last_progress = Some((percent, seconds));
                 console.progress(&format!("simulating {} hosts: {percent} %, {seconds} s elapsed", scenario.hosts));
             }
         }));
@@ -36,6 +40,7 @@ pub fn run(args: &SimulateArgs, console: &Console) -> Result<Exit, Failure> {
     if shows_progress {
         console.progress("");
     }
+
     console.print(&if args.json { report::json(&results) } else { report::text(&results) })?;
     if let Some(file) = &args.plot {
         let runs: Vec<_> = results.iter().map(PlottedRun::from).collect();
@@ -51,16 +56,14 @@ pub fn run(args: &SimulateArgs, console: &Console) -> Result<Exit, Failure> {
 }
 
 fn build_scenario(args: &SimulateArgs, system: SystemArg) -> Result<Scenario, Failure> {
-    let (Count(hosts), Hours(hours)) = (args.hosts, args.hours);
+    let Count(hosts) = args.hosts;
+    let Hours(hours) = args.hours;
     let hosts = hosts as usize;
     if !(2..=HOSTS_MAX).contains(&hosts) {
         let message = format!("-n {hosts} is out of range");
         return Err(Failure::new(Exit::Usage, message, format_args!("use 2 to {HOSTS_MAX} hosts")));
     }
-    let to_fraction = |Percent(percent): Percent, option: &str| match percent <= 100.0 {
-        true => Ok(percent / 100.0),
-        false => Err(Failure::new(Exit::Usage, format_args!("{option} {percent} is out of range"), "use 0 to 100")),
-    };
+
     let interval = args.interval.get();
     if !(interval.as_secs_f64() / 3_600.0..=SIMULATED_HOURS_MAX).contains(&hours) {
         let message = format!("--hours {} is out of range", hours);
@@ -70,12 +73,14 @@ fn build_scenario(args: &SimulateArgs, system: SystemArg) -> Result<Scenario, Fa
             "use a duration between one report interval and a year, such as 0.1",
         ));
     }
+
     let duration = Duration::from_secs_f64(hours * 3_600.0);
     if let Some(split) = args.split.filter(|split| split.end > duration) {
         let message =
             format!("--split ends at {} s, but the run lasts only {} s", split.end.as_secs(), duration.as_secs());
         return Err(Failure::new(Exit::Usage, message, "increase --hours"));
     }
+
     let Percent(loss) = args.loss;
     if loss.fract() != 0.0 {
         return Err(Failure::new(
@@ -84,6 +89,7 @@ fn build_scenario(args: &SimulateArgs, system: SystemArg) -> Result<Scenario, Fa
             "use an integer, such as 1 or 10",
         ));
     }
+
     let scenario = Scenario {
         system: match system {
             SystemArg::Peermon => SystemModel::Peermon,
@@ -108,13 +114,28 @@ fn build_scenario(args: &SimulateArgs, system: SystemArg) -> Result<Scenario, Fa
         slow_host_fraction: to_fraction(args.slow, "--slow")?,
         seed: args.seed.0,
     };
+
+    check_model_limits(&scenario, args, system)?;
+    Ok(scenario)
+}
+
+fn to_fraction(Percent(percent): Percent, option: &str) -> Result<f64, Failure> {
+    if percent <= 100.0 {
+        Ok(percent / 100.0)
+    } else {
+        Err(Failure::new(Exit::Usage, format_args!("{option} {percent} is out of range"), "use 0 to 100"))
+    }
+}
+
+/// Fails if the model of `system` cannot simulate the scenario's faults or its number of hosts.
+fn check_model_limits(scenario: &Scenario, args: &SimulateArgs, system: SystemArg) -> Result<(), Failure> {
     if system != SystemArg::Peermon {
         // The other models have no way for a host to rejoin after it was declared dead.
         if args.churn > 0 || args.split.is_some() {
             let message = "--churn and --split require --system peermon: the other models do not support rejoining";
             return Err(Failure::new(Exit::Usage, message, "remove these options or the other systems"));
         }
-        if hosts > FULL_SIMULATION_HOSTS_MAX {
+        if scenario.hosts > FULL_SIMULATION_HOSTS_MAX {
             let message = format!("the other systems support at most {FULL_SIMULATION_HOSTS_MAX} hosts");
             return Err(Failure::new(
                 Exit::Usage,
@@ -123,6 +144,7 @@ fn build_scenario(args: &SimulateArgs, system: SystemArg) -> Result<Scenario, Fa
             ));
         }
     }
+
     if !scenario.is_fully_simulated() && !scenario.is_fault_free() {
         let message = format!("faults cannot be simulated with more than {FULL_SIMULATION_HOSTS_MAX} hosts");
         return Err(Failure::new(
@@ -131,5 +153,5 @@ fn build_scenario(args: &SimulateArgs, system: SystemArg) -> Result<Scenario, Fa
             format_args!("use -n {FULL_SIMULATION_HOSTS_MAX} or remove the fault options"),
         ));
     }
-    Ok(scenario)
+    Ok(())
 }

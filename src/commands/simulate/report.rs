@@ -9,6 +9,7 @@ pub fn text(results: &[SimulationResults]) -> String {
     let Some(first) = results.first() else { return String::new() };
     let duration = units::format_duration(first.seconds as u64);
     let mut text = format!("{} hosts, T = {} s, simulated for {duration}\n\n", first.hosts, first.interval_seconds);
+
     let name = |run: &SimulationResults| run.system.name().to_owned();
     let age = |run: &SimulationResults, age: Option<f64>| {
         age.map_or("-".to_owned(), |age| format!("{age:.1} s ({:.2} T)", age / run.interval_seconds))
@@ -19,6 +20,7 @@ pub fn text(results: &[SimulationResults]) -> String {
         other => seconds(other),
     };
     let crash_label = format!("crash detection time ({} crashed)", first.crashed);
+
     type MetricRow<'a> = (&'a str, &'a dyn Fn(&SimulationResults) -> String);
     let rows: [MetricRow<'_>; 11] = [
         ("", &name),
@@ -35,6 +37,7 @@ pub fn text(results: &[SimulationResults]) -> String {
         }),
         ("fingerprint", &|run| run.fingerprint.clone()),
     ];
+
     let cells: Vec<Vec<String>> =
         rows.iter().map(|(_, format_cell)| results.iter().map(format_cell).collect()).collect();
     let width = |column: usize| cells.iter().map(|row| row[column].len()).max().unwrap_or(0);
@@ -45,6 +48,7 @@ pub fn text(results: &[SimulationResults]) -> String {
         text += format!("{name:label_width$}{line}").trim_end();
         text.push('\n');
     }
+
     text += "\nT is the report interval. A dash means no data. Identical runs have the same fingerprint.\n";
     if first.whole_hosts < first.hosts {
         text += &format!(

@@ -17,6 +17,7 @@ pub fn run(args: &StatusArgs, console: &Console) -> Result<Exit, Failure> {
     let daemon = settings.daemon(&args.client)?;
     let format = if args.json { StatusFormat::Json } else { StatusFormat::Text(console.colour_style()) };
     let exit = watch::print_once(|| status::fetch_status(&settings, &daemon, format), console)?;
+
     if !args.json {
         let (_, mut host_table, _) = settings.request(&daemon, Client::hosts)?;
         down_hosts::merge_expired_hosts(

@@ -28,15 +28,18 @@ pub fn run(args: &TopArgs, console: &Console) -> Result<Exit, Failure> {
     let TopArgs { filter, pool, gpu, .. } = args.clone();
     let choose = ChooseArgs { filters: filter.into_iter().collect(), pool, gpu, ..ChooseArgs::default() };
     let mut query = HostQuery::from_args(&choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+
     let mut hosts = query.fetch_and_print_warnings(console)?.table;
     if args.view == View::Gpus {
         OwnGpuCache::annotate_own_gpus_or_warn(&query, &mut hosts, console);
     }
     down_hosts::append_expired_hosts(&query, &mut hosts);
+
     let mut listing = Listing::new(clock::now(), hosts, args.sort, args.view, query.take_filters());
     if let Some(label) = &args.group {
         listing.group_by(label).map_err(|error| Failure::new(Exit::Usage, error, ""))?;
     }
+
     let theme = Theme { has_colours: console.colour_style() == ColourStyle::Colour, ascii: args.ascii };
     let should_print_once = args.once || !console.is_terminal();
     if should_print_once && args.view == View::Jobs {

@@ -28,15 +28,18 @@ pub fn run(args: &UpgradeCheckArgs, console: &Console) -> Result<Exit, Failure> 
         }
         Err(error) => console.warn(format_args!("cannot check for traffic from incompatible versions: {error}")),
     }
+
     let down_hosts: Vec<&str> =
         hosts.iter().filter(|host| !host.state.is_available()).map(|host| host.name.as_str()).collect();
     if !down_hosts.is_empty() {
         console.info(format_args!("down, listed with their last known version: {}", fold_host_names(down_hosts)));
     }
+
     let outdated_count: usize = groups.iter().skip(1).map(|version| version.hosts.len()).sum();
     if outdated_count == 0 {
         return Ok(Exit::Success);
     }
+
     let incomplete_metrics_count = hosts.iter().filter(|host| !HostFlags::are_reported_by_host(host)).count();
     let missing_metrics_note = if incomplete_metrics_count > 0 {
         format!("; {incomplete_metrics_count} do not report GPUs, users or free disk space")
