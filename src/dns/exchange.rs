@@ -90,10 +90,12 @@ impl DnsClient {
 
     fn query_records(&mut self, owner: &OwnerName, rtype: Rtype) -> Result<Message<Vec<u8>>, DnsError> {
         let send_query = |client: &mut Self| {
-            let (id, now) = (client.next_message_id(), unix_seconds());
+            let id = client.next_message_id();
+            let now = unix_seconds();
             let request = message::build_query(id, (owner, rtype), client.edns, client.key.as_ref(), now)?;
             client.send(&request)
         };
+
         let response = send_query(self);
         if self.edns == EdnsMode::Enabled && message::is_edns_unsupported(&response) {
             self.edns = EdnsMode::Disabled;
@@ -115,12 +117,14 @@ impl DnsClient {
 
     fn send(&mut self, request: &DnsRequest) -> Result<Message<Vec<u8>>, DnsError> {
         if request.bytes.len() > DATAGRAM_BYTES_MAX {
-            let (server, bytes) = (self.server(), request.bytes.len());
+            let server = self.server();
+            let bytes = request.bytes.len();
             return self.send_tcp(request).map_err(|failure| match failure {
                 TcpFailure::Server(error) => error,
                 TcpFailure::Io(reason) => DnsError::TcpFailed { server, bytes, reason },
             });
         }
+
         let mut retry_timeout = INITIAL_RETRY_TIMEOUT;
         let mut consecutive_socket_errors = 0;
         let mut unverified_response = None;
@@ -153,6 +157,7 @@ impl DnsClient {
                     error.to_string()
                 }
             };
+
             // If the port is closed, one retry is enough for a server that is restarting.
             let should_give_up = Instant::now() >= self.deadline || consecutive_socket_errors > self.addresses.len();
             match (should_give_up, unverified_response.take()) {
@@ -160,6 +165,7 @@ impl DnsClient {
                 (true, None) => return Err(DnsError::NoAnswer { server: self.server(), reason }),
                 (false, previous) => unverified_response = previous,
             }
+
             self.address_index = (self.address_index + 1) % self.addresses.len();
             if self.address_index == 0 {
                 thread::sleep(deadline.saturating_duration_since(Instant::now()));
@@ -174,11 +180,13 @@ impl DnsClient {
             Duration::ZERO => Err(io::Error::from(io::ErrorKind::TimedOut)),
             remaining => Ok(remaining),
         };
+
         let mut stream = TcpStream::connect_timeout(&server, time_left()?)?;
         let mut framed_request = u16::try_from(request.bytes.len()).map_err(io::Error::other)?.to_be_bytes().to_vec();
         framed_request.extend_from_slice(&request.bytes);
         stream.set_write_timeout(Some(time_left()?))?;
         stream.write_all(&framed_request)?;
+
         let mut read_exact = |buffer: &mut [u8]| {
             let mut bytes_read = 0;
             while bytes_read < buffer.len() {
@@ -194,6 +202,7 @@ impl DnsClient {
         read_exact(&mut len)?;
         let mut bytes = vec![0; u16::from_be_bytes(len).into()];
         read_exact(&mut bytes)?;
+
         match request.classify_response(&bytes, server, unix_seconds()) {
             DnsReply::Response(response) => Ok(response),
             DnsReply::Error(error) | DnsReply::Unsigned(error) => Err(TcpFailure::Server(error)),
@@ -222,6 +231,7 @@ fn send_udp(
         }
     };
     socket.send(&request.bytes)?;
+
     let mut buffer = vec![0; RESPONSE_SIZE_MAX];
     // The error to report if no better response arrives.
     let mut fallback_reply = None;
@@ -283,6 +293,7 @@ fn resolve(name: &str, port: u16, timeout: Duration) -> Result<Vec<SocketAddr>, 
     if addresses.is_empty() {
         return Err(resolve_error("it has no address"));
     }
+
     for address in &mut addresses {
         address.set_port(port);
     }

@@ -57,6 +57,7 @@ impl TsigKey {
                 TsigKeyError::MultipleKeys(names.join(", "))
             });
         };
+
         let algorithm = parse_strong_algorithm(algorithm)?;
         let name: KeyName = name.parse().map_err(|_| TsigKeyError::InvalidName)?;
         let secret: Vec<u8> = base64::decode(secret).map_err(|_| TsigKeyError::InvalidSecret)?;

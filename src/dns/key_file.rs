@@ -21,6 +21,7 @@ pub(super) fn parse_keys(text: &str) -> Result<Vec<RawKey>, TsigKeyError> {
     // Some editors write a byte order mark.
     let tokens = tokenize(text.trim_start_matches('\u{feff}'));
     let tokens: Vec<&str> = tokens.iter().map(String::as_str).collect();
+
     let mut distinct_keys = Vec::new();
     let mut rest = tokens.as_slice();
     while !rest.is_empty() {
@@ -76,6 +77,7 @@ fn parse_key_record(tokens: &[&str]) -> Result<Option<(RawKey, usize)>, TsigKeyE
         | [name, _, "IN", "KEY", _, _, algorithm_number, secret @ ..] => (name, algorithm_number, secret),
         _ => return Ok(None),
     };
+
     let algorithm = match *algorithm_number {
         "157" => "hmac-md5",
         "161" => "hmac-sha1",

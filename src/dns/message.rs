@@ -132,6 +132,7 @@ pub(super) fn build_update(
     let build = || {
         let mut zone = new_message_builder(id, Opcode::UPDATE).question();
         zone.push((change.owner.zone().to_wire(), Rtype::SOA))?;
+
         // Prerequisites (RFC 2136, 2.4): there is no CNAME, and each record set is unchanged.
         let mut prerequisites = zone.answer();
         prerequisites.push(empty_rrset_record(&name, Class::NONE, Rtype::CNAME))?;
@@ -143,6 +144,7 @@ pub(super) fn build_update(
         for address in &change.old_addresses {
             prerequisites.push(address_record(&name, 0, *address))?;
         }
+
         // Updates (RFC 2136, 2.5).
         let mut updates = prerequisites.authority();
         for rtype in ADDRESS_TYPES {
@@ -151,6 +153,7 @@ pub(super) fn build_update(
         for address in &change.new_addresses {
             updates.push(address_record(&name, change.ttl, *address))?;
         }
+
         DnsRequest::sign(updates.additional(), key, now)
     };
     build().map_err(|_| DnsError::TooLarge(change.owner.to_string()))
@@ -202,13 +205,16 @@ impl DnsRequest {
         else {
             return invalid_reply("it is not a DNS message");
         };
-        let (header, code) = (response.header(), response.header().rcode());
+
+        let header = response.header();
+        let code = header.rcode();
         if !header.qr() || header.opcode() != sent.header().opcode() {
             return invalid_reply("it is not a response");
         }
         if header.id() != sent.header().id() {
             return invalid_reply("the message ID does not match");
         }
+
         // A response may omit the zone of an update (RFC 2136, 3.8) and anything that the server did not process.
         let may_omit_question = header.opcode() == Opcode::UPDATE || is_failure_rcode(code);
         let has_no_question = response.header_counts().qdcount() == 0;
@@ -218,6 +224,7 @@ impl DnsRequest {
         if header.tc() {
             return DnsReply::Truncated;
         }
+
         let Some(tsig_transaction) = &self.tsig_transaction else { return DnsReply::Response(response) };
         let key = || Name::to_string(tsig_transaction.key().name());
         match tsig_transaction.answer(&mut response, Time48::from_u64(now)) {
@@ -255,7 +262,7 @@ pub(super) fn is_edns_unsupported(response: &Result<Message<Vec<u8>>, DnsError>)
     }
 }
 
-/// Adds the `rtype` records of a response to `record_sets`.
+/// Adds the A and AAAA records of a response to `record_sets`.
 pub(super) fn read_address_records(
     response: &Message<Vec<u8>>,
     owner: &OwnerName,
@@ -266,19 +273,23 @@ pub(super) fn read_address_records(
     if !matches!(code, Rcode::NOERROR | Rcode::NXDOMAIN) {
         return Err(error_for_rcode(code, owner.zone(), server));
     }
+
     let name = owner.to_wire();
     let malformed_error = || DnsError::Other { server, code: "malformed records".to_owned() };
     let records: Result<Vec<_>, _> = response.answer().map_err(|_| malformed_error())?.collect();
     let records = records.map_err(|_| malformed_error())?;
+
     // A DNAME comes with its synthesised CNAME, in any order (RFC 6672, 3.1).
     let is_covering_dname = |rtype: Rtype, dname_owner: &ParsedName<&Vec<u8>>| {
         rtype == Rtype::DNAME && name.ends_with(dname_owner) && !dname_owner.name_eq(&name)
     };
     if let Some(dname_record) = records.iter().find(|entry| is_covering_dname(entry.rtype(), &entry.owner())) {
         let dname = dname_record.to_record::<Dname<_>>().map_err(|_| malformed_error())?.ok_or_else(malformed_error)?;
-        let (dname_owner, target) = (dname.owner().to_string(), dname.data().dname().to_string());
+        let dname_owner = dname.owner().to_string();
+        let target = dname.data().dname().to_string();
         return Err(DnsError::BelowDname { name: owner.to_string(), dname_owner, target });
     }
+
     for entry in records {
         if entry.class() != Class::IN || !entry.owner().name_eq(&name) {
             continue;
@@ -288,6 +299,7 @@ pub(super) fn read_address_records(
             let target = alias.data().cname().to_string();
             return Err(DnsError::Alias { name: owner.to_string(), target });
         }
+
         let ipv4_address = entry
             .to_record::<A>()
             .map_err(|_| malformed_error())?
@@ -301,6 +313,7 @@ pub(super) fn read_address_records(
             record_sets.ttls.insert(ttl);
         }
     }
+
     // A cached answer may differ from the zone.
     if response.header().aa() { Ok(()) } else { Err(error_for_rcode(Rcode::NOTAUTH, owner.zone(), server)) }
 }

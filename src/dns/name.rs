@@ -87,6 +87,7 @@ impl OwnerName {
         if normalized == zone.0 {
             return Err(apex_error());
         }
+
         let is_inside_zone = normalized.strip_suffix(&zone.0).is_some_and(|prefix| prefix.ends_with('.'));
         let name = match (is_inside_zone, normalized.contains('.') || text.ends_with('.')) {
             (true, _) => normalized,
@@ -139,6 +140,7 @@ fn parse(text: &str) -> Result<String, NameError> {
             return Err(NameError::LabelTooLong(excerpt(label)));
         }
     }
+
     if name.len() > NAME_LEN_MAX {
         return Err(NameError::TooLong(excerpt(name)));
     }

@@ -12,6 +12,7 @@ pub fn nsupdate_script(change: &AddressChange, server: SocketAddr) -> String {
     let AddressChange { owner, old_addresses, new_addresses, ttl } = change;
     let mut script = format!("server {} {}\nzone {}.\n", server.ip(), server.port(), owner.zone());
     let mut push_line = |text: String| writeln!(script, "{text}").expect("writing to a String cannot fail");
+
     push_line(format!("prereq nxrrset {owner}. CNAME"));
     for (rtype, is_in_family) in RECORD_TYPES {
         if !old_addresses.iter().any(is_in_family) {
@@ -21,12 +22,14 @@ pub fn nsupdate_script(change: &AddressChange, server: SocketAddr) -> String {
             push_line(format!("prereq yxrrset {owner}. {rtype} {address}"));
         }
     }
+
     for (rtype, is_in_family) in RECORD_TYPES {
         push_line(format!("update delete {owner}. {rtype}"));
         for address in addresses_in_family(new_addresses, is_in_family) {
             push_line(format!("update add {owner}. {ttl} {rtype} {address}"));
         }
     }
+
     push_line("send".to_owned());
     script
 }

@@ -47,6 +47,7 @@ impl Resolvers {
                 _ => {}
             }
         }
+
         resolvers.servers.truncate(SERVERS_MAX);
         resolvers
     }
@@ -81,6 +82,7 @@ fn send_query_and_receive(server: SocketAddr, query: &[u8]) -> Option<Vec<u8>> {
     let socket = UdpSocket::bind(bind_address).ok()?;
     socket.connect(server).ok()?;
     socket.set_read_timeout(Some(QUERY_TIMEOUT)).ok()?;
+
     socket.send(query).ok()?;
     let mut response = vec![0; DATAGRAM_BYTES_MAX];
     let length = socket.recv(&mut response).ok()?;
@@ -96,6 +98,7 @@ fn parse_response(query: &[u8], response: Vec<u8>) -> Vec<(String, u16)> {
     if !response.is_answer(&query) {
         return Vec::new();
     }
+
     let Ok(records) = response.answer() else { return Vec::new() };
     let mut targets: Vec<(u16, String, u16)> = records
         .limit_to::<Srv<_>>()
