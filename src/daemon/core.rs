@@ -13,7 +13,7 @@ use nix::poll::PollTimeout;
 use tracing::{debug, error, info, warn};
 
 use super::clients::snapshot::{NetworkDiagnostics, Snapshot, SnapshotRequest};
-use super::command::{CoreCommand, ReloadedConfig};
+use super::command::{CoreCommand, ReloadedConfig, ResolvedSeeds};
 use super::file_limit::LOW_FILE_LIMIT_THRESHOLD;
 use super::files::ConfigFilesInUse;
 use super::gpu_locks::GpuLocks;
@@ -42,7 +42,7 @@ use crate::cluster::gossip::NodeInput;
 use crate::config::{DaemonConfigSources, DaemonSettings};
 use crate::facts::{self, FactSource, HostFacts, UserPresence};
 use crate::model::gpu_id::GpuId;
-use crate::model::{Destination, Message, OptionalFacts, Row, Timestamp};
+use crate::model::{Destination, Message, NodeId, OptionalFacts, Row, Timestamp};
 use crate::os::clock::{self, ClockJumpDetector};
 use crate::os::net::sockets::ReceiveBuffer;
 use crate::os::poller::Poller;
@@ -111,23 +111,28 @@ impl CoreThread {
     pub fn run(mut self, file_limit: u64) {
         let mut buffer = ReceiveBuffer::default();
         let mut housekeeping = HousekeepingSchedule::new(clock::now(), self.settings.interval.get());
-        let (sockets, waker) = (Arc::clone(&self.transport.sockets), Arc::clone(&self.waker));
+        let sockets = Arc::clone(&self.transport.sockets);
+        let waker = Arc::clone(&self.waker);
         let descriptors: Vec<BorrowedFd<'_>> = sockets.descriptors().chain([waker.as_fd()]).collect();
         let mut job_lists = JobListService::new(clock::now());
         let mut poller = create_poller(&descriptors, file_limit);
+
         loop {
             let ready = poller.wait(self.poll_timeout(&housekeeping, &job_lists));
-            let (is_woken, has_errors) = (ready.has_input(descriptors.len() - 1), ready.has_errors);
+            let is_woken = ready.has_input(descriptors.len() - 1);
+            let has_errors = ready.has_errors;
             if is_woken {
                 waker.clear();
             }
             self.shared.record_core_loop_iteration(self.cannot_reach_peers());
+
             if has_errors {
                 self.transport.receive_socket_errors(&mut buffer);
             }
             self.update_gpu_locks();
             // An error that is not in the error queue is cleared only by a read.
             self.transport.receive_datagrams_and_run_timers(&mut buffer, |index| has_errors || ready.has_input(index));
+
             while is_woken && let Ok(command) = self.commands.try_recv() {
                 match command {
                     CoreCommand::ReloadFinished(result) => self.finish_reload(&mut housekeeping, result),
@@ -143,47 +148,54 @@ impl CoreThread {
                         self.drain_record = drain_record;
                         self.transport.handle_input(NodeInput::LocalStateChanged);
                     }
-                    CoreCommand::Placed(placements) => {
-                        let (now, mut should_report) = (clock::now(), false);
-                        for (target, jobs) in placements {
-                            should_report |= self.recent_placements.record(now, target, jobs);
-                        }
-                        if should_report {
-                            self.transport.handle_input(NodeInput::LocalStateChanged);
-                        }
-                    }
+                    CoreCommand::Placed(placements) => self.record_placements(placements),
                     CoreCommand::Backfill(messages) => {
                         for (target, message) in messages {
                             self.transport.membership.send(Destination::Member(target), Message::Past(message));
                         }
                         self.transport.run_membership_actions();
                     }
-                    CoreCommand::Seeds(seeds) => {
-                        self.address_tracker.set_seeds(seeds);
-                        if self.address_tracker.no_address_reason().is_none() {
-                            self.transport
-                                .handle_input(NodeInput::Seeds(self.address_tracker.seeds().addresses.clone()));
-                        }
-                        self.transport.is_address_scan_due = true;
-                    }
+                    CoreCommand::Seeds(seeds) => self.set_seeds(seeds),
                     CoreCommand::Stop => return self.transport.handle_input(NodeInput::Leave),
                 }
             }
+
             self.run_housekeeping(&mut housekeeping);
             self.reservations.run(&mut self.transport);
             self.update_gpu_locks();
             let (transport, mut users) = self.transport_and_user_context();
             job_lists.run(transport, &mut users);
             self.poll_sensors();
+
             while is_woken && let Ok(request) = self.snapshot_requests.try_recv() {
                 self.send_snapshot(request);
             }
         }
     }
 
+    fn record_placements(&mut self, placements: Vec<(NodeId, u8)>) {
+        let now = clock::now();
+        let mut should_report = false;
+        for (target, jobs) in placements {
+            should_report |= self.recent_placements.record(now, target, jobs);
+        }
+        if should_report {
+            self.transport.handle_input(NodeInput::LocalStateChanged);
+        }
+    }
+
+    fn set_seeds(&mut self, seeds: ResolvedSeeds) {
+        self.address_tracker.set_seeds(seeds);
+        if self.address_tracker.no_address_reason().is_none() {
+            self.transport.handle_input(NodeInput::Seeds(self.address_tracker.seeds().addresses.clone()));
+        }
+        self.transport.is_address_scan_due = true;
+    }
+
     fn transport_and_user_context(&mut self) -> (&mut Transport, LocalUserContext<'_>) {
-        let (sharing, gpu_locks, helper_facts) =
-            (self.settings.user_sharing, &mut self.gpu_locks, &mut self.external_facts);
+        let sharing = self.settings.user_sharing;
+        let gpu_locks = &mut self.gpu_locks;
+        let helper_facts = &mut self.external_facts;
         (&mut self.transport, LocalUserContext { sharing, gpu_locks, helper_facts })
     }
 
@@ -201,6 +213,7 @@ impl CoreThread {
             // An overdue notification is waiting for the client thread.
             Some(housekeeping.next_watchdog_time).filter(|due| *due > now),
         ];
+
         let times_until_deadlines = deadlines.into_iter().flatten().map(|deadline| deadline.since(now));
         let max_wait =
             times_until_deadlines.chain(self.sensors.next_timeout(now)).fold(POLL_TIMEOUT_MAX, Duration::min);
@@ -219,6 +232,7 @@ impl CoreThread {
         if self.consumers.collect(clock::now()) {
             self.transport.handle_input(NodeInput::LocalStateChanged);
         }
+
         while std::mem::take(&mut self.transport.is_sample_due) {
             match self.sensors.take_initial_sample() {
                 Some(sample) => self.publish_sample(sample),
@@ -278,11 +292,13 @@ impl CoreThread {
     pub fn snapshot(&mut self, request: SnapshotRequest) -> Snapshot {
         let now = clock::now();
         let rows = self.current_rows(now);
-        let (node, session) = (self.transport.membership.node(), self.transport.membership.session());
+        let node = self.transport.membership.node();
+        let session = self.transport.membership.session();
         let network_diagnostics = || NetworkDiagnostics {
             connectivity_test: node.connectivity_test_results(now).unwrap_or_default(),
             gossip_intervals_in_use: node.report_intervals_in_use(),
         };
+
         Snapshot {
             taken_at: now,
             request,
@@ -316,17 +332,20 @@ impl CoreThread {
             error!("reload is blocked reading a file; peermon status shows which");
             notify::notify_ready();
         }
+
         if housekeeping.clock_jump_detector.has_jumped() {
             info!("the wall clock jumped, possibly after a suspend or restore; rejoining the network");
             self.transport.handle_input(NodeInput::ClockJumped { unix_seconds: clock::wall_seconds() });
         }
+
         if std::mem::take(&mut self.transport.is_address_scan_due) || housekeeping.earliest_address_scan_time <= now {
             self.update_host_name();
             self.update_advertised_address(now, housekeeping);
             let interval = self.address_tracker.scan_interval(now, housekeeping.address_scan_interval);
-            (housekeeping.earliest_address_scan_time, housekeeping.next_address_scan_time) =
-                (now.after(interval - interval / 4), now.after(interval));
+            housekeeping.earliest_address_scan_time = now.after(interval - interval / 4);
+            housekeeping.next_address_scan_time = now.after(interval);
         }
+
         if let Some(mut feed) = self.history.take_if(|feed| feed.next_sample_time <= now) {
             let summary = self.transport.membership.node().summary(now);
             feed.send(HistorySample {
@@ -338,6 +357,7 @@ impl CoreThread {
             });
             self.history = Some(feed);
         }
+
         if housekeeping.next_rejection_log_time <= now {
             housekeeping.next_rejection_log_time = now.after(REJECTION_LOG_INTERVAL);
             let rejects = self.transport.membership.session().reject_counts();
@@ -345,6 +365,7 @@ impl CoreThread {
             let suppressed_line_count = self.transport.log_rate_limiter.reset();
             log::log_suppressed_line_count(suppressed_line_count);
         }
+
         if let Some(interval) = housekeeping.watchdog_interval
             && housekeeping.next_watchdog_time <= now
             && self.client_thread_heartbeat.swap(false, Ordering::Relaxed)
@@ -369,8 +390,9 @@ impl CoreThread {
     /// Starts advertising an address once a usable one exists, and follows address changes.
     fn update_advertised_address(&mut self, now: Timestamp, housekeeping: &mut HousekeepingSchedule) {
         let had_no_address = self.address_tracker.no_address_reason().is_some();
-        let (was_address_lost, previous_address) =
-            (self.address_tracker.is_address_lost(), self.address_tracker.identity().endpoint.address);
+        let was_address_lost = self.address_tracker.is_address_lost();
+        let previous_address = self.address_tracker.identity().endpoint.address;
+
         let new_identity = self.address_tracker.rescan_addresses(
             now,
             now.since(housekeeping.started_at),
@@ -384,6 +406,7 @@ impl CoreThread {
                 self.transport.record_address_change();
             }
             self.transport.handle_input(NodeInput::AddressChanged(identity));
+
             if no_address_reason.is_none() && (address_changed || had_no_address) {
                 match self.address_tracker.unresponsive_ip_family() {
                     Some(family) => info!("this host's address is now {address}: no replies over {family}"),
@@ -393,6 +416,7 @@ impl CoreThread {
                     self.address_tracker.warn_if_not_in_valid_ips(&self.settings.valid_ips);
                 }
             }
+
             if self.address_tracker.allowlist_uses_interfaces() {
                 // The `interfaces` entry of valid_ips now means other subnets.
                 self.reload_requested.store(true, Ordering::Relaxed);
@@ -402,16 +426,19 @@ impl CoreThread {
                 self.resolve_seeds();
             }
         }
+
         if self.address_tracker.is_address_lost() && !was_address_lost {
             // The seed names may resolve to new addresses.
             self.transport.record_address_change();
             self.resolve_seeds();
         }
+
         self.transport.membership.set_messaging_disabled(no_address_reason.is_some());
         self.transport.membership.avoid_address_family(now, self.address_tracker.unresponsive_ip_family());
         if had_no_address && no_address_reason.is_none() {
             self.transport.handle_input(NodeInput::Seeds(self.address_tracker.seeds().addresses.clone()));
         }
+
         let has_no_peers = no_address_reason.is_none() && self.transport.has_no_peer_contact();
         if has_no_peers && !housekeeping.had_no_peers {
             self.resolve_seeds();
@@ -428,18 +455,23 @@ impl CoreThread {
             user_settings.publishes_user_names,
             user_settings.console,
         );
+
         sample.cores = cores.or(sample.cores);
         if let Some(total) = memory {
             sample.memory_total_mib = Some(*total);
             sample.load.memory_available_mib = sample.load.memory_available_mib.map(|available| available.min(*total));
         }
+
         self.external_facts.add_to_facts(clock::now(), &mut sample);
         facts::Gpus::redact_user_data(
             &mut sample,
             user_settings.publishes_user_count,
             user_settings.publishes_user_names,
         );
-        self.drain_record.iter().for_each(|drain_record| drain_record.add_to_facts(&mut sample));
+        if let Some(drain_record) = &self.drain_record {
+            drain_record.add_to_facts(&mut sample);
+        }
+
         self.update_warnings(&sample);
         if self.settings.has_default_sshd_check
             && !self.settings.is_monitor_only
@@ -448,10 +480,12 @@ impl CoreThread {
         {
             facts::mark_sshd_missing(&mut sample);
         }
-        let (now, member) = (clock::now(), &self.transport.membership);
+        let now = clock::now();
+        let member = &self.transport.membership;
         self.health.drain_if_check_failing(now, self.settings.interval.get(), &mut sample, || {
             facts::may_drain_local_host(member.node().id(), &member.hosts(now))
         });
+
         self.recent_placements.add_to_facts(now, &mut sample);
         self.settings.scheduling.add_to_facts(&mut sample);
 
@@ -501,21 +535,25 @@ impl CoreThread {
             let key = settings.key.path().display();
             return Err(format!("the key file {key} is missing; to run without a key, restart the daemon"));
         }
+
         self.address_tracker
             .set_labels(settings.labels.clone(), keyring.key_ids())
             .map_err(|error| error.to_string())?;
         self.address_tracker.set_allowed_networks(allowed_networks.clone());
         self.address_tracker.warn_if_not_in_valid_ips(&settings.valid_ips);
+
         let metadata_facts = self.address_tracker.identity().encoded_metadata.clone();
         self.transport.membership.reload(clock::now(), keyring, allowed_networks, metadata_facts);
         self.transport.run_membership_actions();
         // The send fails only if the process is exiting.
         let _ = self.resolver.send(ResolverRequest::SetSeeds(seeds));
+
         self.files = Arc::new(ConfigFilesInUse::from_settings(&self.source, &settings));
         let hosts_lacking_key = self.transport.membership.node().summary(clock::now()).members_without_preferred_key;
         if hosts_lacking_key > 0 {
             info!("{hosts_lacking_key} hosts do not have this host's first key yet");
         }
+
         if self.settings.scheduling != settings.scheduling {
             self.transport.handle_input(NodeInput::LocalStateChanged);
         }

@@ -74,6 +74,7 @@ impl ConfigFilesInUse {
         };
         let default_settings_path =
             DaemonPaths::for_scope(source.scope, &source.environment).map(|paths| path_to_bytes(&paths.settings));
+
         Self {
             private: match source.scope {
                 DaemonScope::System => false,

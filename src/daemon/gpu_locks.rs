@@ -50,7 +50,7 @@ struct OtherNetworkLock {
 pub(super) struct GpuLocks {
     ids: Vec<GpuId>,
     granted_gpu_locks: BTreeMap<GpuId, GpuLock>,
-    /// With the end of each turn.
+    /// Each lock has the time at which this network's turn ends.
     queue_position_locks: BTreeMap<GpuId, (GpuLock, Timestamp)>,
     /// By slot.
     other_network_locks: BTreeMap<u8, OtherNetworkLock>,
@@ -69,7 +69,8 @@ impl GpuLocks {
     /// Replaces the ids with those of a new sensor reading.
     pub fn set_gpu_ids(&mut self, ids: Vec<GpuId>) {
         if self.ids != ids {
-            (self.ids, self.probed_at) = (ids, Timestamp::default());
+            self.ids = ids;
+            self.probed_at = Timestamp::default();
         }
     }
 
@@ -82,31 +83,39 @@ impl GpuLocks {
         {
             return;
         }
-        let (now, ledger) = (clock::now(), &transport.membership.reservations().ledger);
-        let (state, age) = (ledger.granted_gpus(), now.since(self.probed_at));
+
+        let now = clock::now();
+        let ledger = &transport.membership.reservations().ledger;
+        let state = ledger.granted_gpus();
+        let age = now.since(self.probed_at);
         let is_due = age >= IDLE_PROBE_INTERVAL || age >= BUSY_PROBE_INTERVAL && ledger.wanted_gpus() != 0;
         if !is_due && state == self.ledger_state {
             return;
         }
-        (self.ledger_state, self.probed_at) = (state, now);
+
+        self.ledger_state = state;
+        self.probed_at = now;
         if let Err(error) = self.lock_and_probe(now, ledger.wanted_gpus())
             && !std::mem::replace(&mut self.has_logged_failure, true)
         {
             warn!("cannot lock GPUs, so other networks on this machine may reserve the same ones: {error}");
         }
-        let to_reservation = |(slot, OtherNetworkLock { uid, since, .. }): (&u8, &OtherNetworkLock)| GpuReservation {
-            gpus: 1 << slot,
-            user: uid.and_then(|uid| self.names.get(uid)).filter(|_| shares_user_names),
-            since: *since,
+
+        let to_reservation = |(slot, OtherNetworkLock { uid, since, .. }): (&u8, &OtherNetworkLock)| {
+            let name = uid.and_then(|uid| self.names.get(uid));
+            GpuReservation { gpus: 1 << slot, user: if shares_user_names { name } else { None }, since: *since }
         };
         let reservations: Vec<GpuReservation> = self.other_network_locks.iter().map(to_reservation).collect();
         if reservations != self.published {
             transport.membership.set_other_network_reservations(now, reservations.clone());
             transport.run_membership_actions();
-            (self.published, self.is_report_due) = (reservations, true);
+            self.published = reservations;
+            self.is_report_due = true;
         }
+
         if self.is_report_due && self.next_report_time <= now {
-            (self.is_report_due, self.next_report_time) = (false, now.after(REPORT_INTERVAL_MIN));
+            self.is_report_due = false;
+            self.next_report_time = now.after(REPORT_INTERVAL_MIN);
             transport.handle_input(NodeInput::LocalStateChanged);
         }
     }
@@ -131,20 +140,25 @@ impl GpuLocks {
         self.granted_gpu_locks.retain(|id, _| granted & id.mask() != 0 && self.ids.contains(id));
         self.queue_position_locks
             .retain(|id, (_, expires_at)| wanted_gpu_mask & !granted & id.mask() != 0 && now < *expires_at);
+
         let mut conflicting_locks = BTreeMap::new();
         for id in self.ids.clone() {
             // Taking only some locks of a GPU could make both daemons withdraw.
             if conflicting_locks.contains_key(&id.slot) {
                 continue;
             }
+
             let Some((kind, uid)) = self.lock_or_find_conflict(id)? else { continue };
             if kind != GpuLockKind::Next && wanted_gpu_mask & id.mask() != 0 {
                 let lock = match self.queue_position_locks.remove(&id) {
                     Some((lock, _)) => Some(lock),
                     None => GpuLock::take(id, GpuLockKind::Next)?,
                 };
-                self.queue_position_locks.extend(lock.map(|lock| (id, (lock, now.after(QUEUE_LOCK_TIMEOUT)))));
+                if let Some(lock) = lock {
+                    self.queue_position_locks.insert(id, (lock, now.after(QUEUE_LOCK_TIMEOUT)));
+                }
             }
+
             // A lock that has too many probes waiting does not name its user.
             let previous = self
                 .other_network_locks
@@ -152,6 +166,7 @@ impl GpuLocks {
                 .filter(|last| last.kind == kind && (uid.is_none() || uid == last.uid));
             conflicting_locks.insert(id.slot, previous.copied().unwrap_or(OtherNetworkLock { kind, uid, since: now }));
         }
+
         self.other_network_locks = conflicting_locks;
         Ok(())
     }
@@ -159,20 +174,26 @@ impl GpuLocks {
     /// Locks the GPU if it is granted here. Returns the lock that keeps this network from it, and the user of a job.
     fn lock_or_find_conflict(&mut self, id: GpuId) -> io::Result<Option<(GpuLockKind, Option<u32>)>> {
         let (granted, held) = self.ledger_state;
-        let (is_granted, is_held) = (granted & id.mask() != 0, held & id.mask() != 0);
+        let is_granted = granted & id.mask() != 0;
+        let is_held = held & id.mask() != 0;
         if !is_held && let GpuLockState::Taken(uid) = self.prober.probe(id, GpuLockKind::Job)? {
             return Ok(Some((GpuLockKind::Job, uid)));
         }
+
         let mut is_taken = |kind| self.prober.probe(id, kind).map(|state| state != GpuLockState::Free);
         let conflicting_lock_kind = if is_granted {
-            if !self.granted_gpu_locks.contains_key(&id) {
-                self.granted_gpu_locks.extend(GpuLock::take(id, GpuLockKind::Grant)?.map(|lock| (id, lock)));
+            if !self.granted_gpu_locks.contains_key(&id)
+                && let Some(lock) = GpuLock::take(id, GpuLockKind::Grant)?
+            {
+                self.granted_gpu_locks.insert(id, lock);
             }
             (!is_held && !self.granted_gpu_locks.contains_key(&id)).then_some(GpuLockKind::Grant)
         } else if is_taken(GpuLockKind::Grant)? {
             Some(GpuLockKind::Grant)
+        } else if !self.queue_position_locks.contains_key(&id) && is_taken(GpuLockKind::Next)? {
+            Some(GpuLockKind::Next)
         } else {
-            (!self.queue_position_locks.contains_key(&id) && is_taken(GpuLockKind::Next)?).then_some(GpuLockKind::Next)
+            None
         };
         Ok(conflicting_lock_kind.map(|kind| (kind, None)))
     }

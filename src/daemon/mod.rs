@@ -103,8 +103,11 @@ fn run_until_stopped(options: StartOptions, log: &Log, stalls: StallTracker) -> 
     let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP])
         .map_err(|error| StartError::System { action: "wait for signals", error })?;
     install_abort_on_panic_hook(log.clone());
-    let (network, has_cluster_key) = (options.settings.network.clone(), resources.keyring.has_secret_key());
-    let (interval, key) = (options.settings.interval.get(), options.settings.key.path().to_owned());
+
+    let network = options.settings.network.clone();
+    let has_cluster_key = resources.keyring.has_secret_key();
+    let interval = options.settings.interval.get();
+    let key = options.settings.key.path().to_owned();
     let name = resources.name.clone();
     let address_status = match resources.address_tracker.no_address_reason() {
         Some(reason) => format!("waiting for an address ({reason})"),
@@ -112,6 +115,7 @@ fn run_until_stopped(options: StartOptions, log: &Log, stalls: StallTracker) -> 
     };
     resources.address_tracker.warn_if_not_in_valid_ips(&options.settings.valid_ips);
     resources.address_tracker.warn_if_no_address();
+
     let threads = Threads::start(options, resources, stalls, log.clone())?;
     info!(
         "started: {name} {address_status}, network {}, interval {} s, {}",
@@ -122,10 +126,12 @@ fn run_until_stopped(options: StartOptions, log: &Log, stalls: StallTracker) -> 
     if !has_cluster_key {
         warn_if_no_cluster_key(&key);
     }
+
     notify::notify_ready();
     if let Some(failed_starts) = FailedStartCounter::from_env() {
         failed_starts.reset();
     }
+
     wait_for_shutdown(&mut signals, &threads);
     notify::notify_stopping();
     info!("stopping");

@@ -37,13 +37,15 @@ impl RecentPlacements {
         if self.entries.len() > PLACEMENT_TARGETS_MAX {
             self.entries.pop_front();
         }
+
         let refilled_tokens =
             u32::try_from(now.since(self.last_refill_time).as_micros() / TOKEN_REFILL_INTERVAL.as_micros())
                 .unwrap_or(u32::MAX);
         if refilled_tokens > 0 {
-            (self.rate_limit_tokens_used, self.last_refill_time) =
-                (self.rate_limit_tokens_used.saturating_sub(refilled_tokens), now);
+            self.rate_limit_tokens_used = self.rate_limit_tokens_used.saturating_sub(refilled_tokens);
+            self.last_refill_time = now;
         }
+
         let can_report_immediately = self.rate_limit_tokens_used < IMMEDIATE_REPORT_BURST_MAX;
         self.rate_limit_tokens_used += u32::from(can_report_immediately);
         can_report_immediately

@@ -43,13 +43,17 @@ impl ReloadState {
         if *self != Self::Idle {
             return false;
         }
-        let (source, running_settings, stalls, result_sender) =
-            (source.clone(), running_settings.clone(), stalls.clone(), result_sender.clone());
+
+        let source = source.clone();
+        let running_settings = running_settings.clone();
+        let stalls = stalls.clone();
+        let result_sender = result_sender.clone();
         let reload_task = move || {
             // Fails only during shutdown.
             let _ = result_sender
                 .send(CoreCommand::ReloadFinished(read_config(&source, &running_settings, &stalls).map(Box::new)));
         };
+
         let is_thread_spawned = thread::Builder::new().name("files".to_owned()).spawn(reload_task).is_ok();
         if is_thread_spawned {
             *self = Self::Running(now);
@@ -77,6 +81,7 @@ fn revert_settings_needing_restart(running_settings: &DaemonSettings, mut new: D
             new.clone_from(running_value);
         }
     }
+
     keep_running_value("log", &running_settings.log, &mut new.log);
     keep_running_value("[gossip] port", &running_settings.port, &mut new.port);
     keep_running_value("[gossip] interval", &running_settings.interval, &mut new.interval);
@@ -106,6 +111,7 @@ fn read_config(
         fuse::read_in_child_process(path);
         stall_guard
     };
+
     let settings_path =
         DaemonPaths::for_scope(source.scope, &source.environment).map(|paths| paths.settings).unwrap_or_default();
     let settings = {

@@ -47,7 +47,8 @@ const QUEUE_TICK_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) fn create_service_and_handle(
     core_commands: WakingSender<CoreCommand>,
 ) -> io::Result<(ReservationService, ReservationServiceHandle)> {
-    let ((sender, events), waker) = (channel::unbounded(), Arc::new(Waker::new()?));
+    let (sender, events) = channel::unbounded();
+    let waker = Arc::new(Waker::new()?);
     let service = ReservationService {
         events: WakingSender { sender, waker: Arc::clone(&waker) },
         names: UserNameCache::default(),
@@ -107,9 +108,12 @@ pub(super) struct ReservationService {
 impl ReservationService {
     /// Answers a client.
     pub fn handle_reservation_call(&mut self, transport: &mut Transport, call: ReservationCall) {
-        let (now, local_id, UserId(uid)) = (clock::now(), transport.membership.node().id(), call.client.user);
+        let now = clock::now();
+        let local_id = transport.membership.node().id();
+        let UserId(uid) = call.client.user;
         let uid = demo_users::simulated_uid(&call).unwrap_or(uid);
-        let pid = u32::try_from(call.client.process).ok().filter(|_| call.client.is_identified());
+        let pid = if call.client.is_identified() { u32::try_from(call.client.process).ok() } else { None };
+
         let reply = transport.membership.update_reservations(now, |endpoint| match call.operation {
             ReservationOperation::Claim(host, claim) => Reply::Claimed(endpoint.claim(now, local_id, host, claim, pid)),
             ReservationOperation::Hold(hold) => Reply::Held(answer_hold_request(
@@ -135,6 +139,7 @@ impl ReservationService {
                 Reply::Ack
             }
         });
+
         // The client thread may have stopped waiting.
         let _ = call.reply.send(reply);
     }
@@ -147,8 +152,10 @@ impl ReservationService {
         pid: Option<u32>,
         request: QueueRequest,
     ) -> Reply {
-        let (time, client) = (read_clocks(), |token| QueueClient { uid, token, pid });
+        let time = read_clocks();
+        let client = |token| QueueClient { uid, token, pid };
         let to_queue_full_reply = |QueueFull| QueueReply::Full(WAITING_JOBS_PER_USER_MAX as u32);
+
         let reply = match request {
             QueueRequest::Enqueue(token, jobs) => {
                 endpoint.queue.enqueue(time, client(token), jobs).err().map(to_queue_full_reply)
@@ -180,6 +187,7 @@ impl ReservationService {
             }
             QueueRequest::ReservedGpus => Some(QueueReply::ReservedGpus(endpoint.ledger.reserved_gpus())),
         };
+
         endpoint.queue.resolve_user_names(|uid| self.names.get(uid));
         reply.map_or(Reply::Ack, Reply::Queue)
     }
@@ -200,6 +208,7 @@ impl ReservationService {
                 endpoint.queue.resolve_user_names(|uid| self.names.get(uid));
             });
         }
+
         transport.run_membership_actions();
         if transport.membership.reservations().has_events() {
             for topic in transport.membership.take_reservation_events() {
@@ -209,6 +218,7 @@ impl ReservationService {
         if !is_tick_due {
             return;
         }
+
         let state = transport.membership.reservations().ledger.reservations().fold(
             (0, 0),
             |(all_devices, named_devices), (devices, _, user)| {
@@ -217,22 +227,20 @@ impl ReservationService {
         );
         let state = (state, transport.membership.queue_state());
         self.is_report_due |= std::mem::replace(&mut self.last_reported_state, state) != state;
+
         if self.is_report_due && self.next_report_time <= now {
-            (self.is_report_due, self.next_report_time) = (false, now.after(REPORT_INTERVAL_MIN));
+            self.is_report_due = false;
+            self.next_report_time = now.after(REPORT_INTERVAL_MIN);
             transport.handle_input(NodeInput::LocalStateChanged);
         }
     }
 
     /// When [`ReservationService::run`] is next due.
     pub fn deadline(&self, transport: &Transport) -> Option<Timestamp> {
-        transport
-            .membership
-            .reservations()
-            .next_tick_deadline()
-            .into_iter()
-            .chain((!transport.membership.reservations().queue.is_idle()).then_some(self.next_queue_tick))
-            .chain(self.is_report_due.then_some(self.next_report_time))
-            .min()
+        let reservations = transport.membership.reservations();
+        let queue_tick = (!reservations.queue.is_idle()).then_some(self.next_queue_tick);
+        let report = self.is_report_due.then_some(self.next_report_time);
+        [reservations.next_tick_deadline(), queue_tick, report].into_iter().flatten().min()
     }
 }
 
@@ -245,6 +253,7 @@ pub(super) fn update_ledger(transport: &mut Transport, settings: &DaemonSettings
         memory_total_mib: sample.memory_total_mib.unwrap_or(0),
         memory_available_mib: sample.load.memory_available_mib.unwrap_or(0),
     };
+
     let now = clock::now();
     transport.membership.update_reservations(now, |ReservationEndpoint { ledger, .. }| {
         ledger.set_limits(HostLimits { max_gpus_per_user, max_job_time_seconds });
@@ -255,7 +264,7 @@ pub(super) fn update_ledger(transport: &mut Transport, settings: &DaemonSettings
     });
 }
 
-/// An older holder describes no `job`.
+/// `job` is `None` if the holder runs an older version.
 fn answer_hold_request(
     endpoint: &mut ReservationEndpoint,
     local_id: NodeId,

@@ -123,6 +123,7 @@ impl StartupResources {
         let file_limit = raise_file_limit();
         let target_account = account_to_switch_to(settings.scope)?;
         let name = host_name(settings)?;
+
         let sockets = GossipSockets::bind(address::listen_address(settings), settings.port.get())?;
         let unsupported_options = sockets.unsupported_options();
         if !unsupported_options.is_empty() {
@@ -133,6 +134,7 @@ impl StartupResources {
         }
         let tcp = if settings.tcp { Some(listen_tcp(settings.client_port)?) } else { None };
         let legacy_tcp = settings.legacy_port.map(listen_tcp).transpose()?;
+
         let dirs = runtime_dirs(&options.source, options.detached);
         // Create a sole candidate now: the system directory needs root.
         let sole_runtime_dir = if let [sole_runtime_dir] = &dirs[..] { Some(sole_runtime_dir) } else { None };
@@ -200,15 +202,23 @@ impl Listeners {
             }
             Err(error) => return Err(error.into()),
         };
-        let admin_socket = unix_socket
-            .as_ref()
-            .filter(|_| options.settings.scope == DaemonScope::System)
-            .and_then(create_admin_socket);
+
+        let admin_socket = if options.settings.scope == DaemonScope::System {
+            unix_socket.as_ref().and_then(create_admin_socket)
+        } else {
+            None
+        };
         let shared = start_shared_socket_listener(&options.shared_accounts)?;
+
         let mut pid = None;
-        if let (true, Some(socket)) = (options.detached, &unix_socket) {
+        if options.detached
+            && let Some(socket) = &unix_socket
+        {
             runtime::spawn_timestamp_refresh_thread(socket.path());
-            pid = PidFile::create(socket).inspect_err(|error| warn!("cannot write the pid file: {error}")).ok();
+            match PidFile::create(socket) {
+                Ok(file) => pid = Some(file),
+                Err(error) => warn!("cannot write the pid file: {error}"),
+            }
             let path = socket.path().with_extension("log");
             if let Err(error) = log.redirect_to(&path) {
                 warn!("cannot open the log file {}: {error}", path.display());
@@ -233,7 +243,9 @@ fn account_to_switch_to(daemon_scope: DaemonScope) -> Result<Option<Account>, St
 
 /// Drops privileges and protects the process memory. Must precede reading the key.
 fn drop_privileges(daemon_scope: DaemonScope, target_account: Option<Account>) -> Result<(), PrivilegeDropError> {
-    target_account.map_or(Ok(()), privileges::drop_privileges_to)?;
+    if let Some(account) = target_account {
+        privileges::drop_privileges_to(account)?;
+    }
     privileges::protect_memory(match daemon_scope {
         DaemonScope::System => MemoryProtection::Full,
         DaemonScope::User => MemoryProtection::NoCoreDumps,
@@ -246,6 +258,7 @@ pub(super) fn host_name(settings: &DaemonSettings) -> Result<HostName, StartErro
         return HostName::parse_user_input(name.as_str())
             .map_err(|error| StartError::HostName { name: name.to_string(), error });
     }
+
     let name =
         gethostname().map_err(|errno| StartError::System { action: "read the host name", error: errno.into() })?;
     let name = name.to_string_lossy().into_owned();
@@ -272,18 +285,21 @@ fn create_client_socket(settings: &DaemonSettings, dir: &Path) -> Result<ClientL
 /// Creates the administrators' socket next to `socket`, if their group exists.
 fn create_admin_socket(socket: &ClientListenSocket) -> Option<ClientListenSocket> {
     let group = privileges::admin_gid()?;
-    let (dir, name) = (socket.path().parent()?, socket.path().with_extension("admin"));
+    let dir = socket.path().parent()?;
+    let name = socket.path().with_extension("admin");
     let socket_result =
         ClientListenSocket::bind_exclusive(dir, name.file_name()?.to_str()?, SocketAccess::Group(group));
-    socket_result
-        .inspect_err(|error| warn!("only root can drain this host: {error} (is user peermon in group peermon-admin?)"))
-        .ok()
+    if let Err(error) = &socket_result {
+        warn!("only root can drain this host: {error} (is user peermon in group peermon-admin?)");
+    }
+    socket_result.ok()
 }
 
 fn start_shared_socket_listener(shared_accounts: &[UserOrGroup]) -> Result<Option<SharedSocketListener>, StartError> {
     if shared_accounts.is_empty() {
         return Ok(None);
     }
+
     let uid = privileges::current_uid();
     let path = shared_socket::path(&privileges::name_of_user(uid).ok_or(StartError::OwnerHasNoUserName(uid))?);
     SharedSocketListener::start(&path, shared_accounts.to_vec())

@@ -91,8 +91,10 @@ impl Threads {
         } = resources;
         address_tracker.watch_interface_changes(file_limit);
         let StartOptions { source, settings, proc_root, .. } = options;
+
         let now = clock::now();
-        let (interval, max_datagram) = (settings.interval.get(), settings.max_datagram.get());
+        let interval = settings.interval.get();
+        let max_datagram = settings.max_datagram.get();
         let start_params = StartParams {
             keys: SessionKeys::generate(entropy::random_bytes(), settings.signs_records),
             wall_seconds: clock::wall_seconds(),
@@ -111,9 +113,11 @@ impl Threads {
         let is_discovery_enabled = settings.discovery && keyring.has_secret_key();
         let membership =
             Membership::new(now, gossip_settings, identity, settings.network.as_str(), keyring, start_params);
+
         let (backfill_sender, backfill_receiver) = channel::bounded(HISTORY_MESSAGE_QUEUE_CAPACITY);
         let mut transport = Transport::new(now, membership, sockets, backfill_sender);
         transport.membership.set_messaging_disabled(address_tracker.no_address_reason().is_some());
+
         let waker = Arc::new(Waker::new().map_err(to_start_error("create an eventfd"))?);
         let (sender, command_receiver) = channel::unbounded();
         let commands = WakingSender { sender, waker: Arc::clone(&waker) };
@@ -125,27 +129,35 @@ impl Threads {
         };
         // Only a private daemon starts its own helpers. The system daemon's helpers are services.
         let paths = source.paths().ok();
-        let helper_socket = listeners.unix_socket.as_ref().filter(|_| settings.scope == DaemonScope::User);
-        let helper_socket = helper_socket.map(|socket| socket.path().to_owned());
+        let helper_socket = match settings.scope {
+            DaemonScope::System => None,
+            DaemonScope::User => listeners.unix_socket.as_ref().map(|socket| socket.path().to_owned()),
+        };
         let machine = LocalMachine::new(&proc_root, systemd_slice);
         let metrics = Metric::all(&machine, settings.monitored_dirs.clone());
+
         let drain_path = drain_file_path(&source, &settings);
         if let (DaemonScope::User, Some(dir)) = (settings.scope, &source.environment.host_state_folder) {
             rename::move_state_from_old_host_name(dir, settings.client_port.get());
         }
         let sensors = Sensors::start(machine.clone(), metrics, stalls, Arc::clone(&waker))
             .map_err(to_start_error("start a thread"))?;
+
         let (resolver, resolver_requests) = channel::unbounded();
         let (request_sender, snapshot_requests) = channel::bounded(REQUEST_QUEUE_CAPACITY);
         let (snapshot_replies, reply_receiver) = channel::bounded(REQUEST_QUEUE_CAPACITY);
-        let (client_heartbeat, reload_requested) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicBool::new(false)));
+        let client_heartbeat = Arc::new(AtomicBool::new(true));
+        let reload_requested = Arc::new(AtomicBool::new(false));
         let (reservations, reservation_handle) =
             reservations::create_service_and_handle(commands.clone()).map_err(to_start_error("create an eventfd"))?;
+
         let (sender, samples) = channel::bounded(1);
-        let (hours, path) = (settings.history_hours, drain_path.with_extension("history"));
+        let hours = settings.history_hours;
+        let path = drain_path.with_extension("history");
         let history = (hours > 0)
             .then(|| HistoryStore::open(now, path, hours, settings.history_records_users, backfill_receiver, samples));
         let samples = WakingSender { sender, waker: Arc::clone(&reservation_handle.waker) };
+
         let mut core = CoreThread {
             history: history
                 .as_ref()
@@ -183,7 +195,9 @@ impl Threads {
             reply_receiver,
             core.snapshot(SnapshotRequest::Refresh),
         );
-        let (stop, client_thread_waker) = (Arc::new(AtomicBool::new(false)), Arc::clone(&reservation_handle.waker));
+
+        let stop = Arc::new(AtomicBool::new(false));
+        let client_thread_waker = Arc::clone(&reservation_handle.waker);
         let client_exit_receiver = {
             let port = settings.port.get();
             let info = DaemonInfo {
@@ -197,10 +211,10 @@ impl Threads {
                 daemon_user: UserId(privileges::current_uid()),
                 drain_path,
                 // A private daemon runs facts.d itself, and the lookup would load the name service modules.
-                fact_program_user: (settings.scope == DaemonScope::System)
-                    .then(privileges::fact_scripts_uid)
-                    .flatten()
-                    .map(UserId),
+                fact_program_user: match settings.scope {
+                    DaemonScope::System => privileges::fact_scripts_uid().map(UserId),
+                    DaemonScope::User => None,
+                },
                 private_daemon_owner: (settings.scope == DaemonScope::User).then(|| UserId(privileges::current_uid())),
             };
             let handler = RequestHandler::new(
@@ -211,6 +225,7 @@ impl Threads {
                 history,
                 reservation_handle,
             );
+
             let max_clients = clients::clients_max(file_limit);
             let (exit_guard, client_exit_receiver) = channel::bounded::<()>(0);
             let stop = Arc::clone(&stop);
@@ -221,6 +236,7 @@ impl Threads {
             })?;
             client_exit_receiver
         };
+
         {
             let commands = commands.clone();
             let local = seeds::LocalEndpoint { listen: address::listen_address(&settings), port: settings.port.get() };
@@ -237,18 +253,12 @@ impl Threads {
                 );
             })?;
         }
+
         if let Some(socket) = helper_socket {
-            let gpus = gpu::has_any_gpu(&machine).then(|| HelperProcessKind::Gpus(proc_root.clone()));
-            let dir = paths.map(|paths| paths.settings.with_file_name(FACTS_DIR));
-            let needs_program_helper = |dir: &PathBuf| {
-                let has_programs = |dir: &Path| !programs::list_programs(dir).is_empty();
-                has_programs(dir) || has_programs(&dir.with_file_name(CHECKS_DIR)) || settings.has_health_checks
-            };
-            let programs = dir.filter(needs_program_helper).map(HelperProcessKind::FactPrograms);
-            for helper in gpus.into_iter().chain(programs) {
-                helper::start(&socket, helper).map_err(to_start_error("start peermon sense"))?;
-            }
+            let facts_dir = paths.map(|paths| paths.settings.with_file_name(FACTS_DIR));
+            start_helpers(&socket, &machine, &proc_root, facts_dir, &settings)?;
         }
+
         // Answered by the resolver with the first seeds.
         let _ = resolver.send(seeds::ResolverRequest::SetSeeds(seed_hosts));
         let (exit_guard, core_exit_receiver) = channel::bounded::<()>(0);
@@ -275,6 +285,27 @@ impl Threads {
         self.client_thread_waker.wake();
         let _ = self.client_exit_receiver.recv_timeout(CLEANUP_TIMEOUT);
     }
+}
+
+/// Starts the helper processes that this host needs, for the private daemon at `socket`.
+fn start_helpers(
+    socket: &Path,
+    machine: &LocalMachine,
+    proc_root: &Path,
+    facts_dir: Option<PathBuf>,
+    settings: &DaemonSettings,
+) -> Result<(), StartError> {
+    let gpus = gpu::has_any_gpu(machine).then(|| HelperProcessKind::Gpus(proc_root.to_owned()));
+    let needs_program_helper = |dir: &PathBuf| {
+        let has_programs = |dir: &Path| !programs::list_programs(dir).is_empty();
+        has_programs(dir) || has_programs(&dir.with_file_name(CHECKS_DIR)) || settings.has_health_checks
+    };
+    let programs = facts_dir.filter(needs_program_helper).map(HelperProcessKind::FactPrograms);
+
+    for helper in gpus.into_iter().chain(programs) {
+        helper::start(socket, helper).map_err(to_start_error("start peermon sense"))?;
+    }
+    Ok(())
 }
 
 fn drain_file_path(source: &DaemonConfigSources, settings: &DaemonSettings) -> PathBuf {

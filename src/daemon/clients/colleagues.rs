@@ -44,7 +44,9 @@ impl SharedSocketListener {
         let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
         socket.bind(&shared_socket::address(path)?)?;
         socket.listen(LISTEN_BACKLOG)?;
-        let ((sender, connections), waker) = (channel::bounded(ACCEPT_BATCH_SIZE), Arc::new(Waker::new()?));
+
+        let (sender, connections) = channel::bounded(ACCEPT_BATCH_SIZE);
+        let waker = Arc::new(Waker::new()?);
         let sender = WakingSender { sender, waker: Arc::clone(&waker) };
         let access = AccessList { shared_accounts, cached_decisions: BTreeMap::new() };
         thread::Builder::new()
@@ -94,12 +96,14 @@ impl AccessList {
         if [0, privileges::current_uid()].contains(&uid) {
             return true;
         }
+
         let previous = self.cached_decisions.get(&uid).copied();
         if let Some((decided_at, is_allowed)) = previous
             && clock::now().since(decided_at) < ACCESS_CACHE_TTL
         {
             return is_allowed;
         }
+
         // An outage of the name service must not lock out the holders of running jobs.
         let is_allowed = self.look_up_membership(uid).unwrap_or(previous.is_some_and(|(_, was_allowed)| was_allowed));
         if self.cached_decisions.len() >= ACCESS_CACHE_ENTRIES_MAX {

@@ -46,12 +46,18 @@ impl JobListingTasks {
         if let Some((_, result)) = self.0.get(&(user, ticket)) {
             return result.try_recv().unwrap_or_else(|_| pending());
         }
+
         let user_listing_count = self.0.keys().filter(|(other, _)| *other == user).count();
         if self.0.len() >= CONCURRENT_LISTINGS_MAX || user_listing_count >= LISTINGS_PER_USER_MAX {
             return pending();
         }
-        let ((sender, result), core) = (channel::bounded(0), core.clone());
-        let send_job_list = move || drop(sender.send_timeout(list_jobs(user, scope, &core), JOB_LIST_FETCH_TIMEOUT));
+
+        let (sender, result) = channel::bounded(0);
+        let core = core.clone();
+        let send_job_list = move || {
+            // The client may have stopped polling.
+            let _ = sender.send_timeout(list_jobs(user, scope, &core), JOB_LIST_FETCH_TIMEOUT);
+        };
         match thread::Builder::new().name("jobs".to_owned()).spawn(send_job_list) {
             Ok(thread) => {
                 self.0.insert((user, ticket), (thread, result));
@@ -70,6 +76,7 @@ fn list_jobs(user: UserId, scope: JobScope, core: &WakingSender<CoreCommand>) ->
     let Ok(collected_jobs) = replies.recv_timeout(QUERY_TIMEOUT + CORE_REPLY_GRACE_PERIOD) else {
         return encode_reply(&Reply::Refused(CoreThreadBusyError.to_string()));
     };
+
     let frame = encode_reply(&Reply::Jobs(Some(Box::new(merge(collected_jobs)))));
     if frame.len() <= REPLY_LEN_MAX {
         frame
@@ -80,7 +87,9 @@ fn list_jobs(user: UserId, scope: JobScope, core: &WakingSender<CoreCommand>) ->
 
 fn merge(CollectedJobs { local, mut peers, older_hosts }: CollectedJobs) -> JobList {
     let mut builder = JobListBuilder::default();
-    let (mut answered_hosts, mut silent_hosts) = (Vec::new(), Vec::new());
+    let mut answered_hosts = Vec::new();
+    let mut silent_hosts = Vec::new();
+
     peers.sort();
     let peers = peers.into_iter().map(|(name, bytes)| (name, bytes.as_deref().and_then(decode_snapshot)));
     for (name, snapshot) in local.map(|(name, snapshot)| (name, Some(snapshot))).into_iter().chain(peers) {
@@ -92,6 +101,7 @@ fn merge(CollectedJobs { local, mut peers, older_hosts }: CollectedJobs) -> JobL
             None => silent_hosts.push(name),
         }
     }
+
     // A host that changed its address is in the table twice for a while.
     silent_hosts.retain(|name| !answered_hosts.contains(name));
     silent_hosts.dedup();

@@ -201,6 +201,7 @@ impl Connection {
         if self.reply.is_some() {
             return self.write(now);
         }
+
         let mut chunk = [0; 1024];
         match self.stream.read(&mut chunk) {
             Ok(0) => ConnectionAction::Close,
@@ -220,6 +221,7 @@ impl Connection {
         let Some((header, rest)) = self.request.split_first_chunk::<FRAME_HEADER_LEN>() else {
             return ConnectionAction::KeepOpen;
         };
+
         let reply = match request_len(*header) {
             Ok(length) if rest.len() < length => return ConnectionAction::KeepOpen,
             // The protocol does not allow pipelining.
@@ -238,6 +240,7 @@ impl Connection {
             }
             Err(error) => Err(error),
         };
+
         self.should_close_after_reply = reply.is_err();
         self.reply = Some((reply.unwrap_or_else(RequestHandler::malformed_request_reply), 0));
         self.request.clear();
@@ -252,6 +255,7 @@ impl Connection {
             Err(error) if is_transient_error(&error) => return ConnectionAction::KeepOpen,
             Err(_) => return ConnectionAction::Close,
         }
+
         if *written == bytes.len() {
             self.reply = None;
             self.deadline = now.after(IDLE_TIMEOUT);
@@ -267,7 +271,7 @@ fn is_transient_error(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
 }
 
-/// The connection limit for a limit of `files` descriptors.
+/// The connection limit for a process that may open `file_limit` descriptors.
 pub(super) fn clients_max(file_limit: u64) -> usize {
     let reserved_fds = (file_limit / 4).clamp(RESERVED_FDS_MIN, RESERVED_FDS_MAX);
     usize::try_from(file_limit.saturating_sub(reserved_fds)).unwrap_or(CLIENTS_MAX).clamp(1, CLIENTS_MAX)
@@ -284,12 +288,14 @@ pub(super) fn serve(
     let mut connections: Vec<Connection> = Vec::new();
     let mut accept_paused_until = Timestamp::default();
     let max_wait = super::notify::watchdog_timeout().map(|limit| limit / WAKEUPS_PER_WATCHDOG_TIMEOUT);
+
     loop {
         // Checked after the waker was cleared and before the next wait, so that no wake-up is lost.
         if stop.load(Ordering::Acquire) {
             handler.shutdown();
             return;
         }
+
         let now = clock::now();
         let active_listeners: &[ClientListener<'_>] = if accept_paused_until <= now { listeners } else { &[] };
         handler.record_history(now);
@@ -307,6 +313,7 @@ pub(super) fn serve(
             Err(_) => ReadyDescriptors::default(),
         };
         watchdog_heartbeat.store(true, Ordering::Relaxed);
+
         let now = clock::now();
         let mut index = 0;
         connections.retain_mut(|connection| {
@@ -320,6 +327,7 @@ pub(super) fn serve(
             notify_subscribers(&mut connections, &handler.reservations.take_events());
         }
         enforce_unsent_bytes_limit(&mut connections);
+
         for listener in ready_fds.listeners.iter().filter_map(|index| active_listeners.get(*index)) {
             if let Err(error) = accept_clients(now, listener, &mut connections, &mut handler, max_clients)
                 && matches!(error.raw_os_error(), Some(nix::libc::EMFILE | nix::libc::ENFILE))
@@ -358,12 +366,14 @@ fn poll_descriptors(
     let mut poll_fds = vec![PollFd::new(events, PollFlags::POLLIN)];
     poll_fds.extend(listeners.iter().map(|listener| PollFd::new(listener.fd(), PollFlags::POLLIN)));
     poll_fds.extend(connections.iter().map(|connection| PollFd::new(connection.stream.fd(), connection.poll_flags())));
+
     let earliest_deadline = connections.iter().map(|connection| connection.deadline).min();
     let accept_resumes_at = listeners.is_empty().then_some(accept_paused_until);
     let deadline = earliest_deadline.into_iter().chain(accept_resumes_at).chain(watchdog_deadline).min();
     let to_timeout_millis =
         |deadline: Timestamp| u16::try_from(deadline.since(now).as_millis() + 1).unwrap_or(u16::MAX);
     poll(&mut poll_fds, PollTimeout::from(deadline.map(to_timeout_millis)))?;
+
     let mut ready_flags = poll_fds.iter().map(|fd| fd.any().unwrap_or(true));
     Ok(ReadyDescriptors {
         events: ready_flags.next().unwrap_or(false),

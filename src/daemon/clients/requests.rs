@@ -81,7 +81,7 @@ pub(crate) struct RequestHandler {
     /// Cached tables by user. With no pending jobs, all users share the entry for `None`.
     cached_tables_by_user: BTreeMap<Option<UserId>, (Timestamp, SharedReply)>,
     cached_legacy_table: Option<(Timestamp, SharedReply)>,
-    /// The start of the one-second window in which `claims` counts each user's requests.
+    /// The start of the one-second window in which each user's reservation requests are counted.
     reservation_window_start: Timestamp,
     reservation_request_counts: BTreeMap<(UserId, bool), u32>,
     /// From the latest GPU sample.
@@ -102,7 +102,8 @@ impl RequestHandler {
         history: Option<HistoryStore>,
         reservations: ReservationServiceHandle,
     ) -> Self {
-        let (rows, pending) = (RowCache::default(), PendingJobs::default());
+        let rows = RowCache::default();
+        let pending = PendingJobs::default();
         Self {
             shared,
             snapshots,
@@ -124,12 +125,9 @@ impl RequestHandler {
 
     /// Records a history sample if the core has sent one.
     pub fn record_history(&mut self, now: Timestamp) {
-        if let Some(messages) = self
-            .history
-            .as_mut()
-            .map(|history| history.record_pending_sample(now))
-            .filter(|messages| !messages.is_empty())
-        {
+        let Some(history) = &mut self.history else { return };
+        let messages = history.record_pending_sample(now);
+        if !messages.is_empty() {
             // The send fails only if the process is exiting.
             let _ = self.core_commands.send(CoreCommand::Backfill(messages));
         }
@@ -137,7 +135,9 @@ impl RequestHandler {
 
     /// Saves state at shutdown.
     pub fn shutdown(&self) {
-        self.history.iter().for_each(HistoryStore::shutdown);
+        if let Some(history) = &self.history {
+            history.shutdown();
+        }
     }
 
     /// The reply to the body of a request.
@@ -244,6 +244,7 @@ impl RequestHandler {
         if let Some(table) = cached_table_if_fresh(now, self.cached_tables_by_user.get(&user)) {
             return table;
         }
+
         self.cached_tables_by_user.retain(|_, (created_at, _)| now.since(*created_at) < TABLE_CACHE_AGE_MAX);
         let table: SharedReply = self.encode_host_table(now, user).into();
         self.cached_tables_by_user.insert(user, (now, Arc::clone(&table)));
@@ -259,6 +260,7 @@ impl RequestHandler {
             let remote_pending_job_count = remote_jobs_by_host.get(&id).copied().unwrap_or(0.0);
             self.pending.pending_load_hundredths(now, user, id, cores, remote_pending_job_count)
         };
+
         encode_table(&HostTable {
             own: snapshot.local_id,
             interval_hundredths: to_centiseconds_u32(self.info.interval),
@@ -292,6 +294,7 @@ impl RequestHandler {
                 cores: facts::HostFacts::decode(None, &row.card.slow).0.cores,
             })
         });
+
         self.cached_tables_by_user.clear();
         match self.pending.record_placements(now, client, placed_jobs) {
             Ok(to_advertise) => {
@@ -312,6 +315,7 @@ impl RequestHandler {
         let snapshot = self.snapshots.current();
         self.rows.update(&snapshot.rows);
         let remote_jobs_by_host = self.rows.remote_pending_jobs(clock::now(), snapshot.local_id);
+
         let pending = |candidate: &PlacementCandidate| {
             let remote_pending_job_count = remote_jobs_by_host.get(&candidate.id).copied().unwrap_or(0.0);
             self.pending.pending_load_hundredths(
@@ -323,6 +327,7 @@ impl RequestHandler {
             )
         };
         let Some(id) = choose_candidate(candidates, pending) else { return Reply::Refused("no candidates".to_owned()) };
+
         // This has a rate limit of its own, so that the client can still report that it had to use another host.
         let client = ClientProcess { process: !client.process, ..client };
         match self.record_job_placements(now, client, &[Placement { id, count: 1 }]) {
@@ -338,8 +343,10 @@ impl RequestHandler {
         operation: ReservationOperation,
     ) -> Reply {
         if now.since(self.reservation_window_start) >= RESERVATION_RATE_WINDOW {
-            (self.reservation_window_start, self.reservation_request_counts) = (now, BTreeMap::new());
+            self.reservation_window_start = now;
+            self.reservation_request_counts = BTreeMap::new();
         }
+
         // Holders have their own allowance, so that a user's waiting jobs cannot lock out the running ones.
         let is_from_holder = matches!(
             operation,
@@ -352,21 +359,22 @@ impl RequestHandler {
         if *request_count > RESERVATION_REQUESTS_MAX {
             return Reply::Refused("too many reservation requests per second".to_owned());
         }
+
         self.reservations.call_core_thread(client, operation)
     }
 
     /// Accepts facts from a helper. Root and the daemon's user may submit any; the facts.d user only custom facts and
     /// checks.
     fn handle_submitted_facts(&mut self, user: UserId, facts: OptionalFacts) -> Reply {
-        let fact_programs_source = [FactSource::Programs]
-            .into_iter()
-            .find(|source| facts.iter().any(|(number, _)| permitted_fact_kind(*source, number).is_some()));
-        let source = fact_programs_source.unwrap_or(FactSource::Sensor);
+        let is_from_programs =
+            facts.iter().any(|(number, _)| permitted_fact_kind(FactSource::Programs, number).is_some());
+        let source = if is_from_programs { FactSource::Programs } else { FactSource::Sensor };
         let is_allowed = [self.info.daemon_user, UserId(0)].contains(&user)
-            || fact_programs_source.is_some() && self.info.fact_program_user == Some(user);
+            || is_from_programs && self.info.fact_program_user == Some(user);
         if !is_allowed {
             return Reply::Refused("only this host's own sensors may submit metrics".to_owned());
         }
+
         // An empty message does not identify its helper.
         if facts.iter().len() > 0 {
             if source == FactSource::Sensor {
@@ -393,6 +401,7 @@ impl RequestHandler {
                 "only root, the daemon's own user and group peermon-admin may drain or undrain this host".to_owned(),
             );
         }
+
         let drain_record = order.map(DrainRecord::new);
         let write_result = drain::write(&self.info.drain_path, drain_record.as_ref());
         let _ = self.core_commands.send(CoreCommand::DrainChanged(drain_record));
@@ -405,7 +414,8 @@ impl RequestHandler {
     fn status(&mut self, now: Timestamp) -> DaemonStatus {
         let snapshot = self.snapshots.current();
         let Snapshot { summary, traffic, .. } = snapshot;
-        let local_row = snapshot.row(snapshot.local_id).filter(|_| snapshot.no_address_reason.is_none());
+        let local_row = if snapshot.no_address_reason.is_none() { snapshot.row(snapshot.local_id) } else { None };
+
         DaemonStatus {
             name: local_row.map_or_else(|| self.info.name.clone(), |row| row.card.name.clone()),
             software: env!("CARGO_PKG_VERSION").into(),
@@ -446,6 +456,7 @@ impl RequestHandler {
         let snapshot = self.snapshots.run_connectivity_test()?;
         let NetworkDiagnostics { connectivity_test, gossip_intervals_in_use: intervals } =
             snapshot.network_diagnostics.clone().ok_or(CoreThreadBusyError)?;
+
         let to_peer_finding = |(id, reach): (NodeId, Reachability)| {
             let metadata = &snapshot.row(id)?.card;
             Some(PeerFinding { name: metadata.name.clone(), address: metadata.endpoint.address, reach })
@@ -460,6 +471,7 @@ impl RequestHandler {
             overridden_properties: configured_properties,
         } = ConfigFilesInUse::clone(&snapshot.config_files);
         let seeds = self.shared.seeds().iter().map(|line| diagnose_seed(line, &connectivity_test)).collect();
+
         Ok(Checkup {
             private,
             settings,

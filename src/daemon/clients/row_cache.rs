@@ -28,7 +28,8 @@ struct CachedRow {
 impl CachedRow {
     fn new(row: &Arc<Row>) -> Self {
         let host = facts::host_view_from_row(row, row.introduced);
-        let (cores, uptime_seconds) = (host.cores, host.uptime_seconds);
+        let cores = host.cores;
+        let uptime_seconds = host.uptime_seconds;
         let recently_placed_jobs = row.quick.as_ref().map(PlacedJobs::from_report).unwrap_or_default();
         Self { row: Arc::clone(row), cores, uptime_seconds, encoded: EncodedRow::new(&host), recently_placed_jobs }
     }
@@ -40,8 +41,12 @@ impl RowCache {
         if self.0.iter().map(|host| host.row.card.id).eq(rows.iter().map(|row| row.card.id)) {
             // Same hosts: update in place, which saves a megabyte for 10,000 hosts.
             let changed_rows = self.0.iter_mut().zip(rows).filter(|(host, row)| !Arc::ptr_eq(&host.row, row));
-            return changed_rows.for_each(|(host, row)| *host = CachedRow::new(row));
+            for (host, row) in changed_rows {
+                *host = CachedRow::new(row);
+            }
+            return;
         }
+
         let mut old_rows = std::mem::take(&mut self.0).into_iter().peekable();
         let updated_rows = rows.iter().map(|row| {
             while old_rows.next_if(|old| old.row.card.id < row.card.id).is_some() {}
@@ -50,7 +55,7 @@ impl RowCache {
         self.0 = updated_rows.collect();
     }
 
-    /// Pending jobs per host, as advertised by peers other than `own`.
+    /// Pending jobs per host, as advertised by hosts other than `local_id`.
     pub fn remote_pending_jobs(&self, now: Timestamp, local_id: NodeId) -> BTreeMap<NodeId, f64> {
         let mut jobs_by_host = BTreeMap::new();
         for host in self.0.iter().filter(|host| !host.recently_placed_jobs.is_empty() && host.row.card.id != local_id) {

@@ -120,6 +120,7 @@ impl SnapshotReader {
             Ok(()) => self.requests.waker.wake(),
             Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => return Err(CoreThreadBusyError),
         }
+
         let deadline = requested_at.after(REPLY_TIMEOUT);
         loop {
             self.latest = self.replies.recv_timeout(deadline.since(clock::now())).map_err(|_| CoreThreadBusyError)?;

@@ -57,6 +57,7 @@ impl Log {
             .with_ansi(false)
             .log_internal_errors(false)
             .with_writer(log.clone());
+
         // Fails only if a test starts two daemons in one process; the first subscriber stays.
         let _ = match style {
             LogStyle::Timestamped => subscriber.try_init(),
@@ -127,7 +128,7 @@ fn journal_priority_prefix(level: Level) -> &'static str {
     }
 }
 
-/// Logs a membership event. `allows` applies the rate limit to a line of the given length.
+/// Logs a membership event. `rate_limit_allows` decides whether a line of the given length may be logged.
 pub(super) fn log_event(event: &Event, rate_limit_allows: impl FnOnce(usize) -> bool) {
     let line = match event {
         Event::Joined { name, address } => format!("joined: {name} ({address})"),
@@ -147,6 +148,7 @@ pub(super) fn log_event(event: &Event, rate_limit_allows: impl FnOnce(usize) -> 
             );
         }
     };
+
     if rate_limit_allows(line.len()) {
         info!("{line}");
     }
@@ -179,6 +181,7 @@ impl RejectedDatagramLogger {
                 parts.push(format!("{new_rejection_count} {}{sender_suffix}", current.reason));
             }
         }
+
         if !parts.is_empty() {
             info!("rejected datagrams in the last minute: {}", parts.join(", "));
         }

@@ -73,7 +73,8 @@ impl LogQueue {
     /// Starts the writer on stderr. Writes in progress are registered in `stalls`.
     pub fn start(stalls: &StallTracker) -> io::Result<Self> {
         let queue = Self(Arc::default());
-        let (shared, stalls) = (Arc::clone(&queue.0), stalls.clone());
+        let shared = Arc::clone(&queue.0);
+        let stalls = stalls.clone();
         thread::Builder::new().name("log".to_owned()).spawn(move || writer_loop(&shared, &stalls))?;
         Ok(queue)
     }
@@ -86,6 +87,7 @@ impl LogQueue {
             queued.unreported_drops += 1;
             return;
         }
+
         queued.bytes += line.len();
         queued.items.push_back(LogItem::Line(line));
         self.0.changed.notify_all();
@@ -147,6 +149,7 @@ fn writer_loop(shared: &LogQueueState, stalls: &StallTracker) {
                 target.write(line).is_ok()
             }
         };
+
         let dropped = shared.record_write_result(&item, is_written);
         if let LogItem::Redirect(file) = item {
             description = format!("writing the log to {}", file.path.display()).into();

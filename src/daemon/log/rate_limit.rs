@@ -20,13 +20,15 @@ pub(crate) struct LogRateLimiter {
 impl LogRateLimiter {
     /// Whether a line of this length may be logged. Suppressed lines are counted.
     pub fn try_admit_line(&mut self, line_len: usize) -> bool {
-        let (lines, bytes) = (self.lines + 1, self.bytes + LINE_PREFIX_LEN + line_len);
+        let lines = self.lines + 1;
+        let bytes = self.bytes + LINE_PREFIX_LEN + line_len;
         // The first line is allowed at any length.
         if lines > LINES_PER_MINUTE_MAX || bytes > BYTES_PER_MINUTE_MAX && self.lines > 0 {
             self.suppressed_lines += 1;
             return false;
         }
-        (self.lines, self.bytes) = (lines, bytes);
+        self.lines = lines;
+        self.bytes = bytes;
         true
     }
 

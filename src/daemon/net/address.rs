@@ -123,6 +123,7 @@ impl AddressTracker {
         };
         let state = AdvertisingState::WaitingForAddress(AdvertiseError::NoNetwork);
         let interval = settings.interval.get();
+
         let mut tracker = Self {
             preference,
             interval,
@@ -136,6 +137,7 @@ impl AddressTracker {
             scan_throttle: InterfaceScanThrottle::default(),
             cached_metadata_capacity: None,
         };
+
         match tracker.choose_addresses(&[]) {
             Ok(chosen_addresses) => {
                 tracker.identity = tracker.identity_with_addresses(chosen_addresses)?;
@@ -178,7 +180,9 @@ impl AddressTracker {
 
     /// Warns if the configured address or interface is unavailable.
     pub fn warn_if_no_address(&self) {
-        if let Some(error) = self.no_address_reason().filter(|_| self.preference != AddressPreference::Any) {
+        if self.preference != AddressPreference::Any
+            && let Some(error) = self.no_address_reason()
+        {
             warn!("waiting for an address before joining the network: {error}");
         }
     }
@@ -229,11 +233,12 @@ impl AddressTracker {
 
     /// Bytes of host metadata that remain for facts.
     pub fn metadata_bytes_available(&mut self) -> usize {
-        if let Some((_, capacity)) =
-            self.cached_metadata_capacity.as_ref().filter(|(identity, _)| *identity == self.identity)
+        if let Some((identity, capacity)) = &self.cached_metadata_capacity
+            && *identity == self.identity
         {
             return *capacity;
         }
+
         let mut identity = self.identity.clone();
         if identity.endpoint.address == UNSPECIFIED_ADDRESS {
             // Assume the longest kind of address.
@@ -286,6 +291,7 @@ impl AddressTracker {
         ) {
             return None;
         }
+
         let has_switched_family = self.abandon_unresponsive_family(now, activity);
         if has_switched_family {
             self.scan_throttle.invalidate();
@@ -293,12 +299,14 @@ impl AddressTracker {
         if !self.scan_throttle.needs_scan(now, &activity.known_peers) {
             return None;
         }
+
         let chosen_addresses = match self.choose_addresses(&activity.known_peers) {
             Ok(chosen_addresses) => chosen_addresses,
             Err(error) => return self.handle_missing_address(uptime, error),
         };
         self.is_address_lost = false;
         let identity = self.identity_with_addresses(chosen_addresses).ok()?;
+
         let is_identity_unchanged = identity == self.identity;
         let is_change_confirmed = match self.state {
             // The network was already up; only name resolution was missing.
@@ -319,6 +327,7 @@ impl AddressTracker {
             self.unconfirmed_identity = Some(identity);
             return None;
         }
+
         self.unconfirmed_identity = None;
         if self.no_address_reason().is_some() || identity.endpoint != self.identity.endpoint {
             self.state = AdvertisingState::AdvertisedSince(now);
@@ -337,6 +346,7 @@ impl AddressTracker {
                 return None;
             }
         }
+
         let address = self.placeholder_address(uptime);
         if address == self.identity.endpoint.address {
             return None;
@@ -350,9 +360,10 @@ impl AddressTracker {
         if addresses::has_only_loopback() {
             return Ipv4Addr::LOCALHOST.into();
         }
-        let sole_address = addresses::sole_usable_address()
-            .filter(|_| self.seeds.has_unresolved_names && uptime >= SEED_RESOLVE_TIMEOUT);
-        sole_address.unwrap_or(UNSPECIFIED_ADDRESS)
+        match addresses::sole_usable_address() {
+            Some(address) if self.seeds.has_unresolved_names && uptime >= SEED_RESOLVE_TIMEOUT => address,
+            Some(_) | None => UNSPECIFIED_ADDRESS,
+        }
     }
 
     fn choose_addresses(&self, known_peers: &[SocketAddr]) -> Result<AdvertisedAddresses, AdvertiseError> {
@@ -387,11 +398,13 @@ impl AddressTracker {
             Family::V4 => Family::V6,
             Family::V6 => Family::V4,
         };
+
         let timeout_after_first_reply = (self.interval * NO_REPLY_TIMEOUT_IN_INTERVALS).max(NO_REPLY_TIMEOUT_MIN);
         let (last_reply, timeout) = match activity.last_received(family) {
             Some(last_reply) if last_reply >= since => (last_reply, timeout_after_first_reply),
             Some(_) | None => (since, FIRST_REPLY_TIMEOUT),
         };
+
         let is_other_family_responsive = activity
             .last_received(other_family)
             .is_some_and(|reply_time| reply_time > last_reply && now.since(reply_time) <= timeout);

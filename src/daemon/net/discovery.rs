@@ -31,6 +31,7 @@ pub(crate) fn discover_peers(port: u16) -> Vec<SocketAddr> {
     if !resolved_addresses.is_empty() {
         return resolved_addresses;
     }
+
     let resolvers = fs::read_to_string(RESOLV_CONF).map(|text| Resolvers::parse(&text)).unwrap_or_default();
     let srv_targets = resolvers.lookup_srv(SRV_SERVICE, entropy::random_u64() as u16);
     srv_targets.iter().flat_map(|(host, port)| resolve(host, *port)).take(ADDRESSES_MAX).collect()

@@ -87,9 +87,11 @@ impl JobListService {
         JobListingRequest { viewer, reply }: JobListingRequest,
         users: &mut LocalUserContext<'_>,
     ) {
-        let (now, number) = (clock::now(), entropy::random_u64());
+        let now = clock::now();
+        let number = entropy::random_u64();
         let mut collected_jobs = CollectedJobs { local: None, peers: Vec::new(), older_hosts: Vec::new() };
         let mut queried_hosts = Vec::new();
+
         for row in membership.node().host_table_rows(now, &[]) {
             let host = host_view_from_row(&row, now);
             if host.id == membership.node().id() {
@@ -98,7 +100,9 @@ impl JobListService {
             } else if viewer.scope == JobScope::OwnGpus && !Gpus::has_unidentified_user(&host) {
                 continue;
             } else if SchedulingPolicy::from_host(&host).is_none() {
-                collected_jobs.older_hosts.extend(host.state.is_available().then_some(host.name));
+                if host.state.is_available() {
+                    collected_jobs.older_hosts.push(host.name);
+                }
             } else if host.state.is_available() {
                 queried_hosts.push((host.id, host.name));
             } else {
@@ -106,6 +110,7 @@ impl JobListService {
             }
         }
         collected_jobs.older_hosts.sort();
+
         self.endpoint.start_query(now, number, viewer, queried_hosts.iter().map(|(id, _)| *id).collect());
         self.listings.insert(number, PendingListing { reply, collected_jobs, queried_hosts });
     }
@@ -116,6 +121,7 @@ impl JobListService {
         if transport.job_list_messages.is_empty() && self.deadline().is_none_or(|deadline| deadline > now) {
             return;
         }
+
         let membership = &mut transport.membership;
         for (host, message) in std::mem::take(&mut transport.job_list_messages) {
             verify_peer_for_large_reply(now, membership, host, &message);
@@ -125,11 +131,13 @@ impl JobListService {
                 membership.send(Destination::Member(host), Message::JobList(reply));
             }
         }
+
         let (requests, ended_queries) = self.endpoint.poll(clock::now());
         for (host, request) in requests {
             membership.send(Destination::Member(host), Message::JobList(request));
         }
         transport.run_membership_actions();
+
         for (number, snapshots) in ended_queries {
             if let Some(listing) = self.listings.remove(&number) {
                 listing.finish(snapshots);
@@ -164,7 +172,8 @@ fn snapshot_local_jobs(
     query: u64,
     users: &mut LocalUserContext<'_>,
 ) -> (HostJobs, usize) {
-    let (node, reservations) = (membership.node(), membership.reservations());
+    let node = membership.node();
+    let reservations = membership.reservations();
     let ledger = &reservations.ledger;
     let mut jobs: Vec<LocalJob<'_>> = ledger.held_jobs().map(|held| running_to_local_job(now, held, viewer)).collect();
     let mut unreserved_gpu_users = Vec::new();
@@ -173,6 +182,7 @@ fn snapshot_local_jobs(
     } else {
         jobs.extend(reservations.queue.waiting_jobs(now).map(waiting_to_local_job));
     }
+
     let gpu_holders = ledger.held_jobs().filter_map(|held| Some((user_shown_to_viewer(&held, viewer)?, held.gpu_mask)));
     let job_count = jobs.len();
     let local_jobs = LocalJobs {

@@ -33,7 +33,7 @@ impl SentDatagrams {
         self.0.push_back((now, destination, *prefix));
     }
 
-    /// Whether `quoted` matches a datagram recently sent to `destination`.
+    /// Whether `icmp_quoted_bytes` match a datagram recently sent to `destination`.
     pub fn contains(&self, now: Timestamp, destination: SocketAddr, icmp_quoted_bytes: &[u8]) -> bool {
         let Some(icmp_quoted_bytes) = icmp_quoted_bytes.first_chunk::<COMPARED_PREFIX_BYTES>() else { return false };
         let recent = self.0.iter().rev().take_while(|(sent_at, ..)| now.since(*sent_at) <= SENT_DATAGRAM_RETENTION);

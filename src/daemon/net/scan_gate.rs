@@ -34,8 +34,9 @@ impl InterfaceScanThrottle {
         } else {
             NetworkChangeMonitor::subscribe().map_err(|error| format!("cannot use AF_NETLINK: {error}"))
         };
-        let change_monitor =
-            change_monitor.inspect_err(|error| info!("polling for address changes, which uses more CPU: {error}"));
+        if let Err(error) = &change_monitor {
+            info!("polling for address changes, which uses more CPU: {error}");
+        }
         Self { change_monitor: change_monitor.ok(), ..Self::default() }
     }
 
@@ -52,7 +53,8 @@ impl InterfaceScanThrottle {
 
     /// Records a scan that found the advertised addresses unchanged.
     pub fn record_unchanged_scan(&mut self, now: Timestamp) {
-        (self.unchanged_scan_count, self.last_scan_time) = (self.unchanged_scan_count.saturating_add(1), now);
+        self.unchanged_scan_count = self.unchanged_scan_count.saturating_add(1);
+        self.last_scan_time = now;
     }
 
     /// Requests scans, because another input of the choice changed.

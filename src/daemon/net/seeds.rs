@@ -111,6 +111,7 @@ pub(crate) fn resolver_loop(
     let mut retry_delay = RETRY_DELAY_MIN;
     let mut had_unresolved_names = false;
     let mut last_sent_seeds = None;
+
     let mut publish_seeds = |seed_entries: &[ResolvedSeedEntry], force: bool| {
         let seeds = local.remote_seeds(seed_entries);
         on_seeds_resolved(seed_entries.to_vec());
@@ -120,6 +121,7 @@ pub(crate) fn resolver_loop(
     };
     let unresolved_entry =
         |host: &HostAddress| local.resolved_entry(host, ip_literal_seeds(std::slice::from_ref(host)).addresses);
+
     let mut seed_entries: Vec<ResolvedSeedEntry> = Vec::new();
     let mut is_new_seed_list = true;
     loop {
@@ -130,6 +132,7 @@ pub(crate) fn resolver_loop(
                 return;
             }
         }
+
         let mut is_core_thread_running = true;
         resolve_seed_names(&seed_hosts, |batch| {
             for (index, addresses) in batch {
@@ -140,10 +143,13 @@ pub(crate) fn resolver_loop(
             }
             is_core_thread_running &= publish_seeds(&seed_entries, false);
         });
+
         let needs_discovery = is_discovery_enabled && seed_hosts.is_empty();
         if needs_discovery && has_no_peer_contact() {
             let discovered_peers = discovery::discover_peers(local.port);
-            if let Some(host) = discovery::discovery_seed_host(local.port).filter(|_| !discovered_peers.is_empty()) {
+            if !discovered_peers.is_empty()
+                && let Some(host) = discovery::discovery_seed_host(local.port)
+            {
                 seed_entries = vec![local.resolved_entry(&host, discovered_peers)];
                 is_core_thread_running &= publish_seeds(&seed_entries, false);
             }
@@ -151,11 +157,13 @@ pub(crate) fn resolver_loop(
         if !is_core_thread_running {
             return;
         }
+
         let has_unresolved_seeds = seed_entries.iter().any(|resolved_entry| resolved_entry.addresses.is_empty());
         if has_unresolved_seeds && !had_unresolved_names {
             info!("some seed host names do not resolve yet; retrying");
         }
         had_unresolved_names = has_unresolved_seeds;
+
         let has_names_to_resolve =
             needs_discovery || seed_hosts.iter().any(|host| matches!(host, HostAddress::Name(..)));
         let should_retry = has_unresolved_seeds || has_no_peer_contact();
@@ -165,13 +173,16 @@ pub(crate) fn resolver_loop(
             (false, _) => Duration::MAX,
         };
         retry_delay = if should_retry { (retry_delay + retry_delay / 4).min(RETRY_DELAY_MAX) } else { RETRY_DELAY_MIN };
+
         let recv_result = match delay {
             Duration::MAX => requests.recv().map_err(|_| RecvTimeoutError::Disconnected),
             delay => requests.recv_timeout(delay),
         };
         match recv_result {
             Ok(ResolverRequest::SetSeeds(list)) => {
-                (seed_hosts, retry_delay, is_new_seed_list) = (list, RETRY_DELAY_MIN, true);
+                seed_hosts = list;
+                retry_delay = RETRY_DELAY_MIN;
+                is_new_seed_list = true;
             }
             Ok(ResolverRequest::ResolveNow) => retry_delay = RETRY_DELAY_MIN,
             Err(RecvTimeoutError::Timeout) => {}
@@ -187,8 +198,14 @@ pub fn resolve_with_timeout(seed_hosts: Vec<HostAddress>, timeout: Duration) -> 
     let (results, receiver) = channel::unbounded();
     let mut unresolved_count = seed_hosts.iter().filter(|host| matches!(host, HostAddress::Name(..))).count();
     if is_unresolved {
-        thread::spawn(move || resolve_seed_names(&seed_hosts, |batch| drop(results.send(batch.to_vec()))));
+        thread::spawn(move || {
+            resolve_seed_names(&seed_hosts, |batch| {
+                // The caller may have timed out.
+                let _ = results.send(batch.to_vec());
+            });
+        });
     }
+
     let deadline = clock::now().after(timeout);
     while unresolved_count > 0
         && let Ok(batch) = receiver.recv_timeout(deadline.since(clock::now()))
@@ -210,6 +227,7 @@ fn resolve_seed_names(seed_hosts: &[HostAddress], mut on_batch: impl FnMut(&[(us
             HostAddress::Name(name, port) => Some((index, name, *port)),
         })
         .collect();
+
     let next_index = AtomicUsize::new(0);
     let (results, receiver) = channel::unbounded();
     let worker = |results: Sender<(usize, Vec<SocketAddr>)>| {
@@ -218,16 +236,22 @@ fn resolve_seed_names(seed_hosts: &[HostAddress], mut on_batch: impl FnMut(&[(us
             let _ = results.send((*index, resolve_name(name, *port)));
         }
     };
+
     thread::scope(|scope| {
         let worker = &worker;
         let spawn_worker =
             |results| thread::Builder::new().name("look-up".into()).spawn_scoped(scope, move || worker(results));
-        let worker_count =
-            (0..CONCURRENT_LOOKUPS_MAX.min(names.len())).filter(|_| spawn_worker(results.clone()).is_ok()).count();
+        let mut worker_count = 0;
+        for _ in 0..CONCURRENT_LOOKUPS_MAX.min(names.len()) {
+            if spawn_worker(results.clone()).is_ok() {
+                worker_count += 1;
+            }
+        }
         match worker_count {
             0 => worker(results),
             _ => drop(results),
         }
+
         let mut batch = Vec::new();
         let mut last_batch_time = clock::now();
         loop {

@@ -115,11 +115,10 @@ impl Transport {
             SocketEvent::Datagram { from, to, queue_delay: lag, bytes } => {
                 self.traffic.datagrams_in += 1;
                 self.traffic.bytes_in += bytes.len() as u64;
+
                 let now = clock::now();
-                match (
-                    self.membership.receive_datagram(now, from, to, lag, bytes),
-                    self.membership.is_messaging_disabled(),
-                ) {
+                let outcome = self.membership.receive_datagram(now, from, to, lag, bytes);
+                match (outcome, self.membership.is_messaging_disabled()) {
                     // The route back to this peer reveals a usable local address.
                     (ReceiveOutcome::Accepted | ReceiveOutcome::Hello, true) => {
                         self.is_address_scan_due |= self.first_peer_address.replace(from).is_none();
@@ -145,8 +144,10 @@ impl Transport {
         while let Some(action) = self.membership.poll(clock::now()) {
             match action {
                 IoAction::Transmission(transmit) => self.transmit(&transmit),
-                // If the queue is full, the requester retries.
-                IoAction::Backfill(sender, message) => drop(self.history_message_sender.try_send((sender, message))),
+                IoAction::Backfill(sender, message) => {
+                    // If the queue is full, the requester retries.
+                    let _ = self.history_message_sender.try_send((sender, message));
+                }
                 IoAction::JobList(sender, message) => self.job_list_messages.push((sender, message)),
                 IoAction::SampleMetrics => self.is_sample_due = true,
                 IoAction::GenerateSession => {

@@ -29,6 +29,7 @@ impl UserNameCache {
             // Start afresh: with one eviction at a time, two active users could keep displacing each other.
             self.0.clear();
         }
+
         let (_, name) = self.0.entry(uid).or_insert_with(|| {
             let name = Arc::new(OnceLock::new());
             let result = Arc::clone(&name);

@@ -34,11 +34,13 @@ impl HealthState {
             *self = Self::default();
             return;
         };
+
         let since = *self.failing_since.get_or_insert(now);
         let has_drain_delay_elapsed = now.since(since) >= (interval * DRAIN_DELAY_IN_INTERVALS).max(DRAIN_DELAY_MIN);
         if self.drained_since.is_none() && has_drain_delay_elapsed && is_drain_allowed() {
             self.drained_since = Some(now);
         }
+
         let Some(drained_since) = self.drained_since else { return };
         HealthCheckResult { level: HealthCheckLevel::Drained, ..result.clone() }.add_to_facts(facts);
         // The reason of a manual drain takes precedence.

@@ -40,6 +40,7 @@ pub(crate) fn start(socket: &Path, helper: HelperProcessKind) -> io::Result<()> 
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()?;
+
     thread::Builder::new().name("helper".to_owned()).spawn(move || {
         // Held open as long as this process runs.
         let stdin = process.stdin.take();

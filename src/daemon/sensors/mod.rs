@@ -122,6 +122,7 @@ impl SamplingState {
         if !self.slots.iter().filter(|slot| slot.state == MetricReadState::Requested).all(is_nonblocking_slot) {
             return false;
         }
+
         let cx = ReadContext { now, mounts: &mounts, open_file_limit: &shared.open_file_limit, may_block: false };
         for slot in &mut self.slots {
             if let (MetricReadState::Requested, Some(probe)) = (slot.state, &mut slot.probe) {
@@ -159,7 +160,9 @@ impl Sensors {
             sampler_thread_count: 1,
             ..SamplingState::default()
         };
-        let (state, work_available) = (Mutex::new(state), Condvar::new());
+        let state = Mutex::new(state);
+        let work_available = Condvar::new();
+
         let can_keep_files_open =
             getrlimit(Resource::RLIMIT_NOFILE).is_ok_and(|(soft, _)| soft >= FILE_CACHING_RLIMIT_MIN);
         let open_file_limit = OpenFileLimit::new(if can_keep_files_open { CACHED_OPEN_FILES_MAX } else { 0 });
@@ -172,6 +175,7 @@ impl Sensors {
             state,
             work_available,
         });
+
         let now = clock::now();
         let mut sensors =
             Self { shared, pending_sample: None, initial_sample: None, started_at: now, previous_request_time: now };
@@ -189,9 +193,10 @@ impl Sensors {
         self.initial_sample.take()
     }
 
-    /// Requests every metric that is due. Call [`Self::take`] next, because the sample may be complete at once.
+    /// Requests every metric that is due. Call [`Self::take_sample`] next, because the sample may be complete at once.
     pub fn request_sample(&mut self) {
-        let (mut state, now) = (self.shared.lock_state(), clock::now());
+        let mut state = self.shared.lock_state();
+        let now = clock::now();
         let previous_request_time = std::mem::replace(&mut self.previous_request_time, now);
         let [previous_elapsed, elapsed] =
             [previous_request_time, now].map(|time| time.since(self.started_at).as_secs());
@@ -199,10 +204,12 @@ impl Sensors {
             0 => true,
             period => previous_elapsed / period != elapsed / period,
         });
+
         if state.read_nonblocking_probes(&self.shared, now) && state.all_reads_done_or_stalled(now) {
             self.pending_sample = Some((now, false));
             return;
         }
+
         state.request_mount_table_read();
         state.is_core_awaiting_sample = true;
         drop(state);
@@ -237,6 +244,7 @@ impl Sensors {
         if !state.all_reads_done_or_stalled(now) && deadline > now {
             return None;
         }
+
         if !state.all_reads_done_or_stalled(now) && !has_replacement_thread {
             self.pending_sample = Some((now.after(REPLACEMENT_SAMPLER_TIMEOUT), true));
             state.request_mount_table_read();
@@ -246,6 +254,7 @@ impl Sensors {
             }
             return None;
         }
+
         self.pending_sample = None;
         let mut metric_readings = Cow::Borrowed(&state.metric_readings);
         for (slot, metric) in state.slots.iter().zip(&self.shared.metrics) {
@@ -266,32 +275,38 @@ fn spawn_sampler_thread(shared: &Arc<SharedSamplerContext>) -> std::io::Result<(
 fn sampler_loop(shared: &SharedSamplerContext) {
     let describe = |metric: &Metric| -> Arc<str> { format!("reading {}", metric.source_name(&shared.machine)).into() };
     let descriptions: Vec<Arc<str>> = shared.metrics.iter().map(describe).collect();
+
     let mut state = shared.lock_state();
     loop {
         let Some(index) = state.slots.iter().position(|slot| slot.state == MetricReadState::Requested) else {
             state = shared.work_available.wait(state).expect("a panic ends the process");
             continue;
         };
+
         let start = clock::now();
         state.slots[index].state = MetricReadState::Running(start);
         let mut probe = state.slots[index].probe.take().expect("a requested metric is not being read");
         let mounts = state.metric_readings.mounts().clone();
         drop(state);
+
         let stall_guard = shared.stalls.track_call(&descriptions[index]);
         let cx = ReadContext { now: start, mounts: &mounts, open_file_limit: &shared.open_file_limit, may_block: true };
         let value = probe.read(&shared.machine, &cx);
         drop(stall_guard);
+
         let now = clock::now();
         let has_stalled = now.since(start) >= STALL_THRESHOLD;
         if has_stalled {
             warn!("{} took {:.1} s", descriptions[index], now.since(start).as_secs_f64());
         }
+
         state = shared.lock_state();
         state.metric_readings.update(now, value);
         state.slots[index] = MetricSlot { state: MetricReadState::Idle, probe: Some(probe) };
         if !has_stalled && *state.metric_readings.mounts() != mounts {
             state.request_due_metrics(|_| false);
         }
+
         if state.all_reads_done_or_stalled(now) && std::mem::take(&mut state.is_core_awaiting_sample) {
             // The core takes the lock as soon as it wakes.
             drop(state);

@@ -19,7 +19,7 @@ const STARTUP_GRACE_PERIOD: Duration = Duration::from_secs(8);
 
 #[derive(Debug)]
 pub(crate) struct SshdCheck {
-    /// An empty file that exists once sshd has been seen, so that one that fails at boot is missed too.
+    /// An empty file that exists once sshd has been seen, so that a failure of sshd at boot is detected too.
     marker_path: PathBuf,
     has_seen_sshd: bool,
     /// `None` once sshd has started.
@@ -67,6 +67,7 @@ impl SshdCheck {
         if std::mem::replace(&mut self.has_seen_sshd, true) {
             return;
         }
+
         let path = self.marker_path.clone();
         let write_marker = move || {
             if let Err(error) = atomic_file::create_parent_dirs(&path).and_then(|()| std::fs::write(&path, "")) {

@@ -67,7 +67,7 @@ impl Level {
 struct Trouble {
     began_at: Timestamp,
     last_seen_at: Timestamp,
-    /// `None` until the trouble has lasted long enough. It has no readings, because each change is broadcast.
+    /// `None` until the trouble has lasted long enough. Its message omits the readings, because each change is broadcast.
     warning: Option<HealthCheckResult>,
 }
 

@@ -67,12 +67,18 @@ fn load(path: &Path) -> io::Result<Option<DrainRecord>> {
 /// Saves the drain atomically, or removes the file if there is none.
 pub(crate) fn write(path: &Path, record: Option<&DrainRecord>) -> io::Result<()> {
     let text = record.map(|record| serde_json::to_string(record).expect("strings and numbers serialise"));
-    let (target, (sender, result_receiver)) = (path.to_owned(), channel::unbounded());
-    thread::Builder::new()
-        .name("drain".to_owned())
-        .spawn(move || drop(sender.send(replace_or_remove_file(&target, text))))?;
+    let target = path.to_owned();
+    let (sender, result_receiver) = channel::unbounded();
+    thread::Builder::new().name("drain".to_owned()).spawn(move || {
+        // The caller may have timed out.
+        let _ = sender.send(replace_or_remove_file(&target, text));
+    })?;
+
     let result = result_receiver.recv_timeout(WRITE_TIMEOUT).unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-    result.inspect_err(|error| warn!("cannot save the drain state to {}: {error}", path.display()))
+    if let Err(error) = &result {
+        warn!("cannot save the drain state to {}: {error}", path.display());
+    }
+    result
 }
 
 fn replace_or_remove_file(path: &Path, text: Option<String>) -> io::Result<()> {

@@ -60,8 +60,10 @@ impl HistoryStore {
             Ok(history) => (history, true),
             Err(error) => {
                 warn!("cannot restore history from {}: {error}", path.display());
-                let rename_result = super::rename_unreadable_file(&path)
-                    .inspect_err(|error| warn!("history will not be saved: cannot move {}: {error}", path.display()));
+                let rename_result = super::rename_unreadable_file(&path);
+                if let Err(error) = &rename_result {
+                    warn!("history will not be saved: cannot move {}: {error}", path.display());
+                }
                 (new_history(), rename_result.is_ok())
             }
         };
@@ -77,12 +79,14 @@ impl HistoryStore {
         let Ok(HistorySample { taken_at, local_id, silence, is_isolated, rows }) = self.samples.try_recv() else {
             return Vec::new();
         };
+
         self.history.set_contact(Contact { local_id, silence, is_isolated });
         self.history.record_host_samples(taken_at, rows.iter().map(|row| facts::host_view_from_row(row, taken_at)));
         if now.since(self.last_save_time) >= SAVE_INTERVAL {
             self.last_save_time = now;
-            drop(self.save_in_background());
+            self.save_in_background();
         }
+
         let fresh_host_ids = rows.iter().filter(|row| row.state == HostState::Fresh).map(|row| row.card.id);
         self.handle_backfill_messages(now, local_id, || fresh_host_ids.filter(|id| *id != local_id).collect())
     }
@@ -94,14 +98,11 @@ impl HistoryStore {
         local_id: NodeId,
         live_peers: impl FnOnce() -> Vec<NodeId>,
     ) -> Vec<(NodeId, BackfillMessage)> {
-        let (mut outgoing, mut reply_count) = (Vec::new(), 0);
+        let mut outgoing = Vec::new();
+        let mut reply_count = 0;
         while let Ok((peer, message)) = self.backfill_receiver.try_recv() {
-            outgoing.extend(
-                self.history
-                    .handle_backfill_message(now, peer, &message, &mut reply_count)
-                    .into_iter()
-                    .map(|piece| (peer, piece)),
-            );
+            let replies = self.history.handle_backfill_message(now, peer, &message, &mut reply_count);
+            outgoing.extend(replies.into_iter().map(|piece| (peer, piece)));
         }
         outgoing.extend(self.history.next_backfill_request(now, local_id, live_peers));
         outgoing
@@ -122,7 +123,9 @@ impl HistoryStore {
     fn save_in_background(&self) -> Receiver<()> {
         let (sender, done) = channel::unbounded();
         let Some(path) = self.path.clone() else { return done };
-        let (wall_seconds, encoded_history) = (clock::wall_seconds(), self.history.save());
+
+        let wall_seconds = clock::wall_seconds();
+        let encoded_history = self.history.save();
         let task = move || {
             if let Err(error) =
                 save(&path, &HistoryFile { wall_seconds, past: encoded_history, machine_id: machine_id() })

@@ -21,6 +21,7 @@ fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
         }
         return Ok(None);
     }
+
     let file = fs::metadata(path)?;
     if !file.is_file() || file.len() > FILE_SIZE_MAX {
         return Err(io::Error::other(format!("not a regular file of at most {} MiB", FILE_SIZE_MAX >> 20)));

@@ -12,11 +12,13 @@ use crate::os::fs::atomic_file;
 
 /// If `dir` has no state for `client_port`, moves it there from the directory of this host's previous name.
 pub(crate) fn move_state_from_old_host_name(dir: &Path, client_port: u16) {
-    let (history, drain) = (format!("{client_port}.history"), format!("{client_port}.drained"));
+    let history = format!("{client_port}.history");
+    let drain = format!("{client_port}.drained");
     let has_state = |dir: &Path| dir.join(&history).exists() || dir.join(&drain).exists();
     if has_state(dir) {
         return;
     }
+
     let Some(Ok(siblings)) = dir.parent().map(fs::read_dir) else { return };
     let candidates: Vec<PathBuf> = siblings
         .flatten()
@@ -29,8 +31,10 @@ pub(crate) fn move_state_from_old_host_name(dir: &Path, client_port: u16) {
         [previous_dir] => previous_dir,
         _ => return warn!("not restoring history or drain: cannot tell which of {candidates:?} belongs to this host"),
     };
+
     for name in [&drain, &history].into_iter().filter(|name| previous_dir.join(name).exists()) {
-        let (from, to) = (previous_dir.join(name), dir.join(name));
+        let from = previous_dir.join(name);
+        let to = dir.join(name);
         match atomic_file::create_parent_dirs(&to).and_then(|()| fs::rename(&from, &to)) {
             Ok(()) => info!("the host name changed: moved {} to {}", from.display(), to.display()),
             Err(error) => warn!("cannot move {} to {}: {error}", from.display(), to.display()),
