@@ -40,6 +40,7 @@ impl CgroupLimits {
                 (a, b) => a.or(b),
             }
         }
+
         Self {
             cores: min_option(self.cores, other.cores),
             memory_kib: min_option(self.memory_kib, other.memory_kib),
@@ -86,6 +87,7 @@ impl Cgroups {
             self.configured_limits = limits.fold(CgroupLimits::default(), CgroupLimits::min_per_resource);
             self.limits_read_at = Some(cx.now);
         }
+
         let available = self.controllers.iter_mut().filter_map(|controller| controller.available_kib(cx));
         CgroupLimits { memory_available_kib: available.min(), ..self.configured_limits }
     }
@@ -98,6 +100,7 @@ impl Cgroups {
         if current == self.last_cgroup_and_mount_state {
             return;
         }
+
         self.last_cgroup_and_mount_state = current;
         self.controllers.clear();
         let (cgroup_membership, mounts) = &self.last_cgroup_and_mount_state;
@@ -139,6 +142,7 @@ impl CgroupHierarchy {
             "cgroup2" => CgroupVersion::V2,
             _ => return None,
         };
+
         // A controller is attached to one hierarchy only.
         let hierarchy_has_controller = |name: &&str| match version {
             CgroupVersion::V1 => mount.super_options.contains_key(*name),
@@ -147,12 +151,17 @@ impl CgroupHierarchy {
             }
         };
         let controllers = ["cpu", "cpuset", "memory"].into_iter().filter(hierarchy_has_controller).collect();
+
         let process_cgroup = process_cgroups.0.iter().find(|group| match version {
             CgroupVersion::V1 => group.controllers.iter().any(|name| mount.super_options.contains_key(name)),
             CgroupVersion::V2 => group.hierarchy == 0,
         })?;
         let process_cgroup_path = process_cgroup.pathname.strip_prefix(mount.root.trim_end_matches('/'))?;
-        (process_cgroup_path.is_empty() || process_cgroup_path.starts_with('/')).then(|| Self {
+        if !process_cgroup_path.is_empty() && !process_cgroup_path.starts_with('/') {
+            return None;
+        }
+
+        Some(Self {
             version,
             controllers,
             mount_point: mount.mount_point,
@@ -167,6 +176,7 @@ impl CgroupHierarchy {
         if slice == SystemdSlice::Host {
             cgroup_dirs.push(self.mount_point.join("user.slice"));
         }
+
         let mut parts = self.process_cgroup_path.split('/').skip(1);
         if let (SystemdSlice::User, Some(user_slice @ "user.slice"), Some(user)) = (slice, parts.next(), parts.next()) {
             let user_slice = self.mount_point.join(user_slice);
@@ -207,6 +217,7 @@ impl Controller {
             stat: file("memory.stat"),
             cache_stat_keys,
         };
+
         Some(match (version, name) {
             (CgroupVersion::V1, "cpu") => {
                 Self::CpuV1 { quota: file("cpu.cfs_quota_us"), period: file("cpu.cfs_period_us") }
@@ -266,8 +277,10 @@ impl Controller {
 }
 
 fn quota_to_cores(quota: u64, period: u64) -> Option<u32> {
-    let cores = (period > 0).then(|| quota.div_ceil(period))?;
-    u32::try_from(cores.max(1)).ok()
+    if period == 0 {
+        return None;
+    }
+    u32::try_from(quota.div_ceil(period).max(1)).ok()
 }
 
 /// Counts the CPUs in a list like `0-3,7`. `None` if the list is empty or invalid.

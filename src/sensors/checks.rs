@@ -123,13 +123,18 @@ impl DirCheck {
         let (outcome, timeout) = match self.pending_outcome.take() {
             Some(outcome) => (outcome, Duration::ZERO),
             None => {
-                let ((sender, outcome), path) = (channel::bounded(1), self.path.clone());
+                let (sender, outcome) = channel::bounded(1);
+                let path = self.path.clone();
                 thread::Builder::new()
-                    .spawn(move || drop(sender.send(check_disk_space(&path))))
+                    .spawn(move || {
+                        // The check may have been dropped while this thread was blocked.
+                        let _ = sender.send(check_disk_space(&path));
+                    })
                     .map_err(|error| format!("cannot start a thread: {error}"))?;
                 (outcome, CHECK_TIMEOUT)
             }
         };
+
         outcome.recv_timeout(timeout).unwrap_or_else(|_| {
             self.pending_outcome = Some(outcome);
             Err(format!("{} does not respond", self.path.display()))
@@ -157,7 +162,8 @@ fn check_read_only_root(mountinfo: &str) -> CheckOutcome {
 
 fn check_disk_space(path: &Path) -> CheckOutcome {
     let stats = stat_file_system(path)?;
-    let (free, total) = (stats.blocks_available(), stats.blocks());
+    let free = stats.blocks_available();
+    let total = stats.blocks();
     Ok((free * 100 < total * FREE_DISK_PERCENT_MIN).then(|| format!("{} is full", path.display())))
 }
 

@@ -32,10 +32,15 @@ impl HostCondition {
         let has_reboot_file = REBOOT_REQUIRED_FILES.iter().any(|file| machine.run.join(file).exists());
         let has_reboot_notifier = || REBOOT_NOTIFIERS.iter().any(|notifier| machine.usr_share.join(notifier).exists());
         let needs_reboot = if has_reboot_file { Some(true) } else { has_reboot_notifier().then_some(false) };
+
         // All CPUs of a package have the same counter. Only Intel CPUs have one.
         let counter_path = machine.sys.join("devices/system/cpu/cpu0/thermal_throttle/package_throttle_count");
-        let throttle_count =
-            fs::exists(&counter_path).unwrap_or(false).then(|| read(&counter_path)?.trim().parse().ok()).flatten();
+        let throttle_count = if fs::exists(&counter_path).unwrap_or(false) {
+            read(&counter_path).and_then(|text| text.trim().parse().ok())
+        } else {
+            None
+        };
+
         Self { needs_reboot, throttle_count, has_gpus: gpu::has_discrete_gpu(machine) }
     }
 }

@@ -67,6 +67,7 @@ impl LogicalCpuCounter {
             }
             Some(FileBackingKind::Fuse) => None,
         };
+
         let count = |file: &mut CachedFile, is_cpu: fn(&[u8]) -> bool| {
             file.fold_lines(cx, |count: &mut u32, line| *count += u32::from(is_cpu(line))).filter(|count| *count > 0)
         };
@@ -75,6 +76,7 @@ impl LogicalCpuCounter {
             .get_or_compute(version, || count(&mut self.cpuinfo, |line| line.starts_with(b"processor")))
             // `cpu0 …`, but not the total in `cpu …`.
             .or_else(|| count(&mut self.stat, |line| matches!(line, [b'c', b'p', b'u', b'0'..=b'9', ..])))?;
+
         let allowed_cpus = self.cpu_list_files.allowed_cpus(cx).and_then(|list| count_processors(&list));
         Some(cpu_count.min(allowed_cpus.unwrap_or(cpu_count)))
     }
@@ -109,6 +111,7 @@ fn count_cores(directory: &Path, allowed_cpus: Option<&str>) -> Option<u32> {
         |cpu: &u32| allowed_cpus.as_ref().is_none_or(|ranges| ranges.iter().any(|range| range.contains(cpu)));
     // Close the directory before opening its files, in case only one descriptor is free.
     let cpus: Vec<u32> = fs::read_dir(directory).ok()?.flatten().filter_map(cpu_number).filter(is_allowed).collect();
+
     let mut cores = BTreeSet::new();
     for cpu in cpus {
         match try_read(&directory.join(format!("cpu{cpu}/topology/thread_siblings_list"))) {

@@ -96,6 +96,7 @@ impl Metric {
         let tmp = machine.uses_real_proc.then(|| Self::FreeSpace(TMP_DIR_NAME.into(), "/tmp".into()));
         let root = machine.uses_real_proc.then(|| Self::FreeSpace(ROOT_DIR_NAME.into(), "/".into()));
         let dirs = dirs.into_iter().map(|(name, path)| Self::FreeSpace(name, path));
+
         // The load comes last, so that the thread that requested the sample is asleep and not counted as runnable.
         basic_metrics
             .into_iter()

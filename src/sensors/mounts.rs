@@ -52,21 +52,24 @@ impl MountWatcher {
             .file
             .open_file()
             .is_some_and(|file| poll(&mut [PollFd::new(file.as_fd(), PollFlags::POLLPRI)], PollTimeout::ZERO) == Ok(0));
-        if !is_current {
-            let is_regular_file = self.file.backing_kind() == Some(FileBackingKind::Regular);
-            let file_version = is_regular_file.then(|| FileVersion::read(self.file.path()).ok()?).flatten();
-            let append_relevant_mount = |lines: &mut Vec<u8>, line: &[u8]| {
-                if is_relevant_mount(line, machine) {
-                    lines.extend_from_slice(line);
-                }
-            };
-            let table = self.cache.get_or_compute(file_version, || {
-                self.file.fold_lines(cx, append_relevant_mount).map(Arc::new).map(MountTable)
-            });
-            // An equal table keeps its allocation, so that comparing with it stays a pointer comparison.
-            if let Some(table) = table.filter(|table| *table != self.table) {
-                self.table = table;
+        if is_current {
+            return self.table.clone();
+        }
+
+        let is_regular_file = self.file.backing_kind() == Some(FileBackingKind::Regular);
+        let file_version = if is_regular_file { FileVersion::read(self.file.path()).ok().flatten() } else { None };
+        let append_relevant_mount = |lines: &mut Vec<u8>, line: &[u8]| {
+            if is_relevant_mount(line, machine) {
+                lines.extend_from_slice(line);
             }
+        };
+        let table = self.cache.get_or_compute(file_version, || {
+            self.file.fold_lines(cx, append_relevant_mount).map(Arc::new).map(MountTable)
+        });
+
+        // An equal table keeps its allocation, so that comparing with it stays a pointer comparison.
+        if let Some(table) = table.filter(|table| *table != self.table) {
+            self.table = table;
         }
         self.table.clone()
     }

@@ -101,6 +101,7 @@ impl MetricProbe {
             Some(FileBackingKind::Kernel | FileBackingKind::Fuse) => period,
             Some(FileBackingKind::Regular) | None => Duration::ZERO,
         };
+
         match &self.reader {
             MetricReader::Load(_) | MetricReader::Memory(_) => Duration::ZERO,
             MetricReader::Limits(cgroups) if cgroups.has_memory_limit() => Duration::ZERO,
@@ -136,8 +137,10 @@ impl MetricProbe {
     /// Reads the metric.
     pub fn read(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) -> MetricValue {
         if !self.is_valid_for_mounts(cx.mounts) {
-            (self.reader, self.mounts) = (MetricReader::new(&self.metric, machine), cx.mounts.clone());
+            self.reader = MetricReader::new(&self.metric, machine);
+            self.mounts = cx.mounts.clone();
         }
+
         match &mut self.reader {
             MetricReader::Mounts(watch) => MetricValue::Mounts(watch.read(machine, cx)),
             MetricReader::Load(file) => {

@@ -121,6 +121,7 @@ impl Memory {
             let cache_sizes_kib = ["Buffers", "Cached"].into_iter().filter_map(field);
             Some(cache_sizes_kib.fold(free, u64::saturating_add))
         };
+
         Self {
             total_kib: field("MemTotal"),
             available_kib: field("MemAvailable").or_else(estimate_available_kib),

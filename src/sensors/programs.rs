@@ -118,10 +118,12 @@ impl FactProgram {
                 return Err(ProgramError::WritableByOthers(dir.to_owned()));
             }
         }
+
         let file = fs::OpenOptions::new().read(true).custom_flags(OFlag::O_NOFOLLOW.bits()).open(&path)?;
         if !is_trusted(&file.metadata()?) {
             return Err(ProgramError::WritableByOthers(path));
         }
+
         let interval = read_run_interval(&file);
         let warning = interval
             .is_none()
@@ -143,6 +145,7 @@ impl FactProgram {
         } else if !status.success() {
             return Err(ProgramError::Failed(status));
         }
+
         let text = String::from_utf8_lossy(&bytes);
         let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim));
         for (number, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
@@ -175,9 +178,12 @@ impl FactProgram {
             .spawn();
         fcntl(&self.file, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC)).map_err(io::Error::from)?;
         let mut child = child?;
+
         let output = read_with_timeout(&mut child, PROGRAM_TIMEOUT);
         // Kill any processes that it left behind.
-        let _ = i32::try_from(child.id()).map(|group| killpg(Pid::from_raw(group), Signal::SIGKILL));
+        if let Ok(group) = i32::try_from(child.id()) {
+            let _ = killpg(Pid::from_raw(group), Signal::SIGKILL);
+        }
         let status = child.wait()?;
         Ok((status, output.ok_or(ProgramError::TimedOut)?))
     }
@@ -193,6 +199,7 @@ fn read_with_timeout(child: &mut Child, timeout: Duration) -> Option<Vec<u8>> {
         let _ = sender.send(bytes);
     });
     let bytes = receiver.recv_timeout(timeout).ok()?;
+
     // It may keep running after it closes its output.
     let mut remaining = timeout;
     while child.try_wait().is_ok_and(|status| status.is_none()) {
@@ -213,6 +220,7 @@ fn read_run_interval(file: &File) -> Option<Duration> {
         Read::by_ref(&mut file).take(HEADER_BYTES_MAX).read_to_end(&mut file_header)?;
         io::Seek::rewind(&mut file)
     });
+
     let file_header = String::from_utf8_lossy(&file_header).into_owned();
     let mut comments = file_header.lines().filter_map(|line| line.strip_prefix('#')?.split_once(':'));
     let Some((_, text)) = comments.find(|(key, _)| key.trim().eq_ignore_ascii_case("every")) else {

@@ -98,7 +98,9 @@ impl Readings {
             MetricValue::Mounts(mounts) => self.mounts = mounts,
             MetricValue::Load(load, running) => {
                 self.load = load;
-                running.into_iter().for_each(|tasks| self.run_queue.push(now, tasks));
+                if let Some(tasks) = running {
+                    self.run_queue.push(now, tasks);
+                }
             }
             MetricValue::Memory(memory) => self.memory = memory,
             MetricValue::Cores(cores) => self.cores = cores,
@@ -127,18 +129,27 @@ impl Readings {
     /// Marks a metric as unknown because its read has stalled.
     pub fn mark_unknown(&mut self, metric: &Metric) {
         match metric {
-            Metric::Load => (self.load, self.run_queue) = (None, RunQueueSamples::default()),
+            Metric::Load => {
+                self.load = None;
+                self.run_queue = RunQueueSamples::default();
+            }
             Metric::Memory => self.memory = Memory::default(),
             Metric::Cores => self.cores = None,
             Metric::Topology => self.physical_cores = None,
             Metric::Uptime => self.uptime = None,
             Metric::Limits => self.limits = None,
-            Metric::Pressure => (self.pressure, self.io_waiting_percent) = (None, None),
+            Metric::Pressure => {
+                self.pressure = None;
+                self.io_waiting_percent = None;
+            }
             Metric::Activity => self.activity.clear_rates(),
             Metric::Users => self.users = None,
             // A drained host stays drained while its disk hangs, and the last known mounts remain in use.
             Metric::DrainFile | Metric::Mounts | Metric::Sshd => {}
-            Metric::Condition => (self.needs_reboot, self.throttle_tracker) = (None, ThermalThrottleTracker::default()),
+            Metric::Condition => {
+                self.needs_reboot = None;
+                self.throttle_tracker = ThermalThrottleTracker::default();
+            }
             Metric::FreeSpace(name, _) => {
                 self.free_space.insert(Arc::clone(name), None);
             }
@@ -163,9 +174,16 @@ impl Readings {
             uptime_seconds: uptime,
             ..HostFacts::default()
         };
-        self.run_queue.mean(now).into_iter().for_each(|hundredths| recent_load::add_to_facts(&mut facts, hundredths));
-        self.physical_cores.into_iter().for_each(|cores| physical_cores::add_to_facts(&mut facts, cores));
-        self.pressure.into_iter().for_each(|pressure| pressure.add_to_facts(&mut facts));
+
+        if let Some(hundredths) = self.run_queue.mean(now) {
+            recent_load::add_to_facts(&mut facts, hundredths);
+        }
+        if let Some(cores) = self.physical_cores {
+            physical_cores::add_to_facts(&mut facts, cores);
+        }
+        if let Some(pressure) = self.pressure {
+            pressure.add_to_facts(&mut facts);
+        }
         if self.activity.rates != Activity::default() {
             Activity { io_waiting_percent: self.io_waiting_percent, ..self.activity.rates }.add_to_facts(&mut facts);
         }
@@ -174,6 +192,7 @@ impl Readings {
             UserPresence { users: user_count, console: users.is_console_in_use, should_avoid_host: true }
                 .add_to_facts(&mut facts, &users.names);
         }
+
         let flags = HostFlags {
             reports_pressure: self.pressure.is_some(),
             reports_users: self.users.is_some(),
@@ -182,7 +201,10 @@ impl Readings {
             has_no_gpus: self.has_gpus == Some(false),
         };
         flags.add_to_facts(&mut facts);
-        self.drain_file.iter().for_each(|drain_file| drain_file.to_drain(uptime).add_to_facts(&mut facts));
+        if let Some(drain_file) = &self.drain_file {
+            drain_file.to_drain(uptime).add_to_facts(&mut facts);
+        }
+
         let swap_used = self.memory.swap_used_kib.map(|kib| kib << 10);
         let published_dirs = self.free_space.iter().filter(|(name, _)| name.as_ref() != ROOT_DIR_NAME);
         DiskSpace {
@@ -199,7 +221,9 @@ impl Readings {
 /// Takes one sample of the machine whose `/proc` is at `proc`.
 #[must_use]
 pub fn sample(proc: &Path, slice: SystemdSlice) -> HostFacts {
-    let (machine, now, mut readings) = (LocalMachine::new(proc, slice), clock::now(), Readings::default());
+    let machine = LocalMachine::new(proc, slice);
+    let now = clock::now();
+    let mut readings = Readings::default();
     for metric in Metric::all(&machine, []) {
         let cx =
             ReadContext { now, mounts: readings.mounts(), open_file_limit: &OpenFileLimit::default(), may_block: true };

@@ -113,7 +113,8 @@ impl CachedFile {
     /// The current content of a small file.
     pub fn read_text(&mut self, cx: &ReadContext<'_>) -> Option<String> {
         self.read_with(cx, |file| {
-            let (mut bytes, mut chunk) = (Vec::new(), [0; CHUNK_SIZE]);
+            let mut bytes = Vec::new();
+            let mut chunk = [0; CHUNK_SIZE];
             loop {
                 let len = file.read_at(&mut chunk, bytes.len() as u64)?;
                 bytes.extend_from_slice(&chunk[..len]);
@@ -134,7 +135,8 @@ impl CachedFile {
         self.read_with(cx, |mut file| {
             file.rewind()?;
             let mut reader = BufReader::with_capacity(CHUNK_SIZE, file.take(FILE_SIZE_MAX));
-            let (mut folded, mut line) = (T::default(), Vec::new());
+            let mut folded = T::default();
+            let mut line = Vec::new();
             while reader.read_until(b'\n', &mut line)? > 0 {
                 add(&mut folded, &line);
                 line.clear();
@@ -152,6 +154,7 @@ impl CachedFile {
         if !cx.may_block || self.missing_since.is_some_and(|since| cx.now.since(since) < MISSING_FILE_RETRY_DELAY) {
             return None;
         }
+
         let result = self.open_and_read(cx, read);
         let is_permanent_error = |error: &io::Error| {
             !matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM | libc::EINTR))
@@ -166,13 +169,16 @@ impl CachedFile {
         if known_backing_kind == Some(FileBackingKind::Fuse) {
             fuse::read_in_child_process(&self.path);
         }
+
         let file = File::open(&self.path)?;
         let value = read(&file)?;
         self.backing_kind = known_backing_kind.or_else(|| detect_backing_kind(&file));
         if self.backing_kind == Some(FileBackingKind::Kernel) {
             // A symbolic link to a kernel file can be replaced like any stored file.
-            self.open_file =
-                cx.open_file_limit.permit().filter(|_| !self.path.is_symlink()).map(|permit| (file, permit));
+            self.open_file = match cx.open_file_limit.permit() {
+                Some(permit) if !self.path.is_symlink() => Some((file, permit)),
+                Some(_) | None => None,
+            };
         }
         Ok(value)
     }

@@ -43,9 +43,11 @@ impl SshdReader {
         let socket = socket.map_err(|error| error.to_string())?;
         let listeners = socket.tcp_listeners().map_err(|error| error.to_string())?;
         self.socket = cx.open_file_limit.permit().map(|permit| (socket, permit));
+
         if let Some((_, addresses)) = self.previous.as_ref().filter(|(previous, _)| *previous == listeners) {
             return Ok(addresses.clone());
         }
+
         let ports = configured_ports(machine);
         let on_ssh_ports = listeners.iter().filter(|listener| ports.contains(&listener.port()));
         let addresses: Vec<IpAddr> = on_ssh_ports.map(SocketAddr::ip).collect();
@@ -53,6 +55,7 @@ impl SshdReader {
             // Its port is on its command line, or in a file that only root can read.
             return Ok(vec![Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()]);
         }
+
         self.previous = Some((listeners, addresses.clone()));
         Ok(addresses)
     }
@@ -74,9 +77,13 @@ fn configured_ports(machine: &LocalMachine) -> Vec<u16> {
 /// The port in one line of sshd_config(5) or systemd.socket(5).
 fn parse_port(line: &str) -> Option<u16> {
     let mut words = line.split([' ', '\t', '=', '"']).filter(|word| !word.is_empty());
-    let (keyword, value) = (words.next()?, words.next()?);
+    let keyword = words.next()?;
+    let value = words.next()?;
     let is_relevant = ["Port", "ListenAddress", "ListenStream"].iter().any(|name| name.eq_ignore_ascii_case(keyword));
-    value.rsplit(':').next().filter(|_| is_relevant && value.parse::<IpAddr>().is_err())?.parse().ok()
+    if !is_relevant || value.parse::<IpAddr>().is_ok() {
+        return None;
+    }
+    value.rsplit(':').next()?.parse().ok()
 }
 
 fn is_sshd_running(machine: &LocalMachine) -> bool {

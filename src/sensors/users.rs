@@ -44,6 +44,7 @@ impl LoginSessionReader {
         if let Ok(stamp) = FileVersion::read(&dir) {
             return self.0.get_or_compute(stamp, || read_sessions(&dir).map(LoggedInUsers::from_logins));
         }
+
         let utmp = machine.run.join("utmp");
         self.0
             .get_or_compute(FileVersion::read(&utmp).ok()?, || utmp::read_logins(&utmp).map(LoggedInUsers::from_logins))
@@ -77,6 +78,7 @@ fn read_sessions(dir: &Path) -> Option<Vec<Login>> {
     let files = files.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_file()));
     // Close the directory before opening its files, in case only one descriptor is free.
     let paths: Vec<PathBuf> = files.map(|entry| entry.path()).collect();
+
     let mut logins = Vec::new();
     for path in paths {
         match try_read(&path) {
@@ -97,6 +99,7 @@ fn parse_session(text: &str) -> Option<Login> {
     if !is_user_session || value("STATE") == Some("closing") {
         return None;
     }
+
     let user = value("UID").or_else(|| value("USER"))?;
     let is_local = value("REMOTE") != Some("1") && value("SEAT").is_some_and(|seat| !seat.is_empty());
     let is_active = value("ACTIVE") == Some("1") || value("ACTIVE").is_none() && value("STATE") == Some("active");

@@ -24,11 +24,13 @@ pub(super) fn read_logins(path: &Path) -> Option<Vec<Login>> {
 
 fn parse_login(entry: &[u8]) -> Option<Login> {
     let kind = u16::from_ne_bytes([entry[0], entry[1]]);
-    let (line, name, remote_host) =
-        (parse_c_string(&entry[8..40]), parse_c_string(&entry[44..76]), parse_c_string(&entry[76..332]));
+    let line = parse_c_string(&entry[8..40]);
+    let name = parse_c_string(&entry[44..76]);
+    let remote_host = parse_c_string(&entry[76..332]);
     if kind != UT_TYPE_USER_PROCESS || name.is_empty() {
         return None;
     }
+
     let is_x11_display = |location: &str| location.starts_with(':');
     let is_at_console =
         is_x11_display(&line) || line.starts_with("tty") && (remote_host.is_empty() || is_x11_display(&remote_host));

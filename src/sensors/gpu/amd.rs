@@ -40,6 +40,7 @@ pub(super) fn read_amd_gpus(
     let cards: Vec<&Path> = cards.iter().map(PathBuf::as_path).filter(|card| is_amd_card(card)).collect();
     let kfd_nodes = kfd::read_gpu_nodes(machine);
     let card_by_kfd_node: Vec<Option<&Path>> = kfd_nodes.iter().map(|node| node.card(&cards)).collect();
+
     let read_gpu = |card: &Path, node: Option<&kfd::KfdTopologyNode>| {
         let card_uuid = card.file_name().map(|name| name.to_string_lossy().into_owned());
         let gpu = Gpu { card_uuid, ..gpu_with_model(model(machine, &card.join("device"))) };
@@ -52,6 +53,7 @@ pub(super) fn read_amd_gpus(
             read_gpu_usage(machine, card, node, partition_count as u64, gpu, thresholds)
         }
     };
+
     let mut list = Vec::new();
     for (node, card) in kfd_nodes.iter().zip(&card_by_kfd_node) {
         list.push(match card {
@@ -60,6 +62,7 @@ pub(super) fn read_amd_gpus(
         });
     }
     list.extend(cards.iter().filter(|card| !card_by_kfd_node.contains(&Some(**card))).map(|card| read_gpu(card, None)));
+
     while list.last().is_some_and(|gpu| gpu.unusable == Some(GpuUnusableReason::Integrated)) {
         list.pop();
     }
@@ -86,11 +89,13 @@ fn read_gpu_usage(
             sum.checked_add(read_number(&device.join(format!("mem_info_{pool}_{field}")))? / partition_count)
         })
     };
+
     // Reading the size does not wake the card.
     gpu.memory_total_bytes = read_memory_bytes("total");
     if is_runtime_suspended(&device) {
         return mark_suspended(gpu);
     }
+
     let has_display =
         directory_entries(card).any(|connector| read_text(&connector.join("enabled")).as_deref() == Some("enabled"));
     let activity = GpuActivity {
@@ -99,11 +104,13 @@ fn read_gpu_usage(
         used_bytes: read_memory_bytes("used"),
         is_exclusive: false,
     };
+
     gpu.memory_free_bytes =
         gpu.memory_total_bytes.zip(activity.used_bytes).map(|(total, used)| total.saturating_sub(used));
     gpu.utilization_percent = read_number(&device.join("gpu_busy_percent")).and_then(|busy| u8::try_from(busy).ok());
     gpu.temperature_celsius = directory_entries(&device.join("hwmon"))
         .find_map(|hwmon| u8::try_from(read_number(&hwmon.join("temp1_input"))? / 1_000).ok());
+
     let mut gpu = thresholds.set_gpu_users_and_availability(machine, gpu, &activity);
     if activity.compute_pids.is_none()
         && gpu.utilization_percent.is_some_and(|percent| percent >= BUSY_UTILIZATION_PERCENT)
@@ -116,15 +123,20 @@ fn read_gpu_usage(
 /// The product name from the card or from libdrm's table, or else the PCI device id.
 fn model(machine: &LocalMachine, device: &Path) -> String {
     let read_pci_id = |file: &str| Some(read_text(&device.join(file))?.trim_start_matches("0x").to_ascii_uppercase());
-    let (device_id, revision) =
-        (read_pci_id("device").unwrap_or_default(), read_pci_id("revision").unwrap_or_default());
+    let device_id = read_pci_id("device").unwrap_or_default();
+    let revision = read_pci_id("revision").unwrap_or_default();
+
     // A line is: 7448, 00, AMD Radeon Pro W7900
     let model_name_if_matching = |line: &str| {
         let mut columns = line.splitn(3, ',').map(str::trim);
         let is_match = columns.next()? == device_id
             && u8::from_str_radix(columns.next()?, 16) == u8::from_str_radix(&revision, 16);
-        is_match.then(|| columns.next()).flatten().map(str::to_owned)
+        if !is_match {
+            return None;
+        }
+        columns.next().map(str::to_owned)
     };
+
     let name_from_libdrm =
         || read(&machine.usr_share.join("libdrm/amdgpu.ids"))?.lines().find_map(model_name_if_matching);
     let full_name = read_text(&device.join("product_name")).or_else(name_from_libdrm);

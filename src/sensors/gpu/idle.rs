@@ -95,6 +95,7 @@ impl FreeGpuThresholds {
         if gpu.unified_memory {
             return has_compute_jobs.map(|has_compute_jobs| !has_compute_jobs);
         }
+
         let (total, used) = gpu.memory_total_bytes.zip(activity.used_bytes)?;
         let desktop_bytes = match activity.graphics {
             GraphicsUsage::Absent | GraphicsUsage::Unreported => 0,

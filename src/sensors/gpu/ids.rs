@@ -17,6 +17,7 @@ pub fn gpu_ids(machine: &LocalMachine, gpus: &[Gpu]) -> Vec<GpuId> {
     let devices = nvidia::devices_bound_to_driver(machine);
     let addresses: Vec<String> =
         devices.iter().filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())).collect();
+
     let id = |(slot, name): (u8, String)| {
         let digest =
             Sha256::new().chain_update(root.as_os_str().as_bytes()).chain_update([0]).chain_update(name).finalize();
@@ -30,13 +31,18 @@ pub fn gpu_ids(machine: &LocalMachine, gpus: &[Gpu]) -> Vec<GpuId> {
 fn names_by_slot(gpus: &[Gpu], pci_addresses: &[String]) -> Vec<(u8, String)> {
     let card_count = gpus.iter().filter_map(|gpu| gpu.driver_index).max().map_or(0, |last| usize::from(last) + 1);
     let pci_addresses = if card_count == pci_addresses.len() { pci_addresses } else { &[] };
+
     let mut names = Vec::new();
     for (slot, gpu) in (0_u8..).zip(gpus.iter().take(GPUS_MAX)) {
         let earlier_same_vendor_gpus = || gpus[..slot.into()].iter().filter(|other| other.vendor == gpu.vendor);
-        let address = gpu.driver_index.filter(|_| gpu.vendor == GpuVendor::Nvidia);
-        let address = address.and_then(|index| pci_addresses.get(usize::from(index)));
+        let address = if gpu.vendor == GpuVendor::Nvidia {
+            gpu.driver_index.and_then(|index| pci_addresses.get(usize::from(index)))
+        } else {
+            None
+        };
         let is_same_card = |other: &&Gpu| (&other.card_uuid, other.driver_index) == (&gpu.card_uuid, gpu.driver_index);
         let partition_index = earlier_same_vendor_gpus().filter(is_same_card).count();
+
         let card_names: Vec<&String> = gpu.card_uuid.iter().chain(address).collect();
         if card_names.is_empty() {
             names.push((slot, format!("{} {}", gpu.vendor.as_str(), earlier_same_vendor_gpus().count())));

@@ -24,12 +24,15 @@ pub(super) fn read_card(machine: &LocalMachine, card: &Path, thresholds: FreeGpu
     if !is_intel_card(card) {
         return None;
     }
-    let (device, total) = (card.join("device"), total_vram_bytes(card)?);
+
+    let device = card.join("device");
+    let total = total_vram_bytes(card)?;
     let model = format!("Intel {}", read_text(&device.join("device")).unwrap_or_default().trim_start_matches("0x"));
     let gpu = Gpu { model, vendor: GpuVendor::Intel, memory_total_bytes: Some(total), ..Gpu::default() };
     if is_runtime_suspended(&device) {
         return Some(mark_suspended(gpu));
     }
+
     let free = read_number(&card.join("lmem_avail_bytes"));
     let activity = GpuActivity { used_bytes: free.map(|free| total.saturating_sub(free)), ..GpuActivity::default() };
     Some(thresholds.set_gpu_users_and_availability(machine, Gpu { memory_free_bytes: free, ..gpu }, &activity))

@@ -27,6 +27,7 @@ pub(super) fn read_gpu_nodes(machine: &LocalMachine) -> Vec<KfdTopologyNode> {
             property("location_id ").map(|id| format!("{domain:04x}:{:02x}:{:02x}.", id >> 8, (id & 0xff) >> 3));
         Some(KfdTopologyNode { gpu_id, render_minor: property("drm_render_minor "), pci_device })
     };
+
     numbered_entries(&machine.sys.join(KFD_DIR).join("topology/nodes"), "")
         .iter()
         .filter_map(|(_, path)| read_node(path))

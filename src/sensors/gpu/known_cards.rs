@@ -39,6 +39,7 @@ impl KnownCards {
         let is_same_card = |a: &[Gpu], b: &[Gpu]| a[0].card_uuid.is_some() && a[0].card_uuid == b[0].card_uuid;
         let is_known_or_failed_card =
             |card: &&[Gpu]| has_failed(card) || self.cards.iter().any(|known| is_same_card(known, card));
+
         self.cards = if current.len() == self.cards.len() {
             self.cards.iter().zip(current).map(|(known, card)| merge_card(known, Some(card))).collect()
         } else if current.len() < self.cards.len() && current.iter().all(is_known_or_failed_card) {
@@ -68,8 +69,14 @@ fn merge_card(known: &[Gpu], current: Option<&[Gpu]>) -> GpusOnCard {
         ..Gpu::default()
     };
     // Suspending a card neither repairs nor enables it.
-    let to_suspended_gpu =
-        |gpu: &Gpu| gpu.unusable.into_iter().fold(mark_suspended(copy_static_properties(gpu)), Gpu::into_unusable);
+    let to_suspended_gpu = |gpu: &Gpu| {
+        let suspended = mark_suspended(copy_static_properties(gpu));
+        match gpu.unusable {
+            Some(reason) => suspended.into_unusable(reason),
+            None => suspended,
+        }
+    };
+
     match current {
         Some(card) if card[0].asleep => known.iter().map(to_suspended_gpu).collect(),
         Some(card) if !has_failed(card) => card.to_vec(),

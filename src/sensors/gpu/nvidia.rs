@@ -52,6 +52,7 @@ impl NvidiaDriver {
         if !is_driver_loaded(machine) {
             return Gpus::default();
         }
+
         let cards: Vec<Gpu> = (0..=u8::MAX)
             .zip(devices_bound_to_driver(machine))
             .map(|(index, device)| read_without_nvml(machine, index, &device))
@@ -60,15 +61,19 @@ impl NvidiaDriver {
         if !cards.is_empty() && cards.iter().all(|card| card.asleep) {
             return Gpus { trouble: None, list: cards };
         }
+
         let library = library.filter(|(_, count)| *count == cards.len() && !nvml::was_library_replaced());
         let nvml_result = library.map_or_else(nvml::open_library, |(library, _)| Ok(library)).and_then(|library| {
             let list = nvml::read_all(&library, machine, &cards, thresholds)?;
             // An open library would keep an administrator from resetting the card or changing its MIG mode.
             let needs_reset_or_reconfiguration =
                 |gpu: &Gpu| matches!(gpu.unusable, Some(GpuUnusableReason::Failed | GpuUnusableReason::NoMigInstances));
-            self.library = (!list.iter().any(needs_reset_or_reconfiguration)).then_some((library, cards.len()));
+            if !list.iter().any(needs_reset_or_reconfiguration) {
+                self.library = Some((library, cards.len()));
+            }
             Ok(list)
         });
+
         let mut list = match nvml_result {
             Ok(list) => list,
             Err(NvmlError::LibRmVersionMismatch) => {
@@ -81,9 +86,12 @@ impl NvidiaDriver {
                 list => list,
             },
         };
+
         // A single GPU cannot be renumbered.
         if list.len() > 1 && self.is_mps_running(machine) {
-            list.iter_mut().for_each(|gpu| gpu.mps = true);
+            for gpu in &mut list {
+                gpu.mps = true;
+            }
         }
         Gpus { trouble: None, list }
     }
@@ -148,7 +156,8 @@ pub(super) fn set_unified_memory(machine: &LocalMachine, gpu: &mut Gpu) {
 
 /// Sets the memory of `gpu` from the driver's figures. What is neither used nor free is the driver's own.
 pub(super) fn set_memory(gpu: &mut Gpu, total: Option<u64>, used: Option<u64>, free: Option<u64>) {
-    (gpu.memory_total_bytes, gpu.memory_free_bytes) = (total, free);
+    gpu.memory_total_bytes = total;
+    gpu.memory_free_bytes = free;
     let driver_reserved_bytes = || total?.checked_sub(used?)?.checked_sub(free?);
     gpu.memory_driver_bytes = driver_reserved_bytes().filter(|bytes| *bytes > 0);
 }

@@ -47,10 +47,12 @@ pub(super) fn read_all(
     let can_list_processes = !nvml.sys_driver_version().is_ok_and(|version| has_broken_process_lists(&version));
     let reader = NvmlReader { machine, thresholds, can_list_processes, smi_processes: OnceCell::new() };
     let count = u8::try_from(nvml.device_count()?).unwrap_or(u8::MAX);
-    let (mut list, mut hidden_card_count) = (Vec::new(), 0);
+
+    let mut list = Vec::new();
+    let mut hidden_card_count = 0;
     for index in 0..count {
         // Both lists are in bus order, but a container's NVML sees only some of the cards.
-        let card = pci_cards.get(usize::from(index)).filter(|_| pci_cards.len() == usize::from(count));
+        let card = if pci_cards.len() == usize::from(count) { pci_cards.get(usize::from(index)) } else { None };
         let result = match card {
             Some(card) if card.asleep => Ok(vec![card.clone()]),
             _ => nvml.device_by_index(index.into()).and_then(|device| reader.read_card(&device)),
@@ -98,7 +100,8 @@ fn needs_repair(device: &Device<'_>) -> bool {
 /// The compute slices of a MIG instance and of the GPU instance whose memory it shares: 1 and 3 for `MIG 1c.3g.71gb`.
 fn parse_mig_slice_counts(model: &str) -> Option<(u64, u64)> {
     let (compute_slices, rest) = model.split_once("MIG ")?.1.split_once("c.")?;
-    let (compute_slices, all) = (compute_slices.parse().ok()?, rest.split_once("g.")?.0.parse().ok()?);
+    let compute_slices = compute_slices.parse().ok()?;
+    let all = rest.split_once("g.")?.0.parse().ok()?;
     (1..all).contains(&compute_slices).then_some((compute_slices, all))
 }
 
@@ -118,9 +121,11 @@ impl NvmlReader<'_> {
             let gpu = Gpu { model: nvidia::model_name(&device.name()?), card_uuid: uuid, ..Gpu::default() };
             return Ok(vec![gpu.into_unusable(GpuUnusableReason::Failed)]);
         }
+
         let is_mig = device.mig_mode().is_ok_and(|mode| mode.current == 1);
+        let instance_count = if is_mig { device.mig_device_count()? } else { 0 };
         let mut gpus = Vec::new();
-        for index in 0..if is_mig { device.mig_device_count()? } else { 0 } {
+        for index in 0..instance_count {
             match device.mig_device_by_index(index) {
                 Ok(instance) => gpus.push(self.device(&instance, true)?),
                 Err(error) if is_card_failure(&error) => return Err(error),
@@ -135,6 +140,7 @@ impl NvmlReader<'_> {
             let gpu = Gpu { model: nvidia::model_name(&device.name()?), memory_total_bytes, ..Gpu::default() };
             gpus.push(gpu.into_unusable(GpuUnusableReason::NoMigInstances));
         }
+
         let temperature_celsius =
             device.temperature(TemperatureSensor::Gpu).ok().and_then(|value| value.try_into().ok());
         Ok(gpus.into_iter().map(|gpu| Gpu { card_uuid: uuid.clone(), temperature_celsius, ..gpu }).collect())
@@ -162,8 +168,10 @@ impl NvmlReader<'_> {
             Err(error @ (NvmlError::GpuLost | NvmlError::ResetRequired)) => return Err(error),
             rates => rates.ok().and_then(|rates| rates.gpu.try_into().ok()),
         };
+
         let mode = device.compute_mode().unwrap_or(ComputeMode::Default);
         let is_exclusive = matches!(mode, ComputeMode::ExclusiveProcess | ComputeMode::ExclusiveThread);
+
         let graphics_processes = match (mig, self.can_list_processes) {
             (true, _) => Some(Vec::new()),
             (false, true) => device.running_graphics_processes().ok(),
@@ -178,6 +186,7 @@ impl NvmlReader<'_> {
             None if device.is_display_active().unwrap_or(false) => GraphicsUsage::Desktop,
             None => GraphicsUsage::Unreported,
         };
+
         let mut graphics_processes = graphics_processes.unwrap_or_default();
         let compute_job_pids = self.compute_processes(device, mig, &graphics_processes).map(|mut list| {
             // The display matters only for a process that both computes and draws.
@@ -187,6 +196,7 @@ impl NvmlReader<'_> {
             list.append(&mut graphics_processes);
             processes::job_pids(&list, has_display, is_exclusive, gpu.memory_total_bytes)
         });
+
         let activity = GpuActivity { compute_pids: compute_job_pids, graphics, used_bytes, is_exclusive };
         let gpu = self.thresholds.set_gpu_users_and_availability(self.machine, gpu, &activity);
         Ok(if mode == ComputeMode::Prohibited { gpu.into_unusable(GpuUnusableReason::ComputeDisabled) } else { gpu })
@@ -228,6 +238,7 @@ fn with_mps_clients(device: &Device<'_>, mut list: Vec<Process>) -> Vec<Process>
     if !list.iter().any(|process| process.name.contains(MPS_PROCESS_NAME_PREFIX)) {
         return list;
     }
+
     match device.mps_running_compute_processes() {
         Ok(mut clients) => {
             clients.retain(|client| list.iter().all(|process| process.pid != client.pid));
@@ -235,10 +246,11 @@ fn with_mps_clients(device: &Device<'_>, mut list: Vec<Process>) -> Vec<Process>
         }
         // Before Volta, the server's size shows whether it has clients.
         Err(NvmlError::NotSupported) => {}
-        Err(_) => list
-            .iter_mut()
-            .filter(|process| process.name.contains(MPS_PROCESS_NAME_PREFIX))
-            .for_each(|server| server.bytes = None),
+        Err(_) => {
+            for server in list.iter_mut().filter(|process| process.name.contains(MPS_PROCESS_NAME_PREFIX)) {
+                server.bytes = None;
+            }
+        }
     }
     list
 }

@@ -65,6 +65,7 @@ pub(super) fn job_pids(
     let is_desktop = has_desktop
         && !is_exclusive
         && total_bytes(processes.iter().filter(|process| process.may_be_desktop())).is_some_and(|bytes| bytes <= limit);
+
     let is_background_process =
         |process: &Process| process.is_idle_mps_server() || (is_desktop && process.may_be_desktop());
     processes

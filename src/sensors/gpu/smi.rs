@@ -52,12 +52,14 @@ pub(super) fn read_all(machine: &LocalMachine, pci_cards: &[Gpu], thresholds: Fr
         let has_remap_failure = gpu.card_uuid.as_ref().is_some_and(|uuid| remap_failure_uuids.contains(uuid));
         Some(if has_remap_failure { gpu.into_unusable(GpuUnusableReason::Failed) } else { gpu })
     };
+
     let rows = (0..=u8::MAX).zip(text.lines().filter_map(parse));
     let mut rows: BTreeMap<u8, Gpu> = rows.map(|(position, gpu)| (gpu.driver_index.unwrap_or(position), gpu)).collect();
     let failures = text.lines().filter(|line| line.starts_with(CARD_ERROR_LINE_PREFIX)).count();
     let listed_count = rows.last_key_value().map_or(0, |(index, _)| usize::from(*index) + 1).max(rows.len() + failures);
     // Some versions stop at the first failed card, but still answer for the others one by one.
     let count = if failures > 0 { listed_count.max(pci_cards.len()) } else { listed_count };
+
     let read_card = |index: u8| {
         let gpu = rows.remove(&index).or_else(|| query_gpus(&["-i", &index.to_string()]).lines().find_map(parse));
         Gpu {
@@ -117,6 +119,7 @@ impl ComputeProcesses {
         } else {
             parse_processes(&run_nvidia_smi(&["-q", "-d", "PIDS", "-i", uuid]).1)
         };
+
         for pid in pids {
             if list.iter().all(|process| process.pid != pid) {
                 list.push(Process { pid, is_compute: true, ..Process::default() });
@@ -136,7 +139,8 @@ fn parse_processes(report: &str) -> Vec<Process> {
             }
             // C is compute, G graphics and M a client of MPS. They combine, as in C+G.
             ("Type", kind, Some(process)) => {
-                (process.is_compute, process.is_graphics) = (kind != "G", kind.contains('G'))
+                process.is_compute = kind != "G";
+                process.is_graphics = kind.contains('G');
             }
             ("Name", name, Some(process)) => name.clone_into(&mut process.name),
             ("Used GPU Memory", size, Some(process)) => process.bytes = parse_mib(size.trim_end_matches(" MiB")),
@@ -160,6 +164,7 @@ fn parse_row(
     let (&[uuid, name, total, used, utilization, mode], optional) = columns.split_first_chunk()?;
     let [index, temperature, display, free, mig, recovery] =
         std::array::from_fn(|column| optional.get(column).copied().unwrap_or_default());
+
     let mut gpu = Gpu {
         model: nvidia::model_name(name),
         utilization_percent: utilization.parse().ok(),
@@ -169,6 +174,7 @@ fn parse_row(
         ..Gpu::default()
     };
     nvidia::set_memory(&mut gpu, parse_mib(total), parse_mib(used), parse_mib(free));
+
     if RESET_REQUIRED_ACTIONS.iter().any(|action| recovery.contains(action))
         || [name, total, used, utilization].iter().any(|value| FAILED_CARD_VALUES.contains(value))
     {
@@ -181,6 +187,7 @@ fn parse_row(
     if ["[N/A]", "[Not Supported]"].contains(&total) {
         nvidia::set_unified_memory(machine, &mut gpu);
     }
+
     let is_exclusive = mode.starts_with("Exclusive");
     let list = processes.map(|processes| processes.processes_on_card(uuid));
     let graphics = match list.as_deref().map(processes::graphics) {
@@ -190,6 +197,7 @@ fn parse_row(
     };
     let compute_job_pids =
         list.map(|list| processes::job_pids(&list, display == "Enabled", is_exclusive, gpu.memory_total_bytes));
+
     let activity = GpuActivity { compute_pids: compute_job_pids, graphics, used_bytes: parse_mib(used), is_exclusive };
     let gpu = thresholds.set_gpu_users_and_availability(machine, gpu, &activity);
     Some(if mode == "Prohibited" { gpu.into_unusable(GpuUnusableReason::ComputeDisabled) } else { gpu })
