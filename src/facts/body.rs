@@ -106,13 +106,16 @@ impl HostFacts {
     pub fn trim_metadata(&mut self, max_len: usize) -> usize {
         let mut dropped_fact_count = 0;
         loop {
-            let (mut len, mut last) = (0, None);
+            let mut len = 0;
+            let mut last = None;
             for (number, bytes) in self.metadata_facts.iter() {
-                (len, last) = (len + FACT_HEADER_BYTES_MAX + bytes.len(), Some(number));
+                len += FACT_HEADER_BYTES_MAX + bytes.len();
+                last = Some(number);
             }
-            match last.filter(|_| len > max_len) {
-                Some(last) => self.metadata_facts.remove(last),
-                None => return dropped_fact_count,
+
+            match last {
+                Some(last) if len > max_len => self.metadata_facts.remove(last),
+                Some(_) | None => return dropped_fact_count,
             }
             dropped_fact_count += 1;
         }
@@ -147,6 +150,7 @@ impl HostFacts {
             }
             unreadable_fact_count += u32::from(read(&mut item, self).is_err());
         }
+
         let mut optional_facts = OptionalFacts::default();
         while !reader.is_empty() {
             let is_readable = read_optional_fact(kind, &mut reader, &mut optional_facts);
@@ -166,10 +170,12 @@ fn read_optional_fact(
     reader: &mut Reader<'_>,
     optional_facts: &mut OptionalFacts,
 ) -> Result<bool, CborError> {
-    let (number, bytes) = (reader.uint()?, reader.bytes()?);
+    let number = reader.uint()?;
+    let bytes = reader.bytes()?;
     if optional_facts.iter().last().is_some_and(|(last, _)| last >= number) {
         return Err(CborError::OutOfRange);
     }
+
     let known_fact = FACTS.iter().find(|fact| fact.kind == kind && fact.number == number);
     let is_readable = match known_fact.map(|fact| fact.encoding) {
         Some(Encoding::Optional { is_valid: is_readable }) => is_readable(bytes),

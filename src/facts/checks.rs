@@ -99,8 +99,10 @@ impl HealthCheckResult {
     pub fn add_results_to_facts(results: &[Self], facts: &mut HostFacts) -> usize {
         let Some((worst, extra_results)) = results.split_first() else { return 0 };
         worst.add_to_facts(facts);
+
         let reason_len_max = (EXTRA_RESULTS_BYTES_MAX / extra_results.len().clamp(1, EXTRA_RESULTS_MAX)) - 2;
-        let (mut bytes, mut omitted_count) = (Vec::new(), extra_results.len());
+        let mut bytes = Vec::new();
+        let mut omitted_count = extra_results.len();
         for result in extra_results.iter().take(EXTRA_RESULTS_MAX) {
             let len = reason_len_max.max(result.name_and_message().0.len());
             let reason = result.reason.get(..len).unwrap_or(&result.reason);
@@ -110,6 +112,7 @@ impl HealthCheckResult {
                 omitted_count -= 1;
             }
         }
+
         if !bytes.is_empty() {
             facts.metadata_facts.put(EXTRA_CHECK_RESULTS_FACT_NUMBER, &bytes);
         }
@@ -216,6 +219,7 @@ fn read(bytes: &[u8]) -> Option<HealthCheckResult> {
         3 => HealthCheckLevel::Drained,
         _ => return None,
     };
+
     let reason = str::from_utf8(reason).ok().filter(|reason| reason.len() <= REASON_LEN_MAX)?;
     let is_printable_ascii = reason.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic());
     is_printable_ascii.then(|| HealthCheckResult { level, reason: reason.to_owned() })
@@ -237,7 +241,8 @@ fn read_extra_results(mut bytes: &[u8]) -> Option<Vec<HealthCheckResult>> {
 #[must_use]
 pub fn may_drain_local_host(local_id: NodeId, hosts: &[HostView]) -> bool {
     let live_hosts = hosts.iter().filter(|host| matches!(host.state, HostState::Fresh | HostState::Late));
-    let (mut count, mut higher_priority_hosts) = (0, 0);
+    let mut count = 0;
+    let mut higher_priority_hosts = 0;
     for host in live_hosts {
         count += 1;
         higher_priority_hosts += match HealthCheckResult::from_host(host).map(|result| result.level) {

@@ -29,6 +29,7 @@ pub(super) const CORE_COUNT_FACT: Fact = Fact {
 
 /// In ten-thousandths: the load has two decimal places, and dividing by 64 cores needs nearly two more.
 fn load_per_core_ten_thousandths(load_hundredths: u32, cores: u32) -> Option<u64> {
-    let (load, cores) = (u64::from(load_hundredths) * 100, u64::from(cores));
+    let load = u64::from(load_hundredths) * 100;
+    let cores = u64::from(cores);
     (load + cores / 2).checked_div(cores)
 }

@@ -127,12 +127,14 @@ impl FromStr for CustomFact {
         if !is_valid_key(key) {
             return Err(CustomFactError::Key);
         }
+
         // Quotes mark a value as text even if it looks like a number.
         let unquoted = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
         let original_text = unquoted.unwrap_or(value).to_owned();
         if !is_valid_text(&original_text) {
             return Err(CustomFactError::Value);
         }
+
         let value = parse_quantity(value).map_or_else(|| CustomValue::Text(original_text.clone()), CustomValue::Number);
         Ok(Self { key: key.to_owned(), value: Some(value), original_text })
     }
@@ -172,7 +174,10 @@ pub fn parse_quantity(text: &str) -> Option<f64> {
 
 /// Adds as many of `custom` as fit to this host's facts, in order, and returns how many that is.
 pub fn add_custom_facts(custom: &[CustomFact], facts: &mut HostFacts) -> usize {
-    let (mut names, mut numbers, mut original_texts, mut count) = (Vec::new(), Vec::new(), Vec::new(), 0);
+    let mut names = Vec::new();
+    let mut numbers = Vec::new();
+    let mut original_texts = Vec::new();
+    let mut count = 0;
     for CustomFact { key, value, original_text } in custom.iter().take(CUSTOM_FACTS_MAX) {
         let (len, text, number) = match value {
             Some(CustomValue::Text(text)) => (text.len() as u8, text.as_str(), None),
@@ -182,6 +187,7 @@ pub fn add_custom_facts(custom: &[CustomFact], facts: &mut HostFacts) -> usize {
         if names.len() + 2 + key.len() + text.len() > METADATA_BYTES_MAX {
             break;
         }
+
         names.push(key.len() as u8);
         names.extend(key.bytes());
         names.push(len);
@@ -194,6 +200,7 @@ pub fn add_custom_facts(custom: &[CustomFact], facts: &mut HostFacts) -> usize {
         }
         count += 1;
     }
+
     if !names.is_empty() {
         facts.metadata_facts.put(CUSTOM_KEYS_FACT_NUMBER, &names);
     }
@@ -249,6 +256,7 @@ fn shortest_equivalent_decimal(number: f64) -> f64 {
     if number.fract() == 0.0 {
         return number;
     }
+
     let mut rounded_candidates =
         (0..SIGNIFICANT_DIGITS_MAX).filter_map(|digits| format!("{number:.digits$e}").parse::<f64>().ok());
     rounded_candidates
@@ -290,6 +298,7 @@ fn decode_custom_facts(
         host.further.get(CUSTOM_VALUES_FACT_NUMBER).and_then(read_numbers).unwrap_or_default().into_iter();
     let mut original_texts =
         host.further.get(ORIGINAL_TEXT_FACT_NUMBER).and_then(read_original_text).unwrap_or_default().split('\n');
+
     let mut value = |text: Option<&str>| match text {
         Some(text) => Some(CustomValue::Text(text.to_owned())),
         None => {
@@ -306,6 +315,7 @@ fn read_keys_and_texts(mut rest: &[u8]) -> Option<Vec<(&str, Option<&str>)>> {
     while let Some((len, remainder)) = rest.split_first() {
         let (key, remainder) = remainder.split_at_checked(usize::from(*len))?;
         let key = str::from_utf8(key).ok().filter(|key| is_valid_key(key))?;
+
         let (len, remainder) = remainder.split_first()?;
         let (text, next) = if *len == NUMERIC_VALUE_MARKER {
             (None, remainder)
@@ -327,6 +337,7 @@ fn read_numbers(mut rest: &[u8]) -> Option<Vec<Option<f64>>> {
             rest = remainder;
             continue;
         }
+
         let (bytes, next) = remainder.split_at_checked(usize::from(*len))?;
         let mut padded_bytes = [0; 8];
         padded_bytes.get_mut(..bytes.len())?.copy_from_slice(bytes);

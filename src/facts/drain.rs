@@ -138,8 +138,8 @@ impl Drain {
         facts.refuses_new_jobs = true;
 
         let non_ascii_reason = if self.reason.is_ascii() { "" } else { &self.reason };
-        let (seconds_before_boot, until) =
-            (clamp_to_u32(-self.start_seconds_after_boot), clamp_to_u32(self.until.unwrap_or(0)));
+        let seconds_before_boot = clamp_to_u32(-self.start_seconds_after_boot);
+        let until = clamp_to_u32(self.until.unwrap_or(0));
         let details =
             [&seconds_before_boot.to_be_bytes()[..], &until.to_be_bytes(), non_ascii_reason.as_bytes()].concat();
         if details.iter().all(|byte| *byte == 0) {
@@ -190,6 +190,7 @@ fn read(bytes: &[u8]) -> Option<Drain> {
         let text = str::from_utf8(bytes).ok()?;
         (printable_ascii(text, max) == text).then(|| text.to_owned())
     };
+
     let start_seconds_after_boot = u32::from_be_bytes([*a, *b, *c, *d]).into();
     Some(Drain {
         author: text(author, AUTHOR_LEN_MAX)?,

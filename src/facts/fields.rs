@@ -127,7 +127,8 @@ const UNIT_SUFFIXES: [&str; 3] = ["_bytes", "_percent", "_seconds"];
 
 /// The total number of fields.
 const FIELD_COUNT: usize = {
-    let (mut count, mut fact) = (0, 0);
+    let mut count = 0;
+    let mut fact = 0;
     while fact < FACTS.len() {
         count += FACTS[fact].fields.len();
         fact += 1;
@@ -138,7 +139,8 @@ const FIELD_COUNT: usize = {
 /// The fields of all facts, in JSON and CSV order.
 pub const FIELDS: [Field; FIELD_COUNT] = {
     let mut fields = [Field::NAME; FIELD_COUNT];
-    let (mut index, mut fact) = (0, 0);
+    let mut index = 0;
+    let mut fact = 0;
     while fact < FACTS.len() {
         let mut field = 0;
         while field < FACTS[fact].fields.len() {

@@ -47,6 +47,7 @@ impl PlacedJobs {
     pub fn from_report(report: &Body) -> Vec<Self> {
         let (facts, _) = HostFacts::decode(Some(report), &Body::default());
         let (entries, _) = facts.report_facts.get(FACT_NUMBER).unwrap_or_default().as_chunks::<ENTRY_LEN>();
+
         let mut remaining_job_quota = PLACED_JOBS_MAX;
         let read = |[a, b, c, d, e, f, jobs, age_seconds]: &[u8; ENTRY_LEN]| {
             let accepted_jobs = u32::from(*jobs).min(remaining_job_quota);

@@ -55,6 +55,7 @@ impl Problem {
         if !host.state.is_available() {
             return Vec::new();
         }
+
         let checks = Self::from_health_checks(host).into_iter().filter(|problem| !problem.is_built_in_gpu_check());
         let mut problems: Vec<Self> = checks
             .chain(gpu_failure_problems(host))
@@ -79,7 +80,7 @@ impl Problem {
         problems
     }
 
-    /// That check repeats the GPU facts half a minute later. A program in `checks.d` may have the same name.
+    /// The built-in check repeats the GPU facts half a minute later. A program in `checks.d` may have the same name.
     fn is_built_in_gpu_check(&self) -> bool {
         let is_gpu_failure_message =
             self.message.starts_with("GPU") && self.message.ends_with(GpuUnusableReason::Failed.as_str());
@@ -115,7 +116,11 @@ fn gpu_failure_problems(host: &HostView) -> Vec<Problem> {
 
 /// A host that peers exclude because it cannot hear them. In its own table it still accepts work, unless it is drained.
 fn isolation_problem(host: &HostView) -> Option<Problem> {
-    (host.not_offered && is_isolated(host) && drain_of(host).is_none()).then(|| Problem {
+    if !host.not_offered || !is_isolated(host) || drain_of(host).is_some() {
+        return None;
+    }
+
+    Some(Problem {
         name: "isolated".to_owned(),
         severity: Severity::Warning,
         message: "receives nothing from its peers; check its firewall".to_owned(),

@@ -31,7 +31,8 @@ pub fn from_host(host: &HostView) -> Option<u32> {
 /// Explains a load average that running tasks do not account for. Linux also counts tasks in uninterruptible sleep.
 #[must_use]
 pub fn high_load_explanation(host: &HostView) -> Option<&'static str> {
-    let (load, running) = (host.load1_hundredths?, from_host(host)?);
+    let load = host.load1_hundredths?;
+    let running = from_host(host)?;
     (running <= load / 4 && is_significant_change(load, running, host.cores))
         .then_some("few tasks are running: the load comes from blocked tasks (state D) or from jobs that just ended")
 }

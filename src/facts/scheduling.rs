@@ -44,7 +44,7 @@ pub struct SchedulingPolicy {
 }
 
 impl SchedulingPolicy {
-    /// The policy of `host`, or `None` if it knows only the released claims.
+    /// The policy of `host`, or `None` if it runs an older version that accepts no detailed claims.
     #[must_use]
     pub fn from_host(host: &HostView) -> Option<Self> {
         Self::from_facts(&host.further)
@@ -54,7 +54,11 @@ impl SchedulingPolicy {
     #[must_use]
     pub fn from_facts(metadata: &OptionalFacts) -> Option<Self> {
         let [level, gpus, seconds] = read_numbers(metadata.get(POLICY_FACT_NUMBER)?)?;
-        (level >= SCHEDULER_PROTOCOL_VERSION).then(|| Self {
+        if level < SCHEDULER_PROTOCOL_VERSION {
+            return None;
+        }
+
+        Some(Self {
             max_gpus_per_user: u8::try_from(gpus).ok().filter(|gpus| *gpus > 0),
             max_job_time_seconds: Some(seconds).filter(|seconds| *seconds > 0),
         })
@@ -112,7 +116,8 @@ impl QueueState {
     /// The CPUs of `host`, in hundredths, that are neither in use, reserved nor set aside.
     #[must_use]
     pub fn unclaimed_core_hundredths(host: &HostView) -> Option<u64> {
-        let (state, hundredths) = (Self::from_host(host), |cpus: u32| u64::from(cpus) * 100);
+        let state = Self::from_host(host);
+        let hundredths = |cpus: u32| u64::from(cpus) * 100;
         let used = hundredths(state.reserved_cpus).max(host.load1_hundredths?.into());
         Some(hundredths(host.cores?).saturating_sub(used + hundredths(state.set_aside_cpus)))
     }
@@ -152,14 +157,17 @@ impl QueueState {
 }
 
 fn write_numbers(numbers: &[u32]) -> Vec<u8> {
-    let (mut out, count) =
-        (Writer::default(), numbers.iter().rposition(|number| *number > 0).map_or(0, |last| last + 1));
-    numbers[..count].iter().for_each(|number| out.uint(*number));
+    let mut out = Writer::default();
+    let count = numbers.iter().rposition(|number| *number > 0).map_or(0, |last| last + 1);
+    for number in &numbers[..count] {
+        out.uint(*number);
+    }
     out.into_bytes()
 }
 
 fn read_numbers<const N: usize>(bytes: &[u8]) -> Option<[u32; N]> {
-    let (mut reader, mut numbers) = (Reader::new(bytes), [0; N]);
+    let mut reader = Reader::new(bytes);
+    let mut numbers = [0; N];
     for number in &mut numbers {
         if !reader.is_empty() {
             *number = reader.uint().ok()?;

@@ -90,6 +90,7 @@ impl DiskSpace<'_> {
     pub fn add_to_facts(&self, facts: &mut HostFacts) {
         let tmp_free_bytes = self.free.iter().find(|(name, _)| *name == TMP_DIR_NAME).and_then(|(_, free)| *free);
         let dirs = self.free.iter().filter(|(name, _)| *name != TMP_DIR_NAME).take(MONITORED_DIRS_MAX);
+
         let mut bytes = vec![amount::write(self.swap_used), amount::write(tmp_free_bytes)];
         let mut precise = Writer::default();
         write_precise(&mut precise, tmp_free_bytes);
@@ -98,6 +99,7 @@ impl DiskSpace<'_> {
             bytes.extend([amount::write(*free), name.len() as u8]);
             bytes.extend(name.bytes());
         }
+
         if bytes != [amount::UNKNOWN_SIZE_CODE; 2] {
             facts.metadata_facts.put(FACT_NUMBER, &bytes);
             facts.metadata_facts.put(PRECISE_FACT_NUMBER, &precise.into_bytes());
@@ -132,15 +134,19 @@ fn is_urgent_precise_change(published: &HostFacts, current: &HostFacts) -> bool 
 
 fn read(bytes: &[u8]) -> Option<DiskSpace<'_>> {
     let [swap_used, tmp_size_code, rest @ ..] = bytes else { return None };
-    let (mut free, mut rest) = (vec![(TMP_DIR_NAME, amount::read(*tmp_size_code))], rest);
+    let mut free = vec![(TMP_DIR_NAME, amount::read(*tmp_size_code))];
+    let mut rest = rest;
     while let [code, len, remainder @ ..] = rest {
         let (name, next) = remainder.split_at_checked(usize::from(*len))?;
         let name = str::from_utf8(name).ok().filter(|name| is_valid_dir_name(name))?;
         free.push((name, amount::read(*code)));
         rest = next;
     }
-    (rest.is_empty() && free.len() <= 1 + MONITORED_DIRS_MAX)
-        .then(|| DiskSpace { swap_used: amount::read(*swap_used), free })
+
+    if !rest.is_empty() || free.len() > 1 + MONITORED_DIRS_MAX {
+        return None;
+    }
+    Some(DiskSpace { swap_used: amount::read(*swap_used), free })
 }
 
 /// Whether this is a valid directory name, which must be usable in an expression.
@@ -152,10 +158,12 @@ pub fn is_valid_dir_name(name: &str) -> bool {
 
 /// Compares the encoded sizes position by position.
 fn is_urgent_change(published: &HostFacts, current: &HostFacts) -> bool {
-    let (published, current) = (published.metadata_facts.get(FACT_NUMBER), current.metadata_facts.get(FACT_NUMBER));
+    let published = published.metadata_facts.get(FACT_NUMBER);
+    let current = current.metadata_facts.get(FACT_NUMBER);
     let (Some(published), Some(current)) = (published.and_then(read), current.and_then(read)) else {
         return published != current;
     };
+
     let names = |space: &DiskSpace<'_>| space.free.iter().map(|(name, _)| (*name).to_owned()).collect::<Vec<_>>();
     let encoded_sizes = |space: &DiskSpace<'_>| -> Vec<u8> {
         std::iter::once(space.swap_used).chain(space.free.iter().map(|(_, free)| *free)).map(amount::write).collect()

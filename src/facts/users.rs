@@ -64,8 +64,10 @@ fn read_names(bytes: &[u8]) -> Option<Vec<String>> {
     let text = str::from_utf8(bytes).ok().filter(|text| text.len() <= USER_NAMES_BYTES_MAX)?;
     let is_valid = |name: &&str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_graphic());
     let names: Vec<&str> = text.split(' ').collect();
-    (names.len() <= USER_NAMES_MAX && names.iter().all(is_valid))
-        .then(|| names.into_iter().map(str::to_owned).collect())
+    if names.len() > USER_NAMES_MAX || !names.iter().all(is_valid) {
+        return None;
+    }
+    Some(names.into_iter().map(str::to_owned).collect())
 }
 
 /// The users of one host.
@@ -131,6 +133,7 @@ impl UserPresence {
         if users | console_flags > 0 {
             facts.report_facts.put(FACT_NUMBER, &[users | console_flags]);
         }
+
         let mut text = String::new();
         for name in
             user_names.iter().filter(|name| name.bytes().all(|byte| byte.is_ascii_graphic())).take(USER_NAMES_MAX)
@@ -159,6 +162,7 @@ impl UserPresence {
         if policy != ConsolePolicy::Avoid && byte & DEPRIORITIZE_HOST_BIT != 0 {
             facts.report_facts.put(FACT_NUMBER, &[byte & !DEPRIORITIZE_HOST_BIT]);
         }
+
         if !share_presence {
             facts.report_facts.remove(FACT_NUMBER);
             HostFlags::clear_reports_users_flag(facts);

@@ -11,7 +11,10 @@ pub fn host_view_from_row(row: &Row, now: Timestamp) -> HostView {
     let mut addresses = vec![metadata.endpoint.address];
     addresses.extend(&metadata.more_addresses);
     let mut optional_facts = facts.metadata_facts;
-    facts.report_facts.iter().for_each(|(number, bytes)| optional_facts.put(number, bytes));
+    for (number, bytes) in facts.report_facts.iter() {
+        optional_facts.put(number, bytes);
+    }
+
     HostView {
         id: metadata.id,
         name: metadata.name.clone(),

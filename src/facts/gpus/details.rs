@@ -49,9 +49,11 @@ pub(super) fn decode_details_into_gpus(report: &OptionalFacts, gpus: &mut [Gpu])
         .map(|number| report.get(number).unwrap_or_default());
     let users = read_users(users).unwrap_or_default();
     let set_aside_gpus = QueueState::from_facts(report).set_aside_gpus;
+
     for (gpu, status) in gpus.iter_mut().zip(decode_gpu_statuses(report)) {
         let slot = gpu.slot;
-        (gpu.reserved, gpu.unusable) = (status.reserved, status.unusable);
+        gpu.reserved = status.reserved;
+        gpu.unusable = status.unusable;
         gpu.set_aside = set_aside_gpus & (1 << slot) != 0 && !status.reserved && status.unusable.is_none();
         gpu.temperature_celsius =
             unpack_entry(temperatures, slot).map(|[byte]| byte).filter(|byte| *byte != NO_TEMPERATURE);
@@ -104,6 +106,7 @@ pub(super) fn write_users(gpus: &[Gpu], max_len: usize, report: &mut OptionalFac
             *gpu_masks_by_user.entry(sanitized_name.take(USER_NAME_LEN_MAX).collect()).or_default() |= 1 << slot;
         }
     }
+
     let mut bytes = Vec::new();
     for (name, mask) in gpu_masks_by_user {
         let entry = [&mask.to_be_bytes()[..], &[name.len() as u8], &name].concat();

@@ -31,6 +31,7 @@ pub(super) fn write(gpus: &[Gpu], omitted_gpu_count: usize, metadata: &mut Optio
             _ => run_length_entries.push([1, flags, index]),
         }
     }
+
     metadata.put(
         FACT_NUMBER,
         &[&[u8::try_from(omitted_gpu_count).unwrap_or(u8::MAX)], run_length_entries.as_flattened()].concat(),

@@ -127,8 +127,10 @@ fn total_and_free_counts(host: &HostView) -> Option<(u64, Option<u64>)> {
     let Some(slots) = models::slot_count(&host.further) else {
         return HostFlags::from_host(host).has_no_gpus.then_some((0, Some(0)));
     };
+
     let usage = usage::Usage::from_report(&host.further);
-    let (mut count, mut free) = (0, None);
+    let mut count = 0;
+    let mut free = None;
     for (slot, status) in details::decode_gpu_statuses(&host.further).take(slots).enumerate() {
         if status.unusable.is_none_or(GpuUnusableReason::counts_toward_gpu_total) {
             count += 1;
@@ -190,7 +192,9 @@ impl Gpus {
     pub fn from_host(host: &HostView) -> Option<Self> {
         let mut gpus = Self::from_host_including_unusable(host)?;
         gpus.list.retain(|gpu| gpu.unusable.is_none_or(GpuUnusableReason::counts_toward_gpu_total));
-        gpus.list.iter_mut().for_each(|gpu| gpu.user_names.clear());
+        for gpu in &mut gpus.list {
+            gpu.user_names.clear();
+        }
         Some(gpus)
     }
 
@@ -205,10 +209,12 @@ impl Gpus {
         let mut list = models::read(metadata)?;
         layout::decode_layout_into_gpus(metadata, &mut list);
         driver_memory::decode_into_gpus(metadata, &mut list);
+
         let usage = usage::Usage::from_report(report);
         let mut next_index = [0; GpuVendor::ALL.len()];
         for (slot, gpu) in list.iter_mut().enumerate() {
-            (gpu.slot, gpu.index) = (slot, next_index[gpu.vendor as usize]);
+            gpu.slot = slot;
+            gpu.index = next_index[gpu.vendor as usize];
             next_index[gpu.vendor as usize] += 1;
             usage.read_into_gpu(gpu);
         }
@@ -222,9 +228,11 @@ impl Gpus {
         if list.is_empty() {
             return;
         }
+
         models::write(list, &mut facts.metadata_facts);
         layout::write(list, omitted_gpus.len(), &mut facts.metadata_facts);
         driver_memory::write(list, &mut facts.metadata_facts);
+
         usage::write(self.trouble, list, &mut facts.report_facts);
         details::write_gpu_statuses(list, 0, &mut facts.report_facts);
         if self.trouble.is_none() {
@@ -277,11 +285,14 @@ impl Gpus {
     /// Whether `host` is up and has a GPU that is reserved or busy, but names no user for it.
     #[must_use]
     pub fn has_unidentified_user(host: &HostView) -> bool {
-        let gpus = Self::from_host_including_unusable(host).filter(|_| host.state.is_available());
+        if !host.state.is_available() {
+            return false;
+        }
+        let gpus = Self::from_host_including_unusable(host);
         gpus.is_some_and(|gpus| gpus.list.iter().any(Gpu::has_unidentified_user))
     }
 
-    /// Names `user` for those of these GPUs that are in the mask `slots`.
+    /// Attributes to `user` the GPUs in the mask `slots` that are reserved or busy, but name no user.
     pub fn attribute_gpus_to_user(host: &mut HostView, slots: u32, user: &str) {
         let mut list = Self::from_host_including_unusable(host).unwrap_or_default().list;
         for gpu in list.iter_mut().filter(|gpu| gpu.has_unidentified_user() && slots & (1 << gpu.slot) != 0) {
@@ -328,8 +339,10 @@ impl Gpus {
     #[must_use]
     pub fn free_count(&self) -> Option<u64> {
         let known_free_flags = self.list.iter().filter_map(|gpu| gpu.free);
-        (self.list.is_empty() || known_free_flags.clone().next().is_some())
-            .then(|| known_free_flags.filter(|free| *free).count() as u64)
+        if !self.list.is_empty() && known_free_flags.clone().next().is_none() {
+            return None;
+        }
+        Some(known_free_flags.filter(|free| *free).count() as u64)
     }
 
     /// The number of idle GPUs that are kept for a waiting job.
@@ -341,7 +354,8 @@ impl Gpus {
     /// A short description such as `3/8 free, 2 reserved`.
     #[must_use]
     pub fn summary(&self) -> String {
-        let (total, reserved) = (self.list.len(), self.list.iter().filter(|gpu| gpu.reserved).count());
+        let total = self.list.len();
+        let reserved = self.list.iter().filter(|gpu| gpu.reserved).count();
         match (self.trouble, self.free_count()) {
             (Some(trouble), _) => trouble.as_str().to_owned(),
             (None, Some(free)) => [(reserved, "reserved"), (self.set_aside_count(), "set aside")]

@@ -93,7 +93,8 @@ fn common_prefix_len(a: &str, b: &str) -> usize {
 
 pub(super) fn write(gpus: &[Gpu], metadata: &mut OptionalFacts) {
     let models: Vec<Model> = gpus.iter().map(Model::from_gpu).collect();
-    let (short, full_names) = (write_short_names(&models), write_full_names(&models));
+    let short = write_short_names(&models);
+    let full_names = write_full_names(&models);
     metadata.put(SHORT_NAMES_FACT_NUMBER, &short);
     if read_short_names(&short) != Some(models) && full_names.len() <= FULL_NAMES_BYTES_MAX {
         metadata.put(FULL_NAMES_FACT_NUMBER, &full_names);
@@ -107,6 +108,7 @@ pub(super) fn read(metadata: &OptionalFacts) -> Option<Vec<Gpu>> {
         .get(FULL_NAMES_FACT_NUMBER)
         .and_then(read_full_names)
         .filter(|full_names| full_names.len() == short.len());
+
     let gpu = |model: Model| Gpu {
         vendor: model.vendor(),
         mig: model.is_mig(),
@@ -118,9 +120,11 @@ pub(super) fn read(metadata: &OptionalFacts) -> Option<Vec<Gpu>> {
 }
 
 pub(super) fn slot_count(metadata: &OptionalFacts) -> Option<usize> {
-    let (mut rest, mut slots) = (metadata.get(SHORT_NAMES_FACT_NUMBER)?, 0);
+    let mut rest = metadata.get(SHORT_NAMES_FACT_NUMBER)?;
+    let mut slots = 0;
     while let Some(([count, .., len], remainder)) = rest.split_first_chunk::<ENTRY_HEADER_LEN>() {
-        (slots, rest) = (slots + usize::from(*count), remainder.get(usize::from(*len)..)?);
+        slots += usize::from(*count);
+        rest = remainder.get(usize::from(*len)..)?;
     }
     (slots <= GPUS_MAX).then_some(slots)
 }
@@ -136,13 +140,17 @@ fn write_short_names(models: &[Model]) -> Vec<u8> {
                 runs[index - 1] = (runs[index - 1].0 + count, runs[index - 1].1.merge_with_model(&model));
             }
             // The sensor groups GPUs by vendor, so its readings never get here.
-            None => drop(runs.pop()),
+            None => {
+                runs.pop();
+            }
         }
     }
+
     while runs.iter().map(|(_, model)| ENTRY_HEADER_LEN + model.name.len()).sum::<usize>() > SHORT_NAMES_BYTES_MAX {
         let entry_to_truncate = runs.iter_mut().max_by_key(|(_, model)| model.name.len() - model.min_name_len());
         entry_to_truncate.expect("an empty list fits").1.drop_last_name_char();
     }
+
     runs.iter().flat_map(|(count, model)| encode_model_entry(*count, model.memory_mib, &model.name)).collect()
 }
 
@@ -170,6 +178,7 @@ fn write_full_names(models: &[Model]) -> Vec<u8> {
         }
         bytes.push(number as u8);
     }
+
     let mut previous = "";
     for model in distinct_models {
         let shared_prefix_len = common_prefix_len(previous, &model.name);
@@ -182,6 +191,7 @@ fn write_full_names(models: &[Model]) -> Vec<u8> {
 pub(super) fn read_full_names(bytes: &[u8]) -> Option<Vec<Model>> {
     let (slots, rest) = bytes.split_first().filter(|(slots, _)| usize::from(**slots) <= GPUS_MAX)?;
     let (numbers, mut rest) = rest.split_at_checked(usize::from(*slots))?;
+
     let mut distinct_models: Vec<Model> = Vec::new();
     while !rest.is_empty() {
         let (shared_prefix_len, mut model) = decode_model_entry(&mut rest)?;

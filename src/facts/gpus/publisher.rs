@@ -46,18 +46,21 @@ impl GpuPublisher {
         if gpus.is_empty() {
             return;
         }
+
         for (gpu, (state, since)) in gpus.iter_mut().zip(&mut self.slot_states_with_start_times) {
             let reservation = reservations.iter().find(|reservation| reservation.gpus & (1 << gpu.slot) != 0);
             gpu.reserved = reservation.is_some();
             gpu.set_aside &= !gpu.reserved;
             gpu.user_names.extend(reservation.and_then(|reservation| reservation.user.clone()));
             if *state != (gpu.state(), gpu.set_aside) {
-                (*state, *since) = ((gpu.state(), gpu.set_aside), now);
+                *state = (gpu.state(), gpu.set_aside);
+                *since = now;
             }
             if let (GpuState::Reserved, Some(reservation)) = (gpu.state(), reservation) {
                 *since = reservation.since;
             }
         }
+
         let report = &mut facts.report_facts;
         usage::mark_reserved(&gpus, report);
         details::write_gpu_statuses(&gpus, queue_len, report);
@@ -66,6 +69,7 @@ impl GpuPublisher {
             report,
         );
         report.remove(details::USERS_FACT_NUMBER);
+
         // The activity gets only the room that the GPUs leave.
         let activity = report.get(ACTIVITY_FACT.number).map(<[u8]>::to_vec);
         report.remove(ACTIVITY_FACT.number);
@@ -76,6 +80,7 @@ impl GpuPublisher {
                 facts.report_facts.remove(optional);
             }
         }
+
         let available_bytes = REPORT_BODY_BYTES_MAX.saturating_sub(facts.encode_report().0.len() + FACT_HEADER_BYTES);
         details::write_users(&gpus, available_bytes, &mut facts.report_facts);
         if let Some(activity) = activity {

@@ -57,6 +57,7 @@ impl FromStr for GpuRequest {
             Some((prefix, rest)) if prefix.eq_ignore_ascii_case("gpu") => rest,
             Some(_) | None => text.trim(),
         };
+
         // Four digits are a model number, such as 4090.
         if is_number(request) && request.len() != 4 {
             let count = parse_count(request).map_err(|error| match request.parse::<u16>() {
@@ -65,6 +66,7 @@ impl FromStr for GpuRequest {
             })?;
             return Ok(Self { count, kind: GpuKind::Any, includes_busy_gpus: false });
         }
+
         // In "7900xtx" the x belongs to the model.
         let count_and_kind =
             request.split_once(['x', 'X']).filter(|(count, _)| is_number(count.trim()) && count.trim().len() < 4);
@@ -98,6 +100,7 @@ fn parse_gpu_kind(text: &str) -> Option<GpuKind> {
     {
         return Some(GpuKind::Memory(bytes, text.replace(' ', "")));
     }
+
     let is_printable = text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
     // This rejects "-1", "0.5" and device lists such as "0,1".
     let is_model_name = is_number(text) || text.contains(|char: char| char.is_ascii_alphabetic() || char == '*');
@@ -124,7 +127,14 @@ impl GpuRequest {
             let masks = masks_by_vendor(&gpus, |gpu| is_usable(gpu).unwrap_or(is_unknown_usable));
             masks.iter().any(|mask| self.has_enough_gpus(*mask))
         };
-        if has_enough_usable_gpus(false) { Some(true) } else { (!has_enough_usable_gpus(true)).then_some(false) }
+
+        if has_enough_usable_gpus(false) {
+            Some(true)
+        } else if has_enough_usable_gpus(true) {
+            None
+        } else {
+            Some(false)
+        }
     }
 
     /// The same request, but matching busy and reserved GPUs too.
@@ -141,6 +151,7 @@ impl GpuRequest {
         // A free GPU that is short of memory must not be asked for: the host would grant it at once.
         let is_usable_after_waiting =
             |gpu: &Gpu| self.includes_busy_gpus && gpu.free != Some(true) && self.can_use_when_free(gpu) == Some(true);
+
         let ready_masks = masks_by_vendor(&gpus, is_ready);
         let matching = masks_by_vendor(&gpus, |gpu| is_ready(gpu) || is_usable_after_waiting(gpu));
         let best_vendor_masks = ready_masks.into_iter().zip(matching).min_by_key(|(ready_masks, matching)| {
@@ -185,8 +196,10 @@ impl GpuRequest {
         let usability_checks = [self.can_use_when_free(gpu), gpu.free, Some(!gpu.closed), has_enough_memory];
         if usability_checks.contains(&Some(false)) {
             Some(false)
+        } else if usability_checks.contains(&None) {
+            None
         } else {
-            (!usability_checks.contains(&None)).then_some(true)
+            Some(true)
         }
     }
 }
@@ -218,6 +231,7 @@ fn matches_model(pattern: &str, vendor: GpuVendor, model: &str) -> bool {
         let adjacent_bytes = index.checked_sub(1).and_then(|previous| name.get(previous..=index));
         pattern.contains('*') || !adjacent_bytes.is_some_and(|pair| pair.iter().all(u8::is_ascii_digit))
     };
+
     let mut words = pattern.split(|char: char| !char.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     let end = words.try_fold(0, |start, word| {
         let is_match = |index: &usize| {

@@ -57,6 +57,7 @@ impl<'a> Usage<'a> {
             .memory_total_bytes
             .zip(free_memory_units)
             .map(|(total, free_memory_units)| total * free_memory_units / TOTAL_MEMORY_UNITS);
+
         gpu.utilization_percent = (utilization != UNKNOWN_VALUE).then_some(utilization);
         gpu.users = Some(flags & USER_COUNT_MASK).filter(|users| *users != USER_COUNT_MASK);
         gpu.free = self.is_free(gpu.slot);
@@ -84,6 +85,7 @@ fn encode_entry(gpu: &Gpu) -> [u8; 3] {
         | flag(gpu.free == Some(true), FREE_BIT)
         | flag(gpu.free == Some(false), NOT_FREE_BIT)
         | flag(gpu.closed, REJECTS_NEW_PROCESSES_BIT);
+
     let used = gpu.memory_total_bytes.zip(gpu.memory_free_bytes).map_or(UNKNOWN_VALUE, |(total, free)| {
         // Rounded up, so that free memory is never overstated.
         total.saturating_sub(free).saturating_mul(TOTAL_MEMORY_UNITS).div_ceil(total.max(1)).min(TOTAL_MEMORY_UNITS)
