@@ -103,7 +103,11 @@ impl HistoryGap {
     /// Returns `None` if the range holds no complete cell or too many ranges are backfilled already.
     pub fn from_step_range(from: u64, to: u64, backfilled: &[BackfilledRange]) -> Option<Self> {
         let spans_full_aggregate = (to / STEPS_PER_AGGREGATE as u64) > from.div_ceil(STEPS_PER_AGGREGATE as u64);
-        (spans_full_aggregate && backfilled.len() < BACKFILLED_RANGES_MAX).then_some(Self {
+        if !spans_full_aggregate || backfilled.len() >= BACKFILLED_RANGES_MAX {
+            return None;
+        }
+
+        Some(Self {
             from,
             to,
             peer: None,
@@ -126,9 +130,13 @@ impl History {
         local_id: NodeId,
         live_peers: impl FnOnce() -> Vec<NodeId>,
     ) -> Option<(NodeId, BackfillMessage)> {
-        let mut gap = self.gap.filter(|_| self.step >= self.startup_end_step)?;
+        if self.step < self.startup_end_step {
+            return None;
+        }
+        let mut gap = self.gap?;
         let live_peers = live_peers();
         let first = live_peers.first()?;
+
         gap.unanswered_requests = if std::mem::take(&mut gap.has_new_data) { 0 } else { gap.unanswered_requests + 1 };
         if gap.peer.is_none() || gap.is_finished || gap.unanswered_requests > UNANSWERED_REQUESTS_MAX {
             // Ask the successor on the ring, which spreads the requests after a power failure.
@@ -144,11 +152,15 @@ impl History {
                 ..gap
             };
         }
-        self.gap = Some(gap).filter(|gap| {
-            gap.unresponsive_peer_count <= UNRESPONSIVE_PEERS_MAX
-                && gap.finished_peer_count < live_peers.len().min(FINISHED_PEERS_MAX)
-        });
-        self.gap?;
+
+        if gap.unresponsive_peer_count > UNRESPONSIVE_PEERS_MAX
+            || gap.finished_peer_count >= live_peers.len().min(FINISHED_PEERS_MAX)
+        {
+            self.gap = None;
+            return None;
+        }
+        self.gap = Some(gap);
+
         let mut out = Writer::default();
         out.array_header(3);
         out.uint(self.seconds_since(now, gap.from));
@@ -195,10 +207,15 @@ impl History {
         let from = from.max((current_aggregate_index + 1).saturating_sub(self.aggregate_count as u64));
         let until = (self.step_at_seconds_ago(now, request.until_seconds_ago) / STEPS_PER_AGGREGATE as u64)
             .min(current_aggregate_index);
-        let (mut next, mut chunks) = (Some(request.cursor), Vec::new());
-        while let Some(cursor) = next.filter(|_| chunks.len() < max_chunks) {
+
+        let mut next = Some(request.cursor);
+        let mut chunks = Vec::new();
+        while let Some(cursor) = next
+            && chunks.len() < max_chunks
+        {
             let (columns, next_cursor) = self.encode_columns(now, cursor, from..until);
             next = next_cursor;
+
             let mut out = Writer::default();
             out.array_header(4);
             write_cursor(&mut out, cursor);
@@ -250,14 +267,17 @@ impl History {
                 .any(|range| (range.from..range.to).contains(&(aggregate_index * STEPS_PER_AGGREGATE as u64)))
         };
         let local_aggregate = |aggregate_index: u64| {
-            stored.get(ring_index(aggregate_index, self.aggregate_count.max(1))).copied().filter(|_| {
-                aggregate_index >= host_buffers.first_step / STEPS_PER_AGGREGATE as u64
-                    && !is_backfilled(aggregate_index)
-            })
+            if aggregate_index < host_buffers.first_step / STEPS_PER_AGGREGATE as u64 || is_backfilled(aggregate_index)
+            {
+                return None;
+            }
+            stored.get(ring_index(aggregate_index, self.aggregate_count.max(1))).copied()
         };
         let has_local_value =
             |aggregate_index: &u64| local_aggregate(*aggregate_index).is_some_and(|(mean, _)| mean != MISSING_SAMPLE);
-        let (first, last) = (aggregates.clone().find(has_local_value)?, aggregates.rev().find(has_local_value)?);
+        let first = aggregates.clone().find(has_local_value)?;
+        let last = aggregates.rev().find(has_local_value)?;
+
         let departure_code = match host_buffers.state {
             RecordedHostState::Left => 1_u8,
             RecordedHostState::Dead => 2,
@@ -267,6 +287,7 @@ impl History {
             local_aggregate(aggregate_index).map_or([MISSING_SAMPLE, MISSING_SAMPLE], |(mean, max)| [mean, max])
         };
         let bytes: Vec<u8> = (first..=last).flat_map(aggregate_bytes).collect();
+
         let mut out = Writer::default();
         out.array_header(7);
         out.id(id);
@@ -286,6 +307,7 @@ impl History {
         let Some(sender_name) = self.hosts.get(&sender).map(|host_buffers| host_buffers.name.clone()) else {
             return Ok(());
         };
+
         let mut reader = Reader::new(chunk);
         reader.expect_array(4)?;
         let cursor = read_cursor(&mut reader)?;
@@ -293,25 +315,20 @@ impl History {
         if cursor != gap.cursor {
             return Ok(());
         }
-        let (is_last, next) = (reader.bool()?, read_cursor(&mut reader)?);
+
+        let is_last = reader.bool()?;
+        let next = read_cursor(&mut reader)?;
         let mut has_new_data = false;
         for _ in 0..reader.array_header()? {
             let column = read_column(&mut reader)?;
             if let Some(from) = self.fill_gap_from_column(now, gap, &column) {
                 has_new_data = true;
-                let existing_range = self
-                    .backfilled_ranges
-                    .iter_mut()
-                    .find(|range| range.to == gap.to && range.by == sender_name.as_str());
-                match existing_range {
-                    Some(range) => range.from = range.from.min(from),
-                    None => {
-                        self.backfilled_ranges.push(BackfilledRange { by: sender_name.to_string(), from, to: gap.to })
-                    }
-                }
+                self.record_backfilled_range(&sender_name, from, gap.to);
             }
         }
-        let (is_complete, has_peer_sent_data) = (is_last || next <= cursor, gap.has_peer_sent_data || has_new_data);
+
+        let is_complete = is_last || next <= cursor;
+        let has_peer_sent_data = gap.has_peer_sent_data || has_new_data;
         let has_new_data = gap.has_new_data || has_new_data;
         self.gap = if is_complete {
             let remaining = if has_peer_sent_data { self.remaining_gap(gap) } else { Some(gap) };
@@ -328,12 +345,20 @@ impl History {
         Ok(())
     }
 
+    fn record_backfilled_range(&mut self, source: &HostName, from: u64, to: u64) {
+        match self.backfilled_ranges.iter_mut().find(|range| range.to == to && range.by == source.as_str()) {
+            Some(range) => range.from = range.from.min(from),
+            None => self.backfilled_ranges.push(BackfilledRange { by: source.to_string(), from, to }),
+        }
+    }
+
     /// Narrows `gap` to the cells for which no host has data. One cell at either end does not count, because the
     /// cell boundaries of two daemons differ.
     fn remaining_gap(&self, gap: HistoryGap) -> Option<HistoryGap> {
         const STEPS: u64 = STEPS_PER_AGGREGATE as u64;
         let oldest_aggregate_index = (self.step / STEPS + 1).saturating_sub(self.aggregate_count as u64);
         let aggregates = gap.from.div_ceil(STEPS).max(oldest_aggregate_index) + 1..(gap.to / STEPS).saturating_sub(1);
+
         let is_empty = |aggregate_index: &u64| {
             let mut columns = self.hosts.values().flat_map(|host_buffers| host_buffers.columns.iter().flatten());
             columns.all(|column| {
@@ -343,14 +368,17 @@ impl History {
                     .is_none_or(|(mean, _)| *mean == MISSING_SAMPLE)
             })
         };
-        let (first, last) = (aggregates.clone().find(is_empty)?, aggregates.rev().find(is_empty)?);
+
+        let first = aggregates.clone().find(is_empty)?;
+        let last = aggregates.rev().find(is_empty)?;
         HistoryGap::from_step_range((first - 1) * STEPS, (last + 2) * STEPS, &self.backfilled_ranges)
             .map(|remaining| HistoryGap { peer: gap.peer, ..remaining })
     }
 
     /// Fills gaps from `column`. Returns the first step covered, or `None` if nothing was new.
     fn fill_gap_from_column(&mut self, now: Timestamp, gap: HistoryGap, column: &ReceivedMetricColumn) -> Option<u64> {
-        let (current_aggregate_index, aggregates) = (self.step / STEPS_PER_AGGREGATE as u64, self.aggregate_count);
+        let current_aggregate_index = self.step / STEPS_PER_AGGREGATE as u64;
+        let aggregates = self.aggregate_count;
         let half_aggregate_seconds = STEP_DURATION.as_secs() as u32 * STEPS_PER_AGGREGATE as u32 / 2;
         let step = |aggregates_back: u32| {
             self.step_at_seconds_ago(
@@ -371,6 +399,7 @@ impl History {
                     && aggregate_index + aggregates as u64 > current_aggregate_index
             })
             .collect();
+
         let first =
             new_aggregates.iter().map(|(aggregate_index, _)| aggregate_index * STEPS_PER_AGGREGATE as u64).min()?;
         if !self.hosts.contains_key(&column.host) && !self.add_departed_host(now, column) {
@@ -378,12 +407,15 @@ impl History {
         }
         let host_buffers = self.hosts.get_mut(&column.host)?;
         host_buffers.first_step = host_buffers.first_step.min(first);
-        let (stored, mut is_new) = (host_buffers.aggregates_mut(column.metric, self.step, aggregates), false);
+
+        let stored = host_buffers.aggregates_mut(column.metric, self.step, aggregates);
+        let mut is_new = false;
         for (aggregate_index, (mean, max)) in new_aggregates {
             if let Some(stored) =
                 stored.get_mut(ring_index(aggregate_index, aggregates)).filter(|stored| stored.0 == MISSING_SAMPLE)
             {
-                (*stored, is_new) = ((mean, max.max(mean)), true);
+                *stored = (mean, max.max(mean));
+                is_new = true;
             }
         }
         is_new.then_some(first)
@@ -396,10 +428,12 @@ impl History {
         if column.departure_code == 0 || departed_count * 2 >= self.hosts.len() || self.hosts.len() >= HOSTS_MAX / 2 {
             return false;
         }
+
         let state = if column.departure_code == 1 { RecordedHostState::Left } else { RecordedHostState::Dead };
         let step = self.step_at_seconds_ago(now, column.last_sample_age_seconds).min(self.step);
         self.hosts.insert(column.host, HostRingBuffers::new(column.name.clone(), step, state.clone()));
-        let (host, name) = (column.host, column.name.clone());
+        let host = column.host;
+        let name = column.name.clone();
         push_event(
             &mut self.events,
             &mut self.archive,

@@ -1,4 +1,4 @@
-//! Tells the failure of other hosts from the loss of this host's own network, which makes them all look dead.
+//! Distinguishes the failure of other hosts from the loss of this host's own network, which makes them all look dead.
 
 use std::time::Duration;
 
@@ -37,16 +37,14 @@ impl ContactTracker {
     pub fn start_step(&mut self, step: u64, live_hosts: impl Iterator<Item = NodeId>) {
         let Some(contact) = self.latest else { return };
         self.peer_count = live_hosts.filter(|id| *id != contact.local_id).count();
-        if let Some(contact) =
-            self.contact_with_several_peers().filter(|_| contact.is_isolated || contact.silence >= STEP_DURATION)
-        {
+        if self.contact_with_several_peers().is_some() && (contact.is_isolated || contact.silence >= STEP_DURATION) {
             self.trusted_from_step = step + if contact.is_isolated { STARTUP_STEPS } else { STEPS_AFTER_SILENCE };
         }
     }
 
     /// With a single peer, silence is just as likely to be that peer's failure, and is reported as such.
     fn contact_with_several_peers(&self) -> Option<Contact> {
-        self.latest.filter(|_| self.peer_count > 1)
+        if self.peer_count > 1 { self.latest } else { None }
     }
 
     /// Whether a host that is down at `step` has failed. `was_down` tells whether it was down at the previous step too.
@@ -57,7 +55,11 @@ impl ContactTracker {
 
     /// The problem that replaces the failures of all peers, if `host` is this host and is isolated.
     pub fn problem_of(&self, host: NodeId) -> Option<Problem> {
-        self.contact_with_several_peers().filter(|contact| contact.is_isolated && contact.local_id == host)?;
+        let contact = self.contact_with_several_peers()?;
+        if !contact.is_isolated || contact.local_id != host {
+            return None;
+        }
+
         let message =
             format!("lost contact with all {} peers; either its network or all of them are down", self.peer_count);
         Some(Problem { name: "isolated".to_owned(), severity: Severity::Warning, message })

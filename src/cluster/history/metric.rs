@@ -68,7 +68,8 @@ impl Metric {
                 percent(f64::from(recent_load::from_host(host).or(host.load1_hundredths)?) / 100.0, host.cores?.into())
             }
             Self::Memory => {
-                let (available, total) = (host.memory_available_mib?, host.memory_total_mib?);
+                let available = host.memory_available_mib?;
+                let total = host.memory_total_mib?;
                 percent(total.saturating_sub(available).into(), total.into())
             }
             Self::Gpus => {
@@ -92,7 +93,10 @@ impl Metric {
 
     /// Decodes a value.
     pub(super) fn decode(self, byte: u8) -> Option<f64> {
-        let byte = Some(byte).filter(|byte| *byte != MISSING_SAMPLE)?;
+        if byte == MISSING_SAMPLE {
+            return None;
+        }
+
         let encoded_value = f64::from(byte);
         Some(match self {
             Self::Load => decode_load(byte),

@@ -225,16 +225,18 @@ impl History {
     pub fn record_host_samples(&mut self, now: Timestamp, hosts: impl Iterator<Item = HostView>) {
         self.advance_to_step(now.since(self.step_zero_time).as_secs() / STEP_DURATION.as_secs());
         self.unrecorded_host_count = 0;
+
         self.contact
             .start_step(self.step, self.hosts.iter().filter(|(_, ring)| ring.state.is_alive()).map(|(id, _)| *id));
         for host in hosts {
             self.record_host(&host);
         }
+
         self.mark_missing_hosts_dead();
         self.expire_day();
     }
 
-    /// Removes the hosts that have left the last day, and archives such events.
+    /// Removes the hosts and archives the events that are older than the last day.
     fn expire_day(&mut self) {
         let retention_start_step = self.step.saturating_sub((self.aggregate_count * STEPS_PER_AGGREGATE) as u64);
         // Short-lived hosts may be fake, so they expire early.
@@ -243,6 +245,7 @@ impl History {
             ring.last_step
                 >= if ring.has_enough_history_to_aggregate() { retention_start_step } else { recent_start_step }
         });
+
         while self.events.front().is_some_and(|event| event.step < retention_start_step) {
             evict_event(&mut self.events, &mut self.archive, 0);
         }
@@ -261,12 +264,14 @@ impl History {
         if self.step < self.startup_end_step || !self.contact.confirms_failure(self.step, true) {
             return;
         }
+
         let last_seen_cutoff = self.step.saturating_sub(STARTUP_STEPS);
         for (id, ring) in
             self.hosts.iter_mut().filter(|(_, ring)| ring.state.is_alive() && ring.last_step < last_seen_cutoff)
         {
             let old_state = std::mem::replace(&mut ring.state, RecordedHostState::Dead);
-            let (step, name) = (self.step, ring.name.clone());
+            let step = self.step;
+            let name = ring.name.clone();
             push_event(
                 &mut self.events,
                 &mut self.archive,
@@ -315,11 +320,13 @@ impl History {
                 ring
             }
         };
+
         let is_down = matches!(state, RecordedHostState::Suspected | RecordedHostState::Dead);
         let was_down = std::mem::replace(&mut ring.is_down_in_table, is_down);
         if is_down && !self.contact.confirms_failure(self.step, was_down) {
             return;
         }
+
         if ring.state != state {
             let old_state = std::mem::replace(&mut ring.state, state.clone());
             let event = StateChange {
@@ -331,33 +338,37 @@ impl History {
             };
             push_event(&mut self.events, &mut self.archive, event);
         }
-        if ring.state.is_alive() {
-            ring.name.clone_from(&host.name);
-            let seat = host.labels.iter().find(|label| label.key() == "seat").map(|label| label.value());
-            if ring.seat.as_deref() != seat {
-                ring.seat = seat.map(str::to_owned);
+        if !ring.state.is_alive() {
+            return;
+        }
+
+        ring.name.clone_from(&host.name);
+        let seat = host.labels.iter().find(|label| label.key() == "seat").map(|label| label.value());
+        if ring.seat.as_deref() != seat {
+            ring.seat = seat.map(str::to_owned);
+        }
+
+        if self.step > ring.last_step + 1 {
+            for problem in ring.problems.values_mut() {
+                *problem = OpenProblem::after_outage(problem.severity, self.step);
             }
-            if self.step > ring.last_step + 1 {
-                for problem in ring.problems.values_mut() {
-                    *problem = OpenProblem::after_outage(problem.severity, self.step);
-                }
-            }
-            let problems = Problem::list(host).into_iter().chain(self.contact.problem_of(host.id));
-            problems::record_problem_changes(
-                self.step,
-                host,
-                problems,
-                &mut ring.problems,
-                &mut self.problem_events,
-                &mut self.archive,
-            );
-            ring.update_capacity(self.step, host);
-            ring.last_step = self.step;
-            for metric in
-                Metric::ALL.into_iter().filter(|metric| self.should_record_user_counts || *metric != Metric::Users)
-            {
-                ring.record_sample(self.step, metric, metric.current_value(host));
-            }
+        }
+        let problems = Problem::list(host).into_iter().chain(self.contact.problem_of(host.id));
+        problems::record_problem_changes(
+            self.step,
+            host,
+            problems,
+            &mut ring.problems,
+            &mut self.problem_events,
+            &mut self.archive,
+        );
+
+        ring.update_capacity(self.step, host);
+        ring.last_step = self.step;
+        for metric in
+            Metric::ALL.into_iter().filter(|metric| self.should_record_user_counts || *metric != Metric::Users)
+        {
+            ring.record_sample(self.step, metric, metric.current_value(host));
         }
     }
 
@@ -392,6 +403,7 @@ impl History {
         let hours = if matches!(query, HistoryQuery::Then(_)) { self.retention_hours } else { DAY_HOURS };
         let mut reply = self.empty_reply(now, hours);
         let events = self.evicted_day_events(now).chain(self.day_events(now));
+
         match query {
             HistoryQuery::Events => reply.events = events.map(|(_, event)| event).collect(),
             HistoryQuery::Host(name) => {
@@ -419,6 +431,7 @@ impl History {
                 }
             }
         }
+
         reply.events.sort_by_key(|event| std::cmp::Reverse(event.ago_seconds));
         reply
     }
@@ -437,10 +450,12 @@ impl History {
                 .map(RecordedHostState::as_str);
             let state =
                 last_event(id).map(|event| event.new_state.as_str()).or(earliest_state).unwrap_or(ring.state.as_str());
+
             let series = ring.values_at_step(step, self.step, self.aggregate_count);
             let has_samples = series.iter().any(|series| series.mean.iter().any(Option::is_some));
             // There is no sample for that time.
             let state = if matches!(state, "up" | "drained") && !has_samples { "unknown" } else { state };
+
             HostHistory {
                 name: ring.name.clone(),
                 state: state.to_owned(),

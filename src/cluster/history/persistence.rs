@@ -143,6 +143,7 @@ impl History {
             severity: event.severity,
             reason: event.reason.clone(),
         };
+
         let mut out = Writer::default();
         out.serde_value(&SavedHistory {
             form: FORMAT_VERSION,
@@ -166,6 +167,7 @@ impl History {
         if version != u64::from(FORMAT_VERSION) {
             return Err(RestoreError::UnsupportedFormat(version));
         }
+
         let saved: SavedHistory = Reader::new(bytes).serde_value().map_err(|_| RestoreError::Damaged)?;
         if age.as_secs() >= u64::from(self.retention_hours) * 3_600 {
             return Ok(self);
@@ -176,14 +178,17 @@ impl History {
     /// Returns `None` if `saved` is inconsistent.
     fn restore_from_saved(mut self, now: Timestamp, saved: SavedHistory, age: Duration) -> Option<Self> {
         let restart_step = saved.step.checked_add(age.as_secs() / STEP_DURATION.as_secs())?;
+
         let column = |SavedColumn(bytes): SavedColumn| {
             let (recent, cells) = bytes.split_at_checked(RECENT_SAMPLE_COUNT)?;
             let cells: Box<[(u8, u8)]> = cells.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
-            let has_expected_length = cells.is_empty() || cells.len() == saved.cells;
+            if !cells.is_empty() && cells.len() != saved.cells {
+                return None;
+            }
             let cells = resize_aggregate_buffer(&cells, saved.step, self.aggregate_count);
-            has_expected_length
-                .then(|| Some(Box::new(MetricRingBuffer { recent: recent.try_into().ok()?, aggregates: cells })))?
+            Some(Box::new(MetricRingBuffer { recent: recent.try_into().ok()?, aggregates: cells }))
         };
+
         let restore_host = |host: SavedHost| {
             let mut host_buffers =
                 HostRingBuffers::new(host.name.parse().ok()?, host.since.min(saved.step), host.condition);
@@ -192,6 +197,7 @@ impl History {
             host_buffers.capacity = host.capacity;
             let to_open_problem = |(name, severity)| (name, OpenProblem::after_outage(severity, restart_step));
             host_buffers.problems = host.problems.into_iter().map(to_open_problem).collect();
+
             let columns = host_buffers.columns.iter_mut().zip(host.columns).zip(Metric::ALL);
             for ((slot, saved), _) in
                 columns.filter(|(_, metric)| self.should_record_user_counts || *metric != Metric::Users)
@@ -202,6 +208,7 @@ impl History {
             }
             Some((NodeId::from_bytes(host.id), host_buffers))
         };
+
         let restore_event = |event: SavedEvent| {
             let name = event.name.parse().ok()?;
             Some(StateChange {
@@ -215,12 +222,16 @@ impl History {
         let to_problem_change = |SavedProblemEvent { step, host, name, severity, reason }| {
             Some(ProblemChange { step, host: NodeId::from_bytes(host), name: name.parse().ok()?, severity, reason })
         };
+
         self.problem_events =
             saved.problem_events.into_iter().take(super::EVENTS_MAX).map(to_problem_change).collect::<Option<_>>()?;
         self.hosts =
             saved.hosts.into_iter().take(super::HOSTS_MAX).map(restore_host).collect::<Option<BTreeMap<_, _>>>()?;
         self.events = saved.events.into_iter().take(super::EVENTS_MAX).map(restore_event).collect::<Option<_>>()?;
-        (self.step, self.first_step, self.backfilled_ranges) = (saved.step, saved.first, saved.hearsay);
+
+        self.step = saved.step;
+        self.first_step = saved.first;
+        self.backfilled_ranges = saved.hearsay;
         self.step_zero_time = now.before(age + STEP_DURATION * u32::try_from(saved.step).ok()?);
         // Hosts in the first samples after a restart have not newly joined.
         self.startup_end_step = restart_step + super::STARTUP_STEPS;

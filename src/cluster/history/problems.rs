@@ -76,19 +76,19 @@ pub(super) fn record_problem_changes(
     let mut log_change = |severity, reason| {
         push_event(log, archive, ProblemChange { step, host: host.id, name: host.name.clone(), severity, reason })
     };
+
     for problem in problems {
         let current = OpenProblem { severity: problem.severity, expiry_step: step + RECOVERY_STEPS };
         // A hostile host could otherwise fill the memory with new names.
         if open_problems.len() >= OPEN_PROBLEMS_MAX && !open_problems.contains_key(&problem.name) {
             continue;
         }
-        if open_problems
-            .insert(problem.name.clone(), current)
-            .is_none_or(|previous| previous.severity != problem.severity)
-        {
+        let previous = open_problems.insert(problem.name.clone(), current);
+        if previous.is_none_or(|previous| previous.severity != problem.severity) {
             log_change(Some(problem.severity), problem.to_string());
         }
     }
+
     open_problems.retain(|name, problem| {
         let has_ended = step >= problem.expiry_step;
         if has_ended {

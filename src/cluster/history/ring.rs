@@ -96,10 +96,11 @@ impl HostRingBuffers {
                 if needs_aggregate_buffer {
                     column.aggregates = vec![(MISSING_SAMPLE, MISSING_SAMPLE); aggregates].into();
                 }
+
                 // For a new host, aggregate all recent samples.
-                for cells_back in
-                    1..=if needs_aggregate_buffer { (RECENT_SAMPLE_COUNT / STEPS_PER_AGGREGATE) as u64 } else { 1 }
-                {
+                let cell_count =
+                    if needs_aggregate_buffer { (RECENT_SAMPLE_COUNT / STEPS_PER_AGGREGATE) as u64 } else { 1 };
+                for cells_back in 1..=cell_count {
                     let Some(cell) = (step / STEPS_PER_AGGREGATE as u64).checked_sub(cells_back) else { break };
                     let new_aggregate = column.mean_and_max(
                         metric,
@@ -111,6 +112,7 @@ impl HostRingBuffers {
                     }
                 }
             }
+
             column.recent[ring_index(step, RECENT_SAMPLE_COUNT)] = MISSING_SAMPLE;
         }
     }
@@ -143,6 +145,7 @@ impl HostRingBuffers {
         let current_aggregate_index = step / STEPS_PER_AGGREGATE as u64;
         let first_aggregate_index = (self.first_step / STEPS_PER_AGGREGATE as u64)
             .max((current_aggregate_index + 1).saturating_sub(aggregates as u64));
+
         HostHistory {
             name: self.name.clone(),
             state: self.state.as_str().to_owned(),
@@ -217,12 +220,17 @@ impl MetricRingBuffer {
 
     /// The encoded mean and maximum of a cell. The cell may still be open at `step`, the latest step.
     pub fn aggregate(&self, metric: Metric, cell: u64, step: u64, aggregates: usize) -> (u8, u8) {
-        let (from, to) = (cell * STEPS_PER_AGGREGATE as u64, ((cell + 1) * STEPS_PER_AGGREGATE as u64).min(step + 1));
+        let from = cell * STEPS_PER_AGGREGATE as u64;
+        let to = ((cell + 1) * STEPS_PER_AGGREGATE as u64).min(step + 1);
         let stored = self.aggregates.get(ring_index(cell, aggregates.max(1))).copied();
-        match stored.filter(|_| (cell + 1) * STEPS_PER_AGGREGATE as u64 <= step) {
-            Some(stored) => stored,
-            None if step - from < RECENT_SAMPLE_COUNT as u64 => self.mean_and_max(metric, from, to),
-            None => (MISSING_SAMPLE, MISSING_SAMPLE),
+        let is_finished = (cell + 1) * STEPS_PER_AGGREGATE as u64 <= step;
+
+        if is_finished && let Some(stored) = stored {
+            stored
+        } else if step - from < RECENT_SAMPLE_COUNT as u64 {
+            self.mean_and_max(metric, from, to)
+        } else {
+            (MISSING_SAMPLE, MISSING_SAMPLE)
         }
     }
 }
