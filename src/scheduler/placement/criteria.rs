@@ -39,8 +39,8 @@ impl HostPattern {
         match self {
             Self::Address(address) => name.as_str().parse() == Ok(*address),
             Self::Name(pattern_name) => {
-                let (pattern_name, name) =
-                    (strip_trailing_dot(pattern_name.as_str()), strip_trailing_dot(name.as_str()));
+                let pattern_name = strip_trailing_dot(pattern_name.as_str());
+                let name = strip_trailing_dot(name.as_str());
                 let first_label = |name| str::split(name, '.').next().unwrap_or_default();
                 let are_both_fqdns = pattern_name.contains('.') && name.contains('.');
                 let (pattern_name, name) =
@@ -132,12 +132,14 @@ impl SelectionCriteria {
                 None => ExclusionReason::Unavailable,
             });
         }
+
         if host.load1_hundredths.is_none() {
             return Some(ExclusionReason::LoadUnknown);
         }
         if host.cores.is_none() {
             return Some(ExclusionReason::CoresUnknown);
         }
+
         // PeerMon 1.1 had no such check.
         let stall_percent = Pressure::from_host(host).map_or(0, |pressure| pressure.memory);
         if stall_percent >= MEMORY_STALL_PERCENT_MAX && !self.policy.is_classic_policy() {

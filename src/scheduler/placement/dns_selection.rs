@@ -48,6 +48,7 @@ impl DnsSelection {
             .map(|address| address.to_canonical())
             .filter(|address| is_advertisable(*address) && self.networks.accepts(*address))
             .collect();
+
         let first = |is_wanted: fn(&IpAddr) -> bool| publishable_addresses.iter().copied().find(is_wanted);
         let (v4, v6) = match self.families {
             AddressFamilies::V4 => (first(IpAddr::is_ipv4), None),
@@ -64,6 +65,7 @@ impl DnsSelection {
         {
             *reason = ExclusionReason::NoPublishableAddress;
         }
+
         ranking.exclude(&ExclusionReason::NoPublishableAddress, |host| self.addresses(host).is_empty());
         if ranking.eligible.iter().any(|ranked| !lacks_sshd(ranked.host)) {
             ranking.exclude(&ExclusionReason::SshdDown, lacks_sshd);
@@ -80,21 +82,22 @@ impl DnsSelection {
         published: &BTreeSet<IpAddr>,
     ) -> Vec<RankedHost<'a>> {
         let mut seen = BTreeSet::new();
-        let deduplicated_hosts: Vec<RankedHost<'a>> = eligible
-            .iter()
-            .filter(|ranked| {
-                let previous_address_count = seen.len();
-                seen.extend(self.addresses(ranked.host));
-                seen.len() > previous_address_count
-            })
-            .copied()
-            .collect();
+        let mut deduplicated_hosts: Vec<RankedHost<'a>> = Vec::new();
+        for ranked in eligible {
+            let previous_address_count = seen.len();
+            seen.extend(self.addresses(ranked.host));
+            if seen.len() > previous_address_count {
+                deduplicated_hosts.push(*ranked);
+            }
+        }
+
         let is_published = |ranked: &RankedHost<'_>| {
             ranked.host.addresses.iter().chain([&ranked.host.address]).any(|address| published.contains(address))
         };
         let (best, rest) = deduplicated_hosts.split_at(self.count.min(deduplicated_hosts.len()));
         let (mut chosen, mut additions): (Vec<_>, Vec<_>) = best.iter().copied().partition(is_published);
         let mut published_hosts_to_remove: Vec<RankedHost<'a>> = rest.iter().copied().filter(is_published).collect();
+
         let compare_by_cost = |a: &RankedHost<'_>, b: &RankedHost<'_>| a.cost.total().total_cmp(&b.cost.total());
         additions.sort_by(compare_by_cost);
         published_hosts_to_remove.sort_by(compare_by_cost);
@@ -107,6 +110,7 @@ impl DnsSelection {
                 Some(_) | None => break,
             }
         }
+
         chosen.extend(additions);
         chosen
     }
@@ -169,6 +173,7 @@ impl DaemonHealth {
         if self.uptime < required_uptime {
             return Some(UnreliableTableReason::RecentlyStarted { uptime: self.uptime, required_uptime });
         }
+
         // The daemon's own metrics are always fresh, so they do not show that it hears its peers.
         let mut others = eligible.iter().filter(|ranked| ranked.host.id != self.local_id).peekable();
         let are_all_peers_late = others.peek().is_some() && others.all(|ranked| ranked.host.state == HostState::Late);

@@ -166,16 +166,19 @@ impl PendingJobs {
         let ClientProcess { user, process } = client;
         self.enforce_user_limit(user);
         let user_state = self.users.entry(user).or_insert_with(|| UserState::new(now));
+
         user_state.clients.retain(|_, last_request_at| now.since(*last_request_at) < REQUEST_INTERVAL_MIN);
         if user_state.clients.contains_key(&process) || user_state.clients.len() >= CLIENTS_PER_USER_MAX {
             return Err(RateLimited);
         }
         user_state.clients.insert(process, now);
         user_state.last_request_at = now;
+
         // Other users never see more than one job per core.
         let placements: Vec<PlacedJobs> = placements.into_iter().collect();
         let capped_count = |placed: &PlacedJobs| f64::from(placed.count).min(job_cap_for_other_users(placed.cores));
         let allowed_fraction = user_state.take_job_tokens(now, placements.iter().map(capped_count).sum());
+
         self.prune_negligible_job_counts(now);
         for placed in &placements {
             let jobs = self.jobs.entry(placed.id).or_default().entry(user).or_default();
@@ -188,6 +191,7 @@ impl PendingJobs {
             );
         }
         self.enforce_entry_limit();
+
         let advertised_job_count =
             |placed: &PlacedJobs| (placed.id, (capped_count(placed) * allowed_fraction).round() as u8);
         Ok(placements.iter().map(advertised_job_count).filter(|(_, jobs)| *jobs > 0).collect())
@@ -246,6 +250,7 @@ impl PendingJobs {
             for user in self.jobs.values().flat_map(BTreeMap::keys) {
                 *entries.entry(*user).or_default() += 1;
             }
+
             let Some((largest_user, _)) = entries.into_iter().max_by_key(|(_, count)| *count) else { return };
             self.jobs.retain(|_, users| {
                 users.remove(&largest_user);
@@ -255,8 +260,8 @@ impl PendingJobs {
     }
 }
 
-/// Chooses among hosts that a client ranked, best first, when `pending_hundredths` may have been lower. The client's own
-/// choice, which includes its tie-breaking, stands unless other jobs have been placed there since.
+/// Chooses among hosts that a client ranked, best first. Their pending load may have risen since. The client's own
+/// choice, which includes its tie-breaking, is kept unless other jobs have been placed on that host.
 pub fn choose_candidate(
     candidates: &[PlacementCandidate],
     pending_hundredths: impl Fn(&PlacementCandidate) -> u32,

@@ -125,6 +125,7 @@ impl Policy {
         // A console user counts as one more job on each core.
         let console_penalty = if UserPresence::has_console_user_penalty(host) { f64::from(cores) } else { 0.0 };
         let expected_load = load + from_hundredths(host.pending_hundredths) + console_penalty;
+
         match *self {
             Self::Balanced { .. } => Cost::Balanced {
                 load_cost: divide_by_cores(expected_load + 1.0, cores),
@@ -177,6 +178,7 @@ fn classic_policy_cost(key: ClassicPolicySortKey, step_kib: u64, load: f64, core
         0 => -0.01 * step_kib as f64,
         _ => -((steps * step_kib) as f64),
     };
+
     let total = match key {
         ClassicPolicySortKey::Cpu => cpu,
         ClassicPolicySortKey::Memory => memory,

@@ -103,14 +103,13 @@ pub fn rank<'a>(hosts: &'a [HostView], criteria: &SelectionCriteria, seed: u64) 
     let mut excluded = Vec::new();
     let is_usable = usable_address_predicate(hosts);
     for host in hosts {
-        match criteria
-            .exclusion_reason(host)
-            .or_else(|| (!is_usable(host.address)).then_some(ExclusionReason::UnusableAddress))
-        {
-            None => eligible.push(host),
+        match criteria.exclusion_reason(host) {
             Some(reason) => excluded.push((host, reason)),
+            None if !is_usable(host.address) => excluded.push((host, ExclusionReason::UnusableAddress)),
+            None => eligible.push(host),
         }
     }
+
     let median_core_count = median_cores(eligible.iter().filter_map(|host| host.cores));
     let to_ranked_host = |host: &'a HostView| {
         let reported_cores = host.cores.unwrap_or(0);
@@ -122,10 +121,12 @@ pub fn rank<'a>(hosts: &'a [HostView], criteria: &SelectionCriteria, seed: u64) 
         RankedHost { host, cost: criteria.policy.cost_with_cores(host, cores), cores }
     };
     let mut sorted_hosts: Vec<RankedHost<'a>> = eligible.into_iter().map(to_ranked_host).collect();
+
     // The id breaks ties, so that the result does not depend on the input order.
     sorted_hosts.sort_by(|a, b| a.cost.total().total_cmp(&b.cost.total()).then(a.host.id.cmp(&b.host.id)));
     excluded
         .sort_by(|(a, _), (b, _)| (a.state, &a.name, a.address, a.port).cmp(&(b.state, &b.name, b.address, b.port)));
+
     let without_sshd: Vec<_> = sorted_hosts.extract_if(.., |ranked| lacks_sshd(ranked.host)).collect();
     let mut eligible =
         shuffle_ties(&sorted_hosts, criteria.policy.tie_tolerance(), median_core_count, &mut SeededRng::new(seed));
@@ -179,19 +180,25 @@ fn shuffle_ties<'a>(
 ) -> Vec<RankedHost<'a>> {
     let is_late = |index: usize| sorted_hosts[index].host.state == HostState::Late;
     let mut picked_flags = vec![false; sorted_hosts.len()];
-    let (mut best, mut tied_range_end) = (0, 0);
-    let (mut fresh, mut late) = (Vec::new(), Vec::new());
+    let mut best = 0;
+    let mut tied_range_end = 0;
+    let mut fresh = Vec::new();
+    let mut late = Vec::new();
     let mut order = Vec::with_capacity(sorted_hosts.len());
+
     // The hosts that may be as good as a tie that leads only by size.
     let mut indices_by_load: Vec<usize> =
         (0..sorted_hosts.len()).filter(|index| load_per_core(&sorted_hosts[*index]).is_finite()).collect();
     indices_by_load.sort_by(|a, b| load_per_core(&sorted_hosts[*a]).total_cmp(&load_per_core(&sorted_hosts[*b])));
     let mut indices_by_load = &indices_by_load[..];
     let mut smaller_hosts = SmallerHostCache::default();
+
     while order.len() < sorted_hosts.len() {
         if order.len() == CORE_WEIGHTED_RANKS_MAX {
-            (indices_by_load, smaller_hosts) = (&[], SmallerHostCache::default());
+            indices_by_load = &[];
+            smaller_hosts = SmallerHostCache::default();
         }
+
         while picked_flags[best] {
             best += 1;
         }
@@ -206,6 +213,7 @@ fn shuffle_ties<'a>(
         }
         let (tied_indices, are_tied_hosts_late) =
             if fresh.is_empty() { (&mut late, true) } else { (&mut fresh, false) };
+
         indices_by_load =
             &indices_by_load[indices_by_load.iter().take_while(|index| **index < tied_range_end).count()..];
         // While the best host is unchanged, the set only loses the hosts that were picked.
@@ -220,6 +228,7 @@ fn shuffle_ties<'a>(
                 .collect();
             smaller_hosts.indices.sort_unstable();
         }
+
         let next = pick_among_tied_hosts(sorted_hosts, tied_indices, &smaller_hosts.indices, rng);
         if let Ok(index) = smaller_hosts.indices.binary_search(&next) {
             smaller_hosts.indices.remove(index);

@@ -76,6 +76,7 @@ pub fn assign_slots<'a>(ranked: &[RankedHost<'a>], request: SlotRequest, slots: 
         },
         cores: ranked.cores,
     };
+
     let (cpus, exact) = match request {
         SlotRequest::Hosts(count) => {
             let hosts: Vec<HostSlots<'a>> = ranked.iter().take(count).map(to_host_slots).collect();
@@ -85,6 +86,7 @@ pub fn assign_slots<'a>(ranked: &[RankedHost<'a>], request: SlotRequest, slots: 
         SlotRequest::Cpus(cpus) => (cpus, false),
         SlotRequest::CpusExactly(cpus) => (cpus, true),
     };
+
     let mut shortfall = cpus;
     let mut hosts = Vec::new();
     for ranked in ranked {

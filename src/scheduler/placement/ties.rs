@@ -84,8 +84,8 @@ pub(super) fn load_per_core(host: &RankedHost<'_>) -> f64 {
     }
 }
 
-/// Picks one of `tie` uniformly at random. If that would give those hosts too large a share, picks from them and
-/// `smaller`, weighted by cores. All values are indices into `sorted`.
+/// Picks one of `tied_indices` uniformly at random. If that would give those hosts too large a share, picks from them
+/// and `smaller_host_indices`, weighted by cores. All values are indices into `sorted`.
 pub(super) fn pick_among_tied_hosts(
     sorted: &[RankedHost<'_>],
     tied_indices: &mut Vec<usize>,
@@ -93,7 +93,8 @@ pub(super) fn pick_among_tied_hosts(
     rng: &mut SeededRng,
 ) -> usize {
     let cores = |index: &usize| u64::from(sorted[*index].cores);
-    let (mut largest_core_count, mut total_cores) = (0, 0);
+    let mut largest_core_count = 0;
+    let mut total_cores = 0;
     // Without smaller hosts the totals are not needed, and computing them would make ranking quadratic.
     if !smaller_host_indices.is_empty() {
         for index in tied_indices.iter() {
@@ -102,11 +103,13 @@ pub(super) fn pick_among_tied_hosts(
         }
         total_cores += smaller_host_indices.iter().map(cores).sum::<u64>();
     }
+
     if smaller_host_indices.is_empty()
         || total_cores * 4 <= largest_core_count * tied_indices.len() as u64 * OVERSELECTION_QUARTERS_MAX
     {
         return tied_indices.swap_remove(rng.number_below(tied_indices.len()));
     }
+
     let mut random_core_index = rng.number_below(usize::try_from(total_cores).unwrap_or(usize::MAX)) as u64;
     let is_selected_host = |index: &usize| {
         let is_selected_host = random_core_index < cores(index);

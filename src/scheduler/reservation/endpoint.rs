@@ -108,9 +108,9 @@ impl ReservationEndpoint {
     fn receive_answer(&mut self, host: NodeId, request: u64, answer: ClaimAnswer) {
         match (answer, RequestId::decode(request)) {
             (ClaimAnswer::NotNow(flags), Some(id)) if flags & RETRY_NOW_BIT != 0 => {
-                self.events.extend(
-                    self.forwarder.receive_wake_up(host, request).then_some(SubscriptionTopic::Waiter(id.waiter)),
-                );
+                if self.forwarder.receive_wake_up(host, request) {
+                    self.events.insert(SubscriptionTopic::Waiter(id.waiter));
+                }
             }
             _ => self.forwarder.receive_answer(host, request, answer, AnswerDetails::default()),
         }
@@ -138,15 +138,18 @@ impl ReservationEndpoint {
         self.route_claims(now, local_id);
         let mut messages = Vec::new();
         self.outbox.take_messages(now, &mut messages);
+
         self.events.extend(self.queue.take_processes_to_wake().into_iter().map(SubscriptionTopic::Queue));
         for (host, id) in self.ledger.take_waiters_to_wake(now) {
-            let (request, answer) = (id.encode(), ClaimAnswer::NotNow(RETRY_SOON_BIT | RETRY_NOW_BIT));
+            let request = id.encode();
+            let answer = ClaimAnswer::NotNow(RETRY_SOON_BIT | RETRY_NOW_BIT);
             if host == local_id {
                 self.receive_answer(local_id, request, answer);
             } else {
                 messages.push((host, Message::Claimed { request, answer }));
             }
         }
+
         if now < self.next_sample_time {
             self.next_tick_time = self.next_tick_time.min(self.next_sample_time);
         } else if self.ledger.take_gpu_sample_request() {
@@ -173,6 +176,7 @@ impl ReservationEndpoint {
                 self.outbox.push(outgoing);
                 continue;
             }
+
             let (answer, details) = match &outgoing.details {
                 Some(details) => self.ledger.answer_detailed_claim(now, local_id, outgoing.claim, details),
                 None => (self.ledger.answer_claim(now, local_id, outgoing.claim), AnswerDetails::default()),

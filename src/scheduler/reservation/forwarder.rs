@@ -92,7 +92,8 @@ impl ClaimForwarder {
         outgoing: &OutgoingClaim,
         pid: Option<u32>,
     ) -> Option<(ClaimAnswer, AnswerDetails)> {
-        let (key, is_full) = ((outgoing.host, outgoing.claim.request), self.claims.len() >= CLAIMS_MAX);
+        let key = (outgoing.host, outgoing.claim.request);
+        let is_full = self.claims.len() >= CLAIMS_MAX;
         match self.claims.get_mut(&key) {
             Some(tracked_claim) if tracked_claim.outgoing.is_same_request_as(outgoing) => {
                 let age = now.since(tracked_claim.sent_at);
@@ -119,11 +120,14 @@ impl ClaimForwarder {
                 }
             }
             None if is_full => {
-                self.outbox.extend((outgoing.claim.count == 0).then(|| outgoing.clone()));
+                if outgoing.claim.count == 0 {
+                    self.outbox.push(outgoing.clone());
+                }
                 return Some((ClaimAnswer::NotNow(0), AnswerDetails::default()));
             }
             Some(_) | None => {}
         }
+
         let was_granted = self.claims.get(&key).is_some_and(|tracked_claim| tracked_claim.was_granted);
         let tracked_claim = ForwardedClaim {
             outgoing: outgoing.clone(),
@@ -143,8 +147,11 @@ impl ClaimForwarder {
         let Some(tracked_claim) = self.claims.get_mut(&(host, request)) else { return };
         let is_grant = matches!(answer, ClaimAnswer::Given(1..));
         tracked_claim.was_granted |= is_grant;
+
         match (tracked_claim.outgoing.claim.count == 0, answer == ClaimAnswer::Given(0)) {
-            (true, true) => drop(self.claims.remove(&(host, request))),
+            (true, true) => {
+                self.claims.remove(&(host, request));
+            }
             (false, false) if tracked_claim.state == ClaimState::Sent => {
                 tracked_claim.state = ClaimState::Answered(answer, details)
             }
@@ -155,18 +162,21 @@ impl ClaimForwarder {
 
     /// Records a wake-up from `host`. Returns whether a local client has this claim there.
     pub fn receive_wake_up(&mut self, host: NodeId, request: u64) -> bool {
-        self.claims.get_mut(&(host, request)).map(|tracked_claim| tracked_claim.has_received_wake_up = true).is_some()
+        let Some(tracked_claim) = self.claims.get_mut(&(host, request)) else { return false };
+        tracked_claim.has_received_wake_up = true;
+        true
     }
 
-    /// Forgets old claims and repeats unacknowledged cancellations. That of a grant is repeated for as long as the grant can
-    /// last, so that it arrives when a partition ends.
+    /// Forgets old claims and repeats unacknowledged cancellations. The cancellation of a grant is repeated for as long
+    /// as the grant can last, so that it arrives when a partition ends.
     pub fn tick(&mut self, now: Timestamp) {
         self.claims.retain(|(_, request), tracked_claim| {
             let is_awaiting_holder = tracked_claim.state == ClaimState::Granted && expects_holder(*request);
             let is_releasing_grant = tracked_claim.was_granted && tracked_claim.outgoing.claim.count == 0;
-            now.since(tracked_claim.sent_at)
-                <= if is_awaiting_holder || is_releasing_grant { JOB_START_TIMEOUT } else { CLAIM_LIFETIME }
+            let lifetime = if is_awaiting_holder || is_releasing_grant { JOB_START_TIMEOUT } else { CLAIM_LIFETIME };
+            now.since(tracked_claim.sent_at) <= lifetime
         });
+
         let cancelled = self.claims.values().filter(|tracked_claim| tracked_claim.outgoing.claim.count == 0);
         self.outbox.extend(cancelled.map(|tracked_claim| tracked_claim.outgoing.clone()));
     }
@@ -178,10 +188,11 @@ impl ClaimForwarder {
         for tracked_claim in self.claims.values_mut() {
             let is_recent_grant =
                 tracked_claim.state == ClaimState::Granted && now.since(tracked_claim.sent_at) < UNUSED_GRANT_LIFETIME;
-            let Some(pid) = tracked_claim.pid.filter(|_| tracked_claim.outgoing.claim.count > 0 && !is_recent_grant)
-            else {
+            if tracked_claim.outgoing.claim.count == 0 || is_recent_grant {
                 continue;
-            };
+            }
+            let Some(pid) = tracked_claim.pid else { continue };
+
             // An older client starts its job after 200 ms of silence, without collecting the grant.
             if RequestId::decode(tracked_claim.outgoing.claim.request).is_some()
                 && !*liveness_by_pid.entry(pid).or_insert_with(|| is_alive(pid))
@@ -190,7 +201,9 @@ impl ClaimForwarder {
                 if let Some(details) = &mut tracked_claim.outgoing.details {
                     details.intent = ClaimIntent::default();
                 }
-                (tracked_claim.pid, tracked_claim.sent_at, tracked_claim.state) = (None, now, ClaimState::Sent);
+                tracked_claim.pid = None;
+                tracked_claim.sent_at = now;
+                tracked_claim.state = ClaimState::Sent;
                 self.outbox.push(tracked_claim.outgoing.clone());
             }
         }

@@ -149,6 +149,7 @@ impl ReservationLedger {
             self.measured.record_release(now, unlocked_gpu_mask);
             self.needs_sample = true;
         }
+
         self.grants.retain(|grant| grant.holder.is_some() || grant.gpu_mask() & gpu_mask == 0);
         self.replan(now);
     }
@@ -190,6 +191,7 @@ impl ReservationLedger {
     fn account_elapsed_time(&mut self, elapsed: Duration) {
         self.usage.advance(elapsed);
         self.measured.advance(elapsed, self.reserved_resources().cpus.into());
+
         let first_set_aside_allotment = self.plan.allotments.iter().find(|(_, allotment)| allotment.is_set_aside);
         let set_aside_request = first_set_aside_allotment.map(|(index, allotment)| {
             let demand = &self.queue.entries[*index].request.demand;
@@ -203,6 +205,7 @@ impl ReservationLedger {
             self.queue.entries[*index].set_aside_time += elapsed;
         }
         self.set_aside_limiter.advance(elapsed, set_aside_request);
+
         for (index, allotment) in &self.plan.allotments {
             let entry = &mut self.queue.entries[*index];
             if allotment.is_set_aside && entry.request.user.name().is_none() {
@@ -210,6 +213,7 @@ impl ReservationLedger {
                 entry.charged_gpu_seconds += gpu_seconds;
                 self.credits.charge(self.updated_at, &entry.request.user, gpu_seconds);
             }
+
             let is_waiting_for_set_aside = entry.request.intent.set_aside && !allotment.is_set_aside;
             entry.set_aside_wait_time =
                 if is_waiting_for_set_aside { entry.set_aside_wait_time + elapsed } else { Duration::ZERO };
@@ -256,7 +260,9 @@ impl ReservationLedger {
                 self.measured.record_release(now, grant.gpu_mask());
                 self.needs_sample |= grant.gpu_mask() != 0 || grant.memory_mib > 0;
                 self.mark_request_finished(grant.request);
-            } else if let Some(user) = grant.claimant.as_ref().filter(|_| grant.last_busy_at.is_none()) {
+            } else if grant.last_busy_at.is_none()
+                && let Some(user) = &grant.claimant
+            {
                 let seconds = now.min(grant.expires_at).since(grant.granted_at).as_secs_f64();
                 self.credits.charge(now, user, f64::from(grant.gpu_mask().count_ones()) * seconds);
             }

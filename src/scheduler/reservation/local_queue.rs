@@ -30,7 +30,7 @@ const PROCESSES_PER_JOB_MAX: usize = 4;
 
 const MICROS_PER_SECOND: u64 = 1_000_000;
 
-/// The present by both clocks. Only the wall clock means anything to other hosts.
+/// The current time on both clocks. Only the wall clock means anything to other hosts.
 #[derive(Clone, Copy, Debug)]
 pub struct ClockReadings {
     /// The monotonic clock.
@@ -112,8 +112,8 @@ struct Entry {
 }
 
 impl LocalQueue {
-    /// Registers all of `jobs` or none. Their turns are assigned by the next other call, because more may follow. A job that
-    /// is registered already keeps its place, and gets the new shape.
+    /// Registers all of `jobs` or none. More may follow, so turns are not assigned until another method is called. A job
+    /// that is already registered keeps its place, and gets the new shape.
     pub fn enqueue(
         &mut self,
         time: ClockReadings,
@@ -125,7 +125,9 @@ impl LocalQueue {
             self.last_registration_micros = time.unix_micros.max(self.last_registration_micros + 1);
             let submitted =
                 self.last_registration_micros.saturating_sub(u64::from(job.age_seconds) * MICROS_PER_SECOND);
-            let (user, shape) = (self.users.entry(client.uid).or_default(), job.shape);
+
+            let user = self.users.entry(client.uid).or_default();
+            let shape = job.shape;
             let key = user.register(time, client, job, submitted);
             if let Some(entry) = user.entries.get_mut(&key).filter(|entry| entry.request.shape != shape) {
                 entry.request.shape = shape;
@@ -148,11 +150,14 @@ impl LocalQueue {
         self.check_user_job_limit(client.uid, std::slice::from_ref(&job))?;
         let user = self.users.entry(client.uid).or_default();
         let key = user.register(time, client, job, status.submitted_unix_micros);
+
         if let Some(entry) = user.entries.get_mut(&key) {
             let before = (entry.is_starting(), entry.is_avoiding_hosts);
-            (entry.reason, entry.is_avoiding_hosts) = (status.reason, status.is_avoiding_hosts);
+            entry.reason = status.reason;
+            entry.is_avoiding_hosts = status.is_avoiding_hosts;
             user.needs_rescheduling |= before != (entry.is_starting(), entry.is_avoiding_hosts);
         }
+
         user.select_active_jobs(time, &mut self.processes_to_wake);
         Ok(user.entries[&key].position)
     }
@@ -196,6 +201,7 @@ impl LocalQueue {
             Some((submitted, queue.entries.get(&(submitted, job.id))?))
         });
         let first_active_time = queued.and_then(|(_, entry)| entry.first_active_unix_seconds);
+
         ClaimDetails {
             user,
             job: job.id,
@@ -265,6 +271,7 @@ impl UserQueue {
         let process = Process { pid: client.pid, last_heard: time.now, is_silent: false, has_turn: false };
         self.processes.entry(client.token).or_insert(process);
         self.record_activity(time.now, client.token);
+
         let key = (*self.submission_times.entry(job.id).or_insert(submitted), job.id);
         let entry = self.entries.entry(key).or_insert_with(|| Entry {
             submitted_at: time.now.before(Duration::from_secs(job.age_seconds.into())),
@@ -276,6 +283,7 @@ impl UserQueue {
             first_active_unix_seconds: None,
             followers: 0,
         });
+
         if !entry.processes.contains(&client.token) {
             entry.processes.truncate(PROCESSES_PER_JOB_MAX - 1);
             entry.processes.push(client.token);
@@ -302,6 +310,7 @@ impl UserQueue {
             }
             !entry.processes.is_empty()
         });
+
         self.processes.retain(|token, _| registered_processes.contains(token));
         self.needs_rescheduling = true;
     }
@@ -312,7 +321,9 @@ impl UserQueue {
             let is_silent = now.since(process.last_heard) > PROCESS_INACTIVITY_TIMEOUT;
             self.needs_rescheduling |= std::mem::replace(&mut process.is_silent, is_silent) != is_silent;
         }
-        let (mut dead, mut checks_left) = (BTreeSet::new(), PROCESS_CHECKS_PER_TICK);
+
+        let mut dead = BTreeSet::new();
+        let mut checks_left = PROCESS_CHECKS_PER_TICK;
         let last_checked_token = self.last_checked_process;
         let processes_after_cursor = self.processes.iter().filter(|(token, _)| Some(**token) > last_checked_token);
         for (token, process) in
@@ -324,9 +335,11 @@ impl UserQueue {
             if !process.pid.map_or(!process.is_silent, &is_alive) {
                 dead.insert(*token);
             } else if checks_left > 0 {
-                (checks_left, self.last_checked_process) = (checks_left - 1, Some(*token));
+                checks_left -= 1;
+                self.last_checked_process = Some(*token);
             }
         }
+
         // Processes that others have displaced from their jobs are removed too.
         if !dead.is_empty() || self.processes.len() > self.entries.len() * PROCESSES_PER_JOB_MAX {
             self.withdraw(|_, token| dead.contains(&token));
@@ -339,25 +352,32 @@ impl UserQueue {
         if !std::mem::take(&mut self.needs_rescheduling) {
             return;
         }
+
         let is_running = |token: &ProcessToken| self.processes.get(token).is_some_and(|process| !process.is_silent);
-        // The size and the oldest member of each group, and the rank and index of each request that could get a turn.
-        let (mut groups, mut candidates) = (BTreeMap::<(u64, bool), (usize, usize)>::new(), Vec::new());
+        // The size and the oldest member of each group.
+        let mut groups = BTreeMap::<(u64, bool), (usize, usize)>::new();
+        // The rank, index and group of each request that could get a turn.
+        let mut candidates = Vec::new();
         for (index, entry) in self.entries.values().enumerate() {
             if !entry.is_starting() && entry.processes.iter().any(is_running) {
                 let (size, oldest) = groups.entry((entry.request.shape, entry.is_avoiding_hosts)).or_insert((0, index));
-                candidates.extend((*size < ACTIVE_JOBS_PER_GROUP_MAX).then_some((*size, index, *oldest)));
+                if *size < ACTIVE_JOBS_PER_GROUP_MAX {
+                    candidates.push((*size, index, *oldest));
+                }
                 *size += 1;
             }
         }
         candidates.sort_unstable();
         candidates.truncate(ACTIVE_JOBS_PER_USER_MAX);
+
         // The oldest request of a group stands for its sleeping members, or the user's oldest if the whole group sleeps.
         let mut followers: BTreeMap<usize, usize> = candidates.iter().map(|(_, index, _)| (*index, 0)).collect();
         for (size, oldest) in groups.into_values() {
             let active_count = candidates.iter().filter(|(_, _, group)| *group == oldest).count();
-            *followers.entry(if active_count > 0 { oldest } else { candidates[0].1 }).or_default() +=
-                size - active_count;
+            let representative = if active_count > 0 { oldest } else { candidates[0].1 };
+            *followers.entry(representative).or_default() += size - active_count;
         }
+
         self.processes.values_mut().for_each(|process| process.has_turn = false);
         for (index, entry) in self.entries.values_mut().enumerate() {
             let has_turn = entry.is_starting() || followers.contains_key(&index);

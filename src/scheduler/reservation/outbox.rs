@@ -67,6 +67,7 @@ impl Backlog {
         if self.claims.front()?.details.is_none() {
             return self.claims.pop_front().map(|outgoing| Message::Claim(outgoing.claim));
         }
+
         let count =
             self.claims.iter().take(CLAIMS_PER_DATAGRAM).take_while(|outgoing| outgoing.details.is_some()).count();
         let detailed = |OutgoingClaim { claim, details, .. }| Some(DetailedClaim { claim, details: details? });

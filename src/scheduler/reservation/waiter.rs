@@ -104,10 +104,9 @@ pub struct Waiter {
 }
 
 impl Waiter {
-    /// Starts a request for `count` devices per host.
+    /// Starts a request for `gpus_per_host` devices on each host.
     #[must_use]
     pub fn new(now: Timestamp, id: RequestId, gpus_per_host: u8, wait_limit: WaitLimit) -> Self {
-        let (attempt_by_host, open_claims) = (BTreeMap::new(), BTreeMap::new());
         Self {
             id,
             gpus_per_host,
@@ -115,8 +114,8 @@ impl Waiter {
             started_at: now,
             last_claim_at: now,
             hosts_last_ready_at: now,
-            attempt_by_host,
-            open_claims,
+            attempt_by_host: BTreeMap::new(),
+            open_claims: BTreeMap::new(),
             block_reasons: Vec::new(),
             answer_timeout: ANSWER_TIMEOUT,
             host_count: 1,
@@ -169,6 +168,7 @@ impl Waiter {
             count: self.gpus_per_host,
             waits: self.wait_limit != WaitLimit::None,
         };
+
         if acceptable_gpus == 0 {
             self.set_aside.withdraw(host);
         }
@@ -210,6 +210,7 @@ impl Waiter {
             Some(ClaimAnswer::Given(_)) | None if now.since(self.last_claim_at) < timeout => return None,
             Some(ClaimAnswer::Given(_)) | None => BlockReason::Silent,
         };
+
         self.block_reasons.push((block_reason, host));
         Some(ClaimOutcome::Blocked(block_reason))
     }
@@ -229,12 +230,14 @@ impl Waiter {
         if !hosts.is_empty() {
             self.extend_answer_timeout();
         }
+
         if self.needs_set_aside && self.host_count > 1 {
             self.ready_legacy_host_count = hosts.iter().filter(|host| !self.set_aside.record_grant(**host)).count();
             self.set_aside.choose(self.last_claim_at, self.host_count, self.attempt_by_host.len());
             self.got_too_few_grants |= !self.is_probing;
             self.is_probing = self.set_aside.has_answers();
         }
+
         self.close_claims(self.wait_limit != WaitLimit::None, |host| hosts.contains(&host))
     }
 
@@ -296,6 +299,7 @@ impl Waiter {
             BlockReason::Silent => RETRY_TIMEOUT_WITHOUT_ANSWER,
         });
         let retry_timeout_without_wait = retry_timeout_without_wait.max().unwrap_or_default();
+
         if !is_best_host_not_ready {
             self.hosts_last_ready_at = now;
         }
@@ -306,6 +310,7 @@ impl Waiter {
             CLAIM_RETRY_INTERVAL
         };
         let delay = if self.plan_next_round(now) { Duration::ZERO } else { delay };
+
         let (limit, delay) = match self.wait_limit {
             WaitLimit::None => (retry_timeout_without_wait, HOST_NOT_READY_POLL_INTERVAL),
             // A short wait must not fail where no wait would succeed.
@@ -313,8 +318,9 @@ impl Waiter {
             WaitLimit::For(limit) => (limit, delay),
             WaitLimit::Forever => (Duration::MAX, delay),
         };
+
         let remaining = limit.saturating_sub(now.since(self.started_at));
-        (!remaining.is_zero()).then(|| remaining.min(delay))
+        if remaining.is_zero() { None } else { Some(remaining.min(delay)) }
     }
 
     /// Chooses the hosts for setting aside. Returns true if the probes found enough hosts ready.
@@ -322,6 +328,7 @@ impl Waiter {
         let ready_count = self.set_aside.ready_count() + std::mem::take(&mut self.ready_legacy_host_count);
         let got_too_few_grants = std::mem::take(&mut self.got_too_few_grants);
         let are_enough_hosts_ready = self.is_probing && !got_too_few_grants && ready_count >= self.host_count;
+
         if self.needs_set_aside {
             self.set_aside.choose(now, self.host_count, self.attempt_by_host.len());
             self.is_probing = self.host_count > 1 && self.set_aside.has_answers() && !are_enough_hosts_ready;
@@ -329,6 +336,7 @@ impl Waiter {
         if are_enough_hosts_ready {
             self.extend_answer_timeout();
         }
+
         self.set_aside.end_round();
         self.granting_hosts.clear();
         are_enough_hosts_ready

@@ -56,6 +56,7 @@ fn parse_operand(name: &Identifier, comparison: Comparison, text: &str) -> Resul
     let bytes = || size::parse_memory(text).map(|bytes| Operand::Number(bytes as f64));
     let number =
         |number: Option<f64>| number.map(Operand::Number).ok_or_else(|| ValueError::expected(text, "a number"));
+
     let Some(field) = name.field() else {
         return match name {
             Identifier::FreeSpace(_) => bytes(),
@@ -66,6 +67,7 @@ fn parse_operand(name: &Identifier, comparison: Comparison, text: &str) -> Resul
             _ => Ok(Operand::Text),
         };
     };
+
     match field.unit {
         Unit::Bytes | Unit::ByteRate => bytes(),
         Unit::Age | Unit::Seconds => {

@@ -139,32 +139,7 @@ impl Filter {
         } else {
             std::slice::from_ref(&self.expression)
         };
-        let summarize = |part: &Expression| {
-            let count = |result: Option<bool>| hosts.iter().filter(|host| part.evaluate(host) == result).count();
-            let (singular, plural, requirement_text) = match part {
-                Expression::Gpus(request) => ("has", "have", {
-                    let installed_gpus = gpu_inventory(hosts.iter().copied());
-                    if installed_gpus.is_empty() {
-                        return (!hosts.is_empty()).then(|| "no available host reports a GPU".to_owned());
-                    }
-                    let same_host_note = if request.count > 1 { " (all must be on one host)" } else { "" };
-                    format!("free GPUs for the request '{request}'{same_host_note}; installed: {installed_gpus}")
-                }),
-                _ => ("matches", "match", part.to_display_string()),
-            };
-            let subject = match (count(Some(true)), hosts.len()) {
-                (matching, total) if matching == total => return None,
-                (_, 1) => format!("the only available host does not {plural}"),
-                (0, total) => format!("none of the {total} available hosts {singular}"),
-                (1, total) => format!("1 of the {total} available hosts {singular}"),
-                (matching, total) => format!("{matching} of the {total} available hosts {plural}"),
-            };
-            Some(match count(None) {
-                0 => format!("{subject} {requirement_text}"),
-                unknown => format!("{subject} {requirement_text} (not reported by {unknown})"),
-            })
-        };
-        parts.iter().filter_map(summarize).collect()
+        parts.iter().filter_map(|part| part.mismatch_summary(hosts)).collect()
     }
 
     /// Whether the expression reads the field with this full name.
@@ -191,7 +166,42 @@ impl Filter {
 }
 
 impl Expression {
-    /// Whether this could ever evaluate to `target` on `host`. If that is uncertain, it could.
+    /// A sentence about how many of the available `hosts` meet this condition, or `None` if all do.
+    fn mismatch_summary(&self, hosts: &[&HostView]) -> Option<String> {
+        if hosts.is_empty() {
+            return None;
+        }
+
+        let (singular, plural, requirement_text) = match self {
+            Self::Gpus(request) => {
+                let installed_gpus = gpu_inventory(hosts.iter().copied());
+                if installed_gpus.is_empty() {
+                    return Some("no available host reports a GPU".to_owned());
+                }
+                let same_host_note = if request.count > 1 { " (all must be on one host)" } else { "" };
+                let text =
+                    format!("free GPUs for the request '{request}'{same_host_note}; installed: {installed_gpus}");
+                ("has", "have", text)
+            }
+            _ => ("matches", "match", self.to_display_string()),
+        };
+
+        let count = |result: Option<bool>| hosts.iter().filter(|host| self.evaluate(host) == result).count();
+        let subject = match (count(Some(true)), hosts.len()) {
+            (matching, total) if matching == total => return None,
+            (_, 1) => format!("the only available host does not {plural}"),
+            (0, total) => format!("none of the {total} available hosts {singular}"),
+            (1, total) => format!("1 of the {total} available hosts {singular}"),
+            (matching, total) => format!("{matching} of the {total} available hosts {plural}"),
+        };
+
+        Some(match count(None) {
+            0 => format!("{subject} {requirement_text}"),
+            unknown => format!("{subject} {requirement_text} (not reported by {unknown})"),
+        })
+    }
+
+    /// Whether this could ever evaluate to `wanted_result` on `host`. Returns true if that is uncertain.
     fn could_evaluate_to(&self, wanted_result: bool, host: &HostView) -> bool {
         match self {
             Self::All(parts) | Self::Any(parts) if matches!(self, Self::All(_)) == wanted_result => {
@@ -285,7 +295,7 @@ impl Expression {
     }
 }
 
-/// Three-valued AND, or OR if `dominant` is true. One operand equal to `dominant` settles the result.
+/// Three-valued AND, or OR if `short_circuit_value` is true. One operand with that value settles the result.
 fn combine_three_valued_logic(parts: impl Iterator<Item = Option<bool>>, short_circuit_value: bool) -> Option<bool> {
     let mut result = Some(!short_circuit_value);
     for part in parts {
@@ -378,6 +388,7 @@ impl fmt::Display for Expression {
             let parts: Vec<String> = parts.iter().map(ToString::to_string).collect();
             write!(f, "({})", parts.join(operator))
         };
+
         match self {
             Self::All(parts) => write_joined(f, parts, " && "),
             Self::Any(parts) => write_joined(f, parts, " || "),

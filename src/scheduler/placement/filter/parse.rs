@@ -84,6 +84,7 @@ impl Filter {
                 format!("the expression is longer than {EXPRESSION_LENGTH_MAX} characters"),
             ));
         }
+
         let mut parser = Parser { text, tokens: tokenize(text)?, position: 0, first_value_error: None };
         let expression = parser.parse_or(0)?;
         match parser.tokens.get(parser.position) {
@@ -95,7 +96,8 @@ impl Filter {
 
 fn tokenize(text: &str) -> Result<Vec<(usize, Token)>, FilterError> {
     let chars: Vec<char> = text.chars().collect();
-    let (mut tokens, mut index) = (Vec::new(), 0);
+    let mut tokens = Vec::new();
+    let mut index = 0;
     while index < chars.len() {
         let start = index;
         match chars[index] {
@@ -104,13 +106,16 @@ fn tokenize(text: &str) -> Result<Vec<(usize, Token)>, FilterError> {
                 let mut word = String::new();
                 index += 1;
                 while chars.get(index).is_some_and(|char| *char != quote) {
-                    index += usize::from(chars[index] == '\\' && index + 1 < chars.len());
+                    if chars[index] == '\\' && index + 1 < chars.len() {
+                        index += 1;
+                    }
                     word.push(chars[index]);
                     index += 1;
                 }
                 if index == chars.len() {
                     return Err(FilterError::new(text, start, "unclosed quote"));
                 }
+
                 index += 1;
                 tokens.push((start, Token::Quoted(word)));
             }
@@ -161,7 +166,9 @@ impl Parser<'_> {
             Some((_, Token::Word(word))) => is_keyword(word) && expected.contains(&word.to_ascii_lowercase().as_str()),
             Some((_, Token::Quoted(_))) | None => false,
         };
-        self.position += usize::from(is_match);
+        if is_match {
+            self.position += 1;
+        }
         is_match
     }
 
@@ -187,6 +194,7 @@ impl Parser<'_> {
                 "the expression is nested more than {NESTING_DEPTH_MAX} levels deep"
             )));
         }
+
         if self.consume_token_if(&["!", "not"]) {
             return Ok(Expression::Not(Box::new(self.parse_condition(depth + 1)?)));
         }
@@ -198,6 +206,7 @@ impl Parser<'_> {
                 Err(self.error_at_current_token("expected ')'"))
             };
         }
+
         let Some((position, Token::Word(word))) = self.tokens.get(self.position).cloned() else {
             return Err(self.error_at_current_token("expected a field name (see 'peermon query --fields help')"));
         };
@@ -205,6 +214,7 @@ impl Parser<'_> {
             return Err(self.error_at_current_token(format!("expected a condition before '{word}'")));
         }
         self.position += 1;
+
         let function_name = word.to_ascii_lowercase();
         if ["has", "gpu"].contains(&function_name.as_str()) && self.consume_token_if(&["("]) {
             let (start, argument) = self.parse_multiword_value(|_| function_name == "gpu")?;
@@ -219,6 +229,7 @@ impl Parser<'_> {
                 Expression::Any(Vec::new())
             }));
         }
+
         let name = parse_name(&word, position);
         if self.consume_token_if(&["in"]) {
             let list = self.parse_list(&name)?;
@@ -259,11 +270,13 @@ impl Parser<'_> {
         let Some((start, Token::Word(first) | Token::Quoted(first))) = self.tokens.get(self.position).cloned() else {
             return Err(self.error_at_current_token("expected a value, such as 24G or \"B12\""));
         };
+
         let words = self.tokens[self.position..].iter().map_while(|(_, token)| match token {
             Token::Word(word) => Some(word.as_str()),
             Token::Quoted(_) | Token::Operator(_) => None,
         });
         let words: Vec<&str> = words.collect();
+
         let mut candidate_values = (2..=words.len()).rev().map(|count| (count, words[..count].join(" ")));
         let (count, text) = candidate_values.find(|(_, text)| is_one_value(text)).unwrap_or((1, first));
         self.position += count;
@@ -291,6 +304,7 @@ pub(super) fn parse_name(word: &str, position: usize) -> Identifier {
             return constructor(key.to_owned());
         }
     }
+
     match word.to_ascii_lowercase().parse::<Field>() {
         Ok(field) if word.contains(char::is_uppercase) => Identifier::CapitalisedField(word.to_owned(), field),
         Ok(field) => Identifier::Field(field),

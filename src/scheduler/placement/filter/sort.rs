@@ -54,8 +54,12 @@ impl SortKey {
             HostValue::Aliases(texts) => texts.into_iter().next()?,
             HostValue::Fact(text) => text,
         };
-        let number = parse_number_with_any_unit(&text).filter(|_| self.name.field().is_none());
-        (!text.is_empty()).then(|| (number.unwrap_or(f64::INFINITY), text))
+
+        if text.is_empty() {
+            return None;
+        }
+        let number = if self.name.field().is_none() { parse_number_with_any_unit(&text) } else { None };
+        Some((number.unwrap_or(f64::INFINITY), text))
     }
 }
 

@@ -30,6 +30,7 @@ impl HostValue {
         if field.name == Field::NAME.name {
             return Self::Aliases(vec![host.name.to_string(), host.name.short().to_owned()]);
         }
+
         let count = |count: usize| Self::Number(count as f64, Unit::Count);
         match field.value(host) {
             Value::Unknown => Self::Unknown,
@@ -95,6 +96,7 @@ impl HostValue {
             }
             _ => {}
         }
+
         match (self, &literal.value) {
             (Self::Flag(flag), Operand::Flag(expected)) => Some(flag == expected),
             (Self::Number(number, _), Operand::Number(other)) => Some(compare_numbers(comparison, *number, *other)),

@@ -51,6 +51,7 @@ impl ReservationLedger {
 
     fn answer(&mut self, now: Timestamp, claim: Claim, request: &Request) -> (ClaimAnswer, AnswerDetails) {
         self.advance(now);
+
         let matches_request = |grant: &&Grant| grant.requester == request.requester && grant.request == claim.request;
         let answer = if claim.count == 0 {
             self.cancel(now, request, claim.waits);
@@ -64,6 +65,7 @@ impl ReservationLedger {
             self.replan(now);
             return self.answer_from_plan(now, request, index);
         };
+
         self.replan(now);
         (answer, AnswerDetails::default())
     }
@@ -76,7 +78,8 @@ impl ReservationLedger {
         index: Option<usize>,
     ) -> (ClaimAnswer, AnswerDetails) {
         let allotment = self.find_or_compute_allotment(now, &self.plan, request, index);
-        let (demand, fits) = (&request.demand, allotment.wait_reason.is_none());
+        let demand = &request.demand;
+        let fits = allotment.wait_reason.is_none();
         let can_grant_now = fits && self.is_ready_for(now, demand);
         if can_grant_now && !request.intent.is_probe {
             return (
@@ -84,16 +87,18 @@ impl ReservationLedger {
                 AnswerDetails::default(),
             );
         }
+
         let waiters_ahead = self.count_waiters_ahead(request, index);
         if let Some(index) = index {
             let entry = &mut self.queue.entries[index];
-            (entry.is_notified, entry.ready_since) =
-                (can_grant_now, can_grant_now.then(|| entry.ready_since.unwrap_or(now)));
+            entry.is_notified = can_grant_now;
+            entry.ready_since = if can_grant_now { Some(entry.ready_since.unwrap_or(now)) } else { None };
         }
         if can_grant_now {
             let details = AnswerDetails { reason: Some(WaitReason::Resources), shortfall: Some(0) };
             return (ClaimAnswer::NotNow(waiters_ahead as u32), details);
         }
+
         let possibly_idle_mask = self.measured.possibly_idle_gpu_mask(now);
         let lacks_host_sample = demand.needs_cpus_or_memory() && self.measured.host_sampled_at.is_none();
         let may_fit_after_sample = lacks_host_sample
@@ -104,6 +109,7 @@ impl ReservationLedger {
                     .wait_reason
                     .is_none();
         self.needs_sample |= may_fit_after_sample && (!fits || !self.measured.has_recent_gpu_sample(now));
+
         let should_retry_soon = (fits || may_fit_after_sample) && RequestId::decode(request.number).is_some();
         let details = AnswerDetails {
             reason: allotment.wait_reason.or(Some(WaitReason::Resources)),
@@ -135,7 +141,7 @@ impl ReservationLedger {
         planned_allotment.map_or_else(|| self.compute_allotment(now, plan, request), |(_, allotment)| *allotment)
     }
 
-    /// How poor a choice for setting aside this host is. `None` sends the waiter elsewhere.
+    /// Scores this host for setting resources aside; lower is better. `None` makes the waiter choose another host.
     fn shortfall(&self, now: Timestamp, index: usize, allotment: &Allotment, waiters_ahead: usize) -> Option<u16> {
         let entry = &self.queue.entries[index];
         let is_refused =
@@ -147,6 +153,7 @@ impl ReservationLedger {
         if is_refused || has_set_aside_timed_out || !can_set_aside {
             return None;
         }
+
         let is_competing_request = |other: &&Request| other.intent.set_aside && other.number != entry.request.number;
         let competitor_count = waiters_ahead + self.queue.active_requests().filter(is_competing_request).count();
         let is_at_user_limit = allotment.wait_reason == Some(WaitReason::UserLimit);
@@ -161,12 +168,13 @@ impl ReservationLedger {
     fn grant(&mut self, now: Timestamp, request: &Request, index: Option<usize>, allocation: Pool) -> u32 {
         if let Some(index) = index {
             let entry = &mut self.queue.entries[index];
-            (entry.is_active, entry.was_granted, entry.ready_since) = (false, true, None);
+            entry.is_active = false;
+            entry.was_granted = true;
+            entry.ready_since = None;
         }
-        let lifetime = match (
-            request.demand.has_gpus() || request.demand.needs_cpus_or_memory(),
-            expects_holder(request.number),
-        ) {
+
+        let needs_resources = request.demand.has_gpus() || request.demand.needs_cpus_or_memory();
+        let lifetime = match (needs_resources, expects_holder(request.number)) {
             (false, _) => JOB_SLOT_LIFETIME,
             (true, false) => UNUSED_GRANT_LIFETIME,
             (true, true) => JOB_START_TIMEOUT,
@@ -177,6 +185,7 @@ impl ReservationLedger {
             ..Grant::new(request.requester, request.number, allocation, now)
         };
         let mask = grant.reply_device_mask();
+
         self.grants.push(grant);
         self.replan(now);
         mask
@@ -188,11 +197,15 @@ impl ReservationLedger {
             let is_cancelled = entry.request.requester == request.requester && entry.request.number == request.number;
             // A repeated cancellation changes nothing.
             if is_cancelled && !self.finished_requests.contains(&request.number) {
-                (entry.is_active, entry.was_granted) = (request.intent.set_aside, false);
-                (entry.request.intent, entry.last_heard, entry.is_notified) = (request.intent, now, true);
+                entry.is_active = request.intent.set_aside;
+                entry.was_granted = false;
+                entry.request.intent = request.intent;
+                entry.last_heard = now;
+                entry.is_notified = true;
             }
             !is_cancelled || keeps_position
         });
+
         self.end_grants(now, |grant| {
             grant.requester == request.requester && grant.request == request.number && grant.holder.is_none()
         });

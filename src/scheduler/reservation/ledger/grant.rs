@@ -102,8 +102,12 @@ impl Grant {
 
     /// Only sampled time counts: a stopped sensor must not make a busy GPU look idle.
     pub fn gpu_idle_seconds(&self, sampled_at: Option<Timestamp>) -> Option<u32> {
+        if self.gpu_mask() == 0 {
+            return None;
+        }
+
         let since = self.last_busy_at.unwrap_or(self.holder.as_ref()?.arrived_at);
         let idle = sampled_at.map_or(Duration::ZERO, |sampled_at| sampled_at.since(since));
-        (self.gpu_mask() != 0).then(|| u32::try_from(idle.as_secs()).unwrap_or(u32::MAX))
+        Some(u32::try_from(idle.as_secs()).unwrap_or(u32::MAX))
     }
 }

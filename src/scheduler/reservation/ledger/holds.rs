@@ -64,6 +64,7 @@ impl ReservationLedger {
                 grant.expires_at = now;
             }
         }
+
         self.advance(now);
         self.replan(now);
     }
@@ -104,9 +105,11 @@ impl ReservationLedger {
         if let Some(index) = self.grants.iter().position(matches_request) {
             return Ok(index);
         }
+
         if self.grants.iter().filter(|grant| grant.is_held_by(owner.uid)).count() >= HOLDS_PER_USER_MAX {
             return Err(HoldReservationAnswer::Unavailable);
         }
+
         let demand = Demand {
             fitting: hold.acceptable_gpus & ALL_GPUS_MASK,
             count: hold.count,
@@ -119,6 +122,7 @@ impl ReservationLedger {
         } else {
             self.restore_running_job(now, hold, &demand)?
         };
+
         let granted_at = now.before(Duration::from_secs(hold.age_seconds.into()));
         self.grants.push(Grant::new(hold.host, hold.request, allocation, granted_at));
         Ok(self.grants.len() - 1)
@@ -136,10 +140,12 @@ impl ReservationLedger {
         if demand.count == 0 && !demand.needs_cpus_or_memory() {
             return Ok(Pool::default());
         }
+
         let held_gpu_count = owner.name.clone().map_or(0, |name| self.usage.gpu_count_held_by(&User::Named(name)));
         if self.limits.max_gpus_per_user.is_some_and(|limit| held_gpu_count + demand.gpu_count() > limit.into()) {
             return Err(HoldReservationAnswer::Unavailable);
         }
+
         let may_skip_queue = now.since(self.started_at) < RESTART_GRACE_PERIOD + LATE_HOLDER_PRIORITY_PERIOD
             || self.queue.entries.iter().any(|entry| entry.was_granted && entry.request.number == hold.request);
         let available_pool_for = |idle_gpu_mask| {
@@ -150,12 +156,14 @@ impl ReservationLedger {
         if pool.shortage_reason(demand).is_none() && self.has_fresh_data_for(now, demand) {
             return Ok(pool.partial_allocation_for(demand));
         }
+
         let lacks_host_sample = demand.needs_cpus_or_memory() && self.measured.host_sampled_at.is_none();
         if !lacks_host_sample
             && available_pool_for(self.measured.possibly_idle_gpu_mask(now)).shortage_reason(demand).is_some()
         {
             return Err(HoldReservationAnswer::Unavailable);
         }
+
         if may_skip_queue {
             self.late_holder_priority_until = now.after(LATE_HOLDER_PRIORITY_PERIOD);
         }
@@ -173,23 +181,32 @@ impl ReservationLedger {
         hold: HoldReservationRequest,
         demand: &Demand,
     ) -> Result<Pool, HoldReservationAnswer> {
-        let (devices, uptime) = (hold.active_gpu_mask & ALL_GPUS_MASK, now.since(self.started_at));
+        let devices = hold.active_gpu_mask & ALL_GPUS_MASK;
+        let uptime = now.since(self.started_at);
         let predates_daemon = u64::from(hold.age_seconds) + 1 >= uptime.as_secs();
         let is_in_restore_period = uptime < RESTART_GRACE_PERIOD || uptime < JOB_RESTORE_PERIOD && predates_daemon;
-        let (mut held, mut wanted) = (0, self.queue.active_requests().fold(0, |all, other| all | other.demand.fitting));
+
+        let mut held = 0;
+        let mut wanted = self.queue.active_requests().fold(0, |all, other| all | other.demand.fitting);
         for grant in &self.grants {
-            *if grant.holder.is_some() { &mut held } else { &mut wanted } |= grant.devices;
+            if grant.holder.is_some() {
+                held |= grant.devices;
+            } else {
+                wanted |= grant.devices;
+            }
         }
         let contested_gpu_mask =
             if is_in_restore_period { 0 } else { wanted & self.measured.possibly_idle_gpu_mask(now) };
         if devices & (held | contested_gpu_mask) != 0 {
             return Err(HoldReservationAnswer::Unavailable);
         }
+
         // A running job outranks a grant whose job has not started. That job's holder will reserve again.
         self.grants.retain(|grant| {
             let is_superseded = grant.request == hold.request && grant.devices != Claim::JOB_SLOT;
             grant.holder.is_some() || grant.devices & devices == 0 && !is_superseded
         });
+
         let reserved = self.reserved_resources();
         let are_cpus_and_memory_free = !self.queue.active_requests().any(|other| other.demand.needs_cpus_or_memory())
             && u32::from(reserved.cpus) + demand.cpus <= self.measured.host.cores.into()
@@ -197,6 +214,7 @@ impl ReservationLedger {
         if !is_in_restore_period && !are_cpus_and_memory_free {
             return Ok(Pool { devices, ..Pool::default() });
         }
+
         self.measured.record_restored_cpus(demand.cpus);
         let is_still_allocating_memory = Duration::from_secs(hold.age_seconds.into()) < MEMORY_RAMP_UP_TIME;
         let free_memory_mib = if is_still_allocating_memory { demand.memory_mib } else { 0 };
@@ -222,6 +240,7 @@ impl ReservationLedger {
         if holder.owner.uid != owner.uid {
             return HoldReservationAnswer::Unavailable;
         }
+
         let new_process = owner.pid.filter(|pid| !holder.processes.contains(pid));
         holder.processes.extend(new_process);
         holder.processes.truncate(PROCESSES_PER_RESERVATION_MAX);
@@ -229,6 +248,7 @@ impl ReservationLedger {
         holder.user = holder.owner.name.clone().map(User::Named);
         holder.job = job.or(holder.job.take());
         grant.expires_at = now.after(LEASE_DURATION);
+
         let is_fulfilled_entry = |entry: &mut QueueEntry| is_new_holder && entry.request.number == grant.request;
         for entry in self.queue.entries.extract_if(.., is_fulfilled_entry) {
             self.credits.charge(now, &entry.request.user, -entry.charged_gpu_seconds);
@@ -237,6 +257,7 @@ impl ReservationLedger {
                     .record_start(self.measured.dominant_share(grant.holdings()), entry.set_aside_time);
             }
         }
+
         let idle_seconds = grant.gpu_idle_seconds(self.measured.gpus_sampled_at).unwrap_or(0);
         HoldReservationAnswer::Held { devices: grant.gpu_mask(), idle_seconds }
     }

@@ -61,13 +61,16 @@ impl Measurements {
     }
 
     pub fn record_gpus(&mut self, now: Timestamp, installed_gpu_mask: u32, idle_gpu_mask: u32) {
-        (self.installed_gpu_mask, self.idle_gpu_mask, self.gpus_sampled_at) =
-            (installed_gpu_mask, idle_gpu_mask, Some(now));
+        self.installed_gpu_mask = installed_gpu_mask;
+        self.idle_gpu_mask = idle_gpu_mask;
+        self.gpus_sampled_at = Some(now);
         self.releases.iter_mut().for_each(|(gpu_mask, _)| *gpu_mask &= !idle_gpu_mask);
     }
 
     pub fn record_host(&mut self, now: Timestamp, sample: HostSample) {
-        (self.host, self.host_sampled_at, self.reserved_load_at_sample) = (sample, Some(now), self.reserved_load);
+        self.host = sample;
+        self.host_sampled_at = Some(now);
+        self.reserved_load_at_sample = self.reserved_load;
     }
 
     pub fn record_release(&mut self, now: Timestamp, gpu_mask: u32) {
@@ -94,8 +97,8 @@ impl Measurements {
         if self.has_recent_gpu_sample(now) { self.idle_gpu_mask | released_gpu_mask } else { ALL_GPUS_MASK }
     }
 
-    /// The GPUs that work without a reservation leaves. Only a sample can show such work, and only after `restored_at`, by when
-    /// all jobs have restored their reservations.
+    /// The GPUs that are not occupied by unreserved work. Only a sample taken from `restored_at` on can show such work,
+    /// because until then jobs may still be restoring their reservations.
     pub fn usable_gpu_mask(&self, reserved_gpu_mask: u32, restored_at: Timestamp) -> u32 {
         let Some(sampled_at) = self.gpus_sampled_at.filter(|at| *at >= restored_at) else {
             return self.installed_gpu_mask;
@@ -104,7 +107,7 @@ impl Measurements {
         self.installed_gpu_mask & (self.idle_gpu_mask | reserved_gpu_mask | released_gpu_mask)
     }
 
-    /// The CPUs that work without a reservation leaves.
+    /// The CPUs that are not occupied by unreserved work.
     pub fn usable_cpus(&self) -> u32 {
         let busy_cpus = self.host.load - self.reserved_load_at_sample + (1.0 - BUSY_CPU_LOAD_MIN);
         u32::from(self.host.cores).saturating_sub(busy_cpus as u32)

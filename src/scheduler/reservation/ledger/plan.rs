@@ -98,14 +98,17 @@ impl ReservationLedger {
         let free = self.free_pool(idle_gpu_mask);
         let order = self.queue.service_order(&self.usage);
         let mut plan = Plan { allotments: Vec::with_capacity(order.len()), free, remaining: free };
+
         let mut earliest_placeholder_claim_time: Option<Timestamp> = None;
         for index in order {
             let entry = &self.queue.entries[index];
             let mut allotment = self.compute_allotment(now, &plan, &entry.request);
             let has_probe_timed_out = entry.ready_since.is_some_and(|since| now.since(since) > PROBE_SET_ASIDE_TIMEOUT);
             if allotment.is_set_aside && !entry.request.intent.set_aside && has_probe_timed_out {
-                (allotment.withheld_resources, allotment.is_set_aside) = (Pool::default(), false);
+                allotment.withheld_resources = Pool::default();
+                allotment.is_set_aside = false;
             }
+
             // An earlier placeholder may have become eligible at the same moment, so it gets to ask first.
             if earliest_placeholder_claim_time.is_some_and(|heard| heard < entry.eligible_since) {
                 allotment.wait_reason.get_or_insert(WaitReason::EarlierJobs);
@@ -114,6 +117,7 @@ impl ReservationLedger {
                 earliest_placeholder_claim_time =
                     earliest_placeholder_claim_time.into_iter().chain([entry.last_heard]).min();
             }
+
             plan.remaining = plan.remaining.without(allotment.withheld_resources);
             plan.allotments.push((index, allotment));
         }
@@ -122,7 +126,8 @@ impl ReservationLedger {
 
     /// The result for `request` if it comes after all requests in `plan`.
     pub(super) fn compute_allotment(&self, now: Timestamp, plan: &Plan, request: &Request) -> Allotment {
-        let (demand, available) = (&request.demand, plan.remaining);
+        let demand = &request.demand;
+        let available = plan.remaining;
         let refused_allotment = |reason| Allotment {
             wait_reason: Some(reason),
             available,
@@ -132,12 +137,14 @@ impl ReservationLedger {
         if let Some(reason) = self.policy_wait_reason(now, plan, request) {
             return refused_allotment(reason);
         }
+
         let wait_reason = available.shortage_reason(demand).map(|_| {
             plan.free.shortage_reason(demand).unwrap_or_else(|| {
                 let is_set_aside = plan.allotments.iter().any(|(_, allotment)| allotment.is_set_aside);
                 if is_set_aside { WaitReason::SetAside } else { WaitReason::EarlierJobs }
             })
         });
+
         let can_start = wait_reason.is_none() && !request.intent.is_probe;
         let wants_set_aside = request.intent.set_aside || wait_reason.is_none();
         let should_withhold = can_start || wants_set_aside && self.may_set_aside_for(now, request);
@@ -163,6 +170,7 @@ impl ReservationLedger {
             memory_mib: self.measured.host.memory_total_mib,
             free_memory_mib: held_memory_mib.fold(self.measured.host.memory_available_mib, u32::saturating_add),
         };
+
         !self.set_aside_limiter.is_paused()
             && attainable_resources.shortage_reason(&request.demand).is_none()
             && !self.credits.is_exhausted(now, &request.user)
@@ -179,7 +187,7 @@ impl ReservationLedger {
         })
     }
 
-    /// What stops `request` however much is free.
+    /// Why `request` must wait regardless of how much is free.
     fn policy_wait_reason(&self, now: Timestamp, plan: &Plan, request: &Request) -> Option<WaitReason> {
         let exceeds_time_limit = (request.time_limit_seconds.zip(self.limits.max_job_time_seconds))
             .is_some_and(|(requested, limit)| requested > limit);
@@ -189,30 +197,40 @@ impl ReservationLedger {
         if !request.demand.has_gpus() {
             return None;
         }
-        let exceeds_gpu_limit = self.limits.max_gpus_per_user.is_some_and(|limit| {
-            let same_user_allotments =
-                plan.allotments.iter().filter(|(index, _)| self.queue.entries[*index].request.user == request.user);
-            let withheld_gpu_count = |(index, allotment): &(usize, Allotment)| {
-                let earlier = &self.queue.entries[*index].request;
-                // Otherwise the user's smaller jobs would keep it at the limit.
-                if earlier.intent.set_aside
-                    && allotment.wait_reason == Some(WaitReason::UserLimit)
-                    && !self.is_larger_than_gpu_limit(earlier)
-                {
-                    earlier.demand.gpu_count()
-                } else {
-                    (allotment.withheld_resources.devices & ALL_GPUS_MASK).count_ones()
-                }
-            };
-            let withheld_resources: u32 = same_user_allotments.map(withheld_gpu_count).sum();
-            self.usage.gpu_count_held_by(&request.user) + withheld_resources + request.demand.gpu_count() > limit.into()
-        });
+
+        if self.would_exceed_gpu_limit(plan, request) {
+            return Some(WaitReason::UserLimit);
+        }
+
         // A user without credit gets one unclaimed grant at a time.
         let is_throttled = self.credits.is_exhausted(now, &request.user)
-            && (self.grants.iter()).any(|grant| {
+            && self.grants.iter().any(|grant| {
                 grant.holder.is_none() && grant.gpu_mask() != 0 && grant.claimant.as_ref() == Some(&request.user)
             });
-        exceeds_gpu_limit.then_some(WaitReason::UserLimit).or(is_throttled.then_some(WaitReason::EarlierJobs))
+        if is_throttled { Some(WaitReason::EarlierJobs) } else { None }
+    }
+
+    /// Whether `request` would exceed `max_gpus_per_user`, counting its user's grants and earlier requests in `plan`.
+    fn would_exceed_gpu_limit(&self, plan: &Plan, request: &Request) -> bool {
+        let Some(limit) = self.limits.max_gpus_per_user else { return false };
+
+        let same_user_allotments =
+            plan.allotments.iter().filter(|(index, _)| self.queue.entries[*index].request.user == request.user);
+        let withheld_gpu_count = |(index, allotment): &(usize, Allotment)| {
+            let earlier = &self.queue.entries[*index].request;
+            // Otherwise the user's smaller jobs would keep it at the limit.
+            if earlier.intent.set_aside
+                && allotment.wait_reason == Some(WaitReason::UserLimit)
+                && !self.is_larger_than_gpu_limit(earlier)
+            {
+                earlier.demand.gpu_count()
+            } else {
+                (allotment.withheld_resources.devices & ALL_GPUS_MASK).count_ones()
+            }
+        };
+
+        let withheld_resources: u32 = same_user_allotments.map(withheld_gpu_count).sum();
+        self.usage.gpu_count_held_by(&request.user) + withheld_resources + request.demand.gpu_count() > limit.into()
     }
 
     /// Whether `request` would exceed `max_gpus_per_user` even if its user held nothing.
@@ -228,6 +246,7 @@ impl ReservationLedger {
             memory_mib: self.measured.host.memory_total_mib,
             free_memory_mib: self.measured.host.memory_available_mib,
         };
+
         self.grants.iter().fold(measured, |pool, grant| {
             pool.without(Pool {
                 devices: grant.devices,

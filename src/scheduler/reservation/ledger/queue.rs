@@ -64,15 +64,21 @@ impl Queue {
             if !request.intent.set_aside {
                 entry.set_aside_wait_time = Duration::ZERO;
             }
+
             entry.request.clone_from(request);
             entry.submitted_unix_micros = request.submitted_unix_micros.unwrap_or(entry.submitted_unix_micros);
-            (entry.last_heard, entry.is_active, entry.was_granted, entry.is_notified) = (now, true, false, false);
+            entry.last_heard = now;
+            entry.is_active = true;
+            entry.was_granted = false;
+            entry.is_notified = false;
             return Some(index);
         }
+
         if !waits {
             return None;
         }
         self.make_room_for(&request.user)?;
+
         let latest_submission = || self.entries.iter().map(|entry| entry.submitted_unix_micros).max().unwrap_or(0);
         self.entries.push(QueueEntry {
             request: request.clone(),
@@ -110,11 +116,13 @@ impl Queue {
             .map(|(index, entry)| (usage.share(&entry.request.user), self.seniority(entry), index))
             .collect();
         fair_share_order.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then((a.1, a.2).cmp(&(b.1, b.2))));
+
         let rank = |index: usize| self.entries[index].request.multi_host_rank.map(|rank| (rank, index));
         let mut multi_host_ranks: Vec<_> = fair_share_order.iter().filter_map(|(.., index)| rank(*index)).collect();
         multi_host_ranks.sort_unstable();
-        let (mut multi_host_ranks, mut order) =
-            (multi_host_ranks.into_iter().peekable(), Vec::with_capacity(fair_share_order.len()));
+
+        let mut multi_host_ranks = multi_host_ranks.into_iter().peekable();
+        let mut order = Vec::with_capacity(fair_share_order.len());
         for (.., index) in fair_share_order {
             let Some(own_rank) = rank(index) else {
                 order.push(index);
@@ -144,6 +152,7 @@ impl Queue {
         if !is_at_user_limit && self.entries.len() < WAITERS_MAX {
             return Some(());
         }
+
         let is_evictable = |entry: &QueueEntry| !entry.is_active && (entry.request.user == *user || !is_at_user_limit);
         let evicted = self.entries.iter().position(is_evictable).or_else(|| {
             let mut counts = BTreeMap::<&User, usize>::new();
@@ -151,6 +160,7 @@ impl Queue {
             let (top_user, count) = counts.into_iter().max_by_key(|(_, count)| *count)?;
             self.entries.iter().rposition(|entry| count > user_entry_count + 1 && entry.request.user == *top_user)
         })?;
+
         self.entries.remove(evicted);
         Some(())
     }

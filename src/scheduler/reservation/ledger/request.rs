@@ -99,8 +99,10 @@ impl Request {
         };
         // The job slot stands in for amounts, so a request that states them does not need it.
         if demand.needs_cpus_or_memory() && claim.fitting == Claim::JOB_SLOT {
-            (demand.fitting, demand.count) = (0, 0);
+            demand.fitting = 0;
+            demand.count = 0;
         }
+
         let rank = (details.turn_unix_seconds, details.submitted_unix_micros, details.job);
         let head_start = if details.is_interactive() { INTERACTIVE_HEAD_START_MICROS } else { 0 };
         Self {

@@ -22,7 +22,7 @@ pub(super) struct SetAsideRequest {
 #[derive(Clone, Debug)]
 pub(super) struct SetAsideTimeLimiter {
     limit: Duration,
-    /// Time with idle resources, less the time without and less what led to a start.
+    /// Grows while resources are idle and shrinks while they are not. Idle time that led to a job's start is refunded.
     used_time_budget: Duration,
     remaining_pause: Duration,
     /// Time since resources were last idle or the last pause ended.
@@ -52,15 +52,17 @@ impl SetAsideTimeLimiter {
         if self.is_paused() {
             self.remaining_pause = self.remaining_pause.saturating_sub(elapsed);
         } else if let Some(set_aside_request) = set_aside_request {
-            (self.used_time_budget, self.time_since_last_use) = (self.used_time_budget + elapsed, Duration::ZERO);
+            self.used_time_budget += elapsed;
+            self.time_since_last_use = Duration::ZERO;
             if self.used_time_budget >= self.limit {
                 self.limit = (self.limit * 2).min(SET_ASIDE_TIMEOUT_MAX);
-                (self.used_time_budget, self.remaining_pause, self.last_timed_out_request) =
-                    (Duration::ZERO, self.limit, set_aside_request);
+                self.used_time_budget = Duration::ZERO;
+                self.remaining_pause = self.limit;
+                self.last_timed_out_request = set_aside_request;
             }
         } else {
-            (self.used_time_budget, self.time_since_last_use) =
-                (self.used_time_budget.saturating_sub(elapsed), self.time_since_last_use + elapsed);
+            self.used_time_budget = self.used_time_budget.saturating_sub(elapsed);
+            self.time_since_last_use += elapsed;
             if self.time_since_last_use >= self.limit {
                 self.limit = INITIAL_SET_ASIDE_TIMEOUT;
             }
@@ -76,8 +78,8 @@ impl SetAsideTimeLimiter {
         *awaited_mask &= !free_gpus;
     }
 
-    /// A request for `share` has started after resources were idle for it for `idle_time`. Only one that is as large as the
-    /// last failure shows that a shorter limit may do.
+    /// Records that a request for `share` has started after resources were kept idle for `idle_time`. The limit shrinks
+    /// only if the request is at least as large as the last one that timed out.
     pub fn record_start(&mut self, share: f64, idle_time: Duration) {
         self.used_time_budget = self.used_time_budget.saturating_sub(idle_time);
         if share >= self.last_timed_out_request.share && idle_time < self.limit / 2 {

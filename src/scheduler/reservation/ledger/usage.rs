@@ -43,6 +43,7 @@ impl UsageAccounts {
             account.past_share += (account.current_share - account.past_share) * weight;
             account.current_share > 0.0 || account.past_share >= PAST_SHARE_MIN
         });
+
         while self.0.len() > ACCOUNTS_MAX {
             let lowest_share_user = self.shares().min_by(|a, b| a.1.total_cmp(&b.1)).map(|(user, _)| user.clone());
             self.0.retain(|user, _| Some(user) != lowest_share_user.as_ref());
@@ -66,6 +67,7 @@ impl UsageAccounts {
             total.memory_mib = total.memory_mib.saturating_add(held.memory_mib);
             total.has_job_slot |= held.has_job_slot;
         }
+
         self.0.values_mut().for_each(|account| account.current_share = share_of(account.holdings));
     }
 

@@ -32,7 +32,7 @@ impl ReservationLedger {
     /// The GPUs, start time and shared user name of each reservation of GPUs.
     pub fn reservations(&self) -> impl Iterator<Item = (u32, Timestamp, Option<&str>)> {
         self.grants.iter().filter(|grant| grant.gpu_mask() != 0).map(|grant| {
-            let holder = grant.holder.as_ref().filter(|_| self.shares_user_names);
+            let holder = if self.shares_user_names { grant.holder.as_ref() } else { None };
             (grant.gpu_mask(), grant.granted_at, holder.and_then(|holder| holder.owner.name.as_deref()))
         })
     }

@@ -38,12 +38,15 @@ impl CandidateHost {
 impl SetAsideHostSelector {
     pub fn record_answer(&mut self, now: Timestamp, host: NodeId, details: AnswerDetails) {
         let candidate = self.hosts.entry(host).or_default();
-        (candidate.last_answer_at, candidate.has_answered_this_round) = (now, true);
+        candidate.last_answer_at = now;
+        candidate.has_answered_this_round = true;
+
         let Some(reason) = details.reason else {
             candidate.details =
                 AnswerDetails { reason: None, shortfall: candidate.details.shortfall.map(|old| old.max(1)) };
             return;
         };
+
         candidate.details = details;
         if details.shortfall.is_none()
             && std::mem::take(&mut candidate.is_chosen)
@@ -56,12 +59,15 @@ impl SetAsideHostSelector {
 
     /// Records that `host` has granted the request. Returns false if it does not answer with details.
     pub fn record_grant(&mut self, host: NodeId) -> bool {
-        self.hosts.get_mut(&host).map(|candidate| candidate.details.shortfall = Some(0)).is_some()
+        let Some(candidate) = self.hosts.get_mut(&host) else { return false };
+        candidate.details.shortfall = Some(0);
+        true
     }
 
     pub fn withdraw(&mut self, host: NodeId) {
         if let Some(candidate) = self.hosts.get_mut(&host) {
-            (candidate.is_chosen, candidate.details.shortfall) = (false, None);
+            candidate.is_chosen = false;
+            candidate.details.shortfall = None;
         }
     }
 
@@ -74,15 +80,17 @@ impl SetAsideHostSelector {
             let was_chosen = std::mem::take(&mut candidate.is_chosen);
             let has_recent_answer = candidate.has_answered_this_round
                 || was_chosen && now.since(candidate.last_answer_at) <= SET_ASIDE_INACTIVITY_TIMEOUT;
-            if let Some(shortfall) = candidate.details.shortfall.filter(|_| has_recent_answer) {
+            if has_recent_answer && let Some(shortfall) = candidate.details.shortfall {
                 candidates.push(((shortfall > 0, !was_chosen, candidate.expiry_count, shortfall, *host), candidate));
             }
         }
+
         let has_too_few_hosts = candidates.len() + legacy_host_count < count;
-        self.shortage_since = has_too_few_hosts.then(|| self.shortage_since.unwrap_or(now));
+        self.shortage_since = if has_too_few_hosts { Some(self.shortage_since.unwrap_or(now)) } else { None };
         if self.shortage_since.is_some_and(|since| now.since(since) >= HOST_SHORTAGE_DURATION_MAX) {
             return;
         }
+
         candidates.sort_unstable_by_key(|(key, _)| *key);
         candidates.into_iter().take(count).for_each(|(_, candidate)| candidate.is_chosen = true);
     }
