@@ -51,6 +51,7 @@ pub(crate) fn check_address(input: &DoctorInput, config_files: &ConfigFiles) -> 
              peermon.toml",
         );
     }
+
     let address = match advertised_address(input, config_files) {
         Some(Ok(address)) => address,
         Some(Err(reason)) => {
@@ -62,6 +63,7 @@ pub(crate) fn check_address(input: &DoctorInput, config_files: &ConfigFiles) -> 
     if demo::is_demo(&input.selected_daemon) {
         return DoctorCheck::Address.ok(format!("{address}, a loopback address of the demo"));
     }
+
     let bound_address = match (&input.running_daemon, &input.settings) {
         (Ok(running_daemon), _) => running_daemon.checkup.as_ref().and_then(|checkup| checkup.bound),
         (Err(_), Ok(settings)) => settings.advertise.filter(IpAddr::is_loopback),
@@ -70,6 +72,7 @@ pub(crate) fn check_address(input: &DoctorInput, config_files: &ConfigFiles) -> 
     let local_addresses = addresses::local_addresses();
     let interface = local_addresses.iter().find(|local| local.address == address).cloned();
     let allowed_networks = config_files.valid_ips.as_ref().ok().map(|(list, _)| list);
+
     let address_info = AdvertisedAddressInfo {
         address,
         is_address_configured: bound_address == Some(address),
@@ -90,6 +93,7 @@ fn predict_advertised_address(settings: &DaemonSettings, config_files: &ConfigFi
         allowlist: allowed_networks,
         ..AddressRequirements::default()
     };
+
     let chosen_addresses = addresses::choose_advertised_addresses(
         &daemon::address_preference(settings),
         &address_requirements,
@@ -121,6 +125,7 @@ fn evaluate_address(
             format!("set advertise = \"IP\" under [host] in peermon.toml (see ip address), then {restart_command}"),
         );
     }
+
     let Some(interface) = interface else {
         return DoctorCheck::Address.fail(
             format!("advertises {address}, but no interface of this host has it"),
@@ -136,6 +141,7 @@ fn evaluate_address(
             format!("echo {address} >> {valid_ips_path} && {reload_command}; repeat on the other hosts"),
         );
     }
+
     let name = &interface.interface;
     let link_problem = match interface.link_state {
         LinkState::External => None,
@@ -148,6 +154,7 @@ fn evaluate_address(
             format!("{BRIDGE_ADDRESS_FIX} {restart_command}"),
         );
     }
+
     let allowlist_note = match allowed_networks {
         Some(list) if list.is_empty() => ", all addresses are accepted",
         Some(_) => ", accepted by valid_ips",

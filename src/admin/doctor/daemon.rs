@@ -99,6 +99,7 @@ fn check_running_daemon(input: &DoctorInput, running_daemon: &RunningDaemon) -> 
             input.restart_command(),
         );
     }
+
     let is_name_configured = checkup.as_ref().map(|checkup| checkup.given.name);
     if let (Some(false), Some(name)) = (is_name_configured, system_host_name())
         && name != status.name
@@ -109,6 +110,7 @@ fn check_running_daemon(input: &DoctorInput, running_daemon: &RunningDaemon) -> 
             format!("wait two intervals, or apply the new name now: {}", input.reload_command()),
         );
     }
+
     if let Some(stall) = status.hanging.iter().find(|stall| stall.what.starts_with("writing ")) {
         return DoctorCheck::Daemon.warn(
             format!(
@@ -121,6 +123,7 @@ fn check_running_daemon(input: &DoctorInput, running_daemon: &RunningDaemon) -> 
              restart",
         );
     }
+
     // The location of another user's private state is unknown.
     let is_state_dir_known = input.daemon_scope == DaemonScope::System || input.uid == privileges::current_uid();
     if running_daemon.is_trusted
@@ -130,6 +133,7 @@ fn check_running_daemon(input: &DoctorInput, running_daemon: &RunningDaemon) -> 
     {
         return DoctorCheck::Daemon.warn(format!("answers at {endpoint}, but {problem}"), fix);
     }
+
     DoctorCheck::Daemon.ok(format!(
         "answers at {endpoint}: peermon {}, process {}, up {}",
         status.software,
@@ -149,8 +153,13 @@ fn diagnose_hang(input: &DoctorInput, error: &ClientError) -> Finding {
     // A daemon named with --socket need not be the process that holds the gossip port.
     let is_default_daemon = matches!(input.selected_daemon, DaemonSelector::OfPort(_));
     let port_owner_pid = || {
-        Some(processes::find_socket_holder(find_gossip_socket(input.port()).filter(|_| is_default_daemon)?.inode)?.pid)
+        if !is_default_daemon {
+            return None;
+        }
+        let socket = find_gossip_socket(input.port())?;
+        Some(processes::find_socket_holder(socket.inode)?.pid)
     };
+
     match read_pid_file(error).or_else(port_owner_pid) {
         Some(pid) if processes::is_stopped(pid) => {
             DoctorCheck::Daemon.fail(format!("{error}: its process {pid} is suspended"), format!("kill -CONT {pid}"))
@@ -188,6 +197,7 @@ fn diagnose_missing_daemon(input: &DoctorInput, symptom: &str) -> Finding {
     if let Some(socket) = find_gossip_socket(port) {
         return port_conflict_finding(symptom, &socket);
     }
+
     let log = last_logged_error(input).map_or(String::new(), |line| format!("; last error in the log: {line}"));
     match unit_state(input.daemon_scope) {
         SystemdUnitState::Unknown => {
@@ -271,6 +281,7 @@ fn unit_state(scope: DaemonScope) -> SystemdUnitState {
     if !has_systemd() {
         return SystemdUnitState::Unknown;
     }
+
     let systemctl_show_args = ["show", "peermon", "--property=LoadState,ActiveState,Result"];
     let args: Vec<&str> = match scope {
         DaemonScope::System => systemctl_show_args.to_vec(),
@@ -308,14 +319,19 @@ fn last_logged_error(input: &DoctorInput) -> Option<String> {
         .into_iter()
         .filter_map(socket);
     let logs: Vec<PathBuf> = socket_paths.map(|path| path.with_extension("log")).collect();
+
     let error_from_log_file =
         logs.iter().find_map(|log| find_last_error(&String::from_utf8_lossy(&read_log_tail(log, input.uid)?)));
-    error_from_log_file.or_else(|| {
-        let args = ["-u", "peermon", "-n", "50", "-o", "cat", "--no-pager", "-q"];
-        (has_systemd() && input.deployment.is_none())
-            .then(|| tool::capture_output("journalctl", &args, SYSTEMD_COMMAND_TIMEOUT))?
-            .and_then(|output| find_last_error(&output))
-    })
+    if error_from_log_file.is_some() {
+        return error_from_log_file;
+    }
+
+    if !has_systemd() || input.deployment.is_some() {
+        return None;
+    }
+    let args = ["-u", "peermon", "-n", "50", "-o", "cat", "--no-pager", "-q"];
+    let journal = tool::capture_output("journalctl", &args, SYSTEMD_COMMAND_TIMEOUT)?;
+    find_last_error(&journal)
 }
 
 /// The end of a log owned by this user or `uid`. Any user can plant files under /tmp, so the directory and the file
@@ -325,6 +341,7 @@ fn read_log_tail(log: &Path, uid: u32) -> Option<Vec<u8>> {
     if !dir.is_dir() || ![privileges::current_uid(), uid].contains(&dir.uid()) {
         return None;
     }
+
     // Opening a FIFO would block without O_NONBLOCK.
     let flags = libc::O_NOFOLLOW | libc::O_NONBLOCK | libc::O_NOCTTY | libc::O_CLOEXEC;
     let mut file = OpenOptions::new().read(true).custom_flags(flags).open(log).ok()?;
@@ -332,6 +349,7 @@ fn read_log_tail(log: &Path, uid: u32) -> Option<Vec<u8>> {
     if !metadata.is_file() || metadata.uid() != dir.uid() {
         return None;
     }
+
     file.seek(SeekFrom::Start(metadata.len().saturating_sub(LOG_TAIL_BYTES))).ok()?;
     let mut bytes = Vec::new();
     file.take(LOG_TAIL_BYTES).read_to_end(&mut bytes).ok()?;
@@ -357,6 +375,7 @@ pub(crate) fn check_client_port(input: &DoctorInput) -> Finding {
             || (input.running_daemon.is_ok() && uid == input.uid)
             || privileges::daemon_account().is_some_and(|account| account.uid == uid)
     };
+
     let listener_uids =
         listeners::listener_uids(SocketAddr::from((Ipv4Addr::LOCALHOST, port.get()))).unwrap_or_default();
     if let Some(untrusted_uid) = listener_uids.iter().copied().find(|uid| !is_trusted(*uid)) {
@@ -371,6 +390,7 @@ pub(crate) fn check_client_port(input: &DoctorInput) -> Finding {
             ),
         );
     }
+
     if let Err(ClientError::Untrusted(attempts)) = &input.running_daemon
         && let Some(attempt) = attempts.iter().find(|attempt| attempt.why.is_untrusted())
     {
@@ -379,6 +399,7 @@ pub(crate) fn check_client_port(input: &DoctorInput) -> Finding {
             "ask its owner to stop it, or use --socket to connect anyway".to_owned(),
         );
     }
+
     match (&input.selected_daemon, listener_uids.is_empty()) {
         (DaemonSelector::At(location), _) => {
             DoctorCheck::ClientPort.ok(format!("using {location}; no untrusted listener on 127.0.0.1:{port}"))

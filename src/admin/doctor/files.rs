@@ -55,12 +55,16 @@ pub(crate) fn read(input: &DoctorInput) -> ConfigFiles {
         paths.iter().find_map(|path| running_daemon.describe_blocked_reads_under(path))
     };
     let blocked_read_description = input.running_daemon.as_ref().ok().and_then(find_blocked_read);
-    let (files, scope, uid) = (input.files.clone(), input.daemon_scope, input.uid);
+
+    let files = input.files.clone();
+    let scope = input.daemon_scope;
+    let uid = input.uid;
     let result = if blocked_read_description.is_some() {
         None
     } else {
         with_timeout(move || read_config_files(&files, scope, uid))
     };
+
     result.unwrap_or_else(|| {
         let dir = seed_file.path().parent().unwrap_or(Path::new("/")).display();
         ConfigFiles {
@@ -78,6 +82,7 @@ fn read_config_files(files: &FilePaths, scope: DaemonScope, uid: u32) -> ConfigF
     for path in [files.seed_file.path(), files.valid_ips.path(), files.key.path()] {
         fuse::wait_until_readable_if_fuse(path);
     }
+
     let port = Port::GOSSIP;
     let key = match daemon::load_keyring(&files.key, daemon::trusted_owners(scope, uid)) {
         Ok(Some(keyring)) => Ok(KeyStatus::Keys(keyring.key_ids().len())),
@@ -85,6 +90,7 @@ fn read_config_files(files: &FilePaths, scope: DaemonScope, uid: u32) -> ConfigF
         Err(error) if is_expected_permission_error(&error, uid) => Ok(KeyStatus::Unreadable),
         Err(error) => Err(error),
     };
+
     let FilePaths { seed_file, valid_ips, .. } = files;
     let mut skipped_path = None;
     let seeds_result = read_if_regular_file(seed_file, &mut skipped_path, |allowed_file_types| {
@@ -93,10 +99,11 @@ fn read_config_files(files: &FilePaths, scope: DaemonScope, uid: u32) -> ConfigF
     let valid_ips_result = read_if_regular_file(valid_ips, &mut skipped_path, |allowed_file_types| {
         daemon::load_valid_ips(valid_ips, allowed_file_types)
     });
+
     ConfigFiles { seeds: seeds_result, valid_ips: valid_ips_result, key, skipped_path, blocked_read_description: None }
 }
 
-/// Reads a regular file. A pipe or device is recorded in `skipped`, because reading it could block or consume the
+/// Reads a regular file. A pipe or device is recorded in `skipped_path`, because reading it could block or consume the
 /// daemon's input.
 fn read_if_regular_file<T: Default>(
     file: &DefaultOrExplicitPath,
@@ -109,6 +116,7 @@ fn read_if_regular_file<T: Default>(
         if path == Path::new("/dev/null") { AllowedFileTypes::Any } else { AllowedFileTypes::RegularOnly };
     let is_per_process_path = PER_PROCESS_PATHS.iter().any(|dir| path.starts_with(dir));
     let result = if is_per_process_path { None } else { Some(read(allowed_file_types)) };
+
     match result {
         Some(result)
             if !result.as_ref().err().and_then(underlying_io_error).is_some_and(NotRegularFile::is_cause_of) =>
@@ -152,18 +160,21 @@ fn diagnose_unreadable_file(path: &Path, is_key: bool, trusted_ids: TrustedOwner
         };
         file.mode() >> mode_bit_shift & bit == 0
     };
+
     if privileges::current_uid() != 0 || trusted_ids.uid == 0 {
         return None;
     }
     let file = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
     let inaccessible_dir =
         path.ancestors().skip(1).find(|dir| fs::metadata(dir).is_ok_and(|dir| lacks_permission(&dir, 1)));
+
     let fix = match inaccessible_dir {
         Some(dir) => format!("chmod o+x {}", shell::quote_path(dir)),
         None if !lacks_permission(&file, 4) => return None,
         None if is_key => format!("chown {} {}", trusted_ids.uid, shell::quote_path(path)),
         None => format!("chmod o+r {}", shell::quote_path(path)),
     };
+
     let user = crate::os::process::processes::user_name(trusted_ids.uid);
     Some((format!("{} cannot be read by {user}, the daemon's user", path.display()), fix))
 }
@@ -176,6 +187,7 @@ pub(crate) fn check_files(input: &DoctorInput, config_files: &ConfigFiles) -> Fi
             "check that the file server responds (df; mount | grep nfs)",
         );
     }
+
     // Report errors that would prevent a restart first.
     if let Err(error) = &input.settings {
         return DoctorCheck::Files.fail(error.to_string(), settings_error_hint(error));
@@ -186,14 +198,17 @@ pub(crate) fn check_files(input: &DoctorInput, config_files: &ConfigFiles) -> Fi
             "fix that line or remove it; see man peermon-daemon for the settings",
         );
     }
+
     let errors =
         [config_files.seeds.as_ref().err(), config_files.valid_ips.as_ref().err(), config_files.key.as_ref().err()];
     if let Some(error) = errors.into_iter().flatten().next() {
-        return match is_expected_permission_error(error, input.uid) {
-            true => DoctorCheck::Files.skip(format!("{error}; run {} to check it", shell::sudo_peermon("doctor"))),
-            false => DoctorCheck::Files.fail(error.to_string(), file_error_hint(error)),
+        return if is_expected_permission_error(error, input.uid) {
+            DoctorCheck::Files.skip(format!("{error}; run {} to check it", shell::sudo_peermon("doctor")))
+        } else {
+            DoctorCheck::Files.fail(error.to_string(), file_error_hint(error))
         };
     }
+
     let trusted_ids = daemon::trusted_owners(input.daemon_scope, input.uid);
     let check_readable =
         |source: &DefaultOrExplicitPath, is_key| diagnose_unreadable_file(source.path(), is_key, trusted_ids);
@@ -206,12 +221,14 @@ pub(crate) fn check_files(input: &DoctorInput, config_files: &ConfigFiles) -> Fi
     {
         return DoctorCheck::Files.fail(problem, fix);
     }
+
     if let (Ok(KeyStatus::None), Ok(settings)) = (&config_files.key, &input.settings)
         && settings.require_key
     {
         let error = ConfigFileError::KeyRequired(input.files.key.path().into());
         return DoctorCheck::Files.fail(error.to_string(), file_error_hint(&error));
     }
+
     let files = &input.files;
     let protected_paths = [&files.settings, files.seed_file.path(), files.valid_ips.path()];
     if let Some((problem, fix)) =
@@ -219,6 +236,7 @@ pub(crate) fn check_files(input: &DoctorInput, config_files: &ConfigFiles) -> Fi
     {
         return DoctorCheck::Files.fail(problem, fix);
     }
+
     let first_warning = |warnings: Option<&Vec<FileWarning>>| warnings.and_then(|list| list.first()).cloned();
     let seed_warning = first_warning(config_files.seeds.as_ref().ok().map(|(_, warnings)| warnings));
     let valid_ips_warning = first_warning(config_files.valid_ips.as_ref().ok().map(|(_, warnings)| warnings));
@@ -232,6 +250,7 @@ pub(crate) fn check_files(input: &DoctorInput, config_files: &ConfigFiles) -> Fi
         return DoctorCheck::Files
             .warn(warning.to_string(), format!("fix line {} of {}", warning.line, shell::quote_path(&warning.file)));
     }
+
     if let Some(path) = &config_files.skipped_path {
         return DoctorCheck::Files
             .skip(format!("{} is a pipe or a device, which only the daemon reads", path.display()));
@@ -273,6 +292,7 @@ fn summarize_config_files(input: &DoctorInput, config_files: &ConfigFiles) -> St
         Ok(KeyStatus::Unreadable) => "a key that only the daemon may read",
         Ok(KeyStatus::None) | Err(_) => "no key",
     };
+
     let dir = input.files.settings.parent().unwrap_or(Path::new("/"));
     format!("{}: {seeds}, {allowed_networks_text}, {key}", dir.display())
 }
@@ -281,6 +301,7 @@ fn summarize_config_files(input: &DoctorInput, config_files: &ConfigFiles) -> St
 fn diagnose_writable_by_others(path: &Path, uid: u32) -> Option<(String, String)> {
     let is_untrusted_owner = |owner: u32| owner != 0 && owner != uid && owner != privileges::current_uid();
     let display_path = path.display();
+
     // World-writable devices such as /dev/null are harmless.
     let file = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
     if is_untrusted_owner(file.uid()) {
@@ -295,6 +316,7 @@ fn diagnose_writable_by_others(path: &Path, uid: u32) -> Option<(String, String)
         let problem = format!("{display_path} is world-writable (mode {mode:04o})");
         return Some((problem, format!("chmod go-w {}", shell::quote_path(path))));
     }
+
     let dir = path.parent()?;
     let dir_metadata = fs::metadata(dir).ok()?;
     // The sticky bit protects files in a world-writable directory.
@@ -309,6 +331,7 @@ pub(crate) fn check_key(input: &DoctorInput, config_files: &ConfigFiles) -> Find
     let key_path = shell::quote_path(input.files.key.path());
     let keygen_fix =
         || format!("peermon keygen {key_path}; copy that file to every host; then {} on each", input.reload_command());
+
     match (&input.running_daemon, &config_files.key) {
         (Ok(running_daemon), _) if running_daemon.status.keyed && running_daemon.status.lacking_first_key > 0 => {
             DoctorCheck::Key.warn(

@@ -25,22 +25,25 @@ pub(crate) fn open_ports_command(port: u16, scope: DaemonScope) -> String {
     {
         return format!("firewall-cmd --permanent --add-port={port}-{second_port}/udp && firewall-cmd --reload");
     }
+
     let accept_rule = format!("udp dport {port}-{second_port} accept");
     let rules = tool::capture_output("nft", &["list", "ruleset"], FIREWALL_COMMAND_TIMEOUT);
     if let Some(chain) = rules.as_deref().and_then(find_blocking_nft_chain) {
         return format!("nft insert rule {chain} {accept_rule}");
     }
+
     // nft does not list legacy iptables rules. Only root can list either kind.
-    let iptables_variants = IPTABLES_PROGRAMS.iter().filter(|_| privileges::current_uid() == 0);
-    let iptables_variants = iptables_variants
-        .filter_map(|program| Some((program, tool::capture_output(program, &["-S"], FIREWALL_COMMAND_TIMEOUT)?)));
     let mut has_listed_rules = rules.is_some();
-    for (program, output) in iptables_variants {
-        if iptables_blocks_input(&output) {
-            return format!("{program} -I INPUT -p udp --dport {port}:{second_port} -j ACCEPT");
+    if privileges::current_uid() == 0 {
+        for program in IPTABLES_PROGRAMS {
+            let Some(output) = tool::capture_output(program, &["-S"], FIREWALL_COMMAND_TIMEOUT) else { continue };
+            if iptables_blocks_input(&output) {
+                return format!("{program} -I INPUT -p udp --dport {port}:{second_port} -j ACCEPT");
+            }
+            has_listed_rules = true;
         }
-        has_listed_rules = true;
     }
+
     if has_listed_rules {
         return format!(
             "open UDP {port}-{second_port} in the firewall between the hosts; no local rule blocks incoming traffic"
@@ -105,15 +108,21 @@ fn find_blocking_nft_chain(rules: &str) -> Option<String> {
             chains.push(FirewallChain { table, ..FirewallChain::default() });
         } else if let Some(chain) = chains.last_mut() {
             chain.is_input_hook |= line.contains("hook input") && line.contains("type filter");
+
             let unquoted_parts = line.split('"').step_by(2);
             let tokens: Vec<&str> = unquoted_parts.flat_map(|text| text.split([' ', ';', ',', ':'])).collect();
             // TCP-only rules, such as fail2ban's, do not affect gossip.
             let is_tcp_only = tokens.contains(&"tcp") && !tokens.contains(&"udp");
-            chain.drops_packets |= !is_tcp_only && tokens.iter().any(|token| matches!(*token, "drop" | "reject"));
-            let jump_targets = tokens.windows(2).filter(|pair| !is_tcp_only && matches!(pair[0], "jump" | "goto"));
+            if is_tcp_only {
+                continue;
+            }
+
+            chain.drops_packets |= tokens.iter().any(|token| matches!(*token, "drop" | "reject"));
+            let jump_targets = tokens.windows(2).filter(|pair| matches!(pair[0], "jump" | "goto"));
             chain.jump_targets.extend(jump_targets.map(|pair| pair[1]));
         }
     }
+
     find_chain_blocking_input(&chains).map(|chain| format!("{} {}", chain.table, chain.name))
 }
 
@@ -141,6 +150,7 @@ fn iptables_blocks_input(rules: &str) -> bool {
             _ => {}
         }
     }
+
     find_chain_blocking_input(&chains).is_some()
 }
 

@@ -17,8 +17,8 @@ const RESTART_GRACE_SECONDS: u64 = 10;
 
 pub(crate) fn check_duplicate_hosts(input: &DoctorInput) -> Finding {
     let Ok(running_daemon) = &input.running_daemon else { return DoctorCheck::Duplicates.skip(NO_DAEMON_MESSAGE) };
-    match find_peer_with_session_mismatch(running_daemon).filter(|_| !running_daemon.status.twin) {
-        Some(peer) => DoctorCheck::Duplicates.fail(
+    match find_peer_with_session_mismatch(running_daemon) {
+        Some(peer) if !running_daemon.status.twin => DoctorCheck::Duplicates.fail(
             format!(
                 "{peer} sends traffic here that is meant for another daemon at {}: a cloned machine or a \
                  duplicate address",
@@ -26,7 +26,7 @@ pub(crate) fn check_duplicate_hosts(input: &DoctorInput) -> Finding {
             ),
             CLONED_MACHINE_FIX,
         ),
-        None => evaluate_duplicate_hosts(running_daemon.status.twin, &running_daemon.table.hosts),
+        Some(_) | None => evaluate_duplicate_hosts(running_daemon.status.twin, &running_daemon.table.hosts),
     }
 }
 
@@ -37,16 +37,20 @@ const CLONED_MACHINE_FIX: &str =
 /// A peer whose datagrams are encrypted for a different session, which means that it is talking to another daemon with
 /// this host's address.
 pub(crate) fn find_peer_with_session_mismatch(running_daemon: &RunningDaemon) -> Option<&HostName> {
+    if running_daemon.status.up_seconds < RESTART_GRACE_SECONDS {
+        return None;
+    }
+
     let peers = &running_daemon.checkup.as_ref()?.peers;
     let failure_count_before_probe =
         decryption_failures(&running_daemon.reject_counts_before_probe).map_or(0, |reject| reject.count);
     let failures_after_probe = decryption_failures(&running_daemon.status.rejects)
         .filter(|reject| reject.count > failure_count_before_probe)?;
-    let is_past_grace_period = running_daemon.status.up_seconds >= RESTART_GRACE_SECONDS;
+
     let is_undecryptable_peer = |peer: &&PeerFinding| {
         peer.reach == Reachability::OnlyAnswers && failures_after_probe.last_sender == Some(peer.address)
     };
-    peers.iter().filter(|_| is_past_grace_period).find(is_undecryptable_peer).map(|peer| &peer.name)
+    peers.iter().find(is_undecryptable_peer).map(|peer| &peer.name)
 }
 
 fn decryption_failures(rejects: &[RejectCount]) -> Option<&RejectCount> {
@@ -69,12 +73,14 @@ fn evaluate_duplicate_hosts(has_duplicate: bool, hosts: &[HostView]) -> Finding 
             CLONED_MACHINE_FIX,
         );
     }
+
     let mut hosts_by_name: BTreeMap<&str, Vec<&HostView>> = BTreeMap::new();
     let mut hosts_by_address: BTreeMap<_, Vec<&HostView>> = BTreeMap::new();
     for host in &live_hosts {
         hosts_by_name.entry(host.name.as_str()).or_default().push(host);
         hosts_by_address.entry(host.address).or_default().push(host);
     }
+
     if let Some((name, duplicates)) = hosts_by_name.iter().find(|(_, duplicates)| has_distinct_addresses(duplicates)) {
         let endpoints: Vec<String> = duplicates.iter().map(|host| format_endpoint(host)).collect();
         let last_address = duplicates.last().map_or(String::new(), |host| host.address.to_string());
@@ -86,6 +92,7 @@ fn evaluate_duplicate_hosts(has_duplicate: bool, hosts: &[HostView]) -> Finding 
             ),
         );
     }
+
     if let Some((address, duplicates)) = hosts_by_address.iter().find(|(_, duplicates)| duplicates.len() > 1) {
         let endpoints: Vec<String> =
             duplicates.iter().map(|host| format!("{} at {}", host.name, format_endpoint(host))).collect();
@@ -98,6 +105,7 @@ fn evaluate_duplicate_hosts(has_duplicate: bool, hosts: &[HostView]) -> Finding 
             format!("stop the extra daemons (ssh {address} pgrep -a peermon), or give each its own --network"),
         );
     }
+
     DoctorCheck::Duplicates.ok(match live_hosts.len() {
         1 => "no duplicates: this is the only host".to_owned(),
         count => format!("{count} hosts, no duplicate names or addresses"),
@@ -130,6 +138,7 @@ pub(crate) fn check_mixed_versions(input: &DoctorInput) -> Finding {
             input.restart_command(),
         );
     }
+
     if let Some(finding) = check_traffic_from_old_version(&running_daemon.status.rejects, &running_daemon.table.hosts) {
         return finding;
     }
@@ -146,6 +155,7 @@ fn check_traffic_from_old_version(rejects: &[RejectCount], hosts: &[HostView]) -
     if hosts.iter().any(|host| is_alive(host) && (host.address == sender || host.addresses.contains(&sender))) {
         return None;
     }
+
     Some(DoctorCheck::MixedVersions.warn(
         format!(
             "{} datagrams came from an older peermon (last from {sender}), which cannot join this network",
@@ -160,6 +170,7 @@ fn evaluate_versions_and_intervals(hosts: &[HostView], intervals: &[IntervalInUs
     for host in hosts.iter().filter(|host| is_alive(host)) {
         versions.entry(&host.software).or_default().push(host);
     }
+
     if versions.len() > 1 {
         let descriptions: Vec<String> = versions
             .iter()
@@ -176,6 +187,7 @@ fn evaluate_versions_and_intervals(hosts: &[HostView], intervals: &[IntervalInUs
             ),
         );
     }
+
     if intervals.len() > 1 {
         let interval_seconds = |interval: &IntervalInUse| f64::from(interval.hundredths) / 100.0;
         let descriptions: Vec<String> = intervals
@@ -195,6 +207,7 @@ fn evaluate_versions_and_intervals(hosts: &[HostView], intervals: &[IntervalInUs
             ),
         );
     }
+
     let version = versions.keys().next().copied().unwrap_or("unknown");
     let interval = intervals
         .first()

@@ -83,11 +83,14 @@ fn read_settings(
         DaemonPaths::for_scope(source.scope, &source.environment).map(|paths| paths.settings).unwrap_or_default();
     let is_read_blocked =
         running_daemon.is_some_and(|running_daemon| running_daemon.describe_blocked_reads_under(&path).is_some());
-    let (sources_for_thread, settings_path) = (source.clone(), path.clone());
+
+    let sources_for_thread = source.clone();
+    let settings_path = path.clone();
     let read = move || {
         fuse::wait_until_readable_if_fuse(&settings_path);
         sources_for_thread.read()
     };
+
     let result = if is_read_blocked { None } else { with_timeout(read) };
     result.unwrap_or_else(|| {
         let error = io::Error::new(io::ErrorKind::TimedOut, "read timed out");
@@ -111,8 +114,9 @@ impl RunningDaemon {
                 units::format_age(blocked_operation.since_hundredths)
             )
         };
+
         let descriptions: Vec<String> = self.status.hanging.iter().filter(is_under_path).map(describe).collect();
-        (!descriptions.is_empty()).then(|| descriptions.join(", "))
+        if descriptions.is_empty() { None } else { Some(descriptions.join(", ")) }
     }
 }
 
@@ -137,11 +141,13 @@ impl DoctorInput {
             Ok((files, warnings)) => (files, Ok(warnings)),
             Err(error) => (FileSettings::default(), Err(error)),
         };
+
         let selected_daemon = DaemonSelector::resolve_if_configured(target, &environment, &client_files.client)?
             .unwrap_or_else(|| default_daemon(&environment, console));
         let configured_daemon = client_files.client.socket.map(DaemonSelector::At);
         let joined_network_owner =
             configured_daemon.and_then(|daemon| daemon.shared_network_owner().map(str::to_owned));
+
         let (running_daemon, client) = match query_daemon(&selected_daemon, &environment) {
             Ok((running_daemon, client)) => (Ok(running_daemon), Some(client)),
             Err(error) => (Err(error), None),
@@ -149,6 +155,7 @@ impl DoctorInput {
         // A daemon named with --socket may be untrusted and must not choose which files root opens.
         let trusted_daemon = running_daemon.as_ref().ok().filter(|running_daemon| running_daemon.is_trusted);
         let checkup = trusted_daemon.and_then(|running_daemon| running_daemon.checkup.as_ref());
+
         let deployment = deployment::deployment_dir(&environment).filter(|directory| match checkup {
             Some(checkup) => Path::new(OsStr::from_bytes(&checkup.settings.path)).starts_with(directory),
             None => {
@@ -164,11 +171,13 @@ impl DoctorInput {
             (None, Ok(running_daemon)) => daemon_scope_of(&running_daemon.endpoint),
             (None, Err(_)) => fallback_daemon_scope(is_private_requested, &selected_daemon, &environment),
         };
+
         let uid = trusted_daemon.and_then(|running_daemon| processes::process_uid(running_daemon.status.pid));
         let default_uid = || match daemon_scope {
             DaemonScope::System => privileges::daemon_account().map_or(0, |account| account.uid),
             DaemonScope::User => privileges::current_uid(),
         };
+
         let config_dir = deployment.clone().or_else(|| environment.config_folder.clone());
         let environment = Environment { config_folder: config_dir, ..environment };
         let source = DaemonConfigSources {
@@ -179,6 +188,7 @@ impl DoctorInput {
         let settings = read_settings(&source, running_daemon.as_ref().ok());
         let files = FilePaths::resolve_paths(checkup, settings.as_ref().ok(), daemon_scope, &environment);
         let configured_files = FilePaths::resolve_paths(None, settings.as_ref().ok(), daemon_scope, &environment);
+
         let uid = uid.unwrap_or_else(default_uid);
         Ok((
             Self {
@@ -210,6 +220,7 @@ impl DoctorInput {
                 Err(_) => return,
             }
         }
+
         let start = clock::now();
         while let Some(checkup) = &mut running_daemon.checkup
             && !checkup.is_over
@@ -222,6 +233,7 @@ impl DoctorInput {
                 Err(_) => return,
             }
         }
+
         if let Ok(status) = client.status() {
             running_daemon.status = status;
         }
@@ -268,12 +280,13 @@ impl DoctorInput {
     /// The command that runs these checks on another host of the network.
     pub fn remote_doctor_command(&self) -> String {
         // A private installation is rarely in the PATH of a non-interactive login.
-        let current_exe = || std::env::current_exe().ok().filter(|_| self.daemon_scope == DaemonScope::User);
+        let current_exe = || if self.daemon_scope == DaemonScope::User { std::env::current_exe().ok() } else { None };
         let executable = self.deployment.as_ref().map(|directory| directory.join("bin/peermon")).or_else(current_exe);
         // Quoted twice, for the local and the remote shell.
         let executable =
             executable.map_or_else(|| "peermon".to_owned(), |path| shell::quote(&shell::quote_path(&path)));
-        let deployed_port = self.deployment.as_ref().and_then(|_| deployment::client_port(&self.environment));
+
+        let deployed_port = if self.deployment.is_some() { deployment::client_port(&self.environment) } else { None };
         match deployed_port.unwrap_or_else(|| self.client_port()) {
             Port::CLIENT => format!("{executable} doctor"),
             port => format!("{executable} doctor -p {port}"),
@@ -336,6 +349,7 @@ fn query_daemon(
     let mut client = Client::connect(selected_daemon, environment)?;
     let status = client.status()?;
     let table = client.hosts()?;
+
     let requested_at = clock::now();
     let checkup = match client.checkup() {
         Ok(checkup) => Some(checkup),
@@ -343,8 +357,10 @@ fn query_daemon(
         Err(error) => return Err(error),
     };
     let is_probe_stale = checkup.as_ref().is_some_and(|checkup| probe_age(checkup) > clock::now().since(requested_at));
+
     let reject_counts_before_probe = status.rejects.clone();
-    let (endpoint, is_trusted) = (client.daemon().clone(), client.is_trusted());
+    let endpoint = client.daemon().clone();
+    let is_trusted = client.is_trusted();
     Ok((
         RunningDaemon { endpoint, status, reject_counts_before_probe, table, checkup, is_trusted, is_probe_stale },
         client,
@@ -379,7 +395,7 @@ fn has_user_scope_key(environment: &Environment) -> bool {
     DaemonPaths::for_scope(DaemonScope::User, environment).is_some_and(|paths| paths.key.exists())
 }
 
-/// The realm to check if no daemon answers: the system's, unless a private one is selected or the only one configured.
+/// The scope to check if no daemon answers: the system's, unless a private one is selected or the only one configured.
 fn fallback_daemon_scope(
     is_private_requested: bool,
     selected_daemon: &DaemonSelector,
@@ -392,6 +408,7 @@ fn fallback_daemon_scope(
     let has_only_user_config =
         privileges::current_uid() != 0 && !has_config_dir(DaemonScope::System) && has_config_dir(DaemonScope::User);
     let selects_user_daemon = || *selected_daemon != DaemonSelector::default() && has_user_scope_key(environment);
+
     if is_private_requested || has_only_user_config || selects_user_daemon() {
         DaemonScope::User
     } else {
@@ -417,6 +434,7 @@ impl FilePaths {
         };
         let paths = DaemonPaths::for_scope(daemon_scope, environment);
         let default_settings = paths.as_ref().map(|paths| paths.settings.clone()).unwrap_or_default();
+
         match (checkup, settings) {
             (Some(checkup), _) => Self {
                 settings: path(&checkup.settings),

@@ -6,7 +6,10 @@ use crate::cli::render::doctor::{CheckVerdict, Finding};
 
 /// The additional finding of a musl build.
 pub(crate) fn check_libc() -> Option<Finding> {
-    cfg!(target_env = "musl").then(|| evaluate_musl_build(Path::new("/proc/driver/nvidia/version").exists()))
+    if !cfg!(target_env = "musl") {
+        return None;
+    }
+    Some(evaluate_musl_build(Path::new("/proc/driver/nvidia/version").exists()))
 }
 
 fn evaluate_musl_build(has_nvidia: bool) -> Finding {

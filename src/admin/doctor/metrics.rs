@@ -54,12 +54,14 @@ pub(crate) fn check_dropped_datagrams(input: &DoctorInput) -> Finding {
         (socket.port == port || socket.port == port + 1)
             && bound_address.is_none_or(|bound_address| bound_address == socket.address)
     };
+
     let dropped_count: u64 = udp::list_sockets()
         .iter()
         .filter(|socket| is_gossip_socket(socket))
         .map(|socket| socket.dropped_datagrams)
         .sum();
     let dropped_count = dropped_count.max(running_daemon.status.kernel_drops);
+
     evaluate_dropped_datagrams(
         dropped_count,
         running_daemon.status.datagrams_in,
@@ -88,6 +90,7 @@ fn evaluate_dropped_datagrams(
              rejected traffic",
         );
     }
+
     // Some send errors are normal: neighbour discovery fails for hosts that are down.
     if send_errors >= SIGNIFICANT_LOSS_COUNT_MIN && send_errors > sent {
         return DoctorCheck::Drops.warn(
@@ -98,6 +101,7 @@ fn evaluate_dropped_datagrams(
             "check ip route and nft list ruleset",
         );
     }
+
     if is_significant_loss(host.checksum_errors, host.received) {
         return DoctorCheck::Drops.warn(
             format!(
@@ -107,6 +111,7 @@ fn evaluate_dropped_datagrams(
             "check ethtool -S INTERFACE; disable offloading with ethtool -K INTERFACE rx off",
         );
     }
+
     let dropped_text = if dropped_count == 0 { "none".to_owned() } else { format!("only {dropped_count}") };
     let system_wide_text = match host.receive_buffer_drops {
         0 => String::new(),
@@ -127,6 +132,7 @@ pub(crate) fn check_metrics(input: &DoctorInput) -> Finding {
     if is_custom_proc_dir && running_daemon.is_some_and(|running_daemon| !running_daemon.is_trusted) {
         return skip("is not checked because the daemon is untrusted");
     }
+
     // Hold the directory open so that it cannot be swapped for one that contains FIFOs or devices.
     let open_proc_dir =
         || OpenOptions::new().read(true).custom_flags(libc::O_PATH | libc::O_DIRECTORY).open(&proc_dir).ok();
@@ -136,6 +142,7 @@ pub(crate) fn check_metrics(input: &DoctorInput) -> Finding {
     {
         return skip(&reason);
     }
+
     let systemd_slice = match input.daemon_scope {
         DaemonScope::System => SystemdSlice::Host,
         DaemonScope::User => SystemdSlice::User,
@@ -149,6 +156,7 @@ pub(crate) fn check_metrics(input: &DoctorInput) -> Finding {
         }
         None => sensors::sample(&proc_dir_for_thread, systemd_slice),
     };
+
     let result = if blocked_reads.is_some() { None } else { with_timeout(take_sample) };
     let Some(sample) = result else {
         let blocked_reads = blocked_reads.unwrap_or_else(|| format!("reading {} timed out", proc_dir.display()));
@@ -160,6 +168,7 @@ pub(crate) fn check_metrics(input: &DoctorInput) -> Finding {
             ),
         );
     };
+
     let configured_properties = checkup.map(|checkup| checkup.given).unwrap_or_default();
     evaluate_metrics(
         &sample,
@@ -173,7 +182,10 @@ fn unsafe_dir_reason(dir: &Metadata) -> Option<String> {
     if ![0, privileges::current_uid()].contains(&dir.uid()) {
         return Some(format!("belongs to {}", processes::user_name(dir.uid())));
     }
-    (dir.mode() & 0o002 != 0).then(|| "is world-writable".to_owned())
+    if dir.mode() & 0o002 != 0 {
+        return Some("is world-writable".to_owned());
+    }
+    None
 }
 
 fn local_host_view(running_daemon: &RunningDaemon) -> Option<&HostView> {
@@ -186,16 +198,26 @@ fn evaluate_metrics(
     advertised: Option<(&HostView, ConfiguredProperties)>,
     proc_dir: &str,
 ) -> Finding {
-    let host_view = advertised.map(|(host_view, _)| host_view);
+    let mut sample = sample.clone();
     // Configured values need not be readable from /proc.
-    let configured_properties = advertised.map(|(_, configured_properties)| configured_properties).unwrap_or_default();
-    let sample = &HostFacts {
-        cores: sample.cores.or(host_view.filter(|_| configured_properties.cores).and_then(|host_view| host_view.cores)),
-        memory_total_mib: sample
-            .memory_total_mib
-            .or(host_view.filter(|_| configured_properties.memory).and_then(|host_view| host_view.memory_total_mib)),
-        ..sample.clone()
-    };
+    if let Some((host_view, configured_properties)) = advertised {
+        if configured_properties.cores {
+            sample.cores = sample.cores.or(host_view.cores);
+        }
+        if configured_properties.memory {
+            sample.memory_total_mib = sample.memory_total_mib.or(host_view.memory_total_mib);
+        }
+    }
+
+    let host_view = advertised.map(|(host_view, _)| host_view);
+    if let Some(finding) = check_metrics_readable(&sample, host_view, proc_dir) {
+        return finding;
+    }
+    check_metrics_plausible(&sample, advertised, proc_dir)
+}
+
+/// The failure for the first metric that this process or the daemon cannot read.
+fn check_metrics_readable(sample: &HostFacts, host_view: Option<&HostView>, proc_dir: &str) -> Option<Finding> {
     const HOST_GETS_NO_JOBS_MESSAGE: &str = "the host receives no work";
     const HOST_RANKS_LAST_MESSAGE: &str = "the host ranks last by memory";
     let metrics = [
@@ -221,37 +243,49 @@ fn evaluate_metrics(
             host_view.map(|host_view| host_view.memory_total_mib.is_some()),
         ),
     ];
+
     for (metric, file, consequence, is_readable, is_advertised) in metrics {
         match (is_readable, is_advertised) {
             (false, _) => {
-                return DoctorCheck::Metrics.fail(
+                return Some(DoctorCheck::Metrics.fail(
                     format!("{proc_dir}/{file} does not report this host's {metric}: {consequence}"),
                     format!("cat {proc_dir}/{file} to inspect it; in a container, mount /proc or lxcfs"),
-                );
+                ));
             }
             (true, Some(false)) => {
-                return DoctorCheck::Metrics.fail(
+                return Some(DoctorCheck::Metrics.fail(
                     format!("the daemon cannot read this host's {metric}, although you can: {consequence}"),
                     format!(
                         "give it access to {proc_dir}/{file}: check for hidepid on the /proc mount and ProcSubset=pid in \
                      its unit"
                     ),
-                );
+                ));
             }
             (true, Some(true) | None) => {}
         }
     }
+    None
+}
+
+/// Checks that `sample` agrees with the advertised metrics and has plausible values.
+fn check_metrics_plausible(
+    sample: &HostFacts,
+    advertised: Option<(&HostView, ConfiguredProperties)>,
+    proc_dir: &str,
+) -> Finding {
     let (Some(load), Some(cores)) = (sample.load.load1_hundredths, sample.cores) else {
         return DoctorCheck::Metrics.skip("unknown");
     };
     let format_memory = |mib: Option<u32>| mib.map_or("unknown".to_owned(), units::format_mib);
-    let (available, total) = (sample.load.memory_available_mib, sample.memory_total_mib);
+    let available = sample.load.memory_available_mib;
+    let total = sample.memory_total_mib;
     let summary = format!(
         "load {}, {cores} cores, {} of {} available",
         units::format_hundredths(load.into()),
         format_memory(available),
         format_memory(total)
     );
+
     if let Some(message) = advertised
         .and_then(|(host_view, configured_properties)| find_metric_mismatch(sample, host_view, configured_properties))
     {
@@ -265,6 +299,7 @@ fn evaluate_metrics(
             },
         );
     }
+
     // Such a host is still eligible.
     if available.is_none() {
         return DoctorCheck::Metrics.warn(
@@ -272,6 +307,7 @@ fn evaluate_metrics(
             format!("check {proc_dir}/meminfo, or set the size with memory = \"16G\" under [host] in peermon.toml"),
         );
     }
+
     let total = total.unwrap_or(0);
     if u64::from(load) > PLAUSIBLE_LOAD_PER_CORE_MAX * 100 * u64::from(cores) {
         return DoctorCheck::Metrics.warn(
@@ -292,6 +328,7 @@ fn evaluate_metrics(
             },
         );
     }
+
     DoctorCheck::Metrics.ok(summary)
 }
 
@@ -309,6 +346,7 @@ fn find_metric_mismatch(
     {
         return Some(format!("the daemon reports {advertised} cores, but doctor sees {measured}"));
     }
+
     if let (Some(advertised), Some(measured), false) =
         (host_view.memory_total_mib, sample.memory_total_mib, configured_properties.memory)
         && f64::from(advertised.abs_diff(measured)) > MEMORY_RELATIVE_TOLERANCE * f64::from(advertised.max(measured))
@@ -319,13 +357,16 @@ fn find_metric_mismatch(
             units::format_mib(measured)
         ));
     }
-    let (advertised, measured) = (host_view.load1_hundredths?, sample.load.load1_hundredths?);
+
+    let advertised = host_view.load1_hundredths?;
+    let measured = sample.load.load1_hundredths?;
     let min_load = min_load_after_decay(advertised, host_view.age_hundredths);
-    (f64::from(measured) < min_load).then(|| {
-        let (advertised, measured) =
-            (units::format_hundredths(advertised.into()), units::format_hundredths(measured.into()));
-        format!("the daemon recently reported a load of {advertised}, but doctor sees {measured}")
-    })
+    if f64::from(measured) < min_load {
+        let advertised = units::format_hundredths(advertised.into());
+        let measured = units::format_hundredths(measured.into());
+        return Some(format!("the daemon recently reported a load of {advertised}, but doctor sees {measured}"));
+    }
+    None
 }
 
 /// Per-second decay of the load average, e^(-1/60). Integer powers avoid linking libm, which would add about a
@@ -346,6 +387,7 @@ pub(crate) fn check_sshd(input: &DoctorInput, config_files: &ConfigFiles) -> Fin
     if running_daemon.and_then(local_host_view).is_some_and(|host_view| host_view.collector) {
         return DoctorCheck::Sshd.ok("not required on a collector");
     }
+
     let address = address::advertised_address(input, config_files)
         .and_then(Result::ok)
         .filter(|address| !address.is_unspecified());
@@ -353,6 +395,7 @@ pub(crate) fn check_sshd(input: &DoctorInput, config_files: &ConfigFiles) -> Fin
         running_daemon.map_or_else(|| "localhost".to_owned(), |running_daemon| running_daemon.status.name.to_string());
     let port = EffectiveConfig::for_destination(OsStr::new("ssh"), &[], &name).port;
     let address = SocketAddr::new(address.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)), port);
+
     let find_listener = || Some(listeners::find_listeners(address).ok()?.first().copied());
     let Some(mut listener) = find_listener() else {
         return DoctorCheck::Sshd.skip("cannot read /proc/net/tcp");
@@ -366,6 +409,7 @@ pub(crate) fn check_sshd(input: &DoctorInput, config_files: &ConfigFiles) -> Fin
         thread::sleep(SSHD_ACCEPT_TIMEOUT);
         listener = find_listener().flatten();
     }
+
     let listening_process = listener.and_then(|listener| processes::find_socket_holder(listener.inode));
     evaluate_sshd(address, listener, listening_process)
 }
@@ -375,6 +419,7 @@ fn evaluate_sshd(address: SocketAddr, listener: Option<Listener>, listening_proc
         let message = format!("sshd is not listening at {address}, so other hosts cannot send work here");
         return DoctorCheck::Sshd.fail(message, suggest_sshd_fix());
     };
+
     let user = processes::user_name(uid);
     let process_label = listening_process
         .map_or_else(|| "a process".to_owned(), |process| format!("{} (process {})", process.name, process.pid));
@@ -388,6 +433,7 @@ fn evaluate_sshd(address: SocketAddr, listener: Option<Listener>, listening_proc
             format!("{process_label} listens at {address} as {user}, not as root, so other users cannot log in");
         return DoctorCheck::Sshd.warn(message, suggest_sshd_fix());
     }
+
     DoctorCheck::Sshd.ok(format!("{process_label} listens at {address}"))
 }
 

@@ -49,11 +49,13 @@ pub(crate) fn diagnose(
     console: &Console,
 ) -> Result<DoctorReport, EnvVariableError> {
     let (mut input, client) = DoctorInput::collect(target, private, console)?;
+
     // Run the slow checks while the daemon probes its peers.
     let config_files = files::read(&input);
     let sshd_finding = metrics::check_sshd(&input, &config_files);
     let client_port = daemon::check_client_port(&input);
     input.wait_for_probe(client);
+
     let run_check = |check| match check {
         DoctorCheck::Daemon => daemon::check_daemon(&input),
         DoctorCheck::Files => files::check_files(&input, &config_files),
@@ -69,6 +71,7 @@ pub(crate) fn diagnose(
         DoctorCheck::Key => files::check_key(&input, &config_files),
         DoctorCheck::ClientPort => client_port.clone(),
     };
+
     let findings = DoctorCheck::ALL
         .map(|check| sharing::shared_network_finding(&input, check).unwrap_or_else(|| run_check(check)));
     let findings = findings.into_iter().chain(sharing::check_membership(&input)).chain(libc::check_libc()).collect();

@@ -38,12 +38,14 @@ fn evaluate_reachability(
     status: &DaemonStatus,
     open_ports_command: impl Fn(u16) -> String,
 ) -> Finding {
-    let (port, peers) = (status.port, &checkup.peers);
+    let port = status.port;
+    let peers = &checkup.peers;
     let peers_with_reachability = |reach| peers.iter().filter(move |peer| peer.reach == reach);
     let names = |reach| abbreviated_list(peers_with_reachability(reach).map(|peer| peer.name.to_string()).collect());
     let [reachable_count, responding_count, silent_peers] =
         [Reachability::Reaches, Reachability::OnlyAnswers, Reachability::Silent]
             .map(|reach| peers_with_reachability(reach).count());
+
     match (reachable_count, responding_count, silent_peers) {
         (0, 0, 0) => match status.last_heard_hundredths {
             Some(age) if status.isolated => DoctorCheck::Reachability.fail(
@@ -110,7 +112,8 @@ fn is_behind_stateful_firewall(checkup: &Checkup, status: &DaemonStatus) -> bool
 
 /// Whether `peer` is a seed host whose gossip port is closed.
 fn is_seed_with_closed_port(peer: &PeerFinding, seeds: &[SeedFinding]) -> bool {
-    let (name, address) = (peer.name.to_string(), peer.address.to_string());
+    let name = peer.name.to_string();
+    let address = peer.address.to_string();
     seeds.iter().any(|seed| {
         seed.state == SeedState::Refuses && [&*name, &*address].contains(&host_part_of_address(&seed.machine))
     })
@@ -160,7 +163,8 @@ fn evaluate_seeds(
     context: &SeedFixContext<'_>,
     open_ports_command: impl Fn(u16) -> String,
 ) -> Finding {
-    let (file, reload_daemon_command) = (shell::quote_path(context.file), context.reload_daemon_command);
+    let file = shell::quote_path(context.file);
+    let reload_daemon_command = context.reload_daemon_command;
     let rejects = &status.rejects;
     let remote_seeds: Vec<&SeedFinding> = checkup.seeds.iter().filter(|seed| seed.state != SeedState::Own).collect();
     if remote_seeds.is_empty() {
@@ -169,6 +173,7 @@ fn evaluate_seeds(
             format!("{}echo HOST >> {file} && {reload_daemon_command}", mkdir_command_prefix(context.file)),
         );
     }
+
     let probed_seeds: Vec<&SeedFinding> =
         remote_seeds.iter().copied().filter(|seed| seed.state != SeedState::NotAsked).collect();
     let failing_seeds: Vec<&SeedFinding> =
@@ -181,19 +186,23 @@ fn evaluate_seeds(
         }
     };
     let Some(first) = failing_seeds.first() else { return DoctorCheck::Seeds.ok(summary) };
+
     let are_all_seeds_silent =
         responding_count == 0 && failing_seeds.iter().all(|seed| seed.state == SeedState::Silent);
     if are_all_seeds_silent && checkup.peers.iter().any(|peer| peer.reach == Reachability::Reaches) {
-        let (port, second_port) = (status.port, status.port.saturating_add(1));
+        let port = status.port;
+        let second_port = status.port.saturating_add(1);
         return DoctorCheck::Seeds.fail(
             format!("{summary}, although peers can reach UDP port {port}: replies to port {second_port} are blocked"),
             open_ports_command(port),
         );
     }
+
     let problems = abbreviated_list(
         failing_seeds.iter().map(|seed| format!("{} {}", seed.machine, describe_seed_problem(seed, rejects))).collect(),
     );
-    let (message, fix) = (format!("{summary}: {problems}"), suggest_seed_fix(first, context));
+    let message = format!("{summary}: {problems}");
+    let fix = suggest_seed_fix(first, context);
     if responding_count > 0 { DoctorCheck::Seeds.warn(message, fix) } else { DoctorCheck::Seeds.fail(message, fix) }
 }
 
@@ -212,6 +221,7 @@ fn explain_silent_seed(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
     let unknown_key_sender =
         rejects.iter().find(|reject| reject.reason == unknown_key_reason).and_then(|reject| reject.last_sender);
     let address = seed.machine.parse::<SocketAddr>().ok().map(|address| address.ip());
+
     if address.is_some()
         && rejects.iter().any(|reject| reject.reason == OLDER_VERSION_REJECT_REASON && reject.last_sender == address)
     {
@@ -242,6 +252,7 @@ fn suggest_seed_fix(seed: &SeedFinding, context: &SeedFixContext<'_>) -> String 
     } = context;
     let file = shell::quote_path(context.file);
     let host = shell::quote(host_part_of_address(&seed.machine));
+
     match seed.state {
         SeedState::Answers | SeedState::Own | SeedState::NotAsked => String::new(),
         SeedState::Unresolved => {

@@ -51,12 +51,14 @@ pub(crate) fn check_sensors(input: &DoctorInput) -> Finding {
     let dir = input.files.settings.with_file_name("facts.d");
     let check_script =
         |path: PathBuf| FactProgram::open(&path, input.uid).err().map(|reason| (path, reason.to_string()));
+
     let is_custom_root =
         running_daemon.checkup.as_ref().is_some_and(|checkup| checkup.proc_root != b"/proc"[..].into());
     let needs_program_helper = input.settings.as_ref().is_ok_and(|settings| settings.has_health_checks)
         || [&dir, &dir.with_file_name(CHECKS_DIR)].iter().any(|dir| !programs::list_programs(dir).is_empty());
     let may_helper_be_starting = (input.daemon_scope == DaemonScope::User || has_systemd())
         && running_daemon.status.up_seconds < HELPER_START_SECONDS;
+
     evaluate_sensors(&SensorState {
         lacks_program_helper: needs_program_helper
             && !may_helper_be_starting
@@ -92,6 +94,7 @@ fn evaluate_sensors(state: &SensorState) -> Finding {
         }
         None => {}
     }
+
     if let Some(gpu_failure_message) = &state.gpu_failure_message {
         return check.fail(gpu_failure_message.clone(), "look for Xid errors in dmesg, then reset the card or reboot");
     }
@@ -111,6 +114,7 @@ fn evaluate_sensors(state: &SensorState) -> Finding {
         };
         return check.warn("this host has GPUs, but the daemon reports none", fix);
     }
+
     if let Some((path, reason)) = state.rejected_scripts.first() {
         let fix = format!("check the owner and permissions: ls -ld {}", crate::os::shell::quote_path(path));
         return check.warn(format!("a script in facts.d is not run: {reason}"), fix);
@@ -131,12 +135,14 @@ fn evaluate_sensors(state: &SensorState) -> Finding {
             "run the script and check its output; man peermon-daemon gives the format",
         );
     }
+
     if state.lacks_nvidia_persistenced {
         return check.warn(
             "nvidia-persistenced is not running, so each sample reinitialises the driver, which takes seconds",
             "systemctl enable --now nvidia-persistenced",
         );
     }
+
     if advertised_gpus.list.is_empty() {
         return check.ok("no GPUs detected");
     }

@@ -26,6 +26,7 @@ pub(crate) fn shared_network_finding(input: &DoctorInput, check: DoctorCheck) ->
 pub(crate) fn check_membership(input: &DoctorInput) -> Option<Finding> {
     let owner = input.joined_network_owner.as_deref()?;
     let finding = |verdict, message, fix| Some(Finding { check: "sharing", verdict, message, fix });
+
     let Some(uid) = privileges::uid_of_user(owner) else {
         let fix = "use a host of that network, or run peermon net leave".to_owned();
         return finding(
@@ -42,6 +43,7 @@ pub(crate) fn check_membership(input: &DoctorInput) -> Option<Finding> {
             Some(fix),
         );
     }
+
     match input.environment.daemon_env_var_name() {
         Some(variable) if input.selected_daemon.shared_network_owner() != Some(owner) => finding(
             CheckVerdict::Warn,

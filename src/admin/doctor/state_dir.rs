@@ -22,7 +22,9 @@ const FREE_BYTES_MIN: u128 = 64 << 10;
 pub(super) fn find_state_dir_problem(input: &DoctorInput) -> Option<(String, String)> {
     let service_state_folder = Some(PathBuf::from(SERVICE_STATE_DIR)).filter(|dir| dir.exists());
     let environment = Environment { service_state_folder, ..input.environment.clone() };
-    let (dir, uid) = (state_dir(input.daemon_scope, &environment, input.uid), input.uid);
+    let dir = state_dir(input.daemon_scope, &environment, input.uid);
+    let uid = input.uid;
+
     let description = format!("its state directory {}", dir.display());
     let (problem, fix) = with_timeout(move || diagnose_state_dir(&dir, uid))
         .unwrap_or_else(|| Some(("does not respond", "check the file server (df; mount | grep nfs)".to_owned())))?;
@@ -32,12 +34,15 @@ pub(super) fn find_state_dir_problem(input: &DoctorInput) -> Option<(String, Str
 fn diagnose_state_dir(dir: &Path, uid: u32) -> Option<(&'static str, String)> {
     // The daemon creates the directory when it first saves.
     let (dir, metadata) = dir.ancestors().find_map(|dir| Some((dir, fs::metadata(dir).ok()?)))?;
-    let (file_system, quoted_dir) = (statvfs(dir).ok()?, shell::quote_path(dir));
+    let file_system = statvfs(dir).ok()?;
+    let quoted_dir = shell::quote_path(dir);
+
     let free_bytes = u128::from(file_system.blocks_available()) * u128::from(file_system.fragment_size());
     // Some file systems report no size or no inode count.
     let is_full = (file_system.blocks() > 0 && free_bytes < FREE_BYTES_MIN)
         || (file_system.files() > 0 && file_system.files_available() == 0);
     let write_bits = if metadata.uid() == uid { 0o200 } else { 0o022 };
+
     if file_system.flags().contains(FsFlags::ST_RDONLY) {
         Some(("is read-only", format!("remount it read-write; findmnt -T {quoted_dir} shows the file system")))
     } else if is_full {
