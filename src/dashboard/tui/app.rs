@@ -34,7 +34,7 @@ const REDRAW_INTERVAL: Duration = Duration::from_millis(250);
 /// The hosts, their trends and, if they are needed, the jobs.
 type PollResult = Result<(HostTable, LoadTrendByHost, Option<Result<Arc<JobList>, Failure>>), Failure>;
 
-/// What the screen needs that only other hosts can tell.
+/// The data that the screen needs from other hosts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Needs {
     own_gpus: bool,
@@ -52,12 +52,14 @@ impl Needs {
 pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interval: Duration) -> io::Result<()> {
     let (updates, refresh_sender) = start_polling(query.clone(), Needs::of(&screen), interval.max(REDRAW_INTERVAL))?;
     let mut app = App { screen, query, client, terminal: RawTerminal::open()?, host_history_text: String::new() };
+
     loop {
         updates.try_iter().for_each(|update| app.update(update));
         app.terminal.0.draw(|frame| app.screen.draw(clock::now(), frame.area(), frame.buffer_mut()))?;
         if !poll(REDRAW_INTERVAL)? {
             continue;
         }
+
         let previous_needs = Needs::of(&app.screen);
         let action = match read()? {
             Event::Key(key) if key.kind != KeyEventKind::Release => app.screen.handle_key(key),
@@ -67,6 +69,7 @@ pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interv
             }
             _ => EventLoopAction::None,
         };
+
         match action {
             EventLoopAction::None if Needs::of(&app.screen) == previous_needs => continue,
             EventLoopAction::Quit => return Ok(()),
@@ -85,6 +88,7 @@ pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interv
                 };
             }
         }
+
         let _ = refresh_sender.send(Needs::of(&app.screen));
     }
 }
@@ -97,16 +101,22 @@ fn start_polling(
 ) -> io::Result<(Receiver<PollResult>, Sender<Needs>)> {
     let (sender, updates) = channel::bounded(1);
     let (refresh_sender, requests) = channel::unbounded();
-    let (mut trends, mut own_gpus, mut jobs) =
-        (TrendCache::new(), OwnGpuCache::new(), JobListCache::new(JobScope::All));
+
+    let mut trends = TrendCache::new();
+    let mut own_gpus = OwnGpuCache::new();
+    let mut jobs = JobListCache::new(JobScope::All);
     let mut fetch = move |needs: Needs| -> PollResult {
         let mut table = query.fetch_host_table()?.table;
         if needs.own_gpus {
             own_gpus.annotate_own_gpus(&query, &mut table)?;
         }
         down_hosts::append_expired_hosts(&query, &mut table);
-        Ok((table, trends.fetch(&query).unwrap_or_default(), needs.jobs.then(|| jobs.fetch(&query))))
+
+        let trends = trends.fetch(&query).unwrap_or_default();
+        let jobs = if needs.jobs { Some(jobs.fetch(&query)) } else { None };
+        Ok((table, trends, jobs))
     };
+
     thread::Builder::new().name("poll".to_owned()).spawn(move || {
         while sender.send(fetch(needs)).is_ok() {
             needs = requests.recv_timeout(interval).into_iter().chain(requests.try_iter()).last().unwrap_or(needs);
@@ -162,6 +172,7 @@ impl App<'_> {
                 ColourStyle::Plain,
             ) + "\n"
         };
+
         let mut text: String = table.hosts.iter().filter(|host| host.name == *name).map(render).collect();
         if let Some(Err(message)) = jobs {
             text = format!("{text}Cannot list jobs: {message}\n\n");
@@ -175,6 +186,7 @@ impl App<'_> {
         command.arg0("peermon").arg(name).args(arguments);
         command.args(self.client.port.map(|port| format!("--port={port}")));
         command.args(self.client.socket.as_ref().map(|socket| format!("--socket={socket}")));
+
         self.screen.status_message = self.terminal.run_with_terminal_restored(|| match command.status() {
             Ok(status) if status.success() => String::new(),
             Ok(status) => {

@@ -21,6 +21,7 @@ impl<'a> GpuBars<'a> {
         let row_lengths = listing.rows.iter().map(|row| if let Row::Gpu { text, .. } = row { text.len() } else { 0 });
         let table_width = row_lengths.fold(heading.len(), usize::max);
         let has_room_for_bars = |width: &usize| table_width + 2 * (width + 1) <= available_width;
+
         // Both columns are aligned to the right.
         let column_end_offsets =
             ["MEMORY", "UTIL"].map(|title| heading.find(title).map_or(0, |start| start + title.len()));
@@ -40,6 +41,7 @@ impl<'a> GpuBars<'a> {
             memory.map(|(used, total)| used as f64 / total.max(1) as f64),
             gpu.utilization_percent.map(|percent| f64::from(percent) / 100.0),
         ];
+
         self.insert_bars(text, |column, width| match fractions[column] {
             Some(fraction) => Span::styled(theme.usage_bar(fraction, width), usage_colour_style(fraction, theme)),
             None => Span::raw(" ".repeat(width)),

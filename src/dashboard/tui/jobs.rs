@@ -46,7 +46,9 @@ impl JobsView {
     /// Replaces the data, keeping the scroll position.
     pub fn update(&mut self, list: Result<Arc<JobList>, String>) {
         let is_same_list = matches!((&self.list, &list), (Some(Ok(old)), Ok(new)) if Arc::ptr_eq(old, new));
-        self.last_rendered_filters.take_if(|_| !is_same_list);
+        if !is_same_list {
+            self.last_rendered_filters = None;
+        }
         self.list = Some(list);
     }
 
@@ -75,12 +77,16 @@ impl JobsView {
 
     pub(super) fn draw(&mut self, listing: &Listing, area: Rect, theme: Theme, buffer: &mut Buffer) {
         self.render(listing);
-        let (width, height) = (usize::from(area.width), usize::from(area.height));
+        let width = usize::from(area.width);
+        let height = usize::from(area.height);
         self.first_column = self.first_column.min(self.table_width.saturating_sub(width));
         let first_column = self.first_column;
-        let (plain, bold) = (Style::new(), Style::new().add_modifier(Modifier::BOLD));
+
+        let plain = Style::new();
+        let bold = Style::new().add_modifier(Modifier::BOLD);
         let mut lines = vec![(self.title.as_str(), plain)];
         lines.extend(wrap_text(&self.notices, width).into_iter().map(|line| (line, theme.foreground(Color::Yellow))));
+
         let totals_pane_height = self.totals.len().min((height / SCREEN_TO_TOTALS_HEIGHT_RATIO).max(2));
         let more_users_text = format!("({} more users)", self.totals.len() - totals_pane_height);
         if let (Some((heading, totals)), Some(jobs_heading)) =
@@ -91,6 +97,7 @@ impl JobsView {
             lines.push((if totals_pane_height < self.totals.len() { &more_users_text } else { "" }, plain));
             lines.push((skip_chars(jobs_heading, first_column), bold));
         }
+
         self.page_height = height.saturating_sub(lines.len());
         self.first_row = self.first_row.min(self.job_waiting_flags.len().saturating_sub(self.page_height));
         let rows = self.jobs.iter().skip(1).zip(&self.job_waiting_flags).skip(self.first_row).take(self.page_height);
@@ -98,6 +105,7 @@ impl JobsView {
         lines.extend(
             rows.map(|(line, is_waiting)| (skip_chars(line, first_column), if *is_waiting { waiting } else { plain })),
         );
+
         for (y, (text, style)) in (area.y..area.bottom()).zip(lines) {
             draw_text(buffer, area.x, y, text, width, style);
         }
@@ -109,6 +117,7 @@ impl JobsView {
         if self.last_rendered_filters == filters {
             return;
         }
+
         let list = match &self.list {
             Some(Ok(list)) => Arc::clone(list),
             _ => Arc::default(),
@@ -119,6 +128,7 @@ impl JobsView {
         let is_on_selected_host = |job: &JobSummary| {
             listing.filters.is_empty() || job.hosts.is_empty() || job.hosts.iter().any(|host| hosts.contains(host))
         };
+
         let text = filters.as_ref().map_or("", |(text, _)| text);
         let matching_jobs = list.jobs.iter().filter(|job| is_on_selected_host(job) && matches_text(job, text));
         let rows: Vec<JobRow<'_>> = matching_jobs.map(JobRow::from).collect();
@@ -129,6 +139,7 @@ impl JobsView {
         self.table_width = self.jobs.iter().map(|line| line.chars().count()).max().unwrap_or(0);
         self.job_waiting_flags = rows.iter().map(|row| row.summary.state == JobState::Waiting).collect();
         self.notices = jobs::notices(&list).iter().map(|notice| format!("Note: {notice}\n")).collect();
+
         let waiting = self.job_waiting_flags.iter().filter(|is_waiting| **is_waiting).count();
         let counts = format!("{} running, {waiting} waiting", rows.len() - waiting);
         self.title = match &self.list {

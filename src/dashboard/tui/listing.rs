@@ -126,13 +126,16 @@ impl Listing {
 
     /// Replaces the data, keeping the selection and tags.
     pub fn update(&mut self, now: Timestamp, table: HostTable, trends: LoadTrendByHost) {
-        (self.table, self.trends, self.fetched_at) = (table, trends, now);
+        self.table = table;
+        self.trends = trends;
+        self.fetched_at = now;
         self.sort_indices_by_name();
         self.refresh_rows_and_cursor();
     }
 
     pub fn set_gpu_table_width(&mut self, width: usize) {
-        if std::mem::replace(&mut self.gpu_table_width, width) != width {
+        if self.gpu_table_width != width {
+            self.gpu_table_width = width;
             self.build_rows();
         }
     }
@@ -140,7 +143,8 @@ impl Listing {
     /// Sorts by `sort`, or reverses the order if that is the current key.
     pub fn sort_by(&mut self, sort: SortKey) {
         self.is_reversed = self.sort == sort && !self.is_reversed;
-        (self.sort, self.selection_anchor) = (sort, None);
+        self.sort = sort;
+        self.selection_anchor = None;
         self.refresh_rows_and_cursor();
     }
 
@@ -165,12 +169,15 @@ impl Listing {
 
     /// Groups by `label`. Fails if no host has it.
     pub fn group_by(&mut self, label: &str) -> Result<(), String> {
-        let (label, known_labels) = (label.strip_prefix("label.").unwrap_or(label), Vec::from_iter(self.labels()));
+        let label = label.strip_prefix("label.").unwrap_or(label);
+        let known_labels = Vec::from_iter(self.labels());
         let Some(key) = known_labels.iter().find(|key| key.eq_ignore_ascii_case(label)) else {
             let known_labels = if known_labels.is_empty() { "none".to_owned() } else { known_labels.join(", ") };
             return Err(format!("no host has the label '{}' (known labels: {known_labels})", label.escape_debug()));
         };
-        (self.group, self.selection_anchor) = (Some((*key).to_owned()), None);
+
+        self.group = Some((*key).to_owned());
+        self.selection_anchor = None;
         self.refresh_rows_and_cursor();
         Ok(())
     }
@@ -178,7 +185,8 @@ impl Listing {
     /// Groups by the next label, or by none after the last.
     pub fn group_by_next_label(&mut self) {
         let next = self.labels().into_iter().find(|key| Some(*key) > self.group.as_deref()).map(str::to_owned);
-        (self.group, self.selection_anchor) = (next, None);
+        self.group = next;
+        self.selection_anchor = None;
         self.refresh_rows_and_cursor();
     }
 
@@ -209,11 +217,11 @@ impl Listing {
 
     /// The names of the tagged hosts, or of the selected host if none is tagged.
     pub fn tagged_or_selected_host_names(&self) -> Vec<String> {
+        if self.tagged_hosts.is_empty() {
+            return self.selected_host().iter().map(|host| host.name.to_string()).collect();
+        }
         let tagged_hosts = self.table.hosts.iter().filter(|host| self.tagged_hosts.contains(&host.id));
-        tagged_hosts
-            .chain(self.selected_host().filter(|_| self.tagged_hosts.is_empty()))
-            .map(|host| host.name.to_string())
-            .collect()
+        tagged_hosts.map(|host| host.name.to_string()).collect()
     }
 
     /// The current age of a host's metrics in seconds.
@@ -238,12 +246,13 @@ impl Listing {
     }
 
     fn refresh_rows_and_cursor(&mut self) {
-        // The jobs view has its own rows. The selected host is kept for the return.
+        // The jobs view has its own rows. The selected host is kept for when the user switches back.
         if self.view == View::Jobs {
             self.rows.clear();
             self.search_error = None;
             return;
         }
+
         self.filter_and_sort();
         self.build_rows();
         let row = self.selection_anchor.and_then(|(id, offset)| self.row_indices_of_host(id).take(offset + 1).last());
@@ -258,6 +267,7 @@ impl Listing {
                 && !text.is_empty()
                 && gpus::rows(host).iter().any(|gpu| matches_gpu_state_or_user(gpu, &text))
         };
+
         // As an expression, `free` would mean the hosts that have free disk space.
         let host_match_flags = if hosts.iter().any(has_matching_gpu) {
             Ok(search::match_hosts_to_text(&text, hosts))
@@ -266,12 +276,14 @@ impl Listing {
         };
         self.search_error = host_match_flags.as_ref().err().cloned();
         let host_match_flags = host_match_flags.unwrap_or_else(|_| vec![true; hosts.len()]);
+
         let is_match = |index: &usize| {
             (host_match_flags[*index] || has_matching_gpu(&hosts[*index]))
                 && self.filters.iter().all(|filter| filter.evaluate(&hosts[*index]) == Some(true))
         };
         self.matching_host_indices = self.host_indices_by_name.iter().copied().filter(is_match).collect();
         self.host_match_flags = host_match_flags;
+
         // The sorts are stable, so names break ties.
         let keys: Vec<f64> = hosts.iter().map(|host| sort_value(self.sort, host)).collect();
         self.matching_host_indices.sort_by(|a, b| keys[*b].total_cmp(&keys[*a]));
@@ -302,12 +314,14 @@ impl Listing {
                 .find(|label| Some(label.key()) == self.group.as_deref())
                 .map(|label| label.value())
         };
+
         let mut listed_indices = self.matching_host_indices.clone();
         listed_indices.retain(|index| self.view == View::Hosts || !gpu_rows(index).is_empty());
         listed_indices.sort_by(|a, b| match (group_label_value(a), group_label_value(b)) {
             (Some(a), Some(b)) => natural_order(a, b).then(a.cmp(b)),
             (a, b) => a.is_none().cmp(&b.is_none()),
         });
+
         // One table for all groups keeps the columns aligned.
         let gpu_table = gpus::format_table_within(
             self.gpu_table_width,
@@ -315,6 +329,7 @@ impl Listing {
         );
         let mut lines = gpu_table.lines().map(str::to_owned);
         self.gpu_heading = lines.next().unwrap_or_default();
+
         self.rows.clear();
         for group in listed_indices.chunk_by(|a, b| group_label_value(a) == group_label_value(b)) {
             if let Some(key) = &self.group {

@@ -29,6 +29,7 @@ impl Pager {
         let lines = wrap_text(&self.text, area.width.into());
         self.height = area.height.into();
         self.first_line = self.first_line.min(lines.len().saturating_sub(self.height));
+
         for (y, line) in (area.y..area.bottom()).zip(&lines[self.first_line..]) {
             buffer.set_stringn(area.x, y, line, area.width.into(), Style::new());
         }

@@ -127,6 +127,7 @@ impl Screen {
             (KeyCode::Char(_), true) => return EventLoopAction::None,
             (code, _) => code,
         };
+
         match (std::mem::take(&mut self.mode), code) {
             (InputMode::Table, _) => return self.handle_table_key(code),
             (InputMode::Filter, KeyCode::Esc) => self.listing.set_search(String::new()),
@@ -158,8 +159,9 @@ impl Screen {
     }
 
     fn handle_table_key(&mut self, key: KeyCode) -> EventLoopAction {
-        let (selected_host, targets) =
-            (self.listing.selected_host().map(|host| host.name.clone()), self.listing.tagged_or_selected_host_names());
+        let selected_host = self.listing.selected_host().map(|host| host.name.clone());
+        let targets = self.listing.tagged_or_selected_host_names();
+
         match key {
             KeyCode::Char('/' | '\\') | KeyCode::F(4) => self.mode = InputMode::Filter,
             KeyCode::Tab | KeyCode::BackTab => {
@@ -183,9 +185,11 @@ impl Screen {
             KeyCode::Char('<') => self.sort_by_adjacent_column(-1),
             KeyCode::Char('>') => self.sort_by_adjacent_column(1),
             KeyCode::Char(' ') => {
-                let id = self.listing.selected_host().map(|host| host.id);
-                if let Some(id) = id.filter(|id| !self.listing.tagged_hosts.remove(id)) {
-                    self.listing.tagged_hosts.insert(id);
+                if let Some(id) = self.listing.selected_host().map(|host| host.id) {
+                    let was_tagged = self.listing.tagged_hosts.remove(&id);
+                    if !was_tagged {
+                        self.listing.tagged_hosts.insert(id);
+                    }
                 }
                 self.scroll(KeyCode::Down);
             }
@@ -273,6 +277,7 @@ impl Screen {
         let draw_line = |buffer: &mut Buffer, y: u16, text: &str, modifier: Modifier| {
             table::draw_text(buffer, area.x, y, &format!("{text:width$}"), width, Style::new().add_modifier(modifier));
         };
+
         if let InputMode::Pager(pager, _) = &mut self.mode {
             let error_line_height = u16::from(self.error.is_some());
             let body = Rect {
@@ -288,6 +293,7 @@ impl Screen {
             let height = usize::from(area.height.saturating_sub(HEADER_HEIGHT)).saturating_sub(footer.len());
             self.area = Rect { y: area.y + HEADER_HEIGHT, height: height as u16, ..area };
             let body = Rect { y: area.y + 1, height: self.area.height + 1, ..area };
+
             if self.listing.view == View::Jobs {
                 self.jobs.draw(&self.listing, Rect { height: body.height + 1, ..area }, self.theme, buffer);
             } else {
@@ -299,10 +305,12 @@ impl Screen {
                 draw_line(buffer, area.y, &totals, Modifier::empty());
                 table::draw(&self.listing, now, self.first_row, body, self.theme, buffer);
             }
+
             for (y, text) in (body.bottom()..area.bottom()).zip(footer) {
                 draw_line(buffer, y, text, Modifier::BOLD);
             }
         }
+
         if let Some(error) = &self.error {
             draw_line(buffer, area.y, error, Modifier::REVERSED | Modifier::BOLD);
         }
@@ -314,6 +322,7 @@ impl Screen {
         let search_text = if matches!(self.mode, InputMode::Filter) { format!("{search}_") } else { search.clone() };
         let parts: Vec<&str> =
             filters.iter().map(Filter::text).chain([&*search_text]).filter(|text| !text.is_empty()).collect();
+
         match search_error {
             _ if parts.is_empty() => String::new(),
             _ if self.listing.view == View::Jobs => format!("Filter: {}\n", parts.join("; ")),
@@ -353,7 +362,9 @@ impl Screen {
 /// Applies `key` to a line of input.
 fn apply_key_to_input(mut text: String, key: KeyCode) -> String {
     match key {
-        KeyCode::Backspace => drop(text.pop()),
+        KeyCode::Backspace => {
+            text.pop();
+        }
         KeyCode::Char(char) => text.push(char),
         _ => {}
     }

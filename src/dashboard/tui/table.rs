@@ -117,7 +117,8 @@ pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, usize)> {
     let longest_name_len = hosts.iter().map(|host| host.name.as_str().len()).max().unwrap_or(0);
     let max_text_width =
         |text: fn(&HostView) -> String| hosts.iter().map(|host| Span::raw(text(host)).width()).max().unwrap_or(0);
-    let (reason, labels) = (max_text_width(drain_reason), max_text_width(labels));
+    let reason = max_text_width(drain_reason);
+    let labels = max_text_width(labels);
     let bar_width = if width < MAIN_COLUMNS_WIDTH + longest_name_len.clamp(NAME_WIDTH_MIN, NAME_WIDTH_MAX) {
         NARROW_BAR_WIDTH
     } else {
@@ -125,6 +126,7 @@ pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, usize)> {
     };
     let has_gpus = hosts.iter().any(|host| Gpus::from_host(host).is_some_and(|gpus| !gpus.list.is_empty()));
     let has_users = hosts.iter().any(|host| UserPresence::from_host(host).is_some_and(|presence| presence.users > 0));
+
     // Most important first.
     let candidates = [
         (Column::Name, longest_name_len.clamp(NAME_WIDTH_MIN, NAME_WIDTH_MAX), true),
@@ -144,13 +146,16 @@ pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, usize)> {
         (Column::Uptime, 13, true),
         (Column::Labels, labels.clamp(Column::Labels.heading().len(), LABELS_WIDTH_MAX), labels > 0),
     ];
-    let (mut remaining, mut shown_columns) = (width.saturating_sub(TAG_MARKER_WIDTH), Vec::new());
+
+    let mut remaining = width.saturating_sub(TAG_MARKER_WIDTH);
+    let mut shown_columns = Vec::new();
     for (column, width, is_enabled) in candidates {
         if is_enabled && (remaining > width || shown_columns.is_empty()) {
             shown_columns.push((column, width));
             remaining = remaining.saturating_sub(width + 1);
         }
     }
+
     shown_columns.sort_unstable();
     shown_columns
 }
@@ -158,10 +163,13 @@ pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, usize)> {
 /// The column at position `x`.
 pub(crate) fn column_at(columns: &[(Column, usize)], x: usize) -> Option<Column> {
     let mut end = TAG_MARKER_WIDTH;
-    columns.iter().find_map(|(column, width)| {
+    for (column, width) in columns {
         end += width + 1;
-        (x < end).then_some(*column)
-    })
+        if x < end {
+            return Some(*column);
+        }
+    }
+    None
 }
 
 /// `1 host` or `2 hosts`.
@@ -179,6 +187,7 @@ pub(super) fn format_totals(listing: &Listing, indices: &[usize]) -> String {
             text += &format!(", {count} {state}");
         }
     }
+
     let available = hosts.filter(|host| host.is_available());
     let cores = available.clone().filter_map(QueueState::unclaimed_core_hundredths).sum::<u64>() / 100;
     let memory: u64 = available.clone().filter_map(QueueState::unclaimed_memory_mib).map(u64::from).sum();
@@ -186,6 +195,7 @@ pub(super) fn format_totals(listing: &Listing, indices: &[usize]) -> String {
         available.filter_map(Gpus::from_host).fold((0, 0, 0), |(free, set_aside, total), gpus| {
             (free + gpus.free_count().unwrap_or(0), set_aside + gpus.set_aside_count(), total + gpus.list.len())
         });
+
     let gpus = match (total, set_aside) {
         (0, _) => String::new(),
         (_, 0) => format!(", {free} of {total} GPUs"),
@@ -197,8 +207,9 @@ pub(super) fn format_totals(listing: &Listing, indices: &[usize]) -> String {
 
 /// Draws the headings, and below them the rows from `first_row` on.
 pub(super) fn draw(listing: &Listing, now: Timestamp, first_row: usize, area: Rect, theme: Theme, buffer: &mut Buffer) {
-    let (left, width, bold) =
-        (area.x + TAG_MARKER_WIDTH as u16, usize::from(area.width), Style::new().add_modifier(Modifier::BOLD));
+    let left = area.x + TAG_MARKER_WIDTH as u16;
+    let width = usize::from(area.width);
+    let bold = Style::new().add_modifier(Modifier::BOLD);
     let columns = columns(listing, width);
     let gpu_bars = GpuBars::new(listing, width.saturating_sub(TAG_MARKER_WIDTH));
     let draw_cells = |buffer: &mut Buffer, y: u16, cell: &dyn Fn(Column, usize) -> (String, Style)| {
@@ -209,6 +220,7 @@ pub(super) fn draw(listing: &Listing, now: Timestamp, first_row: usize, area: Re
             x += width as u16 + 1;
         }
     };
+
     match (listing.view, listing.rows.is_empty()) {
         (View::Hosts, true) => draw_text(buffer, left, area.y, "No matching hosts", width, bold),
         (View::Jobs, _) => {}
@@ -221,6 +233,7 @@ pub(super) fn draw(listing: &Listing, now: Timestamp, first_row: usize, area: Re
             (column.heading().to_owned(), if is_sort_column { bold.add_modifier(Modifier::UNDERLINED) } else { bold })
         }),
     }
+
     for (y, (index, row)) in (area.y + 1..area.bottom()).zip(listing.rows.iter().enumerate().skip(first_row)) {
         match row {
             Row::Group { title, hosts } => {
@@ -238,6 +251,7 @@ pub(super) fn draw(listing: &Listing, now: Timestamp, first_row: usize, area: Re
                 cell(column, &listing.table.hosts[*host], listing, now, width, theme)
             }),
         }
+
         if listing.host(index).is_some_and(|host| listing.tagged_hosts.contains(&host.id)) {
             draw_text(buffer, area.x, y, "*", 1, Style::new());
         }
@@ -260,7 +274,9 @@ pub(crate) fn render_as_text(listing: &Listing, width: u16, theme: Theme) -> Str
 fn line_to_text(buffer: &Buffer, y: u16, theme: Theme) -> String {
     let cells = (0..buffer.area.width).map(|x| &buffer[(x, y)]);
     let used_width = cells.clone().map(|cell| cell.symbol()).collect::<String>().trim_end().chars().count();
-    let (mut text, mut last_ansi_code) = (String::new(), "");
+
+    let mut text = String::new();
+    let mut last_ansi_code = "";
     for cell in cells.take(used_width) {
         let code = match (cell.fg, cell.modifier.contains(Modifier::BOLD)) {
             _ if !theme.has_colours || cell.symbol() == " " => "",
@@ -277,6 +293,7 @@ fn line_to_text(buffer: &Buffer, y: u16, theme: Theme) -> String {
         }
         text += cell.symbol();
     }
+
     if last_ansi_code.is_empty() { text } else { text + "\x1b[0m" }
 }
 

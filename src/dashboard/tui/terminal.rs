@@ -22,11 +22,13 @@ pub(super) struct RawTerminal(pub Terminal<CrosstermBackend<Stdout>>);
 impl RawTerminal {
     pub fn open() -> io::Result<Self> {
         exit_on_hangup_or_signal()?;
+
         let previous_hook = panic::take_hook();
         panic::set_hook(Box::new(move |panic| {
             restore_terminal();
             previous_hook(panic);
         }));
+
         enter_raw_mode()?;
         Ok(Self(Terminal::new(CrosstermBackend::new(io::stdout()))?))
     }
@@ -67,6 +69,7 @@ fn exit_on_hangup_or_signal() -> io::Result<()> {
             process::exit(0);
         }
     })?;
+
     thread::Builder::new().name("hangup".to_owned()).spawn(|| {
         // With no events requested, poll reports only hangups and errors.
         while poll(&mut [PollFd::new(io::stdout().as_fd(), PollFlags::empty())], HANGUP_POLL_INTERVAL_MS) != Ok(1) {}

@@ -42,6 +42,7 @@ impl AccessPolicy {
         if !self.allows_client(client) {
             return Err(Reply::error(StatusCode::FORBIDDEN, "your address is not allowed (see peermon serve --allow)"));
         }
+
         let target = request_authority(request)?;
         if client.is_some() && target.is_some_and(|target| !self.is_local_name(target.host())) {
             return Err(Reply::error(
@@ -49,6 +50,7 @@ impl AccessPolicy {
                 "unknown server name (see peermon serve --name)",
             ));
         }
+
         if request.method != Method::GET && request.method != Method::HEAD {
             return Err(Reply::error(StatusCode::METHOD_NOT_ALLOWED, "this server is read-only; use GET or HEAD"));
         }
@@ -84,8 +86,10 @@ fn local_host_names(name: &str, hosts: &str, resolv_conf: &str) -> Vec<String> {
     fn tokens(line: &str) -> Vec<&str> {
         line.split(['#', ';']).next().unwrap_or_default().split_whitespace().collect()
     }
+
     let short_name = name.split('.').next().unwrap_or(name);
     let mut names = vec![name.to_owned(), short_name.to_owned(), format!("{short_name}.local")];
+
     for line in hosts.lines().map(tokens) {
         if line.iter().skip(1).any(|alias| alias.eq_ignore_ascii_case(name)) {
             names.extend(line[1..].iter().map(|alias| (*alias).to_owned()));
@@ -96,6 +100,7 @@ fn local_host_names(name: &str, hosts: &str, resolv_conf: &str) -> Vec<String> {
             names.extend(domains.iter().map(|domain| format!("{short_name}.{domain}")));
         }
     }
+
     names
 }
 

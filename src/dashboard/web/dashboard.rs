@@ -67,7 +67,7 @@ fn note(host: &HostView, problems: &[Problem]) -> Option<String> {
     let other_problems = problems.iter().map(Problem::to_string).filter(|text| Some(text) != drain_reason.as_ref());
     let parts: Vec<String> =
         drain_reason.iter().cloned().chain(other_problems).filter(|text| !text.is_empty()).collect();
-    (!parts.is_empty()).then(|| parts.join("; "))
+    if parts.is_empty() { None } else { Some(parts.join("; ")) }
 }
 
 /// A JSON summary of every host. If `filter` is invalid, all hosts match and the error is included.
@@ -81,12 +81,14 @@ pub(super) fn overview_json(
 ) -> String {
     let search_matches = search::match_hosts_to_search(filter, table, show_users);
     let ranks: BTreeMap<NodeId, usize> = ranking.eligible.iter().map(|ranked| ranked.host.id).zip(1..).collect();
+
     let hosts = table.hosts.iter().enumerate().map(|(index, host)| {
         // The last metrics of a host that is down would look current.
         let is_up = host.state.is_available();
-        let presence = UserPresence::from_host(host).filter(|_| show_users && is_up);
+        let presence = if show_users && is_up { UserPresence::from_host(host) } else { None };
         let mib_to_bytes = |mib: u32| u64::from(mib) << 20;
         let problems = Problem::list(host);
+
         HostSummary {
             name: host.name.as_str(),
             status: state_label(host),
@@ -94,9 +96,9 @@ pub(super) fn overview_json(
             matches: search_matches.as_ref().map_or(true, |search_matches| search_matches[index]),
             rank: ranks.get(&host.id).copied(),
             age_seconds: host.age_hundredths / 100,
-            load: host.load1_hundredths.filter(|_| is_up).map(|load| f64::from(load) / 100.0),
+            load: if is_up { host.load1_hundredths.map(|load| f64::from(load) / 100.0) } else { None },
             cores: host.cores,
-            memory_free: host.memory_available_mib.filter(|_| is_up).map(mib_to_bytes),
+            memory_free: if is_up { host.memory_available_mib.map(mib_to_bytes) } else { None },
             cores_unclaimed: QueueState::unclaimed_core_hundredths(host).unwrap_or(0) as f64 / 100.0,
             memory_unclaimed: QueueState::unclaimed_memory_mib(host).map_or(0, mib_to_bytes),
             memory_total: host.memory_total_mib.map(mib_to_bytes),
@@ -108,6 +110,7 @@ pub(super) fn overview_json(
             gpus: gpu_rows(host, show_users),
         }
     });
+
     let overview = Overview {
         assets: &assets::ASSETS_HASH,
         isolated: table.isolated && !is_loopback_only_host(table),

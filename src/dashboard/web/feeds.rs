@@ -32,6 +32,7 @@ pub(super) fn prometheus_targets_reply(table: &HostTable, port: Option<&str>, st
     if state.is_some_and(|state| !HOST_STATE_NAMES.contains(&state)) {
         return Reply::error(StatusCode::BAD_REQUEST, &format!("state must be one of {}", HOST_STATE_NAMES.join(", ")));
     }
+
     let to_scrape_target = |host: &HostView| {
         let mut labels = Map::new();
         labels.insert("__meta_peermon_state".to_owned(), json!(host.state.as_str()));
@@ -42,6 +43,7 @@ pub(super) fn prometheus_targets_reply(table: &HostTable, port: Option<&str>, st
         }
         json!({ "targets": [format!("{}:{port}", host.name)], "labels": labels })
     };
+
     let hosts = table.hosts.iter().filter(|host| state.is_none_or(|state| host.state.as_str() == state));
     Reply::json(hosts.map(to_scrape_target).collect::<Value>().to_string())
 }
@@ -50,9 +52,14 @@ pub(super) fn prometheus_targets_reply(table: &HostTable, port: Option<&str>, st
 ///
 /// A drain is sent as weight 0. Undoing `drain` would need `ready`, which also cancels an operator's maintenance.
 pub(super) fn haproxy_agent_reply(table: &HostTable, name: &str) -> Option<String> {
+    if !is_in_majority_partition(table) {
+        return None;
+    }
+
     // A host that changed its address is listed twice for a while.
     let matching_hosts = find_hosts_by_name(&table.hosts, name).into_iter();
-    let host = matching_hosts.min_by_key(|host| host.age_hundredths).filter(|_| is_in_majority_partition(table))?;
+    let host = matching_hosts.min_by_key(|host| host.age_hundredths)?;
+
     if !host.state.is_available() {
         return Some(format!("down #{}\n", host.state.as_str()));
     }
@@ -62,6 +69,7 @@ pub(super) fn haproxy_agent_reply(table: &HostTable, name: &str) -> Option<Strin
     if !host.is_available() {
         return Some("up 0% #not accepting work\n".to_owned());
     }
+
     let load = (f64::from(host.load1_hundredths?) + f64::from(host.pending_hundredths)) / 100.0;
     let idle_percent = 100.0 * (1.0 - load / f64::from(host.cores?.max(1)));
     Some(format!("up {}%\n", idle_percent.clamp(1.0, 100.0).round()))

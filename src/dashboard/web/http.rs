@@ -55,6 +55,7 @@ impl Reply {
             .header(header::X_CONTENT_TYPE_OPTIONS, "nosniff")
             .header("cross-origin-resource-policy", "same-origin")
             .header(header::REFERRER_POLICY, "no-referrer");
+
         let mut body = self.body.into_bytes();
         if self.status == StatusCode::METHOD_NOT_ALLOWED {
             response = response.header(header::ALLOW, "GET, HEAD");
@@ -70,6 +71,7 @@ impl Reply {
                 body.clear();
             }
         }
+
         if body.len() >= COMPRESSIBLE_BODY_BYTES_MIN && header_accepts_token(request, header::ACCEPT_ENCODING, "gzip") {
             response = response.header(header::CONTENT_ENCODING, "gzip");
             body = gzip(&body);

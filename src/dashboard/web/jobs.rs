@@ -1,4 +1,4 @@
-//! The job list, as a stranger may see it. It is fetched on its own thread, because other hosts may be slow to answer.
+//! The public view of the job list. It is fetched on its own thread, because other hosts may be slow to answer.
 
 use std::sync::Arc;
 use std::thread;
@@ -30,7 +30,8 @@ pub(crate) struct JobSource {
 impl JobSource {
     /// Starts the thread. Without `show_users`, it removes the names of users and jobs.
     pub fn start(query: HostQuery, show_users: bool) -> std::io::Result<Self> {
-        let ((requests, request_receiver), (result_sender, results)) = (channel::bounded(1), channel::bounded(1));
+        let (requests, request_receiver) = channel::bounded(1);
+        let (result_sender, results) = channel::bounded(1);
         let mut cache = JobListCache::new(JobScope::Public);
         thread::Builder::new().name("jobs".to_owned()).spawn(move || {
             for () in request_receiver {
@@ -55,11 +56,14 @@ impl JobSource {
             users: Vec<UserTotals<'a>>,
             notices: Vec<String>,
         }
+
         let list = self.fetch()?;
-        let (rows, mut notices) = (rows(&list), jobs::notices(&list));
+        let rows = rows(&list);
+        let mut notices = jobs::notices(&list);
         if list.hides_names && !show_users {
             notices[0] = "this server hides the names of users and jobs (see peermon serve --people)".to_owned();
         }
+
         let response = JobsResponse {
             jobs: rows.iter().map(JobJson::from).collect(),
             users: jobs::totals_by_user(&rows),
@@ -68,11 +72,12 @@ impl JobSource {
         Ok(serde_json::to_string(&response).expect("plain data serialises"))
     }
 
-    /// A fetch that takes too long goes on. A later request gets its result from the cache.
+    /// A fetch that times out continues in the background. A later request gets its result from the cache.
     fn fetch(&mut self) -> FetchResult {
         if self.is_fetching && self.results.try_recv().is_err() {
             return Err(FETCH_TIMEOUT_MESSAGE.to_owned());
         }
+
         // The thread ends only with the process.
         let _ = self.requests.send(());
         let result = self.results.recv_timeout(FETCH_TIMEOUT);
@@ -89,7 +94,8 @@ fn anonymize_jobs(list: Arc<JobList>) -> Arc<JobList> {
     let mut list = Arc::unwrap_or_clone(list);
     list.hides_names = !list.jobs.is_empty();
     for job in &mut list.jobs {
-        (job.user, job.label) = (None, None);
+        job.user = None;
+        job.label = None;
     }
     Arc::new(list)
 }

@@ -71,6 +71,7 @@ pub(crate) fn bind_unix(path: &Path, mode: Option<u32>, group: Option<u32>) -> i
     remove_stale_socket(path)?;
     let listener = UnixListener::bind(path)?;
     listener.set_nonblocking(true)?;
+
     if group.is_some() {
         chown(path, None, group).map_err(|error| io::Error::other(format!("cannot change its group: {error}")))?;
     }

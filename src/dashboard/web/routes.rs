@@ -52,6 +52,7 @@ impl WebApp {
         let path: Vec<&str> = path.split('/').skip(1).collect();
         let query =
             Query(form_urlencoded::parse(request.uri.query().unwrap_or_default().as_bytes()).into_owned().collect());
+
         let reply = match path[..] {
             [""] => Ok(self.index_page_reply()),
             ["assets", name] => Ok(assets::static_file_reply(name).unwrap_or_else(not_found)),
@@ -79,6 +80,7 @@ impl WebApp {
         let Ok(period) = query.get("seconds").map_or(Ok(LAST_DAY), |text| text.parse().map(HistoryPeriod::last)) else {
             return Ok(Reply::error(StatusCode::BAD_REQUEST, "seconds must be a whole number"));
         };
+
         Ok(Reply::json(match name {
             "overview" => {
                 let table = &self.source.snapshot_with_down_hosts()?.table;
@@ -116,6 +118,7 @@ impl WebApp {
         let table = &snapshot.table;
         let unknown_parameter = query.0.iter().find(|(key, _)| !API_PARAMETERS.contains(&key.as_str()));
         let include_all_hosts = query.get("all").is_some_and(|all| all != "0" && parse_boolean(all) != Some(false));
+
         Ok(match (path, unknown_parameter) {
             (["api", "v1", "hosts", name, "history"], _) => match self.host_history(name, table, LAST_DAY) {
                 Some(history) => Reply::json(render::json::history(&history)),
@@ -164,10 +167,11 @@ impl WebApp {
         // The history may also know a host that has expired from the table.
         let name = find_hosts_by_name(&table.hosts, name).first().map_or(name, |host| host.name.as_str());
         let mut history = self.source.history(Some(name.parse().ok()?), period).ok()?;
+
         for span in history.hosts.iter_mut().flat_map(|host| [&mut host.recent, &mut host.day]) {
             span.figures.retain(|series| self.is_field_visible(&series.figure));
         }
-        (!history.hosts.is_empty()).then_some(history)
+        if history.hosts.is_empty() { None } else { Some(history) }
     }
 
     fn metrics_reply(
@@ -182,11 +186,13 @@ impl WebApp {
         } else {
             "text/plain; version=0.0.4; charset=utf-8"
         };
+
         // Dead hosts expire from the table within an hour, which must not clear an alert.
-        let full_snapshot = include_all_hosts.then(|| self.source.snapshot_with_down_hosts()).transpose()?;
+        let full_snapshot = if include_all_hosts { Some(self.source.snapshot_with_down_hosts()?) } else { None };
         let hosts = &full_snapshot.as_ref().map_or(table, |snapshot| &snapshot.table).hosts;
         let exported_hosts: Vec<&HostView> =
             hosts.iter().filter(|host| include_all_hosts || host.id == table.own).collect();
+
         let text = render::metrics::text(
             &exported_hosts,
             include_all_hosts,
@@ -206,7 +212,9 @@ fn not_found() -> Reply {
 /// The eligible hosts in rank order, followed by the others if `include_all_hosts`.
 fn ranked_hosts(table: &HostTable, include_all_hosts: bool) -> Vec<&HostView> {
     let ranking = rank(&table.hosts, &SelectionCriteria::unfiltered(Policy::Balanced { tie_tolerance: 0.0 }), 0);
-    let eligible = ranking.eligible.iter().map(|ranked| ranked.host);
-    let excluded = ranking.excluded.iter().filter(|_| include_all_hosts).map(|(host, _)| *host);
-    eligible.chain(excluded).collect()
+    let mut hosts: Vec<&HostView> = ranking.eligible.iter().map(|ranked| ranked.host).collect();
+    if include_all_hosts {
+        hosts.extend(ranking.excluded.iter().map(|(host, _)| *host));
+    }
+    hosts
 }

@@ -32,7 +32,10 @@ pub(crate) struct SeatPlan {
 pub(crate) fn parse(text: &str) -> Result<SeatPlan, String> {
     let mut warnings = Vec::new();
     let is_padding = |char: char| char.is_whitespace() || char == '"' || CELL_SEPARATORS.contains(&char);
-    let (mut rooms, mut room, mut seat_count) = (Vec::new(), Room::default(), 0);
+    let mut rooms = Vec::new();
+    let mut room = Room::default();
+    let mut seat_count = 0;
+
     for (number, line) in (1..).zip(text.lines()) {
         let line = line.trim_end_matches(is_padding);
         if let Some(name) = line.trim_start_matches(is_padding).strip_prefix('#') {
@@ -50,6 +53,7 @@ pub(crate) fn parse(text: &str) -> Result<SeatPlan, String> {
             room.rows.push(row);
         }
     }
+
     rooms.push(room);
     rooms.retain(|room| !room.rows.is_empty());
     Ok(SeatPlan { rooms, warnings })
@@ -62,6 +66,7 @@ fn parse_row(line: &str, seats_left: usize) -> Result<Vec<Option<String>>, Strin
         is_in_brackets = char == '[' || (is_in_brackets && char != ']');
         !is_in_brackets && CELL_SEPARATORS.contains(&char)
     };
+
     let mut row = Vec::new();
     for cell in line.split(is_cell_separator).map(|cell| cell.trim().trim_matches('"').trim()) {
         let names = hostlist::expand(if cell.is_empty() { "-" } else { cell }).map_err(|error| error.to_string())?;

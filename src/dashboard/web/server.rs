@@ -41,7 +41,7 @@ const HAPROXY_REQUEST_BYTES_MAX: u64 = 256;
 /// Prevents a busy loop when `accept` keeps failing.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(20);
 
-/// Serves HTTP, and HAProxy agent checks if `agent` is given, until the process ends.
+/// Serves HTTP, and HAProxy agent checks if they have a listener, until the process ends.
 pub(crate) fn run(
     http: Listener,
     haproxy_agent_listener: Option<Listener>,
@@ -112,6 +112,7 @@ impl Server {
             let accepted = acceptor.accept().await;
             let mut connections = self.connections.lock().await;
             connections.retain(|task| !task.is_finished());
+
             let is_at_connection_limit = match accepted {
                 Ok(connection) => {
                     connections.push_back(task::spawn(Arc::clone(&self).serve(connection, protocol)));
@@ -124,6 +125,7 @@ impl Server {
                     false
                 }
             };
+
             if is_at_connection_limit && let Some(oldest) = connections.pop_front() {
                 oldest.abort();
                 let _ = oldest.await;
@@ -144,7 +146,8 @@ impl Server {
     async fn serve_http(self: Arc<Self>, connection: Connection) -> io::Result<()> {
         let Connection { stream, client } = connection;
         let service = service_fn(move |request: Request<Incoming>| {
-            let (server, request) = (Arc::clone(&self), request.into_parts().0);
+            let server = Arc::clone(&self);
+            let request = request.into_parts().0;
             async move {
                 match server.access.check_request_allowed(&request, client) {
                     Ok(()) => {
@@ -156,6 +159,7 @@ impl Server {
                 }
             }
         });
+
         let mut builder = http1::Builder::new();
         builder.keep_alive(false).half_close(true).title_case_headers(true);
         builder.max_buf_size(REQUEST_HEAD_BYTES_MAX).max_headers(HEADERS_MAX);
@@ -166,6 +170,7 @@ impl Server {
         if !self.access.allows_client(connection.client) {
             return Ok(());
         }
+
         let mut line = String::new();
         BufReader::new((&mut connection.stream).take(HAPROXY_REQUEST_BYTES_MAX)).read_line(&mut line).await?;
         let reply = self

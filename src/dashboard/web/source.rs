@@ -81,6 +81,7 @@ impl DataSource {
             }
             hosts
         });
+
         if !cached_down_hosts.is_empty() {
             down_hosts::merge_expired_hosts(&mut Arc::make_mut(&mut snapshot).table, cached_down_hosts);
         }
