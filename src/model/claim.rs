@@ -76,8 +76,8 @@ pub struct ClaimDetails {
     pub intent: ClaimIntent,
 }
 
-/// An interactive request states its submission this much too early (ten years), so that daemons of every version serve it before
-/// its user's other requests.
+/// An interactive request backdates its submission by this much (ten years), so that daemons of every version serve it
+/// before its user's other requests.
 pub const INTERACTIVE_HEAD_START_MICROS: u64 = 10 * 365 * 24 * 3_600 * 1_000_000;
 
 impl ClaimDetails {

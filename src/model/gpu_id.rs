@@ -39,10 +39,14 @@ impl GpuId {
     #[must_use]
     pub fn decode_all(bytes: &[u8]) -> Option<Vec<Self>> {
         let (entries, []) = bytes.as_chunks::<ENCODED_LEN>() else { return None };
+        if entries.len() > IDS_MAX {
+            return None;
+        }
+
         let decode = |&[slot, hash @ ..]: &[u8; ENCODED_LEN]| {
             (u32::from(slot) < Claim::JOB_SLOT.ilog2()).then_some(Self { slot, hash: u64::from_be_bytes(hash) })
         };
-        (entries.len() <= IDS_MAX).then(|| entries.iter().map(decode).collect())?
+        entries.iter().map(decode).collect()
     }
 
     /// Adds `ids` to a sensor reading.

@@ -89,13 +89,20 @@ impl<V> IdMap<V> {
         // Nearby ids deviate from their interpolated positions by about the same amount.
         let estimated_position =
             (2 * interpolate_position(id)).saturating_sub(interpolate_position(*probed_id)).min(len - 1);
-        let (mut low, mut high, mut step) = (estimated_position, estimated_position + 1, 2);
+
+        let (mut low, mut high) = (estimated_position, estimated_position + 1);
+        let mut step = 2;
         while low > 0 && self.index[low].0 > id {
-            (low, high, step) = (low.saturating_sub(step), low, 2 * step);
+            high = low;
+            low = low.saturating_sub(step);
+            step *= 2;
         }
         while high < len && self.index[high - 1].0 < id {
-            (low, high, step) = (high, (high + step).min(len), 2 * step);
+            low = high;
+            high = (high + step).min(len);
+            step *= 2;
         }
+
         let position = self.index[low..high].binary_search_by_key(&id, |(id, _)| *id);
         position.map(|position| low + position).map_err(|position| low + position)
     }

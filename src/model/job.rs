@@ -70,13 +70,13 @@ impl FromStr for JobId {
     type Err = JobIdError;
 
     fn from_str(text: &str) -> Result<Self, JobIdError> {
+        if text.len() != ID_LEN {
+            return Err(JobIdError);
+        }
+
         let append_digit =
             |number: u64, byte: u8| Some(number << 5 | ID_ALPHABET.iter().position(|digit| *digit == byte)? as u64);
-        text.bytes()
-            .try_fold(0, append_digit)
-            .filter(|_| text.len() == ID_LEN)
-            .and_then(Self::from_u64)
-            .ok_or(JobIdError)
+        text.bytes().try_fold(0, append_digit).and_then(Self::from_u64).ok_or(JobIdError)
     }
 }
 
@@ -244,7 +244,7 @@ impl WaitReason {
         self as u8
     }
 
-    /// The reason with this wire code. That of a newer version reads as [`WaitReason::Resources`].
+    /// The reason with this wire code. An unknown code, from a newer version, gives [`WaitReason::Resources`].
     #[must_use]
     pub fn from_code(code: u8) -> Self {
         Self::ALL.get(usize::from(code)).copied().unwrap_or(Self::Resources)

@@ -175,6 +175,7 @@ impl Message {
             Self::JobList(JobListMessage::Reply(chunk)) => chunk.bytes.len(),
             _ => 0,
         };
+
         size_of::<Self>() + payload_size + self.records().iter().map(record_size).sum::<usize>()
     }
 

@@ -65,6 +65,7 @@ impl FromStr for Label {
         if key.len() > LABEL_PART_LEN_MAX || value.len() > LABEL_PART_LEN_MAX {
             return Err(LabelError::TooLong);
         }
+
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:+@%".contains(&byte);
         if !key.bytes().all(is_allowed) || !value.bytes().all(is_allowed) {
             return Err(LabelError::Character);

@@ -64,6 +64,7 @@ impl NetworkList {
             let (address, mask) = address.parse().ok().zip(mask.parse().ok()).ok_or_else(error)?;
             return Ipv4Net::with_netmask(address, mask).map(|net| IpNet::V4(net.trunc())).map_err(|_| error());
         }
+
         let mut parts: Vec<&str> = text.strip_suffix('.').unwrap_or(text).split('.').collect();
         if parts.len() > 4 {
             return Err(error());
@@ -71,10 +72,14 @@ impl NetworkList {
         while parts.len() > 1 && parts.ends_with(&["*"]) {
             parts.pop();
         }
+
         let mut octets = [0u8; 4];
         for (octet, part) in octets.iter_mut().zip(&parts) {
             let is_decimal = !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-            *octet = part.parse().ok().filter(|_| is_decimal).ok_or_else(error)?;
+            if !is_decimal {
+                return Err(error());
+            }
+            *octet = part.parse().map_err(|_| error())?;
         }
         let bits = u8::try_from(parts.len() * 8).map_err(|_| error())?;
         Ipv4Net::new(Ipv4Addr::from(octets), bits).map(IpNet::V4).map_err(|_| error())

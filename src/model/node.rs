@@ -27,6 +27,7 @@ impl NodeId {
         }
         hash.update(port.to_be_bytes());
         hash.update(salt.to_be_bytes());
+
         let digest = hash.finalize();
         let mut id = [0; 6];
         id.copy_from_slice(&digest[..6]);

@@ -272,6 +272,7 @@ impl<'a> Reader<'a> {
             self.rest = &self.rest[1..];
             return Ok(header);
         }
+
         let mut decoder = Decoder::from(self.rest);
         let header = decoder.pull().map_err(|_| CborError::Malformed)?;
         let len = decoder.offset();

@@ -120,6 +120,7 @@ impl Reader<'_> {
         if count > max {
             return Err(CborError::OutOfRange);
         }
+
         // Avoid with_capacity: the declared length is untrusted.
         let mut values = Vec::new();
         for _ in 0..count {

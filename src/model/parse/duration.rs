@@ -33,6 +33,7 @@ pub fn parse_slurm(text: &str) -> Option<Duration> {
     let clock = parts.next()?;
     let fields = parts.chain(clock.split(':'));
     let values: Vec<u32> = fields.map(|field| field.parse().ok()).collect::<Option<_>>()?;
+
     let units: &[u64] = match (text.contains('-'), values.len()) {
         (true, ..=4) => &[86_400, 3_600, 60, 1],
         (false, 3) => &[3_600, 60, 1],

@@ -44,6 +44,7 @@ pub fn expand(text: &str) -> Result<Vec<String>, ValueError> {
         in_brackets = char == '[' || (in_brackets && char != ']');
         !in_brackets && (char == ',' || char.is_whitespace())
     };
+
     let mut hosts = Vec::new();
     for entry in text.split(is_separator).filter(|entry| !entry.is_empty()) {
         hosts.extend(expand_entry(entry)?);
@@ -51,6 +52,7 @@ pub fn expand(text: &str) -> Result<Vec<String>, ValueError> {
             return Err(too_many_hosts_error(text));
         }
     }
+
     if hosts.is_empty() { Err(ValueError::from_error(&"a host list cannot be empty")) } else { Ok(hosts) }
 }
 
@@ -70,20 +72,19 @@ fn expand_entry(entry: &str) -> Result<Vec<String>, ValueError> {
             Some(bracketed) => {
                 let (bracket_contents, remainder) =
                     bracketed.split_once(']').ok_or_else(|| malformed_entry_error(entry))?;
-                (
-                    if bracket_contents.contains(':') {
-                        vec![format!("[{bracket_contents}]")]
-                    } else {
-                        expand_numbers(bracket_contents, entry)?
-                    },
-                    remainder,
-                )
+                let parts = if bracket_contents.contains(':') {
+                    vec![format!("[{bracket_contents}]")]
+                } else {
+                    expand_numbers(bracket_contents, entry)?
+                };
+                (parts, remainder)
             }
             None => {
                 let (literal, remainder) = rest.split_at(rest.find('[').unwrap_or(rest.len()));
                 (vec![literal.to_owned()], remainder)
             }
         };
+
         let max_len = |texts: &[String]| texts.iter().map(String::len).max().unwrap_or(0);
         if names.len() * parts.len() > HOSTS_MAX {
             return Err(too_many_hosts_error(entry));
@@ -91,6 +92,7 @@ fn expand_entry(entry: &str) -> Result<Vec<String>, ValueError> {
         if max_len(&names) + max_len(&parts) > ENTRY_LEN_MAX {
             return Err(ValueError::with_problem(entry, "is too long for a host name"));
         }
+
         names = names.iter().flat_map(|name| parts.iter().map(move |part| format!("{name}{part}"))).collect();
         rest = remainder;
     }
@@ -131,16 +133,23 @@ fn expand_numbers(list: &str, entry: &str) -> Result<Vec<String>, ValueError> {
 pub(super) fn parse_ranges(list: &str, entry: &str) -> Result<Vec<NumberRange>, ValueError> {
     let number = |text: &str| {
         let is_decimal = text.len() <= ENTRY_LEN_MAX && text.bytes().all(|byte| byte.is_ascii_digit());
-        text.parse::<u64>().ok().filter(|_| is_decimal).ok_or_else(|| malformed_entry_error(entry))
+        if !is_decimal {
+            return Err(malformed_entry_error(entry));
+        }
+        text.parse::<u64>().map_err(|_| malformed_entry_error(entry))
     };
-    let (mut ranges, mut count) = (Vec::new(), 0);
+
+    let mut ranges = Vec::new();
+    let mut count = 0;
     for range in list.split(',') {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
         let width = first.trim().len();
-        let (first, last) = (number(first.trim())?, number(last.trim())?);
+        let first = number(first.trim())?;
+        let last = number(last.trim())?;
         if last.checked_sub(first).ok_or_else(|| malformed_entry_error(entry))? >= (HOSTS_MAX - count) as u64 {
             return Err(too_many_hosts_error(entry));
         }
+
         let range = NumberRange { values: first..=last, width };
         count += range.len();
         ranges.push(range);

@@ -49,11 +49,15 @@ impl FromStr for Pattern {
         // The glob crate gives `**` a meaning for paths, and knows only `!` for negation.
         let mut chars: Vec<char> = text.to_lowercase().replace("[^", "[!").chars().collect();
         chars.dedup_by(|a, b| *a == '*' && *b == '*');
+
         let compile_glob = |glob: &str| {
             glob::Pattern::new(glob)
                 .map_err(|_| ValueError::expected(text, "a valid pattern (such as gpu* or node[1-4])"))
         };
-        let (mut globs_with_ranges, mut glob, mut hosts) = (Vec::new(), String::new(), 1);
+
+        let mut globs_with_ranges = Vec::new();
+        let mut glob = String::new();
+        let mut hosts = 1;
         for piece in String::from_iter(chars).split_inclusive(']') {
             let prefix_and_bracket_contents = piece.strip_suffix(']').and_then(|piece| piece.split_once('['));
             let Some((prefix, bracket_contents)) =
@@ -62,6 +66,7 @@ impl FromStr for Pattern {
                 glob += piece;
                 continue;
             };
+
             let ranges = hostlist::parse_ranges(bracket_contents, text)?;
             hosts *= ranges.iter().map(NumberRange::len).sum::<usize>();
             if hosts > HOSTS_MAX {
@@ -69,6 +74,7 @@ impl FromStr for Pattern {
             }
             globs_with_ranges.push((compile_glob(&(std::mem::take(&mut glob) + prefix))?, ranges));
         }
+
         Ok(Self { globs_with_ranges: globs_with_ranges.into(), trailing_glob: compile_glob(&glob)?.into() })
     }
 }

@@ -20,6 +20,7 @@ pub fn bytes(text: &str) -> Result<u64, ValueError> {
     let uppercase_text = text.trim().to_ascii_uppercase();
     let digits = uppercase_text.trim_end_matches(|char: char| char.is_ascii_alphabetic());
     let unit = &uppercase_text[digits.len()..];
+
     let power = match unit.strip_suffix('B').unwrap_or(unit) {
         "" => 0,
         unit => {
@@ -27,6 +28,7 @@ pub fn bytes(text: &str) -> Result<u64, ValueError> {
             1 + UNIT_PREFIXES.iter().position(|known| *known == prefix).ok_or_else(invalid_size_error)?
         }
     };
+
     let bytes = number(digits).ok_or_else(invalid_size_error)? * (1_u64 << (10 * power)) as f64;
     if (0.0..BYTES_MAX).contains(&bytes) { Ok(bytes as u64) } else { Err(invalid_size_error()) }
 }

@@ -18,6 +18,7 @@ pub fn decode(bytes: &[u8]) -> String {
         }
         is_after_carriage_return = char == '\r';
     };
+
     match bytes {
         [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => decode_utf16_bytes(bytes, u16::from_le_bytes).for_each(push),
         [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => decode_utf16_bytes(bytes, u16::from_be_bytes).for_each(push),

@@ -52,6 +52,7 @@ fn candidate_times(text: &str, now: &Zoned, direction: TimeDirection) -> Option<
     if text == "now" {
         return Some(vec![now.timestamp()]);
     }
+
     let parse_unix_time = || Timestamp::from_second(text.strip_prefix('@')?.parse().ok()?).ok();
     let parse_with_utc_offset = || text.to_ascii_uppercase().replace(" +", "+").replace(" -", "-").parse().ok();
     match parse_relative(&text, now.timestamp(), direction).or_else(parse_unix_time).or_else(parse_with_utc_offset) {
@@ -71,7 +72,11 @@ fn parse_relative(text: &str, now: Timestamp, direction: TimeDirection) -> Optio
     let future_offset =
         text.strip_prefix('+').or_else(|| text.strip_prefix("in ")).map(|text| (text, TimeDirection::Future));
     let (text, direction) = past_offset.or(future_offset).unwrap_or((text, direction));
-    let span = duration::parse(text).ok().filter(|_| number(text).is_none())?;
+    if number(text).is_some() {
+        return None;
+    }
+
+    let span = duration::parse(text).ok()?;
     match direction {
         TimeDirection::Future => now.checked_add(span).ok(),
         TimeDirection::Past => now.checked_sub(span).ok(),
@@ -85,6 +90,7 @@ fn parse_calendar_times(text: &str, now: &Zoned) -> Option<Vec<Timestamp>> {
         Some((date, time)) if date.ends_with(|char: char| char.is_ascii_digit()) => vec![date, time.trim()],
         Some(_) | None => text.split_whitespace().collect(),
     };
+
     let today = now.date();
     let parse_day_and_time = |day: &str, time: &str| candidate_dates(day, today).zip(time_of_day(time));
     let (days, time) = match words[..] {
@@ -93,6 +99,7 @@ fn parse_calendar_times(text: &str, now: &Zoned) -> Option<Vec<Timestamp>> {
         [first, second] => parse_day_and_time(first, second).or_else(|| parse_day_and_time(second, first))?,
         _ => return None,
     };
+
     let mut times = Vec::new();
     for day in days {
         let local = now.time_zone().to_ambiguous_timestamp(day.to_datetime(time));
@@ -116,6 +123,7 @@ fn candidate_dates(word: &str, today: Date) -> Option<Vec<Date>> {
             surrounding_days(today).filter(|day| day.weekday().to_monday_zero_offset() as usize == weekday).collect(),
         );
     }
+
     let date = match word {
         "today" => Ok(today),
         "tomorrow" => today.tomorrow(),
