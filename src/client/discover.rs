@@ -85,6 +85,7 @@ pub(crate) fn fallback_port(environment: &Environment) -> Option<Port> {
         return None;
     }
     let port = deployment::client_port(environment).filter(|port| *port != Port::CLIENT)?;
+
     // A daemon that is too busy to accept a connection still exists.
     let is_daemon_busy = |attempt: &Attempt| match &attempt.why {
         SkipReason::Io(error) => matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock),
@@ -94,7 +95,7 @@ pub(crate) fn fallback_port(environment: &Environment) -> Option<Port> {
         Err(ClientError::NoDaemon(attempts) | ClientError::Untrusted(attempts)) => attempts.iter().any(is_daemon_busy),
         result => result.is_ok(),
     };
-    (!is_daemon_running(Port::CLIENT) && is_daemon_running(port)).then_some(port)
+    if !is_daemon_running(Port::CLIENT) && is_daemon_running(port) { Some(port) } else { None }
 }
 
 /// Connects to `daemon`, waiting up to `timeout` for each address.
@@ -127,6 +128,7 @@ fn check_listener_owner(peer: &PeerConnection, owner: &str) -> Result<(), SkipRe
     if !is_owner_cached && privileges::uid_of_user(owner) != Some(uid) {
         return Err(SkipReason::Stranger { uid });
     }
+
     CACHED_OWNER_UID.get_or_init(|| (owner.to_owned(), uid));
     Ok(())
 }
@@ -140,6 +142,7 @@ fn connect_first_trusted(candidates: Vec<DaemonEndpoint>, timeout: Duration) -> 
             attempts.push(Attempt { at: candidate, why: reason });
             continue;
         }
+
         match open_connection(&candidate, timeout).and_then(|peer| Ok((check_uids_trusted(&peer.peer_uids()?), peer))) {
             Ok((Ok(()), peer)) => {
                 attempts.retain(|attempt: &Attempt| attempt.why.is_untrusted());
@@ -149,6 +152,7 @@ fn connect_first_trusted(candidates: Vec<DaemonEndpoint>, timeout: Duration) -> 
             Err(error) => attempts.push(Attempt { at: candidate, why: SkipReason::Io(error) }),
         }
     }
+
     if attempts.iter().any(|attempt| attempt.why.is_untrusted()) {
         Err(ClientError::Untrusted(attempts))
     } else {
@@ -160,7 +164,10 @@ fn connect_first_trusted(candidates: Vec<DaemonEndpoint>, timeout: Duration) -> 
 fn untrusted_dir_skip_reason(candidate: &DaemonEndpoint) -> Option<SkipReason> {
     let DaemonEndpoint::Unix(socket) = candidate else { return None };
     let socket_exists = fs::symlink_metadata(socket).is_ok();
-    let dir = fs::symlink_metadata(socket.parent()?).ok().filter(|_| socket_exists)?;
+    let dir = fs::symlink_metadata(socket.parent()?).ok()?;
+    if !socket_exists {
+        return None;
+    }
     check_uids_trusted(&[dir.uid()]).err()
 }
 
@@ -177,6 +184,7 @@ fn connect_without_trust_check(location: &DaemonLocation, timeout: Duration) -> 
                 .collect()
         }
     };
+
     let mut attempts = Vec::new();
     for candidate in candidates {
         match open_connection(&candidate, timeout) {

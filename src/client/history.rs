@@ -5,8 +5,8 @@ use crate::model::{HistoryPeriod, HistoryQuery, HistoryReply, HistorySummary, Ho
 use crate::wire::client::{Reply, Request};
 
 impl Client {
-    /// The history of the host `name`, or without one, the events of all hosts. For a period within the last day, the
-    /// reply covers that whole day.
+    /// The history of the host `name`, or the events of all hosts if `name` is `None`. For a period within the last day,
+    /// the reply covers that whole day.
     pub(crate) fn history_of_period(
         &mut self,
         name: Option<HostName>,

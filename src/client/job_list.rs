@@ -25,7 +25,9 @@ impl Client {
     /// Starts a listing and polls until the daemon has heard from the other hosts.
     pub(crate) fn list_jobs(&mut self, scope: JobScope) -> Result<JobList, ClientError> {
         let request = Request::Jobs { ticket: entropy::random_u64(), scope };
-        let (deadline, mut interval) = (clock::now().after(LISTING_TIMEOUT), POLL_INTERVAL_MIN);
+        let deadline = clock::now().after(LISTING_TIMEOUT);
+        let mut interval = POLL_INTERVAL_MIN;
+
         loop {
             match self.exchange(&request)? {
                 Reply::Jobs(Some(list)) => return Ok(*list),

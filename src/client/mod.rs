@@ -108,6 +108,7 @@ impl Client {
         let environment = Environment::of_process();
         let (settings, _) =
             read_settings_files(&environment).map_err(|error| ClientError::Settings(error.to_string()))?;
+
         let daemon =
             DaemonSelector::resolve_if_configured(DaemonPortOrSocket::default(), &environment, &settings.client)
                 .map_err(|error| ClientError::Settings(error.to_string()))?;
@@ -249,9 +250,11 @@ impl Client {
     fn exchange(&mut self, request: &Request) -> Result<Reply, ClientError> {
         let deadline = clock::now().after(EXCHANGE_TIMEOUT);
         self.peer.write(&encode_request(request), EXCHANGE_TIMEOUT).map_err(|error| self.io_error(error))?;
+
         let mut header = [0; FRAME_HEADER_LEN];
         self.read_exact(&mut header, deadline)?;
         let len = reply_len(header).map_err(|error| self.protocol_error(error))?;
+
         let mut body = vec![0; len];
         self.read_exact(&mut body, deadline)?;
         decode_reply(&body).map_err(|error| self.protocol_error(error))

@@ -51,8 +51,8 @@ impl Subscription {
         }
     }
 
-    /// Subscribes to changes in the turns of this process's jobs. The daemon passes over a process that does not subscribe
-    /// again when the subscription ends.
+    /// Subscribes to changes in which of this process's jobs may claim a reservation. When the subscription ends, the
+    /// process must subscribe again, or the daemon skips its jobs.
     pub fn subscribe_to_queue(daemon: &DaemonSelector, environment: &Environment) -> Result<Self, ClientError> {
         Self::open(daemon, environment, SubscriptionTopic::Queue(super::queue::process_token()))
     }
