@@ -53,6 +53,7 @@ pub fn replace(path: &Path, text: impl AsRef<[u8]>) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => return Err(error),
     };
+
     let temp_file = TempFile::create_next_to(&target)?;
     if let Some(old_metadata) = &old_metadata {
         // Only root can preserve the owner. For other users the file is theirs already or becomes theirs.
@@ -61,6 +62,7 @@ pub fn replace(path: &Path, text: impl AsRef<[u8]>) -> io::Result<()> {
     } else {
         temp_file.file.set_permissions(Permissions::from_mode(0o666 & !umask()))?;
     }
+
     temp_file.write(text)?;
     fs::rename(&temp_file.path, &target)?;
     sync_parent_dir(&target);
@@ -125,7 +127,8 @@ fn descriptor_number(path: &Path) -> Option<u32> {
 /// unless this user or the directory's owner owns it.
 fn check_symlink_is_trusted(link: &Path) -> io::Result<()> {
     const STICKY_WORLD_WRITABLE: u32 = 0o1002;
-    let (link_metadata, dir) = (fs::symlink_metadata(link)?, fs::metadata(parent_dir(link))?);
+    let link_metadata = fs::symlink_metadata(link)?;
+    let dir = fs::metadata(parent_dir(link))?;
     let is_sticky_world_writable = dir.mode() & STICKY_WORLD_WRITABLE == STICKY_WORLD_WRITABLE;
     if is_sticky_world_writable && link_metadata.uid() != current_uid() && link_metadata.uid() != dir.uid() {
         return Err(io::ErrorKind::PermissionDenied.into());

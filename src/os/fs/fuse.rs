@@ -37,7 +37,10 @@ pub fn is_on_fuse(mounts: &[u8], path: &Path) -> bool {
         let mut fields = line.split(|byte| *byte == b' ');
         let mount_point = unescape_path(fields.nth(4)?);
         let fs_type = fields.skip_while(|field| *field != b"-").nth(1)?;
-        path.starts_with(&mount_point).then(|| (mount_point.components().count(), fs_type.starts_with(b"fuse")))
+        if !path.starts_with(&mount_point) {
+            return None;
+        }
+        Some((mount_point.components().count(), fs_type.starts_with(b"fuse")))
     });
     enclosing_mounts.max_by_key(|(depth, _)| *depth).is_some_and(|(_, is_fuse)| is_fuse)
 }

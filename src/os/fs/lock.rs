@@ -25,6 +25,7 @@ pub fn try_acquire(path: &Path) -> io::Result<Option<Lock>> {
         .mode(0o600)
         .custom_flags(flags.bits())
         .open(path)?;
+
     match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
         Ok(guard) => Ok(Some(Lock { _guard: guard })),
         Err((_, Errno::EWOULDBLOCK)) => Ok(None),

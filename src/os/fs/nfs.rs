@@ -51,8 +51,12 @@ pub fn read_dir(path: &Path) -> io::Result<ReadDir> {
 pub fn metadata(path: &Path) -> io::Result<Metadata> {
     let cached = confirm_missing(path, fs::metadata)?;
     // Opening a pipe or a device has side effects.
-    let file = cached.is_file().then(|| File::open(path).ok()).flatten();
-    file.map_or(Ok(cached), |file| file.metadata())
+    if cached.is_file()
+        && let Ok(file) = File::open(path)
+    {
+        return file.metadata();
+    }
+    Ok(cached)
 }
 
 fn open_directory(path: &Path) -> io::Result<File> {

@@ -76,6 +76,7 @@ pub fn ensure_dir(dir: &Path, access: SocketAccess, owner: Option<Account>) -> R
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         Err(error) => return Err(io_error(error)),
     }
+
     let metadata = fs::symlink_metadata(dir).map_err(io_error)?;
     let insecure_dir_error = |reason| Err(SocketSetupError::InsecureDir { dir: dir.into(), reason });
     let trusted_uid = owner.map_or(current_uid(), |owner| owner.uid);
@@ -128,12 +129,14 @@ impl ClientListenSocket {
         let lock_path = dir.join(format!("{name}.lock"));
         let lock = lock::try_acquire(&lock_path).map_err(|error| SocketSetupError::Io { path: lock_path, error })?;
         let lock = lock.ok_or_else(|| SocketSetupError::InUse(path.clone()))?;
+
         let io_error = |error| SocketSetupError::Io { path: path.clone(), error };
         match fs::remove_file(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io_error(error)),
             Ok(()) | Err(_) => {}
         }
         let listener = listen(&path).map_err(io_error)?;
+
         let mode = match access {
             SocketAccess::Private => 0o600,
             SocketAccess::AllUsers => 0o666,

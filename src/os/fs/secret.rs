@@ -121,10 +121,12 @@ pub fn read(
         let owner = file.map(|metadata| metadata.uid());
         SecretError::Unreadable { path: path.into(), error, user: trusted.uid, owner }
     };
+
     // Opening a device can have side effects. Only root could put one there after this check.
     if nfs::confirm_missing(path, fs::symlink_metadata).is_ok_and(|entry| !entry.is_file() && !entry.is_symlink()) {
         return Err(SecretError::NotAFile(path.into()));
     }
+
     // Open without blocking, in case the path is a pipe.
     let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
     let file = match OpenOptions::new().read(true).custom_flags(flags.bits()).open(path) {
@@ -137,11 +139,15 @@ pub fn read(
     if !metadata.is_file() {
         return Err(SecretError::NotAFile(path.into()));
     }
+
     let file_contains_key = || read_content(path, &file).is_ok_and(|text| contains_key(&text));
     if metadata.uid() != 0 && metadata.uid() != trusted.uid {
-        let (owner, user, contains_key) = (metadata.uid(), trusted.uid, file_contains_key());
+        let owner = metadata.uid();
+        let user = trusted.uid;
+        let contains_key = file_contains_key();
         return Err(SecretError::WrongOwner { path: path.into(), owner, user, contains_key });
     }
+
     let mode = metadata.mode() & 0o7777;
     let allowed_group_read_bit = if trusted.gid == Some(metadata.gid()) { 0o040 } else { 0 };
     if mode & 0o077 & !allowed_group_read_bit != 0 {
@@ -156,6 +162,7 @@ pub fn read(
             contains_key: file_contains_key(),
         });
     }
+
     match read_content(path, &file) {
         Ok(text) => Ok(Some(text)),
         Err(ContentError::Read(error)) => Err(to_unreadable_error(error)),
@@ -178,6 +185,7 @@ fn read_content(path: &Path, file: &File) -> Result<Zeroizing<String>, ContentEr
     if bytes.len() as u64 > SECRET_FILE_BYTES_MAX {
         return Err(ContentError::Secret(SecretError::TooLarge(path.into())));
     }
+
     let text = Zeroizing::new(crate::model::parse::text::decode(&bytes));
     let is_binary = |(_, line): (usize, &str)| line.chars().any(|char| !char.is_whitespace() && char.is_control());
     if crate::model::parse::text::content_lines(&text).any(is_binary) {

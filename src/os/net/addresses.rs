@@ -152,6 +152,7 @@ pub fn choose_advertised_addresses(
             )?
         }
     };
+
     Ok(AdvertisedAddresses { address, secondary: secondary_addresses(&interface_ips, address) })
 }
 
@@ -183,6 +184,7 @@ fn interface_address(
     if interface_addresses.is_empty() {
         return Err(AdvertiseError::NoSuchInterface(name.to_owned()));
     }
+
     let mut usable_addresses =
         interface_addresses.iter().filter(|local| is_advertisable(local.address) || local.address.is_loopback());
     let preferred_family = if unresponsive_family == Some(Family::V4) { Family::V6 } else { Family::V4 };
@@ -212,11 +214,13 @@ fn auto_select_address(
     if is_loopback_only_cluster {
         return Ok(peers.iter().find_map(|peer| source(*peer)).unwrap_or(Ipv4Addr::LOCALHOST.into()));
     }
+
     let link_state_of =
         |address: IpAddr| interface_ips.iter().find(|local| local.address == address).map(|local| local.link_state);
     let is_suitable =
         |address: &IpAddr| is_advertisable(*address) && link_state_of(*address) != Some(LinkState::Disconnected);
     let is_family_responsive = |address: &IpAddr| *unresponsive_family != Some(Family::from_address(*address));
+
     let mut local_ips_toward_peers: Vec<IpAddr> = Vec::new();
     for address in peers.iter().filter_map(|peer| source(*peer)).filter(is_suitable) {
         if Some(address) == *current_address && is_family_responsive(&address) {
@@ -226,11 +230,13 @@ fn auto_select_address(
             local_ips_toward_peers.push(address);
         }
     }
+
     // Among equals, the first wins.
     local_ips_toward_peers.sort_by_key(|address| (!is_family_responsive(address), !allowlist.accepts(*address)));
     if let Some(address) = local_ips_toward_peers.first() {
         return Ok(*address);
     }
+
     let usable_addresses = || interface_ips.iter().filter(|local| local.is_usable());
     match (has_unresolved_seeds, peers.first()) {
         (true, _) if usable_addresses().next().is_some() => return Err(AdvertiseError::Unresolved),
@@ -238,6 +244,7 @@ fn auto_select_address(
         (true, _) | (false, Some(_)) => return Err(AdvertiseError::NoNetwork),
         (false, None) => {}
     }
+
     let local_ips_on_default_route =
         DEFAULT_ROUTE_PROBE_ADDRESSES.iter().filter_map(|text| source(text.parse().ok()?)).filter(is_suitable);
     let external_ips_on_default_route =
@@ -249,6 +256,7 @@ fn auto_select_address(
     if current_address.is_none() {
         candidates.extend(usable_addresses().map(|local| local.address));
     }
+
     candidates.sort_by_key(|address| !allowlist.accepts(*address));
     candidates.first().copied().ok_or(AdvertiseError::NoNetwork)
 }
@@ -257,6 +265,7 @@ fn secondary_addresses(interface_ips: &[LocalAddress], advertised: IpAddr) -> Ve
     if advertised.is_loopback() {
         return Vec::new(); // Only that one is bound.
     }
+
     let usable_addresses = interface_ips.iter().filter(|local| local.is_usable() && local.address != advertised);
     let mut secondary: Vec<IpAddr> = usable_addresses.map(|local| local.address).collect();
     secondary.sort();

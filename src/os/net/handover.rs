@@ -114,6 +114,7 @@ fn receive_descriptor(socket: BorrowedFd<'_>) -> io::Result<RawFd> {
     let mut control_buffer = nix::cmsg_space!([RawFd; 1]);
     let message =
         recvmsg::<UnixAddr>(socket.as_raw_fd(), &mut byte, Some(&mut control_buffer), MsgFlags::MSG_CMSG_CLOEXEC)?;
+
     let descriptor = message.cmsgs()?.find_map(|control| match control {
         ControlMessageOwned::ScmRights(descriptors) => descriptors.first().copied(),
         _ => None,

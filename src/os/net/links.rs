@@ -73,6 +73,7 @@ pub fn link_state(name: &str, links: &[Link]) -> LinkState {
     if !link.is_bridge {
         return state_implied_by_name;
     }
+
     let mut ports = links.iter().filter(|port| port.master.as_deref() == Some(name)).peekable();
     if ports.peek().is_none() {
         LinkState::Disconnected

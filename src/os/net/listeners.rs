@@ -61,8 +61,12 @@ pub fn parse_listening_port(line: &str) -> Option<u16> {
 fn find_listeners_in(sockets: &[TcpNetEntry], address: SocketAddr) -> Vec<Listener> {
     let matching_bind_scope = |socket: &TcpNetEntry| {
         let is_listening_on_port = socket.state == TcpState::Listen && socket.local_address.port() == address.port();
-        BindScope::for_target(socket.local_address.ip().to_canonical(), address.ip()).filter(|_| is_listening_on_port)
+        if !is_listening_on_port {
+            return None;
+        }
+        BindScope::for_target(socket.local_address.ip().to_canonical(), address.ip())
     };
+
     let Some(narrowest_scope) = sockets.iter().filter_map(matching_bind_scope).min() else { return Vec::new() };
     sockets
         .iter()

@@ -106,6 +106,7 @@ pub fn find_first_responsive(
     let mut probes = ParallelProbes::new(count);
     let indices: Vec<usize> = (0..count).collect();
     let mut connection = probes.run(&indices, &mut target);
+
     let started = Instant::now();
     let mut on_retry = Some(on_retry);
     let mut pause = INITIAL_RETRY_PAUSE;
@@ -115,15 +116,18 @@ pub fn find_first_responsive(
         if retry_indices.is_empty() {
             break;
         }
+
         if started.elapsed() > RETRY_NOTICE_DELAY
             && let Some(on_retry) = on_retry.take()
         {
             on_retry(&probes.results);
         }
+
         thread::sleep(with_jitter(pause));
         pause = (pause * 2).min(RETRY_PAUSE_MAX);
         connection = probes.run(&retry_indices, &mut target);
     }
+
     ProbeSummary { results: probes.results, connection }
 }
 
@@ -175,6 +179,7 @@ impl ParallelProbes {
                 queue.indices.clear();
                 queue.addresses.clear();
             }
+
             if !queue.is_empty() && self.next_attempt_at().is_none_or(|due| due <= Instant::now()) {
                 self.start_next_attempt(&mut queue);
             } else if self.attempts.is_empty() {
@@ -197,7 +202,7 @@ impl ParallelProbes {
         }
     }
 
-    /// When the next attempt is due, or `None` for now because none is pending.
+    /// When the next attempt is due. `None` means immediately, because no attempt is pending.
     fn next_attempt_at(&self) -> Option<Instant> {
         self.attempts.iter().map(|attempt| attempt.deadline(NEXT_ATTEMPT_DELAY)).max()
     }
@@ -227,7 +232,7 @@ impl ParallelProbes {
         }
     }
 
-    /// Chooses a host that sent a banner or, if `is_last`, one that still holds its connection.
+    /// Chooses a host that sent a banner or, if `is_last_attempt`, one that still holds its connection.
     fn choose_responsive_connection(
         &mut self,
         is_last_attempt: bool,
@@ -240,7 +245,8 @@ impl ParallelProbes {
                 ConnectionProgress::Pending => position += 1,
                 ConnectionProgress::BannerReceived => return Some(self.attempts.remove(position)),
                 ConnectionProgress::Connected => {
-                    (attempt.is_connected, attempt.started) = (true, Instant::now());
+                    attempt.is_connected = true;
+                    attempt.started = Instant::now();
                     self.results[attempt.index] = ProbeResult::NoBanner;
                     // Keep only one connection. Those not yet established have not been seen by sshd.
                     self.attempts.retain(|attempt| attempt.is_connected);
@@ -252,12 +258,16 @@ impl ParallelProbes {
                 }
             }
         }
+
         let now = Instant::now();
         let has_timed_out = |attempt: &ProbeConnection| attempt.deadline(connect_timeout) <= now;
         self.attempts.retain(|attempt| attempt.is_connected || !has_timed_out(attempt));
+
         // A slow host is better than none, and ssh will keep waiting.
-        (is_last_attempt && !self.attempts.is_empty() && self.attempts.iter().all(has_timed_out))
-            .then(|| self.attempts.remove(0))
+        if is_last_attempt && !self.attempts.is_empty() && self.attempts.iter().all(has_timed_out) {
+            return Some(self.attempts.remove(0));
+        }
+        None
     }
 
     /// Waits for an event on a connection, a timeout or the next attempt.
@@ -265,13 +275,16 @@ impl ParallelProbes {
         let now = Instant::now();
         let deadlines =
             self.attempts.iter().map(|attempt| attempt.deadline(connect_timeout)).filter(|deadline| *deadline > now);
-        let wake_at = deadlines.chain(self.next_attempt_at().filter(|_| !is_last_attempt)).min();
+        let next_attempt_at = if is_last_attempt { None } else { self.next_attempt_at() };
+        let wake_at = deadlines.chain(next_attempt_at).min();
         let mut timeout = wake_at.map_or(Duration::ZERO, |wake_at| wake_at.saturating_duration_since(now));
+
         if self.attempts.iter().any(|attempt| attempt.has_partial_banner) {
             // Data that is already buffered would end the wait immediately.
             thread::sleep(timeout.min(PARTIAL_BANNER_POLL_INTERVAL));
             timeout = Duration::ZERO;
         }
+
         let millis = u16::try_from(timeout.as_micros().div_ceil(1000)).unwrap_or(u16::MAX);
         let mut poll_fds: Vec<PollFd<'_>> = self.attempts.iter().map(ProbeConnection::poll_fd).collect();
         // After an interruption, the caller checks the clock and waits again.
@@ -307,14 +320,14 @@ impl ProbeConnection {
             Err(error) if error.raw_os_error() != Some(libc::EINPROGRESS) => return Err(error),
             Ok(()) | Err(_) => {}
         }
-        let (started, pre_banner_bytes) = (Instant::now(), Vec::new());
+
         Ok(Self {
             index,
             stream: socket.into(),
-            started,
+            started: Instant::now(),
             is_connected: false,
             has_partial_banner: false,
-            pre_banner_bytes,
+            pre_banner_bytes: Vec::new(),
         })
     }
 
@@ -353,6 +366,7 @@ impl ProbeConnection {
             if peeked_bytes.is_empty() || self.pre_banner_bytes.len() > PRE_BANNER_BYTES_MAX {
                 return Ok(self.connection_closed_result());
             }
+
             let is_line_start = self.pre_banner_bytes.last().is_none_or(|last| *last == b'\n');
             if is_line_start && peeked_bytes.starts_with(BANNER_PREFIX) {
                 return Ok(ConnectionProgress::BannerReceived);
@@ -361,6 +375,7 @@ impl ProbeConnection {
                 self.has_partial_banner = true;
                 return Ok(ConnectionProgress::Pending);
             }
+
             let line_length = peeked_bytes.iter().position(|byte| *byte == b'\n').map_or(length, |end| end + 1);
             let mut line = vec![0; line_length];
             self.stream.read_exact(&mut line)?;

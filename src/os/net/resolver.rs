@@ -21,14 +21,16 @@ pub struct PendingNameLookups(Receiver<ResolvedName>);
 impl PendingNameLookups {
     /// Starts to resolve `names` concurrently.
     pub fn start(names: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        let ((name_sender, pending), (sender, wait_for_answers)) =
-            (channel::unbounded::<String>(), channel::unbounded());
+        let (name_sender, pending) = channel::unbounded::<String>();
+        let (sender, wait_for_answers) = channel::unbounded();
         for name in names {
             // The receiver is still in scope.
             let _ = name_sender.send(name.into());
         }
+
         for _ in 0..pending.len().min(RESOLVER_THREADS_MAX) {
-            let (pending, sender) = (pending.clone(), sender.clone());
+            let pending = pending.clone();
+            let sender = sender.clone();
             thread::spawn(move || {
                 pending.try_iter().try_for_each(|name| {
                     let addresses = (name.as_str(), 0).to_socket_addrs().map(Vec::from_iter);

@@ -52,6 +52,7 @@ impl Route {
         let first_host_address =
             if self.mask.is_broadcast() { self.network.to_bits() } else { self.network.to_bits() + 1 };
         let probe_destination = if self.gateway.is_unspecified() { first_host_address.into() } else { self.gateway };
+
         let socket = Socket::new(Domain::IPV4, Type::DGRAM, None).ok()?;
         // Before Linux 5.7 only root may do this. Without it, two interfaces in one subnet are treated as one.
         let _ = socket.bind_device(Some(self.interface.as_bytes()));
@@ -148,6 +149,7 @@ fn assign_interfaces(
             .rev()
             .filter(|((is_source, is_in_subnet, _), _)| *is_source || *is_in_subnet)
             .max_by_key(|(route_score, _)| *route_score);
+
         let (is_source, interface) = match best {
             Some(((is_source, ..), route)) => (is_source, &*route.interface),
             None if address.is_loopback() => (false, LOOPBACK_INTERFACE_NAME),
@@ -156,6 +158,7 @@ fn assign_interfaces(
         };
         assignments.push((!is_source, interface.to_owned(), address));
     }
+
     assignments.sort_by_key(|(is_secondary, ..)| *is_secondary);
     assignments.into_iter().map(|(_, interface, address)| (interface, address)).collect()
 }

@@ -44,7 +44,9 @@ impl SockDiag {
         request[6..8].copy_from_slice(&((libc::NLM_F_REQUEST | libc::NLM_F_DUMP) as u16).to_ne_bytes());
         request[STATES_OFFSET..][..4].copy_from_slice(&(1_u32 << TCP_LISTEN).to_ne_bytes());
         send(self.0.as_raw_fd(), &request, MsgFlags::empty())?;
-        let (mut listeners, mut buffer) = (Vec::new(), [0; REPLY_LEN_MAX]);
+
+        let mut listeners = Vec::new();
+        let mut buffer = [0; REPLY_LEN_MAX];
         loop {
             // The kernel queues each part of the reply before the previous call returns.
             let len = recv(self.0.as_raw_fd(), &mut buffer, MsgFlags::MSG_DONTWAIT)?;
@@ -58,6 +60,7 @@ impl SockDiag {
                         error => Err(io::Error::from_raw_os_error(-error)),
                     };
                 }
+
                 let address = parse_local_address(payload).ok_or(io::ErrorKind::InvalidData)?;
                 listeners.push(address);
                 if address.ip() == Ipv6Addr::UNSPECIFIED && !is_ipv6_only(payload) {

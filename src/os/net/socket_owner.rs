@@ -24,10 +24,12 @@ pub fn peer_uid(peer: SocketAddr, local: SocketAddr) -> Option<u32> {
     if peer.ip() != local.ip() && !peer.ip().to_canonical().is_loopback() {
         return None;
     }
+
     let started = clock::now();
     if started.as_micros() < NEXT_TABLE_READ_TIME.load(Ordering::Relaxed) {
         return None;
     }
+
     let is_same_address = |left: SocketAddr, right: SocketAddr| {
         (left.ip().to_canonical(), left.port()) == (right.ip().to_canonical(), right.port())
     };
@@ -37,6 +39,7 @@ pub fn peer_uid(peer: SocketAddr, local: SocketAddr) -> Option<u32> {
     let entries = tcp_sockets().ok()?;
     let user =
         entries.iter().filter(|entry| entry.inode != 0).find(|entry| is_peer_socket(entry)).map(|entry| entry.uid);
+
     if entries.len() >= LARGE_TCP_TABLE_THRESHOLD {
         let now = clock::now();
         NEXT_TABLE_READ_TIME

@@ -142,6 +142,7 @@ impl GossipSockets {
             ListenAddress::Only(address) => vec![address],
             ListenAddress::All => wildcards.to_vec(),
         };
+
         let mut sockets = Vec::new();
         let mut unsupported_family_error = None;
         for address in addresses {
@@ -151,6 +152,7 @@ impl GossipSockets {
                 Err(error) => return Err(error),
             }
         }
+
         match unsupported_family_error {
             Some(error) if sockets.is_empty() => Err(error),
             Some(_) | None => Ok(sockets),
@@ -226,6 +228,7 @@ impl GossipSocket {
         let socket = Socket::new(Domain::for_address(address), Type::DGRAM.nonblocking(), Some(Protocol::UDP))?;
         let _ = socket.set_recv_buffer_size(RECEIVE_BUFFER_SIZE);
         let _ = socket.set_send_buffer_size(SEND_BUFFER_SIZE);
+
         let mut options = vec![
             ("SO_TIMESTAMPNS", setsockopt(&socket, sockopt::ReceiveTimestampns, &true)),
             ("SO_RXQ_OVFL", setsockopt(&socket, sockopt::RxqOvfl, &1)),
@@ -241,6 +244,7 @@ impl GossipSocket {
         }
         let unsupported_options =
             options.into_iter().filter(|(_, result)| result.is_err()).map(|(name, _)| name).collect();
+
         let mut tries = 1;
         while let Err(error) = socket.bind(&address.into()) {
             if error.kind() != io::ErrorKind::AddrInUse || tries == BIND_ATTEMPTS_MAX {
@@ -249,6 +253,7 @@ impl GossipSocket {
             tries += 1;
             thread::sleep(BIND_RETRY_PAUSE);
         }
+
         Ok(Self { socket, is_v6: address.is_ipv6(), unsupported_options, dropped_datagrams: AtomicU32::new(0) })
     }
 
@@ -281,7 +286,9 @@ impl GossipSocket {
             Some(&mut buffer.control),
             MsgFlags::MSG_DONTWAIT,
         )?;
-        let (mut to, mut queue_delay) = (None, None);
+
+        let mut to = None;
+        let mut queue_delay = None;
         for control in message.cmsgs()? {
             match control {
                 ControlMessageOwned::ScmTimestampns(stamp) => {
@@ -300,6 +307,7 @@ impl GossipSocket {
                 _ => {}
             }
         }
+
         let Some(from) = message.address.as_ref().and_then(socket_address) else { return Ok(queue_delay) };
         let length = message.bytes;
         on_event(SocketEvent::Datagram {
@@ -320,6 +328,7 @@ impl GossipSocket {
             else {
                 return;
             };
+
             let is_refused = message.cmsgs().is_ok_and(|mut controls| {
                 controls.any(|control| match control {
                     ControlMessageOwned::Ipv4RecvErr(error, _) | ControlMessageOwned::Ipv6RecvErr(error, _) => {
@@ -329,8 +338,10 @@ impl GossipSocket {
                     _ => false,
                 })
             });
-            let (address, length) = (message.address.as_ref().and_then(socket_address), message.bytes);
-            if let (true, Some(address)) = (is_refused, address) {
+
+            let address = message.address.as_ref().and_then(socket_address);
+            let length = message.bytes;
+            if is_refused && let Some(address) = address {
                 on_event(SocketEvent::Refused { address, original_payload: &buffer.bytes[..length] });
             }
         }
@@ -363,6 +374,7 @@ impl GossipSocket {
             }
             Some(_) | None => None,
         };
+
         let to = SockaddrStorage::from(to);
         let descriptor = self.socket.as_raw_fd();
         sendmsg(descriptor, &[IoSlice::new(bytes)], control.as_slice(), MsgFlags::MSG_DONTWAIT, Some(&to)).map(drop)
