@@ -2,7 +2,7 @@
 //!
 //! A real daemon (the release executable) runs on a loopback address, and stand-in peers fill its table with synthetic
 //! hosts. Command times include process start, which `peermon hold protocol` measures alone. The daemon's share is
-//! timed as one request and its reply, read completely but not decoded. The times are goals;
+//! timed as one request and its reply, read completely but not decoded. The times have no verdict;
 //! it exits 1 if the memory exceeds its limit.
 //!
 //! With `PEERMON_BASELINE=FILE` it instead compares `mpigen` and `query` at 2,000 hosts with another executable, each
@@ -24,8 +24,8 @@ fn main() -> ExitCode {
     if let Some(baseline) = std::env::var_os("PEERMON_BASELINE") {
         return compare(baseline.into());
     }
-    println!("{:<44} {:>9} {:>9} {:>9}  goal", "", "median", "p90", "ratio");
-    for (hosts, command_goal_ms) in [(100, 5.0), (2_000, 15.0)] {
+    println!("{:<44} {:>9} {:>9} {:>9}", "", "median", "p90", "ratio");
+    for hosts in [100, 2_000] {
         let daemon = Daemon::start("");
         fill_table(hosts - 1, RecordSigning::Plain);
         daemon.wait_for_hosts(hosts);
@@ -34,16 +34,11 @@ fn main() -> ExitCode {
         let json = median_and_p90(|| time_millis(|| daemon.peermon(&["query", "--json"])));
         let names = median_and_p90(|| time_millis(|| daemon.peermon(&["query", "-n", "5", "--output", "names"])));
         let request_time = median_and_p90(|| daemon.time_table_request());
-        print_result(&format!("peermon hold protocol (process start), N={hosts}"), process_start, process_start, None);
-        print_result(&format!("peermon query, full table, N={hosts}"), table, process_start, Some(command_goal_ms));
-        print_result(&format!("peermon query --json, N={hosts}"), json, process_start, Some(command_goal_ms));
-        print_result(&format!("peermon query -n 5, N={hosts}"), names, process_start, Some(command_goal_ms));
-        print_result(
-            &format!("request and reply, N={hosts}"),
-            request_time,
-            process_start,
-            Some(if hosts > 100 { 2.0 } else { 1.0 }),
-        );
+        print_result(&format!("peermon hold protocol (process start), N={hosts}"), process_start, process_start);
+        print_result(&format!("peermon query, full table, N={hosts}"), table, process_start);
+        print_result(&format!("peermon query --json, N={hosts}"), json, process_start);
+        print_result(&format!("peermon query -n 5, N={hosts}"), names, process_start);
+        print_result(&format!("request and reply, N={hosts}"), request_time, process_start);
     }
     let limits_met = measure_memory();
     let size = std::fs::metadata(binary()).unwrap().len() as f64 / 1e6;
@@ -104,11 +99,9 @@ fn measure_memory() -> bool {
     limits_met == [true; 2]
 }
 
-fn print_result(label: &str, (median, p90): (f64, f64), (process_start, _): (f64, f64), goal: Option<f64>) {
+fn print_result(label: &str, (median, p90): (f64, f64), (process_start, _): (f64, f64)) {
     let ratio = median / process_start;
-    let verdict =
-        goal.map_or(String::new(), |goal| format!("{goal} ms: {}", if median <= goal { "met" } else { "missed" }));
-    println!("{label:<44} {median:>6.2} ms {p90:>6.2} ms {ratio:>9.2}  {verdict}");
+    println!("{label:<44} {median:>6.2} ms {p90:>6.2} ms {ratio:>9.2}");
 }
 
 /// Returns the duration of `run` in milliseconds.

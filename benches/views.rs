@@ -4,7 +4,7 @@
 //!     cargo bench --bench views -- --rows dashboard,top    selected parts: history, month, serve, dashboard, top
 //!
 //! A stand-in daemon supplies the hosts. `PEERMON_BINARY` selects the executable. Exits 1 if a limit is exceeded;
-//! the figures of `serve` and `top` are goals.
+//! the figures of `serve` and `top` have no verdict.
 #![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a benchmark")]
 #![allow(dead_code, reason = "the modules are shared with the tests")]
 
@@ -189,10 +189,10 @@ fn serve(count: u32) -> bool {
             })
             .collect();
         let first_byte = median_time(samples.iter().map(|(first_byte, _)| *first_byte).collect());
-        print_goal(&format!("serve, {count} hosts, {path}: first byte"), first_byte, "ms", 5.0);
-        print_goal(&format!("serve, {count} hosts, {path}: compressed size"), samples[0].1, "kB", 60.0);
+        print_figure(&format!("serve, {count} hosts, {path}: first byte"), first_byte, "ms");
+        print_figure(&format!("serve, {count} hosts, {path}: compressed size"), samples[0].1, "kB");
     }
-    print_goal(&format!("serve, {count} hosts: resident"), resident_mib(&server.0.id().to_string()), "MiB", 12.0);
+    print_figure(&format!("serve, {count} hosts: resident"), resident_mib(&server.0.id().to_string()), "MiB");
     true
 }
 
@@ -219,12 +219,8 @@ fn top(count: u32) -> bool {
             wait_for_output(Duration::from_secs(10)).expect("top redraws after a key").duration_since(start_time);
         times.push(latency.as_secs_f64() * 1e3);
     }
-    print_goal(&format!("top, {count} hosts: response to a key"), median_time(times), "ms", 50.0);
-    println!(
-        "{:<64} {:>8.1} MiB",
-        format!("top, {count} hosts: resident"),
-        resident_mib(&top_process.0.id().to_string())
-    );
+    print_figure(&format!("top, {count} hosts: response to a key"), median_time(times), "ms");
+    print_figure(&format!("top, {count} hosts: resident"), resident_mib(&top_process.0.id().to_string()), "MiB");
     true
 }
 
@@ -251,6 +247,6 @@ fn print_result(label: &str, value: f64, unit: &str, limit: f64) -> bool {
     value <= limit
 }
 
-fn print_goal(label: &str, value: f64, unit: &str, goal: f64) {
-    println!("{label:<64} {value:>8.2} {unit:<4} goal {goal} {unit}: {}", if value <= goal { "met" } else { "missed" });
+fn print_figure(label: &str, value: f64, unit: &str) {
+    println!("{label:<64} {value:>8.2} {unit}");
 }
