@@ -122,7 +122,7 @@ fn bash_script(name: &str, command: &Command) -> String {
         let list_suffix = if is_list { " at=," } else { "" };
         writeln!(cases, "    {}) {assignment}{list_suffix} ;;", patterns.join(" | ")).unwrap();
     }
-    let script = include_str!("completion_files/functions.bash");
+    let script = include_str!("completion_files/functions.bash.in");
     script
         .replace("@COMMANDS@\n", &commands)
         .replace("@VALUES@\n", &cases)

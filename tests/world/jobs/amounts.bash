@@ -1,4 +1,5 @@
 # shellcheck shell=bash
+# shellcheck disable=SC2317 # lab.bash calls the functions that are redefined here
 # A lab for counting the jobs that each host admits, built on lab.bash.
 
 # start_sized_lab CORES...: the number of cores of host 3, host 4 and so on. Each has 16 GiB of memory.

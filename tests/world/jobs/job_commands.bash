@@ -1,4 +1,5 @@
 # shellcheck shell=bash
+# shellcheck disable=SC2317 # lab.bash calls the functions that are redefined here
 # A lab for the job commands, built on network.bash and the accounts of amounts.bash.
 
 # start_group GPUS...: hosts with their own names and system daemons. Every host has an sshd, and all share /home.
