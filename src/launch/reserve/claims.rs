@@ -221,12 +221,15 @@ impl ReservationRequester {
             // The first release has no reservations at all.
             return (error.is_unsupported_request() && !self.has_local_queue).then_some((ClaimAnswer::Open, None));
         }
-        let result = if has_details {
-            let answer = client.claim_for_job(host, claim, self.job.clone(), self.waiter.intent(host));
-            answer.map(|answer| answer.map(|(answer, details)| (answer, Some(details))))
-        } else {
-            client.claim(host, claim).map(|answer| answer.map(|answer| (answer, None)))
-        };
+
+        let result = self.open_claims.track(host, claim, || {
+            if has_details {
+                let answer = client.claim_for_job(host, claim, self.job.clone(), self.waiter.intent(host));
+                answer.map(|answer| answer.map(|(answer, details)| (answer, Some(details))))
+            } else {
+                client.claim(host, claim).map(|answer| answer.map(|answer| (answer, None)))
+            }
+        });
         result.unwrap_or_else(|error| {
             self.connection_error = Some(error);
             self.send_claim(client, host, claim)

@@ -6,6 +6,7 @@
 
 mod claims;
 mod feasibility;
+mod open_claims;
 mod suitability;
 mod turns;
 
@@ -14,6 +15,8 @@ use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::thread;
 use std::time::Duration;
+
+use open_claims::OpenClaims;
 
 use super::ssh::candidates::is_name_allowed;
 use crate::cli::console::Console;
@@ -121,6 +124,7 @@ pub(crate) struct ReservationRequester {
     avoiding_hosts_since: Option<Timestamp>,
     /// The hosts whose last claim was sent with details.
     hosts_sent_claim_details: BTreeSet<NodeId>,
+    open_claims: OpenClaims,
     should_skip_older_hosts: bool,
     has_reported_older_hosts: bool,
     has_waited: bool,
@@ -180,6 +184,7 @@ impl ReservationRequester {
             wait_reason: None,
             avoiding_hosts_since: None,
             hosts_sent_claim_details: BTreeSet::new(),
+            open_claims: OpenClaims::default(),
             should_skip_older_hosts: false,
             has_reported_older_hosts: false,
             has_waited: false,
@@ -198,6 +203,10 @@ impl ReservationRequester {
     /// Continues a request that was accepted earlier, so that a daemon that is down or has just restarted only delays it.
     pub fn into_resumed(self) -> Self {
         Self { has_waited: true, is_feasibility_known: true, ..self }
+    }
+
+    pub fn open_claims(&self) -> OpenClaims {
+        self.open_claims.clone()
     }
 
     pub fn job_id(&self) -> JobId {

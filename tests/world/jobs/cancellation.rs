@@ -146,8 +146,7 @@ ids=$(for _ in 1 2 3; do submit --gpu 1 -- ./job; done)
 for waiting in $ids; do eventually pids_of "hold launch $waiting"; done
 for host in 1 2 3 1 2; do has_state $host ${ids##*$'\n'} waiting; done
 touch finish
-# Each of the six launches that lose a race can leave a grant unused for 30 s.
-on 1 peermon wait --timeout 300 $id $ids
+on 1 peermon wait --timeout 100 $id $ids
 ran_once $id $ids
 eventually has_no 'hold (runner|launch)'
 eventually all_gpus state free

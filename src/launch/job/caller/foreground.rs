@@ -79,6 +79,11 @@ pub(crate) fn run(
     rank_mode: JobRankMode,
     signals: &SignalRelay,
 ) -> Result<JobStatus, GiveUp> {
+    let claims = search.requester.open_claims();
+    let query = search.launcher.query.clone();
+    // If the daemon does not answer, the grants expire.
+    signals.set_cleanup(move || _ = claims.withdraw_before_exit(&query));
+
     let result = try_until_started(&mut search, rank_mode, signals);
     let (plan, is_signalled) = (search.plan, signals.first_received_signal().is_some());
     let has_command_run = result.as_ref().is_ok_and(|(_, outcome)| {

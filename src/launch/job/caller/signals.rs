@@ -25,6 +25,7 @@ pub(crate) struct SignalRelay(Arc<Mutex<RelayState>>);
 #[derive(Default)]
 struct RelayState {
     signal_handler: Option<Box<dyn FnMut(Signal) -> bool + Send>>,
+    cleanup: Option<Box<dyn FnOnce() + Send>>,
     /// What a signal would stop, such as "the job on node3".
     job_description: Option<String>,
     first_signal: Option<Signal>,
@@ -52,6 +53,11 @@ impl SignalRelay {
     /// Replaces the receiver. If it returns false, the signal has its default effect.
     pub fn forward_to(&self, signal_handler: impl FnMut(Signal) -> bool + Send + 'static) {
         self.state().signal_handler = Some(Box::new(signal_handler));
+    }
+
+    /// Sets what to do before a signal has its default effect.
+    pub fn set_cleanup(&self, cleanup: impl FnOnce() + Send + 'static) {
+        self.state().cleanup = Some(Box::new(cleanup));
     }
 
     /// Sets what the message about a signal names. Without a subject there is no message.
@@ -99,10 +105,17 @@ impl SignalRelay {
             && state.signal_handler.as_mut().is_some_and(|signal_handler| signal_handler(signal));
         drop(state);
         if !is_forwarded {
+            self.clean_up();
             self.wait_for_signal_message();
             terminal::leave_raw_mode();
             let _ = emulate_default_handler(signal as i32);
         }
+    }
+
+    fn clean_up(&self) {
+        let Some(cleanup) = self.state().cleanup.take() else { return };
+        // The process must end even if the daemon hangs.
+        let _ = run_in_background(cleanup).recv_timeout(EXIT_MESSAGE_TIMEOUT);
     }
 
     fn wait_for_signal_message(&self) {

@@ -13,7 +13,7 @@ use nix::sys::time::TimeValLike;
 use nix::unistd::Pid;
 use procfs::process::{Process, Stat};
 use rustix::io::Errno;
-use rustix::process::WaitOptions;
+use rustix::process::{WaitId, WaitIdOptions, WaitOptions};
 
 use super::processes::{find_process_trees, has_file_open};
 use crate::launch::job::frames::JobEnd;
@@ -115,6 +115,12 @@ pub(super) fn reaped_usage() -> Option<ResourceUsage> {
         cpu_millis: (usage.user_time() + usage.system_time()).num_milliseconds().try_into().ok()?,
         peak_memory_bytes: u64::try_from(usage.max_rss()).ok()? * 1024,
     })
+}
+
+/// Whether any child is left, including adopted ones.
+pub(super) fn has_children() -> bool {
+    let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    rustix::process::waitid(WaitId::All, options).is_ok()
 }
 
 /// Waits for any child, including adopted ones. Returns `None` if there is none.

@@ -142,10 +142,15 @@ pub(super) fn start_reservation_holder(
     let (reader, writer) = io::pipe()?;
     let mut intermediate_process =
         config.build_hold_subcommand("detach")?.stdin(reader).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
-    let outcome = LockOutcome::receive(intermediate_process.stdout.take().expect("stdout is piped"));
+    let mut output = intermediate_process.stdout.take().expect("stdout is piped");
+    let outcome = LockOutcome::receive(&mut output);
     intermediate_process.wait()?;
     let outcome = outcome.ok_or_else(|| io::Error::other("the reservation holder did not start"))?;
+
     job_pipe::keep_open(&writer)?;
+    if config.ticket.has_gpus() && outcome != LockOutcome::Taken {
+        job_pipe::watch_gpu_holder(output);
+    }
     Ok(outcome)
 }
 

@@ -4,8 +4,9 @@
 
 use std::fs::File;
 use std::io::{self, PipeWriter, Write};
-use std::os::fd::AsFd;
-use std::sync::{Mutex, MutexGuard};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::process::ChildStdout;
+use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -14,6 +15,9 @@ use rustix::io::{FdFlags, fcntl_dupfd_cloexec, fcntl_setfd};
 use crate::os::process::background::RESERVATION_PIPE_FD_MIN;
 
 static WRITER: Mutex<Option<File>> = Mutex::new(None);
+
+/// The output of a holder that has GPUs. It closes once they are released.
+static HOLDER_OUTPUT: OnceLock<ChildStdout> = OnceLock::new();
 
 fn writer() -> MutexGuard<'static, Option<File>> {
     WRITER.lock().expect("a panic ends the process")
@@ -37,6 +41,19 @@ pub(super) fn close() {
     *writer() = None;
 }
 
+/// Makes [`await_gpu_release`] wait for the holder that has this output.
+pub(super) fn watch_gpu_holder(output: ChildStdout) {
+    HOLDER_OUTPUT.get_or_init(|| output);
+}
+
+/// Leaves the job and waits for the release of its GPUs, which would otherwise be hidden from the caller's next job.
+pub(super) fn await_gpu_release(timeout: Duration) {
+    if let Some(output) = HOLDER_OUTPUT.get() {
+        close();
+        wait_for_hang_up(output.as_fd(), timeout);
+    }
+}
+
 /// In the holder: whether the supervisor has reported the command's end.
 pub(super) fn has_command_ended() -> bool {
     rustix::io::ioctl_fionread(io::stdin()).is_ok_and(|bytes| bytes > 0)
@@ -44,7 +61,11 @@ pub(super) fn has_command_ended() -> bool {
 
 /// In the holder: waits until no process has the pipe open. Returns false after `timeout`.
 pub(super) fn wait_until_closed(timeout: Duration) -> bool {
+    wait_for_hang_up(io::stdin().as_fd(), timeout)
+}
+
+fn wait_for_hang_up(pipe: BorrowedFd<'_>, timeout: Duration) -> bool {
     let timeout = PollTimeout::try_from(timeout).unwrap_or(PollTimeout::MAX);
     // With no events requested, only a hang-up ends the poll.
-    poll(&mut [PollFd::new(io::stdin().as_fd(), PollFlags::empty())], timeout) == Ok(1)
+    poll(&mut [PollFd::new(pipe, PollFlags::empty())], timeout) == Ok(1)
 }

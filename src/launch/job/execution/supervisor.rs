@@ -20,7 +20,7 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
 use super::channel::{self, Event, send_to_caller, spawn_event_thread};
-use super::descendants::{Descendants, ProcessScope, reap_child, reaped_usage};
+use super::descendants::{Descendants, ProcessScope, has_children, reap_child, reaped_usage};
 use super::detach::DetachedJob;
 use super::ending::{IDLE_TIMEOUT_SIGNAL, KILL_TIMEOUT, TIME_LIMIT_SIGNAL};
 use super::setup::{self, StartedJob, Streams};
@@ -55,6 +55,9 @@ const OUTPUT_AFTER_END_BYTES_MAX: usize = 1 << 20;
 
 /// Time for systemd to signal all processes of a unit, which it does one by one.
 const UNIT_SIGNAL_DELAY: Duration = Duration::from_millis(300);
+
+/// The holder keeps the GPUs if it counts a process that is no descendant of the supervisor as part of the job.
+const GPU_RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The first signal that this process has received.
 static RECEIVED_SIGNAL: OnceLock<Signal> = OnceLock::new();
@@ -343,6 +346,10 @@ impl Supervisor {
     /// The caller hangs up on receiving the result. That must not signal the job's background processes.
     fn report_job_end(mut self) {
         let Some(end) = self.end.take().filter(|_| self.last_caller_frame_time.is_some()) else { return };
+        if !has_children() {
+            job_pipe::await_gpu_release(GPU_RELEASE_TIMEOUT);
+        }
+
         let is_rank = matches!(self.spec.role, JobRole::Rank { .. });
         if let Some(usage) = reaped_usage().filter(|_| is_rank && self.spec.version >= 3) {
             self.report(SupervisorMessage::Usage(usage));

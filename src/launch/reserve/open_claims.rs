@@ -1,0 +1,45 @@
+//! Lets a signal handler withdraw the claims of a command that is about to die.
+//!
+//! The daemon would leave a dead client's grant unused for 30 s, because a login may have started work without a holder.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use crate::cli::host_query::HostQuery;
+use crate::client::{Client, ClientError};
+use crate::model::{Claim, NodeId};
+
+/// The last claim that was sent to each host. Clones share their content.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct OpenClaims(Arc<Mutex<BTreeMap<NodeId, Claim>>>);
+
+impl OpenClaims {
+    /// Records `claim` and sends it with `send`. A withdrawal cannot overtake it.
+    pub(super) fn track<T>(&self, host: NodeId, claim: Claim, send: impl FnOnce() -> T) -> T {
+        let mut claims = self.lock();
+        claims.insert(host, claim);
+        send()
+    }
+
+    /// Cancels every claim that no job has taken over. Further claims block until the process ends.
+    pub fn withdraw_before_exit(&self, query: &HostQuery) -> Result<(), ClientError> {
+        let mut guard = self.lock();
+        let mut claims = std::mem::take(&mut *guard);
+        std::mem::forget(guard);
+
+        claims.retain(|_, claim| claim.count > 0);
+        if claims.is_empty() {
+            return Ok(());
+        }
+
+        let mut client = Client::connect(&query.daemon, &query.settings.environment)?;
+        for (host, claim) in claims {
+            client.claim(host, claim.cancellation())?;
+        }
+        Ok(())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Claim>> {
+        self.0.lock().expect("a panic ends the process")
+    }
+}
