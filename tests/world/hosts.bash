@@ -18,6 +18,31 @@ eventually() {
     done
 }
 
+# same ACTUAL EXPECTED: a command that crashes prints nothing and matches no line. If that is the expected result, the command
+# substitution in ACTUAL must therefore succeed too.
+same() {
+    local status=$?
+    if [ "$1" != "$2" ]; then
+        echo "got '$1', expected '$2'" >&2
+        return 1
+    fi
+
+    if [[ $status != 0 && ${2:-0} == 0 ]]; then
+        echo "got '$1' as expected, but from a command that exited with $status" >&2
+        return 1
+    fi
+}
+
+# omits TEXT COMMAND...: the command succeeds, and prints the text on neither stream.
+omits() {
+    local output status=0
+    output=$("${@:2}" 2>&1) || status=$?
+    if [[ $status != 0 || $output == *"$1"* ]]; then
+        echo "expected success without '$1', but got exit $status from ${*:2}: $output" >&2
+        return 1
+    fi
+}
+
 ended() { ! grep -qs '^State:.[^Z]' "/proc/$1/status"; }
 
 # create_namespaces HOST HOSTNAME [--pid]: gives the host its own network, mounts and name, and optionally processes.

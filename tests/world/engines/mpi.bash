@@ -15,7 +15,10 @@ add_docker() {
 }
 
 # advice OPTION...: writes the file `hosts`, and prints the launcher options that mpigen recommends.
-advice() { peermon mpigen -n 2 -s 1 --no-pending "$@" hosts 2>&1 | sed -E 's/.* (mpirun|mpiexec) //' | xargs; }
+advice() (
+    set -o pipefail
+    peermon mpigen -n 2 -s 1 --no-pending "$@" hosts 2>&1 | sed -E 's/.* (mpirun|mpiexec) //' | xargs
+)
 advises() { [ "$(advice "${@:2}")" = "$1" ]; }
 
 # all_reduce LIBRARY LAUNCHER...

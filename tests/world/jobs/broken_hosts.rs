@@ -220,7 +220,7 @@ ends_with 0 $last
 await_all $ids
 test "$(count_state failed)" -le 6
 same "$(sort -u runs)" node3
-same "$(on 2 peermon jobs 2>&1 | grep -c avoiding)" 0
+omits avoiding on 2 peermon jobs
 "#);
 }
 

@@ -195,7 +195,7 @@ exits 125 'cannot change to directory /missing on node3' submit --chdir /missing
 exits 127 'command not found on node3' submit -- no-such-program
 exits 126 'cannot execute' submit -- /etc/passwd
 exits 125 'cannot write the log /etc/log' submit --log /etc/log -- true
-same "$(on 2 peermon jobs --json | grep -c '"id"')" 0
+omits '"id"' on 2 peermon jobs --json
 ends_with 0 "$(submit --wait 0 -- true)"
 # A loop logs in once, and a remembered login hides no mistake.
 blocker=$(submit --gpu 1 -- ./job)
@@ -319,7 +319,7 @@ start_ada_network 0
 kill_user_processes
 in_session() { on 2 sh -c 'mount --bind /tmp/session_cgroup /proc/$$/cgroup; exec "$@"' sh "$@"; }
 exits 125 "run 'loginctl enable-linger'" in_session peermon run --detach -- true
-same "$(on 2 peermon jobs --json | grep -c '"id"')" 0
+omits '"id"' on 2 peermon jobs --json
 # On the target, root moves each login into the session.
 cat >$ADA/.bashrc <<'END'
 PATH=/tmp/bin:$PATH

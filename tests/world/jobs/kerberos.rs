@@ -119,7 +119,7 @@ fn submission_warns_about_ticket() {
 start_kerberos_network 1
 log_in -l 1h -r 5h
 occupy_gpu
-is_quiet() { same "$(submit --gpu 1 "$@" -- true 2>&1 | sed -n /Kerberos/p)" ''; }
+is_quiet() { omits Kerberos submit --gpu 1 "$@" -- true; }
 is_quiet --time 4h
 exits 0 'ticket can last only 4 h' submit --gpu 1 --time 6h -- true
 is_quiet --time 6h

@@ -17,8 +17,6 @@ exits() {
     [[ $code == "$1" && $(</tmp/lab/stderr.log) == *"$2"* ]] || { echo "exit $code from ${*:3}" >&2 && return 1; }
 }
 
-same() { [ "$1" = "$2" ] || { echo "got '$1', expected '$2'" >&2 && return 1; }; }
-
 # gpu_values FIELD [HOST]: the distinct values of a field of `peermon gpus --json`, as host 2 sees them.
 gpu_values() {
     on 2 peermon gpus --json "${@:2}" |

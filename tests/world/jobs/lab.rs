@@ -18,6 +18,10 @@ pub fn run(script: &str) -> Option<String> {
     // Files, because background processes would keep a pipe open.
     let status = machine.shell("timeout 600 bash /tmp/script >/tmp/stdout 2>/tmp/stderr").code;
     assert_eq!(status, Some(0), "{}", machine.stdout_of("cat /tmp/stdout /tmp/stderr"));
+
+    // A pipeline hides the status of all but its last command.
+    let panics = machine.stdout_of("grep -a -A 2 ' panicked at ' /tmp/stderr || true");
+    assert_eq!(panics, "");
     Some(machine.stdout_of("cat /tmp/stdout"))
 }
 

@@ -22,6 +22,7 @@ mod open_output;
 mod outages;
 mod queue;
 mod ranks;
+mod releases;
 mod reservations;
 mod reuse;
 mod run;
@@ -31,3 +32,8 @@ mod systemd;
 mod time_limits;
 mod walk_through;
 mod workers;
+
+#[test]
+fn checks_notice_crashed_commands() {
+    lab::run(include_str!("../checks.bash"));
+}

@@ -254,7 +254,7 @@ same "$(jobs -r | wc -l)" 998
 kill $(jobs -pr)
 eventually all_gpus host_waiting 0
 for host in 1 3 4; do
-    same "$(on $host peermon status --json | grep -c member_budget)" 0
+    omits member_budget on $host peermon status --json
 done
 "#);
 }

@@ -36,7 +36,7 @@ eventually succeeds_or_reruns
 same "$(cy 5 jobs 'seed*' | grep -c ' done ')" 100
 session bob 5 /tmp/bob >screen
 grep -q '^trained' screen
-same "$(grep -c avoiding screen)" 0
+omits avoiding cat screen
 # The host still takes other users' jobs.
 for host in 4 5 6; do set_load $host 3; done
 runs_on_node3() { [ "$(ada 2 run --gpu 1 -- hostname </dev/null)" = node3 ]; }

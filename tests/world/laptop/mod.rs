@@ -239,7 +239,7 @@ exits 2 "did you mean 'load'" gate ssh-config print --via gate --where 'laod < 1
 exits 2 'line breaks' gate ssh-config print --via gate --where $'load\n< 1'
 exits 1 'no host is stored' gate ssh-config forget -m
 exits 125 'expected USER@' gate ssh node1
-same "$(grep -cF '([' /tmp/lab/stderr.log || true)" 0
+omits '([' cat /tmp/lab/stderr.log
 echo Prot 22 >$GATE_HOME/.ssh/config
 exits 1 'ssh -G' gate ssh-config keys
 "#);

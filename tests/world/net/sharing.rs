@@ -6,7 +6,6 @@ use super::ssh_lab::{Homes, SshLab};
 /// Group `lab` has no members yet.
 const SETUP: &str = r#"
 LAB_DIR=/mnt/lab
-same() { [ "$1" = "$2" ] || { echo "got '$1', expected '$2'" >&2 && return 1; }; }
 # as USER COMMAND...: runs on node1.
 as() {
     local uid
