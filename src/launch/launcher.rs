@@ -43,7 +43,7 @@ pub(crate) enum HostSelectionMode {
     Best,
     /// The user's usual host among the nearly best.
     Sticky,
-    Last,
+    Last(last_host::SessionKind),
     Named(HostName),
 }
 
@@ -134,7 +134,7 @@ impl<'a> Launcher<'a> {
         mut filter_ranking: impl FnMut(&mut Ranking<'_>) -> Result<(), Failure>,
     ) -> Result<Vec<Connection>, Failure> {
         let (query, mut placed_host_id) = (self.query.clone(), None);
-        if matches!(self.selection, HostSelectionMode::Named(_) | HostSelectionMode::Last) {
+        if matches!(self.selection, HostSelectionMode::Named(_) | HostSelectionMode::Last(_)) {
             requester.use_separate_queue();
         }
 
@@ -310,7 +310,9 @@ impl<'a> Launcher<'a> {
             HostSelectionMode::Named(name) => {
                 (vec![last_host::find_host_if_up(name.as_str(), "the selected host", table)?], 1)
             }
-            HostSelectionMode::Last => (vec![last_host::find_last_host(&self.query.settings.environment, table)?], 1),
+            HostSelectionMode::Last(kind) => {
+                (vec![last_host::find_last_host(&self.query.settings.environment, *kind, table)?], 1)
+            }
             HostSelectionMode::Best | HostSelectionMode::Sticky => {
                 (ranking.best(usize::MAX), select_candidates(&self.query, table, ranking, self.max_candidates)?.len())
             }

@@ -52,6 +52,30 @@ fn back_option_reuses_previous_host_if_still_listed() {
 }
 
 #[test]
+fn recent_logins_are_listed_and_chosen() {
+    let sandbox = Sandbox::new();
+    let daemon = lab_with_ties();
+    let ssh = |arguments: &str| {
+        let mut command = sandbox.peermon(&format!("ssh --no-probe {arguments}"));
+        command.env("PEERMON_SOCKET", daemon.socket()).env("PEERMON_SSH", "/bin/echo");
+        Outcome::from(command.output().unwrap())
+    };
+    assert!(ssh("--recent").stderr.contains("no logins"));
+
+    let login = ssh("--host node1").stdout;
+    ssh("--host busy -t -- tmux");
+    ssh("--host node1");
+    let command = ssh("--host node2 -- uptime").stdout;
+    assert_eq!(ssh("--back -- uptime").stdout, command);
+    assert_eq!(ssh("--back").stdout, login);
+
+    let listing = ssh("--recent").stdout;
+    let hosts: Vec<&str> = listing.lines().filter_map(|line| line.split(' ').next()).collect();
+    assert_eq!(hosts, ["HOST", "node1", "busy"]);
+    check_failure(&ssh("--host nod1"), 125, "nod1", "--recent");
+}
+
+#[test]
 fn ssh_destination_accepts_pool_name_after_at_sign() {
     let sandbox = Sandbox::new();
     let settings = sandbox.home.path().join(".config/peermon");

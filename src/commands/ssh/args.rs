@@ -20,6 +20,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("smarterSSH --gpu h200 --wait 2h", "Wait up to two hours for an H200."),
     ("smarterSSH ada@gpu", "Log in as ada to the best host in [pool.gpu]."),
     ("smarterSSH --back", "Return to your previous host."),
+    ("smarterSSH --recent", "List the hosts of your recent logins."),
     ("smarterSSH -i -v -n 20", "List the 20 best hosts in a table."),
     ("smarterSSH --print -- uptime", "Print the ssh command without running it."),
 ];
@@ -55,12 +56,15 @@ pub struct SshArgs {
     /// Prefer your usual host while it is nearly as good as the best
     #[arg(long, hide_short_help = true)]
     pub sticky: bool,
-    /// Connect to this host (used by `peermon top`)
-    #[arg(long, hide = true, value_name = "NAME", conflicts_with_all = ["info", "wait", "sticky", "back"])]
+    /// Connect to this host, however busy it is
+    #[arg(long, hide_short_help = true, value_name = "NAME", conflicts_with_all = ["info", "wait", "sticky", "back"])]
     pub host: Option<HostName>,
     /// Return to the host you used last
     #[arg(long, conflicts_with_all = ["info", "wait", "sticky"])]
     pub back: bool,
+    /// List the hosts of your recent logins
+    #[arg(long, conflicts_with_all = ["info", "print", "wait", "sticky", "back", "host", "target", "command"])]
+    pub recent: bool,
     /// Identify NVIDIA GPUs by UUID instead of index
     #[arg(long, requires = "gpu", hide_short_help = true)]
     pub gpu_uuid: bool,

@@ -12,7 +12,9 @@ use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::names::HostNamingMode;
+use crate::cli::render::units::format_duration;
 use crate::cli::render::{self, table};
+use crate::config::Environment;
 use crate::config::values::Count;
 use crate::launch::gpu_env::SelectedGpus;
 use crate::launch::job::caller::bootstrap;
@@ -23,13 +25,18 @@ use crate::launch::launcher::{Connection, HostSelectionMode, Launcher, add_port_
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
 use crate::launch::ssh::candidates::exclude_untrusted_host_names;
 use crate::launch::ssh::command::{LoginSettings, SshCommand};
-use crate::launch::ssh::last_host;
-use crate::os::logind;
+use crate::launch::ssh::last_host::{self, SessionKind};
+use crate::launch::ssh::recent_logins;
+use crate::os::{clock, logind};
 use crate::scheduler::placement::Policy;
 use args::SshArgs;
 
 /// Lists hosts, prints the ssh command, or executes it. In the last case it returns only on failure.
 pub fn run(args: &SshArgs, console: &Console) -> Result<Exit, Failure> {
+    if args.recent {
+        return list_recent_logins(console);
+    }
+
     let query = HostQuery::from_args(&args.choose_args(), &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console);
     let query = query.map_err(|failure| host_mistaken_for_pool_error(args, console).unwrap_or(failure));
     let result = query.and_then(|query| match (args.info, args.print) {
@@ -75,6 +82,23 @@ fn list_best_hosts(args: &SshArgs, query: &HostQuery, console: &Console) -> Resu
     Ok(Exit::Success)
 }
 
+fn list_recent_logins(console: &Console) -> Result<Exit, Failure> {
+    let logins = recent_logins::load(&Environment::of_process()).map_err(io_error_mapper("read your recent logins"))?;
+    if logins.is_empty() {
+        console.info("no logins are recorded");
+        return Ok(Exit::Success);
+    }
+
+    let mut rows = vec![vec!["HOST".to_owned(), "LAST LOGIN".to_owned()]];
+    for login in logins {
+        let age = format_duration(clock::wall_seconds().saturating_sub(login.unix_seconds));
+        rows.push(vec![login.host.to_string(), format!("{age} ago")]);
+    }
+    console.print(&table::format_plain(&rows))?;
+    console.info("use --host NAME to return to one of them");
+    Ok(Exit::Success)
+}
+
 fn build_launcher<'a>(args: &SshArgs, query: HostQuery, console: &'a Console) -> Launcher<'a> {
     let user = args.target.as_ref().and_then(|target| target.user.clone());
     let login =
@@ -82,7 +106,7 @@ fn build_launcher<'a>(args: &SshArgs, query: HostQuery, console: &'a Console) ->
     let mut launcher = Launcher::new(query, login, console);
     launcher.selection = match &args.host {
         Some(name) => HostSelectionMode::Named(name.clone()),
-        None if args.back => HostSelectionMode::Last,
+        None if args.back => HostSelectionMode::Last(session_kind(args)),
         None if args.sticky || launcher.query.settings.files.ssh.sticky == Some(true) => HostSelectionMode::Sticky,
         None => HostSelectionMode::Best,
     };
@@ -134,7 +158,7 @@ fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Res
             };
             console.info(format_args!("using {}, which is this host{note}", host.name));
         }
-        last_host::save_last_host(&environment, &host);
+        last_host::save_last_host(&environment, &host, session_kind(args));
 
         let command_line = match gpu_command_wrapper {
             Some(wrap) => wrap(&args.command).into(),
@@ -151,10 +175,18 @@ fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Res
         }
         console.info(format_args!("connecting to {}", host.name));
     }
-    last_host::save_last_host(&environment, &host);
+    last_host::save_last_host(&environment, &host, session_kind(args));
     let error = append_remote_command(ssh.command, args, gpu_command_wrapper, console).into_std_command().exec();
     launcher.cancel_reservations(&mut gpu_requester);
     Err(exec_failure(&launcher.login.program.to_string_lossy(), &error))
+}
+
+fn session_kind(args: &SshArgs) -> SessionKind {
+    if starts_command_or_shell(args) && (args.command.is_empty() || args.ssh.terminal > 0) {
+        SessionKind::Interactive
+    } else {
+        SessionKind::Command
+    }
 }
 
 /// Whether ssh would allocate a terminal.

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::recent_logins;
 use crate::cli::exit::{Exit, Failure};
 use crate::client::HostTable;
 use crate::config::Environment;
@@ -14,12 +15,24 @@ use crate::os::fs::atomic_file;
 /// A login this soon after the last one may be a second attempt.
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(120);
 
+/// What `smarterSSH` starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SessionKind {
+    /// A shell, or a command with a terminal. It returns to the host of the last such session.
+    Interactive,
+    /// Anything else. It returns to the last host of either kind, so that a script can send several commands to one host.
+    Command,
+}
+
 fn state_file(environment: &Environment) -> Option<PathBuf> {
     Some(environment.state_folder.as_ref()?.join("peermon/last-host"))
 }
 
-/// A failure to write affects only `--back`, so it does not stop the login.
-pub(crate) fn save_last_host(environment: &Environment, host: &HostView) {
+/// A failure to write affects only `--back` and `--recent`, so it does not stop the login.
+pub(crate) fn save_last_host(environment: &Environment, host: &HostView, kind: SessionKind) {
+    if kind == SessionKind::Interactive {
+        let _ = recent_logins::record(environment, &host.name);
+    }
     if let Some(file) = state_file(environment) {
         let _ = atomic_file::create_parent_dirs(&file)
             .and_then(|()| atomic_file::write_unsynced(&file, host.name.as_str()));
@@ -35,7 +48,17 @@ pub(crate) fn is_repeated(environment: &Environment, host: &HostView) -> bool {
 }
 
 /// Returns the last host if it is up, however busy it is.
-pub(crate) fn find_last_host<'a>(environment: &Environment, table: &'a HostTable) -> Result<&'a HostView, Failure> {
+pub(crate) fn find_last_host<'a>(
+    environment: &Environment,
+    kind: SessionKind,
+    table: &'a HostTable,
+) -> Result<&'a HostView, Failure> {
+    if kind == SessionKind::Interactive
+        && let Some(login) = recent_logins::load(environment).unwrap_or_default().first()
+    {
+        return find_host_if_up(login.host.as_str(), "your previous host", table);
+    }
+
     let contents = state_file(environment).and_then(|file| fs::read_to_string(file).ok());
     let Some(name) = contents.map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()) else {
         return Err(Failure::new(Exit::Usage, "no previous host is recorded", "omit --back to use the best host"));
@@ -53,7 +76,11 @@ pub(crate) fn find_host_if_up<'a>(
     host.filter(|host| host.state.is_available()).ok_or_else(|| {
         let state = host.map_or_else(|| "no longer known".to_owned(), |host| host.state.as_str().to_owned());
         let message = format!("{}, {description}, is {state}", name.escape_debug());
-        Failure::new(Exit::NoEligibleHost, message, "run smarterSSH without options to use the best host")
+        Failure::new(
+            Exit::NoEligibleHost,
+            message,
+            "run smarterSSH without options to use the best host, or with --recent to list your hosts",
+        )
     })
 }
 

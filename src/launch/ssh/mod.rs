@@ -15,6 +15,7 @@ pub mod handover;
 pub mod last_host;
 pub mod login_error;
 pub mod options;
+pub mod recent_logins;
 pub mod refusals;
 pub mod remote_shell;
 pub mod reuse;
