@@ -46,6 +46,10 @@ const STALLED_OUTPUT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time for ssh to exit by itself once the job is over.
 const SSH_EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A job cannot avoid such a connection by itself, because a new login may need a password or a second factor.
+const SHARED_CONNECTION_WARNING: &str = "the job shared the connection of another ssh login (ControlMaster), and ends if that \
+    ssh does; to keep jobs independent, use --detach or -o ControlPath=none";
+
 /// What happens while the job runs.
 #[derive(Debug)]
 pub(crate) enum JobNotice {
@@ -169,6 +173,7 @@ pub(crate) struct RemoteJob {
     pending_control_channel: Option<(PipeWriter, Receiver<ControlMessage>)>,
     reader_activity: Arc<AtomicCell<ReaderActivity>>,
     ssh_messages: SshMessages,
+    shares_connection: bool,
     was_ssh_prompt_allowed: bool,
     /// Whether the command is known not to have started, although the supervisor has greeted.
     is_awaiting_start_command: bool,
@@ -214,6 +219,7 @@ impl RemoteJob {
             pending_control_channel: Some((stdin, control_receiver)),
             reader_activity,
             ssh_messages,
+            shares_connection: transport.shares_connection(),
             was_ssh_prompt_allowed: transport.may_prompt(),
         })
     }
@@ -223,11 +229,11 @@ impl RemoteJob {
     }
 
     /// Waits for the end of the job, then closes the connection.
-    pub fn wait(mut self, notify: impl FnMut(JobNotice)) -> JobOutcome {
+    pub fn wait(mut self, mut notify: impl FnMut(JobNotice)) -> JobOutcome {
         let is_local = self.session.is_local();
         let is_reused = self.session.is_reused();
         let is_open = self.session.wait_until_open();
-        let outcome = if is_open { self.monitor_until_job_ends(notify) } else { None };
+        let outcome = if is_open { self.monitor_until_job_ends(&mut notify) } else { None };
         let should_force_close = !is_open
             || matches!(
                 outcome,
@@ -253,6 +259,9 @@ impl RemoteJob {
         if !matches!(outcome, JobOutcome::Cancelled(_) | JobOutcome::NotConnected { error: LoginError::Network(_), .. })
         {
             self.ssh_messages.print_deferred_messages();
+        }
+        if self.shares_connection && matches!(outcome, JobOutcome::Disconnected) {
+            notify(JobNotice::Warning(SHARED_CONNECTION_WARNING.to_owned()));
         }
         outcome
     }

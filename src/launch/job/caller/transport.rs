@@ -47,6 +47,11 @@ impl Transport {
     pub fn may_prompt(&self) -> bool {
         matches!(self, Self::Ssh(ssh) if ssh.may_prompt)
     }
+
+    /// Whether the job uses the connection of a `ControlMaster` that the user has started.
+    pub fn shares_connection(&self) -> bool {
+        matches!(self, Self::Ssh(ssh) if ssh.shares_connection)
+    }
 }
 
 /// The ssh command for one job.
@@ -59,6 +64,7 @@ pub(super) struct SshTransport {
     probed_socket: Cell<Option<TcpStream>>,
     /// Whether ssh may ask for a password or about a host key.
     may_prompt: bool,
+    shares_connection: bool,
     /// Whether the login must work without an agent that ends when the user logs out.
     pub omits_forwarded_agent: bool,
     /// The account that ssh will log in to, if it says so.
@@ -107,6 +113,7 @@ impl SshTransport {
         Self {
             ssh,
             may_prompt,
+            shares_connection: config.has_control_master && !has_forwards,
             omits_forwarded_agent: false,
             user: config.user.clone(),
             config,
