@@ -31,7 +31,7 @@ impl Client {
         }
     }
 
-    /// This user's processes that compute on the GPUs of the daemon's host.
+    /// The processes that compute on the GPUs of the daemon's host. Only this user's have their real uid.
     pub(crate) fn gpu_processes(&mut self) -> Result<Vec<GpuProcess>, ClientError> {
         match self.exchange(&Request::GpuProcesses)? {
             Reply::GpuProcesses(processes) => Ok(processes),

@@ -3,7 +3,7 @@
 //! sshd accepts only the variables listed in `AcceptEnv`, so the remote command itself sets them.
 
 use std::env;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fmt;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
@@ -24,6 +24,12 @@ pub(crate) const GPU_SELECTOR_VARS: [&str; 7] = [
     "ZE_AFFINITY_MASK",
     "ONEAPI_DEVICE_SELECTOR",
 ];
+
+/// The selectors that peermon sets, one per vendor. CUDA's is last, because HIP applies it within ROCr's selection.
+pub(crate) const VENDOR_SELECTOR_VARS: [&str; 3] = ["ROCR_VISIBLE_DEVICES", "ZE_AFFINITY_MASK", "CUDA_VISIBLE_DEVICES"];
+
+/// A variable with such a prefix is set in a container, even with `--cleanenv`.
+pub(crate) const CONTAINER_VAR_PREFIXES: [&str; 2] = ["APPTAINERENV_", "SINGULARITYENV_"];
 
 /// Prints the UUIDs of the devices in `$keys`, and fails unless it finds `$count` of them.
 ///
@@ -166,6 +172,13 @@ impl SelectedGpus {
             format!(r#"{env} /bin/sh -c 'exec "$SHELL" -c "$(printf %b "$0")"' '{escaped}'"#)
         }
     }
+}
+
+/// Whether the variable selects GPUs, on the host or in a container.
+pub(crate) fn is_gpu_selector(name: &OsStr) -> bool {
+    let name = name.to_str().unwrap_or_default();
+    let unprefixed = CONTAINER_VAR_PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix));
+    GPU_SELECTOR_VARS.contains(&unprefixed.unwrap_or(name))
 }
 
 /// The variables that hide the reserved GPUs of this host from a job, and whether any GPU remains visible.

@@ -66,7 +66,7 @@ pub enum Request {
     Subscribe(SubscriptionTopic),
     /// Replaces the list of processes that compute on this host's GPUs. Only the sensor may send it.
     SubmitGpuProcesses(Vec<GpuProcess>),
-    /// The client's own processes in that list.
+    /// That list, without the uids of other users. Older daemons omit their processes.
     GpuProcesses,
     /// The names under which this host's GPUs are marked for other networks.
     GpuIds,

@@ -119,6 +119,7 @@ pub(crate) fn prepare_job<'a>(
         detachment: None,
         ticket_without_gpus: None,
         sweep: None,
+        program_files: Vec::new(),
         log_warning: None,
         forbids_kerberos_copy: query.settings.files.ssh.keep_kerberos_ticket == Some(false),
     };

@@ -160,9 +160,7 @@ impl RequestHandler {
             Request::PlaceOnBest(candidates) => self.place_on_best_host(now, client, &candidates),
             Request::SubmitFacts(facts) => self.handle_submitted_facts(client.user, facts),
             Request::SubmitGpuProcesses(processes) => self.handle_submitted_gpu_processes(client.user, processes),
-            Request::GpuProcesses => Reply::GpuProcesses(
-                self.gpu_processes.iter().copied().filter(|process| UserId(process.uid) == client.user).collect(),
-            ),
+            Request::GpuProcesses => Reply::GpuProcesses(self.list_gpu_processes(client.user)),
             Request::GpuIds => Reply::GpuIds(self.gpu_ids.clone()),
             Request::MachineIdentity => match machine_identity() {
                 Ok(identity) => Reply::MachineIdentity(identity.to_vec()),
@@ -384,6 +382,18 @@ impl RequestHandler {
             let _ = self.core_commands.send(CoreCommand::ExternalFacts(source, facts));
         }
         Reply::Ack
+    }
+
+    /// The drivers show these process ids to every local user. Their owners are withheld, because `/proc` may hide them.
+    fn list_gpu_processes(&self, user: UserId) -> Vec<GpuProcess> {
+        if user == UserId::UNKNOWN {
+            return Vec::new();
+        }
+        let mut processes = self.gpu_processes.clone();
+        for process in processes.iter_mut().filter(|process| UserId(process.uid) != user) {
+            process.uid = UserId::UNKNOWN.0;
+        }
+        processes
     }
 
     fn handle_submitted_gpu_processes(&mut self, user: UserId, processes: Vec<GpuProcess>) -> Reply {

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::find_daemon::DaemonLocator;
+use super::program_files::ProgramFile;
 use super::records::{HostProcess, JobRecord, ResourceUsage};
 use super::ticket::ReservationTicket;
 use crate::model::HostName;
@@ -79,6 +80,9 @@ pub(crate) struct JobSpec {
     /// Set if a quick failure of the job counts against its host. Since version 3.
     #[serde(default)]
     pub sweep: Option<SweepJob>,
+    /// What the command would run on the caller's host. Older supervisors do not compare it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub program_files: Vec<ProgramFile>,
     /// Set if the caller's settings forbid copies of a Kerberos ticket. Older supervisors make none.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub forbids_kerberos_copy: bool,

@@ -11,6 +11,7 @@ pub mod find_daemon;
 pub mod frames;
 pub mod kerberos;
 mod paths;
+mod program_files;
 pub mod records;
 mod rendezvous;
 pub mod sweep;

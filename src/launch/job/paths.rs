@@ -80,7 +80,7 @@ fn check_program(spec: &JobSpec) -> Result<(), JobEnd> {
 }
 
 /// Searches as execvp(3) does. Returns `None` if that depends on a `PATH` that the job does not set.
-fn find_executable(spec: &JobSpec, program: &OsStr) -> Result<Option<PathBuf>, JobEnd> {
+pub(super) fn find_executable(spec: &JobSpec, program: &OsStr) -> Result<Option<PathBuf>, JobEnd> {
     let directories: Vec<PathBuf> = match job_variable(spec, "PATH") {
         _ if program.as_bytes().contains(&b'/') => vec![PathBuf::new()],
         Some(path) => env::split_paths(path).collect(),
@@ -121,7 +121,7 @@ pub(super) fn shell_wrapper(spec: &JobSpec) -> &'static [&'static str] {
     }
 }
 
-fn is_shell_function(spec: &JobSpec, program: &OsStr) -> bool {
+pub(super) fn is_shell_function(spec: &JobSpec, program: &OsStr) -> bool {
     job_variable(spec, &format!("BASH_FUNC_{}%%", program.display())).is_some()
 }
 
@@ -134,11 +134,18 @@ fn first_bytes(script: &Path) -> Vec<u8> {
     start
 }
 
-/// The programs that the `#!` line of `script` needs: its interpreter, and the program that `env` would look up.
-fn interpreters(script: &Path) -> Vec<OsString> {
+/// The words of the `#!` line of `script`.
+pub(super) fn interpreter_words(script: &Path) -> Vec<OsString> {
     let start = first_bytes(script);
     let line = start.strip_prefix(b"#!").and_then(|rest| rest.split(|byte| *byte == b'\n').next()).unwrap_or_default();
-    let words: Vec<&[u8]> = line.split(|byte| b" \t".contains(byte)).filter(|word| !word.is_empty()).collect();
+    let words = line.split(|byte| b" \t".contains(byte)).filter(|word| !word.is_empty());
+    words.map(|word| OsStr::from_bytes(word).to_owned()).collect()
+}
+
+/// The programs that the `#!` line of `script` needs: its interpreter, and the program that `env` would look up.
+fn interpreters(script: &Path) -> Vec<OsString> {
+    let line = interpreter_words(script);
+    let words: Vec<&[u8]> = line.iter().map(|word| word.as_bytes()).collect();
     let count = match words[..] {
         [env, program] if env.ends_with(b"/env") && !program.starts_with(b"-") && !program.contains(&b'=') => 2,
         [interpreter, ..] if interpreter.contains(&b'/') => 1,
@@ -146,7 +153,7 @@ fn interpreters(script: &Path) -> Vec<OsString> {
         [interpreter, ..] => return vec![Path::new(".").join(OsStr::from_bytes(interpreter)).into()],
         [] => 0,
     };
-    words[..count].iter().map(|word| OsStr::from_bytes(word).to_owned()).collect()
+    line[..count].to_vec()
 }
 
 /// Checks that [`open_log`] would succeed and that the disk has room, without creating the file.

@@ -2,6 +2,7 @@
 
 mod amounts;
 mod commands;
+mod containers;
 mod detach;
 mod fixture;
 mod gpus;

@@ -8,6 +8,7 @@ mod context;
 mod current_openssh;
 mod detached;
 mod detached_kills;
+mod differences;
 mod endings;
 mod full_home;
 mod holder;

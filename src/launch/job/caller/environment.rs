@@ -12,7 +12,7 @@ use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::stat::{Mode, umask};
 
 use crate::cli::exit::{Exit, Failure};
-use crate::launch::gpu_env::GPU_SELECTOR_VARS;
+use crate::launch::gpu_env::is_gpu_selector;
 use crate::launch::job::frames::ProcessSettings;
 use crate::os::process::background::JOB_MARKER_VAR;
 
@@ -34,7 +34,8 @@ const LOGIN_SESSION_VARS: &str = "HOME USER LOGNAME SHELL MAIL PWD OLDPWD SHLVL 
 /// Values that describe a job in which the caller itself runs.
 const ENCLOSING_JOB_VARS: &str = "PEERMON_JOB* PEERMON_RESERVATION PEERMON_BACKGROUND PEERMON_GPUS PEERMON_CPUS \
     PEERMON_RANK PEERMON_HOSTS PEERMON_WORKER* PEERMON_REASON SLURM_* SLURMD_* PBS_* LSB_* PMI_* PMIX_* OMPI_COMM_* OMPI_MCA_ess* \
-    OMPI_MCA_orte_* TORCHELASTIC_* RANK LOCAL_RANK GROUP_RANK WORLD_SIZE LOCAL_WORLD_SIZE";
+    OMPI_MCA_orte_* TORCHELASTIC_* RANK LOCAL_RANK GROUP_RANK WORLD_SIZE LOCAL_WORLD_SIZE \
+    APPTAINERENV_PEERMON_GPUS SINGULARITYENV_PEERMON_GPUS";
 
 /// Those of them that are the user's own settings, unless the caller is an MPI rank.
 const MPI_PARAMETER_VARS: &str = "PMIX_MCA_* OMPI_MCA_orte_*";
@@ -141,8 +142,7 @@ impl CallerEnvironment {
     pub fn capture(requested: &[EnvVarArg], is_multi_host_job: bool) -> Result<Self, Failure> {
         let overrides_training_vars = is_multi_host_job || env::var_os(JOB_MARKER_VAR).is_some();
         let is_forwardable = |name: &OsStr| {
-            let is_host_specific = matches_variable_list(LOGIN_SESSION_VARS, name)
-                || GPU_SELECTOR_VARS.iter().any(|selector| name == *selector);
+            let is_host_specific = matches_variable_list(LOGIN_SESSION_VARS, name) || is_gpu_selector(name);
             let is_mpi_setting = matches_variable_list(MPI_PARAMETER_VARS, name) && env::var_os("PMIX_RANK").is_none();
             !(is_host_specific
                 || matches_variable_list(ENCLOSING_JOB_VARS, name) && !is_mpi_setting
@@ -213,7 +213,7 @@ impl CallerEnvironment {
 
     /// Whether `--env` chooses the job's GPUs.
     pub fn selects_gpus(&self) -> bool {
-        self.requested.iter().any(|(name, _)| GPU_SELECTOR_VARS.iter().any(|selector| name == selector))
+        self.requested.iter().any(|(name, _)| is_gpu_selector(name))
     }
 }
 

@@ -18,6 +18,7 @@ use crate::facts::Gpus;
 use crate::launch::gpu_env::SelectedGpus;
 use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::frames::{Detachment, JobRole, JobSpec, SweepJob};
+use crate::launch::job::program_files;
 use crate::launch::job::sweep::activity;
 use crate::launch::job::ticket::{ReservationTicket, held_job_from_request};
 use crate::launch::launcher::Connection;
@@ -127,6 +128,9 @@ impl JobPlan {
             }),
             ..self.spec.clone()
         };
+        if matches!(transport, Transport::Ssh(_)) {
+            spec.program_files = program_files::describe(&spec);
+        }
         if let Some(Detachment::Job { host: name, .. }) = &mut spec.detachment {
             *name = Some(host.name.clone());
             // Unlike -l, this differs between the hosts of one sweep, and the submission has checked only one of them.

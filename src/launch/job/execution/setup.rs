@@ -20,13 +20,13 @@ use super::ending::TIME_LIMIT_SIGNAL;
 use super::holder::{JobKind, JobTerminationConfig};
 use super::host_watch::WorkerStopMonitor;
 use super::takeover::{self, TakeoverError, take_over_reservation};
-use super::terminal;
+use super::{containers, terminal};
 use crate::launch::gpu_env::{self, GPU_SELECTOR_VARS};
 use crate::launch::job::find_daemon::{DaemonLocator, FindDaemonError};
 use crate::launch::job::frames::{JobEnd, JobRole, JobSpec, ProcessSettings, SupervisorMessage, SweepJob};
 use crate::launch::job::sweep::{RecentJob, RecentJobs};
 use crate::launch::job::ticket::ReservationTicket;
-use crate::launch::job::{kerberos, paths, rendezvous};
+use crate::launch::job::{kerberos, paths, program_files, rendezvous};
 use crate::launch::mpi::MpiSettings;
 use crate::os::kerberos::CACHE_VAR;
 use crate::os::process::background::{BACKGROUND_MARKER_VAR, JOB_MARKER_VAR};
@@ -77,6 +77,9 @@ pub(super) fn start(spec: &JobSpec, sender: &Sender<Event>, events: &Receiver<Ev
     }
     let streams = connect_streams(spec, &mut command).map_err(setup_error_mapper("create the job's streams"))?;
     wait_for_start_permission(spec, &mut command, sender, events)?;
+    if let Some(warning) = program_files::find_differences(spec) {
+        warn(&warning);
+    }
     // The holder has left by now, so only the job's processes are adopted.
     nix::sys::prctl::set_child_subreaper(true).map_err(setup_error_mapper("become a subreaper"))?;
     if let Some(settings) = spec.process {
@@ -194,7 +197,7 @@ fn find_ticket(spec: &JobSpec) -> Option<ReservationTicket> {
 fn hide_reserved_gpus(daemon: &DaemonLocator, command: &mut Command) -> Result<(), Box<dyn std::error::Error>> {
     let (mut client, local_host) = daemon.find_and_connect()?;
     let (variables, is_any_visible) = gpu_env::env_to_hide_reserved_gpus(&local_host, client.reserved_gpu_mask()?)?;
-    command.envs(variables);
+    containers::select_gpus(command, &variables, warn);
     if !is_any_visible {
         warn("all GPUs are reserved by other jobs and hidden from this one; use --gpu to request one");
     }

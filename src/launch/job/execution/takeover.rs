@@ -12,7 +12,7 @@ use crossbeam::channel;
 use super::gpu_locks::{self, LockOutcome};
 use super::hold::{DaemonAddress, HoldReply};
 use super::holder::{self, JobKind, JobTerminationConfig};
-use super::shell_warnings;
+use super::{containers, shell_warnings};
 use crate::client::{Client, ClientError, DaemonSelector};
 use crate::launch::gpu_env::SelectedGpus;
 use crate::launch::job::find_daemon::{DaemonLocator, FindDaemonError};
@@ -139,7 +139,7 @@ fn run_with_timeout<T: Send + 'static>(task: impl FnOnce() -> Option<T> + Send +
 }
 
 fn select_gpus(devices: &SelectedGpus, kind: JobKind, command: &mut Command, warn: impl Fn(&str)) -> io::Result<()> {
-    command.envs(devices.environment()?);
+    containers::select_gpus(command, &devices.environment()?, &warn);
     if kind == JobKind::Login {
         shell_warnings::warn_if_startup_files_set_gpus(&warn);
     }

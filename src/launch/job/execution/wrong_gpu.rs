@@ -1,35 +1,48 @@
-//! Notices a job that uses a GPU outside its reservation.
+//! Notices a job that uses a GPU outside its reservation, and another user's process on a GPU inside it.
 //!
-//! The driver's process list shows what a program really uses. The environment covers drivers that have no such list.
+//! The driver's process list shows what a program really uses. The environment covers drivers that have no such list, and
+//! the command line of a container engine covers processes that are not the job's descendants.
 
 use std::fs;
 use std::time::Duration;
 
+use procfs::process::{Process, Stat, Status};
+
+use super::containers;
 use super::processes::JobProcesses;
+use crate::launch::gpu_env::VENDOR_SELECTOR_VARS;
 use crate::model::Timestamp;
 use crate::model::reservation::GpuProcess;
 use crate::os::clock;
+use crate::os::process::privileges;
+use crate::os::process::processes::user_name;
 
 /// Programs choose their GPU early, so the pause between checks doubles from the first value to the second.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(20);
 
-/// The variables that peermon sets, one per vendor. CUDA's is last, because HIP applies it within ROCr's selection.
-const GPU_SELECTION_VARIABLES: [&str; 3] = ["ROCR_VISIBLE_DEVICES", "ZE_AFFINITY_MASK", "CUDA_VISIBLE_DEVICES"];
-
-/// A periodic check that warns at most once.
+/// A periodic check that gives each of its two warnings at most once.
 #[derive(Debug)]
 pub(super) struct WrongGpuCheck {
     /// The slot mask of the reservation.
     reserved_gpu_mask: u32,
-    /// `None` after the warning.
-    next_check_time: Option<Timestamp>,
+    next_check_time: Timestamp,
     check_interval: Duration,
+    has_reported_misuse: bool,
+    has_reported_intruder: bool,
+    has_run_container_engine: bool,
 }
 
 impl WrongGpuCheck {
     pub fn new(now: Timestamp, reserved_gpu_mask: u32) -> Self {
-        Self { reserved_gpu_mask, next_check_time: Some(now), check_interval: CHECK_INTERVAL_MIN }
+        Self {
+            reserved_gpu_mask,
+            next_check_time: now,
+            check_interval: CHECK_INTERVAL_MIN,
+            has_reported_misuse: false,
+            has_reported_intruder: false,
+            has_run_container_engine: false,
+        }
     }
 
     /// Returns the warning, if there is one. `gpu_processes` asks the daemon, which may be down or too old to answer.
@@ -39,38 +52,105 @@ impl WrongGpuCheck {
         gpu_processes: impl FnOnce() -> Option<Vec<GpuProcess>>,
     ) -> Option<String> {
         let now = clock::now();
-        if self.next_check_time.is_none_or(|next_check_time| now < next_check_time) {
+        if now < self.next_check_time {
             return None;
         }
-        let mut processes_on_other_gpus = gpu_processes().unwrap_or_default();
-        processes_on_other_gpus.retain(|process| process.gpu & self.reserved_gpu_mask == 0);
-        let warning = job.list_job_processes().find_map(|member| {
-            let misuse_description = if processes_on_other_gpus.iter().any(|process| u32::try_from(member.pid) == Ok(process.pid)) {
-                "computes on".to_owned()
-            } else {
-                let environment = fs::read(format!("/proc/{}/environ", member.pid)).ok()?;
-                format!("has {}, which selects", find_unreserved_gpu_setting(&String::from_utf8_lossy(&environment))?)
-            };
-            Some(format!(
-                "warning: process {} ({}) {misuse_description} a GPU outside this job's reservation, which another job may be \
-                 using. Do not change the variable that selects GPUs: the reserved ones are numbered from 0.",
-                member.pid,
-                member.comm.escape_debug(),
-            ))
-        });
-        self.next_check_time = warning.is_none().then(|| now.after(self.check_interval));
+        self.next_check_time = now.after(self.check_interval);
         self.check_interval = (self.check_interval * 2).min(CHECK_INTERVAL_MAX);
-        warning
+
+        let (on_reserved_gpus, on_other_gpus): (Vec<_>, Vec<_>) =
+            gpu_processes().into_iter().flatten().partition(|process| process.gpu & self.reserved_gpu_mask != 0);
+        let members: Vec<Stat> = job.list_job_processes().collect();
+        self.has_run_container_engine |= members.iter().any(|member| containers::is_engine(&member.comm));
+
+        if !self.has_reported_misuse
+            && let Some(misuse) = members
+                .iter()
+                .find_map(|member| check_container(member).or_else(|| check_member(member, &on_other_gpus)))
+        {
+            self.has_reported_misuse = true;
+            return Some(format!("warning: {misuse}"));
+        }
+        if !self.has_reported_intruder
+            && let Some(intruder) =
+                on_reserved_gpus.iter().find_map(|process| self.describe_intruder(process, &members))
+        {
+            self.has_reported_intruder = true;
+            return Some(format!("warning: {intruder} computes on a GPU that this job has reserved"));
+        }
+        None
     }
+
+    /// Returns `None` if the process is, or may be, the user's own.
+    fn describe_intruder(&self, process: &GpuProcess, members: &[Stat]) -> Option<String> {
+        let pid = process.pid.cast_signed();
+        if process.uid == privileges::current_uid() || members.iter().any(|member| member.pid == pid) {
+            return None;
+        }
+
+        let status = Process::new(pid).and_then(|process| process.status()).ok();
+        if self.has_run_container_engine && status.as_ref().is_none_or(may_be_in_container) {
+            return None;
+        }
+        Some(match status {
+            Some(status) => {
+                format!("process {pid} ({}) of {}", status.name.escape_debug(), user_name(status.ruid))
+            }
+            None => format!("process {pid} of another user"),
+        })
+    }
+}
+
+/// An engine's daemon starts containers, so nothing shows which user asked for one.
+fn may_be_in_container(status: &Status) -> bool {
+    status.ruid == 0 || status.nspid.as_ref().is_some_and(|ids| ids.len() > 1)
+}
+
+fn check_container(member: &Stat) -> Option<String> {
+    if !containers::is_engine(&member.comm) {
+        return None;
+    }
+    let environment = read_process_file(member, "environ")?;
+    if variable(&environment, containers::WARNED_VAR).is_some() {
+        return None;
+    }
+    let (selector, gpus) = gpu_selection(&environment)?;
+    containers::check_command_line(&read_process_file(member, "cmdline")?, selector, gpus)
+}
+
+fn check_member(member: &Stat, on_other_gpus: &[GpuProcess]) -> Option<String> {
+    let misuse = if on_other_gpus.iter().any(|process| process.pid.cast_signed() == member.pid) {
+        "computes on".to_owned()
+    } else {
+        format!("has {}, which selects", find_unreserved_gpu_setting(&read_process_file(member, "environ")?)?)
+    };
+    Some(format!(
+        "process {} ({}) {misuse} a GPU outside this job's reservation, which another job may be using. Do not change the \
+         variable that selects GPUs: the reserved ones are numbered from 0.",
+        member.pid,
+        member.comm.escape_debug(),
+    ))
+}
+
+fn read_process_file(process: &Stat, name: &str) -> Option<String> {
+    let bytes = fs::read(format!("/proc/{}/{name}", process.pid)).ok()?;
+    Some(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+fn variable<'a>(environment: &'a str, name: &str) -> Option<&'a str> {
+    environment.split('\0').find_map(|entry| entry.strip_prefix(name)?.strip_prefix('='))
+}
+
+fn gpu_selection(environment: &str) -> Option<(&'static str, &str)> {
+    VENDOR_SELECTOR_VARS.into_iter().find_map(|name| Some((name, variable(environment, name)?)))
 }
 
 /// The assignment in a NUL-separated `environment` that selects a GPU number which `PEERMON_GPUS` does not list.
 fn find_unreserved_gpu_setting(environment: &str) -> Option<String> {
-    let value = |name: &str| environment.split('\0').find_map(|entry| entry.strip_prefix(name)?.strip_prefix('='));
     let parse_gpu_indices =
         |list: &str| list.split(',').filter_map(|item| item.trim().parse().ok()).collect::<Vec<u32>>();
-    let reserved_gpus = parse_gpu_indices(value("PEERMON_GPUS")?);
-    let (name, selected) = GPU_SELECTION_VARIABLES.into_iter().find_map(|name| Some((name, value(name)?)))?;
+    let reserved_gpus = parse_gpu_indices(variable(environment, "PEERMON_GPUS")?);
+    let (name, selected) = gpu_selection(environment)?;
     parse_gpu_indices(selected)
         .iter()
         .any(|gpu| !reserved_gpus.contains(gpu))

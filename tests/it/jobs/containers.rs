@@ -1,0 +1,75 @@
+//! GPU reservations and containers. The engines are stand-ins that print their arguments and wait for the end of their input.
+
+use std::fs;
+use std::process::Stdio;
+
+use super::fixture::{Caller, Cluster};
+
+const WARNING: &str = "container does not follow";
+const DOCKER_OPTION: &str = r#"--gpus "\"device=$CUDA_VISIBLE_DEVICES\"""#;
+
+fn start_with_engines() -> Cluster {
+    let cluster = Cluster::start(&[2]);
+    let install = r#"printf '#!/bin/sh\necho "$*"; cat\n' | tee docker podman enroot; chmod +x docker podman enroot"#;
+    assert_eq!(cluster.run("run", install).code, Some(0));
+    cluster
+}
+
+#[test]
+fn warning_names_the_engines_option() {
+    let cluster = start_with_engines();
+    for (engine, arguments, option) in [
+        ("./docker", "run --gpus all image", DOCKER_OPTION),
+        ("./docker", "container run --gpus=device=7 image", DOCKER_OPTION),
+        ("./docker", "exec box train", "-e CUDA_VISIBLE_DEVICES"),
+        ("./podman", "run --device nvidia.com/gpu=all image", "-e CUDA_VISIBLE_DEVICES"),
+        ("./enroot", "start image", "-e CUDA_VISIBLE_DEVICES"),
+    ] {
+        let mut command = cluster.command("run --gpu 1");
+        let outcome = Caller::spawn(command.arg(engine).args(arguments.split(' ')).stdin(Stdio::null())).finish();
+        assert_eq!((outcome.code, outcome.stdout.trim()), (Some(0), arguments));
+        assert_eq!(outcome.stderr.matches(option).count(), 1, "{outcome:?}");
+    }
+}
+
+#[test]
+fn right_options_get_no_warning() {
+    let cluster = start_with_engines();
+    for script in [
+        &format!("./docker run {DOCKER_OPTION} image"),
+        r#"./docker run --gpus '"device=0,1"' image device=cuda"#,
+        "./docker run --gpus all --env=CUDA_VISIBLE_DEVICES image",
+        "./podman run --device nvidia.com/gpu=all -e CUDA_VISIBLE_DEVICES image",
+        "./podman run --device=nvidia.com/gpu=1 image",
+        "./docker build .",
+    ] {
+        let outcome = cluster.run("run --gpu 2", script);
+        assert!(outcome.code == Some(0) && !outcome.stderr.contains(WARNING), "{outcome:?}");
+    }
+}
+
+#[test]
+fn engine_in_script_is_noticed() {
+    let cluster = start_with_engines();
+    fs::write(cluster.directory.path().join("job"), "./docker run --gpus all image\n").unwrap();
+    let mut job = cluster.spawn("run --gpu 1", "sh job");
+    job.wait_for_lines("stderr", WARNING, 1);
+
+    let unreserved = cluster.run("run", "./docker run --gpus all image");
+    assert!(unreserved.stderr.contains("use --gpu to request"), "{unreserved:?}");
+    assert_eq!(job.finish().code, Some(0));
+}
+
+#[test]
+fn apptainer_variables_follow_the_reservation() {
+    let cluster = Cluster::start(&[2]);
+    let print = "echo $APPTAINERENV_CUDA_VISIBLE_DEVICES $SINGULARITYENV_CUDA_VISIBLE_DEVICES";
+    let mut nested = cluster.shell("run", print);
+    nested.env("APPTAINERENV_CUDA_VISIBLE_DEVICES", "5").stdin(Stdio::null());
+    assert_eq!(Caller::spawn(&mut nested).finish().stdout, "\n");
+    assert_eq!(cluster.run("run --gpu 2", print).stdout, "0,1 0,1\n");
+
+    fs::write(cluster.directory.path().join("divide"), format!("export CUDA_VISIBLE_DEVICES=1\n{print}")).unwrap();
+    let mut dividing = cluster.command("run --gpu 2");
+    assert_eq!(Caller::spawn(dividing.args(["sh", "divide"]).stdin(Stdio::null())).finish().stdout, "\n");
+}
