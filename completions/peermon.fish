@@ -289,7 +289,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l version -d 'Pri
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s n -l num -l n -d 'Try at most N hosts [default: all tied for best, plus 5]; with -i, list N [default: 1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l wait -d 'Queue until a host is available, for at most TIME (such as 10m)' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l host -d 'Connect to this host (used by `peermon top`)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l host -d 'Connect to this host, however busy it is' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
 cpu\t''
 mem\t''
@@ -325,6 +325,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l no-probe -d 'Ski
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l no-pending -d 'Do not count this login as pending load'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l sticky -d 'Prefer your usual host while it is nearly as good as the best'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l back -d 'Return to the host you used last'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l recent -d 'List the hosts of your recent logins'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l gpu-uuid -d 'Identify NVIDIA GPUs by UUID instead of index'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s m -l mem -d 'Rank by available memory'

@@ -3,7 +3,7 @@
 # _smarterSSH_command COMMAND: sets its subcommands, its options, and the options that take a value.
 _smarterSSH_command() {
     case $1 in
-    'smarterSSH') commands='' options='-i --info -n --num --n -v --verbose -I --ip --IP --print --no-probe --no-pending --wait --sticky --back --gpu-uuid -c --cpu -m --mem -r --random --policy --cpu-delta --mem-delta --exclude --where --pool --gpu --mem-free --cores --exclude-self --max-age --min --strict --seed --explain -p --port --socket -l -o -L -R -D -J -F -E -A -X -Y -t -T -N -f -C -4 -6 --ssh-arg --version -h --help' valued='-n --num --n --policy --cpu-delta --mem-delta --exclude --where --pool --gpu --mem-free --cores --max-age --min --seed -p --port --socket -l -o -L -R -D -J -F -E --ssh-arg' ;;
+    'smarterSSH') commands='' options='-i --info -n --num --n -v --verbose -I --ip --IP --print --no-probe --no-pending --wait --sticky --host --back --recent --gpu-uuid -c --cpu -m --mem -r --random --policy --cpu-delta --mem-delta --exclude --where --pool --gpu --mem-free --cores --exclude-self --max-age --min --strict --seed --explain -p --port --socket -l -o -L -R -D -J -F -E -A -X -Y -t -T -N -f -C -4 -6 --ssh-arg --version -h --help' valued='-n --num --n --host --policy --cpu-delta --mem-delta --exclude --where --pool --gpu --mem-free --cores --max-age --min --seed -p --port --socket -l -o -L -R -D -J -F -E --ssh-arg' ;;
     esac
 }
 

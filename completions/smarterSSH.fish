@@ -44,7 +44,7 @@ end
 
 complete -c smarterSSH -s n -l num -l n -d 'Try at most N hosts [default: all tied for best, plus 5]; with -i, list N [default: 1]' -r -f
 complete -c smarterSSH -l wait -d 'Queue until a host is available, for at most TIME (such as 10m)' -r -f
-complete -c smarterSSH -l host -d 'Connect to this host (used by `peermon top`)' -r -f
+complete -c smarterSSH -l host -d 'Connect to this host, however busy it is' -r -f
 complete -c smarterSSH -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
 cpu\t''
 mem\t''
@@ -80,6 +80,7 @@ complete -c smarterSSH -l no-probe -d 'Skip the check that the host\'s sshd answ
 complete -c smarterSSH -l no-pending -d 'Do not count this login as pending load'
 complete -c smarterSSH -l sticky -d 'Prefer your usual host while it is nearly as good as the best'
 complete -c smarterSSH -l back -d 'Return to the host you used last'
+complete -c smarterSSH -l recent -d 'List the hosts of your recent logins'
 complete -c smarterSSH -l gpu-uuid -d 'Identify NVIDIA GPUs by UUID instead of index'
 complete -c smarterSSH -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
 complete -c smarterSSH -s m -l mem -d 'Rank by available memory'
