@@ -16,8 +16,9 @@ use super::policy_name::PolicyName;
 use super::pools::Pools;
 use super::sense::{ConsoleSetting, HistorySettings, Sense};
 use super::values::{
-    CostDelta, Count, Interval, LogLevel, MaxDatagramSize, MemorySize, NetworkName, Percent, Port, Seconds, TimeLimit,
-    Ttl, WaitTime, deserialize_host_lists, deserialize_lenient_size, deserialize_parsed, deserialize_parsed_list,
+    CostDelta, Count, Interval, LogLevel, MaxDatagramSize, MemorySize, NetworkName, Nice, Percent, Port, Seconds,
+    TimeLimit, Ttl, WaitTime, deserialize_host_lists, deserialize_lenient_size, deserialize_parsed,
+    deserialize_parsed_list,
 };
 use crate::model::parse::{excerpt, size};
 use crate::model::{HostName, Label};
@@ -111,6 +112,11 @@ table! {
         /// The longest time for which a job may run on this host.
         #[serde(deserialize_with = "deserialize_parsed")]
         max_job_time: TimeLimit,
+        /// The lowest nice value of a job on this host.
+        #[serde(deserialize_with = "deserialize_parsed")]
+        min_job_nice: Nice,
+        /// Whether the kernel kills jobs before other programs when memory runs out.
+        kill_jobs_first: bool,
     }
 }
 
@@ -454,6 +460,8 @@ mod tests {
             share_programs = true
             max_gpus_per_user = 2
             max_job_time = "2d"
+            min_job_nice = 10
+            kill_jobs_first = false
             [sense]
             paths.scratch = "/scratch"
             disk_warning = 90

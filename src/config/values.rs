@@ -133,6 +133,21 @@ impl FromStr for MaxDatagramSize {
     }
 }
 
+/// A nice value that needs no privilege: 0 to 19.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Nice(pub u8);
+
+impl FromStr for Nice {
+    type Err = ValueError;
+
+    fn from_str(text: &str) -> Result<Self, ValueError> {
+        match text.trim().parse() {
+            Ok(nice @ 0..=19) => Ok(Self(nice)),
+            Ok(_) | Err(_) => invalid_value(text, "a number from 0 to 19"),
+        }
+    }
+}
+
 /// Maximum length of a network name, which users type and which is authenticated with every datagram.
 const NETWORK_NAME_LENGTH_MAX: usize = 64;
 

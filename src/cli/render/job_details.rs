@@ -19,8 +19,10 @@ pub fn format_details(row: JobRow<'_>, format_time: impl Fn(u64) -> String) -> S
         };
         format!("{time} (user and system, of all processes that had ended)")
     };
-    let format_memory =
-        |bytes| format!("{} (resident, of the largest process; no GPU memory)", units::format_bytes(bytes));
+    let format_total = |bytes| format!("{} (all processes)", units::format_bytes(bytes));
+    let format_largest = |bytes| format!("{} (largest process)", units::format_bytes(bytes));
+    let peaks = [row.peak_total_memory_bytes.map(format_total), details.peak_memory_bytes.map(format_largest)];
+    let peak_memory = peaks.into_iter().flatten().reduce(|total, largest| format!("{total}, {largest}"));
 
     let facts = [
         ("ID", Some(job.id.to_string())),
@@ -44,7 +46,8 @@ pub fn format_details(row: JobRow<'_>, format_time: impl Fn(u64) -> String) -> S
         ("RUN TIME", row.run_seconds().map(|seconds| units::format_duration(seconds.into()))),
         ("GPU IDLE", job.gpu_idle_seconds.filter(|seconds| *seconds > 0).map(format_duration)),
         ("CPU TIME", details.cpu_millis.map(format_cpu_time)),
-        ("PEAK MEMORY", details.peak_memory_bytes.map(format_memory)),
+        ("MEMORY", row.total_memory_bytes.map(format_total)),
+        ("PEAK MEMORY", peak_memory),
         ("LOG", is_detached.then_some(details.log)),
     ];
 

@@ -88,11 +88,22 @@ pub struct JobRow<'a> {
     pub note: Option<&'a str>,
     /// The most memory that any host has available, if known.
     pub available_memory_mib: Option<u32>,
+    /// The current memory of all its processes, if its hosts were asked.
+    pub total_memory_bytes: Option<u64>,
+    /// The highest such total.
+    pub peak_total_memory_bytes: Option<u64>,
 }
 
 impl<'a> From<&'a JobSummary> for JobRow<'a> {
     fn from(summary: &'a JobSummary) -> Self {
-        Self { summary, record: None, note: None, available_memory_mib: None }
+        Self {
+            summary,
+            record: None,
+            note: None,
+            available_memory_mib: None,
+            total_memory_bytes: None,
+            peak_total_memory_bytes: None,
+        }
     }
 }
 
@@ -383,6 +394,8 @@ pub struct JobJson<'a> {
     last_line: Option<&'a str>,
     cpu_seconds: Option<f64>,
     peak_memory_bytes: Option<u64>,
+    total_memory_bytes: Option<u64>,
+    peak_total_memory_bytes: Option<u64>,
     rerun_of: Option<JobId>,
     rerun_as: Option<JobId>,
 }
@@ -417,6 +430,8 @@ impl<'a> From<&JobRow<'a>> for JobJson<'a> {
             last_line: record.and_then(|record| record.last_line.as_deref()),
             cpu_seconds: record.and_then(|record| record.cpu_millis).map(|millis| millis as f64 / 1000.0),
             peak_memory_bytes: record.and_then(|record| record.peak_memory_bytes),
+            total_memory_bytes: row.total_memory_bytes,
+            peak_total_memory_bytes: row.peak_total_memory_bytes,
             rerun_of: record.and_then(|record| record.rerun_of),
             rerun_as: record.and_then(|record| record.rerun_as),
         }

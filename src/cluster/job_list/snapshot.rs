@@ -32,6 +32,8 @@ pub struct LocalJobs<'a> {
     pub capacity: Resources,
     /// `host.share_users`
     pub shares_user_names: bool,
+    /// Whether the viewer is root on this host, who sees every job's user, label and process.
+    pub is_for_local_root: bool,
     /// The running and waiting jobs.
     pub jobs: Vec<LocalJob<'a>>,
     /// The users of GPUs, each with a slot mask.
@@ -58,11 +60,13 @@ impl LocalJobs<'_> {
         names.sort_by_cached_key(|name| user_tag(query, name));
         let user_index_by_name: BTreeMap<&str, u32> = names.iter().copied().zip(0..).collect();
 
-        let is_visible = |user: Option<&str>| self.shares_user_names || is_own(user);
+        let is_visible = |user: Option<&str>| self.shares_user_names || self.is_for_local_root || is_own(user);
         let mut groups: BTreeMap<JobGroupAttributes, Vec<ListedJob>> = BTreeMap::new();
         for job in &self.jobs {
-            let (user, pid) =
-                (job.user.map(|name| user_index_by_name[name]), job.attributes.pid.filter(|_| is_own(job.user)));
+            let (user, pid) = (
+                job.user.map(|name| user_index_by_name[name]),
+                job.attributes.pid.filter(|_| self.is_for_local_root || is_own(job.user)),
+            );
             let label = if is_visible(job.user) { job.label.to_owned() } else { String::new() };
             let group = groups.entry(JobGroupAttributes { user, pid, ..job.attributes }).or_default();
             group.push(ListedJob { id: job.id, age_seconds: job.age_seconds, label });

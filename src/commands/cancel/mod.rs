@@ -5,16 +5,17 @@ pub mod args;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::jobs::deferred_cancel;
 use super::jobs::select::{Scope, Selection, select};
 use super::jobs::session::{ActionReply, JobLocation, JobSession, JobSnapshot};
 use super::jobs::survey::survey;
 use super::jobs::watch::{describe_job_end, require_record};
+use super::jobs::{deferred_cancel, other_users};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::jobs::notices;
-use crate::launch::job::control::{Action, Outcome, TargetJob};
+use crate::launch::job::control::{Action, Outcome, TargetJob, administrator};
 use crate::launch::job::detached::Cancellation;
+use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::records::{CancelRequest, EndRecord, JobProgress, JobRecord, SshArgs, StoredJob};
 use crate::model::HostName;
 use crate::model::job::{JobId, JobState};
@@ -23,8 +24,14 @@ use args::CancelArgs;
 /// Cancels every job that it can, and fails if there is one that it cannot.
 pub fn run(args: &CancelArgs, console: &Console) -> Result<Exit, Failure> {
     let session = JobSession::open(&args.client, console)?;
-    let Selection { snapshot, ids, explicit_ids, failures, .. } =
-        select(&session, &args.jobs, &args.filter, Scope::Unfinished)?.narrow(&session, &args.filter);
+    let (other_users_jobs, own_words) = other_users::select(&session, &args.jobs).unzip();
+    let words = own_words.as_ref().unwrap_or(&args.jobs);
+    let Selection { snapshot, ids, explicit_ids, failures, .. } = if words.is_empty() && other_users_jobs.is_some() {
+        Selection::default()
+    } else {
+        select(&session, words, &args.filter, Scope::Unfinished)?.narrow(&session, &args.filter)
+    };
+
     let ssh = SshArgs { login: args.login.clone(), options: args.options.clone(), config: args.config.clone() };
     let mut canceller = Canceller {
         session: &session,
@@ -43,6 +50,11 @@ pub fn run(args: &CancelArgs, console: &Console) -> Result<Exit, Failure> {
     failures.iter().for_each(|failure| canceller.record_failure(failure));
     let has_selected_jobs = !canceller.pending_job_ids.is_empty();
     canceller.cancel_selected_jobs(snapshot);
+    if let Some(mut snapshot) = other_users_jobs {
+        snapshot.list.jobs.retain(|job| args.filter.accepts(job.state));
+        canceller.cancel_as_administrator(&snapshot)?;
+    }
+
     session.resume_stalled_jobs();
     match canceller.cancelled_jobs {
         0 if canceller.exit != Exit::Success || args.force && has_selected_jobs => {}
@@ -116,6 +128,21 @@ impl Canceller<'_> {
         }
         let has_any_started = self.cancel_queued_jobs(cancellation);
         self.cancel_pending_jobs(&snapshot, has_waiting_commands || has_any_started);
+    }
+
+    /// Cancels the jobs of `snapshot`, which belong to other users of this host.
+    fn cancel_as_administrator(&mut self, snapshot: &JobSnapshot) -> Result<(), Failure> {
+        let Some(table) = &snapshot.table else { return Ok(()) };
+        let daemon = DaemonLocator::new(table.own, &self.session.daemon);
+        let ids: Vec<JobId> = snapshot.list.jobs.iter().map(|job| job.id).collect();
+        let outcomes = administrator::cancel(&daemon, &ids).map_err(|error| {
+            Failure::new(Exit::Failed, format_args!("cannot write to {}: {error}", administrator::REQUEST_DIR), "")
+        })?;
+
+        self.pending_job_ids.extend(ids);
+        let to_reply = |(id, outcome)| ActionReply { id, place: JobLocation::Local, outcome: Ok(outcome) };
+        self.report_outcomes(outcomes.into_iter().map(to_reply).collect(), &BTreeSet::new());
+        Ok(())
     }
 
     /// Returns whether a job has started meanwhile. It is then pending.

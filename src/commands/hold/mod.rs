@@ -47,7 +47,8 @@ fn dispatch(args: &HoldArgs, console: &Console) -> Result<Exit, Box<dyn Error>> 
             deferred_cancel::run(ids, client, console).map_err(|failure| failure.message)?
         }
         HoldStep::Terminal { program, arguments } => {
-            let (error, program) = (terminal::exec_in_new_session(program, arguments), program.display());
+            let error = terminal::exec_in_new_session(program, arguments, |warning| console.warn(warning));
+            let program = program.display();
             let (exit, message) = match error.kind() {
                 ErrorKind::NotFound => (Exit::SshNotFound, format!("{program}: command not found")),
                 _ => (Exit::SshNotExecutable, format!("cannot execute {program}: {error}")),

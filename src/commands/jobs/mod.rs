@@ -7,7 +7,9 @@ pub mod args;
 mod batch;
 pub(super) mod deferred_cancel;
 mod filters;
+mod live;
 pub(super) mod omissions;
+pub(super) mod other_users;
 pub(super) mod select;
 pub(super) mod session;
 mod state;
@@ -22,7 +24,6 @@ use crate::cli::render::job_details::format_details;
 use crate::cli::render::jobs::{self, DetachedJobDetails, JobRow};
 use crate::cli::time::format_rfc3339;
 use crate::facts::QueueState;
-use crate::launch::job::control::remote::RemoteHost;
 use crate::launch::job::records::{JobProgress, JobStore, StoredJob, rerun_id};
 use crate::launch::job::sweep::AvoidedHosts;
 use crate::model::job::{JobId, JobState};
@@ -65,8 +66,11 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
         watch::require_record(&snapshot, *id, "state")?;
     }
     let shows_details = !args.jobs.is_empty() && ids.iter().all(|id| explicit_ids.contains(id));
+    let mut memories = BTreeMap::new();
     for job in jobs.iter_mut().filter(|job| shows_details && job.summary.state == JobState::Running) {
-        job.note = job.note.take().or_else(|| fetch_note(&session, &snapshot, job));
+        let details = live::fetch_details(&session, &snapshot, job);
+        job.note = job.note.take().or(details.note);
+        memories.extend(details.memory.map(|memory| (job.summary.id, memory)));
     }
 
     let has_been_rerun = |id: JobId| {
@@ -84,6 +88,11 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
             record: record.as_ref(),
             note: job.note.as_deref(),
             available_memory_mib,
+            total_memory_bytes: memories.get(&job.summary.id).map(|memory| memory.current_bytes),
+            peak_total_memory_bytes: match job.end() {
+                Some(end) => end.usage.and_then(|usage| usage.peak_total_memory_bytes),
+                None => memories.get(&job.summary.id).map(|memory| memory.peak_bytes),
+            },
         })
         .collect();
     console.print(&if args.json {
@@ -126,6 +135,12 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
 
 /// A list without a selection reads every record, so it also removes what has expired.
 fn select_jobs(session: &JobSession, args: &JobsArgs) -> Result<Selection, Failure> {
+    if let Some((snapshot, own_words)) = other_users::select(session, &args.jobs)
+        && own_words.is_empty()
+    {
+        let ids: Vec<JobId> = snapshot.list.jobs.iter().map(|job| job.id).collect();
+        return Ok(Selection { snapshot, explicit_ids: ids.iter().copied().collect(), ids, ..Selection::default() });
+    }
     if !args.jobs.is_empty() || args.filter.failed {
         return select::select(session, &args.jobs, &args.filter, Scope::AllBatches)?.require_all();
     }
@@ -145,23 +160,6 @@ fn select_jobs(session: &JobSession, args: &JobsArgs) -> Result<Selection, Failu
 fn is_recent(store: &JobStore, job: &StoredJob) -> bool {
     let JobProgress::Ended(_, end) = &job.progress else { return true };
     !store.has_ended_for(job.record.id, end, ENDED_JOB_DISPLAY_SECONDS)
-}
-
-/// Asks a running job's host which processes keep the job open, because its home directory may not be this one.
-fn fetch_note(session: &JobSession, snapshot: &JobSnapshot, job: &Job) -> Option<String> {
-    let name = job.summary.hosts.first().filter(|name| session.may_log_in_to(name))?;
-    let host =
-        snapshot.host(name.as_str()).filter(|host| snapshot.local_host_view().is_none_or(|own| own.id != host.id))?;
-    let ssh = job.stored.as_ref().map(|stored| stored.record.ssh.clone()).unwrap_or_default();
-    match RemoteHost::new(&session.settings, &session.daemon, name.as_str(), Some(host), &ssh, false)
-        .fetch_note(job.summary.id)
-    {
-        Ok(note) => Some(note).filter(|note| !note.is_empty()),
-        Err(error) => {
-            session.console.warn(format_args!("cannot ask {name} whether the command has finished: {error}"));
-            None
-        }
-    }
 }
 
 fn record_details(job: &Job, has_been_rerun: bool) -> Option<DetachedJobDetails> {

@@ -302,9 +302,11 @@ fn describe_error(session: &JobSession, snapshot: &JobSnapshot, word: &str, erro
         };
     }
     if let Ok(id) = word.parse::<JobId>()
-        && session.fetch_daemon_snapshot(false).list.jobs.iter().any(|job| job.id == id && !job.is_own)
+        && let Some(job) = session.fetch_daemon_snapshot(false).list.jobs.iter().find(|job| job.id == id && !job.is_own)
     {
-        return Failure::new(Exit::Refused, format_args!("job {id} belongs to another user"), "");
+        let host = job.hosts.first().or(job.origin.as_ref());
+        let hint = host.map_or_else(String::new, |host| format!("root on {host} can show or cancel it"));
+        return Failure::new(Exit::Refused, format_args!("job {id} belongs to another user"), hint);
     }
     let quoting_hint =
         if Path::new(word).exists() { " Quote a pattern, or the shell replaces it with file names" } else { "" };

@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::{slice, thread};
+use std::slice;
 
 use crate::cli::args::ClientArgs;
 use crate::cli::console::Console;
@@ -10,6 +10,7 @@ use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::settings::{LoadedSettings, client_failure};
 use crate::client::{Client, DaemonSelector, HostTable};
+use crate::launch::job::control::concurrency::ask_all;
 use crate::launch::job::control::remote::{RemoteError, RemoteHost};
 use crate::launch::job::control::{Action, Outcome, TargetJob, host};
 use crate::launch::job::detached;
@@ -19,9 +20,6 @@ use crate::launch::job::records::{
 use crate::model::job::{JobId, JobList, JobState};
 use crate::model::{HostName, HostView};
 use crate::os::kerberos;
-
-/// Below the default `MaxStartups` of a jump host.
-const CONCURRENT_LOGINS_MAX: usize = 8;
 
 /// What a job command works with.
 pub(crate) struct JobSession<'a> {
@@ -183,29 +181,18 @@ impl<'a> JobSession<'a> {
         }
         let jobs: Vec<(JobLocation, Vec<TargetJob>)> = jobs.into_iter().collect();
         let may_prompt_immediately = may_prompt && jobs.len() == 1;
-        for batch in jobs.chunks(CONCURRENT_LOGINS_MAX) {
-            let results: Vec<_> = thread::scope(|scope| {
-                let threads: Vec<_> = batch
-                    .iter()
-                    .map(|(place, subjects)| {
-                        scope.spawn(move || run_at_location(place, subjects, may_prompt_immediately))
-                    })
-                    .collect();
-                threads.into_iter().map(|thread| thread.join().expect("a panic ends the process")).collect()
-            });
-            for ((place, subjects), mut result) in batch.iter().zip(results) {
-                if may_prompt
-                    && !may_prompt_immediately
-                    && result.as_ref().is_err_and(RemoteError::needs_interactive_login)
-                {
-                    result = run_at_location(place, subjects, true);
-                }
-                if let Some(error) = result.as_ref().err().filter(|error| error.needs_interactive_login()) {
-                    self.cached_login_failures.borrow_mut().insert(place.clone(), error.clone());
-                }
-                replies.push(((place.clone(), subjects.clone()), result));
+        let results = ask_all(&jobs, |(place, subjects)| run_at_location(place, subjects, may_prompt_immediately));
+        for ((place, subjects), mut result) in jobs.iter().zip(results) {
+            if may_prompt && !may_prompt_immediately && result.as_ref().is_err_and(RemoteError::needs_interactive_login)
+            {
+                result = run_at_location(place, subjects, true);
             }
+            if let Some(error) = result.as_ref().err().filter(|error| error.needs_interactive_login()) {
+                self.cached_login_failures.borrow_mut().insert(place.clone(), error.clone());
+            }
+            replies.push(((place.clone(), subjects.clone()), result));
         }
+
         let mut action_replies = Vec::new();
         for ((place, subjects), result) in replies {
             let outcomes = result.map(BTreeMap::from_iter);

@@ -77,6 +77,7 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
         requester.mark_interactive();
     }
     let signals = install_signal_relay(&plan)?;
+    signals.set_job_id(plan.request.id);
     let search = HostSearch::new(&plan, launcher, requester, StartMode::Foreground, &NoopLaunchObserver);
     let result = foreground::run(search, rank_mode(args), &signals);
     if is_real_sweep_job(&plan) {

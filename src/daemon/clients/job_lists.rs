@@ -70,9 +70,10 @@ impl JobListingTasks {
 
 fn list_jobs(user: UserId, scope: JobScope, core: &WakingSender<CoreCommand>) -> Vec<u8> {
     let name = (scope != JobScope::Public && user != UserId::UNKNOWN).then(|| processes::user_name(user.0));
+    let is_root = user.0 == 0 && scope == JobScope::All;
     let (reply, replies) = channel::bounded(1);
     // The core thread ends only with the process.
-    let _ = core.send(CoreCommand::ListJobs(JobListingRequest { viewer: Viewer { name, scope }, reply }));
+    let _ = core.send(CoreCommand::ListJobs(JobListingRequest { viewer: Viewer { name, scope }, is_root, reply }));
     let Ok(collected_jobs) = replies.recv_timeout(QUERY_TIMEOUT + CORE_REPLY_GRACE_PERIOD) else {
         return encode_reply(&Reply::Refused(CoreThreadBusyError.to_string()));
     };

@@ -23,6 +23,8 @@ use crate::scheduler::reservation::local_queue::WaitingJob;
 #[derive(Debug)]
 pub(crate) struct JobListingRequest {
     pub viewer: Viewer,
+    /// Whether root asks. Other hosts are not told.
+    pub is_root: bool,
     pub reply: Sender<CollectedJobs>,
 }
 
@@ -84,7 +86,7 @@ impl JobListService {
     pub fn start(
         &mut self,
         membership: &Membership,
-        JobListingRequest { viewer, reply }: JobListingRequest,
+        JobListingRequest { viewer, is_root, reply }: JobListingRequest,
         users: &mut LocalUserContext<'_>,
     ) {
         let now = clock::now();
@@ -96,7 +98,7 @@ impl JobListService {
             let host = host_view_from_row(&row, now);
             if host.id == membership.node().id() {
                 collected_jobs.local =
-                    Some((host.name, snapshot_local_jobs(now, membership, &viewer, number, users).0));
+                    Some((host.name, snapshot_local_jobs(now, membership, &viewer, is_root, number, users).0));
             } else if viewer.scope == JobScope::OwnGpus && !Gpus::has_unidentified_user(&host) {
                 continue;
             } else if SchedulingPolicy::from_host(&host).is_none() {
@@ -125,7 +127,7 @@ impl JobListService {
         let membership = &mut transport.membership;
         for (host, message) in std::mem::take(&mut transport.job_list_messages) {
             verify_peer_for_large_reply(now, membership, host, &message);
-            let snapshot = |viewer: &Viewer, number| snapshot_local_jobs(now, membership, viewer, number, users);
+            let snapshot = |viewer: &Viewer, number| snapshot_local_jobs(now, membership, viewer, false, number, users);
             if let Some(reply) = self.endpoint.receive(now, host, message, snapshot) {
                 verify_peer_for_large_reply(now, membership, host, &reply);
                 membership.send(Destination::Member(host), Message::JobList(reply));
@@ -169,13 +171,15 @@ fn snapshot_local_jobs(
     now: Timestamp,
     membership: &Membership,
     viewer: &Viewer,
+    is_for_local_root: bool,
     query: u64,
     users: &mut LocalUserContext<'_>,
 ) -> (HostJobs, usize) {
     let node = membership.node();
     let reservations = membership.reservations();
     let ledger = &reservations.ledger;
-    let mut jobs: Vec<LocalJob<'_>> = ledger.held_jobs().map(|held| running_to_local_job(now, held, viewer)).collect();
+    let mut jobs: Vec<LocalJob<'_>> =
+        ledger.held_jobs().map(|held| running_to_local_job(now, held, viewer, is_for_local_root)).collect();
     let mut unreserved_gpu_users = Vec::new();
     if viewer.scope == JobScope::OwnGpus {
         unreserved_gpu_users = users.unreserved_gpu_users(now);
@@ -188,6 +192,7 @@ fn snapshot_local_jobs(
     let local_jobs = LocalJobs {
         capacity: node.row(now, node.id()).map(|row| capacity(&host_view_from_row(&row, now))).unwrap_or_default(),
         shares_user_names: users.sharing.publishes_user_count && users.sharing.publishes_user_names,
+        is_for_local_root,
         jobs,
         gpu_users: gpu_holders.chain(unreserved_gpu_users.iter().map(|(name, mask)| (name.as_str(), *mask))).collect(),
         user_shares: ledger.user_shares().collect(),
@@ -209,7 +214,18 @@ fn user_shown_to_viewer<'a>(held: &RunningJob<'a>, viewer: &Viewer) -> Option<&'
     owner_name.filter(|owner_name| viewer.name.as_deref() == Some(owner_name)).or(held.submitter).or(owner_name)
 }
 
-fn running_to_local_job<'a>(now: Timestamp, held: RunningJob<'a>, viewer: &Viewer) -> LocalJob<'a> {
+fn running_to_local_job<'a>(
+    now: Timestamp,
+    held: RunningJob<'a>,
+    viewer: &Viewer,
+    is_for_local_root: bool,
+) -> LocalJob<'a> {
+    let mut user = user_shown_to_viewer(&held, viewer);
+    if is_for_local_root && user != viewer.name.as_deref() {
+        // The kernel vouches for the account, but only another host for the submitter.
+        user = held.owner.name.as_deref();
+    }
+
     let attributes = JobGroupAttributes {
         is_running: true,
         resources: held.resources,
@@ -222,7 +238,7 @@ fn running_to_local_job<'a>(now: Timestamp, held: RunningJob<'a>, viewer: &Viewe
     LocalJob {
         // An older client names no job. Its request number is random, and the same on all of its hosts.
         id: held.job.map_or(JobId::from_random(held.request), |job| job.id),
-        user: held.job.and(user_shown_to_viewer(&held, viewer)),
+        user: held.job.and(user),
         label: held.job.map_or("", |job| &job.label),
         age_seconds: u32::try_from(now.since(held.started_at).as_secs()).unwrap_or(u32::MAX),
         attributes,

@@ -15,7 +15,8 @@ use serde_bytes::ByteBuf;
 
 use super::find_daemon::DaemonLocator;
 use super::program_files::ProgramFile;
-use super::records::{HostProcess, JobRecord, ResourceUsage};
+use super::records::{HostProcess, JobRecord};
+use super::report::JobReport;
 use super::ticket::ReservationTicket;
 use crate::model::HostName;
 
@@ -239,7 +240,7 @@ pub(super) enum SupervisorMessage {
     Detached,
     Leaving(WorkerStopReason),
     /// What a rank has used. It precedes [`SupervisorMessage::Ended`]. Since version 3.
-    Usage(ResourceUsage),
+    Usage(JobReport),
     Ended(JobEnd),
 }
 

@@ -14,6 +14,7 @@ mod paths;
 mod program_files;
 pub mod records;
 mod rendezvous;
+pub mod report;
 pub mod sweep;
 pub mod ticket;
 pub mod workers;

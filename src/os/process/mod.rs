@@ -2,6 +2,7 @@
 
 pub mod background;
 pub mod identity;
+pub mod memory_file;
 pub mod parent;
 pub mod privileges;
 pub mod processes;

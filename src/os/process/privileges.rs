@@ -3,7 +3,7 @@
 use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::sys::prctl;
@@ -50,6 +50,15 @@ pub fn current_uid() -> u32 {
 #[must_use]
 pub fn is_owned_by_current_user(path: &Path) -> bool {
     fs::symlink_metadata(path).is_ok_and(|file| file.uid() == current_uid())
+}
+
+/// Root's own home directory, if this process is root and `path` is in another user's directory, as under `sudo -E`.
+#[must_use]
+pub fn root_home_instead_of(path: &Path) -> Option<PathBuf> {
+    if current_uid() != 0 || is_owned_by_current_user(path.ancestors().find(|path| path.exists())?) {
+        return None;
+    }
+    Some(User::from_uid(Uid::from_raw(0)).ok()??.dir)
 }
 
 /// Whether the running executable belongs to user `uid`, other than root, who could therefore replace it.

@@ -2,6 +2,7 @@
 
 mod amounts;
 mod broken_hosts;
+mod bystanders;
 mod cancellation;
 mod chaos;
 mod context;

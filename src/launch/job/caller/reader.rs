@@ -10,7 +10,7 @@ use super::bootstrap::PEERMON_NOT_FOUND_MARKER;
 use super::remote::{Event, JobNotice, JobOutcome};
 use super::streams::{SharedWriter, lock_and_write};
 use crate::launch::job::frames::{self, SUPERVISOR_BANNER, SupervisorMessage};
-use crate::launch::job::records::ResourceUsage;
+use crate::launch::job::report::JobReport;
 use crate::model::Timestamp;
 use crate::os::clock;
 
@@ -32,10 +32,10 @@ impl ReaderActivity {
 }
 
 /// A process coordinates at most one job with ranks.
-static RANK_USAGE: Mutex<Option<ResourceUsage>> = Mutex::new(None);
+static RANK_USAGE: Mutex<Option<JobReport>> = Mutex::new(None);
 
 /// What the ranks that have ended have used, if their hosts report it.
-pub(crate) fn rank_usage() -> Option<ResourceUsage> {
+pub(crate) fn rank_usage() -> Option<JobReport> {
     *RANK_USAGE.lock().expect("a panic ends the process")
 }
 
@@ -84,7 +84,7 @@ impl SupervisorMessageReader {
                 SupervisorMessage::Leaving(reason) => notify(JobNotice::Leaving(reason)),
                 SupervisorMessage::Usage(usage) => {
                     let mut total = RANK_USAGE.lock().expect("a panic ends the process");
-                    *total = Some(total.unwrap_or_default().combine(usage));
+                    *total = Some(total.map_or(usage, |total| total.combine(usage)));
                 }
                 SupervisorMessage::Ended(end) => return JobOutcome::Ended(end),
             }

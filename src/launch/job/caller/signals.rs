@@ -13,6 +13,9 @@ use signal_hook::low_level::emulate_default_handler;
 use super::status::JobStatus;
 use super::terminal;
 use crate::cli::console::Console;
+use crate::launch::job::control::administrator;
+use crate::launch::job::report::Intervention;
+use crate::model::job::JobId;
 
 /// How long a signalled caller waits for its last messages to be accepted. The reader may have stopped.
 const EXIT_MESSAGE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -28,6 +31,7 @@ struct RelayState {
     cleanup: Option<Box<dyn FnOnce() + Send>>,
     /// What a signal would stop, such as "the job on node3".
     job_description: Option<String>,
+    job_id: Option<JobId>,
     first_signal: Option<Signal>,
     /// Disconnects when the signal has been announced.
     message_printed_receiver: Option<Receiver<()>>,
@@ -65,6 +69,11 @@ impl SignalRelay {
         self.state().job_description = job_description;
     }
 
+    /// Sets the job that root may cancel by signalling this process.
+    pub fn set_job_id(&self, id: JobId) {
+        self.state().job_id = Some(id);
+    }
+
     /// The first signal that has arrived.
     pub fn first_received_signal(&self) -> Option<Signal> {
         self.state().first_signal
@@ -88,11 +97,16 @@ impl SignalRelay {
         let mut state = self.state();
         if state.first_signal.is_none() {
             state.first_signal = Some(signal);
-            if let Some(job_description) = state.job_description.clone() {
+            let message = if state.job_id.is_some_and(administrator::has_cancelled) {
+                Some(Intervention::Administrator.message().to_owned())
+            } else {
+                state.job_description.as_ref().map(|job| format!("received {signal}; stopping {job}"))
+            };
+            if let Some(message) = message {
                 let console = console.clone();
                 state.message_printed_receiver = Some(run_in_background(move || {
                     terminal::leave_raw_mode();
-                    console.info(format_args!("received {signal}; stopping {job_description}"));
+                    console.info(message);
                 }));
             }
             thread::spawn(move || {

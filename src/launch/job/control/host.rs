@@ -4,10 +4,12 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::thread;
 
-use super::{Action, Outcome, Outcomes, REPLY_BANNER, Request, TargetJob, log, stop};
+use super::stop::JobOwners;
+use super::{Action, LiveDetails, Outcome, Outcomes, REPLY_BANNER, Request, TargetJob, log, stop};
 use crate::client::DaemonSelector;
 use crate::config::Environment;
 use crate::launch::job::detached;
+use crate::launch::job::execution::usage::published::MemoryUse;
 use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::frames::CANCEL_SIGNAL;
 use crate::launch::job::records::{
@@ -34,8 +36,13 @@ pub(crate) fn serve() -> io::Result<()> {
         }
         Request::Log { path, writer } => serve_log(Path::new(&path), None, writer.as_ref()),
         Request::LogTail { path, writer, lines } => serve_log(Path::new(&path), Some(lines), writer.as_ref()),
-        Request::Note { id } => {
-            write!(stdout, "{}", JobStore::open(&Environment::of_process())?.note(id).unwrap_or_default())
+        Request::Note { id, pid } => {
+            let note = JobStore::open(&Environment::of_process())?.note(id);
+            let reply = match pid {
+                Some(pid) => serde_json::to_string(&LiveDetails { note, memory: MemoryUse::read(id, pid) })?,
+                None => note.unwrap_or_default(),
+            };
+            write!(stdout, "{reply}")
         }
     }
 }
@@ -139,7 +146,8 @@ impl LocalJobs<'_> {
             jobs_without_owner.extend((!is_signalled).then_some(id));
             jobs_with_owner.extend(owner.map(|owner| TargetJob::started(id, &owner)));
         }
-        let mut stop_outcomes = stop::stop_jobs_listed_by_daemon(self.daemon.as_ref(), &jobs_without_owner, deadline);
+        let mut stop_outcomes =
+            stop::stop_jobs_listed_by_daemon(self.daemon.as_ref(), &jobs_without_owner, JobOwners::ThisUser, deadline);
         for job in jobs_with_owner {
             // On a full disk, the owner outlives the job.
             stop::wait_while(|| self.check(&job) == Outcome::Running, deadline);

@@ -4,6 +4,8 @@
 //! `peermon hold job`. That reads one [`Request`], a line of JSON, and prints [`REPLY_BANNER`] and the reply. The daemon
 //! has no power over processes: it only names them.
 
+pub mod administrator;
+pub mod concurrency;
 pub mod host;
 pub mod log;
 pub mod remote;
@@ -13,6 +15,7 @@ use std::ffi::OsString;
 
 use serde::{Deserialize, Serialize};
 
+use super::execution::usage::published::MemoryUse;
 use super::find_daemon::DaemonLocator;
 use super::records::{EndRecord, HostProcess};
 use crate::model::job::JobId;
@@ -28,8 +31,16 @@ enum Request {
     Log { path: OsString, writer: Option<HostProcess> },
     /// Like [`Request::Log`], from the last lines on. An older peermon rejects this, where it would ignore a new field.
     LogTail { path: OsString, writer: Option<HostProcess>, lines: u64 },
-    /// The reply is the host's note about a running job, if it has one.
-    Note { id: JobId },
+    /// The reply is the host's note about a running job, if it has one. With the `pid` of the job's supervisor, it is
+    /// [`LiveDetails`] as JSON, except from an older peermon.
+    Note { id: JobId, pid: Option<u32> },
+}
+
+/// What only its host knows about a running job.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct LiveDetails {
+    pub note: Option<String>,
+    pub memory: Option<MemoryUse>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,12 +3,15 @@
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{ChildStdin, ChildStdout};
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use crossbeam::atomic::AtomicCell;
 use crossbeam::channel::{Receiver, RecvTimeoutError, bounded};
 
-use super::{Action, Outcomes, REPLY_BANNER, Request, TargetJob};
+use super::concurrency::LoginPermit;
+use super::{Action, LiveDetails, Outcomes, REPLY_BANNER, Request, TargetJob};
 use crate::cli::settings::LoadedSettings;
 use crate::client::DaemonSelector;
 use crate::launch::job::caller::bootstrap;
@@ -132,9 +135,14 @@ impl RemoteHost {
         })
     }
 
-    /// The host's note about a running job, or an empty text.
-    pub fn fetch_note(self, id: JobId) -> Result<String, RemoteError> {
-        self.send_request(&Request::Note { id }, Some(NON_INTERACTIVE_TIMEOUT), io::read_to_string)
+    /// Asks about a running job whose supervisor is process `pid`.
+    pub fn fetch_details(self, id: JobId, pid: u32) -> Result<LiveDetails, RemoteError> {
+        let request = Request::Note { id, pid: Some(pid) };
+        let reply = self.send_request(&request, Some(NON_INTERACTIVE_TIMEOUT), io::read_to_string)?;
+        if let Ok(details) = serde_json::from_str(&reply) {
+            return Ok(details);
+        }
+        Ok(LiveDetails { note: Some(reply).filter(|note| !note.is_empty()), memory: None })
     }
 
     /// Copies a file or its last lines to standard output, and what is appended to it while `writer` runs.
@@ -174,8 +182,12 @@ impl RemoteHost {
         if !self.may_prompt {
             deadline::forbid_prompts(&mut command);
         }
+        // The thread that reads the reply can outlast a timeout, so either side may return the permit.
+        let permit = Arc::new(AtomicCell::new(Some(LoginPermit::acquire())));
+        let shared_permit = Arc::clone(&permit);
         let result = deadline::run(command, timeout, move |stdin, stdout| {
             let Some(stdout) = skip_past(READY_BANNER, BufReader::new(stdout)) else { return Ok(None) };
+            drop(shared_permit.take());
             let (_reply_guard, reply_end) = bounded(0);
             // If a write fails, ssh has exited, and its status says why.
             thread::spawn(move || write_request(stdin, &line, &reply_end));
@@ -184,6 +196,8 @@ impl RemoteHost {
                 reply => Ok(reply),
             }
         });
+        drop(permit.take());
+
         let SshOutput { reply, status, messages } = result.map_err(|error| match error {
             SshRunError::Io(error) => RemoteError::Failed(format!("cannot run ssh: {error}")),
             SshRunError::TimedOut(timeout) => RemoteError::Failed(format!("no reply within {timeout:?}")),

@@ -13,8 +13,9 @@ use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::frames::CANCEL_SIGNAL;
 use crate::launch::job::records::{EndRecord, HostProcess};
 use crate::model::Timestamp;
-use crate::model::job::{JobId, JobState};
+use crate::model::job::{JobId, JobState, JobSummary};
 use crate::os::clock;
+use crate::os::process::processes;
 
 /// How long `cancel` waits for a job to end: the default grace period, and time for killed processes to exit.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,15 +27,24 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Every listing queries all hosts.
 const JOB_LIST_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+/// Whose jobs to stop.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum JobOwners {
+    ThisUser,
+    /// Only for root.
+    OtherUsers,
+}
+
 /// Returns an outcome for each job. One that has left this host's list without a signal is [`Outcome::Gone`].
 pub(super) fn stop_jobs_listed_by_daemon(
     daemon: Option<&DaemonLocator>,
     ids: &[JobId],
+    owners: JobOwners,
     deadline: Timestamp,
 ) -> BTreeMap<JobId, Outcome> {
     let mut outcomes: BTreeMap<JobId, Outcome> = ids.iter().map(|id| (*id, Outcome::Running)).collect();
     if !ids.is_empty()
-        && let Err(reason) = signal_until_jobs_end(daemon, &mut outcomes, deadline)
+        && let Err(reason) = signal_until_jobs_end(daemon, &mut outcomes, owners, deadline)
     {
         for outcome in outcomes.values_mut().filter(|outcome| **outcome == Outcome::Running) {
             *outcome = Outcome::Failed(reason.clone());
@@ -48,6 +58,7 @@ pub(super) fn stop_jobs_listed_by_daemon(
 fn signal_until_jobs_end(
     daemon: Option<&DaemonLocator>,
     outcomes: &mut BTreeMap<JobId, Outcome>,
+    owners: JobOwners,
     deadline: Timestamp,
 ) -> Result<(), String> {
     let daemon = daemon.ok_or("the host's daemon is unknown")?;
@@ -56,7 +67,7 @@ fn signal_until_jobs_end(
     let mut stopped_ids = BTreeSet::new();
     loop {
         let (mut client, host) = daemon.find_and_connect().map_err(|error| error.to_string())?;
-        let list = client.jobs(true).map_err(|error| error.to_string())?;
+        let list = client.jobs(owners == JobOwners::ThisUser).map_err(|error| error.to_string())?;
         let (mut remaining, mut signalled, mut has_new_process) = (BTreeSet::new(), Vec::new(), false);
         for job in &list.jobs {
             let Some(outcome @ Outcome::Running) = outcomes.get_mut(&job.id) else { continue };
@@ -67,7 +78,7 @@ fn signal_until_jobs_end(
                     Entry::Occupied(mut entry) => {
                         stopped_ids.insert(job.id);
                         let Some(process) = entry.get_mut().take() else { continue };
-                        match signal_job(&process, job.state) {
+                        match signal_job(&process, job) {
                             Ok(will_exit) => signalled.extend(will_exit.then_some(process)),
                             Err(reason) => *outcome = Outcome::Failed(reason.to_owned()),
                         }
@@ -94,12 +105,19 @@ fn signal_until_jobs_end(
 
 /// The process of a running job is its supervisor or holder, and that of a waiting job is the user's own command or
 /// the launch process of a detached job. Returns whether the process ends with the job.
-fn signal_job(process: &HostProcess, state: JobState) -> Result<bool, &'static str> {
+fn signal_job(process: &HostProcess, job: &JobSummary) -> Result<bool, &'static str> {
+    // The job's user has supplied the process id, and must not be able to direct root's signal at someone else.
+    let process_user = || processes::process_uid(process.pid.cast_unsigned()).map(processes::user_name);
+    if !job.is_own && process_user().is_some_and(|user| Some(user) != job.user) {
+        return Err("its process does not belong to the job's user");
+    }
+
     let command_line = fs::read(format!("/proc/{}/cmdline", process.pid)).unwrap_or_default();
     let arguments: Vec<&[u8]> = command_line.split(|byte| *byte == 0).collect();
-    let (signal, will_exit) = match (state, &arguments[..]) {
+    let (signal, will_exit) = match (job.state, &arguments[..]) {
         (JobState::Waiting, [_, b"hold", b"launch", ..]) => (CANCEL_SIGNAL, true),
-        // This is the runner, which serves all of the user's detached jobs.
+        // This is the runner, which serves all of the user's detached jobs. The signal makes it read root's requests.
+        (JobState::Waiting, [_, b"hold", ..]) if !job.is_own => (CANCEL_SIGNAL, false),
         (JobState::Waiting, [_, b"hold", ..]) => {
             return Err("its record was not found; cancel it on the submitting host");
         }

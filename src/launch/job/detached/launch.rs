@@ -29,6 +29,7 @@ use crate::launch::job::caller::reader::rank_usage;
 use crate::launch::job::caller::start_policy::StartMode;
 use crate::launch::job::caller::status::JobStatus;
 use crate::launch::job::caller::transport::can_prompt_user;
+use crate::launch::job::control::administrator;
 use crate::launch::job::control::log::last_line;
 use crate::launch::job::execution::log;
 use crate::launch::job::frames::{CANCEL_SIGNAL, Detachment, TIME_LIMIT_EXIT_CODE};
@@ -146,7 +147,10 @@ impl DetachedLaunch {
                 None => multi_host_job_end(&status, message),
             };
             drop(state);
-            let mut end = EndRecord { last_line: last_line(&self.submission.record.log), usage: rank_usage(), ..end };
+            let mut end = EndRecord { last_line: last_line(&self.submission.record.log), ..end };
+            if let Some(report) = rank_usage() {
+                report.add_to(&mut end);
+            }
             log::finish(&mut end);
             if let Err(error) = self.store.end_persistently(id, &end) {
                 console.warn(format_args!("cannot record the end of the job: {error}"));
@@ -184,7 +188,7 @@ impl DetachedLaunch {
         let mut state = self.state();
         state.is_cancelled = true;
         if !state.has_started && !self.submission.is_attended {
-            self.record_end_before_start(&EndRecord::now(JobState::Cancelled, None, None));
+            self.record_end_before_start(&administrator::cancelled_end(self.submission.record.id));
         }
         state.is_launch_aborted = true;
         let _ = kill(Pid::this(), Signal::SIGTERM);

@@ -25,6 +25,7 @@ use super::submission::{SavedDaemonSelector, age, request_with_current_age};
 use crate::cli::exit::{Exit, Failure};
 use crate::config::Environment;
 use crate::launch::job::caller::status::io_error_mapper;
+use crate::launch::job::control::administrator;
 use crate::launch::job::kerberos;
 use crate::launch::job::records::{EndRecord, HostProcess, JobProgress, JobStore, RecordError, local_hostname};
 use crate::model::Timestamp;
@@ -176,6 +177,9 @@ impl Runner {
             return Ok(false);
         }
         Cancellation::apply_announced(&self.store);
+        for id in administrator::cancelled_jobs().into_iter().filter(|id| self.jobs.contains_key(id)) {
+            self.end_waiting_job(id, &administrator::cancelled_end(id));
+        }
         self.reap_launch_processes();
         self.expire_jobs();
         let is_empty = self.read_queue()?;

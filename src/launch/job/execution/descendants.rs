@@ -15,7 +15,7 @@ use procfs::process::{Process, Stat};
 use rustix::io::Errno;
 use rustix::process::{WaitId, WaitIdOptions, WaitOptions};
 
-use super::processes::{find_process_trees, has_file_open};
+use super::processes::{find_own_descendants, has_file_open};
 use crate::launch::job::frames::JobEnd;
 use crate::launch::job::records::ResourceUsage;
 
@@ -30,11 +30,27 @@ pub(super) enum ProcessScope {
     OutputWriters,
 }
 
-pub(super) struct Descendants {
+/// Tells the job's processes from the supervisor's other descendants.
+#[derive(Clone, Copy)]
+pub(super) struct ProcessTree {
     /// The job's first process, which leads a process group.
     group: Pid,
     /// Its start time. Older children of the supervisor come from the login shell's startup files.
     start_time: u64,
+    watchdog_pid: i32,
+}
+
+impl ProcessTree {
+    pub fn running_processes(self) -> Vec<Stat> {
+        // Start times have a resolution of 10 ms.
+        find_own_descendants(|stat| {
+            (stat.starttime, stat.pid) >= (self.start_time, self.group.as_raw()) && stat.pid != self.watchdog_pid
+        })
+    }
+}
+
+pub(super) struct Descendants {
+    pub tree: ProcessTree,
     /// The job's output streams, as `/proc/PID/fd` shows them.
     output_stream_paths: Vec<PathBuf>,
     /// Kills the process group if the supervisor dies.
@@ -48,21 +64,15 @@ impl Descendants {
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", &format!("read -r _; kill -s KILL -- -{group}")]).process_group(0);
         let cleanup_watchdog = shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        Ok(Self {
-            group,
-            start_time,
-            output_stream_paths,
-            cleanup_watchdog: cleanup_watchdog.inspect_err(|_| _ = killpg(group, Signal::SIGKILL))?,
-        })
+        let cleanup_watchdog = cleanup_watchdog.inspect_err(|_| _ = killpg(group, Signal::SIGKILL))?;
+
+        let tree = ProcessTree { group, start_time, watchdog_pid: cleanup_watchdog.id().cast_signed() };
+        Ok(Self { tree, output_stream_paths, cleanup_watchdog })
     }
 
     /// The running processes in `scope`.
     pub fn running_processes_in_scope(&self, scope: ProcessScope) -> Vec<Stat> {
-        let (supervisor, watchdog) = (Pid::this().as_raw(), self.cleanup_watchdog.id().cast_signed());
-        // Start times have a resolution of 10 ms.
-        let is_candidate =
-            |stat: &Stat| (stat.starttime, stat.pid) >= (self.start_time, self.group.as_raw()) && stat.pid != watchdog;
-        let mut found = find_process_trees(is_candidate, |stat| stat.ppid == supervisor);
+        let mut found = self.tree.running_processes();
         found.retain(|stat| scope == ProcessScope::All || has_file_open(stat.pid, &self.output_stream_paths));
         found
     }
@@ -89,8 +99,8 @@ impl Descendants {
     pub fn signal(&self, scope: ProcessScope, signal: Signal) {
         let mut targets = self.running_processes_in_scope(scope);
         // Unlike a list of processes, this cannot miss a child that is being forked.
-        if scope == ProcessScope::All && killpg(self.group, signal).is_ok() {
-            targets.retain(|stat| stat.pgrp != self.group.as_raw());
+        if scope == ProcessScope::All && killpg(self.tree.group, signal).is_ok() {
+            targets.retain(|stat| stat.pgrp != self.tree.group.as_raw());
         }
         for stat in targets {
             let _ = kill(Pid::from_raw(stat.pid), signal);
@@ -114,6 +124,7 @@ pub(super) fn reaped_usage() -> Option<ResourceUsage> {
     Some(ResourceUsage {
         cpu_millis: (usage.user_time() + usage.system_time()).num_milliseconds().try_into().ok()?,
         peak_memory_bytes: u64::try_from(usage.max_rss()).ok()? * 1024,
+        peak_total_memory_bytes: None,
     })
 }
 

@@ -11,7 +11,6 @@ use nix::sys::stat::{Mode, umask};
 use nix::unistd::{AccessFlags, access, setsid};
 
 use super::channel::{self, send_to_caller};
-use super::descendants::reaped_usage;
 use super::{job_pipe, log};
 use crate::config::Environment;
 use crate::launch::job::control::log::last_line;
@@ -20,6 +19,7 @@ use crate::launch::job::frames::{
 };
 use crate::launch::job::paths;
 use crate::launch::job::records::{self, EndRecord, HostProcess, JobProgress, JobRecord, JobStore, StartRecord};
+use crate::launch::job::report::JobReport;
 use crate::model::HostName;
 use crate::model::job::JobState;
 use crate::os::fs::nfs;
@@ -111,9 +111,12 @@ impl DetachedJob {
     }
 
     /// `signal` is the first that the supervisor itself received.
-    pub fn record_end(self, end: &JobEnd, signal: Option<Signal>) {
+    pub fn record_end(self, end: &JobEnd, signal: Option<Signal>, report: Option<JobReport>) {
         let last_line = last_line(&self.record.log);
-        let end = EndRecord { last_line, usage: reaped_usage(), ..self.describe_end(end, signal) };
+        let mut end = EndRecord { last_line, ..self.describe_end(end, signal) };
+        if let Some(report) = report {
+            report.add_to(&mut end);
+        }
         self.write_end(end);
     }
 

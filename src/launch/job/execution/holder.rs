@@ -29,6 +29,8 @@ use crate::cli::render::units::format_duration;
 use crate::client::Client;
 use crate::config::Environment;
 use crate::config::client::read_settings_files;
+use crate::launch::job::control::administrator;
+use crate::launch::job::report::Intervention;
 use crate::launch::job::ticket::ReservationTicket;
 use crate::model::Timestamp;
 use crate::model::gpu_id::GpuId;
@@ -190,7 +192,12 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
             // The host may be shutting down, which the supervisor must not record as a cancellation.
             holder.end_job(&job, Signal::SIGTERM);
         } else if signal != 0 {
-            holder.write_to_job_stderr("the job was cancelled");
+            let is_by_root = administrator::has_cancelled(config.ticket.job_id());
+            holder.write_to_job_stderr(if is_by_root {
+                Intervention::Administrator.message()
+            } else {
+                "the job was cancelled"
+            });
             holder.end_job(&job, Signal::SIGUSR1);
         } else if !holder.renew_and_check_gpus(&job) {
             break;

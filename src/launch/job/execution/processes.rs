@@ -1,15 +1,15 @@
 //! Finds a job's processes.
 //!
-//! The supervisor and the holder share [`find_process_trees`], but start it from different processes. The holder is not
+//! The supervisor follows the kernel's lists of children. The holder is not
 //! their ancestor, so it takes those that have its pipe open, are in the leader's session, or have the marker in their
 //! environment. Each test alone misses a common case: Python's `subprocess`, `setsid` and `env -i` respectively.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{fs, thread};
+use std::{fs, process, thread};
 
-use procfs::process::{Stat, all_processes};
+use procfs::process::{Process, Stat, all_processes};
 
 use super::job_pipe;
 use crate::launch::ssh::reuse::pool;
@@ -90,14 +90,49 @@ impl JobProcesses {
     }
 }
 
+/// The running candidates that descend from this process. The search stops at peermon's background processes.
+///
+/// Its cost does not depend on the host's other processes, which matters when hundreds of jobs end at once.
+pub(super) fn find_own_descendants(is_candidate: impl Fn(&Stat) -> bool) -> Vec<Stat> {
+    let own_pid = process::id().cast_signed();
+    // The lists need a kernel with CONFIG_PROC_CHILDREN.
+    if !Path::new("/proc/thread-self/children").exists() {
+        return find_process_trees(is_candidate, |stat| stat.ppid == own_pid);
+    }
+
+    let mut pending = children_of(own_pid);
+    let mut found = Vec::new();
+    while let Some(pid) = pending.pop() {
+        let Ok(stat) = Process::new(pid).and_then(|process| process.stat()) else { continue };
+        if ProcessIdentity::from_stat(&stat).is_some() && is_candidate(&stat) && !is_background_process(pid) {
+            pending.extend(children_of(pid));
+            found.push(stat);
+        }
+    }
+    found
+}
+
+/// Each thread has its own list.
+fn children_of(pid: i32) -> Vec<i32> {
+    let mut children = Vec::new();
+    for task in fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten() {
+        let list = fs::read_to_string(task.path().join("children")).unwrap_or_default();
+        children.extend(list.split_whitespace().flat_map(str::parse::<i32>));
+    }
+    children
+}
+
+fn is_background_process(pid: i32) -> bool {
+    // The title of an ssh master overwrites its environment.
+    has_env_entry(pid, &format!("{BACKGROUND_MARKER_VAR}=1")) || pool::is_master(pid)
+}
+
 /// The running candidates that are roots, with their descendants. The search stops at peermon's background processes.
-pub(super) fn find_process_trees(is_candidate: impl Fn(&Stat) -> bool, is_root: impl Fn(&Stat) -> bool) -> Vec<Stat> {
-    let background_env_entry = format!("{BACKGROUND_MARKER_VAR}=1");
+fn find_process_trees(is_candidate: impl Fn(&Stat) -> bool, is_root: impl Fn(&Stat) -> bool) -> Vec<Stat> {
     let (mut pending, mut others): (Vec<Stat>, Vec<Stat>) = running_processes().filter(is_candidate).partition(is_root);
     let mut found = Vec::new();
     while let Some(parent) = pending.pop() {
-        // The title of an ssh master overwrites its environment.
-        if !has_env_entry(parent.pid, &background_env_entry) && !pool::is_master(parent.pid) {
+        if !is_background_process(parent.pid) {
             pending.extend(others.extract_if(.., |stat| stat.ppid == parent.pid));
             found.push(parent);
         }

@@ -13,12 +13,13 @@ use crossbeam::channel::{Receiver, Sender};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::Signal;
 use nix::sys::stat::{Mode, umask};
-use nix::unistd::{Pid, alarm, getsid};
+use nix::unistd::{Pid, alarm};
 
 use super::channel::{Event, send_to_caller, spawn_event_thread, warn};
 use super::ending::TIME_LIMIT_SIGNAL;
 use super::holder::{JobKind, JobTerminationConfig};
 use super::host_watch::WorkerStopMonitor;
+use super::priority::JobPriority;
 use super::takeover::{self, TakeoverError, take_over_reservation};
 use super::{containers, terminal};
 use crate::launch::gpu_env::{self, GPU_SELECTOR_VARS};
@@ -71,9 +72,9 @@ pub(super) fn start(spec: &JobSpec, sender: &Sender<Event>, events: &Receiver<Ev
     acquire_job_reservation(spec, &mut command, events)?;
     env::set_current_dir(&spec.directory).map_err(|error| JobEnd::NoDirectory(error.to_string()))?;
     command.envs(MpiSettings::read(&spec.variables, &spec.command).binding_variables());
-    if spec.nice != 0 && getsid(None) == Ok(Pid::this()) {
-        // On kernels with autogroups, a process's nice value counts only within its session.
-        let _ = fs::write("/proc/self/autogroup", spec.nice.to_string());
+    let priority = JobPriority::of_host();
+    if let Err(error) = priority.apply_nice(spec.nice) {
+        warn(&format!("cannot lower the job's priority: {error}"));
     }
     let streams = connect_streams(spec, &mut command).map_err(setup_error_mapper("create the job's streams"))?;
     wait_for_start_permission(spec, &mut command, sender, events)?;
@@ -85,7 +86,7 @@ pub(super) fn start(spec: &JobSpec, sender: &Sender<Event>, events: &Receiver<Ev
     if let Some(settings) = spec.process {
         apply_process_settings(settings).map_err(setup_error_mapper("set the resource limits"))?;
     }
-    let child = match command.spawn() {
+    let child = match priority.spawn(&mut command) {
         Ok(child) => child,
         Err(error) => {
             let is_missing = error.kind() == io::ErrorKind::NotFound;

@@ -20,18 +20,22 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
 use super::channel::{self, Event, send_to_caller, spawn_event_thread};
-use super::descendants::{Descendants, ProcessScope, has_children, reap_child, reaped_usage};
+use super::descendants::{Descendants, ProcessScope, has_children, reap_child};
 use super::detach::DetachedJob;
 use super::ending::{IDLE_TIMEOUT_SIGNAL, KILL_TIMEOUT, TIME_LIMIT_SIGNAL};
+use super::oom::{self, OomWatch};
 use super::setup::{self, StartedJob, Streams};
+use super::usage::UsageMonitor;
 use super::{job_pipe, log, terminal};
 use crate::config::Environment;
+use crate::launch::job::control::administrator;
 use crate::launch::job::frames::{
-    self, CANCEL_SIGNAL, Detachment, HEARTBEAT_INTERVAL, JobEnd, JobRole, JobSpec, PROTOCOL_VERSION, SUPERVISOR_BANNER,
-    SupervisorMessage, WorkerStopReason,
+    self, CANCEL_SIGNAL, Detachment, JobEnd, JobRole, JobSpec, PROTOCOL_VERSION, SUPERVISOR_BANNER, SupervisorMessage,
+    WorkerStopReason,
 };
 use crate::launch::job::paths;
 use crate::launch::job::records::JobStore;
+use crate::launch::job::report::{Intervention, JobReport};
 use crate::launch::job::sweep::RecentJob;
 use crate::model::Timestamp;
 use crate::model::job::JobId;
@@ -103,6 +107,7 @@ pub(crate) fn supervise() -> io::Result<()> {
             }
         }
     };
+    let oom_watch = OomWatch::new();
     let StartedJob { pid, variables, streams, recent_job } = match setup::start(&spec, &sender, &events) {
         Ok(job) => job,
         Err(end) => {
@@ -111,8 +116,12 @@ pub(crate) fn supervise() -> io::Result<()> {
         }
     };
     let Streams { input, output, errors, output_stream_paths: output_paths } = streams;
+    let descendants = Descendants::new(pid, output_paths)?;
     let mut supervisor = Supervisor {
-        descendants: Descendants::new(pid, output_paths)?,
+        usage: UsageMonitor::start(descendants.tree, spec.ticket.clone().or_else(|| spec.ticket_without_gpus.clone())),
+        descendants,
+        oom_watch,
+        intervention: None,
         retire: match &spec.role {
             JobRole::Worker { retire, .. } => retire.as_ref().map(|line| build_retire_command(line, variables, pid)),
             JobRole::Single | JobRole::Rank { .. } => None,
@@ -158,7 +167,7 @@ pub(crate) fn supervise() -> io::Result<()> {
     match detached_job.zip(supervisor.end.as_ref()) {
         Some((job, end)) => {
             let _ = supervisor.last_send_thread.take().map(JoinHandle::join);
-            job.record_end(end, termination_signal());
+            job.record_end(end, termination_signal(), supervisor.job_report());
         }
         None => supervisor.report_job_end(),
     }
@@ -215,6 +224,9 @@ struct Supervisor {
     pid: Pid,
     recent_job: Option<RecentJob>,
     descendants: Descendants,
+    usage: UsageMonitor,
+    oom_watch: OomWatch,
+    intervention: Option<Intervention>,
     retire: Option<Command>,
     /// The master of the job's terminal.
     terminal: Option<File>,
@@ -241,11 +253,16 @@ impl Supervisor {
     fn run(&mut self) {
         while self.phase != JobPhase::Done {
             self.handle_next_event(if self.phase == JobPhase::Running {
-                HEARTBEAT_INTERVAL
+                oom::POLL_INTERVAL
             } else {
                 STOP_POLL_INTERVAL
             });
             self.advance_phase(clock::now());
+            if self.phase == JobPhase::Running
+                && let Some(kill) = self.oom_watch.poll_if_due(&self.usage)
+            {
+                self.note_intervention(kill);
+            }
         }
         self.drain_output();
         if let Some((store, id)) = self.has_named_output_writers.then(|| self.note_location()).flatten() {
@@ -254,6 +271,31 @@ impl Supervisor {
         if self.has_reached_time_limit && self.spec.version >= 2 {
             self.end = Some(JobEnd::TimeLimit);
         }
+    }
+
+    /// Tells the user once.
+    fn note_intervention(&mut self, intervention: Intervention) {
+        if self.intervention < Some(intervention) {
+            self.intervention = Some(intervention);
+            self.warn(intervention.message().to_owned());
+        }
+    }
+
+    fn check_for_oom_kill(&mut self, end: &JobEnd) {
+        if let Some(kill) = self.oom_watch.explain_end(end, &self.usage) {
+            self.note_intervention(kill);
+        } else if oom::is_killed(end) && self.intervention == Some(Intervention::PossibleOomKill) {
+            // An earlier suspicion must not appear as the cause of a plain `kill -9`.
+            self.intervention = None;
+        }
+    }
+
+    fn job_report(&self) -> Option<JobReport> {
+        Some(JobReport { usage: self.usage.total()?, intervention: self.intervention })
+    }
+
+    fn job_id(&self) -> Option<JobId> {
+        Some(self.spec.ticket.as_ref().or(self.spec.ticket_without_gpus.as_ref())?.job_id())
     }
 
     fn may_unit_be_stopping(&mut self) -> bool {
@@ -312,7 +354,7 @@ impl Supervisor {
     }
 
     fn note_location(&self) -> Option<(JobStore, JobId)> {
-        let id = self.spec.ticket.as_ref().or(self.spec.ticket_without_gpus.as_ref())?.job_id();
+        let id = self.job_id()?;
         Some((self.store.clone().or_else(|| JobStore::open(&Environment::of_process()).ok())?, id))
     }
 
@@ -351,7 +393,7 @@ impl Supervisor {
         }
 
         let is_rank = matches!(self.spec.role, JobRole::Rank { .. });
-        if let Some(usage) = reaped_usage().filter(|_| is_rank && self.spec.version >= 3) {
+        if let Some(usage) = self.job_report().filter(|_| is_rank && self.spec.version >= 3) {
             self.report(SupervisorMessage::Usage(usage));
         }
         self.report(SupervisorMessage::Ended(end));
@@ -374,7 +416,11 @@ impl Supervisor {
             Ok(Event::Stop(signal)) => self.stop_processes(ProcessScope::All, signal),
             Ok(Event::Signal(TIME_LIMIT_SIGNAL)) => self.end_at_time_limit(),
             Ok(Event::Signal(CANCEL_SIGNAL)) => {
-                self.warn("the job was cancelled".to_owned());
+                if self.job_id().is_some_and(administrator::has_cancelled) {
+                    self.note_intervention(Intervention::Administrator);
+                } else {
+                    self.warn("the job was cancelled".to_owned());
+                }
                 self.stop_processes(ProcessScope::All, Signal::SIGTERM);
             }
             Ok(Event::Signal(signal)) => {
@@ -419,6 +465,9 @@ impl Supervisor {
         }
         if let Some(job) = self.recent_job.take().filter(|_| self.phase == JobPhase::Running) {
             job.finish(&end);
+        }
+        if self.phase == JobPhase::Running {
+            self.check_for_oom_kill(&end);
         }
         let has_failed = end != JobEnd::Exited(0) && !self.spec.is_shell();
         self.end = Some(end);

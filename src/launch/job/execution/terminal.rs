@@ -11,6 +11,7 @@ use nix::fcntl::{FcntlArg, FdFlag, fcntl};
 use nix::pty::{OpenptyResult, openpty};
 use rustix::termios::{self, InputModes, OptionalActions, SpecialCodeIndex, Winsize};
 
+use super::priority;
 use crate::launch::job::frames::{TerminalSpec, WindowSize};
 
 /// Returns the master and the job's side of a new terminal.
@@ -41,9 +42,14 @@ pub(super) fn new_session_command() -> Command {
 
 /// Starts a session that is controlled by the terminal on standard input, and executes `program` in it. Returns only on
 /// failure.
-pub(crate) fn exec_in_new_session(program: &OsString, arguments: &[OsString]) -> io::Error {
-    match rustix::process::setsid().and_then(|_| rustix::process::ioctl_tiocsctty(io::stdin())) {
-        Ok(()) => Command::new(program).args(arguments).exec(),
-        Err(error) => error.into(),
+pub(crate) fn exec_in_new_session(program: &OsString, arguments: &[OsString], warn: impl Fn(&str)) -> io::Error {
+    if let Err(error) = rustix::process::setsid().and_then(|_| rustix::process::ioctl_tiocsctty(io::stdin())) {
+        return error.into();
     }
+
+    let nice = rustix::process::getpriority_process(None).map_err(io::Error::from);
+    if let Err(error) = nice.and_then(priority::set_session_nice) {
+        warn(&format!("cannot lower the job's priority: {error}"));
+    }
+    Command::new(program).args(arguments).exec()
 }

@@ -155,14 +155,19 @@ pub(crate) struct ResourceUsage {
     pub cpu_millis: u64,
     /// The largest resident size of any one process.
     pub peak_memory_bytes: u64,
+    /// The most memory of all processes together. It is missing for a job that ended before its first sample.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peak_total_memory_bytes: Option<u64>,
 }
 
 impl ResourceUsage {
     /// Adds the usage on another host.
     pub fn combine(self, other: Self) -> Self {
+        let totals = self.peak_total_memory_bytes.zip(other.peak_total_memory_bytes);
         Self {
             cpu_millis: self.cpu_millis.saturating_add(other.cpu_millis),
             peak_memory_bytes: self.peak_memory_bytes.max(other.peak_memory_bytes),
+            peak_total_memory_bytes: totals.map(|(own, other)| own.saturating_add(other)),
         }
     }
 }

@@ -19,6 +19,7 @@ use crate::config::Environment;
 use crate::model::job::{JobId, JobState};
 use crate::os::entropy;
 use crate::os::fs::{atomic_file, nfs, text_file};
+use crate::os::process::privileges;
 
 pub(super) const JOB_FILE: &str = "job.json";
 pub(super) const START_FILE: &str = "start.json";
@@ -56,7 +57,9 @@ impl JobStore {
     /// Locates the current user's store. The first record creates the directory.
     pub fn open(environment: &Environment) -> io::Result<Self> {
         let state = environment.state_folder.as_ref().ok_or_else(|| io::Error::other("no home directory is known"))?;
-        Ok(Self::at(state.join("peermon/jobs")))
+        let path = state.join("peermon/jobs");
+        let home_of_root = privileges::root_home_instead_of(&path);
+        Ok(Self::at(home_of_root.map_or(path, |home| home.join(".local/state/peermon/jobs"))))
     }
 
     pub fn at(path: PathBuf) -> Self {

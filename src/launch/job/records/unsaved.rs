@@ -7,13 +7,11 @@ use std::io::{self, ErrorKind, Write};
 use std::thread;
 use std::time::Duration;
 
-// Unlike nix, rustix does not need the function of glibc 2.27, which the packages must do without.
-use rustix::fs::{MemfdFlags, memfd_create};
-
 use super::format::{EndRecord, decode, encode};
 use super::process::HostProcess;
 use super::store::RETENTION_SECONDS;
 use crate::os::clock;
+use crate::os::process::memory_file;
 
 const MEMORY_FILE_NAME: &str = "peermon-end";
 
@@ -43,7 +41,7 @@ pub(crate) fn retry_saving_end(end: &EndRecord, write: impl FnMut() -> io::Resul
 }
 
 fn create_memory_file(end: &EndRecord) -> io::Result<File> {
-    let mut file = File::from(memfd_create(MEMORY_FILE_NAME, MemfdFlags::CLOEXEC)?);
+    let mut file = memory_file::create(MEMORY_FILE_NAME)?;
     file.write_all(encode(end)?.as_bytes())?;
     Ok(file)
 }
@@ -52,9 +50,7 @@ impl HostProcess {
     /// The end that this owner is still trying to record, if it runs on this host.
     pub fn unsaved_end(&self) -> Option<EndRecord> {
         self.is_running().filter(|is_running| *is_running)?;
-        let link = format!("/memfd:{MEMORY_FILE_NAME} (deleted)");
-        let mut files = fs::read_dir(format!("/proc/{}/fd", self.pid)).ok()?.flatten().map(|file| file.path());
-        let path = files.find(|path| fs::read_link(path).is_ok_and(|target| target.as_os_str() == link.as_str()))?;
+        let path = memory_file::find(self.pid.cast_unsigned(), MEMORY_FILE_NAME)?;
         decode(&fs::read_to_string(&path).ok()?, &path).ok()
     }
 }

@@ -1,0 +1,30 @@
+//! Finds the jobs of other users that root names. Only a whole id selects one, and only on this host.
+
+use super::session::{JobSession, JobSnapshot};
+use crate::model::job::JobId;
+use crate::os::process::privileges;
+
+/// Returns a snapshot of those jobs and the remaining words, or `None` if `words` name no such job.
+pub(crate) fn select(session: &JobSession, words: &[String]) -> Option<(JobSnapshot, Vec<String>)> {
+    if privileges::current_uid() != 0 {
+        return None;
+    }
+
+    let parse = |word: &String| word.trim().parse::<JobId>().ok();
+    let ids: Vec<JobId> = words.iter().filter_map(parse).filter(|id| !session.store.dir(*id).exists()).collect();
+    if ids.is_empty() {
+        return None;
+    }
+
+    let mut snapshot = session.fetch_daemon_snapshot(false);
+    let this_host = snapshot.local_host_view()?.name.clone();
+    let jobs = &mut snapshot.list.jobs;
+    jobs.retain(|job| !job.is_own && ids.contains(&job.id) && job.pids.iter().any(|(host, _)| *host == this_host));
+    if jobs.is_empty() || session.is_daemon_elsewhere() {
+        return None;
+    }
+
+    let remaining = words.iter().filter(|word| jobs.iter().all(|job| Some(job.id) != parse(word))).cloned().collect();
+    snapshot.list.hides_names = false;
+    Some((snapshot, remaining))
+}

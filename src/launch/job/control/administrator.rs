@@ -1,0 +1,59 @@
+//! Lets root cancel other users' jobs on this host.
+//!
+//! Root creates an empty file named after the job, in a directory that only root can write, and sends the usual signal. The user's own
+//! process finds the file, ends the job and records why, so root never touches the user's files.
+
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use super::stop::{self, JobOwners};
+use super::{Outcome, Outcomes};
+use crate::launch::job::find_daemon::DaemonLocator;
+use crate::launch::job::records::EndRecord;
+use crate::launch::job::report::Intervention;
+use crate::model::job::{JobId, JobState};
+use crate::os::clock;
+
+/// Not in the daemon's directory, which belongs to its account and is removed when it stops.
+pub(crate) const REQUEST_DIR: &str = "/run/peermon-cancel";
+
+/// Cancels jobs of other users. The request for a job that has not ended stays, for a process that is slow to read it.
+pub(crate) fn cancel(daemon: &DaemonLocator, ids: &[JobId]) -> io::Result<Outcomes> {
+    fs::create_dir_all(REQUEST_DIR)?;
+    fs::set_permissions(REQUEST_DIR, Permissions::from_mode(0o755))?;
+    for id in ids {
+        File::create(request_path(*id))?;
+    }
+
+    let deadline = clock::now().after(stop::STOP_TIMEOUT);
+    let outcomes = stop::stop_jobs_listed_by_daemon(Some(daemon), ids, JobOwners::OtherUsers, deadline);
+
+    for (id, _) in outcomes.iter().filter(|(_, outcome)| **outcome != Outcome::Running) {
+        // A concurrent command may have removed it.
+        let _ = fs::remove_file(request_path(*id));
+    }
+    Ok(outcomes.into_iter().collect())
+}
+
+/// Whether root is cancelling the job.
+pub(crate) fn has_cancelled(id: JobId) -> bool {
+    request_path(id).exists()
+}
+
+/// The jobs, of any user, that root is cancelling.
+pub(crate) fn cancelled_jobs() -> Vec<JobId> {
+    let files = fs::read_dir(REQUEST_DIR).into_iter().flatten().flatten();
+    files.filter_map(|file| file.file_name().to_str()?.parse().ok()).collect()
+}
+
+/// The end of a waiting job that root or its own user has cancelled.
+pub(crate) fn cancelled_end(id: JobId) -> EndRecord {
+    let message = has_cancelled(id).then(|| Intervention::Administrator.message().to_owned());
+    EndRecord::now(JobState::Cancelled, None, message)
+}
+
+fn request_path(id: JobId) -> PathBuf {
+    Path::new(REQUEST_DIR).join(id.to_string())
+}

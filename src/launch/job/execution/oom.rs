@@ -1,0 +1,120 @@
+//! Decides whether the kernel has killed one of a job's processes for lack of memory.
+//!
+//! Only the kernel's log names the victim, and users may not read it. They can read the number of kills in their control group, which
+//! other jobs may share. So a kill is attributed to the job if the command or a large process dies just as that number rises.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+use procfs::process::{Process, StatFlags};
+
+use super::usage::UsageMonitor;
+use crate::launch::job::frames::JobEnd;
+use crate::launch::job::report::Intervention;
+use crate::model::Timestamp;
+use crate::os::clock;
+
+/// A kill and a death count as simultaneous if they are at most two polls apart.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+const HOST_COUNTER: &str = "/proc/vmstat";
+
+pub(super) struct OomWatch {
+    /// The file that counts the kills in the job's control group, if it has a memory controller.
+    group_counter: Option<PathBuf>,
+    /// `None` before Linux 4.13.
+    kill_count: Option<u64>,
+    has_just_risen: bool,
+    polled_at: Timestamp,
+    /// The job's large processes that existed at the last poll.
+    likely_victims: Vec<i32>,
+}
+
+impl OomWatch {
+    /// Call this before the job starts.
+    pub fn new() -> Self {
+        let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+        let group_counter = counter_paths(&groups).into_iter().find(|path| read_count(path).is_some());
+
+        let mut watch = Self {
+            group_counter,
+            kill_count: None,
+            has_just_risen: false,
+            polled_at: clock::now(),
+            likely_victims: Vec::new(),
+        };
+        watch.update_count();
+        watch
+    }
+
+    /// Reports a kill since the last poll that concerns the job.
+    pub fn poll_if_due(&mut self, usage: &UsageMonitor) -> Option<Intervention> {
+        if clock::now().since(self.polled_at) < POLL_INTERVAL / 2 {
+            return None;
+        }
+        self.polled_at = clock::now();
+        self.poll(usage)
+    }
+
+    fn poll(&mut self, usage: &UsageMonitor) -> Option<Intervention> {
+        // This comes first, so that a process cannot leave the list before its kill is counted.
+        let previous = std::mem::replace(&mut self.likely_victims, usage.large_processes());
+        self.update_count();
+        if !self.has_just_risen {
+            return None;
+        }
+
+        if previous.into_iter().any(is_dead_or_dying) {
+            Some(Intervention::OomKill)
+        } else if self.group_counter.is_some() && usage.has_had_large_process() {
+            Some(Intervention::PossibleOomKill)
+        } else {
+            None
+        }
+    }
+
+    /// Like [`OomWatch::poll_if_due`], when the command has just ended.
+    pub fn explain_end(&mut self, end: &JobEnd, usage: &UsageMonitor) -> Option<Intervention> {
+        let had_just_risen = self.has_just_risen;
+        let finding = self.poll(usage);
+
+        if is_killed(end) && (had_just_risen || self.has_just_risen) { Some(Intervention::OomKill) } else { finding }
+    }
+
+    fn update_count(&mut self) {
+        let count = read_count(self.group_counter.as_deref().unwrap_or(Path::new(HOST_COUNTER)));
+        self.has_just_risen = self.kill_count.is_some() && count > self.kill_count;
+        self.kill_count = count.or(self.kill_count);
+    }
+}
+
+/// Whether the command got `KILL`, or is a shell that reports this of its child.
+pub(super) fn is_killed(end: &JobEnd) -> bool {
+    let signal = Signal::SIGKILL as i32;
+    [JobEnd::Signalled(signal), JobEnd::Exited(128 + signal)].contains(end)
+}
+
+/// A large process can take seconds to release its memory.
+fn is_dead_or_dying(pid: i32) -> bool {
+    let Ok(stat) = Process::new(pid).and_then(|process| process.stat()) else { return true };
+    let is_kill_pending = (stat.signal >> (Signal::SIGKILL as u32 - 1)) & 1 == 1;
+    is_kill_pending || stat.flags & StatFlags::PF_SIGNALED.bits() != 0
+}
+
+/// The files that may count the kills in the groups of `/proc/self/cgroup`, most specific first.
+fn counter_paths(groups: &str) -> Vec<PathBuf> {
+    let root = Path::new("/sys/fs/cgroup");
+    if let Some((_, group)) = groups.lines().find_map(|line| line.split_once(":memory:/")) {
+        return vec![root.join("memory").join(group).join("memory.oom_control")];
+    }
+
+    let Some(group) = groups.lines().find_map(|line| line.strip_prefix("0::/")) else { return Vec::new() };
+    Path::new(group).ancestors().map(|group| root.join(group).join("memory.events")).collect()
+}
+
+fn read_count(path: &Path) -> Option<u64> {
+    let text = fs::read_to_string(path).ok()?;
+    text.lines().find_map(|line| line.strip_prefix("oom_kill "))?.parse().ok()
+}

@@ -1,0 +1,115 @@
+//! Measures the memory and CPU time of all of a job's processes while it runs.
+//!
+//! This has its own thread, because reading a process's memory map can block.
+
+mod excess;
+pub mod published;
+mod sample;
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::thread;
+use std::time::Duration;
+
+use nix::sys::signal::kill;
+use nix::time::ClockId;
+use nix::unistd::Pid;
+
+use super::channel::warn;
+use super::descendants::{ProcessTree, reaped_usage};
+use crate::launch::job::records::ResourceUsage;
+use crate::launch::job::ticket::ReservationTicket;
+use crate::os::clock;
+use excess::ExcessCheck;
+use published::{MemoryFile, MemoryUse};
+use sample::{LARGE_PROCESS_BYTES, Sample};
+
+/// The shortest pause before a sample. A shorter job is never measured.
+const SAMPLE_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+/// The pause after a sample is this many times its CPU time, so that sampling takes 0.1% of a core.
+const PAUSE_PER_CPU_TIME: u32 = 1000;
+
+/// The CPU time that needs no such pause. Most jobs grow in their first seconds.
+const INITIAL_CPU_ALLOWANCE: Duration = Duration::from_millis(10);
+
+#[derive(Default)]
+struct Findings {
+    peak_bytes: Option<u64>,
+    large_processes: Vec<i32>,
+}
+
+#[derive(Clone)]
+pub(super) struct UsageMonitor {
+    tree: ProcessTree,
+    findings: Arc<Mutex<Findings>>,
+}
+
+impl UsageMonitor {
+    pub fn start(tree: ProcessTree, ticket: Option<ReservationTicket>) -> Self {
+        let monitor = Self { tree, findings: Arc::default() };
+        let shared = monitor.clone();
+        thread::spawn(move || shared.keep_sampling(ticket.as_ref()));
+        monitor
+    }
+
+    /// What the job has used, once it has ended.
+    pub fn total(&self) -> Option<ResourceUsage> {
+        let usage = reaped_usage()?;
+        // The kernel knows a single process's peak even if it fell between two samples.
+        let peak_total_memory_bytes = self.findings().peak_bytes.map(|bytes| bytes.max(usage.peak_memory_bytes));
+        Some(ResourceUsage { peak_total_memory_bytes, ..usage })
+    }
+
+    /// The large processes of the last sample that still exist.
+    pub fn large_processes(&self) -> Vec<i32> {
+        let mut findings = self.findings();
+        findings.large_processes.retain(|pid| kill(Pid::from_raw(*pid), None).is_ok());
+        findings.large_processes.clone()
+    }
+
+    /// Whether a process is large now, or was before it ended. This does not depend on the samples.
+    pub fn has_had_large_process(&self) -> bool {
+        reaped_usage().is_some_and(|usage| usage.peak_memory_bytes >= LARGE_PROCESS_BYTES)
+            || !sample::large_processes(&self.tree.running_processes()).is_empty()
+    }
+
+    fn keep_sampling(&self, ticket: Option<&ReservationTicket>) {
+        let mut excess = ExcessCheck::new(ticket.map(ReservationTicket::resources).unwrap_or_default(), clock::now());
+        thread::sleep(SAMPLE_INTERVAL_MIN);
+        // If the file fails, `jobs` shows no memory until the job has ended.
+        let file = ticket.and_then(|ticket| MemoryFile::create(ticket.job_id()).ok());
+        let mut paid_cpu_time = INITIAL_CPU_ALLOWANCE;
+
+        loop {
+            let sample = Sample::take(&self.tree.running_processes());
+            let memory = self.record(&sample);
+            if let Some(file) = &file {
+                let _ = file.write(memory);
+            }
+
+            let warnings = [excess.check_memory(sample.memory_bytes), excess.check_cpus(sample.cpu_time, clock::now())];
+            for warning in warnings.iter().flatten() {
+                warn(warning);
+            }
+
+            let cost = thread_cpu_time().saturating_sub(paid_cpu_time);
+            paid_cpu_time += cost;
+            thread::sleep(SAMPLE_INTERVAL_MIN.max(cost * PAUSE_PER_CPU_TIME));
+        }
+    }
+
+    fn record(&self, sample: &Sample) -> MemoryUse {
+        let mut findings = self.findings();
+        let peak_bytes = findings.peak_bytes.unwrap_or(0).max(sample.memory_bytes);
+        *findings = Findings { peak_bytes: Some(peak_bytes), large_processes: sample.large_processes.clone() };
+        MemoryUse { current_bytes: sample.memory_bytes, peak_bytes }
+    }
+
+    fn findings(&self) -> MutexGuard<'_, Findings> {
+        self.findings.lock().expect("a panic ends the process")
+    }
+}
+
+fn thread_cpu_time() -> Duration {
+    ClockId::CLOCK_THREAD_CPUTIME_ID.now().expect("Linux has this clock").into()
+}

@@ -1,0 +1,52 @@
+//! What a supervisor knows about an ended job besides its exit status.
+
+use serde::{Deserialize, Serialize};
+
+use super::records::{EndRecord, ResourceUsage};
+use crate::model::job::JobState;
+
+/// Something that the host has done to a job. If there are several, the last in this order is reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Intervention {
+    /// The victim was in the job's control group, but is unknown.
+    PossibleOomKill,
+    OomKill,
+    Administrator,
+}
+
+impl Intervention {
+    pub fn message(self) -> &'static str {
+        match self {
+            Self::PossibleOomKill => "out of memory: the kernel killed a process, possibly of this job",
+            Self::OomKill => "out of memory: the kernel killed a process of this job",
+            Self::Administrator => "the job was cancelled by an administrator",
+        }
+    }
+}
+
+/// An older caller reads this as a [`ResourceUsage`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct JobReport {
+    #[serde(flatten)]
+    pub usage: ResourceUsage,
+    #[serde(default)]
+    pub intervention: Option<Intervention>,
+}
+
+impl JobReport {
+    /// Adds the report of another rank.
+    pub fn combine(self, other: Self) -> Self {
+        Self { usage: self.usage.combine(other.usage), intervention: self.intervention.max(other.intervention) }
+    }
+
+    pub fn add_to(self, end: &mut EndRecord) {
+        end.usage = Some(self.usage);
+        let Some(intervention) = self.intervention else { return };
+
+        if intervention == Intervention::Administrator {
+            end.state = JobState::Cancelled;
+        }
+        let details = end.message.take().map_or_else(String::new, |message| format!("; {message}"));
+        end.message = Some(format!("{}{details}", intervention.message()));
+    }
+}

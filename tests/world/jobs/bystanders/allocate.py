@@ -1,0 +1,23 @@
+"""allocate.py PROCESSES SHARED_MIB PRIVATE_MIB: holds memory until the file `free` exists, and runs until `finish` does."""
+
+import os
+import sys
+import time
+from pathlib import Path
+
+
+def wait_for(name: str) -> None:
+    while not Path(name).exists():
+        time.sleep(0.2)
+
+
+processes, shared_mib, private_mib = map(int, sys.argv[1:])
+memory = [b"s" * (shared_mib << 20)]
+for _ in range(processes - 1):
+    if os.fork() == 0:
+        break
+memory.append(b"p" * (private_mib << 20))
+
+wait_for("free")
+memory.clear()
+wait_for("finish")

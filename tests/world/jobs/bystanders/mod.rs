@@ -1,0 +1,39 @@
+//! What protects a host's other users from jobs. The scripts are the functions of `scenarios.bash`.
+
+#[track_caller]
+fn run(scenario: &str) {
+    let create_program = format!("cat >/tmp/allocate.py <<'END'\n{}END", include_str!("allocate.py"));
+    let functions =
+        [include_str!("../amounts.bash"), include_str!("../job_commands.bash"), include_str!("scenarios.bash")];
+    super::lab::run_on_network(&format!("{}\n{create_program}\n{scenario}", functions.join("\n")));
+}
+
+#[test]
+fn jobs_are_killed_first() {
+    run("jobs_are_killed_first");
+}
+
+#[test]
+fn minimum_nice_holds_in_a_burst() {
+    run("minimum_nice_holds_in_a_burst");
+}
+
+#[test]
+fn only_counted_kill_is_out_of_memory() {
+    run("only_counted_kill_is_out_of_memory");
+}
+
+#[test]
+fn memory_of_all_processes_is_shown() {
+    run("memory_of_all_processes_is_shown");
+}
+
+#[test]
+fn root_cancels_jobs_on_its_host() {
+    run("root_cancels_jobs_on_its_host");
+}
+
+#[test]
+fn slow_jobs_do_not_delay_other_cancellations() {
+    run("slow_jobs_do_not_delay_other_cancellations");
+}

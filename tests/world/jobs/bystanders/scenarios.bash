@@ -1,0 +1,145 @@
+# shellcheck shell=bash disable=SC2016
+# The scenarios of mod.rs, built on ../job_commands.bash.
+
+# detail HEADING COMMAND...: a line of `jobs ID`.
+detail() { "${@:2}" | sed -n "s/^$1  *//p"; }
+
+# has_mib FIELD ID MIN MAX: checks a size of Ada's job.
+has_mib() {
+    local bytes
+    bytes=$(fields "$1" ada 1 jobs "$2")
+    [ "$bytes" != None ] && (($3 <= bytes >> 20 && bytes >> 20 < $4))
+}
+
+# Gives the hosts their own /etc/peermon. Call it before the lab starts.
+use_private_etc() {
+    mkdir /tmp/etc /tmp/etc.work
+    mount -t overlay -o lowerdir=/etc,upperdir=/tmp/etc,workdir=/tmp/etc.work overlay /etc
+    mkdir -p /etc/peermon
+}
+
+jobs_are_killed_first() {
+    use_private_etc
+    start_group 0
+    local host own scores='echo $(cat /proc/self/oom_score_adj; sleep 2; cat /proc/$PPID/oom_score_adj)'
+    own=$(login ada 1 ssh node3 cat /proc/self/oom_score_adj)
+    for host in 1 3; do
+        [[ $(ada $host run -- sh -c "$scores") =~ ^800\ (0|$own)$ ]]
+    done
+    same "$(ada 1 workers -n 1 -- sh -c 'yes $(cat /proc/self/oom_score_adj)' | head -n 1)" 'node3: 800'
+
+    peermon settings set --file /etc/peermon/peermon.toml host.kill_jobs_first false
+    same "$(ada 1 run -- cat /proc/self/oom_score_adj)" "$own"
+}
+
+minimum_nice_holds_in_a_burst() {
+    use_private_etc
+    start_group 0
+    exits 2 '0 to 19' peermon settings set --file /etc/peermon/peermon.toml host.min_job_nice 20
+    peermon settings set --file /etc/peermon/peermon.toml host.min_job_nice 19
+    login ada 1 sh -c 'mkdir -p .config/peermon; printf "[host]\nmin_job_nice = 0\n" >.config/peermon/peermon.toml'
+    echo 'nice; [ ! -e /proc/self/autogroup ] || cut -d" " -f3 /proc/self/autogroup' >/tmp/priority
+
+    seq 12 | login ada 3 xargs -P 12 -n 1 peermon run -- sh /tmp/priority >/tmp/values
+    ada 1 run --nice 3 -- sh /tmp/priority >>/tmp/values
+    login ada 1 script -qec "peermon run -t -- sh -c 'sh /tmp/priority >terminal'" /dev/null
+    same "$(sort -u /tmp/values /home/ada/terminal)" 19
+}
+
+# A file stands in for the kernel's counter. tests/site has real kills.
+only_counted_kill_is_out_of_memory() {
+    start_group 0 0
+    local host id count='echo oom_kill $(($(cut -d" " -f2 /tmp/vmstat) + 1)) 1<>/tmp/vmstat'
+    echo oom_kill 0 | install -m 666 /dev/stdin /tmp/vmstat
+    for host in 3 4; do
+        on $host mount -t tmpfs tmpfs /sys/fs/cgroup
+        on $host mount --bind /tmp/vmstat /proc/vmstat
+    done
+
+    exits 137 'out of memory' ada 1 run -- sh -c "$count; kill -9 \$\$"
+    for hosts in 1 2; do
+        id=$(ada 1 run --detach -n $hosts -- sh -c "$count; kill -9 \$\$")
+        exits 137 'out of memory' ada 1 wait "$id"
+        log_has 'out of memory' ada 1 logs "$id"
+    done
+
+    # A large child dies, and the command still succeeds.
+    id=$(ada 1 run --detach -- sh -c "/usr/bin/python3 /tmp/allocate.py 1 0 100 &
+        until [ -e go ]; do sleep 0.2; done; $count; kill -9 \$!; wait")
+    eventually has_mib total_memory_bytes "$id" 100 150
+    sleep 3
+    touch /home/ada/go
+    ada 1 wait "$id"
+    log_has 'out of memory' ada 1 jobs "$id"
+
+    # An earlier kill was another program's.
+    id=$(ada 1 run --detach -- sh -c "$count; sleep 5; kill -9 \$\$")
+    exits 137 '' ada 1 wait "$id"
+    same "$(detail REASON ada 1 jobs "$id")" 'sh was killed by SIGKILL'
+    test ! -s "/home/ada/peermon-$id.out"
+}
+
+memory_of_all_processes_is_shown() {
+    start_group 0 0
+    local private shared
+    private=$(ada 1 run --detach --memory 100M --exclude node4 -- /usr/bin/python3 /tmp/allocate.py 4 0 50)
+    shared=$(ada 1 run --detach --memory 100M -n 2 -- /usr/bin/python3 /tmp/allocate.py 4 50 0)
+    eventually has_mib total_memory_bytes "$private" 200 250
+    eventually has_mib total_memory_bytes "$shared" 100 160
+    detail MEMORY ada 3 jobs "$private" | grep 'MiB (all processes)'
+
+    touch /home/ada/free
+    eventually has_mib total_memory_bytes "$private" 1 50
+    has_mib peak_total_memory_bytes "$private" 200 250
+
+    touch /home/ada/finish
+    ada 1 wait --all
+    has_mib peak_total_memory_bytes "$private" 200 250
+    has_mib peak_memory_bytes "$private" 50 100
+    has_mib peak_total_memory_bytes "$shared" 100 160
+    same "$(ada 1 logs "$private" | grep -c 'reserved 100.* --memory')" 1
+    test ! -s "/home/ada/peermon-$shared.out"
+}
+
+root_cancels_jobs_on_its_host() {
+    start_group 0 0
+    local id single ranks waiting
+    single=$(ada 1 run --detach --name single --cpus 4 --exclude node4 -- sh -c 'trap "exit 0" TERM; sleep 300 & wait')
+    ranks=$(ada 1 run --detach --name ranks -n 2 -- sleep 300)
+    eventually lists 'ranks:running single:running' on 3 peermon jobs --all
+    mapfile -t waiting < <(for _ in 1 2 3; do ada 1 run --detach --cpus 4 --exclude node4 -- true; done)
+    bob 2 run --cpus 4 --exclude node4 -- true 2>/tmp/bob &
+    eventually lists None:waiting on 2 peermon jobs --user bob
+    eventually lists 'None:waiting None:waiting None:waiting' on 1 peermon jobs --user ada
+    same "$(fields user on 3 peermon jobs --all --state running)" 'ada ada'
+    same "$(detail NAME on 3 peermon jobs "$single")" single
+
+    exits 6 'root on node3' on 4 peermon cancel "$single"
+    exits 6 'another user' bob 3 cancel "$single"
+    exits 0 'you have no' on 3 env HOME=/home/ada XDG_STATE_HOME=/home/ada/.local/state peermon cancel --all
+    exits 0 'cancelled 0 jobs' on 3 peermon cancel --state waiting "$single"
+
+    exits 0 'cancelled 1 job' on 2 peermon cancel "$(fields id bob 2 jobs)"
+    eventually grep 'by an administrator' /tmp/bob
+    exits 0 'cancelled 3 jobs' on 1 peermon cancel "${waiting[@]}"
+    exits 0 'cancelled 2 jobs' on 3 peermon cancel "$single" "$ranks"
+    for id in "$single" "$ranks" "${waiting[@]}"; do
+        exits 143 'by an administrator' ada 1 wait "$id"
+        same "$(fields state ada 1 jobs "$id")" cancelled
+    done
+    log_has 'by an administrator' ada 1 logs "$single"
+    same "$(find /home/ada/.local /home/ada/*.out -user root)" ''
+}
+
+# Jobs with different ssh options need separate logins, as if they were on ten hosts. None ends until all have been signalled.
+slow_jobs_do_not_delay_other_cancellations() {
+    start_group 0
+    separate_homes 3
+    mkdir -m 777 /tmp/jobs
+    local job='trap "touch /tmp/jobs/signalled.$$" TERM; touch /tmp/jobs/ready.$$
+        until set -- /tmp/jobs/signalled.*; [ $# = 10 ]; do sleep 0.5; done'
+    for number in {1..10}; do ada 1 run --detach --grace 300 -o "ConnectionAttempts=$number" -- sh -c "$job"; done
+    eventually sh -c 'set -- /tmp/jobs/ready.*; [ $# = 10 ]'
+
+    same "$(ada 1 cancel --all 2>&1)" 'peermon cancel: cancelled 10 jobs'
+}
