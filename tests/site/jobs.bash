@@ -86,11 +86,7 @@ finish_walk_through() {
 
     step "the next morning"
     review_sweep "$2"
-    # The previous release kept no environment, so Carol pastes the command from the hint.
-    expect 1 as "$2" gpu2 "peermon rerun 'seed*' --failed"
-    printed 'environment was not kept'
-    expect 3 as "$2" gpu2 "${output##*run: }; peermon wait seed6"
-    rerun_failure "$2" 8
+    rerun_failure "$2" 7
     expect 0 as "$1" gpu1 'peermon wait bert; peermon logs bert; script -qec "peermon run --gpu 1 -t -- tty" /dev/null'
     printed finished
     printed /dev/pts

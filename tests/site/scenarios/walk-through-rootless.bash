@@ -18,8 +18,7 @@ step "install and join"
 cargo_install "$ada" /opt/previous
 cargo_install "$bob" /opt/peermon
 cargo_install "$carol" /opt/previous
-# The first `net up` of that release fails on NFS.
-eventually as "$ada" gpu1 "peermon net up 'gpu[1-2]' --share $bob,$carol"
+as "$ada" gpu1 "peermon net up 'gpu[1-2]' --share $bob,$carol"
 as "$bob" gpu1 "peermon net join $ada"
 as "$carol" gpu1 "peermon net join $ada"
 

@@ -15,7 +15,7 @@ has_mib() {
 use_private_etc() {
     mkdir /tmp/etc /tmp/etc.work
     mount -t overlay -o lowerdir=/etc,upperdir=/tmp/etc,workdir=/tmp/etc.work overlay /etc
-    mkdir -p /etc/peermon
+    install -D -m 644 /dev/null /etc/peermon/peermon.toml
 }
 
 jobs_are_killed_first() {

@@ -1,0 +1,78 @@
+# shellcheck shell=bash disable=SC2016,SC2154
+# Real out-of-memory kills beside a desktop program, and the recipes of docs/teaching-lab.md.
+use_system_network
+stay_logged_in
+new_user ada
+new_user bob
+add_job_script "$ada"
+
+# recipe WORD: runs the guide's code block that contains WORD, on gpu2.
+recipe() {
+    local block
+    block=$(awk -v RS='```' "/^sh/ && /$1/" docs/teaching-lab.md | tail -n +2)
+    on gpu2 "${block:?no recipe contains $1}"
+}
+
+submit() { as "$ada" gpu1 "peermon run --detach --exclude gpu1 $*"; }
+
+# ran_out_of_memory ID STATE
+ran_out_of_memory() {
+    ends_as "$ada" "$1" "$2"
+    expect 0 as "$ada" gpu1 "peermon jobs $1; peermon logs $1"
+    printed '^REASON +out of memory'
+    printed '^peermon: out of memory'
+}
+
+# ./fill COUNT starts that many processes of 110 MiB, and ends with the first that ends.
+on fs "install -o $ada /dev/stdin /export/home/$ada/fill" <<'END'
+#!/bin/bash
+exec 3> >(exec sleep 600)
+for _ in $(seq "$1"); do dd if=/dev/zero bs=110M count=1 >&3 & done
+wait -n
+END
+
+step "a job exhausts the memory beside a desktop program"
+as "$bob" gpu2 'systemd-run --user --quiet --unit desktop sh -c "dd if=/dev/zero bs=60M count=1 | sleep 3600"'
+on gpu2 "loginctl enable-linger $bob"
+eventually on gpu2 "grep -x 200 /proc/\$(pgrep -u $bob -x dd)/oom_score_adj"
+ran_out_of_memory "$(submit --memory 100M -- ./fill 10)" failed
+on gpu2 "pgrep -u $bob -x dd"
+expect 0 on gpu2 'dmesg -c | grep "Out of memory: Killed"'
+printed 'oom_score_adj:800'
+not_printed 'oom_score_adj:[^8]'
+
+step "kill -9 is something else"
+ends_as "$ada" "$(submit "-- sh -c 'kill -9 \$\$'")" failed
+not_printed 'out of memory'
+
+step "capping each user's memory"
+at_exit on gpu2 'rm -r /etc/systemd/system/user-.slice.d; systemctl daemon-reload'
+recipe MemoryMax
+ran_out_of_memory "$(submit -- tail /dev/zero)" failed
+on gpu2 "dmesg | grep 'oom_memcg=/user.slice/user-$(on gpu2 "id -u $ada").slice'"
+
+step "keeping desktops awake"
+can_suspend() { on gpu2 'busctl call org.freedesktop.login1 /org/freedesktop/login1 org.freedesktop.login1.Manager CanSuspend'; }
+expect 0 can_suspend
+printed yes
+at_exit on gpu2 'rm -r /etc/systemd/sleep.conf.d'
+recipe AllowSuspend
+expect 0 can_suspend
+printed '"n[ao]"'
+
+step "a minimum nice value"
+at_exit on gpu2 'peermon settings set host.min_job_nice 0'
+recipe min_job_nice
+job=$(submit "-- sh -c 'echo nice=\$(nice); exec ./job'")
+eventually has_started "$ada" "$job"
+
+step "clearing a room"
+expect 6 on gpu1 "peermon cancel $job"
+at_exit on gpu2 'peermon undrain'
+on gpu2 'peermon drain --reason exam'
+expect 0 recipe 'peermon cancel'
+printed 'cancelled 1 job'
+ends_as "$ada" "$job" cancelled
+expect 0 as "$ada" gpu1 "peermon jobs $job; peermon logs $job"
+printed '^REASON .*by an administrator'
+printed '^nice=10'
