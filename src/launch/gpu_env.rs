@@ -13,6 +13,7 @@ use super::ssh::remote_shell::escape_for_printf;
 use crate::cli::demo;
 use crate::facts::{Gpu, GpuRequest, GpuVendor, Gpus};
 use crate::model::HostView;
+use crate::os::process::tool;
 
 /// The variables that select GPUs by their number or UUID on one host.
 pub(crate) const GPU_SELECTOR_VARS: [&str; 7] = [
@@ -141,7 +142,8 @@ impl SelectedGpus {
             return Ok(variables);
         }
         let Some(script) = self.uuid_lookup_script() else { return Ok(self.index_based_env_vars()) };
-        let output = Command::new("/bin/sh").args(["-c", &script]).output()?;
+        let output = tool::run(Command::new("/bin/sh").args(["-c", &script]), tool::DEFAULT_TIMEOUT)
+            .map_err(|error| io::Error::other(format!("cannot run nvidia-smi: {error}")))?;
         if !output.status.success() {
             return Err(io::Error::other(UUIDS_NOT_FOUND_MESSAGE));
         }

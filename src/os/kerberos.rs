@@ -1,9 +1,11 @@
 //! Reads, exports and renews Kerberos tickets with the programs of MIT Kerberos.
 
-use std::io::{self, Read};
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
 use std::path::Path;
-use std::process::{Command, Stdio};
-use std::sync::LazyLock;
+use std::process::Command;
+use std::sync::{LazyLock, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 use std::{env, fs};
 
 use jiff::Timestamp;
@@ -11,14 +13,37 @@ use serde::{Deserialize, Serialize};
 
 use super::clock;
 use super::fs::atomic_file;
-use super::process::privileges;
+use super::process::{privileges, tool};
 
 /// Names the credential cache.
 pub const CACHE_VAR: &str = "KRB5CCNAME";
 
 /// Decided once, so that a process without a ticket runs `klist` at most once.
-static HAS_DEFAULT_CACHE: LazyLock<bool> =
-    LazyLock::new(|| may_have_default_cache() && run("klist", &[]).is_ok_and(|listing| listing.contains(" krbtgt/")));
+static HAS_DEFAULT_CACHE: LazyLock<bool> = LazyLock::new(has_default_cache);
+
+/// `klist` and `kvno` only read a cache, but the server of a KCM cache may have to start first.
+const CACHE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// `kinit` tries each KDC several times.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// When `klist` last timed out, by its arguments. A command looks at its ticket several times, but should wait only once.
+static LISTING_TIMEOUTS: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
+const PAUSE_AFTER_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Parts of the errors with which `klist` reports that there is no cache, as opposed to one that it cannot read.
+const NO_CACHE_ERRORS: &[&str] = &[
+    "No credentials cache",
+    "No ticket file",
+    "No such file",
+    "not found",
+    "does not exist",
+    "Key has been revoked",
+    "Key has expired",
+    "/dev/null",
+];
+
+const INSTALL_HINT: &str = "install MIT Kerberos (krb5-user or krb5-workstation)";
 
 /// A ticket-granting ticket, without its key. Times are Unix seconds.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -36,11 +61,7 @@ pub struct KerberosTicket {
 impl KerberosTicket {
     /// The ticket that this process would use, which may have expired. Fails if it seems to have one that cannot be read.
     pub fn try_current() -> io::Result<Option<Self>> {
-        if env::var_os(CACHE_VAR).is_some() || *HAS_DEFAULT_CACHE {
-            parse_listing(&run("klist", &[])?)
-        } else {
-            Ok(None)
-        }
+        if env::var_os(CACHE_VAR).is_some() || *HAS_DEFAULT_CACHE { parse_listing(&list(&[])?) } else { Ok(None) }
     }
 
     pub fn current() -> Option<Self> {
@@ -48,7 +69,7 @@ impl KerberosTicket {
     }
 
     pub fn in_cache(cache: &str) -> Option<Self> {
-        parse_listing(&run("klist", &["-c", cache]).ok()?).ok()?
+        parse_listing(&list(&["-c", cache]).ok()?).ok()?
     }
 
     pub fn is_valid(&self) -> bool {
@@ -57,19 +78,22 @@ impl KerberosTicket {
 
     /// Writes the ticket to a new file cache.
     pub fn export(&self, path: &Path) -> io::Result<Self> {
-        let (cache, mut messages) = (file_cache(path), String::new());
-        if let Some(file) = self.cache.strip_prefix("FILE:").or_else(|| self.cache.strip_prefix("DIR::")) {
+        let cache = file_cache(path);
+        let cause = if let Some(file) = self.cache.strip_prefix("FILE:").or_else(|| self.cache.strip_prefix("DIR::")) {
             atomic_file::write_unsynced(path, fs::read(file)?)?;
+            "the copy is unreadable".to_owned()
         } else {
-            messages = run("kvno", &["-q", "-c", &self.cache, "--cached-only", "--out-cache", &cache, &self.service])?;
-        }
-        let cause = messages.lines().next().unwrap_or("the copy is unreadable");
+            let arguments = ["-q", "-c", &self.cache, "--cached-only", "--out-cache", &cache, &self.service];
+            let messages = run("kvno", &arguments, CACHE_TIMEOUT)?;
+            let message = messages.lines().next().unwrap_or("kvno failed");
+            format!("{message}; before MIT Kerberos 1.19, {CACHE_VAR} must name a FILE cache")
+        };
         Self::in_cache(&cache).ok_or_else(|| io::Error::other(format!("cannot copy the cache {}: {cause}", self.cache)))
     }
 
     /// Asks the KDC to renew the ticket in its cache. The result is the same ticket if the KDC refuses or does not answer.
     pub fn renew(&self) -> io::Result<Self> {
-        let messages = run("kinit", &["-R", "-c", &self.cache])?;
+        let messages = run("kinit", &["-R", "-c", &self.cache], RENEWAL_TIMEOUT)?;
         Self::in_cache(&self.cache).ok_or_else(|| io::Error::other(messages))
     }
 }
@@ -80,44 +104,75 @@ pub fn file_cache(path: &Path) -> String {
 
 /// Says what has become of this process's ticket, if it had one and can no longer use it.
 pub fn describe_unusable_ticket() -> Option<&'static str> {
-    match KerberosTicket::try_current().ok()? {
-        Some(ticket) => (!ticket.is_valid()).then_some("your Kerberos ticket has expired"),
-        None => env::var_os(CACHE_VAR).map(|_| "your Kerberos ticket is gone"),
+    match KerberosTicket::try_current() {
+        Ok(Some(ticket)) => (!ticket.is_valid()).then_some("your Kerberos ticket has expired"),
+        Ok(None) => env::var_os(CACHE_VAR).map(|_| "your Kerberos ticket is gone"),
+        Err(error) => (error.kind() == ErrorKind::InvalidData).then_some("your Kerberos ticket is unreadable"),
     }
 }
 
-/// Spares hosts that do not use Kerberos from running `klist`.
-fn may_have_default_cache() -> bool {
+/// Hosts that do not use Kerberos run no `klist`.
+fn has_default_cache() -> bool {
+    let has_file = Path::new(&format!("/tmp/krb5cc_{}", privileges::current_uid())).exists();
     let may_set_cache = |config: String| config.contains("default_ccache_name") || config.contains("include");
-    Path::new(&format!("/tmp/krb5cc_{}", privileges::current_uid())).exists()
-        || env::var_os("KRB5_CONFIG").is_some()
-        || fs::read_to_string("/etc/krb5.conf").is_ok_and(may_set_cache)
+    let is_configured =
+        env::var_os("KRB5_CONFIG").is_some() || fs::read_to_string("/etc/krb5.conf").is_ok_and(may_set_cache);
+    if !has_file && !is_configured {
+        return false;
+    }
+
+    match list(&[]) {
+        // A cache whose type is unknown to klist may hold a ticket too.
+        Ok(listing) => has_file || listing.contains(" krbtgt/") || listing.contains("cache type"),
+        Err(error) => has_file || error.kind() == ErrorKind::TimedOut,
+    }
+}
+
+fn list(arguments: &[&str]) -> io::Result<String> {
+    let key = arguments.concat();
+    let mut timeouts = LISTING_TIMEOUTS.lock().unwrap_or_else(PoisonError::into_inner);
+    if timeouts.get(&key).is_some_and(|time| time.elapsed() < PAUSE_AFTER_TIMEOUT) {
+        return Err(run_error("klist", &tool::timeout_error(CACHE_TIMEOUT)));
+    }
+
+    let result = run("klist", arguments, CACHE_TIMEOUT);
+    if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::TimedOut) {
+        timeouts.insert(key, Instant::now());
+    }
+    result
 }
 
 /// Returns all that the program prints. Its status is not available in a supervisor, where another thread reaps all children.
-fn run(program: &str, arguments: &[&str]) -> io::Result<String> {
+fn run(program: &str, arguments: &[&str], timeout: Duration) -> io::Result<String> {
     // Conda puts its own build first in the PATH, and that may not support the system's caches.
     let system_program = Path::new("/usr/bin").join(program);
-    let (mut reader, writer) = io::pipe()?;
-    let mut child = Command::new(if system_program.exists() { &system_program } else { Path::new(program) })
-        .args(arguments)
-        .envs([("LC_ALL", "C"), ("TZ", "UTC0")])
-        .env_remove("KRB5_TRACE")
-        .stdin(Stdio::null())
-        .stdout(writer.try_clone()?)
-        .stderr(writer)
-        .spawn()
-        .map_err(|error| io::Error::other(format!("cannot run {program}: {error}")))?;
-    let mut output = Vec::new();
-    reader.read_to_end(&mut output)?;
-    let _ = child.wait();
-    Ok(String::from_utf8_lossy(&output).into_owned())
+    let mut command = Command::new(if system_program.exists() { &system_program } else { Path::new(program) });
+    command.args(arguments).envs([("LC_ALL", "C"), ("TZ", "UTC0")]).env_remove("KRB5_TRACE");
+    tool::run_ignoring_status(&mut command, timeout).map_err(|error| run_error(program, &error))
+}
+
+fn run_error(program: &str, error: &io::Error) -> io::Error {
+    let message = match error.kind() {
+        ErrorKind::NotFound => format!("{program} was not found; {INSTALL_HINT}"),
+        ErrorKind::TimedOut => format!("{program} {error}"),
+        _ => format!("cannot run {program}: {error}"),
+    };
+    io::Error::new(error.kind(), message)
 }
 
 fn parse_listing(listing: &str) -> io::Result<Option<KerberosTicket>> {
-    match find_ticket(listing) {
-        None if listing.contains(" krbtgt/") => Err(io::Error::other("only the klist of MIT Kerberos is supported")),
-        ticket => Ok(ticket),
+    if let Some(ticket) = find_ticket(listing) {
+        return Ok(Some(ticket));
+    }
+    if listing.contains(" krbtgt/") {
+        return Err(io::Error::other(format!("klist has an unsupported format, such as Heimdal's; {INSTALL_HINT}")));
+    }
+
+    match listing.lines().find_map(|line| line.split_once("klist: ")) {
+        Some((_, cause)) if !NO_CACHE_ERRORS.iter().any(|text| cause.contains(text)) => {
+            Err(io::Error::new(ErrorKind::InvalidData, format!("klist cannot read the cache ({cause})")))
+        }
+        _ => Ok(None),
     }
 }
 
@@ -156,7 +211,7 @@ mod tests {
 
     #[test]
     fn unknown_format_differs_from_no_ticket() {
-        assert_eq!(parse_listing("klist: no cache\n").unwrap(), None);
+        assert_eq!(parse_listing("klist: No credentials cache found\n").unwrap(), None);
         assert!(parse_listing(&LISTING.replace("01/01/70", "Jan 1")).is_err());
     }
 }

@@ -8,12 +8,14 @@ use std::process::Command;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::ssh::command::{LoginSettings, passthrough_args};
 use crate::launch::ssh::options::SshOptions;
+use crate::os::process::tool;
 
 /// Fails if ssh rejects `-o`, `-F` or `-L`. With `-G` it makes no connection.
 pub(crate) fn check_options(login: &LoginSettings, forwards: &[OsString]) -> Result<(), Failure> {
     let options = passthrough_args(&SshOptions { local_forwards: forwards.to_vec(), ..login.options.clone() });
     let rejection = |options: &[OsString]| {
-        let output = Command::new(&login.program).arg("-G").args(options).args(["--", "127.0.0.1"]).output();
+        let mut ssh = Command::new(&login.program);
+        let output = tool::run(ssh.arg("-G").args(options).args(["--", "127.0.0.1"]), tool::DEFAULT_TIMEOUT);
         output.ok().filter(|output| !output.status.success())
     };
     // A program that fails without the options too may not be OpenSSH.

@@ -6,6 +6,8 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use crate::os::process::tool;
+
 /// The default ssh port.
 pub(crate) const SSH_PORT: u16 = 22;
 
@@ -83,8 +85,7 @@ impl EffectiveConfig {
 
     /// Like [`EffectiveConfig::from_command`], with a standard input.
     pub fn from_command_with_input(command: &mut Command, input: Stdio) -> Self {
-        let result = command.stdin(input).stderr(Stdio::null()).output();
-        match result {
+        match tool::run_with_input(command, input, tool::DEFAULT_TIMEOUT) {
             Ok(output) if output.status.success() => Self::parse(&String::from_utf8_lossy(&output.stdout)),
             // The real ssh invocation will report the error.
             Ok(_) | Err(_) => Self { skip_probe_reason: Some("ssh -G failed".to_owned()), ..Self::parse("") },

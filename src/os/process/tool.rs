@@ -1,46 +1,119 @@
 //! Runs a local program with a timeout and captures its output.
 
-use std::io::Read;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
+use std::os::fd::{AsFd, OwnedFd};
+use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crossbeam::channel;
+use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
-/// The limit on captured output.
-const OUTPUT_BYTES_MAX: u64 = 1 << 20;
+/// For a program that normally ends at once, but may have to wait for a busy host or file server.
+pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The polling interval for a program's exit after it closes stdout. It has usually exited by then.
-const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// The limit on each captured stream.
+const OUTPUT_BYTES_MAX: usize = 1 << 20;
+
+/// The polling interval for a program's exit after it closes stdout. It starts short, because the exit usually follows at once.
+const EXIT_POLL_INTERVAL_MIN: Duration = Duration::from_micros(50);
+const EXIT_POLL_INTERVAL_MAX: Duration = Duration::from_millis(2);
+
+/// How long to wait for a killed program. One that is blocked in the kernel may never exit.
+const KILL_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The stdout of `program` with these arguments. `None` if it is missing, fails, or does not exit within `timeout`.
 #[must_use]
 pub fn capture_output(program: &str, args: &[&str], timeout: Duration) -> Option<String> {
-    let mut command = Command::new(program);
-    command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
-    let deadline = Instant::now() + timeout;
-    let mut child = command.spawn().ok()?;
-    let mut stdout = child.stdout.take()?;
-    let (sender, receiver) = channel::unbounded();
-    thread::spawn(move || {
-        let mut bytes = Vec::new();
-        let _ = stdout.by_ref().take(OUTPUT_BYTES_MAX).read_to_end(&mut bytes);
-        let _ = sender.send(bytes);
-    });
-    let output = receiver.recv_timeout(timeout).ok();
-    // It may close stdout without exiting.
-    let exit_status = output.is_some().then(|| wait_for_exit_until(&mut child, deadline)).flatten();
-    if exit_status.is_none() {
-        let _ = child.kill();
-        // Do not wait for it: a process that is blocked in the kernel may never exit.
-        let _ = child.try_wait();
+    let output = run_with_input(Command::new(program).args(args), Stdio::null(), timeout).ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Like [`Command::output`], but kills the program after `timeout` and then fails with [`ErrorKind::TimedOut`].
+pub fn run(command: &mut Command, timeout: Duration) -> io::Result<Output> {
+    capture(command.stdin(Stdio::null()).stderr(Stdio::piped()), timeout)?.into_output()
+}
+
+/// Like [`run`], with a standard input. Discards stderr, which a background process could keep open.
+pub fn run_with_input(command: &mut Command, input: Stdio, timeout: Duration) -> io::Result<Output> {
+    capture(command.stdin(input).stderr(Stdio::null()), timeout)?.into_output()
+}
+
+/// Returns stdout followed by stderr. Unlike [`run`], it works while another thread reaps all children.
+pub fn run_ignoring_status(command: &mut Command, timeout: Duration) -> io::Result<String> {
+    let captured = capture(command.stdin(Stdio::null()).stderr(Stdio::piped()), timeout)?;
+    Ok(String::from_utf8_lossy(&captured.streams.concat()).into_owned())
+}
+
+/// A program that has ended.
+struct Captured {
+    /// stdout and stderr.
+    streams: [Vec<u8>; 2],
+    status: io::Result<ExitStatus>,
+}
+
+impl Captured {
+    fn into_output(self) -> io::Result<Output> {
+        let [stdout, stderr] = self.streams;
+        Ok(Output { status: self.status?, stdout, stderr })
     }
-    let bytes = output.filter(|_| exit_status.is_some_and(|status| status.success()))?;
-    Some(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+fn capture(command: &mut Command, timeout: Duration) -> io::Result<Captured> {
+    let mut child = command.stdout(Stdio::piped()).spawn()?;
+    let deadline = Instant::now() + timeout;
+
+    let streams = read_streams(&mut child, deadline);
+    if matches!(streams, Ok(Some(_))) {
+        // It may close its streams without exiting.
+        wait_for_exit_until(&mut child, deadline);
+    }
+
+    let status = child.try_wait().transpose();
+    if status.is_none() && child.kill().is_ok() {
+        wait_for_exit_until(&mut child, Instant::now() + KILL_TIMEOUT);
+    }
+    match (streams?, status) {
+        (Some(streams), Some(status)) => Ok(Captured { streams, status }),
+        _ => Err(timeout_error(timeout)),
+    }
+}
+
+pub(crate) fn timeout_error(timeout: Duration) -> io::Error {
+    io::Error::new(ErrorKind::TimedOut, format!("timed out after {} s", timeout.as_secs()))
+}
+
+/// Reads stdout and stderr to their ends. Returns `None` at the deadline.
+fn read_streams(child: &mut Child, deadline: Instant) -> io::Result<Option<[Vec<u8>; 2]>> {
+    let pipes = [child.stdout.take().map(OwnedFd::from), child.stderr.take().map(OwnedFd::from)];
+    let mut streams = [Vec::new(), Vec::new()];
+    let mut open: Vec<(File, &mut Vec<u8>)> =
+        pipes.into_iter().zip(&mut streams).filter_map(|(pipe, bytes)| Some((pipe?.into(), bytes))).collect();
+
+    while !open.is_empty() {
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let mut fds: Vec<_> = open.iter().map(|(pipe, _)| PollFd::new(pipe.as_fd(), PollFlags::POLLIN)).collect();
+        match poll(&mut fds, PollTimeout::try_from(remaining).unwrap_or(PollTimeout::MAX)) {
+            Err(Errno::EINTR) => continue,
+            result => result?,
+        };
+        let Some(ready) = fds.iter().position(|fd| fd.any() == Some(true)) else { return Ok(None) };
+
+        let (pipe, bytes) = &mut open[ready];
+        let mut buffer = [0; 8192];
+        let length = pipe.read(&mut buffer)?;
+        bytes.extend_from_slice(&buffer[..length]);
+        if length == 0 || bytes.len() >= OUTPUT_BYTES_MAX {
+            open.remove(ready);
+        }
+    }
+    Ok(Some(streams))
 }
 
 /// The exit status, if it exits in time.
 pub(crate) fn wait_for_exit_until(child: &mut Child, deadline: Instant) -> Option<ExitStatus> {
+    let mut interval = EXIT_POLL_INTERVAL_MIN;
     loop {
         if let Some(status) = child.try_wait().ok()? {
             return Some(status);
@@ -48,7 +121,8 @@ pub(crate) fn wait_for_exit_until(child: &mut Child, deadline: Instant) -> Optio
         if Instant::now() >= deadline {
             return None;
         }
-        thread::sleep(EXIT_POLL_INTERVAL);
+        thread::sleep(interval);
+        interval = (interval * 2).min(EXIT_POLL_INTERVAL_MAX);
     }
 }
 

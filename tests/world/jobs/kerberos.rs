@@ -128,6 +128,7 @@ is_quiet --time 6h
 on 2 mount --bind /bin/false /usr/bin/kvno
 KRB5CCNAME=KEYRING:session:login exits 0 'cannot copy the cache KEYRING' on 2 as_ada keyctl session - sh -ec \
     'echo secret | kinit -r 7d; /mnt/peermon run --detach --gpu 1 -- true'
+grep -q 'MIT Kerberos 1.19' $LAB_DIR/stderr.log
 on 2 mount -t proc proc /dev/shm
 exits 0 'not a tmpfs' submit --gpu 1 -- true
 "#);
@@ -217,4 +218,9 @@ test ! -e /tmp/klist_ran
 KRB5CCNAME=/tmp/cache submit -- true
 test -e /tmp/klist_ran
 "#);
+}
+
+#[test]
+fn unusable_klist_is_reported() {
+    run(include_str!("unusable_klist.bash"));
 }

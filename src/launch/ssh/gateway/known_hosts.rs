@@ -2,9 +2,10 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::{fmt, fs};
+use std::{fmt, fs, io};
 
 use crate::cli::exit::{Exit, Failure};
+use crate::os::process::tool;
 
 /// What a line says about its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,7 +37,11 @@ impl KnownHostsEntry {
 
 /// The entries of `file` that apply to `name`.
 pub(super) fn find_entries_for_host(file: &Path, name: &str) -> Result<Vec<KnownHostsEntry>, Failure> {
-    let output = Command::new("ssh-keygen").args(["-F", name, "-f"]).arg(file).output().map_err(|error| {
+    let output = tool::run(Command::new("ssh-keygen").args(["-F", name, "-f"]).arg(file), tool::DEFAULT_TIMEOUT);
+    let output = output.map_err(|error| {
+        if error.kind() == io::ErrorKind::TimedOut {
+            return read_failure(file, error);
+        }
         Failure::new(Exit::Failed, format_args!("cannot run ssh-keygen ({error})"), "install openssh-client")
     })?;
     // Status 1 means that nothing matched.
