@@ -8,7 +8,7 @@ PATH=$PATH:/usr/sbin:/sbin
 # COMMAND:PACKAGE for each program that a test runs.
 readonly TOOLS="ip:iproute2 nft:nftables unshare:util-linux nsenter:util-linux setpriv:util-linux script:bsdutils
     hostname:hostname mount:mount dash:dash shellcheck:shellcheck strace:strace rsync:rsync
-    ssh:openssh-client scp:openssh-client sshd:openssh-server
+    ssh:openssh-client scp:openssh-client sshd:openssh-server dropbear:dropbear-bin
     mpirun:openmpi-bin mpiexec.hydra:mpich nodeset:clustershell scontrol:slurm-client parallel:parallel tcsh:tcsh fish:fish zsh:zsh tmux:tmux
     named:bind9 rndc:bind9 tsig-keygen:bind9 knotd:knot pdns_server:pdns-backend-sqlite3 dig:bind9-dnsutils nsupdate:bind9-dnsutils
     cc:gcc python3:python3 systemd-analyze:systemd systemd-nspawn:systemd-container dbus-daemon:dbus lintian:lintian rpmbuild:rpm

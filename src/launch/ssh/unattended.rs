@@ -18,6 +18,7 @@ use super::command::SshCommand;
 use super::deadline::{self, SshOutput, SshRunError};
 use crate::os::entropy;
 use crate::os::fs::atomic_file;
+use crate::os::process::tool;
 
 /// Bounds a login that hangs after it has connected, for example on a home directory.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,13 +38,16 @@ const UNATTENDED_SSH_OPTIONS: [(&str, &str); 9] = [
 
 pub(crate) const AGENT_VAR: &str = "SSH_AUTH_SOCK";
 
+/// The starts of the process names of OpenSSH, Dropbear and Tailscale SSH.
+const SSH_SERVERS: [&str; 3] = ["sshd", "dropbear", "tailscaled"];
+
 /// The state of the agent in `SSH_AUTH_SOCK`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SshAgentState {
     Absent,
     NotListening,
     Local,
-    /// sshd relays it, so it ends with this login.
+    /// An ssh server relays it, so it ends with this login.
     Forwarded,
 }
 
@@ -56,17 +60,30 @@ impl SshAgentState {
     pub fn detect() -> Self {
         let Some(path) = env::var_os(AGENT_VAR).filter(|path| !path.is_empty()) else { return Self::Absent };
         let Ok(socket) = UnixStream::connect(path) else { return Self::NotListening };
+        if has_relay_address(&socket) {
+            return Self::Forwarded;
+        }
+
         let listener = getsockopt(&socket, sockopt::PeerCredentials).ok();
         // ssh-agent listens and then forks, and its parent exits. An sshd lives for as long as its socket.
         if listener.is_some_and(|listener| kill(Pid::from_raw(listener.pid()), None) == Err(Errno::ESRCH)) {
             return Self::Local;
         }
         let name = listener.and_then(|listener| fs::read_to_string(format!("/proc/{}/comm", listener.pid())).ok());
-        // /proc may hide the listener.
-        let is_forwarded =
-            name.map_or_else(|| env::var_os("SSH_CONNECTION").is_some(), |name| name.starts_with("sshd"));
+        let is_forwarded = match name {
+            Some(name) => SSH_SERVERS.iter().any(|server| name.starts_with(server)),
+            // /proc may hide the listener.
+            None => env::var_os("SSH_CONNECTION").is_some(),
+        };
         if is_forwarded { Self::Forwarded } else { Self::Local }
     }
+}
+
+/// Servers that are built on gliderlabs/ssh, such as Tailscale's, are recognised by the path that they bind.
+fn has_relay_address(socket: &UnixStream) -> bool {
+    let Ok(address) = socket.peer_addr() else { return false };
+    let directory = address.as_pathname().and_then(Path::parent).and_then(Path::file_name);
+    directory.is_some_and(|name| name.as_encoded_bytes().starts_with(b"auth-agent"))
 }
 
 /// Runs `true` on the host. Returns what ssh printed if that fails, and `None` if it succeeds.
@@ -135,7 +152,7 @@ impl HostKey {
 }
 
 fn fingerprint(known_hosts: &Path) -> io::Result<String> {
-    let output = Command::new("ssh-keygen").arg("-lf").arg(known_hosts).output();
+    let output = tool::run(Command::new("ssh-keygen").arg("-lf").arg(known_hosts), tool::DEFAULT_TIMEOUT);
     let output = output.map_err(|error| io::Error::other(format!("cannot run ssh-keygen: {error}")))?;
     match String::from_utf8_lossy(&output.stdout).split_whitespace().collect::<Vec<_>>()[..] {
         [_bits, hash, .., kind] => Ok(format!("{} {hash}", kind.trim_matches(['(', ')']))),

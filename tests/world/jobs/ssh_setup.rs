@@ -1,6 +1,7 @@
 //! `peermon ssh-config prepare`.
 
 use super::lab::run;
+use crate::skip;
 
 #[test]
 fn ssh_host_keys_are_saved_only_after_confirmation() {
@@ -44,6 +45,13 @@ for text in 'node4: its host key has changed' 'node5: .*Permission denied' 'ssh-
 done
 cmp before ~/.ssh/known_hosts
 "#);
+}
+
+#[test]
+fn agents_of_other_servers_are_forwarded() {
+    if !skip::unless_installed(&["/usr/sbin/dropbear"]) {
+        run(include_str!("other_ssh_servers.bash"));
+    }
 }
 
 #[test]
