@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::LazyLock;
 use std::time::Duration;
 use std::{env, fs};
@@ -24,8 +24,7 @@ static SCOPE_OPTIONS: LazyLock<Option<&[&str]>> = LazyLock::new(|| {
     [&["--property=OOMPolicy=continue"][..], &[]].into_iter().find(|options| {
         let mut trial = Command::new("systemd-run");
         add_scope_args(&mut trial, options).args(["/bin/sh", "-c", ":"]);
-        trial.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        trial.status().is_ok_and(|status| status.success())
+        tool::run(&mut trial, tool::DEFAULT_TIMEOUT).is_ok_and(|output| output.status.success())
     })
 });
 
@@ -110,7 +109,12 @@ pub fn desktop_logout_warning(other_pid: Option<i32>) -> Option<&'static str> {
         (is_on_desktop && is_first("peermon-scope-checked") && SCOPE_OPTIONS.is_none())
             .then_some("'systemd-run --user --scope' fails here, so submit from an ssh login")
     } else {
-        is_first("peermon-linger-warned").then_some("to prevent that, run 'loginctl enable-linger'")
+        let remedy = if read_cgroup("self").contains("/tmux-spawn-") {
+            "a detached tmux delays that at most until it exits; to prevent it, run 'loginctl enable-linger'"
+        } else {
+            "to prevent that, run 'loginctl enable-linger'"
+        };
+        is_first("peermon-linger-warned").then_some(remedy)
     }
 }
 
@@ -128,7 +132,8 @@ fn read_cgroup(process: &str) -> String {
     fs::read_to_string(format!("/proc/{process}/cgroup")).unwrap_or_default()
 }
 
-/// Desktops run their terminals there. With cgroup v1, a login's other hierarchies can name the manager too.
+/// Desktops run their terminals there, and a tmux that is built for systemd its panes.
+/// With cgroup v1, a login's other hierarchies can name the manager too.
 fn is_under_user_manager(cgroup: &str) -> bool {
     !is_in_login_session(cgroup)
         && cgroup.split(['/', '\n']).any(|part| part.starts_with("user@") && part.ends_with(".service"))

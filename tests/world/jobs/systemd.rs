@@ -27,6 +27,10 @@ submit_on_desktop
 same "$(grep -c "when you log out.*'loginctl enable-linger'" warnings)" 1
 grep -q 'OOMPolicy=continue -- .* hold runner' /tmp/scopes
 
+sed -i s/terminal/tmux-spawn-1/ /tmp/terminal_cgroup
+submit_on_desktop
+same "$(grep -c "detached tmux.*'loginctl enable-linger'" warnings)" 1
+
 touch /var/lib/systemd/linger/ada
 # An older systemd rejects the property.
 sed -i '1a case $* in *OOMPolicy*) exit 1; esac' /tmp/bin/systemd-run
