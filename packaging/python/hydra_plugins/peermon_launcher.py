@@ -1,45 +1,49 @@
 """``hydra/launcher=peermon`` runs each configuration of a sweep as a detached peermon job.
 
-Every Hydra application imports this module, so it imports submitit only when a sweep uses it.
+Every Hydra application imports this module, so it imports submitit, and the names that Hydra 1.0 lacks, only when a sweep
+uses them.
 """
 
 from __future__ import annotations
 
 import logging
-import os
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
+import hydra
 from hydra.core.config_store import ConfigStore
 from hydra.core.singleton import Singleton
-from hydra.core.utils import JobReturn, JobStatus, configure_log, filter_overrides, run_job, setup_globals
+from hydra.core.utils import JobReturn, configure_log, filter_overrides, run_job, setup_globals
 from hydra.plugins.launcher import Launcher
-from hydra.types import HydraContext, TaskFunction
 from omegaconf import DictConfig, open_dict
+
+if TYPE_CHECKING:
+    from hydra.types import HydraContext, TaskFunction
 
 logger = logging.getLogger(__name__)
 
-ConfigStore.instance().store(
-    group="hydra/launcher",
-    name="peermon",
-    provider="peermonlib",
-    node={
-        "_target_": f"{__name__}.PeermonLauncher",
-        "submitit_folder": "${hydra.sweep.dir}/.submitit/%j",
-        "name": "${hydra.job.name}",
-        "gpus_per_node": 1,
-        "cpus_per_task": None,
-        "mem_gb": None,
-        "timeout_min": None,
-        "nodes": 1,
-        "tasks_per_node": 1,
-        "stderr_to_stdout": True,
-        "gpu": None,
-        "where": None,
-        "options": [],
-    },
-)
+if tuple(map(int, hydra.__version__.split(".")[:2])) >= (1, 3):
+    ConfigStore.instance().store(
+        group="hydra/launcher",
+        name="peermon",
+        provider="peermonlib",
+        node={
+            "_target_": f"{__name__}.PeermonLauncher",
+            "submitit_folder": "${hydra.sweep.dir}/.submitit/%j",
+            "name": None,
+            "gpus_per_node": 1,
+            "cpus_per_task": None,
+            "mem_gb": None,
+            "timeout_min": None,
+            "nodes": 1,
+            "tasks_per_node": 1,
+            "stderr_to_stdout": True,
+            "gpu": None,
+            "where": None,
+            "options": [],
+        },
+    )
 
 
 class PeermonLauncher(Launcher):
@@ -62,9 +66,14 @@ class PeermonLauncher(Launcher):
         executor.update_parameters(**self._parameters)
         Path(self._config.hydra.sweep.dir).mkdir(parents=True, exist_ok=True)
         logger.info("Submitting to peermon; output is in %s", self._config.hydra.sweep.dir)
+
+        shared = _shared_overrides(job_overrides)
         jobs = []
         try:
             for number, overrides in enumerate(job_overrides, initial_job_idx):
+                if not self._parameters.get("name"):
+                    distinct = [override for override in filter_overrides(overrides) if override not in shared]
+                    executor.update_parameters(name=" ".join([self._config.hydra.job.name, *distinct]))
                 jobs.append(executor.submit(self._run, number, list(overrides), Singleton.get_state()))
                 logger.info("\t#%d is job %s: %s", number, jobs[-1].job_id, " ".join(filter_overrides(overrides)))
             return [_wait(job, overrides) for job, overrides in zip(jobs, job_overrides)]
@@ -76,11 +85,13 @@ class PeermonLauncher(Launcher):
 
     def _run(self, number: int, overrides: list[str], singletons: Any) -> JobReturn:
         """Runs on the job's host."""
+        from peermonlib.submitit import PeermonJobEnvironment
+
         Singleton.set_state(singletons)
         setup_globals()
         config = self._context.config_loader.load_sweep_config(self._config, overrides)
         with open_dict(config):
-            config.hydra.job.id = os.environ["PEERMON_JOB_ID"]
+            config.hydra.job.id = PeermonJobEnvironment().job_id
             config.hydra.job.num = number
         result = run_job(self._task, config, "hydra.sweep.dir", "hydra.sweep.subdir", self._context)
         # Raises the task's exception here, where it has a traceback and makes the job fail.
@@ -88,8 +99,17 @@ class PeermonLauncher(Launcher):
         return result
 
 
+def _shared_overrides(job_overrides: Sequence[Sequence[str]]) -> set[str]:
+    """The overrides that do not tell several runs apart."""
+    if len(job_overrides) < 2:
+        return set()
+    return set(job_overrides[0]).intersection(*job_overrides[1:])
+
+
 def _wait(job: Any, overrides: Sequence[str]) -> JobReturn:
     """Returns a failure as a value, so that the sweeper gets the results of the other runs too."""
+    from hydra.core.utils import JobStatus
+
     error = job.exception()
     if error is None:
         return job.result()

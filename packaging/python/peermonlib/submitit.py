@@ -9,6 +9,7 @@ The hosts need the folder, the current directory and this Python environment at 
 
 from __future__ import annotations
 
+import functools
 import json
 import math
 import os
@@ -17,7 +18,7 @@ import sys
 import time
 import uuid
 import warnings
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from subprocess import CompletedProcess
 from typing import Any, ClassVar
@@ -50,6 +51,27 @@ _AMOUNTS = {"timeout_min", "mem_gb", "cpus_per_task", "gpus_per_node"}
 _TASK_COUNTS = {"nodes", "tasks_per_node"}
 _COMMON_PARAMETERS = _AMOUNTS | _TASK_COUNTS | {"name", "stderr_to_stdout"}
 
+#: The limit of ``peermon run --name``.
+_NAME_BYTES_MAX = 48
+
+#: Inside a job, the id of its first attempt.
+_FIRST_ID_VARIABLE = "SUBMITIT_PEERMON_FIRST_ID"
+
+
+def _function_name(function: object) -> str:
+    while isinstance(function, functools.partial):
+        function = function.func
+    return getattr(function, "__name__", type(function).__name__)
+
+
+def _fit_name(name: str) -> str:
+    """Omits the middle of a long name, because the names of a sweep usually differ at the end."""
+    encoded = "".join(char if char.isprintable() else " " for char in name).strip().encode()
+    if len(encoded) > _NAME_BYTES_MAX:
+        kept = (_NAME_BYTES_MAX - len("...")) // 2
+        encoded = encoded[:kept] + b"..." + encoded[-kept:]
+    return encoded.decode(errors="ignore")
+
 
 def _peermon(*arguments: str) -> CompletedProcess[str]:
     library = PeermonLib()
@@ -60,7 +82,7 @@ def _peermon(*arguments: str) -> CompletedProcess[str]:
 
 def _cancel(jobs: Sequence[core.Job], check: bool) -> None:
     """Uses one command, so that no waiting job starts in the place of a cancelled one."""
-    result = _peermon("cancel", *(job.job_id for job in jobs))
+    result = _peermon("cancel", *(job.get_info("cache").get("id", job.job_id) for job in jobs))
     if result.returncode and check:
         raise PeermonError(result.stderr, exit_code=result.returncode)
     if result.returncode:
@@ -82,6 +104,13 @@ class _Watcher(core.InfoWatcher):
             self._info_dict[job["id"]] = job
             if job["state"] == "stalled" and job["id"] in self._registered:
                 warnings.warn(f"peermon job {job['id']} is stalled: {job['reason']}", stacklevel=1)
+
+    def get_info(self, job_id: str, mode: str = "standard") -> dict[str, Any]:
+        """Describes the job's latest attempt."""
+        info = super().get_info(job_id, mode)
+        while info.get("rerun_as") in self._info_dict:
+            info = self._info_dict[info["rerun_as"]]
+        return info
 
     def get_state(self, job_id: str, mode: str = "standard") -> str:
         return _STATES.get(self.get_info(job_id, mode).get("state", ""), "UNKNOWN")
@@ -114,6 +143,10 @@ class PeermonJobEnvironment(job_environment.JobEnvironment):
     num_tasks = num_nodes = 1
     node = global_rank = local_rank = 0
 
+    @property
+    def job_id(self) -> str:
+        return os.environ.get(_FIRST_ID_VARIABLE) or super().job_id
+
     def _handle_signals(self, paths: utils.JobPaths, submission: utils.DelayedSubmission) -> None:
         """Keeps the default handlers. submitit would ignore TERM, with which peermon stops a job."""
 
@@ -135,6 +168,7 @@ class PeermonExecutor(core.PicklingExecutor):
             raise ValueError("peermon has no job arrays; use %j instead of %a in the folder")
         super().__init__(folder, max_num_timeout=0)
         self._throttling = 0
+        self._default_names: Iterator[str] = iter([])
 
     @classmethod
     def affinity(cls) -> int:
@@ -167,6 +201,7 @@ class PeermonExecutor(core.PicklingExecutor):
     def _internal_process_submissions(self, delayed_submissions: list[utils.DelayedSubmission]) -> list[core.Job]:
         if any(hasattr(submission.function, "checkpoint") for submission in delayed_submissions):
             warnings.warn("peermon neither calls checkpoint() nor requeues a job at its time limit", stacklevel=3)
+        self._default_names = iter([_function_name(submission.function) for submission in delayed_submissions])
         return super()._internal_process_submissions(delayed_submissions)
 
     def _num_tasks(self) -> int:
@@ -174,22 +209,20 @@ class PeermonExecutor(core.PicklingExecutor):
 
     @property
     def _submitit_command_str(self) -> str:
-        return shlex.join([sys.executable, "-u", "-m", "submitit.core._submit", str(self.folder)])
+        return shlex.join([sys.executable, "-u", "-m", "peermonlib._submitit_job", str(self.folder)])
 
     def _make_submission_file_text(self, command: str, uid: str) -> str:
-        if self.parameters.get("stderr_to_stdout"):
-            return f"exec {command}"
-        # Only the job knows its id, so `uid` stands in for it.
-        paths = utils.JobPaths(self.folder, job_id=uid)
-        folder, stderr = (
-            '"$PEERMON_JOB_ID"'.join(map(shlex.quote, str(path).split(uid))) for path in (paths.folder, paths.stderr)
-        )
-        return f"mkdir -p {folder} && exec {command} 2>>{stderr}"
+        streams = "merged" if self.parameters.get("stderr_to_stdout") else "separate"
+        return f"{command} {shlex.quote(str(self._early_file(uid, 'id')))} {streams}"
+
+    def _early_file(self, uid: str, extension: str) -> Path:
+        """A file whose path must be known before the job has an id."""
+        return utils.JobPaths.get_first_id_independent_folder(self.folder) / f"{uid}.{extension}"
 
     def _make_submission_command(self, log: Path) -> list[str]:
         get = self.parameters.get
         options = {
-            "name": get("name"),
+            "name": _fit_name(str(get("name") or next(self._default_names, ""))),
             "gpu": get("gpu") or get("gpus_per_node"),
             "cpus": get("cpus_per_task"),
             "memory": get("mem_gb") and f"{math.ceil(get('mem_gb') * 1024)}M",
@@ -213,15 +246,16 @@ class PeermonExecutor(core.PicklingExecutor):
         return os.fsdecode(string)
 
     def _submit_command(self, command: str) -> PeermonJob:
-        """Passes the script as an argument, because submitit would rename a file while the job starts."""
+        """Uses no submission file, because submitit would rename it while the job starts."""
         uid = uuid.uuid4().hex
-        # The log's directory must exist before the job has an id.
-        log = utils.JobPaths.get_first_id_independent_folder(self.folder) / f"{uid}.log"
-        script = self._make_submission_file_text(command, uid)
-        result = _peermon(*self._make_submission_command(log), "--", "sh", "-c", script)
+        log = self._early_file(uid, "log")
+        words = shlex.split(self._make_submission_file_text(command, uid))
+        result = _peermon(*self._make_submission_command(log), "--", *words)
         if result.returncode:
             raise utils.FailedSubmissionError(result.stderr)
+
         job = PeermonJob(self.folder, self._get_job_id_from_submission_command(result.stdout))
+        self._early_file(uid, "id").write_text(job.job_id)
         job.paths.folder.mkdir(parents=True, exist_ok=True)
         job.paths.stdout.symlink_to(os.path.relpath(log, job.paths.folder))
         for line in result.stderr.splitlines():

@@ -31,8 +31,33 @@ same "$(cat steps-2 steps-4)" $'node4 None\nnode4 None'
 eventually has_jobs 1 failed
 eventually has_jobs 4 'done'
 peermon logs --failed | grep ZeroDivisionError
+peermon jobs --failed | grep 'train lr=0 .*ZeroDivisionError'
 
-exits 1 TIMEOUT "${sweep[@]}" lr=hang hydra.launcher.timeout_min=0.05
+# The name of this script is too long for a job, and its first attempt fails.
+long_name=train_$(printf 'é%.0s' {1..30}).py
+cp train.py "$long_name"
+mkdir steps-5
+exits 1 IsADirectoryError python "$long_name" --multirun hydra/launcher=peermon lr=0.2
+exits 1 '' peermon wait 'train_*lr=0.2'
+rmdir steps-5
+peermon wait "$(peermon rerun 'train_*lr=0.2')"
+test -s steps-5
+
+# Without the launcher, Hydra prints advice after the exception.
+exits 1 '' peermon wait "$(peermon run --detach --name single -- python train.py lr=0)"
+peermon jobs | grep 'single .*ZeroDivisionError'
+
+# Hydra 1.0 imports the plugin too, but lacks these names.
+python - <<'END'
+import hydra
+hydra.__version__ = "1.0.7"
+del hydra.core.utils.JobStatus, hydra.types.HydraContext
+import hydra_plugins.peermon_launcher
+assert "peermon" not in str(hydra.core.config_store.ConfigStore.instance().repo)
+END
+
+exits 1 TIMEOUT "${sweep[@]}" lr=hang hydra.launcher.timeout_min=0.05 hydra.launcher.name=slow
+peermon jobs slow | grep timeout
 exits 1 partition "${sweep[@]}" hydra.launcher.partition=gpu
 exits 1 "no parameter 'partition'" "${sweep[@]}" +hydra.launcher.partition=gpu
 exits 1 'expected a number' "${sweep[@]}" hydra.launcher.mem_gb=8G

@@ -2,6 +2,7 @@
 
 import os
 import signal
+import subprocess
 import sys
 import time
 import unittest
@@ -20,6 +21,10 @@ def executor(**parameters):
     result = submitit.AutoExecutor("ada's logs/%j", cluster="peermon")
     result.update_parameters(**parameters)
     return result
+
+
+def peermon(*arguments: str) -> str:
+    return subprocess.run(["peermon", *arguments], stdout=subprocess.PIPE, text=True, check=False).stdout.strip()
 
 
 def describe():
@@ -58,6 +63,25 @@ class Plugin(unittest.TestCase):
         self.assertRaisesRegex(FailedJobError, "ZeroDivisionError", executor().submit(divmod, 1, 0).result)
         killed = executor().submit(signal.raise_signal, signal.SIGKILL)
         self.assertRaisesRegex(UncompletedJobError, "FAILED", killed.result)
+
+    def test_rerun_delivers_result(self) -> None:
+        job = executor().submit(os.listdir, "data")
+        peermon("wait", job.job_id)
+        self.assertRegex(peermon("jobs"), "listdir .*FileNotFoundError")
+        self.assertIn("Traceback", peermon("logs", job.job_id))
+        self.assertIn("Traceback", job.stderr())
+
+        os.makedirs("data/first")
+        peermon("wait", peermon("rerun", job.job_id))
+        self.assertEqual(job.result(), ["first"])
+        self.assertEqual(job.get_info()["state"], "done")
+
+    def test_rerun_needs_pickle(self) -> None:
+        job = executor().submit(divmod, 1, 0)
+        peermon("wait", job.job_id)
+        job.paths.submitted_pickle.unlink()
+        peermon("wait", peermon("rerun", job.job_id))
+        self.assertIn("submit the function again", job.stdout())
 
     def test_time_limit(self):
         with self.assertWarnsRegex(UserWarning, "checkpoint"):

@@ -65,6 +65,18 @@ fn offset_of_last_lines(path: &Path, mut count: u64) -> io::Result<u64> {
     Ok(0)
 }
 
+/// The starts of the lines that Hydra, PyTorch, Rust and R print after an error's message.
+const ERROR_TRAILERS: &[&str] = &[
+    "Set the environment variable HYDRA_FULL_ERROR",
+    "full_key:",
+    "object_type=",
+    "CUDA kernel errors might be",
+    "For debugging consider passing CUDA_LAUNCH_BLOCKING",
+    "Compile with `TORCH_USE_CUDA_DSA`",
+    "note: run with `RUST_BACKTRACE",
+    "Execution halted",
+];
+
 /// The last line that has text, without colours or the earlier states of a progress bar. peermon's own notices do not count.
 pub(crate) fn last_line(path: &Path) -> Option<String> {
     let offset = nfs::metadata(path).ok()?.len().saturating_sub(BLOCK_BYTES);
@@ -79,7 +91,8 @@ pub(crate) fn last_line(path: &Path) -> Option<String> {
     };
     let is_notice = |line: &str| {
         let without_host = line.split_once(": ").map_or(line, |(_, rest)| rest);
-        [line, without_host].iter().any(|text| text.starts_with("peermon: ") || text.starts_with("peermon run: "))
+        let mut starts = ["peermon: ", "peermon run: "].iter().chain(ERROR_TRAILERS);
+        starts.any(|start| line.starts_with(start) || without_host.starts_with(start))
     };
     let text = String::from_utf8_lossy(&bytes);
     let line = text.rsplit(['\n', '\r']).map(to_plain_text).find(|line| !line.is_empty() && !is_notice(line))?;
