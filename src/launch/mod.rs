@@ -12,4 +12,5 @@ pub mod launcher;
 pub mod local;
 pub(crate) mod mpi;
 pub mod reserve;
+pub(crate) mod script_position;
 pub mod ssh;

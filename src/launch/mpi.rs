@@ -1,9 +1,11 @@
 //! Finds the MPI settings that the user or the site has made, so that peermon only fills the gaps.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::{env, fs};
+
+use super::script_position;
 
 /// The default binding of Open MPI 4 and 5. MPICH binds nothing by default.
 const BINDING_VARS: [&str; 2] = ["OMPI_MCA_hwloc_base_binding_policy", "PRTE_MCA_hwloc_default_binding_policy"];
@@ -40,7 +42,10 @@ impl MpiSettings {
         let find_program = |name: &OsStr| {
             env::split_paths(&path_in("PATH")?).map(|directory| directory.join(name)).find(|path| path.is_file())
         };
-        let program = command.first().and_then(|name| find_program(name));
+        let words: Vec<String> = command.iter().map(|word| word.display().to_string()).collect();
+        let script = script_position::find(&words).map(|index| &command[index]);
+        let program = script.and_then(|name| find_program(name));
+
         let launchers = find_program("mpirun".as_ref()).into_iter().chain(program.clone()).flat_map(fs::canonicalize);
         let prefixes = launchers.filter_map(|path| Some(path.parent()?.parent()?.to_owned()));
         let site_directories = prefixes
@@ -48,15 +53,19 @@ impl MpiSettings {
             .map(|prefix| prefix.join("etc"))
             .chain(path_in("MPI_SYSCONFIG"))
             .chain(["/etc/openmpi", "/etc/prte"].map(PathBuf::from));
-        let mut files: Vec<PathBuf> = command.iter().take(2).map(PathBuf::from).chain(program).collect();
+
+        // The second word may be the script of an unknown interpreter.
+        let mut files: BTreeSet<PathBuf> =
+            command.iter().take(2).chain(script).map(PathBuf::from).chain(program).collect();
         for directory in site_directories {
             files.extend(["openmpi-mca-params.conf", "prte-mca-params.conf"].map(|name| directory.join(name)));
         }
         if let Some(home) = path_in("HOME") {
             files.extend([".openmpi", ".prte"].map(|name| home.join(name).join("mca-params.conf")));
         }
+
         let mut parts: Vec<String> = files.iter().filter_map(|path| read_without_comments(path)).collect();
-        parts.extend(command.iter().map(|word| word.display().to_string()));
+        parts.extend(words);
         parts.extend(variables.iter().map(|(name, value)| format!("{}={}", name.display(), value.display())));
         let text = format!(" {}", parts.join(" "));
         Self(text.to_ascii_lowercase().replace('-', "_").replace(char::is_whitespace, " "))

@@ -18,8 +18,10 @@ pub(super) fn expand(pattern: &Path, plan: &JobPlan) -> PathBuf {
     let mut rest = pattern.as_os_str().as_bytes();
     let mut path = Vec::new();
     let mut has_array_placeholder = false;
+    let mut unsupported = Vec::new();
     while !rest.is_empty() {
         has_array_placeholder |= matches!(rest, [b'%', b'A' | b'a', ..]);
+        unsupported.extend(unsupported_placeholder(rest));
         let (text, length) = match rest {
             [b'%', b'j', ..] => (id.as_bytes(), 2),
             [b'%', b'x', ..] => (name.as_bytes(), 2),
@@ -32,7 +34,18 @@ pub(super) fn expand(pattern: &Path, plan: &JobPlan) -> PathBuf {
     if has_array_placeholder {
         plan.console.warn("--log: %A and %a are not replaced, because peermon has no job arrays; %j is the job's id");
     }
+    if !unsupported.is_empty() {
+        plan.console.warn(format_args!("--log: only %j and %x are replaced, not {}", unsupported.join(" or ")));
+    }
     Path::new(&plan.spec.directory).join(OsString::from_vec(path))
+}
+
+/// Slurm's placeholder at the start of `text`, if it stands for a host, step, task or user, or has a width.
+fn unsupported_placeholder(text: &[u8]) -> Option<&str> {
+    let digit_count = text.strip_prefix(b"%")?.iter().take_while(|byte| byte.is_ascii_digit()).count();
+    let placeholder = str::from_utf8(text.get(..digit_count + 2)?).ok()?;
+    let letters = if digit_count == 0 { "JNnstu" } else { "JNnstuAajx" };
+    placeholder.ends_with(|letter| letters.contains(letter)).then_some(placeholder)
 }
 
 /// Warns if the previous job with this log is unfinished. NFS cannot append atomically.

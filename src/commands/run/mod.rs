@@ -49,11 +49,10 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     let (mut plan, launcher) = prepare_run(args, console)?;
     ssh_checks::check_options(&launcher.login, &args.forwards).map_err(slurm::add_hint)?;
     plan.held_ports = ssh_checks::bind_forwarded_ports(&args.forwards)?.into();
-    if let Some(script) = Script::find(&plan.spec) {
-        slurm::script::warn_about_directives(&script, &args.job, console);
-        if script.has_harmful_crlf {
-            console.warn(format_args!("{} has CRLF line ends; convert it with dos2unix", script.name()));
-        }
+    let script = Script::find(&plan.spec);
+    slurm::script::advise(script.as_ref(), &args.job, &plan);
+    if let Some(script) = script.filter(|script| script.has_harmful_crlf) {
+        console.warn(format_args!("{} has CRLF line ends; convert it with dos2unix", script.name()));
     }
     note_submission(&plan, &launcher);
     if args.detach {

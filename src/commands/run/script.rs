@@ -9,13 +9,9 @@ use nix::unistd::{AccessFlags, access};
 
 use super::to_strings;
 use crate::launch::job::frames::JobSpec;
+use crate::launch::script_position;
 use crate::model::parse::text::decode;
 use crate::os::fs::text_file::TEXT_FILE_BYTES_MAX;
-
-const SHELLS: [&str; 7] = ["sh", "bash", "dash", "zsh", "ksh", "csh", "tcsh"];
-
-/// Other words that can precede a script, without their version numbers.
-const PREFIXES: [&str; 9] = ["python", "perl", "Rscript", "julia", "env", "nice", "nohup", "time", "pipefail"];
 
 pub(crate) struct Script {
     command: Vec<String>,
@@ -31,12 +27,7 @@ pub(crate) struct Script {
 impl Script {
     pub fn find(spec: &JobSpec) -> Option<Self> {
         let command = to_strings(&spec.command);
-        let is_prefix = |word: &str| {
-            let program = program_name(word);
-            let is_option = word.starts_with('-') || program_name(&command[0]) == "env" && word.contains('=');
-            is_option || SHELLS.contains(&program) || PREFIXES.contains(&program)
-        };
-        let index = command.iter().position(|word| !is_prefix(word))?;
+        let index = script_position::find(&command)?;
         let search_path = env::var_os("PATH").filter(|_| index == 0 && !command[0].contains('/'));
         let resolve = |directory: PathBuf| Path::new(&spec.directory).join(directory).join(&spec.command[index]);
         let found = search_path.iter().flat_map(env::split_paths).map(resolve).find(|path| path.is_file());
@@ -49,13 +40,18 @@ impl Script {
         }
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes).ok()?;
-        let needs_lf = index == 0 || command[..index].iter().any(|word| SHELLS.contains(&program_name(word)));
+        let needs_lf = index == 0 || command[..index].iter().any(|word| script_position::is_shell(word));
         let has_harmful_crlf = needs_lf && bytes.split(|byte| *byte == b'\n').next()?.ends_with(b"\r");
         Some(Self { command, index, path, is_in_search_path, text: decode(&bytes), has_harmful_crlf })
     }
 
     pub fn name(&self) -> &str {
         &self.command[self.index]
+    }
+
+    /// The job's command without the script's arguments.
+    pub fn invocation(&self) -> &[String] {
+        &self.command[..=self.index]
     }
 
     /// The job's command, corrected: unlike sbatch, peermon needs `./` and the permission to execute.
@@ -72,9 +68,4 @@ impl Script {
         }
         command
     }
-}
-
-/// `python` for `/usr/bin/python3.12`.
-fn program_name(word: &str) -> &str {
-    word.rsplit('/').next().unwrap_or(word).trim_end_matches(|char: char| char.is_ascii_digit() || char == '.')
 }

@@ -38,14 +38,15 @@ fn log_placeholders_are_expanded() {
     let cluster = Cluster::start(&[0]);
     let script = r#"
         mkdir %j; cd %j
-        id=$(submit --name a/%j --log '%x-%j.%%j%%a%N%' -- false)
-        peermon wait $id || test -e "a_%j-$id.%j%a%N%"
+        id=$(submit --name a/%j --log '%x-%j.%%j%%a%Z%' -- false)
+        peermon wait $id || test -e "a_%j-$id.%j%a%Z%"
         id=$(peermon rerun $id)
-        peermon wait $id || test -e "a_%j-$id.%j%a%N%""#;
+        peermon wait $id || test -e "a_%j-$id.%j%a%Z%""#;
     let outcome = bash(&cluster, script);
     assert!(!outcome.stderr.contains("warning"), "{outcome:?}");
     assert_mentions(&bash(&cluster, "peermon wait $(submit --log %x.%A_%a -- /bin/echo hello)"), "%A and %a");
     assert_eq!(fs::read_to_string(cluster.directory.path().join("echo.%A_%a")).unwrap(), "hello\n");
+    assert_mentions(&bash(&cluster, "peermon wait $(submit --log %N-%4j.out -- true)"), "not %N or %4j");
 }
 
 #[test]
@@ -112,15 +113,67 @@ fn directives_are_translated() {
     for (script, options) in [
         ("#SBATCH --mem=4000 --time 30:00", "--memory 4000M --time 0:30:00"),
         ("#SBATCH -t 1\n##SBATCH -t 3\n\n#SBATCH\t--time=2-12\ntrue\n#SBATCH -t 4", "--time 2-12"),
-        ("#SBATCH -n 4 -N 2 -c3 --mem-per-cpu=2G", "--cpus 6 --memory 12G"),
+        ("#SBATCH -n 4 -N 2 -c3 --mem-per-cpu=2G", "-n 2 --cpus 6 --memory 12G --env OMP_NUM_THREADS=3"),
         ("#SBATCH --gres=gpu:a100:2,scratch:9 --cpus-per-gpu=4 --mem-per-gpu=8G", "--gpu 2xa100 --cpus 8 --memory 16G"),
-        ("#SBATCH --ntasks-per-node=2 --gpus-per-task=1", "--cpus 2 --gpu 2"),
+        ("#SBATCH --ntasks-per-node=2 --gpus-per-task=1", "--cpus 2 --gpu 2 --env OMP_NUM_THREADS=1"),
+        ("#SBATCH --nodes=2 --gpus=4", "-n 2 --gpu 2"),
+        ("#SBATCH --nodes=2 --gpus=4\nexit\nmpirun -np 2 a.out", "--gpu 2"),
+        ("#SBATCH -o %x-%4j.%%a", "--log %x-%j.%%a --detach"),
+        ("#PBS -o logs/", "--log logs/%x.o%j --detach"),
+        ("#PBS -o .", "--log ./%x.o%j --detach"),
+        ("#PBS -o ${PBS_JOBNAME}.$PBS_JOBID", "--log %x.%j --detach"),
         ("\u{feff}#SBATCH\u{a0}-o %A_%a.out\r\n", "--log %j.out --detach"),
         ("#PBS -N fit\n#PBS -l nodes=1:ppn=4,walltime=1:00:00", "--name fit --cpus 4 --time 1:00:00"),
         ("#PBS -l select=1:ngpus=1:mem=8gb -l walltime=90", "--gpu 1 --memory 8G --time 90s"),
     ] {
         let outcome = advice(&cluster, script, "-- bash -e job.sh");
         assert_eq!(suggested_command(&outcome), format!("peermon run --no-probe {options} -- bash -e job.sh"));
+    }
+}
+
+#[test]
+fn advice_fits_the_directives() {
+    let cluster = Cluster::start(&[0]);
+    for (options, line, expected) in [
+        ("-n 4 -c 2", "echo $SLURM_CPUS_PER_TASK", "$SLURM_CPUS_PER_TASK is not set: use 2\n"),
+        ("-c 2", "echo $SLURM_CPUS_PER_TASK", "use $PEERMON_CPUS"),
+        ("-N 2 --ntasks-per-node=3", "echo $SLURM_NTASKS", "$SLURM_NTASKS is not set: use 6\n"),
+        ("-n 4 -c 2", "srun a.out", "use mpirun -np 4\n"),
+        ("-n 4 -c 2", "time mpirun a.out", "use mpirun -np 4\n"),
+        ("-N 2", "mpirun -np 2 a.out", "host file"),
+        ("-N 2", "true", "on every host"),
+        ("-o %N.out", "true", "%N.out has no equivalent"),
+    ] {
+        assert_mentions(&advice(&cluster, &format!("#SBATCH {options}\nexit\n{line}\n"), "sh job.sh"), expected);
+    }
+}
+
+#[test]
+fn mpirun_needs_rank_count() {
+    let cluster = Cluster::start(&[0]);
+    for (line, is_reported) in [
+        ("A=1 /opt/bin/mpiexec --bind-to none a.out $1", true),
+        ("mpirun \\\n -np 1 a.out", false),
+        ("mpirun $OPTIONS a.out", false),
+        ("mpirun --version", false),
+        ("which mpirun mpicc", false),
+        ("# mpirun a.out", false),
+    ] {
+        let outcome = advice(&cluster, &format!("exit\n{line}\n"), "--cpus 1 sh job.sh");
+        assert_eq!(outcome.stderr.contains("mpirun -np 1"), is_reported, "{line}: {outcome:?}");
+    }
+}
+
+#[test]
+fn loop_gets_advice_once() {
+    let cluster = Cluster::start(&[0]);
+    let script = "for minutes in 5 6; do
+            echo \"#SBATCH -t $minutes\" >job.sh
+            for seed in 1 2 3; do peermon wait $(submit --name fit$seed sh job.sh $seed); done
+        done";
+    let outcome = bash(&cluster, script);
+    for option in ["--time 5m", "--time 6m"] {
+        assert_eq!(outcome.stderr.matches(option).count(), 1, "{outcome:?}");
     }
 }
 
@@ -156,6 +209,9 @@ fn slurm_options_get_their_equivalent() {
         ("-c4", "use --cpus 4"),
         ("-N 1 -n 4 -c 2", "use --cpus 2; -n counts hosts"),
         ("--detach --output=out", "use --log out\n"),
+        ("--ntasks=4 -c 2", "OMP_NUM_THREADS=2"),
+        ("-N 2", "use -n 2"),
+        ("--requeue", "--detach --retries N"),
         ("-p gpu", "--pool"),
         ("--array=1-9", "loop"),
         ("--detatch", "did you mean '--detach'?"),

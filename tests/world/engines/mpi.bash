@@ -33,6 +33,11 @@ check_binding() {
     same "$("${job[@]}" mpirun -np 1 --map-by slot:PE=1 "${show[@]}")" "$bound"
     echo "mpirun -np 1 --map-by slot:PE=1 ${show[*]}" >job.sh
     same "$("${job[@]}" sh job.sh)" "$bound"
+    same "$("${job[@]}" bash -e job.sh)" "$bound"
+    same "$("${job[@]}" nice -n 5 env A=1 bash -o pipefail job.sh)" "$bound"
+    # The manual's remedy for a script that peermon does not read.
+    sed 's/--map-by/--bind-to core &/' job.sh >nested.sh
+    same "$("${job[@]}" sh -c '. ./nested.sh')" "$bound"
     same "$(env "$1=core" "${job[@]}" mpirun -np 1 "${show[@]}")" "$bound"
     mkdir -p "${2%/*}"
     echo "${1#*_MCA_} = core" | tee "$2" >site.conf
@@ -55,6 +60,7 @@ check_open_mpi() {
     else
         check_binding PRTE_MCA_hwloc_default_binding_policy ~/.prte/mca-params.conf "$2/prte-mca-params.conf"
     fi
+    exits 0 'mpirun -np 1' peermon run --cpus 1 -- mpirun true
     same "$(advice)" ''
     script -qec 'peermon mpigen -n 2 --no-pending hosts' /dev/null | grep -F -- "${options[*]}"
     create_bridge 1 virbr0 192.168.122.1

@@ -1,6 +1,8 @@
 //! Advice for users of Slurm and PBS. Their `options` are never applied, only translated: in a warning about a batch
 //! [`script`], and in the hint of a usage error.
 
+mod log_names;
+mod mpirun;
 mod options;
 pub(super) mod script;
 
@@ -9,7 +11,7 @@ use std::env;
 use super::{parse_saved_arguments, to_strings};
 use crate::cli::exit::Failure;
 use crate::os::shell;
-use options::{Equivalent, Request};
+use options::{Equivalent, Request, Tasks};
 
 /// Replaces the hint of a usage error of `peermon run` if its command line has options of srun or sbatch.
 pub(crate) fn add_hint(failure: Failure) -> Failure {
@@ -30,7 +32,13 @@ pub(crate) fn add_hint(failure: Failure) -> Failure {
         Equivalent::Missing("") => None,
         Equivalent::Missing(advice) => Some(format!("Slurm's {request} has no equivalent: {advice}")),
     };
-    let hints: Vec<String> = requests.iter().filter(is_foreign).filter_map(describe).collect();
+    let mut hints: Vec<String> = requests.iter().filter(is_foreign).filter_map(describe).collect();
+    if let Some(tasks) = Tasks::requested_by(&requests)
+        && let Some(option) = tasks.thread_option()
+    {
+        hints.push(format!("add {}, and start the tasks with mpirun -np {}", option.join(" "), tasks.total));
+    }
+
     let reminder = if host_counts.is_empty() { "" } else { "; -n counts hosts, not tasks" };
     if hints.is_empty() { failure } else { Failure { hint: hints.join("; ") + reminder, ..failure } }
 }

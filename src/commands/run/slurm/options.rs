@@ -1,8 +1,8 @@
 //! The options of sbatch, srun and qsub, and their equivalents.
 
-use std::{env, fmt};
+use std::fmt;
 
-use super::is_valid;
+use super::{is_valid, log_names};
 use crate::facts::GpuRequest;
 use crate::model::parse::{duration, size};
 use crate::os::shell;
@@ -20,18 +20,20 @@ type Convert = fn(&str, &[Request]) -> Option<String>;
 enum Rule {
     Value(Convert),
     Flag,
+    HostCount,
     /// Advice, except for the listed values, which describe peermon's default.
     Advice(&'static str, &'static [&'static str]),
 }
 
-use Rule::{Advice, Flag, Value};
+use Rule::{Advice, Flag, HostCount, Value};
 
 /// The names of an option, the options or the `--env` variable of `peermon run` that cover it, and the translation.
 const TABLE: &[(&str, &str, Rule)] = &[
     ("--job-name -J pbs:-N", "--name", Value(unchanged)),
     ("--time -t", "--time", Value(|time, _| time_limit(time, 'm'))),
     ("pbs:walltime", "--time", Value(|time, _| time_limit(time, 's'))),
-    ("--output -o pbs:-o", "--log", Value(log_pattern)),
+    ("--output -o", "--log", Value(|pattern, _| log_names::from_slurm(pattern))),
+    ("pbs:-o", "--log", Value(|path, _| log_names::from_pbs(path))),
     ("--chdir --workdir -D pbs:-d", "--chdir", Value(unchanged)),
     (GPUS, "--gpu", Value(|_, all| gpus(all))),
     (TOTAL_GPUS, "--gpu", Value(|_, all| gpus(all))),
@@ -47,7 +49,7 @@ const TABLE: &[(&str, &str, Rule)] = &[
     ("--exclude -x", "--exclude", Value(unchanged)),
     ("--pty", "-t", Flag),
     ("--immediate -I", "--no-wait", Flag),
-    (NODES, "--num -n", Advice("-n N runs the whole command on each of N hosts", &["1", "1-1"])),
+    (NODES, "--num -n", HostCount),
     ("--partition -p pbs:-q", "--pool", Advice("omit it, or choose hosts with --pool or --where", &[])),
     ("--constraint -C", "--where", Advice("use --gpu MODEL or --where", &[])),
     ("--array -a pbs:-J pbs:-t", "SLURM_ARRAY_TASK_ID", Advice("submit one job per index in a loop", &[])),
@@ -57,7 +59,7 @@ const TABLE: &[(&str, &str, Rule)] = &[
     ("--exclusive", "", Advice("reserve all of a host's CPUs with --cpus", &[])),
     ("--mail-type --mail-user pbs:-m pbs:-M", "", Advice("send mail after 'peermon wait'", &["NONE", "n"])),
     ("--account -A --qos -q pbs:-A", "", Advice("omit it", &[])),
-    ("--requeue", "", Advice("use 'peermon rerun'", &[])),
+    ("--requeue", "--retries", Advice("--detach --retries N repeats a lost job, but also a failed one", &[])),
     ("--signal", "--grace", Advice("the job gets TERM at its time limit, and KILL after --grace", &[])),
     ("--wrap", "", Advice("use sh -c '...' as the command", &[])),
     ("--x11", "", Advice("use -o ForwardX11=yes", &[])),
@@ -103,11 +105,22 @@ impl Request {
     pub fn translate(&self, all: &[Self]) -> Equivalent {
         match self.row() {
             Some((_, option, Value(convert))) => {
-                let Some(value) = convert(&self.value, all) else { return Equivalent::Missing("") };
+                let Some(value) = convert(&self.value, all) else {
+                    return Equivalent::Missing(if *option == "--log" {
+                        "--log takes a path, and replaces only %j and %x"
+                    } else {
+                        ""
+                    });
+                };
                 let mut words = vec![(*option).to_owned(), value];
                 words.extend((*option == "--log").then(|| "--detach".to_owned()));
                 if is_valid(&words) { Equivalent::Options(words) } else { Equivalent::Missing("") }
             }
+            Some((.., HostCount)) => match count(all, NODES) {
+                Some(1) => Equivalent::Default,
+                Some(hosts) => Equivalent::Options(vec!["-n".to_owned(), hosts.to_string()]),
+                None => Equivalent::Missing(""),
+            },
             Some((_, option, Flag)) => Equivalent::Options(vec![(*option).to_owned()]),
             Some((.., Advice(_, defaults))) if defaults.iter().any(|text| self.value.eq_ignore_ascii_case(text)) => {
                 Equivalent::Default
@@ -173,6 +186,30 @@ pub(super) fn parse_pbs(words: &[String]) -> Vec<Request> {
     requests
 }
 
+/// The processes that `srun` would start.
+#[derive(Clone, Copy)]
+pub(super) struct Tasks {
+    pub total: usize,
+    pub per_host: usize,
+    pub cpus_each: usize,
+}
+
+impl Tasks {
+    pub fn requested_by(all: &[Request]) -> Option<Self> {
+        let per_host = task_count(all)?;
+        let total = match last_value(all, TASKS) {
+            Some(_) => count(all, TASKS)?,
+            None => per_host * count(all, NODES)?,
+        };
+        Some(Self { total, per_host, cpus_each: (cpu_count(all)? / per_host).max(1) })
+    }
+
+    /// The option without which each of several tasks would start a thread for every CPU of the job.
+    pub fn thread_option(self) -> Option<Vec<String>> {
+        (self.per_host > 1).then(|| vec!["--env".to_owned(), format!("OMP_NUM_THREADS={}", self.cpus_each)])
+    }
+}
+
 fn last_value<'a>(all: &'a [Request], names: &str) -> Option<&'a str> {
     all.iter().rfind(|request| request.is_one_of(names)).map(|request| request.value.as_str())
 }
@@ -230,13 +267,6 @@ fn time_limit(time: &str, default_unit: char) -> Option<String> {
         1 if !time.contains('-') => format!("0:{time}"),
         _ => time.to_owned(),
     })
-}
-
-/// Each task of an array becomes a job with its own id.
-fn log_pattern(pattern: &str, _: &[Request]) -> Option<String> {
-    let pattern = env::var("USER").map_or_else(|_| pattern.to_owned(), |user| pattern.replace("%u", &user));
-    let ids = ["%A_%a", "%A-%a", "%A", "%a", "%J", "$PBS_JOBID"];
-    Some(ids.into_iter().fold(pattern, |pattern, id| pattern.replace(id, "%j")))
 }
 
 fn unchanged(value: &str, _: &[Request]) -> Option<String> {

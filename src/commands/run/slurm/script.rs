@@ -1,13 +1,24 @@
 //! Warns about a script whose `#SBATCH` or `#PBS` lines have no effect, and prints the equivalent command.
 
 use std::collections::BTreeSet;
+use std::hash::Hash;
+use std::time::Duration;
 
-use super::options::{self, Equivalent, Request};
-use super::{is_valid, run_arguments};
+use nix::unistd::getsid;
+
+use super::options::{self, Equivalent, Request, Tasks};
+use super::{is_valid, mpirun, run_arguments};
 use crate::cli::console::Console;
 use crate::commands::run::args::JobArgs;
 use crate::commands::run::script::Script;
+use crate::commands::run::to_strings;
+use crate::config::Environment;
+use crate::launch::job::caller::plan::JobPlan;
+use crate::launch::job::records::JobStore;
 use crate::os::shell;
+
+/// A loop of submissions gets its advice once, and a user who returns to the script later gets it again.
+const ADVICE_INTERVAL: Duration = Duration::from_secs(600);
 
 const DIRECTIVES: [&str; 2] = ["#SBATCH", "#PBS"];
 
@@ -21,43 +32,117 @@ const VARIABLES: [(&str, &str); 6] = [
     ("SLURM_JOB_NODELIST SLURM_NODELIST", "$PEERMON_HOSTS, with -n"),
 ];
 
-pub(crate) fn warn_about_directives(script: &Script, args: &JobArgs, console: &Console) {
-    let Some(directive) = script.text.lines().find_map(|line| split_directive(line.trim_start())) else { return };
+/// What the user must change.
+#[derive(Default, Hash)]
+struct Advice {
+    /// Options for `peermon run`, each with its value.
+    additions: Vec<Vec<String>>,
+    notes: Vec<String>,
+}
+
+impl Advice {
+    /// Adds the equivalents of the `requests` that the `given` arguments of `peermon run` do not cover.
+    fn translate(&mut self, requests: &[Request], given: &[String], uses_mpirun: bool) {
+        let given_options = options::parse_slurm(given);
+        for request in requests.iter().filter(|request| !request.is_covered_by(&given_options)) {
+            match request.translate(requests) {
+                Equivalent::Options(words) if words[0] == "-n" && uses_mpirun => {
+                    self.notes
+                        .push(format!("{request} has no equivalent: give mpirun a host file from 'peermon mpigen'"));
+                }
+                Equivalent::Options(mut words) => {
+                    words.pop_if(|word| word == "--detach" && given.contains(word));
+                    // The last of several lines counts.
+                    self.additions.retain(|earlier| earlier[0] != words[0]);
+                    if is_valid(&[given, &words].concat()) {
+                        self.additions.push(words);
+                    } else {
+                        self.notes.push(format!("{request} does not apply to this kind of job"));
+                    }
+                }
+                Equivalent::Default => {}
+                Equivalent::Missing("") => self.notes.push(format!("{request} has no equivalent")),
+                Equivalent::Missing(advice) => self.notes.push(format!("{request} has no equivalent: {advice}")),
+            }
+        }
+
+        if self.adds("-n") {
+            self.notes.push("-n runs the whole script on every host, not only on the first".to_owned());
+        }
+    }
+
+    fn adds(&self, option: &str) -> bool {
+        self.additions.iter().any(|words| words[0] == option)
+    }
+}
+
+/// Warns about all that the job expects from a batch system.
+pub(crate) fn advise(script: Option<&Script>, args: &JobArgs, plan: &JobPlan) {
+    let text = script.map_or("", |script| &script.text);
+    let mpirun_calls = mpirun::find_calls(&to_strings(&args.command), text);
+    let directive = text.lines().find_map(|line| split_directive(line.trim_start()));
+
+    if let (Some(script), Some((directive, _))) = (script, directive) {
+        warn_about_directives(script, directive, &mpirun_calls, args, plan);
+    } else if let Some(cpus) = args.cpus
+        && mpirun_calls.iter().any(|call| mpirun::lacks_rank_count(call))
+        && is_advice_due(("mpirun", text), plan)
+    {
+        plan.console.warn(format_args!(
+            "mpirun ignores --cpus; for one rank per reserved CPU, use --env OMP_NUM_THREADS=1 and mpirun -np {cpus}"
+        ));
+    }
+}
+
+fn warn_about_directives(
+    script: &Script,
+    directive: &str,
+    mpirun_calls: &[Vec<String>],
+    args: &JobArgs,
+    plan: &JobPlan,
+) {
     let mut given = run_arguments();
     given.truncate(given.len() - args.command.len());
     given.pop_if(|word| word == "--");
-    let given_options = options::parse_slurm(&given);
-    let (requests, mut notes) = read_directives(&script.text);
-    let mut additions: Vec<Vec<String>> = Vec::new();
-    for request in requests.iter().filter(|request| !request.is_covered_by(&given_options)) {
-        match request.translate(&requests) {
-            Equivalent::Options(mut words) => {
-                words.pop_if(|word| word == "--detach" && given.contains(word));
-                // The last of several lines counts.
-                additions.retain(|earlier| earlier[0] != words[0]);
-                if is_valid(&[&given[..], &words].concat()) {
-                    additions.push(words);
-                } else {
-                    notes.push(format!("{request} does not apply to this kind of job"));
-                }
-            }
-            Equivalent::Default => {}
-            Equivalent::Missing("") => notes.push(format!("{request} has no equivalent")),
-            Equivalent::Missing(advice) => notes.push(format!("{request} has no equivalent: {advice}")),
-        }
+
+    let (requests, notes) = read_directives(&script.text);
+    let tasks = Tasks::requested_by(&requests);
+    let mut advice = Advice { notes, ..Advice::default() };
+    advice.translate(&requests, &given, !mpirun_calls.is_empty());
+    if advice.adds("--cpus") && !args.env.iter().any(|variable| variable.name() == "OMP_NUM_THREADS") {
+        advice.additions.extend(tasks.and_then(Tasks::thread_option));
     }
-    notes.extend(describe_dependencies(&script.text, args));
-    if !additions.is_empty() {
-        let command = script.runnable_command(additions.iter().any(|words| words[0] == "--chdir"));
-        let options = given_options.iter().map(|option| restore_env_value(option, args, console)).chain(additions);
-        let options: Vec<String> = options.flatten().collect();
-        notes.push("to apply the script's requests, submit it as:".to_owned());
-        notes.push(format!("peermon run {} -- {}", shell::join(&options), shell::join(&command)));
+
+    advice.notes.extend(describe_dependencies(&script.text, args, tasks));
+    if mpirun_calls.iter().any(|call| mpirun::lacks_rank_count(call)) {
+        // PBS has no tasks.
+        let count = match tasks {
+            Some(tasks) if directive == "#SBATCH" => tasks.total.to_string(),
+            _ => "N".to_owned(),
+        };
+        advice.notes.push(format!("mpirun does not know the number of tasks: use mpirun -np {count}"));
     }
-    if !notes.is_empty() {
-        let notes = notes.join("\n    ");
-        console.warn(format_args!("the {} lines of {} have no effect\n    {notes}", directive.0, script.name()));
+
+    let is_empty = advice.notes.is_empty() && advice.additions.is_empty();
+    if is_empty || !is_advice_due((script.invocation(), &advice), plan) {
+        return;
     }
+
+    if !advice.additions.is_empty() {
+        let command = script.runnable_command(advice.adds("--chdir"));
+        let given_options = options::parse_slurm(&given);
+        let options = given_options.iter().map(|option| restore_env_value(option, args, &plan.console));
+        let options: Vec<String> = options.chain(advice.additions).flatten().collect();
+        advice.notes.push("to apply the script's requests, submit it as:".to_owned());
+        advice.notes.push(format!("peermon run {} -- {}", shell::join(&options), shell::join(&command)));
+    }
+    let notes = advice.notes.join("\n    ");
+    plan.console.warn(format_args!("the {directive} lines of {} have no effect\n    {notes}", script.name()));
+}
+
+fn is_advice_due(topic: impl Hash, plan: &JobPlan) -> bool {
+    let Ok(store) = JobStore::open(&Environment::of_process()) else { return true };
+    store.use_once_per(ADVICE_INTERVAL, (topic, getsid(None).ok()), plan.request.id)
 }
 
 fn split_directive(line: &str) -> Option<(&str, &str)> {
@@ -88,12 +173,12 @@ fn read_directives(text: &str) -> (Vec<Request>, Vec<String>) {
 }
 
 /// Names `srun`, and the batch system's variables that neither the script nor `--env` sets.
-fn describe_dependencies(text: &str, args: &JobArgs) -> Vec<String> {
+fn describe_dependencies(text: &str, args: &JobArgs, tasks: Option<Tasks>) -> Vec<String> {
     let lines = text.lines().filter(|line| is_command(line));
     let words = lines.flat_map(|line| line.split(|char: char| !char.is_ascii_alphanumeric() && char != '_'));
     let describe = |word: &str| {
         if word == "srun" {
-            return Some("srun has no equivalent: start the program directly, or with mpirun".to_owned());
+            return Some(format!("srun has no equivalent: {}", srun_replacement(tasks)));
         }
         let is_variable = word.starts_with("SLURM_") || word.starts_with("SLURMD_") || word.starts_with("PBS_");
         if !is_variable || args.env.iter().any(|variable| variable.name() == word) {
@@ -101,11 +186,33 @@ fn describe_dependencies(text: &str, args: &JobArgs) -> Vec<String> {
         }
         let assignment = format!("{word}=");
         let is_assigned = |line: &str| line.trim_start_matches("export ").starts_with(&assignment);
-        let replacement = VARIABLES.iter().find(|(names, _)| names.split(' ').any(|name| name == word));
-        let advice = replacement.map_or_else(String::new, |(_, replacement)| format!(": use {replacement}"));
+        let advice =
+            variable_replacement(word, tasks).map_or_else(String::new, |replacement| format!(": use {replacement}"));
         (!text.lines().any(is_assigned)).then(|| format!("${word} is not set{advice}"))
     };
     words.collect::<BTreeSet<_>>().into_iter().filter_map(describe).collect()
+}
+
+fn srun_replacement(tasks: Option<Tasks>) -> String {
+    match tasks {
+        None | Some(Tasks { total: 1, .. }) => "start the program directly".to_owned(),
+        Some(Tasks { total, per_host, .. }) if total <= per_host => format!("use mpirun -np {total}"),
+        Some(Tasks { total, .. }) => format!(
+            "start the program directly or with torchrun; for MPI, omit -n and use mpirun -np {total} with a host file"
+        ),
+    }
+}
+
+fn variable_replacement(variable: &str, tasks: Option<Tasks>) -> Option<String> {
+    match (variable, tasks) {
+        ("SLURM_NTASKS" | "SLURM_NPROCS", Some(tasks)) => Some(tasks.total.to_string()),
+        ("SLURM_NTASKS_PER_NODE", Some(tasks)) => Some(tasks.per_host.to_string()),
+        ("SLURM_CPUS_PER_TASK", Some(tasks)) if tasks.per_host > 1 => Some(tasks.cpus_each.to_string()),
+        _ => {
+            let (_, replacement) = VARIABLES.iter().find(|(names, _)| names.split(' ').any(|name| name == variable))?;
+            Some((*replacement).to_owned())
+        }
+    }
 }
 
 /// The words of an option as the user typed them. This process has removed the values of `--env` from its arguments.

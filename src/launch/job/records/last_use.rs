@@ -4,6 +4,7 @@
 
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use super::store::{JobStore, RETENTION_SECONDS};
@@ -15,13 +16,27 @@ const DIRECTORY: &str = "last-use";
 impl JobStore {
     /// Records that job `id` uses `resource`, and returns the previous job that did.
     pub fn replace_last_use(&self, resource: impl Hash, id: JobId) -> Option<JobId> {
-        let mut hasher = DefaultHasher::new();
-        resource.hash(&mut hasher);
-        let path = self.path().join(DIRECTORY).join(format!("{:016x}", hasher.finish()));
+        let path = self.last_use_path(resource);
         let previous = nfs::confirm_missing(&path, fs::read_to_string).ok().and_then(|text| text.parse().ok());
         let _ =
             atomic_file::create_parent_dirs(&path).and_then(|()| atomic_file::write_unsynced(&path, id.to_string()));
         previous
+    }
+
+    /// Records that job `id` uses `resource`. Returns false instead if the recorded use is less than `interval` ago.
+    pub fn use_once_per(&self, interval: Duration, resource: impl Hash, id: JobId) -> bool {
+        let path = self.last_use_path(&resource);
+        if path.exists() && !self.is_older_than(&path, interval) {
+            return false;
+        }
+        self.replace_last_use(resource, id);
+        true
+    }
+
+    fn last_use_path(&self, resource: impl Hash) -> PathBuf {
+        let mut hasher = DefaultHasher::new();
+        resource.hash(&mut hasher);
+        self.path().join(DIRECTORY).join(format!("{:016x}", hasher.finish()))
     }
 
     pub(super) fn prune_last_uses(&self) {
