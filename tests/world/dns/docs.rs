@@ -10,6 +10,7 @@ use peermon::config::FileSettings;
 use super::server::{Server, is_installed};
 use super::{SECRET, Updater, addresses, check_changed, key_block, lab_hosts};
 use crate::command::{Outcome, binary, check_failure};
+use crate::jobs::lab::run_on_network;
 use crate::skip;
 use crate::support::ports::free_port;
 use crate::support::wait::{ensure, eventually};
@@ -98,6 +99,13 @@ fn key_generator_output_is_accepted_as_key_file() {
     }
     if tried == 0 {
         skip::because("no key generator is installed");
+    }
+}
+
+#[test]
+fn one_address_defeats_client_sorting() {
+    if !skip::unless_installed(&["/usr/sbin/named"]) {
+        run_on_network(include_str!("address_sorting.bash"));
     }
 }
 
