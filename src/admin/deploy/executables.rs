@@ -16,7 +16,7 @@ use super::VERSION;
 use super::error::HostError;
 use super::host_profile::{HostProfile, is_older_version};
 use crate::cli::exit::{Exit, Failure};
-use crate::os::process::privileges;
+use crate::os::process::{privileges, tool};
 
 /// Portable builds require glibc 2.17.
 const GLIBC_MINOR_MIN: u32 = 17;
@@ -182,7 +182,7 @@ fn find_required_glibc_minor(executable: &[u8]) -> Option<u32> {
 }
 
 fn local_platform() -> Result<String, Failure> {
-    let output = Command::new("uname").arg("-sm").output().map_err(|error| {
+    let output = tool::run(Command::new("uname").arg("-sm"), tool::DEFAULT_TIMEOUT).map_err(|error| {
         Failure::new(Exit::Failed, format_args!("cannot run uname ({error})"), "check that /bin is in your PATH")
     })?;
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
