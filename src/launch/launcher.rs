@@ -3,10 +3,8 @@
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::net::TcpStream;
-use std::time::Duration;
 
 use super::burst;
-use super::exclusions::{ExcludedHosts, Exclusion};
 use super::local::{self, Access, LocalHost, Work};
 use super::reserve::{GrantedReservation, HostSelectionRound, ReservationRequester};
 use super::ssh::candidates::{
@@ -28,8 +26,11 @@ use crate::client::{Client, HostTable};
 use crate::config::values::Count;
 use crate::facts::ignore_missing_sshd;
 use crate::model::{HostName, HostView, NodeId};
+use crate::os::clock;
 use crate::os::net::probe;
 use crate::os::process::privileges;
+use crate::scheduler::dispatch::start_policy::{NextStep, StartPolicy};
+use crate::scheduler::dispatch::streak::SweepJob;
 use crate::scheduler::placement::Ranking;
 use crate::scheduler::reservation::waiter::QUEUED_HOSTS_MAX;
 
@@ -54,13 +55,13 @@ pub(crate) struct Connection {
     pub grant: Option<GrantedReservation>,
     /// `None` if the work starts on this machine without ssh.
     pub ssh: Option<SshConnection>,
-    /// Whether the job could do without this host, if necessary by waiting.
-    pub has_alternative: bool,
+    /// What the host needs to decide whether it declines the job of a sweep.
+    pub sweep: SweepJob,
 }
 
 impl Connection {
     fn new(host: &HostView, ssh: Option<SshConnection>) -> Self {
-        Self { host: host.clone(), grant: None, ssh, has_alternative: false }
+        Self { host: host.clone(), grant: None, ssh, sweep: SweepJob::default() }
     }
 }
 
@@ -96,7 +97,11 @@ pub(crate) struct Launcher<'a> {
     pub reuse: Option<ConnectionReuse>,
     /// A host that is known to be able to start the job, and so is asked first.
     pub preferred_host: Option<NodeId>,
-    exclusions: ExcludedHosts,
+    /// The hosts of a rerun's previous attempt, which are asked last.
+    pub previous_hosts: Vec<NodeId>,
+    pub policy: StartPolicy,
+    /// The latest failure on each host that the policy has excluded or avoided.
+    pub failures: BTreeMap<NodeId, Failure>,
     last_excluded_host: Option<NodeId>,
     console: &'a Console,
 }
@@ -115,7 +120,9 @@ impl<'a> Launcher<'a> {
             verbose: false,
             reuse: None,
             preferred_host: None,
-            exclusions: ExcludedHosts::default(),
+            previous_hosts: Vec::new(),
+            policy: StartPolicy::default(),
+            failures: BTreeMap::new(),
             last_excluded_host: None,
             console,
         }
@@ -146,16 +153,17 @@ impl<'a> Launcher<'a> {
             table.hosts.iter_mut().filter(|host| Some(host.id) == local_id).for_each(ignore_missing_sshd);
         };
 
-        let mut alternatives = Vec::new();
+        let mut possible_hosts = Vec::new();
         let (mut connections, mut reply) =
             requester.retry_until_hosts_acquired(&query, self.console, prepare_table, |requester, round| {
-                if round.ranking.eligible.iter().any(|ranked| self.exclusions.has_failed(ranked.host.id)) {
+                let has_failed = |id| self.policy.has_failed(id) || self.previous_hosts.contains(&id);
+                if round.ranking.eligible.iter().any(|ranked| has_failed(ranked.host.id)) {
                     requester.record_avoided_host();
                 }
                 self.adjust_ranking(&mut round.ranking, requester.is_first_round());
                 self.demote_refusing_hosts(&mut round.ranking, requester.is_first_round());
                 filter_ranking(&mut round.ranking)?;
-                alternatives = self.remove_avoided_hosts(requester, round);
+                possible_hosts = self.remove_avoided_hosts(requester, round);
                 let place_job = || burst::place_on_best_host(&query, &mut round.ranking);
                 placed_host_id = std::mem::take(&mut self.should_use_daemon_placement).then(place_job).flatten();
                 match requester.host_count() {
@@ -163,9 +171,10 @@ impl<'a> Launcher<'a> {
                     count => self.connect_to_multiple_hosts(count, requester, round),
                 }
             })?;
-        for Connection { host, has_alternative, .. } in &mut connections {
+        for Connection { host, sweep, .. } in &mut connections {
             requester.warn_if_older_version(host, self.console);
-            *has_alternative = alternatives.iter().filter(|id| **id != host.id).count() >= requester.host_count();
+            sweep.has_other_host =
+                self.policy.may_decline(clock::now(), host.id, &possible_hosts, requester.host_count());
         }
         if self.should_add_pending_load && placed_host_id != Some(connections[0].host.id) {
             report_job_placements(&mut reply.client, connections.iter().map(|connection| (&connection.host, 1)));
@@ -231,13 +240,11 @@ impl<'a> Launcher<'a> {
         }
     }
 
-    /// Stops choosing `host`, for `delay` or for good. If no other host is eligible, [`Launcher::connect_to_best_hosts`] waits,
-    /// or fails with `failure`.
-    pub fn exclude_host(&mut self, host: NodeId, failure: Failure, delay: Option<Duration>) {
-        if delay.is_none() || !self.exclusions.has_failed(host) {
-            self.console.warn(format_args!("{}; looking for another host", failure.message));
-        }
-        self.exclusions.exclude(host, failure, delay);
+    /// Keeps away from `host` as `step` says. If no other host is eligible, [`Launcher::connect_to_best_hosts`] waits, or fails
+    /// with `failure`.
+    pub fn take_step(&mut self, host: NodeId, step: NextStep, failure: Failure) {
+        self.policy.take_step(clock::now(), host, step);
+        self.failures.insert(host, failure);
     }
 
     /// The host, excluded for good, with whose failure [`Launcher::connect_to_best_hosts`] has failed.
@@ -245,20 +252,7 @@ impl<'a> Launcher<'a> {
         self.last_excluded_host
     }
 
-    /// For `delay`, chooses `host` only if there is no other, not even a busy one. Returns true the first time.
-    pub fn avoid_host(&mut self, host: NodeId, delay: Duration) -> bool {
-        self.exclusions.avoid(host, delay)
-    }
-
-    /// Avoids `host` for a few seconds. If no other host is eligible, [`Launcher::connect_to_best_hosts`] waits.
-    pub fn postpone_host(&mut self, host: NodeId, failure: Failure) {
-        if !self.exclusions.has_failed(host) {
-            self.console.warn(format_args!("{}; trying again", failure.message));
-        }
-        self.exclusions.exclude_temporarily(host, failure);
-    }
-
-    /// Removes the avoided hosts from the ranking if there are enough others, and returns those others.
+    /// Removes the avoided hosts from the ranking if there are enough others, and returns all that the job could use.
     fn remove_avoided_hosts(
         &self,
         requester: &ReservationRequester,
@@ -267,19 +261,28 @@ impl<'a> Launcher<'a> {
         let filtered_out_hosts = round.ranking.hosts_excluded_by_filters();
         let busy_hosts = filtered_out_hosts.filter(|host| requester.could_ever_use(&self.query, round.table, host));
         let hosts = round.ranking.eligible.iter().map(|ranked| ranked.host).chain(busy_hosts);
-        let others: Vec<NodeId> = hosts.map(|host| host.id).filter(|id| self.exclusions.is_alternative(*id)).collect();
-        if others.len() >= requester.host_count() {
-            round.ranking.eligible.retain(|ranked| !self.exclusions.is_avoided(ranked.host.id));
-        }
-        others
+        let hosts: Vec<NodeId> = hosts.map(|host| host.id).collect();
+
+        let avoided = self.policy.hosts_to_avoid(clock::now(), &hosts, requester.host_count());
+        round.ranking.eligible.retain(|ranked| !avoided.contains(&ranked.host.id));
+        hosts
     }
 
-    /// Applies `[ssh] names`, `--sticky` and the preferred host.
+    /// The failure of a round that has too few hosts because `host` is excluded.
+    fn exclusion_failure(&mut self, round: &mut HostSelectionRound<'_>, host: NodeId) -> Failure {
+        let is_permanent = self.policy.is_excluded_for_good(host);
+        self.last_excluded_host = is_permanent.then_some(host);
+        round.are_hosts_unreachable = !is_permanent;
+        self.failures[&host].clone()
+    }
+
+    /// Applies `[ssh] names`, `--sticky`, and the previous and preferred hosts.
     fn adjust_ranking(&self, ranking: &mut Ranking<'_>, should_explain: bool) {
         exclude_untrusted_host_names(&self.query, ranking, should_explain.then_some(self.console));
         if self.selection == HostSelectionMode::Sticky {
             ranking.move_sticky_host_to_front(&privileges::current_uid().to_string());
         }
+        ranking.eligible.sort_by_key(|ranked| self.previous_hosts.contains(&ranked.host.id));
         if let Some(index) = ranking.eligible.iter().position(|ranked| Some(ranked.host.id) == self.preferred_host) {
             ranking.eligible[..=index].rotate_right(1);
         }
@@ -332,9 +335,9 @@ impl<'a> Launcher<'a> {
         round: &mut HostSelectionRound<'_>,
     ) -> Result<Connection, Failure> {
         let (mut hosts, mut limit) = self.candidates(round.table, &round.ranking)?;
-        self.exclusions
-            .remove_excluded_hosts(&mut hosts, |host| host.id, 1)
-            .map_err(|exclusion| failure_from_exclusion(round, exclusion, &mut self.last_excluded_host))?;
+        self.policy
+            .remove_excluded_hosts(clock::now(), &mut hosts, |host| host.id, 1)
+            .map_err(|host| self.exclusion_failure(round, host))?;
         if requester.needs_reservation() {
             hosts = requester.order_candidates(hosts);
             if self.max_candidates.is_none() {
@@ -384,7 +387,7 @@ impl<'a> Launcher<'a> {
         let mut probed_connections = BTreeMap::new();
         // A host without a working sshd is idle, and would keep displacing one that is collecting resources.
         for host in round.ranking.best(usize::MAX) {
-            if requester.needs_reservation() && self.exclusions.mark_reprobed_if_due(host.id) {
+            if requester.needs_reservation() && self.policy.mark_reprobed_if_due(clock::now(), host.id) {
                 match self.connect_first_reachable(&[host]) {
                     Ok(connection) => drop(probed_connections.insert(host.id, connection)),
                     Err(failure) => self.skip_unreachable_hosts(&[host], &failure, requester, round.client),
@@ -392,11 +395,15 @@ impl<'a> Launcher<'a> {
             }
         }
         loop {
-            let result =
-                self.exclusions.remove_excluded_hosts(&mut round.ranking.eligible, |ranked| ranked.host.id, count);
-            if let Err(exclusion) = result {
+            let result = self.policy.remove_excluded_hosts(
+                clock::now(),
+                &mut round.ranking.eligible,
+                |ranked| ranked.host.id,
+                count,
+            );
+            if let Err(host) = result {
                 requester.release_keeping_queue_position(round.client, |_| true);
-                return Err(failure_from_exclusion(round, exclusion, &mut self.last_excluded_host));
+                return Err(self.exclusion_failure(round, host));
             }
             let (mut hosts, mut grants) = (round.ranking.best(usize::MAX), BTreeMap::new());
             if requester.needs_reservation() {
@@ -431,7 +438,7 @@ impl<'a> Launcher<'a> {
     ) {
         for host in hosts {
             requester.release_keeping_queue_position(client, |id| id == host.id);
-            self.exclusions.exclude_temporarily(host.id, failure.clone());
+            self.take_step(host.id, NextStep::Wait, failure.clone());
         }
     }
 
@@ -481,7 +488,7 @@ impl<'a> Launcher<'a> {
         let ports = routes.iter().map(|route| route.as_ref().map_or(0, |route| route.port)).collect();
         let results = ProbeResults { candidates, ports, results: &outcome.results };
         // Each host's failure is reported once, however long the outage lasts.
-        let is_repeated_failure = candidates.iter().all(|host| self.exclusions.has_failed(host.id));
+        let is_repeated_failure = candidates.iter().all(|host| self.policy.has_failed(host.id));
         if is_repeated_failure && !outcome.results.contains(&probe::ProbeResult::Chosen) {
             return Err(self.explain_local_login(results.no_host_answered_error(), candidates));
         }
@@ -544,16 +551,6 @@ impl<'a> Launcher<'a> {
         let command = SshCommand::for_route(login, &route);
         SshConnection { command, is_name_trusted, config: route.config, pooled: None, probed_socket: None }
     }
-}
-
-fn failure_from_exclusion(
-    round: &mut HostSelectionRound<'_>,
-    exclusion: &Exclusion,
-    host: &mut Option<NodeId>,
-) -> Failure {
-    *host = (!exclusion.is_temporary()).then_some(exclusion.host);
-    round.are_hosts_unreachable = exclusion.is_temporary();
-    exclusion.failure.clone()
 }
 
 /// Adds a hint for users who took `-p` for ssh's port option.

@@ -5,7 +5,6 @@
 #![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks, threads and the environment")]
 
 mod burst;
-mod exclusions;
 pub mod gpu_env;
 pub mod job;
 pub mod launcher;

@@ -1,4 +1,6 @@
-//! Decides where work goes: [`placement`] ranks hosts, and [`reservation`] grants their GPUs. This module does no I/O.
+//! Decides where work goes: [`placement`] ranks hosts, [`reservation`] grants their GPUs, and [`dispatch`] decides when a job
+//! is tried. This module does no I/O.
 
+pub mod dispatch;
 pub mod placement;
 pub mod reservation;

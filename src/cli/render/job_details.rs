@@ -4,9 +4,9 @@ use super::jobs::{JobRow, format_duration, format_resources};
 use super::table::format_plain;
 use super::{escape_to_one_line, units};
 
-/// One line for each fact that is known. `format_time` formats a Unix time.
+/// One line for each fact that is known, and then the `story`, which has its own headings. `format_time` formats a Unix time.
 #[must_use]
-pub fn format_details(row: JobRow<'_>, format_time: impl Fn(u64) -> String) -> String {
+pub fn format_details(row: JobRow<'_>, story: Vec<(&str, String)>, format_time: impl Fn(u64) -> String) -> String {
     let job = row.summary;
     let details = row.record.cloned().unwrap_or_default();
     let is_detached = row.record.is_some();
@@ -52,5 +52,6 @@ pub fn format_details(row: JobRow<'_>, format_time: impl Fn(u64) -> String) -> S
     ];
 
     let to_row = |(heading, value): (&str, Option<String>)| Some(vec![heading.to_owned(), escape_to_one_line(&value?)]);
-    format_plain(&facts.into_iter().filter_map(to_row).collect::<Vec<_>>())
+    let story = story.into_iter().map(|(heading, text)| (heading, Some(text)));
+    format_plain(&facts.into_iter().chain(story).filter_map(to_row).collect::<Vec<_>>())
 }

@@ -24,6 +24,7 @@ use crate::cli::render::job_details::format_details;
 use crate::cli::render::jobs::{self, DetachedJobDetails, JobRow};
 use crate::cli::time::format_rfc3339;
 use crate::facts::QueueState;
+use crate::launch::job::detached::story;
 use crate::launch::job::records::{JobProgress, JobStore, StoredJob, rerun_id};
 use crate::launch::job::sweep::AvoidedHosts;
 use crate::model::job::{JobId, JobState};
@@ -98,7 +99,8 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
     console.print(&if args.json {
         jobs::format_json(&rows, &snapshot.list)
     } else if shows_details {
-        rows.iter().map(|row| format_details(*row, format_rfc3339)).collect::<Vec<_>>().join("\n")
+        let story = |row: &JobRow| story::describe(&session.store, row.summary);
+        rows.iter().map(|row| format_details(*row, story(row), format_rfc3339)).collect::<Vec<_>>().join("\n")
     } else if console.is_terminal() {
         jobs::format_for_terminal(&rows, args.all, !args.all && args.filter.is_empty(), console.colour_style())
     } else {

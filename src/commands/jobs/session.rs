@@ -162,6 +162,7 @@ impl<'a> JobSession<'a> {
         may_prompt: bool,
     ) -> Vec<ActionReply> {
         let (settings, store, daemon) = (&self.settings, &self.store, &self.daemon);
+        let may_be_polled = action == Action::Check && !may_prompt;
         let run_at_location = &|place: &JobLocation, subjects: &[TargetJob], may_prompt: bool| match place {
             JobLocation::Local => Ok(host::perform_job_action(
                 action,
@@ -171,8 +172,12 @@ impl<'a> JobSession<'a> {
                 snapshot.table.as_ref().map(|table| table.own),
             )),
             JobLocation::Remote { host, ssh } => {
-                RemoteHost::new(settings, daemon, host, snapshot.host(host), ssh, may_prompt)
-                    .perform_job_action(action, subjects, store, daemon)
+                let remote = RemoteHost::new(settings, daemon, host, snapshot.host(host), ssh, may_prompt);
+                let ask = || remote.perform_job_action(action, subjects, store, daemon);
+                match snapshot.host(host) {
+                    Some(view) if may_be_polled => detached::queries::ask_unless_refused(store, view.id, ssh, ask),
+                    _ => ask(),
+                }
             }
         };
         let mut replies = Vec::new();

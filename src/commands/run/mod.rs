@@ -13,7 +13,6 @@ use std::io::IsTerminal;
 use std::{env, io, process};
 
 use crate::cli::console::Console;
-use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::commands::args::Command;
 use crate::commands::invocation::Invocation;
@@ -21,18 +20,17 @@ use crate::launch::job::caller::foreground::{self, JobRankMode, NoopLaunchObserv
 use crate::launch::job::caller::host_search::{GiveUp, HostSearch};
 use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::caller::signals::SignalRelay;
-use crate::launch::job::caller::start_policy::StartMode;
 use crate::launch::job::caller::status::io_error_mapper;
 use crate::launch::job::caller::terminal;
+use crate::launch::job::detached::Submission;
 use crate::launch::job::detached::launch::DetachedLaunch;
 use crate::launch::job::detached::submit::{self, CommandLine};
-use crate::launch::job::detached::{self, Submission};
 use crate::launch::job::records::JobStore;
-use crate::launch::job::sweep::activity;
 use crate::launch::launcher::{Launcher, add_port_hint};
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, WaitLimit, to_wait_limit};
 use crate::model::job::JobId;
 use crate::model::parse::duration;
+use crate::scheduler::dispatch::start_policy::StartMode;
 use args::RunArgs;
 use prepare::{exit_timeout_after_signal, prepare_run};
 use script::Script;
@@ -54,7 +52,6 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     if let Some(script) = script.filter(|script| script.has_harmful_crlf) {
         console.warn(format_args!("{} has CRLF line ends; convert it with dos2unix", script.name()));
     }
-    note_submission(&plan, &launcher);
     if args.detach {
         return submit_detached(args, plan, launcher, env::args_os().collect(), None);
     }
@@ -79,9 +76,6 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     signals.set_job_id(plan.request.id);
     let search = HostSearch::new(&plan, launcher, requester, StartMode::Foreground, &NoopLaunchObserver);
     let result = foreground::run(search, rank_mode(args), &signals);
-    if is_real_sweep_job(&plan) {
-        activity::record_foreground_end();
-    }
     let status = match result {
         Ok(status) | Err(GiveUp::LoginFailed(status) | GiveUp::NoHost(status)) => status,
         Err(GiveUp::Error(failure)) => return Err(failure),
@@ -135,22 +129,10 @@ pub(super) fn resubmit() -> io::Result<()> {
     let console = Console::new("peermon rerun");
     let result = parse_saved_arguments(&original.arguments).and_then(|args| {
         let (mut plan, launcher) = prepare_run(&args, &console)?;
-        note_submission(&plan, &launcher);
         let original_id = original.apply_to_rerun(&mut plan);
         submit_detached(&args, plan, launcher, original.arguments.clone(), Some(original_id))
     });
     process::exit(result.inspect_err(|failure| console.print_failure(failure)).unwrap_or(Exit::Failed as i32))
-}
-
-/// A job in the demo must not make a real sweep try its failing hosts again.
-fn is_real_sweep_job(plan: &JobPlan) -> bool {
-    plan.is_sweep_job && !demo::is_demo(&plan.daemon)
-}
-
-fn note_submission(plan: &JobPlan, launcher: &Launcher<'_>) {
-    if is_real_sweep_job(plan) && activity::record_submission() {
-        detached::retry_avoided_hosts(&launcher.query.settings.environment);
-    }
 }
 
 /// `peermon hold launch`: runs the saved command line of a detached job, and exits.

@@ -139,7 +139,7 @@ fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Res
     let environment = launcher.query.settings.environment.clone();
     let is_chosen_by_rank = matches!(launcher.selection, HostSelectionMode::Best | HostSelectionMode::Sticky);
     let mut connections = launcher.connect_to_best_hosts(&mut gpu_requester)?;
-    let Connection { host, grant, ssh, has_alternative, .. } = connections.remove(0);
+    let Connection { host, grant, ssh, sweep, .. } = connections.remove(0);
     let gpu_command_wrapper = grant.and_then(|grant| {
         let devices = SelectedGpus::new(&host, grant.gpu_mask, args.gpu_uuid)?;
         let daemon = DaemonLocator::new(host.id, &launcher.query.daemon);
@@ -170,7 +170,7 @@ fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Res
     };
 
     if args.verbose || console.is_stderr_terminal() {
-        if is_chosen_by_rank && has_alternative && last_host::is_repeated(&environment, &host) {
+        if is_chosen_by_rank && sweep.has_other_host && last_host::is_repeated(&environment, &host) {
             console.info(format_args!("if {0} refuses your login, add --exclude {0}", host.name));
         }
         console.info(format_args!("connecting to {}", host.name));

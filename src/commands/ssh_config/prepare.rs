@@ -71,7 +71,7 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
             matches!(result, LoginCheckResult::OtherFailure { .. }),
         );
     }
-    detached::forget_refused_logins(&query.settings.environment);
+    detached::forget_refused_logins(&query.settings.environment, console);
 
     // This host is tested too, because hosts that share the home directory need its key.
     let mut local = LocalHost::default();

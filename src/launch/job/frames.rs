@@ -19,6 +19,7 @@ use super::records::{HostProcess, JobRecord};
 use super::report::JobReport;
 use super::ticket::ReservationTicket;
 use crate::model::HostName;
+use crate::scheduler::dispatch::streak::{Blame, SweepJob};
 
 /// The supervisor's first line. Anything before it comes from the user's shell startup files.
 pub(super) const SUPERVISOR_BANNER: &str = "peermon-supervisor-1";
@@ -90,15 +91,6 @@ pub(crate) struct JobSpec {
     /// A warning for the log of a detached job, whose caller may have no terminal. Older supervisors omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log_warning: Option<String>,
-}
-
-/// What a host on which the user's jobs keep failing needs to know about the next one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SweepJob {
-    /// Whether the job could run elsewhere, so that this host may decline it.
-    pub has_other_host: bool,
-    /// The time since the user last submitted a job after a pause.
-    pub time_since_resumption: Option<Duration>,
 }
 
 /// What a supervisor does for `run --detach`.
@@ -275,6 +267,8 @@ pub(crate) enum JobEnd {
         /// How the last of them failed, or empty.
         cause: String,
         retry_in: Duration,
+        #[serde(default)]
+        blame: Blame,
     },
 }
 

@@ -3,6 +3,7 @@
 //! The [`caller`] and the [`execution`] side share only the [`frames`] of the job channel, the [`ticket`] that describes a grant,
 //! and the `rendezvous` variables. [`workers`] keeps a pool of jobs running, and [`sweep`] avoids hosts that fail jobs.
 
+mod bounded_log;
 pub mod caller;
 pub mod control;
 pub mod detached;

@@ -11,9 +11,10 @@ use crate::config::Environment;
 use crate::model::NodeId;
 use crate::os::clock;
 use crate::os::fs::{atomic_file, nfs};
+use crate::scheduler::dispatch::backoff::Backoff;
 use crate::scheduler::placement::Ranking;
 
-const REFUSAL_LIFETIME_SECONDS: u64 = 3_600;
+const REFUSAL_LIFETIME_SECONDS: u64 = Backoff::REFUSED_LOGIN.longest.as_secs();
 
 fn directory(environment: &Environment) -> Option<PathBuf> {
     Some(environment.state_folder.as_ref()?.join("peermon/refused"))

@@ -196,7 +196,9 @@ fn failing_host_is_reported_and_cleared() {
 PRIVATE_HOMES='3 4' start_ada_network 1 1
 create_sim 0
 unmount_data 3
-occupy 4
+# A similar job runs on the other host.
+install -D job long/sim
+eventually has_started "$(submit --gpu 1 --exclude node3 -- long/sim)"
 ids=$(submit_sweep 8 -- ./sim)
 is_avoided() { exits 0 'avoiding node3: your last jobs on node3 all failed' on 2 peermon jobs >/dev/null; }
 eventually is_avoided
@@ -204,19 +206,14 @@ grep -q './sim exited with status 1' $LAB_DIR/stderr.log
 # These jobs still use the host. Their failures do not count.
 on 2 script -qec 'timeout 50 peermon run --gpu 1 -- sh -c "hostname; exit 3"' screen || same $? 3
 grep -q '^node3' screen
-# A submission after a pause gets one trial.
-failures=$(wc -l <runs)
-touch -d '2 minutes ago' /tmp/peermon-jobs-2000/active
-ids+=" $(submit --gpu 1 -- ./sim)"
-has_more_runs() { [ "$(wc -l <runs)" -gt $failures ]; }
-eventually has_more_runs
-eventually is_avoided
+# The next job is the trial, whose failure confirms the suspicion.
+await_all "$(sed -n 4p <<<"$ids")"
+is_confirmed() { is_avoided && grep -q 'to use it again now' $LAB_DIR/stderr.log; }
+eventually is_confirmed
 test "$(count_state waiting)" -ge 3
-# After the repair, the next trial clears the host.
+# After the repair, the suggested command clears the host.
 on 3 umount data
-touch -d '2 minutes ago' /tmp/peermon-jobs-2000/active
-last=$(submit --gpu 1 -- ./sim)
-ends_with 0 $last
+on 2 sh -c "$(sed -n 's/.*again now, run: //p' $LAB_DIR/stderr.log)"
 await_all $ids
 test "$(count_state failed)" -le 6
 same "$(sort -u runs)" node3

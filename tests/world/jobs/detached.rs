@@ -301,7 +301,7 @@ id=$(submit --gpu 1 -- ./job)
 eventually grep -qs 'looking for another host' $RECORDS/$id/messages
 start_sshd 4
 exits 0 'avoiding a host: ssh to node4 failed' on 2 peermon jobs
-grep -q 'in a terminal' $LAB_DIR/stderr.log
+grep -q 'not repeated for' $LAB_DIR/stderr.log
 exits 1 '' has_started $id
 on 2 script -qec 'peermon jobs' screen
 grep -q 'will try again' screen

@@ -10,6 +10,7 @@ mod current_openssh;
 mod detached;
 mod detached_kills;
 mod differences;
+mod dispatch;
 mod endings;
 mod full_home;
 mod holder;

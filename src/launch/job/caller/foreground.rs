@@ -6,13 +6,12 @@ use std::sync::Arc;
 
 use nix::sys::signal::Signal;
 
-use super::host_search::{GiveUp, HostSearch};
+use super::host_search::{GiveUp, HostSearch, SkippedHost};
 use super::liveness::{HostMonitor, Liveness};
 use super::plan::{JobPlan, PlacedJob};
 use super::ranks;
 use super::remote::{JobNotice, JobOutcome, RemoteJob};
 use super::signals::SignalRelay;
-use super::start_policy::StartFailure;
 use super::status::{JobStatus, describe_signal, io_error_mapper, print_notice};
 use super::streams::Streams;
 use super::terminal;
@@ -20,10 +19,11 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::fold::fold_host_names;
 use crate::launch::job::frames::{JobEnd, JobRole};
-use crate::launch::job::records::HostProcess;
+use crate::launch::job::records::{HostProcess, JobRecord};
 use crate::launch::launcher::Connection;
 use crate::model::{HostView, NodeId};
 use crate::os::clock;
+use crate::scheduler::dispatch::start_policy::StartFailure;
 
 /// Whether the job is one command or several ranks.
 #[derive(Clone, Copy)]
@@ -48,6 +48,17 @@ pub(crate) trait LaunchObserver {
 
     /// Called when those logins have started nothing.
     fn end_logins(&self) {}
+
+    /// Called before each wait for hosts, once any host has failed.
+    fn record_skipped_hosts(&self, _: &[SkippedHost]) {}
+
+    /// Adds a line to the job's story.
+    fn record_event(&self, _: &str) {}
+
+    /// The record of a detached job.
+    fn job_record(&self) -> Option<&JobRecord> {
+        None
+    }
 }
 
 /// Observes a job whose caller stays.
@@ -97,8 +108,7 @@ pub(crate) fn run(
     }
     let (host, outcome) = result?;
     if matches!(outcome, JobOutcome::Detached | JobOutcome::Ended(JobEnd::Exited(0))) {
-        search.avoided_hosts.remove(host.id);
-        search.record_login(host.id, false);
+        search.record_success(host.id);
     }
     Ok(match (outcome, signals.first_received_signal()) {
         (outcome, Some(signal)) if StartFailure::of(&outcome).is_some() => JobStatus::from(128 + signal as i32),

@@ -4,25 +4,30 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use super::foreground::LaunchObserver;
 use super::liveness::{HostMonitor, Liveness};
 use super::plan::JobPlan;
 use super::remote::{JobNotice, JobOutcome};
-use super::start_policy::{NextStep, StartFailure, StartMode, StartPolicy};
 use super::status::{JobStatus, io_error_mapper};
 use super::streams::Streams;
 use super::transport::can_prompt_user;
-use crate::cli::exit::Failure;
+use crate::cli::exit::{Exit, Failure};
 use crate::client::HostTable;
 use crate::launch::job::frames::JobEnd;
-use crate::launch::job::sweep::AvoidedHosts;
+use crate::launch::job::records::{JobProgress, JobRecord, JobStore};
+use crate::launch::job::sweep::{AvoidedHosts, Placements, Stage};
 use crate::launch::launcher::{Connection, Launcher};
 use crate::launch::local::Access;
 use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::launch::ssh::refusals;
+use crate::model::job::JobState;
 use crate::model::{HostView, NodeId};
 use crate::os::clock;
+use crate::scheduler::dispatch::start_policy::{NextStep, StartFailure, StartMode, StartPolicy};
+use crate::scheduler::dispatch::streak::Blame;
 
 /// Why a job is not tried again.
 pub(crate) enum GiveUp {
@@ -59,6 +64,15 @@ pub(crate) struct FailedHost {
     pub concerns_log_file: bool,
 }
 
+/// A host that the job could use, but does not ask at present.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct SkippedHost {
+    pub name: String,
+    pub cause: String,
+    /// The Unix time at which it is asked again, if ever.
+    pub until: Option<u64>,
+}
+
 /// The answers of [`HostSearch::check_hosts`].
 #[derive(Default)]
 pub(crate) struct CheckResult {
@@ -71,10 +85,11 @@ pub(crate) struct HostSearch<'a> {
     pub launcher: Launcher<'a>,
     pub requester: ReservationRequester,
     pub observer: &'a dyn LaunchObserver,
-    pub avoided_hosts: AvoidedHosts,
+    avoided_hosts: AvoidedHosts,
+    placements: Placements,
     mode: StartMode,
-    policy: StartPolicy,
-    excluded_hosts: BTreeMap<NodeId, JobStatus>,
+    /// The exit code for each host that is excluded for good.
+    exit_codes: BTreeMap<NodeId, i32>,
     /// Set when too many logins have failed, but this host needs none.
     only_host: Option<NodeId>,
 }
@@ -87,39 +102,116 @@ impl<'a> HostSearch<'a> {
         mode: StartMode,
         observer: &'a dyn LaunchObserver,
     ) -> Self {
+        launcher.policy = StartPolicy::new(mode);
         let avoided_hosts = AvoidedHosts::open(&launcher.query.settings.environment);
-        for (host, delay) in avoided_hosts.current() {
+        for (host, step, cause) in avoided_hosts.current() {
             if plan.is_sweep_job {
-                launcher.avoid_host(host, delay);
+                launcher.take_step(host, step, Failure::new(Exit::Failed, cause, ""));
             } else {
                 // The user's earlier jobs are waiting for other hosts.
                 requester.use_separate_queue();
             }
         }
-        let (policy, excluded_hosts) = (StartPolicy::new(mode), BTreeMap::new());
-        Self { plan, launcher, requester, observer, avoided_hosts, mode, policy, excluded_hosts, only_host: None }
+
+        let placements = Placements::of_similar_jobs(plan);
+        let exit_codes = BTreeMap::new();
+        Self { plan, launcher, requester, observer, avoided_hosts, placements, mode, exit_codes, only_host: None }
     }
 
     /// Waits for the hosts of the next attempt.
     pub fn connect(&mut self) -> Result<Vec<Connection>, GiveUp> {
         self.adopt_refused_logins()?;
+        self.avoid_previous_hosts();
         loop {
+            self.report_skipped_hosts();
             let result = self.launcher.connect_to_best_hosts(&mut self.requester);
             let mut connections = result.map_err(|failure| self.explain(failure))?;
             for connection in &mut connections {
                 if self.skip_refused_local_login(connection.host.id) {
                     connection.ssh = None;
                 }
+                self.describe_sweep_job(connection);
             }
 
             self.observer.begin_logins(&connections);
             // Another launch may have been refused while this one waited.
             if !self.adopt_refused_logins()? {
+                if self.plan.spec.detachment.is_none() {
+                    self.placements.add(connections[0].host.id, Stage::Sent);
+                }
                 return Ok(connections);
             }
             self.observer.end_logins();
             self.launcher.release_reservations(&mut self.requester);
         }
+    }
+
+    /// Notes that the job has succeeded on `host`, or has detached there.
+    pub fn record_success(&self, host: NodeId) {
+        if self.plan.spec.detachment.is_some() {
+            self.placements.add(host, Stage::Detached);
+            self.avoided_hosts.mark_used(host);
+        } else {
+            self.placements.add(host, Stage::Succeeded);
+            self.avoided_hosts.remove(host);
+        }
+        self.record_login(host, false);
+    }
+
+    /// Evidence takes time to collect, and only a host with a streak of failures needs it.
+    fn describe_sweep_job(&self, Connection { host, sweep, .. }: &mut Connection) {
+        sweep.is_rerun = self.observer.job_record().and_then(JobRecord::rerun_of).is_some();
+        sweep.lacks_evidence = true;
+        if self.plan.is_sweep_job && sweep.has_other_host && self.avoided_hosts.is_suspected(host.id) {
+            sweep.lacks_evidence = !self.placements.do_better_elsewhere(host.id, &self.launcher.query);
+        }
+    }
+
+    /// Keeps a rerun away from the hosts of its previous attempt. If those cannot be found, it is placed like any other job.
+    fn avoid_previous_hosts(&mut self) {
+        if !self.launcher.previous_hosts.is_empty() {
+            return;
+        }
+        let Some(record) = self.observer.job_record() else { return };
+        let Some(previous) = record.rerun_of() else { return };
+        let Ok(store) = JobStore::open(&self.launcher.query.settings.environment) else { return };
+        let Ok(JobProgress::Ended(Some(start), end)) = store.progress(previous) else { return };
+        if !matches!(end.state, JobState::Failed | JobState::Lost) {
+            return;
+        }
+
+        let Ok(reply) = self.launcher.query.fetch_host_table() else { return };
+        for host in reply.table.hosts.iter().filter(|host| start.hosts.contains(&host.name)) {
+            self.launcher.previous_hosts.push(host.id);
+            // With several hosts, any of them may have caused the failure.
+            if end.state == JobState::Failed && self.plan.is_sweep_job && start.hosts.len() == 1 {
+                let (pause, blame) = self.placements.rerun_pause(host.id, &start, record, &self.launcher.query);
+                let message = format!("its previous attempt failed on {}", host.name);
+                self.launcher.take_step(
+                    host.id,
+                    NextStep::Avoid(pause, blame),
+                    Failure::new(Exit::Failed, message, ""),
+                );
+            }
+        }
+    }
+
+    fn report_skipped_hosts(&self) {
+        if self.mode != StartMode::Queued || self.launcher.failures.is_empty() {
+            return;
+        }
+        let Ok(reply) = self.launcher.query.fetch_host_table() else { return };
+        let hosts = self.possible_hosts(&reply.table).into_iter().filter(|host| host.is_available());
+        let names: BTreeMap<NodeId, String> = hosts.map(|host| (host.id, host.name.to_string())).collect();
+        let ids: Vec<NodeId> = names.keys().copied().collect();
+
+        let describe = |(id, pause): (NodeId, Option<Duration>)| SkippedHost {
+            name: names[&id].clone(),
+            cause: self.launcher.failures[&id].message.clone(),
+            until: pause.map(|pause| clock::wall_seconds() + pause.as_secs() + 1),
+        };
+        let skipped = self.launcher.policy.skipped_hosts(clock::now(), &ids, self.requester.host_count());
+        self.observer.record_skipped_hosts(&skipped.into_iter().map(describe).collect::<Vec<_>>());
     }
 
     /// Prepares the next attempt after one that started nothing. `outcomes` are those of the hosts that failed.
@@ -155,7 +247,7 @@ impl<'a> HostSearch<'a> {
         };
         self.launcher.preferred_host = Some(accepting_host.ok_or_else(give_up)?.id);
         if let (StartMode::Queued, Some(failure)) = (self.mode, &failed.status.failure) {
-            self.avoided_hosts.add(&failed.host, &failure.message, Duration::ZERO);
+            self.avoided_hosts.add(&failed.host, &failure.message, Duration::ZERO, Blame::Suspected);
         }
         // A check cannot prompt, and an older peermon cannot answer one.
         let applies_to_job = |failed: &FailedHost| {
@@ -203,11 +295,12 @@ impl<'a> HostSearch<'a> {
             let cause = failed.as_ref().map(|failed| (mem::discriminant(&failed.kind), failed.status.code));
             causes.push(cause);
             let has_repeated =
-                causes.iter().filter(|other| **other == cause).count() >= self.policy.checked_hosts_max();
+                causes.iter().filter(|other| **other == cause).count() >= self.launcher.policy.checked_hosts_max();
             result.failed_hosts.extend(failed);
             // A user who logs in with a password would be refused by every host.
-            let may_need_password = self.mode == StartMode::Foreground && self.policy.has_login_failed(host.id);
-            if has_repeated || may_need_password || self.policy.has_too_many_failed_logins() {
+            let may_need_password =
+                self.mode == StartMode::Foreground && self.launcher.policy.has_login_failed(host.id);
+            if has_repeated || may_need_password || self.launcher.policy.has_too_many_failed_logins() {
                 break;
             }
         }
@@ -215,7 +308,9 @@ impl<'a> HostSearch<'a> {
     }
 
     fn should_check(&self, host: &HostView) -> bool {
-        host.is_available() && self.policy.should_check(host.id) && self.only_host.is_none_or(|only| only == host.id)
+        host.is_available()
+            && self.launcher.policy.should_check(host.id)
+            && self.only_host.is_none_or(|only| only == host.id)
     }
 
     /// Gives up an optional login to this host if it was refused recently. Returns whether it did.
@@ -298,8 +393,12 @@ impl<'a> HostSearch<'a> {
     fn record_failure(&mut self, host: HostView, outcome: JobOutcome) -> Option<FailedHost> {
         let kind = StartFailure::of(&outcome)?;
         let concerns_log_file = matches!(outcome, JobOutcome::Ended(JobEnd::NoLog { exists: true, .. }));
-        let step = self.policy.next_step(host.id, kind, self.requester.may_wait());
+        let step = self.launcher.policy.next_step(host.id, kind, self.requester.may_wait());
         let status = JobStatus::from_outcome(outcome, &host.name, &self.plan.spec);
+        if let Some(failure) = &status.failure {
+            self.observer.record_event(&format!("tried {}: {}", host.name, failure.message));
+        }
+
         let was_refused =
             matches!(kind, StartFailure::Refused | StartFailure::Disconnected | StartFailure::DisconnectedBehindProxy);
         if let Some(failure) = status.failure.as_ref().filter(|_| was_refused && step != NextStep::Wait) {
@@ -326,16 +425,12 @@ impl<'a> HostSearch<'a> {
             NextStep::Retry => {
                 self.launcher.reuse.iter_mut().for_each(|reuse| reuse.should_reuse_idle_connections = false);
             }
-            NextStep::Wait => self.launcher.postpone_host(host.id, failure),
-            NextStep::Avoid(delay) => {
-                if self.launcher.avoid_host(host.id, delay) {
-                    self.plan.console.warn(format_args!("{}; looking for another host", failure.message));
-                }
-                self.avoided_hosts.add(&host, &failure.message, delay);
+            NextStep::Wait => self.leave_host(host.id, step, failure),
+            NextStep::Avoid(pause, blame) => {
+                self.avoided_hosts.add(&host, &failure.message, pause, blame);
+                self.leave_host(host.id, step, failure);
             }
-            NextStep::CheckOtherHosts(delay) if self.requester.may_wait() => {
-                self.launcher.exclude_host(host.id, failure, Some(delay));
-            }
+            NextStep::CheckOtherHosts(_) if self.requester.may_wait() => self.leave_host(host.id, step, failure),
             NextStep::CheckOtherHosts(_) | NextStep::Exclude => self.exclude_host(host.id, failure, status.code),
             NextStep::Fail if self.limit_to_local_host() => self.exclude_host(host.id, failure, status.code),
             NextStep::Fail => return Err(GiveUp::LoginFailed(status)),
@@ -344,14 +439,23 @@ impl<'a> HostSearch<'a> {
     }
 
     fn exclude_host(&mut self, host: NodeId, failure: Failure, code: i32) {
-        self.excluded_hosts.insert(host, JobStatus { code, failure: Some(failure.clone()) });
-        self.launcher.exclude_host(host, failure, None);
+        self.exit_codes.insert(host, code);
+        self.leave_host(host, NextStep::Exclude, failure);
+    }
+
+    /// Reports a host's first failure, and the one that excludes it for good.
+    fn leave_host(&mut self, host: NodeId, step: NextStep, failure: Failure) {
+        if step == NextStep::Exclude || !self.launcher.failures.contains_key(&host) {
+            let next = if step == NextStep::Wait { "trying again" } else { "looking for another host" };
+            self.plan.console.warn(format_args!("{}; {next}", failure.message));
+        }
+        self.launcher.take_step(host, step, failure);
     }
 
     /// Excludes the hosts that have refused other launches. Returns whether any of them was new.
     fn adopt_refused_logins(&mut self) -> Result<bool, GiveUp> {
         let mut refusals = self.observer.refused_logins();
-        refusals.retain(|(host, _)| !self.policy.has_login_failed(*host));
+        refusals.retain(|(host, _)| !self.launcher.policy.has_login_failed(*host));
         if !refusals.is_empty()
             && let Ok(reply) = self.launcher.query.fetch_host_table()
         {
@@ -364,7 +468,7 @@ impl<'a> HostSearch<'a> {
             refusals.retain(|(id, _)| !reply.table.hosts.iter().any(|host| host.id == *id && is_irrelevant(host)));
         }
         for (host, failure) in &refusals {
-            if self.policy.next_step(*host, StartFailure::Refused, true) == NextStep::Fail
+            if self.launcher.policy.next_step(*host, StartFailure::Refused, true) == NextStep::Fail
                 && !self.limit_to_local_host()
             {
                 return Err(GiveUp::LoginFailed(JobStatus { code: EXIT_SSH_FAILED, failure: Some(failure.clone()) }));
@@ -375,11 +479,9 @@ impl<'a> HostSearch<'a> {
     }
 
     /// If the launcher has failed because it may use no host, that host's failure is the job's.
-    fn explain(&mut self, failure: Failure) -> GiveUp {
-        match self.launcher.last_excluded_host().and_then(|host| self.excluded_hosts.remove_entry(&host)) {
-            Some((host, status)) if self.policy.has_login_failed(host) => GiveUp::LoginFailed(status),
-            Some((_, status)) => GiveUp::NoHost(status),
-            None => GiveUp::Error(failure),
-        }
+    fn explain(&self, failure: Failure) -> GiveUp {
+        let Some(host) = self.launcher.last_excluded_host() else { return GiveUp::Error(failure) };
+        let status = JobStatus { code: self.exit_codes[&host], failure: self.launcher.failures.get(&host).cloned() };
+        if self.launcher.policy.has_login_failed(host) { GiveUp::LoginFailed(status) } else { GiveUp::NoHost(status) }
     }
 }

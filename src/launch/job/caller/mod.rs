@@ -3,7 +3,7 @@
 //! A [`plan`] becomes a job for each chosen host. `transport` starts ssh with the command line from [`bootstrap`], or a
 //! local supervisor, and [`remote`] controls the job through it.
 //! [`foreground`] runs one job or several `ranks`, on the hosts that [`host_search`] finds.
-//! [`start_policy`] decides what follows a failure before the start.
+//! `start_failure` recognises a failure before the start, after which the job may be tried again.
 
 pub mod bootstrap;
 pub mod environment;
@@ -18,7 +18,7 @@ pub mod remote;
 mod session;
 pub mod signals;
 mod ssh_messages;
-pub mod start_policy;
+mod start_failure;
 pub mod status;
 pub mod streams;
 pub mod terminal;

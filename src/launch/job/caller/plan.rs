@@ -17,9 +17,8 @@ use crate::config::export::Export;
 use crate::facts::Gpus;
 use crate::launch::gpu_env::SelectedGpus;
 use crate::launch::job::find_daemon::DaemonLocator;
-use crate::launch::job::frames::{Detachment, JobRole, JobSpec, SweepJob};
+use crate::launch::job::frames::{Detachment, JobRole, JobSpec};
 use crate::launch::job::program_files;
-use crate::launch::job::sweep::activity;
 use crate::launch::job::ticket::{ReservationTicket, held_job_from_request};
 use crate::launch::launcher::Connection;
 use crate::model::HostView;
@@ -88,7 +87,7 @@ impl JobPlan {
     fn place(
         &self,
         id: JobId,
-        Connection { host, grant, ssh, has_alternative }: Connection,
+        Connection { host, grant, ssh, sweep }: Connection,
         role: JobRole,
         port_forwards: &[OsString],
         must_not_prompt: bool,
@@ -122,10 +121,7 @@ impl JobPlan {
             role,
             process: (env_inheritance == EnvInheritance::All).then_some(self.context.process),
             hide_reserved_gpus: should_hide_reserved_gpus.then_some(daemon),
-            sweep: self.is_sweep_job.then(|| SweepJob {
-                has_other_host: has_alternative,
-                time_since_resumption: activity::time_since_resumption(),
-            }),
+            sweep: self.is_sweep_job.then_some(sweep),
             ..self.spec.clone()
         };
         if matches!(transport, Transport::Ssh(_)) {

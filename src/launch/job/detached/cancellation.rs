@@ -77,6 +77,7 @@ impl<'a> Cancellation<'a> {
             queue.sync();
             queue.wake_runner();
         }
+        // Another process may have removed it, and applying it again changes nothing.
         let _ = self.announcement.map(fs::remove_file);
         results
     }

@@ -3,6 +3,7 @@
 //! It ends once the supervisor has taken the job over. For several hosts it stays as the coordinator, which writes the log and
 //! records the end. If no host can start the job, it prints a [`LaunchReport`] for the runner.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::AsFd;
@@ -14,19 +15,19 @@ use nix::sys::stat::{Mode, umask};
 use nix::unistd::{Pid, setsid};
 use signal_hook::iterator::Signals;
 
-use super::delays::{LaunchReport, Obstacle};
+use super::launch_process::LaunchReport;
 use super::logins::{LoginHistory, LoginKey, LoginLock};
 use super::queue::Queue;
-use super::recheck;
+use super::runner_log::RunnerLog;
 use super::submission::{age, request_with_current_age};
 use super::{Cancellation, Submission};
+use super::{recheck, story};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::foreground::LaunchObserver;
-use crate::launch::job::caller::host_search::{GiveUp, HostSearch};
+use crate::launch::job::caller::host_search::{GiveUp, HostSearch, SkippedHost};
 use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::caller::reader::rank_usage;
-use crate::launch::job::caller::start_policy::StartMode;
 use crate::launch::job::caller::status::JobStatus;
 use crate::launch::job::caller::transport::can_prompt_user;
 use crate::launch::job::control::administrator;
@@ -35,7 +36,7 @@ use crate::launch::job::execution::log;
 use crate::launch::job::frames::{CANCEL_SIGNAL, Detachment, TIME_LIMIT_EXIT_CODE};
 use crate::launch::job::kerberos;
 use crate::launch::job::paths;
-use crate::launch::job::records::{EndRecord, HostProcess, JobStore, StartRecord};
+use crate::launch::job::records::{EndRecord, HostProcess, JobRecord, JobStore, StartRecord};
 use crate::launch::launcher::Connection;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::launch::ssh::credentials::Credentials;
@@ -44,6 +45,8 @@ use crate::model::{HostView, NodeId};
 use crate::os::clock;
 use crate::os::fs::nfs;
 use crate::os::process::background;
+use crate::scheduler::dispatch::delays::Obstacle;
+use crate::scheduler::dispatch::start_policy::StartMode;
 use crate::scheduler::reservation::waiter::WaitLimit;
 
 /// One attempt to launch a detached job.
@@ -52,6 +55,8 @@ pub(crate) struct DetachedLaunch {
     store: JobStore,
     queue: Queue,
     state: Mutex<State>,
+    /// What this launch has added to the job's story. A failure that repeats all night appears once.
+    events: Mutex<BTreeSet<String>>,
 }
 
 #[derive(Default)]
@@ -82,11 +87,12 @@ impl DetachedLaunch {
         }
         let store = submission.store();
         let queue = Queue::of_host(&store, &submission.record.origin);
-        let launch = Arc::new(Self { submission, store, queue, state: Mutex::default() });
+        let launch = Arc::new(Self { submission, store, queue, state: Mutex::default(), events: Mutex::default() });
         let (mut signals, shared) = (Signals::new([CANCEL_SIGNAL as i32])?, Arc::clone(&launch));
         thread::spawn(move || signals.forever().for_each(|_| shared.cancel()));
         let shared = Arc::clone(&launch);
         thread::spawn(move || {
+            // An error also means that the parent is gone.
             let _ = io::copy(&mut parent, &mut io::sink());
             shared.abort_unless_started();
         });
@@ -167,7 +173,7 @@ impl DetachedLaunch {
             if has_wait_expired && self.store.end_before_start(id, &end).is_ok() {
                 self.queue.remove(id);
             } else if has_login_failed && self.queue.check_writable().is_ok() {
-                self.queue.mark_job_stalled(id, &message.unwrap_or_default());
+                self.stall(&message.unwrap_or_default());
             } else {
                 // A refusal that cannot be stored ends up here too, so that no job logs in until there is space.
                 print_report(&LaunchReport::Blocked(Obstacle::from(&status)));
@@ -180,7 +186,16 @@ impl DetachedLaunch {
         let id = self.submission.record.id;
         match self.store.end_before_start(id, end) {
             Ok(_) => self.queue.remove(id),
-            Err(error) => self.queue.mark_job_stalled(id, &format!("cannot write its record: {error}")),
+            Err(error) => self.stall(&format!("cannot write its record: {error}")),
+        }
+    }
+
+    fn stall(&self, reason: &str) {
+        match self.queue.mark_job_stalled(self.submission.record.id, reason) {
+            Ok(()) => self.record_event(&format!("stalled: {reason}")),
+            Err(error) => {
+                print_report(&LaunchReport::Blocked(Obstacle::new(format!("{reason}; cannot set it aside: {error}"))));
+            }
         }
     }
 
@@ -191,14 +206,14 @@ impl DetachedLaunch {
             self.record_end_before_start(&administrator::cancelled_end(self.submission.record.id));
         }
         state.is_launch_aborted = true;
-        let _ = kill(Pid::this(), Signal::SIGTERM);
+        kill(Pid::this(), Signal::SIGTERM).expect("a process may signal itself");
     }
 
     fn abort_unless_started(&self) {
         let mut state = self.state();
         if !state.has_started {
             state.is_launch_aborted = true;
-            let _ = kill(Pid::this(), Signal::SIGTERM);
+            kill(Pid::this(), Signal::SIGTERM).expect("a process may signal itself");
         }
     }
 
@@ -303,6 +318,29 @@ impl LaunchObserver for DetachedLaunch {
 
     fn end_logins(&self) {
         self.state().login_lock = None;
+    }
+
+    fn record_skipped_hosts(&self, hosts: &[SkippedHost]) {
+        if let Err(error) = self.queue.set_skipped_hosts(self.submission.record.id, hosts) {
+            self.record_event(&format!("cannot publish the hosts that it avoids: {error}"));
+        }
+        for SkippedHost { name, cause, .. } in hosts {
+            self.record_event(&format!("avoided {name}: {cause}"));
+        }
+    }
+
+    fn record_event(&self, text: &str) {
+        let id = self.submission.record.id;
+        let is_new = self.events.lock().expect("a panic ends the process").insert(text.to_owned());
+        // The user sees an attended launch, and the runner reports the result of a check.
+        if is_new && !self.submission.is_attended && !self.submission.is_check {
+            story::record(&self.store, id, text);
+            RunnerLog::of_queue(&self.queue).add(format_args!("{id} {text}"));
+        }
+    }
+
+    fn job_record(&self) -> Option<&JobRecord> {
+        Some(&self.submission.record)
     }
 }
 

@@ -7,52 +7,71 @@ use std::path::PathBuf;
 use std::process::{Child, Stdio};
 
 use rustix::fs::{MemfdFlags, memfd_create};
+use serde::{Deserialize, Serialize};
 
-use super::delays::{LaunchReport, Obstacle};
+use super::Submission;
 use super::kerberos::cache_for_launch;
 use super::logins::LoginHistory;
 use super::queue::Queue;
+use crate::launch::job::caller::status::JobStatus;
 use crate::launch::job::records::JobStore;
-use crate::model::job::JobId;
 use crate::os::kerberos::CACHE_VAR;
+use crate::scheduler::dispatch::delays::Obstacle;
+use crate::scheduler::dispatch::queue::LaunchResult;
 
 /// The file in a job's record that receives the messages of its launch process.
 const MESSAGES_FILE: &str = "messages";
+
+/// What a launch process that has not started its job tells the runner.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum LaunchReport {
+    /// The check has passed.
+    Ready,
+    Blocked(Obstacle),
+}
+
+impl From<&JobStatus> for Obstacle {
+    fn from(status: &JobStatus) -> Self {
+        Self { code: status.code, ..Self::new(status.message().unwrap_or("its launch was interrupted".to_owned())) }
+    }
+}
 
 pub(super) struct LaunchProcess {
     child: Child,
     /// Its standard output. It is in memory, because a full disk may be what it reports.
     report: File,
     messages: PathBuf,
-    pub is_check: bool,
 }
 
 impl LaunchProcess {
-    pub fn spawn(store: &JobStore, queue: &Queue, id: JobId, is_check: bool) -> io::Result<Self> {
-        let mut submission = queue.read(id)?;
-        submission.is_check = is_check;
+    pub fn spawn(store: &JobStore, queue: &Queue, mut submission: Submission) -> io::Result<Self> {
         let history = LoginHistory::for_queue(queue);
         if let Some(agent) = history.latest_agent_socket() {
             submission.replace_unreachable_ssh_agent(agent);
         }
-        let messages = store.dir(id).join(MESSAGES_FILE);
+        let messages = store.dir(submission.record.id).join(MESSAGES_FILE);
         // If the file cannot be created, the launch finds out why and reports that.
         let stderr = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&messages);
         let report = File::from(memfd_create("report", MemfdFlags::CLOEXEC)?);
         let mut command = submission.command();
         command.envs(cache_for_launch(&submission, &history).map(|cache| (CACHE_VAR, cache)));
         command.stdout(report.try_clone()?).stderr(stderr.map_or_else(|_| Stdio::null(), Stdio::from));
-        Ok(Self { child: submission.spawn_launch_process(&mut command)?, report, messages, is_check })
+        Ok(Self { child: submission.spawn_launch_process(&mut command)?, report, messages })
     }
 
-    /// Returns `None` while the process runs, and an error if it has ended without a report.
-    pub fn try_finish(&mut self) -> Option<Result<LaunchReport, Obstacle>> {
+    /// Returns `None` while the process runs.
+    pub fn try_finish(&mut self) -> Option<LaunchResult> {
         let status = self.child.try_wait().ok()??;
         let report =
             self.report.rewind().ok().and_then(|()| serde_json::from_reader(BufReader::new(&self.report)).ok());
-        Some(report.ok_or_else(|| {
-            Obstacle::new(format!("its launch keeps failing ({status}); see {}", self.messages.display()))
-        }))
+        Some(match report {
+            Some(LaunchReport::Ready) => LaunchResult::Ready,
+            Some(LaunchReport::Blocked(obstacle)) => LaunchResult::Blocked(obstacle),
+            None => {
+                let cause = format!("its launch keeps failing ({status}); see {}", self.messages.display());
+                LaunchResult::Crashed(Obstacle::new(cause))
+            }
+        })
     }
 
     /// Stops the process, unless its job has started. The child must still be reaped.

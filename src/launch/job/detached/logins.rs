@@ -4,7 +4,6 @@
 //! refused, so that a thousand jobs do not get their host banned: sshd's `PerSourcePenalties` blocks it after four failures in a
 //! row. Writes may fail: that only repeats a login.
 
-use std::cell::LazyCell;
 use std::ffi::OsString;
 use std::fmt::Debug;
 use std::fs::File;
@@ -12,7 +11,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 use std::{env, fs, thread};
 
 use nix::errno::Errno;
@@ -21,12 +20,14 @@ use nix::fcntl::{Flock, FlockArg};
 use super::queue::Queue;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::records::SshArgs;
+use crate::launch::job::sweep::wall_clock;
 use crate::launch::ssh::credentials::Credentials;
 use crate::launch::ssh::unattended::AGENT_VAR;
-use crate::model::NodeId;
+use crate::model::{NodeId, Timestamp};
 use crate::os::clock;
 use crate::os::fs::atomic_file;
 use crate::os::kerberos::{CACHE_VAR, KerberosTicket};
+use crate::scheduler::dispatch::logins::LoginRetries;
 
 /// How long a check stays valid, and a refusal counts as recent.
 const LOGIN_RESULT_LIFETIME: Duration = Duration::from_secs(10 * 60);
@@ -35,12 +36,11 @@ const LOGIN_RESULT_LIFETIME: Duration = Duration::from_secs(10 * 60);
 const LOGIN_LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const LOGIN_LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// sshd forgives one failed login every five seconds.
-const RETRY_INTERVAL_MIN: Duration = Duration::from_secs(10);
-
-const LAST_RETRY_FILE: &str = "retried";
+const RETRIES_FILE: &str = "retried";
 const PASSED_CHECK_FILE_PREFIX: &str = "checked-";
 const REFUSED_LOGIN_FILE_PREFIX: &str = "refused-";
+const CREDENTIALS_FILE: &str = "credentials";
+const CLOCK_FILE: &str = "clock";
 const SSH_AGENT_FILE: &str = "agent";
 const KERBEROS_CACHE_FILE: &str = "kerberos-cache";
 
@@ -66,6 +66,10 @@ pub(super) struct LoginHistory(PathBuf);
 impl LoginHistory {
     pub fn for_queue(queue: &Queue) -> Self {
         Self(queue.path().join("logins"))
+    }
+
+    pub fn at(directory: PathBuf) -> Self {
+        Self(directory)
     }
 
     /// Whether a check of `check_key` has passed recently.
@@ -109,10 +113,28 @@ impl LoginHistory {
         refusals
     }
 
-    /// Every refusal, and whether it is recent.
-    pub fn all_refused_logins(&self) -> Vec<(Failure, bool)> {
-        let names = self.names().filter(|name| name.starts_with(REFUSED_LOGIN_FILE_PREFIX));
-        names.filter_map(|name| Some((self.read_refusal(&name)?, self.is_recent(&name)))).collect()
+    pub fn all_refused_logins(&self) -> Vec<Failure> {
+        self.refusal_names().filter_map(|name| self.read_refusal(&name)).collect()
+    }
+
+    /// Whether any host has refused these credentials.
+    pub fn has_refusal_of(&self, credentials: &Credentials) -> bool {
+        let prefix = refusal_prefix(credentials);
+        self.names().any(|name| name.starts_with(&prefix))
+    }
+
+    /// Returns whether `credentials` differ from those of the previous call.
+    pub fn replace_credentials(&self, credentials: &Credentials) -> bool {
+        let hash = hash(credentials);
+        let is_same = fs::read_to_string(self.0.join(CREDENTIALS_FILE)).is_ok_and(|previous| previous == hash);
+        if !is_same {
+            self.write(CREDENTIALS_FILE, hash.as_bytes());
+        }
+        !is_same
+    }
+
+    fn refusal_names(&self) -> impl Iterator<Item = String> {
+        self.names().filter(|name| name.starts_with(REFUSED_LOGIN_FILE_PREFIX))
     }
 
     fn read_refusal(&self, name: &str) -> Option<Failure> {
@@ -128,30 +150,36 @@ impl LoginHistory {
         self.remove(|name| name.starts_with(PASSED_CHECK_FILE_PREFIX));
     }
 
-    /// Returns false if refused logins were repeated a moment ago, as in a loop that submits and waits.
-    pub fn try_begin_retry(&self) -> bool {
-        let is_due = !self.is_newer_than(LAST_RETRY_FILE, RETRY_INTERVAL_MIN);
-        if is_due {
-            self.write(LAST_RETRY_FILE, b"");
+    /// Forgets the refusals if their logins may be repeated, and otherwise returns the time until then.
+    pub fn expire_refusals(&self, is_user_present: bool) -> Option<Duration> {
+        let refused_at = self.refusal_names().filter_map(|name| self.modified(&name)).max()?;
+        let count = fs::read_to_string(self.0.join(RETRIES_FILE)).ok().and_then(|text| text.parse().ok());
+        let mut retries =
+            LoginRetries { count: count.unwrap_or(0), latest_at: self.modified(RETRIES_FILE).unwrap_or_default() };
+
+        // A file server has its own clock.
+        self.write(CLOCK_FILE, b"");
+        let now = self.modified(CLOCK_FILE).unwrap_or_else(wall_clock);
+        self.remove(|name| name == CLOCK_FILE);
+        if let Err(pause) = retries.try_begin(now, refused_at, is_user_present) {
+            return Some(pause);
         }
-        is_due
+
+        self.write(RETRIES_FILE, retries.count.to_string().as_bytes());
+        self.remove(|name| name.starts_with(REFUSED_LOGIN_FILE_PREFIX));
+        None
+    }
+
+    pub fn forget_refusal(&self, LoginKey(prefix): &LoginKey, host: NodeId) {
+        self.remove(|name| name.strip_prefix(prefix) == Some(&host.as_u64().to_string()));
     }
 
     pub fn forget_refusals(&self) {
-        self.remove(|name| name.starts_with(REFUSED_LOGIN_FILE_PREFIX));
+        self.remove(|name| name.starts_with(REFUSED_LOGIN_FILE_PREFIX) || name == RETRIES_FILE);
     }
 
-    /// Keeps only the recent refusals of this process's credentials.
-    pub fn forget_outdated_refusals(&self) {
-        let prefixes =
-            LazyCell::new(|| [false, true].map(|forwarded| refusal_prefix(&Credentials::current(forwarded))));
-        let is_current = |name: &str| self.is_recent(name) && prefixes.iter().any(|prefix| name.starts_with(prefix));
-        self.remove(|name| name.starts_with(REFUSED_LOGIN_FILE_PREFIX) && !is_current(name));
-    }
-
-    /// Allows new attempts, with this process's ssh agent and Kerberos cache for the jobs that have lost theirs.
-    pub fn reset_for_retry(&self) {
-        self.forget_outdated_refusals();
+    /// Offers this process's ssh agent and Kerberos cache to the jobs that have lost theirs.
+    pub fn offer_credentials(&self) {
         if let Some(agent) = env::var_os(AGENT_VAR) {
             self.write(SSH_AGENT_FILE, agent.as_bytes());
         }
@@ -171,13 +199,14 @@ impl LoginHistory {
     }
 
     fn is_recent(&self, name: &str) -> bool {
-        self.is_newer_than(name, LOGIN_RESULT_LIFETIME)
+        let now = wall_clock();
+        // A file server's clock may be ahead.
+        self.modified(name).is_some_and(|time| now.since(time).max(time.since(now)) < LOGIN_RESULT_LIFETIME)
     }
 
-    fn is_newer_than(&self, name: &str, age: Duration) -> bool {
-        let modified = fs::metadata(self.0.join(name)).and_then(|metadata| metadata.modified());
-        // A file server's clock may be ahead.
-        modified.is_ok_and(|time| time.elapsed().unwrap_or_else(|error| error.duration()) < age)
+    fn modified(&self, name: &str) -> Option<Timestamp> {
+        let time = fs::metadata(self.0.join(name)).ok()?.modified().ok()?;
+        Some(Timestamp::ZERO.after(time.duration_since(UNIX_EPOCH).ok()?))
     }
 
     fn names(&self) -> impl Iterator<Item = String> {

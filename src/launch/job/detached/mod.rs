@@ -3,35 +3,37 @@
 //! [`submit`] checks a job and saves its [`Submission`] in this host's `queue`. One [`runner`] per user and host registers the
 //! waiting jobs with the daemon, and starts a [`launch`] process for the few whose turn it is. That process is an ordinary
 //! caller, except that it records the start before it permits it. The target's supervisor then owns the job. A job on
-//! several hosts remains with the launch process, its coordinator. Jobs that no host can start wait for the runner's `delays`,
-//! after each of which one of them makes a `recheck`.
+//! several hosts remains with the launch process, its coordinator. Jobs that no host can start are delayed until one of
+//! them passes a `recheck`. `scheduler::dispatch` makes the decisions, and the `runner_log` and each job's [`story`] record them.
 
 mod cancellation;
-mod delays;
 mod kerberos;
 pub mod launch;
 mod launch_process;
 mod logins;
 mod precheck;
+pub mod queries;
 mod queue;
 mod recheck;
 mod registration;
 pub mod runner;
-mod slots;
+mod runner_log;
+pub mod story;
 mod submission;
 pub mod submit;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 
 pub(crate) use cancellation::Cancellation;
 pub(crate) use submission::Submission;
 
 use super::records::{JobRecord, JobStore, local_hostname};
-use super::sweep::AvoidedHosts;
 use crate::cli::console::Console;
 use crate::cli::exit::Failure;
+use crate::cli::render::units::format_duration;
 use crate::config::Environment;
+use crate::launch::ssh::credentials::Credentials;
 use crate::model::job::JobId;
 use logins::LoginHistory;
 use queue::{Queue, QueueListing, RELAUNCH_SIGNAL};
@@ -40,7 +42,8 @@ use queue::{Queue, QueueListing, RELAUNCH_SIGNAL};
 pub(crate) struct StalledJobs {
     queue: Queue,
     origin: String,
-    stalled: BTreeSet<JobId>,
+    store: JobStore,
+    listing: QueueListing,
     is_runner_dead: bool,
     is_runner_of_other_boot: bool,
     delay_causes: BTreeMap<JobId, String>,
@@ -49,17 +52,30 @@ pub(crate) struct StalledJobs {
 impl StalledJobs {
     /// Why the waiting job `id` is stalled, if it is. If a daemon lists it, a runner with another boot id is a clone's.
     pub fn reason(&self, id: JobId, is_listed: bool) -> Option<String> {
-        if self.stalled.contains(&id) {
+        if self.listing.stalled.contains(&id) {
             return Some(self.queue.stall_reason(id));
         }
+        if !self.listing.waiting.contains(&id)
+            && self.origin == local_hostname()
+            && let Some(message) = self.queue.fail_if_deleted(&self.store, id)
+        {
+            return Some(message);
+        }
+
         let is_on_clone = is_listed && self.is_runner_of_other_boot;
         (self.is_runner_dead && !is_on_clone)
             .then(|| format!("{} has rebooted, or the process that starts jobs was ended", self.origin))
     }
 
-    /// Why no host can start the waiting job `id` at present, although it will be tried again.
+    /// Why no host can start the waiting job `id` at present, or why it does not ask some.
     pub fn delay_cause(&self, id: JobId) -> Option<String> {
-        self.delay_causes.get(&id).cloned()
+        if let Some(cause) = self.delay_causes.get(&id) {
+            return Some(cause.clone());
+        }
+        if !self.listing.skipping_hosts.contains(&id) {
+            return None;
+        }
+        story::avoidance_reason(&self.queue, id)
     }
 }
 
@@ -69,16 +85,17 @@ pub(crate) fn stalled(store: &JobStore, origin: &str) -> StalledJobs {
     let runner = queue.runner();
     let is_runner_of_other_boot = runner.as_ref().is_some_and(|runner| !runner.is_of_this_boot());
     let is_runner_dead = runner.map_or(origin == local_hostname(), |runner| runner.is_running() == Some(false));
-    let stalled = queue.list().unwrap_or_default().stalled;
+    let listing = queue.list().unwrap_or_default();
     let delays = queue.delays();
     let delay_causes = delays.iter().flat_map(|group| group.jobs.iter().map(|id| (*id, group.cause.clone()))).collect();
-    StalledJobs { queue, origin: origin.to_owned(), stalled, is_runner_dead, is_runner_of_other_boot, delay_causes }
-}
-
-/// Lets the user's jobs ask the hosts that they avoid again.
-pub(crate) fn retry_avoided_hosts(environment: &Environment) {
-    if let Some(store) = JobStore::open(environment).ok().filter(|store| AvoidedHosts::of_store(store).clear()) {
-        Queue::of_host(&store, &local_hostname()).runner().inspect(|runner| _ = runner.signal(RELAUNCH_SIGNAL));
+    StalledJobs {
+        queue,
+        origin: origin.to_owned(),
+        store: store.clone(),
+        listing,
+        is_runner_dead,
+        is_runner_of_other_boot,
+        delay_causes,
     }
 }
 
@@ -89,36 +106,62 @@ pub(crate) fn remove_from_queue(store: &JobStore, record: &JobRecord) {
     queue.wake_runner();
 }
 
-/// Resumes the stalled jobs of this host. Only a command that the user runs may call this, because it repeats refused logins.
+/// Resumes the stalled jobs of this host. A script may call it at any rate.
 pub(crate) fn resume_local_jobs(store: &JobStore, console: &Console) {
     let queue = Queue::of_host(store, &local_hostname());
-    let listing = queue.list().unwrap_or_default();
+    let Some(mut listing) = list_or_warn(&queue, console) else { return };
     kerberos::pass_ticket_to_runner(&queue, !listing.stalled.is_empty(), console);
-    if !listing.waiting.is_empty() {
-        retry_refused_logins(&queue, console);
+
+    let has_jobs = !listing.waiting.is_empty() || !listing.stalled.is_empty();
+    if has_jobs && !retry_refused_logins(&queue, !listing.waiting.is_empty(), console) {
+        listing.stalled.clear();
     }
-    if !listing.stalled.is_empty() || !listing.waiting.is_empty() && !queue.has_runner() {
-        LoginHistory::for_queue(&queue).forget_refusals();
-    }
-    restart_stalled_jobs(store, &queue, console);
+    restart_jobs(store, &queue, &listing, console);
 }
 
 /// Lets submissions and waiting jobs repeat the logins that were refused.
-pub(crate) fn forget_refused_logins(environment: &Environment) {
-    if let Ok(store) = JobStore::open(environment) {
-        let queue = Queue::of_host(&store, &local_hostname());
-        let history = LoginHistory::for_queue(&queue);
-        if !history.all_refused_logins().is_empty() {
-            history.forget_refusals();
-            queue.runner().inspect(|runner| _ = runner.signal(RELAUNCH_SIGNAL));
-        }
+pub(crate) fn forget_refused_logins(environment: &Environment, console: &Console) {
+    let Ok(store) = JobStore::open(environment) else { return };
+    queries::forget_refusals(&store);
+
+    let queue = Queue::of_host(&store, &local_hostname());
+    let history = LoginHistory::for_queue(&queue);
+    if !history.all_refused_logins().is_empty() {
+        history.forget_refusals();
+        history.offer_credentials();
+        relaunch(&queue);
+        resume_local_jobs(&store, console);
     }
 }
 
-/// Like [`resume_local_jobs`], but repeats no login that was refused recently, so a loop of submissions may call it.
+fn relaunch(queue: &Queue) {
+    if let Some(runner) = queue.runner() {
+        runner.signal(RELAUNCH_SIGNAL);
+    }
+}
+
+/// Like [`resume_local_jobs`], but does not report refused logins, so a loop of submissions may call it.
 fn restart_stalled_jobs(store: &JobStore, queue: &Queue, console: &Console) {
-    let result = queue.list().map_err(queue.failure("read")).and_then(|listing| {
-        let count = requeue_stalled_jobs(store, queue, &listing)?;
+    if let Some(listing) = list_or_warn(queue, console) {
+        restart_jobs(store, queue, &listing, console);
+    }
+}
+
+fn list_or_warn(queue: &Queue, console: &Console) -> Option<QueueListing> {
+    let result = queue.list().map_err(queue.failure("read"));
+    if let Err(failure) = &result {
+        warn("cannot resume the stalled jobs", failure, console);
+    }
+    result.ok()
+}
+
+fn warn(context: &str, Failure { message, hint, .. }: &Failure, console: &Console) {
+    let separator = if hint.is_empty() { "" } else { "; " };
+    console.warn(format_args!("{context}: {message}{separator}{hint}"));
+}
+
+fn restart_jobs(store: &JobStore, queue: &Queue, listing: &QueueListing, console: &Console) {
+    let result = requeue_stalled_jobs(store, queue, listing).and_then(|count| {
         if count > 0 {
             runner::wake_or_start_runner(store, queue)?;
         }
@@ -126,37 +169,44 @@ fn restart_stalled_jobs(store: &JobStore, queue: &Queue, console: &Console) {
     });
     match result {
         Ok(count) => report_resumed_jobs(count, console),
-        Err(Failure { message, hint, .. }) => {
-            let separator = if hint.is_empty() { "" } else { "; " };
-            console.warn(format_args!("cannot resume the stalled jobs: {message}{separator}{hint}"));
-        }
+        Err(failure) => warn("cannot resume the stalled jobs", &failure, console),
     }
 }
 
-/// Reports the hosts that waiting jobs avoid, and lets the jobs try them again. A script may poll, so without a terminal
-/// a recent refusal is not repeated.
-fn retry_refused_logins(queue: &Queue, console: &Console) {
+/// Reports refused logins, and lets the jobs repeat them if that is due or the credentials have changed. Returns false if the
+/// stalled jobs would only stall again.
+fn retry_refused_logins(queue: &Queue, has_waiting_jobs: bool, console: &Console) -> bool {
     let history = LoginHistory::for_queue(queue);
     let refusals = history.all_refused_logins();
-    for (Failure { message, hint, .. }, _) in &refusals {
-        let separator = if hint.is_empty() { "" } else { "; " };
-        console.warn(format_args!("waiting jobs have been avoiding a host: {message}{separator}{hint}"));
-    }
     if refusals.is_empty() {
-        return;
+        return true;
     }
-    if !console.is_stderr_terminal() && refusals.iter().any(|(_, is_recent)| *is_recent) {
-        return console.info("to try again now, run 'peermon jobs' in a terminal");
+
+    // Refusals apply only to the credentials that were refused, so others need no expiry.
+    let credentials = Credentials::current(true);
+    let is_refused = history.has_refusal_of(&credentials);
+    let has_changed = history.replace_credentials(&credentials) && !is_refused;
+    let pause = history.expire_refusals(console.is_stderr_terminal());
+    let should_retry = has_changed || pause.is_none();
+
+    if has_waiting_jobs && (is_refused || should_retry) {
+        for failure in &refusals {
+            warn("waiting jobs have been avoiding a host", failure, console);
+        }
     }
-    if !history.try_begin_retry() {
-        return console.info("they have just tried again; to repeat that, run 'peermon jobs' in ten seconds");
+    if let Some(pause) = pause.filter(|_| is_refused) {
+        console.info(format_args!(
+            "refused logins are not repeated for {}, unless your keys change; to try now, run 'peermon ssh-config prepare'",
+            format_duration(pause.as_secs())
+        ));
+        return false;
     }
-    history.forget_refusals();
-    history.reset_for_retry();
-    if let Some(runner) = queue.runner() {
-        runner.signal(RELAUNCH_SIGNAL);
+    if has_waiting_jobs && should_retry {
+        history.offer_credentials();
+        relaunch(queue);
+        console.info("the waiting jobs will try again");
     }
-    console.info("the waiting jobs will try again");
+    true
 }
 
 /// Makes the stalled jobs wait again, and returns their number. The caller then wakes or starts the runner.
@@ -168,7 +218,9 @@ fn requeue_stalled_jobs(store: &JobStore, queue: &Queue, listing: &QueueListing)
     let stalled: Vec<JobId> = listing.stalled.iter().filter(can_start).copied().collect();
     let orphaned_count = if queue.has_runner() { 0 } else { listing.waiting.iter().filter(can_start).count() };
     if stalled.len() + orphaned_count > 0 {
-        LoginHistory::for_queue(queue).reset_for_retry();
+        let history = LoginHistory::for_queue(queue);
+        history.expire_refusals(false);
+        history.offer_credentials();
     }
     for id in &stalled {
         match queue.requeue(*id) {

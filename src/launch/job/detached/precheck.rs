@@ -9,7 +9,6 @@ use crate::client::HostTable;
 use crate::launch::job::caller::foreground::NoopLaunchObserver;
 use crate::launch::job::caller::host_search::{CheckResult, FailedHost, GiveUp, HostSearch};
 use crate::launch::job::caller::plan::JobPlan;
-use crate::launch::job::caller::start_policy::{FAILED_LOGINS_MAX, NextStep, StartFailure, StartMode};
 use crate::launch::job::caller::transport::can_prompt_user;
 use crate::launch::job::frames::{Detachment, JobEnd, JobSpec};
 use crate::launch::job::paths;
@@ -20,6 +19,7 @@ use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::credentials::Credentials;
 use crate::launch::ssh::unattended::{AGENT_VAR, SshAgentState};
 use crate::model::HostView;
+use crate::scheduler::dispatch::start_policy::{FAILED_LOGINS_MAX, NextStep, StartFailure, StartMode};
 
 pub(super) enum PrecheckOutcome {
     /// The job can be queued.
@@ -112,6 +112,7 @@ pub(super) fn check(
         plan.console.warn(&failure.message);
     }
     if !search.launcher.is_direct(host.id) {
+        history.forget_refusal(&key, host.id);
         history.record_passed_check(&(&key, host.id));
         search.record_login(host.id, false);
     } else if let Some(failed) = failed_hosts.iter().find(|failed| failed.kind == StartFailure::Refused) {

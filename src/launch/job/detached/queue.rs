@@ -5,10 +5,13 @@
 //! | `ID` | the [`Submission`] of a waiting job, deleted when the job starts |
 //! | `ID.stalled` | the same file, renamed while the job is stalled |
 //! | `ID.reason` | why it is stalled |
+//! | `ID.skipped` | the hosts that its launch does not ask at present |
+//! | `log`, `log.1` | the decisions and errors of the runner and its launches |
 //! | `delays` | the [`DelayedJobs`] that no host can start at present |
 //! | `tally` | at least one byte for each job, so that a submission need not list a long queue |
 //! | `runner`, `runners/BOOT_ID` | the latest runner's process, and that of each machine with this host name |
 //! | `logins/` | what is known about unattended logins |
+//! | `queries/` | the refused logins of job commands |
 //!
 //! The queue only says which jobs to try. Their records decide whether they start.
 
@@ -20,13 +23,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
+use serde::{Deserialize, Serialize};
 
-use super::delays::DelayedJobs;
 use super::submission::{Submission, age};
 use crate::cli::exit::{Exit, Failure};
-use crate::launch::job::records::{HostProcess, JobProgress, JobStore, RecordError};
+use crate::launch::job::caller::host_search::SkippedHost;
+use crate::launch::job::records::{EndRecord, HostProcess, JobProgress, JobStore, RecordError};
 use crate::launch::job::sweep;
-use crate::model::job::JobId;
+use crate::model::job::{JobId, JobState};
 use crate::os::fs::{atomic_file, nfs};
 
 /// Makes the runner read the queue again.
@@ -47,6 +51,7 @@ const LONG_QUEUE_JOBS_MIN: usize = 32;
 const TALLY_FILE: &str = "tally";
 const STALLED_SUFFIX: &str = ".stalled";
 const REASON_SUFFIX: &str = ".reason";
+const SKIPPED_SUFFIX: &str = ".skipped";
 const DELAYS_FILE: &str = "delays";
 const RUNNER_FILE: &str = "runner";
 const RUNNERS_DIRECTORY: &str = "runners";
@@ -58,6 +63,16 @@ pub(super) struct Queue(PathBuf);
 pub(super) struct QueueListing {
     pub waiting: BTreeSet<JobId>,
     pub stalled: BTreeSet<JobId>,
+    pub skipping_hosts: BTreeSet<JobId>,
+}
+
+/// The jobs of one delayed group.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct DelayedJobs {
+    pub cause: String,
+    /// Unix time. `None` during the check.
+    pub next_check_at: Option<u64>,
+    pub jobs: BTreeSet<JobId>,
 }
 
 pub(super) fn queues_directory(store: &JobStore) -> PathBuf {
@@ -95,9 +110,12 @@ impl Queue {
         for entry in entries {
             let name = entry?.file_name();
             let name = name.to_string_lossy();
-            match name.strip_suffix(STALLED_SUFFIX) {
-                Some(id) => listing.stalled.extend(id.parse::<JobId>()),
-                None => listing.waiting.extend(name.parse::<JobId>()),
+            if let Some(id) = name.strip_suffix(STALLED_SUFFIX) {
+                listing.stalled.extend(id.parse::<JobId>());
+            } else if let Some(id) = name.strip_suffix(SKIPPED_SUFFIX) {
+                listing.skipping_hosts.extend(id.parse::<JobId>());
+            } else {
+                listing.waiting.extend(name.parse::<JobId>());
             }
         }
         Ok(listing)
@@ -116,7 +134,7 @@ impl Queue {
         let listing = self.list()?;
         let count = listing.waiting.len() + listing.stalled.len() + 1;
         if count < LONG_QUEUE_JOBS_MIN || tally.set_len(count as u64).is_err() {
-            let _ = fs::remove_file(self.0.join(TALLY_FILE));
+            self.remove_tally();
         }
         Ok(listing)
     }
@@ -141,6 +159,7 @@ impl Queue {
         let path = self.0.join("probe");
         atomic_file::create_parent_dirs(&path)?;
         atomic_file::replace_secret_file(&path, "\n", None)?;
+        // Another process may have removed it.
         let _ = fs::remove_file(path);
         Ok(())
     }
@@ -154,8 +173,9 @@ impl Queue {
         self.0.join(format!("{id}{suffix}"))
     }
 
+    /// Most of these files do not exist. One that stays starts nothing, because the job's record decides.
     pub fn remove(&self, id: JobId) {
-        for suffix in ["", STALLED_SUFFIX, REASON_SUFFIX] {
+        for suffix in ["", STALLED_SUFFIX, REASON_SUFFIX, SKIPPED_SUFFIX] {
             let _ = fs::remove_file(self.file(id, suffix));
         }
     }
@@ -182,12 +202,53 @@ impl Queue {
     }
 
     /// Sets a waiting job aside. On a full disk only the reason is lost.
-    pub fn mark_job_stalled(&self, id: JobId, reason: &str) {
+    pub fn mark_job_stalled(&self, id: JobId, reason: &str) -> io::Result<()> {
         let _ = atomic_file::write_unsynced(&self.file(id, REASON_SUFFIX), reason);
-        if fs::rename(self.file(id, ""), self.file(id, STALLED_SUFFIX)).is_err() {
+        let result = fs::rename(self.file(id, ""), self.file(id, STALLED_SUFFIX));
+        if result.is_err() {
             let _ = fs::remove_file(self.file(id, REASON_SUFFIX));
         }
+        self.remove_tally();
+        result
+    }
+
+    /// Makes the next submission list the queue. A short queue has no tally.
+    fn remove_tally(&self) {
         let _ = fs::remove_file(self.0.join(TALLY_FILE));
+    }
+
+    /// Fails a waiting job whose file has been deleted, and returns the message.
+    pub fn fail_if_deleted(&self, store: &JobStore, id: JobId) -> Option<String> {
+        let is_waiting = || matches!(store.progress(id), Ok(JobProgress::Waiting));
+        let is_missing =
+            |suffix| nfs::metadata(&self.file(id, suffix)).is_err_and(|error| error.kind() == ErrorKind::NotFound);
+        // The file may be renamed in either direction meanwhile.
+        if !is_waiting() || !["", STALLED_SUFFIX, ""].into_iter().all(is_missing) {
+            return None;
+        }
+
+        let message = format!("cannot read its saved command: {} is missing", self.file(id, "").display());
+        let end = EndRecord::now(JobState::Failed, Some(Exit::WrapperFailed as i32), Some(message.clone()));
+        match store.end_before_start(id, &end) {
+            Ok(has_ended) => has_ended.then_some(message),
+            Err(error) => Some(format!("{message}; cannot record that: {error}")),
+        }
+    }
+
+    pub fn set_skipped_hosts(&self, id: JobId, hosts: &[SkippedHost]) -> io::Result<()> {
+        let path = self.file(id, SKIPPED_SUFFIX);
+        if !hosts.is_empty() {
+            return atomic_file::write_unsynced(&path, serde_json::to_vec(hosts)?);
+        }
+        match fs::remove_file(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            result => result,
+        }
+    }
+
+    pub fn skipped_hosts(&self, id: JobId) -> Vec<SkippedHost> {
+        let bytes = fs::read(self.file(id, SKIPPED_SUFFIX)).unwrap_or_default();
+        serde_json::from_slice(&bytes).unwrap_or_default()
     }
 
     pub fn stall_reason(&self, id: JobId) -> String {
@@ -213,8 +274,12 @@ impl Queue {
     }
 
     fn delay_files(&self) -> Vec<PathBuf> {
-        let name = format!("{DELAYS_FILE}-{}", self.0.file_name().unwrap_or_default().display());
-        [self.0.join(DELAYS_FILE)].into_iter().chain(sweep::local_directory().map(|local| local.join(name))).collect()
+        [self.0.join(DELAYS_FILE)].into_iter().chain(self.local_file(DELAYS_FILE)).collect()
+    }
+
+    /// Where the file `name` goes if the home directory is full.
+    pub fn local_file(&self, name: &str) -> io::Result<PathBuf> {
+        Ok(sweep::local_directory()?.join(format!("{name}-{}", self.0.file_name().unwrap_or_default().display())))
     }
 
     /// The latest runner, which may have died. This machine's own comes before that of a clone, which looks like an earlier boot.
@@ -237,6 +302,7 @@ impl Queue {
         Ok(())
     }
 
+    /// If this fails, the files name a process that has ended, which means the same.
     pub fn clear_runner(&self) {
         let _ = fs::remove_dir_all(self.0.join(RUNNERS_DIRECTORY));
         let _ = fs::remove_file(self.0.join(RUNNER_FILE));

@@ -1,11 +1,12 @@
 //! Finds out whether a delayed job could start now, by asking every host that could ever run it.
 
-use super::delays::{LaunchReport, Obstacle};
+use super::launch_process::LaunchReport;
 use super::{Submission, precheck};
 use crate::cli::render::fold::fold_host_names;
 use crate::launch::job::caller::host_search::{CheckResult, GiveUp, HostSearch};
-use crate::launch::job::caller::start_policy::{NextStep, StartFailure};
 use crate::launch::job::caller::status::JobStatus;
+use crate::scheduler::dispatch::delays::Obstacle;
+use crate::scheduler::dispatch::start_policy::{NextStep, StartFailure};
 
 pub(super) fn run(submission: &Submission, mut search: HostSearch<'_>) -> Result<LaunchReport, GiveUp> {
     let record = &submission.record;

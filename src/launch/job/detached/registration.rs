@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
 
+use super::runner_log::RunnerLog;
 use super::submission::SavedDaemonSelector;
-use crate::client::Client;
 use crate::client::notifications::Subscription;
+use crate::client::{Client, ClientError};
 use crate::config::Environment;
 use crate::model::job::{JobId, JobRequest};
 use crate::os::clock;
@@ -31,9 +32,15 @@ impl DaemonRegistration {
         environment: &Environment,
         jobs: &[(JobId, u64)],
         request: impl Fn(JobId) -> JobRequest,
+        log: &mut RunnerLog,
     ) -> Vec<JobId> {
-        let client = daemon.selector().and_then(|daemon| Client::connect(&daemon, environment).ok());
-        let answer = client.and_then(|mut client| self.send_changes(&mut client, jobs, request));
+        let answer = daemon.selector().and_then(|daemon| {
+            let client = Client::connect(&daemon, environment);
+            log.check(
+                "register the jobs with the daemon",
+                client.and_then(|mut client| self.send_changes(&mut client, jobs, request)),
+            )
+        });
         self.is_stale = answer.is_none();
         // Without the daemon's queue, the oldest job of each shape tries. Its launch reports what is wrong.
         answer.unwrap_or_else(|| {
@@ -47,17 +54,17 @@ impl DaemonRegistration {
         client: &mut Client,
         jobs: &[(JobId, u64)],
         request: impl Fn(JobId) -> JobRequest,
-    ) -> Option<Vec<JobId>> {
+    ) -> Result<Vec<JobId>, ClientError> {
         let shapes: BTreeMap<JobId, u64> = jobs.iter().copied().collect();
         let removed_ids: Vec<JobId> = self.shapes.keys().filter(|id| !shapes.contains_key(id)).copied().collect();
         if !removed_ids.is_empty() {
-            client.dequeue(&removed_ids).ok()?;
+            client.dequeue(&removed_ids)?;
         }
         let changed_jobs = jobs.iter().filter(|(id, shape)| self.is_stale || self.shapes.get(id) != Some(shape));
         let requests: Vec<JobRequest> =
             changed_jobs.map(|(id, shape)| JobRequest { shape: *shape, ..request(*id) }).collect();
         self.shapes = shapes;
-        if requests.is_empty() { client.jobs_allowed_to_claim().ok() } else { client.enqueue(&requests).ok() }
+        if requests.is_empty() { client.jobs_allowed_to_claim() } else { client.enqueue(&requests) }
     }
 }
 

@@ -28,6 +28,10 @@ const FORMAT_VERSION: u8 = 1;
 /// The variables that lead to the user's ssh agent, Kerberos ticket and service manager. No job inherits them.
 const LOGIN_CREDENTIAL_VARS: &str = "SSH_* KRB5CCNAME XDG_RUNTIME_DIR DBUS_SESSION_BUS_ADDRESS";
 
+/// The variables that decide whether a job can start. The values of `--env` begin with `PEERMON_JOB_ENV_`.
+const LAUNCH_VARS: &str = "PATH PEERMON_JOB_ENV_PATH XDG_CONFIG_HOME PEERMON_CONFIG_DIR PEERMON_POLICY PEERMON_SSH \
+    PEERMON_SOCKET PEERMON_CLIENT_PORT";
+
 /// A job as it was submitted. It contains the environment, which may hold secrets.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Submission {
@@ -161,9 +165,7 @@ impl Submission {
 
     /// A number that is equal for jobs that the same trouble keeps from starting, as most jobs of a sweep are.
     pub(super) fn group(&self) -> u64 {
-        let is_relevant = |name: &OsString| {
-            name == "PATH" || name == "XDG_CONFIG_HOME" || name.as_encoded_bytes().starts_with(b"PEERMON_")
-        };
+        let is_relevant = |name: &OsString| matches_variable_list(LAUNCH_VARS, name);
         let variables: BTreeSet<_> = self.environment.iter().filter(|(name, _)| is_relevant(name)).collect();
         let paths = (&self.job_directory, self.record.command.first(), self.record.log.parent(), &self.executable);
         let mut hasher = DefaultHasher::new();
@@ -180,10 +182,11 @@ impl Submission {
     pub fn decode(mut reader: impl Read) -> io::Result<Self> {
         let mut version = [0];
         reader.read_exact(&mut version)?;
-        if version[0] != FORMAT_VERSION {
-            return Err(io::Error::other(format!("format {} is damaged or from a newer peermon", version[0])));
+        match version[0] {
+            0 => Err(io::ErrorKind::InvalidData.into()),
+            FORMAT_VERSION => frames::read(reader),
+            version => Err(io::Error::other(format!("format {version} is damaged or from a newer peermon"))),
         }
-        frames::read(reader)
     }
 
     /// The submitter's program, which is sure to understand its arguments, or else the running one.

@@ -24,7 +24,7 @@ use super::takeover::{self, TakeoverError, take_over_reservation};
 use super::{containers, terminal};
 use crate::launch::gpu_env::{self, GPU_SELECTOR_VARS};
 use crate::launch::job::find_daemon::{DaemonLocator, FindDaemonError};
-use crate::launch::job::frames::{JobEnd, JobRole, JobSpec, ProcessSettings, SupervisorMessage, SweepJob};
+use crate::launch::job::frames::{JobEnd, JobRole, JobSpec, ProcessSettings, SupervisorMessage};
 use crate::launch::job::sweep::{RecentJob, RecentJobs};
 use crate::launch::job::ticket::ReservationTicket;
 use crate::launch::job::{kerberos, paths, program_files, rendezvous};
@@ -32,6 +32,7 @@ use crate::launch::mpi::MpiSettings;
 use crate::os::kerberos::CACHE_VAR;
 use crate::os::process::background::{BACKGROUND_MARKER_VAR, JOB_MARKER_VAR};
 use crate::os::{clock, entropy};
+use crate::scheduler::dispatch::streak::SweepJob;
 
 /// The supervisor ends the job this long after its time limit if the holder has not, because it was killed.
 const TIME_LIMIT_FALLBACK_SECONDS: u32 = 3;
@@ -109,7 +110,7 @@ fn admit(spec: &JobSpec) -> Result<Option<RecentJob>, JobEnd> {
         jobs.admit(job)?;
     }
     let program = spec.command.first().ok_or(JobEnd::NotFound)?.display().to_string();
-    let result = jobs.and_then(|jobs| jobs.add(program, spec.sweep.is_some()));
+    let result = jobs.and_then(|jobs| jobs.add(program, spec.sweep));
     if let (Err(error), Some(SweepJob { has_other_host: true, .. })) = (&result, spec.sweep) {
         warn(&format!("your jobs will not avoid this host if they keep failing here: {error}"));
     }

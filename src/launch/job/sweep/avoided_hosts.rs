@@ -2,6 +2,7 @@
 //!
 //! They tell the user, and spare other jobs the login. Writes may fail: the host is then asked again.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,6 +14,9 @@ use crate::launch::job::records::JobStore;
 use crate::model::{HostName, HostView, NodeId};
 use crate::os::clock;
 use crate::os::fs::{atomic_file, nfs};
+use crate::scheduler::dispatch::evidence::DECLINE_MEMORY;
+use crate::scheduler::dispatch::start_policy::NextStep;
+use crate::scheduler::dispatch::streak::Blame;
 
 /// How long a host is reported after a job last avoided it: until the next morning.
 const REPORT_SECONDS: u64 = 24 * 3600;
@@ -25,6 +29,17 @@ struct AvoidedHost {
     cause: String,
     /// The Unix time at which the host is asked again.
     until: u64,
+    #[serde(default)]
+    blame: Blame,
+    /// Whether a job has started there since.
+    #[serde(default)]
+    is_used: bool,
+}
+
+impl AvoidedHost {
+    fn is_recent(&self) -> bool {
+        clock::wall_seconds() < self.until.saturating_add(DECLINE_MEMORY.as_secs())
+    }
 }
 
 impl AvoidedHosts {
@@ -37,11 +52,20 @@ impl AvoidedHosts {
     }
 
     /// Other jobs avoid the host for `delay` too.
-    pub fn add(&self, host: &HostView, cause: &str, delay: Duration) {
+    pub fn add(&self, host: &HostView, cause: &str, delay: Duration, blame: Blame) {
         let until = clock::wall_seconds() + delay.as_secs();
-        let entry = AvoidedHost { host: host.name.clone(), cause: cause.to_owned(), until };
-        if let (Some(path), Ok(bytes)) = (self.file(host.id), serde_json::to_vec(&entry)) {
-            let _ = atomic_file::create_parent_dirs(&path).and_then(|()| atomic_file::write_unsynced(&path, bytes));
+        self.write(
+            host.id,
+            &AvoidedHost { host: host.name.clone(), cause: cause.to_owned(), until, blame, is_used: false },
+        );
+    }
+
+    /// Stops reporting a host that has started a job. That job may still fail.
+    pub fn mark_used(&self, host: NodeId) {
+        match self.read(host) {
+            Some(entry) if !entry.is_recent() => self.remove(host),
+            Some(entry) if !entry.is_used => self.write(host, &AvoidedHost { is_used: true, ..entry }),
+            _ => {}
         }
     }
 
@@ -49,23 +73,36 @@ impl AvoidedHosts {
         let _ = self.file(host).map(fs::remove_file);
     }
 
-    /// Returns whether there was any host.
-    pub fn clear(&self) -> bool {
-        self.entries().map(|(host, _)| self.remove(host)).count() > 0
+    /// Whether the host has declined a job, and the blame is still open.
+    pub fn is_suspected(&self, host: NodeId) -> bool {
+        self.read(host).is_some_and(|entry| entry.blame == Blame::Suspected)
     }
 
-    /// The hosts that need not be asked yet, and for how long.
-    pub fn current(&self) -> Vec<(NodeId, Duration)> {
+    pub fn declining_hosts(&self) -> BTreeSet<NodeId> {
+        self.entries().filter(|(_, entry)| entry.is_recent()).map(|(host, _)| host).collect()
+    }
+
+    /// The hosts that need not be asked yet, with the causes.
+    pub fn current(&self) -> Vec<(NodeId, NextStep, String)> {
         let now = clock::wall_seconds();
+        let step = |entry: &AvoidedHost| NextStep::Avoid(Duration::from_secs(entry.until - now), entry.blame);
         let current = self.entries().filter(|(_, entry)| entry.until > now);
-        current.map(|(host, entry)| (host, Duration::from_secs(entry.until - now))).collect()
+        current.map(|(host, entry)| (host, step(&entry), entry.cause)).collect()
     }
 
     /// One line for each host that was avoided recently.
     pub fn warnings(&self) -> Vec<String> {
-        let recent = self.entries().filter(|(_, entry)| clock::wall_seconds() < entry.until + REPORT_SECONDS);
-        let mut lines: Vec<String> =
-            recent.map(|(_, entry)| format!("your jobs have been avoiding {}: {}", entry.host, entry.cause)).collect();
+        let describe = |AvoidedHost { host, cause, blame, .. }| {
+            let line = format!("your jobs have been avoiding {host}: {cause}");
+            match blame {
+                Blame::Suspected => line,
+                Blame::Confirmed => {
+                    format!("{line}; to use it again now, run: peermon run --where 'name == {host}' true")
+                }
+            }
+        };
+        let is_reported = |entry: &AvoidedHost| !entry.is_used && clock::wall_seconds() < entry.until + REPORT_SECONDS;
+        let mut lines: Vec<String> = self.entries().map(|(_, entry)| entry).filter(is_reported).map(describe).collect();
         lines.sort_unstable();
         lines
     }
@@ -73,8 +110,18 @@ impl AvoidedHosts {
     fn entries(&self) -> impl Iterator<Item = (NodeId, AvoidedHost)> {
         self.0.iter().flat_map(|directory| nfs::read_dir(directory)).flatten().flatten().filter_map(|file| {
             let host = NodeId::from_u64(file.file_name().to_str()?.parse().ok()?);
-            Some((host, serde_json::from_slice(&fs::read(file.path()).ok()?).ok()?))
+            Some((host, self.read(host)?))
         })
+    }
+
+    fn read(&self, host: NodeId) -> Option<AvoidedHost> {
+        serde_json::from_slice(&fs::read(self.file(host)?).ok()?).ok()
+    }
+
+    fn write(&self, host: NodeId, entry: &AvoidedHost) {
+        if let (Some(path), Ok(bytes)) = (self.file(host), serde_json::to_vec(entry)) {
+            let _ = atomic_file::create_parent_dirs(&path).and_then(|()| atomic_file::write_unsynced(&path, bytes));
+        }
     }
 
     fn file(&self, host: NodeId) -> Option<PathBuf> {

@@ -1,19 +1,22 @@
 //! Keeps a user's sweep away from a host that starts jobs but fails them.
 //!
-//! Only that host sees how its jobs end, so its supervisors keep the [`RecentJobs`], and decline a job while the `streak` of
-//! quick failures lasts. Callers remember the answer in [`AvoidedHosts`]. `activity` notices the user's return.
+//! Only that host sees how its jobs end, so its supervisors keep the [`RecentJobs`], and decline a job while the streak of
+//! quick failures lasts. Callers remember the answer in [`AvoidedHosts`]. Their [`Placements`] show how similar
+//! jobs do elsewhere. These types only store and fetch; `scheduler::dispatch` has the rules.
 
-pub mod activity;
 mod avoided_hosts;
+mod placements;
 mod recent_jobs;
-mod streak;
 
 use std::io;
 use std::path::PathBuf;
 
 pub(crate) use avoided_hosts::AvoidedHosts;
+pub(super) use placements::{Placements, Stage};
 pub(super) use recent_jobs::{RecentJob, RecentJobs};
 
+use crate::model::Timestamp;
+use crate::os::clock;
 use crate::os::fs::runtime::{self, SocketAccess};
 use crate::os::process::privileges;
 
@@ -25,4 +28,9 @@ pub(crate) fn local_directory() -> io::Result<PathBuf> {
     };
     // A full /tmp is a common reason for a host to fail its jobs.
     ensure("/tmp").or_else(|error| ensure("/dev/shm").map_err(|_| io::Error::other(error)))
+}
+
+/// Unlike the monotonic clock, it is comparable across reboots.
+pub(super) fn wall_clock() -> Timestamp {
+    Timestamp::from_micros(clock::unix_micros().cast_signed())
 }

@@ -1,23 +1,25 @@
 //! A user's recent sweep jobs on this host, as files in the local directory.
 //!
 //! `HOST.START` is a running job, and `HOST.START.END` a quick failure, whose file holds the cause. The times are Unix
-//! microseconds. Each supervisor writes only its own file, so nothing is locked.
+//! microseconds. A name ends with `.evidence` if similar jobs were doing better elsewhere.
+//! Each supervisor writes only its own file, so nothing is locked.
 
 use std::fs::{self, File};
 use std::io;
 use std::path::PathBuf;
 
-use super::local_directory;
-use super::streak::{self, PAUSE_MAX, QUICK_FAILURE_TIME_MAX, STREAK_LENGTH_MIN, Start};
-use crate::launch::job::frames::{JobEnd, SweepJob};
+use super::{local_directory, wall_clock};
+use crate::launch::job::frames::JobEnd;
 use crate::model::{NodeId, Timestamp};
-use crate::os::clock;
+use crate::scheduler::dispatch::backoff::Backoff;
+use crate::scheduler::dispatch::streak::{
+    self, LONG_STREAK_LENGTH, QUICK_FAILURE_TIME_MAX, STREAK_LENGTH_MIN, Start, SweepJob,
+};
 
 /// A job is forgotten after this many of the longest pauses.
 const PAUSES_REMEMBERED: u32 = 3;
 
-/// Besides the first failure, this many are kept: enough for a streak, although jobs do not end in order.
-const FAILURES_KEPT: usize = 4 * STREAK_LENGTH_MIN;
+const EVIDENCE_SUFFIX: &str = ".evidence";
 
 pub(crate) struct RecentJobs {
     directory: PathBuf,
@@ -39,23 +41,24 @@ impl RecentJobs {
 
     /// Fails if the host should not run this job.
     pub fn admit(&self, job: SweepJob) -> Result<(), JobEnd> {
-        let (starts, now) = (if job.has_other_host { self.starts() } else { Vec::new() }, wall_clock());
-        let resumed_at = job.time_since_resumption.map(|time| now.before(time));
-        let Some(retry_in) = streak::pause(&starts, now, resumed_at) else { return Ok(()) };
+        let starts = if job.has_other_host { self.starts() } else { Vec::new() };
+        let Some((retry_in, blame)) = streak::pause(&starts, wall_clock(), job) else { return Ok(()) };
+
         let last_failure = starts.iter().rfind(|start| start.failed_at.is_some());
         let cause = last_failure.and_then(|start| fs::read_to_string(self.file(start)).ok());
-        Err(JobEnd::FailingHost { cause: cause.unwrap_or_default(), retry_in })
+        Err(JobEnd::FailingHost { cause: cause.unwrap_or_default(), retry_in, blame })
     }
 
-    pub fn add(self, program: String, is_sweep_job: bool) -> io::Result<RecentJob> {
-        let start = is_sweep_job.then(|| Start { started_at: wall_clock(), failed_at: None });
+    pub fn add(self, program: String, job: Option<SweepJob>) -> io::Result<RecentJob> {
+        let start =
+            job.map(|job| Start { started_at: wall_clock(), failed_at: None, has_evidence: !job.lacks_evidence });
         start.map(|start| File::create(self.file(&start))).transpose()?;
         Ok(RecentJob { jobs: self, start, program })
     }
 
     /// This host's jobs, in order. Expired files are removed.
     fn starts(&self) -> Vec<Start> {
-        let (expiry, mut starts) = (wall_clock().before(PAUSE_MAX * PAUSES_REMEMBERED), Vec::new());
+        let (expiry, mut starts) = (wall_clock().before(Backoff::FAILING_HOST.longest * PAUSES_REMEMBERED), Vec::new());
         for file in fs::read_dir(&self.directory).into_iter().flatten().flatten() {
             match file.file_name().to_str().and_then(parse_name) {
                 Some((_, start)) if start.started_at < expiry => drop(fs::remove_file(file.path())),
@@ -77,7 +80,8 @@ impl RecentJobs {
 
     fn file(&self, start: &Start) -> PathBuf {
         let end = start.failed_at.map_or_else(String::new, |end| format!(".{}", end.as_micros()));
-        self.directory.join(format!("{}.{}{end}", self.host, start.started_at.as_micros()))
+        let suffix = if start.has_evidence { EVIDENCE_SUFFIX } else { "" };
+        self.directory.join(format!("{}.{}{end}{suffix}", self.host, start.started_at.as_micros()))
     }
 }
 
@@ -99,8 +103,12 @@ impl RecentJob {
         let failure = jobs.file(&Start { failed_at: Some(now), ..start });
         let _ = fs::rename(jobs.file(&start), &failure);
         let _ = fs::write(failure, cause);
+
+        // Only the beginning and the end of a streak decide about its pause.
         let failures = jobs.failures();
-        jobs.remove(failures.get(1..failures.len().saturating_sub(FAILURES_KEPT)).unwrap_or_default());
+        jobs.remove(
+            failures.get(STREAK_LENGTH_MIN..failures.len().saturating_sub(LONG_STREAK_LENGTH)).unwrap_or_default(),
+        );
     }
 }
 
@@ -114,10 +122,12 @@ fn parse_name(name: &str) -> Option<(u64, Start)> {
     let mut parts = name.split('.');
     let host = parts.next()?.parse().ok()?;
     let mut times = parts.map(|time| time.parse().ok().map(Timestamp::from_micros));
-    Some((host, Start { started_at: times.next()??, failed_at: times.next().flatten() }))
-}
-
-/// Unlike the monotonic clock, it is comparable across reboots.
-fn wall_clock() -> Timestamp {
-    Timestamp::from_micros(clock::unix_micros().cast_signed())
+    Some((
+        host,
+        Start {
+            started_at: times.next()??,
+            failed_at: times.next().flatten(),
+            has_evidence: name.ends_with(EVIDENCE_SUFFIX),
+        },
+    ))
 }

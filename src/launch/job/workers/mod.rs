@@ -3,7 +3,6 @@
 //! The `pool` makes all decisions on one thread. It receives events from the `search` for hosts, from one thread per
 //! worker, from signals and from standard input. Each worker's supervisor detects drains and console users itself.
 
-mod backoff;
 mod events;
 mod pool;
 mod search;

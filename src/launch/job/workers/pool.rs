@@ -7,7 +7,6 @@ use std::{io, thread};
 use crossbeam::channel::Sender;
 use nix::sys::signal::Signal;
 
-use super::backoff::{Backoff, FAILED_ROUNDS_MAX, STABLE_WORKER_RUNTIME_MIN};
 use super::events::{LossReason, WorkerChange};
 use super::search::{SearchResult, WorkerDemand};
 use super::{Event, PoolConfig};
@@ -18,7 +17,6 @@ use crate::client::Client;
 use crate::launch::job::caller::labelled::LabelledOutput;
 use crate::launch::job::caller::liveness::{HostMonitor, Liveness};
 use crate::launch::job::caller::remote::{JobHandle, JobNotice, JobOutcome};
-use crate::launch::job::caller::start_policy::{NextStep, StartFailure, StartMode, StartPolicy};
 use crate::launch::job::caller::status::{JobStatus, io_error_mapper, print_notice};
 use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::frames::{JobEnd, JobRole, WorkerStopReason};
@@ -27,6 +25,8 @@ use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::model::{HostView, NodeId, Timestamp};
 use crate::os::clock;
+use crate::scheduler::dispatch::start_policy::{NextStep, StartFailure, StartMode, StartPolicy};
+use crate::scheduler::dispatch::waves::{FAILED_ROUNDS_MAX, STABLE_WORKER_RUNTIME_MIN, Waves};
 
 /// A host that withdrew its worker is left alone for this long, while gossip catches up.
 const HOST_DELAY_AFTER_WITHDRAWAL: Duration = Duration::from_secs(10);
@@ -56,7 +56,7 @@ pub(super) struct Pool<'a> {
     /// By serial number, and so oldest first.
     workers: BTreeMap<u64, Worker>,
     worker_number: u64,
-    backoff: Backoff,
+    waves: Waves,
     /// The hosts on which the command has started at some time.
     used_hosts: BTreeSet<NodeId>,
     /// The hosts that have refused the login, with the errors.
@@ -69,16 +69,15 @@ pub(super) struct Pool<'a> {
 
 impl<'a> Pool<'a> {
     pub fn new(config: PoolConfig, query: HostQuery, events: Sender<Event>, console: &'a Console) -> Self {
-        let (workers, backoff) = (BTreeMap::new(), Backoff::default());
         Self {
             config,
             monitor: HostMonitor::new(query.clone()),
             query,
             events,
             console,
-            workers,
+            workers: BTreeMap::new(),
             worker_number: 0,
-            backoff,
+            waves: Waves::default(),
             used_hosts: BTreeSet::new(),
             login_refusals: BTreeMap::new(),
             start_policy: StartPolicy::new(StartMode::Workers),
@@ -94,7 +93,8 @@ impl<'a> Pool<'a> {
             wanted_workers: if has_too_many_refused_logins { 0 } else { self.config.worker_count },
             active_workers: self.active_workers().len(),
             occupied_hosts: occupied_host_ids,
-            backoff: self.backoff.clone(),
+            waves: self.waves.clone(),
+            start_policy: self.start_policy.clone(),
             login_refusals: self.login_refusals.clone(),
             has_any_worker_started: !self.used_hosts.is_empty(),
         }
@@ -106,7 +106,8 @@ impl<'a> Pool<'a> {
             Event::SearchDone(SearchResult::Host(found)) => {
                 let (connection, mut requester) = *found;
                 if self.active_workers().len() >= self.config.worker_count
-                    || !self.backoff.may_start_on_host(clock::now(), connection.host.id)
+                    || !self.waves.may_start(clock::now())
+                    || self.start_policy.is_excluded(clock::now(), connection.host.id)
                     || self.login_refusals.contains_key(&connection.host.id)
                 {
                     release_reservation(&self.query, &mut requester);
@@ -162,7 +163,7 @@ impl<'a> Pool<'a> {
             id,
             host,
             job: job.handle(),
-            retry_round: self.backoff.retry_round(),
+            retry_round: self.waves.retry_round(),
             joined_at: None,
             withdrawal_reason: None,
         };
@@ -171,6 +172,7 @@ impl<'a> Pool<'a> {
             let outcome = job.wait(|notice| drop(events.send(Event::Notice(worker_number, notice))));
             let outcome = output.finish().map_or_else(JobOutcome::StreamFailed, |()| outcome);
             release_reservation(&query, &mut requester);
+            // The pool may have ended.
             let _ = events.send(Event::Finished(worker_number, outcome, output.last_stderr_lines()));
         });
         Ok(())
@@ -200,12 +202,12 @@ impl<'a> Pool<'a> {
 
     fn handle_worker_end(&mut self, worker_number: u64, outcome: JobOutcome, stderr_lines: &[String]) {
         if self.workers.values().any(Worker::is_stable) {
-            self.backoff.record_command_success();
+            self.waves.record_command_success();
         }
         let Some(worker) = self.workers.remove(&worker_number) else { return };
         let (now, host) = (clock::now(), worker.host.id);
         if worker.is_stable() {
-            self.backoff.record_host_success(host);
+            self.start_policy.record_stable_worker(host);
         }
         match (outcome, worker.withdrawal_reason) {
             (outcome @ JobOutcome::StreamFailed(_), _) => {
@@ -221,7 +223,7 @@ impl<'a> Pool<'a> {
             }
             (JobOutcome::Ended(JobEnd::Declined(reason)), None) | (_, Some(reason)) => {
                 if matches!(reason, WorkerStopReason::Console | WorkerStopReason::Drained) {
-                    self.backoff.postpone_host(now, host, HOST_DELAY_AFTER_WITHDRAWAL);
+                    self.start_policy.take_step(now, host, NextStep::CheckOtherHosts(HOST_DELAY_AFTER_WITHDRAWAL));
                 }
                 self.print_worker_change(&worker, WorkerChange::Left(reason));
             }
@@ -239,9 +241,9 @@ impl<'a> Pool<'a> {
                     Some(failure) => self.console.warn(&failure.message),
                     None => self.print_worker_change(&worker, WorkerChange::Lost(LossReason::Exited(status.code))),
                 }
-                self.backoff.record_host_failure(now, host, Duration::ZERO);
+                self.start_policy.record_worker_failure(now, host, Duration::ZERO);
                 match step {
-                    Some(NextStep::Retry | NextStep::Wait | NextStep::Avoid(_)) => {}
+                    Some(NextStep::Retry | NextStep::Wait | NextStep::Avoid(..)) => {}
                     Some(NextStep::Exclude | NextStep::Fail) => {
                         self.login_refusals.extend(status.failure.map(|failure| (host, failure)));
                     }
@@ -256,7 +258,7 @@ impl<'a> Pool<'a> {
 
     /// The worker may still be running, so its host gets no other until it must have ended.
     fn handle_lost_worker(&mut self, worker: &Worker, loss: LossReason) {
-        self.backoff.record_host_failure(
+        self.start_policy.record_worker_failure(
             clock::now(),
             worker.host.id,
             self.config.plan.spec.lost_after + self.config.plan.spec.grace,
@@ -271,7 +273,7 @@ impl<'a> Pool<'a> {
         stderr_lines: &[String],
     ) {
         let oldest_round = self.workers.values().map(|worker| worker.retry_round).min();
-        if !self.backoff.record_command_failure(clock::now(), retry_round, oldest_round) {
+        if !self.waves.record_command_failure(clock::now(), retry_round, oldest_round) {
             return;
         }
         let mut failure = failure.unwrap_or_else(|| {

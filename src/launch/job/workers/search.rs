@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex};
 use crossbeam::channel::{Receiver, Sender};
 
 use super::Event;
-use super::backoff::Backoff;
 use crate::cli::exit::{Exit, Failure};
 use crate::facts::UserPresence;
 use crate::launch::job::frames::CANCEL_SIGNAL;
@@ -15,6 +14,8 @@ use crate::launch::launcher::{Connection, Launcher};
 use crate::launch::reserve::ReservationRequester;
 use crate::model::NodeId;
 use crate::os::clock;
+use crate::scheduler::dispatch::start_policy::StartPolicy;
+use crate::scheduler::dispatch::waves::Waves;
 use crate::scheduler::placement::{ExclusionReason, Ranking};
 
 /// The pool's needs. They can change during a search.
@@ -25,7 +26,8 @@ pub(super) struct WorkerDemand {
     pub active_workers: usize,
     /// Includes the hosts of workers that are leaving.
     pub occupied_hosts: BTreeSet<NodeId>,
-    pub backoff: Backoff,
+    pub waves: Waves,
+    pub start_policy: StartPolicy,
     /// The hosts that have refused the login, with the errors. They are not tried again.
     pub login_refusals: BTreeMap<NodeId, Failure>,
     /// Whether the command has started on any host.
@@ -69,6 +71,7 @@ pub(super) fn serve_host_searches(
             Err(failure) => refusal.map_or(SearchResult::Failed(failure), SearchResult::Refused),
         };
         requester = next_worker_requester;
+        // The pool may have ended.
         let _ = events.send(Event::SearchDone(search_result));
     }
 }
@@ -77,10 +80,8 @@ impl WorkerDemand {
     /// Keeps the hosts that can take a worker now. Fails with [`Exit::Success`] to cancel the search, and sets
     /// `refusal` if it fails because of refused logins.
     fn filter_ranking(&self, ranking: &mut Ranking<'_>, refusal: &mut Option<Failure>) -> Result<(), Failure> {
-        let (
-            Self { wanted_workers, active_workers, occupied_hosts, backoff, login_refusals, has_any_worker_started },
-            now,
-        ) = (self, clock::now());
+        let Self { wanted_workers, active_workers, occupied_hosts, login_refusals, has_any_worker_started, .. } = self;
+        let now = clock::now();
         if active_workers >= wanted_workers {
             return Err(Failure::new(Exit::Success, "no further worker is needed", ""));
         }
@@ -99,8 +100,10 @@ impl WorkerDemand {
         ranking.eligible.retain(|ranked| !occupied_hosts.contains(&ranked.host.id));
         let wait_reason =
             if ranking.eligible.is_empty() { "no other host is eligible" } else { "retrying after a delay" };
-        ranking.eligible.retain(|ranked| backoff.may_start_on_host(now, ranked.host.id));
-        ranking.eligible.sort_by_key(|ranked| backoff.failure_count(now, ranked.host.id));
+        ranking
+            .eligible
+            .retain(|ranked| self.waves.may_start(now) && !self.start_policy.is_excluded(now, ranked.host.id));
+        ranking.eligible.sort_by_key(|ranked| self.start_policy.worker_failure_count(now, ranked.host.id));
         if ranking.eligible.is_empty() {
             return Err(Failure::new(
                 Exit::NoEligibleHost,

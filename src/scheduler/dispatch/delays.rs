@@ -1,4 +1,4 @@
-//! Decides when jobs that no host can start are checked again, and when they fail. It performs no I/O.
+//! Decides when jobs that no host can start are checked again, and when they fail.
 //!
 //! Similar jobs form a group, for which one job makes the check. One check runs at a time, so the number of logins does not
 //! depend on the length of the queue.
@@ -11,9 +11,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cli::exit::Exit;
-use crate::launch::job::caller::start_policy::retry_delay;
-use crate::launch::job::caller::status::JobStatus;
+use super::backoff::Backoff;
 use crate::model::Timestamp;
 use crate::model::job::JobId;
 
@@ -26,17 +24,12 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(500);
 /// A check that takes longer, as with a login that hangs, no longer holds up those of other groups.
 const SLOW_CHECK_TIME: Duration = Duration::from_secs(60);
 
-/// What a launch process that has not started its job tells the runner.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) enum LaunchReport {
-    /// The check has passed.
-    Ready,
-    Blocked(Obstacle),
-}
+/// The exit code of `run` when peermon itself has failed.
+const WRAPPER_EXIT_CODE: i32 = 125;
 
 /// Why a job cannot start at present.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Obstacle {
+pub struct Obstacle {
     pub cause: String,
     /// The exit code with which the job would fail.
     pub code: i32,
@@ -47,30 +40,18 @@ pub(super) struct Obstacle {
 
 impl Obstacle {
     pub fn new(cause: String) -> Self {
-        Self { cause, code: Exit::WrapperFailed as i32, rejections: BTreeMap::new(), concerns_only_this_job: false }
+        Self { cause, code: WRAPPER_EXIT_CODE, rejections: BTreeMap::new(), concerns_only_this_job: false }
     }
 }
 
-impl From<&JobStatus> for Obstacle {
-    fn from(status: &JobStatus) -> Self {
-        Self { code: status.code, ..Self::new(status.message().unwrap_or("its launch was interrupted".to_owned())) }
-    }
-}
-
-/// The jobs of one delayed group.
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct DelayedJobs {
-    pub cause: String,
-    pub jobs: Vec<JobId>,
-}
-
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(super) struct Delays {
     groups: BTreeMap<u64, Delay>,
     /// No check starts before this time.
     next_check_at: Option<Timestamp>,
 }
 
+#[derive(Debug)]
 struct Delay {
     cause: String,
     /// The job that makes the checks.
@@ -83,7 +64,7 @@ struct Delay {
     rejected_since: BTreeMap<String, Option<Timestamp>>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     WaitingUntil(Timestamp),
     CheckingSince(Timestamp),
@@ -92,13 +73,17 @@ enum State {
 }
 
 impl Delays {
+    pub fn is_empty(&self) -> bool {
+        self.groups.is_empty()
+    }
+
     /// Why the group is delayed, if it is.
     pub fn cause(&self, group: u64) -> Option<&str> {
         self.groups.get(&group).filter(|delay| delay.state != State::Released).map(|delay| &*delay.cause)
     }
 
-    /// Delays the group. Returns true if its jobs should fail.
-    pub fn record_obstacle(&mut self, group: u64, job: JobId, obstacle: Obstacle, now: Timestamp) -> bool {
+    /// Delays the group. Returns the time until its next check, or `None` if its jobs should fail.
+    pub fn record_obstacle(&mut self, group: u64, job: JobId, obstacle: Obstacle, now: Timestamp) -> Option<Duration> {
         let Obstacle { cause, rejections, .. } = obstacle;
         let delay = self.groups.entry(group).or_insert_with(|| Delay {
             cause: String::new(),
@@ -111,6 +96,7 @@ impl Delays {
         if !matches!(delay.state, State::WaitingUntil(_)) {
             delay.failure_count += 1;
         }
+
         for host in rejections.keys() {
             delay.rejected_since.entry(host.clone()).or_default();
         }
@@ -120,13 +106,14 @@ impl Delays {
         let all_rejected_since: Option<Vec<Timestamp>> = delay.rejected_since.values().copied().collect();
         let deadline =
             all_rejected_since.and_then(|times| times.into_iter().max()).map(|since| since.after(REJECTION_TIMEOUT));
-        let check_at = now.after(retry_delay(delay.failure_count));
-        delay.state =
-            State::WaitingUntil(deadline.filter(|deadline| now < *deadline).map_or(check_at, |end| end.min(check_at)));
+
+        let time_left = deadline.map_or(Duration::MAX, |deadline| deadline.since(now));
+        let pause = Backoff::START.pause(delay.failure_count).min(time_left);
+        delay.state = State::WaitingUntil(now.after(pause));
         delay.cause = cause;
         delay.job = job;
         self.next_check_at = Some(now.after(CHECK_INTERVAL_MIN));
-        deadline.is_some_and(|deadline| deadline <= now)
+        (!time_left.is_zero()).then_some(pause)
     }
 
     /// Ends the pause before the group's next check.
@@ -151,22 +138,24 @@ impl Delays {
         }
     }
 
-    /// Forgets the groups that have none of `jobs`, and lists the delayed ones.
-    pub fn retain_jobs(&mut self, jobs: impl Iterator<Item = (JobId, u64)>) -> Vec<DelayedJobs> {
-        let mut members = BTreeMap::<u64, Vec<JobId>>::new();
-        for (id, group) in jobs.filter(|(_, group)| self.groups.contains_key(group)) {
-            members.entry(group).or_default().push(id);
+    /// Passes the checks of a job that leaves its group to `successor`. Without one, the group is forgotten.
+    pub fn replace_job(&mut self, group: u64, job: JobId, successor: Option<JobId>) {
+        let Some(successor) = successor else {
+            self.groups.remove(&group);
+            return;
+        };
+        if let Some(delay) = self.groups.get_mut(&group).filter(|delay| delay.job == job) {
+            delay.job = successor;
         }
-        self.groups.retain(|group, _| members.contains_key(group));
-        let mut delayed_jobs = Vec::new();
-        for (delay, jobs) in self.groups.values_mut().zip(members.into_values()) {
-            if !jobs.contains(&delay.job) {
-                delay.job = jobs[0];
-            }
-            delayed_jobs
-                .extend((delay.state != State::Released).then(|| DelayedJobs { cause: delay.cause.clone(), jobs }));
-        }
-        delayed_jobs
+    }
+
+    /// Each delayed group, its cause, and the time of its next check unless one is running.
+    pub fn iter(&self) -> impl Iterator<Item = (u64, &str, Option<Timestamp>)> {
+        self.groups.iter().filter_map(|(group, delay)| match delay.state {
+            State::WaitingUntil(at) => Some((*group, &*delay.cause, Some(at))),
+            State::CheckingSince(_) => Some((*group, &*delay.cause, None)),
+            State::Released => None,
+        })
     }
 
     /// Returns the job whose check should start now. `is_running` says whether a job has a launch process.

@@ -1,6 +1,9 @@
 use super::*;
 
 const HOST: NodeId = NodeId::from_u64(1);
+const OTHER_HOST: NodeId = NodeId::from_u64(2);
+const NOW: Timestamp = Timestamp::ZERO;
+const MINUTE: Duration = Duration::from_secs(60);
 const MODES: [StartMode; 4] = [StartMode::Foreground, StartMode::Submission, StartMode::Queued, StartMode::Workers];
 
 fn repeat(mode: StartMode, failure: StartFailure, count: usize) -> Vec<NextStep> {
@@ -9,22 +12,15 @@ fn repeat(mode: StartMode, failure: StartFailure, count: usize) -> Vec<NextStep>
 }
 
 #[test]
-fn command_that_may_have_run_is_final() {
-    let ends = [JobEnd::Exited(127), JobEnd::Signalled(9), JobEnd::TimeLimit].map(JobOutcome::Ended);
-    let losses = [JobOutcome::Detached, JobOutcome::Disconnected, JobOutcome::TimedOut, JobOutcome::Rebooted];
-    assert!(ends.iter().chain(&losses).all(|outcome| StartFailure::of(outcome).is_none()));
-}
-
-#[test]
 fn lost_race_is_always_retried() {
-    let failure = StartFailure::of(&JobOutcome::Ended(JobEnd::ResourcesTaken(String::new()))).unwrap();
+    let failure = StartFailure::Temporary;
     assert!(MODES.iter().all(|mode| repeat(*mode, failure, 1000).iter().all(|step| *step == NextStep::Wait)));
 }
 
 #[test]
 fn repeated_hold_failure_becomes_host_fault() {
     let steps = repeat(StartMode::Foreground, StartFailure::NotHeld, HOLD_FAILURES_MAX as usize + 1);
-    assert!(steps.ends_with(&[NextStep::Wait, NextStep::CheckOtherHosts(RETRY_DELAY_MIN)]));
+    assert!(steps.ends_with(&[NextStep::Wait, NextStep::CheckOtherHosts(Backoff::START.pause(1))]));
 }
 
 #[test]
@@ -75,4 +71,38 @@ fn rejecting_host_is_checked_again_after_a_start() {
     assert!(!policy.should_check(HOST));
     policy.record_start(HOST);
     assert!(policy.should_check(HOST));
+}
+
+#[test]
+fn shortage_names_temporary_exclusion_if_waiting_helps() {
+    let mut policy = StartPolicy::new(StartMode::Foreground);
+    policy.take_step(NOW, HOST, NextStep::Exclude);
+    policy.take_step(NOW, OTHER_HOST, NextStep::Wait);
+
+    let remove = |count| policy.remove_excluded_hosts(NOW, &mut vec![1, 2, 3], |host| NodeId::from_u64(*host), count);
+    assert_eq!([1, 2, 3].map(remove), [Ok(()), Err(OTHER_HOST), Err(HOST)]);
+}
+
+#[test]
+fn least_blamed_hosts_are_used() {
+    let mut policy = StartPolicy::new(StartMode::Queued);
+    let mut blame = |host, blame| {
+        policy.take_step(NOW, host, NextStep::Avoid(MINUTE, blame));
+        policy.hosts_to_avoid(NOW, &[HOST, OTHER_HOST], 1)
+    };
+    assert_eq!(blame(HOST, Blame::Suspected), [HOST]);
+    assert_eq!(blame(OTHER_HOST, Blame::Suspected), []);
+    assert_eq!(blame(HOST, Blame::Confirmed), [HOST]);
+}
+
+#[test]
+fn worker_failures_expire() {
+    let mut policy = StartPolicy::new(StartMode::Workers);
+    for _ in 0..100 {
+        policy.record_worker_failure(NOW, HOST, Duration::ZERO);
+    }
+    assert!(policy.is_excluded(NOW.after(MINUTE / 2), HOST) && !policy.is_excluded(NOW, OTHER_HOST));
+    assert!(!policy.is_excluded(NOW.after(MINUTE), HOST));
+    assert_eq!(policy.worker_failure_count(NOW.after(MINUTE), HOST), 100);
+    assert_eq!(policy.worker_failure_count(NOW.after(MINUTE + WORKER_FAILURE_EXPIRY), HOST), 0);
 }

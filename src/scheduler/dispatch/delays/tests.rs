@@ -30,10 +30,10 @@ fn simulate(group_count: u64, check: impl Fn(u64) -> Obstacle) -> History {
         let (id, second) = (delays.take_due_check(now, |_| false).unwrap(), now.since(at(0)).as_secs());
         let group = jobs[&id];
         history.checks.push(second);
-        if delays.record_obstacle(group, id, check(second), now) {
+        if delays.record_obstacle(group, id, check(second), now).is_none() {
             history.failures.extend(jobs.values().filter(|other| **other == group).map(|_| second));
             jobs.retain(|_, other| *other != group);
-            delays.retain_jobs(jobs.iter().map(|(id, group)| (*id, *group)));
+            delays.replace_job(group, id, None);
         }
     }
     history

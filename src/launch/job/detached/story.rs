@@ -1,0 +1,73 @@
+//! What has kept a job from starting, for `peermon jobs ID`. A job that has met no trouble has no story.
+
+use std::fmt::Display;
+
+use super::queue::Queue;
+use crate::cli::render::escape_to_one_line;
+use crate::cli::render::fold::fold_host_names;
+use crate::cli::time::format_rfc3339;
+use crate::launch::job::bounded_log;
+use crate::launch::job::caller::host_search::SkippedHost;
+use crate::launch::job::records::JobStore;
+use crate::model::job::{JobId, JobState, JobSummary};
+use crate::os::clock;
+
+/// A file in the job's record. Each line begins with a Unix time.
+const STORY_FILE: &str = "story";
+
+/// With its predecessor, the file fills at most a screen.
+const STORY_BYTES_MAX: u64 = 2048;
+
+pub(super) fn record(store: &JobStore, id: JobId, text: impl Display) {
+    let line = format!("{} {}\n", clock::wall_seconds(), escape_to_one_line(&text.to_string()));
+    // The runner's log has the line too, even if the home directory is full.
+    let _ = bounded_log::append(&store.dir(id).join(STORY_FILE), &line, STORY_BYTES_MAX);
+}
+
+/// The job's past and next attempts, as headings and texts.
+pub(crate) fn describe(store: &JobStore, job: &JobSummary) -> Vec<(&'static str, String)> {
+    let mut rows = Vec::new();
+    for line in bounded_log::read(&store.dir(job.id).join(STORY_FILE)).lines() {
+        if let Some((time, text)) = line.split_once(' ')
+            && let Ok(time) = time.parse()
+        {
+            let heading = if rows.is_empty() { "HISTORY" } else { "" };
+            rows.push((heading, format!("{} {text}", format_rfc3339(time))));
+        }
+    }
+
+    if job.state == JobState::Waiting
+        && let Ok(record) = store.read(job.id)
+    {
+        rows.extend(
+            next_attempts(&Queue::of_host(store, &record.origin), job.id).into_iter().map(|text| ("NEXT TRY", text)),
+        );
+    }
+    rows
+}
+
+fn next_attempts(queue: &Queue, id: JobId) -> Vec<String> {
+    if let Some(group) = queue.delays().into_iter().find(|group| group.jobs.contains(&id)) {
+        return vec![group.next_check_at.map_or("now".to_owned(), format_rfc3339)];
+    }
+
+    let describe = |SkippedHost { name, until, .. }| match until {
+        Some(until) => format!("{} on {name}", format_rfc3339(until)),
+        None => format!("on {name} when refused logins are repeated"),
+    };
+    skipped_hosts(queue, id).into_iter().map(describe).collect()
+}
+
+/// Why the job does not use some hosts, which may well be free.
+pub(super) fn avoidance_reason(queue: &Queue, id: JobId) -> Option<String> {
+    let hosts = skipped_hosts(queue, id);
+    let names = fold_host_names(hosts.iter().map(|host| host.name.as_str()));
+    Some(format!("avoids {names}: {}", hosts.first()?.cause))
+}
+
+fn skipped_hosts(queue: &Queue, id: JobId) -> Vec<SkippedHost> {
+    let mut hosts = queue.skipped_hosts(id);
+    hosts.retain(|host| host.until.is_none_or(|until| clock::wall_seconds() <= until));
+    hosts.sort_by(|a, b| a.name.cmp(&b.name));
+    hosts
+}

@@ -1,0 +1,178 @@
+//! Where the user's latest jobs from this host were sent, and what has become of them.
+//!
+//! Each job adds a line of JSON to `placements` in the local directory. It is read only when a host is suspected.
+
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::{AvoidedHosts, local_directory, wall_clock};
+use crate::cli::host_query::HostQuery;
+use crate::client::Client;
+use crate::launch::job::bounded_log;
+use crate::launch::job::caller::plan::JobPlan;
+use crate::launch::job::records::{EndRecord, JobProgress, JobRecord, JobStore, StartRecord};
+use crate::model::job::{JobId, JobState};
+use crate::model::{NodeId, Timestamp};
+use crate::scheduler::dispatch::evidence::{Placement, Progress, SimilarJobs};
+use crate::scheduler::dispatch::streak::{Blame, QUICK_FAILURE_TIME_MAX};
+
+const PLACEMENTS_FILE: &str = "placements";
+
+/// Enough for a night of 2,000 jobs.
+const PLACEMENTS_BYTES_MAX: u64 = 256 * 1024;
+
+/// An argument with one of these is the real program of an interpreter.
+const SCRIPT_EXTENSIONS: [&str; 8] = ["py", "sh", "bash", "R", "jl", "pl", "m", "jar"];
+
+/// How far a job had got when its line was written.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Stage {
+    /// Its caller stays, and adds another line after a success.
+    Sent,
+    Succeeded,
+    /// Its record will have the result, if the home directory is shared.
+    Detached,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Line {
+    kind: u64,
+    job: JobId,
+    host: u64,
+    unix_micros: i64,
+    stage: Stage,
+}
+
+/// The placements of the jobs that resemble one job.
+pub(crate) struct Placements {
+    job: JobId,
+    kind: u64,
+}
+
+impl Placements {
+    pub fn of_similar_jobs(plan: &JobPlan) -> Self {
+        Self { job: plan.request.id, kind: kind(&plan.spec.command, plan.request.resources.gpus > 0) }
+    }
+
+    pub fn add(&self, host: NodeId, stage: Stage) {
+        let line =
+            Line { kind: self.kind, job: self.job, host: host.as_u64(), unix_micros: wall_clock().as_micros(), stage };
+        let append = || -> io::Result<()> {
+            let text = serde_json::to_string(&line)? + "\n";
+            bounded_log::append(&local_directory()?.join(PLACEMENTS_FILE), &text, PLACEMENTS_BYTES_MAX)
+        };
+        // Without the line, a host that fails jobs gets only short pauses.
+        let _ = append();
+    }
+
+    /// See [`SimilarJobs::do_better_elsewhere`].
+    pub fn do_better_elsewhere(&self, host: NodeId, query: &HostQuery) -> bool {
+        self.judge(query, |jobs| jobs.do_better_elsewhere(wall_clock(), host))
+    }
+
+    /// See [`SimilarJobs::rerun_pause`].
+    pub fn rerun_pause(
+        &self,
+        host: NodeId,
+        previous: &StartRecord,
+        rerun: &JobRecord,
+        query: &HostQuery,
+    ) -> (Duration, Blame) {
+        let started_at = from_unix_seconds(previous.at);
+        self.judge(query, |jobs| {
+            jobs.rerun_pause(wall_clock(), host, started_at, from_unix_seconds(rerun.submitted_at))
+        })
+    }
+
+    fn judge<T>(
+        &self,
+        query: &HostQuery,
+        decide: impl FnOnce(SimilarJobs<'_, &dyn Fn(&Placement) -> Progress>) -> T,
+    ) -> T {
+        let environment = &query.settings.environment;
+        let lines = self.latest_lines();
+        let mut placements: Vec<Placement> = lines.values().map(Line::placement).collect();
+        placements.sort_by_key(|placement| placement.at);
+
+        let store = JobStore::open(environment).ok();
+        let list = LazyCell::new(|| Client::connect(&query.daemon, environment).ok()?.jobs(true).ok());
+        let is_running =
+            |id| list.iter().flat_map(|list| &list.jobs).any(|job| job.id == id && job.state == JobState::Running);
+        let progress = |placement: &Placement| {
+            let recorded = store.as_ref().and_then(|store| store.progress(placement.job).ok());
+            // A job this young is no evidence yet, so the daemon need not be asked.
+            let is_young = wall_clock().since(placement.at) < QUICK_FAILURE_TIME_MAX;
+            match (lines[&placement.job].stage, recorded) {
+                (Stage::Succeeded, _) => Progress::Worked(placement.at),
+                (_, Some(JobProgress::Ended(_, end))) => progress_of_ended_job(placement, &end),
+                _ if is_young || is_running(placement.job) => Progress::Running,
+                (Stage::Sent, _) => Progress::Failed,
+                (Stage::Detached, _) => Progress::Unknown,
+            }
+        };
+
+        let declining_hosts = AvoidedHosts::open(environment).declining_hosts();
+        decide(SimilarJobs { placements: &placements, declining_hosts: &declining_hosts, progress: &progress })
+    }
+
+    fn latest_lines(&self) -> BTreeMap<JobId, Line> {
+        let text =
+            local_directory().map(|directory| bounded_log::read(&directory.join(PLACEMENTS_FILE))).unwrap_or_default();
+        let mut lines = BTreeMap::new();
+        for line in text.lines().flat_map(serde_json::from_str::<Line>).filter(|line| line.kind == self.kind) {
+            lines.insert(line.job, line);
+        }
+        lines
+    }
+}
+
+impl Line {
+    fn placement(&self) -> Placement {
+        Placement { job: self.job, host: NodeId::from_u64(self.host), at: Timestamp::from_micros(self.unix_micros) }
+    }
+}
+
+fn progress_of_ended_job(placement: &Placement, end: &EndRecord) -> Progress {
+    // The job's host has its own clock.
+    let plausible_times = placement.at..=wall_clock();
+    let ended_at = Some(from_unix_seconds(end.at)).filter(|at| plausible_times.contains(at)).unwrap_or(placement.at);
+
+    let has_run_long = end.state != JobState::Lost && ended_at.since(placement.at) >= QUICK_FAILURE_TIME_MAX;
+    if end.state == JobState::Done || has_run_long { Progress::Worked(ended_at) } else { Progress::Failed }
+}
+
+fn from_unix_seconds(seconds: u64) -> Timestamp {
+    Timestamp::ZERO.after(Duration::from_secs(seconds))
+}
+
+/// A number that is equal for similar jobs. Directories and digits do not count, because a sweep may generate a script per job.
+fn kind(command: &[OsString], uses_gpus: bool) -> u64 {
+    let is_script =
+        |path: &&Path| SCRIPT_EXTENSIONS.iter().any(|extension| path.extension() == Some(extension.as_ref()));
+    let program = command.iter().map(Path::new).find(is_script).or(command.first().map(Path::new));
+    let name = program.and_then(Path::file_name).unwrap_or_default().to_string_lossy();
+
+    let mut hasher = DefaultHasher::new();
+    (name.replace(|character: char| character.is_ascii_digit(), ""), uses_gpus).hash(&mut hasher);
+    hasher.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn similar_jobs_share_their_program() {
+        let kind = |line: &str| kind(&line.split(' ').map(OsString::from).collect::<Vec<_>>(), true);
+        assert_eq!(kind("./sim alpha"), kind("./sim beta"));
+        assert_eq!(kind("bash a/job1.sh"), kind("bash b/job22.sh"));
+        assert_ne!(kind("python -u train.py"), kind("python -u eval.py"));
+    }
+}

@@ -1,0 +1,144 @@
+//! Decides whether similar jobs do better on other hosts, which tells a broken host from a broken job.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::backoff::Backoff;
+use super::streak::{Blame, QUICK_FAILURE_TIME_MAX, SHORT_PAUSE, STREAK_LENGTH_MIN};
+use crate::model::job::JobId;
+use crate::model::{NodeId, Timestamp};
+
+/// A host counts as declining for this long afterwards. While its streak lasts, it declines again sooner.
+pub const DECLINE_MEMORY: Duration = Duration::from_secs(30 * 60);
+
+/// A job that was sent to a host.
+#[derive(Clone, Copy, Debug)]
+pub struct Placement {
+    pub job: JobId,
+    pub host: NodeId,
+    pub at: Timestamp,
+}
+
+/// What has become of a placement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Progress {
+    Running,
+    /// It ended at this time, after a success or a long run.
+    Worked(Timestamp),
+    /// It failed quickly, or did not start.
+    Failed,
+    /// It has ended, but its result is in another home directory.
+    Unknown,
+}
+
+/// The latest jobs that resemble the one to be started.
+#[derive(Debug)]
+pub struct SimilarJobs<'a, F> {
+    /// Oldest first.
+    pub placements: &'a [Placement],
+    /// The hosts that have declined a job within [`DECLINE_MEMORY`].
+    pub declining_hosts: &'a BTreeSet<NodeId>,
+    /// It may be slow, and is called for only a few placements on each host.
+    pub progress: F,
+}
+
+impl<F: Fn(&Placement) -> Progress> SimilarJobs<'_, F> {
+    /// Whether they work on another host than `host` at present. An earlier success may predate a mistake in the program.
+    pub fn do_better_elsewhere(&self, now: Timestamp, host: NodeId) -> bool {
+        self.have_worked(now, host, now.before(SHORT_PAUSE), now)
+    }
+
+    /// How long a rerun avoids `host`, on which the previous attempt started at `started_at` and failed.
+    pub fn rerun_pause(
+        &self,
+        now: Timestamp,
+        host: NodeId,
+        started_at: Timestamp,
+        rerun_at: Timestamp,
+    ) -> (Duration, Blame) {
+        // Later jobs may run a corrected program.
+        if self.have_worked(now, host, started_at, started_at.after(SHORT_PAUSE).min(rerun_at)) {
+            return (Backoff::FAILING_HOST.longest, Blame::Confirmed);
+        }
+        (SHORT_PAUSE.saturating_sub(now.since(rerun_at)), Blame::Suspected)
+    }
+
+    /// Whether one of them worked on another host at some time between `from` and `to`.
+    fn have_worked(&self, now: Timestamp, host: NodeId, from: Timestamp, to: Timestamp) -> bool {
+        let mut next_starts = BTreeMap::new();
+        let mut ended_counts = BTreeMap::<NodeId, usize>::new();
+        for placement in self.placements.iter().rev().filter(|placement| placement.host != host) {
+            let next_start = next_starts.insert(placement.host, placement.at);
+            let ended_count = ended_counts.entry(placement.host).or_default();
+            if placement.at > to || *ended_count >= STREAK_LENGTH_MIN {
+                continue;
+            }
+
+            let progress = (self.progress)(placement);
+            let has_worked = match progress {
+                Progress::Running => now.since(placement.at) >= QUICK_FAILURE_TIME_MAX,
+                Progress::Worked(until) => until >= from,
+                Progress::Failed => false,
+                // Its host has seen the result, and still takes such jobs.
+                Progress::Unknown => next_start >= Some(from) && !self.declining_hosts.contains(&placement.host),
+            };
+            if has_worked {
+                return true;
+            }
+            *ended_count += usize::from(progress != Progress::Running);
+        }
+        false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOST: NodeId = NodeId::from_u64(1);
+    const OTHER_HOST: NodeId = NodeId::from_u64(2);
+
+    fn at(seconds: i64) -> Timestamp {
+        Timestamp::from_micros(seconds * 1_000_000)
+    }
+
+    fn placements(seconds: &[i64]) -> Vec<Placement> {
+        seconds
+            .iter()
+            .map(|second| Placement { job: JobId::from_random(0), host: OTHER_HOST, at: at(*second) })
+            .collect()
+    }
+
+    #[test]
+    fn only_current_results_are_evidence() {
+        for (seconds, progress, declining_host, expected) in [
+            (&[0][..], Progress::Running, HOST, true),
+            (&[990], Progress::Running, HOST, false),
+            (&[980], Progress::Worked(at(990)), HOST, true),
+            (&[0], Progress::Worked(at(10)), HOST, false),
+            (&[980, 990], Progress::Failed, HOST, false),
+            (&[930], Progress::Unknown, HOST, false),
+            (&[930, 990], Progress::Unknown, HOST, true),
+            (&[930, 990], Progress::Unknown, OTHER_HOST, false),
+        ] {
+            let jobs = SimilarJobs {
+                placements: &placements(seconds),
+                declining_hosts: &[declining_host].into(),
+                progress: |_: &Placement| progress,
+            };
+            assert_eq!(jobs.do_better_elsewhere(at(1000), HOST), expected, "{seconds:?} {progress:?}");
+            assert!(!jobs.do_better_elsewhere(at(1000), OTHER_HOST));
+        }
+    }
+
+    #[test]
+    fn corrected_program_blames_no_host() {
+        let pause = |second| {
+            let progress = |_: &Placement| Progress::Worked(at(second + 1));
+            let jobs = SimilarJobs { placements: &placements(&[second]), declining_hosts: &[].into(), progress };
+            jobs.rerun_pause(at(1000), HOST, at(0), at(30))
+        };
+        assert_eq!(pause(10).1, Blame::Confirmed);
+        assert_eq!(pause(40), (Duration::ZERO, Blame::Suspected));
+    }
+}

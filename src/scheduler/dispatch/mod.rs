@@ -1,0 +1,15 @@
+//! Decides when and where a user's jobs are tried, and what follows a failure. docs/internals/dispatch.md describes the design.
+//!
+//! The [`queue`] decides which waiting jobs get a launch, and each launch follows its [`start_policy`], as foreground jobs and
+//! workers do. A host that fails jobs is recognised by its [`streak`] and by [`evidence`] from other hosts. Every pause after a
+//! failure comes from [`backoff`].
+
+pub mod backoff;
+pub mod delays;
+pub mod evidence;
+pub mod logins;
+pub mod queue;
+mod slots;
+pub mod start_policy;
+pub mod streak;
+pub(crate) mod waves;

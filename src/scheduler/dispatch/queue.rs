@@ -1,0 +1,352 @@
+//! The state machine of one user's waiting jobs: it takes events, and returns the actions that the runner performs.
+//!
+//! The work for an event depends on the jobs that it affects, not on the length of the queue.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use std::{fmt, mem};
+
+use super::delays::{Delays, Obstacle};
+use super::slots::{self, LaunchCandidate};
+use crate::model::Timestamp;
+use crate::model::job::JobId;
+
+/// A job is delayed when its launch has crashed this often.
+const LAUNCH_CRASHES_MAX: u8 = 3;
+
+/// The shape under which delayed jobs are registered, so that they take no turns from jobs that can start.
+const DELAYED_SHAPE: u64 = u64::MAX;
+
+/// What the decisions about a job depend on.
+#[derive(Clone, Copy, Debug)]
+pub struct QueuedJob {
+    pub id: JobId,
+    /// Equal for jobs that the same hosts can serve.
+    pub shape: u64,
+    /// Equal for jobs that the same trouble keeps from starting. They are delayed together.
+    pub group: u64,
+    pub submitted_at: Timestamp,
+    /// `--wait`
+    pub wait_limit: Option<Duration>,
+}
+
+#[derive(Clone, Debug)]
+pub enum Event {
+    Submitted(QueuedJob),
+    /// The job has started, stalled or been cancelled.
+    Removed(JobId),
+    /// A launch or check that was not stopped has ended without starting the job.
+    LaunchEnded(JobId, LaunchResult),
+    /// The daemon lets these jobs ask for hosts.
+    Turns(BTreeSet<JobId>),
+    /// Logins that were refused may work now.
+    CredentialsChanged,
+    TimePassed,
+}
+
+#[derive(Clone, Debug)]
+pub enum LaunchResult {
+    /// The check has passed.
+    Ready,
+    Blocked(Obstacle),
+    Crashed(Obstacle),
+    /// The job's saved command is unusable for good.
+    Damaged(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Action {
+    pub job: JobId,
+    pub decision: Decision,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Decision {
+    /// Look for a host, and start the job there.
+    Launch,
+    /// Find out whether the job could start now.
+    Check,
+    /// Stop the launch or check, unless the job has started.
+    Stop(StopReason),
+    /// The job's group waits for a check. This needs only to be reported, as does a release.
+    Delay {
+        cause: String,
+        pause: Duration,
+    },
+    Release,
+    /// Record the job's end. The dispatcher has forgotten it.
+    Fail(FailReason),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StopReason {
+    LeftQueue,
+    SlotNeeded,
+    GroupDelayed,
+    CredentialsChanged,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum FailReason {
+    TimedOut {
+        limit: Duration,
+        cause: Option<String>,
+    },
+    /// Every host keeps rejecting its program, directory or log.
+    Rejected {
+        code: i32,
+        cause: String,
+    },
+    Damaged(String),
+}
+
+/// Jobs that no host can start at present.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DelayedGroup {
+    pub cause: String,
+    /// `None` during the check.
+    pub next_check_at: Option<Timestamp>,
+    pub jobs: Vec<JobId>,
+}
+
+#[derive(Debug, Default)]
+pub struct Dispatcher {
+    jobs: BTreeMap<JobId, WaitingJob>,
+    groups: BTreeMap<u64, BTreeSet<JobId>>,
+    /// When each job's `--wait` ends.
+    deadlines: BTreeSet<(Timestamp, JobId)>,
+    /// The jobs that have a launch or a check.
+    launches: BTreeSet<JobId>,
+    delays: Delays,
+    actions: Vec<Action>,
+}
+
+#[derive(Debug)]
+struct WaitingJob {
+    queued: QueuedJob,
+    last_launch_time: Option<Timestamp>,
+    crash_count: u8,
+}
+
+impl Dispatcher {
+    pub fn handle_event(&mut self, now: Timestamp, event: Event) -> Vec<Action> {
+        match event {
+            Event::Submitted(job) => self.add(now, job),
+            Event::Removed(id) => self.remove(id),
+            Event::LaunchEnded(id, result) => self.handle_launch_end(now, id, result),
+            Event::Turns(ids) => {
+                self.assign_launches(now, &ids);
+                self.start_due_check(now);
+            }
+            Event::CredentialsChanged => {
+                // A launch never returns to a host that has refused it.
+                for id in self.launches.clone() {
+                    self.stop(id, StopReason::CredentialsChanged);
+                }
+            }
+            Event::TimePassed => self.expire_jobs(now),
+        }
+        mem::take(&mut self.actions)
+    }
+
+    /// The shape under which the daemon should know the job, if it is delayed.
+    #[must_use]
+    pub fn delayed_shape(&self, id: JobId) -> Option<u64> {
+        // The runner asks about every job, so the usual case needs no search.
+        if self.delays.is_empty() {
+            return None;
+        }
+        self.delays.cause(self.jobs.get(&id)?.queued.group).map(|_| DELAYED_SHAPE)
+    }
+
+    #[must_use]
+    pub fn delayed_groups(&self) -> Vec<DelayedGroup> {
+        let describe = |(group, cause, next_check_at): (u64, &str, _)| DelayedGroup {
+            cause: cause.to_owned(),
+            next_check_at,
+            jobs: self.groups[&group].iter().copied().collect(),
+        };
+        self.delays.iter().map(describe).collect()
+    }
+
+    /// When the next [`Event::Turns`] would start a check.
+    #[must_use]
+    pub fn time_until_next_check(&self, now: Timestamp) -> Option<Duration> {
+        self.delays.time_until_next_check(now)
+    }
+
+    fn add(&mut self, now: Timestamp, job: QueuedJob) {
+        self.jobs.insert(job.id, WaitingJob { queued: job, last_launch_time: None, crash_count: 0 });
+        self.groups.entry(job.group).or_default().insert(job.id);
+        if let Some(limit) = job.wait_limit {
+            self.deadlines.insert((job.submitted_at.after(limit), job.id));
+        }
+
+        // The user may have repaired what delays its group.
+        self.delays.check_soon(job.group, now);
+    }
+
+    fn remove(&mut self, id: JobId) {
+        let Some(WaitingJob { queued: job, .. }) = self.jobs.remove(&id) else { return };
+        if let Some(limit) = job.wait_limit {
+            self.deadlines.remove(&(job.submitted_at.after(limit), id));
+        }
+        if self.launches.contains(&id) {
+            self.delays.record_progress(job.group);
+            self.stop(id, StopReason::LeftQueue);
+        }
+        self.leave_group(id, job.group);
+    }
+
+    fn leave_group(&mut self, id: JobId, group: u64) {
+        let members = self.groups.entry(group).or_default();
+        members.remove(&id);
+        self.delays.replace_job(group, id, members.first().copied());
+        if members.is_empty() {
+            self.groups.remove(&group);
+        }
+    }
+
+    fn handle_launch_end(&mut self, now: Timestamp, id: JobId, result: LaunchResult) {
+        self.launches.remove(&id);
+        let Some(job) = self.jobs.get_mut(&id) else { return };
+        let group = job.queued.group;
+
+        match result {
+            LaunchResult::Ready => {
+                self.delays.release(group);
+                self.decide(id, Decision::Release);
+            }
+            LaunchResult::Blocked(obstacle) => self.delay(now, id, obstacle),
+            LaunchResult::Crashed(obstacle) => {
+                job.crash_count = job.crash_count.saturating_add(1);
+                let was_check = self.delays.cause(group).is_some();
+                if was_check || job.crash_count >= LAUNCH_CRASHES_MAX {
+                    self.delay(now, id, obstacle);
+                }
+            }
+            LaunchResult::Damaged(message) => self.fail(id, FailReason::Damaged(message)),
+        }
+    }
+
+    fn delay(&mut self, now: Timestamp, id: JobId, obstacle: Obstacle) {
+        if obstacle.concerns_only_this_job {
+            self.move_to_own_group(id);
+        }
+        let group = self.jobs[&id].queued.group;
+        for member in &self.launches & &self.groups[&group] {
+            self.stop(member, StopReason::GroupDelayed);
+        }
+
+        let Obstacle { cause, code, .. } = obstacle.clone();
+        match self.delays.record_obstacle(group, id, obstacle, now) {
+            Some(pause) => self.decide(id, Decision::Delay { cause, pause }),
+            None => {
+                for member in self.groups[&group].clone() {
+                    self.fail(member, FailReason::Rejected { code, cause: cause.clone() });
+                }
+            }
+        }
+    }
+
+    fn move_to_own_group(&mut self, id: JobId) {
+        let Some(job) = self.jobs.get_mut(&id) else { return };
+        let group = mem::replace(&mut job.queued.group, id.as_u64());
+        if group != id.as_u64() {
+            self.delays.release(group);
+            self.leave_group(id, group);
+            self.groups.entry(id.as_u64()).or_default().insert(id);
+        }
+    }
+
+    /// Applies `--wait`. A launch does that itself.
+    fn expire_jobs(&mut self, now: Timestamp) {
+        let expired = self.deadlines.iter().take_while(|(deadline, _)| *deadline <= now);
+        let ids: Vec<JobId> = expired.map(|(_, id)| *id).filter(|id| !self.launches.contains(id)).collect();
+        for id in ids {
+            let job = self.jobs[&id].queued;
+            let cause = self.delays.cause(job.group).map(str::to_owned);
+            self.fail(id, FailReason::TimedOut { limit: job.wait_limit.unwrap_or_default(), cause });
+        }
+    }
+
+    fn assign_launches(&mut self, now: Timestamp, turns: &BTreeSet<JobId>) {
+        let mut jobs: Vec<&WaitingJob> = turns.union(&self.launches).filter_map(|id| self.jobs.get(id)).collect();
+        jobs.retain(|job| self.delays.cause(job.queued.group).is_none());
+        jobs.sort_by_key(|job| job.queued.submitted_at);
+        let to_candidate = |job: &WaitingJob| LaunchCandidate {
+            id: job.queued.id,
+            shape: job.queued.shape,
+            has_process: self.launches.contains(&job.queued.id),
+            last_launch_time: job.last_launch_time,
+        };
+        let candidates: Vec<LaunchCandidate> = jobs.into_iter().map(to_candidate).collect();
+
+        let chosen = slots::choose(&candidates, now);
+        for LaunchCandidate { id, has_process, .. } in candidates {
+            match (has_process, chosen.contains(&id)) {
+                (true, false) => self.stop(id, StopReason::SlotNeeded),
+                (false, true) => self.start(now, id, Decision::Launch),
+                (true, true) | (false, false) => {}
+            }
+        }
+    }
+
+    fn start_due_check(&mut self, now: Timestamp) {
+        if let Some(id) = self.delays.take_due_check(now, |id| self.launches.contains(&id)) {
+            self.start(now, id, Decision::Check);
+        }
+    }
+
+    fn start(&mut self, now: Timestamp, id: JobId, decision: Decision) {
+        let Some(job) = self.jobs.get_mut(&id) else { return };
+        job.last_launch_time = Some(now);
+        self.launches.insert(id);
+        self.decide(id, decision);
+    }
+
+    fn stop(&mut self, id: JobId, reason: StopReason) {
+        self.launches.remove(&id);
+        self.decide(id, Decision::Stop(reason));
+    }
+
+    fn fail(&mut self, id: JobId, reason: FailReason) {
+        self.remove(id);
+        self.decide(id, Decision::Fail(reason));
+    }
+
+    fn decide(&mut self, job: JobId, decision: Decision) {
+        self.actions.push(Action { job, decision });
+    }
+}
+
+impl fmt::Display for Decision {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Launch => f.write_str("looking for a host: it has its turn"),
+            Self::Check => f.write_str("checking whether it can start now"),
+            Self::Stop(StopReason::LeftQueue) => f.write_str("left the queue"),
+            Self::Stop(StopReason::SlotNeeded) => f.write_str("stopped looking: other jobs get a turn"),
+            Self::Stop(StopReason::GroupDelayed) => f.write_str("stopped looking: a similar job cannot start"),
+            Self::Stop(StopReason::CredentialsChanged) => f.write_str("starting over: refused logins may work now"),
+            Self::Delay { cause, pause } => write!(f, "delayed for {}s: {cause}", pause.as_secs()),
+            Self::Release => f.write_str("no longer delayed"),
+            Self::Fail(reason) => write!(f, "failed: {reason}"),
+        }
+    }
+}
+
+impl fmt::Display for FailReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::TimedOut { limit, cause: None } => write!(f, "timed out after {limit:?} in the queue"),
+            Self::TimedOut { limit, cause: Some(cause) } => {
+                write!(f, "timed out after {limit:?} in the queue: {cause}")
+            }
+            Self::Rejected { cause, .. } | Self::Damaged(cause) => f.write_str(cause),
+        }
+    }
+}

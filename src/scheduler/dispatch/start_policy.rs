@@ -1,0 +1,334 @@
+//! Remembers the failures of one command on each host, and decides what follows them.
+//!
+//! `run`, `workers`, `smarterSSH`, the check at submission and the launch processes of the queue all use it.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::backoff::Backoff;
+use super::streak::Blame;
+use crate::model::{NodeId, Timestamp};
+
+/// Logins that may fail before a command gives up. A wrong password must not be tried on every host.
+pub const FAILED_LOGINS_MAX: usize = 3;
+
+/// One refusal may be the host's fault. More would count towards a ban wherever passwords are the rule.
+const SUBMISSION_FAILED_LOGINS_MAX: usize = 2;
+
+/// While a user waits for the answer, checks end when this many hosts have failed for the same reason.
+const CHECKED_HOSTS_MAX: usize = 4;
+
+/// How often a host may close the connection without a reason before that counts as a refusal.
+const UNEXPLAINED_DISCONNECTS_MAX: u32 = 2;
+
+/// The same behind a proxy, where no probe can tell that sshd is busy. The attempts span 23 s, which outlasts a short penalty.
+const PROXY_DISCONNECTS_MAX: u32 = 5;
+
+/// How often a host that gossip reports as up may fail to hold its own grant. Each attempt outlasts a daemon restart.
+const HOLD_FAILURES_MAX: u32 = 5;
+
+/// A host that has been unreachable for this long is no reason to avoid a host that fails jobs.
+const BRIEF_OUTAGE_MAX: Duration = Duration::from_secs(60);
+
+/// The failures of a host's workers are forgotten this long after its pause, so that it regains its rank.
+const WORKER_FAILURE_EXPIRY: Duration = Duration::from_secs(300);
+
+/// The end of an exclusion that does not end.
+const NEVER: Timestamp = Timestamp::from_micros(i64::MAX);
+
+/// A host that declines a sweep is asked again after at most this long, because a success there may have cleared it.
+const FAILING_HOST_RECHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Why a job is known not to have started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StartFailure {
+    /// The network failed, or another job got the resources first.
+    Temporary,
+    /// An earlier job's connection no longer works.
+    StaleConnection,
+    /// sshd closed the connection without a reason: either it is busy, or the account may not log in.
+    Disconnected,
+    DisconnectedBehindProxy,
+    /// The login was refused. Repeating it there could get the caller's host banned.
+    Refused,
+    LoginHung,
+    /// The host's daemon did not hold the grant.
+    NotHeld,
+    /// The host has no suitable peermon, or would not let it outlive the login.
+    NoPeermon,
+    /// Something that is not the job's fault is wrong on the host, such as a full disk.
+    HostFault,
+    /// The job's program, interpreter, directory or log is missing or unusable on the host.
+    Rejected,
+    /// The user's recent jobs have failed on the host, which declines more for this long.
+    FailingHost(Duration, Blame),
+}
+
+/// What is trying to start the job.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum StartMode {
+    /// A command that the user is waiting for.
+    #[default]
+    Foreground,
+    /// The check of `run --detach`.
+    Submission,
+    /// A launch process of the queue, with no user present.
+    Queued,
+    Workers,
+}
+
+/// What to do about a host on which the job did not start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NextStep {
+    /// Try again at once, with a new login.
+    Retry,
+    /// Try other hosts, and this one again in a few seconds.
+    Wait,
+    /// For this long, use the host only if there is no other with less blame.
+    Avoid(Duration, Blame),
+    /// Leave the host alone for this long. The job itself may be at fault, so go on only if another host can start it.
+    CheckOtherHosts(Duration),
+    /// Try other hosts, and never this one again.
+    Exclude,
+    /// Too many logins have failed.
+    Fail,
+}
+
+/// The failures of one command.
+#[derive(Clone, Debug, Default)]
+pub struct StartPolicy {
+    mode: StartMode,
+    hosts: BTreeMap<NodeId, HostFailures>,
+    failed_logins: BTreeSet<NodeId>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct HostFailures {
+    disconnects: u32,
+    hold_failures: u32,
+    /// Failures that a few seconds of waiting will not repair.
+    faults: u32,
+    worker_failures: u32,
+    /// Failures that a few seconds of waiting may repair, and the time of the first.
+    outages: u32,
+    unreachable_since: Option<Timestamp>,
+    excluded_until: Option<Timestamp>,
+    has_been_reprobed: bool,
+    avoided_until: Option<(Timestamp, Blame)>,
+}
+
+impl StartPolicy {
+    pub fn new(mode: StartMode) -> Self {
+        Self { mode, hosts: BTreeMap::new(), failed_logins: BTreeSet::new() }
+    }
+
+    /// Records a failure. `may_wait` says whether the job's wait limit allows a later attempt.
+    pub fn next_step(&mut self, host: NodeId, failure: StartFailure, may_wait: bool) -> NextStep {
+        let counts = self.hosts.entry(host).or_default();
+        let is_within = |count: &mut u32, limit| {
+            *count += 1;
+            *count <= limit
+        };
+        let failure = match failure {
+            StartFailure::Disconnected if is_within(&mut counts.disconnects, UNEXPLAINED_DISCONNECTS_MAX) => {
+                StartFailure::Temporary
+            }
+            StartFailure::DisconnectedBehindProxy if is_within(&mut counts.disconnects, PROXY_DISCONNECTS_MAX) => {
+                StartFailure::Temporary
+            }
+            StartFailure::NotHeld if is_within(&mut counts.hold_failures, HOLD_FAILURES_MAX) => StartFailure::Temporary,
+            failure => failure,
+        };
+        match (failure, self.mode) {
+            (StartFailure::StaleConnection, _) => NextStep::Retry,
+            (StartFailure::FailingHost(delay, blame), _) => {
+                NextStep::Avoid(delay.min(FAILING_HOST_RECHECK_INTERVAL), blame)
+            }
+            (StartFailure::Temporary, _) | (StartFailure::LoginHung, StartMode::Submission) if may_wait => {
+                NextStep::Wait
+            }
+            (
+                StartFailure::Temporary
+                | StartFailure::Disconnected
+                | StartFailure::DisconnectedBehindProxy
+                | StartFailure::Refused,
+                _,
+            )
+            | (StartFailure::LoginHung, StartMode::Foreground) => {
+                self.failed_logins.insert(host);
+                if self.has_too_many_failed_logins() { NextStep::Fail } else { NextStep::Exclude }
+            }
+            (StartFailure::NoPeermon, StartMode::Foreground) => {
+                counts.faults += 1;
+                NextStep::Exclude
+            }
+            (
+                StartFailure::LoginHung
+                | StartFailure::NotHeld
+                | StartFailure::NoPeermon
+                | StartFailure::HostFault
+                | StartFailure::Rejected,
+                _,
+            ) => {
+                counts.faults += 1;
+                NextStep::CheckOtherHosts(Backoff::START.pause(counts.faults))
+            }
+        }
+    }
+
+    /// Keeps the command away from `host` as `step` says.
+    pub fn take_step(&mut self, now: Timestamp, host: NodeId, step: NextStep) {
+        let failures = self.hosts.entry(host).or_default();
+        match step {
+            NextStep::Retry => {}
+            NextStep::Wait => {
+                failures.outages = failures.outages.saturating_add(1);
+                let since = failures.unreachable_since.unwrap_or(now);
+                failures.exclude_until(now.after(Backoff::UNREACHABLE.pause(failures.outages)));
+                failures.unreachable_since = Some(since);
+            }
+            NextStep::Avoid(pause, blame) => {
+                let current = failures.avoided_until.filter(|(until, _)| now < *until);
+                let (until, earlier_blame) = current.unwrap_or((now, blame));
+                failures.avoided_until = Some((until.max(now.after(pause)), blame.max(earlier_blame)));
+            }
+            NextStep::CheckOtherHosts(pause) => failures.exclude_until(now.after(pause)),
+            NextStep::Exclude | NextStep::Fail => failures.exclude_until(NEVER),
+        }
+    }
+
+    /// Forgets the failures to start on a host on which the command has run.
+    pub fn record_start(&mut self, host: NodeId) {
+        let failures = self.hosts.entry(host).or_default();
+        *failures = HostFailures { disconnects: 0, hold_failures: 0, faults: 0, ..*failures };
+    }
+
+    /// Forgets all failures of a host on which a worker has run for long.
+    pub fn record_stable_worker(&mut self, host: NodeId) {
+        self.hosts.remove(&host);
+    }
+
+    /// Excludes `host` for at least `min_pause`.
+    pub fn record_worker_failure(&mut self, now: Timestamp, host: NodeId, min_pause: Duration) {
+        let count = self.worker_failure_count(now, host).saturating_add(1);
+        let failures = self.hosts.entry(host).or_default();
+        failures.worker_failures = count;
+        failures.exclude_until(now.after(Backoff::WORKER.pause(count).max(min_pause)));
+    }
+
+    pub fn worker_failure_count(&self, now: Timestamp, host: NodeId) -> u32 {
+        if self.is_excluded(now.before(WORKER_FAILURE_EXPIRY), host) { self.failures(host).worker_failures } else { 0 }
+    }
+
+    pub fn has_login_failed(&self, host: NodeId) -> bool {
+        self.failed_logins.contains(&host)
+    }
+
+    pub fn has_too_many_failed_logins(&self) -> bool {
+        let limit = if self.mode == StartMode::Submission { SUBMISSION_FAILED_LOGINS_MAX } else { FAILED_LOGINS_MAX };
+        self.failed_logins.len() >= limit
+    }
+
+    /// Whether a check of `host` could show anything new.
+    pub fn should_check(&self, host: NodeId) -> bool {
+        !self.has_login_failed(host) && self.hosts.get(&host).is_none_or(|counts| counts.faults == 0)
+    }
+
+    /// How many hosts must fail a check for the same reason before concluding that none can start the job.
+    pub fn checked_hosts_max(&self) -> usize {
+        if self.mode == StartMode::Queued { usize::MAX } else { CHECKED_HOSTS_MAX }
+    }
+
+    /// Whether `host` has ever been excluded.
+    pub fn has_failed(&self, host: NodeId) -> bool {
+        self.failures(host).excluded_until.is_some()
+    }
+
+    pub fn is_excluded(&self, now: Timestamp, host: NodeId) -> bool {
+        Some(now) < self.failures(host).excluded_until
+    }
+
+    pub fn is_excluded_for_good(&self, host: NodeId) -> bool {
+        self.failures(host).excluded_until == Some(NEVER)
+    }
+
+    /// Returns true once after a temporary exclusion of `host` has ended.
+    pub fn mark_reprobed_if_due(&mut self, now: Timestamp, host: NodeId) -> bool {
+        let Some(failures) = self.hosts.get_mut(&host) else { return false };
+        let is_due = !failures.has_been_reprobed && failures.excluded_until.is_some_and(|until| until <= now);
+        failures.has_been_reprobed |= is_due;
+        is_due
+    }
+
+    /// Removes the hosts that are excluded at present. If that leaves fewer than `count`, fails with the host to report:
+    /// one that is excluded temporarily if waiting can help.
+    pub fn remove_excluded_hosts<T>(
+        &self,
+        now: Timestamp,
+        hosts: &mut Vec<T>,
+        id: impl Fn(&T) -> NodeId,
+        count: usize,
+    ) -> Result<(), NodeId> {
+        let excluded = hosts.iter().map(&id).filter(|host| self.is_excluded(now, *host));
+        let (permanent, temporary): (Vec<_>, Vec<_>) = excluded.partition(|host| self.is_excluded_for_good(*host));
+        hosts.retain(|host| !self.is_excluded(now, id(host)));
+        if hosts.len() >= count {
+            return Ok(());
+        }
+
+        let culprits = if hosts.len() + temporary.len() >= count { temporary } else { permanent };
+        culprits.first().map_or(Ok(()), |host| Err(*host))
+    }
+
+    /// Those of `hosts` that a job on `count` hosts can do without, because enough others, even busy ones, have less blame.
+    pub fn hosts_to_avoid(&self, now: Timestamp, hosts: &[NodeId], count: usize) -> Vec<NodeId> {
+        let usable_hosts = hosts.iter().filter(|host| self.is_worth_waiting_for(now, **host));
+        let mut blames: Vec<Option<Blame>> = usable_hosts.map(|host| self.blame(now, *host)).collect();
+        blames.sort_unstable();
+
+        let Some(tolerated) = blames.get(count.saturating_sub(1)) else { return Vec::new() };
+        hosts.iter().copied().filter(|host| self.blame(now, *host) > *tolerated).collect()
+    }
+
+    /// Whether `host` may decline a job that needs `count` of `hosts`. One that was chosen despite its blame may not.
+    pub fn may_decline(&self, now: Timestamp, host: NodeId, hosts: &[NodeId], count: usize) -> bool {
+        let others = hosts.iter().filter(|other| **other != host && self.is_worth_waiting_for(now, **other));
+        self.blame(now, host).is_none() && others.count() >= count
+    }
+
+    /// Those of `hosts` that the job does not ask at present, each with the time until it does, if ever.
+    pub fn skipped_hosts(&self, now: Timestamp, hosts: &[NodeId], count: usize) -> Vec<(NodeId, Option<Duration>)> {
+        let avoided = self.hosts_to_avoid(now, hosts, count);
+        let with_pause = |host: &NodeId| {
+            let failures = self.failures(*host);
+            let until = failures.excluded_until.max(failures.avoided_until.map(|(until, _)| until));
+            (*host, until.filter(|until| *until != NEVER).map(|until| until.since(now)))
+        };
+        hosts.iter().filter(|host| self.is_excluded(now, **host) || avoided.contains(host)).map(with_pause).collect()
+    }
+
+    fn blame(&self, now: Timestamp, host: NodeId) -> Option<Blame> {
+        let (until, blame) = self.failures(host).avoided_until?;
+        (now < until).then_some(blame)
+    }
+
+    fn is_worth_waiting_for(&self, now: Timestamp, host: NodeId) -> bool {
+        !self.is_excluded(now, host)
+            || self.failures(host).unreachable_since.is_some_and(|since| now.since(since) < BRIEF_OUTAGE_MAX)
+    }
+
+    fn failures(&self, host: NodeId) -> HostFailures {
+        self.hosts.get(&host).copied().unwrap_or_default()
+    }
+}
+
+impl HostFailures {
+    fn exclude_until(&mut self, until: Timestamp) {
+        self.excluded_until = Some(until);
+        self.unreachable_since = None;
+        self.has_been_reprobed = false;
+    }
+}
