@@ -50,3 +50,24 @@ impl JobReport {
         end.message = Some(format!("{}{details}", intervention.message()));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::launch::job::frames;
+
+    fn transmit<T: serde::de::DeserializeOwned>(value: &impl Serialize) -> T {
+        let mut bytes = Vec::new();
+        frames::write(&mut bytes, value).unwrap();
+        frames::read(&bytes[..]).unwrap()
+    }
+
+    #[test]
+    fn report_is_compatible_with_plain_usage() {
+        let usage = ResourceUsage { cpu_millis: 7, peak_memory_bytes: 1 << 40, peak_total_memory_bytes: None };
+        let report = JobReport { usage, intervention: Some(Intervention::OomKill) };
+
+        assert_eq!(transmit::<ResourceUsage>(&report), usage);
+        assert_eq!(transmit::<JobReport>(&usage), JobReport { usage, intervention: None });
+    }
+}

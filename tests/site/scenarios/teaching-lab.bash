@@ -23,12 +23,12 @@ ran_out_of_memory() {
     printed '^peermon: out of memory'
 }
 
-# ./fill COUNT starts that many processes of 110 MiB, and ends with the first that ends.
+# ./fill COUNT starts that many processes of 110 MiB, and ends all when one is killed. The guest would otherwise thrash for minutes.
 on fs "install -o $ada /dev/stdin /export/home/$ada/fill" <<'END'
 #!/bin/bash
 exec 3> >(exec sleep 600)
-for _ in $(seq "$1"); do dd if=/dev/zero bs=110M count=1 >&3 & done
-wait -n
+for _ in $(seq "$1"); do dd if=/dev/zero bs=110M count=1 >&3 || kill 0 & done
+wait
 END
 
 step "a job exhausts the memory beside a desktop program"

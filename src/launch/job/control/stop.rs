@@ -65,12 +65,24 @@ fn signal_until_jobs_end(
     // `None` once the process has been signalled, or if it had already exited.
     let mut known_processes: BTreeMap<(JobId, u32), Option<HostProcess>> = BTreeMap::new();
     let mut stopped_ids = BTreeSet::new();
+    // Root cannot follow these to another host.
+    let mut waiting_ids = BTreeSet::new();
     loop {
         let (mut client, host) = daemon.find_and_connect().map_err(|error| error.to_string())?;
         let list = client.jobs(owners == JobOwners::ThisUser).map_err(|error| error.to_string())?;
         let (mut remaining, mut signalled, mut has_new_process) = (BTreeSet::new(), Vec::new(), false);
         for job in &list.jobs {
             let Some(outcome @ Outcome::Running) = outcomes.get_mut(&job.id) else { continue };
+            if let Some(other) = job.hosts.first()
+                && waiting_ids.contains(&job.id)
+                && !job.hosts.contains(&host.name)
+            {
+                *outcome = Outcome::Failed(format!("it has just started on {other}"));
+            }
+            if owners == JobOwners::OtherUsers && job.state == JobState::Waiting {
+                waiting_ids.insert(job.id);
+            }
+
             for (_, pid) in job.pids.iter().filter(|(name, _)| *name == host.name) {
                 remaining.insert(job.id);
                 match known_processes.entry((job.id, *pid)) {
@@ -141,5 +153,41 @@ fn catches_cancel_signal(process: &HostProcess) -> bool {
 pub(super) fn wait_while(condition: impl Fn() -> bool, deadline: Timestamp) {
     while condition() && clock::now() < deadline {
         thread::sleep(POLL_INTERVAL);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::process::ExitStatusExt;
+    use std::process::Command;
+
+    use super::*;
+    use crate::model::job::Resources;
+
+    #[test]
+    fn process_of_third_user_is_not_signalled() {
+        let job = JobSummary {
+            id: JobId::from_random(1),
+            user: Some("another user".to_owned()),
+            is_own: false,
+            label: None,
+            state: JobState::Running,
+            origin: None,
+            hosts: Vec::new(),
+            host_count: 1,
+            resources: Resources::default(),
+            age_seconds: 0,
+            gpu_idle_seconds: None,
+            reason: None,
+            time_limit_seconds: None,
+            pids: Vec::new(),
+        };
+        let mut child = Command::new("sleep").arg("60").spawn().unwrap();
+
+        let result = signal_job(&HostProcess::from_pid(child.id()).unwrap(), &job);
+        child.kill().unwrap();
+
+        assert_eq!(child.wait().unwrap().signal(), Some(Signal::SIGKILL as i32));
+        assert!(result.is_err());
     }
 }

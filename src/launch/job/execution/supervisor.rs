@@ -271,6 +271,10 @@ impl Supervisor {
         if self.has_reached_time_limit && self.spec.version >= 2 {
             self.end = Some(JobEnd::TimeLimit);
         }
+        // The caller ends the other ranks only after a failure, and root cannot reach them.
+        if self.intervention == Some(Intervention::Administrator) && self.end == Some(JobEnd::Exited(0)) {
+            self.end = Some(JobEnd::Exited(128 + SIGTERM));
+        }
     }
 
     /// Tells the user once.

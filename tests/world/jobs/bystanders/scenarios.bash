@@ -104,8 +104,8 @@ memory_of_all_processes_is_shown() {
 root_cancels_jobs_on_its_host() {
     start_group 0 0
     local id single ranks waiting
-    single=$(ada 1 run --detach --name single --cpus 4 --exclude node4 -- sh -c 'trap "exit 0" TERM; sleep 300 & wait')
-    ranks=$(ada 1 run --detach --name ranks -n 2 -- sleep 300)
+    single=$(ada 1 run --detach --name single --cpus 4 --exclude node4 -- sleep 900)
+    ranks=$(ada 1 run --detach --name ranks -n 2 -- sh -c 'trap "exit 0" TERM; sleep 900 & wait')
     eventually lists 'ranks:running single:running' on 3 peermon jobs --all
     mapfile -t waiting < <(for _ in 1 2 3; do ada 1 run --detach --cpus 4 --exclude node4 -- true; done)
     bob 2 run --cpus 4 --exclude node4 -- true 2>/tmp/bob &
