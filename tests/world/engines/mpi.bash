@@ -68,7 +68,8 @@ check_open_mpi() {
     ip link del virbr0
     for host in 3 4; do add_docker $host; done
     eventually advises "${options[*]}"
-    same "$(OMPI_MCA_btl_tcp_if_exclude=lo,docker0 advice)" ''
+    # A host can be unavailable for a moment after its daemon's restart.
+    OMPI_MCA_btl_tcp_if_exclude=lo,docker0 eventually advises ''
     same "$(sort hosts)" $'node3 slots=1\nnode4 slots=1'
     all_reduce "$1" "$(command -v mpirun)" "${options[@]}" --bind-to none --hostfile hosts
     all_reduce "$1" peermon run --cpus 2 -- mpirun --host localhost:2 -np 2
@@ -82,7 +83,7 @@ check_mpich() {
         add_docker $host
     done
     eventually advises "${options[*]}" --format mpich
-    same "$(UCX_NET_DEVICES=eth1 HYDRA_IFACE=eth1 advice --format mpich)" ''
+    UCX_NET_DEVICES=eth1 HYDRA_IFACE=eth1 eventually advises '' --format mpich
     # mpiexec can die of SIGPIPE if it forwards the end of its input.
     exec < <(sleep 600)
     all_reduce libmpich.so.12 mpiexec.hydra "${options[@]}" -f hosts
