@@ -72,7 +72,8 @@ fn recent_logins_are_listed_and_chosen() {
     let listing = ssh("--recent").stdout;
     let hosts: Vec<&str> = listing.lines().filter_map(|line| line.split(' ').next()).collect();
     assert_eq!(hosts, ["HOST", "node1", "busy"]);
-    check_failure(&ssh("--host nod1"), 125, "nod1", "--recent");
+    check_failure(&ssh("--host nod1"), 125, "unknown host 'nod1'", "did you mean 'node1'?");
+    assert_eq!(ssh("--host NODE1").stdout, login);
 }
 
 #[test]

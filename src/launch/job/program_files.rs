@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::frames::JobSpec;
 use super::paths;
+use crate::launch::script_position;
 use crate::os::fs::nfs;
 use crate::os::process::privileges;
 
@@ -32,7 +33,8 @@ const SYSTEM_DIRECTORIES: [&str; 10] = [
     "/snap/bin",
 ];
 
-const SHELLS: &str = "sh bash dash zsh ksh csh tcsh fish";
+/// Words of a shell that can precede a program.
+const SHELL_KEYWORDS: &str = "exec command if then else elif while until do ! {";
 
 /// Programs whose arguments name another program.
 const WRAPPERS: &str =
@@ -42,6 +44,7 @@ const SCRIPT_EXTENSIONS: &str = "py sh bash R r jl pl rb js lua m jar";
 
 /// Bounds the lookups for a long command line, whose later words are usually data.
 const WORDS_MAX: usize = 24;
+const COMMANDS_MAX: usize = 12;
 
 /// Covers a whole script, and the build id of a large executable.
 const CHECKSUM_BYTES_MAX: u64 = 1 << 20;
@@ -116,20 +119,34 @@ impl ProgramFile {
 
 /// Describes the files that the command would run on this host.
 pub(super) fn describe(spec: &JobSpec) -> Vec<ProgramFile> {
-    let Some(program) = spec.command.first() else { return Vec::new() };
-    let find_program = |name: &OsStr| ProgramFile::find(spec, Reference::Program(name.to_owned()));
-    let words = command_words(&spec.command);
+    let commands = split_commands(&spec.command);
+    let mut files: Vec<ProgramFile> = commands.iter().flat_map(|words| find_programs(spec, words)).collect();
 
-    let runs_arguments = is_named_in(WRAPPERS, program) || spec.command.windows(2).take(3).any(is_shell_command_option);
-    let program_count = if runs_arguments { words.len() } else { 1 };
-    let mut files: Vec<ProgramFile> = words.iter().take(program_count).filter_map(|word| find_program(word)).collect();
+    let lines: Vec<Vec<OsString>> = files.iter().map(|file| paths::interpreter_words(file.path.as_ref())).collect();
+    for words in lines.iter().flat_map(|line| split_commands(line)) {
+        files.extend(find_programs(spec, &words));
+    }
 
-    let interpreters: Vec<OsString> =
-        files.iter().flat_map(|file| paths::interpreter_words(file.path.as_ref())).collect();
-    files.extend(interpreters.iter().filter_map(|name| find_program(name)));
-
-    let mut scripts = words.windows(2).filter(|pair| is_script_argument(pair[0], pair[1]));
+    let pairs = commands.iter().flat_map(|words| words.windows(2));
+    let mut scripts = pairs.filter(|pair| is_script_argument(pair[0], pair[1]));
     files.extend(scripts.find_map(|pair| ProgramFile::find(spec, Reference::Script(pair[1].to_owned()))));
+    files
+}
+
+/// The program of one command, with its wrappers. Its arguments are not looked up, because they may be data on a slow server.
+fn find_programs(spec: &JobSpec, words: &[&OsStr]) -> Vec<ProgramFile> {
+    let mut files = Vec::new();
+    let mut follows_wrapper = false;
+    for word in words.iter().copied().filter(|word| !is_assignment(word) && !is_named_in(SHELL_KEYWORDS, word)) {
+        let file = ProgramFile::find(spec, Reference::Program(word.to_owned()));
+        let is_wrapper_argument = follows_wrapper && file.is_none();
+        files.extend(file);
+
+        if !is_named_in(WRAPPERS, word) && !is_wrapper_argument {
+            break;
+        }
+        follows_wrapper = true;
+    }
     files
 }
 
@@ -147,28 +164,51 @@ pub(super) fn find_differences(spec: &JobSpec) -> Option<String> {
     if differences.is_empty() { None } else { Some(differences.join("; ")) }
 }
 
-/// The program and its arguments without options. The command of `sh -c` is split into its words.
-fn command_words(command: &[OsString]) -> Vec<&OsStr> {
-    let mut words = Vec::new();
-    for (index, argument) in command.iter().enumerate() {
-        if index >= 2 && is_shell_command_option(&command[index - 2..index]) {
-            words.extend(argument.as_bytes().split(|byte| b" \t\n;&|()'\"".contains(byte)).map(OsStr::from_bytes));
-        } else {
-            words.push(argument.as_os_str());
+/// The words, without options, of the command line and of each command that it passes to `sh -c`.
+fn split_commands(arguments: &[OsString]) -> Vec<Vec<&OsStr>> {
+    let script_index = (0..arguments.len().min(WORDS_MAX)).find(|index| expects_shell_command(&arguments[..*index]));
+    let (outer, rest) = arguments.split_at(script_index.unwrap_or(arguments.len()));
+
+    let mut commands: Vec<Vec<&OsStr>> = vec![outer.iter().map(OsString::as_os_str).collect()];
+    if let Some(script) = rest.first() {
+        for command in script.as_bytes().split(|byte| b"\n;&|()".contains(byte)) {
+            commands.push(command.split(|byte| b" \t'\"".contains(byte)).map(OsStr::from_bytes).collect());
         }
     }
-    words.retain(|word| !word.is_empty() && !word.as_bytes().starts_with(b"-"));
-    words.truncate(WORDS_MAX);
-    words
+
+    for words in &mut commands {
+        words.retain(|word| !word.is_empty() && !is_option(word));
+        words.truncate(WORDS_MAX);
+    }
+    commands.retain(|words| !words.is_empty());
+    commands.truncate(COMMANDS_MAX);
+    commands
 }
 
-/// Whether `pair` is like `sh -c` or `bash -ec`.
-fn is_shell_command_option(pair: &[OsString]) -> bool {
-    is_named_in(SHELLS, &pair[0]) && matches!(pair[1].as_bytes(), [b'-', .., b'c'])
+/// Whether `arguments` end like `sh -c` or `bash -l -ec`, and that shell runs on the host and not in a container.
+fn expects_shell_command(arguments: &[OsString]) -> bool {
+    let [program, .., option] = arguments else { return false };
+    let last_program = arguments.iter().rfind(|word| !is_option(word) && *word != "pipefail");
+
+    matches!(option.as_bytes(), [b'-', b'c'] | [b'-', b'a'..=b'z', .., b'c'])
+        && last_program.is_some_and(|word| is_shell(word))
+        && (is_shell(program) || is_named_in(WRAPPERS, program))
+}
+
+fn is_shell(word: &OsStr) -> bool {
+    word.to_str().is_some_and(script_position::is_shell) || is_named_in("fish", word)
+}
+
+fn is_option(word: &OsStr) -> bool {
+    word.as_bytes().starts_with(b"-")
+}
+
+fn is_assignment(word: &OsStr) -> bool {
+    word.as_bytes().iter().find(|byte| b"=/".contains(byte)) == Some(&b'=')
 }
 
 fn is_script_argument(previous_word: &OsStr, word: &OsStr) -> bool {
-    is_named_in(SHELLS, previous_word)
+    is_shell(previous_word)
         || is_named_in("python python3 perl ruby", previous_word)
         || Path::new(word).extension().is_some_and(|extension| is_named_in(SCRIPT_EXTENSIONS, extension))
 }

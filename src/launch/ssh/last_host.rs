@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use super::recent_logins;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::unknown_host_hint;
 use crate::client::HostTable;
 use crate::config::Environment;
 use crate::facts::drain_of;
 use crate::model::HostView;
 use crate::os::fs::atomic_file;
+use crate::scheduler::placement::find_hosts_by_name;
 
 /// A login this soon after the last one may be a second attempt.
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(120);
@@ -56,32 +58,44 @@ pub(crate) fn find_last_host<'a>(
     if kind == SessionKind::Interactive
         && let Some(login) = recent_logins::load(environment).unwrap_or_default().first()
     {
-        return find_host_if_up(login.host.as_str(), "your previous host", table);
+        return find_previous_host(login.host.as_str(), table);
     }
 
     let contents = state_file(environment).and_then(|file| fs::read_to_string(file).ok());
     let Some(name) = contents.map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()) else {
         return Err(Failure::new(Exit::Usage, "no previous host is recorded", "omit --back to use the best host"));
     };
-    find_host_if_up(&name, "your previous host", table)
+    find_previous_host(&name, table)
 }
 
-/// Returns the named host if it is up.
+fn find_previous_host<'a>(name: &str, table: &'a HostTable) -> Result<&'a HostView, Failure> {
+    if table.hosts.iter().all(|host| host.name.as_str() != name) {
+        return Err(unavailable_host_error(name, "your previous host", "no longer known"));
+    }
+    find_host_if_up(name, "your previous host", table)
+}
+
+/// Returns the named host if it is up. The domain can be omitted if only one host has that name.
 pub(crate) fn find_host_if_up<'a>(
     name: &str,
     description: &str,
     table: &'a HostTable,
 ) -> Result<&'a HostView, Failure> {
-    let host = table.hosts.iter().find(|host| host.name.as_str() == name);
-    host.filter(|host| host.state.is_available()).ok_or_else(|| {
-        let state = host.map_or_else(|| "no longer known".to_owned(), |host| host.state.as_str().to_owned());
-        let message = format!("{}, {description}, is {state}", name.escape_debug());
-        Failure::new(
-            Exit::NoEligibleHost,
-            message,
-            "run smarterSSH without options to use the best host, or with --recent to list your hosts",
-        )
-    })
+    let Some(host) = find_hosts_by_name(&table.hosts, name).into_iter().next() else {
+        let hint = unknown_host_hint(name, table);
+        return Err(Failure::new(Exit::NoEligibleHost, format_args!("unknown host '{name}'"), hint));
+    };
+
+    if !host.state.is_available() {
+        return Err(unavailable_host_error(name, description, host.state.as_str()));
+    }
+    Ok(host)
+}
+
+fn unavailable_host_error(name: &str, description: &str, state: &str) -> Failure {
+    let message = format!("{}, {description}, is {state}", name.escape_debug());
+    let hint = "run smarterSSH without options to use the best host, or with --recent to list your hosts";
+    Failure::new(Exit::NoEligibleHost, message, hint)
 }
 
 /// A user may return to a drained host, but gets no new reservation there.

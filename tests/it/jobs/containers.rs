@@ -23,6 +23,7 @@ fn warning_names_the_engines_option() {
         ("./docker", "container run --gpus=device=7 image", DOCKER_OPTION),
         ("./docker", "exec box train", "-e CUDA_VISIBLE_DEVICES"),
         ("./podman", "run --device nvidia.com/gpu=all image", "-e CUDA_VISIBLE_DEVICES"),
+        ("./podman", "--root /scratch run image", "-e CUDA_VISIBLE_DEVICES"),
         ("./enroot", "start image", "-e CUDA_VISIBLE_DEVICES"),
     ] {
         let mut command = cluster.command("run --gpu 1");
@@ -42,6 +43,8 @@ fn right_options_get_no_warning() {
         "./podman run --device nvidia.com/gpu=all -e CUDA_VISIBLE_DEVICES image",
         "./podman run --device=nvidia.com/gpu=1 image",
         "./docker build .",
+        "./docker build . && echo run",
+        "./docker compose run train",
     ] {
         let outcome = cluster.run("run --gpu 2", script);
         assert!(outcome.code == Some(0) && !outcome.stderr.contains(WARNING), "{outcome:?}");
@@ -67,9 +70,27 @@ fn apptainer_variables_follow_the_reservation() {
     let mut nested = cluster.shell("run", print);
     nested.env("APPTAINERENV_CUDA_VISIBLE_DEVICES", "5").stdin(Stdio::null());
     assert_eq!(Caller::spawn(&mut nested).finish().stdout, "\n");
-    assert_eq!(cluster.run("run --gpu 2", print).stdout, "0,1 0,1\n");
 
-    fs::write(cluster.directory.path().join("divide"), format!("export CUDA_VISIBLE_DEVICES=1\n{print}")).unwrap();
-    let mut dividing = cluster.command("run --gpu 2");
-    assert_eq!(Caller::spawn(dividing.args(["sh", "divide"]).stdin(Stdio::null())).finish().stdout, "\n");
+    let single = cluster.run("run --gpu 1", print).stdout;
+    assert!(["0 0\n", "1 1\n"].contains(&single.as_str()), "{single}");
+
+    cluster.run("run", &format!("echo '{print}' >apptainer; chmod +x apptainer"));
+    fs::write(cluster.directory.path().join("divide"), "CUDA_VISIBLE_DEVICES=1 ./apptainer exec image\n").unwrap();
+    for (script, expected) in [
+        ("./apptainer exec --cleanenv image", "0,1 0,1\n"),
+        ("timeout 1h ./apptainer exec image", "0,1 0,1\n"),
+        ("env CUDA_VISIBLE_DEVICES=1 ./apptainer exec image", "\n"),
+        ("./apptainer pull image >/dev/null; sh divide", "\n"),
+        ("sh divide apptainer", "\n"),
+    ] {
+        assert_eq!(cluster.run("run --gpu 2", script).stdout, expected, "{script}");
+    }
+}
+
+#[test]
+fn apptainer_without_selection_is_noticed() {
+    let cluster = Cluster::start(&[2]);
+    let mut job = cluster.spawn("run --gpu 2", "env -i APPTAINER_CONTAINER=image.sif cat");
+    job.wait_for_lines("stderr", "APPTAINERENV_CUDA_VISIBLE_DEVICES=$CUDA_VISIBLE_DEVICES", 1);
+    assert_eq!(job.finish().code, Some(0));
 }

@@ -4,20 +4,17 @@
 //! option names it, so the user is told which option to add.
 
 use std::ffi::OsStr;
-use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::launch::gpu_env::{CONTAINER_VAR_PREFIXES, GPU_SELECTOR_VARS, VENDOR_SELECTOR_VARS};
+use super::terminal;
+use crate::launch::gpu_env::{CONTAINER_VAR_PREFIXES, VENDOR_SELECTOR_VARS, is_gpu_selector};
+use crate::launch::script_position;
 
 /// Set in a job whose command line has caused the warning, so that the holder does not repeat it.
 pub(super) const WARNED_VAR: &str = "PEERMON_JOB_CONTAINER_WARNED";
 
 const ENGINES: [&str; 6] = ["docker", "docker-compose", "nvidia-docker", "podman", "nerdctl", "enroot"];
-
-/// These limits keep data files out of the search for a job's script.
-const SCRIPT_BYTES_MAX: u64 = 64 << 10;
-const SCRIPT_POSITION_MAX: usize = 4;
 
 /// Gives `command` and its containers the `variables` that select GPUs.
 pub(super) fn select_gpus(command: &mut Command, variables: &[(&str, String)], warn: impl Fn(&str)) {
@@ -26,11 +23,12 @@ pub(super) fn select_gpus(command: &mut Command, variables: &[(&str, String)], w
     let Some((selector, gpus)) = VENDOR_SELECTOR_VARS.into_iter().find_map(|name| Some((name, value_of(name)?))) else {
         return;
     };
-    let command_line = arguments(command).map(OsStr::to_string_lossy).collect::<Vec<_>>().join(" ");
+    let arguments = job_arguments(command);
+    let command_line = arguments.join(" ");
 
-    // The prefixed variables would override the share that the job gives each container.
-    let divides_gpus = gpus.contains(',') && (assigns_selector(&command_line) || script_assigns_selector(command));
-    if !divides_gpus {
+    // The prefixed variables would override the share that a job gives each of its containers.
+    let has_several_gpus = variables.iter().any(|(_, value)| value.contains(','));
+    if !has_several_gpus || is_one_apptainer_command(&arguments) {
         for prefix in CONTAINER_VAR_PREFIXES {
             command.envs(variables.iter().map(|(name, value)| (format!("{prefix}{name}"), value)));
         }
@@ -45,23 +43,31 @@ pub(super) fn select_gpus(command: &mut Command, variables: &[(&str, String)], w
     }
 }
 
-fn arguments(command: &Command) -> impl Iterator<Item = &OsStr> {
-    [command.get_program()].into_iter().chain(command.get_args())
+/// The job's program and its arguments, without the step that sets up a terminal.
+fn job_arguments(command: &Command) -> Vec<String> {
+    let wrapper = terminal::new_session_command();
+    let wrapper_length = if command.get_program() == wrapper.get_program() { 1 + wrapper.get_args().len() } else { 0 };
+
+    let arguments = [command.get_program()].into_iter().chain(command.get_args());
+    arguments.skip(wrapper_length).map(|argument| argument.to_string_lossy().into_owned()).collect()
 }
 
-fn assigns_selector(text: &str) -> bool {
-    let mut assignments = text.split_whitespace().filter_map(|word| word.split_once('='));
-    assignments
-        .any(|(name, value)| GPU_SELECTOR_VARS.contains(&name) && value.trim_matches(['$', '{', '}', '"']) != name)
-}
+/// Whether the job only starts a container, so that none of its code can choose GPUs beforehand.
+fn is_one_apptainer_command(arguments: &[String]) -> bool {
+    let Some(position) = script_position::find(arguments) else { return false };
+    // The argument can be the whole command of `sh -c`.
+    if arguments[position].contains([';', '&', '|', '\n']) {
+        return false;
+    }
 
-fn script_assigns_selector(command: &Command) -> bool {
-    let directory = command.get_envs().find(|(name, _)| *name == "PWD").and_then(|(_, value)| value);
-    arguments(command).take(SCRIPT_POSITION_MAX + 1).any(|argument| {
-        let path = Path::new(directory.unwrap_or_default()).join(argument);
-        fs::metadata(&path).is_ok_and(|file| file.is_file() && (1..=SCRIPT_BYTES_MAX).contains(&file.len()))
-            && fs::read_to_string(&path).is_ok_and(|script| assigns_selector(&script))
-    })
+    let words: Vec<String> = arguments[..=position].join(" ").split_whitespace().map(str::to_owned).collect();
+    let Some(position) = script_position::find(&words) else { return false };
+    let mut assignments = words[..position].iter().filter_map(|word| word.split_once('='));
+    if assignments.any(|(name, _)| is_gpu_selector(OsStr::new(name))) {
+        return false;
+    }
+
+    ["apptainer", "singularity"].iter().any(|name| Path::new(&words[position]).ends_with(name))
 }
 
 pub(super) fn is_engine(program: &str) -> bool {
@@ -71,19 +77,14 @@ pub(super) fn is_engine(program: &str) -> bool {
 /// Returns a warning if `command_line` starts a container without `gpus`, which is the value of the variable `selector`.
 pub(super) fn check_command_line(command_line: &str, selector: &str, gpus: &str) -> Option<String> {
     let unquoted = command_line.replace(['"', '\'', '\\'], "");
-    let mut words = unquoted.split([' ', '\t', '\n', '\0', ';', '(']);
-    let engine = words.by_ref().filter_map(|word| word.rsplit('/').next()).find(|name| is_engine(name))?;
-    let words: Vec<&str> = words.collect();
-
-    // A Compose file is not read, so it may well be right.
-    let is_compose = engine == "docker-compose" || words.first() == Some(&"compose");
-    let subcommands: &[&str] = if engine == "enroot" { &["start"] } else { &["run", "exec"] };
-    let position = words.iter().position(|word| subcommands.contains(word))?;
-    if is_compose || passes_selection(&words[position..], selector, gpus) {
+    let words: Vec<&str> = unquoted.split([' ', '\t', '\n', '\0', ';', '(']).filter(|word| !word.is_empty()).collect();
+    let (position, (engine, subcommand)) =
+        (0..words.len()).find_map(|position| Some((position, parse_container_start(&words[position..])?)))?;
+    if passes_selection(&words[position..], selector, gpus) {
         return None;
     }
 
-    let advice = match (engine, words[position], selector) {
+    let advice = match (engine, subcommand, selector) {
         ("docker" | "nerdctl", "run", "CUDA_VISIBLE_DEVICES") => {
             r#"use --gpus "\"device=$CUDA_VISIBLE_DEVICES\"" in a script or in sh -c '...'"#.to_owned()
         }
@@ -91,6 +92,23 @@ pub(super) fn check_command_line(command_line: &str, selector: &str, gpus: &str)
         _ => format!("give it all GPUs and add -e {selector}"),
     };
     Some(format!("the {engine} container does not follow this job's GPU reservation ({selector}={gpus}); {advice}"))
+}
+
+/// The engine and its subcommand, if `words` begin like `docker run`. Compose does not count, because its file may be right.
+fn parse_container_start<'a>(words: &[&'a str]) -> Option<(&'a str, &'a str)> {
+    let engine = words.first()?.rsplit('/').next().filter(|name| is_engine(name) && *name != "docker-compose")?;
+    let subcommands: &[&str] = if engine == "enroot" { &["start"] } else { &["run", "exec"] };
+
+    for pair in words.windows(2) {
+        if subcommands.contains(&pair[1]) {
+            return Some((engine, pair[1]));
+        }
+        let is_option_or_value = pair.iter().any(|word| word.starts_with('-'));
+        if !is_option_or_value && pair[1] != "container" {
+            break;
+        }
+    }
+    None
 }
 
 /// Whether the options of a container pass the selector on, or name only devices among `gpus`.

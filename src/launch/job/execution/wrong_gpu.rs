@@ -15,11 +15,14 @@ use crate::model::Timestamp;
 use crate::model::reservation::GpuProcess;
 use crate::os::clock;
 use crate::os::process::privileges;
-use crate::os::process::processes::user_name;
+use crate::os::process::processes::{is_alive, user_name};
 
 /// Programs choose their GPU early, so the pause between checks doubles from the first value to the second.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(20);
+
+/// The start of `nvidia-cuda-mps-server`, which computes on behalf of its clients and may belong to root.
+const MPS_SERVER_NAME: &str = "nvidia-cuda-mps";
 
 /// A periodic check that gives each of its two warnings at most once.
 #[derive(Debug)]
@@ -64,9 +67,11 @@ impl WrongGpuCheck {
         self.has_run_container_engine |= members.iter().any(|member| containers::is_engine(&member.comm));
 
         if !self.has_reported_misuse
-            && let Some(misuse) = members
-                .iter()
-                .find_map(|member| check_container(member).or_else(|| check_member(member, &on_other_gpus)))
+            && let Some(misuse) = members.iter().find_map(|member| {
+                check_container(member)
+                    .or_else(|| check_apptainer(member, &members))
+                    .or_else(|| check_member(member, &on_other_gpus))
+            })
         {
             self.has_reported_misuse = true;
             return Some(format!("warning: {misuse}"));
@@ -88,7 +93,11 @@ impl WrongGpuCheck {
             return None;
         }
 
+        // The list is some seconds old, so it can still have the GPU's previous job.
         let status = Process::new(pid).and_then(|process| process.status()).ok();
+        if !is_alive(process.pid) || status.as_ref().is_some_and(|status| status.name == MPS_SERVER_NAME) {
+            return None;
+        }
         if self.has_run_container_engine && status.as_ref().is_none_or(may_be_in_container) {
             return None;
         }
@@ -116,6 +125,26 @@ fn check_container(member: &Stat) -> Option<String> {
     }
     let (selector, gpus) = gpu_selection(&environment)?;
     containers::check_command_line(&read_process_file(member, "cmdline")?, selector, gpus)
+}
+
+/// Notices a process in a container that has dropped the job's variables, as with `--cleanenv`.
+fn check_apptainer(member: &Stat, members: &[Stat]) -> Option<String> {
+    let environment = read_process_file(member, "environ")?;
+    let is_inside = |runtime: &&str| variable(&environment, &format!("{runtime}_CONTAINER")).is_some();
+    let runtime = ["APPTAINER", "SINGULARITY"].into_iter().find(is_inside)?;
+    if gpu_selection(&environment).is_some() {
+        return None;
+    }
+
+    let selector = members.iter().find_map(|member| Some(gpu_selection(&read_process_file(member, "environ")?)?.0));
+    let assignments = match selector.unwrap_or("CUDA_VISIBLE_DEVICES") {
+        name @ "CUDA_VISIBLE_DEVICES" => {
+            format!("{runtime}ENV_{name}=${name} {runtime}ENV_CUDA_DEVICE_ORDER=PCI_BUS_ID")
+        }
+        name => format!("{runtime}ENV_{name}=${name}"),
+    };
+    let runtime = runtime.to_lowercase();
+    Some(format!("the {runtime} container does not follow this job's GPU reservation; start it with {assignments}"))
 }
 
 fn check_member(member: &Stat, on_other_gpus: &[GpuProcess]) -> Option<String> {

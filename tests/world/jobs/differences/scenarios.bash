@@ -36,7 +36,10 @@ other_interpreter_is_reported() {
     warns "$warning" ./x.py
     warns "$warning" env A=1 timeout 60 python3 x.py
     warns "$warning" sh -c 'true;python3 x.py | cat'
+    warns "$warning" bash -e -o pipefail -c 'A=1 exec python3 x.py'
     is_quiet echo python3
+    is_quiet timeout 60 echo python3
+    is_quiet sh -c 'echo python3'
     on 2 peermon wait "$(submit --log detached.log -- python3 x.py)"
     same "$(grep -c "$warning" detached.log)" 1
 
@@ -83,6 +86,17 @@ gpu_intruder_is_reported() {
     unshare --pid --fork --setuid 61001 sleep 300 &
     eventually pgrep -P $!
     compute "$(pgrep -P $!)" 61001
+
+    # An MPS server works for the job.
+    cp /usr/bin/sleep /tmp/nvidia-cuda-mps-server
+    setpriv --reuid 61003 /tmp/nvidia-cuda-mps-server 300 &
+    eventually pgrep -x nvidia-cuda-mps
+    compute $! 61003
+
+    # A process that has ended is still listed.
+    setpriv --reuid 61004 sh -c 'sleep 1 & exec sleep 300' &
+    eventually pgrep -P $! --runstates Z
+    compute "$(pgrep -P $!)" 61004
 
     setpriv --reuid 61002 sleep 300 &
     eventually pgrep -u 61002 -x sleep
