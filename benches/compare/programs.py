@@ -30,13 +30,13 @@ def executable(path: Path) -> Path:
     return path.resolve()
 
 
-def peermon(profile: str = "dist") -> Path:
+def peermon() -> Path:
     if configured := os.environ.get("PEERMON_BINARY"):
         return executable(Path(configured))
     target = Path(os.environ.get("CARGO_TARGET_DIR") or SOURCE / "target").resolve()
-    build = ["cargo", "build", "--locked", "--profile", profile, "--bin", "peermon", "--target-dir", str(target)]
+    build = ["cargo", "build", "--locked", "--profile", "dist", "--bin", "peermon", "--target-dir", str(target)]
     subprocess.run(build, cwd=SOURCE, check=True)
-    return executable(target / profile / "peermon")
+    return executable(target / "dist" / "peermon")
 
 
 def install(programs: set[str]) -> None:
