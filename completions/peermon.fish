@@ -346,6 +346,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s 6 -d 'Use IPv6 o
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l log -d 'Write a detached job\'s output to FILE; %j is its id and %x its name [default: peermon-%j.out]' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l retries -d 'Run a detached job again, up to N times, if it fails or is lost [default: 0]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s L -d 'Forward a local port to the job\'s host, as ssh -L does; may be repeated' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s n -l num -d 'Start one copy on each of N hosts, all or none, with the variables that torchrun needs' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l time -d 'End the job after it has run for TIME, such as 30m, 8h or 8:00:00 [default: the host\'s limit]' -r -f

@@ -5,6 +5,7 @@ pub mod args;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::jobs::attempts::awaits_retry;
 use super::jobs::select::{Scope, Selection, select};
 use super::jobs::session::{ActionReply, JobLocation, JobSession, JobSnapshot};
 use super::jobs::survey::survey;
@@ -49,7 +50,7 @@ pub fn run(args: &CancelArgs, console: &Console) -> Result<Exit, Failure> {
     }
     failures.iter().for_each(|failure| canceller.record_failure(failure));
     let has_selected_jobs = !canceller.pending_job_ids.is_empty();
-    canceller.cancel_selected_jobs(snapshot);
+    canceller.cancel_all_attempts(snapshot);
     if let Some(mut snapshot) = other_users_jobs {
         snapshot.list.jobs.retain(|job| args.filter.accepts(job.state));
         canceller.cancel_as_administrator(&snapshot)?;
@@ -107,6 +108,36 @@ impl Canceller<'_> {
                 ..failure.clone()
             });
         }
+    }
+
+    /// Cancels the selected jobs, and then the attempts that follow them.
+    fn cancel_all_attempts(&mut self, snapshot: JobSnapshot) {
+        let records = snapshot.stored.iter().map(|job| &job.record);
+        let records: Vec<JobRecord> = records.filter(|record| record.has_retries_left()).cloned().collect();
+        self.cancel_selected_jobs(snapshot);
+
+        let next_attempts = records.iter().filter_map(|record| self.session.store.next_attempt(record));
+        self.pending_job_ids = next_attempts.map(|record| record.id).collect();
+        if !self.pending_job_ids.is_empty() {
+            self.cancel_all_attempts(self.session.snapshot_for_jobs(&self.pending_job_ids));
+        }
+    }
+
+    /// Keeps an ended job from being retried. Returns false if that end was final anyway.
+    fn cancel_retry(&mut self, id: JobId) -> bool {
+        let store = &self.session.store;
+        let Ok(job) = store.load(id) else { return false };
+        if !awaits_retry(store, &job) {
+            return store.next_attempt(&job.record).is_some();
+        }
+
+        if let Err(error) = store.set_cancel_request(id, CancelRequest::Pending) {
+            let message = format!("cannot cancel the retry of job {id}: {error}");
+            self.record_failure(&Failure::new(Exit::Failed, message, ""));
+        } else if store.next_attempt(&job.record).is_none() {
+            self.cancelled_jobs += 1;
+        }
+        true
     }
 
     /// The queue stops first, or its jobs would start in the place of the running ones. Its records, which may be thousands,
@@ -228,6 +259,8 @@ impl Canceller<'_> {
                     }
                     if !job.is_cancellable() {
                         self.report_already_ended(id, end);
+                    } else if self.cancel_retry(id) {
+                        self.pending_job_ids.remove(&id);
                     }
                 }
                 Some(StoredJob { progress: JobProgress::Waiting, .. }) | None => {
@@ -275,6 +308,9 @@ impl Canceller<'_> {
 
     fn report_already_ended(&mut self, id: JobId, end: &EndRecord) {
         self.pending_job_ids.remove(&id);
+        if self.cancel_retry(id) {
+            return;
+        }
         if self.is_singled_out(id) || end.state == JobState::Lost {
             self.session.console.info(format_args!("already ended: {}", describe_job_end(id, end)));
         }

@@ -68,6 +68,14 @@ pub enum HoldStep {
         #[command(flatten)]
         client: ClientArgs,
     },
+    /// Find out whether jobs that may be retried have stopped
+    Survey {
+        /// The ids of the jobs
+        ids: Vec<String>,
+        /// The daemon to ask.
+        #[command(flatten)]
+        client: ClientArgs,
+    },
     /// Execute a command in a new session on the terminal of standard input
     Terminal {
         /// The program

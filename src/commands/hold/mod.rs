@@ -5,7 +5,7 @@ pub mod args;
 use std::error::Error;
 use std::io::ErrorKind;
 
-use super::jobs::deferred_cancel;
+use super::jobs::{deferred_cancel, retry_survey};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::bootstrap;
@@ -45,6 +45,9 @@ fn dispatch(args: &HoldArgs, console: &Console) -> Result<Exit, Box<dyn Error>> 
         HoldStep::Job => control::host::serve()?,
         HoldStep::Cancel { ids, client } => {
             deferred_cancel::run(ids, client, console).map_err(|failure| failure.message)?
+        }
+        HoldStep::Survey { ids, client } => {
+            retry_survey::run(ids, client, console).map_err(|failure| failure.message)?
         }
         HoldStep::Terminal { program, arguments } => {
             let error = terminal::exec_in_new_session(program, arguments, |warning| console.warn(warning));

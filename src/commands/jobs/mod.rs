@@ -4,12 +4,14 @@
 //! user names. [`survey`] asks hosts about the jobs that they no longer list, and gives each job its `state`.
 
 pub mod args;
+pub(super) mod attempts;
 mod batch;
 pub(super) mod deferred_cancel;
 mod filters;
 mod live;
 pub(super) mod omissions;
 pub(super) mod other_users;
+pub(super) mod retry_survey;
 pub(super) mod select;
 pub(super) mod session;
 mod state;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::args::StateFilter;
+use super::attempts::awaits_retry;
 use super::session::{JobSession, JobSnapshot};
 use super::survey::{Job, survey};
 use super::{batch, is_recent, omissions};
@@ -86,18 +87,33 @@ pub(crate) fn candidates<'a>(store: &JobStore, snapshot: &'a JobSnapshot) -> Vec
     let rerun_jobs: BTreeSet<JobId> = snapshot.stored.iter().filter_map(|job| job.record.rerun_of()).collect();
     let mut stored: Vec<&StoredJob> = snapshot.stored.iter().collect();
     stored.sort_by_key(|job| batch::submission_order(&job.record));
-    let stored = stored.into_iter().map(|job @ StoredJob { record, progress }| JobCandidate {
+    let is_open = |job: &StoredJob| {
+        if rerun_jobs.contains(&job.record.id) {
+            snapshot.unfinished_start(job).is_some()
+        } else {
+            is_unfinished(store, snapshot, job)
+        }
+    };
+    let stored = stored.into_iter().map(|job @ StoredJob { record, .. }| JobCandidate {
         has_record: true,
         is_in_latest_batch: !earlier_jobs.contains(&record.id),
         has_been_rerun: rerun_jobs.contains(&record.id),
         is_listed: listed_ids.contains(&record.id),
-        ..plain(record.id, &*record.name, *progress == JobProgress::Waiting || snapshot.unfinished_start(job).is_some())
+        ..plain(record.id, &*record.name, is_open(job))
     });
     let listed = snapshot.list.jobs.iter().filter(|job| job.is_own);
     let listed = listed.map(|job| plain(job.id, job.label.as_deref().unwrap_or_default(), true));
     let unusable = snapshot.unusable_records.iter().map(|(id, _)| plain(*id, "", false));
     let mut seen_ids = BTreeSet::new();
     stored.chain(listed).chain(unusable).filter(|job| seen_ids.insert(job.id)).collect()
+}
+
+/// Whether the job waits or runs, or another attempt follows it. That attempt may be newer than the snapshot.
+pub(crate) fn is_unfinished(store: &JobStore, snapshot: &JobSnapshot, job: &StoredJob) -> bool {
+    job.progress == JobProgress::Waiting
+        || snapshot.unfinished_start(job).is_some()
+        || awaits_retry(store, job)
+        || store.next_attempt(&job.record).is_some()
 }
 
 /// Resolves `words`, or selects the recent jobs in `scope` if there are none. [`Selection::narrow`] applies the states of `filter`.

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use super::attempts::awaits_retry;
 use super::batch::submission_order;
 use super::session::{JobLocation, JobSession, JobSnapshot};
 use super::state::{self, HostStatus, StateWithNote};
@@ -123,6 +124,9 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
         {
             note = Some(state::describe_cancel_request(request, note));
         }
+        if awaits_retry(&session.store, &stored) {
+            note = Some(note.map_or_else(|| "retry pending".to_owned(), |note| format!("retry pending; {note}")));
+        }
         let job = merge_record_and_summary(stored, listed(id), (state, note), &user, snapshot);
         jobs.insert(id, Job { is_presumed_running: is_unconfirmed && state == JobState::Running, ..job });
     }
@@ -170,7 +174,7 @@ fn check_started_jobs<'a>(
     replies.into_iter().map(|reply| (reply.id, reply.outcome.and_then(outcome_to_job_end))).collect()
 }
 
-fn host_status(snapshot: &JobSnapshot, name: &str) -> HostStatus {
+pub(super) fn host_status(snapshot: &JobSnapshot, name: &str) -> HostStatus {
     let Some(host) = snapshot.host(name) else {
         return snapshot.table.as_ref().map_or(HostStatus::Unknown, |table| HostStatus::NotInTable(table.up_seconds));
     };

@@ -1,9 +1,11 @@
 //! `peermon logs`: prints the output of detached jobs.
 
 pub mod args;
+mod lookup;
 
 use std::{io, thread};
 
+use super::jobs::attempts::{AttemptWatcher, describe_retry};
 use super::jobs::select::{Scope, Selection, select};
 use super::jobs::session::{JobLocation, JobSession, JobSnapshot};
 use super::jobs::survey::{Job, survey};
@@ -16,6 +18,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::{UNTRUSTED_LINE_CHARS_MAX, excerpt};
 use crate::launch::job::control::log;
 use crate::launch::job::control::remote::{RemoteError, RemoteHost};
+use crate::launch::job::detached;
 use crate::launch::job::records::{JobProgress, JobRecord, StartRecord};
 use crate::model::job::JobState;
 use crate::os::fs::nfs;
@@ -25,8 +28,14 @@ use args::LogsArgs;
 /// Prints every log that it can, and fails if there is one that it cannot.
 pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
     let session = JobSession::open(&args.client, console)?;
-    session.resume_stalled_jobs();
-    let selection = select(&session, &args.jobs, &args.filter, Scope::LatestBatch)?.require_all()?;
+    if !detached::has_long_running_queue(&session.store) {
+        session.resume_stalled_jobs();
+    }
+
+    let selection = match lookup::select_by_ids(&session, args) {
+        Some(selection) => selection,
+        None => select(&session, &args.jobs, &args.filter, Scope::LatestBatch)?.require_all()?,
+    };
     let Selection { snapshot, ids, is_incomplete, .. } = selection.narrow(&session, &args.filter);
     deferred_cancel::resume(&session, &snapshot);
     if ids.is_empty() {
@@ -42,7 +51,7 @@ pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
                 let separator = if index == 0 { "" } else { "\n" };
                 console.print(&format!("{separator}==> {id} {} <==\n", excerpt(&title, UNTRUSTED_LINE_CHARS_MAX)))?;
             }
-            print_job(&session, &snapshot, record, surveyed_jobs.iter().find(|job| job.summary.id == id), args)
+            print_attempts(&session, &snapshot, record, surveyed_jobs.iter().find(|job| job.summary.id == id), args)
         });
         match result {
             Ok(true) => {}
@@ -54,6 +63,42 @@ pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
         }
     }
     Ok(exit)
+}
+
+/// Prints the log of a job, and those of the attempts that follow it. Returns false if the reader has closed the output.
+fn print_attempts(
+    session: &JobSession,
+    snapshot: &JobSnapshot,
+    record: &JobRecord,
+    surveyed: Option<&Job>,
+    args: &LogsArgs,
+) -> Result<bool, Failure> {
+    let result = print_job(session, snapshot, record, surveyed, args);
+    if !record.has_retries_left() || matches!(result, Ok(false)) {
+        return result;
+    }
+    // The attempt may have failed together with the host that has its log.
+    if let Err(failure) = &result {
+        session.console.warn(&failure.message);
+    }
+
+    if args.follow {
+        let mut watcher = JobWatcher::new(session, [record.id]);
+        let mut attempt = AttemptWatcher::new(&session.store, session.console, record);
+        while !matches!(attempt.progress(&mut watcher)?, Some(JobProgress::Ended(..))) {
+            thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    let mut is_output_open = true;
+    if let Some(next) = session.store.next_attempt(record) {
+        session.console.info(describe_retry(record.id, &next));
+        is_output_open = print_attempts(session, snapshot, &next, None, args)?;
+    }
+    match result {
+        Ok(_) => Ok(is_output_open),
+        Err(failure) => Err(Failure { message: format!("the output of job {} is incomplete", record.id), ..failure }),
+    }
 }
 
 /// Prints one log, from a shared file system or over ssh. Returns false if the reader has closed the output.
@@ -88,6 +133,7 @@ fn print_job(
     let is_output_open = job_log.print(args.follow.then_some(&mut watcher))?;
     if args.follow
         && is_output_open
+        && !record.has_retries_left()
         && let JobProgress::Ended(_, end) = JobWatcher::new(session, [id]).progress(id)?
         && end.state != JobState::Done
     {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::process::ExitStatus;
 
+use super::jobs::attempts::with_latest_attempts;
 use super::jobs::omissions::{join_ids, warn_of_unconfirmed_jobs};
 use super::jobs::select::{Scope, Selection, select};
 use super::jobs::session::{JobSession, JobSnapshot};
@@ -30,7 +31,8 @@ pub fn run(args: &RerunArgs, console: &Console) -> Result<Exit, Failure> {
     let overrides = Overrides::new(args)?;
     let session = JobSession::open(&args.client, console)?;
     session.resume_stalled_jobs();
-    let mut selection = select(&session, &args.jobs, &args.filter, Scope::LatestBatch)?.require_all()?;
+    let words = with_latest_attempts(&session.store, &args.jobs);
+    let mut selection = select(&session, &words, &args.filter, Scope::LatestBatch)?.require_all()?;
     let mut jobs = survey(&session, &selection.snapshot, false);
     let unconfirmed_ids =
         if args.filter.accepts(JobState::Lost) { warn_of_unconfirmed_jobs(&session, &jobs) } else { Vec::new() };

@@ -31,6 +31,9 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("peermon run --detach --gpu 1 --time 8h --name bert -- python train.py", "Queue a job, print its id and return."),
 ];
 
+/// Each attempt leaves a record and a log.
+const RETRIES_MAX: u32 = 100;
+
 /// `peermon run`
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = help::format_examples(EXAMPLES))]
@@ -46,6 +49,9 @@ pub struct RunArgs {
     /// Write a detached job's output to FILE; %j is its id and %x its name [default: peermon-%j.out]
     #[arg(long, value_name = "FILE", requires = "detach")]
     pub log: Option<PathBuf>,
+    /// Run a detached job again, up to N times, if it fails or is lost [default: 0]
+    #[arg(long, value_name = "N", requires = "detach", allow_hyphen_values = true, value_parser = parse_retries)]
+    pub retries: Option<u32>,
     /// Forward a local port to the job's host, as ssh -L does; may be repeated
     #[arg(short = 'L', value_name = "PORT:HOST:HOSTPORT")]
     pub forwards: Vec<OsString>,
@@ -136,6 +142,11 @@ pub(crate) fn parse_memory_mib(text: &str) -> Result<u32, String> {
     let bytes = size::parse_memory(text).map_err(|error| error.to_string())?;
     let mib = u32::try_from(bytes.div_ceil(1 << 20)).map_err(|_| format!("'{text}' is too large"))?;
     if mib == 0 { Err("omit --memory to reserve none".to_owned()) } else { Ok(mib) }
+}
+
+fn parse_retries(text: &str) -> Result<u32, String> {
+    let retries = text.trim().parse().ok().filter(|retries| *retries <= RETRIES_MAX);
+    retries.ok_or_else(|| format!("'{text}' is not a number from 0 to {RETRIES_MAX}"))
 }
 
 fn parse_name(text: &str) -> Result<String, String> {

@@ -4,6 +4,7 @@ pub mod args;
 mod input;
 mod log_path;
 pub(super) mod prepare;
+mod retries;
 mod script;
 pub(super) mod slurm;
 pub(super) mod ssh_checks;
@@ -107,7 +108,8 @@ fn submit_detached(
     let id = plan.request.id;
     let console = plan.console.clone();
     let log = args.log.as_deref().map(|pattern| log_path::expand(pattern, &plan));
-    let command_line = CommandLine { arguments, log: log.as_deref(), rerun_of };
+    let attempt = retries::first_attempt(args, &launcher)?;
+    let command_line = CommandLine { arguments, log: log.as_deref(), rerun_of, attempt };
     let code = submit::submit(plan, launcher, requester, wait_limit(args), command_line)?;
     if let Some(log) = log.filter(|_| code == 0) {
         log_path::warn_if_shared(&log, id, &store, &console);
@@ -143,6 +145,10 @@ pub(super) fn launch_detached() -> io::Result<()> {
         let (mut plan, launcher) = prepare_run(&args, &console)?;
         plan.prints_host_name = args.job.verbose || console.is_stderr_terminal();
         detached.apply_submission_to_plan(&mut plan);
+        if let Some(attempt) = detached.submission.record.attempt() {
+            plan.context.set(retries::ATTEMPT_VAR, attempt.number.to_string());
+        }
+
         let requester = build_requester(&args, &plan, detached.remaining_wait(wait_limit(&args))).into_resumed();
         signals = install_signal_relay(&plan)?;
         let search = HostSearch::new(&plan, launcher, requester, detached.start_mode(), &*detached);

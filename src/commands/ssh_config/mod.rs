@@ -2,6 +2,7 @@
 
 pub mod args;
 mod prepare;
+mod reboot;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};

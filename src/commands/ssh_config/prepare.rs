@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 
 use super::args::PrepareArgs;
+use super::reboot;
 use crate::admin::deploy::parallel;
 use crate::cli::args::ChooseArgs;
 use crate::cli::console::Console;
@@ -88,7 +89,13 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
             console.warn(format_args!("jobs from other hosts may not reach {}: {cause}", host.name));
         }
     }
-    report_login_results(&results, console)
+
+    let report = report_login_results(&results, console);
+    if report.is_ok() || results.iter().any(|(_, result)| matches!(result, LoginCheckResult::Succeeded)) {
+        let needs_logins = local.id_if_ssh_is_optional().is_none() || table.hosts.len() > 1;
+        reboot::offer_crontab_line(needs_logins, !yes, console)?;
+    }
+    report
 }
 
 /// The running hosts that a job could get now or later, by name.
@@ -171,7 +178,8 @@ fn save_unknown_host_keys(
     }
     let lines = keys.iter().map(|(name, (address, key))| format!("  {name} ({address}) {}\n", key.fingerprint));
     console.print(&format!("Unknown host keys:\n{}", lines.collect::<String>()))?;
-    if !should_skip_prompt && !confirm_saving_host_keys(console) {
+    let question = "Compare the fingerprints with your administrator's list. Record these keys?";
+    if !should_skip_prompt && !confirm(question, console) {
         return Ok(false);
     }
     let mut names_by_file: BTreeMap<_, Vec<&str>> = BTreeMap::new();
@@ -188,11 +196,11 @@ fn save_unknown_host_keys(
     Ok(true)
 }
 
-fn confirm_saving_host_keys(console: &Console) -> bool {
+pub(super) fn confirm(question: &str, console: &Console) -> bool {
     if !io::stdin().is_terminal() {
         return false;
     }
-    console.print_stderr("Compare the fingerprints with your administrator's list. Record these keys? [y/N] ");
+    console.print_stderr(&format!("{question} [y/N] "));
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).is_ok() && matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes")
 }

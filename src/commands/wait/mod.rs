@@ -6,15 +6,17 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 use std::{env, process, thread};
 
+use super::jobs::attempts::{AttemptWatcher, describe_retry};
 use super::jobs::deferred_cancel;
-use super::jobs::select::{Scope, Selection, select};
+use super::jobs::select::{Scope, Selection, is_unfinished, select};
 use super::jobs::session::JobSession;
-use super::jobs::watch::{JobWatcher, POLL_INTERVAL, describe_job_end, require_record};
+use super::jobs::watch::{JobWatcher, POLL_INTERVAL, require_record};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::values::WaitTime;
 use crate::launch::job::records::{EndRecord, JobProgress, JobRecord, StoredJob};
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
+use crate::model::Timestamp;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
 use crate::os::fs::nfs;
@@ -36,47 +38,47 @@ fn wait(args: &WaitArgs, console: &Console) -> Result<i32, Failure> {
     let started = clock::now();
     let session = JobSession::open(&args.client, console)?;
     session.resume_stalled_jobs();
-    let Selection { ids, explicit_ids, snapshot, is_incomplete, .. } = select_detached_jobs(&session, args)?;
+    let Selection { ids, mut explicit_ids, snapshot, is_incomplete, .. } = select_detached_jobs(&session, args)?;
     let mut watcher = JobWatcher::new(&session, ids.iter().copied());
     let directories = output_directories(&snapshot.stored, &ids);
     let records_by_id: BTreeMap<JobId, &JobRecord> =
         snapshot.stored.iter().map(|job| (job.record.id, &job.record)).collect();
-    let mut records: Vec<JobRecord> = ids.iter().map(|id| records_by_id[id].clone()).collect();
+    let mut remaining: VecDeque<JobRecord> = ids.iter().map(|id| records_by_id[id].clone()).collect();
 
-    let (mut remaining_ids, mut failed_jobs) = (VecDeque::from(ids), Vec::new());
-    while let Some(id) = remaining_ids.pop_front() {
-        let end = loop {
-            let state = match watcher.progress(id)? {
-                JobProgress::Ended(_, end) => break end,
-                JobProgress::Waiting => "has not started",
-                JobProgress::Started(_) => "has not ended",
-            };
-            if let Some(WaitTime(timeout)) = args.timeout
-                && clock::now().since(started) >= timeout
-            {
-                console.info(format_args!("timed out after {timeout:?}; job {id} {state}"));
-                return Ok(EXIT_TIMED_OUT);
-            }
-            thread::sleep(POLL_INTERVAL);
+    let mut records = Vec::new();
+    let mut failed_jobs = Vec::new();
+    while let Some(record) = remaining.pop_front() {
+        let id = record.id;
+        let Some(end) = wait_for_attempt(&session, &mut watcher, &record, started, args.timeout)? else {
+            return Ok(EXIT_TIMED_OUT);
         };
-        if end.state != JobState::Done {
-            console.info(describe_job_end(id, &end));
+
+        if let Some(next) = session.store.next_attempt(&record) {
+            console.info(describe_retry(id, &next));
+            if explicit_ids.contains(&id) {
+                explicit_ids.insert(next.id);
+            }
+            watcher.add_jobs([next.id]);
+            remaining.push_front(next);
+        } else if end.state != JobState::Done {
+            failed_jobs.push((id, exit_code(&end)));
         }
-        failed_jobs.extend((end.state != JobState::Done).then(|| (id, exit_code(&end))));
-        if remaining_ids.is_empty() {
+        records.push(record);
+
+        if remaining.is_empty() {
             // A job that was rerun during the wait is judged by its successor.
             failed_jobs.retain(|(id, _)| {
                 if explicit_ids.contains(id) {
                     return true;
                 }
                 let Some(rerun) = session.store.read_rerun(*id) else { return true };
-                remaining_ids.push_back(rerun.id);
-                records.push(rerun);
+                remaining.push_back(rerun);
                 false
             });
-            watcher.add_jobs(remaining_ids.iter().copied());
+            watcher.add_jobs(remaining.iter().map(|record| record.id));
         }
     }
+
     // The user's next command probably reads what the jobs have written on other hosts.
     directories.into_iter().for_each(nfs::revalidate_ancestors);
 
@@ -94,6 +96,32 @@ fn wait(args: &WaitArgs, console: &Console) -> Result<i32, Failure> {
             "to wait only for the other jobs, give their ids",
         )),
         None => Ok(0),
+    }
+}
+
+/// Returns `None` if the timeout, which counts from `started`, is reached first.
+fn wait_for_attempt(
+    session: &JobSession,
+    watcher: &mut JobWatcher,
+    record: &JobRecord,
+    started: Timestamp,
+    timeout: Option<WaitTime>,
+) -> Result<Option<EndRecord>, Failure> {
+    let mut attempt = AttemptWatcher::new(&session.store, session.console, record);
+    loop {
+        let state = match attempt.progress(watcher)? {
+            Some(JobProgress::Ended(_, end)) => return Ok(Some(end)),
+            Some(JobProgress::Waiting) => "has not started",
+            Some(JobProgress::Started(_)) => "has not ended",
+            None => "has not been retried yet",
+        };
+        if let Some(WaitTime(timeout)) = timeout
+            && clock::now().since(started) >= timeout
+        {
+            session.console.info(format_args!("timed out after {timeout:?}; job {} {state}", record.id));
+            return Ok(None);
+        }
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -128,10 +156,10 @@ fn select_detached_jobs(session: &JobSession, args: &WaitArgs) -> Result<Selecti
     let mut selection = select(session, &args.jobs, &args.filter, scope)?.require_all()?.narrow(session, &args.filter);
     deferred_cancel::resume(session, &selection.snapshot);
     let stored = selection.snapshot.stored.iter();
-    let is_unfinished =
-        |job: &&StoredJob| job.progress == JobProgress::Waiting || selection.snapshot.unfinished_start(job).is_some();
-    let recorded_ids: BTreeSet<JobId> =
-        stored.filter(|job| !args.all || is_unfinished(job)).map(|job| job.record.id).collect();
+    let recorded_ids: BTreeSet<JobId> = stored
+        .filter(|job| !args.all || is_unfinished(&session.store, &selection.snapshot, job))
+        .map(|job| job.record.id)
+        .collect();
     for id in selection.ids.iter().filter(|id| !args.all && !recorded_ids.contains(id)) {
         require_record(&selection.snapshot, *id, "exit status")?;
     }

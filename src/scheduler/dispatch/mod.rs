@@ -2,13 +2,14 @@
 //!
 //! The [`queue`] decides which waiting jobs get a launch, and each launch follows its [`start_policy`], as foreground jobs and
 //! workers do. A host that fails jobs is recognised by its [`streak`] and by [`evidence`] from other hosts. Every pause after a
-//! failure comes from [`backoff`].
+//! failure comes from [`backoff`]. [`retries`] decides whether a job that has ended is queued again.
 
 pub mod backoff;
 pub mod delays;
 pub mod evidence;
 pub mod logins;
 pub mod queue;
+pub mod retries;
 mod slots;
 pub mod start_policy;
 pub mod streak;

@@ -211,6 +211,11 @@ impl CallerEnvironment {
         self.requested.splice(..0, names.map(|name| (name.into(), "false".into())));
     }
 
+    /// Gives the job a variable, as `--env` does.
+    pub fn set(&mut self, name: &str, value: String) {
+        self.requested.push((name.into(), value.into()));
+    }
+
     /// Whether `--env` chooses the job's GPUs.
     pub fn selects_gpus(&self) -> bool {
         self.requested.iter().any(|(name, _)| is_gpu_selector(name))

@@ -9,6 +9,7 @@ use super::{Action, LiveDetails, Outcome, Outcomes, REPLY_BANNER, Request, Targe
 use crate::client::DaemonSelector;
 use crate::config::Environment;
 use crate::launch::job::detached;
+use crate::launch::job::execution::processes::has_processes;
 use crate::launch::job::execution::usage::published::MemoryUse;
 use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::frames::CANCEL_SIGNAL;
@@ -99,7 +100,9 @@ impl LocalJobs<'_> {
     }
 
     fn check(&self, TargetJob { id, owner, .. }: &TargetJob) -> Outcome {
-        let Some(owner) = owner else { return Outcome::Gone };
+        let Some(owner) = owner else {
+            return if has_processes(*id) { Outcome::Running } else { Outcome::Gone };
+        };
         // An owner records the end before it exits, so the record is read second.
         let is_running = owner.is_running();
         let store = self.store_containing_job(*id);

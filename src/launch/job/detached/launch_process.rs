@@ -4,7 +4,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, BufReader, Seek};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use rustix::fs::{MemfdFlags, memfd_create};
 use serde::{Deserialize, Serialize};
@@ -45,16 +45,11 @@ pub(super) struct LaunchProcess {
 
 impl LaunchProcess {
     pub fn spawn(store: &JobStore, queue: &Queue, mut submission: Submission) -> io::Result<Self> {
-        let history = LoginHistory::for_queue(queue);
-        if let Some(agent) = history.latest_agent_socket() {
-            submission.replace_unreachable_ssh_agent(agent);
-        }
         let messages = store.dir(submission.record.id).join(MESSAGES_FILE);
         // If the file cannot be created, the launch finds out why and reports that.
         let stderr = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&messages);
         let report = File::from(memfd_create("report", MemfdFlags::CLOEXEC)?);
-        let mut command = submission.command();
-        command.envs(cache_for_launch(&submission, &history).map(|cache| (CACHE_VAR, cache)));
+        let mut command = command_with_credentials(&mut submission, queue);
         command.stdout(report.try_clone()?).stderr(stderr.map_or_else(|_| Stdio::null(), Stdio::from));
         Ok(Self { child: submission.spawn_launch_process(&mut command)?, report, messages })
     }
@@ -79,4 +74,16 @@ impl LaunchProcess {
         self.child.stdin = None;
         self.child
     }
+}
+
+/// Like [`Submission::command`], with an ssh agent and a Kerberos ticket that have outlasted the submitter's.
+pub(super) fn command_with_credentials(submission: &mut Submission, queue: &Queue) -> Command {
+    let history = LoginHistory::for_queue(queue);
+    if let Some(agent) = history.latest_agent_socket() {
+        submission.replace_unreachable_ssh_agent(agent);
+    }
+
+    let mut command = submission.command();
+    command.envs(cache_for_launch(submission, &history).map(|cache| (CACHE_VAR, cache)));
+    command
 }

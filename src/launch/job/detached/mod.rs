@@ -7,6 +7,7 @@
 //! them passes a `recheck`. `scheduler::dispatch` makes the decisions, and the `runner_log` and each job's [`story`] record them.
 
 mod cancellation;
+mod crontab;
 mod kerberos;
 pub mod launch;
 mod launch_process;
@@ -16,6 +17,7 @@ pub mod queries;
 mod queue;
 mod recheck;
 mod registration;
+mod retries;
 pub mod runner;
 mod runner_log;
 pub mod story;
@@ -26,6 +28,8 @@ use std::collections::BTreeMap;
 use std::io;
 
 pub(crate) use cancellation::Cancellation;
+pub(crate) use crontab::Crontab;
+pub(crate) use retries::SurveyReport;
 pub(crate) use submission::Submission;
 
 use super::records::{JobRecord, JobStore, local_hostname};
@@ -117,6 +121,12 @@ pub(crate) fn resume_local_jobs(store: &JobStore, console: &Console) {
         listing.stalled.clear();
     }
     restart_jobs(store, &queue, &listing, console);
+    retries::resume(store, &queue, console);
+}
+
+/// Whether this host's queue has no stalled job, and would be slow to list.
+pub(crate) fn has_long_running_queue(store: &JobStore) -> bool {
+    Queue::of_host(store, &local_hostname()).is_long_and_running()
 }
 
 /// Lets submissions and waiting jobs repeat the logins that were refused.

@@ -139,12 +139,24 @@ impl Queue {
         Ok(listing)
     }
 
+    /// Whether the tally shows, without a listing, that the queue is long and needs no resuming.
+    pub fn is_long_and_running(&self) -> bool {
+        fs::metadata(self.0.join(TALLY_FILE)).is_ok_and(|tally| tally.len() >= LONG_QUEUE_JOBS_MIN as u64)
+            && self.has_runner()
+    }
+
     /// Saves a job durably. The runner ignores it until its record exists.
     pub fn add(&self, submission: &Submission) -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.0)?;
         let (path, bytes) = (self.file(submission.record.id, ""), submission.encode()?);
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
-        file.write_all(&bytes).and_then(|()| file.sync_all()).inspect_err(|_| drop(fs::remove_file(&path)))?;
+        let write = |mut file: &File| file.write_all(&bytes).and_then(|()| file.sync_all());
+        match OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path) {
+            // An interrupted rerun has left it, and every rerun of a job has the same id.
+            Err(error) if error.kind() == ErrorKind::AlreadyExists && submission.record.rerun_of().is_some() => {
+                atomic_file::write_unsynced_with(&path, write)?;
+            }
+            file => write(&file?)?,
+        }
         self.sync();
         Ok(())
     }

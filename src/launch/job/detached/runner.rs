@@ -20,6 +20,7 @@ use super::launch_process::LaunchProcess;
 use super::logins::LoginHistory;
 use super::queue::{DelayedJobs, Queue, RELAUNCH_SIGNAL, WAKE_SIGNAL};
 use super::registration::{self, DaemonRegistration};
+use super::retries::{self, Retries};
 use super::runner_log::RunnerLog;
 use super::submission::{SavedDaemonSelector, age, request_with_current_age};
 use super::{Cancellation, Submission, story};
@@ -79,7 +80,7 @@ pub(super) fn command_surviving_logout(program: &Path) -> Result<Command, Failur
     })
 }
 
-/// Runs until the queue is empty or another runner has taken it over.
+/// Runs until the queue is empty and no retry is possible, or another runner has taken it over.
 pub(crate) fn run(store: JobStore) -> io::Result<()> {
     background::close_inherited_files();
     setsid()?;
@@ -92,6 +93,7 @@ pub(crate) fn run(store: JobStore) -> io::Result<()> {
     let queue = Queue::of_host(&store, &local_hostname());
     let mut runner = Runner {
         log: RunnerLog::of_queue(&queue),
+        retries: Retries::new(&store),
         queue,
         store,
         process: HostProcess::this_process()?,
@@ -160,6 +162,7 @@ struct Runner {
     registrations: BTreeMap<SavedDaemonSelector, DaemonRegistration>,
     launches: BTreeMap<JobId, LaunchProcess>,
     dispatcher: Dispatcher,
+    retries: Retries,
     log: RunnerLog,
     published_delays: Option<Vec<DelayedGroup>>,
     /// Launch processes that are ending, or that coordinate a running job.
@@ -197,14 +200,17 @@ impl Runner {
         }
         self.reap_launch_processes();
         self.handle(Event::TimePassed);
-        let is_empty = self.read_queue()?;
+        let result = self.retries.update(|id| self.jobs.contains_key(&id), &mut self.log);
+        self.log.check("watch the jobs that have retries", result);
+
+        let is_empty = self.read_queue()? && !retries::is_any_possible(&self.store)?;
         self.publish_delays();
         if is_empty {
             self.log.add("no job is waiting");
             self.log.flush();
             // A submitter that still saw this runner has saved its job by now.
             self.queue.clear_runner();
-            if self.read_queue()? {
+            if self.read_queue()? && !retries::is_any_possible(&self.store)? {
                 self.store.prune();
                 return Ok(false);
             }

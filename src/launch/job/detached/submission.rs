@@ -37,7 +37,7 @@ const LAUNCH_VARS: &str = "PATH PEERMON_JOB_ENV_PATH XDG_CONFIG_HOME PEERMON_CON
 pub(crate) struct Submission {
     /// The command line of `peermon run`.
     pub arguments: Vec<OsString>,
-    pub(super) record: JobRecord,
+    pub record: JobRecord,
     pub(super) request: JobRequest,
     pub(super) submitted: SystemTime,
     /// `--wait`

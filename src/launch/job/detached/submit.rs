@@ -1,7 +1,9 @@
 //! Submits a detached job.
 
 use std::ffi::OsString;
-use std::io::Read;
+use std::fs;
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{self, Path};
 use std::process::Stdio;
@@ -10,18 +12,21 @@ use super::kerberos::{check_ticket_lifetime, pass_ticket_to_runner};
 use super::logins::LoginHistory;
 use super::precheck::{self, PrecheckOutcome};
 use super::queue::{QUEUED_JOBS_MAX, Queue};
-use super::{Submission, report_resumed_jobs, requeue_stalled_jobs, runner};
+use super::{Submission, crontab, report_resumed_jobs, requeue_stalled_jobs, runner};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::caller::status::io_error_mapper;
-use crate::launch::job::records::{EndRecord, JobRecord, JobStore, SshArgs, SubmissionDetails, local_hostname};
+use crate::launch::job::records::{
+    Attempt, EndRecord, JobRecord, JobStore, SshArgs, SubmissionDetails, local_hostname,
+};
 use crate::launch::launcher::Launcher;
 use crate::launch::local::Access;
 use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::unattended::SshAgentState;
 use crate::model::job::{JobId, JobState};
+use crate::os::fs::nfs;
 use crate::os::{clock, logind};
 use crate::scheduler::reservation::waiter::WaitLimit;
 
@@ -31,6 +36,7 @@ pub(crate) struct CommandLine<'a> {
     pub arguments: Vec<OsString>,
     pub log: Option<&'a Path>,
     pub rerun_of: Option<JobId>,
+    pub attempt: Option<Attempt>,
 }
 
 /// Checks the job, queues or starts it, and prints its id. Returns the exit code.
@@ -68,8 +74,16 @@ pub(crate) fn submit(
         )? {
             PrecheckOutcome::Unattended => {
                 let submission = submission.into_unattended();
-                enqueue(&submission, &store, &queue, &console)?;
-                return announce(&submission, keeps_environment, &console).map(|()| 0);
+                enqueue(&submission, keeps_environment, &store, &queue, &console)?;
+                return announce(&submission, &console).map(|()| 0);
+            }
+            PrecheckOutcome::NeedsInteractiveLogin(host) if submission.record.has_retries_left() => {
+                let message = format!("--retries needs unattended logins, which {host} refuses");
+                return Err(Failure::new(
+                    Exit::Failed,
+                    message,
+                    "'peermon ssh-config prepare' shows how to allow them",
+                ));
             }
             PrecheckOutcome::NeedsInteractiveLogin(host) => {
                 let is_forwarded = SshAgentState::detect() == SshAgentState::Forwarded;
@@ -87,7 +101,11 @@ pub(crate) fn submit(
     }
     queue.check_writable().map_err(queue.failure("write to"))?;
     super::restart_stalled_jobs(&store, &queue, &console);
-    launch_interactively(&submission, keeps_environment, &console)
+
+    save_for_rerun(&submission, keeps_environment, &console).map_err(queue.failure("write to"))?;
+    let result = launch_interactively(&submission, &console);
+    discard_unless_recorded(&submission.record, &store, &queue);
+    result
 }
 
 fn runner_pid(queue: &Queue) -> Option<i32> {
@@ -96,7 +114,7 @@ fn runner_pid(queue: &Queue) -> Option<i32> {
 
 fn build_record(plan: &JobPlan, ssh: &SshOptions, command_line: &CommandLine, store: &JobStore) -> JobRecord {
     let (request, now_micros) = (&plan.request, clock::unix_micros());
-    let CommandLine { arguments, log, rerun_of } = command_line;
+    let CommandLine { arguments, log, rerun_of, attempt } = command_line;
     let to_text = |word: &OsString| word.to_string_lossy().into_owned();
     let options = arguments.iter().take(arguments.len() - plan.spec.command.len()).skip(2);
     let default_log = format!("peermon-{}.out", request.id);
@@ -122,6 +140,7 @@ fn build_record(plan: &JobPlan, ssh: &SshOptions, command_line: &CommandLine, st
             store_time_micros: store.read_clock().unwrap_or_default().as_micros().try_into().ok(),
             loop_started_at_micros: 0,
             rerun_of: *rerun_of,
+            attempt: attempt.clone(),
             directory: to_text(&plan.spec.directory),
             options: options.filter(|word| *word != "--" && *word != "--detach").map(to_text).collect(),
         }),
@@ -129,7 +148,13 @@ fn build_record(plan: &JobPlan, ssh: &SshOptions, command_line: &CommandLine, st
 }
 
 /// Queues the job, or fails and leaves nothing of it. It is accepted once its record exists.
-fn enqueue(submission: &Submission, store: &JobStore, queue: &Queue, console: &Console) -> Result<(), Failure> {
+fn enqueue(
+    submission: &Submission,
+    keeps_environment: bool,
+    store: &JobStore,
+    queue: &Queue,
+    console: &Console,
+) -> Result<(), Failure> {
     let (id, listing) = (submission.record.id, queue.list_for_submission().map_err(queue.failure("read"))?);
     if listing.waiting.len() + listing.stalled.len() >= QUEUED_JOBS_MAX {
         super::restart_stalled_jobs(store, queue, console);
@@ -138,8 +163,14 @@ fn enqueue(submission: &Submission, store: &JobStore, queue: &Queue, console: &C
     }
     pass_ticket_to_runner(queue, true, console);
     let resumed_count = requeue_stalled_jobs(store, queue, &listing)?;
-    queue.add(submission).map_err(queue.failure("write to"))?;
-    store.create(&submission.record, None).map_err(queue.failure("write to")).inspect_err(|_| queue.remove(id))?;
+
+    save_for_rerun(submission, keeps_environment, console).map_err(queue.failure("write to"))?;
+    store_job(submission, store, queue).map_err(queue.failure("write to"))?;
+
+    // The runner of an earlier release would ignore the retries. It exits when another has registered itself.
+    if submission.record.has_retries_left() && runner_pid(queue).is_some_and(runs_other_executable) {
+        queue.clear_runner();
+    }
     if let Err(failure) = runner::wake_or_start_runner(store, queue) {
         // Another submission's runner may have started the job.
         if store.end_before_start(id, &EndRecord::now(JobState::Failed, None, None)).unwrap_or(true) {
@@ -151,17 +182,61 @@ fn enqueue(submission: &Submission, store: &JobStore, queue: &Queue, console: &C
     // A new runner does not report a ticket that it cannot copy.
     pass_ticket_to_runner(queue, true, console);
     report_resumed_jobs(resumed_count, console);
+    crontab::suggest_for_long_queue(queue, listing.waiting.len() + 1, console);
     Ok(())
 }
 
-/// Prints the id of a job that has been accepted, and keeps what `rerun` needs.
-fn announce(submission: &Submission, keeps_environment: bool, console: &Console) -> Result<(), Failure> {
-    let (store, JobRecord { id, .. }) = (submission.store(), &submission.record);
+fn runs_other_executable(pid: i32) -> bool {
+    let identify = |path: &str| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
+    identify(&format!("/proc/{pid}/exe")).is_some_and(|file| Some(file) != identify("/proc/self/exe"))
+}
+
+/// Keeps what a rerun needs. Only a job with retries cannot do without it.
+fn save_for_rerun(submission: &Submission, keeps_environment: bool, console: &Console) -> io::Result<()> {
+    let store = submission.store();
     if !keeps_environment {
         store.expire_saved_submissions_if_due();
-    } else if let Err(error) = submission.encode().and_then(|bytes| store.save_submission(*id, &bytes)) {
+    } else if let Err(error) = store.save_submission(&submission.record, &submission.encode()?) {
+        if submission.record.has_retries_left() {
+            return Err(error);
+        }
         console.warn(format_args!("cannot keep the job's environment for 'peermon rerun': {error}"));
     }
+    Ok(())
+}
+
+/// Writes the files of a waiting job. The record comes last, and the others mean nothing without it, so an interruption
+/// leaves a whole job or none.
+pub(super) fn store_job(submission: &Submission, store: &JobStore, queue: &Queue) -> io::Result<()> {
+    let record = &submission.record;
+    let write = || {
+        queue.add(submission)?;
+        if record.has_retries_left() {
+            store.add_retry_mark(record)?;
+        }
+        store.create(record, None)
+    };
+
+    let result = write();
+    if result.is_err() {
+        discard_unless_recorded(record, store, queue);
+    }
+    result
+}
+
+/// Even after a failure the record may exist, if a simultaneous rerun has created it.
+fn discard_unless_recorded(record: &JobRecord, store: &JobStore, queue: &Queue) {
+    if !nfs::exists(&store.dir(record.id)) {
+        queue.remove(record.id);
+        store.remove_retry_mark(&record.origin, record.id);
+        store.remove_saved_submission(record.id);
+    }
+}
+
+/// Prints the id of a job that has been accepted.
+fn announce(submission: &Submission, console: &Console) -> Result<(), Failure> {
+    let store = submission.store();
+    let id = submission.record.id;
     if !submission.is_attended || submission.has_coordinator() {
         let runner_pid = runner_pid(&Queue::of_host(&store, &submission.record.origin));
         if let Some(remedy) = logind::desktop_logout_warning(runner_pid) {
@@ -174,7 +249,7 @@ fn announce(submission: &Submission, keeps_environment: bool, console: &Console)
 }
 
 /// Launches the job while the user can still answer ssh, and returns once it has started.
-fn launch_interactively(submission: &Submission, keeps_environment: bool, console: &Console) -> Result<i32, Failure> {
+fn launch_interactively(submission: &Submission, console: &Console) -> Result<i32, Failure> {
     let mut command = if submission.has_coordinator() {
         runner::command_surviving_logout(submission.program())?
     } else {
@@ -185,7 +260,7 @@ fn launch_interactively(submission: &Submission, keeps_environment: bool, consol
     let mut id = String::new();
     child.stdout.take().expect("stdout is piped").read_to_string(&mut id).map_err(io_error_mapper("launch the job"))?;
     if !id.is_empty() {
-        announce(submission, keeps_environment, console)?;
+        announce(submission, console)?;
         if submission.has_coordinator() {
             return Ok(0);
         }

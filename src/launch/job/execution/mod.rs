@@ -15,7 +15,7 @@ mod job_pipe;
 pub(super) mod log;
 mod oom;
 mod priority;
-mod processes;
+pub(super) mod processes;
 mod setup;
 mod shell_warnings;
 pub mod standby;

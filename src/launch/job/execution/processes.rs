@@ -13,8 +13,9 @@ use procfs::process::{Process, Stat, all_processes};
 
 use super::job_pipe;
 use crate::launch::ssh::reuse::pool;
+use crate::model::job::JobId;
 use crate::os::clock;
-use crate::os::process::background::{BACKGROUND_MARKER_VAR, RESERVATION_VAR};
+use crate::os::process::background::{BACKGROUND_MARKER_VAR, JOB_ID_VAR, RESERVATION_VAR};
 use crate::os::process::identity::ProcessIdentity;
 
 /// After the pipe has closed, the pause between checks doubles from the first value to the second.
@@ -138,6 +139,12 @@ fn find_process_trees(is_candidate: impl Fn(&Stat) -> bool, is_root: impl Fn(&St
         }
     }
     found
+}
+
+/// Whether a process has the job's id in its environment. This works even if the supervisor and the holder were killed.
+pub(crate) fn has_processes(id: JobId) -> bool {
+    let entry = format!("{JOB_ID_VAR}={id}");
+    !find_process_trees(|_| true, |stat| has_env_entry(stat.pid, &entry)).is_empty()
 }
 
 /// Standard input does not count: a terminal is also the input of processes whose output goes elsewhere.

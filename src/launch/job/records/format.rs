@@ -9,6 +9,7 @@ use std::time::Duration;
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize};
 
+use super::attempts::Attempt;
 use super::process::HostProcess;
 use crate::model::HostName;
 use crate::model::job::{JobId, JobState, Resources};
@@ -64,6 +65,9 @@ pub(crate) struct SubmissionDetails {
     /// Earlier releases require it, and keep jobs with the same value in one batch. It is 0 in new records.
     pub loop_started_at_micros: u64,
     pub rerun_of: Option<JobId>,
+    /// Present for a job with `--retries`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attempt: Option<Attempt>,
     /// For display only.
     pub directory: String,
     /// The options of `run`, without the values of `--env`. For display only.

@@ -13,6 +13,7 @@
 //! Hosts may share the directory over NFS, so nothing is locked. Files appear complete, through link(2), which fails if
 //! the name exists. The process that creates `start.json` therefore decides, once, whether the job starts.
 
+mod attempts;
 mod cancellation;
 mod format;
 mod last_use;
@@ -25,6 +26,7 @@ pub(crate) mod tests;
 mod times;
 mod unsaved;
 
+pub(crate) use attempts::Attempt;
 pub(crate) use cancellation::CancelRequest;
 pub(crate) use format::{
     EndRecord, JobProgress, JobRecord, RecordError, ResourceUsage, SshArgs, StartRecord, SubmissionDetails, rerun_id,

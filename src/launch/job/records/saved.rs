@@ -2,12 +2,12 @@
 //!
 //! `saved/next-scan` has the Unix time before which none expires, so that most commands read only that file.
 
-use std::fs;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::format::{JobProgress, RecordError};
+use super::format::{JobProgress, JobRecord, RecordError};
 use super::store::JobStore;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
@@ -23,12 +23,17 @@ const SCAN_INTERVAL_MAX_SECONDS: u64 = 24 * 3600;
 const NEXT_SCAN_FILE: &str = "next-scan";
 
 impl JobStore {
-    /// Keeps the encoded submission of a job that has a record.
-    pub fn save_submission(&self, id: JobId, bytes: &[u8]) -> io::Result<()> {
-        let path = self.saved_path(id);
-        atomic_file::create_parent_dirs(&path).and_then(|()| atomic_file::write_unsynced(&path, bytes))?;
-        // The job may have succeeded already.
-        self.expire_saved_submission(id);
+    /// Keeps the encoded submission of a job, before its record is created. Only retries justify the cost of a sync.
+    pub fn save_submission(&self, record: &JobRecord, bytes: &[u8]) -> io::Result<()> {
+        let path = self.saved_path(record.id);
+        atomic_file::create_parent_dirs(&path)?;
+        atomic_file::write_unsynced(&path, bytes)?;
+        if record.has_retries_left() {
+            File::open(&path)?.sync_all()?;
+            // Some file systems cannot sync a directory.
+            let _ = File::open(self.saved_dir()).and_then(|directory| directory.sync_all());
+        }
+
         self.expire_saved_submissions_if_due();
         Ok(())
     }
@@ -82,7 +87,7 @@ impl JobStore {
             }
             Ok(JobProgress::Ended(..)) => 0,
             Ok(JobProgress::Waiting | JobProgress::Started(_)) => u64::MAX,
-            // NFS may not show a new record yet.
+            // The record is created later.
             Err(RecordError::Missing)
                 if self.is_older_than(&self.saved_path(id), Duration::from_secs(KEEP_SECONDS)) =>
             {

@@ -10,9 +10,9 @@ use std::time::{Duration, UNIX_EPOCH};
 use nix::sys::stat::futimens;
 use nix::sys::time::TimeSpec;
 
-use super::format::{EndRecord, JobRecord};
+use super::format::{EndRecord, JobProgress, JobRecord};
 use super::store::{END_FILE, JobStore, START_FILE};
-use crate::model::job::JobId;
+use crate::model::job::{JobId, JobState};
 use crate::os::clock;
 use crate::os::fs::nfs;
 
@@ -31,6 +31,12 @@ impl JobStore {
         if record.name.is_empty() || record.store_time().is_none() {
             return;
         }
+        // A failure that may still be retried is not yet a result.
+        let has_failed = || matches!(self.progress(record.id), Ok(JobProgress::Ended(_, end)) if matches!(end.state, JobState::Failed | JobState::Lost));
+        if self.may_be_retried(record) && has_failed() {
+            return;
+        }
+
         // Without the mark the job's batch continues, which hides nothing.
         let _ = File::options().write(true).create_new(true).mode(0o600).open(self.dir(record.id).join(SHOWN_FILE));
     }

@@ -104,10 +104,10 @@ memory_of_all_processes_is_shown() {
 root_cancels_jobs_on_its_host() {
     start_group 0 0
     local id single ranks waiting
-    single=$(ada 1 run --detach --name single --cpus 4 --exclude node4 -- sleep 900)
-    ranks=$(ada 1 run --detach --name ranks -n 2 -- sh -c 'trap "exit 0" TERM; sleep 900 & wait')
+    single=$(ada 1 run --detach --retries 1 --name single --cpus 4 --exclude node4 -- sleep 900)
+    ranks=$(ada 1 run --detach --retries 1 --name ranks -n 2 -- sh -c 'trap "exit 0" TERM; sleep 900 & wait')
     eventually lists 'ranks:running single:running' on 3 peermon jobs --all
-    mapfile -t waiting < <(for _ in 1 2 3; do ada 1 run --detach --cpus 4 --exclude node4 -- true; done)
+    mapfile -t waiting < <(for _ in 1 2 3; do ada 1 run --detach --retries 1 --cpus 4 --exclude node4 -- true; done)
     bob 2 run --cpus 4 --exclude node4 -- true 2>/tmp/bob &
     eventually lists None:waiting on 2 peermon jobs --user bob
     eventually lists 'None:waiting None:waiting None:waiting' on 1 peermon jobs --user ada

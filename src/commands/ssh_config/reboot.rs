@@ -1,0 +1,86 @@
+//! Offers the crontab line that resumes this host's queue after a reboot.
+
+use std::env;
+use std::io::{self, ErrorKind, IsTerminal};
+
+use super::prepare::confirm;
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::launch::job::detached::Crontab;
+use crate::launch::ssh::handover::peermon_executable;
+use crate::os::kerberos::KerberosTicket;
+use crate::os::process::tool;
+use crate::os::shell;
+
+/// The keys that ssh tries by default, and that need no hardware token.
+const DEFAULT_KEYS: [&str; 3] = ["id_ed25519", "id_ecdsa", "id_rsa"];
+
+/// Changes the crontab only if the user agrees on a terminal.
+pub(super) fn offer_crontab_line(needs_logins: bool, may_ask: bool, console: &Console) -> Result<(), Failure> {
+    if !io::stdin().is_terminal() || !console.is_stderr_terminal() {
+        return Ok(());
+    }
+    let line = match missing_line(needs_logins) {
+        Ok(Some(line)) => line,
+        Ok(None) => return Ok(()),
+        Err(reason) => {
+            console.info(format_args!("after a reboot, run 'peermon jobs' here to resume waiting jobs: {reason}"));
+            return Ok(());
+        }
+    };
+
+    console.print_stderr(&format!("This crontab line resumes your waiting jobs after this host reboots:\n  {line}\n"));
+    if !may_ask || !confirm("Add it to your crontab?", console) {
+        return Ok(());
+    }
+    // The user may have edited the crontab before answering.
+    Crontab::read().and_then(|crontab| crontab.append(&line)).map_err(|error| {
+        Failure::new(
+            Exit::Failed,
+            format_args!("cannot change your crontab: {error}"),
+            "add the line with 'crontab -e'",
+        )
+    })?;
+    console.print("Added to your crontab; 'crontab -e' can remove it.\n")
+}
+
+/// Returns `None` if the crontab has such a line. The error says why cron cannot resume jobs.
+fn missing_line(needs_logins: bool) -> Result<Option<String>, String> {
+    match Crontab::read() {
+        Ok(crontab) if crontab.resumes_jobs() => return Ok(None),
+        Ok(_) => {}
+        Err(error) if error.kind() == ErrorKind::NotFound => return Err("cron is not installed".to_owned()),
+        Err(error) => return Err(format!("cannot read your crontab: {error}")),
+    }
+
+    let mut line = "@reboot sleep 60; ".to_owned();
+    if needs_logins {
+        line += &credentials_test().ok_or("cron would need a Kerberos ticket or a default key without a passphrase")?;
+        line += " && ";
+    }
+    if let Ok(directory) = env::var("XDG_STATE_HOME") {
+        line += &format!("XDG_STATE_HOME={} ", shell::quote(&directory));
+    }
+    // Unlike the table, the JSON list does not count as showing the results to the user.
+    let program = peermon_executable().ok_or("the path of this program is unknown")?;
+    line += &format!("{} jobs --json >/dev/null", shell::quote_path(&program));
+
+    if line.contains(['%', '\n']) {
+        return Err("cron would misread a path that contains % or a line break".to_owned());
+    }
+    Ok(Some(line))
+}
+
+/// A shell command that fails if a login without an agent would be refused.
+fn credentials_test() -> Option<String> {
+    let directory = dirs::home_dir()?.join(".ssh");
+    let has_no_passphrase = |name: &&str| {
+        let path = directory.join(name);
+        tool::capture_output("ssh-keygen", &["-y", "-P", "", "-f", &path.to_string_lossy()], tool::DEFAULT_TIMEOUT)
+            .is_some_and(|public_key| !public_key.is_empty())
+    };
+    match DEFAULT_KEYS.into_iter().find(has_no_passphrase) {
+        Some(name) => Some(format!("ssh-keygen -y -P '' -f ~/.ssh/{name} >/dev/null")),
+        None => KerberosTicket::current().map(|_| "klist -s".to_owned()),
+    }
+}
