@@ -92,7 +92,7 @@ start_lab() {
     set_up_root
     link_commands peermon smarterSSH
     write_seeds ~ "$NET.0/24" "$NET.1:2002" "$NET.2:2004"
-    set_etc_hosts "$(seq 3 9 | sed "s/.*/$NET.& node&/")"
+    set_etc_hosts "$(seq 3 10 | sed "s/.*/$NET.& node&/")"
     mkdir -p '/tmp/my project'
     add_host 1 0
     add_host 2 0

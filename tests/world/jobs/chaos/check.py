@@ -3,7 +3,8 @@
 import json
 import sys
 from collections import Counter
-from dataclasses import dataclass, field
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 CPUS_PER_HOST = 4
@@ -45,6 +46,8 @@ class Job:
     # The entry of `peermon jobs` and start.json, for a detached job.
     listed: dict = field(default_factory=dict)
     start_record: dict = field(default_factory=dict)
+    attempt: int = 1
+    retry: "Job | None" = None
 
     @property
     def is_detached(self):
@@ -104,13 +107,23 @@ class History:
         self.trace = [line.split() for line in read(lab / "trace").splitlines()]
         for time, *event in self.events:
             self.add_event(float(time), event)
-        self.add_runs()
         for user in {job.user for job in self.jobs.values()}:
-            for entry in json.loads(read(lab / f"{user}.json") or "{}").get("jobs", []):
+            entries = {entry["id"]: entry for entry in json.loads(read(lab / f"{user}.json") or "{}").get("jobs", [])}
+            for entry in entries.values():
                 job = self.jobs.get(entry["name"])
-                if job and job.is_detached:
-                    job.listed = entry
-                    job.start_record = json.loads(read(job.records / "start.json") or "{}")
+                if job and job.is_detached and not entry.get("rerun_of"):
+                    self.add_attempts(job, entry, entries)
+        self.add_runs()
+
+    def add_attempts(self, job: Job, entry: dict, entries: dict) -> None:
+        """Each later attempt is checked as a job of its own, with a name such as job07#2."""
+        self.jobs[job.name] = job
+        job.listed = entry
+        job.start_record = json.loads(read(job.records / "start.json") or "{}")
+        if retry := entries.get(entry.get("rerun_as")):
+            number = job.attempt + 1
+            job.retry = replace(job, name=f"{entry['name']}#{number}", attempt=number, runs=[])
+            self.add_attempts(job.retry, retry, entries)
 
     def add_event(self, time, event):
         match event:
@@ -175,6 +188,18 @@ def repeated_starts(history):
         for rank, count in Counter(run.rank for run in job.runs).items():
             if count > 1:
                 yield [job], f"rank {rank} started {count} times"
+
+
+def wrong_retries(history: History) -> Iterator[tuple[list[Job], str]]:
+    for job in history.accepted_jobs():
+        deserves_retry = job.state in ("failed", "lost") and job.attempt <= job.count_of("--retries", 0)
+        if not job.retry:
+            if deserves_retry and not job.cancel_requested:
+                yield [job], f"is {job.state}, but was not retried"
+        elif not deserves_retry:
+            yield [job], f"was retried although attempt {job.attempt} is {job.state}"
+        elif any(later.start <= run.last for run in job.runs for later in job.retry.runs):
+            yield [job, job.retry], "ran at the same time"
 
 
 def shared_reservations(history):
@@ -304,6 +329,7 @@ def refused_jobs(history):
 
 CHECKS = {
     "repeated": repeated_starts,
+    "retries": wrong_retries,
     "shared": shared_reservations,
     "leaked": leaked_reservations,
     "unfinished": unfinished_jobs,
@@ -334,7 +360,7 @@ def main():
     states = Counter(job.state if history.is_accepted(job) else "refused" for job in history.jobs.values())
     seconds = float(history.events[-1][0]) - float(history.events[0][0])
     counts = ", ".join(f"{count} {state}" for state, count in states.most_common())
-    print(f"{len(history.jobs)} jobs and {len(history.faults)} faults in {seconds:.0f} s: {counts}")
+    print(f"{len(history.jobs)} attempts and {len(history.faults)} faults in {seconds:.0f} s: {counts}")
     violations = [(name, *violation) for name, check in CHECKS.items() for violation in check(history)]
     for name, jobs, text in violations:
         print(f"{name}:", *sorted(job.name for job in jobs), text)

@@ -2,6 +2,7 @@
 # job NAME SECONDS STATUS: a job that leaves a trace. It never loads its GPUs, so only the reservation protects them.
 read -r host _ </tmp/identity
 name=$1
+((${PEERMON_JOB_ATTEMPT:-1} == 1)) || name+=#$PEERMON_JOB_ATTEMPT
 
 trace() {
     echo "$EPOCHREALTIME $1 $name $host $$ ${PEERMON_RANK:-0} ${ROCR_VISIBLE_DEVICES:--} ${PEERMON_CPUS:-0} ${2:--}" >>/tmp/lab/trace

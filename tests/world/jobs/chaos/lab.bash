@@ -5,9 +5,11 @@
 # $PRIVATE_HOMES have their own homes. Each has its own /tmp, boot id and /mnt/local, and all but host 1 their own process ids.
 export SEPARATE_PIDS=1
 USERS=(ada bob cy)
-declare -A LOGIN_HOST=([ada]=1 [bob]=2 [cy]=2) GPUS=([3]=2 [4]=2 [5]=1)
+declare -A LOGIN_HOST=([ada]=1 [bob]=2 [cy]=2)
+GPUS=([3]=2 [4]=2 [5]=1)
 # How long nothing may happen. The grant of a caller that lost power lasts two minutes.
 PATIENCE=150
+DISK_LIMITS=size=4m,nr_inodes=600
 commands=()
 submissions=()
 
@@ -49,7 +51,7 @@ start_service() {
     disown
 }
 
-mount_small_disk() { mount -t tmpfs -o "size=4m,nr_inodes=600,$2" tmpfs "$1"; }
+mount_small_disk() { mount -t tmpfs -o "$DISK_LIMITS,$2" tmpfs "$1"; }
 
 start_chaos_lab() {
     local user
@@ -74,17 +76,19 @@ start_chaos_lab() {
         start_service "$1" /mnt/services/peermon daemon --proc-root "$LAB_DIR/$1" --log info "${@:3}"
         [ "$1" -le 2 ] || start_service "$1" /mnt/services/peermon sense --proc-root "$LAB_DIR/$1"
     }
-    start_network "${GPUS[3]}" "${GPUS[4]}" "${GPUS[5]}"
+    start_network "${GPUS[@]}"
     cp ~/.ssh/known_hosts "$LAB_DIR"
     cd /mnt/project || return
     note begin
 }
 
-# peermon_as USER ARGUMENT...: runs peermon on the user's login host.
-peermon_as() {
-    on "${LOGIN_HOST[$1]}" env "HOME=/home/$1" "USER=$1" setpriv --reuid "$1" --regid "$(id -g "$1")" --clear-groups \
-        peermon "${@:2}" </dev/null
+# run_as USER COMMAND...: runs the command on the user's login host.
+run_as() {
+    on "${LOGIN_HOST[$1]}" env "HOME=/home/$1" "USER=$1" setpriv --reuid "$1" --regid "$(id -g "$1")" --clear-groups "${@:2}"
 }
+
+# peermon_as USER ARGUMENT...
+peermon_as() { run_as "$1" peermon "${@:2}" </dev/null; }
 
 # Waits for the detached submissions so far, so that a slow machine has a full queue too.
 start_clock() {
@@ -160,7 +164,7 @@ fault() {
         commands_fail) touch "$LAB_DIR/$2/local/broken" ;;
         no_program) mv "$LAB_DIR/$2/local/job" "$LAB_DIR/$2/job" ;;
         no_peermon) on "$2" mount --bind /dev/null /mnt/peermon ;;
-        no_space) head -c 5M /dev/zero >"$2/filler" || : ;;
+        no_space) head -c 100M /dev/zero >"$2/filler" || : ;;
         no_inodes) touch "$2"/filler{1..600} || : ;;
     esac 2>>"$LAB_DIR/faults"
 }
@@ -213,7 +217,15 @@ is_queue_empty() {
     [ ${#queued[@]} = 0 ]
 }
 
-is_work_done() { is_queue_empty && have_commands_returned && ! pgrep -f '^/bin/bash /mnt/local/job' >/dev/null; }
+# A submitter that was killed can leave a mark without a record.
+are_retries_decided() {
+    local mark
+    for mark in /home/*/.local/state/peermon/jobs/retries/*/*; do
+        [ ! -e "${mark%/retries/*}/${mark##*/}" ] || return 1
+    done
+}
+
+is_work_done() { is_queue_empty && are_retries_decided && have_commands_returned && ! pgrep -f '^/bin/bash /mnt/local/job' >/dev/null; }
 
 # has_only_results USER: saves the user's list of jobs.
 has_only_results() {

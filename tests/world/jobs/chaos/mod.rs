@@ -51,6 +51,9 @@ fn checks_catch_planted_faults() {
     let violations: Vec<&str> = report.lines().skip(1).take_while(|line| !line.is_empty()).collect();
     for expected in [
         "repeated: twice rank 0 started 2 times",
+        "retries: abandoned is failed, but was not retried",
+        "retries: excessive was retried",
+        "retries: overlapping overlapping#2 ran at the same time",
         "shared: intruder owner both had GPU 0 of node5",
         "shared: intruder owner together had 6 CPUs of node5",
         "leaked: node4 cannot grant",

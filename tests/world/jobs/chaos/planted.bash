@@ -4,9 +4,9 @@ start_chaos_lab
 has_traced() { grep -q " $1 $2 " "$LAB_DIR/trace"; }
 record_of() { dirname "$(grep -l "\"name\": \"$1\"" /home/*/.local/state/peermon/jobs/*/job.json)"; }
 
-# finish_job NAME STATUS
+# finish_job NAME STATUS OPTION...
 finish_job() {
-    submit_job "$1" ada 0 "$2" --detach
+    submit_job "$1" ada 0 "$2" --detach "${@:3}"
     wait $!
     exits "$2" '' peermon_as ada wait "$1"
 }
@@ -32,6 +32,12 @@ finish_job forged 3
 sed -i 's/"failed"/"done"/; s/"exit_code": 3/"exit_code": 0/' "$(record_of forged)/end.json"
 finish_job misreported 3
 sed -i 's/"exit_code": 3/"exit_code": 4/' "$(record_of misreported)/end.json"
+finish_job abandoned 3
+sed -i '/ submit abandoned /s/$/ --retries 1/' "$LAB_DIR/history"
+finish_job excessive 3 --retries 1
+sed -i '/ submit excessive /s/ --retries 1//' "$LAB_DIR/history"
+finish_job overlapping 3 --retries 1
+on 3 /mnt/local/job overlapping 0 3 >/dev/null || :
 finish_job forgotten 0
 rm -r "$(record_of forgotten)"
 

@@ -59,6 +59,8 @@ def jobs(rng, faults):
         # The first jobs fill the queue before the clock starts.
         time = 0 if number < JOB_COUNT // 3 else time_with_power(user, 1, DURATION - 8_000)
         options = [rng.choice(["--detach", "--detach", "--detach", ""]), rng.choice(REQUESTS)]
+        if "--detach" in options and number % 2 == 0:
+            options.append("--retries 2")
         seconds = rng.randint(1, 6)
         status = 0
         ending = rng.choice(["success"] * 12 + ["failure"] * 3 + ["cancel"] * 2 + ["time limit"])
