@@ -143,6 +143,7 @@ impl DaemonSelector {
         if let Some(daemon) = flags.daemon() {
             return Ok(Some(daemon));
         }
+
         let environment = DaemonPortOrSocket {
             port: parse_env_variable("PEERMON_CLIENT_PORT", environment.client_port.as_deref())?,
             socket: parse_env_variable("PEERMON_SOCKET", environment.socket.as_deref())?,
@@ -161,6 +162,7 @@ pub fn read_settings_files(environment: &Environment) -> Result<(FileSettings, V
         if environment.is_in_own_folder(&path) {
             file_settings.client.port.take_if(|port| is_port_for_other_hosts(environment, *port));
         }
+
         warnings.extend(file_settings.warnings.iter().cloned());
         settings = settings.or(file_settings);
         warnings.extend(unknown_keys);

@@ -178,15 +178,18 @@ impl DaemonConfigSources {
         if !unknown_keys.is_empty() {
             return Err(DaemonSettingsError::UnknownKeys(unknown_keys));
         }
+
         let environment = self.settings_from_environment()?;
         let FileSettings { gossip, host, client, sense, history, log, warnings, .. } =
             self.flags.clone().or(environment).or(file);
+
         let mut labels = host.labels.unwrap_or_default();
         labels.sort();
         labels.dedup();
         if labels.len() > crate::model::LABELS_MAX {
             return Err(DaemonSettingsError::TooManyLabels(labels.len()));
         }
+
         // `--interface` overrides an address in the file, and vice versa.
         let flags = &self.flags.host;
         let (advertise, interface) = match (flags.advertise, &flags.interface) {
@@ -194,6 +197,7 @@ impl DaemonConfigSources {
             (Some(address), None) => (Some(address), None),
             (None, None) | (Some(_), Some(_)) => (host.advertise, host.interface),
         };
+
         Ok(DaemonSettings {
             scope: self.scope,
             port: gossip.port.unwrap_or(Port::GOSSIP),

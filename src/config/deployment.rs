@@ -30,6 +30,7 @@ pub fn deployment_dir(environment: &Environment) -> Option<PathBuf> {
 #[must_use]
 pub fn client_port(environment: &Environment) -> Option<Port> {
     let deployment_dir = deployment_dir(environment).filter(|deployment_dir| nfs::exists(deployment_dir))?;
+
     let runtime_dirs = RuntimeDirs::for_user(environment, privileges::current_uid()).detached_daemon_dirs;
     let running_daemon_port =
         runtime_dirs.iter().filter(|dir| privileges::is_owned_by_current_user(dir)).find_map(|dir| {
@@ -40,6 +41,7 @@ pub fn client_port(environment: &Environment) -> Option<Port> {
                 .parse()
                 .ok()
         });
+
     running_daemon_port.or_else(|| {
         let mut saved_network: serde_json::Value =
             serde_json::from_slice(&nfs::read(&deployment_dir.join(NETWORK_FILE)).ok()?).ok()?;

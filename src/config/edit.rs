@@ -64,6 +64,7 @@ impl FromStr for SettingName {
         if let Some(found) = built_in_setting.or_else(|| Self::parse_user_defined(input)) {
             return Ok(found);
         }
+
         let names: Vec<String> = Self::all().map(|name| name.to_string()).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         // If the table is omitted, suggest a key of that name.
@@ -94,6 +95,7 @@ pub fn get(path: &Path, text: &str, name: &SettingName) -> Result<Vec<String>, F
 pub fn names(path: &Path, text: &str) -> Result<Vec<SettingName>, FileWarning> {
     let document = parse(path, text)?;
     let [paths, pools] = [&["sense", "paths"][..], &["pool"]].map(|table_path| find_table(&document, table_path));
+
     let is_nested_table =
         |name: &SettingName| name.table_path == ["sense"] && matches!(name.key.as_str(), "paths" | "checks");
     let mut names: Vec<SettingName> = SettingName::all().filter(|name| !is_nested_table(name)).collect();
@@ -103,6 +105,7 @@ pub fn names(path: &Path, text: &str) -> Result<Vec<SettingName>, FileWarning> {
     names.extend(
         pools.into_iter().flat_map(|table| table.iter()).map(|(pool, _)| SettingName::new(&["pool", pool], "where")),
     );
+
     names.sort_by_cached_key(ToString::to_string);
     Ok(names)
 }
@@ -116,12 +119,14 @@ fn find_table<'a>(document: &'a DocumentMut, table_path: &[impl AsRef<str>]) -> 
 /// Returns `text` with setting `name` replaced or added to its table. Fails if a daemon would reject the result.
 pub fn set(path: &Path, text: &str, name: &SettingName, values: &[String]) -> Result<String, FileWarning> {
     let mut document = parse(path, text)?;
+
     // In a file without settings, toml_edit would keep the comments below the new one.
     let mut leading_comments = String::new();
     if document.is_empty() && !text.trim().is_empty() {
         leading_comments = format!("{}\n\n", text.trim_end());
         document = DocumentMut::new();
     }
+
     let mut first_error = None;
     for value in candidate_values(values) {
         let text = format!("{leading_comments}{}", render_with_value(document.clone(), name, value));
@@ -186,6 +191,7 @@ fn render_with_value(mut document: DocumentMut, name: &SettingName, mut value: V
             None => return document.to_string(),
         }
     }
+
     match table.get_mut(&name.key) {
         Some(old) => {
             if let Some(old) = old.as_value() {
@@ -193,7 +199,9 @@ fn render_with_value(mut document: DocumentMut, name: &SettingName, mut value: V
             }
             *old = Item::Value(value);
         }
-        None => drop(table.insert(&name.key, Item::Value(value))),
+        None => {
+            table.insert(&name.key, Item::Value(value));
+        }
     }
     document.to_string()
 }

@@ -311,8 +311,10 @@ impl FileSettings {
         let warning_at_offset =
             |offset, message: String| FileWarning { file: path.into(), line: line_number(text, offset), message };
         let to_warning = |error: toml::de::Error| toml_error(path, text, error.span(), error.message());
+
         let mut settings: Self = toml::from_str(text).map_err(to_warning)?;
         let root = DeTable::parse(text).map_err(to_warning)?.into_inner();
+
         let to_located_warnings = |problems: Vec<(usize, String)>| {
             problems.into_iter().map(|(offset, message)| warning_at_offset(offset, message)).collect()
         };
@@ -361,6 +363,7 @@ impl FileSettings {
 /// Sizes without a unit and pools with invalid values, as byte offsets and messages.
 fn find_suspicious_values(root: &DeTable<'_>, settings: &FileSettings) -> Vec<(usize, String)> {
     let entry = |table: &str, key: &str| root.get(table)?.get_ref().get(key);
+
     let sizes = [("host", "memory", settings.host.memory), ("choose", "mem_delta", settings.choose.mem_delta)];
     let sizes = sizes.into_iter().filter_map(|(table, key, parsed)| {
         let (value, MemorySize(bytes)) = (entry(table, key)?, parsed?);
@@ -372,11 +375,13 @@ fn find_suspicious_values(root: &DeTable<'_>, settings: &FileSettings) -> Vec<(u
         };
         Some((value.span().start, format!("{table}.{key}: {problem}")))
     });
+
     let pools = settings.pool.0.iter().filter_map(|(name, filter)| {
         let error = filter.text().parse::<Filter>().err()?;
         let offset = entry(POOL_TABLE, name)?.get_ref().get("where")?.span().start;
         Some((offset, format!("pool {}: {}", excerpt(name), error.message())))
     });
+
     sizes.chain(pools).take(WARNINGS_MAX).collect()
 }
 
@@ -391,12 +396,14 @@ fn unknown_keys(root: &DeTable<'_>) -> Vec<(usize, String)> {
             closest_match(&excerpt(key), known_keys).map_or(String::new(), |name| format!(" (did you mean '{name}'?)"));
         unknown.push((offset, format!("{message}{suggestion}")));
     };
+
     let table_names: Vec<&str> = KEYS_BY_TABLE.iter().map(|(name, _)| *name).collect();
     for (key, value) in root {
         let name = key.get_ref().as_ref();
         if name == POOL_TABLE {
             continue;
         }
+
         let known_keys = KEYS_BY_TABLE.iter().find(|(table, _)| *table == name).map(|(_, keys)| *keys);
         match (known_keys, value.get_ref().as_table()) {
             (Some(known_keys), Some(table)) => {
@@ -417,6 +424,7 @@ fn unknown_keys(root: &DeTable<'_>) -> Vec<(usize, String)> {
             (_, None) => {}
         }
     }
+
     unknown.sort_by_key(|(offset, _)| *offset);
     unknown
 }

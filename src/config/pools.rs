@@ -17,6 +17,7 @@ impl<'de> Deserialize<'de> for Pools {
         struct Pool {
             r#where: String,
         }
+
         let pools = BTreeMap::<String, Pool>::deserialize(deserializer)?;
         let parse_pool = |(name, pool): (String, Pool)| {
             let (filter, _) = Filter::parse_lenient(&pool.r#where).map_err(|error| {

@@ -40,6 +40,7 @@ impl HostAddress {
         if let Ok(address) = IpAddr::from_str(text) {
             return Ok(Self::Address((address.to_canonical(), default_port.get()).into()));
         }
+
         let invalid_host = || HostAddressError::Host(excerpt(text));
         if let Some(rest) = text.strip_prefix('[') {
             let (address, port) = rest.split_once(']').ok_or_else(invalid_host)?;
@@ -51,6 +52,7 @@ impl HostAddress {
             };
             return Ok(Self::Address((address, port.get()).into()));
         }
+
         let (host, port) = match text.split_once(':') {
             Some((host, port)) => (host, port.parse()?),
             None => (text, default_port),
@@ -58,6 +60,7 @@ impl HostAddress {
         if let Ok(address) = IpAddr::from_str(host) {
             return Ok(Self::Address((address, port.get()).into()));
         }
+
         // Text that ends in a number is a mistyped address, not a name (RFC 3696, 2).
         let is_mistyped_address = host
             .strip_suffix('.')
@@ -105,6 +108,7 @@ pub fn parse(path: &Path, text: &str, default_port: Port) -> (Vec<HostAddress>, 
             Ok(line_seeds) => seeds.extend(line_seeds),
             Err(error) => warn(format!("{error}; line ignored")),
         }
+
         let message = if seeds.len() > SEEDS_MAX {
             format!("only the first {SEEDS_MAX} seed hosts are used")
         } else if warnings.len() == WARNINGS_MAX {
@@ -115,6 +119,7 @@ pub fn parse(path: &Path, text: &str, default_port: Port) -> (Vec<HostAddress>, 
         warnings.push(FileWarning { file: path.into(), line, message });
         break;
     }
+
     seeds.truncate(SEEDS_MAX);
     (seeds, warnings)
 }

@@ -119,6 +119,7 @@ impl<'de> Deserialize<'de> for MonitoredDirs {
         if dirs.len() > MONITORED_DIRS_MAX {
             return Err(de::Error::custom(format_args!("too many paths (maximum {MONITORED_DIRS_MAX})")));
         }
+
         for (name, path) in &dirs {
             if !is_valid_dir_name(name) {
                 let name = name.escape_debug();

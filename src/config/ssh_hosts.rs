@@ -106,16 +106,19 @@ impl FromStr for SshHost {
             Some((user, host)) => (Some(parse_user(user)?), host),
             None => (None, text),
         };
+
         let host = host.strip_suffix('.').unwrap_or(host);
         if let Ok(address) = host.parse() {
             return Ok(Self { user, host: HostNameOrAddress::Address(address) });
         }
+
         let invalid_host = || SshHostError::Host(excerpt(host));
         // Text whose last label is a number is a mistyped address (RFC 3696, 2).
         let last_label = host.rsplit_once('.').map(|(_, last_label)| last_label);
         if last_label.is_some_and(|last_label| last_label.bytes().all(|byte| byte.is_ascii_digit())) {
             return Err(invalid_host());
         }
+
         let name = host.parse().map_err(|_| invalid_host())?;
         Ok(Self { user, host: HostNameOrAddress::Name(name) })
     }
@@ -134,6 +137,7 @@ impl fmt::Display for SshHost {
 pub fn read(path: &Path) -> Result<Vec<SshHost>, SshHostsError> {
     let text = read_text(path, AllowedFileTypes::Any)
         .map_err(|error| SshHostsError::Unreadable { path: path.into(), error })?;
+
     let mut hosts = Vec::new();
     for (line, content) in content_lines(&text) {
         let to_line_error = |error| SshHostsError::InvalidLine { path: path.into(), line, error };

@@ -56,6 +56,7 @@ pub fn parse(path: &Path, text: &str) -> Result<(NetworkList, Vec<FileWarning>),
             has_interfaces_keyword = true;
             continue;
         }
+
         match NetworkList::parse_line(content) {
             Ok(_) if prefixes.len() == PREFIXES_MAX => return Err(ValidIpsError::TooManyPrefixes(path.into())),
             Ok(prefix) => prefixes.push(prefix),
@@ -65,9 +66,11 @@ pub fn parse(path: &Path, text: &str) -> Result<(NetworkList, Vec<FileWarning>),
             }
         }
     }
+
     if prefixes.is_empty() && !has_interfaces_keyword && !warnings.is_empty() {
         return Err(ValidIpsError::NoValidPrefix { path: path.into(), warnings });
     }
+
     let list = NetworkList::new(prefixes);
     Ok((if has_interfaces_keyword { list.with_interfaces([]) } else { list }, warnings))
 }

@@ -250,6 +250,7 @@ impl FromStr for TimeLimit {
         if let Some(readings) = readings {
             return invalid_value(text, &format!("a time limit with a unit: it could mean {readings}"));
         }
+
         let limit = duration::parse(text).ok().or_else(|| duration::parse_slurm(text));
         let limit = limit.filter(|limit| parse::number(text).is_none() && limit.as_secs() > 0);
         match limit.and_then(|limit| u32::try_from(limit.as_millis().div_ceil(1000)).ok()) {
