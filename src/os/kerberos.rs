@@ -88,6 +88,7 @@ impl KerberosTicket {
             let message = messages.lines().next().unwrap_or("kvno failed");
             format!("{message}; before MIT Kerberos 1.19, {CACHE_VAR} must name a FILE cache")
         };
+
         Self::in_cache(&cache).ok_or_else(|| io::Error::other(format!("cannot copy the cache {}: {cause}", self.cache)))
     }
 
@@ -178,11 +179,15 @@ fn parse_listing(listing: &str) -> io::Result<Option<KerberosTicket>> {
 
 fn find_ticket(listing: &str) -> Option<KerberosTicket> {
     let header = |name| listing.lines().find_map(|line| line.strip_prefix(name)).map(str::to_owned);
-    let (cache, principal) = (header("Ticket cache: ")?, header("Default principal: ")?);
+    let cache = header("Ticket cache: ")?;
+    let principal = header("Default principal: ")?;
     let service = format!("krbtgt/{0}@{0}", principal.rsplit_once('@')?.1);
+
     let mut lines = listing.lines().skip_while(|line| !line.ends_with(&service));
     let mut times = lines.next()?.split("  ").map(parse_time);
-    let (starts_at, expires_at) = (times.next()??, times.next()??);
+    let starts_at = times.next()??;
+    let expires_at = times.next()??;
+
     let limit = lines.next().and_then(|line| parse_time(line.split_once("renew until ")?.1));
     let renewable_until = limit.unwrap_or(0).max(expires_at);
     Some(KerberosTicket { cache, principal, service, starts_at, expires_at, renewable_until })

@@ -102,12 +102,16 @@ pub fn desktop_logout_warning(other_pid: Option<i32>) -> Option<&'static str> {
     let is_first = |name| {
         !fs::File::create_new(runtime_dir().join(name)).is_err_and(|error| error.kind() == ErrorKind::AlreadyExists)
     };
+
     let is_on_desktop = is_under_user_manager(&read_cgroup("self"));
     if !is_on_desktop && !other_pid.is_some_and(|pid| is_under_user_manager(&read_cgroup(&pid.to_string()))) {
         None
     } else if is_lingering() {
-        (is_on_desktop && is_first("peermon-scope-checked") && SCOPE_OPTIONS.is_none())
-            .then_some("'systemd-run --user --scope' fails here, so submit from an ssh login")
+        if is_on_desktop && is_first("peermon-scope-checked") && SCOPE_OPTIONS.is_none() {
+            Some("'systemd-run --user --scope' fails here, so submit from an ssh login")
+        } else {
+            None
+        }
     } else {
         let remedy = if read_cgroup("self").contains("/tmux-spawn-") {
             "a detached tmux delays that at most until it exits; to prevent it, run 'loginctl enable-linger'"

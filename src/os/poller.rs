@@ -47,6 +47,7 @@ impl<'a> Poller<'a> {
             ready.readable_mask |= u64::from(has_input) << index;
             ready.has_errors |= has_error;
         };
+
         let result = match self {
             Self::Epoll(epoll, events) => epoll.wait(events, timeout).map(|count| {
                 for event in &events[..count] {

@@ -28,6 +28,7 @@ impl ServiceManager {
         let has_init_script = path_exists(&format!("etc/init.d/{name}"));
         let has_runit_dir =
             ["etc/sv", "etc/service", "var/service"].iter().any(|dir| path_exists(&format!("{dir}/{name}")));
+
         match () {
             () if path_exists("run/systemd/system") => Some(Self::Systemd),
             () if path_exists("run/openrc") && has_init_script => Some(Self::OpenRc),

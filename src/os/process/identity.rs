@@ -31,8 +31,10 @@ impl ProcessIdentity {
     /// Returns `None` for a zombie, unless only its main thread has exited.
     #[must_use]
     pub fn from_stat(stat: &Stat) -> Option<Self> {
-        (!matches!(stat.state, 'Z' | 'X') || stat.num_threads > 1)
-            .then(|| Self { pid: stat.pid.cast_unsigned(), start_time: stat.starttime })
+        if matches!(stat.state, 'Z' | 'X') && stat.num_threads <= 1 {
+            return None;
+        }
+        Some(Self { pid: stat.pid.cast_unsigned(), start_time: stat.starttime })
     }
 
     /// Whether this process, and not a later one with the same id, is running.

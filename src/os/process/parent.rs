@@ -28,6 +28,7 @@ impl ParentProcess {
     /// The parent of this process.
     pub fn current() -> io::Result<Self> {
         let process = Process::new(nix::unistd::getppid().as_raw()).map_err(to_io_error)?;
+
         // `Process::cmdline` drops empty arguments and rejects those that are not UTF-8.
         let mut cmdline = Vec::new();
         process.open_relative("cmdline").map_err(to_io_error)?.read_to_end(&mut cmdline)?;
@@ -35,6 +36,7 @@ impl ParentProcess {
         let mut arguments: Vec<OsString> = args.skip(1).collect();
         // Each argument is NUL-terminated.
         arguments.pop();
+
         Ok(Self {
             identity: ProcessIdentity::from_stat(&process.stat().map_err(to_io_error)?)
                 .ok_or(io::ErrorKind::InvalidData)?,

@@ -119,11 +119,14 @@ pub fn admin_gid() -> Option<u32> {
 /// Switches to `account` permanently (supplementary groups, group and user), then verifies the result. Call this before
 /// starting any thread.
 pub fn drop_privileges_to(account: Account) -> Result<(), PrivilegeDropError> {
-    let (uid, gid) = (Uid::from_raw(account.uid), Gid::from_raw(account.gid));
+    let uid = Uid::from_raw(account.uid);
+    let gid = Gid::from_raw(account.gid);
     let error_for_step = |step| move |errno| PrivilegeDropError::Refused { step, errno };
+
     // Keep the administrators' group, for which the daemon creates a socket.
     let admin_group = admin_gid().map(Gid::from_raw);
     let groups: Vec<Gid> = std::iter::once(gid).chain(admin_group).collect();
+
     setgroups(&groups).map_err(error_for_step("setgroups"))?;
     setresgid(gid, gid, gid).map_err(error_for_step("setresgid"))?;
     setresuid(uid, uid, uid).map_err(error_for_step("setresuid"))?;
@@ -149,8 +152,11 @@ pub fn protect_memory(protection: MemoryProtection) {
     {
         let _ = setrlimit(Resource::RLIMIT_CORE, core_dump_limit(limits), core_dump_limit(limits));
     }
+
     match protection {
-        MemoryProtection::Full => drop(prctl::set_dumpable(false)),
+        MemoryProtection::Full => {
+            let _ = prctl::set_dumpable(false);
+        }
         MemoryProtection::NoCoreDumps => {}
     }
 }
@@ -159,6 +165,7 @@ fn verify_privileges_dropped(uid: Uid, gid: Gid, allowed: &[Gid]) -> Result<(), 
     let uids = getresuid().map_err(|errno| PrivilegeDropError::Refused { step: "getresuid", errno })?;
     let groups = getresgid().map_err(|errno| PrivilegeDropError::Refused { step: "getresgid", errno })?;
     let supplementary_groups = getgroups().map_err(|errno| PrivilegeDropError::Refused { step: "getgroups", errno })?;
+
     if [uids.real, uids.effective, uids.saved] != [uid; 3] {
         return Err(PrivilegeDropError::Incomplete("a previous user id remains"));
     }
@@ -170,6 +177,7 @@ fn verify_privileges_dropped(uid: Uid, gid: Gid, allowed: &[Gid]) -> Result<(), 
     if !uid.is_root() && setuid(Uid::from_raw(0)).is_ok() {
         return Err(PrivilegeDropError::Incomplete("root privileges can be regained"));
     }
+
     let status = procfs::process::Process::myself().and_then(|process| process.status());
     match status {
         Ok(status) if status.capprm | status.capeff | status.capamb.unwrap_or(0) != 0 => {

@@ -90,6 +90,7 @@ pub fn terminate(pid: u32) -> io::Result<()> {
             Err(errno) => return Err(errno.into()),
         }
     }
+
     let start = clock::now();
     while process.is_running() {
         if clock::now().since(start) > EXIT_TIMEOUT {

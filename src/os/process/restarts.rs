@@ -35,8 +35,10 @@ impl FailedStartCounter {
         let previous = fs::read_to_string(&self.0).unwrap_or_default();
         let (count, previous_reason) = previous.split_once('\n').unwrap_or_default();
         let count = if previous_reason == reason { count.parse().unwrap_or(0) } else { 0_u32 };
+
         // If the file cannot be written, every failure counts as the first.
         let _ = fs::write(&self.0, format!("{}\n{reason}", count.saturating_add(1)));
+
         match count.checked_sub(1) {
             None => Duration::ZERO,
             Some(doublings) => {
