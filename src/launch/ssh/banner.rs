@@ -35,16 +35,19 @@ pub(crate) fn first_host_with_ssh_banner(
             |index| target(tried_count + index),
             |partial_results| report_retry(rest, partial_results, console),
         );
+
         let should_retry_single_host =
             hosts.len() == 1 && matches!(outcome.results[0], ProbeResult::Refused | ProbeResult::TimedOut);
         if should_retry_single_host && start.elapsed() < RETRY_TIMEOUT {
             thread::sleep(RETRY_INTERVAL);
             continue;
         }
+
         if outcome.connection.as_ref().is_none_or(has_banner) {
             results.extend(outcome.results);
             return ProbeSummary { results, connection: outcome.connection };
         }
+
         let failed = outcome.results.into_iter().take_while(|result| *result != ProbeResult::NotTried);
         results.extend(failed.map(|result| if result == ProbeResult::Chosen { ProbeResult::NoBanner } else { result }));
     }

@@ -24,10 +24,14 @@ const REPORTED_HOSTS_MAX: usize = 8;
 pub(crate) fn exclude_untrusted_host_names(query: &HostQuery, ranking: &mut Ranking<'_>, console: Option<&Console>) {
     let is_trusted = |host: &HostView| is_name_allowed(query, host);
     let skipped_count = ranking.eligible.iter().take_while(|ranked| !is_trusted(ranked.host)).count();
-    if let Some((first, console)) = ranking.eligible.first().filter(|_| skipped_count > 0).zip(console) {
+    if skipped_count > 0
+        && let Some(first) = ranking.eligible.first()
+        && let Some(console) = console
+    {
         let others = if skipped_count == 1 { String::new() } else { format!(" and {} more", skipped_count - 1) };
         console.info(format_args!("skipped {}{others}: not listed in [ssh] names", first.host.name));
     }
+
     ranking.exclude(&ExclusionReason::UntrustedName, |host| !is_trusted(host));
 }
 
@@ -79,6 +83,7 @@ impl ProbeResults<'_> {
     /// Returns the index of the chosen host, and reports why better ones were skipped.
     pub fn chosen_index(&self, console: &Console) -> Result<usize, Failure> {
         let chosen = self.results.iter().position(|result| *result == ProbeResult::Chosen);
+
         let mut skipped_count = 0;
         for (index, result) in self.results.iter().enumerate().take(chosen.unwrap_or(self.results.len())) {
             let port = self.ports[index];
@@ -93,6 +98,7 @@ impl ProbeResults<'_> {
                 ProbeResult::Unreachable => "no address in the requested family".to_owned(),
                 ProbeResult::Chosen | ProbeResult::NotTried => continue,
             };
+
             skipped_count += 1;
             if skipped_count <= REPORTED_HOSTS_MAX {
                 console.info(format_args!("skipped {}: {reason}", self.candidates[index].name));
@@ -101,6 +107,7 @@ impl ProbeResults<'_> {
         if skipped_count > REPORTED_HOSTS_MAX {
             console.info(format_args!("skipped {} more", skipped_count - REPORTED_HOSTS_MAX));
         }
+
         chosen.ok_or_else(|| self.no_host_answered_error())
     }
 
@@ -113,12 +120,14 @@ impl ProbeResults<'_> {
             [port] => format!("port {port}"),
             _ => format!("ports {}", ports.iter().map(u16::to_string).collect::<Vec<_>>().join(", ")),
         };
+
         let message = match self.candidates {
             [host] => format!("{} does not accept ssh connections (tried {tried_ports_text})", host.name),
             hosts => {
                 format!("none of the {} best hosts accepts ssh connections (tried {tried_ports_text})", hosts.len())
             }
         };
+
         let was_closed = self.results.iter().any(|result| matches!(result, ProbeResult::Closed(_)));
         let hint = if was_closed {
             "try again shortly; sshd may be limiting connections (MaxStartups, PerSourcePenalties)"

@@ -27,6 +27,7 @@ pub(crate) fn host_selection_args(choose: &ChooseArgs, daemon: &DaemonSelector) 
         strict: _,
         explain: _,
     } = choose;
+
     let excluded = sorted_unique(exclude.iter().flat_map(|list| &list.0).map(ToString::to_string));
     let flags = [("--cpu", cpu), ("--mem", mem), ("--random", random), ("--exclude-self", exclude_self)];
     let options = [
@@ -47,6 +48,7 @@ pub(crate) fn host_selection_args(choose: &ChooseArgs, daemon: &DaemonSelector) 
             DaemonSelector::At(endpoint) => Some(format!("--socket={endpoint}")),
         },
     ];
+
     let flags = flags.into_iter().filter(|(_, is_set)| **is_set).map(|(flag, _)| flag.to_owned());
     let filters = filters.iter().map(|filter| format!("--where={}", filter.text()));
     sorted_unique(flags.chain(options.into_iter().flatten()).chain(filters))

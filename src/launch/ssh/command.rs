@@ -71,11 +71,13 @@ pub(crate) fn passthrough_args(options: &SshOptions) -> Vec<OsString> {
     ];
     args.extend(switches.iter().filter(|(_, is_set)| *is_set).map(|(switch, _)| OsString::from(switch)));
     args.extend((0..options.terminal).map(|_| OsString::from("-t")));
+
     let single_value_options =
         [("-l", &options.login), ("-J", &options.jump), ("-F", &options.config), ("-E", &options.log)];
     for (option, value) in single_value_options {
         args.extend(value.iter().flat_map(|value| [option.into(), value.clone()]));
     }
+
     let repeatable_options = [
         ("-o", &options.options),
         ("-L", &options.local_forwards),
@@ -85,6 +87,7 @@ pub(crate) fn passthrough_args(options: &SshOptions) -> Vec<OsString> {
     for (option, values) in repeatable_options {
         args.extend(values.iter().flat_map(|value| [option.into(), value.clone()]));
     }
+
     args.extend(options.others.iter().cloned());
     args
 }

@@ -49,7 +49,7 @@ impl ConfigFile {
 
     /// A missing file is empty.
     pub fn read(&self) -> Vec<u8> {
-        self.path.is_file().then(|| fs::read(&self.path).ok()).flatten().unwrap_or_default()
+        if self.path.is_file() { fs::read(&self.path).unwrap_or_default() } else { Vec::new() }
     }
 
     /// Returns false only if no file uses any of the lower-case `keywords`.
@@ -67,19 +67,28 @@ impl ConfigFile {
     }
 
     fn read_tree(&self, texts: &mut Vec<String>, depth: usize) -> Option<()> {
-        let text = String::from_utf8(self.read()).ok().filter(|_| depth <= INCLUDE_DEPTH_MAX)?;
+        let text = String::from_utf8(self.read()).ok()?;
+        if depth > INCLUDE_DEPTH_MAX {
+            return None;
+        }
         texts.push(text.clone());
+
         for line in text.lines().map(str::trim).filter(|line| !line.starts_with('#')) {
             if is_dynamic(line) {
                 return None;
             }
+
             let (keyword, value) = split_keyword(line);
             if keyword != "include" {
                 continue;
             }
+
             for pattern in shlex::split(value.trim_start_matches([' ', '\t', '=']))? {
                 // Versions of ssh expand these differently.
-                let directory = self.include_directory.as_ref().filter(|_| !pattern.contains(['~', '%']))?;
+                if pattern.contains(['~', '%']) {
+                    return None;
+                }
+                let directory = self.include_directory.as_ref()?;
                 for path in glob::glob(directory.join(pattern).to_str()?).ok()? {
                     Self { path: path.ok()?, include_directory: Some(directory.clone()) }
                         .read_tree(texts, depth + 1)?;
@@ -114,6 +123,7 @@ impl ConfigCache {
         {
             return EffectiveConfig::parse(&text);
         }
+
         let config = ssh.effective_config();
         if config.hostname.is_some() {
             let _ = self.store(&path, &config.text);

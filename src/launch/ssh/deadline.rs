@@ -60,9 +60,13 @@ pub(crate) fn run<T: Send + 'static>(
     else {
         unreachable!("all streams are piped");
     };
+
     let messages = capture_messages(stderr);
     let (sender, reply) = bounded(1);
-    thread::spawn(move || drop(sender.send(exchange(stdin, stdout))));
+    thread::spawn(move || {
+        let _ = sender.send(exchange(stdin, stdout));
+    });
+
     let result = match timeout {
         Some(timeout) => match reply.recv_deadline(started + timeout) {
             Ok(Ok(reply)) => wait_for_exit_until(&mut child, started + timeout)
@@ -74,7 +78,11 @@ pub(crate) fn run<T: Send + 'static>(
         None => (reply.recv().expect("a panic ends the process").map_err(SshRunError::Aborted))
             .and_then(|reply| Ok((reply, child.wait().map_err(SshRunError::Io)?))),
     };
-    let (reply, status) = result.inspect_err(|_| drop(child.kill().and_then(|()| child.wait())))?;
+
+    if result.is_err() {
+        let _ = child.kill().and_then(|()| child.wait());
+    }
+    let (reply, status) = result?;
     Ok(SshOutput { reply, status, messages })
 }
 
@@ -89,7 +97,8 @@ pub(crate) fn read_limited(mut stream: impl Read, max_bytes: u64) -> io::Result<
 fn capture_messages(stderr: impl Read + Send + 'static) -> SshMessages {
     let (sender, chunks) = unbounded();
     thread::spawn(move || {
-        let (mut stderr, mut buffer) = (stderr.take(STDERR_BYTES_MAX), [0; 4096]);
+        let mut stderr = stderr.take(STDERR_BYTES_MAX);
+        let mut buffer = [0; 4096];
         while let Ok(length @ 1..) = stderr.read(&mut buffer) {
             let _ = sender.send(buffer[..length].to_vec());
         }

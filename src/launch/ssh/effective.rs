@@ -106,6 +106,7 @@ impl EffectiveConfig {
         let port = value("port").and_then(|port| port.parse().ok()).filter(|port| *port != 0);
         let is_set = |keyword: &str| value(keyword).is_some();
         let is_option_enabled = |keyword: &str| value(keyword).is_some_and(|value| value != "no");
+
         let format_proxy_reason = |name: &str| Some(format!("the connection uses {name}"));
         let format_direct_connection_reason = |name: &str| Some(format!("{name} requires ssh to connect by itself"));
         // A killed master leaves its socket behind.
@@ -129,11 +130,13 @@ impl EffectiveConfig {
         } else {
             None
         };
+
         let family = match value("addressfamily") {
             Some("inet") => AddressFamily::V4,
             Some("inet6") => AddressFamily::V6,
             Some(_) | None => AddressFamily::Any,
         };
+
         Self {
             hostname: value("hostname").map(str::to_owned),
             host_key_alias: value("hostkeyalias").map(str::to_owned),

@@ -15,6 +15,7 @@ pub(crate) fn report_disabled_forwardings(
     let is_requested =
         |keyword: &str| args.iter().filter_map(|arg| arg.to_str()).any(|arg| arg_sets_option(arg, keyword));
     let disabled_forwardings: Vec<&str> = keywords.iter().copied().filter(|keyword| !is_requested(keyword)).collect();
+
     if !disabled_forwardings.is_empty() {
         console.info(format_args!(
             "disabled {} because the name {} does not resolve to that host; list trusted names in [ssh] names",

@@ -129,12 +129,14 @@ fn run_as_proxy_command(shell: &Path, command: &str) -> Option<String> {
         .stderr(Stdio::null())
         .spawn()
         .ok()?;
+
     parent_end.set_read_timeout(Some(SHELL_TIMEOUT)).ok()?;
     let mut output = String::new();
     let read_result = parent_end.by_ref().take(SHELL_OUTPUT_BYTES_MAX).read_to_string(&mut output);
     if read_result.is_err() {
         let _ = child.kill();
     }
+
     // Closing the socket ends a shell that keeps writing.
     drop(parent_end);
     let status = child.wait().ok()?;
@@ -154,6 +156,7 @@ pub(crate) fn pass_socket_to_ssh(name: &str, host: &str, port: u16) -> Result<Ex
     if handover::forward_connection_from_helper(name, ssh_socket.as_fd()).is_ok() {
         return Ok(Exit::Success);
     }
+
     let result =
         connect(host, port).and_then(|connection| handover::forward_connection(connection.as_fd(), ssh_socket.as_fd()));
     result.map(|()| Exit::Success).map_err(|error| {

@@ -100,7 +100,11 @@ fn unavailable_host_error(name: &str, description: &str, state: &str) -> Failure
 
 /// A user may return to a drained host, but gets no new reservation there.
 pub(crate) fn check_not_drained(host: &HostView) -> Result<(), Failure> {
-    let Some(drain) = drain_of(host).filter(|_| host.not_offered) else { return Ok(()) };
+    let Some(drain) = drain_of(host) else { return Ok(()) };
+    if !host.not_offered {
+        return Ok(());
+    }
+
     let message = format!("cannot reserve GPUs on {}, which is drained: {}", host.name, drain.reason);
     Err(Failure::new(Exit::NoEligibleHost, message, "omit --gpu to log in there, or let smarterSSH choose the host"))
 }

@@ -60,6 +60,7 @@ impl LoginError {
             .lines()
             .filter(|line| MESSAGE_PREFIXES.iter().any(|prefix| line.starts_with(prefix)))
             .find(|line| NETWORK_ERROR_MESSAGES.iter().any(|text| line.contains(text)));
+
         if contains("IDENTIFICATION HAS CHANGED") || contains("REVOKED HOST KEY") {
             Self::ChangedHostKey
         } else if contains("Host key verification failed") {
@@ -88,6 +89,7 @@ impl LoginError {
         {
             return format!("{problem}; if logins need it, run 'kinit', and otherwise {prepare_command_hint}");
         }
+
         match self {
             Self::UnknownHostKey => {
                 format!("the host key of {host} is not known; {prepare_command_hint} once to record all hosts' keys")

@@ -43,6 +43,7 @@ impl Route {
         if login.host_naming == HostNamingMode::Addresses {
             return Self::by_address(login, host);
         }
+
         let lookup = PendingNameLookups::start([name]);
         let effective = effective_config(login, passthrough_args(&login.options), name);
         match effective.hostname.clone().filter(|hostname| !hostname.eq_ignore_ascii_case(name)) {
@@ -71,18 +72,19 @@ impl Route {
             let destination =
                 if login.host_naming == HostNamingMode::Addresses { host.address.to_string() } else { name.to_owned() };
             let destination = destination_with_user(login, &destination);
-            let (forwardings_to_unverified_host, probe_addresses) = (Vec::new(), Ok(Vec::new()));
+
             return Self {
                 options,
                 destination,
                 port: 0,
                 keep_alive: true,
                 is_name_verified: true,
-                forwardings_to_unverified_host,
-                probe_addresses,
+                forwardings_to_unverified_host: Vec::new(),
+                probe_addresses: Ok(Vec::new()),
                 config: None,
             };
         }
+
         Self::resolve(login, host)
     }
 
@@ -102,10 +104,11 @@ impl Route {
         options.extend(["-o".into(), host_key_alias_option(host.name.as_str())]);
         let destination = host.address.to_string();
         let effective = effective_config(login, options, &destination);
+
         let address = address_in_family(host, effective.family);
         let destination = address.map_or(destination, |address| address.to_string());
         let route = Self::from_config(login, &destination, effective, address.into_iter().collect());
-        let config = route.config.filter(|_| address.is_none_or(|address| address == host.address));
+        let config = if address.is_none_or(|address| address == host.address) { route.config } else { None };
         Self { options: vec!["-o".into(), host_key_alias_option(host.name.as_str())], config, ..route }
     }
 
@@ -116,12 +119,14 @@ impl Route {
         if !advertised_addresses.is_empty() {
             return Self::from_config(login, name, effective, advertised_addresses);
         }
+
         let address = address_in_family(host, effective.family);
         let host_address = address.unwrap_or(host.address);
         let mut options = vec!["-o".into(), format!("HostName={host_address}").into()];
         if effective.host_key_alias.is_none() {
             options.extend(["-o".into(), host_key_alias_option(name)]);
         }
+
         let forwardings_to_unverified_host = effective.sensitive_forwardings.clone();
         Self {
             options,

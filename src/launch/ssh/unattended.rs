@@ -69,6 +69,7 @@ impl SshAgentState {
         if listener.is_some_and(|listener| kill(Pid::from_raw(listener.pid()), None) == Err(Errno::ESRCH)) {
             return Self::Local;
         }
+
         let name = listener.and_then(|listener| fs::read_to_string(format!("/proc/{}/comm", listener.pid())).ok());
         let is_forwarded = match name {
             Some(name) => SSH_SERVERS.iter().any(|server| name.starts_with(server)),
@@ -95,6 +96,7 @@ pub(crate) fn try_login(ssh: &SshCommand, use_agent: bool) -> io::Result<Option<
         command.env_remove(AGENT_VAR);
     }
     deadline::forbid_prompts(&mut command);
+
     // The end of the output is not awaited, because a wrapper's background process can keep it open.
     let discard_output = |_, stdout| Ok(thread::spawn(|| deadline::read_limited(stdout, 0)));
     match deadline::run(command, Some(LOGIN_TIMEOUT), discard_output) {
@@ -125,6 +127,7 @@ impl HostKey {
     pub fn fetch(ssh: &SshCommand) -> io::Result<Option<Self>> {
         let file = ssh.effective_config().user_known_hosts_file;
         let file = file.ok_or_else(|| io::Error::other("the ssh configuration has no UserKnownHostsFile"))?;
+
         let scratch = ScratchDir::create()?;
         let path = scratch.0.join("known_hosts");
         let options = [
@@ -136,6 +139,7 @@ impl HostKey {
             ("PreferredAuthentications", "none".to_owned()),
         ];
         try_login(&ssh.clone().with_options(&options), true)?;
+
         if !path.exists() {
             return Ok(None);
         }

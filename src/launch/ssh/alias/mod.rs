@@ -33,26 +33,31 @@ pub(crate) fn install(args: &AliasOptions, console: &Console) -> Result<Exit, Fa
     check_options(&args.choose, &args.client, console)?;
     let directory = SshDirectory::for_current_user()?;
     directory.create()?;
+
     let drop_in = directory.drop_in_path(&args.name);
     let text = drop_in_text(&directory, args)?;
     if fs::read(&drop_in).ok().as_deref() != Some(text.as_bytes()) {
         replace_private_file(&drop_in, text.as_bytes()).map_err(|error| failure_from_write_error(&drop_in, &error))?;
     }
+
     // ssh refuses every connection if an included file is group-writable, as earlier releases left it under umask 002.
     for path in directory.drop_in_paths() {
         fs::set_permissions(&path, Permissions::from_mode(0o600))
             .map_err(|error| failure_from_write_error(&path, &error))?;
     }
+
     let config = directory.config_path();
     let old_config = read_or_empty(&config)?;
     let line = directory.include_line()?;
     if lines(&old_config).any(|existing| existing == line.as_bytes()) {
         return Ok(Exit::Success);
     }
+
     if !old_config.is_empty() {
         let backup = directory.backup_path();
         replace_private_file(&backup, &old_config).map_err(|error| failure_from_write_error(&backup, &error))?;
     }
+
     let new = [line.as_bytes(), b"\n", &old_config].concat();
     replace_private_file(&config, &new).map_err(|error| failure_from_write_error(&config, &error))?;
     Ok(Exit::Success)
@@ -64,6 +69,7 @@ pub(super) fn check_options(choose: &ChooseArgs, client: &ClientArgs, console: &
         let hint = "use 'smarterSSH -i --explain' to see the ranking";
         return Err(Failure::new(Exit::Usage, "--explain cannot be used in an alias", hint));
     }
+
     let query = HostQuery::from_args(choose, client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     match &query.daemon {
         DaemonSelector::At(DaemonLocation::Socket(path))
@@ -86,13 +92,16 @@ pub(super) fn executable_path() -> Result<PathBuf, Failure> {
 /// ssh tests `originalhost` first, so other destinations cost nothing. `exec` makes ssh the command's direct parent.
 fn drop_in_text(directory: &SshDirectory, args: &AliasOptions) -> Result<String, Failure> {
     let peermon_path = executable_path()?;
-    let (peermon_path, ssh_dir) = (ssh_safe_path(&peermon_path)?, ssh_safe_path(directory.path())?);
+    let peermon_path = ssh_safe_path(&peermon_path)?;
+    let ssh_dir = ssh_safe_path(directory.path())?;
     let mut command = vec![format!("'{peermon_path}' ssh-config pick --folder '{ssh_dir}'")];
     // The options after `peermon ssh-config install`.
     for arg in env::args_os().skip(3) {
         command.push(format!("'{}'", ssh_safe_path(Path::new(&arg))?));
     }
-    let (name, host_choices_path) = (&args.name, directory.host_choices_dir());
+
+    let name = &args.name;
+    let host_choices_path = directory.host_choices_dir();
     let host_choices_path = ssh_safe_path(&host_choices_path)?;
     Ok(format!(
         "# Written by peermon ssh-config install. Undo with peermon ssh-config remove.\n\
@@ -109,10 +118,13 @@ pub(crate) fn remove(name: Option<&HostName>, console: &Console) -> Result<Exit,
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failure_from_write_error(path, &error)),
         Ok(()) | Err(_) => Ok(()),
     };
+
     let drop_ins = directory.drop_in_paths();
     let remaining_count =
         drop_ins.iter().filter(|path| name.is_some_and(|name| **path != directory.drop_in_path(name))).count();
-    if let Some(name) = name.filter(|_| remaining_count == drop_ins.len()) {
+    if let Some(name) = name
+        && remaining_count == drop_ins.len()
+    {
         let message = format!("no alias named '{name}' is installed");
         if !drop_ins.is_empty() {
             let mut names: Vec<_> = drop_ins.iter().filter_map(|path| path.file_stem()?.to_str()).collect();
@@ -121,6 +133,7 @@ pub(crate) fn remove(name: Option<&HostName>, console: &Console) -> Result<Exit,
         }
         console.info(message);
     }
+
     if remaining_count == 0 {
         // Remove the Include before the files that it names.
         remove_include(&directory)?;
@@ -145,14 +158,17 @@ fn remove_include(directory: &SshDirectory) -> Result<(), Failure> {
     let Some(include_index) = lines(&old_config).position(|existing| existing == line.as_bytes()) else {
         return Ok(());
     };
+
     let new = old_config.split_inclusive(|byte| *byte == b'\n').enumerate();
     let new: Vec<u8> =
         new.filter(|(index, _)| *index != include_index).flat_map(|(_, text)| text.iter().copied()).collect();
+
     let backup = directory.backup_path();
     let matches_backup = fs::read(&backup).is_ok_and(|original| original == new);
     let was_created_by_peermon = new.is_empty() && !backup.exists() && !config.is_symlink();
     let result = if was_created_by_peermon { fs::remove_file(&config) } else { atomic_file::replace(&config, &new) };
     result.map_err(|error| failure_from_write_error(&config, &error))?;
+
     if matches_backup {
         // The backup is kept if the user has edited the file since.
         let _ = fs::remove_file(&backup);

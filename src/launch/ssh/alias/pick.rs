@@ -62,6 +62,7 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
         // Other programs that read ssh_config get no pick.
         return Ok(Exit::Failed);
     };
+
     let name = format!("{}:{pid_namespace}:{}", args.name, parent.identity);
     let path = directory.host_choices_dir().join(&name);
     // ssh reads its configuration twice with CanonicalizeHostname.
@@ -69,6 +70,7 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
         return Ok(Exit::Success);
     }
     remove_orphaned_choice_files(directory, &pid_namespace);
+
     let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     demo::require_real_hosts(&query.daemon)?;
     let mut chooser = if args.sticky {
@@ -77,6 +79,7 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
         HostChooser::stateless(&query, console)
     };
     chooser.should_add_pending_load = !args.no_pending;
+
     let will_connect = !opens_no_connection(&parent.arguments);
     let destination = chooser.choose(args.num, |candidates| {
         if will_connect && is_probing_enabled(&query.settings) && !args.no_probe && !sets_proxy(&parent.arguments) {
@@ -92,10 +95,12 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
             socket_inode: None,
         })
     })?;
+
     directory.create_host_choice_dirs()?;
     let text = host_choice_file_text(args, &destination, parent.identity, &path)?;
     atomic_file::write_unsynced(&path, &text).map_err(|error| failure_from_write_error(&path, &error))?;
     remove_expired_choice_files(directory, &pid_namespace, &path);
+
     // If the ControlPath does not depend on the host, ssh ignores the pick and stays on the master's host.
     let will_ssh_ignore_choice =
         destination.uses_control_master && effective_config(&ssh, &parent, None).has_control_master;
@@ -143,20 +148,24 @@ fn probe_candidates(
         routes[index] = Some((address.unwrap_or(host.address), ssh_config));
         target
     };
+
     let outcome = if is_sticky {
         banner::first_host_with_ssh_banner(candidates, target, console)
     } else {
         probe::find_first_responsive(candidates.len(), target, |results| report_retry(candidates, results, console))
     };
+
     let ports = routes.iter().map(|route| route.as_ref().map_or(0, |(_, ssh_config)| ssh_config.port)).collect();
     let chosen = ProbeResults { candidates, ports, results: &outcome.results }.chosen_index(console)?;
     let (address, ssh_config) = routes[chosen].take().expect("the chosen host was probed");
+
     let socket_inode = outcome.connection.as_ref().and_then(lease::socket_inode);
     let socket_passing_options = outcome.connection.zip(socket_passer.ok()).and_then(|(connection, socket_passer)| {
         // If the handover fails, ssh opens its own connection.
         socket_passer.send_connection(&connection, ssh_config.keep_alive).ok()
     });
     let socket_passing_options = socket_passing_options.into_iter().flatten().collect();
+
     Ok(Destination {
         host: candidates[chosen].clone(),
         address,
@@ -211,6 +220,7 @@ fn opens_no_connection(arguments: &[OsString]) -> bool {
             }
             Some(_) | None => return false,
         };
+
         let value_option_index = option_letters.iter().position(|letter| OPTIONS_WITH_VALUE.contains(letter));
         let has_flag = |letter| option_letters[..value_option_index.unwrap_or(option_letters.len())].contains(letter);
         if has_flag(&b'G') || value_option_index.is_some_and(|index| option_letters[index] == b'O') {
@@ -231,12 +241,15 @@ fn host_choice_file_text(
     owner: ProcessIdentity,
     path: &Path,
 ) -> Result<String, Failure> {
-    let (directory, name) = (path.parent().unwrap_or(path), path.file_name().unwrap_or_default().to_string_lossy());
+    let directory = path.parent().unwrap_or(path);
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
     let directory = ssh_safe_path(directory)?;
+
     let owner_check_script =
         format!("read s </proc/$PPID/stat; set -- $s; shift 21; test $PPID.$1 = {owner} || exit 1");
     // The path can contain spaces.
     let mark_used_script = format!("IFS=; cd $0 && mv {name} {USED_HOST_CHOICES_DIR}; true");
+
     let mut text = format!(
         "Match originalhost {} exec \"exec sh -c '{owner_check_script}; {mark_used_script}' '{directory}'\"\n    HostName {}\n    HostKeyAlias {}\n",
         args.name, destination.address, destination.host.name
@@ -254,6 +267,7 @@ fn remove_orphaned_choice_files(directory: &SshDirectory, pid_namespace: &str) {
         if name.starts_with('.') {
             continue;
         }
+
         let mut parts = name.split(':').skip(1);
         if let (Some(file_pid_namespace), Some(owner)) = (parts.next(), parts.next())
             && file_pid_namespace == pid_namespace
@@ -268,6 +282,7 @@ fn remove_orphaned_choice_files(directory: &SshDirectory, pid_namespace: &str) {
 fn remove_expired_choice_files(directory: &SshDirectory, pid_namespace: &str, newest: &Path) {
     let modified_time = |path: &Path| fs::metadata(path).and_then(|metadata| metadata.modified()).ok();
     let Some(now) = modified_time(newest) else { return };
+
     for pick in directory.all_host_choice_files() {
         let name = pick.file_name().and_then(OsStr::to_str).unwrap_or_default();
         let is_local = name.split(':').nth(1) == Some(pid_namespace);

@@ -19,10 +19,12 @@ use crate::os::net::resolver::PendingNameLookups;
 pub(crate) fn run(options: &GatewayOptions, should_reselect_host: bool, console: &Console) -> Result<Exit, Failure> {
     let query = options.host_query(console)?;
     options.print_gpu_notice(console);
+
     let mut chooser = HostChooser::sticky(&query, &options.choose, console);
     chooser.should_reselect_host = should_reselect_host;
     let connect_result = chooser.choose(None, |hosts| connect_to_first_reachable(options, &query, hosts, console));
     let (host, connection) = connect_result.map_err(|failure| options.add_port_hint(failure))?;
+
     let result = match chooser.record_chosen_host(&host) {
         Some(lease) => lease.hold_while(|| relay::run(&connection)),
         None => relay::run(&connection),
@@ -49,6 +51,7 @@ fn connect_to_first_reachable(
         ProbeTarget::Addresses(addresses.into_iter().map(|address| SocketAddr::new(address, effective.port)).collect())
     };
     let outcome = banner::first_host_with_ssh_banner(candidates, target, console);
+
     let chosen = ProbeResults { candidates, ports, results: &outcome.results }.chosen_index(console).map_err(
         |mut failure| {
             if !outcome.results.iter().any(|result| matches!(result, ProbeResult::Closed(_))) {

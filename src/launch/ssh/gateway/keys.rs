@@ -26,8 +26,10 @@ pub(crate) fn print_known_hosts_lines(
     down_hosts::append_expired_hosts(&query, &mut table);
     let hosts = selectable_hosts(options, &query, &table)?;
     let all_revoked_keys = collect_revoked_keys(&hosts, console)?;
+
     let mut hosts_by_key: BTreeMap<KnownHostsEntry, Vec<&str>> = BTreeMap::new();
-    let (mut hosts_without_keys, mut certificate_only_hosts) = (Vec::new(), Vec::new());
+    let mut hosts_without_keys = Vec::new();
+    let mut certificate_only_hosts = Vec::new();
     for (name, effective) in &hosts {
         let mut entries = known_host_entries(name, effective)?;
         entries.retain(|entry| !all_revoked_keys.contains(&entry.key));
@@ -36,23 +38,29 @@ pub(crate) fn print_known_hosts_lines(
         } else if entries.iter().all(|entry| entry.role == KeyRole::Authority) {
             certificate_only_hosts.push(*name);
         }
-        entries.into_iter().for_each(|entry| hosts_by_key.entry(entry).or_default().push(name));
+        for entry in entries {
+            hosts_by_key.entry(entry).or_default().push(name);
+        }
     }
+
     let exit = if hosts_by_key.is_empty() { Exit::Failed } else { Exit::Partial };
     hosts_by_key
         .extend(all_revoked_keys.into_iter().map(|key| (KnownHostsEntry { role: KeyRole::Revoked, key }, Vec::new())));
+
     let line = |(KnownHostsEntry { role, key }, names): (KnownHostsEntry, Vec<&str>)| match role {
         KeyRole::Host => format!("{alias} {key} {}\n", fold_host_names(names)),
         KeyRole::Authority => format!("@cert-authority {alias} {key}\n"),
         KeyRole::Revoked => format!("@revoked * {key}\n"),
     };
     console.print(&hosts_by_key.into_iter().map(line).collect::<String>())?;
+
     if !certificate_only_hosts.is_empty() {
         console.info(format_args!(
             "the host certificates of {} must list '{alias}' as a principal",
             fold_host_names(certificate_only_hosts)
         ));
     }
+
     if hosts_without_keys.is_empty() {
         return Ok(Exit::Success);
     }
@@ -69,6 +77,7 @@ fn selectable_hosts<'t>(
     let names = query.settings.files.ssh.names.as_ref();
     let is_trusted =
         |host: &HostView| names.is_none_or(|names| names.iter().any(|pattern| pattern.matches(&host.name)));
+
     let mut hosts = BTreeMap::new();
     for host in table
         .hosts
@@ -82,6 +91,7 @@ fn selectable_hosts<'t>(
         }
         hosts.insert(host.name.as_str(), effective);
     }
+
     if hosts.is_empty() {
         return Err(Failure::new(
             Exit::NoEligibleHost,
@@ -100,6 +110,7 @@ fn collect_revoked_keys(
     for list in hosts.values().flat_map(|host| &host.revoked_keys_file).collect::<BTreeSet<_>>() {
         console.warn(format_args!("{list} is not applied; copy it to the laptop and set RevokedHostKeys there"));
     }
+
     let files: BTreeSet<_> = hosts.values().flat_map(|host| &host.known_hosts_files).collect();
     let mut all_revoked_keys = BTreeSet::new();
     for file in files.into_iter().filter(|file| file.exists()) {
@@ -118,6 +129,7 @@ fn known_host_entries(name: &str, effective: &EffectiveConfig) -> Result<BTreeSe
         None => vec![format!("[{hostname}]:{}", effective.port), hostname.to_owned(), name.to_owned()],
     };
     lookup_names.dedup();
+
     let mut entries = BTreeSet::new();
     for lookup in lookup_names {
         for file in effective.known_hosts_files.iter().filter(|file| file.exists()) {

@@ -44,6 +44,7 @@ pub(super) fn find_entries_for_host(file: &Path, name: &str) -> Result<Vec<Known
         }
         Failure::new(Exit::Failed, format_args!("cannot run ssh-keygen ({error})"), "install openssh-client")
     })?;
+
     // Status 1 means that nothing matched.
     if !matches!(output.status.code(), Some(0 | 1)) {
         return Err(read_failure(file, String::from_utf8_lossy(&output.stderr).trim()));

@@ -51,7 +51,10 @@ impl GatewayOptions {
 
     /// Adds a hint for users who took `-p` for ssh's port option.
     fn add_port_hint(&self, failure: Failure) -> Failure {
-        let Some(port) = self.client.port.filter(|_| failure.exit == Exit::NoDaemon) else { return failure };
+        if failure.exit != Exit::NoDaemon {
+            return failure;
+        }
+        let Some(port) = self.client.port else { return failure };
         Failure { hint: format!("{}; for the hosts' ssh port, use --ssh-port {port}", failure.hint), ..failure }
     }
 

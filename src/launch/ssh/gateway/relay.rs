@@ -25,12 +25,14 @@ pub(super) fn run(connection: &TcpStream) -> io::Result<()> {
     SockRef::from(connection).set_tcp_keepalive(
         &TcpKeepalive::new().with_time(TCP_KEEPALIVE_INTERVAL).with_interval(TCP_KEEPALIVE_INTERVAL),
     )?;
+
     let server_socket = connection.try_clone()?;
     thread::Builder::new().spawn(move || {
         // After an error here, the other direction still delivers what the host has sent, and then ends.
         let _ = copy_until_closed(io::stdin().as_fd(), server_socket.as_fd());
         let _ = server_socket.shutdown(Shutdown::Write);
     })?;
+
     match copy_until_closed(connection.as_fd(), io::stdout().as_fd()) {
         // sshd resets the connection if it exits with unread input. The laptop's ssh reports an unexpected end.
         Ok(()) | Err(Errno::EPIPE | Errno::ECONNRESET) => Ok(()),
@@ -47,6 +49,7 @@ fn copy_until_closed(source: BorrowedFd<'_>, destination: BorrowedFd<'_>) -> nix
         if poll_fds[1].any() == Some(true) {
             return Ok(());
         }
+
         let mut data = match read(source, &mut buffer) {
             Ok(0) => return Ok(()),
             Err(Errno::EINTR | Errno::EAGAIN) => continue,

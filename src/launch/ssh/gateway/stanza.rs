@@ -34,10 +34,12 @@ impl FromStr for Gateway {
             Some(_) | None => (rest, None),
         };
         let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+
         let is_host = host.parse::<HostName>().is_ok() || host.parse::<Ipv6Addr>().is_ok();
         if !is_host || user.is_some_and(|user| user.is_empty() || user.starts_with('-') || user.contains([',', '/'])) {
             return Err("expected [USER@]HOST[:PORT]".to_owned());
         }
+
         let port = port.map(Port::from_str).transpose().map_err(|error| error.to_string())?;
         Ok(Self { user: user.map(str::to_owned), host: host.to_owned(), port })
     }
@@ -67,10 +69,12 @@ pub(crate) fn print_ssh_config_stanza(
         let message = format!("the alias and the gateway are both named '{}'", gateway.host);
         return Err(Failure::new(Exit::Usage, message, "choose another alias with --name"));
     }
+
     let query = alias::check_options(&options.choose, &options.client, console)?;
     // Finds a wrong port or a misspelt label now instead of at each login.
     query.fetch_and_print_warnings(console).map_err(|failure| options.add_port_hint(failure))?;
     options.print_gpu_notice(console);
+
     let mut args = canonical_args::host_selection_args(&options.choose, &query.daemon);
     args.extend(options.ssh_port.map(|port| format!("--ssh-port={port}")));
     let arguments: String = args.iter().map(|arg| format!(" {}", shell::quote(arg))).collect();
@@ -79,6 +83,7 @@ pub(crate) fn print_ssh_config_stanza(
         format!("ssh {PROXY_OPTIONS} {gateway} {}", quote_for_local_shell(&format!("{program} {command}{arguments}")))
     };
     let proxy_line = |command: &str| format!("    ProxyCommand {}", remote_command(command).replace('%', "%%"));
+
     let mut lines = vec![
         // The file that this is appended to may lack a final newline.
         String::new(),
@@ -98,6 +103,7 @@ pub(crate) fn print_ssh_config_stanza(
     ];
     let user = gateway.user.clone().or_else(|| env::var("USER").ok()).filter(|user| !user.is_empty());
     lines.extend(user.map(|user| format!("    User {}", quote_for_local_shell(&user))));
+
     if lines.iter().any(|line| line.contains(char::is_control)) {
         let message = "control characters cannot be used in an ssh_config file";
         return Err(Failure::new(Exit::Usage, message, "remove tabs and line breaks from the options"));

@@ -56,6 +56,7 @@ impl ControlClient {
         let (reserved, terminal, x11, agent, subsystem) = (0, 0, 0, 1, 0);
         let numbers = [NEW_SESSION, REQUEST_ID, reserved, terminal, x11, agent, subsystem, NO_ESCAPE_CHARACTER];
         let terminal_type: &[u8] = b"";
+
         self.send(
             &numbers,
             [terminal_type, command.as_bytes()].into_iter().chain(variables.iter().map(Vec::as_slice)),

@@ -86,8 +86,10 @@ impl ConnectionReuse {
         let ssh = SshCommand::for_route(login, route);
         let config = route.config.get_or_insert_with(|| login.effective_config(&ssh));
         check_config(config)?;
+
         let files: Vec<Vec<u8>> = ConfigFile::list(&login.options).iter().map(ConfigFile::read).collect();
         let key = connection_key(&(host.id.as_u64(), ssh.args(), &files, self.has_trusted_names_setting), config);
+
         let take_connection = || {
             let pool = Pool::open()?;
             let take_idle_connection =
@@ -95,6 +97,7 @@ impl ConnectionReuse {
             if let Some((slot, master)) = take_idle_connection()? {
                 return Ok(Ok(PooledConnection { slot, master: Some(master) }));
             }
+
             if is_multiplexing_disabled(&ssh, &files, pool.create_unnamed_file()?)? {
                 return Ok(Err("the ssh configuration turns connection sharing off"));
             }
@@ -140,13 +143,16 @@ fn connection_key(arguments: &impl Hash, config: &EffectiveConfig) -> String {
     // A link to the agent can have one name in successive logins.
     let pair_with_inode = |path: OsString| (fs::metadata(&path).ok().map(|socket| socket.ino()), path);
     let agents: Vec<_> = agent_variables.map(|name| env::var_os(name).map(pair_with_inode)).collect();
+
     // A master ends with its control group: under KillUserProcesses, that is the login that started it.
     let control_group = fs::read("/proc/self/cgroup").ok();
     let namespaces = ["net", "pid"].map(|kind| fs::read_link(format!("/proc/self/ns/{kind}")).ok());
+
     let mut key_files = config.values("identityfile").chain(config.values("certificatefile"));
     let directory = key_files.any(|path| !path.starts_with(['/', '~', '%'])).then(|| env::current_dir().ok());
     // A connection keeps the ticket that it delegated at its login, which may expire long before the current one.
     let kerberos = (env::var_os(CACHE_VAR), KerberosTicket::current());
+
     let mut hasher = DefaultHasher::new();
     (arguments, &config.text, agents, kerberos, control_group, namespaces, directory).hash(&mut hasher);
     format!("{:016x}", hasher.finish())

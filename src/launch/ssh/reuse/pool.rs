@@ -78,7 +78,10 @@ impl Pool {
         take_idle_connection: impl Fn() -> io::Result<Option<(ConnectionSlot, ControlClient)>>,
     ) -> io::Result<(ConnectionSlot, Option<ControlClient>)> {
         self.close_expired_connections()?;
-        let (mut pause, mut previous_logins, mut changed_at) = (LOGIN_POLL_INTERVAL_MIN, Vec::new(), Instant::now());
+
+        let mut pause = LOGIN_POLL_INTERVAL_MIN;
+        let mut previous_logins = Vec::new();
+        let mut changed_at = Instant::now();
         loop {
             let mut pending_logins = Vec::new();
             for index in 0.. {
@@ -91,15 +94,19 @@ impl Pool {
                     Some(_) => {}
                     None => pending_logins.push(index),
                 }
+
                 let are_logins_stalled =
                     pending_logins == previous_logins && changed_at.elapsed() >= STALLED_LOGINS_TIMEOUT;
                 if pending_logins.len() == LOGINS_IN_PROGRESS_MAX && !are_logins_stalled {
                     break;
                 }
             }
+
             if pending_logins != previous_logins {
-                (previous_logins, changed_at) = (pending_logins, Instant::now());
+                previous_logins = pending_logins;
+                changed_at = Instant::now();
             }
+
             thread::sleep(pause);
             pause = (pause * 2).min(LOGIN_POLL_INTERVAL_MAX);
             if let Some((slot, client)) = take_idle_connection()? {
@@ -111,7 +118,9 @@ impl Pool {
     /// A master that was killed, as at a logout, leaves its socket behind.
     fn close_expired_connections(&self) -> io::Result<()> {
         for name in self.socket_names()?.filter(|name| has_expired(&self.0.join(name))) {
-            self.try_lock(&name)?.inspect(ConnectionSlot::close_connection);
+            if let Some(slot) = self.try_lock(&name)? {
+                slot.close_connection();
+            }
         }
         Ok(())
     }
@@ -134,7 +143,9 @@ impl Pool {
             l_len: 1,
             l_pid: 0,
         };
-        let (directory, mut conflict) = (File::open(&self.0)?, lock(libc::F_WRLCK));
+
+        let directory = File::open(&self.0)?;
+        let mut conflict = lock(libc::F_WRLCK);
         fcntl(&directory, FcntlArg::F_OFD_SETLK(&lock(libc::F_RDLCK)))?;
         fcntl(&directory, FcntlArg::F_OFD_GETLK(&mut conflict))?;
         let has_no_conflicting_lock = libc::c_int::from(conflict.l_type) == libc::F_UNLCK;

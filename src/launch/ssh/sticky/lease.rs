@@ -48,6 +48,7 @@ impl StickyHostLease {
             .current_dir("/")
             .process_group(0)
             .spawn()?;
+
         // Dropping the lock would release it for the child too.
         mem::forget(self);
         Ok(())
@@ -65,6 +66,7 @@ fn run_while_renewing_lease<T>(file: &File, work: impl FnOnce() -> T) -> T {
                 let _ = file.set_modified(SystemTime::now());
             }
         });
+
         let result = work();
         drop(done_sender);
         result

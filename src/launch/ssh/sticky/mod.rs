@@ -56,11 +56,14 @@ impl<'a> HostChooser<'a> {
 
     /// Loads the choice for these options. Storage errors are warnings, so that a user over quota can still log in.
     pub fn sticky(query: &'a HostQuery, choose: &ChooseArgs, console: &'a Console) -> Self {
-        let store = open_store(query, choose)
-            .inspect_err(|failure| {
-                console.warn(format_args!("{}; connections may reach different hosts", failure.message))
-            })
-            .ok();
+        let store = match open_store(query, choose) {
+            Ok(store) => Some(store),
+            Err(failure) => {
+                console.warn(format_args!("{}; connections may reach different hosts", failure.message));
+                None
+            }
+        };
+
         let previous_choice = store.as_ref().and_then(|store| {
             store.read().unwrap_or_else(|error| {
                 console.warn(format_args!("cannot read {} ({error}); choosing again", store.host_file().display()));
@@ -78,7 +81,7 @@ impl<'a> HostChooser<'a> {
         mut try_connect: impl FnMut(&[&HostView]) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         let Self { query, console, .. } = *self;
-        let previous_choice = self.previous_choice.as_ref().filter(|_| !self.should_reselect_host);
+        let previous_choice = if self.should_reselect_host { None } else { self.previous_choice.as_ref() };
         let table = match (query.fetch_and_print_warnings(console), previous_choice) {
             (Err(failure), Some(record)) if failure.exit == Exit::NoDaemon && self.is_host_name_trusted(record) => {
                 console.warn(format_args!("{}; using your previous host {}", failure.message, record.name));
@@ -86,8 +89,10 @@ impl<'a> HostChooser<'a> {
             }
             (reply, _) => reply?.table,
         };
+
         let mut ranking = query.rank(&table);
         console.print_stderr(&query.explanation(&ranking, HostNamingMode::Names));
+
         let mut previous_failure = None;
         if let Some(record) = previous_choice {
             match self.check_previous_host(record, &table).map(|host| try_connect(&[&host])) {
@@ -99,12 +104,14 @@ impl<'a> HostChooser<'a> {
                 Err(reason) => console.info(format_args!("your previous host {} is {reason}", record.name)),
             }
         }
+
         exclude_untrusted_host_names(query, &mut ranking, Some(console));
         refusals::demote_refusing_hosts(
             &refusals::refusing_hosts(&query.settings.environment),
             &mut ranking,
             Some(console),
         );
+
         try_connect(
             &select_candidates(query, &table, &ranking, max_candidates)
                 .map_err(|failure| previous_failure.unwrap_or(failure))?,
@@ -117,6 +124,7 @@ impl<'a> HostChooser<'a> {
         if !self.is_host_name_trusted(record) {
             return Err("not listed in [ssh] names");
         }
+
         let same_name_hosts = table.hosts.iter().filter(|host| host.name == record.name);
         let has_open_connection = record.idle_time.is_none();
         match same_name_hosts.min_by_key(|host| (!host.state.is_available(), host.address != record.address)) {
@@ -147,10 +155,12 @@ impl<'a> HostChooser<'a> {
         {
             report_job_placements(&mut client, [(host, 1)]);
         }
+
         let store = self.store?;
         if is_new_host || self.should_reselect_host {
             self.console.info(format_args!("using {}", host.name));
         }
+
         let warn = |error: &io::Error| {
             let path = store.host_file();
             let message = format!("cannot write {} ({error}); connections may reach different hosts", path.display());

@@ -50,6 +50,7 @@ impl HostChoiceStore {
     pub fn open(directory: PathBuf) -> io::Result<Self> {
         let path = directory.join("lock");
         atomic_file::create_parent_dirs(&path)?;
+
         let start = Instant::now();
         while start.elapsed() < LOCK_TIMEOUT {
             if let Some(lock) = lock::try_acquire(&path)? {
