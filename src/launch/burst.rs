@@ -14,10 +14,12 @@ pub(super) fn place_on_best_host(query: &HostQuery, ranking: &mut Ranking<'_>) -
     if ranking.eligible.len() < 2 || !matches!(query.policy(), Policy::Balanced { .. } | Policy::Cpu { .. }) {
         return None;
     }
+
     let candidates = ranking.preferred().iter().take(PLACEMENT_CANDIDATES_MAX).map(to_candidate).collect();
     // A separate connection, because an older daemon hangs up after a request that it does not know.
     let chosen_host_id =
         Client::connect(&query.daemon, &query.settings.environment).ok()?.place_on_best_candidate(candidates).ok()?;
+
     let index = ranking.eligible.iter().position(|ranked| ranked.host.id == chosen_host_id)?;
     ranking.eligible[..=index].rotate_right(1);
     Some(chosen_host_id)

@@ -68,6 +68,7 @@ impl SelectedGpus {
         let is_granted = |gpu: &&Gpu| granted_mask & (1 << gpu.slot) != 0;
         let first = slots.iter().find(is_granted)?;
         let same_vendor_gpus = || slots.iter().filter(|gpu| gpu.vendor == first.vendor);
+
         // CUDA has no numbers for MIG instances, may skip cards that it cannot use, and renumbers under MPS.
         let can_shift_numbers = |card: &Gpu| {
             let is_before_card =
@@ -76,6 +77,7 @@ impl SelectedGpus {
                 && !same_vendor_gpus().filter(is_granted).all(is_before_card)
         };
         let needs_uuids = same_vendor_gpus().any(|gpu| gpu.mig || gpu.mps || can_shift_numbers(gpu));
+
         let key = |gpu: &Gpu| match gpu.driver_index {
             Some(card) if gpu.mig => {
                 let instance = slots[..gpu.slot].iter().filter(|other| other.driver_index == Some(card)).count();
@@ -84,6 +86,7 @@ impl SelectedGpus {
             Some(card) => format!("c{card}"),
             None => gpu.index.to_string(),
         };
+
         let should_select_by_uuid = first.vendor == GpuVendor::Nvidia && (should_select_by_uuid || needs_uuids);
         Some(Self {
             indices: same_vendor_gpus().filter(is_granted).map(|gpu| gpu.index).collect(),
@@ -141,12 +144,14 @@ impl SelectedGpus {
             variables.push(("PEERMON_GPUS", self.comma_separated_indices()));
             return Ok(variables);
         }
+
         let Some(script) = self.uuid_lookup_script() else { return Ok(self.index_based_env_vars()) };
         let output = tool::run(Command::new("/bin/sh").args(["-c", &script]), tool::DEFAULT_TIMEOUT)
             .map_err(|error| io::Error::other(format!("cannot run nvidia-smi: {error}")))?;
         if !output.status.success() {
             return Err(io::Error::other(UUIDS_NOT_FOUND_MESSAGE));
         }
+
         let uuids = String::from_utf8_lossy(&output.stdout).trim().to_owned();
         Ok(vec![("CUDA_VISIBLE_DEVICES", uuids), ("PEERMON_GPUS", self.comma_separated_indices())])
     }
@@ -155,6 +160,7 @@ impl SelectedGpus {
     pub fn remote_command(&self, user_command: &[OsString]) -> String {
         let user_command: Vec<u8> = user_command.iter().map(|arg| arg.as_bytes()).collect::<Vec<_>>().join(&b' ');
         let escaped = escape_for_printf(&user_command);
+
         if let Some(script) = self.uuid_lookup_script() {
             let find =
                 format!(r#"uuids=$({script}) || {{ echo "peermon: {UUIDS_NOT_FOUND_MESSAGE}" >&2; exit 125; }}"#);
@@ -163,6 +169,7 @@ impl SelectedGpus {
                 if user_command.is_empty() { r#"exec "$SHELL" -l"# } else { r#"exec "$SHELL" -c "$(printf %b "$1")""# };
             return format!("exec /bin/sh -c '{find}; {export}; {run}' {} '{escaped}'", self.comma_separated_indices());
         }
+
         let variables: Vec<String> =
             self.index_based_env_vars().iter().map(|(name, value)| format!("{name}={value}")).collect();
         let env = format!("exec env {}", variables.join(" "));
@@ -193,6 +200,7 @@ pub(crate) fn env_to_hide_reserved_gpus(
     for gpu in &mut slots {
         gpu.reserved = reserved_mask.map_or(gpu.reserved, |mask| mask & (1 << gpu.slot) != 0);
     }
+
     let is_visible = |gpu: &Gpu| !gpu.reserved && gpu.unusable.is_none();
     let mut variables = Vec::new();
     for vendor in GpuVendor::ALL {
@@ -200,6 +208,7 @@ pub(crate) fn env_to_hide_reserved_gpus(
         if !same_vendor_gpus().any(|gpu| gpu.reserved) {
             continue;
         }
+
         let visible_mask = same_vendor_gpus().filter(|gpu| is_visible(gpu)).map(|gpu| 1 << gpu.slot).sum();
         match (SelectedGpus::from_gpu_mask(&slots, visible_mask, false), vendor) {
             (Some(devices), _) => variables.extend(devices.environment()?),
@@ -211,6 +220,7 @@ pub(crate) fn env_to_hide_reserved_gpus(
             (None, GpuVendor::Intel) => variables.push(("ZE_AFFINITY_MASK", slots.len().to_string())),
         }
     }
+
     // That variable lists a reservation.
     variables.retain(|(name, _)| *name != "PEERMON_GPUS");
     let has_visible_gpu = variables.is_empty() || slots.iter().any(is_visible);

@@ -29,7 +29,8 @@ impl ReservationRequester {
     /// Orders the eligible hosts for asking: all that seem to have room, then a shortlist of the busy ones.
     pub fn order_candidates<'a>(&self, ranked: Vec<&'a HostView>) -> Vec<&'a HostView> {
         let appears_to_have_capacity = |host: &&HostView| {
-            let (reserved, wanted) = (QueueState::from_host(host), self.job.resources);
+            let reserved = QueueState::from_host(host);
+            let wanted = self.job.resources;
             let has_capacity_for = |wanted: u32, reserved: u32, total: Option<u32>| {
                 wanted == 0 || total >= Some(wanted.saturating_add(reserved))
             };
@@ -37,6 +38,7 @@ impl ReservationRequester {
                 && has_capacity_for(wanted.cpus.into(), reserved.reserved_cpus, host.cores)
                 && has_capacity_for(wanted.memory_mib, reserved.reserved_memory_mib, host.memory_total_mib)
         };
+
         let (mut hosts, busy): (Vec<_>, Vec<_>) = ranked.into_iter().partition(appears_to_have_capacity);
         let shortlist = self.waiter.choose_hosts_to_queue_at(busy.iter().map(|host| host.id).collect());
         hosts.extend(busy.into_iter().filter(|host| shortlist.contains(&host.id)));
@@ -59,12 +61,15 @@ impl ReservationRequester {
             .gpus
             .as_ref()
             .map_or(Claim::JOB_SLOT, |request| request.clone().including_busy().matching_gpu_mask(host));
-        let (claim, mut poll_interval) = (self.build_claim(host, matching_slot_mask), POLL_INTERVAL_MIN);
+        let claim = self.build_claim(host, matching_slot_mask);
+
+        let mut poll_interval = POLL_INTERVAL_MIN;
         loop {
             let (answer, details) = self.send_claim(client, host.id, claim).unzip();
             if let Some(details) = details.flatten() {
                 self.waiter.record_answer_details(clock::now(), host.id, details);
             }
+
             match self.waiter.interpret_answer(clock::now(), host.id, answer) {
                 Some(ClaimOutcome::Granted(gpu_mask)) => {
                     return Some(GrantedReservation { claim, gpu_mask, resources: self.resources_granted_by(host.id) });
@@ -102,6 +107,7 @@ impl ReservationRequester {
         if let Some(error) = &self.connection_error {
             return Failure::new(Exit::NoEligibleHost, format_args!("cannot reserve: {error}"), "try again");
         }
+
         let name = |id| host_name(table, id);
         let wait_reason_text = match (self.waiter.wait_reason(), &self.gpus) {
             (Some(WaitReason::Cpus), _) => "too few CPUs are free on the matching hosts",
@@ -117,12 +123,14 @@ impl ReservationRequester {
             (_, Some(_)) => "all matching GPUs are reserved or busy",
             (_, None) => "all matching hosts are reserved",
         };
+
         let hint = match (&self.gpus, self.wait_limit) {
             (None, _) => "'peermon jobs --all' lists the jobs",
             (Some(_), WaitLimit::None) => "use --wait to queue; 'peermon gpus' lists reservations",
             (Some(_), _) => "'peermon gpus' lists reservations",
         };
         let doctor_hint = "run 'peermon doctor' on that host";
+
         let (message, hint) = match self.waiter.most_promising_host() {
             Some((BlockReason::Settling, id)) => (format!("{} is not ready to reserve GPUs", name(id)), doctor_hint),
             Some((BlockReason::Silent, id)) => {
@@ -163,13 +171,15 @@ impl ReservationRequester {
         has_enough_hosts: impl Fn(&[RankedHost<'_>]) -> bool,
         console: &Console,
     ) -> Result<Vec<(NodeId, GrantedReservation)>, Failure> {
-        let (mut reserved, mut grants) = (Vec::<RankedHost<'_>>::new(), Vec::new());
+        let mut reserved = Vec::<RankedHost<'_>>::new();
+        let mut grants = Vec::new();
         let ranked = |host: &HostView| ranking.eligible.iter().find(|ranked| ranked.host.id == host.id).copied();
         let mut hosts: Vec<_> =
             self.order_candidates(ranking.best(usize::MAX)).into_iter().filter_map(ranked).collect();
         if self.has_had_partial_grant {
             hosts.sort_by_key(|ranked| ranked.host.id);
         }
+
         let mut remaining = &hosts[..];
         while let [next, rest @ ..] = remaining {
             remaining = rest;
@@ -182,6 +192,7 @@ impl ReservationRequester {
                 }
                 continue;
             };
+
             grants.push((next.host.id, grant));
             reserved.push(*next);
             if has_enough_hosts(&reserved) {
@@ -189,10 +200,12 @@ impl ReservationRequester {
                 return Ok(grants);
             }
         }
+
         self.has_had_partial_grant |= !reserved.is_empty();
         for (host, claim) in self.waiter.cancel_partial_grants() {
             self.send_claim(client, host, claim);
         }
+
         let set_aside_host_ids: Vec<NodeId> = self.waiter.set_aside_hosts().collect();
         let was_skipped =
             |host| remaining.iter().any(|ranked| ranked.host.id == host) && !set_aside_host_ids.contains(&host);
@@ -257,6 +270,7 @@ impl ReservationRequester {
         if devices.is_some_and(|devices| devices.count_ones() < u32::from(claim.count)) {
             return None;
         }
+
         console
             .warn(format_args!("an older daemon made no reservation on {}; other jobs may start there too", host.name));
         Some(GrantedReservation {

@@ -41,11 +41,13 @@ impl ReservationRequester {
         {
             return Ok(());
         }
+
         let candidate_hosts =
             || table.hosts.iter().filter(|host| !host.collector && query.could_become_eligible(host, table));
         let matching_hosts: Vec<_> = table.hosts.iter().filter(|host| self.could_run_job(query, table, host)).collect();
         let capable_host_count = matching_hosts.iter().filter(|host| self.exceeded_limit(host).is_none()).count();
         self.is_feasibility_known = capable_host_count >= self.host_count;
+
         let will_wait = self.wait_limit != WaitLimit::None;
         let are_gpu_metrics_pending = self.gpus.is_some()
             && clock::now().since(self.started) < SENSOR_STARTUP_GRACE
@@ -55,6 +57,7 @@ impl ReservationRequester {
         {
             return Ok(());
         }
+
         if matching_hosts.len() >= self.host_count
             && let Some(limits) = self.describe_exceeded_limits(matching_hosts.into_iter())
         {
@@ -65,8 +68,9 @@ impl ReservationRequester {
                 "ask for less",
             ));
         }
+
         self.is_feasibility_known = true;
-        let (message, hint) = match self.gpus.as_ref().filter(|_| candidate_hosts().next().is_some()) {
+        let (message, hint) = match &self.gpus {
             _ if capable_host_count > 0 => (
                 format!(
                     "-n {}: only {capable_host_count} of the known hosts can satisfy this request",
@@ -74,7 +78,7 @@ impl ReservationRequester {
                 ),
                 "'peermon query --all' lists the hosts",
             ),
-            Some(request) => match gpu_inventory(candidate_hosts()) {
+            Some(request) if candidate_hosts().next().is_some() => match gpu_inventory(candidate_hosts()) {
                 inventory if inventory.is_empty() => (
                     format!("no host can satisfy --gpu {request}: no matching host reports a GPU"),
                     "run 'peermon doctor' on a host that has one",
@@ -87,16 +91,17 @@ impl ReservationRequester {
                     )
                 }
             },
-            None => {
+            Some(_) | None => {
                 let max_across_hosts =
                     |size: fn(&HostView) -> Option<u32>| table.hosts.iter().filter_map(size).max().unwrap_or(0);
-                let (cores, gib) =
-                    (max_across_hosts(|host| host.cores), max_across_hosts(|host| host.memory_total_mib) >> 10);
+                let cores = max_across_hosts(|host| host.cores);
+                let gib = max_across_hosts(|host| host.memory_total_mib) >> 10;
                 let summary =
                     format!("known hosts: {}, with up to {cores} cores and {gib}G of memory", table.hosts.len());
                 (format!("no host can satisfy this request ({summary})"), "'peermon query --all' lists the hosts")
             }
         };
+
         if !will_wait || self.purpose == ReservationPurpose::Job {
             return Err(Failure::new(Exit::NoEligibleHost, message, hint));
         }

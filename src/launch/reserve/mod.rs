@@ -168,6 +168,7 @@ impl ReservationRequester {
         let expects_holder = (gpus.is_some() || needs_cpus_or_memory(&job)) && purpose != ReservationPurpose::Listing;
         let id = RequestId { expects_holder, waiter: entropy::random_u64() as u32, attempt: 0 };
         let started = clock::now();
+
         Self {
             waiter: Waiter::new(started, id, job.resources.gpus.max(1), wait_limit)
                 .with_job(job.hosts, needs_cpus_or_memory(&job)),
@@ -222,6 +223,7 @@ impl ReservationRequester {
             if self.is_feasibility_known {
                 return Ok(reply);
             }
+
             // The daemon has just started, and may still find a suitable host.
             thread::sleep(RESTART_POLL_INTERVAL);
             reply = self.fetch_first_table(&query, console, || query.fetch_host_table())?;
@@ -292,6 +294,7 @@ impl ReservationRequester {
         } else if self.job.shape == 0 {
             self.job.shape = request_constraints_hash(query, self.job.resources, self.job.hosts);
         }
+
         // Gossip lags behind releases, so hosts whose GPUs look taken are asked too.
         let result = self.run_rounds(&query.clone().including_busy_gpus(), console, prepare_table, attempt);
         self.leave_queue(query, result.is_ok());
@@ -310,6 +313,7 @@ impl ReservationRequester {
             prepare_table(&mut table);
             let mut ranking = query.rank(&table);
             self.exclude_unsuitable_hosts(query, &table, &mut ranking, console);
+
             let mut round =
                 HostSelectionRound { client: &mut client, table: &table, ranking, are_hosts_unreachable: false };
             match attempt(self, &mut round) {
@@ -336,6 +340,7 @@ impl ReservationRequester {
                 self.fetch_first_table(query, console, || query.fetch_and_print_warnings(console))?
             };
             self.check_request_is_feasible(query, &reply.table, console)?;
+
             self.has_local_queue = self.expects_local_queue(&reply.table);
             match self.enqueue_and_check_turn(&mut reply.client) {
                 Ok(true) => return Ok(reply),
@@ -347,6 +352,7 @@ impl ReservationRequester {
                 // The daemon is restarting or overloaded, which sleeping outlasts.
                 Err(_) => thread::sleep(RESTART_POLL_INTERVAL),
             }
+
             // A sleeping request needs only one of the daemon's connections.
             drop(reply);
             self.sleep_until_turn(query, console);
@@ -365,7 +371,9 @@ impl ReservationRequester {
         fetch: impl Fn() -> Result<HostTableReply, Failure>,
     ) -> Result<HostTableReply, Failure> {
         demo::register_caller(&query.daemon);
-        let (started, mut pause) = (clock::now(), RESTART_POLL_INTERVAL);
+
+        let started = clock::now();
+        let mut pause = RESTART_POLL_INTERVAL;
         loop {
             match fetch() {
                 Err(failure)
@@ -412,21 +420,25 @@ impl ReservationRequester {
         let lacks_hosts = !*are_hosts_unreachable && matches!(failure.exit, Exit::NoEligibleHost | Exit::Partial);
         let is_retryable = lacks_hosts || *are_hosts_unreachable && self.wait_limit != WaitLimit::None;
         self.has_seen_host_shortage |= lacks_hosts;
+
         let reason = match self.waiter.wait_reason() {
             _ if *are_hosts_unreachable => WaitReason::Unreachable,
             reason => reason.unwrap_or(WaitReason::NoEligibleHost),
         };
         self.update_wait_reason(client, reason);
+
         if let Some(host) = self.waiter.take_expired_set_aside_host() {
             let name = claims::host_name(table, host);
             console.info(format_args!("{name} has stopped setting resources aside for this request; it keeps waiting, and tries any other host"));
         }
+
         if lacks_hosts
             && ranking.eligible.len() < self.host_count
             && let Some(limits) = self.describe_exceeded_limits(ranking.hosts_excluded_by_filters())
         {
             failure.message += &format!("\n    {limits}");
         }
+
         if lacks_hosts && self.wait_limit != WaitLimit::None && self.purpose != ReservationPurpose::Worker {
             let could_match_later =
                 |host: &&HostView| self.has_requested_gpus(host) == Some(true) && self.is_suitable(host);
@@ -436,16 +448,22 @@ impl ReservationRequester {
             for host in filtered_out_hosts.into_iter().filter(|host| shortlist.contains(&host.id)) {
                 let claim = self.build_claim(host, 0);
                 // The first call may only collect the previous round's answer.
-                self.send_claim(client, host.id, claim).and_then(|_| self.send_claim(client, host.id, claim));
+                if self.send_claim(client, host.id, claim).is_some() {
+                    self.send_claim(client, host.id, claim);
+                }
             }
         }
+
         if is_lone_collector(table) && self.wait_limit != WaitLimit::None {
             // Progress messages have no hint, and this wait may never end.
             failure.message += &format!("\n    {}", std::mem::take(&mut failure.hint));
         }
 
         let result = if is_retryable { self.wait_for_next_round(query, failure, console) } else { Err(failure) };
-        result.inspect_err(|_| self.cancel_claims(client, |_| true))
+        if result.is_err() {
+            self.cancel_claims(client, |_| true);
+        }
+        result
     }
 
     /// Waits until at least `host_count` hosts have agreed and `count_missing_cpus` returns zero, and limits `query` to them.
@@ -463,6 +481,7 @@ impl ReservationRequester {
         if count_missing_cpus(&[]) > 0 {
             self.use_separate_queue();
         }
+
         let has_enough_hosts = |hosts: &[RankedHost<'_>]| hosts.len() >= min_hosts && count_missing_cpus(hosts) == 0;
         let (grants, reply) = self.retry_until_hosts_acquired(
             query,
@@ -479,6 +498,7 @@ impl ReservationRequester {
                 requester.reserve_enough_hosts_or_none(round, has_enough_hosts, console)
             },
         )?;
+
         *query = query.clone().including_busy_gpus();
         query.limit_to_hosts(grants.iter().map(|(host, _)| *host).collect());
         self.grants = grants;
@@ -501,10 +521,13 @@ impl ReservationRequester {
             let WaitLimit::For(limit) = self.wait_limit else { return Err(failure) };
             return Err(Failure { message: format!("timed out after {limit:?}: {}", failure.message), ..failure });
         };
-        (self.has_waited, self.is_first_round) = (true, false);
+
+        self.has_waited = true;
+        self.is_first_round = false;
         if !is_wait_likely_brief && self.wait_limit != WaitLimit::None {
             self.report_progress(failure.message, console);
         }
+
         let topic = SubscriptionTopic::Waiter(self.waiter_id);
         let open = || Subscription::open(&query.daemon, &query.settings.environment, topic).ok();
         let subscription = self.subscription.take().or_else(open);

@@ -20,7 +20,9 @@ const LIMITS_SHOWN_MAX: usize = 3;
 impl ReservationRequester {
     /// Describes the limit or capacity of `host` that the request exceeds.
     pub(super) fn exceeded_limit(&self, host: &HostView) -> Option<String> {
-        let (policy, resources) = (SchedulingPolicy::from_host(host).unwrap_or_default(), self.job.resources);
+        let policy = SchedulingPolicy::from_host(host).unwrap_or_default();
+        let resources = self.job.resources;
+
         if let Some(limit) = policy.max_gpus_per_user.filter(|limit| resources.gpus > *limit) {
             return Some(format!("--gpu {} exceeds max_gpus_per_user = {limit}", resources.gpus));
         }
@@ -42,10 +44,13 @@ impl ReservationRequester {
                 limits.entry(limit).or_default().push(host.name.as_str());
             }
         }
+
         let describe =
             |(limit, names): (&String, &Vec<&str>)| format!("{limit} on {}", fold_host_names(names.iter().copied()));
         let mut parts: Vec<String> = limits.iter().take(LIMITS_SHOWN_MAX).map(describe).collect();
-        parts.extend((limits.len() > LIMITS_SHOWN_MAX).then(|| "other hosts have similar limits".to_owned()));
+        if limits.len() > LIMITS_SHOWN_MAX {
+            parts.push("other hosts have similar limits".to_owned());
+        }
         (!parts.is_empty()).then(|| parts.join("; "))
     }
 
@@ -71,6 +76,7 @@ impl ReservationRequester {
         for (id, limit) in limits {
             ranking.exclude(&ExclusionReason::FilterMismatch(format!("the request: {limit}")), |host| host.id == id);
         }
+
         let Some(options) = self.options_unknown_to_older_hosts() else { return };
         let is_up_to_date_candidate = |host: &&HostView| {
             host.is_available()
@@ -79,12 +85,15 @@ impl ReservationRequester {
                 && self.exceeded_limit(host).is_none()
         };
         self.should_skip_older_hosts |= table.hosts.iter().filter(is_up_to_date_candidate).count() >= self.host_count;
+
         let mut older_hosts =
             ranking.eligible.iter().map(|ranked| ranked.host).filter(|host| runs_older_version(host)).peekable();
         if !self.should_skip_older_hosts || older_hosts.peek().is_none() {
             return;
         }
-        if !std::mem::replace(&mut self.has_reported_older_hosts, true) {
+
+        if !self.has_reported_older_hosts {
+            self.has_reported_older_hosts = true;
             let names = fold_host_names(older_hosts.map(|host| host.name.as_str()));
             console.info(format_args!("skipping {names}: an older version of peermon cannot honour {options}"));
         }
@@ -96,7 +105,9 @@ impl ReservationRequester {
 
     /// Warns if the job is about to start on a host that will ignore some of its options.
     pub fn warn_if_older_version(&self, host: &HostView, console: &Console) {
-        if let Some(options) = self.options_unknown_to_older_hosts().filter(|_| runs_older_version(host)) {
+        if let Some(options) = self.options_unknown_to_older_hosts()
+            && runs_older_version(host)
+        {
             console.warn(format_args!(
                 "{} has an older version of peermon, which cannot honour {options}; no newer host can take the job",
                 host.name
@@ -113,6 +124,7 @@ impl ReservationRequester {
             (_, 1..) if is_daemon_older => "--memory",
             _ => return Ok(()),
         };
+
         let message = format!("this host's daemon is an older version, which cannot reserve {option}");
         Err(Failure::new(
             Exit::Refused,

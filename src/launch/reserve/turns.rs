@@ -57,9 +57,14 @@ impl ReservationRequester {
 
     /// Returns when the request may have its turn, or its time is up. It outlasts a restart of the daemon.
     pub(super) fn sleep_until_turn(&mut self, query: &HostQuery, console: &Console) {
-        let (message_due_at, mut has_reported) = (clock::now().after(QUEUE_MESSAGE_DELAY), false);
+        let message_due_at = clock::now().after(QUEUE_MESSAGE_DELAY);
+        let mut has_reported = false;
         let mut reconnect_delay = RECONNECT_DELAY_MIN;
-        (self.subscription, self.has_waited, self.wait_reason) = (None, true, None);
+
+        self.subscription = None;
+        self.has_waited = true;
+        self.wait_reason = None;
+
         while self.may_wait() {
             let subscribed_at = clock::now();
             let (mut subscription, position) = match self.subscribe_to_queue_updates(query) {
@@ -71,6 +76,7 @@ impl ReservationRequester {
                     continue;
                 }
             };
+
             let mut event = Ok(false);
             if !has_reported {
                 event = subscription.wait_for_event(self.clamp_to_wait_limit(message_due_at.since(clock::now())));
@@ -86,6 +92,7 @@ impl ReservationRequester {
             if matches!(event, Ok(false)) {
                 event = subscription.wait_for_event(self.clamp_to_wait_limit(SUBSCRIPTION_LIFETIME_MAX));
             }
+
             if event.is_err() && clock::now().since(subscribed_at) < SUBSCRIPTION_LIFETIME_MIN {
                 thread::sleep(self.clamp_to_wait_limit(reconnect_delay));
                 reconnect_delay = (reconnect_delay * 2).min(RECONNECT_DELAY_MAX);
@@ -93,6 +100,7 @@ impl ReservationRequester {
                 reconnect_delay = RECONNECT_DELAY_MIN;
             }
         }
+
         // The time asleep must not count as time in which a host was settling.
         self.waiter.end_round(clock::now());
     }
@@ -134,6 +142,7 @@ impl ReservationRequester {
                 .avoiding_hosts_since
                 .is_some_and(|since| now.since(since) >= HOST_AVOIDANCE_TIMEOUT),
         };
+
         self.is_registered = true;
         client.report_waiting(job, status)
     }
