@@ -58,11 +58,13 @@ impl DaemonLocator {
         if let Some(socket) = self.shared_network_owner().map(shared_socket::path) {
             return self.verify_shared_daemon(connect(DaemonSelector::At(DaemonLocation::Socket(socket))));
         }
+
         let port = self.port.as_ref().and_then(|port| port.parse().ok()).unwrap_or(Port::CLIENT);
         let (port_client, error) = match connect(DaemonSelector::OfPort(port)) {
             Err(ClientError::Untrusted(_)) if self.port.is_some() => (None, FindDaemonError::OtherUser),
             result => (result.ok(), FindDaemonError::NoResponse),
         };
+
         let other_clients = candidate_sockets(self.socket.as_deref(), &environment)
             .flat_map(|path| connect(DaemonSelector::At(DaemonLocation::Socket(path))));
         let configured_client = iter::once_with(Client::find).flatten();
@@ -99,6 +101,7 @@ fn candidate_sockets(caller_socket: Option<&str>, environment: &Environment) -> 
     let session = session.unwrap_or_else(|| format!("/run/user/{uid}/peermon").into());
     let caller_dir = caller_socket.and_then(|socket| Path::new(socket).parent()).map(Path::to_owned);
     let directories = caller_dir.into_iter().chain([session, system]).chain(detached);
+
     directories.flat_map(fs::read_dir).flatten().flatten().map(|entry| entry.path()).filter(|path| {
         let port = path.file_name().and_then(OsStr::to_str).and_then(|name| name.strip_suffix(".sock"));
         port.is_some_and(|port| port.parse::<u16>().is_ok())

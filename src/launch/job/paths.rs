@@ -59,6 +59,7 @@ fn check_program(spec: &JobSpec) -> Result<(), JobEnd> {
     if is_shell_function(spec, program) {
         return Ok(());
     }
+
     let Some(path) = find_executable(spec, program)? else { return Ok(()) };
     for interpreter in interpreters(&path) {
         match find_executable(spec, &interpreter) {
@@ -73,7 +74,8 @@ fn check_program(spec: &JobSpec) -> Result<(), JobEnd> {
             Err(JobEnd::NotExecutable(reason)) => {
                 return Err(JobEnd::NotExecutable(format!("its interpreter {}: {reason}", interpreter.display())));
             }
-            result => drop(result?),
+            Err(end) => return Err(end),
+            Ok(_) => {}
         }
     }
     Ok(())
@@ -86,7 +88,9 @@ pub(super) fn find_executable(spec: &JobSpec, program: &OsStr) -> Result<Option<
         Some(path) => env::split_paths(path).collect(),
         None => return Ok(None),
     };
-    let (mut end, mut fault) = (JobEnd::NotFound, None);
+
+    let mut end = JobEnd::NotFound;
+    let mut fault = None;
     for path in directories.iter().map(|directory| Path::new(&spec.directory).join(directory).join(program)) {
         // First, because the user may just have created the file or changed its mode on another host.
         let exists = nfs::metadata(&path).is_ok();
@@ -109,6 +113,7 @@ pub(super) fn shell_wrapper(spec: &JobSpec) -> &'static [&'static str] {
     if is_shell_function(spec, program) {
         return &["bash", "-c", r#""$0" "$@""#];
     }
+
     match find_executable(spec, program) {
         Ok(Some(path)) if !first_bytes(&path).starts_with(b"\x7fELF") && interpreters(&path).is_empty() => {
             if Path::new("/bin/bash").exists() {
@@ -166,6 +171,7 @@ pub(super) fn check_log(log: &Path) -> Result<(), JobEnd> {
         Err(Errno::ENOENT) => access(path, AccessFlags::W_OK),
         result => result,
     };
+
     let is_on_disk = !exists || log.is_file();
     result.and(if is_on_disk && is_full(path) { Err(Errno::ENOSPC) } else { Ok(()) }).map_err(|errno| {
         let message = format_log_write_error(log, &errno.into());

@@ -27,6 +27,7 @@ pub(super) fn variables(hosts: &[HostView], rank: usize, gpus: Option<usize>) ->
         ("PET_NODE_RANK", rank.to_string()),
         ("PET_LOCAL_ADDR", hosts[rank].address.to_string()),
     ];
+
     variables.extend(gpus.map(|count| ("PET_NPROC_PER_NODE", count.to_string())));
     for name in [GLOO_INTERFACE_VAR, NCCL_INTERFACE_VAR] {
         variables.extend(env::var(name).map(|interface| (name, interface)));
@@ -61,6 +62,7 @@ pub(super) fn set_default_master_port(command: &mut Command) -> io::Result<()> {
         None if has_explicit_master_address(command) => return Ok(()),
         None => reserve_port(Ipv4Addr::UNSPECIFIED.into())?.1.to_string().into(),
     };
+
     for name in ["MASTER_PORT", "PET_MASTER_PORT"] {
         if job_env_value(command, name).is_none() {
             command.env(name, &port);
@@ -85,6 +87,7 @@ fn has_explicit_master_address(command: &Command) -> bool {
 pub(super) fn set_network_interface_env(command: &mut Command, address: IpAddr, warn: impl Fn(&str)) {
     let is_match = |local: IpAddr| local == address || local.is_loopback() && address.is_loopback();
     let local = addresses::local_addresses().into_iter().find(|local| is_match(local.address));
+
     // Without the `=`, NCCL takes eth1 as a prefix that also matches eth10.
     for (name, prefix, is_chosen) in [
         (GLOO_INTERFACE_VAR, "", job_env_value(command, GLOO_INTERFACE_VAR).is_some()),
@@ -109,6 +112,7 @@ fn is_nccl_interface_chosen(command: &Command) -> bool {
     } else if let Ok(Some(user)) = User::from_uid(getuid()) {
         files.extend([".nccl.conf", ".rccl.conf"].map(|name| user.dir.join(name)));
     }
+
     let texts: Vec<Vec<u8>> = files.iter().flat_map(fs::read).collect();
     [NCCL_INTERFACE_VAR, "NCCL_COMM_ID"].into_iter().any(|name| {
         let assignment = format!("{name}=");

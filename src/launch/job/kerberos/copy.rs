@@ -71,12 +71,14 @@ impl TicketCopy {
     pub(super) fn replace(&self, write: impl FnOnce(&Path) -> io::Result<KerberosTicket>) -> io::Result<()> {
         // logind's RemoveIPC may have emptied /dev/shm.
         self.create()?;
+
         let path = self.file(&format!("new-{}", process::id()));
         let result = write(&path).and_then(|ticket| {
             if self.is_improved_by(&ticket) { fs::rename(&path, self.file(CACHE_FILE)) } else { Ok(()) }
         });
         let _ = fs::remove_file(path);
         result?;
+
         match symlink(self.file(CACHE_FILE), self.create_directory(LINK_DIRECTORY)?.join(CACHE_FILE)) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
             result => result,
@@ -95,9 +97,11 @@ impl TicketCopy {
         let prefix = name_prefix(neighbour);
         let parse_owner = |name: &str| {
             let mut parts = name.strip_prefix(&prefix)?.split('_');
-            let (pid, start_ticks) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+            let pid = parts.next()?.parse().ok()?;
+            let start_ticks = parts.next()?.parse().ok()?;
             Some(HostProcess { pid, start_ticks, ..neighbour.clone() })
         };
+
         let entries = [MEMORY_DIRECTORY, LINK_DIRECTORY].into_iter().flat_map(fs::read_dir).flatten().flatten();
         for name in entries.filter_map(|entry| entry.file_name().into_string().ok()) {
             if parse_owner(&name).is_some_and(|owner| owner.is_running() == Some(false)) {

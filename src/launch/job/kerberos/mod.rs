@@ -24,10 +24,12 @@ pub(super) fn keep_ticket(ticket: &KerberosTicket, owner: &HostProcess) -> io::R
     if !is_copying_allowed()? {
         return Ok(false);
     }
+
     TicketCopy::destroy_abandoned(owner);
     let copy = TicketCopy::new(owner, &ticket.principal);
     // The renewer comes first, so that no ticket is left behind if this process is killed.
     let result = copy.create().and_then(|()| renewer::start(&copy, owner, ticket)).and_then(|()| copy.update(ticket));
+
     if owner.is_running() == Some(false) {
         copy.destroy();
         return Ok(true);

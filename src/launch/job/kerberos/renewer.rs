@@ -30,12 +30,14 @@ pub(super) fn start(copy: &TicketCopy, owner: &HostProcess, original: &KerberosT
     if copy.try_lock()?.is_none() {
         return Ok(());
     }
+
     let mut command = Command::new("/proc/self/exe");
     command.arg0("peermon");
     if owner.pid.cast_unsigned() != process::id() {
         command = logind::command_surviving_logout(&env::current_exe()?)
             .ok_or_else(|| io::Error::other("this host ends your processes at logout"))?;
     }
+
     command.args(["hold", "renew"]).current_dir("/");
     command.env(CACHE_VAR, &original.cache).env(TASK_VAR, serde_json::to_string(&(owner, &original.principal))?);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -49,10 +51,12 @@ pub(crate) fn run() -> io::Result<()> {
     setsid()?;
     // The owner gets these signals too, and needs its home directory to record that.
     let _ignored_signals = Signals::new([SIGHUP, SIGINT, SIGTERM])?;
+
     let (owner, principal): (HostProcess, String) =
         serde_json::from_str(&env::var(TASK_VAR).map_err(io::Error::other)?)?;
     let copy = TicketCopy::new(&owner, &principal);
     let Some(_lock) = copy.try_lock()? else { return Ok(()) };
+
     let mut next_check = 0;
     let mut checked_version = None;
     loop {
@@ -61,6 +65,7 @@ pub(crate) fn run() -> io::Result<()> {
             copy.destroy();
             return Ok(());
         }
+
         if next_check <= clock::wall_seconds() || checked_version != copy.version() {
             checked_version = copy.version();
             next_check = clock::wall_seconds() + refresh(&copy, &principal).clamp(1, CHECK_INTERVAL_SECONDS_MAX);
@@ -74,6 +79,7 @@ fn refresh(copy: &TicketCopy, principal: &str) -> u64 {
     if let Some(original) = KerberosTicket::current().filter(|ticket| ticket.principal == principal) {
         let _ = copy.update(&original);
     }
+
     let Some(ticket) = copy.ticket().filter(KerberosTicket::is_valid) else { return CHECK_INTERVAL_SECONDS_MAX };
     let now = clock::wall_seconds();
     if ticket.expires_at < ticket.renewable_until && ticket.starts_at.midpoint(ticket.expires_at) <= now {
