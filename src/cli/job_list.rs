@@ -62,11 +62,13 @@ impl OwnGpuCache {
         if !table.hosts.iter().any(Gpus::has_unidentified_user) {
             return Ok(());
         }
+
         let list = match self.0.fetch(query) {
             // An older daemon cannot tell.
             Err(failure) if failure.exit == Exit::Refused => return Ok(()),
             list => list?,
         };
+
         let name = processes::user_name(privileges::current_uid());
         for host in &mut table.hosts {
             if let Some((_, slots)) = list.own_gpus.iter().find(|(name, _)| *name == host.name) {

@@ -125,7 +125,10 @@ impl JobRow<'_> {
     /// The text of the column REASON.
     fn explanation(self) -> Option<String> {
         let rerun = self.record.and_then(|record| record.rerun_as).map(|id| format!("rerun as {id}"));
-        let last_line = self.record.and_then(|record| record.last_line.clone()).filter(|_| self.is_open_failure());
+        let last_line = match self.record {
+            Some(record) if self.is_open_failure() => record.last_line.clone(),
+            Some(_) | None => None,
+        };
         let cause = self.reason().or(last_line);
         Some([rerun, cause].into_iter().flatten().collect::<Vec<_>>().join("; ")).filter(|text| !text.is_empty())
     }
@@ -168,8 +171,9 @@ impl JobRow<'_> {
     fn cells(self, show_user: bool, shows_command_as_name: bool) -> [String; HEADINGS.len()] {
         let job = self.summary;
         let mut command =
-            self.record.filter(|_| job.label.is_none()).map(|record| shorten_command(&record.command_text));
-        let name = command.take_if(|_| shows_command_as_name);
+            if job.label.is_none() { self.record.map(|record| shorten_command(&record.command_text)) } else { None };
+        let name = if shows_command_as_name { command.take() } else { None };
+
         [
             job.id.to_string(),
             name.unwrap_or_else(|| escape_to_one_line(job.label.as_deref().unwrap_or("-"))),
@@ -182,7 +186,7 @@ impl JobRow<'_> {
             job.gpu_idle_seconds.filter(|seconds| *seconds > 0).map(format_duration).unwrap_or_default(),
             self.exit_code().map(|code| code.to_string()).unwrap_or_default(),
             // A list of all users' jobs has no ended ones, so AGE says the same.
-            self.run_seconds().filter(|_| !show_user).map(format_duration).unwrap_or_default(),
+            if show_user { String::new() } else { self.run_seconds().map(format_duration).unwrap_or_default() },
             command.unwrap_or_default(),
             self.explanation().map(|reason| excerpt(&reason, UNTRUSTED_LINE_CHARS_MAX)).unwrap_or_default(),
         ]
@@ -232,13 +236,15 @@ pub fn format_table(rows: &[JobRow<'_>], show_user: bool, style: ColourStyle) ->
 /// Like [`format_table`], but narrower, and with totals. If `may_fold`, a long list keeps only what needs attention.
 #[must_use]
 pub fn format_for_terminal(rows: &[JobRow<'_>], show_user: bool, may_fold: bool, style: ColourStyle) -> String {
-    let (mut shown_rows, mut counts) = (Vec::new(), BTreeMap::<JobState, usize>::new());
+    let mut shown_rows = Vec::new();
+    let mut counts = BTreeMap::<JobState, usize>::new();
     let mut rerun_count = 0;
     for row in rows {
         let state = row.summary.state;
         let has_been_rerun = row.record.is_some_and(|record| record.rerun_as.is_some());
         let count = if has_been_rerun { &mut rerun_count } else { counts.entry(state).or_default() };
         *count += 1;
+
         let is_first_to_wait =
             matches!(state, JobState::Waiting | JobState::Stalled) && *count <= FOLDED_ROWS_PER_STATE;
         let needs_attention = state == JobState::Running || row.is_open_failure() || is_first_to_wait;
@@ -246,13 +252,18 @@ pub fn format_for_terminal(rows: &[JobRow<'_>], show_user: bool, may_fold: bool,
             shown_rows.push(*row);
         }
     }
+
     let mut text = format_rows(&shown_rows, show_user, true, style);
     if shown_rows.len() < rows.len() {
         let hidden_count = rows.len() - shown_rows.len();
         text += &format!("({hidden_count} not shown; to list them, use --state or a pipe)\n");
     }
+
     let totals = JobState::ALL.iter().filter_map(|state| Some(format!("{} {}", counts.get(state)?, state.name())));
-    let totals: Vec<String> = totals.chain((rerun_count > 0).then(|| format!("{rerun_count} rerun"))).collect();
+    let mut totals: Vec<String> = totals.collect();
+    if rerun_count > 0 {
+        totals.push(format!("{rerun_count} rerun"));
+    }
     if !rows.is_empty() {
         text += &format!("{} job{}: {}\n", rows.len(), if rows.len() == 1 { "" } else { "s" }, totals.join(", "));
     }
@@ -269,6 +280,7 @@ fn format_rows(rows: &[JobRow<'_>], show_user: bool, shows_command_as_name: bool
         }
         cells
     };
+
     let alignment = |heading: &str| match heading {
         "AGE" | "LIMIT" | "GPU IDLE" | "EXIT" | "TIME" => Alignment::Right,
         _ => Alignment::Left,
@@ -305,7 +317,8 @@ pub struct UserTotals<'a> {
 pub fn totals_by_user<'a>(rows: &[JobRow<'a>]) -> Vec<UserTotals<'a>> {
     let mut totals_per_user: BTreeMap<Option<&str>, UserTotals<'a>> = BTreeMap::new();
     for job in rows.iter().map(|row| row.summary) {
-        let (user, Resources { gpus, cpus, memory_mib }) = (job.user.as_deref(), job.resources);
+        let user = job.user.as_deref();
+        let Resources { gpus, cpus, memory_mib } = job.resources;
         let totals = totals_per_user.entry(user).or_insert_with(|| UserTotals { user, ..UserTotals::default() });
         let hosts = u64::from(job.host_count.max(1));
         if job.state == JobState::Running {
@@ -319,6 +332,7 @@ pub fn totals_by_user<'a>(rows: &[JobRow<'a>]) -> Vec<UserTotals<'a>> {
             totals.gpus_waiting += hosts * u64::from(gpus);
         }
     }
+
     let mut totals: Vec<UserTotals<'a>> = totals_per_user.into_values().collect();
     totals.sort_by_key(|totals| (totals.user.is_none(), Reverse((totals.gpus, totals.cpus, totals.running))));
     totals
@@ -340,6 +354,7 @@ pub fn format_totals(totals: &[UserTotals<'_>], style: ColourStyle) -> String {
         ]
         .map(Cell::from)
     };
+
     let headings = ["USER", "RUNNING", "GPUS", "CPUS", "MEMORY", "WAITING", "GPUS REQUESTED"];
     let alignment = |heading: &str| if heading == "USER" { Alignment::Left } else { Alignment::Right };
     format_nonempty_columns(headings, totals.iter().map(cells).collect(), alignment, style)
@@ -352,6 +367,7 @@ pub fn notices(list: &JobList) -> Vec<String> {
         let folded = fold_host_names(hosts.iter().map(HostName::as_str));
         (!hosts.is_empty()).then(|| excerpt(&folded, UNTRUSTED_LINE_CHARS_MAX))
     };
+
     let notices = [
         list.hides_names.then(|| {
             "other users' names are hidden on hosts that do not set host.share_users (or 'net up --show-users')"
@@ -450,6 +466,7 @@ pub fn format_json(rows: &[JobRow<'_>], list: &JobList) -> String {
         older_hosts: &'a [HostName],
         omitted_jobs: u32,
     }
+
     let json = JobListJson {
         schema: JSON_SCHEMA_VERSION,
         jobs: rows.iter().map(JobJson::from).collect(),

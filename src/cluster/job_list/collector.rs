@@ -106,25 +106,32 @@ impl Query {
         if !transfer.in_flight_offsets.contains(&chunk.offset) && !transfer.lost_offsets.contains(&chunk.offset) {
             return;
         }
-        let (start, total) = (chunk.offset as usize, chunk.total as usize);
+
+        let start = chunk.offset as usize;
+        let total = chunk.total as usize;
         if transfer.serial.is_none() {
             if total > QUERY_BYTES_MAX - self.allocated_bytes {
                 self.transfers.remove(&host);
                 return;
             }
             self.allocated_bytes += total;
-            (transfer.serial, transfer.bytes) = (Some(chunk.serial), vec![0; total]);
+            transfer.serial = Some(chunk.serial);
+            transfer.bytes = vec![0; total];
         }
+
         let end = transfer.bytes.len().min(start + usize::from(chunk_length(chunk.offset)));
         if (transfer.serial, transfer.bytes.len(), end) != (Some(chunk.serial), total, start + chunk.bytes.len()) {
             return;
         }
         transfer.bytes[start..end].copy_from_slice(&chunk.bytes);
+
         if let Some(position) = transfer.in_flight_offsets.iter().position(|offset| *offset == chunk.offset) {
             transfer.lost_offsets.extend(transfer.in_flight_offsets.drain(..=position));
         }
         transfer.lost_offsets.retain(|offset| *offset != chunk.offset);
-        (transfer.probes, transfer.next_probe_at) = (0, now.after(PROBE_INTERVAL));
+        transfer.probes = 0;
+        transfer.next_probe_at = now.after(PROBE_INTERVAL);
+
         if transfer.in_flight_offsets.is_empty()
             && transfer.lost_offsets.is_empty()
             && !transfer.has_unrequested_bytes()
@@ -156,20 +163,21 @@ impl Query {
             if transfer.next_probe_at <= now
                 && transfer.in_flight_offsets.last().is_some_and(|offset| send(*host, *offset))
             {
-                (transfer.probes, transfer.next_probe_at) = (transfer.probes + 1, now.after(PROBE_INTERVAL));
+                transfer.probes += 1;
+                transfer.next_probe_at = now.after(PROBE_INTERVAL);
             }
-            free_window_slots = free_window_slots.saturating_sub(if transfer.probes == 0 {
-                transfer.in_flight_offsets.len()
-            } else {
-                0
-            });
+            if transfer.probes == 0 {
+                free_window_slots = free_window_slots.saturating_sub(transfer.in_flight_offsets.len());
+            }
         }
+
         while free_window_slots > 0
             && let Some(host) = self.unqueried_hosts.pop()
             && self.transfers.entry(host).or_default().request_chunk(now, |offset| send(host, offset))
         {
             free_window_slots -= 1;
         }
+
         for (host, transfer) in self.transfers.iter_mut().filter(|(_, transfer)| transfer.probes == 0) {
             while free_window_slots > 0
                 && transfer.in_flight_offsets.len() < IN_FLIGHT_PER_HOST_MAX

@@ -42,13 +42,18 @@ impl JobListBuilder {
     /// Adds the snapshot of `host`.
     pub fn add_host(&mut self, host: &HostName, snapshot: HostJobs) {
         for ((total, hosts), amount) in self.capacity.iter_mut().zip(resource_amounts(snapshot.capacity)) {
-            (*total, *hosts) = (*total + amount, *hosts + amount.min(1.0));
+            *total += amount;
+            *hosts += amount.min(1.0);
         }
         for user in &snapshot.users {
             *self.fair_share_by_user.entry(Some(user.tag)).or_default() += u64::from(user.share_thousandths) * 1_000;
         }
+
         self.list.omitted_jobs = self.list.omitted_jobs.saturating_add(snapshot.omitted_jobs);
-        self.list.own_gpus.extend((snapshot.own_gpus != 0).then(|| (host.clone(), snapshot.own_gpus)));
+        if snapshot.own_gpus != 0 {
+            self.list.own_gpus.push((host.clone(), snapshot.own_gpus));
+        }
+
         for (attributes, jobs) in snapshot.groups {
             let user = attributes.user.and_then(|index| snapshot.users.get(index as usize));
             for job in jobs {
@@ -95,12 +100,14 @@ impl JobListBuilder {
             }
         }
         queues.values_mut().for_each(|queue| queue.reverse());
+
         let to_heap_entry = |share: u64, user: UserKey, queue: &[JobSummary]| {
             queue.last().map(|next| Reverse((share, Reverse(next.age_seconds), next.id, user)))
         };
         let share_of = |user: &UserKey| self.fair_share_by_user.get(user).copied().unwrap_or(0);
         let mut user_heap: BinaryHeap<_> =
             queues.iter().filter_map(|(user, queue)| to_heap_entry(share_of(user), *user, queue)).collect();
+
         while let Some(Reverse((share, _, _, user))) = user_heap.pop()
             && let Some(queue) = queues.get_mut(&user)
             && let Some(job) = queue.pop()
@@ -151,15 +158,18 @@ fn merge_job_summaries(job: &mut JobSummary, mut other: JobSummary) {
         }
         return;
     }
+
     other.hosts.retain(|host| !job.hosts.contains(host));
     job.hosts.append(&mut other.hosts);
     other.pids.retain(|pid| !job.pids.contains(pid));
     job.pids.append(&mut other.pids);
+
     job.user = job.user.take().or(other.user);
     job.label = job.label.take().or(other.label);
     job.age_seconds = job.age_seconds.max(other.age_seconds);
     job.gpu_idle_seconds = job.gpu_idle_seconds.into_iter().chain(other.gpu_idle_seconds).min();
     job.time_limit_seconds = job.time_limit_seconds.into_iter().chain(other.time_limit_seconds).min();
+
     // A detached job is registered by its runner and by the process that starts it, which knows more.
     if other.reason == Some(WaitReason::Starting) || job.reason.is_none() {
         job.reason = other.reason;

@@ -100,18 +100,24 @@ impl JobListEndpoint {
     /// Runs the timers. Returns the requests to send, and the queries that have ended.
     pub fn poll(&mut self, now: Timestamp) -> (Vec<(NodeId, JobListMessage)>, EndedQueries) {
         self.responder.expire_snapshots(now);
-        let (mut requests, window) = (Vec::new(), IN_FLIGHT_REQUESTS_MAX.div_ceil(self.queries.len().max(1)));
+
+        let mut requests = Vec::new();
+        let window = IN_FLIGHT_REQUESTS_MAX.div_ceil(self.queries.len().max(1));
         for query in &mut self.queries {
             query.send_requests(now, window, &mut |host, request| {
                 let is_allowed = self.budget.allow_request(now, host);
-                requests.extend(is_allowed.then_some((host, JobListMessage::Request(request))));
+                if is_allowed {
+                    requests.push((host, JobListMessage::Request(request)));
+                }
                 is_allowed
             });
         }
+
         // The first query gets scarce budget first, so they take turns.
         if !self.queries.is_empty() && !requests.is_empty() {
             self.queries.rotate_left(1);
         }
+
         let ended_queries = self.queries.extract_if(.., |query| query.has_ended(now));
         let ended_queries: Vec<_> = ended_queries.map(|query| (query.number, query.snapshots)).collect();
         self.next_poll_at = self.queries.iter().map(|query| query.next_poll_at).min();

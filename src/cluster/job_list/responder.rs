@@ -60,7 +60,11 @@ impl Responder {
             Some(stored) => stored,
             None => {
                 let cost = self.job_count.saturating_add(SNAPSHOT_BASE_COST);
-                let viewer = request.viewer.as_ref().filter(|_| self.job_scan_budget.try_take_many(now, cost))?;
+                let viewer = request.viewer.as_ref()?;
+                if !self.job_scan_budget.try_take_many(now, cost) {
+                    return None;
+                }
+
                 let (snapshot, job_count) = take_snapshot(viewer, query);
                 self.job_count = u32::try_from(job_count).unwrap_or(u32::MAX);
                 self.next_serial = self.next_serial.wrapping_add(1);
@@ -68,6 +72,7 @@ impl Responder {
                 StoredSnapshot { requester, query, serial: self.next_serial, bytes, expires_at: now }
             }
         };
+
         let rest = stored.bytes.get(offset as usize..).unwrap_or_default();
         let bytes = rest[..rest.len().min(length.into())].to_vec();
         let chunk =

@@ -46,13 +46,16 @@ impl LocalJobs<'_> {
     /// The snapshot for `viewer` in the query with this number.
     #[must_use]
     pub fn into_snapshot(mut self, viewer: &Viewer, query: u64) -> HostJobs {
-        let viewer_name = viewer.name.as_deref().filter(|_| viewer.scope != JobScope::Public);
+        let viewer_name = if viewer.scope == JobScope::Public { None } else { viewer.name.as_deref() };
         let is_own = |user: Option<&str>| user.is_some() && user == viewer_name;
         let includes_other_users = matches!(viewer.scope, JobScope::All | JobScope::Public);
         self.jobs.retain(|job| includes_other_users || viewer.scope == JobScope::Own && is_own(job.user));
         let omitted_jobs = truncate_jobs(&mut self.jobs, is_own);
 
-        let mut names: Vec<&str> = self.user_shares.keys().copied().filter(|_| includes_other_users).collect();
+        let mut names: Vec<&str> = Vec::new();
+        if includes_other_users {
+            names.extend(self.user_shares.keys().copied());
+        }
         names.extend(self.jobs.iter().filter_map(|job| job.user));
         names.sort_unstable();
         names.dedup();
@@ -63,14 +66,13 @@ impl LocalJobs<'_> {
         let is_visible = |user: Option<&str>| self.shares_user_names || self.is_for_local_root || is_own(user);
         let mut groups: BTreeMap<JobGroupAttributes, Vec<ListedJob>> = BTreeMap::new();
         for job in &self.jobs {
-            let (user, pid) = (
-                job.user.map(|name| user_index_by_name[name]),
-                job.attributes.pid.filter(|_| self.is_for_local_root || is_own(job.user)),
-            );
+            let user = job.user.map(|name| user_index_by_name[name]);
+            let pid = if self.is_for_local_root || is_own(job.user) { job.attributes.pid } else { None };
             let label = if is_visible(job.user) { job.label.to_owned() } else { String::new() };
             let group = groups.entry(JobGroupAttributes { user, pid, ..job.attributes }).or_default();
             group.push(ListedJob { id: job.id, age_seconds: job.age_seconds, label });
         }
+
         let to_listed_user = |name: &str| ListedUser {
             tag: user_tag(query, name),
             name: is_visible(Some(name)).then(|| name.to_owned()),
@@ -103,6 +105,7 @@ fn truncate_jobs(jobs: &mut Vec<LocalJob<'_>>, is_own: impl Fn(Option<&str>) -> 
                 ((!job.attributes.is_running, !is_own(job.user), *position), job)
             })
             .collect();
+
         ranked_jobs.sort_by_key(|(rank, _)| *rank);
         jobs.extend(ranked_jobs.into_iter().take(SNAPSHOT_JOBS_MAX).map(|(_, job)| job));
     }
