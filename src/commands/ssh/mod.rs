@@ -44,6 +44,7 @@ pub fn run(args: &SshArgs, console: &Console) -> Result<Exit, Failure> {
         (false, true) => print_ssh_command(args, &build_launcher(args, query, console), console),
         (false, false) => connect(args, build_launcher(args, query, console), console),
     });
+
     let result = result.map_err(|failure| add_port_hint(failure, &args.client));
     if args.info || args.print { result } else { result.map_err(Failure::with_wrapper_exit_code) }
 }
@@ -55,10 +56,13 @@ fn host_mistaken_for_pool_error(args: &SshArgs, console: &Console) -> Option<Fai
     let query = HostQuery::with_defaults(&args.client, console).ok()?;
     let hosts = query.fetch_host_table().ok()?.table.hosts;
     let is_known_host = hosts.iter().any(|host| [host.name.as_str(), host.name.short()].contains(&name.as_str()));
+    if !is_known_host || query.settings.files.pool.0.contains_key(name) {
+        return None;
+    }
+
     let user = target.user.as_ref().map_or_else(String::new, |user| format!("{user}@"));
     let hint = format!("use 'ssh {user}{name}' for that host, or omit its name to get the best host");
-    (is_known_host && !query.settings.files.pool.0.contains_key(name))
-        .then(|| Failure::new(Exit::Usage, format_args!("'{name}' is a host, not a pool"), hint))
+    Some(Failure::new(Exit::Usage, format_args!("'{name}' is a host, not a pool"), hint))
 }
 
 fn host_naming(args: &SshArgs) -> HostNamingMode {
@@ -70,8 +74,10 @@ fn list_best_hosts(args: &SshArgs, query: &HostQuery, console: &Console) -> Resu
     let mut ranking = query.rank(&table);
     exclude_untrusted_host_names(query, &mut ranking, Some(console));
     console.print_stderr(&query.explanation(&ranking, host_naming(args)));
+
     let requested_count = args.num.map(|Count(count)| count as usize);
     query.check_enough_hosts(&ranking, &table, requested_count)?;
+
     let rows = ranking.best(requested_count.unwrap_or(1));
     let text = if args.verbose {
         table::hosts(&rows, &table::columns_to_show(&[], host_naming(args), &table.hosts), console.colour_style())
@@ -103,6 +109,7 @@ fn build_launcher<'a>(args: &SshArgs, query: HostQuery, console: &'a Console) ->
     let user = args.target.as_ref().and_then(|target| target.user.clone());
     let login =
         LoginSettings { user, host_naming: host_naming(args), ..LoginSettings::new(&query.settings, args.ssh.clone()) };
+
     let mut launcher = Launcher::new(query, login, console);
     launcher.selection = match &args.host {
         Some(name) => HostSelectionMode::Named(name.clone()),
@@ -131,15 +138,18 @@ fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Res
     if args.choose.gpu.is_some() && !starts_command_or_shell(args) {
         console.warn("without a remote command or shell, the GPUs are reserved for only 30 seconds");
     }
+
     let purpose = if starts_command_or_shell(args) { ReservationPurpose::Session } else { ReservationPurpose::Listing };
     let mut gpu_requester = ReservationRequester::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), purpose);
     if args.command.is_empty() || io::stdin().is_terminal() {
         gpu_requester.mark_interactive();
     }
+
     let environment = launcher.query.settings.environment.clone();
     let is_chosen_by_rank = matches!(launcher.selection, HostSelectionMode::Best | HostSelectionMode::Sticky);
     let mut connections = launcher.connect_to_best_hosts(&mut gpu_requester)?;
     let Connection { host, grant, ssh, sweep, .. } = connections.remove(0);
+
     let gpu_command_wrapper = grant.and_then(|grant| {
         let devices = SelectedGpus::new(&host, grant.gpu_mask, args.gpu_uuid)?;
         let daemon = DaemonLocator::new(host.id, &launcher.query.daemon);
@@ -176,6 +186,7 @@ fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Res
         console.info(format_args!("connecting to {}", host.name));
     }
     last_host::save_last_host(&environment, &host, session_kind(args));
+
     let error = append_remote_command(ssh.command, args, gpu_command_wrapper, console).into_std_command().exec();
     launcher.cancel_reservations(&mut gpu_requester);
     Err(exec_failure(&launcher.login.program.to_string_lossy(), &error))
@@ -206,9 +217,11 @@ fn append_remote_command(
     gpu_command_wrapper: Option<impl FnOnce(&[OsString]) -> String>,
     console: &Console,
 ) -> SshCommand {
-    let Some(gpu_command_wrapper) = gpu_command_wrapper.filter(|_| starts_command_or_shell(args)) else {
-        return ssh.with_remote_command(&args.command);
+    let gpu_command_wrapper = match gpu_command_wrapper {
+        Some(wrapper) if starts_command_or_shell(args) => wrapper,
+        Some(_) | None => return ssh.with_remote_command(&args.command),
     };
+
     let mut command = args.command.clone();
     if let Some(configured) = ssh.effective_config().remote_command {
         // ssh refuses to take a command from both places.
@@ -219,9 +232,13 @@ fn append_remote_command(
             console.info("running your command instead of the RemoteCommand in the ssh configuration");
         }
     }
+
     // ssh allocates a terminal by default only if it is given no command.
     let needs_terminal = command.is_empty() && args.ssh.terminal == 0 && !args.ssh.no_terminal;
-    if needs_terminal { ssh.with_flag("-t") } else { ssh }.with_remote_command(&[gpu_command_wrapper(&command).into()])
+    if needs_terminal {
+        ssh = ssh.with_flag("-t");
+    }
+    ssh.with_remote_command(&[gpu_command_wrapper(&command).into()])
 }
 
 fn exec_failure(program: &str, error: &io::Error) -> Failure {

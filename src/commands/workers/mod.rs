@@ -32,15 +32,18 @@ fn run_pool(args: &WorkersArgs, console: &'static Console) -> Result<i32, Failur
         let hint = "use --min N to wait for N hosts, or 'peermon run -n N' to start all or none";
         return Err(Failure::new(Exit::Usage, "--strict does not apply to workers", hint));
     }
+
     let (mut plan, launcher) = prepare_job(&job, lost_after, JobLaunchMode::Workers, console)?;
     super::run::ssh_checks::check_options(&launcher.login, &[])?;
     plan.spec.nice = nice;
     plan.needs_unbuffered_output = if json { console.is_stderr_terminal() } else { console.is_terminal() };
+
     let mut gpu_requester =
         ReservationRequester::new(job.choose.gpu.as_ref(), to_wait_limit(Some(None)), ReservationPurpose::Worker)
             .with_job(plan.request.clone());
     // Reports a missing daemon or a mistyped filter now, even with `-n 0`.
     gpu_requester.await_daemon(&launcher.query, console)?;
+
     let signals =
         SignalRelay::install(exit_timeout_after_signal(&plan), console).map_err(io_error_mapper("handle signals"))?;
     let config = PoolConfig {

@@ -18,6 +18,7 @@ pub(crate) fn add_hint(failure: Failure) -> Failure {
     let requests = options::parse_slurm(&run_arguments()).into_iter();
     let requests = requests.take_while(|request| request.name.starts_with('-'));
     let (host_counts, requests): (Vec<_>, Vec<_>) = requests.partition(|request| request.name == "-n");
+
     let is_foreign = |request: &&Request| match request.name.as_str() {
         "-o" => !request.value.contains(['=', ' ']),
         "-p" => request.value.starts_with(char::is_alphabetic),
@@ -32,6 +33,7 @@ pub(crate) fn add_hint(failure: Failure) -> Failure {
         Equivalent::Missing("") => None,
         Equivalent::Missing(advice) => Some(format!("Slurm's {request} has no equivalent: {advice}")),
     };
+
     let mut hints: Vec<String> = requests.iter().filter(is_foreign).filter_map(describe).collect();
     if let Some(tasks) = Tasks::requested_by(&requests)
         && let Some(option) = tasks.thread_option()

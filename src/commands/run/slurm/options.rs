@@ -112,8 +112,11 @@ impl Request {
                         ""
                     });
                 };
+
                 let mut words = vec![(*option).to_owned(), value];
-                words.extend((*option == "--log").then(|| "--detach".to_owned()));
+                if *option == "--log" {
+                    words.push("--detach".to_owned());
+                }
                 if is_valid(&words) { Equivalent::Options(words) } else { Equivalent::Missing("") }
             }
             Some((.., HostCount)) => match count(all, NODES) {
@@ -150,10 +153,12 @@ pub(super) fn parse_slurm(words: &[String]) -> Vec<Request> {
             request.value.clone_from(value);
             request.words.push(value.clone());
         }
+
         if name != "--gres" {
             requests.push(request);
             continue;
         }
+
         for resource in request.value.split(',') {
             let gpus = if resource == "gpu" { Some("1") } else { resource.strip_prefix("gpu:") };
             let (name, value) = gpus.map_or(("--gres:other", resource), |gpus| (name, gpus));
@@ -175,6 +180,7 @@ pub(super) fn parse_pbs(words: &[String]) -> Vec<Request> {
             requests.push(Request { name: format!("pbs:{}", request.name), ..request });
             continue;
         }
+
         for list in request.value.split(',') {
             for resource in list.split(|char| char == ':' && !list.starts_with("walltime")) {
                 let (name, value) = resource.split_once('=').unwrap_or((resource, ""));

@@ -136,6 +136,7 @@ fn warn_about_directives(
         advice.notes.push("to apply the script's requests, submit it as:".to_owned());
         advice.notes.push(format!("peermon run {} -- {}", shell::join(&options), shell::join(&command)));
     }
+
     let notes = advice.notes.join("\n    ");
     plan.console.warn(format_args!("the {directive} lines of {} have no effect\n    {notes}", script.name()));
 }
@@ -161,6 +162,7 @@ fn read_directives(text: &str) -> (Vec<Request>, Vec<String>) {
     for (number, line) in (1..).zip(text.lines()) {
         is_header &= !is_command(line);
         let Some((directive, rest)) = split_directive(line.trim_start()) else { continue };
+
         // Text from web pages has non-breaking spaces.
         match shlex::split(&rest.replace(char::is_whitespace, " ")) {
             _ if !is_header => notes.push(format!("line {number} follows a command, so batch systems ignore it too")),
@@ -180,16 +182,23 @@ fn describe_dependencies(text: &str, args: &JobArgs, tasks: Option<Tasks>) -> Ve
         if word == "srun" {
             return Some(format!("srun has no equivalent: {}", srun_replacement(tasks)));
         }
+
         let is_variable = word.starts_with("SLURM_") || word.starts_with("SLURMD_") || word.starts_with("PBS_");
         if !is_variable || args.env.iter().any(|variable| variable.name() == word) {
             return None;
         }
+
         let assignment = format!("{word}=");
         let is_assigned = |line: &str| line.trim_start_matches("export ").starts_with(&assignment);
+        if text.lines().any(is_assigned) {
+            return None;
+        }
+
         let advice =
             variable_replacement(word, tasks).map_or_else(String::new, |replacement| format!(": use {replacement}"));
-        (!text.lines().any(is_assigned)).then(|| format!("${word} is not set{advice}"))
+        Some(format!("${word} is not set{advice}"))
     };
+
     words.collect::<BTreeSet<_>>().into_iter().filter_map(describe).collect()
 }
 
