@@ -196,7 +196,11 @@ fn failures_among(jobs: &[&JobCandidate], snapshot: &JobSnapshot, filter: &State
 fn may_have_name(store: &JobStore, id: JobId, words: &[&str]) -> bool {
     let Ok(record) = store.read(id) else { return !words.is_empty() };
     let name = record.name.trim();
-    words.iter().any(|word| *word == name || parse_pattern(word).is_some_and(|pattern| pattern.matches(name)))
+    words.iter().any(|word| {
+        *word == name
+            || name_before_parameters(name) == Some(word)
+            || parse_pattern(word).is_some_and(|pattern| pattern.matches(name))
+    })
 }
 
 impl Selection {
@@ -282,15 +286,23 @@ fn find_jobs(word: &str, candidates: &[JobCandidate], scope: Scope) -> Result<Ma
     }
 }
 
-/// The jobs with this name or, if there is none, those that match it as a pattern.
+/// The jobs with this name or, if there is none, those that match it as a pattern or have it before their parameters.
 fn find_by_name<'a>(word: &str, candidates: &'a [JobCandidate<'a>]) -> Vec<&'a JobCandidate<'a>> {
     let matches: Vec<_> = candidates.iter().filter(|job| !word.is_empty() && job.name.trim() == word).collect();
-    match parse_pattern(word) {
-        Some(pattern) if matches.is_empty() => {
-            candidates.iter().filter(|job| pattern.matches(job.name.trim())).collect()
-        }
-        _ => matches,
+    if !matches.is_empty() {
+        return matches;
     }
+
+    match parse_pattern(word) {
+        Some(pattern) => candidates.iter().filter(|job| pattern.matches(job.name.trim())).collect(),
+        None => candidates.iter().filter(|job| name_before_parameters(job.name) == Some(word)).collect(),
+    }
+}
+
+/// The `train` of `train lr=0.1`, by which scripts select the runs of a Hydra sweep.
+fn name_before_parameters(name: &str) -> Option<&str> {
+    let (first_word, rest) = name.trim().split_once(' ')?;
+    rest.contains('=').then_some(first_word)
 }
 
 /// The glob crate gives `**` a meaning for paths, and knows only `!` for negation.
@@ -387,6 +399,16 @@ mod tests {
         assert_eq!(find("swee?", &jobs, Scope::AllBatches), "kq3zzzzz mz2hd5rt");
         jobs[0].name = "swee?";
         assert_eq!(find("swee?", &jobs, Scope::AllBatches), "bertaaaa");
+    }
+
+    #[test]
+    fn name_selects_runs_with_parameters() {
+        let mut jobs = jobs();
+        jobs[0].name = "train lr=0.1";
+        assert_eq!(find("train", &jobs, Scope::AllBatches), "bertaaaa");
+
+        jobs[0].name = "sweep lr=0.1";
+        assert_eq!(find("sweep", &jobs, Scope::AllBatches), "kq3zzzzz mz2hd5rt");
     }
 
     #[test]
