@@ -50,13 +50,17 @@ fn spawn(ClientArgs { port, socket }: &ClientArgs, ids: &BTreeSet<JobId>) -> io:
 pub(crate) fn run(ids: &[String], client: &ClientArgs, console: &Console) -> Result<(), Failure> {
     background::close_inherited_files();
     let _ = setsid();
-    let (session, started) = (JobSession::open(client, console)?, clock::now());
+    let session = JobSession::open(client, console)?;
+    let started = clock::now();
+
     // Where the file system has no locks, several processes may deliver one request, which is harmless.
     let lock = |id: JobId| Some((id, session.store.lock_cancel_request(id).transpose()?.ok()));
     let mut locks: BTreeMap<JobId, _> = ids.iter().flat_map(|id| id.parse()).filter_map(lock).collect();
+
     while !locks.is_empty() {
         thread::sleep((clock::now().since(started) / 10).clamp(RETRY_INTERVAL_MIN, RETRY_INTERVAL_MAX));
         let snapshot = session.snapshot_for_jobs(&locks.keys().copied().collect());
+
         let mut requests: BTreeMap<JobLocation, Vec<TargetJob>> = BTreeMap::new();
         for job in &snapshot.stored {
             if let Some(start) = snapshot.unfinished_start(job)
@@ -66,6 +70,7 @@ pub(crate) fn run(ids: &[String], client: &ClientArgs, console: &Console) -> Res
                 requests.entry(snapshot.owner_process_location(&job.record, start)).or_default().push(target);
             }
         }
+
         let replies = session.perform_job_action(Action::Cancel, requests, &snapshot, false);
         let mut remaining = jobs_to_retry(&session.store, &replies);
         // The home directory may be unreadable for a while.
@@ -83,8 +88,12 @@ pub(crate) fn jobs_to_retry<'a>(
     let mut ids = BTreeSet::new();
     for ActionReply { id, outcome, .. } in replies {
         match outcome {
-            Err(error) if error.is_refusal() => drop(store.set_cancel_request(*id, CancelRequest::Refused)),
-            Err(_) | Ok(Outcome::Failed(_)) => drop(ids.insert(*id)),
+            Err(error) if error.is_refusal() => {
+                let _ = store.set_cancel_request(*id, CancelRequest::Refused);
+            }
+            Err(_) | Ok(Outcome::Failed(_)) => {
+                ids.insert(*id);
+            }
             Ok(Outcome::Running | Outcome::Ended(_) | Outcome::Gone) => {}
         }
     }

@@ -49,11 +49,13 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
     if let Some(kind) = args.words {
         return console.print(&completion_words(&session, kind)?).map(|()| Exit::Success);
     }
+
     let mut selection = select_jobs(&session, args)?;
     let rerun_ids = selection.snapshot.stored.iter().filter(|job| job.record.rerun_of().is_some());
     let rerun_ids: BTreeSet<JobId> = rerun_ids.map(|job| job.record.id).collect();
     let mut jobs = selection.survey(&session, &args.filter);
     let Selection { snapshot, ids, explicit_ids, is_incomplete, .. } = selection;
+
     filters::retain_on_hosts(&mut jobs, &args.host, snapshot.table.as_ref())?;
     filters::retain_of_users(&mut jobs, &args.user);
     if args.jobs.is_empty() {
@@ -68,6 +70,7 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
     for (id, _) in snapshot.unusable_records.iter().filter(|(id, _)| explicit_ids.contains(id)) {
         watch::require_record(&snapshot, *id, "state")?;
     }
+
     let shows_details = !args.jobs.is_empty() && ids.iter().all(|id| explicit_ids.contains(id));
     let mut memories = BTreeMap::new();
     for job in jobs.iter_mut().filter(|job| shows_details && job.summary.state == JobState::Running) {
@@ -98,42 +101,61 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
             },
         })
         .collect();
-    console.print(&if args.json {
-        jobs::format_json(&rows, &snapshot.list)
-    } else if shows_details {
-        let story = |row: &JobRow| story::describe(&session.store, row.summary);
-        rows.iter().map(|row| format_details(*row, story(row), format_rfc3339)).collect::<Vec<_>>().join("\n")
-    } else if console.is_terminal() {
-        jobs::format_for_terminal(&rows, args.all, !args.all && args.filter.is_empty(), console.colour_style())
-    } else {
-        jobs::format_table(&rows, args.all, console.colour_style())
-    })?;
+
+    console.print(&format_rows(&session, &snapshot, &rows, args, shows_details))?;
     // Programs such as submitit poll the whole list as JSON, and read only their own jobs.
     if !args.json || !args.jobs.is_empty() || args.filter.failed {
         for stored in jobs.iter().filter(|job| job.end().is_some()).filter_map(|job| job.stored.as_ref()) {
             session.store.mark_shown(&stored.record);
         }
     }
+
     if rows.is_empty() && !args.json && snapshot.daemon_error.is_none() {
-        console.info(match (args.filter.is_empty(), args.all) {
-            _ if !args.host.is_empty() || !args.user.is_empty() => "no job matches the filters",
-            (false, _) => NO_JOB_IN_STATE_MESSAGE,
-            (true, true) => "no job is running or waiting",
-            (true, false) => "you have no jobs",
-        });
+        console.info(empty_list_message(args));
     }
     for notice in jobs::notices(&snapshot.list).into_iter().chain(AvoidedHosts::of_store(&session.store).warnings()) {
         console.warn(notice);
     }
+
     session.resume_stalled_jobs();
     deferred_cancel::resume(&session, &snapshot);
-    match snapshot.daemon_error.filter(|_| !shows_details) {
-        Some(failure) => {
+
+    match snapshot.daemon_error {
+        Some(failure) if !shows_details => {
             let omitted_job_kinds = if args.all { "foreground jobs and other users' jobs" } else { "foreground jobs" };
             Err(Failure { message: format!("{omitted_job_kinds} are not listed: {}", failure.message), ..failure })
         }
-        None if is_incomplete => Ok(Exit::Failed),
-        None => Ok(Exit::Success),
+        _ if is_incomplete => Ok(Exit::Failed),
+        _ => Ok(Exit::Success),
+    }
+}
+
+fn format_rows(
+    session: &JobSession,
+    snapshot: &JobSnapshot,
+    rows: &[JobRow],
+    args: &JobsArgs,
+    shows_details: bool,
+) -> String {
+    let console = session.console;
+    if args.json {
+        jobs::format_json(rows, &snapshot.list)
+    } else if shows_details {
+        let story = |row: &JobRow| story::describe(&session.store, row.summary);
+        rows.iter().map(|row| format_details(*row, story(row), format_rfc3339)).collect::<Vec<_>>().join("\n")
+    } else if console.is_terminal() {
+        jobs::format_for_terminal(rows, args.all, !args.all && args.filter.is_empty(), console.colour_style())
+    } else {
+        jobs::format_table(rows, args.all, console.colour_style())
+    }
+}
+
+fn empty_list_message(args: &JobsArgs) -> &'static str {
+    match (args.filter.is_empty(), args.all) {
+        _ if !args.host.is_empty() || !args.user.is_empty() => "no job matches the filters",
+        (false, _) => NO_JOB_IN_STATE_MESSAGE,
+        (true, true) => "no job is running or waiting",
+        (true, false) => "you have no jobs",
     }
 }
 
@@ -148,6 +170,7 @@ fn select_jobs(session: &JobSession, args: &JobsArgs) -> Result<Selection, Failu
     if !args.jobs.is_empty() || args.filter.failed {
         return select::select(session, &args.jobs, &args.filter, Scope::AllBatches)?.require_all();
     }
+
     let mut snapshot = session.snapshot(!args.all)?;
     snapshot.stored.retain(|job| !session.store.remove_if_expired(job));
     let known: BTreeMap<JobId, &JobProgress> =
@@ -167,10 +190,13 @@ fn is_recent(store: &JobStore, job: &StoredJob) -> bool {
 }
 
 fn record_details(job: &Job, has_been_rerun: bool) -> Option<DetachedJobDetails> {
-    let (record, end) = (&job.stored.as_ref()?.record, job.end());
-    let (started_at, usage) = (job.start().map(|start| start.at), end.and_then(|end| end.usage));
+    let record = &job.stored.as_ref()?.record;
+    let end = job.end();
+    let started_at = job.start().map(|start| start.at);
+    let usage = end.and_then(|end| end.usage);
     // The time at which a lost job stopped is unknown.
     let stopped_at = (job.summary.state != JobState::Lost).then(|| end.map_or_else(clock::wall_seconds, |end| end.at));
+
     Some(DetachedJobDetails {
         exit_code: end.and_then(|end| end.exit_code),
         command: record.command.clone(),
@@ -197,18 +223,22 @@ fn completion_words(session: &JobSession, kind: CompletionKind) -> Result<String
         CompletionKind::Unfinished | CompletionKind::Any => session.snapshot(true)?,
     };
     snapshot.stored.retain(|job| is_recent(&session.store, job));
+
     // bash expands the words that it offers.
     let is_shell_safe = |name: &str| {
         name.starts_with(char::is_alphanumeric)
             && name.chars().all(|char| char.is_alphanumeric() || "-_.+".contains(char))
     };
+
     let mut words = BTreeSet::new();
     for job in select::candidates(&session.store, &snapshot)
         .iter()
         .filter(|job| job.is_unfinished || kind != CompletionKind::Unfinished)
     {
         words.insert(format!("{}\n", job.id));
-        words.extend(is_shell_safe(job.name).then(|| format!("{}\n", job.name)));
+        if is_shell_safe(job.name) {
+            words.insert(format!("{}\n", job.name));
+        }
     }
     Ok(words.into_iter().collect())
 }

@@ -82,11 +82,13 @@ pub(crate) fn candidates<'a>(store: &JobStore, snapshot: &'a JobSnapshot) -> Vec
         is_in_latest_batch: true,
         has_been_rerun: false,
     };
+
     let listed_ids: BTreeSet<JobId> = snapshot.list.jobs.iter().map(|job| job.id).collect();
     let earlier_jobs = batch::jobs_of_earlier_batches(store, &snapshot.stored);
     let rerun_jobs: BTreeSet<JobId> = snapshot.stored.iter().filter_map(|job| job.record.rerun_of()).collect();
     let mut stored: Vec<&StoredJob> = snapshot.stored.iter().collect();
     stored.sort_by_key(|job| batch::submission_order(&job.record));
+
     let is_open = |job: &StoredJob| {
         if rerun_jobs.contains(&job.record.id) {
             snapshot.unfinished_start(job).is_some()
@@ -101,9 +103,11 @@ pub(crate) fn candidates<'a>(store: &JobStore, snapshot: &'a JobSnapshot) -> Vec
         is_listed: listed_ids.contains(&record.id),
         ..plain(record.id, &*record.name, is_open(job))
     });
+
     let listed = snapshot.list.jobs.iter().filter(|job| job.is_own);
     let listed = listed.map(|job| plain(job.id, job.label.as_deref().unwrap_or_default(), true));
     let unusable = snapshot.unusable_records.iter().map(|(id, _)| plain(*id, "", false));
+
     let mut seen_ids = BTreeSet::new();
     stored.chain(listed).chain(unusable).filter(|job| seen_ids.insert(job.id)).collect()
 }
@@ -126,7 +130,10 @@ pub(crate) fn select(
     let mut snapshot = take_snapshot(session, words)?;
     let candidates = candidates(&session.store, &snapshot);
     let scope = if filter.failed { Scope::LatestBatch } else { scope };
-    let (mut ids, mut explicit_ids, mut failures) = (Vec::new(), BTreeSet::new(), Vec::new());
+
+    let mut ids = Vec::new();
+    let mut explicit_ids = BTreeSet::new();
+    let mut failures = Vec::new();
     // The jobs that match, in any scope.
     let mut matches: Vec<&JobCandidate> = Vec::new();
     if words.is_empty() {
@@ -263,14 +270,16 @@ fn find_jobs(word: &str, candidates: &[JobCandidate], scope: Scope) -> Result<Ma
     if let Some(id) = word.parse().ok().filter(|id| candidates.iter().any(|job| job.id == *id)) {
         return Ok(Match::Id(id));
     }
+
     let matches = find_by_name(word, candidates);
-    // Without a job in the scope, the command explains what is wrong with the others.
+    // If the scope has no match, other jobs are returned, so that the command can say why they do not qualify.
     for scope in [scope, Scope::LatestBatch, Scope::AllBatches] {
         let ids: Vec<JobId> = matches.iter().filter(|job| is_in_scope(job, scope)).map(|job| job.id).collect();
         if !ids.is_empty() {
             return Ok(Match::Names(ids));
         }
     }
+
     let lowercase_word = word.to_lowercase();
     let has_prefix = |id: JobId| word.len() >= PREFIX_CHARS_MIN && id.to_string().starts_with(&lowercase_word);
     let mut matches: Vec<_> = candidates.iter().filter(|job| has_prefix(job.id)).collect();
@@ -307,9 +316,13 @@ fn name_before_parameters(name: &str) -> Option<&str> {
 
 /// The glob crate gives `**` a meaning for paths, and knows only `!` for negation.
 fn parse_pattern(word: &str) -> Option<glob::Pattern> {
+    if !word.contains(['*', '?', '[']) {
+        return None;
+    }
+
     let mut chars: Vec<char> = word.replace("[^", "[!").chars().collect();
     chars.dedup_by(|a, b| *a == '*' && *b == '*');
-    glob::Pattern::new(&String::from_iter(chars)).ok().filter(|_| word.contains(['*', '?', '[']))
+    glob::Pattern::new(&String::from_iter(chars)).ok()
 }
 
 fn describe_error(session: &JobSession, snapshot: &JobSnapshot, word: &str, error: SelectError) -> Failure {
@@ -323,6 +336,7 @@ fn describe_error(session: &JobSession, snapshot: &JobSnapshot, word: &str, erro
         }
         SelectError::Unknown(suggestion) => suggestion,
     };
+
     if let Some(failure) = &snapshot.daemon_error {
         return Failure {
             message: format!("no detached job matches '{quoted}', and {}", failure.message),
@@ -336,6 +350,7 @@ fn describe_error(session: &JobSession, snapshot: &JobSnapshot, word: &str, erro
         let hint = host.map_or_else(String::new, |host| format!("root on {host} can show or cancel it"));
         return Failure::new(Exit::Refused, format_args!("job {id} belongs to another user"), hint);
     }
+
     let quoting_hint =
         if Path::new(word).exists() { " Quote a pattern, or the shell replaces it with file names" } else { "" };
     let hint = match suggestion {

@@ -65,10 +65,12 @@ impl<'a> JobSession<'a> {
         let daemon = settings.daemon(args)?;
         demo::reject_unusable_demo(&daemon)?;
         demo::adapt_settings(&mut settings, &daemon, console);
+
         let store = JobStore::open(&settings.environment).map_err(|error| {
             Failure::new(Exit::Failed, format_args!("cannot find your job records: {error}"), "set HOME")
         })?;
         store.expire_saved_submissions_if_due();
+
         Ok(Self {
             console,
             settings,
@@ -127,6 +129,7 @@ impl<'a> JobSession<'a> {
             Ok(reply) => reply,
             Err(failure) => return JobSnapshot { daemon_error: Some(failure), ..JobSnapshot::default() },
         };
+
         let snapshot = JobSnapshot { table: Some(table), ..JobSnapshot::default() };
         let failure = match client.jobs(own_only) {
             Ok(list) => return JobSnapshot { list, ..snapshot },
@@ -145,11 +148,15 @@ impl<'a> JobSession<'a> {
         log_in: impl FnOnce() -> Result<T, RemoteError>,
     ) -> Result<T, RemoteError> {
         let mut failures = self.failed_log_logins.borrow_mut();
-        failures.get(place).cloned().map_or_else(log_in, Err).inspect_err(|error| {
-            if matches!(error, RemoteError::Login { .. }) {
-                failures.insert(place.clone(), error.clone());
-            }
-        })
+        if let Some(error) = failures.get(place) {
+            return Err(error.clone());
+        }
+
+        let result = log_in();
+        if let Err(error @ RemoteError::Login { .. }) = &result {
+            failures.insert(place.clone(), error.clone());
+        }
+        result
     }
 
     /// Performs `action` in each place, and caches the ends that hosts report. Logins run concurrently, except those for
@@ -161,7 +168,7 @@ impl<'a> JobSession<'a> {
         snapshot: &JobSnapshot,
         may_prompt: bool,
     ) -> Vec<ActionReply> {
-        let (settings, store, daemon) = (&self.settings, &self.store, &self.daemon);
+        let Self { settings, store, daemon, .. } = self;
         let may_be_polled = action == Action::Check && !may_prompt;
         let run_at_location = &|place: &JobLocation, subjects: &[TargetJob], may_prompt: bool| match place {
             JobLocation::Local => Ok(host::perform_job_action(
@@ -180,10 +187,12 @@ impl<'a> JobSession<'a> {
                 }
             }
         };
+
         let mut replies = Vec::new();
         for (place, error) in self.cached_login_failures.borrow().iter() {
             replies.extend(jobs.remove_entry(place).map(|entry| (entry, Err(error.clone()))));
         }
+
         let jobs: Vec<(JobLocation, Vec<TargetJob>)> = jobs.into_iter().collect();
         let may_prompt_immediately = may_prompt && jobs.len() == 1;
         let results = ask_all(&jobs, |(place, subjects)| run_at_location(place, subjects, may_prompt_immediately));
@@ -258,7 +267,7 @@ impl JobSnapshot {
 
     /// The name under which the network knows the job's submitting host.
     pub fn submit_host_name(&self, record: &JobRecord) -> String {
-        let own = || self.local_host_view().filter(|_| record.origin == local_hostname());
+        let own = || if record.origin == local_hostname() { self.local_host_view() } else { None };
         self.host(&record.origin).or_else(own).map_or_else(|| record.origin.clone(), |host| host.name.to_string())
     }
 
@@ -272,8 +281,10 @@ impl JobSnapshot {
 
     /// Where the job's owner and log are. A coordinator runs as the submitting user, whatever `-l` said.
     pub fn owner_process_location(&self, record: &JobRecord, start: &StartRecord) -> JobLocation {
-        let ssh = SshArgs { login: record.ssh.login.clone().filter(|_| start.hosts.len() == 1), ..record.ssh.clone() };
+        let login = if start.hosts.len() == 1 { record.ssh.login.clone() } else { None };
+        let ssh = SshArgs { login, ..record.ssh.clone() };
         let host = self.owner_process_host(record, start);
+
         // Another boot id under the same kernel name means a reboot or a clone. Only the network can tell them apart.
         let has_rebooted = || {
             let may_be_clone = match start.hosts[..] {

@@ -65,18 +65,20 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
         snapshot.list.jobs.iter().enumerate().map(|(index, job)| (job.id, index)).collect();
     let listed = |id: JobId| positions.get(&id).map(|index| &snapshot.list.jobs[*index]);
     let mut end_results_by_job = check_started_jobs(session, snapshot, listed, may_prompt);
-    let (user, local_host) = (processes::user_name(privileges::current_uid()), local_hostname());
+    let user = processes::user_name(privileges::current_uid());
+    let local_host = local_hostname();
     let mut stalled_jobs_by_origin = BTreeMap::new();
+
     let mut jobs = BTreeMap::new();
     for summary in &snapshot.list.jobs {
-        let note = (summary.is_own && summary.state == JobState::Running).then(|| session.store.note(summary.id));
-        jobs.insert(
-            summary.id,
-            Job { summary: summary.clone(), stored: None, note: note.flatten(), is_presumed_running: false },
-        );
+        let is_own_running_job = summary.is_own && summary.state == JobState::Running;
+        let note = if is_own_running_job { session.store.note(summary.id) } else { None };
+        jobs.insert(summary.id, Job { summary: summary.clone(), stored: None, note, is_presumed_running: false });
     }
+
     for mut stored in snapshot.stored.iter().cloned() {
-        let (id, origin) = (stored.record.id, stored.record.origin.clone());
+        let id = stored.record.id;
+        let origin = stored.record.origin.clone();
         let job_end_result = end_results_by_job.remove(&id);
         let is_unconfirmed = matches!(job_end_result, Some(Err(_))) && listed(id).is_none();
         if let Some(start) = snapshot.unfinished_start(&stored).cloned() {
@@ -85,7 +87,9 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
                 _ => JobProgress::Started(start),
             };
         }
-        let (mut stall_reason, mut delay_cause) = (None, None);
+
+        let mut stall_reason = None;
+        let mut delay_cause = None;
         if stored.progress == JobProgress::Waiting {
             let stalled_jobs = stalled_jobs_by_origin
                 .entry(origin.clone())
@@ -99,6 +103,7 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
         {
             stored.progress = progress;
         }
+
         let (state, mut note): StateWithNote = match (&stored.progress, job_end_result) {
             (JobProgress::Ended(_, end), _) => (end.state, end.message.clone()),
             (JobProgress::Started(start), Some(Err(error))) => {
@@ -113,12 +118,13 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
                 (None, Some(listed)) => (listed.state, delay_cause),
                 (None, None) if origin == local_host => (JobState::Waiting, delay_cause),
                 (None, None) => {
-                    let (host, age) =
-                        (snapshot.submit_host_name(&stored.record), seconds_since(stored.record.submitted_at));
+                    let host = snapshot.submit_host_name(&stored.record);
+                    let age = seconds_since(stored.record.submitted_at);
                     state::infer_unlisted_job_state(&host, host_status(snapshot, &host), age.into())
                 }
             },
         };
+
         if matches!(stored.progress, JobProgress::Started(_))
             && let Some(request) = session.store.cancel_request(id)
         {
@@ -127,24 +133,31 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
         if awaits_retry(&session.store, &stored) {
             note = Some(note.map_or_else(|| "retry pending".to_owned(), |note| format!("retry pending; {note}")));
         }
+
         let job = merge_record_and_summary(stored, listed(id), (state, note), &user, snapshot);
         jobs.insert(id, Job { is_presumed_running: is_unconfirmed && state == JobState::Running, ..job });
     }
+
     let mut jobs: Vec<Job> = jobs.into_values().collect();
+    sort_for_display(&mut jobs, &positions);
+    jobs
+}
+
+/// `positions` gives the index of each job in the daemon's list.
+fn sort_for_display(jobs: &mut [Job], positions: &BTreeMap<JobId, usize>) {
     jobs.sort_by_cached_key(|job| {
         let state_rank = [JobState::Running, JobState::Waiting, JobState::Stalled]
             .iter()
             .position(|state| *state == job.summary.state);
-        let position = positions.get(&job.summary.id).copied().filter(|_| state_rank.is_some());
+        let position = if state_rank.is_some() { positions.get(&job.summary.id).copied() } else { None };
         let submitted_at = job.stored.as_ref().map(|stored| submission_order(&stored.record));
         let ended_at = job.end().map_or(u64::MAX, |end| end.at);
         (state_rank.unwrap_or(usize::MAX), position.unwrap_or(usize::MAX), Reverse(ended_at), submitted_at)
     });
-    jobs
 }
 
-/// Asks for the ends that the records lack: of all jobs on this host, and of the others unless their owner is listed.
-/// `None` means that the job is running.
+/// Asks hosts whether started jobs have ended. A remote job whose owner is listed is skipped, unless it is being cancelled.
+/// In the result, `None` means that the job is running.
 fn check_started_jobs<'a>(
     session: &JobSession,
     snapshot: &JobSnapshot,
@@ -165,6 +178,7 @@ fn check_started_jobs<'a>(
             jobs_by_location.entry(place).or_default().push(TargetJob::started(record.id, &start.owner));
         }
     }
+
     let outcome_to_job_end = |outcome| match outcome {
         Outcome::Ended(end) => Ok(Some(end)),
         Outcome::Running | Outcome::Gone => Ok(None),
@@ -202,6 +216,7 @@ fn merge_record_and_summary(
         JobProgress::Started(start) => (start.hosts.clone(), start.at),
         JobProgress::Ended(start, end) => (start.as_ref().map(|start| start.hosts.clone()).unwrap_or_default(), end.at),
     };
+
     let same_state_summary = listed.filter(|job| job.state == state);
     let summary = JobSummary {
         id: record.id,
@@ -221,6 +236,7 @@ fn merge_record_and_summary(
         time_limit_seconds: same_state_summary.and_then(|job| job.time_limit_seconds).or(record.time_limit_seconds),
         pids: listed.map(|job| job.pids.clone()).unwrap_or_default(),
     };
+
     let mut job = Job { summary, stored: Some(stored), note, is_presumed_running: false };
     if job.has_leftover_processes() {
         job.note = Some("it has left processes running; 'peermon cancel' ends them".to_owned());

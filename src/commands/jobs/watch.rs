@@ -62,6 +62,7 @@ impl<'a> JobWatcher<'a> {
             }
             progress => progress,
         };
+
         if clock::now() >= self.next_cluster_query_at && !self.ended_jobs.contains_key(&id) {
             let snapshot = self.session.snapshot_for_jobs(&self.unfinished_ids);
             for job in survey(self.session, &snapshot, self.session.console.is_stderr_terminal()) {
@@ -75,10 +76,13 @@ impl<'a> JobWatcher<'a> {
     }
 
     fn record_job_state(&mut self, job: &Job) {
-        let (id, state, now) = (job.summary.id, job.summary.state, clock::now());
+        let id = job.summary.id;
+        let state = job.summary.state;
+        let now = clock::now();
         if !matches!(state, JobState::Lost | JobState::Stalled) {
             self.lost_or_stalled_since.remove(&id);
         }
+
         let mut has_grace_period_elapsed =
             || now.since(*self.lost_or_stalled_since.entry(id).or_insert(now)) >= LOST_OR_STALLED_GRACE;
         let end = match (job.end(), state) {
@@ -94,6 +98,7 @@ impl<'a> JobWatcher<'a> {
             }
             (None, _) => return,
         };
+
         self.unfinished_ids.remove(&id);
         self.ended_jobs.insert(id, JobProgress::Ended(job.start().cloned(), end));
     }
