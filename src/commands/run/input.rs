@@ -37,6 +37,7 @@ fn has_unreported_input(source: &Path, id: JobId, store: &JobStore) -> io::Resul
     if metadata.file_type().is_char_device() {
         return Ok(false);
     }
+
     let is_pending = poll(&mut [PollFd::new(input.as_fd(), PollFlags::POLLIN)], PollTimeout::ZERO)? == 0;
     let has_input = if is_pending { is_own_pipeline(source)? } else { rustix::io::ioctl_fionread(&input)? > 0 };
     // A pipe does not show whether a loop reads it, so each is reported once.

@@ -15,6 +15,7 @@ pub(super) fn expand(pattern: &Path, plan: &JobPlan) -> PathBuf {
     let label = plan.request.label.replace('/', "_");
     let program = Path::new(&plan.spec.command[0]).file_name().unwrap_or_default();
     let name = if label.is_empty() { program } else { OsStr::new(&label) };
+
     let mut rest = pattern.as_os_str().as_bytes();
     let mut path = Vec::new();
     let mut has_array_placeholder = false;
@@ -31,6 +32,7 @@ pub(super) fn expand(pattern: &Path, plan: &JobPlan) -> PathBuf {
         path.extend_from_slice(text);
         rest = &rest[length..];
     }
+
     if has_array_placeholder {
         plan.console.warn("--log: %A and %a are not replaced, because peermon has no job arrays; %j is the job's id");
     }

@@ -48,33 +48,30 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     let (mut plan, launcher) = prepare_run(args, console)?;
     ssh_checks::check_options(&launcher.login, &args.forwards).map_err(slurm::add_hint)?;
     plan.held_ports = ssh_checks::bind_forwarded_ports(&args.forwards)?.into();
+
     let script = Script::find(&plan.spec);
     slurm::script::advise(script.as_ref(), &args.job, &plan);
     if let Some(script) = script.filter(|script| script.has_harmful_crlf) {
         console.warn(format_args!("{} has CRLF line ends; convert it with dos2unix", script.name()));
     }
+
     if args.detach {
         return submit_detached(args, plan, launcher, env::args_os().collect(), None);
     }
+
     plan.port_forwards.clone_from(&args.forwards);
     plan.prints_host_name = args.job.verbose || console.is_stderr_terminal();
     if args.terminal {
-        let is_interactive_shell = plan.spec.command.is_empty();
-        if is_interactive_shell {
-            plan.spec.command.push(env::var_os("SHELL").filter(|shell| !shell.is_empty()).unwrap_or("/bin/sh".into()));
-        }
-        plan.context.keep_python_environment();
-        plan.spec.terminal = terminal::local_terminal_spec(is_interactive_shell);
-        if plan.spec.terminal.is_none() {
-            console.warn("-t: the job gets no terminal, because standard input is not one");
-        }
+        request_terminal(&mut plan, console);
     }
+
     let mut requester = build_requester(args, &plan, wait_limit(args));
     if io::stdin().is_terminal() {
         requester.mark_interactive();
     }
     let signals = install_signal_relay(&plan)?;
     signals.set_job_id(plan.request.id);
+
     let search = HostSearch::new(&plan, launcher, requester, StartMode::Foreground, &NoopLaunchObserver);
     let result = foreground::run(search, rank_mode(args), &signals);
     let status = match result {
@@ -82,6 +79,20 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
         Err(GiveUp::Error(failure)) => return Err(failure),
     };
     Ok(signals.print_error_and_get_exit_code(status, console))
+}
+
+/// Applies `-t`. Without a command, the job is the user's shell.
+fn request_terminal(plan: &mut JobPlan, console: &Console) {
+    let is_interactive_shell = plan.spec.command.is_empty();
+    if is_interactive_shell {
+        plan.spec.command.push(env::var_os("SHELL").filter(|shell| !shell.is_empty()).unwrap_or("/bin/sh".into()));
+    }
+
+    plan.context.keep_python_environment();
+    plan.spec.terminal = terminal::local_terminal_spec(is_interactive_shell);
+    if plan.spec.terminal.is_none() {
+        console.warn("-t: the job gets no terminal, because standard input is not one");
+    }
 }
 
 /// In Slurm, `-t` is the time limit.
@@ -107,11 +118,15 @@ fn submit_detached(
         JobStore::open(&launcher.query.settings.environment).map_err(io_error_mapper("find the job records"))?;
     let id = plan.request.id;
     let console = plan.console.clone();
+
     let log = args.log.as_deref().map(|pattern| log_path::expand(pattern, &plan));
     let attempt = retries::first_attempt(args, &launcher)?;
     let command_line = CommandLine { arguments, log: log.as_deref(), rerun_of, attempt };
     let code = submit::submit(plan, launcher, requester, wait_limit(args), command_line)?;
-    if let Some(log) = log.filter(|_| code == 0) {
+
+    if code == 0
+        && let Some(log) = log
+    {
         log_path::warn_if_shared(&log, id, &store, &console);
     }
     if code == 0 && rerun_of.is_none() {
@@ -134,12 +149,16 @@ pub(super) fn resubmit() -> io::Result<()> {
         let original_id = original.apply_to_rerun(&mut plan);
         submit_detached(&args, plan, launcher, original.arguments.clone(), Some(original_id))
     });
-    process::exit(result.inspect_err(|failure| console.print_failure(failure)).unwrap_or(Exit::Failed as i32))
+    if let Err(failure) = &result {
+        console.print_failure(failure);
+    }
+    process::exit(result.unwrap_or(Exit::Failed as i32))
 }
 
 /// `peermon hold launch`: runs the saved command line of a detached job, and exits.
 pub(super) fn launch_detached() -> io::Result<()> {
-    let (detached, console) = (DetachedLaunch::receive()?, Console::new("peermon run"));
+    let detached = DetachedLaunch::receive()?;
+    let console = Console::new("peermon run");
     let mut signals = SignalRelay::default();
     let result = parse_saved_arguments(&detached.submission.arguments).map_err(GiveUp::from).and_then(|args| {
         let (mut plan, launcher) = prepare_run(&args, &console)?;
@@ -158,6 +177,7 @@ pub(super) fn launch_detached() -> io::Result<()> {
             foreground::run(search, rank_mode(&args), &signals)
         }
     });
+
     let status = detached.finish(result, signals.first_received_signal(), &console);
     process::exit(signals.print_error_and_get_exit_code(status, &console))
 }

@@ -51,6 +51,7 @@ pub(crate) enum JobLaunchMode {
 pub(crate) fn prepare_run<'a>(args: &RunArgs, console: &'a Console) -> Result<(JobPlan, Launcher<'a>), Failure> {
     let launch_mode = args.num.map_or(JobLaunchMode::Single, |Count(count)| JobLaunchMode::Ranks(count as usize));
     let (mut plan, mut launcher) = prepare_job(&args.job, args.lost_after, launch_mode, console)?;
+
     // Reservations spread the jobs that ask for GPUs or CPUs.
     let Resources { gpus, cpus, .. } = plan.request.resources;
     launcher.should_use_daemon_placement = plan.request.hosts == 1 && gpus == 0 && cpus == 0;
@@ -69,7 +70,9 @@ pub(crate) fn prepare_run<'a>(args: &RunArgs, console: &'a Console) -> Result<(J
     // A host's max_job_time decides whether it can serve the job.
     plan.request.shape ^= u64::from(plan.request.time_limit_seconds.unwrap_or(0));
     // Counting promised memory would turn a request that cannot wait into a failure.
-    if let Some(MemorySize(bytes)) = args.job.choose.mem_free.filter(|_| !args.no_wait) {
+    if !args.no_wait
+        && let Some(MemorySize(bytes)) = args.job.choose.mem_free
+    {
         plan.request.min_free_memory_mib = u32::try_from(bytes.div_ceil(1 << 20)).unwrap_or(u32::MAX);
     }
     Ok((plan, launcher))
@@ -92,17 +95,18 @@ pub(crate) fn prepare_job<'a>(
         ));
     }
     reject_ranking_flag_value(args)?;
+
     let context = CallerEnvironment::capture(&args.env, matches!(launch_mode, JobLaunchMode::Ranks(_)))?;
     let directory =
         environment::working_directory(args.chdir.as_deref()).map_err(io_error_mapper("find the current directory"))?;
     let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     demo::reject_unusable_demo(&query.daemon)?;
+
     let uses_concurrent_logins = !matches!(launch_mode, JobLaunchMode::Single | JobLaunchMode::Ranks(1));
     if uses_concurrent_logins {
-        // Each login needs three descriptors. If this fails, starting ssh reports the limit.
-        let _ = getrlimit(Resource::RLIMIT_NOFILE)
-            .and_then(|(soft, hard)| setrlimit(Resource::RLIMIT_NOFILE, soft.max(OPEN_FILES_LIMIT).min(hard), hard));
+        raise_open_files_limit();
     }
+
     let spec = JobSpec {
         command: args.command.clone(),
         directory: directory.into(),
@@ -139,6 +143,7 @@ pub(crate) fn prepare_job<'a>(
         has_shown_minimal_env_notice: AtomicBool::new(false),
         console: console.clone(),
     };
+
     let JobArgs { login, options, config, .. } = args.clone();
     let login = LoginSettings::new(&query.settings, SshOptions { login, options, config, ..SshOptions::default() });
     let mut launcher = Launcher::new(query, login, console);
@@ -150,6 +155,12 @@ pub(crate) fn prepare_job<'a>(
     }
     launcher.should_probe &= !args.no_probe;
     Ok((plan, launcher))
+}
+
+/// Each login needs three descriptors. If this fails, starting ssh reports the limit.
+fn raise_open_files_limit() {
+    let _ = getrlimit(Resource::RLIMIT_NOFILE)
+        .and_then(|(soft, hard)| setrlimit(Resource::RLIMIT_NOFILE, soft.max(OPEN_FILES_LIMIT).min(hard), hard));
 }
 
 fn build_request(args: &JobArgs, launch_mode: JobLaunchMode, query: &HostQuery) -> JobRequest {
@@ -185,12 +196,14 @@ fn reject_ranking_flag_value(args: &JobArgs) -> Result<(), Failure> {
     else {
         return Ok(());
     };
+
     let is_numeric_value = value.parse::<u32>().is_ok();
     let (flag, reserve_option, filter_option) = match (args.choose.mem, args.choose.cpu) {
         (_, true) if is_numeric_value || !args.choose.mem => ("--cpu (-c)", "--cpus", "--cores"),
         (true, _) => ("--mem (-m)", "--memory", "--mem-free"),
         (false, _) => return Ok(()),
     };
+
     let message = format!("{flag} takes no value, so '{value}' would be the command");
     let hint = format!("did you mean '{reserve_option} {value}'? To reserve nothing, use '{filter_option} {value}'");
     Err(Failure::new(Exit::Usage, message, hint))

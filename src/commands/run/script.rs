@@ -28,18 +28,21 @@ impl Script {
     pub fn find(spec: &JobSpec) -> Option<Self> {
         let command = to_strings(&spec.command);
         let index = script_position::find(&command)?;
-        let search_path = env::var_os("PATH").filter(|_| index == 0 && !command[0].contains('/'));
+
+        let search_path = if index == 0 && !command[0].contains('/') { env::var_os("PATH") } else { None };
         let resolve = |directory: PathBuf| Path::new(&spec.directory).join(directory).join(&spec.command[index]);
         let found = search_path.iter().flat_map(env::split_paths).map(resolve).find(|path| path.is_file());
         let is_in_search_path = found.is_some();
         // Opening a named pipe would block.
         let path = found.or_else(|| Some(resolve(PathBuf::new())).filter(|path| path.is_file()))?;
+
         let mut file = BufReader::new(File::open(&path).ok()?).take(TEXT_FILE_BYTES_MAX);
         if file.fill_buf().ok()?.starts_with(b"\x7fELF") {
             return None;
         }
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes).ok()?;
+
         let needs_lf = index == 0 || command[..index].iter().any(|word| script_position::is_shell(word));
         let has_harmful_crlf = needs_lf && bytes.split(|byte| *byte == b'\n').next()?.ends_with(b"\r");
         Some(Self { command, index, path, is_in_search_path, text: decode(&bytes), has_harmful_crlf })

@@ -18,6 +18,7 @@ pub(crate) fn check_options(login: &LoginSettings, forwards: &[OsString]) -> Res
         let output = tool::run(ssh.arg("-G").args(options).args(["--", "127.0.0.1"]), tool::DEFAULT_TIMEOUT);
         output.ok().filter(|output| !output.status.success())
     };
+
     // A program that fails without the options too may not be OpenSSH.
     if !options.is_empty()
         && let Some(output) = rejection(&options)
