@@ -31,6 +31,7 @@ pub fn run(args: &RerunArgs, console: &Console) -> Result<Exit, Failure> {
     let overrides = Overrides::new(args)?;
     let session = JobSession::open(&args.client, console)?;
     session.resume_stalled_jobs();
+
     let words = with_latest_attempts(&session.store, &args.jobs);
     let mut selection = select(&session, &words, &args.filter, Scope::LatestBatch)?.require_all()?;
     let mut jobs = survey(&session, &selection.snapshot, false);
@@ -105,11 +106,13 @@ fn can_be_rerun(state: JobState) -> bool {
 }
 
 fn check_state(session: &JobSession, snapshot: &JobSnapshot, job: &Job, is_forced: bool) -> Result<(), Failure> {
-    let (id, state) = (job.summary.id, job.summary.state);
+    let id = job.summary.id;
+    let state = job.summary.state;
     if !can_be_rerun(state) {
         let hint = "only jobs that failed, timed out, were lost or were cancelled can be rerun";
         return Err(Failure::new(Exit::Failed, format_args!("job {id} is {}", state.name()), hint));
     }
+
     // A lost job without an end is only presumed lost, and one with a request to cancel it has been dismissed.
     let is_unconfirmed = job.end().is_none() || session.store.cancel_request(id).is_some();
     let is_unavailable = |name: &str| snapshot.host(name).is_none_or(|host| !host.state.is_available());
@@ -127,8 +130,11 @@ fn check_state(session: &JobSession, snapshot: &JobSnapshot, job: &Job, is_force
 
 /// Returns the status of the submitting process, which reports its own errors, or `None` if another command was first.
 fn resubmit(session: &JobSession, record: &JobRecord, overrides: &Overrides) -> Result<Option<ExitStatus>, Failure> {
-    let (id, store, console) = (record.id, &session.store, session.console);
+    let id = record.id;
+    let store = &session.store;
+    let console = session.console;
     let to_failure = |error: io::Error| Failure::new(Exit::Failed, format_args!("cannot rerun job {id}: {error}"), "");
+
     let saved = store.saved_submission(id).map_err(to_failure)?;
     // Where there are no locks, the slower of two commands fails to create the record.
     let lock = saved.as_ref().map(|_| store.lock_saved_submission(id));
@@ -141,14 +147,17 @@ fn resubmit(session: &JobSession, record: &JobRecord, overrides: &Overrides) -> 
         console.info(format_args!("another command is rerunning job {id}"));
         return Ok(None);
     }
+
     let Some(Ok(mut submission)) = saved.map(|bytes| Submission::decode(&*bytes)) else {
         let message = format!("cannot rerun job {id}: its environment was not kept, or is no longer available");
         let hint = format!("to submit it from this shell, run: {}", overrides.describe_command(record));
         return Err(Failure::new(Exit::Failed, message, hint));
     };
+
     let command = submission.arguments.split_off(submission.arguments.len().saturating_sub(record.command.len()));
     overrides.apply(&mut submission.arguments);
     submission.arguments.extend(command);
+
     let status =
         submission.spawn_rerun_process(&overrides.variables).and_then(|mut child| child.wait()).map_err(to_failure)?;
     if status.success() {

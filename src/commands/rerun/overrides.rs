@@ -27,6 +27,7 @@ impl Overrides {
             amounts.into_iter().filter_map(|(name, value)| Some((name, value.clone()?))).collect();
         options.extend(args.exclude.iter().map(|hosts| ("--exclude", hosts.clone())));
         options.extend(args.env.iter().map(|variable| ("--env", variable.name().to_owned())));
+
         let variables = args.env.iter().map(|variable| Ok((variable.carrier_name(), variable.value()?)));
         Ok(Self { options, variables: variables.collect::<Result<_, Failure>>()? })
     }
@@ -56,13 +57,17 @@ impl Overrides {
         self.apply(&mut arguments);
         let mut words: Vec<String> = arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();
         words.extend(["--detach".to_owned(), "--".to_owned()].into_iter().chain(record.command.clone()));
+
         // The default log is in the job's directory.
-        let log_directory =
-            record.log.parent().filter(|_| has_default_log(record)).map(|path| path.to_string_lossy().into_owned());
+        let log_directory = if has_default_log(record) { record.log.parent() } else { None };
+        let log_directory = log_directory.map(|path| path.to_string_lossy().into_owned());
         let has_chdir = words.iter().take_while(|word| *word != "--").any(|word| word.starts_with("--chdir"));
         let directory = record.submission.as_ref().map(|details| details.directory.clone()).or(log_directory);
-        let change_directory = directory.filter(|_| !has_chdir).map(|path| format!("cd {} && ", shell::quote(&path)));
-        escape_to_one_line(&(change_directory.unwrap_or_default() + &shell::join(&words)))
+        let change_directory = match directory {
+            Some(path) if !has_chdir => format!("cd {} && ", shell::quote(&path)),
+            _ => String::new(),
+        };
+        escape_to_one_line(&(change_directory + &shell::join(&words)))
     }
 }
 
