@@ -38,6 +38,7 @@ fn wait(args: &WaitArgs, console: &Console) -> Result<i32, Failure> {
     let started = clock::now();
     let session = JobSession::open(&args.client, console)?;
     session.resume_stalled_jobs();
+
     let Selection { ids, mut explicit_ids, snapshot, is_incomplete, .. } = select_detached_jobs(&session, args)?;
     let mut watcher = JobWatcher::new(&session, ids.iter().copied());
     let directories = output_directories(&snapshot.stored, &ids);
@@ -155,6 +156,7 @@ fn select_detached_jobs(session: &JobSession, args: &WaitArgs) -> Result<Selecti
     let scope = if args.all { Scope::Unfinished } else { Scope::LatestBatch };
     let mut selection = select(session, &args.jobs, &args.filter, scope)?.require_all()?.narrow(session, &args.filter);
     deferred_cancel::resume(session, &selection.snapshot);
+
     let stored = selection.snapshot.stored.iter();
     let recorded_ids: BTreeSet<JobId> = stored
         .filter(|job| !args.all || is_unfinished(&session.store, &selection.snapshot, job))
@@ -163,6 +165,7 @@ fn select_detached_jobs(session: &JobSession, args: &WaitArgs) -> Result<Selecti
     for id in selection.ids.iter().filter(|id| !args.all && !recorded_ids.contains(id)) {
         require_record(&selection.snapshot, *id, "exit status")?;
     }
+
     // A job that waits for a pattern would otherwise wait for itself.
     let enclosing_job = env::var(JOB_ID_VAR).ok().and_then(|id| id.parse().ok());
     let is_enclosing_job = |id: &JobId| Some(*id) == enclosing_job && !selection.explicit_ids.contains(id);
