@@ -41,8 +41,10 @@ pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
     if ids.is_empty() {
         console.info(NO_JOB_IN_STATE_MESSAGE);
     }
+
     let has_waiting_job = snapshot.stored.iter().any(|job| job.progress == JobProgress::Waiting);
     let surveyed_jobs = if has_waiting_job { survey(&session, &snapshot, false) } else { Vec::new() };
+
     let mut exit = if is_incomplete { Exit::Failed } else { Exit::Success };
     for (index, &id) in ids.iter().enumerate() {
         let result = require_record(&snapshot, id, "output").and_then(|record| {
@@ -58,7 +60,9 @@ pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
             Ok(false) => break,
             Err(failure) => {
                 console.print_failure(&failure);
-                exit = if exit == Exit::Success { failure.exit } else { exit };
+                if exit == Exit::Success {
+                    exit = failure.exit;
+                }
             }
         }
     }
@@ -109,13 +113,15 @@ fn print_job(
     surveyed: Option<&Job>,
     args: &LogsArgs,
 ) -> Result<bool, Failure> {
-    let (id, console) = (record.id, session.console);
+    let id = record.id;
+    let console = session.console;
     let mut watcher = JobWatcher::new(session, [id]);
     let mut progress = session.store.progress(id).map_err(|error| record_failure(id, &error))?;
     if let (JobProgress::Waiting, Some(job)) = (&progress, surveyed) {
         let reason = job.note.clone().or(job.summary.reason.map(|reason| reason.to_string()));
         console.info(describe_job_state(id, job.summary.state, None, reason.as_deref()));
     }
+
     let has_ended = matches!(progress, JobProgress::Ended(..));
     let start = loop {
         match progress {
@@ -129,8 +135,10 @@ fn print_job(
         }
         progress = watcher.progress(id)?;
     };
+
     let job_log = JobLog { session, snapshot, record, start: &start, last_lines: args.lines };
     let is_output_open = job_log.print(args.follow.then_some(&mut watcher))?;
+
     if args.follow
         && is_output_open
         && !record.has_retries_left()
@@ -160,12 +168,14 @@ impl JobLog<'_> {
         let JobLocation::Remote { host, ssh } = place.clone() else {
             return self.print_local_file(watcher);
         };
+
         let path = &self.record.log;
         let has_local_file = nfs::metadata(path).is_ok_and(|file| file.is_file() && file.len() > 0);
         // Under a name without the id, this host may have an unrelated file, as in /tmp.
         if has_local_file && path.to_string_lossy().contains(&self.record.id.to_string()) {
             return self.print_local_file(watcher);
         }
+
         let remote =
             RemoteHost::new(&self.session.settings, &self.session.daemon, &host, self.snapshot.host(&host), &ssh, true);
         let writer = watcher.is_some().then(|| self.start.owner.clone());
