@@ -45,10 +45,12 @@ pub fn run(args: &CancelArgs, console: &Console) -> Result<Exit, Failure> {
         cancelled_jobs: 0,
         exit: Exit::Success,
     };
+
     if args.jobs.is_empty() {
         canceller.report_missing_jobs(&snapshot);
     }
     failures.iter().for_each(|failure| canceller.record_failure(failure));
+
     let has_selected_jobs = !canceller.pending_job_ids.is_empty();
     canceller.cancel_all_attempts(snapshot);
     if let Some(mut snapshot) = other_users_jobs {
@@ -140,8 +142,8 @@ impl Canceller<'_> {
         true
     }
 
-    /// The queue stops first, or its jobs would start in the place of the running ones. Its records, which may be thousands,
-    /// are written after the running jobs have stopped, unless the disk is full.
+    /// Stops the queue first, so that its jobs do not replace the running ones. Writing thousands of records is slow, so
+    /// the queued jobs get theirs after the running jobs have stopped, unless the disk is full.
     fn cancel_selected_jobs(&mut self, mut snapshot: JobSnapshot) {
         let waiting_jobs = snapshot.stored.iter().filter(|job| job.progress == JobProgress::Waiting);
         let mut queued_jobs: Vec<&JobRecord> = waiting_jobs.map(|job| &job.record).collect();
@@ -150,13 +152,16 @@ impl Canceller<'_> {
         for record in &queued_jobs {
             self.pending_job_ids.remove(&record.id);
         }
+
         let mut cancellation = Cancellation::new(&self.session.store, queued_jobs);
         let is_announced = cancellation.announce();
         let has_waiting_commands = self.cancel_waiting_commands(&snapshot);
         snapshot.retain_jobs(&self.pending_job_ids);
+
         if is_announced {
             self.cancel_pending_jobs(&snapshot, has_waiting_commands);
         }
+
         let has_any_started = self.cancel_queued_jobs(cancellation);
         self.cancel_pending_jobs(&snapshot, has_waiting_commands || has_any_started);
     }
@@ -178,7 +183,8 @@ impl Canceller<'_> {
 
     /// Returns whether a job has started meanwhile. It is then pending.
     fn cancel_queued_jobs(&mut self, cancellation: Cancellation<'_>) -> bool {
-        let (mut replies, mut has_any_started) = (Vec::new(), false);
+        let mut replies = Vec::new();
+        let mut has_any_started = false;
         for (id, result) in cancellation.apply() {
             self.pending_job_ids.insert(id);
             let outcome = match result {
@@ -207,6 +213,7 @@ impl Canceller<'_> {
             self.add_cancel_requests(job.id, &job.pids, &self.ssh.clone(), snapshot, &mut requests);
         }
         requests.values_mut().flatten().for_each(|job| job.was_waiting = true);
+
         let mut replies = self.session.perform_job_action(Action::Cancel, requests, snapshot, true);
         let has_replies = !replies.is_empty();
         // An older host answers `Gone` both for a job that it has stopped and for one that has started elsewhere.
@@ -225,8 +232,10 @@ impl Canceller<'_> {
 
     fn cancel_remaining_jobs(&mut self, snapshot: &JobSnapshot) {
         let mut requests = JobsByHost::new();
-        let (mut started_ids, mut unlisted_ids) = (BTreeSet::new(), BTreeSet::new());
+        let mut started_ids = BTreeSet::new();
+        let mut unlisted_ids = BTreeSet::new();
         let jobs = survey(self.session, snapshot, true);
+
         for job in &jobs {
             let id = job.summary.id;
             match &job.stored {
@@ -251,7 +260,9 @@ impl Canceller<'_> {
                     let subject = TargetJob::started(id, &start.owner);
                     requests.entry(snapshot.owner_process_location(record, start)).or_default().push(subject);
                     started_ids.insert(id);
-                    unlisted_ids.extend((!snapshot.lists_supervisor(id, start)).then_some(id));
+                    if !snapshot.lists_supervisor(id, start) {
+                        unlisted_ids.insert(id);
+                    }
                 }
                 Some(StoredJob { record, progress: JobProgress::Ended(start, end) }) => {
                     if start.is_some() {
@@ -268,14 +279,21 @@ impl Canceller<'_> {
                 }
             }
         }
+
         let mut replies = self.session.perform_job_action(Action::Cancel, requests, snapshot, true);
         if self.may_dismiss_jobs {
             replies.retain(|reply| !(unlisted_ids.contains(&reply.id) && self.dismiss_if_not_reached(reply)));
         }
+
         let started_replies = replies.iter().filter(|reply| started_ids.contains(&reply.id));
         let deferred_ids = deferred_cancel::jobs_to_retry(&self.session.store, started_replies);
         self.report_outcomes(replies, &deferred_ids);
         deferred_cancel::start(self.session, &deferred_ids);
+
+        self.report_jobs_without_reply(snapshot);
+    }
+
+    fn report_jobs_without_reply(&mut self, snapshot: &JobSnapshot) {
         for id in std::mem::take(&mut self.pending_job_ids) {
             if snapshot.unusable_records.iter().any(|(unusable_records, _)| *unusable_records == id)
                 && let Err(failure) = require_record(snapshot, id, "state")
@@ -294,8 +312,10 @@ impl Canceller<'_> {
             Ok(Outcome::Failed(reason)) => reason.clone(),
             Ok(Outcome::Running | Outcome::Ended(_) | Outcome::Gone) => return false,
         };
+
         let end = EndRecord::now(JobState::Lost, None, Some(format!("dismissed with 'cancel --force': {reason}")));
-        let (result, console) = (self.session.store.end(*id, &end), self.session.console);
+        let result = self.session.store.end(*id, &end);
+        let console = self.session.console;
         match &result {
             Ok(()) => {
                 self.pending_job_ids.remove(id);
@@ -344,8 +364,11 @@ impl Canceller<'_> {
     /// A job on several hosts has several answers. Jobs that fail for one reason share a message.
     fn report_outcomes(&mut self, replies: Vec<ActionReply>, deferred_ids: &BTreeSet<JobId>) {
         let mut failures: BTreeMap<(String, String, Exit), Vec<String>> = BTreeMap::new();
-        let (mut cancelled_jobs, mut stopping, mut failed) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let mut cancelled_jobs = BTreeSet::new();
+        let mut stopping = BTreeSet::new();
+        let mut failed = BTreeSet::new();
         let unreported_ids = self.pending_job_ids.clone();
+
         for ActionReply { id, place, outcome } in replies {
             self.pending_job_ids.remove(&id);
             let host = match &place {
@@ -360,12 +383,15 @@ impl Canceller<'_> {
                 }
                 Ok(outcome @ (Outcome::Ended(_) | Outcome::Gone | Outcome::Running)) => {
                     cancelled_jobs.insert(id);
-                    stopping.extend((outcome == Outcome::Running).then_some(id));
+                    if outcome == Outcome::Running {
+                        stopping.insert(id);
+                    }
                     continue;
                 }
                 Ok(Outcome::Failed(reason)) => (format!("on {host}: {reason}"), String::new(), Exit::Failed),
                 Err(error) => (format!("on {host}: {error}"), error.hint(host), Exit::Network),
             };
+
             if deferred_ids.contains(&id) {
                 hint = format!(
                     "the cancellation is applied when {host} answers; if it is gone for good, use 'peermon cancel --force'"
@@ -374,6 +400,7 @@ impl Canceller<'_> {
             failed.insert(id);
             failures.entry((reason, hint, exit)).or_default().push(id.to_string());
         }
+
         self.cancelled_jobs += cancelled_jobs.difference(&failed).count();
         for id in stopping {
             self.session.console.info(format_args!("job {id} is still stopping; it is killed after its --grace"));
