@@ -46,6 +46,7 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
         console.info("nothing to prepare: the demo's simulated hosts need no keys");
         return Ok(Exit::Success);
     }
+
     let login =
         LoginSettings::new(&query.settings, SshOptions { login, options, jump, config, ..SshOptions::default() });
     let agent = SshAgentState::detect();
@@ -58,6 +59,7 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
         });
         hosts.into_iter().zip(outcomes).collect::<Vec<(&HostView, LoginCheckResult)>>()
     };
+
     let mut results = check_logins(select_hosts(&query, &table, console)?);
     if save_unknown_host_keys(&results, yes, console)? {
         let hosts_with_new_keys =
@@ -65,12 +67,12 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
         let retry_results = check_logins(hosts_with_new_keys.map(|(host, _)| host).collect());
         results.extend(retry_results);
     }
-    for (host, result) in results.iter().filter(|_| login.options.login.is_none()) {
-        refusals::record_login(
-            &query.settings.environment,
-            host.id,
-            matches!(result, LoginCheckResult::OtherFailure { .. }),
-        );
+
+    if login.options.login.is_none() {
+        for (host, result) in &results {
+            let has_failed = matches!(result, LoginCheckResult::OtherFailure { .. });
+            refusals::record_login(&query.settings.environment, host.id, has_failed);
+        }
     }
     detached::forget_refused_logins(&query.settings.environment, console);
 
@@ -108,6 +110,7 @@ fn select_hosts<'t>(query: &HostQuery, table: &'t HostTable, console: &Console) 
         .iter()
         .filter(|host| !host.collector && is_trusted(host) && query.could_become_eligible(host, table));
     let (mut up, down): (Vec<_>, Vec<_>) = matching_hosts.partition(|host| host.state.is_available());
+
     if !down.is_empty() {
         console.warn(format_args!(
             "skipped hosts that are down: {}",
@@ -121,6 +124,7 @@ fn select_hosts<'t>(query: &HostQuery, table: &'t HostTable, console: &Console) 
             "run 'peermon query --all' to list the hosts",
         ));
     }
+
     up.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(up)
 }
@@ -133,9 +137,11 @@ fn check_login(login: &LoginSettings, host: &HostView, agent: SshAgentState) -> 
         let Some(with_agent) = try_login(&ssh, true)? else { return Ok(LoginCheckResult::NeedsForwardedAgent) };
         messages = with_agent;
     }
+
     let error = LoginError::from_messages(&messages);
     let last_line = messages.lines().last().unwrap_or_default().to_owned();
-    let (name, hint) = (&host.name, error.hint(host.name.as_str(), false));
+    let name = &host.name;
+    let hint = error.hint(name.as_str(), false);
     let (cause, fix) = match error {
         LoginError::UnknownHostKey => match HostKey::fetch(&ssh)? {
             Some(key) => return Ok(LoginCheckResult::UnknownKey(key)),
@@ -176,12 +182,14 @@ fn save_unknown_host_keys(
     if keys.is_empty() {
         return Ok(false);
     }
+
     let lines = keys.iter().map(|(name, (address, key))| format!("  {name} ({address}) {}\n", key.fingerprint));
     console.print(&format!("Unknown host keys:\n{}", lines.collect::<String>()))?;
     let question = "Compare the fingerprints with your administrator's list. Record these keys?";
     if !should_skip_prompt && !confirm(question, console) {
         return Ok(false);
     }
+
     let mut names_by_file: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for (name, (_, key)) in keys {
         key.append_to_known_hosts().map_err(|error| {
@@ -206,7 +214,9 @@ pub(super) fn confirm(question: &str, console: &Console) -> bool {
 }
 
 fn report_login_results(results: &[(&HostView, LoginCheckResult)], console: &Console) -> Result<Exit, Failure> {
-    let (mut working_hosts, mut hosts_needing_agent, mut unknown_key_hosts) = (Vec::new(), Vec::new(), Vec::new());
+    let mut working_hosts = Vec::new();
+    let mut hosts_needing_agent = Vec::new();
+    let mut unknown_key_hosts = Vec::new();
     for (host, outcome) in results {
         let name = host.name.as_str();
         match outcome {
@@ -221,6 +231,7 @@ fn report_login_results(results: &[(&HostView, LoginCheckResult)], console: &Con
             }
         }
     }
+
     if !unknown_key_hosts.is_empty() {
         let message = format!("{}: the host key is not recorded", fold_host_names(unknown_key_hosts));
         console.print_failure(&Failure::new(Exit::Failed, message, "confirm the keys on a terminal, or add --yes"));
@@ -232,6 +243,7 @@ fn report_login_results(results: &[(&HostView, LoginCheckResult)], console: &Con
             fold_host_names(hosts_needing_agent)
         ));
     }
+
     let failed_count = results.len() - working_hosts.len();
     let exit = if working_hosts.is_empty() { Exit::Failed } else { Exit::Partial };
     if !working_hosts.is_empty() {

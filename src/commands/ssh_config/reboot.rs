@@ -20,6 +20,7 @@ pub(super) fn offer_crontab_line(needs_logins: bool, may_ask: bool, console: &Co
     if !io::stdin().is_terminal() || !console.is_stderr_terminal() {
         return Ok(());
     }
+
     let line = match missing_line(needs_logins) {
         Ok(Some(line)) => line,
         Ok(None) => return Ok(()),
@@ -33,6 +34,7 @@ pub(super) fn offer_crontab_line(needs_logins: bool, may_ask: bool, console: &Co
     if !may_ask || !confirm("Add it to your crontab?", console) {
         return Ok(());
     }
+
     // The user may have edited the crontab before answering.
     Crontab::read().and_then(|crontab| crontab.append(&line)).map_err(|error| {
         Failure::new(
