@@ -38,7 +38,8 @@ impl JobStore {
     /// Cancels a waiting job on a full disk, by making its `job.json` the `start.json`. Returns false if it has already
     /// started or ended.
     pub fn cancel_in_place(&self, id: JobId) -> io::Result<bool> {
-        let (job, start) = (self.file(id, JOB_FILE), self.file(id, START_FILE));
+        let job = self.file(id, JOB_FILE);
+        let start = self.file(id, START_FILE);
         // tmpfs counts a link as an inode, and NFS cannot rename without replacing.
         let rename = |error| renameat_with(CWD, &job, CWD, &start, RenameFlags::NOREPLACE).map_err(|_| error);
         match fs::hard_link(&job, &start).or_else(rename) {
@@ -62,9 +63,12 @@ impl JobStore {
             result => result,
         };
         match request {
-            CancelRequest::Pending => drop(fs::remove_file(self.file(id, REFUSAL_FILE))),
+            CancelRequest::Pending => {
+                let _ = fs::remove_file(self.file(id, REFUSAL_FILE));
+            }
             CancelRequest::Refused => link(REFUSAL_FILE)?,
         }
+
         // tmpfs counts a link as an inode.
         let rename = |error| fs::rename(self.file(id, SPARE_FILE), self.file(id, REQUEST_FILE)).map_err(|_| error);
         link(REQUEST_FILE).or_else(rename)
@@ -72,10 +76,13 @@ impl JobStore {
 
     pub fn cancel_request(&self, id: JobId) -> Option<CancelRequest> {
         let exists = |name| nfs::exists(&self.file(id, name));
-        exists(REQUEST_FILE).then(|| if exists(REFUSAL_FILE) { CancelRequest::Refused } else { CancelRequest::Pending })
+        if !exists(REQUEST_FILE) {
+            return None;
+        }
+        Some(if exists(REFUSAL_FILE) { CancelRequest::Refused } else { CancelRequest::Pending })
     }
 
-    /// A job that the user has cancelled is not lost if its owner has gone without recording that.
+    /// Turns `lost` into `cancelled` if the user has cancelled the job, because its owner may have died before recording that.
     pub fn apply_cancel_request(&self, id: JobId, end: EndRecord) -> EndRecord {
         let is_cancelled = end.state == JobState::Lost && self.cancel_request(id).is_some();
         if is_cancelled { EndRecord { state: JobState::Cancelled, ..end } } else { end }

@@ -28,7 +28,9 @@ impl JobStore {
 
     pub(super) fn prune_notes(&self) {
         let paths = fs::read_dir(self.notes_dir()).into_iter().flatten().flatten().map(|entry| entry.path());
-        paths.filter(|path| self.is_older_than(path, NOTE_AGE_MAX)).for_each(|path| drop(fs::remove_file(path)));
+        for path in paths.filter(|path| self.is_older_than(path, NOTE_AGE_MAX)) {
+            let _ = fs::remove_file(path);
+        }
     }
 
     fn notes_dir(&self) -> PathBuf {

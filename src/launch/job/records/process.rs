@@ -52,8 +52,10 @@ impl HostProcess {
         CURRENT_PROCESS.as_ref().is_some_and(|current| current.boot_id == self.boot_id)
     }
 
-    /// Returns `None` for a process on another host or in another container. It takes another host with the same kernel name
-    /// for an earlier boot of this one, so a caller that acts on `Some(false)` must know that this is the process's host.
+    /// Returns `None` for a process on another host or in another container.
+    ///
+    /// Another host with the same kernel name looks like an earlier boot of this one. Act on `Some(false)` only if the
+    /// process is known to belong to this host.
     pub fn is_running(&self) -> Option<bool> {
         let current = CURRENT_PROCESS.as_ref()?;
         if self.boot_id != current.boot_id {

@@ -59,7 +59,8 @@ impl JobStore {
     }
 
     pub fn expire_saved_submissions_if_due(&self) {
-        let (now, path) = (clock::wall_seconds(), self.saved_dir().join(NEXT_SCAN_FILE));
+        let now = clock::wall_seconds();
+        let path = self.saved_dir().join(NEXT_SCAN_FILE);
         let next_scan = fs::read_to_string(path).ok().and_then(|text| text.parse::<u64>().ok());
         if next_scan.is_none_or(|time| !(now + 1..=now + KEEP_SECONDS).contains(&time)) {
             self.expire_saved_submissions(|id| self.progress(id));
@@ -95,6 +96,7 @@ impl JobStore {
             }
             Err(_) => u64::MAX,
         };
+
         if expires_at == 0 || self.has_passed(expires_at) {
             self.remove_saved_submission(id);
             return None;

@@ -78,6 +78,7 @@ impl JobStore {
     pub fn create(&self, record: &JobRecord, start: Option<&StartRecord>) -> io::Result<()> {
         let temp_dir = self.temp_dir_path();
         DirBuilder::new().recursive(true).mode(0o700).create(&temp_dir)?;
+
         let write = || {
             create_file(&temp_dir.join(JOB_FILE), record)?;
             if let Some(start) = start {
@@ -85,7 +86,11 @@ impl JobStore {
             }
             fs::rename(&temp_dir, self.dir(record.id))
         };
-        write().inspect_err(|_| drop(fs::remove_dir_all(&temp_dir)))?;
+        if let Err(error) = write() {
+            let _ = fs::remove_dir_all(&temp_dir);
+            return Err(error);
+        }
+
         // Some file systems cannot sync a directory.
         let _ = File::open(&self.path).and_then(|dir| dir.sync_all());
         Ok(())
@@ -106,7 +111,8 @@ impl JobStore {
     }
 
     pub fn progress(&self, id: JobId) -> Result<JobProgress, RecordError> {
-        let (start_path, end_path) = (self.dir(id).join(START_FILE), self.dir(id).join(END_FILE));
+        let start_path = self.dir(id).join(START_FILE);
+        let end_path = self.dir(id).join(END_FILE);
         let start = read_file(&start_path).or_else(|error| {
             self.read_cancelled_in_place(id).map(|(_, end)| Some(StartOrEndRecord::Ended(end))).ok_or(error)
         });
@@ -119,6 +125,7 @@ impl JobStore {
                 Some(end) => (Some(start), end, end_path),
             },
         };
+
         if !end.is_final() {
             return Err(RecordError::Damaged { path, reason: format!("a job cannot end as {}", end.state.name()) });
         }
@@ -142,6 +149,7 @@ impl JobStore {
             .filter_map(|name| name.parse().ok().filter(|id: &JobId| id.to_string() == *name))
             .collect();
         ids.sort_unstable();
+
         let chunk_size = ids.len().div_ceil(READER_THREADS_MAX).max(RECORDS_PER_THREAD_MIN);
         let load = |ids: &[JobId]| ids.iter().map(|id| (*id, self.load(*id))).collect::<Vec<_>>();
         thread::scope(|scope| {
@@ -203,11 +211,13 @@ impl JobStore {
     pub fn prune(&self) {
         self.prune_notes();
         self.prune_last_uses();
+
         let names = self.entry_names().unwrap_or_default();
         let is_old = |name: &&String| self.is_older_than(&self.path.join(name), Duration::from_secs(RETENTION_SECONDS));
         for job in names.iter().filter(is_old).flat_map(|name| name.parse()).flat_map(|id| self.load(id)) {
             self.remove_if_expired(&job);
         }
+
         for path in names.iter().filter(|name| name.starts_with(TEMP_DIR_PREFIX)).map(|name| self.path.join(name)) {
             if self.is_older_than(&path, TEMP_DIR_AGE_MAX) {
                 let _ = fs::remove_dir_all(path);

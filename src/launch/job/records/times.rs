@@ -31,8 +31,12 @@ impl JobStore {
         if record.name.is_empty() || record.store_time().is_none() {
             return;
         }
+
         // A failure that may still be retried is not yet a result.
-        let has_failed = || matches!(self.progress(record.id), Ok(JobProgress::Ended(_, end)) if matches!(end.state, JobState::Failed | JobState::Lost));
+        let has_failed = || match self.progress(record.id) {
+            Ok(JobProgress::Ended(_, end)) => matches!(end.state, JobState::Failed | JobState::Lost),
+            _ => false,
+        };
         if self.may_be_retried(record) && has_failed() {
             return;
         }

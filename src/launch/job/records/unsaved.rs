@@ -49,7 +49,9 @@ fn create_memory_file(end: &EndRecord) -> io::Result<File> {
 impl HostProcess {
     /// The end that this owner is still trying to record, if it runs on this host.
     pub fn unsaved_end(&self) -> Option<EndRecord> {
-        self.is_running().filter(|is_running| *is_running)?;
+        if self.is_running() != Some(true) {
+            return None;
+        }
         let path = memory_file::find(self.pid.cast_unsigned(), MEMORY_FILE_NAME)?;
         decode(&fs::read_to_string(&path).ok()?, &path).ok()
     }
