@@ -50,8 +50,10 @@ impl WorkerChange {
             Self::Lost(LossReason::Disconnected) => ("lost", Some("disconnected"), None),
             Self::Lost(LossReason::Exited(status)) => ("lost", Some("exited"), Some(status)),
         };
-        let (host, address, time) = (host.name.as_str(), host.address, clock::wall_seconds());
-        let record = EventRecord { event, worker, host, address, time, reason, status };
+
+        let time = clock::wall_seconds();
+        let record =
+            EventRecord { event, worker, host: host.name.as_str(), address: host.address, time, reason, status };
         console.print(&(serde_json::to_string(&record).expect("only strings and numbers") + "\n"))
     }
 

@@ -54,8 +54,11 @@ pub(crate) fn run(
     signals: &SignalRelay,
     console: &'static Console,
 ) -> JobStatus {
-    let ((sender, events), (search_requests, requests)) = (channel::unbounded(), channel::unbounded());
-    let (signal_sender, mut was_interrupted) = (sender.clone(), false);
+    let (sender, events) = channel::unbounded();
+    let (search_requests, requests) = channel::unbounded();
+
+    let signal_sender = sender.clone();
+    let mut was_interrupted = false;
     signals.forward_to(move |signal| match signal {
         // A second Ctrl-C exits at once. The hosts then end the workers by themselves.
         Signal::SIGINT if mem::replace(&mut was_interrupted, true) => false,
@@ -66,10 +69,12 @@ pub(crate) fn run(
         let sender = sender.clone();
         thread::spawn(move || read_commands(&sender, console));
     }
+
     let mut pool = Pool::new(config, launcher.query.clone(), sender.clone(), console);
     let demand = Arc::new(Mutex::new(WorkerDemand::default()));
     let shared_demand = Arc::clone(&demand);
     thread::spawn(move || search::serve_host_searches(launcher, requester, &shared_demand, &requests, &sender));
+
     let mut is_searching = false;
     loop {
         let current_demand = pool.worker_demand();
@@ -78,6 +83,7 @@ pub(crate) fn run(
         if needs_host && !is_searching {
             is_searching = search_requests.send(()).is_ok();
         }
+
         let event = events.recv().expect("the pool has a sender");
         is_searching &= !matches!(event, Event::SearchDone(_));
         if let Some(status) = pool.handle_event(event) {
@@ -88,7 +94,14 @@ pub(crate) fn run(
 
 fn read_commands(events: &Sender<Event>, console: &Console) {
     for line in io::stdin().lock().split(b'\n') {
-        let Ok(line) = line.inspect_err(|error| console.warn(format_args!("--control: {error}"))) else { break };
+        let line = match line {
+            Ok(line) => line,
+            Err(error) => {
+                console.warn(format_args!("--control: {error}"));
+                break;
+            }
+        };
+
         let line = String::from_utf8_lossy(&line);
         let worker_count = match line.split_whitespace().collect::<Vec<_>>()[..] {
             [] => continue,
@@ -96,7 +109,9 @@ fn read_commands(events: &Sender<Event>, console: &Console) {
             _ => None,
         };
         match worker_count {
-            Some(worker_count) => drop(events.send(Event::Scale(worker_count))),
+            Some(worker_count) => {
+                let _ = events.send(Event::Scale(worker_count));
+            }
             None => console.warn(format_args!("--control: ignored '{line:.80}'; expected 'scale N'")),
         }
     }

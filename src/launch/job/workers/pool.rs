@@ -127,11 +127,12 @@ impl<'a> Pool<'a> {
             Event::Shutdown(code) => self.shut_down(code.into()),
             Event::SearchDone(SearchResult::NotNeeded) | Event::Scale(_) => {}
         }
+
         let has_no_worker_started = self.used_hosts.is_empty() && self.workers.is_empty();
         if has_no_worker_started && self.start_policy.has_too_many_failed_logins() {
             self.shut_down(JobStatus { code: EXIT_SSH_FAILED, failure: self.login_refusals.values().next().cloned() });
         }
-        self.result.take_if(|_| self.workers.is_empty())
+        if self.workers.is_empty() { self.result.take() } else { None }
     }
 
     /// The workers that are not leaving.
@@ -145,8 +146,12 @@ impl<'a> Pool<'a> {
 
     fn start_worker(&mut self, connection: Connection, mut requester: ReservationRequester) -> io::Result<()> {
         self.worker_number += 1;
-        let (worker_number, query, events) = (self.worker_number, self.query.clone(), self.events.clone());
-        let (id, host) = (format!("{}-{worker_number}", connection.host.name), connection.host.clone());
+        let worker_number = self.worker_number;
+        let query = self.query.clone();
+        let events = self.events.clone();
+        let id = format!("{}-{worker_number}", connection.host.name);
+        let host = connection.host.clone();
+
         let role = JobRole::Worker {
             daemon: DaemonLocator::new(host.id, &query.daemon),
             retire: self.config.retire_command.clone(),
@@ -157,6 +162,7 @@ impl<'a> Pool<'a> {
             ("PEERMON_WORKER_HOST".into(), host.name.as_str().into()),
             ("PEERMON_WORKER_ADDRESS".into(), host.address.to_string().into()),
         ]);
+
         let output = LabelledOutput::new(&host.name, self.config.should_print_json);
         let job = placed_job.start(output.streams(false))?;
         let worker = Worker {
@@ -168,8 +174,11 @@ impl<'a> Pool<'a> {
             withdrawal_reason: None,
         };
         self.workers.insert(worker_number, worker);
+
         thread::spawn(move || {
-            let outcome = job.wait(|notice| drop(events.send(Event::Notice(worker_number, notice))));
+            let outcome = job.wait(|notice| {
+                let _ = events.send(Event::Notice(worker_number, notice));
+            });
             let outcome = output.finish().map_or_else(JobOutcome::StreamFailed, |()| outcome);
             release_reservation(&query, &mut requester);
             // The pool may have ended.
@@ -204,11 +213,14 @@ impl<'a> Pool<'a> {
         if self.workers.values().any(Worker::is_stable) {
             self.waves.record_command_success();
         }
+
         let Some(worker) = self.workers.remove(&worker_number) else { return };
-        let (now, host) = (clock::now(), worker.host.id);
+        let now = clock::now();
+        let host = worker.host.id;
         if worker.is_stable() {
             self.start_policy.record_stable_worker(host);
         }
+
         match (outcome, worker.withdrawal_reason) {
             (outcome @ JobOutcome::StreamFailed(_), _) => {
                 self.shut_down(JobStatus::from_outcome(outcome, &worker.host.name, &self.config.plan.spec));
@@ -227,32 +239,38 @@ impl<'a> Pool<'a> {
                 }
                 self.print_worker_change(&worker, WorkerChange::Left(reason));
             }
-            (outcome, None) => {
-                // Once the command has run somewhere, hosts that cannot be used are no reason to give up.
-                let failure = StartFailure::of(&outcome);
-                let is_host_fault = match failure {
-                    // If it started here before, the files have been removed.
-                    Some(StartFailure::Rejected) => !self.used_hosts.contains(&host),
-                    _ => !matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_))),
-                };
-                let step = failure.map(|failure| self.start_policy.next_step(host, failure, true));
-                let status = JobStatus::from_outcome(outcome, &worker.host.name, &self.config.plan.spec);
-                match &status.failure {
-                    Some(failure) => self.console.warn(&failure.message),
-                    None => self.print_worker_change(&worker, WorkerChange::Lost(LossReason::Exited(status.code))),
-                }
-                self.start_policy.record_worker_failure(now, host, Duration::ZERO);
-                match step {
-                    Some(NextStep::Retry | NextStep::Wait | NextStep::Avoid(..)) => {}
-                    Some(NextStep::Exclude | NextStep::Fail) => {
-                        self.login_refusals.extend(status.failure.map(|failure| (host, failure)));
-                    }
-                    Some(NextStep::CheckOtherHosts(_)) | None if !is_host_fault || self.used_hosts.is_empty() => {
-                        self.record_command_failure_or_stop(worker.retry_round, status, stderr_lines)
-                    }
-                    Some(NextStep::CheckOtherHosts(_)) | None => {}
-                }
+            (outcome, None) => self.handle_failed_worker(&worker, outcome, stderr_lines, now),
+        }
+    }
+
+    /// Handles a worker that could not start, or that ended without being withdrawn.
+    fn handle_failed_worker(&mut self, worker: &Worker, outcome: JobOutcome, stderr_lines: &[String], now: Timestamp) {
+        let host = worker.host.id;
+        // Once the command has run somewhere, hosts that cannot be used are no reason to give up.
+        let failure = StartFailure::of(&outcome);
+        let is_host_fault = match failure {
+            // If it started here before, the files have been removed.
+            Some(StartFailure::Rejected) => !self.used_hosts.contains(&host),
+            _ => !matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_))),
+        };
+        let step = failure.map(|failure| self.start_policy.next_step(host, failure, true));
+
+        let status = JobStatus::from_outcome(outcome, &worker.host.name, &self.config.plan.spec);
+        match &status.failure {
+            Some(failure) => self.console.warn(&failure.message),
+            None => self.print_worker_change(worker, WorkerChange::Lost(LossReason::Exited(status.code))),
+        }
+
+        self.start_policy.record_worker_failure(now, host, Duration::ZERO);
+        match step {
+            Some(NextStep::Retry | NextStep::Wait | NextStep::Avoid(..)) => {}
+            Some(NextStep::Exclude | NextStep::Fail) => {
+                self.login_refusals.extend(status.failure.map(|failure| (host, failure)));
             }
+            Some(NextStep::CheckOtherHosts(_)) | None if !is_host_fault || self.used_hosts.is_empty() => {
+                self.record_command_failure_or_stop(worker.retry_round, status, stderr_lines)
+            }
+            Some(NextStep::CheckOtherHosts(_)) | None => {}
         }
     }
 
@@ -276,6 +294,7 @@ impl<'a> Pool<'a> {
         if !self.waves.record_command_failure(clock::now(), retry_round, oldest_round) {
             return;
         }
+
         let mut failure = failure.unwrap_or_else(|| {
             let hint =
                 "a worker must stay in the foreground; to run a command once on each host, use 'peermon run -n N'";
@@ -309,7 +328,9 @@ impl<'a> Pool<'a> {
         if self.result.is_some() {
             return;
         }
-        (self.result, self.config.worker_count) = (Some(status), 0);
+        self.result = Some(status);
+        self.config.worker_count = 0;
+
         // Stop all of them first, because printing can block.
         for worker in self.workers.values() {
             worker.job.stop(Signal::SIGTERM);

@@ -52,6 +52,7 @@ pub(super) fn serve_host_searches(
 ) {
     let is_cancelled = Arc::new(AtomicBool::new(false));
     signal_hook::flag::register(CANCEL_SIGNAL as i32, Arc::clone(&is_cancelled)).expect("the signal can be caught");
+
     for () in requests {
         let mut refusal = None;
         let result = launcher.connect_with_ranking_filter(&mut requester, |ranking| {
@@ -60,6 +61,7 @@ pub(super) fn serve_host_searches(
             }
             demand.lock().expect("a panic ends the process").filter_ranking(ranking, &mut refusal)
         });
+
         let next_worker_requester = requester.next_requester();
         let search_result = match result {
             Ok(mut connections) => {
@@ -71,6 +73,7 @@ pub(super) fn serve_host_searches(
             Err(failure) => refusal.map_or(SearchResult::Failed(failure), SearchResult::Refused),
         };
         requester = next_worker_requester;
+
         // The pool may have ended.
         let _ = events.send(Event::SearchDone(search_result));
     }
@@ -85,6 +88,7 @@ impl WorkerDemand {
         if active_workers >= wanted_workers {
             return Err(Failure::new(Exit::Success, "no further worker is needed", ""));
         }
+
         ranking.exclude(&ExclusionReason::ConsoleInUse, |host| {
             UserPresence::from_host(host).is_some_and(|presence| presence.console)
         });
@@ -92,11 +96,16 @@ impl WorkerDemand {
             // The launcher explains why the hosts are excluded.
             return Ok(());
         }
+
         let login_failure = ranking.eligible.iter().find_map(|ranked| login_refusals.get(&ranked.host.id));
         ranking.eligible.retain(|ranked| !login_refusals.contains_key(&ranked.host.id));
-        if let Some(failure) = login_failure.filter(|_| ranking.eligible.is_empty() && !has_any_worker_started) {
+        if let Some(failure) = login_failure
+            && ranking.eligible.is_empty()
+            && !has_any_worker_started
+        {
             return Err(refusal.insert(failure.clone()).clone());
         }
+
         ranking.eligible.retain(|ranked| !occupied_hosts.contains(&ranked.host.id));
         let wait_reason =
             if ranking.eligible.is_empty() { "no other host is eligible" } else { "retrying after a delay" };
