@@ -140,7 +140,8 @@ impl<'a> Launcher<'a> {
         requester: &mut ReservationRequester,
         mut filter_ranking: impl FnMut(&mut Ranking<'_>) -> Result<(), Failure>,
     ) -> Result<Vec<Connection>, Failure> {
-        let (query, mut placed_host_id) = (self.query.clone(), None);
+        let query = self.query.clone();
+        let mut placed_host_id = None;
         if matches!(self.selection, HostSelectionMode::Named(_) | HostSelectionMode::Last(_)) {
             requester.use_separate_queue();
         }
@@ -160,17 +161,23 @@ impl<'a> Launcher<'a> {
                 if round.ranking.eligible.iter().any(|ranked| has_failed(ranked.host.id)) {
                     requester.record_avoided_host();
                 }
+
                 self.adjust_ranking(&mut round.ranking, requester.is_first_round());
                 self.demote_refusing_hosts(&mut round.ranking, requester.is_first_round());
                 filter_ranking(&mut round.ranking)?;
                 possible_hosts = self.remove_avoided_hosts(requester, round);
-                let place_job = || burst::place_on_best_host(&query, &mut round.ranking);
-                placed_host_id = std::mem::take(&mut self.should_use_daemon_placement).then(place_job).flatten();
+
+                placed_host_id = if std::mem::take(&mut self.should_use_daemon_placement) {
+                    burst::place_on_best_host(&query, &mut round.ranking)
+                } else {
+                    None
+                };
                 match requester.host_count() {
                     1 => self.connect_to_one_host(requester, round).map(|connection| vec![connection]),
                     count => self.connect_to_multiple_hosts(count, requester, round),
                 }
             })?;
+
         for Connection { host, sweep, .. } in &mut connections {
             requester.warn_if_older_version(host, self.console);
             sweep.has_other_host =
@@ -189,6 +196,7 @@ impl<'a> Launcher<'a> {
         self.adjust_ranking(&mut ranking, true);
         let (hosts, limit) = self.candidates(&table, &ranking)?;
         self.print_candidates(&hosts[..limit.min(hosts.len())], &table);
+
         let host = hosts[0];
         let route = if self.should_probe {
             Route::resolve(&self.login, host)
@@ -209,8 +217,11 @@ impl<'a> Launcher<'a> {
         }
 
         let mut login = self.login.clone();
-        let options = UNATTENDED_CHECK_OPTIONS.into_iter().filter(|_| is_unattended).chain([CHECK_TIMEOUT_OPTION]);
-        login.options.options.extend(options.map(Into::into));
+        if is_unattended {
+            login.options.options.extend(UNATTENDED_CHECK_OPTIONS.map(Into::into));
+        }
+        login.options.options.push(CHECK_TIMEOUT_OPTION.into());
+
         let route = if self.should_probe { Route::resolve(&login, host) } else { Route::without_probing(&login, host) };
         Connection::new(host, Some(self.build_ssh_connection(&login, host, route)))
     }
@@ -247,7 +258,7 @@ impl<'a> Launcher<'a> {
         self.failures.insert(host, failure);
     }
 
-    /// The host, excluded for good, with whose failure [`Launcher::connect_to_best_hosts`] has failed.
+    /// The permanently excluded host whose failure [`Launcher::connect_to_best_hosts`] has returned.
     pub fn last_excluded_host(&self) -> Option<NodeId> {
         self.last_excluded_host
     }
@@ -349,12 +360,25 @@ impl<'a> Launcher<'a> {
         if requester.is_first_round() {
             self.print_candidates(&hosts, round.table);
         }
+
         if !requester.needs_reservation() {
-            return self.connect_first_reachable(&hosts).inspect_err(|failure| {
+            let result = self.connect_first_reachable(&hosts);
+            if let Err(failure) = &result {
                 self.skip_unreachable_hosts(&hosts, failure, requester, round.client);
                 round.are_hosts_unreachable = true;
-            });
+            }
+            return result;
         }
+
+        self.connect_to_first_granting_host(hosts, requester, round)
+    }
+
+    fn connect_to_first_granting_host(
+        &mut self,
+        hosts: Vec<&HostView>,
+        requester: &mut ReservationRequester,
+        round: &mut HostSelectionRound<'_>,
+    ) -> Result<Connection, Failure> {
         let mut last_failure = None;
         for host in hosts {
             last_host::check_not_drained(host)?;
@@ -371,12 +395,17 @@ impl<'a> Launcher<'a> {
                 }
             }
         }
-        let failure = last_failure.filter(|_| !requester.may_get_grant_later());
+
+        let failure = match last_failure {
+            Some(failure) if !requester.may_get_grant_later() => Some(failure),
+            _ => None,
+        };
         round.are_hosts_unreachable = failure.is_some();
         Err(failure.unwrap_or_else(|| requester.refusal_error(round.table)))
     }
 
-    /// Probes a host that has not failed only once enough have agreed, because sshd penalises connections that are not used.
+    /// sshd penalises unused connections, so probing waits until enough hosts have agreed. Only hosts that have failed
+    /// before are probed earlier.
     fn connect_to_multiple_hosts(
         &mut self,
         count: usize,
@@ -384,16 +413,20 @@ impl<'a> Launcher<'a> {
         round: &mut HostSelectionRound<'_>,
     ) -> Result<Vec<Connection>, Failure> {
         self.query.require_requested_host_count(&round.ranking, round.table, count)?;
+
         let mut probed_connections = BTreeMap::new();
         // A host without a working sshd is idle, and would keep displacing one that is collecting resources.
         for host in round.ranking.best(usize::MAX) {
             if requester.needs_reservation() && self.policy.mark_reprobed_if_due(clock::now(), host.id) {
                 match self.connect_first_reachable(&[host]) {
-                    Ok(connection) => drop(probed_connections.insert(host.id, connection)),
+                    Ok(connection) => {
+                        probed_connections.insert(host.id, connection);
+                    }
                     Err(failure) => self.skip_unreachable_hosts(&[host], &failure, requester, round.client),
                 }
             }
         }
+
         loop {
             let result = self.policy.remove_excluded_hosts(
                 clock::now(),
@@ -405,7 +438,9 @@ impl<'a> Launcher<'a> {
                 requester.release_keeping_queue_position(round.client, |_| true);
                 return Err(self.exclusion_failure(round, host));
             }
-            let (mut hosts, mut grants) = (round.ranking.best(usize::MAX), BTreeMap::new());
+
+            let mut hosts = round.ranking.best(usize::MAX);
+            let mut grants = BTreeMap::new();
             if requester.needs_reservation() {
                 grants.extend(requester.reserve_enough_hosts_or_none(
                     round,
@@ -414,6 +449,7 @@ impl<'a> Launcher<'a> {
                 )?);
                 hosts.retain(|host| grants.contains_key(&host.id));
             }
+
             let mut connections = Vec::new();
             for host in hosts.into_iter().take(count) {
                 match probed_connections.remove(&host.id).map_or_else(|| self.connect_first_reachable(&[host]), Ok) {
@@ -454,7 +490,8 @@ impl<'a> Launcher<'a> {
             return Ok(Connection::new(candidates[0], Some(ssh)));
         }
 
-        let (socket_passer, console) = (OnceCell::new(), self.console);
+        let socket_passer = OnceCell::new();
+        let console = self.console;
         let mut routes: Vec<Option<Route>> = vec![None; candidates.len()];
         let mut pooled = BTreeMap::new();
         let target = |index: usize| {
@@ -477,14 +514,18 @@ impl<'a> Launcher<'a> {
             {
                 route.probe_addresses = Err(reason.clone());
             }
-            if let Some(reason) = route.probe_addresses.as_ref().err().filter(|_| self.verbose) {
+            if self.verbose
+                && let Err(reason) = &route.probe_addresses
+            {
                 console.info(format_args!("no probe: {reason}"));
             }
             routes[index].insert(route).probe_target()
         };
+
         let outcome = probe::find_first_responsive(candidates.len(), target, |probe_results| {
             report_retry(candidates, probe_results, console);
         });
+
         let ports = routes.iter().map(|route| route.as_ref().map_or(0, |route| route.port)).collect();
         let results = ProbeResults { candidates, ports, results: &outcome.results };
         // Each host's failure is reported once, however long the outage lasts.
@@ -503,6 +544,7 @@ impl<'a> Launcher<'a> {
         let (options, probed_socket) = socket_passer
             .and_then(|(socket, passer)| Some((passer.send_connection(&socket, route.keep_alive).ok()?, socket)))
             .unzip();
+
         let mut ssh = self.build_ssh_connection(&self.login, candidates[chosen], route);
         ssh.command = ssh.command.with_options(options.as_ref().map_or(&[], |options| &options[..]));
         ssh.pooled = pooled.remove(&chosen);
@@ -522,7 +564,9 @@ impl<'a> Launcher<'a> {
 
     fn take_pooled_connection(&self, host: &HostView, route: &mut Route) -> Option<PooledConnection> {
         let result = self.reuse.as_ref()?.take_connection(&self.login, host, route, self.console);
-        if let Some(reason) = result.as_ref().err().filter(|_| self.verbose) {
+        if self.verbose
+            && let Err(reason) = &result
+        {
             self.console.info(format_args!("no connection reuse: {reason}"));
         }
         result.ok()
@@ -555,9 +599,7 @@ impl<'a> Launcher<'a> {
 
 /// Adds a hint for users who took `-p` for ssh's port option.
 pub(crate) fn add_port_hint(failure: Failure, client: &ClientArgs) -> Failure {
-    let Some(port) = client.port.filter(|_| matches!(failure.exit, Exit::NoDaemon | Exit::Refused)) else {
-        return failure;
-    };
+    let (Some(port), Exit::NoDaemon | Exit::Refused) = (client.port, failure.exit) else { return failure };
     Failure {
         hint: format!("-p is the client port of 'peermon daemon -l'; for the ssh port, use -o Port={port}"),
         ..failure
