@@ -59,6 +59,7 @@ pub(super) fn send_to_caller(report: &SupervisorMessage) -> io::Result<()> {
         SupervisorMessage::Stdout(bytes) | SupervisorMessage::Stderr(bytes) => log::write(bytes),
         _ => {}
     }
+
     let _stdout_lock = io::stdout().lock();
     if IS_DETACHED.load(Ordering::SeqCst) {
         Err(io::ErrorKind::NotConnected.into())
@@ -120,6 +121,7 @@ pub(super) fn relayed_bytes() -> usize {
 /// Passes the caller's input to the job. A chunk of `None` ends it.
 pub(super) fn write_input(mut stdin: File, chunks: &Receiver<Option<ByteBuf>>) -> io::Result<()> {
     (0..UNACKED_INPUT_CHUNKS_MAX).try_for_each(|_| send_to_caller(&SupervisorMessage::WantInput))?;
+
     // If the connection breaks, stdin stays open: the job must not take truncated input for complete.
     loop {
         match chunks.recv() {
@@ -135,19 +137,28 @@ pub(super) fn read_control_messages(input: &Sender<Option<ByteBuf>>, events: &Se
         let _ = events.send(Event::CallerAlive);
         match message {
             ControlMessage::Heartbeat => {}
-            ControlMessage::Input(bytes) => drop(input.send(Some(bytes))),
-            ControlMessage::EndOfInput => drop(input.send(None)),
+            ControlMessage::Input(bytes) => {
+                let _ = input.send(Some(bytes));
+            }
+            ControlMessage::EndOfInput => {
+                let _ = input.send(None);
+            }
             ControlMessage::Start(port) => {
                 IS_START_PERMITTED.store(true, Ordering::SeqCst);
                 let _ = events.send(Event::Start(port));
             }
-            ControlMessage::Resize(size) => drop(events.send(Event::Resize(size))),
-            ControlMessage::Retire => drop(events.send(Event::Withdraw(WorkerStopReason::Scaled))),
+            ControlMessage::Resize(size) => {
+                let _ = events.send(Event::Resize(size));
+            }
+            ControlMessage::Retire => {
+                let _ = events.send(Event::Withdraw(WorkerStopReason::Scaled));
+            }
             ControlMessage::Stop(signal_number) => {
-                drop(events.send(Event::Stop(Signal::try_from(signal_number).unwrap_or(Signal::SIGTERM))));
+                let _ = events.send(Event::Stop(Signal::try_from(signal_number).unwrap_or(Signal::SIGTERM)));
             }
         }
     }
+
     IS_CALLER_DISCONNECTED.store(true, Ordering::SeqCst);
     // A detached job needs its caller only for the permission.
     if log::file().is_some() && is_start_permitted() { Event::CallerAlive } else { Event::Disconnected }

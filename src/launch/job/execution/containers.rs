@@ -129,6 +129,7 @@ fn passes_selection(words: &[&str], selector: &str, gpus: &str) -> bool {
             _ => {}
         }
     }
+
     // A later `device=` may be an argument of the container's program.
     device_lists.retain(|list| !list.starts_with("cuda"));
     !device_lists.is_empty() && device_lists.into_iter().all(is_reserved)

@@ -61,10 +61,14 @@ impl Descendants {
     pub fn new(group: Pid, output_stream_paths: Vec<PathBuf>) -> io::Result<Self> {
         let start_time =
             Process::new(group.as_raw()).and_then(|process| process.stat()).map_or(0, |stat| stat.starttime);
+
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", &format!("read -r _; kill -s KILL -- -{group}")]).process_group(0);
         let cleanup_watchdog = shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        let cleanup_watchdog = cleanup_watchdog.inspect_err(|_| _ = killpg(group, Signal::SIGKILL))?;
+        if cleanup_watchdog.is_err() {
+            let _ = killpg(group, Signal::SIGKILL);
+        }
+        let cleanup_watchdog = cleanup_watchdog?;
 
         let tree = ProcessTree { group, start_time, watchdog_pid: cleanup_watchdog.id().cast_signed() };
         Ok(Self { tree, output_stream_paths, cleanup_watchdog })
@@ -81,6 +85,7 @@ impl Descendants {
     pub fn name_output_writers(&self) -> Option<String> {
         let mut writers = self.running_processes_in_scope(ProcessScope::OutputWriters);
         writers.sort_by_key(|stat| (stat.starttime, stat.pid));
+
         let name = |stat: &Stat| format!("{} (pid {})", stat.comm.escape_debug(), stat.pid);
         let names = writers.iter().take(NAMED_PROCESSES_MAX).map(name).collect::<Vec<_>>().join(", ");
         match writers.len() {

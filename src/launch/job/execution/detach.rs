@@ -35,10 +35,12 @@ pub(crate) fn start_supervisor() -> io::Result<()> {
         writeln!(io::stdout(), "{SUPERVISOR_BANNER}")?;
         return send_to_caller(&SupervisorMessage::Ended(JobEnd::KilledAtLogout));
     };
+
     // At shutdown, systemd sends a login's processes HUP right after TERM, which would leave the job no grace period.
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", r#"trap '' HUP; exec "$@""#, "sh"]).arg(command.get_program()).args(command.get_args());
     shell.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+
     let mut supervisor = shell.args(["hold", "supervise"]).stderr(Stdio::piped()).spawn()?;
     io::copy(&mut supervisor.stderr.take().expect("stderr is piped"), &mut io::stderr()).map(drop)
 }
@@ -60,6 +62,7 @@ impl DetachedJob {
         if let Some(settings) = spec.process {
             umask(Mode::from_bits_truncate(settings.umask));
         }
+
         paths::check(spec, Some(&record.log))?;
         log::set(paths::open_log(&record.log).map_err(JobEnd::SetupFailed)?);
         if let Some(warning) = &spec.log_warning {
@@ -74,7 +77,7 @@ impl DetachedJob {
 
     /// Lets the caller go, now that the command has started.
     pub fn detach_from_caller(&mut self) {
-        // First, so that nobody who sees the job running finds no record here.
+        // The record must exist on this host before anyone sees the job running.
         if let Err(error) = self.find_store() {
             channel::warn(&format!("cannot write the job's record: {error}"));
         }
@@ -97,6 +100,7 @@ impl DetachedJob {
             self.write_end(end);
             return true;
         }
+
         let is_started_by_this_supervisor =
             |progress| matches!(progress, JobProgress::Started(start) if start.owner == self.start.owner);
         let is_recorded = self.caller_store.progress(self.record.id).is_ok_and(is_started_by_this_supervisor);
@@ -107,6 +111,7 @@ impl DetachedJob {
             let message = "its launch was interrupted, and the command never ran";
             self.write_end(EndRecord::now(JobState::Lost, None, Some(message.to_owned())));
         }
+
         !channel::is_caller_disconnected() && signal.is_none_or(|signal| signal == CANCEL_SIGNAL)
     }
 
@@ -126,12 +131,14 @@ impl DetachedJob {
             thread::sleep(RECORD_END_TIMEOUT);
             job_pipe::close();
         });
+
         if let (Some(message), None) = (&end.message, &self.store) {
             log::write_notice(message);
         }
         log::finish(&mut end);
+
         let mut is_first_attempt = true;
-        // A failure is in the log by then.
+        // The first failure is written to the log, so the result is not needed.
         let _ = records::retry_saving_end(&end, || {
             let _ = log::mark_gap();
             let result = self.find_store().and_then(|store| store.end(self.record.id, &end));
@@ -141,6 +148,7 @@ impl DetachedJob {
             }
             result
         });
+
         log::mark_gap_persistently();
     }
 
@@ -149,6 +157,7 @@ impl DetachedJob {
         if let Some(store) = &self.store {
             return Ok(store.clone());
         }
+
         let has_record = |store: &JobStore| {
             nfs::confirm_missing(&store.dir(self.record.id), |dir| Ok(access(dir, AccessFlags::W_OK)?)).is_ok()
         };
@@ -185,6 +194,7 @@ impl DetachedJob {
             | JobEnd::ResourcesTaken(reason) => (125, Some(reason.clone())),
             JobEnd::Declined(_) | JobEnd::KilledAtLogout | JobEnd::FailingHost { .. } => (125, None),
         };
+
         match signal {
             Some(CANCEL_SIGNAL) => EndRecord::now(JobState::Cancelled, Some(code), None),
             Some(signal) => {

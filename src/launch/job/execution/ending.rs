@@ -39,16 +39,19 @@ pub(super) fn end_job(
             thread::sleep(POLL_INTERVAL);
         }
     };
+
     if is_supervised {
         signal(leader, supervisor_signal);
         // A worker's `--retire` command has a grace period of its own.
         wait_while(grace * 2 + KILL_TIMEOUT, &mut || leader.is_running());
     }
+
     let mut known_processes = BTreeSet::from([leader]);
     let mut signal_remaining_processes = |signals: &[Signal]| {
         // One pass can miss a process that forks and exits while the pass runs.
         known_processes = job.find_with_descendants(&known_processes);
         known_processes = job.find_with_descendants(&known_processes);
+
         // A supervisor may still be delivering output to a slow reader.
         let remaining: Vec<_> =
             known_processes.iter().filter(|process| !is_supervised || **process != leader).collect();
@@ -57,11 +60,13 @@ pub(super) fn end_job(
         }
         !remaining.is_empty()
     };
+
     signal_remaining_processes(&[Signal::SIGTERM, Signal::SIGCONT]);
     if kind == JobKind::Login && !is_supervised {
         // An interactive shell ignores TERM.
         signal(leader, Signal::SIGHUP);
     }
+
     wait_while(grace, &mut || signal_remaining_processes(&[]));
     wait_while(KILL_TIMEOUT, &mut || signal_remaining_processes(&[Signal::SIGKILL]));
 }

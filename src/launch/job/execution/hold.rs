@@ -32,7 +32,10 @@ pub(super) struct HoldReply {
 impl HoldReply {
     /// Applies the host's `max_job_time` to the job. Returns the message for its user, if that changes its limit.
     pub fn apply_max_job_time(&self, ticket: &mut ReservationTicket) -> Option<String> {
-        let seconds = self.max_job_time_seconds.filter(|seconds| ticket.reduce_time_limit(*seconds))?;
+        let seconds = self.max_job_time_seconds?;
+        if !ticket.reduce_time_limit(seconds) {
+            return None;
+        }
         Some(format!("the job will be ended after {} (this host's max_job_time)", format_duration(seconds.into())))
     }
 }

@@ -124,12 +124,8 @@ pub(super) fn start_reservation_holder(
     warn: impl Fn(&str),
 ) -> io::Result<LockOutcome> {
     command.env(RESERVATION_VAR, ticket.request.to_string());
-    let read_idle_timeout = || {
-        let settings = read_settings_files(&Environment::of_process())
-            .inspect_err(|error| warn(&format!("ignoring the settings: {error}")));
-        settings.ok().and_then(|(settings, _)| settings.ssh.gpu_idle_timeout)
-    };
-    let idle_timeout = ticket.has_gpus().then(read_idle_timeout).flatten();
+
+    let idle_timeout = if ticket.has_gpus() { read_idle_timeout(&warn) } else { None };
     let config = ReservationHolderConfig {
         marker: ticket.request,
         ticket,
@@ -137,10 +133,11 @@ pub(super) fn start_reservation_holder(
         leader: ProcessIdentity::from_pid(process::id()).ok_or_else(|| io::Error::other("/proc is not readable"))?,
         daemon,
         gpu_ids,
-        idle_timeout: idle_timeout.map_or(DEFAULT_IDLE_TIMEOUT, |timeout| timeout.0),
+        idle_timeout: idle_timeout.unwrap_or(DEFAULT_IDLE_TIMEOUT),
         started_micros: clock::now().as_micros(),
         is_replacement: false,
     };
+
     let (reader, writer) = io::pipe()?;
     let mut intermediate_process =
         config.build_hold_subcommand("detach")?.stdin(reader).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
@@ -154,6 +151,16 @@ pub(super) fn start_reservation_holder(
         job_pipe::watch_gpu_holder(output);
     }
     Ok(outcome)
+}
+
+fn read_idle_timeout(warn: impl Fn(&str)) -> Option<Duration> {
+    match read_settings_files(&Environment::of_process()) {
+        Ok((settings, _)) => settings.ssh.gpu_idle_timeout.map(|timeout| timeout.0),
+        Err(error) => {
+            warn(&format!("ignoring the settings: {error}"));
+            None
+        }
+    }
 }
 
 /// The middle step of a double fork: the holder must be neither a child of the job nor in its session.
@@ -171,6 +178,7 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
     for signal in [SIGUSR1, SIGTERM] {
         signal_hook::flag::register_usize(signal, Arc::clone(&received_signal), signal as usize)?;
     }
+
     let config = ReservationHolderConfig::from_environment()?;
     let mut job = config.job_processes();
     let (outcome, gpu_locks) = gpu_locks::take_all(&config.gpu_ids);
@@ -179,11 +187,13 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
         holder.release();
         return outcome.send(io::stdout());
     }
+
     if config.daemon.is_some() {
         holder.renew();
     }
     outcome.send(io::stdout())?;
     holder.keep_standby_running();
+
     while job.is_running_after_wait(RENEWAL_INTERVAL) {
         let signal = received_signal.swap(0, Ordering::Relaxed);
         if holder.report_if_time_limit_reached() {
@@ -204,9 +214,10 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
         }
         holder.keep_standby_running();
     }
+
     holder.standby = None;
     if holder.config.daemon.is_none() {
-        // Only a held grant can be released, and one for --mem-free would otherwise delay the next job by a minute.
+        // The grant must be held before it can be released. A leftover --mem-free grant delays the next job by a minute.
         holder.renew();
     }
     holder.release();
@@ -256,13 +267,15 @@ impl ReservationHolder {
         if self.gpu_locks.len() < self.config.gpu_ids.len() {
             self.gpu_locks = gpu_locks::take_all(&self.config.gpu_ids).1;
         }
+
         let age_seconds = u32::try_from(self.config.age_seconds()).unwrap_or(u32::MAX);
         let ReservationHolderConfig { ticket, control, leader, daemon, .. } = &mut self.config;
-        // Either of the two ends the whole job when it is signalled.
+        // Both the supervisor and the holder end the whole job when they are signalled.
         let leader_pid = if control.is_supervised && leader.is_running() { leader.pid } else { process::id() };
         let address =
             daemon.clone().or_else(|| DaemonAddress::from_client(&ticket.daemon.find_and_connect().ok()?.0).ok())?;
         let reply = address.hold(ticket.renewal_request(age_seconds), ticket.held_job(leader_pid)).ok()?;
+
         // Only the first answer counts: a new limit does not apply to running jobs.
         if daemon.replace(address).is_none() {
             self.standby = None;
@@ -270,6 +283,7 @@ impl ReservationHolder {
                 self.write_to_job_stderr(&notice);
             }
         }
+
         match reply.answer? {
             HoldReservationAnswer::Held { idle_seconds, .. } => Some(Duration::from_secs(idle_seconds.into())),
             HoldReservationAnswer::NotReady
@@ -284,10 +298,12 @@ impl ReservationHolder {
         if !self.config.ticket.has_gpus() {
             return true;
         }
+
         let daemon = self.config.daemon.as_ref();
         if let Some(warning) = self.wrong_gpu_check.run_if_due(job, || Self::connect(daemon)?.gpu_processes().ok()) {
             self.write_to_job_stderr(&warning);
         }
+
         let now = clock::now();
         let is_job_open = self.config.leader.is_running() && self.config.control.kind == JobKind::Command;
         if is_job_open && !(self.config.control.is_supervised && job_pipe::has_command_ended()) {
@@ -295,21 +311,28 @@ impl ReservationHolder {
         } else if gpu_idle_time.is_some_and(|gpu_idle_time| {
             gpu_idle_time.min(now.since(self.command_last_alive_at)) >= self.config.idle_timeout
         }) {
-            self.warn_reservation_lapsed();
-            let remainder = if is_job_open {
-                ending::signal(self.config.leader, IDLE_TIMEOUT_SIGNAL);
-                self.config.ticket.without_resources()
-            } else {
-                self.config.ticket.without_gpus()
-            };
-            if !remainder.has_cpus_or_memory() && remainder.time_limit_seconds().is_none() {
-                return false;
-            }
-            self.standby = None;
-            self.release();
-            self.config.ticket = remainder;
-            self.renew();
+            return self.release_idle_gpus(is_job_open);
         }
+        true
+    }
+
+    /// Lets the GPU reservation lapse. Returns false if there is nothing else to hold and no time limit to enforce.
+    fn release_idle_gpus(&mut self, is_job_open: bool) -> bool {
+        self.warn_reservation_lapsed();
+        let remainder = if is_job_open {
+            ending::signal(self.config.leader, IDLE_TIMEOUT_SIGNAL);
+            self.config.ticket.without_resources()
+        } else {
+            self.config.ticket.without_gpus()
+        };
+        if !remainder.has_cpus_or_memory() && remainder.time_limit_seconds().is_none() {
+            return false;
+        }
+
+        self.standby = None;
+        self.release();
+        self.config.ticket = remainder;
+        self.renew();
         true
     }
 
@@ -318,15 +341,19 @@ impl ReservationHolder {
         // The locks go first, because the daemon may grant the GPUs again at once.
         self.gpu_locks.clear();
         self.config.gpu_ids.clear();
-        let client = Self::connect(self.config.daemon.as_ref());
-        let _ = client.map(|mut daemon| daemon.release_reservation(self.config.ticket.request));
+        if let Some(mut daemon) = Self::connect(self.config.daemon.as_ref()) {
+            let _ = daemon.release_reservation(self.config.ticket.request);
+        }
     }
 
     /// Returns true once, after telling the user.
     fn report_if_time_limit_reached(&mut self) -> bool {
         let age = self.config.age_seconds();
-        let limit = self.config.ticket.time_limit_seconds().map(u64::from);
-        let Some(limit) = limit.filter(|limit| age >= *limit && !self.has_reached_time_limit) else { return false };
+        let Some(limit) = self.config.ticket.time_limit_seconds().map(u64::from) else { return false };
+        if age < limit || self.has_reached_time_limit {
+            return false;
+        }
+
         self.has_reached_time_limit = true;
         self.write_to_job_stderr(&format!("the time limit of {} has been reached", format_duration(limit)));
         true
@@ -352,7 +379,8 @@ impl ReservationHolder {
 
     /// Writes a line to the error stream of the job's first process. After a logout there is none.
     fn write_to_job_stderr(&self, message: &str) {
-        let (leader, flags) = (self.config.leader, OFlag::O_NOCTTY | OFlag::O_NONBLOCK);
+        let leader = self.config.leader;
+        let flags = OFlag::O_NOCTTY | OFlag::O_NONBLOCK;
         let stream =
             OpenOptions::new().append(true).custom_flags(flags.bits()).open(format!("/proc/{}/fd/2", leader.pid));
         if let Ok(mut stream) = stream

@@ -33,7 +33,9 @@ pub(super) fn keep_open(pipe: &PipeWriter) -> io::Result<()> {
 
 /// Fails only if no holder is left to tell.
 pub(super) fn report_command_end() {
-    let _ = writer().as_mut().map(|pipe| pipe.write_all(&[0]));
+    if let Some(pipe) = writer().as_mut() {
+        let _ = pipe.write_all(&[0]);
+    }
 }
 
 /// Takes the supervisor out of the job, so that it no longer keeps the reservation.

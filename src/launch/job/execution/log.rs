@@ -82,7 +82,11 @@ fn sync() -> io::Result<()> {
         match log.sync_data() {
             // The file system has no such operation.
             Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => {}
-            result => result.inspect_err(record_gap)?,
+            Err(error) => {
+                record_gap(&error);
+                return Err(error);
+            }
+            Ok(()) => {}
         }
         *synced_offset = offset;
     }
@@ -92,8 +96,13 @@ fn sync() -> io::Result<()> {
 /// Syncs the log, and says in `end` why it is incomplete, or else whether a failed job had lost its Kerberos ticket.
 pub(crate) fn finish(end: &mut EndRecord) {
     let _ = sync();
-    let gap = FIRST_ERROR.get().map(|error| format!("the log is incomplete: {error}"));
-    if let Some(remark) = gap.or_else(|| (end.state == JobState::Failed).then(kerberos::describe_expiry)?) {
+
+    let remark = match FIRST_ERROR.get() {
+        Some(error) => Some(format!("the log is incomplete: {error}")),
+        None if end.state == JobState::Failed => kerberos::describe_expiry(),
+        None => None,
+    };
+    if let Some(remark) = remark {
         let message_prefix = end.message.take().map_or_else(String::new, |message| message + "; ");
         end.message = Some(message_prefix + &remark);
     }

@@ -51,6 +51,7 @@ impl JobProcesses {
         if !job_pipe::wait_until_closed(period) {
             return true;
         }
+
         while clock::now() < deadline {
             if !self.watched_process.is_some_and(ProcessIdentity::is_running) {
                 // One pass can miss a process that forks and exits while the pass runs.
@@ -70,6 +71,7 @@ impl JobProcesses {
         // Once the session has ended, another can get its id.
         let is_leader_pid_reused = ProcessIdentity::from_pid(pid).is_some_and(|process| process != self.leader);
         let session = (!is_leader_pid_reused).then_some(pid.cast_signed());
+
         running_processes().filter(move |stat| {
             stat.starttime >= start_time
                 && !(self.is_supervised && Some(stat.pid) == session)
@@ -86,6 +88,7 @@ impl JobProcesses {
                 || ProcessIdentity::from_stat(stat).is_some_and(|process| known_processes.contains(&process))
                 || has_file_open(stat.pid, &pipe)
         };
+
         let found = find_process_trees(|stat| stat.starttime >= self.leader.start_time, is_root);
         found.iter().filter_map(ProcessIdentity::from_stat).collect()
     }

@@ -62,6 +62,7 @@ pub(super) fn start(spec: &JobSpec, sender: &Sender<Event>, events: &Receiver<Ev
         paths::check(spec, None)?;
     }
     let recent_job = admit(spec)?;
+
     // Only a detached job outlasts the cache that sshd has created.
     if !spec.forbids_kerberos_copy
         && let Err(warning) = kerberos::keep_own_ticket()
@@ -69,33 +70,41 @@ pub(super) fn start(spec: &JobSpec, sender: &Sender<Event>, events: &Receiver<Ev
     {
         warn(&warning);
     }
+
     let mut command = build_command(spec)?;
     acquire_job_reservation(spec, &mut command, events)?;
     env::set_current_dir(&spec.directory).map_err(|error| JobEnd::NoDirectory(error.to_string()))?;
     command.envs(MpiSettings::read(&spec.variables, &spec.command).binding_variables());
+
     let priority = JobPriority::of_host();
     if let Err(error) = priority.apply_nice(spec.nice) {
         warn(&format!("cannot lower the job's priority: {error}"));
     }
+
     let streams = connect_streams(spec, &mut command).map_err(setup_error_mapper("create the job's streams"))?;
     wait_for_start_permission(spec, &mut command, sender, events)?;
     if let Some(warning) = program_files::find_differences(spec) {
         warn(&warning);
     }
+
     // The holder has left by now, so only the job's processes are adopted.
     nix::sys::prctl::set_child_subreaper(true).map_err(setup_error_mapper("become a subreaper"))?;
     if let Some(settings) = spec.process {
         apply_process_settings(settings).map_err(setup_error_mapper("set the resource limits"))?;
     }
+
     let child = match priority.spawn(&mut command) {
         Ok(child) => child,
         Err(error) => {
             let is_missing = error.kind() == io::ErrorKind::NotFound;
             let end = if is_missing { JobEnd::NotFound } else { JobEnd::NotExecutable(error.to_string()) };
-            recent_job.into_iter().for_each(|job| job.finish(&end));
+            if let Some(job) = recent_job {
+                job.finish(&end);
+            }
             return Err(end);
         }
     };
+
     // The job's limit may be too low for the supervisor.
     let _ = set_soft_limit(Resource::RLIMIT_NOFILE, u64::MAX);
     let variables = command.get_envs().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned()))).collect();
@@ -109,6 +118,7 @@ fn admit(spec: &JobSpec) -> Result<Option<RecentJob>, JobEnd> {
     if let (Ok(jobs), Some(job)) = (&jobs, spec.sweep) {
         jobs.admit(job)?;
     }
+
     let program = spec.command.first().ok_or(JobEnd::NotFound)?.display().to_string();
     let result = jobs.and_then(|jobs| jobs.add(program, spec.sweep));
     if let (Err(error), Some(SweepJob { has_other_host: true, .. })) = (&result, spec.sweep) {
@@ -132,18 +142,20 @@ fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
         command.process_group(0);
         command
     };
+
     if spec.ticket.is_some() {
         // A selector from the login shell's startup files would apply on top of the reservation.
         for name in GPU_SELECTOR_VARS {
             command.env_remove(name);
         }
     }
-    // Unlike sshd's file, a keyring or KCM cache can outlast the copy, and serve what a foreground job leaves running.
+    // A foreground job keeps a keyring or KCM cache, which can outlast our copy and serve its background processes.
     if spec.detachment.is_some() || env::var(CACHE_VAR).is_ok_and(|cache| cache.starts_with("FILE:")) {
         command.envs(kerberos::own_cache().map(|cache| (CACHE_VAR, cache)));
     }
     // A local supervisor has the marker, which would hide the job's processes.
     command.env_remove(BACKGROUND_MARKER_VAR);
+
     command.args(words).env("PWD", &spec.directory).envs(spec.variables.iter().cloned());
     command.env(JOB_MARKER_VAR, entropy::random_u64().to_string());
     if let Some(missing) =
@@ -162,6 +174,7 @@ fn acquire_job_reservation(spec: &JobSpec, command: &mut Command, events: &Recei
     {
         warn(&format!("cannot hide the GPUs that other jobs have reserved: {error}"));
     }
+
     let Some(ticket) = find_ticket(spec) else { return Ok(()) };
     let kind = if spec.is_shell() { JobKind::Login } else { JobKind::Command };
     let control =
@@ -171,6 +184,7 @@ fn acquire_job_reservation(spec: &JobSpec, command: &mut Command, events: &Recei
         interruption = sleep_unless_interrupted(events, delay).err();
         interruption.is_none()
     });
+
     let time_limit_seconds = result.map_err(|error| match interruption {
         Some(end) => end,
         None if spec.version >= 2 && matches!(error, TakeoverError::Expired | TakeoverError::TakenByOtherNetwork) => {
@@ -179,6 +193,7 @@ fn acquire_job_reservation(spec: &JobSpec, command: &mut Command, events: &Recei
         None if spec.version >= 2 && error.is_temporary() => JobEnd::NotReserved(error.to_string()),
         None => JobEnd::SetupFailed(error.to_string()),
     })?;
+
     if let Some(seconds) = time_limit_seconds {
         alarm::set(seconds.saturating_add(TIME_LIMIT_FALLBACK_SECONDS));
     }
@@ -214,15 +229,20 @@ fn connect_streams(spec: &JobSpec, command: &mut Command) -> io::Result<Streams>
         command.stdin(slave.try_clone()?).stdout(slave.try_clone()?).stderr(slave);
         return Ok(Streams { input: master.try_clone()?, output: master, errors: None, output_stream_paths });
     }
+
     let create_pipe = || io::pipe().map(|(reader, writer)| (OwnedFd::from(reader), OwnedFd::from(writer)));
     if spec.detachment.is_some() {
         // One pipe keeps the order of the two streams in the log.
-        let ((stdin, input), (output, stdout)) = (create_pipe()?, create_pipe()?);
+        let (stdin, input) = create_pipe()?;
+        let (output, stdout) = create_pipe()?;
         let output_stream_paths = vec![name(&stdout)?];
         command.stdin(stdin).stdout(stdout.try_clone()?).stderr(stdout);
         return Ok(Streams { input: input.into(), output: output.into(), errors: None, output_stream_paths });
     }
-    let ((stdin, input), (output, stdout), (errors, stderr)) = (create_pipe()?, create_pipe()?, create_pipe()?);
+
+    let (stdin, input) = create_pipe()?;
+    let (output, stdout) = create_pipe()?;
+    let (errors, stderr) = create_pipe()?;
     let output_stream_paths = vec![name(&stdout)?, name(&stderr)?];
     command.stdin(stdin).stdout(stdout).stderr(stderr);
     Ok(Streams { input: input.into(), output: output.into(), errors: Some(errors.into()), output_stream_paths })
@@ -247,6 +267,7 @@ fn wait_for_start_permission(
         }
     };
     let ask_permission_if_supported = || if spec.version >= 2 { request_permission(None).map(drop) } else { Ok(()) };
+
     match &spec.role {
         JobRole::Single => {
             if let Err(error) = rendezvous::set_default_master_port(command) {
@@ -256,12 +277,13 @@ fn wait_for_start_permission(
         }
         JobRole::Rank { address, is_first } => {
             rendezvous::set_network_interface_env(command, *address, warn);
-            let reserved_port = is_first.then(|| rendezvous::reserve_port(*address)).transpose();
-            let reserved_port = reserved_port.map_err(setup_error_mapper("find a free port"))?;
-            rendezvous::set_master_port_env(
-                command,
-                request_permission(reserved_port.as_ref().map(|(_listener, port)| *port))?,
-            );
+            let reserved_port = if *is_first {
+                Some(rendezvous::reserve_port(*address).map_err(setup_error_mapper("find a free port"))?)
+            } else {
+                None
+            };
+            let port = request_permission(reserved_port.as_ref().map(|(_listener, port)| *port))?;
+            rendezvous::set_master_port_env(command, port);
         }
         JobRole::Worker { daemon, .. } => {
             let stop_monitor = WorkerStopMonitor::new(daemon.clone()).map_err(|error| match error {
@@ -275,6 +297,7 @@ fn wait_for_start_permission(
             spawn_event_thread(sender, move |_| Event::Withdraw(stop_monitor.wait_for_stop_reason()));
         }
     }
+
     sleep_unless_interrupted(events, Duration::ZERO)
 }
 

@@ -40,6 +40,7 @@ pub(crate) fn replace_holder_when_killed() -> io::Result<()> {
     if !config.job_processes().is_running_after_wait(RENEWAL_INTERVAL) {
         return Ok(());
     }
+
     let mut holder_pipe = io::PipeReader::from(io::stdout().as_fd().try_clone_to_owned()?);
     io::copy(&mut holder_pipe, &mut io::sink())?;
     Err(config.into_replacement().build_hold_subcommand("watch")?.stdout(Stdio::null()).exec())

@@ -60,7 +60,7 @@ const OUTPUT_AFTER_END_BYTES_MAX: usize = 1 << 20;
 /// Time for systemd to signal all processes of a unit, which it does one by one.
 const UNIT_SIGNAL_DELAY: Duration = Duration::from_millis(300);
 
-/// The holder keeps the GPUs if it counts a process that is no descendant of the supervisor as part of the job.
+/// Limits the wait for the GPUs' release. The holder may keep them for a process that the supervisor cannot see.
 const GPU_RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The first signal that this process has received.
@@ -73,26 +73,15 @@ pub(crate) fn supervise() -> io::Result<()> {
     if spec.version >= 2 {
         send_to_caller(&SupervisorMessage::Version(PROTOCOL_VERSION))?;
     }
+
     background::preallocate_fd_table();
     thread::spawn(channel::send_heartbeats);
-    let mut signals =
-        Signals::new([SIGINT, SIGTERM, CANCEL_SIGNAL as i32, TIME_LIMIT_SIGNAL as i32, IDLE_TIMEOUT_SIGNAL as i32])?;
-    // A detached job inherits HUP as ignored, which a handler here would undo.
-    if spec.log().is_none() {
-        signals.add_signal(SIGHUP)?;
-    }
-    let ((sender, events), (chunk_sender, chunks)) = (unbounded(), unbounded());
+    let signals = catch_signals(&spec)?;
+    let (sender, events) = unbounded();
+    let (chunk_sender, chunks) = unbounded();
     spawn_event_thread(&sender, move |events| channel::read_control_messages(&chunk_sender, events));
-    spawn_event_thread(&sender, move |events| {
-        let mut signals = signals.forever().flat_map(Signal::try_from);
-        let signal = loop {
-            match signals.next() {
-                Some(IDLE_TIMEOUT_SIGNAL) => drop(events.send(Event::IdleTimeout)),
-                signal => break signal.unwrap_or(Signal::SIGTERM),
-            }
-        };
-        Event::Signal(*RECEIVED_SIGNAL.get_or_init(|| signal))
-    });
+    spawn_event_thread(&sender, move |events| wait_for_ending_signal(signals, events));
+
     let report_end = |end| send_to_caller(&SupervisorMessage::Ended(end));
     let mut detached_job = match &spec.detachment {
         None => None,
@@ -107,6 +96,7 @@ pub(crate) fn supervise() -> io::Result<()> {
             }
         }
     };
+
     let oom_watch = OomWatch::new();
     let StartedJob { pid, variables, streams, recent_job } = match setup::start(&spec, &sender, &events) {
         Ok(job) => job,
@@ -115,6 +105,7 @@ pub(crate) fn supervise() -> io::Result<()> {
             return if should_report { report_end(end) } else { Ok(()) };
         }
     };
+
     let Streams { input, output, errors, output_stream_paths: output_paths } = streams;
     let descendants = Descendants::new(pid, output_paths)?;
     let mut supervisor = Supervisor {
@@ -143,6 +134,7 @@ pub(crate) fn supervise() -> io::Result<()> {
         has_named_output_writers: false,
         idle_output_limit: None,
     };
+
     let _ = send_to_caller(&SupervisorMessage::Started);
     if let Some(job) = &mut detached_job {
         drop(input);
@@ -151,18 +143,18 @@ pub(crate) fn supervise() -> io::Result<()> {
     } else {
         thread::spawn(move || channel::write_input(input, &chunks));
     }
+
     let output_copies: Vec<File> = errors.iter().chain([&output]).flat_map(File::try_clone).collect();
     supervisor.spawn_output_relay(Some(output), SupervisorMessage::Stdout);
     supervisor.spawn_output_relay(errors, SupervisorMessage::Stderr);
-    let child_exit_sender = supervisor.sender.clone();
-    thread::spawn(move || {
-        std::iter::from_fn(reap_child).try_for_each(|(pid, end)| child_exit_sender.send(Event::ChildEnded(pid, end)))
-    });
+    supervisor.spawn_child_reaper();
+
     supervisor.run();
     if detached_job.is_some() && RECEIVED_SIGNAL.get().is_none() && supervisor.may_unit_be_stopping() {
         thread::sleep(UNIT_SIGNAL_DELAY);
     }
     supervisor.descendants.stop_cleanup_watchdog();
+
     let is_output_in_use = supervisor.idle_output_limit.is_some() && supervisor.open_output_count > 0;
     match detached_job.zip(supervisor.end.as_ref()) {
         Some((job, end)) => {
@@ -172,6 +164,30 @@ pub(crate) fn supervise() -> io::Result<()> {
         None => supervisor.report_job_end(),
     }
     if is_output_in_use { output_copies.into_iter().try_for_each(spawn_output_reader) } else { Ok(()) }
+}
+
+fn catch_signals(spec: &JobSpec) -> io::Result<Signals> {
+    let signals =
+        Signals::new([SIGINT, SIGTERM, CANCEL_SIGNAL as i32, TIME_LIMIT_SIGNAL as i32, IDLE_TIMEOUT_SIGNAL as i32])?;
+    // A detached job inherits HUP as ignored, which a handler here would undo.
+    if spec.log().is_none() {
+        signals.add_signal(SIGHUP)?;
+    }
+    Ok(signals)
+}
+
+/// Passes idle timeouts on to the main loop, and returns at the first other signal.
+fn wait_for_ending_signal(mut signals: Signals, events: &Sender<Event>) -> Event {
+    let mut signals = signals.forever().flat_map(Signal::try_from);
+    let signal = loop {
+        match signals.next() {
+            Some(IDLE_TIMEOUT_SIGNAL) => {
+                let _ = events.send(Event::IdleTimeout);
+            }
+            signal => break signal.unwrap_or(Signal::SIGTERM),
+        }
+    };
+    Event::Signal(*RECEIVED_SIGNAL.get_or_init(|| signal))
 }
 
 /// Leaves a reader on the job's output, so that its writers get no `SIGPIPE`. It copies to the log for as long as it can.
@@ -252,11 +268,8 @@ struct Supervisor {
 impl Supervisor {
     fn run(&mut self) {
         while self.phase != JobPhase::Done {
-            self.handle_next_event(if self.phase == JobPhase::Running {
-                oom::POLL_INTERVAL
-            } else {
-                STOP_POLL_INTERVAL
-            });
+            let timeout = if self.phase == JobPhase::Running { oom::POLL_INTERVAL } else { STOP_POLL_INTERVAL };
+            self.handle_next_event(timeout);
             self.advance_phase(clock::now());
             if self.phase == JobPhase::Running
                 && let Some(kill) = self.oom_watch.poll_if_due(&self.usage)
@@ -264,14 +277,18 @@ impl Supervisor {
                 self.note_intervention(kill);
             }
         }
+
         self.drain_output();
-        if let Some((store, id)) = self.has_named_output_writers.then(|| self.note_location()).flatten() {
+        if self.has_named_output_writers
+            && let Some((store, id)) = self.note_location()
+        {
             self.write_in_order(move || store.remove_note(id));
         }
+
         if self.has_reached_time_limit && self.spec.version >= 2 {
             self.end = Some(JobEnd::TimeLimit);
         }
-        // The caller ends the other ranks only after a failure, and root cannot reach them.
+        // Root cannot reach the other ranks. Reporting a failure makes the caller end them.
         if self.intervention == Some(Intervention::Administrator) && self.end == Some(JobEnd::Exited(0)) {
             self.end = Some(JobEnd::Exited(128 + SIGTERM));
         }
@@ -348,12 +365,16 @@ impl Supervisor {
     fn report_output_writers(&mut self) {
         let Some(names) = self.descendants.name_output_writers() else { return };
         let note = format!("the command has finished, but its output is held open by {names}");
-        if !std::mem::replace(&mut self.has_named_output_writers, true) {
+        if !self.has_named_output_writers {
+            self.has_named_output_writers = true;
             self.warn(note.clone());
         }
+
         if let Some((store, id)) = self.note_location() {
-            // The next scan tries again.
-            self.write_in_order(move || drop(store.set_note(id, &note)));
+            // If this fails, the next scan tries again.
+            self.write_in_order(move || {
+                let _ = store.set_note(id, &note);
+            });
         }
     }
 
@@ -367,10 +388,12 @@ impl Supervisor {
         if self.phase != JobPhase::Running || self.end.is_none() {
             return;
         }
+
         if let Some(names) = self.descendants.name_output_writers() {
             let discarded = if log::file().is_some() { "" } else { "; further output is discarded" };
             self.warn(format!("the job ends because its GPUs are idle, and leaves {names} running{discarded}"));
         }
+
         self.idle_output_limit = Some(channel::relayed_bytes().saturating_add(OUTPUT_AFTER_END_BYTES_MAX));
         self.phase = JobPhase::Done;
     }
@@ -389,18 +412,26 @@ impl Supervisor {
         }
     }
 
-    /// The caller hangs up on receiving the result. That must not signal the job's background processes.
+    /// Sends the result. The caller then hangs up, which here does not end the job's background processes.
     fn report_job_end(mut self) {
-        let Some(end) = self.end.take().filter(|_| self.last_caller_frame_time.is_some()) else { return };
+        let Some(end) = self.end.take() else { return };
+        if self.last_caller_frame_time.is_none() {
+            return;
+        }
+
         if !has_children() {
             job_pipe::await_gpu_release(GPU_RELEASE_TIMEOUT);
         }
 
         let is_rank = matches!(self.spec.role, JobRole::Rank { .. });
-        if let Some(usage) = self.job_report().filter(|_| is_rank && self.spec.version >= 3) {
+        if let Some(usage) = self.job_report()
+            && is_rank
+            && self.spec.version >= 3
+        {
             self.report(SupervisorMessage::Usage(usage));
         }
         self.report(SupervisorMessage::Ended(end));
+
         let send_thread = self.last_send_thread.take();
         spawn_event_thread(&self.sender, move |_| {
             let _ = send_thread.map(JoinHandle::join);
@@ -434,13 +465,22 @@ impl Supervisor {
                 let signal = if self.descendants.were_all_signalled() { Signal::SIGCONT } else { Signal::SIGTERM };
                 self.stop_processes(ProcessScope::All, signal);
             }
-            Ok(Event::Resize(size)) => drop(self.terminal.as_ref().map(|master| terminal::resize(master, size))),
+            Ok(Event::Resize(size)) => {
+                if let Some(master) = &self.terminal {
+                    let _ = terminal::resize(master, size);
+                }
+            }
             Ok(Event::Withdraw(reason)) if self.phase == JobPhase::Running => self.stop_worker_gracefully(reason),
             Ok(Event::IdleTimeout) => self.end_after_idle_timeout(),
             Ok(Event::OutputClosed) => self.open_output_count -= 1,
             Ok(Event::ChildEnded(pid, end)) => self.handle_exit(pid, end),
             Ok(Event::Start(_) | Event::Withdraw(_) | Event::ReportSent) | Err(_) => {}
         }
+
+        self.stop_if_caller_is_gone();
+    }
+
+    fn stop_if_caller_is_gone(&mut self) {
         if self.spec.detachment.is_some() {
             // The log has taken the caller's place, and never goes away.
             self.last_caller_frame_time = Some(clock::now());
@@ -467,16 +507,21 @@ impl Supervisor {
         if child != self.pid {
             return;
         }
-        if let Some(job) = self.recent_job.take().filter(|_| self.phase == JobPhase::Running) {
+
+        if let Some(job) = self.recent_job.take()
+            && self.phase == JobPhase::Running
+        {
             job.finish(&end);
         }
         if self.phase == JobPhase::Running {
             self.check_for_oom_kill(&end);
         }
+
         let has_failed = end != JobEnd::Exited(0) && !self.spec.is_shell();
         self.end = Some(end);
         self.next_writer_scan = Some(clock::now().after(OUTPUT_CLOSE_TIMEOUT));
         job_pipe::report_command_end();
+
         match self.spec.role {
             _ if self.phase != JobPhase::Running => {}
             JobRole::Single if has_failed => {
@@ -495,6 +540,7 @@ impl Supervisor {
         if self.phase != JobPhase::Running {
             return;
         }
+
         self.has_reached_time_limit = true;
         if matches!(self.spec.role, JobRole::Worker { .. }) && self.spec.version >= 2 {
             self.stop_worker_gracefully(WorkerStopReason::TimeLimit);
@@ -508,9 +554,11 @@ impl Supervisor {
         let Some(mut retire) = self.retire.take() else {
             return self.stop_processes(ProcessScope::All, Signal::SIGTERM);
         };
+
         match retire.env("PEERMON_REASON", reason.name()).spawn() {
             Ok(mut child) => {
-                let (pid, deadline) = (Pid::from_raw(child.id().cast_signed()), clock::now().after(self.spec.grace));
+                let pid = Pid::from_raw(child.id().cast_signed());
+                let deadline = clock::now().after(self.spec.grace);
                 self.phase = JobPhase::Retiring { pid, deadline };
                 self.spawn_output_relay(child.stdout.take(), SupervisorMessage::Stdout);
                 self.spawn_output_relay(child.stderr.take(), SupervisorMessage::Stderr);
@@ -528,6 +576,7 @@ impl Supervisor {
             JobPhase::Stopping { scope: current, kill_at } if current == scope => kill_at,
             _ => clock::now().after(self.spec.grace),
         };
+
         self.descendants.signal(scope, signal);
         self.descendants.signal(scope, Signal::SIGCONT);
         self.phase = JobPhase::Stopping { scope, kill_at };
@@ -544,12 +593,22 @@ impl Supervisor {
         }
     }
 
+    fn spawn_child_reaper(&self) {
+        let child_exit_sender = self.sender.clone();
+        thread::spawn(move || {
+            std::iter::from_fn(reap_child)
+                .try_for_each(|(pid, end)| child_exit_sender.send(Event::ChildEnded(pid, end)))
+        });
+    }
+
     fn warn(&mut self, warning: String) {
         self.report(SupervisorMessage::Warning(warning));
     }
 
     fn report(&mut self, report: SupervisorMessage) {
-        self.write_in_order(move || drop(send_to_caller(&report)));
+        self.write_in_order(move || {
+            let _ = send_to_caller(&report);
+        });
     }
 
     /// Runs `write` after the earlier ones, without blocking.

@@ -78,6 +78,7 @@ pub(super) fn take_over_reservation(
     if ticket.resources().is_empty() {
         return Ok(hold_without_resources(ticket, control, command, warn));
     }
+
     let deadline = clock::now().after(TAKEOVER_TIMEOUT);
     let InitialHoldResult { daemon, reply, gpus, gpu_ids } = loop {
         match try_hold_reservation(&ticket) {
@@ -85,7 +86,10 @@ pub(super) fn take_over_reservation(
             result => break result?,
         }
     };
-    reply.apply_max_job_time(&mut ticket).inspect(|notice| warn(notice));
+
+    if let Some(notice) = reply.apply_max_job_time(&mut ticket) {
+        warn(&notice);
+    }
     if reply.answer.is_none() {
         warn("the host runs an older daemon; the resources are reserved only briefly");
     }
@@ -95,12 +99,14 @@ pub(super) fn take_over_reservation(
         }
         ticket.devices = *held_gpu_mask;
     }
+
     let time_limit_seconds = ticket.time_limit_seconds();
     match holder::start_reservation_holder(ticket, control, Some(daemon), gpu_ids, command, &warn)? {
         LockOutcome::Locked => {}
         LockOutcome::Taken => return Err(TakeoverError::TakenByOtherNetwork),
         LockOutcome::Failed => warn("cannot lock the GPUs; other networks on this host may reserve them too"),
     }
+
     if let Some((_, devices)) = gpus {
         select_gpus(&devices, control.kind, command, warn)?;
     }
@@ -116,9 +122,12 @@ fn hold_without_resources(
 ) -> Option<u32> {
     let ticket_copy = ticket.clone();
     let daemon = run_with_timeout(move || try_hold_reservation(&ticket_copy).ok()).map(|hold| {
-        hold.reply.apply_max_job_time(&mut ticket).inspect(|notice| warn(notice));
+        if let Some(notice) = hold.reply.apply_max_job_time(&mut ticket) {
+            warn(&notice);
+        }
         hold.daemon
     });
+
     let time_limit_seconds = ticket.time_limit_seconds();
     if let Err(error) = holder::start_reservation_holder(ticket, control, daemon, Vec::new(), command, &warn) {
         warn(&format!("'peermon jobs' may not list this job: {error}"));
@@ -140,6 +149,7 @@ fn run_with_timeout<T: Send + 'static>(task: impl FnOnce() -> Option<T> + Send +
 
 fn select_gpus(devices: &SelectedGpus, kind: JobKind, command: &mut Command, warn: impl Fn(&str)) -> io::Result<()> {
     containers::select_gpus(command, &devices.environment()?, &warn);
+
     if kind == JobKind::Login {
         shell_warnings::warn_if_startup_files_set_gpus(&warn);
     }
@@ -164,6 +174,7 @@ pub(crate) fn exec_shell(
     } else {
         (JobKind::Command, vec![OsStr::new("-c"), command_line])
     };
+
     let wait_before_retry = |delay| {
         thread::sleep(delay);
         true
@@ -174,6 +185,7 @@ pub(crate) fn exec_shell(
         has_terminal: io::stderr().is_terminal(),
         grace: LOGIN_GRACE_PERIOD,
     };
+
     match take_over_reservation(ticket.clone(), control, shell.args(arguments), &warn, wait_before_retry) {
         Ok(_) => shell.exec().into(),
         // A login under another name cannot use the caller's private daemon.
@@ -189,6 +201,7 @@ fn try_hold_reservation(ticket: &ReservationTicket) -> Result<InitialHoldResult,
     let (client, local_host) = ticket.daemon.find_and_connect()?;
     let daemon = DaemonAddress::from_client(&client)?;
     let mut gpu_ids = if ticket.has_gpus() { gpu_locks::fetch_gpu_ids(client)? } else { Vec::new() };
+
     let reply = daemon.hold(ticket.hold_request(), ticket.held_job(process::id()))?;
     let gpu_mask = match reply.answer {
         Some(HoldReservationAnswer::Held { devices, .. }) => devices,
@@ -197,8 +210,13 @@ fn try_hold_reservation(ticket: &ReservationTicket) -> Result<InitialHoldResult,
         Some(HoldReservationAnswer::WrongDaemon) => return Err(FindDaemonError::NoResponse.into()),
         None => ticket.devices,
     };
-    let select = || SelectedGpus::new(&local_host, gpu_mask, ticket.by_uuid).ok_or(TakeoverError::NoSample);
-    let gpus = ticket.has_gpus().then(select).transpose()?.map(|devices| (gpu_mask, devices));
+
+    let gpus = if ticket.has_gpus() {
+        let devices = SelectedGpus::new(&local_host, gpu_mask, ticket.by_uuid).ok_or(TakeoverError::NoSample)?;
+        Some((gpu_mask, devices))
+    } else {
+        None
+    };
     gpu_ids.retain(|id| id.mask() & gpu_mask != 0);
     Ok(InitialHoldResult { daemon, reply, gpus, gpu_ids })
 }

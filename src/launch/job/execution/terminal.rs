@@ -20,10 +20,12 @@ pub(super) fn open_pseudo_terminal(spec: TerminalSpec) -> io::Result<(File, Owne
     for descriptor in [&master, &slave] {
         fcntl(descriptor, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC))?;
     }
+
     let mut modes = termios::tcgetattr(&slave)?;
     modes.special_codes[SpecialCodeIndex::VERASE] = spec.erase;
     modes.input_modes.set(InputModes::IUTF8, spec.is_utf8);
     termios::tcsetattr(&slave, OptionalActions::Now, &modes)?;
+
     let master = File::from(master);
     resize(&master, spec.size)?;
     Ok((master, slave))

@@ -76,6 +76,7 @@ impl WrongGpuCheck {
             self.has_reported_misuse = true;
             return Some(format!("warning: {misuse}"));
         }
+
         if !self.has_reported_intruder
             && let Some(intruder) =
                 on_reserved_gpus.iter().find_map(|process| self.describe_intruder(process, &members))
@@ -101,6 +102,7 @@ impl WrongGpuCheck {
         if self.has_run_container_engine && status.as_ref().is_none_or(may_be_in_container) {
             return None;
         }
+
         Some(match status {
             Some(status) => {
                 format!("process {pid} ({}) of {}", status.name.escape_debug(), user_name(status.ruid))
@@ -180,10 +182,11 @@ fn find_unreserved_gpu_setting(environment: &str) -> Option<String> {
         |list: &str| list.split(',').filter_map(|item| item.trim().parse().ok()).collect::<Vec<u32>>();
     let reserved_gpus = parse_gpu_indices(variable(environment, "PEERMON_GPUS")?);
     let (name, selected) = gpu_selection(environment)?;
-    parse_gpu_indices(selected)
-        .iter()
-        .any(|gpu| !reserved_gpus.contains(gpu))
-        .then(|| format!("{name}={}", selected.escape_debug()))
+
+    if parse_gpu_indices(selected).iter().all(|gpu| reserved_gpus.contains(gpu)) {
+        return None;
+    }
+    Some(format!("{name}={}", selected.escape_debug()))
 }
 
 #[cfg(test)]
