@@ -90,16 +90,21 @@ fn build_remote_launch_script(
 ) -> String {
     let local_executable = peermon_executable().unwrap_or_default();
     let (owner_format, owner) = stat_owner_check(fs::metadata(&local_executable).map_or(0, |metadata| metadata.uid()));
+
     let exec_if_compatible_script = format!(
         r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{version}*) exec {command_prefix}"$peermon" hold {action};; esac"#
     );
     let executable_search_script = remote_shell::script_trying_each_executable(r#"attempt "$@""#);
-    let (read_owner_script, skip) = shared_network_owner
-        .map_or(("", ""), |_| (r#"owner=$(printf %b "$1"); shift; "#, SKIP_UNTRUSTED_EXECUTABLE_SCRIPT));
+    let (read_owner_script, skip) = if shared_network_owner.is_some() {
+        (r#"owner=$(printf %b "$1"); shift; "#, SKIP_UNTRUSTED_EXECUTABLE_SCRIPT)
+    } else {
+        ("", "")
+    };
     let script = format!(
         "{read_owner_script}attempt() {{ {skip}{exec_if_compatible_script}; }}; {executable_search_script}; \
          peermon=$(printf %b \"$0\"); [ \"$(stat -Lc {owner_format} \"$peermon\" 2>&1)\" = {owner} ] && attempt \"$@\"; {fallback_script}"
     );
+
     let leading_arguments =
         [local_executable.as_os_str().as_bytes()].into_iter().chain(shared_network_owner.map(str::as_bytes));
     remote_shell::command_line(&script, leading_arguments.chain(arguments.iter().copied()))

@@ -76,6 +76,7 @@ impl EnvVarArg {
         if !is_identifier || name.first().is_none_or(u8::is_ascii_digit) {
             return Err("expected NAME or NAME=VALUE; repeat --env for each variable");
         }
+
         let value = parts.next().map(|value| OsStr::from_bytes(value).to_owned());
         Ok(Self { name: String::from_utf8_lossy(name).into_owned(), value })
     }
@@ -113,6 +114,7 @@ pub(crate) fn reexec_without_env_values(variables: &[EnvVarArg], command_len: us
             prefixed_vars.push((format!("{JOB_ENV_VAR_PREFIX}{name}"), value));
         }
     }
+
     if prefixed_vars.is_empty() {
         return Ok(());
     }
@@ -155,10 +157,12 @@ impl CallerEnvironment {
         let inherited_vars = env::vars_os()
             .filter(|(name, value)| is_forwardable(name) && !is_set_by_enclosing_job(name, value))
             .collect();
+
         let mut values = Vec::new();
         for variable in requested {
             values.push((variable.name().into(), variable.value()?));
         }
+
         // The mask can be read only by changing it.
         let mask = umask(Mode::all());
         umask(mask);
@@ -181,6 +185,7 @@ impl CallerEnvironment {
             }
             EnvInheritance::All => true,
         });
+
         let mut variables = if cpus > 0 { self.thread_count_variables(cpus) } else { Vec::new() };
         variables.extend(inherited_vars.chain(&self.requested).cloned());
         variables
@@ -193,8 +198,10 @@ impl CallerEnvironment {
             variables.rfind(|(key, _)| key == name).map(|(_, value)| value.clone())
         };
         let is_omp_num_threads_set = caller_env_value(THREAD_COUNT_VARS[0].0).is_some();
+
         let counts = THREAD_COUNT_VARS.into_iter().filter_map(|(name, falls_back_to_openmp)| {
-            let default = || (!(falls_back_to_openmp && is_omp_num_threads_set)).then(|| cpus.to_string().into());
+            let follows_openmp = falls_back_to_openmp && is_omp_num_threads_set;
+            let default = || if follows_openmp { None } else { Some(cpus.to_string().into()) };
             Some((name.into(), caller_env_value(name).or_else(default)?))
         });
         counts.chain([(CPUS_VAR.into(), cpus.to_string().into())]).collect()
@@ -205,6 +212,7 @@ impl CallerEnvironment {
         if env::var_os("VIRTUAL_ENV").is_none() && env::var_os("CONDA_DEFAULT_ENV").is_none_or(|name| name == "base") {
             return;
         }
+
         // conda fails if both names of this setting are used.
         self.inherited_vars.retain(|(name, _)| name != "CONDA_AUTO_ACTIVATE");
         let names = ["CONDA_AUTO_ACTIVATE_BASE", "MAMBA_AUTO_ACTIVATE_BASE"];
@@ -234,6 +242,7 @@ pub(crate) fn working_directory(chdir: Option<&Path>) -> io::Result<PathBuf> {
     if let Some(absolute) = chdir.filter(|path| path.is_absolute()) {
         return Ok(absolute.to_owned());
     }
+
     let device_and_inode = |path: &Path| fs::metadata(path).ok().map(|metadata| (metadata.dev(), metadata.ino()));
     let is_current_dir =
         |path: &PathBuf| path.is_absolute() && device_and_inode(path) == device_and_inode(Path::new("."));

@@ -96,20 +96,24 @@ pub(crate) fn run(
     signals.set_cleanup(move || _ = claims.withdraw_before_exit(&query));
 
     let result = try_until_started(&mut search, rank_mode, signals);
-    let (plan, is_signalled) = (search.plan, signals.first_received_signal().is_some());
+
+    let plan = search.plan;
+    let is_signalled = signals.first_received_signal().is_some();
     let has_command_run = result.as_ref().is_ok_and(|(_, outcome)| {
         matches!(outcome, JobOutcome::Detached)
             || matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_) | JobEnd::TimeLimit))
     });
-    // An older supervisor never takes over a grant without GPUs. That of a detached job is never older.
+    // An older supervisor never takes over a grant without GPUs. Detached jobs always have a newer one.
     let may_have_unheld_grant = plan.request.resources.gpus == 0 && plan.spec.detachment.is_none();
     if plan.request.hosts > 1 || !has_command_run || may_have_unheld_grant || is_signalled {
         search.launcher.cancel_reservations(&mut search.requester);
     }
+
     let (host, outcome) = result?;
     if matches!(outcome, JobOutcome::Detached | JobOutcome::Ended(JobEnd::Exited(0))) {
         search.record_success(host.id);
     }
+
     Ok(match (outcome, signals.first_received_signal()) {
         (outcome, Some(signal)) if StartFailure::of(&outcome).is_some() => JobStatus::from(128 + signal as i32),
         // With several hosts, the rank that failed first has been reported.
@@ -148,6 +152,7 @@ fn attempt(
 ) -> io::Result<Attempt> {
     let names = fold_host_names(connections.iter().map(|connection| connection.host.name.as_str()));
     signals.set_job_description(Some(format!("the job on {names}")));
+
     let result = match rank_mode {
         JobRankMode::Single => {
             let placed_job = plan.assign_to_host(connections.remove(0), JobRole::Single);
@@ -157,6 +162,7 @@ fn attempt(
             ranks::run(plan, connections, gpus_per_host, monitor, signals, observer)
         }
     };
+
     signals.set_job_description(None);
     result
 }
@@ -165,9 +171,12 @@ fn attempt(
 fn status_for_killed_job(plan: &JobPlan, host: &HostView, signal: i32, received: Option<Signal>) -> JobStatus {
     let program = plan.spec.command[0].display();
     let mut message = format!("{program} was killed by {} on {}", describe_signal(signal), host.name);
-    if let Some(received) = received.filter(|_| signal == Signal::SIGKILL as i32) {
+    if let Some(received) = received
+        && signal == Signal::SIGKILL as i32
+    {
         message += &format!(", because it was still running {:?} after {received} (--grace)", plan.spec.grace);
     }
+
     let was_signal_already_reported = received.is_some_and(|received| received as i32 == signal);
     JobStatus {
         code: signal.saturating_add(128),
@@ -185,7 +194,9 @@ fn run_single_host_job(
     let job = placed_job.start(Streams::inherited())?;
     let handle = job.handle();
     signals.forward_to(move |signal| handle.stop(signal));
-    let (handle, is_committed) = (job.handle(), Cell::new(false));
+
+    let handle = job.handle();
+    let is_committed = Cell::new(false);
     let outcome = wait_for_job(job, placed_job, monitor, console, |_, supervisor| {
         if observer.try_authorize_start(std::slice::from_ref(&placed_job.host), supervisor) {
             is_committed.set(true);
@@ -194,6 +205,7 @@ fn run_single_host_job(
             handle.stop(Signal::SIGTERM);
         }
     });
+
     terminal::leave_raw_mode();
     Ok(Attempt { outcomes: vec![(placed_job.host.clone(), outcome)], is_committed: is_committed.get() })
 }
@@ -207,9 +219,13 @@ pub(super) fn wait_for_job(
     console: &Console,
     on_ready: impl Fn(Option<u16>, Option<HostProcess>),
 ) -> JobOutcome {
-    let (handle, chosen_at) = (job.handle(), clock::now());
-    let (mut has_started, mut has_warned, mut was_raw) = (false, false, false);
+    let handle = job.handle();
+    let chosen_at = clock::now();
+    let mut has_started = false;
+    let mut has_warned = false;
+    let mut was_raw = false;
     let mut owner = None;
+
     job.wait(|notice| match notice {
         JobNotice::Owner(process) => owner = Some(process),
         JobNotice::Ready(port) => on_ready(port, owner.take()),
@@ -217,7 +233,8 @@ pub(super) fn wait_for_job(
         JobNotice::HeartbeatOverdue => match monitor.host_liveness(host.id, chosen_at) {
             Liveness::Up => has_warned = false,
             // The host may only be cut off, and then a running job survives.
-            Liveness::Down if has_started && !std::mem::replace(&mut has_warned, true) => {
+            Liveness::Down if has_started && !has_warned => {
+                has_warned = true;
                 terminal::run_with_raw_mode_off(|| {
                     console.warn(format_args!(
                         "{} is down or cut off; the job will be given up after {:?} without contact",

@@ -34,7 +34,8 @@ impl LabelledOutput {
 
     /// Streams for the job, with this process's input or none.
     pub fn streams(&self, has_input: bool) -> Streams {
-        let (output, stderr_writer) = (Box::new(self.output.clone()), Box::new(self.stderr_writer.clone()));
+        let output = Box::new(self.output.clone());
+        let stderr_writer = Box::new(self.stderr_writer.clone());
         let streams = Streams { output, stderr_writer, ..Streams::inherited() };
         if has_input { streams } else { Streams { input: Box::new(io::empty()), is_terminal: false, ..streams } }
     }
@@ -64,6 +65,7 @@ impl Writer {
         if bytes.is_empty() {
             return Ok(());
         }
+
         let _guard = OUTPUT_LOCK.lock().expect("a panic ends the process");
         if self.to_stderr {
             write_blocking(io::stderr().lock(), bytes)
@@ -96,6 +98,7 @@ impl LineBuffer {
     fn push(&mut self, bytes: &[u8]) -> Vec<u8> {
         self.recent_bytes.extend(bytes);
         self.recent_bytes.drain(..self.recent_bytes.len().saturating_sub(TAIL_BYTES));
+
         let mut complete_lines = Vec::new();
         for piece in bytes.split_inclusive(|byte| matches!(byte, b'\n' | b'\r')) {
             if self.partial_line.ends_with(b"\r") && piece != b"\n" {

@@ -36,6 +36,7 @@ impl HostMonitor {
             let client = Client::connect(&self.query.daemon, &self.query.settings.environment);
             (client.and_then(|mut client| client.hosts()).map(|table| table.hosts).unwrap_or_default(), clock::now())
         });
+
         // Uptimes are rounded down and travel with a delay.
         let job_age_seconds = fetched_at.since(chosen_at).as_secs().saturating_sub(2);
         match hosts.iter().find(|view| view.id == host) {

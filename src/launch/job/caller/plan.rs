@@ -103,17 +103,22 @@ impl JobPlan {
             // Python would buffer its output, because it sees a pipe.
             variables.insert(0, ("PYTHONUNBUFFERED".into(), "1".into()));
         }
-        if let Some(terminal_type) = env::var_os("TERM").filter(|_| self.spec.terminal.is_some()) {
+        if self.spec.terminal.is_some()
+            && let Some(terminal_type) = env::var_os("TERM")
+        {
             variables.insert(0, ("TERM".into(), terminal_type));
         }
-        let (daemon, job) =
-            (DaemonLocator::new(host.id, &self.daemon), HeldJob { id, ..held_job_from_request(&self.request) });
+
+        let daemon = DaemonLocator::new(host.id, &self.daemon);
+        let job = HeldJob { id, ..held_job_from_request(&self.request) };
         let ticket = ReservationTicket::new(daemon.clone(), job, grant, self.gpus_by_uuid);
         let (ticket, ticket_without_gpus) = if ticket.has_gpus() { (Some(ticket), None) } else { (None, Some(ticket)) };
+
         let devices = grant.and_then(|grant| SelectedGpus::new(&host, grant.gpu_mask, false));
         let devices = devices.map_or_else(String::new, |gpus| format!(", {gpus}"));
         let has_gpus = Gpus::from_host_including_unusable(&host).is_some_and(|gpus| !gpus.list.is_empty());
         let should_hide_reserved_gpus = has_gpus && ticket.is_none() && !self.context.selects_gpus();
+
         let mut spec = JobSpec {
             variables,
             ticket,
@@ -129,11 +134,12 @@ impl JobPlan {
         }
         if let Some(Detachment::Job { host: name, .. }) = &mut spec.detachment {
             *name = Some(host.name.clone());
-            // Unlike -l, this differs between the hosts of one sweep, and the submission has checked only one of them.
+            // The submission has checked only one host's name, so the user may not have seen this notice.
             if self.export == Export::Auto && !is_name_trusted {
                 spec.log_warning = Some(minimal_env_notice(&untrusted_name_reason(&host)));
             }
         }
+
         let start_message = self.prints_host_name.then(|| format!("running on {}{devices}", host.name));
         PlacedJob { host, spec, transport, start_message, console: self.console.clone() }
     }
@@ -154,6 +160,7 @@ impl JobPlan {
             (Export::Auto, None) if matches!(role, JobRole::Worker { .. }) => return EnvInheritance::SearchPaths,
             (Export::Auto, None) => return EnvInheritance::All,
         };
+
         if !self.has_shown_minimal_env_notice.swap(true, Ordering::Relaxed) {
             self.console.info(minimal_env_notice(&reason));
         }
@@ -172,7 +179,10 @@ fn minimal_env_notice(reason: &str) -> String {
 impl PlacedJob {
     /// Starts the login.
     pub fn start(&self, streams: Streams) -> io::Result<RemoteJob> {
-        let (host, console, start_message) = (self.host.name.clone(), self.console.clone(), self.start_message.clone());
+        let host = self.host.name.clone();
+        let console = self.console.clone();
+        let start_message = self.start_message.clone();
+
         let has_terminal = self.spec.terminal.is_some();
         let ticket = self.spec.ticket.as_ref().or(self.spec.ticket_without_gpus.as_ref());
         let protocol_v2_features = [
@@ -182,6 +192,7 @@ impl PlacedJob {
             (ticket.is_some_and(ReservationTicket::has_cpus_or_memory), "hold --cpus and --memory"),
             (ticket.is_some_and(|ticket| ticket.time_limit_seconds().is_some()), "enforce --time"),
         ];
+
         let on_start = move |version, job: JobHandle| {
             let unsupported_features: Vec<_> =
                 protocol_v2_features.iter().filter(|(is_used, _)| *is_used).map(|(_, text)| *text).collect();
@@ -191,7 +202,10 @@ impl PlacedJob {
                     unsupported_features.join(" or ")
                 ));
             }
-            start_message.inspect(|text| console.info(text));
+            if let Some(text) = &start_message {
+                console.info(text);
+            }
+
             if version >= 2 && has_terminal {
                 // The window may have changed while the job waited.
                 job.resize(terminal::size());
@@ -201,6 +215,7 @@ impl PlacedJob {
                 terminal::enter_raw_mode();
             }
         };
+
         RemoteJob::start(&self.transport, self.spec.clone(), streams, on_start)
     }
 }

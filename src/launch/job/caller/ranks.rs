@@ -39,9 +39,11 @@ pub(super) fn run(
     observer: &dyn LaunchObserver,
 ) -> io::Result<Attempt> {
     let hosts: Vec<HostView> = connections.iter().map(|connection| connection.host.clone()).collect();
-    let ((sender, events), mut jobs) = (channel::unbounded(), Vec::new());
+    let (sender, events) = channel::unbounded();
+    let mut jobs = Vec::new();
     let signal_sender = sender.clone();
     signals.forward_to(move |signal| signal_sender.send(Event::Signal(signal)).is_ok());
+
     for (rank, connection) in connections.into_iter().enumerate() {
         let mut placed =
             plan.assign_to_host(connection, JobRole::Rank { address: hosts[rank].address, is_first: rank == 0 });
@@ -55,6 +57,7 @@ pub(super) fn run(
             plan.console.clone(),
         )?);
     }
+
     let (outcomes, is_committed) = supervise_ranks(&jobs, &hosts, &events, observer, &plan.console);
     let outcomes = outcomes.into_iter().map(|(rank, outcome)| (hosts[rank].clone(), outcome)).collect();
     Ok(Attempt { outcomes, is_committed })
@@ -71,9 +74,10 @@ fn start_rank(
     let output = LabelledOutput::new(&placed.host.name, false);
     let job = placed.start(if should_label_output { output.streams(rank == 0) } else { Streams::inherited() })?;
     let handle = job.handle();
+
     thread::spawn(move || {
         let outcome = foreground::wait_for_job(job, &placed, &monitor, &console, |port, owner| {
-            drop(events.send(Event::Ready(port, owner)))
+            let _ = events.send(Event::Ready(port, owner));
         });
         let _ = events.send(Event::Finished(rank, output.finish().map_or_else(JobOutcome::StreamFailed, |()| outcome)));
     });
@@ -89,13 +93,22 @@ fn supervise_ranks(
     console: &Console,
 ) -> (Vec<(usize, JobOutcome)>, bool) {
     let stop_all_ranks = |signal| jobs.iter().for_each(|job| _ = job.stop(signal));
-    let (mut unready_rank_count, mut running_rank_count) = (jobs.len(), jobs.len());
-    let (mut port, mut failures, mut has_started, mut is_stopping) = (None, Vec::new(), false, false);
+    let mut unready_rank_count = jobs.len();
+    let mut running_rank_count = jobs.len();
+    let mut port = None;
+    let mut failures = Vec::new();
+    let mut has_started = false;
+    let mut is_stopping = false;
+
     while running_rank_count > 0 {
         match events.recv().expect("the caller has a sender") {
             Event::Ready(offered_port, owner) => {
-                (unready_rank_count, port) = (unready_rank_count - 1, port.or(offered_port));
-                if let Some(port) = port.filter(|_| unready_rank_count == 0 && !is_stopping) {
+                unready_rank_count -= 1;
+                port = port.or(offered_port);
+                if let Some(port) = port
+                    && unready_rank_count == 0
+                    && !is_stopping
+                {
                     has_started = observer.try_authorize_start(hosts, owner);
                     if has_started {
                         jobs.iter().for_each(|job| job.start(port));
@@ -115,19 +128,12 @@ fn supervise_ranks(
             Event::Finished(_, JobOutcome::Ended(JobEnd::Exited(0))) => running_rank_count -= 1,
             Event::Finished(rank, outcome) => {
                 running_rank_count -= 1;
-                if !std::mem::replace(&mut is_stopping, true) && jobs.len() > 1 {
+                if !is_stopping && jobs.len() > 1 {
                     stop_all_ranks(Signal::SIGTERM);
-                    let report_failure = |description: String| {
-                        console.info(format_args!("rank {rank} on {} {description}; ending the job", hosts[rank].name))
-                    };
-                    match outcome {
-                        JobOutcome::Ended(JobEnd::Exited(code)) => report_failure(format!("exited with status {code}")),
-                        JobOutcome::Ended(JobEnd::Signalled(signal)) => {
-                            report_failure(format!("was killed by {}", describe_signal(signal)))
-                        }
-                        _ => {}
-                    }
+                    report_failure(rank, &hosts[rank], &outcome, console);
                 }
+                is_stopping = true;
+
                 // This rank never started, but others may have.
                 let is_partly_started =
                     has_started && matches!(outcome, JobOutcome::Interrupted | JobOutcome::StaleConnection);
@@ -135,7 +141,20 @@ fn supervise_ranks(
             }
         }
     }
-    (if failures.is_empty() { vec![(0, JobOutcome::Ended(JobEnd::Exited(0)))] } else { failures }, has_started)
+
+    if failures.is_empty() {
+        return (vec![(0, JobOutcome::Ended(JobEnd::Exited(0)))], has_started);
+    }
+    (failures, has_started)
+}
+
+fn report_failure(rank: usize, host: &HostView, outcome: &JobOutcome, console: &Console) {
+    let description = match outcome {
+        JobOutcome::Ended(JobEnd::Exited(code)) => format!("exited with status {code}"),
+        JobOutcome::Ended(JobEnd::Signalled(signal)) => format!("was killed by {}", describe_signal(*signal)),
+        _ => return,
+    };
+    console.info(format_args!("rank {rank} on {} {description}; ending the job", host.name));
 }
 
 #[cfg(test)]

@@ -50,21 +50,28 @@ pub(super) struct SupervisorMessageReader {
 impl SupervisorMessageReader {
     /// `on_start` gets the supervisor's version.
     pub fn run(&self, mut ssh: BufReader<PipeReader>, on_start: impl FnOnce(u8)) {
-        let last_event = self.wait_for_supervisor_banner(&mut ssh).err();
-        let _ = self
-            .events
-            .send(last_event.unwrap_or_else(|| Event::Finished(self.read_supervisor_messages(ssh, on_start))));
+        let last_event = match self.wait_for_supervisor_banner(&mut ssh) {
+            Ok(()) => Event::Finished(self.read_supervisor_messages(ssh, on_start)),
+            Err(event) => event,
+        };
+        let _ = self.events.send(last_event);
     }
 
     fn read_supervisor_messages(&self, mut ssh: BufReader<PipeReader>, on_start: impl FnOnce(u8)) -> JobOutcome {
         self.activity.store(ReaderActivity::with_last_contact_now());
         let _ = self.events.send(Event::BannerReceived);
-        let (mut version, mut on_start) = (1, Some(on_start));
-        let notify = |notice| drop(self.events.send(Event::JobNotice(notice)));
+
+        let mut version = 1;
+        let mut on_start = Some(on_start);
+        let notify = |notice| {
+            let _ = self.events.send(Event::JobNotice(notice));
+        };
         while let Ok(report) = frames::read(&mut ssh) {
             match report {
                 SupervisorMessage::Heartbeat => {}
-                SupervisorMessage::WantInput => drop(self.input_request_sender.send(())),
+                SupervisorMessage::WantInput => {
+                    let _ = self.input_request_sender.send(());
+                }
                 SupervisorMessage::Stdout(bytes) => self.write(&self.output, &bytes),
                 SupervisorMessage::Stderr(bytes) => self.write(&self.stderr_writer, &bytes),
                 SupervisorMessage::Warning(text) => notify(JobNotice::Warning(text)),

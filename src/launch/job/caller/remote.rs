@@ -188,11 +188,15 @@ impl RemoteJob {
         on_start: impl FnOnce(u8, JobHandle) + Send + 'static,
     ) -> io::Result<Self> {
         let (session, SessionStreams { stdin, stdout, stderr }) = transport.spawn_supervisor(&spec)?;
-        let ((sender, events), (control_sender, control_receiver)) = (channel::unbounded(), channel::unbounded());
+        let (sender, events) = channel::unbounded();
+        let (control_sender, control_receiver) = channel::unbounded();
         let (input_request_tx, input_requests) = channel::unbounded();
+
         let Streams { input, is_terminal, output, stderr_writer: errors } = streams;
-        let (output, errors) = (Arc::new(Mutex::new(output)), Arc::new(Mutex::new(errors)));
+        let output = Arc::new(Mutex::new(output));
+        let errors = Arc::new(Mutex::new(errors));
         let ssh_messages = SshMessages::relay(stderr, Arc::clone(&errors), transport.may_prompt());
+
         let reader_activity = Arc::new(AtomicCell::new(ReaderActivity::with_last_contact_now()));
         let reader = SupervisorMessageReader {
             activity: Arc::clone(&reader_activity),
@@ -203,12 +207,15 @@ impl RemoteJob {
         };
         let handle = JobHandle(sender.clone());
         thread::spawn(move || reader.run(BufReader::new(stdout), |version| on_start(version, handle)));
-        let (input_control_sender, input_event_sender) = (control_sender.clone(), sender.clone());
+
+        let input_control_sender = control_sender.clone();
+        let input_event_sender = sender.clone();
         thread::spawn(move || {
             if let Err(error) = forward_input(input, is_terminal, &input_requests, &input_control_sender) {
                 let _ = input_event_sender.send(Event::StreamFailed(error));
             }
         });
+
         Ok(Self {
             session,
             is_awaiting_start_command: needs_explicit_start(&spec),
@@ -234,6 +241,7 @@ impl RemoteJob {
         let is_reused = self.session.is_reused();
         let is_open = self.session.wait_until_open();
         let outcome = if is_open { self.monitor_until_job_ends(&mut notify) } else { None };
+
         let should_force_close = !is_open
             || matches!(
                 outcome,
@@ -246,6 +254,7 @@ impl RemoteJob {
                 )
             );
         let code = self.session.close(should_force_close, || self.ssh_messages.wait_for_stderr_eof(SSH_EXIT_TIMEOUT));
+
         let outcome = match outcome {
             None | Some(JobOutcome::Interrupted) if is_reused => JobOutcome::StaleConnection,
             Some(outcome) => outcome,
@@ -255,6 +264,7 @@ impl RemoteJob {
                 JobOutcome::NotConnected { code, error, was_ssh_prompt_allowed: self.was_ssh_prompt_allowed }
             }
         };
+
         // A network error becomes part of peermon's own message, and a cancelled login's errors would mislead.
         if !matches!(outcome, JobOutcome::Cancelled(_) | JobOutcome::NotConnected { error: LoginError::Network(_), .. })
         {
@@ -269,11 +279,16 @@ impl RemoteJob {
     /// Returns `None` if ssh has ended before the supervisor greeted.
     fn monitor_until_job_ends(&mut self, mut notify: impl FnMut(JobNotice)) -> Option<JobOutcome> {
         let mut is_contact_lost = false;
-        let (mut stop, mut failure): (Option<(Signal, Timestamp)>, _) = (None, None);
+        let mut stop: Option<(Signal, Timestamp)> = None;
+        let mut failure = None;
+
         let outcome = loop {
-            let (event, now) = (self.events.recv_timeout(NO_RESPONSE_POLL_INTERVAL), clock::now());
-            let ReaderActivity { last_contact_time, is_writing } = self.reader_activity.load();
+            let event = self.events.recv_timeout(NO_RESPONSE_POLL_INTERVAL);
+            let now = clock::now();
+            let activity = self.reader_activity.load();
+            let ReaderActivity { last_contact_time, is_writing } = activity;
             let is_heartbeat_overdue = !is_writing && now.since(last_contact_time) >= HEARTBEAT_TIMEOUT;
+
             match event {
                 Ok(Event::LoginFailed) => return None,
                 Ok(Event::BannerReceived) => {
@@ -305,26 +320,20 @@ impl RemoteJob {
                 Ok(Event::Finished(outcome)) => break outcome,
                 Ok(Event::StreamFailed(_) | Event::AbandonIfUnresponsive(_) | Event::AbandonLogin) | Err(_) => {}
             }
+
+            if let Some((signal, stopped_at)) = stop
+                && let Some(outcome) = self.outcome_if_stop_is_overdue(signal, stopped_at, activity, now)
+            {
+                break outcome;
+            }
+
             let time_since_contact = if is_writing { Duration::ZERO } else { now.since(last_contact_time) };
             let is_logging_in = self.pending_control_channel.is_some();
-            if let Some((signal, stopped_at)) = stop {
-                let is_stop_confirmation_overdue = now.since(stopped_at) >= self.spec.grace + STOP_CONFIRM_TIMEOUT;
-                if is_writing
-                    && (is_stop_confirmation_overdue
-                        || now.since(stopped_at.max(last_contact_time)) >= STALLED_OUTPUT_TIMEOUT)
-                {
-                    break JobOutcome::Cancelled(signal);
-                } else if is_stop_confirmation_overdue {
-                    break if self.is_awaiting_start_command {
-                        JobOutcome::Cancelled(signal)
-                    } else {
-                        JobOutcome::TimedOut
-                    };
-                }
-            }
-            if time_since_contact >= if is_logging_in { self.login_timeout() } else { self.spec.lost_after } {
+            let timeout = if is_logging_in { self.login_timeout() } else { self.spec.lost_after };
+            if time_since_contact >= timeout {
                 break if is_logging_in { JobOutcome::LoginTimedOut } else { JobOutcome::TimedOut };
             }
+
             if is_contact_lost != (time_since_contact >= NO_RESPONSE_WARNING_DELAY) {
                 is_contact_lost = !is_contact_lost;
                 notify(match (is_logging_in, is_contact_lost) {
@@ -334,6 +343,7 @@ impl RemoteJob {
                 });
             }
         };
+
         Some(match (failure, outcome) {
             (Some(error), _) => JobOutcome::StreamFailed(error),
             (None, JobOutcome::Disconnected | JobOutcome::TimedOut | JobOutcome::HostDown | JobOutcome::Rebooted)
@@ -343,6 +353,28 @@ impl RemoteJob {
             }
             (None, outcome) => outcome,
         })
+    }
+
+    /// Returns `None` while it is still worth waiting for the host to confirm the end of a stopped job.
+    fn outcome_if_stop_is_overdue(
+        &self,
+        signal: Signal,
+        stopped_at: Timestamp,
+        activity: ReaderActivity,
+        now: Timestamp,
+    ) -> Option<JobOutcome> {
+        let ReaderActivity { last_contact_time, is_writing } = activity;
+        let is_stop_confirmation_overdue = now.since(stopped_at) >= self.spec.grace + STOP_CONFIRM_TIMEOUT;
+        let is_output_stalled = is_writing && now.since(stopped_at.max(last_contact_time)) >= STALLED_OUTPUT_TIMEOUT;
+        if !is_stop_confirmation_overdue && !is_output_stalled {
+            return None;
+        }
+
+        if is_writing || self.is_awaiting_start_command {
+            Some(JobOutcome::Cancelled(signal))
+        } else {
+            Some(JobOutcome::TimedOut)
+        }
     }
 
     fn is_command_certainly_unstarted(&self) -> bool {
@@ -367,6 +399,7 @@ impl RemoteJob {
     fn open_control_channel(&mut self) {
         let Some((mut ssh, control_receiver)) = self.pending_control_channel.take() else { return };
         self.ssh_messages.print_deferred_messages();
+
         let spec = self.spec.clone();
         thread::spawn(move || -> io::Result<()> {
             frames::write(&mut ssh, &spec)?;

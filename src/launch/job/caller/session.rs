@@ -58,7 +58,10 @@ impl Session {
         command: &str,
         variables: &[Vec<u8>],
     ) -> io::Result<(Self, SessionStreams)> {
-        let ((input, stdin), (stdout, output), (stderr, errors)) = (io::pipe()?, io::pipe()?, io::pipe()?);
+        let (input, stdin) = io::pipe()?;
+        let (stdout, output) = io::pipe()?;
+        let (stderr, errors) = io::pipe()?;
+
         // If this fails, the session does not open.
         let _ = master.request_session(command, variables, [input.as_fd(), output.as_fd(), errors.as_fd()]);
         Ok((Self::Reused(master, slot), SessionStreams { stdin, stdout, stderr }))
@@ -88,12 +91,14 @@ impl Session {
                 if !is_abandoned {
                     wait_for_eof();
                 }
+
                 // HUP lets ssh restore the terminal if it is prompting. Under nohup only KILL works.
                 let _ = kill(Pid::from_raw(ssh.id().cast_signed()), Signal::SIGHUP);
                 // A master keeps the stream open until the host confirms the end of the session.
-                if let Some(slot) = slot.as_ref().filter(|_| is_abandoned) {
+                if is_abandoned && let Some(slot) = &slot {
                     slot.close_connection();
                 }
+
                 wait_for_eof();
                 let _ = ssh.kill();
                 (ssh.wait().ok().and_then(|status| status.code()), slot)
@@ -108,9 +113,11 @@ impl Session {
                 (None, None)
             }
             Self::Reused(master, slot) => {
-                ((!is_abandoned).then(|| master.wait_until_session_closes()).flatten(), Some(slot))
+                let code = if is_abandoned { None } else { master.wait_until_session_closes() };
+                (code, Some(slot))
             }
         };
+
         if let Some(slot) = slot {
             if code != Some(0) {
                 slot.close_connection();

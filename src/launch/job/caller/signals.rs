@@ -44,7 +44,9 @@ impl SignalRelay {
         let mut signals = Signals::new(
             relayed_signals.into_iter().filter(|signal| !is_ignored(*signal)).map(|signal| signal as i32),
         )?;
-        let (relay, console) = (Self::default(), console.clone());
+
+        let relay = Self::default();
+        let console = console.clone();
         let shared = relay.clone();
         thread::spawn(move || {
             for signal in signals.forever().flat_map(Signal::try_from) {
@@ -81,11 +83,14 @@ impl SignalRelay {
 
     /// Prints the error of `status`, if any, and returns its code.
     pub fn print_error_and_get_exit_code(&self, status: JobStatus, console: &Console) -> i32 {
-        let (code, console) = (status.code, console.clone());
+        let code = status.code;
+        let console = console.clone();
         let Some(signal) = self.first_received_signal() else { return status.print_error_and_get_exit_code(&console) };
+
         self.wait_for_signal_message();
         let _ = run_in_background(move || _ = status.print_error_and_get_exit_code(&console))
             .recv_timeout(EXIT_MESSAGE_TIMEOUT);
+
         // A shell leaves a loop on Ctrl-C only if its child died of the signal.
         if signal == Signal::SIGINT && code == 128 + signal as i32 {
             let _ = emulate_default_handler(signal as i32);
@@ -109,12 +114,14 @@ impl SignalRelay {
                     console.info(message);
                 }));
             }
+
             thread::spawn(move || {
                 thread::sleep(exit_timeout);
                 terminal::leave_raw_mode();
                 process::exit(128 + signal as i32);
             });
         }
+
         let is_forwarded = matches!(signal, Signal::SIGINT | Signal::SIGTERM)
             && state.signal_handler.as_mut().is_some_and(|signal_handler| signal_handler(signal));
         drop(state);
@@ -134,8 +141,9 @@ impl SignalRelay {
 
     fn wait_for_signal_message(&self) {
         let message_printed_receiver = self.state().message_printed_receiver.take();
-        let _ = message_printed_receiver
-            .map(|message_printed_receiver| message_printed_receiver.recv_timeout(EXIT_MESSAGE_TIMEOUT));
+        if let Some(receiver) = message_printed_receiver {
+            let _ = receiver.recv_timeout(EXIT_MESSAGE_TIMEOUT);
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, RelayState> {

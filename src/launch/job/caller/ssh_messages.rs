@@ -41,6 +41,7 @@ impl SshMessages {
             stderr_writer: Arc::clone(&stderr_writer),
             eof_receiver: eof_receiver.clone(),
         };
+
         thread::spawn(move || {
             while let Ok(Some(bytes)) = frames::read_chunk(&mut stderr) {
                 relay.push(&bytes);
@@ -77,6 +78,7 @@ impl SshMessages {
             }
         }
         drop(captured_stderr);
+
         self.print_deferred_messages();
         self.write(bytes);
     }

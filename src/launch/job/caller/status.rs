@@ -40,6 +40,7 @@ impl JobStatus {
         let connection_failure_status =
             |message: String| Self { code: EXIT_SSH_FAILED, failure: Some(Failure::new(Exit::Network, message, "")) };
         let program = spec.command[0].to_string_lossy();
+
         match outcome {
             JobOutcome::Ended(JobEnd::Exited(code)) => Self::from(code),
             JobOutcome::Ended(JobEnd::Signalled(signal)) => Self::from(signal.saturating_add(128)),
@@ -140,7 +141,9 @@ impl JobStatus {
 
     /// Prints the error, if any, and returns the code.
     pub fn print_error_and_get_exit_code(self, console: &Console) -> i32 {
-        self.failure.inspect(|failure| console.print_failure(failure));
+        if let Some(failure) = &self.failure {
+            console.print_failure(failure);
+        }
         self.code
     }
 }

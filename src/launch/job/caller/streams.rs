@@ -83,6 +83,7 @@ pub(super) fn forward_input(
 ) -> io::Result<()> {
     // With TTIN blocked, a background read fails instead of stopping the process and its heartbeats.
     SigSet::from(Signal::SIGTTIN).thread_block()?;
+
     for () in input_requests {
         let chunk = loop {
             match retry_until_ready(|| frames::read_chunk(&mut input)) {
@@ -90,6 +91,7 @@ pub(super) fn forward_input(
                 result => break result?,
             }
         };
+
         let is_eof = chunk.is_none();
         if control_sender.send(chunk.map_or(ControlMessage::EndOfInput, ControlMessage::Input)).is_err() || is_eof {
             break;

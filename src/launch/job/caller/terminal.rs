@@ -15,8 +15,8 @@ static SAVED_MODES: Mutex<Option<Termios>> = Mutex::new(None);
 /// Describes the terminal on standard input, if there is one.
 pub(crate) fn local_terminal_spec(is_shell: bool) -> Option<TerminalSpec> {
     let modes = termios::tcgetattr(io::stdin()).ok()?;
-    let (erase, is_utf8) =
-        (modes.special_codes[SpecialCodeIndex::VERASE], modes.input_modes.contains(InputModes::IUTF8));
+    let erase = modes.special_codes[SpecialCodeIndex::VERASE];
+    let is_utf8 = modes.input_modes.contains(InputModes::IUTF8);
     Some(TerminalSpec { size: size(), erase, is_utf8, is_shell })
 }
 
@@ -42,6 +42,7 @@ pub(super) fn enter_raw_mode() {
             previous_panic_hook(panic);
         }));
     });
+
     let mut saved = saved_modes();
     if saved.is_none()
         && let Ok(modes) = termios::tcgetattr(io::stdin())

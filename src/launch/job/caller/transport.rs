@@ -76,18 +76,28 @@ impl SshTransport {
     pub fn new(connection: SshConnection, forwards: &[OsString], has_concurrent_logins: bool) -> Self {
         let SshConnection { command: ssh, config, pooled: pooled_connection, probed_socket, .. } = connection;
         let config = config.unwrap_or_else(|| ssh.effective_config());
+
         // ssh's own keep-alive would end the job during an outage that `lost_after` allows.
         let mut ssh = ssh.with_options(&[("ServerAliveInterval", "0".to_owned())]).with_flag("-T");
         // This ssh ends with the job, and would end every session that shares its connection.
         if config.is_foreground_master {
             ssh = ssh.with_options(&[("ControlMaster", "no".to_owned())]);
         }
+
         let may_prompt = !has_concurrent_logins && can_prompt_user();
         let has_forwards = !forwards.is_empty() || has_forward_option(&ssh);
-        let pooled_connection = pooled_connection.filter(|_| !has_forwards);
+        let pooled_connection = match pooled_connection {
+            Some(unused) if has_forwards => {
+                // Frees the slot for other jobs at once.
+                drop(unused);
+                None
+            }
+            pooled_connection => pooled_connection,
+        };
         if let Some(pooled_connection) = &pooled_connection {
             ssh = ssh.with_options(&pooled_connection.master_options());
         }
+
         // These come after the user's -o options, and so override only the configuration files.
         let overrides = [
             (!may_prompt, "BatchMode=yes"),
@@ -110,6 +120,7 @@ impl SshTransport {
         for forward in forwards {
             ssh = ssh.with_flag("-L").with_flag(forward);
         }
+
         Self {
             ssh,
             may_prompt,
@@ -131,6 +142,7 @@ impl SshTransport {
             }
             pooled_connection => pooled_connection.map(|pooled_connection| pooled_connection.slot),
         };
+
         // ssh stays in the foreground process group to prompt for passwords, but must survive Ctrl-C to relay it.
         let mut command = Command::new("/bin/sh");
         command.args(["-c", r#"trap '' INT TERM; exec "$@""#, "sh"]).args(self.ssh.args());
@@ -147,12 +159,14 @@ impl SshTransport {
             // BatchMode does not reach the ssh that connects to a jump host.
             command.env("SSH_ASKPASS_REQUIRE", "force").env("SSH_ASKPASS", "false");
         }
+
         // On a shared connection, ssh handles even the signals that it inherits as ignored, so they are also blocked.
         let sighup_if_ignored = Some(Signal::SIGHUP).filter(|signal| signals::is_ignored(*signal));
         let blocked_signals: SigSet = [Signal::SIGINT, Signal::SIGTERM].into_iter().chain(sighup_if_ignored).collect();
         let previous_mask = blocked_signals.thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
         let child = command.spawn();
         previous_mask.thread_set_mask()?;
+
         if let Some(socket) = self.probed_socket.take() {
             quick_ack::acknowledge_during_login(socket);
         }
