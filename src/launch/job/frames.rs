@@ -277,6 +277,7 @@ pub(super) fn write(mut writer: impl Write, message: &impl Serialize) -> io::Res
     ciborium::into_writer(message, &mut frame).map_err(io::Error::other)?;
     let length = u32::try_from(frame.len() - 4).map_err(io::Error::other)?;
     frame[..4].copy_from_slice(&length.to_be_bytes());
+
     writer.write_all(&frame)?;
     writer.flush()
 }
@@ -288,6 +289,7 @@ pub(super) fn read<T: DeserializeOwned>(mut reader: impl Read) -> io::Result<T> 
     if length > FRAME_BYTES_MAX {
         return Err(io::ErrorKind::InvalidData.into());
     }
+
     let mut body = vec![0; length as usize];
     reader.read_exact(&mut body)?;
     ciborium::from_reader(&body[..]).map_err(|_| io::ErrorKind::InvalidData.into())
@@ -311,6 +313,7 @@ fn read_at_most(mut reader: impl Read, limit: usize) -> io::Result<Option<ByteBu
             result => break result?,
         }
     };
+
     bytes.truncate(length);
     Ok((length > 0).then(|| ByteBuf::from(bytes)))
 }

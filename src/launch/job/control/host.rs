@@ -27,6 +27,7 @@ pub(crate) fn serve() -> io::Result<()> {
     io::stdin().read_line(&mut line)?;
     let request = serde_json::from_str(&line)
         .map_err(|error| io::Error::other(format!("cannot read the request ({error}); is this peermon older?")))?;
+
     let mut stdout = io::stdout().lock();
     writeln!(stdout, "\n{REPLY_BANNER}")?;
     match request {
@@ -103,6 +104,7 @@ impl LocalJobs<'_> {
         let Some(owner) = owner else {
             return if has_processes(*id) { Outcome::Running } else { Outcome::Gone };
         };
+
         // An owner records the end before it exits, so the record is read second.
         let is_running = owner.is_running();
         let store = self.store_containing_job(*id);
@@ -127,7 +129,10 @@ impl LocalJobs<'_> {
 
     fn cancel(&self, jobs: &[TargetJob]) -> Outcomes {
         let deadline = clock::now().after(stop::STOP_TIMEOUT);
-        let (mut outcomes, mut jobs_with_owner, mut jobs_without_owner) = (Outcomes::new(), Vec::new(), Vec::new());
+        let mut outcomes = Outcomes::new();
+        let mut jobs_with_owner = Vec::new();
+        let mut jobs_without_owner = Vec::new();
+
         for TargetJob { id, owner, .. } in jobs.iter().cloned() {
             let store = self.store_containing_job(id);
             let owner = match (owner, store.load(id)) {
@@ -140,15 +145,22 @@ impl LocalJobs<'_> {
                 }
                 (owner, _) => owner,
             };
+
             let is_signalled = owner.as_ref().is_some_and(|owner| owner.signal(CANCEL_SIGNAL));
             if !is_signalled && owner.as_ref().is_some_and(|owner| owner.is_running() == Some(true)) {
                 outcomes.push((id, Outcome::Failed(stop::OTHER_ACCOUNT_MESSAGE.to_owned())));
                 continue;
             }
+
             // An owner that was killed can leave processes, which only the daemon knows.
-            jobs_without_owner.extend((!is_signalled).then_some(id));
-            jobs_with_owner.extend(owner.map(|owner| TargetJob::started(id, &owner)));
+            if !is_signalled {
+                jobs_without_owner.push(id);
+            }
+            if let Some(owner) = owner {
+                jobs_with_owner.push(TargetJob::started(id, &owner));
+            }
         }
+
         let mut stop_outcomes =
             stop::stop_jobs_listed_by_daemon(self.daemon.as_ref(), &jobs_without_owner, JobOwners::ThisUser, deadline);
         for job in jobs_with_owner {
@@ -156,12 +168,14 @@ impl LocalJobs<'_> {
             stop::wait_while(|| self.check(&job) == Outcome::Running, deadline);
             stop_outcomes.insert(job.id, self.check(&job));
         }
+
         // No host lists a job during its login, so one that has left the queue may be about to run.
         for job in jobs.iter().filter(|job| job.was_waiting) {
             if let Some(outcome @ Outcome::Gone) = stop_outcomes.get_mut(&job.id) {
                 *outcome = Outcome::Failed("it has just started or ended; try again".to_owned());
             }
         }
+
         outcomes.extend(stop_outcomes);
         outcomes
     }

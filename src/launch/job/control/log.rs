@@ -35,6 +35,7 @@ pub(crate) fn copy_and_follow(
             Err(error) => return Err(io::Error::other(format!("cannot read {}: {error}", path.display()))),
         }
         output.flush()?;
+
         if is_last_pass {
             return Ok(());
         }
@@ -48,6 +49,7 @@ fn offset_of_last_lines(path: &Path, mut count: u64) -> io::Result<u64> {
     if count == 0 {
         return Ok(length);
     }
+
     // A final newline starts no line.
     let mut end = length.saturating_sub(1);
     while end > 0 {
@@ -82,6 +84,7 @@ pub(crate) fn last_line(path: &Path) -> Option<String> {
     let offset = nfs::metadata(path).ok()?.len().saturating_sub(BLOCK_BYTES);
     let mut bytes = Vec::new();
     open(path, offset).ok()?.0.take(BLOCK_BYTES).read_to_end(&mut bytes).ok()?;
+
     let to_plain_text = |line| {
         let text = anstream::adapter::strip_str(line).to_string();
         text.split(|char: char| char.is_control() || char == ' ')
@@ -94,6 +97,7 @@ pub(crate) fn last_line(path: &Path) -> Option<String> {
         let mut starts = ["peermon: ", "peermon run: "].iter().chain(ERROR_TRAILERS);
         starts.any(|start| line.starts_with(start) || without_host.starts_with(start))
     };
+
     let text = String::from_utf8_lossy(&bytes);
     let line = text.rsplit(['\n', '\r']).map(to_plain_text).find(|line| !line.is_empty() && !is_notice(line))?;
     Some(line.chars().take(LAST_LINE_CHARS_MAX).collect())
@@ -104,6 +108,7 @@ fn open(path: &Path, offset: u64) -> io::Result<(File, u64)> {
     if !nfs::confirm_missing(path, fs::metadata)?.is_file() {
         return Err(io::Error::other("not a regular file"));
     }
+
     let mut file = File::open(path)?;
     let start = if file.metadata()?.len() < offset { 0 } else { offset };
     file.seek(SeekFrom::Start(start))?;

@@ -109,11 +109,13 @@ impl RemoteHost {
             Some(view) => SshCommand::for_route(&login, &Route::without_probing(&login, view)),
             None => SshCommand::new(&login.program, passthrough_args(&login.options), name),
         };
+
         let is_down = view.is_some_and(|view| !view.state.is_available());
         let timeout = if is_down { DOWN_HOST_CONNECT_TIMEOUT_SECONDS } else { CONNECT_TIMEOUT_SECONDS };
         let ssh = ssh.with_options(&SSH_OPTIONS.map(|(keyword, value)| (keyword, value.to_owned())));
         let ssh = ssh.with_flag(format!("-oConnectTimeout={timeout}"));
         let ssh = if may_prompt { ssh } else { ssh.with_options(&[("BatchMode", "yes".to_owned())]) };
+
         let shared_network_owner = daemon.shared_network_owner().map(str::to_owned);
         Self { ssh, id: view.map(|view| view.id), may_prompt, shared_network_owner }
     }
@@ -156,6 +158,7 @@ impl RemoteHost {
             Some(lines) => Request::LogTail { path: path.into(), writer, lines },
             None => Request::Log { path: path.into(), writer },
         };
+
         self.send_request(&request, None, |mut reply| {
             let mut stdout = io::stdout().lock();
             // Progress bars do not end their lines.
@@ -182,12 +185,14 @@ impl RemoteHost {
         if !self.may_prompt {
             deadline::forbid_prompts(&mut command);
         }
+
         // The thread that reads the reply can outlast a timeout, so either side may return the permit.
         let permit = Arc::new(AtomicCell::new(Some(LoginPermit::acquire())));
         let shared_permit = Arc::clone(&permit);
         let result = deadline::run(command, timeout, move |stdin, stdout| {
             let Some(stdout) = skip_past(READY_BANNER, BufReader::new(stdout)) else { return Ok(None) };
             drop(shared_permit.take());
+
             let (_reply_guard, reply_end) = bounded(0);
             // If a write fails, ssh has exited, and its status says why.
             thread::spawn(move || write_request(stdin, &line, &reply_end));
@@ -203,6 +208,7 @@ impl RemoteHost {
             SshRunError::TimedOut(timeout) => RemoteError::Failed(format!("no reply within {timeout:?}")),
             SshRunError::Aborted(_) => RemoteError::OutputClosed,
         })?;
+
         match (reply, status.code()) {
             (Some(Ok(reply)), Some(0)) => Ok(reply),
             (Some(Err(error)), _) if error.raw_os_error().is_some() => {

@@ -67,10 +67,14 @@ fn signal_until_jobs_end(
     let mut stopped_ids = BTreeSet::new();
     // Root cannot follow these to another host.
     let mut waiting_ids = BTreeSet::new();
+
     loop {
         let (mut client, host) = daemon.find_and_connect().map_err(|error| error.to_string())?;
         let list = client.jobs(owners == JobOwners::ThisUser).map_err(|error| error.to_string())?;
-        let (mut remaining, mut signalled, mut has_new_process) = (BTreeSet::new(), Vec::new(), false);
+
+        let mut remaining = BTreeSet::new();
+        let mut signalled = Vec::new();
+        let mut has_new_process = false;
         for job in &list.jobs {
             let Some(outcome @ Outcome::Running) = outcomes.get_mut(&job.id) else { continue };
             if let Some(other) = job.hosts.first()
@@ -91,19 +95,25 @@ fn signal_until_jobs_end(
                         stopped_ids.insert(job.id);
                         let Some(process) = entry.get_mut().take() else { continue };
                         match signal_job(&process, job) {
-                            Ok(will_exit) => signalled.extend(will_exit.then_some(process)),
+                            Ok(true) => signalled.push(process),
+                            Ok(false) => {}
                             Err(reason) => *outcome = Outcome::Failed(reason.to_owned()),
                         }
                     }
                 }
             }
         }
+
         for (id, outcome) in
             outcomes.iter_mut().filter(|(id, outcome)| **outcome == Outcome::Running && !remaining.contains(*id))
         {
-            let end = stopped_ids.contains(id).then(|| EndRecord::now(JobState::Cancelled, None, None));
-            *outcome = end.map_or(Outcome::Gone, Outcome::Ended);
+            *outcome = if stopped_ids.contains(id) {
+                Outcome::Ended(EndRecord::now(JobState::Cancelled, None, None))
+            } else {
+                Outcome::Gone
+            };
         }
+
         if has_new_process {
             continue;
         }
@@ -138,6 +148,7 @@ fn signal_job(process: &HostProcess, job: &JobSummary) -> Result<bool, &'static 
         (JobState::Waiting, _) => (Signal::SIGTERM, true),
         _ => (CANCEL_SIGNAL, true),
     };
+
     if !process.signal(signal) && process.is_running() == Some(true) {
         return Err(OTHER_ACCOUNT_MESSAGE);
     }
