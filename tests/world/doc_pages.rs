@@ -38,8 +38,8 @@ fn check_page_with_setup(name: &str, setup_script: &str) {
                 machine.stdout_of(&format!("set -e; cd /mnt/source; export PEERMON_BINARY=/mnt/peermon\n{script}"));
                 blocks_run += 1;
             }
-            // `readme` checks that page's transcripts in the demo.
-            "console" if name == "troubleshooting.md" => {}
+            // `readme` checks these pages' transcripts in the demo.
+            "console" if matches!(name, "admin.md" | "troubleshooting.md") => {}
             "sh not run" | "yaml" | "toml" | "text" => {}
             other => panic!("unknown kind of code block: '{other}'"),
         }

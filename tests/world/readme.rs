@@ -157,6 +157,12 @@ fn guide_transcripts_match_demo() {
     }
 }
 
+/// This page drains a host, so it gets its own demo. `doc_pages` runs its `sh` blocks.
+#[test]
+fn admin_guide_transcripts_match_demo() {
+    run_examples(code_blocks(&read_page("admin.md")).into_iter().filter(|block| block.kind == "console"));
+}
+
 #[test]
 fn user_guide_examples_run() {
     run_examples(code_blocks(&read_page("user-guide.md")));
