@@ -1,16 +1,20 @@
-//! One job's command and holders. It calls the daemons in the order of `launch::reserve` and `launch::job::execution`.
+//! One launch of a job, and its holders. It carries the real waiter's claims to the hosts that the real start policy allows, in
+//! the order of `launch::reserve` and `launch::job::execution`.
 
 use std::time::Duration;
 
-use peermon::model::job::{AnswerDetails, ClaimIntent, HeldJob, JobId, JobRequest, Resources};
+use peermon::model::job::{AnswerDetails, ClaimIntent, HeldJob, JobId, JobRequest, Resources, WaitReason};
 use peermon::model::reservation::{HoldReservationAnswer, HoldReservationRequest, ProcessToken, RequestId, WaitStatus};
 use peermon::model::{Claim, ClaimAnswer, Timestamp};
+use peermon::scheduler::dispatch::evidence::Placement;
+use peermon::scheduler::dispatch::start_policy::StartFailure;
 use peermon::scheduler::reservation::forwarder::OutgoingClaim;
 use peermon::scheduler::reservation::ledger::{JOB_START_TIMEOUT, ReservationOwner};
 use peermon::scheduler::reservation::local_queue::QueueClient;
 use peermon::scheduler::reservation::waiter::{ClaimOutcome, WaitLimit, Waiter};
 
-use super::lab::{LOGIN_HOSTS, Lab, WorkloadEvent, node};
+use super::lab::{Lab, WorkloadEvent, node};
+use super::login::Logins;
 use super::scenario::{Arrivals, HOUR, Outcome, Policy, Stream};
 
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(2);
@@ -35,15 +39,41 @@ enum Phase {
     },
 }
 
+/// A job as it was submitted.
+#[derive(Clone)]
+pub struct Submission {
+    pub stream_index: usize,
+    pub stream: Stream,
+    pub request: JobRequest,
+    pub submitted: Duration,
+    pub previous_attempt: Option<Placement>,
+}
+
+impl Submission {
+    pub fn new(lab: &mut Lab, stream_index: usize) -> Self {
+        let stream = lab.scenario.streams[stream_index];
+        let request = JobRequest {
+            id: JobId::from_random(lab.next_number().into()),
+            label: String::new(),
+            resources: Resources { gpus: stream.gpus, ..Resources::default() },
+            min_free_memory_mib: 0,
+            hosts: stream.hosts,
+            time_limit_seconds: None,
+            age_seconds: 0,
+            shape: u64::from(stream.gpus) << 16 | u64::from(stream.hosts),
+        };
+        Self { stream_index, stream, request, submitted: lab.time(), previous_attempt: None }
+    }
+}
+
 pub struct Job {
     pub origin: usize,
     pub deadline: Timestamp,
     /// Also its process id.
     number: u32,
-    stream_index: usize,
-    stream: Stream,
-    request: JobRequest,
-    submitted: Duration,
+    uid: u32,
+    pub submission: Submission,
+    logins: Logins,
     waiter: Waiter,
     phase: Phase,
     was_woken: bool,
@@ -55,31 +85,16 @@ pub struct Job {
 }
 
 impl Job {
-    pub fn new(lab: &Lab, number: u32, stream_index: usize) -> Self {
-        let mut stream = lab.scenario.streams[stream_index];
-        let origin = lab.scenario.gpu_hosts + stream.user as usize % LOGIN_HOSTS;
-        if lab.scenario.policy == Policy::ArrivalOrder {
-            stream.user = 0;
-        }
+    pub fn new(lab: &mut Lab, number: u32, submission: Submission) -> Self {
+        let stream = submission.stream;
         let id = RequestId { expects_holder: true, waiter: number, attempt: 0 };
-        let request = JobRequest {
-            id: JobId::from_random(number.into()),
-            label: String::new(),
-            resources: Resources { gpus: stream.gpus, ..Resources::default() },
-            min_free_memory_mib: 0,
-            hosts: stream.hosts,
-            time_limit_seconds: None,
-            age_seconds: 0,
-            shape: u64::from(stream.gpus) << 16 | u64::from(stream.hosts),
-        };
         Self {
-            origin,
+            origin: lab.origin(stream.user),
             deadline: lab.now,
             number,
-            stream_index,
-            stream,
-            request,
-            submitted: lab.time(),
+            uid: lab.scenario.uid(stream.user),
+            logins: Logins::new(lab, &submission),
+            submission,
             waiter: Waiter::new(lab.now, id, stream.gpus, WaitLimit::Forever).with_job(stream.hosts, false),
             phase: Phase::Paused,
             was_woken: false,
@@ -99,17 +114,20 @@ impl Job {
         is_paused
     }
 
-    /// Returns the time until the next step, or `None` if the process has been killed.
+    /// Returns the time until the next step, or `None` if the process has ended.
     pub fn step(&mut self, lab: &mut Lab) -> Option<Duration> {
         Some(match self.phase {
             Phase::Paused if lab.scenario.has_unreliable_clients && lab.rng.number_below(200) == 0 => {
                 lab.outcome.killed_waiters += 1;
-                lab.submit(self.stream_index);
+                lab.submit(self.submission.stream_index);
                 return None;
             }
-            Phase::Paused => self.begin_round(lab),
+            Phase::Paused => {
+                let hosts = self.logins.candidates(lab, &self.submission).ok()?;
+                self.begin_round(lab, hosts)
+            }
             Phase::Claiming { host, claim, poll_interval } => self.poll(lab, host, claim, poll_interval),
-            Phase::LoggingIn => self.take_over(lab),
+            Phase::LoggingIn => self.finish_login(lab)?,
             Phase::Running { since } => {
                 let age_seconds = (lab.time() - since).as_secs() as u32;
                 for (host, hold) in &self.holds {
@@ -120,7 +138,12 @@ impl Job {
         })
     }
 
+    pub fn is_running(&self) -> bool {
+        matches!(self.phase, Phase::Running { .. })
+    }
+
     pub fn end(&mut self, lab: &mut Lab) {
+        self.logins.end_program(lab, &self.submission);
         self.account(lab.time(), &mut lab.outcome);
         // One holder in ten is killed with its job.
         let releases = lab.rng.number_below(10) != 0;
@@ -129,38 +152,41 @@ impl Job {
 
     /// Adds the time for which it has run or waited.
     pub fn account(&self, time: Duration, outcome: &mut Outcome) {
-        let outcome = &mut outcome.streams[self.stream_index];
+        let outcome = &mut outcome.streams[self.submission.stream_index];
         if let Phase::Running { since } = self.phase {
-            let gpus = f64::from(self.stream.gpus) * f64::from(self.stream.hosts);
+            let gpus = f64::from(self.submission.stream.gpus) * f64::from(self.submission.stream.hosts);
             outcome.gpu_hours += gpus * (time - since).div_duration_f64(HOUR);
         } else {
-            outcome.unfinished_waits.push(time - self.submitted);
+            outcome.unfinished_waits.push(time - self.submission.submitted);
         }
     }
 
     fn queue_client(&self) -> QueueClient {
-        QueueClient { uid: self.stream.user, token: ProcessToken(self.number.into()), pid: Some(self.number) }
+        QueueClient { uid: self.uid, token: ProcessToken(self.number.into()), pid: Some(self.number) }
     }
 
     fn user_name(&self) -> String {
-        self.stream.user.to_string()
+        self.uid.to_string()
     }
 
-    fn begin_round(&mut self, lab: &mut Lab) -> Duration {
-        let (time, submitted_unix_micros) = (lab.queue_time(), self.submitted.as_micros() as u64);
-        let status = WaitStatus { submitted_unix_micros, reason: None, is_avoiding_hosts: false };
+    /// Returns whether the job has its turn.
+    fn report_waiting(&self, lab: &mut Lab, reason: Option<WaitReason>) -> bool {
+        let time = lab.queue_time();
+        let submitted_unix_micros = self.submission.submitted.as_micros() as u64;
+        let status = WaitStatus { submitted_unix_micros, reason, is_avoiding_hosts: false };
+        let request = self.submission.request.clone();
         let has_turn = lab.with_daemon(self.origin, |daemon| {
-            self.stream.is_older
-                || daemon
-                    .queue
-                    .report_waiting(time, self.queue_client(), self.request.clone(), status)
-                    .unwrap()
-                    .has_turn
+            self.submission.stream.is_older
+                || daemon.queue.report_waiting(time, self.queue_client(), request, status).unwrap().has_turn
         });
-        if has_turn != Some(true) {
+        has_turn == Some(true)
+    }
+
+    fn begin_round(&mut self, lab: &mut Lab, hosts: Vec<usize>) -> Duration {
+        if !self.report_waiting(lab, None) {
             return SUBSCRIPTION_LIFETIME;
         }
-        self.remaining_hosts = (0..lab.scenario.gpu_hosts).rev().collect();
+        self.remaining_hosts = hosts.into_iter().rev().collect();
         if !self.has_had_partial_grant {
             lab.rng.shuffle(&mut self.remaining_hosts);
         }
@@ -175,10 +201,10 @@ impl Job {
 
     fn poll(&mut self, lab: &mut Lab, host: usize, claim: Claim, poll_interval: Duration) -> Duration {
         let (answer, details) = self.send_claim(lab, host, claim).unzip();
-        if let Some(details) = details.filter(|_| !self.stream.is_older) {
+        if let Some(details) = details.filter(|_| !self.submission.stream.is_older) {
             self.waiter.record_answer_details(lab.now, node(host), details);
         }
-        let host_count = usize::from(self.stream.hosts);
+        let host_count = usize::from(self.submission.stream.hosts);
         match self.waiter.interpret_answer(lab.now, node(host), answer) {
             None => {
                 self.phase = Phase::Claiming { host, claim, poll_interval: (2 * poll_interval).min(POLL_INTERVAL_MAX) };
@@ -225,8 +251,11 @@ impl Job {
     fn log_in(&mut self, lab: &mut Lab) -> Duration {
         let granting: Vec<usize> = self.holds.iter().map(|(host, _)| *host).collect();
         self.release_keeping_position(lab, |host| !granting.contains(&host));
+        self.report_waiting(lab, Some(WaitReason::Starting));
         let time = lab.queue_time();
-        lab.with_daemon(self.origin, |daemon| daemon.queue.dequeue(time, self.queue_client(), &[self.request.id]));
+        lab.with_daemon(self.origin, |daemon| {
+            daemon.queue.dequeue(time, self.queue_client(), &[self.submission.request.id])
+        });
         self.phase = Phase::LoggingIn;
         let is_slow = lab.scenario.has_unreliable_clients && lab.rng.number_below(1_000) == 0;
         let duration =
@@ -235,8 +264,27 @@ impl Job {
         duration
     }
 
-    fn take_over(&mut self, lab: &mut Lab) -> Duration {
+    /// Returns `None` if the launch gives up.
+    fn finish_login(&mut self, lab: &mut Lab) -> Option<Duration> {
         lab.note_change(Duration::ZERO);
+        let first_host = self.holds[0].0;
+        let Err(failure) = self.logins.log_in(lab, &self.submission, first_host) else { return self.take_over(lab) };
+
+        for (_, claim) in self.waiter.cancel_claims(false, |host| host == node(first_host)) {
+            self.send_claim(lab, first_host, claim);
+        }
+        self.recover(lab, first_host, failure)
+    }
+
+    fn recover(&mut self, lab: &mut Lab, host: usize, failure: StartFailure) -> Option<Duration> {
+        self.vacate(lab, true);
+        self.release_keeping_position(lab, |_| true);
+        self.phase = Phase::Paused;
+        self.logins.recover(lab, &self.submission, node(host), failure).ok()?;
+        Some(RETRY_INTERVAL)
+    }
+
+    fn take_over(&mut self, lab: &mut Lab) -> Option<Duration> {
         while let Some(index) = self.holds.iter().position(|(_, hold)| hold.active_gpu_mask == 0) {
             let (host, hold) = self.holds[index];
             match lab.is_reachable(self.origin, host).then(|| self.hold(lab, host, hold)).flatten() {
@@ -252,34 +300,32 @@ impl Job {
                     for (host, hold) in self.holds.iter().filter(|(_, hold)| hold.active_gpu_mask != 0) {
                         self.hold(lab, *host, *hold);
                     }
-                    return RETRY_INTERVAL;
+                    return Some(RETRY_INTERVAL);
                 }
                 Some(HoldReservationAnswer::Unavailable | HoldReservationAnswer::WrongDaemon) => {
                     lab.outcome.lost_grants += 1;
-                    self.vacate(lab, true);
-                    self.release_keeping_position(lab, |_| true);
-                    self.phase = Phase::Paused;
-                    return RETRY_INTERVAL;
+                    return self.recover(lab, host, StartFailure::Temporary);
                 }
             }
         }
         self.phase = Phase::Running { since: lab.time() };
-        let wait = lab.time() - self.submitted;
-        lab.outcome.streams[self.stream_index].waits.push(wait);
-        lab.plan(self.stream.length, WorkloadEvent::End(self.number));
-        if matches!(self.stream.arrivals, Arrivals::Backlog(_)) {
-            lab.submit(self.stream_index);
+        let wait = lab.time() - self.submission.submitted;
+        lab.outcome.streams[self.submission.stream_index].waits.push(wait);
+        let length = self.logins.start_program(lab, &self.submission);
+        lab.plan(length, WorkloadEvent::End(self.number));
+        if matches!(self.submission.stream.arrivals, Arrivals::Backlog(_)) {
+            lab.submit(self.submission.stream_index);
         }
-        RENEWAL_INTERVAL
+        Some(RENEWAL_INTERVAL)
     }
 
     fn hold(&self, lab: &mut Lab, host: usize, hold: HoldReservationRequest) -> Option<HoldReservationAnswer> {
-        let owner = ReservationOwner { uid: self.stream.user, pid: Some(self.number), name: Some(self.user_name()) };
-        let JobRequest { id, resources, hosts, time_limit_seconds, .. } = self.request;
+        let owner = ReservationOwner { uid: self.uid, pid: Some(self.number), name: Some(self.user_name()) };
+        let JobRequest { id, resources, hosts, time_limit_seconds, .. } = self.submission.request;
         let job = HeldJob { id, label: String::new(), resources, hosts, time_limit_seconds, leader_pid: self.number };
         let now = lab.now;
         lab.with_daemon(host, |daemon| {
-            if self.stream.is_older {
+            if self.submission.stream.is_older {
                 daemon.ledger.hold(now, hold, owner)
             } else {
                 daemon.ledger.hold_job(now, hold, owner, job)
@@ -293,7 +339,7 @@ impl Job {
             lab.hosts[host].visibly_busy_gpus &= !hold.active_gpu_mask;
             let now = lab.now;
             if releases {
-                lab.with_daemon(host, |daemon| daemon.ledger.release_reservation(now, hold.request, self.stream.user));
+                lab.with_daemon(host, |daemon| daemon.ledger.release_reservation(now, hold.request, self.uid));
             }
         }
     }
@@ -309,8 +355,9 @@ impl Job {
         let intent = if has_intent { self.waiter.intent(node(host)) } else { ClaimIntent::default() };
         let time = lab.queue_time();
         lab.with_daemon(self.origin, |daemon| {
-            let details = (!self.stream.is_older)
-                .then(|| daemon.queue.claim_details(time, self.stream.user, self.user_name(), &self.request, intent));
+            let details = (!self.submission.stream.is_older).then(|| {
+                daemon.queue.claim_details(time, self.uid, self.user_name(), &self.submission.request, intent)
+            });
             let outgoing = OutgoingClaim { host: node(host), claim, details };
             daemon.forward_claim(time.now, node(self.origin), &outgoing, Some(self.number))
         })?

@@ -9,22 +9,31 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::time::Duration;
 
+use peermon::model::job::JobId;
 use peermon::model::reservation::SubscriptionTopic;
 use peermon::model::{Message, NodeId, Timestamp};
 use peermon::scheduler::reservation::endpoint::ReservationEndpoint;
 use peermon::scheduler::reservation::ledger::RESTART_GRACE_PERIOD;
 use peermon::scheduler::reservation::local_queue::ClockReadings;
 
-use super::job::Job;
+use super::checks::{Check, Observations};
+use super::job::{Job, Submission};
+use super::runner::{FIRST_RUNNER_PID, User};
 use super::scenario::{Arrivals, Length, MINUTE, Outcome, Scenario, StreamOutcome};
 use crate::rng::TestRng;
 
 /// The hosts without GPUs, on which users submit. They come after the GPU hosts.
-pub const LOGIN_HOSTS: usize = 2;
+const LOGIN_HOSTS: usize = 2;
 
 /// Longer than a waiter needs to hear every host again. A free GPU gets more time, in case messages about it were lost.
 const SETTLING_TIME: Duration = Duration::from_secs(4);
 const FREE_GPU_EXTRA_TIME: Duration = Duration::from_secs(10);
+
+/// Without loss, one round of every waiter is enough.
+const LOSSLESS_SETTLING_TIME: Duration = Duration::from_millis(1_100);
+
+/// While a GPU idles or a user polls after a refusal, skips are too short to hide what the checks measure.
+const WATCHED_SKIP_MAX: Duration = Duration::from_secs(15);
 
 /// The ledgers' time limits take effect up to this much late.
 const SKIP_MAX: Duration = Duration::from_secs(1_800);
@@ -36,6 +45,7 @@ const RESTART_TIME_MAX: Duration = Duration::from_secs(10);
 /// Scheduled by the protocol's clock.
 pub enum Event {
     Step(u32),
+    RunnerPass(u32),
     Deliver { from: usize, to: usize, message: Message },
     Sample(usize),
     StartDaemon(usize),
@@ -49,6 +59,8 @@ pub enum WorkloadEvent {
     Submit(usize),
     End(u32),
     Fault,
+    /// A pause ends, and must not be skipped.
+    Wake,
 }
 
 #[derive(Default)]
@@ -68,10 +80,13 @@ pub struct Lab {
     pub now: Timestamp,
     pub hosts: Vec<Host>,
     pub outcome: Outcome,
-    jobs: BTreeMap<u32, Job>,
+    pub observations: Observations,
+    pub users: BTreeMap<u32, User>,
+    /// By process id.
+    pub jobs: BTreeMap<u32, Job>,
     live_processes: BTreeSet<u32>,
     counter: u64,
-    last_job: u32,
+    last_number: u32,
     events: BTreeMap<(Timestamp, u64), Event>,
     agenda: BinaryHeap<Reverse<(Duration, WorkloadEvent)>>,
     skipped: Duration,
@@ -87,10 +102,15 @@ impl Lab {
     /// Panics if a GPU is booked twice, or a reservation or claim is left after all jobs have been killed.
     pub fn run(scenario: &Scenario, seed: u64) -> Outcome {
         let mut lab = Self::new(scenario, seed);
-        while lab.time() < scenario.duration {
+        while lab.time() < scenario.duration && !lab.is_night_over() {
             lab.advance();
         }
+        if scenario.is_night && !lab.is_night_over() {
+            lab.report(Check::AllEnd, "jobs are left".to_owned());
+        }
         let outcome = lab.finish_measuring();
+
+        lab.users.clear();
         lab.agenda.clear();
         lab.jobs.clear();
         lab.live_processes.clear();
@@ -117,9 +137,11 @@ impl Lab {
                 ..Outcome::default()
             },
             jobs: BTreeMap::new(),
-            live_processes: BTreeSet::new(),
+            observations: Observations::default(),
+            users: BTreeMap::new(),
+            live_processes: scenario.streams.iter().map(|stream| FIRST_RUNNER_PID + stream.user).collect(),
             counter: 0,
-            last_job: 0,
+            last_number: 0,
             events: BTreeMap::new(),
             agenda: BinaryHeap::new(),
             skipped: Duration::ZERO,
@@ -135,8 +157,13 @@ impl Lab {
                     lab.plan(Length::Between(MINUTE, 2 * MINUTE), WorkloadEvent::Submit(index));
                 }),
                 Arrivals::Every(mean) => lab.plan(Length::Exponential(mean), WorkloadEvent::Submit(index)),
-                Arrivals::Once(time) => lab.plan(Length::Between(time, time), WorkloadEvent::Submit(index)),
+                Arrivals::Sweep(time, count) => (0..count).for_each(|_| {
+                    lab.plan(Length::Between(time, time), WorkloadEvent::Submit(index));
+                }),
             }
+        }
+        for (_, times) in &scenario.missing_keys {
+            lab.wake_after(times.end);
         }
         lab.plan(Length::Exponential(scenario.fault_interval), WorkloadEvent::Fault);
         lab
@@ -144,6 +171,27 @@ impl Lab {
 
     pub fn time(&self) -> Duration {
         self.now.since(Timestamp::ZERO) + self.skipped
+    }
+
+    /// The clock of the dispatcher and the policies, whose pauses continue during a skip.
+    pub fn wall_time(&self) -> Timestamp {
+        self.now.after(self.skipped)
+    }
+
+    fn is_night_over(&self) -> bool {
+        self.scenario.is_night
+            && self.jobs.is_empty()
+            && self.users.values().all(|user| user.waiting.is_empty() && user.stalled.is_empty())
+            && !self.agenda.iter().any(|Reverse((_, event))| matches!(event, WorkloadEvent::Submit(_)))
+    }
+
+    /// The host on which `user` submits.
+    pub fn origin(&self, user: u32) -> usize {
+        self.scenario.gpu_hosts + user as usize % LOGIN_HOSTS
+    }
+
+    pub fn has_free_gpu(&self, host: usize) -> bool {
+        self.hosts[host].occupied_gpus | self.hosts[host].set_aside_gpus != self.all_gpus()
     }
 
     pub fn queue_time(&self) -> ClockReadings {
@@ -160,7 +208,8 @@ impl Lab {
 
     /// Prevents skipping for `duration`, and until the consequences have settled.
     pub fn note_change(&mut self, duration: Duration) {
-        self.unsettled_until = self.unsettled_until.max(self.now.after(duration + SETTLING_TIME));
+        let settling_time = if self.scenario.loss_percent == 0 { LOSSLESS_SETTLING_TIME } else { SETTLING_TIME };
+        self.unsettled_until = self.unsettled_until.max(self.now.after(duration + settling_time));
     }
 
     pub fn schedule(&mut self, delay: Duration, event: Event) {
@@ -177,11 +226,36 @@ impl Lab {
         self.agenda.push(Reverse((self.time() + Duration::from_micros(delay.as_micros() as u64), event)));
     }
 
+    pub fn wake_after(&mut self, pause: Duration) {
+        self.agenda.push(Reverse((self.time() + pause, WorkloadEvent::Wake)));
+    }
+
+    /// A new id for a job or a process.
+    pub fn next_number(&mut self) -> u32 {
+        self.last_number += 1;
+        self.last_number
+    }
+
     pub fn submit(&mut self, stream: usize) {
-        self.last_job += 1;
-        self.jobs.insert(self.last_job, Job::new(self, self.last_job, stream));
-        self.live_processes.insert(self.last_job);
-        self.schedule(Duration::ZERO, Event::Step(self.last_job));
+        let job = Submission::new(self, stream);
+        if self.scenario.has_unreliable_clients { self.launch(job) } else { self.enqueue(job) }
+    }
+
+    pub fn launch(&mut self, submission: Submission) {
+        let number = self.next_number();
+        let job = Job::new(self, number, submission);
+        self.jobs.insert(number, job);
+        self.live_processes.insert(number);
+        self.schedule(Duration::ZERO, Event::Step(number));
+        self.note_change(Duration::ZERO);
+    }
+
+    pub fn stop_launch(&mut self, id: JobId) {
+        let launch = self.jobs.iter().find(|(_, job)| job.submission.request.id == id && !job.is_running());
+        if let Some((&number, _)) = launch {
+            self.jobs.remove(&number);
+            self.live_processes.remove(&number);
+        }
     }
 
     /// Calls the daemon of `host`, if it is running, and carries out its output.
@@ -211,7 +285,9 @@ impl Lab {
     }
 
     fn wake(&mut self, number: u32) {
-        if self.jobs.get_mut(&number).is_some_and(|job| job.wake(self.now)) {
+        if let Some(user) = number.checked_sub(FIRST_RUNNER_PID) {
+            self.wake_runner(user);
+        } else if self.jobs.get_mut(&number).is_some_and(|job| job.wake(self.now)) {
             self.schedule(Duration::ZERO, Event::Step(number));
         }
     }
@@ -238,6 +314,7 @@ impl Lab {
                 }
             }
             Event::Step(_) => {}
+            Event::RunnerPass(user) => self.run_pass_if_due(user),
             Event::Deliver { from, to, message } => {
                 let reply = self.with_daemon(to, |daemon| daemon.receive_message(now, node(from), &message));
                 reply.flatten().into_iter().for_each(|reply| self.send(to, from, reply));
@@ -251,6 +328,12 @@ impl Lab {
                 self.hosts[host].daemon = Some(ReservationEndpoint::new(now));
                 self.schedule(SENSOR_DELAY, Event::Sample(host));
                 self.note_change(RESTART_GRACE_PERIOD);
+                for user in self.user_numbers() {
+                    if self.origin(user) == host {
+                        self.user(user).registered.clear();
+                        self.wake_runner(user);
+                    }
+                }
                 // Sleeping clients notice that their subscription has closed.
                 let sleepers = self.jobs.iter().filter(|(_, job)| job.origin == host).map(|(number, _)| *number);
                 sleepers.collect::<Vec<_>>().into_iter().for_each(|number| self.wake(number));
@@ -266,9 +349,30 @@ impl Lab {
                     self.run_timer(host, |daemon, is_alive| daemon.queue.tick(time, is_alive));
                 }
                 self.measure();
+                self.tick_users();
                 self.skip_if_quiet();
                 self.run_agenda();
                 self.schedule(TICK_INTERVAL, Event::Tick);
+            }
+        }
+    }
+
+    fn user_numbers(&self) -> Vec<u32> {
+        self.users.keys().copied().collect()
+    }
+
+    fn tick_users(&mut self) {
+        let now = self.wall_time();
+        for user in self.user_numbers() {
+            if self.users[&user].dispatcher.time_until_next_check(now) == Some(Duration::ZERO) {
+                self.wake_runner(user);
+            }
+            self.run_pass_if_due(user);
+
+            if self.scenario.is_night {
+                self.poll_jobs(user);
+                self.check_idle_gpus(user);
+                self.check_reasons(user);
             }
         }
     }
@@ -283,14 +387,17 @@ impl Lab {
         let has_unclaimed_grant = |host: &Host| {
             host.daemon.as_ref().is_none_or(|daemon| daemon.ledger.granted_gpus().0 != host.occupied_gpus)
         };
-        let is_used = |host: &Host| host.occupied_gpus | host.set_aside_gpus == self.all_gpus();
-        let are_all_used = self.hosts[..self.scenario.gpu_hosts].iter().all(is_used);
-        let settled_at = self.unsettled_until.after(if are_all_used { Duration::ZERO } else { FREE_GPU_EXTRA_TIME });
+        let may_have_lost_grant =
+            self.scenario.loss_percent > 0 && (0..self.scenario.gpu_hosts).any(|host| self.has_free_gpu(host));
+        let settled_at =
+            self.unsettled_until.after(if may_have_lost_grant { FREE_GPU_EXTRA_TIME } else { Duration::ZERO });
         if self.now < settled_at || self.hosts.iter().any(has_unclaimed_grant) {
             return;
         }
         let next = self.agenda.peek().map_or(Duration::MAX, |Reverse((time, _))| *time).min(self.scenario.duration);
-        let duration = next.saturating_sub(self.time()).min(SKIP_MAX);
+        let is_watched =
+            !self.observations.idle_since.is_empty() || self.users.values().any(|user| !user.refusals.is_empty());
+        let duration = next.saturating_sub(self.time()).min(if is_watched { WATCHED_SKIP_MAX } else { SKIP_MAX });
         self.skipped += duration;
         self.measure();
         for host in 0..self.scenario.gpu_hosts {
@@ -314,6 +421,7 @@ impl Lab {
                     self.jobs.remove(&number).unwrap().end(self);
                     self.live_processes.remove(&number);
                 }
+                WorkloadEvent::Wake => {}
                 WorkloadEvent::Fault => {
                     self.inject_fault();
                     self.plan(Length::Exponential(self.scenario.fault_interval), event);
@@ -348,7 +456,12 @@ impl Lab {
 
     fn finish_measuring(&mut self) -> Outcome {
         let (time, mut outcome) = (self.time(), self.outcome.clone());
-        self.jobs.values().for_each(|job| job.account(time, &mut outcome));
+        for job in self.jobs.values().filter(|job| job.is_running() || self.scenario.has_unreliable_clients) {
+            job.account(time, &mut outcome);
+        }
+        for job in self.users.values().flat_map(|user| user.waiting.values()) {
+            outcome.streams[job.stream_index].unfinished_waits.push(time - job.submitted);
+        }
         outcome
     }
 }

@@ -1,8 +1,12 @@
-//! Fair sharing of 16 GPUs over weeks, with real waiters, queues, forwarders and ledgers. `--nocapture` prints the figures, and
+//! Fair sharing of 16 GPUs over weeks, with real dispatchers, waiters, queues, forwarders and ledgers. `--nocapture` prints the figures, and
 //! `PEERMON_SEED` selects another run.
 
+mod checks;
 mod job;
 mod lab;
+mod login;
+mod nights;
+mod runner;
 mod scenario;
 
 use std::time::Duration;
@@ -36,6 +40,10 @@ fn shared_lab(gpu_hosts: usize, gpus_per_host: u8, days: u32) -> Scenario {
         partition_max: 3 * MINUTE,
         has_unreliable_clients: false,
         policy: Policy::Complete,
+        is_night: false,
+        has_shared_home: true,
+        broken_host: None,
+        missing_keys: Vec::new(),
     }
 }
 
@@ -66,6 +74,7 @@ fn run(name: &str, scenario: &Scenario) -> Outcome {
         );
     }
     assert!(outcome.partitions > 0 && outcome.restarts > 0, "{name} had too few faults");
+    assert!(outcome.violations.is_empty(), "{name}: {:?}", outcome.violations);
     outcome
 }
 
@@ -139,9 +148,9 @@ fn large_requests_are_not_starved_by_48_hour_jobs() {
 
 #[test]
 fn setting_gpus_aside_wastes_bounded_share_of_time() {
-    let four_gpus = |user| Stream { gpus: 4, ..Stream::new(user, Arrivals::Once(HOUR)) };
+    let four_gpus = |user| Stream { gpus: 4, ..Stream::new(user, Arrivals::Sweep(HOUR, 1)) };
     let streams = vec![
-        Stream { length: Length::Between(31 * DAY, 31 * DAY), ..Stream::new(1, Arrivals::Once(Duration::ZERO)) },
+        Stream { length: Length::Between(31 * DAY, 31 * DAY), ..Stream::new(1, Arrivals::Sweep(Duration::ZERO, 1)) },
         Stream::new(2, Arrivals::Backlog(20)),
         four_gpus(3),
         four_gpus(4),

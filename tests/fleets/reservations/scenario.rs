@@ -1,6 +1,10 @@
 //! What a simulation runs, and what it measures.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
+
+use super::checks::Check;
 
 pub const MINUTE: Duration = Duration::from_secs(60);
 pub const HOUR: Duration = Duration::from_secs(3_600);
@@ -16,9 +20,30 @@ pub struct Scenario {
     /// The mean time between faults, which are partitions and daemon restarts in equal parts.
     pub fault_interval: Duration,
     pub partition_max: Duration,
-    /// Whether some waiters are killed and some logins outlast their grants.
+    /// Whether jobs wait in the foreground, where some are killed and some logins outlast their grants.
     pub has_unreliable_clients: bool,
     pub policy: Policy,
+    /// Whether the run ends with its last job, and checks for idle GPUs.
+    pub is_night: bool,
+    pub has_shared_home: bool,
+    /// A host that fails every job after about this time.
+    pub broken_host: Option<(usize, Duration)>,
+    /// When a user's logins are refused.
+    pub missing_keys: Vec<(u32, Range<Duration>)>,
+}
+
+impl Scenario {
+    pub fn uid(&self, user: u32) -> u32 {
+        if self.policy == Policy::ArrivalOrder { 0 } else { user }
+    }
+
+    pub fn is_broken(&self, host: usize) -> bool {
+        self.broken_host.is_some_and(|(broken, _)| broken == host)
+    }
+
+    pub fn has_key(&self, user: u32, time: Duration) -> bool {
+        !self.missing_keys.iter().any(|(other, times)| *other == user && times.contains(&time))
+    }
 }
 
 /// The scheduler has no switches. The clients withhold what it needs for one of its rules.
@@ -29,6 +54,18 @@ pub enum Policy {
     ArrivalOrder,
     /// Claims carry no intent.
     NoSettingAside,
+    /// Similar jobs never seem to do better elsewhere.
+    NoEvidence,
+    /// They always do.
+    FalseEvidence,
+    /// Each job is a group of its own.
+    NoGrouping,
+    /// Every poll repeats the refused logins.
+    NoLoginPauses,
+    /// The runner leaves launches running that it should stop.
+    NoStopping,
+    /// The runner loses the results of checks.
+    NoCheckResults,
 }
 
 /// Similar jobs of one user.
@@ -41,6 +78,11 @@ pub struct Stream {
     pub length: Length,
     /// Whether it sends claims without details, as released versions do.
     pub is_older: bool,
+    pub program: u32,
+    /// Whether its jobs fail on every host.
+    pub has_typo: bool,
+    /// From when until when no host finds the program.
+    pub program_missing: Option<(Duration, Duration)>,
 }
 
 #[derive(Clone, Copy)]
@@ -49,7 +91,8 @@ pub enum Arrivals {
     Backlog(usize),
     /// At random, with this mean interval.
     Every(Duration),
-    Once(Duration),
+    /// At this time, this many.
+    Sweep(Duration, usize),
 }
 
 #[derive(Clone, Copy)]
@@ -61,7 +104,21 @@ pub enum Length {
 impl Stream {
     /// Jobs for one GPU, of two hours on average.
     pub fn new(user: u32, arrivals: Arrivals) -> Self {
-        Self { user, gpus: 1, hosts: 1, arrivals, length: Length::Exponential(2 * HOUR), is_older: false }
+        Self {
+            user,
+            gpus: 1,
+            hosts: 1,
+            arrivals,
+            length: Length::Exponential(2 * HOUR),
+            is_older: false,
+            program: 0,
+            has_typo: false,
+            program_missing: None,
+        }
+    }
+
+    pub fn has_program(&self, time: Duration) -> bool {
+        self.program_missing.is_none_or(|(from, to)| !(from..to).contains(&time))
     }
 }
 
@@ -77,6 +134,7 @@ pub struct Outcome {
     pub restarts: u32,
     pub killed_waiters: u32,
     pub lost_grants: u32,
+    pub violations: BTreeMap<Check, String>,
 }
 
 #[derive(Clone, Debug, Default)]

@@ -1,0 +1,139 @@
+//! The queue's guarantees. They are judged by the scenario and by what has happened, not by what the policies remember.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use peermon::model::job::JobId;
+
+use super::job::Submission;
+use super::lab::Lab;
+use super::scenario::{HOUR, MINUTE};
+
+const IDLE_TIME_MAX: Duration = Duration::from_secs(120);
+
+/// The manual promises a check every five minutes for a job that no host could start.
+const RECHECK_TIME_MAX: Duration = Duration::from_secs(330);
+
+/// For each user and hour. Logins that start a job do not count.
+const LOGINS_MAX: usize = 600;
+const REFUSALS_MAX: usize = 20;
+
+/// For each user, in the first twelve hours.
+const BROKEN_HOST_FAILURES_MAX: u32 = 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Check {
+    NoIdleGpu,
+    FewLogins,
+    FewRefusals,
+    FewFailures,
+    OneAttempt,
+    TrueReason,
+    AllEnd,
+}
+
+#[derive(Default)]
+pub struct Observations {
+    /// Since when each host has had a free GPU for a user's job, and has started nothing.
+    pub idle_since: BTreeMap<(usize, u32), Duration>,
+    logins: BTreeMap<u32, VecDeque<Duration>>,
+    refusals: BTreeMap<u32, VecDeque<Duration>>,
+    started: BTreeSet<JobId>,
+    /// The jobs that run on a healthy host, with their streams and start times.
+    running: BTreeMap<JobId, (usize, Duration)>,
+    last_success: BTreeMap<usize, Duration>,
+    failures: BTreeMap<u32, u32>,
+}
+
+impl Lab {
+    /// Keeps the first violation of each check.
+    pub fn report(&mut self, check: Check, message: String) {
+        let seconds = self.time().as_secs();
+        self.outcome.violations.entry(check).or_insert_with(|| format!("after {seconds} s, {message}"));
+    }
+
+    pub fn count_logins(&mut self, user: u32, count: usize) {
+        if add_to_last_hour(self.time(), self.observations.logins.entry(user).or_default(), count) > LOGINS_MAX {
+            self.report(Check::FewLogins, format!("user {user} logs in too often"));
+        }
+    }
+
+    pub fn count_refusal(&mut self, user: u32) {
+        if add_to_last_hour(self.time(), self.observations.refusals.entry(user).or_default(), 1) > REFUSALS_MAX {
+            self.report(Check::FewRefusals, format!("user {user} is refused too often"));
+        }
+    }
+
+    pub fn observe_start(&mut self, job: &Submission, host: usize) {
+        let now = self.time();
+        if !self.observations.started.insert(job.request.id) {
+            self.report(Check::OneAttempt, format!("{} starts twice", job.request.id));
+        }
+
+        let seen = &mut self.observations;
+        seen.idle_since.retain(|(idle_host, _), _| *idle_host != host);
+        if !self.scenario.is_broken(host) {
+            seen.running.insert(job.request.id, (job.stream_index, now));
+            return;
+        }
+
+        let runs_elsewhere =
+            seen.running.values().any(|(stream, since)| *stream == job.stream_index && now - *since > MINUTE);
+        // With separate homes, the submitting host does not learn of a success.
+        let has_succeeded = self.scenario.has_shared_home
+            && seen.last_success.get(&job.stream_index).is_some_and(|at| now - *at < MINUTE);
+        let failures = seen.failures.entry(job.stream.user).or_default();
+        *failures += u32::from((runs_elsewhere || has_succeeded) && now < 12 * HOUR);
+        if *failures > BROKEN_HOST_FAILURES_MAX {
+            self.report(Check::FewFailures, format!("host {host} fails too many jobs of user {}", job.stream.user));
+        }
+    }
+
+    pub fn observe_end(&mut self, job: &Submission, has_failed: bool) {
+        self.observations.running.remove(&job.request.id);
+        if !has_failed {
+            self.observations.last_success.insert(job.stream_index, self.time());
+        }
+    }
+
+    pub fn check_idle_gpus(&mut self, user: u32) {
+        let now = self.time();
+        let mut jobs = self.users[&user].waiting.values().chain(&self.users[&user].stalled);
+        let has_job = self.scenario.has_key(user, now) && jobs.any(|job| !self.may_be_delayed(job));
+
+        for host in 0..self.scenario.gpu_hosts {
+            let is_usable = !self.scenario.is_broken(host) && self.is_reachable(self.origin(user), host);
+            if !(has_job && is_usable && self.has_free_gpu(host)) {
+                self.observations.idle_since.remove(&(host, user));
+            } else if now - *self.observations.idle_since.entry((host, user)).or_insert(now) > IDLE_TIME_MAX {
+                self.report(Check::NoIdleGpu, format!("host {host} idles while user {user} waits"));
+            }
+        }
+    }
+
+    /// Any other job waits for GPUs, which [`Self::check_idle_gpus`] verifies.
+    pub fn check_reasons(&mut self, user: u32) {
+        for group in self.users[&user].dispatcher.delayed_groups() {
+            let mut jobs = group.jobs.iter().filter_map(|id| self.users[&user].waiting.get(id));
+            if !jobs.all(|job| self.may_be_delayed(job)) {
+                self.report(Check::TrueReason, format!("user {user} is still told: {}", group.cause));
+            }
+        }
+        if !self.users[&user].stalled.is_empty() && self.scenario.has_key(user, self.time()) {
+            self.report(Check::TrueReason, format!("user {user} has a key, but stalled jobs"));
+        }
+    }
+
+    fn may_be_delayed(&self, job: &Submission) -> bool {
+        job.stream.program_missing.is_some_and(|(from, to)| (from..to + RECHECK_TIME_MAX).contains(&self.time()))
+    }
+}
+
+/// Returns the number of events in the last hour.
+fn add_to_last_hour(now: Duration, times: &mut VecDeque<Duration>, count: usize) -> usize {
+    times.resize(times.len() + count, now);
+    while now - times[0] >= HOUR {
+        times.pop_front();
+    }
+    times.len()
+}

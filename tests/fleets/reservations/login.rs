@@ -1,0 +1,178 @@
+//! What happens between a grant and the end of the job: sshd, the supervisor and the program. The real policies decide.
+
+use std::time::Duration;
+
+use peermon::model::{NodeId, Timestamp};
+use peermon::scheduler::dispatch::evidence::{Placement, Progress};
+use peermon::scheduler::dispatch::queue::Event;
+use peermon::scheduler::dispatch::start_policy::{NextStep, StartFailure, StartMode, StartPolicy};
+use peermon::scheduler::dispatch::streak::{self, Blame, Start, SweepJob};
+
+use super::job::Submission;
+use super::lab::{Lab, node};
+use super::scenario::{Length, Policy};
+
+/// The launch has given up, and its process ends.
+pub struct GaveUp;
+
+/// One launch's logins.
+pub struct Logins {
+    policy: StartPolicy,
+    hosts: Vec<NodeId>,
+    /// The job's first host, and what that has noted.
+    start: Option<(usize, Start)>,
+}
+
+impl Logins {
+    pub fn new(lab: &mut Lab, job: &Submission) -> Self {
+        let now = lab.wall_time();
+        let user = lab.user(job.stream.user);
+        let mut pauses: Vec<_> =
+            user.avoided_until.iter().map(|(host, (until, blame))| (*host, (until.since(now), *blame))).collect();
+        if let Some(Placement { host, at, .. }) = job.previous_attempt {
+            let rerun_at = Timestamp::ZERO.after(job.submitted);
+            pauses.push((host, user.judge(now, job.stream.program, |jobs| jobs.rerun_pause(now, host, at, rerun_at))));
+        }
+
+        let mut policy = StartPolicy::new(StartMode::Queued);
+        for (host, (pause, blame)) in pauses {
+            policy.take_step(now, host, NextStep::Avoid(pause, blame));
+            lab.wake_after(pause);
+        }
+        Self { policy, hosts: (0..lab.scenario.gpu_hosts).map(node).collect(), start: None }
+    }
+
+    /// The hosts to ask in the next round.
+    pub fn candidates(&mut self, lab: &mut Lab, job: &Submission) -> Result<Vec<usize>, GaveUp> {
+        for host in lab.user(job.stream.user).refusals.clone().into_keys() {
+            if !self.policy.has_login_failed(host) {
+                self.recover(lab, job, host, StartFailure::Refused)?;
+            }
+        }
+        if self.hosts.iter().all(|host| self.policy.is_excluded_for_good(*host)) {
+            return Err(stall(lab, job));
+        }
+
+        let skipped = self.policy.skipped_hosts(lab.wall_time(), &self.hosts, job.stream.hosts.into());
+        Ok((0..self.hosts.len()).filter(|host| skipped.iter().all(|(id, _)| *id != node(*host))).collect())
+    }
+
+    pub fn log_in(&mut self, lab: &mut Lab, job: &Submission, host: usize) -> Result<(), StartFailure> {
+        let now = lab.wall_time();
+        let user = job.stream.user;
+        if lab.user(user).refusals.contains_key(&node(host)) {
+            return Err(StartFailure::Refused);
+        }
+        if !lab.scenario.has_key(user, lab.time()) {
+            lab.user(user).refusals.insert(node(host), now);
+            lab.count_refusal(user);
+            return Err(StartFailure::Refused);
+        }
+        if !job.stream.has_program(lab.time()) {
+            return Err(StartFailure::Rejected);
+        }
+
+        let has_other_host = self.policy.may_decline(now, node(host), &self.hosts, job.stream.hosts.into());
+        let has_evidence = has_other_host && has_evidence(lab, job, node(host));
+        let sweep =
+            SweepJob { has_other_host, lacks_evidence: !has_evidence, is_rerun: job.previous_attempt.is_some() };
+        if let Some((pause, blame)) = streak::pause(lab.user(user).starts.entry(host).or_default(), now, sweep) {
+            lab.count_logins(user, 1);
+            return Err(StartFailure::FailingHost(pause, blame));
+        }
+        self.start = Some((host, Start { started_at: now, failed_at: None, has_evidence }));
+        Ok(())
+    }
+
+    /// Takes the step that the policy chooses.
+    pub fn recover(
+        &mut self,
+        lab: &mut Lab,
+        job: &Submission,
+        host: NodeId,
+        failure: StartFailure,
+    ) -> Result<(), GaveUp> {
+        let now = lab.wall_time();
+        let user = job.stream.user;
+        let step = self.policy.next_step(host, failure, true);
+        self.policy.take_step(now, host, step);
+
+        match step {
+            NextStep::Retry | NextStep::Wait | NextStep::Exclude => Ok(()),
+            NextStep::Avoid(pause, blame) => {
+                lab.user(user).avoided_until.insert(host, (now.after(pause), blame));
+                lab.wake_after(pause);
+                Ok(())
+            }
+            NextStep::CheckOtherHosts(_) => {
+                let result = lab.reject_everywhere(user);
+                lab.tell_runner(user, Event::LaunchEnded(job.request.id, result));
+                Err(GaveUp)
+            }
+            NextStep::Fail => Err(stall(lab, job)),
+        }
+    }
+
+    /// Returns how long the program will run.
+    pub fn start_program(&self, lab: &mut Lab, job: &Submission) -> Length {
+        let (host, start) = self.start.unwrap();
+        lab.observe_start(job, host);
+        lab.dequeue(job);
+
+        let user = lab.user(job.stream.user);
+        user.starts.entry(host).or_default().push(start);
+        user.placements.entry(job.stream.program).or_default().push(self.placement(job));
+        user.progress.insert(job.request.id, Progress::Running);
+        match lab.scenario.broken_host {
+            Some((broken_host, time)) if broken_host == host => Length::Between(time, time + Duration::from_secs(1)),
+            _ => job.stream.length,
+        }
+    }
+
+    pub fn end_program(&self, lab: &mut Lab, job: &Submission) {
+        let (host, start) = self.start.unwrap();
+        let now = lab.wall_time();
+        let has_failed = job.stream.has_typo || lab.scenario.is_broken(host);
+        lab.observe_end(job, has_failed);
+
+        let progress = match (lab.scenario.has_shared_home, has_failed) {
+            (false, _) => Progress::Unknown,
+            (true, true) => Progress::Failed,
+            (true, false) => Progress::Worked(now),
+        };
+        let user = lab.user(job.stream.user);
+        user.progress.insert(job.request.id, progress);
+        let starts = user.starts.entry(host).or_default();
+        starts.iter_mut().find(|other| **other == start).unwrap().failed_at = Some(now);
+        if !has_failed {
+            starts.retain(|start| start.failed_at.is_none());
+        }
+
+        if has_failed && !job.stream.has_typo && job.previous_attempt.is_none() {
+            let rerun = Submission::new(lab, job.stream_index);
+            lab.enqueue(Submission { previous_attempt: Some(self.placement(job)), ..rerun });
+        }
+    }
+
+    fn placement(&self, job: &Submission) -> Placement {
+        let (host, start) = self.start.unwrap();
+        Placement { job: job.request.id, host: node(host), at: start.started_at }
+    }
+}
+
+fn has_evidence(lab: &Lab, job: &Submission, host: NodeId) -> bool {
+    let now = lab.wall_time();
+    let user = &lab.users[&job.stream.user];
+    let is_suspected = matches!(user.avoided_until.get(&host), Some((_, Blame::Suspected)));
+    match lab.scenario.policy {
+        Policy::NoEvidence => false,
+        Policy::FalseEvidence => true,
+        _ => is_suspected && user.judge(now, job.stream.program, |jobs| jobs.do_better_elsewhere(now, host)),
+    }
+}
+
+fn stall(lab: &mut Lab, job: &Submission) -> GaveUp {
+    lab.dequeue(job);
+    lab.user(job.stream.user).stalled.push(job.clone());
+    GaveUp
+}

@@ -1,0 +1,201 @@
+//! A user's runner, which performs the actions of the real dispatcher, and what the user's launches share through files.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::time::Duration;
+
+use peermon::model::job::{JobId, JobRequest};
+use peermon::model::reservation::ProcessToken;
+use peermon::model::{NodeId, Timestamp};
+use peermon::scheduler::dispatch::delays::Obstacle;
+use peermon::scheduler::dispatch::evidence::{DECLINE_MEMORY, Placement, Progress, SimilarJobs};
+use peermon::scheduler::dispatch::logins::LoginRetries;
+use peermon::scheduler::dispatch::queue::{Action, Decision, Dispatcher, Event, LaunchResult, QueuedJob};
+use peermon::scheduler::dispatch::streak::{Blame, Start};
+use peermon::scheduler::reservation::local_queue::QueueClient;
+
+use super::checks::Check;
+use super::job::Submission;
+use super::lab::{self, Lab};
+use super::scenario::Policy;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
+
+/// A runner's process id is its user's number plus this.
+pub const FIRST_RUNNER_PID: u32 = 1 << 30;
+
+#[derive(Default)]
+pub struct User {
+    pub dispatcher: Dispatcher,
+    pub waiting: BTreeMap<JobId, Submission>,
+    pub stalled: Vec<Submission>,
+    /// The shapes that the daemon knows.
+    pub registered: BTreeMap<JobId, u64>,
+    pub next_pass: Timestamp,
+    events: Vec<Event>,
+
+    /// The hosts that have refused the current credentials, and when.
+    pub refusals: BTreeMap<NodeId, Timestamp>,
+    login_retries: LoginRetries,
+    pub avoided_until: BTreeMap<NodeId, (Timestamp, Blame)>,
+    /// By program.
+    pub placements: BTreeMap<u32, Vec<Placement>>,
+    pub progress: BTreeMap<JobId, Progress>,
+    /// What each host keeps about the user's jobs.
+    pub starts: BTreeMap<usize, Vec<Start>>,
+}
+
+impl User {
+    pub fn judge<T>(
+        &self,
+        now: Timestamp,
+        program: u32,
+        decide: impl FnOnce(SimilarJobs<'_, &dyn Fn(&Placement) -> Progress>) -> T,
+    ) -> T {
+        let declining = self.avoided_until.iter().filter(|(_, (until, _))| now.since(*until) < DECLINE_MEMORY);
+        decide(SimilarJobs {
+            placements: self.placements.get(&program).map_or(&[], Vec::as_slice),
+            declining_hosts: &declining.map(|(host, _)| *host).collect(),
+            progress: &|placement| self.progress[&placement.job],
+        })
+    }
+}
+
+impl Lab {
+    pub fn user(&mut self, user: u32) -> &mut User {
+        self.users.entry(user).or_default()
+    }
+
+    pub fn enqueue(&mut self, job: Submission) {
+        let JobRequest { id, shape, .. } = job.request;
+        let group = if self.scenario.policy == Policy::NoGrouping { id.as_u64() } else { job.stream_index as u64 };
+        let submitted_at = Timestamp::ZERO.after(job.submitted);
+
+        let user = job.stream.user;
+        self.user(user).waiting.insert(id, job);
+        self.tell_runner(user, Event::Submitted(QueuedJob { id, shape, group, submitted_at, wait_limit: None }));
+    }
+
+    pub fn dequeue(&mut self, job: &Submission) {
+        if self.user(job.stream.user).waiting.remove(&job.request.id).is_some() {
+            self.tell_runner(job.stream.user, Event::Removed(job.request.id));
+        }
+    }
+
+    pub fn tell_runner(&mut self, user: u32, event: Event) {
+        self.user(user).events.push(event);
+        self.wake_runner(user);
+        self.note_change(Duration::ZERO);
+    }
+
+    pub fn wake_runner(&mut self, user: u32) {
+        self.user(user).next_pass = self.now;
+        self.schedule(Duration::ZERO, lab::Event::RunnerPass(user));
+    }
+
+    pub fn run_pass_if_due(&mut self, user: u32) {
+        if self.user(user).next_pass > self.now {
+            return;
+        }
+        self.user(user).next_pass = self.now.after(POLL_INTERVAL);
+
+        for event in mem::take(&mut self.user(user).events) {
+            self.dispatch(user, event);
+        }
+        self.dispatch(user, Event::TimePassed);
+        if let Some(turns) = self.register_jobs(user) {
+            self.dispatch(user, Event::Turns(turns));
+        }
+    }
+
+    /// `peermon jobs`, from a script.
+    pub fn poll_jobs(&mut self, user: u32) {
+        let Some(refused_at) = self.user(user).refusals.values().copied().max() else { return };
+        let now = self.wall_time();
+        let has_new_key = self.scenario.has_key(user, self.time());
+        let ignores_pauses = self.scenario.policy == Policy::NoLoginPauses && now.since(refused_at) >= POLL_INTERVAL;
+        if !has_new_key && !ignores_pauses && self.user(user).login_retries.try_begin(now, refused_at, false).is_err() {
+            return;
+        }
+
+        self.user(user).refusals.clear();
+        self.tell_runner(user, Event::CredentialsChanged);
+        for job in mem::take(&mut self.user(user).stalled) {
+            self.enqueue(job);
+        }
+    }
+
+    fn dispatch(&mut self, user: u32, event: Event) {
+        let now = self.wall_time();
+        for Action { job: id, decision } in self.user(user).dispatcher.handle_event(now, event) {
+            match decision {
+                Decision::Launch => {
+                    if self.jobs.values().any(|job| job.submission.request.id == id) {
+                        self.report(Check::OneAttempt, format!("{id} is launched twice"));
+                    }
+                    self.launch(self.users[&user].waiting[&id].clone());
+                }
+                Decision::Check => self.check_hosts(user, id),
+                Decision::Stop(_) if self.scenario.policy == Policy::NoStopping => {}
+                Decision::Stop(_) => self.stop_launch(id),
+                Decision::Delay { pause, .. } => self.wake_after(pause),
+                Decision::Release => {}
+                Decision::Fail(reason) => {
+                    let job = self.user(user).waiting.remove(&id).unwrap();
+                    if job.stream.has_program(self.time().saturating_sub(POLL_INTERVAL)) {
+                        self.report(Check::TrueReason, format!("{id} has failed: {reason}"));
+                    }
+                }
+            }
+        }
+    }
+
+    fn check_hosts(&mut self, user: u32, id: JobId) {
+        let result = if self.users[&user].waiting[&id].stream.has_program(self.time()) {
+            self.count_logins(user, 1);
+            LaunchResult::Ready
+        } else {
+            self.reject_everywhere(user)
+        };
+        if self.scenario.policy != Policy::NoCheckResults {
+            self.tell_runner(user, Event::LaunchEnded(id, result));
+        }
+    }
+
+    /// Logs in to every host, none of which finds the program.
+    pub fn reject_everywhere(&mut self, user: u32) -> LaunchResult {
+        self.count_logins(user, self.scenario.gpu_hosts);
+        let rejections = (0..self.scenario.gpu_hosts).map(|host| (host.to_string(), true)).collect();
+        LaunchResult::Blocked(Obstacle { rejections, ..Obstacle::new("command not found".to_owned()) })
+    }
+
+    /// Returns the jobs whose turn it is, or `None` if the daemon is down.
+    fn register_jobs(&mut self, user: u32) -> Option<BTreeSet<JobId>> {
+        let now = self.time();
+        let User { waiting, registered, dispatcher, .. } = self.user(user);
+        let removed: Vec<JobId> = registered.keys().copied().filter(|id| !waiting.contains_key(id)).collect();
+        for id in &removed {
+            registered.remove(id);
+        }
+
+        let mut changed = Vec::new();
+        for (id, job) in waiting {
+            let shape = dispatcher.delayed_shape(*id).unwrap_or(job.request.shape);
+            if registered.insert(*id, shape) != Some(shape) {
+                let age_seconds = (now - job.submitted).as_secs() as u32;
+                changed.push(JobRequest { shape, age_seconds, ..job.request.clone() });
+            }
+        }
+
+        let pid = FIRST_RUNNER_PID + user;
+        let client = QueueClient { uid: self.scenario.uid(user), token: ProcessToken(pid.into()), pid: Some(pid) };
+        let time = self.queue_time();
+        self.with_daemon(self.origin(user), |daemon| {
+            if !removed.is_empty() {
+                daemon.queue.dequeue(time, client, &removed);
+            }
+            daemon.queue.enqueue(time, client, changed).unwrap();
+            daemon.queue.turns(time, client).into_iter().collect()
+        })
+    }
+}

@@ -1,0 +1,18 @@
+//! Runs a few of the queue's virtual nights in plain `cargo test`, which skips the rest of `tests/fleets`.
+
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests may panic and start threads")]
+#![allow(dead_code, reason = "the lab also serves the tests of fair sharing")]
+
+#[path = "fleets/reservations"]
+mod reservations {
+    mod checks;
+    mod job;
+    mod lab;
+    mod login;
+    mod nights;
+    mod runner;
+    mod scenario;
+}
+
+#[path = "fleets/rng.rs"]
+mod rng;
