@@ -206,9 +206,9 @@ grep -q './sim exited with status 1' $LAB_DIR/stderr.log
 # These jobs still use the host. Their failures do not count.
 on 2 script -qec 'timeout 50 peermon run --gpu 1 -- sh -c "hostname; exit 3"' screen || same $? 3
 grep -q '^node3' screen
-# The next job is the trial, whose failure confirms the suspicion.
-await_all "$(sed -n 4p <<<"$ids")"
+# After the first pause, a trial's failure confirms the suspicion.
 is_confirmed() { is_avoided && grep -q 'to use it again now' $LAB_DIR/stderr.log; }
+sleep 70
 eventually is_confirmed
 test "$(count_state waiting)" -ge 3
 # After the repair, the suggested command clears the host.

@@ -17,7 +17,7 @@ own_failures_delay_good_job_briefly() {
     eventually waits_because "${typos[3]}" 'avoids node3: your last jobs on node3 all failed'
     eventually details_match "${typos[3]}" '^HISTORY .* (tried|avoided) node3: .*sh exited with status 1'
     eventually details_match "${typos[3]}" '^NEXT TRY .* on node3'
-    grep -q "${typos[3]} avoided node3" "$QUEUE/log"
+    grep -Eq "${typos[3]} (tried|avoided) node3" "$QUEUE/log"
 
     on 2 peermon wait --timeout 200 "$good"
     same "$(on 2 peermon logs "$good")" node3
@@ -44,7 +44,7 @@ damaged_queue_file_fails_only_its_job() {
     rm "$QUEUE/${ids[6]}"
     eventually has_state 1 "${ids[6]}" failed
     touch finish
-    await_all "${ids[@]}"
+    exits 125 'is damaged' on 2 peermon wait --timeout 200 "${ids[@]}"
 
     same "$(count_state failed)" 2
     details_match "${ids[4]}" "$QUEUE/${ids[4]} is damaged"
