@@ -53,7 +53,7 @@ pub(crate) trait LaunchObserver {
     fn record_skipped_hosts(&self, _: &[SkippedHost]) {}
 
     /// Adds a line to the job's story.
-    fn record_event(&self, _: &str) {}
+    fn record_event(&self, _event: &str, _cause: &str) {}
 
     /// The record of a detached job.
     fn job_record(&self) -> Option<&JobRecord> {

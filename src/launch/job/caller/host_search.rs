@@ -396,7 +396,7 @@ impl<'a> HostSearch<'a> {
         let step = self.launcher.policy.next_step(host.id, kind, self.requester.may_wait());
         let status = JobStatus::from_outcome(outcome, &host.name, &self.plan.spec);
         if let Some(failure) = &status.failure {
-            self.observer.record_event(&format!("tried {}: {}", host.name, failure.message));
+            self.observer.record_event(&format!("tried {}", host.name), &failure.message);
         }
 
         let was_refused =

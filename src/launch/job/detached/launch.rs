@@ -55,8 +55,8 @@ pub(crate) struct DetachedLaunch {
     store: JobStore,
     queue: Queue,
     state: Mutex<State>,
-    /// What this launch has added to the job's story. A failure that repeats all night appears once.
-    events: Mutex<BTreeSet<String>>,
+    /// A failure that repeats all night appears once in the job's story.
+    reported_causes: Mutex<BTreeSet<String>>,
 }
 
 #[derive(Default)]
@@ -87,7 +87,8 @@ impl DetachedLaunch {
         }
         let store = submission.store();
         let queue = Queue::of_host(&store, &submission.record.origin);
-        let launch = Arc::new(Self { submission, store, queue, state: Mutex::default(), events: Mutex::default() });
+        let launch =
+            Arc::new(Self { submission, store, queue, state: Mutex::default(), reported_causes: Mutex::default() });
         let (mut signals, shared) = (Signals::new([CANCEL_SIGNAL as i32])?, Arc::clone(&launch));
         thread::spawn(move || signals.forever().for_each(|_| shared.cancel()));
         let shared = Arc::clone(&launch);
@@ -190,9 +191,18 @@ impl DetachedLaunch {
         }
     }
 
+    fn write_story(&self, text: &str) {
+        let id = self.submission.record.id;
+        // The user sees an attended launch, and the runner reports the result of a check.
+        if !self.submission.is_attended && !self.submission.is_check {
+            story::record(&self.store, id, text);
+            RunnerLog::of_queue(&self.queue).add(format_args!("{id} {text}"));
+        }
+    }
+
     fn stall(&self, reason: &str) {
         match self.queue.mark_job_stalled(self.submission.record.id, reason) {
-            Ok(()) => self.record_event(&format!("stalled: {reason}")),
+            Ok(()) => self.write_story(&format!("stalled: {reason}")),
             Err(error) => {
                 print_report(&LaunchReport::Blocked(Obstacle::new(format!("{reason}; cannot set it aside: {error}"))));
             }
@@ -322,20 +332,16 @@ impl LaunchObserver for DetachedLaunch {
 
     fn record_skipped_hosts(&self, hosts: &[SkippedHost]) {
         if let Err(error) = self.queue.set_skipped_hosts(self.submission.record.id, hosts) {
-            self.record_event(&format!("cannot publish the hosts that it avoids: {error}"));
+            self.record_event("cannot publish the hosts that it avoids", &error.to_string());
         }
         for SkippedHost { name, cause, .. } in hosts {
-            self.record_event(&format!("avoided {name}: {cause}"));
+            self.record_event(&format!("avoided {name}"), cause);
         }
     }
 
-    fn record_event(&self, text: &str) {
-        let id = self.submission.record.id;
-        let is_new = self.events.lock().expect("a panic ends the process").insert(text.to_owned());
-        // The user sees an attended launch, and the runner reports the result of a check.
-        if is_new && !self.submission.is_attended && !self.submission.is_check {
-            story::record(&self.store, id, text);
-            RunnerLog::of_queue(&self.queue).add(format_args!("{id} {text}"));
+    fn record_event(&self, event: &str, cause: &str) {
+        if self.reported_causes.lock().expect("a panic ends the process").insert(cause.to_owned()) {
+            self.write_story(&format!("{event}: {cause}"));
         }
     }
 
