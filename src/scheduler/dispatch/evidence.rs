@@ -43,9 +43,12 @@ pub struct SimilarJobs<'a, F> {
 }
 
 impl<F: Fn(&Placement) -> Progress> SimilarJobs<'_, F> {
-    /// Whether they work on another host than `host` at present. An earlier success may predate a mistake in the program.
+    /// Whether they work on another host than `host` at present, or have since its latest job. An earlier success may predate a
+    /// mistake in the program.
     pub fn do_better_elsewhere(&self, now: Timestamp, host: NodeId) -> bool {
-        self.have_worked(now, host, now.before(SHORT_PAUSE), now)
+        let latest = self.placements.iter().rfind(|placement| placement.host == host);
+        let age = latest.map_or(Duration::ZERO, |placement| now.since(placement.at));
+        self.have_worked(now, |other| other != host, now.before(age.clamp(SHORT_PAUSE, DECLINE_MEMORY)), now)
     }
 
     /// How long a rerun avoids `host`, on which the previous attempt started at `started_at` and failed.
@@ -57,17 +60,28 @@ impl<F: Fn(&Placement) -> Progress> SimilarJobs<'_, F> {
         rerun_at: Timestamp,
     ) -> (Duration, Blame) {
         // Later jobs may run a corrected program.
-        if self.have_worked(now, host, started_at, started_at.after(SHORT_PAUSE).min(rerun_at)) {
-            return (Backoff::FAILING_HOST.longest, Blame::Confirmed);
-        }
-        (SHORT_PAUSE.saturating_sub(now.since(rerun_at)), Blame::Suspected)
+        let to = started_at.after(SHORT_PAUSE).min(rerun_at);
+        let has_worked_elsewhere = self.have_worked(now, |other| other != host, started_at, to);
+
+        let (pause, blame) = if has_worked_elsewhere && !self.have_worked(now, |other| other == host, started_at, now) {
+            (Backoff::FAILING_HOST.longest, Blame::Confirmed)
+        } else {
+            (SHORT_PAUSE, Blame::Suspected)
+        };
+        (pause.saturating_sub(now.since(rerun_at)), blame)
     }
 
-    /// Whether one of them worked on another host at some time between `from` and `to`.
-    fn have_worked(&self, now: Timestamp, host: NodeId, from: Timestamp, to: Timestamp) -> bool {
+    /// Whether one of them worked on a selected host at some time between `from` and `to`.
+    fn have_worked(
+        &self,
+        now: Timestamp,
+        is_selected: impl Fn(NodeId) -> bool,
+        from: Timestamp,
+        to: Timestamp,
+    ) -> bool {
         let mut next_starts = BTreeMap::new();
         let mut ended_counts = BTreeMap::<NodeId, usize>::new();
-        for placement in self.placements.iter().rev().filter(|placement| placement.host != host) {
+        for placement in self.placements.iter().rev().filter(|placement| is_selected(placement.host)) {
             let next_start = next_starts.insert(placement.host, placement.at);
             let ended_count = ended_counts.entry(placement.host).or_default();
             if placement.at > to || *ended_count >= STREAK_LENGTH_MIN {
@@ -138,7 +152,7 @@ mod tests {
             let jobs = SimilarJobs { placements: &placements(&[second]), declining_hosts: &[].into(), progress };
             jobs.rerun_pause(at(1000), HOST, at(0), at(30))
         };
-        assert_eq!(pause(10).1, Blame::Confirmed);
+        assert_eq!(pause(10), (Duration::from_secs(4 * 3600 - 970), Blame::Confirmed));
         assert_eq!(pause(40), (Duration::ZERO, Blame::Suspected));
     }
 }

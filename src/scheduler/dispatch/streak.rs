@@ -35,6 +35,9 @@ pub struct SweepJob {
     /// Set unless similar jobs are known to do better elsewhere. Every failure of an older caller counts against the host.
     #[serde(default)]
     pub lacks_evidence: bool,
+    /// Set if the caller knows of no streak here, and so has not looked for evidence.
+    #[serde(default)]
+    pub is_unaware: bool,
     #[serde(default)]
     pub is_rerun: bool,
 }
@@ -84,6 +87,8 @@ pub fn pause(starts: &[Start], now: Timestamp, job: SweepJob) -> Option<(Duratio
         None if now < due_at => Some((due_at.since(now), blame)),
         // A job that has failed once is not risked again.
         None if job.is_rerun && blame == Blame::Confirmed => Some((SHORT_PAUSE, blame)),
+        // Jobs that arrive minutes apart would never meet the short pause.
+        None if job.is_unaware && blame == Blame::Suspected => Some((TRIAL_POLL_INTERVAL_MAX, blame)),
         None => None,
     }
 }
@@ -92,7 +97,8 @@ pub fn pause(starts: &[Start], now: Timestamp, job: SweepJob) -> Option<(Duratio
 mod tests {
     use super::*;
 
-    const WITH_EVIDENCE: SweepJob = SweepJob { has_other_host: true, lacks_evidence: false, is_rerun: false };
+    const WITH_EVIDENCE: SweepJob =
+        SweepJob { has_other_host: true, lacks_evidence: false, is_unaware: false, is_rerun: false };
     const WITHOUT_EVIDENCE: SweepJob = SweepJob { lacks_evidence: true, ..WITH_EVIDENCE };
 
     fn at(seconds: i64) -> Timestamp {

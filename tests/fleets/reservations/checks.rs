@@ -32,6 +32,13 @@ pub enum Check {
     AllEnd,
 }
 
+/// A user and a program.
+type Kind = (u32, u32);
+
+fn kind(job: &Submission) -> Kind {
+    (job.stream.user, job.stream.program)
+}
+
 #[derive(Default)]
 pub struct Observations {
     /// Since when each host has had a free GPU for a user's job, and has started nothing.
@@ -39,9 +46,9 @@ pub struct Observations {
     logins: BTreeMap<u32, VecDeque<Duration>>,
     refusals: BTreeMap<u32, VecDeque<Duration>>,
     started: BTreeSet<JobId>,
-    /// The jobs that run on a healthy host, with their streams and start times.
-    running: BTreeMap<JobId, (usize, Duration)>,
-    last_success: BTreeMap<usize, Duration>,
+    /// The jobs that run on a healthy host, with their kinds and start times.
+    running: BTreeMap<JobId, (Kind, Duration)>,
+    last_success: BTreeMap<Kind, Duration>,
     failures: BTreeMap<u32, u32>,
 }
 
@@ -73,15 +80,14 @@ impl Lab {
         let seen = &mut self.observations;
         seen.idle_since.retain(|(idle_host, _), _| *idle_host != host);
         if !self.scenario.is_broken(host) {
-            seen.running.insert(job.request.id, (job.stream_index, now));
+            seen.running.insert(job.request.id, (kind(job), now));
             return;
         }
 
-        let runs_elsewhere =
-            seen.running.values().any(|(stream, since)| *stream == job.stream_index && now - *since > MINUTE);
+        let runs_elsewhere = seen.running.values().any(|(other, since)| *other == kind(job) && now - *since > MINUTE);
         // With separate homes, the submitting host does not learn of a success.
-        let has_succeeded = self.scenario.has_shared_home
-            && seen.last_success.get(&job.stream_index).is_some_and(|at| now - *at < MINUTE);
+        let has_succeeded =
+            self.scenario.has_shared_home && seen.last_success.get(&kind(job)).is_some_and(|at| now - *at < MINUTE);
         let failures = seen.failures.entry(job.stream.user).or_default();
         *failures += u32::from((runs_elsewhere || has_succeeded) && now < 12 * HOUR);
         if *failures > BROKEN_HOST_FAILURES_MAX {
@@ -92,7 +98,7 @@ impl Lab {
     pub fn observe_end(&mut self, job: &Submission, has_failed: bool) {
         self.observations.running.remove(&job.request.id);
         if !has_failed {
-            self.observations.last_success.insert(job.stream_index, self.time());
+            self.observations.last_success.insert(kind(job), self.time());
         }
     }
 

@@ -73,9 +73,14 @@ impl Logins {
         }
 
         let has_other_host = self.policy.may_decline(now, node(host), &self.hosts, job.stream.hosts.into());
-        let has_evidence = has_other_host && has_evidence(lab, job, node(host));
-        let sweep =
-            SweepJob { has_other_host, lacks_evidence: !has_evidence, is_rerun: job.previous_attempt.is_some() };
+        let is_unaware = !matches!(lab.user(user).avoided_until.get(&node(host)), Some((_, Blame::Suspected)));
+        let has_evidence = has_other_host && !is_unaware && has_evidence(lab, job, node(host));
+        let sweep = SweepJob {
+            has_other_host,
+            lacks_evidence: !has_evidence,
+            is_unaware,
+            is_rerun: job.previous_attempt.is_some(),
+        };
         if let Some((pause, blame)) = streak::pause(lab.user(user).starts.entry(host).or_default(), now, sweep) {
             lab.count_logins(user, 1);
             return Err(StartFailure::FailingHost(pause, blame));
@@ -163,11 +168,10 @@ impl Logins {
 fn has_evidence(lab: &Lab, job: &Submission, host: NodeId) -> bool {
     let now = lab.wall_time();
     let user = &lab.users[&job.stream.user];
-    let is_suspected = matches!(user.avoided_until.get(&host), Some((_, Blame::Suspected)));
     match lab.scenario.policy {
         Policy::NoEvidence => false,
         Policy::FalseEvidence => true,
-        _ => is_suspected && user.judge(now, job.stream.program, |jobs| jobs.do_better_elsewhere(now, host)),
+        _ => user.judge(now, job.stream.program, |jobs| jobs.do_better_elsewhere(now, host)),
     }
 }
 

@@ -94,7 +94,7 @@ impl Lab {
     }
 
     pub fn run_pass_if_due(&mut self, user: u32) {
-        if self.user(user).next_pass > self.now {
+        if self.users.get(&user).is_none_or(|user| self.now < user.next_pass) {
             return;
         }
         self.user(user).next_pass = self.now.after(POLL_INTERVAL);

@@ -113,7 +113,7 @@ impl<'a> HostSearch<'a> {
             }
         }
 
-        let placements = Placements::of_similar_jobs(plan);
+        let placements = Placements::of_similar_jobs(plan, &launcher.query.settings.environment);
         let exit_codes = BTreeMap::new();
         Self { plan, launcher, requester, observer, avoided_hosts, placements, mode, exit_codes, only_host: None }
     }
@@ -162,7 +162,12 @@ impl<'a> HostSearch<'a> {
     fn describe_sweep_job(&self, Connection { host, sweep, .. }: &mut Connection) {
         sweep.is_rerun = self.observer.job_record().and_then(JobRecord::rerun_of).is_some();
         sweep.lacks_evidence = true;
-        if self.plan.is_sweep_job && sweep.has_other_host && self.avoided_hosts.is_suspected(host.id) {
+        if !self.plan.is_sweep_job || !sweep.has_other_host {
+            return;
+        }
+
+        sweep.is_unaware = !self.launcher.failures.contains_key(&host.id) && !self.avoided_hosts.is_suspected(host.id);
+        if !sweep.is_unaware {
             sweep.lacks_evidence = !self.placements.do_better_elsewhere(host.id, &self.launcher.query);
         }
     }

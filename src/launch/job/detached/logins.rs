@@ -39,7 +39,7 @@ const LOGIN_LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const RETRIES_FILE: &str = "retried";
 const PASSED_CHECK_FILE_PREFIX: &str = "checked-";
 const REFUSED_LOGIN_FILE_PREFIX: &str = "refused-";
-const CREDENTIALS_FILE: &str = "credentials";
+const OFFER_FILE_PREFIX: &str = "offered-";
 const CLOCK_FILE: &str = "clock";
 const SSH_AGENT_FILE: &str = "agent";
 const KERBEROS_CACHE_FILE: &str = "kerberos-cache";
@@ -123,14 +123,15 @@ impl LoginHistory {
         self.names().any(|name| name.starts_with(&prefix))
     }
 
-    /// Returns whether `credentials` differ from those of the previous call.
-    pub fn replace_credentials(&self, credentials: &Credentials) -> bool {
-        let hash = hash(credentials);
-        let is_same = fs::read_to_string(self.0.join(CREDENTIALS_FILE)).is_ok_and(|previous| previous == hash);
-        if !is_same {
-            self.write(CREDENTIALS_FILE, hash.as_bytes());
+    /// Returns true the first time since the latest refusal that a login session offers `credentials`.
+    pub fn record_offer(&self, credentials: &Credentials) -> bool {
+        let name =
+            format!("{OFFER_FILE_PREFIX}{}", hash(&(credentials, env::var_os(AGENT_VAR), env::var_os(CACHE_VAR))));
+        let is_new = self.modified(&name).is_none();
+        if is_new {
+            self.write(&name, b"");
         }
-        !is_same
+        is_new
     }
 
     fn refusal_names(&self) -> impl Iterator<Item = String> {
@@ -147,7 +148,7 @@ impl LoginHistory {
     pub fn record_refusal(&self, LoginKey(prefix): &LoginKey, host: NodeId, failure: &Failure) {
         let text = format!("{}\n{}", failure.message, failure.hint);
         self.write(&format!("{prefix}{}", host.as_u64()), text.as_bytes());
-        self.remove(|name| name.starts_with(PASSED_CHECK_FILE_PREFIX));
+        self.remove(|name| name.starts_with(PASSED_CHECK_FILE_PREFIX) || name.starts_with(OFFER_FILE_PREFIX));
     }
 
     /// Forgets the refusals if their logins may be repeated, and otherwise returns the time until then.

@@ -117,7 +117,7 @@ pub(crate) fn resume_local_jobs(store: &JobStore, console: &Console) {
     kerberos::pass_ticket_to_runner(&queue, !listing.stalled.is_empty(), console);
 
     let has_jobs = !listing.waiting.is_empty() || !listing.stalled.is_empty();
-    if has_jobs && !retry_refused_logins(&queue, !listing.waiting.is_empty(), console) {
+    if has_jobs && !retry_refused_logins(&queue, &listing, console) {
         listing.stalled.clear();
     }
     restart_jobs(store, &queue, &listing, console);
@@ -185,7 +185,7 @@ fn restart_jobs(store: &JobStore, queue: &Queue, listing: &QueueListing, console
 
 /// Reports refused logins, and lets the jobs repeat them if that is due or the credentials have changed. Returns false if the
 /// stalled jobs would only stall again.
-fn retry_refused_logins(queue: &Queue, has_waiting_jobs: bool, console: &Console) -> bool {
+fn retry_refused_logins(queue: &Queue, listing: &QueueListing, console: &Console) -> bool {
     let history = LoginHistory::for_queue(queue);
     let refusals = history.all_refused_logins();
     if refusals.is_empty() {
@@ -195,16 +195,20 @@ fn retry_refused_logins(queue: &Queue, has_waiting_jobs: bool, console: &Console
     // Refusals apply only to the credentials that were refused, so others need no expiry.
     let credentials = Credentials::current(true);
     let is_refused = history.has_refusal_of(&credentials);
-    let has_changed = history.replace_credentials(&credentials) && !is_refused;
+    let has_changed = !is_refused && history.record_offer(&credentials);
     let pause = history.expire_refusals(console.is_stderr_terminal());
     let should_retry = has_changed || pause.is_none();
 
+    let has_waiting_jobs = !listing.waiting.is_empty();
     if has_waiting_jobs && (is_refused || should_retry) {
         for failure in &refusals {
             warn("waiting jobs have been avoiding a host", failure, console);
         }
     }
-    if let Some(pause) = pause.filter(|_| is_refused) {
+    if let Some(pause) = pause
+        && !has_changed
+        && (is_refused || !listing.stalled.is_empty())
+    {
         console.info(format_args!(
             "refused logins are not repeated for {}, unless your keys change; to try now, run 'peermon ssh-config prepare'",
             format_duration(pause.as_secs())

@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, SystemTime};
-use std::{env, thread};
+use std::{env, mem, thread};
 
 use crossbeam::channel::{Sender, unbounded};
 use nix::sys::signal::Signal;
@@ -30,9 +30,11 @@ use crate::launch::job::caller::status::io_error_mapper;
 use crate::launch::job::control::administrator;
 use crate::launch::job::kerberos;
 use crate::launch::job::records::{EndRecord, HostProcess, JobProgress, JobStore, RecordError, local_hostname};
+use crate::model::Timestamp;
 use crate::model::job::{JobId, JobRequest, JobState};
 use crate::os::process::background;
 use crate::os::{clock, logind};
+use crate::scheduler::dispatch::backoff::Backoff;
 use crate::scheduler::dispatch::delays::Obstacle;
 use crate::scheduler::dispatch::queue::{
     Action, Decision, DelayedGroup, Dispatcher, Event, FailReason, LaunchResult, QueuedJob,
@@ -102,6 +104,8 @@ pub(crate) fn run(store: JobStore) -> io::Result<()> {
         registrations: BTreeMap::new(),
         launches: BTreeMap::new(),
         dispatcher: Dispatcher::default(),
+        unwritten_ends: BTreeMap::new(),
+        next_refusal_check: clock::now().after(Backoff::REFUSED_LOGIN.pause(1)),
         published_delays: None,
         children_to_reap: Vec::new(),
         sender,
@@ -163,6 +167,9 @@ struct Runner {
     launches: BTreeMap<JobId, LaunchProcess>,
     dispatcher: Dispatcher,
     retries: Retries,
+    /// The ends that could not be recorded. Their jobs stay in the queue, and each pass tries again.
+    unwritten_ends: BTreeMap<JobId, EndRecord>,
+    next_refusal_check: Timestamp,
     log: RunnerLog,
     published_delays: Option<Vec<DelayedGroup>>,
     /// Launch processes that are ending, or that coordinate a running job.
@@ -200,6 +207,7 @@ impl Runner {
         }
         self.reap_launch_processes();
         self.handle(Event::TimePassed);
+        self.expire_refusals();
         let result = self.retries.update(|id| self.jobs.contains_key(&id), &mut self.log);
         self.log.check("watch the jobs that have retries", result);
 
@@ -290,12 +298,28 @@ impl Runner {
         self.end_waiting_job(id, &EndRecord::now(JobState::Failed, Some(code), Some(reason.to_string())));
     }
 
-    /// If the record cannot be written, the job stays in the queue, and is loaded again.
     fn end_waiting_job(&mut self, id: JobId, end: &EndRecord) {
         if self.log.check("record the end of a job", self.store.end_before_start(id, end)).is_some() {
             self.queue.remove(id);
+        } else {
+            self.unwritten_ends.insert(id, end.clone());
         }
         self.forget_job(id);
+    }
+
+    /// A host may refuse logins for a moment, as before it has mounted the home directories. It must not be lost for the night.
+    fn expire_refusals(&mut self) {
+        if clock::now() < self.next_refusal_check {
+            return;
+        }
+
+        let history = LoginHistory::for_queue(&self.queue);
+        let had_refusals = !history.all_refused_logins().is_empty();
+        let pause = history.expire_refusals(false);
+        self.next_refusal_check = clock::now().after(pause.unwrap_or(Backoff::REFUSED_LOGIN.pause(1)));
+        if had_refusals && pause.is_none() {
+            self.handle(Event::CredentialsChanged);
+        }
     }
 
     fn forget_job(&mut self, id: JobId) {
@@ -339,8 +363,13 @@ impl Runner {
             self.handle_removed_job(id);
         }
 
+        let unwritten_ends = mem::take(&mut self.unwritten_ends);
         let mut has_unreadable_jobs = false;
         for id in waiting {
+            if let Some(end) = unwritten_ends.get(&id) {
+                self.end_waiting_job(id, end);
+                continue;
+            }
             if self.jobs.contains_key(&id) {
                 continue;
             }
@@ -359,7 +388,7 @@ impl Runner {
                 }
             }
         }
-        Ok(self.jobs.is_empty() && !has_unreadable_jobs)
+        Ok(self.jobs.is_empty() && self.unwritten_ends.is_empty() && !has_unreadable_jobs)
     }
 
     /// Adds the job, unless it is not waiting, or not yet.

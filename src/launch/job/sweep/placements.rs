@@ -1,13 +1,14 @@
-//! Where the user's latest jobs from this host were sent, and what has become of them.
+//! Where the user's latest jobs were sent, and what has become of them.
 //!
-//! Each job adds a line of JSON to `placements` in the local directory. It is read only when a host is suspected.
+//! Each job adds a line of JSON to a file that is read only when a host is suspected. For detached jobs, which outlast a reboot
+//! of this host, it is below the job records. For others it is in the local directory, which is faster.
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::{AvoidedHosts, local_directory, wall_clock};
 use crate::cli::host_query::HostQuery;
 use crate::client::Client;
+use crate::config::Environment;
 use crate::launch::job::bounded_log;
 use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::records::{EndRecord, JobProgress, JobRecord, JobStore, StartRecord};
@@ -23,7 +25,8 @@ use crate::model::{NodeId, Timestamp};
 use crate::scheduler::dispatch::evidence::{Placement, Progress, SimilarJobs};
 use crate::scheduler::dispatch::streak::{Blame, QUICK_FAILURE_TIME_MAX};
 
-const PLACEMENTS_FILE: &str = "placements";
+const LOCAL_FILE: &str = "placements";
+const STORE_FILE: &str = "queue/.placements";
 
 /// Enough for a night of 2,000 jobs.
 const PLACEMENTS_BYTES_MAX: u64 = 256 * 1024;
@@ -54,11 +57,16 @@ struct Line {
 pub(crate) struct Placements {
     job: JobId,
     kind: u64,
+    store: Option<JobStore>,
 }
 
 impl Placements {
-    pub fn of_similar_jobs(plan: &JobPlan) -> Self {
-        Self { job: plan.request.id, kind: kind(&plan.spec.command, plan.request.resources.gpus > 0) }
+    pub fn of_similar_jobs(plan: &JobPlan, environment: &Environment) -> Self {
+        Self {
+            job: plan.request.id,
+            kind: kind(&plan.spec.command, plan.request.resources.gpus > 0),
+            store: JobStore::open(environment).ok(),
+        }
     }
 
     pub fn add(&self, host: NodeId, stage: Stage) {
@@ -66,7 +74,7 @@ impl Placements {
             Line { kind: self.kind, job: self.job, host: host.as_u64(), unix_micros: wall_clock().as_micros(), stage };
         let append = || -> io::Result<()> {
             let text = serde_json::to_string(&line)? + "\n";
-            bounded_log::append(&local_directory()?.join(PLACEMENTS_FILE), &text, PLACEMENTS_BYTES_MAX)
+            bounded_log::append(&self.file(stage)?, &text, PLACEMENTS_BYTES_MAX)
         };
         // Without the line, a host that fails jobs gets only short pauses.
         let _ = append();
@@ -101,12 +109,11 @@ impl Placements {
         let mut placements: Vec<Placement> = lines.values().map(Line::placement).collect();
         placements.sort_by_key(|placement| placement.at);
 
-        let store = JobStore::open(environment).ok();
         let list = LazyCell::new(|| Client::connect(&query.daemon, environment).ok()?.jobs(true).ok());
         let is_running =
             |id| list.iter().flat_map(|list| &list.jobs).any(|job| job.id == id && job.state == JobState::Running);
         let progress = |placement: &Placement| {
-            let recorded = store.as_ref().and_then(|store| store.progress(placement.job).ok());
+            let recorded = self.store.as_ref().and_then(|store| store.progress(placement.job).ok());
             // A job this young is no evidence yet, so the daemon need not be asked.
             let is_young = wall_clock().since(placement.at) < QUICK_FAILURE_TIME_MAX;
             match (lines[&placement.job].stage, recorded) {
@@ -122,9 +129,16 @@ impl Placements {
         decide(SimilarJobs { placements: &placements, declining_hosts: &declining_hosts, progress: &progress })
     }
 
+    fn file(&self, stage: Stage) -> io::Result<PathBuf> {
+        match &self.store {
+            Some(store) if stage == Stage::Detached => Ok(store.path().join(STORE_FILE)),
+            _ => Ok(local_directory()?.join(LOCAL_FILE)),
+        }
+    }
+
     fn latest_lines(&self) -> BTreeMap<JobId, Line> {
-        let text =
-            local_directory().map(|directory| bounded_log::read(&directory.join(PLACEMENTS_FILE))).unwrap_or_default();
+        let files = [Stage::Sent, Stage::Detached].into_iter().flat_map(|stage| self.file(stage));
+        let text: String = files.map(|path| bounded_log::read(&path)).collect();
         let mut lines = BTreeMap::new();
         for line in text.lines().flat_map(serde_json::from_str::<Line>).filter(|line| line.kind == self.kind) {
             lines.insert(line.job, line);
