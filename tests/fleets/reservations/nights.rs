@@ -114,8 +114,8 @@ fn ignored_evidence_is_caught() {
 
 #[test]
 fn broken_host_is_noticed_among_sparse_jobs() {
-    let streams = (1..60).map(|number| sweep(1, number * 3 * MINUTE, 1, 10 * MINUTE)).collect();
-    let scenario = Scenario { broken_host: Some((0, SECOND)), ..night(4, 1, streams) };
+    let streams = (1..60).map(|number| sweep(1, number * 2 * MINUTE, 1, 4 * MINUTE)).collect();
+    let scenario = Scenario { broken_host: Some((0, SECOND)), ..night(3, 1, streams) };
     assert_caught(scenario, Policy::NoEvidence, &[Check::FewFailures]);
 }
 
