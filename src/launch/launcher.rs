@@ -290,6 +290,7 @@ impl<'a> Launcher<'a> {
     /// Applies `[ssh] names`, `--sticky`, and the previous and preferred hosts.
     fn adjust_ranking(&self, ranking: &mut Ranking<'_>, should_explain: bool) {
         exclude_untrusted_host_names(&self.query, ranking, should_explain.then_some(self.console));
+
         if self.selection == HostSelectionMode::Sticky {
             ranking.move_sticky_host_to_front(&privileges::current_uid().to_string());
         }
@@ -297,6 +298,7 @@ impl<'a> Launcher<'a> {
         if let Some(index) = ranking.eligible.iter().position(|ranked| Some(ranked.host.id) == self.preferred_host) {
             ranking.eligible[..=index].rotate_right(1);
         }
+
         if should_explain {
             self.console.print_stderr(&self.query.explanation(ranking, self.login.host_naming));
         }

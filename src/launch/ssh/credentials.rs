@@ -38,8 +38,9 @@ impl Credentials {
             Some((entry.path(), metadata.ctime(), metadata.ctime_nsec()))
         };
         let ticket = KerberosTicket::current().filter(KerberosTicket::is_valid);
+
         Self {
-            agent_keys: uses_agent.then(list_agent_keys).flatten(),
+            agent_keys: if uses_agent { list_agent_keys() } else { None },
             files: entries.into_iter().flatten().flatten().filter_map(describe).collect(),
             ticket: ticket
                 .map(|ticket| format!("{} {}", ticket.principal, ticket.renewable_until).into())

@@ -36,6 +36,7 @@ pub(crate) fn refusing_hosts(environment: &Environment) -> Vec<NodeId> {
         let host = NodeId::from_u64(file.file_name().to_str()?.parse().ok()?);
         (clock::wall_seconds().abs_diff(refused_at) < REFUSAL_LIFETIME_SECONDS).then_some(host)
     };
+
     directory(environment)
         .into_iter()
         .flat_map(|path| nfs::read_dir(&path))
@@ -49,7 +50,10 @@ pub(crate) fn refusing_hosts(environment: &Environment) -> Vec<NodeId> {
 pub(crate) fn demote_refusing_hosts(hosts: &[NodeId], ranking: &mut Ranking<'_>, console: Option<&Console>) {
     let Some(best) = ranking.eligible.first().map(|ranked| ranked.host) else { return };
     ranking.eligible.sort_by_key(|ranked| hosts.contains(&ranked.host.id));
-    if let Some(console) = console.filter(|_| ranking.eligible[0].host.id != best.id) {
+
+    if ranking.eligible[0].host.id != best.id
+        && let Some(console) = console
+    {
         console.info(format_args!(
             "skipping {}, which recently refused your login; 'peermon ssh-config prepare' checks again",
             best.name

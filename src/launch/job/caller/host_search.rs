@@ -225,10 +225,12 @@ impl<'a> HostSearch<'a> {
         let failed_hosts: Vec<FailedHost> =
             outcomes.into_iter().filter_map(|(host, outcome)| self.record_failure(host, outcome)).collect();
         self.observer.end_logins();
+
         // A place in the queue of a host that the job will not use would hold up other users.
         let unused_hosts =
             failed_hosts.iter().filter(|failed| !matches!(failed.step, NextStep::Retry | NextStep::Wait));
         self.launcher.leave_hosts(&mut self.requester, &unused_hosts.map(|failed| failed.host.id).collect::<Vec<_>>());
+
         if let Some(failed) = failed_hosts.iter().find(|failed| matches!(failed.step, NextStep::CheckOtherHosts(_))) {
             self.require_other_host(failed)?;
         }
@@ -245,15 +247,18 @@ impl<'a> HostSearch<'a> {
         if self.mode == StartMode::Foreground && remaining_count < self.requester.host_count() {
             return Err(give_up());
         }
+
         let has_accepted = |host: &&HostView| self.launcher.preferred_host == Some(host.id) && self.should_check(host);
         let CheckResult { accepting_host, failed_hosts } = match hosts.iter().copied().find(has_accepted) {
             Some(host) => CheckResult { accepting_host: Some(host.clone()), failed_hosts: Vec::new() },
             None => self.check_hosts(hosts)?,
         };
         self.launcher.preferred_host = Some(accepting_host.ok_or_else(give_up)?.id);
+
         if let (StartMode::Queued, Some(failure)) = (self.mode, &failed.status.failure) {
             self.avoided_hosts.add(&failed.host, &failure.message, Duration::ZERO, Blame::Suspected);
         }
+
         // A check cannot prompt, and an older peermon cannot answer one.
         let applies_to_job = |failed: &FailedHost| {
             self.mode == StartMode::Queued || matches!(failed.kind, StartFailure::Rejected | StartFailure::Refused)
@@ -382,6 +387,7 @@ impl<'a> HostSearch<'a> {
         let connection = self.launcher.connection_for_check(host, is_unattended);
         let check = self.plan.assign_check_to_host(connection, is_unattended);
         let job = check.start(Streams::discarded()).map_err(io_error_mapper("start the check"))?;
+
         let handle = job.handle();
         let monitor = HostMonitor::new(self.launcher.query.clone());
         let started_at = clock::now();
@@ -406,7 +412,10 @@ impl<'a> HostSearch<'a> {
 
         let was_refused =
             matches!(kind, StartFailure::Refused | StartFailure::Disconnected | StartFailure::DisconnectedBehindProxy);
-        if let Some(failure) = status.failure.as_ref().filter(|_| was_refused && step != NextStep::Wait) {
+        if was_refused
+            && step != NextStep::Wait
+            && let Some(failure) = &status.failure
+        {
             self.observer.record_refused_login(host.id, failure);
             self.record_login(host.id, true);
         }

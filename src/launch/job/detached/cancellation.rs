@@ -70,15 +70,21 @@ impl<'a> Cancellation<'a> {
             }
             results.push((*id, result));
         }
-        writer.original.inspect(|id| self.store.sync_shared_end(*id));
+
+        if let Some(id) = writer.original {
+            self.store.sync_shared_end(id);
+        }
         for origin in self.jobs.iter().map(|(_, origin)| origin).collect::<BTreeSet<_>>() {
             // A job without its file in the queue cannot start, even if a power loss undoes its record.
             let queue = Queue::of_host(self.store, origin);
             queue.sync();
             queue.wake_runner();
         }
+
         // Another process may have removed it, and applying it again changes nothing.
-        let _ = self.announcement.map(fs::remove_file);
+        if let Some(announcement) = self.announcement {
+            let _ = fs::remove_file(announcement);
+        }
         results
     }
 }
@@ -96,11 +102,13 @@ impl EndWriter<'_> {
         if self.original.is_some_and(|original| store.share_end_before_start(original, id).is_ok()) {
             return Ok(Some(self.end.clone()));
         }
+
         // A runner may be applying the same announcement.
         let recorded_end = || if let Ok(JobProgress::Ended(None, end)) = store.progress(id) { Some(end) } else { None };
         if let Some(end) = recorded_end() {
             return Ok(Some(end));
         }
+
         let result = store.end_before_start(id, &self.end);
         if matches!(result, Ok(true)) {
             self.original = Some(id);

@@ -27,8 +27,10 @@ pub(super) fn pass_ticket_to_runner(queue: &Queue, adds_jobs: bool, console: &Co
         }
         Ok(())
     };
-    if let Some(warning) =
-        pass().err().as_ref().filter(|_| adds_jobs || queue.has_runner()).and_then(kerberos::describe_failure)
+
+    if let Err(error) = pass()
+        && (adds_jobs || queue.has_runner())
+        && let Some(warning) = kerberos::describe_failure(&error)
     {
         warn_once(queue, console, &warning, &format!("{warning}; jobs that need it will stall when you log out"));
     }
@@ -39,11 +41,14 @@ pub(super) fn check_ticket_lifetime(submission: &Submission, queue: &Queue, cons
     let Some(ticket) = &submission.kerberos_ticket else { return };
     let is_renewed = kerberos::is_copying_allowed().unwrap_or(false);
     let end = if is_renewed { ticket.renewable_until } else { ticket.expires_at };
-    let (remaining, limit) = (end.saturating_sub(clock::wall_seconds()), submission.record.time_limit_seconds);
+    let remaining = end.saturating_sub(clock::wall_seconds());
+    let limit = submission.record.time_limit_seconds;
+
     let warning = if !ticket.is_valid() {
         "your Kerberos ticket has expired; if the job needs it, run 'kinit'".to_owned()
     } else if limit.is_some_and(|limit| remaining < u64::from(limit)) {
-        let (remaining, option) = (format_duration(remaining), if is_renewed { "-r" } else { "-l" });
+        let remaining = format_duration(remaining);
+        let option = if is_renewed { "-r" } else { "-l" };
         format!(
             "your Kerberos ticket can last only {remaining}, which is less than --time; \
              if the job needs it, get a longer one with 'kinit {option} DURATION' and submit again"
@@ -62,6 +67,7 @@ pub(super) fn cache_for_launch(submission: &Submission, history: &LoginHistory) 
         // Without klist, only a file cache is known to be there.
         return latest.filter(|cache| Path::new(cache.trim_start_matches("FILE:")).exists());
     };
+
     TicketCopy::new(&HostProcess::this_process().ok()?, &original.principal).cache().or_else(|| {
         let is_usable = |cache: &String| {
             KerberosTicket::in_cache(cache)

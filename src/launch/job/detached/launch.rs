@@ -78,6 +78,7 @@ impl DetachedLaunch {
         let mut parent = File::from(io::stdin().as_fd().try_clone_to_owned()?);
         let submission = Submission::decode(&mut parent)?;
         nix::unistd::dup2_stdin(File::open("/dev/null")?)?;
+
         // Only a relative path to ssh or its configuration needs the directory, and ssh reports that.
         let _ = submission.current_directory.as_ref().map(env::set_current_dir);
         umask(Mode::from_bits_truncate(submission.process.umask));
@@ -85,12 +86,16 @@ impl DetachedLaunch {
         if submission.has_coordinator() {
             setsid()?;
         }
+
         let store = submission.store();
         let queue = Queue::of_host(&store, &submission.record.origin);
         let launch =
             Arc::new(Self { submission, store, queue, state: Mutex::default(), reported_causes: Mutex::default() });
-        let (mut signals, shared) = (Signals::new([CANCEL_SIGNAL as i32])?, Arc::clone(&launch));
+
+        let mut signals = Signals::new([CANCEL_SIGNAL as i32])?;
+        let shared = Arc::clone(&launch);
         thread::spawn(move || signals.forever().for_each(|_| shared.cancel()));
+
         let shared = Arc::clone(&launch);
         thread::spawn(move || {
             // An error also means that the parent is gone.
@@ -139,12 +144,14 @@ impl DetachedLaunch {
 
     /// Records what has become of the job, and returns the status of this process. `signal` is the first that it received.
     pub fn finish(&self, result: Result<JobStatus, GiveUp>, signal: Option<Signal>, console: &Console) -> JobStatus {
-        let (mut state, id) = (self.state(), self.submission.record.id);
+        let mut state = self.state();
+        let id = self.submission.record.id;
         let result = state.failure.take().map_or(result, |failure| Err(failure.into()));
         let has_reported = self.submission.is_check && result.is_ok();
         let has_login_failed = matches!(result, Err(GiveUp::LoginFailed(_)));
         let status = result.unwrap_or_else(JobStatus::from);
         let message = status.message();
+
         if state.has_started && self.submission.has_coordinator() {
             let end = match signal {
                 _ if state.is_cancelled => EndRecord::now(JobState::Cancelled, Some(status.code), None),
@@ -154,6 +161,7 @@ impl DetachedLaunch {
                 None => multi_host_job_end(&status, message),
             };
             drop(state);
+
             let mut end = EndRecord { last_line: last_line(&self.submission.record.log), ..end };
             if let Some(report) = rank_usage() {
                 report.add_to(&mut end);
@@ -229,19 +237,21 @@ impl DetachedLaunch {
 
     /// Returns false if the job was cancelled or another process has started it.
     fn record_start(&self, hosts: &[HostView], supervisor: Option<HostProcess>) -> Result<bool, String> {
-        let (record, record_start_error) =
-            (&self.submission.record, |error: io::Error| format!("cannot record the job's start: {error}"));
+        let record = &self.submission.record;
+        let record_start_error = |error: io::Error| format!("cannot record the job's start: {error}");
         if Cancellation::announced(&self.store).iter().any(|cancellation| cancellation.contains(record.id)) {
             return Ok(false);
         }
-        let log = supervisor.is_none().then(|| paths::open_log(&record.log)).transpose()?;
+
+        let log = if supervisor.is_none() { Some(paths::open_log(&record.log)?) } else { None };
         // The runner, and with it its copy of the ticket, may end as soon as the start is recorded.
-        let ticket_warning = log.as_ref().and_then(|_| kerberos::keep_own_ticket().err());
+        let ticket_warning = if log.is_some() { kerberos::keep_own_ticket().err() } else { None };
         let start = StartRecord {
             at: clock::wall_seconds(),
             hosts: hosts.iter().map(|host| host.name.clone()).collect(),
             owner: supervisor.map_or_else(HostProcess::this_process, Ok).map_err(record_start_error)?,
         };
+
         // The log exists by now, but the check at submission has made this host cache that it does not.
         nfs::revalidate_parent(&record.log);
         if self.submission.is_attended {
@@ -255,10 +265,13 @@ impl DetachedLaunch {
                 return Ok(false);
             }
         }
+
         if let Some(log) = log {
             background::redirect_standard_streams(Some(&log), Some(&log)).map_err(record_start_error)?;
             log::set(log);
-            ticket_warning.inspect(|warning| log::write_notice(warning));
+            if let Some(warning) = ticket_warning {
+                log::write_notice(&warning);
+            }
         }
         Ok(true)
     }
@@ -283,12 +296,15 @@ impl LaunchObserver for DetachedLaunch {
         {
             hosts.iter().for_each(|host| LoginHistory::for_queue(&self.queue).record_passed_check(&(&key, host.id)));
         }
+
         if state.has_started || state.is_launch_aborted {
             return false;
         }
+
         match self.record_start(hosts, supervisor) {
             Ok(is_first_to_start) => {
-                (state.has_started, state.is_launch_aborted) = (is_first_to_start, !is_first_to_start)
+                state.has_started = is_first_to_start;
+                state.is_launch_aborted = !is_first_to_start;
             }
             Err(message) => state.failure = Some(Failure::new(Exit::Failed, message, "")),
         }

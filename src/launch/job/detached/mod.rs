@@ -89,6 +89,7 @@ pub(crate) fn stalled(store: &JobStore, origin: &str) -> StalledJobs {
     let runner = queue.runner();
     let is_runner_of_other_boot = runner.as_ref().is_some_and(|runner| !runner.is_of_this_boot());
     let is_runner_dead = runner.map_or(origin == local_hostname(), |runner| runner.is_running() == Some(false));
+
     let listing = queue.list().unwrap_or_default();
     let delays = queue.delays();
     let delay_causes = delays.iter().flat_map(|group| group.jobs.iter().map(|id| (*id, group.cause.clone()))).collect();
@@ -228,6 +229,7 @@ fn requeue_stalled_jobs(store: &JobStore, queue: &Queue, listing: &QueueListing)
     if !queue.has_runner() {
         Cancellation::apply_announced(store);
     }
+
     let can_start = |id: &&JobId| queue.retain_if_waiting(store, **id).unwrap_or(false);
     let stalled: Vec<JobId> = listing.stalled.iter().filter(can_start).copied().collect();
     let orphaned_count = if queue.has_runner() { 0 } else { listing.waiting.iter().filter(can_start).count() };
@@ -236,6 +238,7 @@ fn requeue_stalled_jobs(store: &JobStore, queue: &Queue, listing: &QueueListing)
         history.expire_refusals(false);
         history.offer_credentials();
     }
+
     for id in &stalled {
         match queue.requeue(*id) {
             // Another command was faster.

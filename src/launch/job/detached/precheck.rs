@@ -143,6 +143,7 @@ fn judge_failures(failed_hosts: &[FailedHost], host_count: usize, plan: &JobPlan
     if let Some(failed) = failed_hosts.iter().find(|failed| failed.kind == StartFailure::Refused) {
         return Ok(PrecheckOutcome::NeedsInteractiveLogin(failed.host.name.to_string()));
     }
+
     let (unusable, unreachable): (Vec<_>, Vec<_>) = failed_hosts.iter().partition(|failed| cannot_start_job(failed));
     let first_failure = |hosts: &[&FailedHost]| hosts.first().and_then(|failed| failed.status.failure.clone());
     // A host that was not asked, or did not answer, may have a suitable peermon.
@@ -153,6 +154,7 @@ fn judge_failures(failed_hosts: &[FailedHost], host_count: usize, plan: &JobPlan
         Some(failure) => plan.console.warn(format_args!("{}; the job will look for another host", failure.message)),
         None => {}
     }
+
     if let Some(failure) = first_failure(&unreachable) {
         plan.console.warn(format_args!("cannot check that unattended logins work: {}", failure.message));
     }

@@ -107,6 +107,7 @@ impl Queue {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(listing),
             entries => entries?,
         };
+
         for entry in entries {
             let name = entry?.file_name();
             let name = name.to_string_lossy();
@@ -131,6 +132,7 @@ impl Queue {
         if (LONG_QUEUE_JOBS_MIN..=QUEUED_JOBS_MAX).contains(&count) && self.has_runner() {
             return Ok(QueueListing::default());
         }
+
         let listing = self.list()?;
         let count = listing.waiting.len() + listing.stalled.len() + 1;
         if count < LONG_QUEUE_JOBS_MIN || tally.set_len(count as u64).is_err() {
@@ -148,7 +150,8 @@ impl Queue {
     /// Saves a job durably. The runner ignores it until its record exists.
     pub fn add(&self, submission: &Submission) -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.0)?;
-        let (path, bytes) = (self.file(submission.record.id, ""), submission.encode()?);
+        let path = self.file(submission.record.id, "");
+        let bytes = submission.encode()?;
         let write = |mut file: &File| file.write_all(&bytes).and_then(|()| file.sync_all());
         match OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path) {
             // An interrupted rerun has left it, and every rerun of a job has the same id.
@@ -157,6 +160,7 @@ impl Queue {
             }
             file => write(&file?)?,
         }
+
         self.sync();
         Ok(())
     }
@@ -274,9 +278,12 @@ impl Queue {
 
     /// Publishes why jobs are delayed. A full home may be the cause, so the local directory is the second choice.
     pub fn set_delays(&self, delays: &[DelayedJobs]) -> io::Result<()> {
-        let (files, bytes) = (self.delay_files(), serde_json::to_vec(delays)?);
+        let files = self.delay_files();
+        let bytes = serde_json::to_vec(delays)?;
         let written = files.iter().find(|path| !delays.is_empty() && atomic_file::write_unsynced(path, &bytes).is_ok());
-        files.iter().filter(|path| Some(*path) != written).for_each(|path| drop(fs::remove_file(path)));
+        for path in files.iter().filter(|path| Some(*path) != written) {
+            let _ = fs::remove_file(path);
+        }
         if written.is_some() || delays.is_empty() { Ok(()) } else { Err(ErrorKind::StorageFull.into()) }
     }
 
@@ -307,7 +314,8 @@ impl Queue {
     }
 
     pub fn set_runner(&self, runner: &HostProcess) -> io::Result<()> {
-        let (bytes, copy) = (serde_json::to_vec(runner)?, self.0.join(RUNNERS_DIRECTORY).join(&runner.boot_id));
+        let bytes = serde_json::to_vec(runner)?;
+        let copy = self.0.join(RUNNERS_DIRECTORY).join(&runner.boot_id);
         atomic_file::write_unsynced(&self.0.join(RUNNER_FILE), &bytes)?;
         // Only clones need the copy.
         let _ = atomic_file::create_parent_dirs(&copy).and_then(|()| atomic_file::write_unsynced(&copy, bytes));

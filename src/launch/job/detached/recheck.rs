@@ -19,6 +19,7 @@ pub(super) fn run(submission: &Submission, mut search: HostSearch<'_>) -> Result
             ..Obstacle::from(&JobStatus::from(failure))
         }));
     }
+
     let table = search.launcher.query.fetch_host_table()?.table;
     let hosts = search.possible_hosts(&table);
     // An ordinary launch reports refused logins, and waits for hosts that are down or unreachable.
@@ -27,11 +28,13 @@ pub(super) fn run(submission: &Submission, mut search: HostSearch<'_>) -> Result
         Ok(_) | Err(GiveUp::LoginFailed(_)) => return Ok(LaunchReport::Ready),
         Err(reason) => return Err(reason),
     };
+
     let unusable_hosts = failed_hosts.iter().filter(|failed| matches!(failed.step, NextStep::CheckOtherHosts(_)));
     let Some(example) = unusable_hosts.min_by_key(|failed| (failed.kind != StartFailure::Rejected, &failed.host.name))
     else {
         return Ok(LaunchReport::Ready);
     };
+
     let has_rejected =
         |id| failed_hosts.iter().any(|failed| failed.host.id == id && failed.kind == StartFailure::Rejected);
     let mut obstacle = Obstacle {
@@ -39,6 +42,7 @@ pub(super) fn run(submission: &Submission, mut search: HostSearch<'_>) -> Result
         concerns_only_this_job: failed_hosts.iter().any(|failed| failed.concerns_log_file),
         ..Obstacle::from(&example.status)
     };
+
     let other_hosts =
         fold_host_names(hosts.iter().filter(|host| !has_rejected(host.id)).map(|host| host.name.as_str()));
     if example.kind == StartFailure::Rejected && !other_hosts.is_empty() {

@@ -42,6 +42,7 @@ impl DaemonRegistration {
             )
         });
         self.is_stale = answer.is_none();
+
         // Without the daemon's queue, the oldest job of each shape tries. Its launch reports what is wrong.
         answer.unwrap_or_else(|| {
             let oldest_jobs: BTreeMap<u64, JobId> = jobs.iter().rev().map(|(id, shape)| (*shape, *id)).collect();
@@ -60,6 +61,7 @@ impl DaemonRegistration {
         if !removed_ids.is_empty() {
             client.dequeue(&removed_ids)?;
         }
+
         let changed_jobs = jobs.iter().filter(|(id, shape)| self.is_stale || self.shapes.get(id) != Some(shape));
         let requests: Vec<JobRequest> =
             changed_jobs.map(|(id, shape)| JobRequest { shape: *shape, ..request(*id) }).collect();

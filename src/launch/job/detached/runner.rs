@@ -57,14 +57,17 @@ pub(super) fn wake_or_start_runner(store: &JobStore, queue: &Queue) -> Result<()
     if queue.wake_runner() {
         return Ok(());
     }
+
     let to_failure = io_error_mapper("start the process that launches waiting jobs");
     LoginHistory::for_queue(queue).expire_refusals(false);
+
     let mut command = command_surviving_logout(&env::current_exe().map_err(&to_failure)?)?;
     let (mut reader, writer) = io::pipe().map_err(&to_failure)?;
     command.args(["hold", "runner"]).arg(store.path()).current_dir("/");
     command.stdin(Stdio::null()).stdout(writer.try_clone().map_err(&to_failure)?).stderr(writer);
     background::set_background_process_env(&mut command).spawn().map_err(&to_failure)?;
     drop(command);
+
     let mut reply = String::new();
     reader.read_to_string(&mut reply).map_err(&to_failure)?;
     match reply.trim() {
@@ -452,6 +455,7 @@ impl Runner {
                 });
             }
         }
+
         let mut runnable_jobs = BTreeSet::new();
         for (daemon, registration) in &mut self.registrations {
             let mut jobs: Vec<&WaitingJob> = self.jobs.values().filter(|job| job.daemon == *daemon).collect();

@@ -134,7 +134,9 @@ impl Submission {
         let mut command = Command::new(env::current_exe()?);
         command.env_clear().envs(original).envs(env::vars_os().filter(|(name, _)| is_of_login(name)));
         command.envs(variables.iter().cloned()).args(["hold", "rerun"]);
-        let (bytes, mut child) = (self.encode()?, command.stdin(Stdio::piped()).spawn()?);
+
+        let bytes = self.encode()?;
+        let mut child = command.stdin(Stdio::piped()).spawn()?;
         // If this fails, the child has ended, which its parent notices.
         let _ = child.stdin.take().expect("stdin is piped").write_all(&bytes);
         Ok(child)

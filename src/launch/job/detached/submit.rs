@@ -113,13 +113,15 @@ fn runner_pid(queue: &Queue) -> Option<i32> {
 }
 
 fn build_record(plan: &JobPlan, ssh: &SshOptions, command_line: &CommandLine, store: &JobStore) -> JobRecord {
-    let (request, now_micros) = (&plan.request, clock::unix_micros());
+    let request = &plan.request;
+    let now_micros = clock::unix_micros();
     let CommandLine { arguments, log, rerun_of, attempt } = command_line;
     let to_text = |word: &OsString| word.to_string_lossy().into_owned();
     let options = arguments.iter().take(arguments.len() - plan.spec.command.len()).skip(2);
     let default_log = format!("peermon-{}.out", request.id);
     // `-F none` names no file.
     let config_file = ssh.config.as_ref().filter(|file| *file != "none").and_then(|file| path::absolute(file).ok());
+
     JobRecord {
         id: request.id,
         name: request.label.clone(),
@@ -155,12 +157,14 @@ fn enqueue(
     queue: &Queue,
     console: &Console,
 ) -> Result<(), Failure> {
-    let (id, listing) = (submission.record.id, queue.list_for_submission().map_err(queue.failure("read"))?);
+    let id = submission.record.id;
+    let listing = queue.list_for_submission().map_err(queue.failure("read"))?;
     if listing.waiting.len() + listing.stalled.len() >= QUEUED_JOBS_MAX {
         super::restart_stalled_jobs(store, queue, console);
         let message = format!("you already have {QUEUED_JOBS_MAX} jobs waiting on this host, which is the limit");
         return Err(Failure::new(Exit::Failed, message, "submit more when some have started, or use 'peermon cancel'"));
     }
+
     pass_ticket_to_runner(queue, true, console);
     let resumed_count = requeue_stalled_jobs(store, queue, &listing)?;
 
@@ -179,6 +183,7 @@ fn enqueue(
             return Err(failure);
         }
     }
+
     // A new runner does not report a ticket that it cannot copy.
     pass_ticket_to_runner(queue, true, console);
     report_resumed_jobs(resumed_count, console);
@@ -257,6 +262,7 @@ fn launch_interactively(submission: &Submission, console: &Console) -> Result<i3
     };
     let mut child =
         submission.spawn_launch_process(command.stdout(Stdio::piped())).map_err(io_error_mapper("launch the job"))?;
+
     let mut id = String::new();
     child.stdout.take().expect("stdout is piped").read_to_string(&mut id).map_err(io_error_mapper("launch the job"))?;
     if !id.is_empty() {
@@ -265,6 +271,7 @@ fn launch_interactively(submission: &Submission, console: &Console) -> Result<i3
             return Ok(0);
         }
     }
+
     // `wait` would close it, which stops the child.
     let _child_stdin = child.stdin.take();
     let status = child.wait().map_err(io_error_mapper("launch the job"))?;

@@ -101,6 +101,7 @@ impl AvoidedHosts {
                 }
             }
         };
+
         let is_reported = |entry: &AvoidedHost| !entry.is_used && clock::wall_seconds() < entry.until + REPORT_SECONDS;
         let mut lines: Vec<String> = self.entries().map(|(_, entry)| entry).filter(is_reported).map(describe).collect();
         lines.sort_unstable();

@@ -58,14 +58,18 @@ impl RecentJobs {
 
     /// This host's jobs, in order. Expired files are removed.
     fn starts(&self) -> Vec<Start> {
-        let (expiry, mut starts) = (wall_clock().before(Backoff::FAILING_HOST.longest * PAUSES_REMEMBERED), Vec::new());
+        let expiry = wall_clock().before(Backoff::FAILING_HOST.longest * PAUSES_REMEMBERED);
+        let mut starts = Vec::new();
         for file in fs::read_dir(&self.directory).into_iter().flatten().flatten() {
             match file.file_name().to_str().and_then(parse_name) {
-                Some((_, start)) if start.started_at < expiry => drop(fs::remove_file(file.path())),
+                Some((_, start)) if start.started_at < expiry => {
+                    let _ = fs::remove_file(file.path());
+                }
                 Some((host, start)) if host == self.host => starts.push(start),
                 _ => {}
             }
         }
+
         starts.sort_unstable();
         starts
     }
@@ -88,11 +92,13 @@ impl RecentJobs {
 impl RecentJob {
     /// Records the end of a command that was not stopped.
     pub fn finish(self, end: &JobEnd) {
-        let (jobs, now) = (&self.jobs, wall_clock());
+        let jobs = &self.jobs;
+        let now = wall_clock();
         let has_run_long = self.start.is_some_and(|start| now.since(start.started_at) >= QUICK_FAILURE_TIME_MAX);
         if has_run_long || *end == JobEnd::Exited(0) {
             return jobs.remove(&jobs.failures());
         }
+
         let Some(start) = self.start else { return };
         let cause = match end {
             JobEnd::Exited(code) => format!("{} exited with status {code}", self.program),

@@ -53,7 +53,11 @@ impl ControlClient {
         streams: [BorrowedFd<'_>; 3],
     ) -> io::Result<()> {
         // The master forwards the agent only if its own options allow that. The flags are four bytes each.
-        let (reserved, terminal, x11, agent, subsystem) = (0, 0, 0, 1, 0);
+        let reserved = 0;
+        let terminal = 0;
+        let x11 = 0;
+        let agent = 1;
+        let subsystem = 0;
         let numbers = [NEW_SESSION, REQUEST_ID, reserved, terminal, x11, agent, subsystem, NO_ESCAPE_CHARACTER];
         let terminal_type: &[u8] = b"";
 

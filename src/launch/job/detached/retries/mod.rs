@@ -150,6 +150,7 @@ impl Retries {
             has_wait_expired: false,
             has_been_rerun: self.store.read_rerun(record.id).is_some(),
         };
+
         match progress {
             JobProgress::Waiting => {}
             JobProgress::Started(_) => status.state = JobState::Running,
