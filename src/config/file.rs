@@ -366,7 +366,8 @@ fn find_suspicious_values(root: &DeTable<'_>, settings: &FileSettings) -> Vec<(u
 
     let sizes = [("host", "memory", settings.host.memory), ("choose", "mem_delta", settings.choose.mem_delta)];
     let sizes = sizes.into_iter().filter_map(|(table, key, parsed)| {
-        let (value, MemorySize(bytes)) = (entry(table, key)?, parsed?);
+        let value = entry(table, key)?;
+        let MemorySize(bytes) = parsed?;
         let text = value.get_ref().as_str().or_else(|| Some(value.get_ref().as_float()?.as_str()));
         let problem = match size::parse_memory(text.unwrap_or(&bytes.to_string())) {
             Err(error) => error.to_string(),

@@ -151,6 +151,7 @@ fn tokenize(text: &str) -> Vec<String> {
             (character, _) => token.push(character),
         }
     }
+
     finish_token(&mut token, &mut tokens);
     tokens
 }

@@ -119,6 +119,7 @@ impl Listing {
             selection_anchor: None,
             tagged_hosts: BTreeSet::new(),
         };
+
         listing.sort_indices_by_name();
         listing.refresh_rows_and_cursor();
         listing

@@ -178,7 +178,8 @@ impl Delays {
 
     /// The group that is due first, and when its check may start.
     fn next_check(&self) -> Option<(Timestamp, u64)> {
-        let (mut first_due, mut earliest_start) = (None, self.next_check_at);
+        let mut first_due = None;
+        let mut earliest_start = self.next_check_at;
         for (group, delay) in &self.groups {
             match delay.state {
                 State::WaitingUntil(at) => first_due = first_due.into_iter().chain([(at, *group)]).min(),

@@ -132,6 +132,7 @@ impl StartPolicy {
             *count += 1;
             *count <= limit
         };
+
         let failure = match failure {
             StartFailure::Disconnected if is_within(&mut counts.disconnects, UNEXPLAINED_DISCONNECTS_MAX) => {
                 StartFailure::Temporary
@@ -142,6 +143,7 @@ impl StartPolicy {
             StartFailure::NotHeld if is_within(&mut counts.hold_failures, HOLD_FAILURES_MAX) => StartFailure::Temporary,
             failure => failure,
         };
+
         match (failure, self.mode) {
             (StartFailure::StaleConnection, _) => NextStep::Retry,
             (StartFailure::FailingHost(delay, blame), _) => {
