@@ -3,11 +3,10 @@
 
 use std::time::Duration;
 
-use peermon::model::job::{AnswerDetails, ClaimIntent, HeldJob, JobId, JobRequest, Resources, WaitReason};
+use peermon::model::job::{AnswerDetails, ClaimIntent, HeldJob, JobRequest, Resources, WaitReason};
 use peermon::model::reservation::{HoldReservationAnswer, HoldReservationRequest, ProcessToken, RequestId, WaitStatus};
 use peermon::model::{Claim, ClaimAnswer, Timestamp};
 use peermon::scheduler::dispatch::evidence::Placement;
-use peermon::scheduler::dispatch::start_policy::StartFailure;
 use peermon::scheduler::reservation::forwarder::OutgoingClaim;
 use peermon::scheduler::reservation::ledger::{JOB_START_TIMEOUT, ReservationOwner};
 use peermon::scheduler::reservation::local_queue::QueueClient;
@@ -53,7 +52,7 @@ impl Submission {
     pub fn new(lab: &mut Lab, stream_index: usize) -> Self {
         let stream = lab.scenario.streams[stream_index];
         let request = JobRequest {
-            id: JobId::from_random(lab.next_number().into()),
+            id: lab.next_job_id(),
             label: String::new(),
             resources: Resources { gpus: stream.gpus, ..Resources::default() },
             min_free_memory_mib: 0,
@@ -251,7 +250,10 @@ impl Job {
     fn log_in(&mut self, lab: &mut Lab) -> Duration {
         let granting: Vec<usize> = self.holds.iter().map(|(host, _)| *host).collect();
         self.release_keeping_position(lab, |host| !granting.contains(&host));
-        self.report_waiting(lab, Some(WaitReason::Starting));
+        if lab.scenario.is_night {
+            // The runner keeps the job registered.
+            self.report_waiting(lab, Some(WaitReason::Starting));
+        }
         let time = lab.queue_time();
         lab.with_daemon(self.origin, |daemon| {
             daemon.queue.dequeue(time, self.queue_client(), &[self.submission.request.id])
@@ -268,23 +270,25 @@ impl Job {
     fn finish_login(&mut self, lab: &mut Lab) -> Option<Duration> {
         lab.note_change(Duration::ZERO);
         let first_host = self.holds[0].0;
-        let Err(failure) = self.logins.log_in(lab, &self.submission, first_host) else { return self.take_over(lab) };
+        let Err(failure) = self.logins.log_in(lab, &self.submission, first_host) else {
+            return Some(self.take_over(lab));
+        };
 
         for (_, claim) in self.waiter.cancel_claims(false, |host| host == node(first_host)) {
             self.send_claim(lab, first_host, claim);
         }
-        self.recover(lab, first_host, failure)
+        self.logins.recover(lab, &self.submission, node(first_host), failure).ok()?;
+        Some(self.start_over(lab))
     }
 
-    fn recover(&mut self, lab: &mut Lab, host: usize, failure: StartFailure) -> Option<Duration> {
+    fn start_over(&mut self, lab: &mut Lab) -> Duration {
         self.vacate(lab, true);
         self.release_keeping_position(lab, |_| true);
         self.phase = Phase::Paused;
-        self.logins.recover(lab, &self.submission, node(host), failure).ok()?;
-        Some(RETRY_INTERVAL)
+        RETRY_INTERVAL
     }
 
-    fn take_over(&mut self, lab: &mut Lab) -> Option<Duration> {
+    fn take_over(&mut self, lab: &mut Lab) -> Duration {
         while let Some(index) = self.holds.iter().position(|(_, hold)| hold.active_gpu_mask == 0) {
             let (host, hold) = self.holds[index];
             match lab.is_reachable(self.origin, host).then(|| self.hold(lab, host, hold)).flatten() {
@@ -300,11 +304,11 @@ impl Job {
                     for (host, hold) in self.holds.iter().filter(|(_, hold)| hold.active_gpu_mask != 0) {
                         self.hold(lab, *host, *hold);
                     }
-                    return Some(RETRY_INTERVAL);
+                    return RETRY_INTERVAL;
                 }
                 Some(HoldReservationAnswer::Unavailable | HoldReservationAnswer::WrongDaemon) => {
                     lab.outcome.lost_grants += 1;
-                    return self.recover(lab, host, StartFailure::Temporary);
+                    return self.start_over(lab);
                 }
             }
         }
@@ -316,7 +320,7 @@ impl Job {
         if matches!(self.submission.stream.arrivals, Arrivals::Backlog(_)) {
             lab.submit(self.submission.stream_index);
         }
-        Some(RENEWAL_INTERVAL)
+        RENEWAL_INTERVAL
     }
 
     fn hold(&self, lab: &mut Lab, host: usize, hold: HoldReservationRequest) -> Option<HoldReservationAnswer> {

@@ -86,7 +86,8 @@ pub struct Lab {
     pub jobs: BTreeMap<u32, Job>,
     live_processes: BTreeSet<u32>,
     counter: u64,
-    last_number: u32,
+    last_job: u64,
+    last_process: u32,
     events: BTreeMap<(Timestamp, u64), Event>,
     agenda: BinaryHeap<Reverse<(Duration, WorkloadEvent)>>,
     skipped: Duration,
@@ -141,7 +142,8 @@ impl Lab {
             users: BTreeMap::new(),
             live_processes: scenario.streams.iter().map(|stream| FIRST_RUNNER_PID + stream.user).collect(),
             counter: 0,
-            last_number: 0,
+            last_job: 0,
+            last_process: 0,
             events: BTreeMap::new(),
             agenda: BinaryHeap::new(),
             skipped: Duration::ZERO,
@@ -230,24 +232,23 @@ impl Lab {
         self.agenda.push(Reverse((self.time() + pause, WorkloadEvent::Wake)));
     }
 
-    /// A new id for a job or a process.
-    pub fn next_number(&mut self) -> u32 {
-        self.last_number += 1;
-        self.last_number
+    pub fn next_job_id(&mut self) -> JobId {
+        self.last_job += 1;
+        JobId::from_random(self.last_job)
     }
 
     pub fn submit(&mut self, stream: usize) {
         let job = Submission::new(self, stream);
-        if self.scenario.has_unreliable_clients { self.launch(job) } else { self.enqueue(job) }
+        if self.scenario.is_night { self.enqueue(job) } else { self.launch(job) }
     }
 
     pub fn launch(&mut self, submission: Submission) {
-        let number = self.next_number();
+        self.last_process += 1;
+        let number = self.last_process;
         let job = Job::new(self, number, submission);
         self.jobs.insert(number, job);
         self.live_processes.insert(number);
         self.schedule(Duration::ZERO, Event::Step(number));
-        self.note_change(Duration::ZERO);
     }
 
     pub fn stop_launch(&mut self, id: JobId) {
@@ -328,7 +329,7 @@ impl Lab {
                 self.hosts[host].daemon = Some(ReservationEndpoint::new(now));
                 self.schedule(SENSOR_DELAY, Event::Sample(host));
                 self.note_change(RESTART_GRACE_PERIOD);
-                for user in self.user_numbers() {
+                for user in self.users_with_runner() {
                     if self.origin(user) == host {
                         self.user(user).registered.clear();
                         self.wake_runner(user);
@@ -357,23 +358,21 @@ impl Lab {
         }
     }
 
-    fn user_numbers(&self) -> Vec<u32> {
-        self.users.keys().copied().collect()
+    fn users_with_runner(&self) -> Vec<u32> {
+        if self.scenario.is_night { self.users.keys().copied().collect() } else { Vec::new() }
     }
 
     fn tick_users(&mut self) {
         let now = self.wall_time();
-        for user in self.user_numbers() {
+        for user in self.users_with_runner() {
             if self.users[&user].dispatcher.time_until_next_check(now) == Some(Duration::ZERO) {
                 self.wake_runner(user);
             }
             self.run_pass_if_due(user);
 
-            if self.scenario.is_night {
-                self.poll_jobs(user);
-                self.check_idle_gpus(user);
-                self.check_reasons(user);
-            }
+            self.poll_jobs(user);
+            self.check_idle_gpus(user);
+            self.check_reasons(user);
         }
     }
 
@@ -456,12 +455,7 @@ impl Lab {
 
     fn finish_measuring(&mut self) -> Outcome {
         let (time, mut outcome) = (self.time(), self.outcome.clone());
-        for job in self.jobs.values().filter(|job| job.is_running() || self.scenario.has_unreliable_clients) {
-            job.account(time, &mut outcome);
-        }
-        for job in self.users.values().flat_map(|user| user.waiting.values()) {
-            outcome.streams[job.stream_index].unfinished_waits.push(time - job.submitted);
-        }
+        self.jobs.values().for_each(|job| job.account(time, &mut outcome));
         outcome
     }
 }

@@ -1,4 +1,4 @@
-//! Fair sharing of 16 GPUs over weeks, with real dispatchers, waiters, queues, forwarders and ledgers. `--nocapture` prints the figures, and
+//! Fair sharing of 16 GPUs over weeks, with real waiters, queues, forwarders and ledgers. `--nocapture` prints the figures, and
 //! `PEERMON_SEED` selects another run.
 
 mod checks;

@@ -134,6 +134,7 @@ impl Lab {
                         self.report(Check::OneAttempt, format!("{id} is launched twice"));
                     }
                     self.launch(self.users[&user].waiting[&id].clone());
+                    self.note_change(Duration::ZERO);
                 }
                 Decision::Check => self.check_hosts(user, id),
                 Decision::Stop(_) if self.scenario.policy == Policy::NoStopping => {}

@@ -20,10 +20,10 @@ pub struct Scenario {
     /// The mean time between faults, which are partitions and daemon restarts in equal parts.
     pub fault_interval: Duration,
     pub partition_max: Duration,
-    /// Whether jobs wait in the foreground, where some are killed and some logins outlast their grants.
+    /// Whether some waiters are killed and some logins outlast their grants.
     pub has_unreliable_clients: bool,
     pub policy: Policy,
-    /// Whether the run ends with its last job, and checks for idle GPUs.
+    /// Whether jobs are detached, and the run ends with the last of them. Otherwise they wait in the foreground.
     pub is_night: bool,
     pub has_shared_home: bool,
     /// A host that fails every job after about this time.
