@@ -79,12 +79,13 @@ impl<F: Fn(&Placement) -> Progress> SimilarJobs<'_, F> {
         from: Timestamp,
         to: Timestamp,
     ) -> bool {
-        let mut next_starts = BTreeMap::new();
+        let mut starts_by_host = BTreeMap::<NodeId, Vec<Timestamp>>::new();
         let mut ended_counts = BTreeMap::<NodeId, usize>::new();
         for placement in self.placements.iter().rev().filter(|placement| is_selected(placement.host)) {
-            let next_start = next_starts.insert(placement.host, placement.at);
+            let starts = starts_by_host.entry(placement.host).or_default();
+            starts.push(placement.at);
             let ended_count = ended_counts.entry(placement.host).or_default();
-            if placement.at > to || *ended_count >= STREAK_LENGTH_MIN {
+            if placement.at > to || *ended_count > STREAK_LENGTH_MIN {
                 continue;
             }
 
@@ -93,8 +94,12 @@ impl<F: Fn(&Placement) -> Progress> SimilarJobs<'_, F> {
                 Progress::Running => now.since(placement.at) >= QUICK_FAILURE_TIME_MAX,
                 Progress::Worked(until) => until >= from,
                 Progress::Failed => false,
-                // Its host has seen the result, and still takes such jobs.
-                Progress::Unknown => next_start >= Some(from) && !self.declining_hosts.contains(&placement.host),
+                // Its host has taken more jobs than a streak of failures would allow.
+                Progress::Unknown => {
+                    starts.len() > STREAK_LENGTH_MIN
+                        && starts[0] >= from
+                        && !self.declining_hosts.contains(&placement.host)
+                }
             };
             if has_worked {
                 return true;
@@ -131,9 +136,9 @@ mod tests {
             (&[980], Progress::Worked(at(990)), HOST, true),
             (&[0], Progress::Worked(at(10)), HOST, false),
             (&[980, 990], Progress::Failed, HOST, false),
-            (&[930], Progress::Unknown, HOST, false),
-            (&[930, 990], Progress::Unknown, HOST, true),
-            (&[930, 990], Progress::Unknown, OTHER_HOST, false),
+            (&[930, 960, 990], Progress::Unknown, HOST, false),
+            (&[900, 930, 960, 990], Progress::Unknown, HOST, true),
+            (&[900, 930, 960, 990], Progress::Unknown, OTHER_HOST, false),
         ] {
             let jobs = SimilarJobs {
                 placements: &placements(seconds),

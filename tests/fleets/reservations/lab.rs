@@ -32,8 +32,8 @@ const FREE_GPU_EXTRA_TIME: Duration = Duration::from_secs(10);
 /// Without loss, one round of every waiter is enough.
 const LOSSLESS_SETTLING_TIME: Duration = Duration::from_millis(1_100);
 
-/// While a GPU idles or a user polls after a refusal, skips are too short to hide what the checks measure.
-const WATCHED_SKIP_MAX: Duration = Duration::from_secs(15);
+/// A script polls at least this often after a refusal.
+const POLLING_SKIP_MAX: Duration = Duration::from_secs(30);
 
 /// The ledgers' time limits take effect up to this much late.
 const SKIP_MAX: Duration = Duration::from_secs(1_800);
@@ -390,13 +390,16 @@ impl Lab {
             self.scenario.loss_percent > 0 && (0..self.scenario.gpu_hosts).any(|host| self.has_free_gpu(host));
         let settled_at =
             self.unsettled_until.after(if may_have_lost_grant { FREE_GPU_EXTRA_TIME } else { Duration::ZERO });
-        if self.now < settled_at || self.hosts.iter().any(has_unclaimed_grant) {
+        // A skip would magnify the seconds for which a host keeps the place of a waiter that has left.
+        if self.now < settled_at
+            || !self.observations.idle_since.is_empty()
+            || self.hosts.iter().any(has_unclaimed_grant)
+        {
             return;
         }
         let next = self.agenda.peek().map_or(Duration::MAX, |Reverse((time, _))| *time).min(self.scenario.duration);
-        let is_watched =
-            !self.observations.idle_since.is_empty() || self.users.values().any(|user| !user.refusals.is_empty());
-        let duration = next.saturating_sub(self.time()).min(if is_watched { WATCHED_SKIP_MAX } else { SKIP_MAX });
+        let is_polling = self.users.values().any(|user| !user.refusals.is_empty());
+        let duration = next.saturating_sub(self.time()).min(if is_polling { POLLING_SKIP_MAX } else { SKIP_MAX });
         self.skipped += duration;
         self.measure();
         for host in 0..self.scenario.gpu_hosts {

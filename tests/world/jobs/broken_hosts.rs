@@ -208,8 +208,7 @@ on 2 script -qec 'timeout 50 peermon run --gpu 1 -- sh -c "hostname; exit 3"' sc
 grep -q '^node3' screen
 # After the first pause, a trial's failure confirms the suspicion.
 is_confirmed() { is_avoided && grep -q 'to use it again now' $LAB_DIR/stderr.log; }
-sleep 70
-eventually is_confirmed
+until is_confirmed; do [ $SECONDS -lt 400 ] && sleep 2 || false; done
 test "$(count_state waiting)" -ge 3
 # After the repair, the suggested command clears the host.
 on 3 umount data

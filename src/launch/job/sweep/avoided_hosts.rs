@@ -54,6 +54,11 @@ impl AvoidedHosts {
     /// Other jobs avoid the host for `delay` too.
     pub fn add(&self, host: &HostView, cause: &str, delay: Duration, blame: Blame) {
         let until = clock::wall_seconds() + delay.as_secs();
+        // Another launch may have recorded a later answer first.
+        if self.read(host.id).is_some_and(|entry| entry.until > until && entry.blame > blame) {
+            return;
+        }
+
         self.write(
             host.id,
             &AvoidedHost { host: host.name.clone(), cause: cause.to_owned(), until, blame, is_used: false },
