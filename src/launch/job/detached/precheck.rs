@@ -18,7 +18,7 @@ use crate::launch::local::Access;
 use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::credentials::Credentials;
 use crate::launch::ssh::unattended::{AGENT_VAR, SshAgentState};
-use crate::model::HostView;
+use crate::model::{HostView, NodeId};
 use crate::scheduler::dispatch::start_policy::{FAILED_LOGINS_MAX, NextStep, StartFailure, StartMode};
 
 pub(super) enum PrecheckOutcome {
@@ -37,24 +37,11 @@ pub(super) fn check(
     table: &HostTable,
     history: &LoginHistory,
 ) -> Result<PrecheckOutcome, Failure> {
-    // The default name differs for every job, so only its directory counts.
-    let log = Some(&*record.log).filter(|log| log.exists()).or(record.log.parent());
     launcher.local.identify(table, &launcher.query, &launcher.login);
     let local_access = launcher.local.access(table.own);
-    let login = format!(
-        "{:?}",
-        (&record.ssh, &launcher.login.program, env::var_os(AGENT_VAR), record.host_count > 1, local_access)
-    );
     plan.spec.detachment = Some(Detachment::Check { log: (record.host_count == 1).then(|| record.log.clone().into()) });
-    let local_spec = JobSpec { variables: env::vars_os().collect(), ..plan.spec.clone() };
-    // The files are probably shared if they are here too.
-    let are_paths_valid_locally = paths::check(&local_spec, local_spec.log()).is_ok();
-    let paths = (&plan.spec.directory, &plan.spec.command[0], log, env::var_os("PATH"));
-    let paths_cache_key = format!("{paths:?} {are_paths_valid_locally}");
-    let has_check_passed_recently = |host: &&HostView| {
-        are_paths_valid_locally && history.has_check_passed_recently(&(&login, host.id))
-            || history.has_check_passed_recently(&(&login, host.id, &paths_cache_key))
-    };
+    let check_key = CheckKey::new(record, plan, &launcher, local_access);
+
     let mut search = HostSearch::new(plan, launcher, requester, StartMode::Submission, &NoopLaunchObserver);
     let mut hosts = search.possible_hosts(table);
     if record.host_count > 1 {
@@ -65,27 +52,21 @@ pub(super) fn check(
     let needs_login =
         local_access == Some(Access::Direct) && may_want_interactive_login(&search.launcher, table, &hosts);
     let is_conclusive = |host: &HostView| !needs_login || host.id != table.own;
-    let has_any_passed =
-        || hosts.iter().any(|host| host.is_available() && is_conclusive(host) && has_check_passed_recently(host));
+    let has_any_passed = || {
+        hosts.iter().any(|host| host.is_available() && is_conclusive(host) && check_key.has_recent_pass(history, host))
+    };
     let _lock = history.lock("check", has_any_passed);
     if has_any_passed() {
         return Ok(PrecheckOutcome::Unattended);
     }
+
     let current_key = || LoginKey::new(&record.ssh, &Credentials::current(false), false);
-    let mut refusals = history.recently_refused_logins(&current_key());
-    refusals.retain(|(id, _)| !search.launcher.is_direct(*id));
-    let has_refused = |host: &HostView| refusals.iter().any(|(id, _)| *id == host.id);
-    let earlier_refusal = hosts.iter().find(|host| has_refused(host));
-    let earlier_refusal = earlier_refusal.map(|host| PrecheckOutcome::NeedsInteractiveLogin(host.name.to_string()));
-    let refusal_count = hosts.iter().filter(|host| has_refused(host)).count();
-    hosts.retain(|host| host.is_available() && !has_refused(host));
-    if refusal_count >= FAILED_LOGINS_MAX {
-        hosts.truncate(1);
-        hosts.retain(|host| search.launcher.is_direct(host.id));
-    }
+    let refusals = history.recently_refused_logins(&current_key());
+    let earlier_refusal = skip_refusing_hosts(&mut hosts, refusals, &search.launcher);
     if hosts.is_empty() {
         return Ok(earlier_refusal.unwrap_or(PrecheckOutcome::Unattended));
     }
+
     // If the best host fails, the busy ones are the most likely to work.
     hosts[1..].reverse();
     if hosts.len() > 1 && !is_conclusive(hosts[0]) {
@@ -96,34 +77,102 @@ pub(super) fn check(
         Err(GiveUp::Error(failure)) => return Err(failure),
         result => result.unwrap_or_default(),
     };
+
     // ssh may have added a host key.
     let key = current_key();
     for FailedHost { host, status, .. } in failed_hosts.iter().filter(|failed| failed.kind == StartFailure::Refused) {
-        status.failure.as_ref().inspect(|failure| history.record_refusal(&key, host.id, failure));
+        if let Some(failure) = &status.failure {
+            history.record_refusal(&key, host.id, failure);
+        }
     }
+
     let was_refused =
         earlier_refusal.is_some() || failed_hosts.iter().any(|failed| failed.kind == StartFailure::Refused);
     let Some(host) = accepting_host.filter(|host| is_conclusive(host) || !was_refused) else {
         return earlier_refusal.map_or_else(|| judge_failures(&failed_hosts, host_count, plan), Ok);
     };
-    for failure in
-        failed_hosts.iter().filter(|failed| cannot_start_job(failed)).flat_map(|failed| &failed.status.failure)
-    {
-        plan.console.warn(&failure.message);
-    }
-    if !search.launcher.is_direct(host.id) {
+
+    let is_direct = search.launcher.is_direct(host.id);
+    warn_about_failed_hosts(&failed_hosts, is_direct, plan);
+    if !is_direct {
         history.forget_refusal(&key, host.id);
         history.record_passed_check(&(&key, host.id));
         search.record_login(host.id, false);
-    } else if let Some(failed) = failed_hosts.iter().find(|failed| failed.kind == StartFailure::Refused) {
+    }
+    check_key.record_pass(history, &host);
+    Ok(PrecheckOutcome::Unattended)
+}
+
+/// What must be equal for an earlier check to answer this one.
+struct CheckKey {
+    login: String,
+    paths: String,
+    /// The files are probably shared if they are here too.
+    are_paths_valid_locally: bool,
+}
+
+impl CheckKey {
+    fn new(record: &JobRecord, plan: &JobPlan, launcher: &Launcher<'_>, local_access: Option<Access>) -> Self {
+        let login = (&record.ssh, &launcher.login.program, env::var_os(AGENT_VAR), record.host_count > 1, local_access);
+
+        // The default name differs for every job, so only its directory counts.
+        let log = if record.log.exists() { Some(&*record.log) } else { record.log.parent() };
+        let paths = (&plan.spec.directory, &plan.spec.command[0], log, env::var_os("PATH"));
+
+        let local_spec = JobSpec { variables: env::vars_os().collect(), ..plan.spec.clone() };
+        let are_paths_valid_locally = paths::check(&local_spec, local_spec.log()).is_ok();
+
+        Self {
+            login: format!("{login:?}"),
+            paths: format!("{paths:?} {are_paths_valid_locally}"),
+            are_paths_valid_locally,
+        }
+    }
+
+    fn has_recent_pass(&self, history: &LoginHistory, host: &HostView) -> bool {
+        if self.are_paths_valid_locally && history.has_check_passed_recently(&(&self.login, host.id)) {
+            return true;
+        }
+        history.has_check_passed_recently(&(&self.login, host.id, &self.paths))
+    }
+
+    fn record_pass(&self, history: &LoginHistory, host: &HostView) {
+        history.record_passed_check(&(&self.login, host.id));
+        history.record_passed_check(&(&self.login, host.id, &self.paths));
+    }
+}
+
+/// Keeps the hosts that are worth a login. Returns the outcome that a recent refusal implies, if there was one.
+fn skip_refusing_hosts(
+    hosts: &mut Vec<&HostView>,
+    mut refusals: Vec<(NodeId, Failure)>,
+    launcher: &Launcher<'_>,
+) -> Option<PrecheckOutcome> {
+    refusals.retain(|(id, _)| !launcher.is_direct(*id));
+    let refusing_hosts: Vec<_> = hosts.extract_if(.., |host| refusals.iter().any(|(id, _)| *id == host.id)).collect();
+
+    hosts.retain(|host| host.is_available());
+    if refusing_hosts.len() >= FAILED_LOGINS_MAX {
+        hosts.truncate(1);
+        hosts.retain(|host| launcher.is_direct(host.id));
+    }
+
+    refusing_hosts.first().map(|host| PrecheckOutcome::NeedsInteractiveLogin(host.name.to_string()))
+}
+
+/// Reports the hosts that failed before one accepted the job. `is_direct` says that this one needed no login.
+fn warn_about_failed_hosts(failed_hosts: &[FailedHost], is_direct: bool, plan: &JobPlan) {
+    let unfit_hosts = failed_hosts.iter().filter(|failed| cannot_start_job(failed));
+    for failure in unfit_hosts.flat_map(|failed| &failed.status.failure) {
+        plan.console.warn(&failure.message);
+    }
+
+    if is_direct && let Some(failed) = failed_hosts.iter().find(|failed| failed.kind == StartFailure::Refused) {
         let name = &failed.host.name;
         plan.console.warn(format_args!(
             "{name} refuses unattended logins, so the job will not run there; see 'peermon ssh-config prepare'"
         ));
     }
-    history.record_passed_check(&(&login, host.id));
-    history.record_passed_check(&(&login, host.id, &paths_cache_key));
-    Ok(PrecheckOutcome::Unattended)
 }
 
 /// Whether the job may run on another host, to which the user could log in now but not later. A check of this host would
