@@ -71,18 +71,16 @@ impl<'a> Cancellation<'a> {
             results.push((*id, result));
         }
 
-        if let Some(id) = writer.original {
-            self.store.sync_shared_end(id);
-        }
+        let mut is_durable = writer.original.is_none_or(|id| self.store.sync_shared_end(id).is_ok());
         for origin in self.jobs.iter().map(|(_, origin)| origin).collect::<BTreeSet<_>>() {
             // A job without its file in the queue cannot start, even if a power loss undoes its record.
             let queue = Queue::of_host(self.store, origin);
-            queue.sync();
+            is_durable &= queue.sync().is_ok();
             queue.wake_runner();
         }
 
         // Another process may have removed it, and applying it again changes nothing.
-        if let Some(announcement) = self.announcement {
+        if is_durable && let Some(announcement) = self.announcement {
             let _ = fs::remove_file(announcement);
         }
         results

@@ -161,13 +161,19 @@ impl Queue {
             file => write(&file?)?,
         }
 
-        self.sync();
-        Ok(())
+        self.sync()
     }
 
     /// Makes additions and removals durable. Some file systems cannot sync a directory.
-    pub fn sync(&self) {
-        let _ = File::open(&self.0).and_then(|dir| dir.sync_all());
+    pub fn sync(&self) -> io::Result<()> {
+        match File::open(&self.0).and_then(|dir| dir.sync_all()) {
+            Err(error)
+                if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported | ErrorKind::NotFound) =>
+            {
+                Ok(())
+            }
+            result => result,
+        }
     }
 
     /// Fails if nothing can be stored here, as on a full disk.

@@ -176,8 +176,8 @@ impl JobStore {
         fs::hard_link(self.dir(original).join(START_FILE), self.dir(id).join(START_FILE))
     }
 
-    pub fn sync_shared_end(&self, original: JobId) {
-        let _ = File::open(self.dir(original).join(START_FILE)).and_then(|file| file.sync_all());
+    pub fn sync_shared_end(&self, original: JobId) -> io::Result<()> {
+        File::open(self.dir(original).join(START_FILE))?.sync_all()
     }
 
     /// Records the end of a job that has started. The first end stays, unless it is `lost`, which may be an inference.
