@@ -53,6 +53,7 @@ pub(crate) fn submit(
     let record = build_record(&plan, &launcher.login.options, &command_line, &store);
     let keeps_environment = launcher.query.settings.files.ssh.keep_environment.unwrap_or(true);
     let queue = Queue::of_host(&store, &record.origin);
+
     let table = requester.check_request(&launcher.query, &console)?.table;
     let limit = if let WaitLimit::For(limit) = wait_limit { Some(limit) } else { None };
     let submission = Submission::capture(command_line.arguments, record, &plan, limit, &store);
@@ -60,6 +61,7 @@ pub(crate) fn submit(
     if submission.has_coordinator() {
         precheck::check_coordinator_log(&submission.record.log).map_err(|(failure, _)| failure)?;
     }
+
     // A job that may not wait would expire in the queue before its first attempt.
     if wait_limit != WaitLimit::None && limit.is_none_or(|limit| !limit.is_zero()) {
         launcher.local.runner_pid = runner_pid(&queue);
@@ -86,19 +88,11 @@ pub(crate) fn submit(
                 ));
             }
             PrecheckOutcome::NeedsInteractiveLogin(host) => {
-                let is_forwarded = SshAgentState::detect() == SshAgentState::Forwarded;
-                let login_requirement_text =
-                    if is_forwarded { "your forwarded ssh agent or a password" } else { "a password or an answer" };
-                console.info(format_args!(
-                    "the login to {host} needs {login_requirement_text}, so this command waits until the job has started; \
-                     'peermon ssh-config prepare' shows how to allow unattended logins"
-                ));
-                if local.access(table.own) == Some(Access::SshIfPossible) {
-                    console.info("after 'loginctl enable-linger', a detached job on this host needs no login");
-                }
+                explain_attended_login(&host, local.access(table.own), &console);
             }
         }
     }
+
     queue.check_writable().map_err(queue.failure("write to"))?;
     super::restart_stalled_jobs(&store, &queue, &console);
 
@@ -106,6 +100,20 @@ pub(crate) fn submit(
     let result = launch_interactively(&submission, &console);
     discard_unless_recorded(&submission.record, &store, &queue);
     result
+}
+
+fn explain_attended_login(host: &str, local_access: Option<Access>, console: &Console) {
+    let is_forwarded = SshAgentState::detect() == SshAgentState::Forwarded;
+    let login_requirement_text =
+        if is_forwarded { "your forwarded ssh agent or a password" } else { "a password or an answer" };
+    console.info(format_args!(
+        "the login to {host} needs {login_requirement_text}, so this command waits until the job has started; \
+         'peermon ssh-config prepare' shows how to allow unattended logins"
+    ));
+
+    if local_access == Some(Access::SshIfPossible) {
+        console.info("after 'loginctl enable-linger', a detached job on this host needs no login");
+    }
 }
 
 fn runner_pid(queue: &Queue) -> Option<i32> {
