@@ -31,7 +31,7 @@ if tuple(map(int, hydra.__version__.split(".")[:2])) >= (1, 3):
         node={
             "_target_": f"{__name__}.PeermonLauncher",
             "submitit_folder": "${hydra.sweep.dir}/.submitit/%j",
-            "name": None,
+            "name": "${hydra.job.name}",
             "gpus_per_node": 1,
             "cpus_per_task": None,
             "mem_gb": None,
@@ -71,7 +71,7 @@ class PeermonLauncher(Launcher):
         jobs = []
         try:
             for number, overrides in enumerate(job_overrides, initial_job_idx):
-                if not self._parameters.get("name"):
+                if self._parameters.get("name") == self._config.hydra.job.name:
                     distinct = [override for override in filter_overrides(overrides) if override not in shared]
                     executor.update_parameters(name=" ".join([self._config.hydra.job.name, *distinct]))
                 jobs.append(executor.submit(self._run, number, list(overrides), Singleton.get_state()))
