@@ -130,7 +130,7 @@ fn supervise_ranks(
                 running_rank_count -= 1;
                 if !is_stopping && jobs.len() > 1 {
                     stop_all_ranks(Signal::SIGTERM);
-                    report_failure(rank, &hosts[rank], &outcome, console);
+                    report_failure(rank, hosts, &outcome, console);
                 }
                 is_stopping = true;
 
@@ -148,13 +148,13 @@ fn supervise_ranks(
     (failures, has_started)
 }
 
-fn report_failure(rank: usize, host: &HostView, outcome: &JobOutcome, console: &Console) {
+fn report_failure(rank: usize, hosts: &[HostView], outcome: &JobOutcome, console: &Console) {
     let description = match outcome {
         JobOutcome::Ended(JobEnd::Exited(code)) => format!("exited with status {code}"),
         JobOutcome::Ended(JobEnd::Signalled(signal)) => format!("was killed by {}", describe_signal(*signal)),
         _ => return,
     };
-    console.info(format_args!("rank {rank} on {} {description}; ending the job", host.name));
+    console.info(format_args!("rank {rank} on {} {description}; ending the job", hosts[rank].name));
 }
 
 #[cfg(test)]
