@@ -82,7 +82,7 @@ const CONSOLE: &str = "worker-console";
 const RECORDED_SUPERVISOR: &str = r#"cd; [ "$*" != "hold protocol" ] || exec cat protocol
 [ "$*" = "hold supervise" ] || exit 1
 exec 3<&0; cat <&3 >/dev/null 2>&1 &
-cat first; until [ -e resume ]; do sleep 0.05; done; cat second"#;
+cat first; until [ -e resume ] || [ ! -e first ]; do sleep 0.05; done; cat second"#;
 
 /// One run of a scenario. Each field is one line of jobs.txt.
 struct Recording {
