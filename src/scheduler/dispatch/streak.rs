@@ -40,6 +40,8 @@ pub struct SweepJob {
     pub is_unaware: bool,
     #[serde(default)]
     pub is_rerun: bool,
+    /// Always `None`. It is part of the released frame, and ends the pause of an older host.
+    pub time_since_resumption: Option<Duration>,
 }
 
 /// How sure it is that a host, and not the job, causes the failures.
@@ -97,8 +99,13 @@ pub fn pause(starts: &[Start], now: Timestamp, job: SweepJob) -> Option<(Duratio
 mod tests {
     use super::*;
 
-    const WITH_EVIDENCE: SweepJob =
-        SweepJob { has_other_host: true, lacks_evidence: false, is_unaware: false, is_rerun: false };
+    const WITH_EVIDENCE: SweepJob = SweepJob {
+        has_other_host: true,
+        lacks_evidence: false,
+        is_unaware: false,
+        is_rerun: false,
+        time_since_resumption: None,
+    };
     const WITHOUT_EVIDENCE: SweepJob = SweepJob { lacks_evidence: true, ..WITH_EVIDENCE };
 
     fn at(seconds: i64) -> Timestamp {

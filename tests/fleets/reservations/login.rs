@@ -79,6 +79,7 @@ impl Logins {
             has_other_host,
             lacks_evidence: !has_evidence,
             is_unaware,
+            time_since_resumption: None,
             is_rerun: job.previous_attempt.is_some(),
         };
         if let Some((pause, blame)) = streak::pause(lab.user(user).starts.entry(host).or_default(), now, sweep) {
