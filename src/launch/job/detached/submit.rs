@@ -99,6 +99,7 @@ pub(crate) fn submit(
     save_for_rerun(&submission, keeps_environment, &console).map_err(queue.failure("write to"))?;
     let result = launch_interactively(&submission, &console);
     discard_unless_recorded(&submission.record, &store, &queue);
+    store.expire_saved_submissions_if_due();
     result
 }
 
@@ -178,6 +179,7 @@ fn enqueue(
 
     save_for_rerun(submission, keeps_environment, console).map_err(queue.failure("write to"))?;
     store_job(submission, store, queue).map_err(queue.failure("write to"))?;
+    store.expire_saved_submissions_if_due();
 
     // The runner of an earlier release would ignore the retries. It exits when another has registered itself.
     if submission.record.has_retries_left() && runner_pid(queue).is_some_and(runs_other_executable) {
@@ -207,9 +209,7 @@ fn runs_other_executable(pid: i32) -> bool {
 /// Keeps what a rerun needs. Only a job with retries cannot do without it.
 fn save_for_rerun(submission: &Submission, keeps_environment: bool, console: &Console) -> io::Result<()> {
     let store = submission.store();
-    if !keeps_environment {
-        store.expire_saved_submissions_if_due();
-    } else if let Err(error) = store.save_submission(&submission.record, &submission.encode()?) {
+    if keeps_environment && let Err(error) = store.save_submission(&submission.record, &submission.encode()?) {
         if submission.record.has_retries_left() {
             return Err(error);
         }

@@ -33,8 +33,6 @@ impl JobStore {
             // Some file systems cannot sync a directory.
             let _ = File::open(self.saved_dir()).and_then(|directory| directory.sync_all());
         }
-
-        self.expire_saved_submissions_if_due();
         Ok(())
     }
 
