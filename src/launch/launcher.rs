@@ -103,6 +103,8 @@ pub(crate) struct Launcher<'a> {
     /// The latest failure on each host that the policy has excluded or avoided.
     pub failures: BTreeMap<NodeId, Failure>,
     last_excluded_host: Option<NodeId>,
+    /// The hosts that the job could use in the latest round.
+    possible_hosts: Vec<NodeId>,
     console: &'a Console,
 }
 
@@ -124,6 +126,7 @@ impl<'a> Launcher<'a> {
             policy: StartPolicy::default(),
             failures: BTreeMap::new(),
             last_excluded_host: None,
+            possible_hosts: Vec::new(),
             console,
         }
     }
@@ -154,7 +157,6 @@ impl<'a> Launcher<'a> {
             table.hosts.iter_mut().filter(|host| Some(host.id) == local_id).for_each(ignore_missing_sshd);
         };
 
-        let mut possible_hosts = Vec::new();
         let (mut connections, mut reply) =
             requester.retry_until_hosts_acquired(&query, self.console, prepare_table, |requester, round| {
                 let has_failed = |id| self.policy.has_failed(id) || self.previous_hosts.contains(&id);
@@ -165,7 +167,7 @@ impl<'a> Launcher<'a> {
                 self.adjust_ranking(&mut round.ranking, requester.is_first_round());
                 self.demote_refusing_hosts(&mut round.ranking, requester.is_first_round());
                 filter_ranking(&mut round.ranking)?;
-                possible_hosts = self.remove_avoided_hosts(requester, round);
+                self.possible_hosts = self.remove_avoided_hosts(requester, round);
 
                 placed_host_id = if std::mem::take(&mut self.should_use_daemon_placement) {
                     burst::place_on_best_host(&query, &mut round.ranking)
@@ -180,13 +182,17 @@ impl<'a> Launcher<'a> {
 
         for Connection { host, sweep, .. } in &mut connections {
             requester.warn_if_older_version(host, self.console);
-            sweep.has_other_host =
-                self.policy.may_decline(clock::now(), host.id, &possible_hosts, requester.host_count());
+            sweep.has_other_host = self.may_decline(host.id, requester);
         }
         if self.should_add_pending_load && placed_host_id != Some(connections[0].host.id) {
             report_job_placements(&mut reply.client, connections.iter().map(|connection| (&connection.host, 1)));
         }
         Ok(connections)
+    }
+
+    /// Whether `host`, which has just been chosen, may decline the job.
+    pub fn may_decline(&self, host: NodeId, requester: &ReservationRequester) -> bool {
+        self.policy.may_decline(clock::now(), host, &self.possible_hosts, requester.host_count())
     }
 
     /// Returns the best host and an ssh command for it, without contacting it.

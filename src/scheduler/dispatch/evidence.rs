@@ -94,9 +94,10 @@ impl<F: Fn(&Placement) -> Progress> SimilarJobs<'_, F> {
                 Progress::Running => now.since(placement.at) >= QUICK_FAILURE_TIME_MAX,
                 Progress::Worked(until) => until >= from,
                 Progress::Failed => false,
-                // Its host has taken more jobs than a streak of failures would allow.
+                // Its host has taken more jobs than a streak of failures would allow, and enough have ended to make one.
                 Progress::Unknown => {
                     starts.len() > STREAK_LENGTH_MIN
+                        && *ended_count + 1 >= STREAK_LENGTH_MIN
                         && starts[0] >= from
                         && !self.declining_hosts.contains(&placement.host)
                 }

@@ -118,6 +118,8 @@ struct HostFailures {
     excluded_until: Option<Timestamp>,
     has_been_reprobed: bool,
     avoided_until: Option<(Timestamp, Blame)>,
+    /// Whether similar jobs did better elsewhere when the host was chosen despite a suspicion.
+    has_evidence: bool,
 }
 
 impl StartPolicy {
@@ -200,6 +202,15 @@ impl StartPolicy {
             NextStep::CheckOtherHosts(pause) => failures.exclude_until(now.after(pause)),
             NextStep::Exclude | NextStep::Fail => failures.exclude_until(NEVER),
         }
+    }
+
+    /// Notes that similar jobs do better elsewhere, which ranks `host` behind other suspected hosts.
+    pub fn record_evidence(&mut self, host: NodeId) {
+        self.hosts.entry(host).or_default().has_evidence = true;
+    }
+
+    pub fn is_suspected(&self, now: Timestamp, host: NodeId) -> bool {
+        self.blame(now, host) == Some(Blame::Suspected)
     }
 
     /// Forgets the failures to start on a host on which the command has run.
@@ -287,16 +298,22 @@ impl StartPolicy {
 
     /// Those of `hosts` that a job on `count` hosts can do without, because enough others, even busy ones, have less blame.
     pub fn hosts_to_avoid(&self, now: Timestamp, hosts: &[NodeId], count: usize) -> Vec<NodeId> {
+        let rank = |host| (self.blame(now, host), self.is_suspected(now, host) && self.failures(host).has_evidence);
         let usable_hosts = hosts.iter().filter(|host| self.is_worth_waiting_for(now, **host));
-        let mut blames: Vec<Option<Blame>> = usable_hosts.map(|host| self.blame(now, *host)).collect();
-        blames.sort_unstable();
+        let mut ranks: Vec<_> = usable_hosts.map(|host| rank(*host)).collect();
+        ranks.sort_unstable();
 
-        let Some(tolerated) = blames.get(count.saturating_sub(1)) else { return Vec::new() };
-        hosts.iter().copied().filter(|host| self.blame(now, *host) > *tolerated).collect()
+        let Some(tolerated) = ranks.get(count.saturating_sub(1)) else { return Vec::new() };
+        hosts.iter().copied().filter(|host| rank(*host) > *tolerated).collect()
     }
 
-    /// Whether `host` may decline a job that needs `count` of `hosts`. One that was chosen despite its blame may not.
+    /// Whether `host` may decline a job that needs `count` of `hosts`. One that was chosen despite its blame may not, unless
+    /// evidence has since ranked it behind others.
     pub fn may_decline(&self, now: Timestamp, host: NodeId, hosts: &[NodeId], count: usize) -> bool {
+        if self.failures(host).has_evidence && self.hosts_to_avoid(now, hosts, count).contains(&host) {
+            return true;
+        }
+
         let others = hosts.iter().filter(|other| **other != host && self.is_worth_waiting_for(now, **other));
         self.blame(now, host).is_none() && others.count() >= count
     }

@@ -269,6 +269,16 @@ impl Job {
     /// Returns `None` if the launch gives up.
     fn finish_login(&mut self, lab: &mut Lab) -> Option<Duration> {
         lab.note_change(Duration::ZERO);
+        let Ok(has_new_refusals) = self.logins.end_search(lab, &self.submission) else {
+            for (host, claim) in self.waiter.cancel_claims(false, |_| true) {
+                self.send_claim(lab, host.as_u64() as usize, claim);
+            }
+            return None;
+        };
+        if has_new_refusals {
+            return Some(self.start_over(lab));
+        }
+
         let first_host = self.holds[0].0;
         let Err(failure) = self.logins.log_in(lab, &self.submission, first_host) else {
             return Some(self.take_over(lab));

@@ -19,6 +19,8 @@ pub struct GaveUp;
 pub struct Logins {
     policy: StartPolicy,
     hosts: Vec<NodeId>,
+    /// Whether the rounds of an attempt have begun.
+    is_searching: bool,
     /// The job's first host, and what that has noted.
     start: Option<(usize, Start)>,
 }
@@ -39,15 +41,14 @@ impl Logins {
             policy.take_step(now, host, NextStep::Avoid(pause, blame));
             lab.wake_after(pause);
         }
-        Self { policy, hosts: (0..lab.scenario.gpu_hosts).map(node).collect(), start: None }
+        Self { policy, hosts: (0..lab.scenario.gpu_hosts).map(node).collect(), is_searching: false, start: None }
     }
 
     /// The hosts to ask in the next round.
     pub fn candidates(&mut self, lab: &mut Lab, job: &Submission) -> Result<Vec<usize>, GaveUp> {
-        for host in lab.user(job.stream.user).refusals.clone().into_keys() {
-            if !self.policy.has_login_failed(host) {
-                self.recover(lab, job, host, StartFailure::Refused)?;
-            }
+        if !self.is_searching {
+            self.is_searching = true;
+            self.adopt_refusals(lab, job)?;
         }
         if self.hosts.iter().all(|host| self.policy.is_excluded_for_good(*host)) {
             return Err(stall(lab, job));
@@ -57,12 +58,25 @@ impl Logins {
         Ok((0..self.hosts.len()).filter(|host| skipped.iter().all(|(id, _)| *id != node(*host))).collect())
     }
 
+    /// Returns whether other launches have been refused during the search, in which case the job starts over.
+    pub fn end_search(&mut self, lab: &mut Lab, job: &Submission) -> Result<bool, GaveUp> {
+        self.is_searching = false;
+        self.adopt_refusals(lab, job)
+    }
+
+    /// Returns whether any was new. As in `HostSearch::connect`, this happens before and after a search, not between its rounds.
+    fn adopt_refusals(&mut self, lab: &mut Lab, job: &Submission) -> Result<bool, GaveUp> {
+        let refusing_hosts = lab.user(job.stream.user).refusals.keys().copied();
+        let new_hosts: Vec<NodeId> = refusing_hosts.filter(|host| !self.policy.has_login_failed(*host)).collect();
+        for host in &new_hosts {
+            self.recover(lab, job, *host, StartFailure::Refused)?;
+        }
+        Ok(!new_hosts.is_empty())
+    }
+
     pub fn log_in(&mut self, lab: &mut Lab, job: &Submission, host: usize) -> Result<(), StartFailure> {
         let now = lab.wall_time();
         let user = job.stream.user;
-        if lab.user(user).refusals.contains_key(&node(host)) {
-            return Err(StartFailure::Refused);
-        }
         if !lab.scenario.has_key(user, lab.time()) {
             lab.user(user).refusals.insert(node(host), now);
             lab.count_refusal(user);
@@ -72,6 +86,9 @@ impl Logins {
             return Err(StartFailure::Rejected);
         }
 
+        if self.policy.is_suspected(now, node(host)) && has_evidence(lab, job, node(host)) {
+            self.policy.record_evidence(node(host));
+        }
         let has_other_host = self.policy.may_decline(now, node(host), &self.hosts, job.stream.hosts.into());
         let is_unaware = !matches!(lab.user(user).avoided_until.get(&node(host)), Some((_, Blame::Suspected)));
         let has_evidence = has_other_host && !is_unaware && has_evidence(lab, job, node(host));

@@ -84,6 +84,28 @@ fn random_nights_pass_all_checks() {
     });
 }
 
+fn assert_nights_pass(seeds: &[u64]) {
+    for &seed in seeds {
+        let violations = Lab::run(&random_night(seed), seed).violations;
+        assert!(violations.is_empty(), "seed {seed}: {violations:?}");
+    }
+}
+
+#[test]
+fn refused_user_leaves_no_grant_behind() {
+    assert_nights_pass(&[122, 214, 535, 956]);
+}
+
+#[test]
+fn unfinished_streak_is_no_evidence() {
+    assert_nights_pass(&[434, 962]);
+}
+
+#[test]
+fn broken_host_is_avoided_while_all_are_suspected() {
+    assert_nights_pass(&[957]);
+}
+
 /// The night passes all checks as it is, and fails `checks` with the planted `fault`.
 #[track_caller]
 fn assert_caught(scenario: Scenario, fault: Policy, checks: &[Check]) {

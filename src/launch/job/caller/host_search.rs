@@ -159,10 +159,21 @@ impl<'a> HostSearch<'a> {
     }
 
     /// Evidence takes time to collect, and only a host with a streak of failures needs it.
-    fn describe_sweep_job(&self, Connection { host, sweep, .. }: &mut Connection) {
+    fn describe_sweep_job(&mut self, Connection { host, sweep, .. }: &mut Connection) {
         sweep.is_rerun = self.observer.job_record().and_then(JobRecord::rerun_of).is_some();
         sweep.lacks_evidence = true;
-        if !self.plan.is_sweep_job || !sweep.has_other_host {
+        if !self.plan.is_sweep_job {
+            return;
+        }
+
+        // After the user's own failures all hosts are suspected, and a broken one is the first to be free.
+        if self.launcher.policy.is_suspected(clock::now(), host.id)
+            && self.placements.do_better_elsewhere(host.id, &self.launcher.query)
+        {
+            self.launcher.policy.record_evidence(host.id);
+            sweep.has_other_host = self.launcher.may_decline(host.id, &self.requester);
+        }
+        if !sweep.has_other_host {
             return;
         }
 
