@@ -99,7 +99,9 @@ pub(crate) fn submit(
     save_for_rerun(&submission, keeps_environment, &console).map_err(queue.failure("write to"))?;
     let result = launch_interactively(&submission, &console);
     discard_unless_recorded(&submission.record, &store, &queue);
-    store.expire_saved_submissions_if_due();
+    if matches!(result, Ok(0)) {
+        store.expire_saved_submissions_if_due();
+    }
     result
 }
 
@@ -179,7 +181,6 @@ fn enqueue(
 
     save_for_rerun(submission, keeps_environment, console).map_err(queue.failure("write to"))?;
     store_job(submission, store, queue).map_err(queue.failure("write to"))?;
-    store.expire_saved_submissions_if_due();
 
     // The runner of an earlier release would ignore the retries. It exits when another has registered itself.
     if submission.record.has_retries_left() && runner_pid(queue).is_some_and(runs_other_executable) {
@@ -196,6 +197,7 @@ fn enqueue(
 
     // A new runner does not report a ticket that it cannot copy.
     pass_ticket_to_runner(queue, true, console);
+    store.expire_saved_submissions_if_due();
     report_resumed_jobs(resumed_count, console);
     crontab::suggest_for_long_queue(queue, listing.waiting.len() + 1, console);
     Ok(())
