@@ -256,6 +256,9 @@ start_ada_network 0 0
 eval "$(as_ada ssh-agent)"
 as_ada ssh-add -q
 rm $ADA/.ssh/id_ed25519
+# If node4 won a tie with node3, the job would need no login.
+set_load 4 2
+eventually on 4 peermon query --min 2 --where 'name == node3 || load > 1' >/dev/null
 log_in() { as_ada ssh -A node4 "cd '$PWD'; /mnt/peermon run -p 4 --detach $1 -- ./job"; }
 exits 0 'needs your forwarded ssh agent' log_in '' >single
 exits 0 'needs your forwarded ssh agent' log_in '-n 2' >ranks
