@@ -144,6 +144,8 @@ exits 1 '' is_saved $recent
 printf '[ssh]\nkeep_environment = false\n' >$ADA/.config/peermon/peermon.toml
 id=$(TOKEN=night submit -- false)
 ends_with 1 $id
+# grep fails if the runner or the supervisor removes a file during the search.
+eventually has_no 'hold runner|hold supervise$'
 exits 1 '' grep -r night $RECORDS
 exits 1 'environment was not kept' pm rerun $id
 "#);

@@ -17,7 +17,7 @@ own_failures_delay_good_job_briefly() {
     eventually waits_because "${typos[3]}" 'avoids node3: your last jobs on node3 all failed'
     eventually details_match "${typos[3]}" '^HISTORY .* (tried|avoided) node3: .*sh exited with status 1'
     eventually details_match "${typos[3]}" '^NEXT TRY .* on node3'
-    grep -Eq "${typos[3]} (tried|avoided) node3" "$QUEUE/log"
+    eventually grep -Eq "${typos[3]} (tried|avoided) node3" "$QUEUE/log"
 
     on 2 peermon wait --timeout 200 "$good"
     same "$(on 2 peermon logs "$good")" node3

@@ -46,15 +46,18 @@ commands_follow_the_attempts() {
 }
 
 intended_ends_are_final() {
-    local id
+    local id runner
     start_ada_network 1
     id=$(submit --retries 1 --gpu 1 --name fit -- ./job 1)
     eventually has_started "$id"
     ends_with 124 "$(submit --retries 1 --time 1s -- sleep 100)"
     ends_with 125 "$(submit --retries 1 --gpu 1 --wait 1 -- true)"
 
+    # A new child of the runner briefly has the same command line.
+    runner=$(pgrep --oldest -u ada -f 'hold runner')
+
     # The user cancels between two attempts.
-    kill -STOP "$(pids_of 'hold runner')"
+    kill -STOP "$runner"
     touch finish
     eventually test -e "$RECORDS/$id/end.json"
     pm jobs >list
@@ -62,7 +65,7 @@ intended_ends_are_final() {
     test ! -e "$RECORDS/$id/shown"
     exits 124 'not been retried yet' pm wait --all --timeout 0
     exits 0 'cancelled 1 job' pm cancel --all
-    kill -CONT "$(pids_of 'hold runner')"
+    kill -CONT "$runner"
     await_runner_exit
     has_records 3
 }
@@ -103,6 +106,8 @@ surviving_process_delays_the_retry() {
     id=$(submit --retries 1 --gpu 1 -- sh -c 'setsid ./job & wait')
     eventually has_started "$id"
     eventually pids_of 'hold standby'
+    # The login's process also matches the pattern, and exits by itself.
+    eventually has_no 'peermon hold supervise-detached'
     pids_of 'peermon hold (supervise|watch|standby)' >helpers
     xargs kill -STOP <helpers
     xargs kill -KILL <helpers
