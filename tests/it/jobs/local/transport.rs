@@ -74,7 +74,7 @@ fn job_commands_need_no_ssh() {
     assert_eq!(peermon(&cluster, "wait second").code, Some(3));
     assert!(peermon(&cluster, "logs second").stdout.starts_with("result\n"));
 
-    assert_eq!(peermon(&cluster, "drain node1 --reason repair").code, Some(0));
+    cluster.hosts[0].change_drain("drain node1 --reason repair");
     assert!(cluster.run("run --no-wait", "true").stderr.contains("drained"));
 }
 

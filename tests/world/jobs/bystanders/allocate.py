@@ -13,11 +13,18 @@ def wait_for(name: str) -> None:
 
 processes, shared_mib, private_mib = map(int, sys.argv[1:])
 memory = [b"s" * (shared_mib << 20)]
+is_parent = True
 for _ in range(processes - 1):
     if os.fork() == 0:
+        is_parent = False
         break
 memory.append(b"p" * (private_mib << 20))
 
 wait_for("free")
 memory.clear()
 wait_for("finish")
+
+# A child that outlived the command would cause a warning in the job's log.
+if is_parent:
+    for _ in range(processes - 1):
+        os.wait()

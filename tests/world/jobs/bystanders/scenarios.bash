@@ -104,8 +104,10 @@ memory_of_all_processes_is_shown() {
 root_cancels_jobs_on_its_host() {
     start_group 0 0
     local id single ranks waiting
-    single=$(ada 1 run --detach --retries 1 --name single --cpus 4 --exclude node4 -- sleep 900)
-    ranks=$(ada 1 run --detach --retries 1 --name ranks -n 2 -- sh -c 'trap "exit 0" TERM; sleep 900 & wait')
+    single=$(ada 1 run --detach --retries 1 --name single --cpus 4 --exclude node4 -- sh -c 'touch ready; exec sleep 900')
+    ranks=$(ada 1 run --detach --retries 1 --name ranks -n 2 -- sh -c 'trap "exit 0" TERM; touch ready.$(hostname); sleep 900 & wait')
+    # The daemon lists a job as running before its command starts.
+    eventually test -e /home/ada/ready -a -e /home/ada/ready.node3 -a -e /home/ada/ready.node4
     eventually lists 'ranks:running single:running' on 3 peermon jobs --all
     mapfile -t waiting < <(for _ in 1 2 3; do ada 1 run --detach --retries 1 --cpus 4 --exclude node4 -- true; done)
     bob 2 run --cpus 4 --exclude node4 -- true 2>/tmp/bob &
@@ -128,7 +130,7 @@ root_cancels_jobs_on_its_host() {
         same "$(fields state ada 1 jobs "$id")" cancelled
     done
     log_has 'by an administrator' ada 1 logs "$single"
-    same "$(find /home/ada/.local /home/ada/*.out -user root)" ''
+    same "$(find /home/ada/.local /home/ada/*.out -ignore_readdir_race -user root)" ''
 }
 
 # Jobs with different ssh options need separate logins, as if they were on ten hosts. None ends until all have been signalled.

@@ -133,7 +133,7 @@ desktop_job_uses_ssh_to_survive() {
     submit_on_desktop() {
         rm -rf "$RECORDS"
         on 3 setsid -w sh -c 'mount --bind /tmp/terminal_cgroup /proc/$$/cgroup; exec peermon run --detach -- true' >id &&
-            pm wait "$(<id)" && eventually has_no 'hold runner'
+            pm wait "$(<id)" && eventually has_no ' hold '
     }
 
     submit_on_desktop

@@ -20,7 +20,8 @@ next_job_sees_released_gpus() {
         kill -CONT "$holder"
     ) &
 
-    # The job delays its holder, as a busy host might.
-    peermon run --gpu 1 -- sh -c 'pkill -STOP -x peermon-hold; pgrep -x peermon-hold >stopped'
+    # The job delays its holder, as a busy host might. Until the standby has started, it has the holder's name too.
+    peermon run --gpu 1 -- sh -c 'until pgrep -x peermon-standby >/dev/null; do sleep 0.1; done
+        pkill -STOP -x peermon-hold; pgrep -x peermon-hold >stopped'
     same "$(peermon run -- true 2>&1)" ''
 }
