@@ -38,7 +38,11 @@ node2_has() { prints 1 nodes peermon show node2 --json && jq -e ".nodes[0] | $1"
 overload() {
     cp /bin/dd "$LAB_DIR/$1"
     as bob 2 timeout 150 "$LAB_DIR/$1" if=/dev/zero of=/dev/null bs=300M &>/dev/null &
+    # A daemon that saw only a part of the memory would not publish the small remaining change.
+    eventually bob_holds_memory
 }
+
+bob_holds_memory() { run_on 2 ps -u bob -o rss= | awk '$1 >= 300 * 1024 { found = 1 } END { exit !found }'; }
 
 has_expired() { prints 1 404 curl -s -o /dev/null -w '%{http_code}' 127.0.0.1:9180/api/v1/hosts/node2; }
 
@@ -106,6 +110,8 @@ simulate_counters() {
         mv "$LAB_DIR/stat" "$LAB_DIR/2/stat"
         sleep 1
     done &>/dev/null &
+    # A daemon that misses the file looks again only after 30 s.
+    eventually test -e "$LAB_DIR/2/stat"
 }
 
 hung_scan() {
