@@ -56,7 +56,13 @@ pub struct Lab {
 impl Lab {
     /// Returns `None` if the test is skipped.
     pub fn new() -> Option<Self> {
-        Self::with_sshd("", None)
+        Self::without_sshd_on(&[])
+    }
+
+    /// These nodes refuse connections but keep their rank, because their daemons have never seen an sshd.
+    /// After [`Self::stop_sshd`], a node ranks last as soon as its daemon notices.
+    fn without_sshd_on(nodes: &[u8]) -> Option<Self> {
+        Self::with_sshd("", None, nodes)
     }
 
     /// Like [`Self::new`], with the sshd of Debian 13.
@@ -71,10 +77,10 @@ impl Lab {
             skip::because("the sshd of Debian 13 is unavailable");
             return None;
         }
-        Self::with_sshd(TRIXIE_SSHD, Some(dir.join("root")))
+        Self::with_sshd(TRIXIE_SSHD, Some(dir.join("root")), &[])
     }
 
-    fn with_sshd(sshd: &str, root: Option<PathBuf>) -> Option<Self> {
+    fn with_sshd(sshd: &str, root: Option<PathBuf>, stopped_nodes: &[u8]) -> Option<Self> {
         let tools = ["/usr/bin/ssh", "/usr/sbin/sshd", "/usr/bin/scp"];
         if skip::unless_installed(&tools) || skip::unless_root("can start an sshd that accepts root") {
             return None;
@@ -85,6 +91,9 @@ impl Lab {
             assert!(copied.success());
         }
         machine.run_hosts_script(&format!("{sshd}{SETUP_SCRIPT}"));
+        for node in stopped_nodes {
+            machine.run_hosts_script(&format!("stop_sshd node{node}"));
+        }
         let demo = machine.start_demo("4");
         // These hosts do run sshd.
         machine.stdout_of("rm /tmp/peermon-demo-*/simulated-hosts");
@@ -164,8 +173,7 @@ fn smarter_ssh_connects_with_known_host_key() {
 
 #[test]
 fn unreachable_best_host_is_skipped_with_notice() {
-    let Some(lab) = Lab::new() else { return };
-    lab.stop_sshd(1);
+    let Some(lab) = Lab::without_sshd_on(&[1]) else { return };
     let seed = lab.seed_for("node1");
     let outcome = lab.shell(&format!("smarterSSH -r --seed {seed} -- 'echo $SERVER'"));
     assert_eq!(outcome.stderr, "smarterSSH: skipped node1: connection refused on port 22\n");
@@ -202,12 +210,10 @@ fn probe_honors_ssh_port_and_proxy_settings() {
 
 #[test]
 fn lab_alias_works_with_ssh_scp_sftp_and_rsync() {
-    let Some(lab) = Lab::new() else { return };
+    // Any successful connection goes to node3.
+    let Some(lab) = Lab::without_sshd_on(&[1, 2]) else { return };
     lab.stdout_of("peermon ssh-config install --exclude node1,node2");
     assert_eq!(lab.stdout_of("ssh lab 'echo $SERVER'"), "node3\n");
-    // From now on, any successful connection goes to node3.
-    lab.stop_sshd(1);
-    lab.stop_sshd(2);
     assert_eq!(lab.stdout_of("ssh root@lab -p 22 'echo $SERVER'"), "node3\n");
     lab.stdout_of("echo big >/tmp/big.tar; scp -q /tmp/big.tar lab:/tmp/by-scp; scp -q lab:/tmp/by-scp /tmp/back; cmp /tmp/big.tar /tmp/back");
     lab.stdout_of("echo 'put /tmp/big.tar /tmp/by-sftp' | sftp -q -b - lab >/dev/null; cmp /tmp/big.tar /tmp/by-sftp");
@@ -274,8 +280,7 @@ fn concurrent_alias_logins_verify_each_host_key() {
 
 #[test]
 fn sshd_sees_no_aborted_connections() {
-    let Some(lab) = Lab::new() else { return };
-    lab.stop_sshd(1);
+    let Some(lab) = Lab::without_sshd_on(&[1]) else { return };
     lab.stdout_of("peermon ssh-config install --exclude node1");
     lab.stdout_of("smarterSSH --exclude node1 -- true; smarterSSH --exclude node1 -I -- true; ssh lab true");
     lab.stdout_of("scp -q /etc/hostname lab:/tmp/by-scp");
