@@ -41,14 +41,15 @@ fn missing_lines<'a>(documented: &[&'a str], actual: &str) -> Vec<&'a str> {
     let mut shapes = BTreeSet::from([String::new()]);
     // A progress line is erased before the result is printed.
     for line in actual.replace("\x1b[K", "\n").lines() {
-        shapes.insert(shape(line));
-
-        // A random job id may happen to have no digit. The ids in the manual all have one.
+        // Any of a line's random job ids may happen to have no digit. The ids in the manual all have one.
+        let mut variants = vec![line.to_owned()];
         for word in line.split_whitespace() {
             if word.len() == JOB_ID_LENGTH && word.bytes().all(|byte| byte.is_ascii_lowercase()) {
-                shapes.insert(shape(&line.replace(word, "0")));
+                let replaced: Vec<String> = variants.iter().map(|variant| variant.replace(word, "0")).collect();
+                variants.extend(replaced);
             }
         }
+        shapes.extend(variants.iter().map(|variant| shape(variant)));
     }
 
     documented.iter().copied().filter(|line| !shapes.contains(&shape(line))).collect()
@@ -104,6 +105,11 @@ fn gpu_group_output_matches() {
 fn slurm_guide_output_matches() {
     let batch_script = code_blocks(&read_page("slurm.md"))[0].lines.join("\n");
     check_in_lab("slurm.md", &format!("cat >array.sh <<'END'\n{batch_script}\nEND"));
+}
+
+#[test]
+fn two_ids_without_digits_match() {
+    assert!(missing_lines(&["job yoe2pc6x is retried as y2pan2yy"], "job evapwfbq is retried as ocacccia").is_empty());
 }
 
 #[test]
