@@ -181,7 +181,8 @@ fn simulated_loads_change_and_propagate() {
     let loads = || demo.query(&["--all", "--output", "csv", "--fields", "name,load1"]);
     let lines = |text: &str| text.lines().map(str::to_owned).collect::<BTreeSet<_>>();
     let (before, mut changed_hosts) = (lines(&loads()), BTreeSet::new());
-    wait_until("all four loads have changed", Duration::from_secs(45), || {
+    // A host can stay idle for minutes, because two in five of its random phases have no load.
+    wait_until("all four loads have changed", Duration::from_secs(100), || {
         changed_hosts
             .extend(lines(&loads()).difference(&before).map(|line| line.split(',').next().unwrap().to_owned()));
         changed_hosts.len() == 4
