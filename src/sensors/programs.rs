@@ -12,7 +12,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crossbeam::channel;
 use nix::fcntl::{FcntlArg, FdFlag, OFlag, fcntl};
@@ -179,7 +179,7 @@ impl FactProgram {
         fcntl(&self.file, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC)).map_err(io::Error::from)?;
         let mut child = child?;
 
-        let output = read_with_timeout(&mut child, PROGRAM_TIMEOUT);
+        let output = read_with_timeout(&mut child, PROGRAM_TIMEOUT, Instant::now);
         // Kill any processes that it left behind.
         if let Ok(group) = i32::try_from(child.id()) {
             let _ = killpg(Pid::from_raw(group), Signal::SIGKILL);
@@ -190,7 +190,8 @@ impl FactProgram {
 }
 
 /// Collects the output until the program exits. `None` if it times out.
-fn read_with_timeout(child: &mut Child, timeout: Duration) -> Option<Vec<u8>> {
+fn read_with_timeout(child: &mut Child, timeout: Duration, mut now: impl FnMut() -> Instant) -> Option<Vec<u8>> {
+    let deadline = now() + timeout;
     let output = child.stdout.take()?;
     let (sender, receiver) = channel::unbounded();
     thread::spawn(move || {
@@ -201,9 +202,10 @@ fn read_with_timeout(child: &mut Child, timeout: Duration) -> Option<Vec<u8>> {
     let bytes = receiver.recv_timeout(timeout).ok()?;
 
     // It may keep running after it closes its output.
-    let mut remaining = timeout;
     while child.try_wait().is_ok_and(|status| status.is_none()) {
-        remaining = remaining.checked_sub(EXIT_POLL_INTERVAL)?;
+        if now() >= deadline {
+            return None;
+        }
         thread::sleep(EXIT_POLL_INTERVAL);
     }
     Some(bytes)
@@ -227,4 +229,29 @@ fn read_run_interval(file: &File) -> Option<Duration> {
         return Some(DEFAULT_INTERVAL);
     };
     Some(duration::parse(text).ok()?.max(INTERVAL_MIN))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reading_counts_towards_the_timeout() {
+        let mut child = Command::new("/bin/sh")
+            .args(["-c", "exec >&-; read line"])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let timeout = Duration::from_secs(60);
+        let start = Instant::now();
+        // The time is up when the program closes its output.
+        let mut times = [start, start + timeout].into_iter();
+
+        let output = read_with_timeout(&mut child, timeout, || times.next().expect("waited past the deadline"));
+
+        child.wait().unwrap();
+        assert_eq!(output, None);
+        assert_eq!(times.next(), None);
+    }
 }
