@@ -52,6 +52,8 @@ pub(super) struct DetachedJob {
     caller_store: JobStore,
     /// The store that has the record, once it is known.
     store: Option<JobStore>,
+    /// Written only once the start is permitted. Until then the job may move to a host to which it does not apply.
+    log_warning: Option<String>,
 }
 
 impl DetachedJob {
@@ -65,18 +67,29 @@ impl DetachedJob {
 
         paths::check(spec, Some(&record.log))?;
         log::set(paths::open_log(&record.log).map_err(JobEnd::SetupFailed)?);
-        if let Some(warning) = &spec.log_warning {
-            log::write_notice(warning);
-        }
 
         let owner = HostProcess::this_process().map_err(to_setup_error)?;
         let _ = send_to_caller(&SupervisorMessage::Owner(owner.clone()));
         let start = StartRecord { at: clock::wall_seconds(), hosts: vec![host.clone()], owner };
-        Ok(Self { record: record.clone(), start, caller_store: JobStore::at(caller_store.to_owned()), store: None })
+        Ok(Self {
+            record: record.clone(),
+            start,
+            caller_store: JobStore::at(caller_store.to_owned()),
+            store: None,
+            log_warning: spec.log_warning.clone(),
+        })
+    }
+
+    fn write_log_warning(&self) {
+        if let Some(warning) = &self.log_warning {
+            log::write_notice(warning);
+        }
     }
 
     /// Lets the caller go, now that the command has started.
     pub fn detach_from_caller(&mut self) {
+        self.write_log_warning();
+
         // The record must exist on this host before anyone sees the job running.
         if let Err(error) = self.find_store() {
             channel::warn(&format!("cannot write the job's record: {error}"));
@@ -96,6 +109,7 @@ impl DetachedJob {
     /// report `end`. An interruption is not the job's fault, so the caller gets a broken connection, which it may retry.
     pub fn handle_failed_start(self, end: &JobEnd, signal: Option<Signal>) -> bool {
         if channel::is_start_permitted() {
+            self.write_log_warning();
             let end = self.describe_end(end, signal);
             self.write_end(end);
             return true;
@@ -203,5 +217,74 @@ impl DetachedJob {
             }
             None => EndRecord::now(if code == 0 { JobState::Done } else { JobState::Failed }, Some(code), message),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::launch::job::frames::{JobRole, PROTOCOL_VERSION};
+    use crate::model::job::{JobId, Resources};
+
+    const DIRECTORY_VAR: &str = "DETACH_TEST_DIRECTORY";
+
+    fn abandon_attempt(dir: &Path) {
+        let spec = JobSpec {
+            command: vec!["/bin/sh".into()],
+            directory: dir.into(),
+            variables: Vec::new(),
+            ticket: None,
+            lost_after: Duration::ZERO,
+            grace: Duration::ZERO,
+            nice: 0,
+            role: JobRole::Single,
+            version: PROTOCOL_VERSION,
+            process: None,
+            terminal: None,
+            hide_reserved_gpus: None,
+            ticket_without_gpus: None,
+            detachment: None,
+            sweep: None,
+            program_files: Vec::new(),
+            forbids_kerberos_copy: true,
+            log_warning: Some("minimal environment".to_owned()),
+        };
+        let record = JobRecord {
+            id: JobId::from_random(1),
+            name: String::new(),
+            origin: "login1".to_owned(),
+            submitted_at: 0,
+            resources: Resources::default(),
+            host_count: 1,
+            time_limit_seconds: None,
+            command: Vec::new(),
+            log: dir.join("log"),
+            ssh: Default::default(),
+            submission: None,
+        };
+
+        let job = DetachedJob::prepare(&spec, &record, &"node1".parse().unwrap(), dir).unwrap();
+        job.handle_failed_start(&JobEnd::ResourcesTaken("expired".to_owned()), None);
+    }
+
+    #[test]
+    fn abandoned_attempt_leaves_log_empty() {
+        if let Some(dir) = env::var_os(DIRECTORY_VAR) {
+            abandon_attempt(Path::new(&dir));
+            return;
+        }
+
+        // The attempt changes the session and the log of its whole process.
+        let dir = tempfile::tempdir().unwrap();
+        let output = Command::new(env::current_exe().unwrap())
+            .arg("abandoned_attempt_leaves_log_empty")
+            .env(DIRECTORY_VAR, dir.path())
+            .output()
+            .unwrap();
+
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(fs::read_to_string(dir.path().join("log")).unwrap(), "");
     }
 }
