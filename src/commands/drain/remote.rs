@@ -30,6 +30,8 @@ pub(super) struct SshDrainClient {
     is_private_daemon: bool,
     /// The client port of a deployed network that the user may have forgotten to select.
     port_to_suggest: Option<Port>,
+    /// Unlike ssh, the demo's login passes on the user's terminal, where the remote command would confirm the change too.
+    should_relay_stderr: bool,
 }
 
 impl SshDrainClient {
@@ -41,7 +43,14 @@ impl SshDrainClient {
 
         if let Some(ssh) = demo::ssh_program(daemon) {
             let saved_network = SavedNetwork::default();
-            return Ok(Self { ssh, saved_network, port: None, is_private_daemon: true, port_to_suggest: None });
+            return Ok(Self {
+                ssh,
+                saved_network,
+                port: None,
+                is_private_daemon: true,
+                port_to_suggest: None,
+                should_relay_stderr: true,
+            });
         }
         demo::require_real_hosts(daemon)?;
 
@@ -60,6 +69,7 @@ impl SshDrainClient {
                 port: deployed_port,
                 is_private_daemon: true,
                 port_to_suggest: None,
+                should_relay_stderr: false,
             });
         }
 
@@ -72,7 +82,14 @@ impl SshDrainClient {
         let diagnostics = settings.request(daemon, Client::checkup).ok();
         let port_to_suggest = if diagnostics.is_none() { deployed_port } else { None };
         let is_private_daemon = diagnostics.is_some_and(|(_, diagnostics, _)| diagnostics.private);
-        Ok(Self { ssh: "ssh".into(), saved_network: SavedNetwork::default(), port, is_private_daemon, port_to_suggest })
+        Ok(Self {
+            ssh: "ssh".into(),
+            saved_network: SavedNetwork::default(),
+            port,
+            is_private_daemon,
+            port_to_suggest,
+            should_relay_stderr: false,
+        })
     }
 
     /// Drains each host, or undrains it if `drain_request` is `None`. Returns the hosts that succeeded and an error
@@ -106,8 +123,17 @@ impl SshDrainClient {
         let destination = self.saved_network.resolve_saved_host(host).to_string();
         let ssh = SshCommand::new(&self.ssh, self.saved_network.ssh_args.iter().map(OsString::from), &destination);
 
-        let mut child = ssh.with_remote_command(&[command.into()]).into_std_command().stdin(Stdio::piped()).spawn()?;
+        let mut ssh = ssh.with_remote_command(&[command.into()]).into_std_command();
+        if self.should_relay_stderr {
+            ssh.stderr(Stdio::piped());
+        }
+
+        let mut child = ssh.stdin(Stdio::piped()).spawn()?;
         let write_result = child.stdin.take().map_or(Ok(()), |mut stdin| stdin.write_all(text.as_bytes()));
+        if let Some(mut stderr) = child.stderr.take() {
+            // A failure to print cannot be reported.
+            let _ = io::copy(&mut stderr, &mut io::stderr());
+        }
         child.wait().and_then(|status| if status.success() { write_result.map(|()| status) } else { Ok(status) })
     }
 
@@ -137,5 +163,28 @@ impl SshDrainClient {
             (Ok(Some(EXIT_NOT_FOUND)), _) => format!("peermon was not found on {host}; install it in ~/.local/bin"),
             _ => String::new(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::os::fs::{executable_tempdir, write_executable};
+
+    #[test]
+    fn demo_login_gets_separate_stderr() {
+        let dir = executable_tempdir();
+        let ssh = dir.path().join("ssh");
+        write_executable(&ssh, "#!/bin/sh\n[ -p /proc/$$/fd/2 ] && ! [ /proc/$$/fd/2 -ef /proc/$PPID/fd/2 ]\n");
+        let client = SshDrainClient {
+            ssh: ssh.into(),
+            saved_network: SavedNetwork::default(),
+            port: None,
+            is_private_daemon: true,
+            port_to_suggest: None,
+            should_relay_stderr: true,
+        };
+
+        assert!(client.run(&"node3".parse().unwrap(), None).unwrap().success());
     }
 }
