@@ -28,7 +28,8 @@ power_off() {
     local process network
     ip link set "cable$1" nomaster
     exec {network}<"/proc/$(<"/tmp/lab/$1/holder")/ns/net"
-    for process in /proc/[0-9]*; do
+    # Parents go first, or a supervisor could record the death of its job.
+    for process in $(printf '%s\n' /proc/[0-9]* | sort -V); do
         if [ "$process/ns/net" -ef "/proc/self/fd/$network" ]; then kill -9 "${process#/proc/}" || true; fi
     done
 }
