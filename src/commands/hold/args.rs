@@ -83,7 +83,7 @@ pub enum HoldStep {
         /// Its arguments
         arguments: Vec<OsString>,
     },
-    /// Start a holder in a new session
+    /// The same as watch
     Detach {
         /// The job's id, for the process list
         id: String,

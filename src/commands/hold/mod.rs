@@ -59,9 +59,8 @@ fn dispatch(args: &HoldArgs, console: &Console) -> Result<Exit, Box<dyn Error>> 
             Console::new("peermon run").info(message);
             return Ok(exit);
         }
-        HoldStep::Detach { .. } => holder::spawn_detached_holder()?,
         HoldStep::Standby { .. } => standby::replace_holder_when_killed()?,
-        HoldStep::Watch { .. } => holder::renew_until_job_ends()?,
+        HoldStep::Detach { .. } | HoldStep::Watch { .. } => holder::renew_until_job_ends()?,
     }
     Ok(Exit::Success)
 }

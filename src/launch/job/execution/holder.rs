@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use nix::fcntl::OFlag;
 use nix::sys::signal::Signal;
-use nix::unistd::setsid;
 use serde::{Deserialize, Serialize};
 use signal_hook::consts::{SIGTERM, SIGUSR1};
 
@@ -140,7 +139,7 @@ pub(super) fn start_reservation_holder(
 
     let (reader, writer) = io::pipe()?;
     let mut intermediate_process =
-        config.build_hold_subcommand("detach")?.stdin(reader).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+        config.build_hold_subcommand("watch")?.stdin(reader).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
     let mut output = intermediate_process.stdout.take().expect("stdout is piped");
     let outcome = LockOutcome::receive(&mut output);
     intermediate_process.wait()?;
@@ -163,15 +162,13 @@ fn read_idle_timeout(warn: impl Fn(&str)) -> Option<Duration> {
     }
 }
 
-/// The middle step of a double fork: the holder must be neither a child of the job nor in its session.
-pub(crate) fn spawn_detached_holder() -> io::Result<()> {
-    setsid()?;
-    background::close_reservation_pipes();
-    ReservationHolderConfig::from_environment()?.build_hold_subcommand("watch")?.spawn().map(drop)
-}
-
 /// Holds the reservation. Standard input is the pipe that the job inherits.
 pub(crate) fn renew_until_job_ends() -> io::Result<()> {
+    let config = ReservationHolderConfig::from_environment()?;
+    if !config.is_replacement {
+        leave_job()?;
+    }
+
     // Otherwise `ps` and `top` would show the name "exe".
     nix::sys::prctl::set_name(c"peermon-hold")?;
     let received_signal = Arc::new(AtomicUsize::new(0));
@@ -179,7 +176,6 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
         signal_hook::flag::register_usize(signal, Arc::clone(&received_signal), signal as usize)?;
     }
 
-    let config = ReservationHolderConfig::from_environment()?;
     let mut job = config.job_processes();
     let (outcome, gpu_locks) = gpu_locks::take_all(&config.gpu_ids);
     let mut holder = ReservationHolder::new(config.clone(), gpu_locks);
@@ -215,13 +211,23 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
         holder.keep_standby_running();
     }
 
-    holder.standby = None;
     if holder.config.daemon.is_none() {
         // The grant must be held before it can be released. A leftover --mem-free grant delays the next job by a minute.
         holder.renew();
     }
     holder.release();
-    Ok(())
+
+    // The supervisor waits for the output to close, and need not wait for the standby to end.
+    background::redirect_standard_streams(None, None)
+}
+
+/// The holder must be neither a child of the job nor in its session. This forks, so no thread may exist yet.
+fn leave_job() -> io::Result<()> {
+    const KEEP_DIRECTORY: bool = true;
+    const KEEP_STREAMS: bool = true;
+
+    background::close_reservation_pipes();
+    Ok(nix::unistd::daemon(KEEP_DIRECTORY, KEEP_STREAMS)?)
 }
 
 struct ReservationHolder {

@@ -5,11 +5,13 @@
 //! environment. Each test alone misses a common case: Python's `subprocess`, `setsid` and `env -i` respectively.
 
 use std::collections::BTreeSet;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, process, thread};
 
-use procfs::process::{Process, Stat, all_processes};
+use procfs::FromRead;
+use procfs::process::Stat;
 
 use super::job_pipe;
 use crate::launch::ssh::reuse::pool;
@@ -21,6 +23,9 @@ use crate::os::process::identity::ProcessIdentity;
 /// After the pipe has closed, the pause between checks doubles from the first value to the second.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(250);
+
+/// Enough for the 52 fields of `/proc/PID/stat` at their greatest width.
+const STAT_BYTES_MAX: usize = 2048;
 
 /// Watches for the end of a job.
 #[derive(Debug)]
@@ -53,11 +58,8 @@ impl JobProcesses {
         }
 
         while clock::now() < deadline {
-            if !self.watched_process.is_some_and(ProcessIdentity::is_running) {
-                // One pass can miss a process that forks and exits while the pass runs.
-                let find = || self.list_job_processes().find_map(|stat| ProcessIdentity::from_stat(&stat));
-                let Some(next) = find().or_else(find) else { return false };
-                self.watched_process = Some(next);
+            if !self.has_process() {
+                return false;
             }
             thread::sleep(self.poll_interval);
             self.poll_interval = (self.poll_interval * 2).min(POLL_INTERVAL_MAX);
@@ -65,14 +67,45 @@ impl JobProcesses {
         true
     }
 
+    pub fn is_running(&mut self) -> bool {
+        !job_pipe::wait_until_closed(Duration::ZERO) || self.has_process()
+    }
+
+    fn has_process(&mut self) -> bool {
+        if !self.watched_process.is_some_and(ProcessIdentity::is_running) {
+            self.watched_process = self.find_any_process();
+        }
+        self.watched_process.is_some()
+    }
+
+    /// One pass can miss a process that forks and exits while the pass runs. The second skips those that predate the job.
+    fn find_any_process(&self) -> Option<ProcessIdentity> {
+        let mut older_pids = BTreeSet::new();
+        let first_pass = running_processes().inspect(|stat| {
+            if stat.starttime < self.leader.start_time {
+                older_pids.insert(stat.pid);
+            }
+        });
+        if let Some(stat) = self.select_job_processes(first_pass).next() {
+            return ProcessIdentity::from_stat(&stat);
+        }
+
+        let second_pass = all_pids().filter(|pid| !older_pids.contains(pid)).filter_map(read_stat_if_running);
+        ProcessIdentity::from_stat(&self.select_job_processes(second_pass).next()?)
+    }
+
     /// The processes that are in the leader's session or have the marker.
     pub fn list_job_processes(&self) -> impl Iterator<Item = Stat> {
+        self.select_job_processes(running_processes())
+    }
+
+    fn select_job_processes(&self, processes: impl Iterator<Item = Stat>) -> impl Iterator<Item = Stat> {
         let ProcessIdentity { pid, start_time } = self.leader;
         // Once the session has ended, another can get its id.
         let is_leader_pid_reused = ProcessIdentity::from_pid(pid).is_some_and(|process| process != self.leader);
         let session = (!is_leader_pid_reused).then_some(pid.cast_signed());
 
-        running_processes().filter(move |stat| {
+        processes.filter(move |stat| {
             stat.starttime >= start_time
                 && !(self.is_supervised && Some(stat.pid) == session)
                 && (Some(stat.session) == session || has_env_entry(stat.pid, &self.reservation_env_entry))
@@ -107,8 +140,8 @@ pub(super) fn find_own_descendants(is_candidate: impl Fn(&Stat) -> bool) -> Vec<
     let mut pending = children_of(own_pid);
     let mut found = Vec::new();
     while let Some(pid) = pending.pop() {
-        let Ok(stat) = Process::new(pid).and_then(|process| process.stat()) else { continue };
-        if ProcessIdentity::from_stat(&stat).is_some() && is_candidate(&stat) && !is_background_process(pid) {
+        let Some(stat) = read_stat_if_running(pid) else { continue };
+        if is_candidate(&stat) && !is_background_process(pid) {
             pending.extend(children_of(pid));
             found.push(stat);
         }
@@ -163,6 +196,17 @@ fn has_env_entry(pid: i32, assignment: &str) -> bool {
 }
 
 fn running_processes() -> impl Iterator<Item = Stat> {
-    let processes = all_processes().into_iter().flatten().flatten().flat_map(|process| process.stat());
-    processes.filter(|stat| ProcessIdentity::from_stat(stat).is_some())
+    all_pids().filter_map(read_stat_if_running)
+}
+
+fn all_pids() -> impl Iterator<Item = i32> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+}
+
+/// Uses a single read, because system calls are most of a search's cost.
+fn read_stat_if_running(pid: i32) -> Option<Stat> {
+    let mut buffer = [0; STAT_BYTES_MAX];
+    let len = fs::File::open(format!("/proc/{pid}/stat")).ok()?.read(&mut buffer).ok()?;
+    Stat::from_read(&buffer[..len]).ok().filter(|stat| ProcessIdentity::from_stat(stat).is_some())
 }

@@ -4,6 +4,7 @@ use std::io::{self, PipeWriter};
 use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Stdio};
+use std::thread;
 
 use super::holder::{RENEWAL_INTERVAL, ReservationHolderConfig};
 
@@ -37,7 +38,8 @@ pub(crate) fn replace_holder_when_killed() -> io::Result<()> {
     nix::sys::prctl::set_name(c"peermon-standby")?;
     let config = ReservationHolderConfig::from_environment()?;
     // A holder that crashes at once is restarted only at this interval, and only while the job runs.
-    if !config.job_processes().is_running_after_wait(RENEWAL_INTERVAL) {
+    thread::sleep(RENEWAL_INTERVAL);
+    if !config.job_processes().is_running() {
         return Ok(());
     }
 
