@@ -117,7 +117,7 @@ ends_with 0 $FIRST
 fn submission_warns_about_ticket() {
     run(r#"
 start_kerberos_network 1
-log_in -l 1h -r 5h
+log_in -l 1h -r 4h30m
 occupy_gpu
 is_quiet() { omits Kerberos submit --gpu 1 "$@" -- true; }
 is_quiet --time 4h
