@@ -76,8 +76,8 @@ fn job_gets_its_own_id_and_priority() {
 #[test]
 fn time_limit_sends_term_and_then_kill() {
     let cluster = Cluster::start(&[0]);
-    let script = "trap 'echo got TERM' TERM; setsid env -i sleep 120 >/dev/null 2>&1 & echo $!; \
-                  for _ in $(seq 120); do sleep 1; done";
+    // A signal interrupts `wait`, whereas a foreground command that misses it would delay the trap.
+    let script = "trap 'echo got TERM' TERM; setsid env -i sleep 120 >/dev/null 2>&1 & echo $!; wait; sleep 120";
     let outcome = cluster.run("run --time 1s --grace 1s", script);
     let lines: Vec<&str> = outcome.stdout.lines().collect();
     assert_eq!((outcome.code, &lines[1..]), (Some(124), &["got TERM"][..]), "{outcome:?}");
