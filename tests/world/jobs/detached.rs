@@ -66,6 +66,8 @@ END
 touch finish
 eventually grep -qsx 'hunter2 swordfish 0o27' 'my log'
 same "$(stat -c %a 'my log')" 640
+# The exiting runner removes a directory, which would make find fail.
+eventually has_no 'hold runner'
 same "$(find $RECORDS/queue -name "$id*")" ''
 on 2 peermon cancel $id
 has_state 2 $id cancelled

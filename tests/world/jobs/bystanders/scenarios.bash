@@ -130,6 +130,8 @@ root_cancels_jobs_on_its_host() {
         same "$(fields state ada 1 jobs "$id")" cancelled
     done
     log_has 'by an administrator' ada 1 logs "$single"
+    # The exiting runner removes a directory, which makes find fail despite its option.
+    eventually exits 1 '' pgrep -u ada -f 'hold runner'
     same "$(find /home/ada/.local /home/ada/*.out -ignore_readdir_race -user root)" ''
 }
 
