@@ -19,7 +19,7 @@ use crate::scheduler::placement::RankedHost;
 use crate::scheduler::reservation::waiter::{BlockReason, ClaimOutcome, WaitLimit};
 
 /// The pause between polls for a host's answer doubles from the first value to the second.
-const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
+const POLL_INTERVAL_MIN: Duration = Duration::from_micros(250);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(32);
 
 /// Each new figure prints a message, so the available memory must change by one part in this many.
