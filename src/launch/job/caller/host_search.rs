@@ -86,6 +86,8 @@ pub(crate) struct HostSearch<'a> {
     pub requester: ReservationRequester,
     pub observer: &'a dyn LaunchObserver,
     avoided_hosts: AvoidedHosts,
+    /// Until when the first host of the current attempt had been avoided, as known before the login.
+    avoided_until_at_login: Option<u64>,
     placements: Placements,
     mode: StartMode,
     /// The exit code for each host that is excluded for good.
@@ -115,7 +117,18 @@ impl<'a> HostSearch<'a> {
 
         let placements = Placements::of_similar_jobs(plan, &launcher.query.settings.environment);
         let exit_codes = BTreeMap::new();
-        Self { plan, launcher, requester, observer, avoided_hosts, placements, mode, exit_codes, only_host: None }
+        Self {
+            plan,
+            launcher,
+            requester,
+            observer,
+            avoided_hosts,
+            avoided_until_at_login: None,
+            placements,
+            mode,
+            exit_codes,
+            only_host: None,
+        }
     }
 
     /// Waits for the hosts of the next attempt.
@@ -139,6 +152,7 @@ impl<'a> HostSearch<'a> {
                 if self.plan.spec.detachment.is_none() {
                     self.placements.add(connections[0].host.id, Stage::Sent);
                 }
+                self.avoided_until_at_login = self.avoided_hosts.avoided_until(connections[0].host.id);
                 return Ok(connections);
             }
             self.observer.end_logins();
@@ -150,7 +164,7 @@ impl<'a> HostSearch<'a> {
     pub fn record_success(&self, host: NodeId) {
         if self.plan.spec.detachment.is_some() {
             self.placements.add(host, Stage::Detached);
-            self.avoided_hosts.mark_used(host);
+            self.avoided_hosts.mark_used(host, self.avoided_until_at_login);
         } else {
             self.placements.add(host, Stage::Succeeded);
             self.avoided_hosts.remove(host);

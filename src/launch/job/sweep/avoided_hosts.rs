@@ -65,9 +65,17 @@ impl AvoidedHosts {
         );
     }
 
+    /// The Unix time until which the host was last avoided.
+    pub fn avoided_until(&self, host: NodeId) -> Option<u64> {
+        Some(self.read(host)?.until)
+    }
+
     /// Stops reporting a host that has started a job. That job may still fail.
-    pub fn mark_used(&self, host: NodeId) {
+    ///
+    /// `until_at_login` is the result of [`Self::avoided_until`] before the job was sent. A later decline stays reported.
+    pub fn mark_used(&self, host: NodeId, until_at_login: Option<u64>) {
         match self.read(host) {
+            Some(entry) if Some(entry.until) > until_at_login => {}
             Some(entry) if !entry.is_recent() => self.remove(host),
             Some(entry) if !entry.is_used => self.write(host, &AvoidedHost { is_used: true, ..entry }),
             _ => {}
@@ -132,5 +140,32 @@ impl AvoidedHosts {
 
     fn file(&self, host: NodeId) -> Option<PathBuf> {
         Some(self.0.as_ref()?.join(host.as_u64().to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn decline_after_the_login_stays_reported() {
+        let dir = tempfile::tempdir().unwrap();
+        let hosts = AvoidedHosts(Some(dir.path().to_owned()));
+        let host = NodeId::from_u64(3);
+        let entry = AvoidedHost {
+            host: "node3".parse().unwrap(),
+            cause: "jobs fail".to_owned(),
+            until: clock::wall_seconds() + 60,
+            blame: Blame::Suspected,
+            is_used: false,
+        };
+
+        let until_at_login = hosts.avoided_until(host);
+        hosts.write(host, &entry);
+        hosts.mark_used(host, until_at_login);
+        assert_eq!(hosts.warnings().len(), 1);
+
+        hosts.mark_used(host, hosts.avoided_until(host));
+        assert!(hosts.warnings().is_empty());
     }
 }
