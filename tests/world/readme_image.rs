@@ -65,7 +65,6 @@ for element in root.iter():
 #[test]
 fn readme_screenshot_matches_current_output() {
     let recorded = strip_colours(&read_doc("picture/session.txt"));
-    // With this many hosts some user is always logged in, so the users column is shown.
     let demo = Demo::start(12);
     let current_output = demo.query(&["--output", "table"]);
     let recorded_headings = headings(&recorded);

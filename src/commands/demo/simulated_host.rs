@@ -265,7 +265,11 @@ impl DemoMachine {
             files.push((gpu_file(gpu, "mem_info_vram_used"), format!("{bytes}\n")));
         }
 
-        if is_workstation {
+        if self.index == 0 {
+            // The login host always has a remote user, so that tables never lose their USERS column.
+            let session = "UID=1000\nUSER=ada\nCLASS=user\nACTIVE=1\nSTATE=active\n";
+            files.push(("run/systemd/sessions/1".to_owned(), session.to_owned()));
+        } else if is_workstation {
             // A busy workstation has a console user.
             let state = if runnable_processes > 0 { "ACTIVE=1\nSTATE=active" } else { "STATE=closing" };
             let session = format!("UID=1000\nUSER=ada\nCLASS=user\nSEAT=seat0\n{state}\n");
