@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::history::HistorySpan;
 use super::node::HostName;
 use super::serde_adapters;
 
@@ -22,6 +23,9 @@ pub struct HistorySummary {
     /// All these hosts, weighted by their size. Its maxima are those of five-minute or hourly means.
     /// A retired host counts only until it went down, and is not part of the capacity.
     pub total: UsageSummary,
+    /// The means of the whole lab over time, as percentages. Empty if the daemon is too old.
+    #[serde(default)]
+    pub lab: HistorySpan,
 }
 
 /// One host of a summary.

@@ -146,7 +146,7 @@ fn state_in_hour(timelines: &[Timeline<'_>], step: u64, cell: &Cell) -> &'static
 }
 
 /// One series for each metric that has a value.
-fn to_series(cells: &[Cell]) -> Vec<MetricSeries> {
+pub(super) fn to_series(cells: &[Cell]) -> Vec<MetricSeries> {
     let series = |metric: Metric| {
         let values = |value: fn(Reading) -> f64| {
             cells.iter().map(|cell| Some(value(cell.reading(metric)?).round() as u16)).collect()

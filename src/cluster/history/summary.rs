@@ -3,7 +3,7 @@
 use super::cell::{Cell, Reading};
 use super::timeline::{CELLS_PER_HOUR, STEPS_PER_CELL, Slot, hour_slot, read_host};
 use super::{History, Metric, STEP_DURATION};
-use crate::model::{HistoryPeriod, HistorySummary, HostCapacity, HostUsage, Timestamp, UsageSummary};
+use crate::model::{HistoryPeriod, HistorySpan, HistorySummary, HostCapacity, HostUsage, Timestamp, UsageSummary};
 
 const CELL_SECONDS: u64 = STEPS_PER_CELL * STEP_DURATION.as_secs();
 
@@ -65,7 +65,27 @@ impl History {
                 self.unarchived_host_count()
             },
             total: lab_usage(&lab_slots, &lab_capacities, lab_period_cells),
+            lab: self.lab_span(now, period, &slots, &lab_slots),
             hosts,
+        }
+    }
+
+    fn lab_span(&self, now: Timestamp, period: HistoryPeriod, slots: &[Slot], sums: &[LabSlot]) -> HistorySpan {
+        let width = if period.is_within_day() { 1 } else { CELLS_PER_HOUR };
+        let mut points = std::collections::BTreeMap::<u64, Cell>::new();
+        for (slot, sum) in slots.iter().zip(sums) {
+            let point = points.entry(slot.start / width).or_default();
+            *point = point.merge(sum.cell);
+        }
+
+        let last_step = points.keys().next_back().map_or(self.step, |point| point * width * STEPS_PER_CELL);
+        let mut figures = super::period::to_series(&points.into_values().collect::<Vec<_>>());
+        figures.retain(|series| series.figure != Metric::Users.name());
+        figures.iter_mut().for_each(|series| series.max.clear());
+        HistorySpan {
+            step_seconds: (width * CELL_SECONDS) as u32,
+            ended_seconds: self.age_of_step(now, last_step),
+            figures,
         }
     }
 
