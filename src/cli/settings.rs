@@ -9,7 +9,9 @@ use super::args::ClientArgs;
 use super::console::Console;
 use super::demo;
 use super::exit::{Exit, Failure};
-use crate::client::{Client, ClientError, DRAIN_NOT_SAVED_MESSAGE, DaemonSelector, Port, SkipReason, fallback_port};
+use crate::client::{
+    Client, ClientError, DRAIN_NOT_SAVED_MESSAGE, DaemonSelector, Port, Refusal, SkipReason, fallback_port,
+};
 use crate::config::client::{DaemonPortOrSocket, read_settings_files};
 use crate::config::paths::{DaemonPaths, DaemonScope};
 use crate::config::{Environment, FileSettings, deployment};
@@ -160,26 +162,29 @@ pub fn client_failure(error: &ClientError, daemon: &DaemonSelector) -> Failure {
             "restart the daemon if peermon was upgraded; otherwise check whether another program uses the port"
                 .to_owned(),
         ),
-        ClientError::Refused(reason) if reason.starts_with(DRAIN_NOT_SAVED_MESSAGE) => {
-            let hint = format!(
-                "{} and repeat the command, or the change will be lost when the daemon restarts",
-                hint_for_write_error(reason)
-            );
-            let message = reason.replacen(DRAIN_NOT_SAVED_MESSAGE, "the change took effect but could not be saved", 1);
-            return Failure::new(Exit::Failed, message, hint);
+        ClientError::Refused(reason) => {
+            let hint = match Refusal::classify(reason) {
+                Refusal::DrainNotSaved => return unsaved_drain_failure(reason),
+                Refusal::HistoryDisabled => "use another host, or change the setting and restart the daemon".to_owned(),
+                Refusal::NeedsPrivilege => "run the command with sudo".to_owned(),
+                Refusal::PrivateDaemon { owner_uid } => private_daemon_hint(owner_uid),
+                Refusal::UnsupportedRequest | Refusal::QueueFull | Refusal::Other => {
+                    "if peermon was upgraded, restart the daemon".to_owned()
+                }
+            };
+            (Exit::Refused, hint)
         }
-        ClientError::Refused(reason) if reason.starts_with("history is disabled") => {
-            (Exit::Refused, "use another host, or change the setting and restart the daemon".to_owned())
-        }
-        ClientError::Refused(reason) if reason.contains("root") => {
-            (Exit::Refused, "run the command with sudo".to_owned())
-        }
-        ClientError::Refused(reason) => (
-            Exit::Refused,
-            private_daemon_hint(reason).unwrap_or_else(|| "if peermon was upgraded, restart the daemon".to_owned()),
-        ),
     };
     Failure::new(exit, error, hint)
+}
+
+fn unsaved_drain_failure(reason: &str) -> Failure {
+    let message = reason.replacen(DRAIN_NOT_SAVED_MESSAGE, "the change took effect but could not be saved", 1);
+    let hint = format!(
+        "{} and repeat the command, or the change will be lost when the daemon restarts",
+        hint_for_write_error(reason)
+    );
+    Failure::new(Exit::Failed, message, hint)
 }
 
 /// The hint for a user of the network that `owner` shares, if the usual one does not apply.
@@ -192,24 +197,19 @@ pub(crate) fn shared_network_hint(error: &ClientError, owner: &str) -> Option<St
         ClientError::Untrusted(_) => Some(format!(
             "the listener does not run as {owner} and may be an impostor; tell {owner} or an administrator"
         )),
-        ClientError::Refused(reason) if private_daemon_hint(reason).is_some() => Some(format!(
-            "ask {owner} to include you in 'peermon net up --share USERS', or stop using it with 'peermon net leave'"
-        )),
-        ClientError::Refused(reason) if reason.contains("root") => Some(format!("ask {owner}, who owns this network")),
-        _ => None,
+        _ => match error.refusal()? {
+            Refusal::PrivateDaemon { .. } => Some(format!(
+                "ask {owner} to include you in 'peermon net up --share USERS', or stop using it with 'peermon net leave'"
+            )),
+            Refusal::NeedsPrivilege => Some(format!("ask {owner}, who owns this network")),
+            _ => None,
+        },
     }
 }
 
-/// The hint for a refusal by another user's private daemon, if `reason` is one.
-pub(crate) fn private_daemon_hint(reason: &str) -> Option<String> {
-    let owner = processes::user_name(private_daemon_owner(reason)?);
-    Some(format!("this is {}", other_users_network_advice(&owner)))
-}
-
-/// The user whose private daemon refused a client, if `reason` is such a refusal.
-pub(crate) fn private_daemon_owner(reason: &str) -> Option<u32> {
-    let (uid, _) = reason.strip_prefix("the private daemon of user ")?.split_once(' ')?;
-    uid.parse().ok()
+/// The hint for a refusal by another user's private daemon.
+pub(crate) fn private_daemon_hint(owner_uid: u32) -> String {
+    format!("this is {}", other_users_network_advice(&processes::user_name(owner_uid)))
 }
 
 fn other_users_network_advice(owner: &str) -> String {

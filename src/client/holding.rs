@@ -6,10 +6,6 @@ use crate::model::job::HeldJob;
 use crate::model::reservation::{GpuProcess, HoldReservationAnswer, HoldReservationRequest, QueueReply, QueueRequest};
 use crate::wire::client::{Reply, Request};
 
-/// How released daemons begin the refusal of an unknown request type: up to 11a464b, and from 3373d26. A refusal has no
-/// error code, so its text is part of the protocol.
-const UNKNOWN_REQUEST_PREFIXES: [&str; 2] = ["a kind of frame (", "unknown frame type "];
-
 impl Client {
     /// Takes over, renews or restores a reservation on the daemon's host.
     pub(crate) fn hold(&mut self, hold: HoldReservationRequest) -> Result<HoldReservationAnswer, ClientError> {
@@ -61,12 +57,5 @@ impl Client {
             Reply::Ack => Ok(()),
             other => Err(self.unexpected_reply(other)),
         }
-    }
-}
-
-impl ClientError {
-    /// Whether an older daemon refused a request because it does not know that request type.
-    pub(crate) fn is_unsupported_request(&self) -> bool {
-        matches!(self, Self::Refused(reason) if UNKNOWN_REQUEST_PREFIXES.iter().any(|prefix| reason.starts_with(prefix)))
     }
 }

@@ -13,20 +13,22 @@
 //! [`Client::find`] locates the daemon as `peermon query` does. Unless a socket is configured explicitly, the daemon
 //! must run as root, as user `peermon` or as the current user. [`Client::connect`] connects to a specific daemon.
 //! Call [`Client::place`] before you start a job, so that other clients do not all choose the same host.
+//! [`HostView::free_gpus`](crate::model::HostView::free_gpus) lists a host's free GPUs, as in `examples/free_gpus.rs`.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks and sockets")]
 
 mod aliases;
 mod discover;
+mod gpus;
 mod history;
 mod holding;
 mod job_list;
 pub(crate) mod notifications;
 mod queue;
+mod refusal;
 
 use std::io;
 use std::time::Duration;
 
-use crate::config::Environment;
 use crate::config::client::{DaemonPortOrSocket, read_settings_files};
 use crate::model::{
     Checkup, Claim, ClaimAnswer, DaemonStatus, HistoryQuery, HistoryReply, NodeId, OptionalFacts, PlacementCandidate,
@@ -38,6 +40,8 @@ use crate::os::process::identity::machine_identity;
 use crate::wire::client::{FRAME_HEADER_LEN, FrameError, Reply, Request, decode_reply, encode_request, reply_len};
 
 #[doc(inline)]
+pub use crate::config::Environment;
+#[doc(inline)]
 pub use crate::config::client::{DaemonLocation, DaemonSelector};
 #[doc(inline)]
 pub use crate::config::paths::DaemonEndpoint;
@@ -48,6 +52,8 @@ pub use crate::wire::client::{DRAIN_NOT_SAVED_MESSAGE, DrainOrder, HostTable, Pl
 pub use aliases::*;
 pub(crate) use discover::fallback_port;
 pub use discover::{Attempt, SkipReason};
+pub use gpus::FreeGpu;
+pub(crate) use refusal::Refusal;
 
 /// Timeout for one request and its reply. A daemon normally replies within milliseconds, but can take a second on a
 /// host that is out of memory or has just resumed.
@@ -116,7 +122,8 @@ impl Client {
         Self::connect(&daemon.unwrap_or_default(), &environment)
     }
 
-    /// Connects to `daemon`. `environment` determines which directories are searched for its socket.
+    /// Connects to `daemon`. `environment` determines which directories are searched for its socket, and is
+    /// usually [`Environment::of_process`].
     pub fn connect(daemon: &DaemonSelector, environment: &Environment) -> Result<Self, ClientError> {
         discover::connect(daemon, environment, EXCHANGE_TIMEOUT)
     }

@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use super::refusal::QUEUE_FULL_PREFIX;
 use super::{Client, ClientError};
 use crate::model::job::{AnswerDetails, ClaimIntent, JobId, JobRequest};
 use crate::model::reservation::{
@@ -10,9 +11,6 @@ use crate::model::reservation::{
 use crate::model::{Claim, ClaimAnswer, NodeId};
 use crate::os::entropy;
 use crate::wire::client::{Reply, Request};
-
-/// How the error for a full queue begins. [`ClientError`] is released, so it cannot get another variant.
-const QUEUE_FULL_PREFIX: &str = "too many waiting jobs";
 
 pub(super) fn process_token() -> ProcessToken {
     static TOKEN: LazyLock<u64> = LazyLock::new(entropy::random_u64);
@@ -89,12 +87,5 @@ impl Client {
             }
             reply => Ok(reply),
         }
-    }
-}
-
-impl ClientError {
-    /// Whether the user already has as many waiting jobs as the daemon accepts.
-    pub(crate) fn is_queue_full(&self) -> bool {
-        matches!(self, Self::Refused(reason) if reason.starts_with(QUEUE_FULL_PREFIX))
     }
 }

@@ -1,10 +1,10 @@
 //! The public client API, as a third-party program uses it.
 
-use peermon::client::{Client, ClientError, DaemonSelector, Placement};
-use peermon::config::Environment;
+use peermon::client::{Client, ClientError, DaemonSelector, Environment, Placement};
 use peermon::model::{HostState, HostView};
 use peermon::wire::client::Reply;
 
+use crate::command::{check_failure, run_against};
 use crate::fake_daemon::{Behavior, FakeDaemon, status, table};
 use crate::rows::{host, host_with_load};
 
@@ -49,4 +49,22 @@ fn client_failures_map_to_distinct_errors() {
     assert!(matches!(connect(&daemon).unwrap().hosts(), Err(ClientError::Timeout(_))));
     let missing_daemon = DaemonSelector::At("/no/such.sock".parse().unwrap());
     assert!(matches!(Client::connect(&missing_daemon, &Environment::default()), Err(ClientError::NoDaemon(_))));
+}
+
+#[test]
+fn each_refusal_gets_its_hint() {
+    for (reason, hint) in [
+        ("only root, the daemon's own user and group peermon-admin may drain or undrain this host", "sudo"),
+        ("history is disabled ([history] hours = 0)", "change the setting"),
+        ("the private daemon of user 0 does not serve user 1001", "peermon net join"),
+        // The wording of the earliest releases.
+        ("only root, the daemon's own user and group peermon-admin say whether this host takes work", "sudo"),
+        ("it remembers nothing: [history] hours = 0 in its settings", "change the setting"),
+        ("it is a private daemon of user 0, and not for user 1001", "peermon net join"),
+        // A mention of root does not mean that sudo would help.
+        ("cannot read /proc/self/root", "restart the daemon"),
+    ] {
+        let daemon = FakeDaemon::with_behavior(Behavior::Always(Reply::Refused(reason.to_owned())));
+        check_failure(&run_against(&daemon, "query"), 6, reason, hint);
+    }
 }

@@ -60,7 +60,7 @@ const LAYERS: &[Layer] = &[
         Kind::Io,
         &["model", "model::parse", "facts", "scheduler::placement", "os", "sensors::checks", "cluster::session"],
     ),
-    ("client", Kind::Io, &["model", "model::reservation", "wire", "os", "config"]),
+    ("client", Kind::Io, &["model", "model::reservation", "facts", "wire", "os", "config"]),
     (
         "daemon",
         Kind::Io,

@@ -16,7 +16,7 @@ use super::state_dir;
 use crate::cli::render::doctor::Finding;
 use crate::cli::render::units;
 use crate::cli::settings::private_daemon_hint;
-use crate::client::{ClientError, DaemonSelector};
+use crate::client::{ClientError, DaemonSelector, Refusal};
 use crate::config::deployment;
 use crate::config::paths::{DaemonEndpoint, DaemonScope, candidate_endpoints};
 use crate::model::HostName;
@@ -79,9 +79,11 @@ fn diagnose_daemon(input: &DoctorInput) -> Finding {
         }
         Err(error @ ClientError::Timeout(_)) => diagnose_hang(input, error),
         Err(error @ (ClientError::Protocol { .. } | ClientError::OtherReply(_) | ClientError::Refused(_))) => {
-            let hint = if let ClientError::Refused(reason) = error { private_daemon_hint(reason) } else { None };
-            let restart_hint = || format!("restart the daemon if peermon was upgraded: {}", input.restart_command());
-            DoctorCheck::Daemon.fail(error.to_string(), hint.unwrap_or_else(restart_hint))
+            let hint = match error.refusal() {
+                Some(Refusal::PrivateDaemon { owner_uid }) => private_daemon_hint(owner_uid),
+                _ => format!("restart the daemon if peermon was upgraded: {}", input.restart_command()),
+            };
+            DoctorCheck::Daemon.fail(error.to_string(), hint)
         }
         Err(error @ (ClientError::Io { .. } | ClientError::Settings(_))) => DoctorCheck::Daemon
             .fail(error.to_string(), "run peermon doctor again; the daemon may be restarting".to_owned()),

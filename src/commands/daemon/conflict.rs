@@ -1,8 +1,8 @@
 //! Names the running daemon that prevents another from starting, and says what to do instead.
 
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::settings::{has_user_unit, private_daemon_owner};
-use crate::client::{Client, ClientError, DaemonSelector, SkipReason};
+use crate::cli::settings::has_user_unit;
+use crate::client::{Client, ClientError, DaemonSelector, Refusal, SkipReason};
 use crate::config::paths::DaemonEndpoint;
 use crate::config::values::Port;
 use crate::config::{DaemonSettings, Environment};
@@ -42,7 +42,10 @@ pub(super) fn find(settings: &DaemonSettings, environment: &Environment) -> Opti
 /// The error to report if `error` shows that another user has the client port.
 fn other_user_failure(error: &ClientError, client_port: Port) -> Option<Failure> {
     let uid = match error {
-        ClientError::Refused(reason) => private_daemon_owner(reason)?,
+        ClientError::Refused(reason) => match Refusal::classify(reason) {
+            Refusal::PrivateDaemon { owner_uid } => owner_uid,
+            _ => return None,
+        },
         ClientError::Untrusted(attempts) => attempts.iter().find_map(|attempt| match attempt.why {
             SkipReason::Stranger { uid } if matches!(attempt.at, DaemonEndpoint::Tcp(_)) => Some(uid),
             SkipReason::Stranger { .. } | SkipReason::Io(_) | SkipReason::Unknown => None,

@@ -8,7 +8,7 @@ use super::{busy_gpu, gpu_facts, idle_gpu, peer_view};
 use crate::command::run_against;
 use crate::fake_daemon::FakeDaemon;
 
-fn lab() -> FakeDaemon {
+pub(super) fn lab() -> FakeDaemon {
     let a100 = || idle_gpu("A100", 40_960);
     let mut server = gpu_facts(vec![
         a100().into_unusable(GpuUnusableReason::Failed),

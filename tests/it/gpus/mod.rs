@@ -1,5 +1,6 @@
 //! GPU support: reading drivers, the facts, requests and `peermon gpus`.
 
+mod client_api;
 mod drivers;
 mod encoding;
 mod hardware;
