@@ -50,12 +50,6 @@ impl Program {
         Self::ALL.into_iter().find(matches_program_name)
     }
 
-    /// The program that the executable at `path` runs as. Unknown names run as `peermon`.
-    #[must_use]
-    pub fn from_path(path: &OsStr) -> Self {
-        Path::new(path).file_name().and_then(Self::from_name).unwrap_or(Self::Peermon)
-    }
-
     pub(super) fn implied_subcommand(self) -> Option<&'static str> {
         match self {
             Self::Peermon => None,

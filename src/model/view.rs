@@ -89,6 +89,30 @@ pub struct HostView {
 }
 
 impl HostView {
+    /// A fresh host that has reported nothing but its name and address.
+    pub(crate) fn without_metrics(name: HostName, address: IpAddr, port: u16) -> Self {
+        Self {
+            id: NodeId::derive(address, port, 0),
+            name,
+            address,
+            addresses: vec![address],
+            port,
+            state: HostState::Fresh,
+            age_hundredths: 0,
+            load1_hundredths: None,
+            pending_hundredths: 0,
+            cores: None,
+            memory_available_mib: None,
+            memory_total_mib: None,
+            uptime_seconds: None,
+            collector: false,
+            labels: Vec::new(),
+            software: Box::default(),
+            not_offered: false,
+            further: OptionalFacts::default(),
+        }
+    }
+
     /// Returns whether the host is available: it is alive, accepts work, is not a collector, and reports its load and
     /// cores.
     #[must_use]

@@ -579,25 +579,6 @@ mod tests {
     }
 
     fn host_view() -> HostView {
-        HostView {
-            id: crate::model::Endpoint { address: [192, 0, 2, 1].into(), port: 1, salt: 0 }.id(),
-            name: "a".parse().unwrap(),
-            address: [192, 0, 2, 1].into(),
-            addresses: vec![[192, 0, 2, 1].into()],
-            port: 1,
-            state: crate::model::HostState::Fresh,
-            age_hundredths: 100,
-            load1_hundredths: None,
-            pending_hundredths: 0,
-            cores: None,
-            memory_available_mib: None,
-            memory_total_mib: None,
-            uptime_seconds: None,
-            collector: false,
-            labels: Vec::new(),
-            software: "2".into(),
-            not_offered: false,
-            further: Default::default(),
-        }
+        HostView { age_hundredths: 100, ..HostView::without_metrics("a".parse().unwrap(), [192, 0, 2, 1].into(), 1) }
     }
 }

@@ -18,7 +18,7 @@ use crate::cli::render::names::HostNamingMode;
 use crate::client::{Client, HostTable};
 use crate::config::values::Count;
 use crate::facts::drain_of;
-use crate::model::{HostState, HostView, NodeId, OptionalFacts};
+use crate::model::{HostState, HostView};
 use crate::scheduler::placement::Policy;
 use lease::StickyHostLease;
 use store::{HostChoiceStore, SavedHostChoice};
@@ -196,23 +196,8 @@ pub(crate) fn forget_saved_host(choose: &ChooseArgs, client: &ClientArgs, consol
 /// A row for a stored host that the daemon does not list.
 fn placeholder_host(record: &SavedHostChoice) -> HostView {
     HostView {
-        id: NodeId::derive(record.address, 0, 0),
-        name: record.name.clone(),
-        address: record.address,
-        addresses: vec![record.address],
-        port: 0,
         state: HostState::Suspect,
-        age_hundredths: 0,
-        load1_hundredths: None,
-        pending_hundredths: 0,
-        cores: None,
-        memory_available_mib: None,
-        memory_total_mib: None,
-        uptime_seconds: None,
-        collector: false,
-        labels: Vec::new(),
-        software: "".into(),
         not_offered: true,
-        further: OptionalFacts::default(),
+        ..HostView::without_metrics(record.name.clone(), record.address, 0)
     }
 }
