@@ -9,7 +9,16 @@ on:
 permissions:
   contents: read
 jobs:
+  # Finds most mistakes before the long job starts, and shows that `cargo test` needs no root.
+  quick:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup update --no-self-update stable
+      - run: .ci/run fmt shell clippy doc test
   ci:
+    needs: quick
     runs-on: ubuntu-24.04
     # The tests install Debian packages and create namespaces, mounts and users.
     container:
