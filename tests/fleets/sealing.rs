@@ -521,10 +521,10 @@ fn version_2_datagram_bytes_are_stable() {
 
 #[test]
 fn every_reject_reason_is_documented() {
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/security.md");
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/man/src/peermon-status.txt");
     let page = std::fs::read_to_string(page).unwrap();
     for reason in RejectReason::ALL {
-        assert!(page.contains(&format!("| `{}` |", reason.as_str())), "{reason:?}");
+        assert!(page.contains(&format!("\n{}\n    ", reason.as_str())), "{reason:?}");
     }
 }
 

@@ -88,7 +88,6 @@ fn dns_page_has_valid_commands_and_links() {
 fn user_docs_mention_only_valid_commands() {
     for name in [
         "quickstart",
-        "one-server",
         "gpu-group",
         "teaching-lab",
         "user-guide",
@@ -98,6 +97,7 @@ fn user_docs_mention_only_valid_commands() {
         "monitoring",
         "reference",
         "performance",
+        "internals/simulations",
         "../CHANGELOG",
     ] {
         check_mentioned_commands(&read_page(&format!("{name}.md")));
@@ -106,7 +106,7 @@ fn user_docs_mention_only_valid_commands() {
 
 #[test]
 fn all_links_resolve() {
-    for dir in ["", "docs", "docs/internals", "packaging/python"] {
+    for dir in ["", "docs", "docs/internals", "packaging/python", "tests"] {
         for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(dir)).unwrap() {
             let path = entry.unwrap().path();
             if path.extension().is_some_and(|extension| extension == "md") {

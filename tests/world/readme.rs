@@ -249,7 +249,8 @@ fn check_unexecuted_command(line: &str, install_script: &str) {
 #[test]
 fn examples_marked_not_run_use_valid_commands() {
     let install = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("install.sh")).unwrap();
-    let text = [readme(), read_page("quickstart.md"), read_page("user-guide.md"), read_page("performance.md")].concat();
+    let pages = ["quickstart.md", "user-guide.md", "performance.md", "internals/simulations.md"];
+    let text = readme() + &pages.map(read_page).concat();
     let is_not_run = |block: &Block| block.kind.ends_with(" not run");
     for line in code_blocks(&text).into_iter().filter(is_not_run).flat_map(Block::commands) {
         check_unexecuted_command(&line, &install);

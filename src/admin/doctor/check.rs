@@ -2,7 +2,7 @@
 
 use crate::cli::render::doctor::{CheckVerdict, Finding};
 
-/// A diagnostic check. Each has a row in docs/troubleshooting.md.
+/// A diagnostic check. Each has an entry in packaging/man/src/peermon-doctor.txt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DoctorCheck {
     /// A daemon answers.

@@ -153,7 +153,7 @@ impl Session {
         }
     }
 
-    /// Checks and decrypts one datagram, in the order given in docs/security.md. Rejections are counted.
+    /// Checks and decrypts one datagram, in the order given in peermon-status(1). Rejections are counted.
     pub fn decrypt_incoming(
         &mut self,
         now: Timestamp,

@@ -774,15 +774,11 @@ fn detects_other_users_process_on_client_port() {
 }
 
 #[test]
-fn troubleshooting_page_lists_every_check() {
-    let page = fs::read_to_string(PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("docs/troubleshooting.md")).unwrap();
+fn man_page_lists_every_check() {
+    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("packaging/man/src/peermon-doctor.txt");
+    let page = fs::read_to_string(path).unwrap();
     for check in DoctorCheck::ALL {
-        assert!(
-            page.lines().any(|line| line.starts_with(&format!(
-                "| `{}` | ",
-                peermon::cli::render::doctor::display_name_for_check(check.name())
-            ))),
-            "{check:?}"
-        );
+        let name = peermon::cli::render::doctor::display_name_for_check(check.name());
+        assert!(page.contains(&format!("\n{name}\n    ")), "{check:?}");
     }
 }
