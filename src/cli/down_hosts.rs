@@ -9,7 +9,7 @@ use std::net::Ipv4Addr;
 use super::host_query::HostQuery;
 use super::settings::LoadedSettings;
 use crate::client::{DaemonSelector, HostTable};
-use crate::model::{HistoryQuery, HostHistory, HostName, HostState, HostView, NodeId, OptionalFacts};
+use crate::model::{HistoryQuery, HostHistory, HostName, HostState, HostView, NodeId};
 
 /// Appends the expired hosts to `table`.
 pub(crate) fn append_expired_hosts(query: &HostQuery, table: &mut HostTable) {
@@ -41,27 +41,16 @@ pub(crate) fn fetch_expired_hosts(settings: &LoadedSettings, daemon: &DaemonSele
         HostView {
             // History replies have no ids, but a selection needs one that is stable.
             id: NodeId::from_u64(BuildHasherDefault::<DefaultHasher>::default().hash_one(host.name.as_str())),
-            name: host.name.clone(),
-            address: Ipv4Addr::UNSPECIFIED.into(),
             addresses: Vec::new(),
-            port: 0,
             state: if host.state == "left" { HostState::Left } else { HostState::Dead },
             age_hundredths: last_event.map_or(history.since_seconds, |event| event.ago_seconds).saturating_mul(100),
-            load1_hundredths: None,
-            pending_hundredths: 0,
-            cores: None,
-            memory_available_mib: None,
-            memory_total_mib: None,
-            uptime_seconds: None,
-            collector: false,
             labels: last_event
                 .iter()
                 .filter(|event| event.reason.starts_with("seat="))
                 .filter_map(|event| event.reason.parse().ok())
                 .collect(),
-            software: "".into(),
             not_offered: true,
-            further: OptionalFacts::default(),
+            ..HostView::without_metrics(host.name.clone(), Ipv4Addr::UNSPECIFIED.into(), 0)
         }
     };
 
