@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
 use std::time::Duration;
-use std::{env, fs};
+use std::{env, fs, process, thread};
 
+use super::clock;
 use super::process::{privileges, processes, tool};
 
 /// The directory in which loginctl creates a file for each lingering user.
@@ -17,6 +18,8 @@ const SYSTEMD_RUNTIME_DIR: &str = "/run/systemd/system";
 
 /// logind responds immediately if it is running.
 const BUSCTL_TIMEOUT: Duration = Duration::from_secs(5);
+
+const SCOPE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The options with which `systemd-run` can create a scope here, if it can. By default, one out-of-memory kill stops the whole
 /// scope. Versions that reject the property do not do that.
@@ -84,6 +87,30 @@ pub fn is_in_unit(process: &str) -> bool {
 #[must_use]
 pub fn can_leave_unit() -> bool {
     is_lingering() && SCOPE_OPTIONS.is_some()
+}
+
+/// Moves this process from a unit of the user's service manager to a scope that survives out-of-memory kills.
+pub fn move_to_own_scope() {
+    if !is_under_user_manager(&read_cgroup("self")) {
+        return;
+    }
+
+    let pid = process::id().to_string();
+    let scope = format!("peermon-job-{pid}.scope");
+    let manager = ["org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager"];
+    let mut busctl = Command::new("busctl");
+    busctl.env("XDG_RUNTIME_DIR", runtime_dir()).args(["--user", "call"]).args(manager);
+    busctl.args(["StartTransientUnit", "ssa(sv)a(sa(sv))", &scope, "fail"]);
+    busctl.args(["2", "PIDs", "au", "1", &pid, "OOMPolicy", "s", "continue", "0"]);
+    // Versions that reject the property stop no scope after a kill.
+    if !tool::run(&mut busctl, BUSCTL_TIMEOUT).is_ok_and(|output| output.status.success()) {
+        return;
+    }
+
+    let deadline = clock::now().after(BUSCTL_TIMEOUT);
+    while !read_cgroup("self").contains(&scope) && clock::now() < deadline {
+        thread::sleep(SCOPE_POLL_INTERVAL);
+    }
 }
 
 /// Makes `systemd_run` execute `program` under the user's service manager.

@@ -10,6 +10,7 @@ use std::{fs, io};
 use super::machine::{LocalMachine, try_read};
 use super::source::{FileVersion, SingleEntryCache};
 use super::utmp;
+use crate::os::process::privileges;
 
 /// The most sessions that are read; more than a campus login host has.
 const SESSIONS_MAX: usize = 4_096;
@@ -56,6 +57,14 @@ impl LocalMachine {
     #[must_use]
     pub fn has_console_user(&self) -> bool {
         LoginSessionReader::default().read(self).is_some_and(|users| users.is_console_in_use)
+    }
+
+    /// Whether a user other than that of this process is at the console.
+    #[must_use]
+    pub fn has_other_console_user(&self) -> bool {
+        let sessions = read_sessions(&self.run.join("systemd/sessions"));
+        let logins = sessions.or_else(|| utmp::read_logins(&self.run.join("utmp"))).unwrap_or_default();
+        logins.iter().any(|login| login.is_at_console && !privileges::is_current_user(login.name.as_ref()))
     }
 }
 

@@ -19,7 +19,6 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("host.share_users", "false"),
     ("host.share_programs", "false"),
     ("host.min_job_nice", "0"),
-    ("host.kill_jobs_first", "true"),
     ("sense.disk_warning", "95"),
     ("sense.gpu_idle_memory", "10"),
     ("sense.gpu_idle_processes", "0"),

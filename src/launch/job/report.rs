@@ -22,6 +22,13 @@ impl Intervention {
             Self::Administrator => "the job was cancelled by an administrator",
         }
     }
+
+    pub fn explain(self, is_host_out_of_memory: bool) -> String {
+        if is_host_out_of_memory && self != Self::Administrator {
+            return format!("{}, because the host ran out of memory", self.message());
+        }
+        self.message().to_owned()
+    }
 }
 
 /// An older caller reads this as a [`ResourceUsage`].
@@ -31,12 +38,19 @@ pub(crate) struct JobReport {
     pub usage: ResourceUsage,
     #[serde(default)]
     pub intervention: Option<Intervention>,
+    /// Whether a kill hit a job that had exceeded neither its reservation nor a limit.
+    #[serde(default)]
+    pub is_host_out_of_memory: bool,
 }
 
 impl JobReport {
     /// Adds the report of another rank.
     pub fn combine(self, other: Self) -> Self {
-        Self { usage: self.usage.combine(other.usage), intervention: self.intervention.max(other.intervention) }
+        Self {
+            usage: self.usage.combine(other.usage),
+            intervention: self.intervention.max(other.intervention),
+            is_host_out_of_memory: self.is_host_out_of_memory || other.is_host_out_of_memory,
+        }
     }
 
     pub fn add_to(self, end: &mut EndRecord) {
@@ -47,7 +61,7 @@ impl JobReport {
             end.state = JobState::Cancelled;
         }
         let details = end.message.take().map_or_else(String::new, |message| format!("; {message}"));
-        end.message = Some(format!("{}{details}", intervention.message()));
+        end.message = Some(format!("{}{details}", intervention.explain(self.is_host_out_of_memory)));
     }
 }
 
@@ -65,9 +79,12 @@ mod tests {
     #[test]
     fn report_is_compatible_with_plain_usage() {
         let usage = ResourceUsage { cpu_millis: 7, peak_memory_bytes: 1 << 40, peak_total_memory_bytes: None };
-        let report = JobReport { usage, intervention: Some(Intervention::OomKill) };
+        let report = JobReport { usage, intervention: Some(Intervention::OomKill), is_host_out_of_memory: true };
 
         assert_eq!(transmit::<ResourceUsage>(&report), usage);
-        assert_eq!(transmit::<JobReport>(&usage), JobReport { usage, intervention: None });
+        assert_eq!(
+            transmit::<JobReport>(&usage),
+            JobReport { usage, intervention: None, is_host_out_of_memory: false }
+        );
     }
 }

@@ -38,8 +38,8 @@ eventually on gpu2 "grep -x 200 /proc/\$(pgrep -u $bob -x dd)/oom_score_adj"
 ran_out_of_memory "$(submit --memory 100M -- ./fill 10)" failed
 on gpu2 "pgrep -u $bob -x dd"
 expect 0 on gpu2 'dmesg -c | grep "Out of memory: Killed"'
-printed 'oom_score_adj:800'
-not_printed 'oom_score_adj:[^8]'
+printed 'oom_score_adj:201'
+not_printed 'oom_score_adj:([^2]|200)'
 
 step "kill -9 is something else"
 ends_as "$ada" "$(submit "-- sh -c 'kill -9 \$\$'")" failed
@@ -49,6 +49,7 @@ step "capping each user's memory"
 at_exit on gpu2 'rm -r /etc/systemd/system/user-.slice.d; systemctl daemon-reload'
 recipe MemoryMax
 ran_out_of_memory "$(submit -- tail /dev/zero)" failed
+not_printed 'host ran out'
 on gpu2 "dmesg | grep 'oom_memcg=/user.slice/user-$(on gpu2 "id -u $ada").slice'"
 
 step "keeping desktops awake"
@@ -61,7 +62,7 @@ expect 0 can_suspend
 printed '"n[ao]"'
 
 step "a minimum nice value"
-at_exit on gpu2 'peermon settings set host.min_job_nice 0'
+at_exit on gpu2 'peermon settings set host.min_job_nice 0; sed -i /^kill_jobs_first/d /etc/peermon/peermon.toml'
 recipe min_job_nice
 job=$(submit "-- sh -c 'echo nice=\$(nice); exec ./job'")
 eventually has_started "$ada" "$job"

@@ -27,6 +27,7 @@ pub(super) struct OomWatch {
     /// `None` before Linux 4.13.
     kill_count: Option<u64>,
     has_just_risen: bool,
+    limit_failures_at_start: u64,
     polled_at: Timestamp,
     /// The job's large processes that existed at the last poll.
     likely_victims: Vec<i32>,
@@ -36,17 +37,33 @@ impl OomWatch {
     /// Call this before the job starts.
     pub fn new() -> Self {
         let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        let group_counter = counter_paths(&groups).into_iter().find(|path| read_count(path).is_some());
+        let group_counter = counter_paths(&groups).into_iter().find(|path| read_count(path, "oom_kill ").is_some());
 
         let mut watch = Self {
             group_counter,
             kill_count: None,
             has_just_risen: false,
+            limit_failures_at_start: 0,
             polled_at: clock::now(),
             likely_victims: Vec::new(),
         };
         watch.update_count();
+        watch.limit_failures_at_start = watch.count_limit_failures();
         watch
+    }
+
+    /// Whether a limit such as systemd's `MemoryMax` has been reached, so that the host itself may have memory left.
+    pub fn has_reached_group_limit(&self) -> bool {
+        self.count_limit_failures() > self.limit_failures_at_start
+    }
+
+    fn count_limit_failures(&self) -> u64 {
+        let groups = self.group_counter.iter().flat_map(|counter| counter.ancestors().skip(1));
+        // The files of cgroup v2 and v1.
+        let counts = groups.flat_map(|group| {
+            [read_count(&group.join("memory.events.local"), "oom "), read_count(&group.join("memory.failcnt"), "")]
+        });
+        counts.flatten().sum()
     }
 
     /// Reports a kill since the last poll that concerns the job.
@@ -84,7 +101,7 @@ impl OomWatch {
     }
 
     fn update_count(&mut self) {
-        let count = read_count(self.group_counter.as_deref().unwrap_or(Path::new(HOST_COUNTER)));
+        let count = read_count(self.group_counter.as_deref().unwrap_or(Path::new(HOST_COUNTER)), "oom_kill ");
         self.has_just_risen = self.kill_count.is_some() && count > self.kill_count;
         self.kill_count = count.or(self.kill_count);
     }
@@ -114,7 +131,7 @@ fn counter_paths(groups: &str) -> Vec<PathBuf> {
     Path::new(group).ancestors().map(|group| root.join(group).join("memory.events")).collect()
 }
 
-fn read_count(path: &Path) -> Option<u64> {
+fn read_count(path: &Path, prefix: &str) -> Option<u64> {
     let text = fs::read_to_string(path).ok()?;
-    text.lines().find_map(|line| line.strip_prefix("oom_kill "))?.parse().ok()
+    text.lines().find_map(|line| line.strip_prefix(prefix))?.parse().ok()
 }

@@ -57,7 +57,12 @@ pub(super) struct Streams {
 }
 
 /// Prepares and starts the job. It does not start if the caller has stopped it in the meantime.
-pub(super) fn start(spec: &JobSpec, sender: &Sender<Event>, events: &Receiver<Event>) -> Result<StartedJob, JobEnd> {
+pub(super) fn start(
+    spec: &JobSpec,
+    priority: &JobPriority,
+    sender: &Sender<Event>,
+    events: &Receiver<Event>,
+) -> Result<StartedJob, JobEnd> {
     if spec.version >= 2 {
         paths::check(spec, None)?;
     }
@@ -76,7 +81,6 @@ pub(super) fn start(spec: &JobSpec, sender: &Sender<Event>, events: &Receiver<Ev
     env::set_current_dir(&spec.directory).map_err(|error| JobEnd::NoDirectory(error.to_string()))?;
     command.envs(MpiSettings::read(&spec.variables, &spec.command).binding_variables());
 
-    let priority = JobPriority::of_host();
     if let Err(error) = priority.apply_nice(spec.nice) {
         warn(&format!("cannot lower the job's priority: {error}"));
     }

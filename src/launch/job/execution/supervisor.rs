@@ -24,6 +24,7 @@ use super::descendants::{Descendants, ProcessScope, has_children, reap_child};
 use super::detach::DetachedJob;
 use super::ending::{IDLE_TIMEOUT_SIGNAL, KILL_TIMEOUT, TIME_LIMIT_SIGNAL};
 use super::oom::{self, OomWatch};
+use super::priority::JobPriority;
 use super::setup::{self, StartedJob, Streams};
 use super::usage::UsageMonitor;
 use super::{job_pipe, log, terminal};
@@ -97,8 +98,10 @@ pub(crate) fn supervise() -> io::Result<()> {
         }
     };
 
+    let priority = JobPriority::of_job(&spec);
+    priority.leave_callers_unit(&spec);
     let oom_watch = OomWatch::new();
-    let StartedJob { pid, variables, streams, recent_job } = match setup::start(&spec, &sender, &events) {
+    let StartedJob { pid, variables, streams, recent_job } = match setup::start(&spec, &priority, &sender, &events) {
         Ok(job) => job,
         Err(end) => {
             let should_report = detached_job.is_none_or(|job| job.handle_failed_start(&end, termination_signal()));
@@ -113,6 +116,7 @@ pub(crate) fn supervise() -> io::Result<()> {
         descendants,
         oom_watch,
         intervention: None,
+        is_host_out_of_memory: false,
         retire: match &spec.role {
             JobRole::Worker { retire, .. } => retire.as_ref().map(|line| build_retire_command(line, variables, pid)),
             JobRole::Single | JobRole::Rank { .. } => None,
@@ -243,6 +247,7 @@ struct Supervisor {
     usage: UsageMonitor,
     oom_watch: OomWatch,
     intervention: Option<Intervention>,
+    is_host_out_of_memory: bool,
     retire: Option<Command>,
     /// The master of the job's terminal.
     terminal: Option<File>,
@@ -298,7 +303,8 @@ impl Supervisor {
     fn note_intervention(&mut self, intervention: Intervention) {
         if self.intervention < Some(intervention) {
             self.intervention = Some(intervention);
-            self.warn(intervention.message().to_owned());
+            self.is_host_out_of_memory = !self.usage.has_exceeded_memory() && !self.oom_watch.has_reached_group_limit();
+            self.warn(intervention.explain(self.is_host_out_of_memory));
         }
     }
 
@@ -312,7 +318,11 @@ impl Supervisor {
     }
 
     fn job_report(&self) -> Option<JobReport> {
-        Some(JobReport { usage: self.usage.total()?, intervention: self.intervention })
+        Some(JobReport {
+            usage: self.usage.total()?,
+            intervention: self.intervention,
+            is_host_out_of_memory: self.is_host_out_of_memory,
+        })
     }
 
     fn job_id(&self) -> Option<JobId> {

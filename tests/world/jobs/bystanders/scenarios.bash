@@ -21,12 +21,22 @@ use_private_etc() {
 jobs_are_killed_first() {
     use_private_etc
     start_group 0
-    local host own scores='echo $(cat /proc/self/oom_score_adj; sleep 2; cat /proc/$PPID/oom_score_adj)'
+    local console host own scores='echo $(cat /proc/self/oom_score_adj; sleep 2; cat /proc/$PPID/oom_score_adj)'
     own=$(login ada 1 ssh node3 cat /proc/self/oom_score_adj)
     for host in 1 3; do
-        [[ $(ada $host run -- sh -c "$scores") =~ ^800\ (0|$own)$ ]]
+        [[ $(ada $host run -- sh -c "$scores") =~ ^201\ (0|$own)$ ]]
     done
     same "$(ada 1 workers -n 1 -- sh -c 'yes $(cat /proc/self/oom_score_adj)' | head -n 1)" 'node3: 800'
+
+    for console in ada:201 bob:800; do
+        printf 'USER=%s\nSEAT=seat0\nACTIVE=1\n' "${console%:*}" >"$LAB_DIR/3/run/systemd/sessions/1"
+        same "$(ada 1 run -- cat /proc/self/oom_score_adj)" "${console#*:}"
+    done
+    stand_up 3
+    same "$(login ada 3 choom -n 800 -- peermon run -- cat /proc/self/oom_score_adj)" 201
+
+    peermon settings set --file /etc/peermon/peermon.toml host.kill_jobs_first true
+    same "$(ada 1 run -- cat /proc/self/oom_score_adj)" 800
 
     peermon settings set --file /etc/peermon/peermon.toml host.kill_jobs_first false
     same "$(ada 1 run -- cat /proc/self/oom_score_adj)" "$own"
@@ -58,19 +68,20 @@ only_counted_kill_is_out_of_memory() {
 
     exits 137 'out of memory' ada 1 run -- sh -c "$count; kill -9 \$\$"
     for hosts in 1 2; do
-        id=$(ada 1 run --detach -n $hosts -- sh -c "$count; kill -9 \$\$")
-        exits 137 'out of memory' ada 1 wait "$id"
+        id=$(ada 1 run --detach -n $hosts --memory 100M -- sh -c "$count; kill -9 \$\$")
+        exits 137 'host ran out of memory' ada 1 wait "$id"
         log_has 'out of memory' ada 1 logs "$id"
     done
 
     # A large child dies, and the command still succeeds.
-    id=$(ada 1 run --detach -- sh -c "/usr/bin/python3 /tmp/allocate.py 1 0 100 &
+    id=$(ada 1 run --detach --memory 50M -- sh -c "/usr/bin/python3 /tmp/allocate.py 1 0 100 &
         until [ -e go ]; do sleep 0.2; done; $count; kill -9 \$!; wait")
     eventually has_mib total_memory_bytes "$id" 100 150
     sleep 3
     touch /home/ada/go
     ada 1 wait "$id"
     log_has 'out of memory' ada 1 jobs "$id"
+    exits 1 '' log_has 'host ran out' ada 1 jobs "$id"
 
     # An earlier kill was another program's.
     id=$(ada 1 run --detach -- sh -c "$count; sleep 5; kill -9 \$\$")

@@ -18,6 +18,7 @@ use super::channel::warn;
 use super::descendants::{ProcessTree, reaped_usage};
 use crate::launch::job::records::ResourceUsage;
 use crate::launch::job::ticket::ReservationTicket;
+use crate::model::job::Resources;
 use crate::os::clock;
 use excess::ExcessCheck;
 use published::{MemoryFile, MemoryUse};
@@ -41,12 +42,14 @@ struct Findings {
 #[derive(Clone)]
 pub(super) struct UsageMonitor {
     tree: ProcessTree,
+    reserved: Resources,
     findings: Arc<Mutex<Findings>>,
 }
 
 impl UsageMonitor {
     pub fn start(tree: ProcessTree, ticket: Option<ReservationTicket>) -> Self {
-        let monitor = Self { tree, findings: Arc::default() };
+        let reserved = ticket.as_ref().map(ReservationTicket::resources).unwrap_or_default();
+        let monitor = Self { tree, reserved, findings: Arc::default() };
         let shared = monitor.clone();
         thread::spawn(move || shared.keep_sampling(ticket.as_ref()));
         monitor
@@ -58,6 +61,13 @@ impl UsageMonitor {
         // The kernel knows a single process's peak even if it fell between two samples.
         let peak_total_memory_bytes = self.findings().peak_bytes.map(|bytes| bytes.max(usage.peak_memory_bytes));
         Some(ResourceUsage { peak_total_memory_bytes, ..usage })
+    }
+
+    /// Whether the job has reserved memory, and is known to have used more.
+    pub fn has_exceeded_memory(&self) -> bool {
+        let peak_bytes =
+            self.total().map_or(0, |usage| usage.peak_total_memory_bytes.unwrap_or(usage.peak_memory_bytes));
+        self.reserved.memory_mib > 0 && peak_bytes > u64::from(self.reserved.memory_mib) << 20
     }
 
     /// The large processes of the last sample that still exist.
@@ -74,7 +84,7 @@ impl UsageMonitor {
     }
 
     fn keep_sampling(&self, ticket: Option<&ReservationTicket>) {
-        let mut excess = ExcessCheck::new(ticket.map(ReservationTicket::resources).unwrap_or_default(), clock::now());
+        let mut excess = ExcessCheck::new(self.reserved, clock::now());
         thread::sleep(SAMPLE_INTERVAL_MIN);
         // If the file fails, `jobs` shows no memory until the job has ended.
         let file = ticket.and_then(|ticket| MemoryFile::create(ticket.job_id()).ok());
