@@ -5,6 +5,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
 use crate::cli::console::Console;
+use crate::launch::job::caller::advice;
 use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::records::{JobProgress, JobStore};
 use crate::model::job::JobId;
@@ -34,10 +35,10 @@ pub(super) fn expand(pattern: &Path, plan: &JobPlan) -> PathBuf {
     }
 
     if has_array_placeholder {
-        plan.console.warn("--log: %A and %a are not replaced, because peermon has no job arrays; %j is the job's id");
+        plan.warn_once("--log: %A and %a are not replaced, because peermon has no job arrays; %j is the job's id");
     }
     if !unsupported.is_empty() {
-        plan.console.warn(format_args!("--log: only %j and %x are replaced, not {}", unsupported.join(" or ")));
+        plan.warn_once(format_args!("--log: only %j and %x are replaced, not {}", unsupported.join(" or ")));
     }
     Path::new(&plan.spec.directory).join(OsString::from_vec(path))
 }
@@ -57,6 +58,7 @@ pub(super) fn warn_if_shared(log: &Path, id: JobId, store: &JobStore, console: &
     }
     if let Some(other) = store.replace_last_use(log, id)
         && matches!(store.progress(other), Ok(JobProgress::Waiting | JobProgress::Started(_)))
+        && advice::is_due(log, id)
     {
         console.warn(format_args!(
             "job {other} also writes to {}, and on NFS jobs can overwrite each other's output; put %j in --log",

@@ -31,6 +31,7 @@ use crate::launch::launcher::{Launcher, add_port_hint};
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, WaitLimit, to_wait_limit};
 use crate::model::job::JobId;
 use crate::model::parse::duration;
+use crate::os::process::context::ProcessContext;
 use crate::scheduler::dispatch::start_policy::StartMode;
 use args::RunArgs;
 use prepare::{exit_timeout_after_signal, prepare_run};
@@ -52,7 +53,10 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     let script = Script::find(&plan.spec);
     slurm::script::advise(script.as_ref(), &args.job, &plan);
     if let Some(script) = script.filter(|script| script.has_harmful_crlf) {
-        console.warn(format_args!("{} has CRLF line ends; convert it with dos2unix", script.name()));
+        plan.warn_once(format_args!("{} has CRLF line ends; convert it with dos2unix", script.name()));
+    }
+    if let Some(warning) = plan.context.dropped_selector_warning() {
+        plan.warn_once(warning);
     }
 
     if args.detach {
@@ -158,11 +162,14 @@ pub(super) fn resubmit() -> io::Result<()> {
 /// `peermon hold launch`: runs the saved command line of a detached job, and exits.
 pub(super) fn launch_detached() -> io::Result<()> {
     let detached = DetachedLaunch::receive()?;
+    let shortfall = detached.submission.local_context.as_ref().and_then(ProcessContext::adopt);
     let console = Console::new("peermon run");
     let mut signals = SignalRelay::default();
     let result = parse_saved_arguments(&detached.submission.arguments).map_err(GiveUp::from).and_then(|args| {
         let (mut plan, launcher) = prepare_run(&args, &console)?;
         plan.prints_host_name = args.job.verbose || console.is_stderr_terminal();
+        plan.context.local_shortfall = shortfall;
+        plan.shares_warnings = false;
         detached.apply_submission_to_plan(&mut plan);
         if let Some(attempt) = detached.submission.record.attempt() {
             plan.context.set(retries::ATTEMPT_VAR, attempt.number.to_string());

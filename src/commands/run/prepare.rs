@@ -1,5 +1,6 @@
 //! Checks the arguments that `run` and `workers` share, and turns them into a job plan and a launcher.
 
+use std::env;
 use std::io::{self, IsTerminal};
 use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
@@ -66,6 +67,9 @@ pub(crate) fn prepare_run<'a>(args: &RunArgs, console: &'a Console) -> Result<(J
     plan.spec.nice = args.nice;
     let may_wait = !args.no_wait && args.wait.flatten().is_none_or(|WaitTime(limit)| !limit.is_zero());
     plan.is_sweep_job = may_wait && (args.detach || !io::stdin().is_terminal());
+    // GNU parallel collects the messages of its commands for one terminal.
+    let shares_terminal = console.is_stderr_terminal() || env::var_os("PARALLEL_SEQ").is_some();
+    plan.shares_warnings = args.detach || plan.is_sweep_job && shares_terminal;
     plan.request.time_limit_seconds = args.time.map(|TimeLimit(seconds)| seconds);
     // A host's max_job_time decides whether it can serve the job.
     plan.request.shape ^= u64::from(plan.request.time_limit_seconds.unwrap_or(0));
@@ -138,6 +142,7 @@ pub(crate) fn prepare_job<'a>(
         held_ports: Mutex::default(),
         has_concurrent_logins: uses_concurrent_logins,
         is_sweep_job: false,
+        shares_warnings: false,
         needs_unbuffered_output: console.is_terminal(),
         prints_host_name: false,
         has_shown_minimal_env_notice: AtomicBool::new(false),

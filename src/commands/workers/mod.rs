@@ -35,6 +35,10 @@ fn run_pool(args: &WorkersArgs, console: &'static Console) -> Result<i32, Failur
 
     let (mut plan, launcher) = prepare_job(&job, lost_after, JobLaunchMode::Workers, console)?;
     super::run::ssh_checks::check_options(&launcher.login, &[])?;
+    if let Some(warning) = plan.context.dropped_selector_warning() {
+        console.warn(warning);
+    }
+
     plan.spec.nice = nice;
     plan.needs_unbuffered_output = if json { console.is_stderr_terminal() } else { console.is_terminal() };
 

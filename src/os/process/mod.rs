@@ -1,6 +1,7 @@
 //! The identity and privileges of processes, and running other programs.
 
 pub mod background;
+pub(crate) mod context;
 pub mod identity;
 pub mod memory_file;
 pub mod parent;

@@ -1,10 +1,6 @@
 //! Warns about a script whose `#SBATCH` or `#PBS` lines have no effect, and prints the equivalent command.
 
 use std::collections::BTreeSet;
-use std::hash::Hash;
-use std::time::Duration;
-
-use nix::unistd::getsid;
 
 use super::options::{self, Equivalent, Request, Tasks};
 use super::{is_valid, mpirun, run_arguments};
@@ -12,13 +8,9 @@ use crate::cli::console::Console;
 use crate::commands::run::args::JobArgs;
 use crate::commands::run::script::Script;
 use crate::commands::run::to_strings;
-use crate::config::Environment;
+use crate::launch::job::caller::advice;
 use crate::launch::job::caller::plan::JobPlan;
-use crate::launch::job::records::JobStore;
 use crate::os::shell;
-
-/// A loop of submissions gets its advice once, and a user who returns to the script later gets it again.
-const ADVICE_INTERVAL: Duration = Duration::from_secs(600);
 
 const DIRECTIVES: [&str; 2] = ["#SBATCH", "#PBS"];
 
@@ -86,7 +78,7 @@ pub(crate) fn advise(script: Option<&Script>, args: &JobArgs, plan: &JobPlan) {
         warn_about_directives(script, directive, &mpirun_calls, args, plan);
     } else if let Some(cpus) = args.cpus
         && mpirun_calls.iter().any(|call| mpirun::lacks_rank_count(call))
-        && is_advice_due(("mpirun", text), plan)
+        && advice::is_due(("mpirun", text), plan.request.id)
     {
         plan.console.warn(format_args!(
             "mpirun ignores --cpus; for one rank per reserved CPU, use --env OMP_NUM_THREADS=1 and mpirun -np {cpus}"
@@ -124,7 +116,7 @@ fn warn_about_directives(
     }
 
     let is_empty = advice.notes.is_empty() && advice.additions.is_empty();
-    if is_empty || !is_advice_due((script.invocation(), &advice), plan) {
+    if is_empty || !advice::is_due((script.invocation(), &advice), plan.request.id) {
         return;
     }
 
@@ -139,11 +131,6 @@ fn warn_about_directives(
 
     let notes = advice.notes.join("\n    ");
     plan.console.warn(format_args!("the {directive} lines of {} have no effect\n    {notes}", script.name()));
-}
-
-fn is_advice_due(topic: impl Hash, plan: &JobPlan) -> bool {
-    let Ok(store) = JobStore::open(&Environment::of_process()) else { return true };
-    store.use_once_per(ADVICE_INTERVAL, (topic, getsid(None).ok()), plan.request.id)
 }
 
 fn split_directive(line: &str) -> Option<(&str, &str)> {

@@ -14,7 +14,8 @@ use nix::sys::stat::{Mode, umask};
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::gpu_env::is_gpu_selector;
 use crate::launch::job::frames::ProcessSettings;
-use crate::os::process::background::JOB_MARKER_VAR;
+use crate::os::process::background::{JOB_ID_VAR, JOB_MARKER_VAR};
+use crate::os::process::context::ProcessContext;
 
 // In these lists, a final `*` matches any ending.
 
@@ -137,6 +138,10 @@ pub(crate) struct CallerEnvironment {
     /// The values of `--env`, which every job gets.
     requested: Vec<(OsString, OsString)>,
     pub process: ProcessSettings,
+    /// What a job also inherits if it starts without ssh.
+    pub local: Option<ProcessContext>,
+    /// The parts of that which the queue could not provide.
+    pub local_shortfall: Option<String>,
 }
 
 impl CallerEnvironment {
@@ -173,7 +178,7 @@ impl CallerEnvironment {
             open_files: limit(Resource::RLIMIT_NOFILE),
             core: limit(Resource::RLIMIT_CORE),
         };
-        Ok(Self { inherited_vars, requested: values, process })
+        Ok(Self { inherited_vars, requested: values, process, local: ProcessContext::current(), local_shortfall: None })
     }
 
     /// The variables of a job with `cpus` reserved CPUs. A later entry overrides an earlier one.
@@ -222,6 +227,23 @@ impl CallerEnvironment {
     /// Gives the job a variable, as `--env` does.
     pub fn set(&mut self, name: &str, value: String) {
         self.requested.push((name.into(), value.into()));
+    }
+
+    /// Returns a warning if the user has selected GPUs with a variable that the job will not get.
+    pub fn dropped_selector_warning(&self) -> Option<String> {
+        // An enclosing job sets the selectors itself.
+        let is_in_job = [JOB_ID_VAR, "PEERMON_GPUS", "SLURM_JOB_ID"].iter().any(|name| env::var_os(name).is_some());
+        if is_in_job || self.selects_gpus() {
+            return None;
+        }
+
+        // Container images set these two values.
+        let (name, _) =
+            env::vars_os().find(|(name, value)| is_gpu_selector(name) && value != "all" && value != "void")?;
+        Some(format!(
+            "your {} is ignored: a job sees the GPUs that --gpu reserves for it, or else all unreserved ones",
+            name.display()
+        ))
     }
 
     /// Whether `--env` chooses the job's GPUs.

@@ -214,11 +214,12 @@ fn run_single_host_job(
 /// that will keep a detached job.
 pub(super) fn wait_for_job(
     job: RemoteJob,
-    PlacedJob { host, spec, .. }: &PlacedJob,
+    placed_job: &PlacedJob,
     monitor: &HostMonitor,
     console: &Console,
     on_ready: impl Fn(Option<u16>, Option<HostProcess>),
 ) -> JobOutcome {
+    let PlacedJob { host, spec, .. } = placed_job;
     let handle = job.handle();
     let chosen_at = clock::now();
     let mut has_started = false;
@@ -230,6 +231,8 @@ pub(super) fn wait_for_job(
         JobNotice::Owner(process) => owner = Some(process),
         JobNotice::Ready(port) => on_ready(port, owner.take()),
         JobNotice::Started => has_started = true,
+        // Later warnings concern this job alone.
+        JobNotice::Warning(text) if !has_started && placed_job.is_repeated(&text) => {}
         JobNotice::HeartbeatOverdue => match monitor.host_liveness(host.id, chosen_at) {
             Liveness::Up => has_warned = false,
             // The host may only be cut off, and then a running job survives.

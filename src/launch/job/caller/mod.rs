@@ -5,6 +5,7 @@
 //! [`foreground`] runs one job or several `ranks`, on the hosts that [`host_search`] finds.
 //! `start_failure` recognises a failure before the start, after which the job may be tried again.
 
+pub mod advice;
 pub mod bootstrap;
 pub mod environment;
 pub mod foreground;

@@ -4,8 +4,9 @@ use std::ffi::OsString;
 use std::net::TcpListener;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::{env, io};
+use std::{env, fmt, io};
 
+use super::advice;
 use super::environment::{CallerEnvironment, EnvInheritance};
 use super::remote::{JobHandle, RemoteJob};
 use super::streams::Streams;
@@ -43,6 +44,8 @@ pub(crate) struct JobPlan {
     pub has_concurrent_logins: bool,
     /// Whether the job avoids hosts on which the user's jobs keep failing.
     pub is_sweep_job: bool,
+    /// Whether the user reads the warnings of many such commands in one place.
+    pub shares_warnings: bool,
     /// Whether the user may be watching the job's output, on a terminal or in a log.
     pub needs_unbuffered_output: bool,
     /// Whether to name the host when the command has started.
@@ -56,12 +59,25 @@ pub(crate) struct JobPlan {
 pub(crate) struct PlacedJob {
     pub host: HostView,
     pub spec: JobSpec,
+    /// The id of the job, if [`JobPlan::shares_warnings`] is set.
+    sweep_job_id: Option<JobId>,
     transport: Transport,
     start_message: Option<String>,
     console: Console,
 }
 
 impl JobPlan {
+    /// Prints a warning that applies to all jobs of a sweep, unless an earlier one has.
+    pub fn warn_once(&self, warning: impl fmt::Display) {
+        if !self.is_repeated(&warning.to_string()) {
+            self.console.warn(warning);
+        }
+    }
+
+    fn is_repeated(&self, warning: &str) -> bool {
+        self.shares_warnings && !advice::is_due(warning, self.request.id)
+    }
+
     pub fn assign_to_host(&self, connection: Connection, role: JobRole) -> PlacedJob {
         self.assign_job_to_host(self.request.id, connection, role)
     }
@@ -138,10 +154,14 @@ impl JobPlan {
             if self.export == Export::Auto && !is_name_trusted {
                 spec.log_warning = Some(minimal_env_notice(&untrusted_name_reason(&host)));
             }
+            if let (Transport::Local(_), Some(parts)) = (&transport, &self.context.local_shortfall) {
+                spec.log_warning = Some(format!("the job got these from the shell that started your queue: {parts}"));
+            }
         }
 
         let start_message = self.prints_host_name.then(|| format!("running on {}{devices}", host.name));
-        PlacedJob { host, spec, transport, start_message, console: self.console.clone() }
+        let sweep_job_id = self.shares_warnings.then_some(id);
+        PlacedJob { host, spec, sweep_job_id, transport, start_message, console: self.console.clone() }
     }
 
     /// The environment can hold secrets, so by default it goes only to the user's own account on a trusted host.
@@ -161,7 +181,7 @@ impl JobPlan {
             (Export::Auto, None) => return EnvInheritance::All,
         };
 
-        if !self.has_shown_minimal_env_notice.swap(true, Ordering::Relaxed) {
+        if !self.has_shown_minimal_env_notice.swap(true, Ordering::Relaxed) && !self.is_repeated(&reason) {
             self.console.info(minimal_env_notice(&reason));
         }
         EnvInheritance::Minimal
@@ -177,6 +197,11 @@ fn minimal_env_notice(reason: &str) -> String {
 }
 
 impl PlacedJob {
+    /// Whether an earlier job of the sweep got this warning from the same host.
+    pub(super) fn is_repeated(&self, warning: &str) -> bool {
+        self.sweep_job_id.is_some_and(|id| !advice::is_due((self.host.id, warning), id))
+    }
+
     /// Starts the login.
     pub fn start(&self, streams: Streams) -> io::Result<RemoteJob> {
         let host = self.host.name.clone();

@@ -8,6 +8,7 @@ use std::{env, io};
 
 use nix::sys::signal::{SigSet, SigmaskHow, Signal};
 use procfs::process::Process;
+use rustix::process::getpriority_process;
 
 use super::session::{Session, SessionStreams};
 use super::{bootstrap, signals};
@@ -34,7 +35,12 @@ impl Transport {
         match self {
             Self::Local(daemon) => {
                 let mut command = login::hold_command(daemon);
-                command.args(["--new-session", "--nice", &spec.nice.to_string(), bootstrap::supervisor_step(spec)]);
+                command.args([
+                    "--new-session",
+                    "--nice",
+                    &nice_increment(spec.nice).to_string(),
+                    bootstrap::supervisor_step(spec),
+                ]);
                 // If this caller is itself part of a job, the new job must not count as part of that one.
                 background::set_background_process_env(&mut command);
                 Session::spawn_local(command)
@@ -52,6 +58,15 @@ impl Transport {
     pub fn shares_connection(&self) -> bool {
         matches!(self, Self::Ssh(ssh) if ssh.shares_connection)
     }
+}
+
+/// The nice value of an enclosing job counts towards `--nice`, which would otherwise add up in a chain of jobs.
+fn nice_increment(requested: u8) -> u8 {
+    if env::var_os(background::JOB_MARKER_VAR).is_none() {
+        return requested;
+    }
+    let inherited = getpriority_process(None).unwrap_or(0);
+    requested.saturating_sub(inherited.try_into().unwrap_or(0))
 }
 
 /// The ssh command for one job.

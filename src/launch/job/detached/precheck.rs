@@ -164,12 +164,12 @@ fn skip_refusing_hosts(
 fn warn_about_failed_hosts(failed_hosts: &[FailedHost], is_direct: bool, plan: &JobPlan) {
     let unfit_hosts = failed_hosts.iter().filter(|failed| cannot_start_job(failed));
     for failure in unfit_hosts.flat_map(|failed| &failed.status.failure) {
-        plan.console.warn(&failure.message);
+        plan.warn_once(&failure.message);
     }
 
     if is_direct && let Some(failed) = failed_hosts.iter().find(|failed| failed.kind == StartFailure::Refused) {
         let name = &failed.host.name;
-        plan.console.warn(format_args!(
+        plan.warn_once(format_args!(
             "{name} refuses unattended logins, so the job will not run there; see 'peermon ssh-config prepare'"
         ));
     }
@@ -200,12 +200,12 @@ fn judge_failures(failed_hosts: &[FailedHost], host_count: usize, plan: &JobPlan
         unusable.len() < host_count && unusable.iter().all(|failed| failed.kind == StartFailure::NoPeermon);
     match first_failure(&unusable) {
         Some(failure) if !may_other_host_succeed => return Err(failure),
-        Some(failure) => plan.console.warn(format_args!("{}; the job will look for another host", failure.message)),
+        Some(failure) => plan.warn_once(format_args!("{}; the job will look for another host", failure.message)),
         None => {}
     }
 
     if let Some(failure) = first_failure(&unreachable) {
-        plan.console.warn(format_args!("cannot check that unattended logins work: {}", failure.message));
+        plan.warn_once(format_args!("cannot check that unattended logins work: {}", failure.message));
     }
     Ok(PrecheckOutcome::Unattended)
 }

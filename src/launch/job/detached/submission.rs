@@ -21,6 +21,7 @@ use crate::launch::ssh::unattended::{AGENT_VAR, SshAgentState};
 use crate::model::job::{JobId, JobRequest};
 use crate::os::kerberos::KerberosTicket;
 use crate::os::process::background::{BACKGROUND_MARKER_VAR, RESERVATION_VAR};
+use crate::os::process::context::ProcessContext;
 
 /// The first byte of an encoded submission.
 const FORMAT_VERSION: u8 = 1;
@@ -52,6 +53,9 @@ pub(crate) struct Submission {
     pub(super) kerberos_ticket: Option<KerberosTicket>,
     pub(super) daemon: SavedDaemonSelector,
     pub(super) process: ProcessSettings,
+    /// Earlier releases did not save it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_context: Option<ProcessContext>,
     pub(super) job_directory: OsString,
     pub(super) current_directory: Option<OsString>,
     store: OsString,
@@ -104,6 +108,7 @@ impl Submission {
                 DaemonSelector::At(location) => SavedDaemonSelector::Address(location.to_string()),
             },
             process: plan.context.process,
+            local_context: plan.context.local.clone(),
             job_directory: plan.spec.directory.clone(),
             current_directory: env::current_dir().ok().map(OsString::from),
             store: store.path().into(),
@@ -148,11 +153,14 @@ impl Submission {
             .or_else(|_| env::set_current_dir("/"));
     }
 
-    /// Makes the plan from the saved command line that of this job's rerun, and returns this job's id.
+    /// Gives `plan` the rerun's id, and this job's directory, limits and priority. Returns this job's id.
     pub fn apply_to_rerun(&self, plan: &mut JobPlan) -> JobId {
         plan.request.id = rerun_id(self.record.id);
         plan.spec.directory.clone_from(&self.job_directory);
         plan.context.process = self.process;
+        if let (Some(context), Some(original)) = (&mut plan.context.local, &self.local_context) {
+            context.copy_limits_and_priority(original);
+        }
         self.record.id
     }
 

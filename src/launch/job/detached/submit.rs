@@ -11,7 +11,7 @@ use std::process::Stdio;
 use super::kerberos::{check_ticket_lifetime, pass_ticket_to_runner};
 use super::logins::LoginHistory;
 use super::precheck::{self, PrecheckOutcome};
-use super::queue::{QUEUED_JOBS_MAX, Queue};
+use super::queue::{QUEUED_JOBS_MAX, Queue, WAKE_SIGNAL};
 use super::{Submission, crontab, report_resumed_jobs, requeue_stalled_jobs, runner};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
@@ -27,8 +27,12 @@ use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::unattended::SshAgentState;
 use crate::model::job::{JobId, JobState};
 use crate::os::fs::nfs;
+use crate::os::process::context::ProcessContext;
 use crate::os::{clock, logind};
 use crate::scheduler::reservation::waiter::WaitLimit;
+
+/// A busy runner can register itself again before its successor does.
+const RUNNER_REPLACEMENTS_MAX: usize = 5;
 
 /// The command line that describes a job.
 pub(crate) struct CommandLine<'a> {
@@ -76,7 +80,15 @@ pub(crate) fn submit(
         )? {
             PrecheckOutcome::Unattended => {
                 let submission = submission.into_unattended();
+                let may_start_locally = local.id_if_ssh_is_optional().is_some();
+                if runner_pid(&queue).is_some_and(|pid| needs_new_runner(pid, &submission, may_start_locally)) {
+                    replace_runner(&store, &queue)?;
+                }
                 enqueue(&submission, keeps_environment, &store, &queue, &console)?;
+
+                if may_start_locally && let Some(warning) = context_warning(&submission, &queue) {
+                    plan.warn_once(warning);
+                }
                 return announce(&submission, &console).map(|()| 0);
             }
             PrecheckOutcome::NeedsInteractiveLogin(host) if submission.record.has_retries_left() => {
@@ -182,10 +194,6 @@ fn enqueue(
     save_for_rerun(submission, keeps_environment, console).map_err(queue.failure("write to"))?;
     store_job(submission, store, queue).map_err(queue.failure("write to"))?;
 
-    // The runner of an earlier release would ignore the retries. It exits when another has registered itself.
-    if submission.record.has_retries_left() && runner_pid(queue).is_some_and(runs_other_executable) {
-        queue.clear_runner();
-    }
     if let Err(failure) = runner::wake_or_start_runner(store, queue) {
         // Another submission's runner may have started the job.
         if store.end_before_start(id, &EndRecord::now(JobState::Failed, None, None)).unwrap_or(true) {
@@ -201,6 +209,48 @@ fn enqueue(
     report_resumed_jobs(resumed_count, console);
     crontab::suggest_for_long_queue(queue, listing.waiting.len() + 1, console);
     Ok(())
+}
+
+/// Whether a runner started by this process would serve the job better than process `pid`, and the waiting jobs as well.
+fn needs_new_runner(pid: i32, submission: &Submission, may_start_locally: bool) -> bool {
+    // The runner of an earlier release would ignore the job's retries and context.
+    let is_other_release = runs_other_executable(pid);
+    if is_other_release && submission.record.has_retries_left() {
+        return true;
+    }
+    if !may_start_locally {
+        return false;
+    }
+
+    let Some((own, runner)) = ProcessContext::current().zip(ProcessContext::of_process(pid)) else { return false };
+    if !own.includes(&runner) || runner.includes(&own) && !is_other_release {
+        return false;
+    }
+    // The queue must not move from a login to a desktop or service, with which it would end.
+    !logind::is_in_unit("self") || logind::is_in_unit(&pid.to_string()) || logind::can_leave_unit()
+}
+
+/// The old runner exits when it finds that another has registered itself.
+fn replace_runner(store: &JobStore, queue: &Queue) -> Result<(), Failure> {
+    let Some(old) = queue.runner() else { return Ok(()) };
+    for _ in 0..RUNNER_REPLACEMENTS_MAX {
+        queue.clear_runner();
+        runner::wake_or_start_runner(store, queue)?;
+        if runner_pid(queue) != Some(old.pid) {
+            break;
+        }
+    }
+    old.signal(WAKE_SIGNAL);
+    Ok(())
+}
+
+fn context_warning(submission: &Submission, queue: &Queue) -> Option<String> {
+    let runner = ProcessContext::of_process(runner_pid(queue)?)?;
+    let parts = runner.describe_shortfall(submission.local_context.as_ref()?)?;
+    Some(format!(
+        "if the job runs on this host, it gets these from the shell that started your queue: {parts}; \
+         --no-wait starts a job without the queue"
+    ))
 }
 
 fn runs_other_executable(pid: i32) -> bool {

@@ -152,9 +152,11 @@ fn connection_key(arguments: &impl Hash, config: &EffectiveConfig) -> String {
     let directory = key_files.any(|path| !path.starts_with(['/', '~', '%'])).then(|| env::current_dir().ok());
     // A connection keeps the ticket that it delegated at its login, which may expire long before the current one.
     let kerberos = (env::var_os(CACHE_VAR), KerberosTicket::current());
+    // It also keeps the groups of its login, and the user may have joined another since.
+    let groups = nix::unistd::getgroups().ok();
 
     let mut hasher = DefaultHasher::new();
-    (arguments, &config.text, agents, kerberos, control_group, namespaces, directory).hash(&mut hasher);
+    (arguments, &config.text, agents, kerberos, groups, control_group, namespaces, directory).hash(&mut hasher);
     format!("{:016x}", hasher.finish())
 }
 

@@ -44,3 +44,13 @@ fn keyless_queue_finishes_on_own_host() {
 fn password_user_still_gets_other_hosts() {
     run("password_user_still_gets_other_hosts");
 }
+
+#[test]
+fn context_is_the_submitters() {
+    run("context_is_the_submitters");
+}
+
+#[test]
+fn missing_context_is_reported() {
+    run("missing_context_is_reported");
+}

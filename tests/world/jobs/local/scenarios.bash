@@ -185,3 +185,60 @@ keyless_queue_finishes_on_own_host() {
     eventually grep -qx node3 -r --include 'peermon-*.out' .
     prints 3 count_refusals
 }
+
+# from_shell GROUPS NICE SETUP ARGUMENT...: runs peermon from a shell of Ada's that has run SETUP.
+from_shell() {
+    on 3 env HOME="$ADA" USER=ada nice -n "$2" setpriv --reuid 2000 --regid 2000 --groups "$1" \
+        bash -ec "$3"'; exec /mnt/peermon "$@"' bash "${@:4}"
+}
+
+context_is_the_submitters() {
+    start_ada_network 1 1
+    local base groups nice setup other expected
+    base=$(nice)
+    cat >context <<END
+#!/bin/bash
+echo \$(id -G | tr ' ' ,) \$((\$(nice) - $base)) \$(ulimit -v) \$(ulimit -n) \$(umask) \$ROCR_VISIBLE_DEVICES >>seen
+[ \${PEERMON_JOB_ATTEMPT-} = 2 ]
+END
+    chmod +x context
+    # This job keeps a runner with a narrow context alive.
+    from_shell 2000 9 'ulimit -v 8000000 -n 256; umask 077' run --detach --retries 1 -- ./job
+
+    # Over ssh, the groups, nice value and address space are those of the login.
+    while IFS='|' read -r -u 3 other groups nice setup expected; do
+        local job=(--exclude "$other" --gpu 1 --nice 1 -- ./context)
+        setup+='; export ROCR_VISIBLE_DEVICES=5'
+        exits 1 'ROCR_VISIBLE_DEVICES is ignored' from_shell "$groups" "$nice" "$setup" run "${job[@]}"
+        id=$(from_shell "$groups" "$nice" "$setup" run --detach "${job[@]}")
+        exits 1 '' pm wait "$id"
+        exits 1 '' pm wait "$(from_shell "$groups" 0 : rerun "$id")"
+        pm wait "$(from_shell "$groups" "$nice" "$setup" run --detach --retries 1 "${job[@]}")"
+        same "$(uniq -c seen | xargs)" "5 $expected"
+        rm seen
+    done 3<<'END'
+node4|2000,77|0|ulimit -Sn 900; umask 022|2000,77 1 unlimited 900 0022 0
+node4|2000,77|3|ulimit -v 9000000 -n 500; umask 027|2000,77 4 9000000 500 0027 0
+node3|2000,77|3|ulimit -v 9000000 -n 500; umask 027|2000 1 unlimited 500 0027 0
+END
+
+    local link=(run --exclude node4 --nice 5)
+    pm "${link[@]}" -- /mnt/peermon "${link[@]}" --detach -- /mnt/peermon "${link[@]}" -- nice >id
+    pm wait "$(<id)"
+    prints "$(pm "${link[@]}" -- nice)" pm logs "$(<id)"
+}
+
+missing_context_is_reported() {
+    start_ada_network 0
+    from_shell 2000 0 : run --detach --retries 1 -- ./job
+    runner=$(pids_of 'hold runner')
+
+    # A runner from this shell would lower the limit of the first job's retry.
+    exits 0 'your queue: groups;' from_shell 2000,77 0 'ulimit -n 256' run --detach --log out -- true >id
+    pm wait "$(<id)"
+    grep 'your queue: groups$' out
+    prints "$runner" pids_of 'hold runner'
+
+    pm wait "$(from_shell 2000,77 0 'ulimit -n 256' run --detach --no-wait --log direct -- id -G)"
+    prints '2000 77' cat direct
+}
