@@ -8,7 +8,7 @@ use std::{env, fmt, io};
 
 use super::advice;
 use super::environment::{CallerEnvironment, EnvInheritance};
-use super::remote::{JobHandle, RemoteJob};
+use super::remote::{JobHandle, NEVER_LOST, RemoteJob};
 use super::streams::Streams;
 use super::terminal;
 use super::transport::{SshTransport, Transport};
@@ -147,6 +147,8 @@ impl JobPlan {
         };
         if matches!(transport, Transport::Ssh(_)) {
             spec.program_files = program_files::describe(&spec);
+        } else if self.request.hosts == 1 && spec.detachment.is_none() {
+            spec.lost_after = NEVER_LOST;
         }
         if let Some(Detachment::Job { host: name, .. }) = &mut spec.detachment {
             *name = Some(host.name.clone());

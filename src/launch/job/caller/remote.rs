@@ -28,6 +28,9 @@ use crate::scheduler::reservation::ledger::JOB_START_TIMEOUT;
 /// The user is warned after this long without contact.
 pub(crate) const NO_RESPONSE_WARNING_DELAY: Duration = Duration::from_secs(15);
 
+/// The `lost_after` of a local job. Its socket closes when either side ends, so silence only means that one is suspended.
+pub(super) const NEVER_LOST: Duration = Duration::from_secs(u32::MAX as u64);
+
 /// After this long without contact, gossip that the host is down is believed.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -287,7 +290,9 @@ impl RemoteJob {
             let now = clock::now();
             let activity = self.reader_activity.load();
             let ReaderActivity { last_contact_time, is_writing } = activity;
-            let is_heartbeat_overdue = !is_writing && now.since(last_contact_time) >= HEARTBEAT_TIMEOUT;
+            let may_be_silent = is_writing || self.spec.lost_after == NEVER_LOST;
+            let time_since_contact = if may_be_silent { Duration::ZERO } else { now.since(last_contact_time) };
+            let is_heartbeat_overdue = time_since_contact >= HEARTBEAT_TIMEOUT;
 
             match event {
                 Ok(Event::LoginFailed) => return None,
@@ -327,7 +332,6 @@ impl RemoteJob {
                 break outcome;
             }
 
-            let time_since_contact = if is_writing { Duration::ZERO } else { now.since(last_contact_time) };
             let is_logging_in = self.pending_control_channel.is_some();
             let timeout = if is_logging_in { self.login_timeout() } else { self.spec.lost_after };
             if time_since_contact >= timeout {

@@ -329,6 +329,11 @@ impl Supervisor {
         Some(self.spec.ticket.as_ref().or(self.spec.ticket_without_gpus.as_ref())?.job_id())
     }
 
+    /// A retry starts only when all processes of the failed attempt have ended.
+    fn has_retries_left(&self) -> bool {
+        matches!(&self.spec.detachment, Some(Detachment::Job { record, .. }) if record.has_retries_left())
+    }
+
     fn may_unit_be_stopping(&mut self) -> bool {
         [Some(JobEnd::Signalled(SIGTERM)), Some(JobEnd::Exited(128 + SIGTERM))].contains(&self.end)
             || self.descendants.were_all_signalled()
@@ -337,6 +342,9 @@ impl Supervisor {
     /// Moves to the next phase if it is due.
     fn advance_phase(&mut self, now: Timestamp) {
         match self.phase {
+            JobPhase::Failed { .. } if self.open_output_count == 0 && self.has_retries_left() => {
+                self.stop_processes(ProcessScope::All, Signal::SIGTERM);
+            }
             JobPhase::Running | JobPhase::Failed { .. } if self.end.is_some() && self.open_output_count == 0 => {
                 self.phase = JobPhase::Done;
             }
@@ -353,7 +361,8 @@ impl Supervisor {
                 if let Some(names) = self.descendants.name_output_writers() {
                     self.warn(format!("the command failed; ending {names}, which still had its output open"));
                 }
-                self.stop_processes(ProcessScope::OutputWriters, Signal::SIGTERM);
+                let scope = if self.has_retries_left() { ProcessScope::All } else { ProcessScope::OutputWriters };
+                self.stop_processes(scope, Signal::SIGTERM);
             }
             JobPhase::Retiring { deadline, .. } if deadline <= now => {
                 self.warn(format!("--retire did not finish within {:?} (--grace)", self.spec.grace));

@@ -7,6 +7,7 @@ use nix::sys::signal::Signal;
 
 use super::fixture::{Caller, Cluster, wait_until_ended};
 use crate::command::Outcome;
+use crate::support::wait::{ensure, eventually};
 
 /// What the stand-in ssh says when it is asked for node1.
 const SSH_ERROR: &str = "no known host";
@@ -86,6 +87,18 @@ fn job_ends_with_killed_caller() {
     caller.process.signal(Signal::SIGKILL);
     wait_until_ended(&pid);
     cluster.wait_for_free_gpus(1);
+}
+
+#[test]
+fn job_continues_while_caller_is_suspended() {
+    let cluster = Cluster::start(&[0]);
+    let mut caller = cluster.spawn("run --lost-after 3", "echo started; sleep 6; touch survived; cat");
+    caller.first_line();
+    caller.process.signal(Signal::SIGSTOP);
+    eventually(|| ensure(cluster.directory.path().join("survived").exists(), "the job has not continued"));
+
+    caller.process.signal(Signal::SIGCONT);
+    assert_eq!(caller.finish(), Outcome { stdout: "started\n".into(), stderr: String::new(), code: Some(0) });
 }
 
 #[test]

@@ -40,8 +40,8 @@ fn surviving_process_delays_the_retry() {
 }
 
 #[test]
-fn background_process_delays_the_retry() {
-    run("background_process_delays_the_retry");
+fn failed_attempt_leaves_no_process() {
+    run("failed_attempt_leaves_no_process");
 }
 
 #[test]

@@ -120,14 +120,16 @@ surviving_process_delays_the_retry() {
     has_runs 2
 }
 
-background_process_delays_the_retry() {
+failed_attempt_leaves_no_process() {
     local id
     start_ada_network 1 1
-    id=$(submit --retries 1 --gpu 1 -- sh -c 'setsid ./job >/dev/null 2>&1 & until [ -e runs.$PEERMON_JOB_ID ]; do sleep 0.1; done; test -e finish')
-    eventually test -e "$RECORDS/$id/end.json"
-    exits 124 'not been retried yet' pm wait --timeout 10 "$id"
-    touch finish
-    ends_with 0 "$id"
+    id=$(submit --retries 1 --gpu 1 -- sh -c 'setsid ./job >/dev/null 2>&1 & until [ -e runs.$PEERMON_JOB_ID ]; do sleep 0.1; done; false')
+    ends_with 1 "$id"
+    has_runs 2
+
+    # The last attempt keeps its helper, like a job without retries.
+    test ! -e "/proc/$(<"pid.$id")"
+    pids_of '^/bin/sh ./job'
 }
 
 crontab_line_resumes_retries() {
