@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 use super::records::{EndRecord, ResourceUsage};
 use crate::model::job::JobState;
 
+pub(crate) const CONTAINER_WARNING: &str = "a container's client had to be killed, so the container may still be running; \
+    stop it yourself, and start containers with --init";
+
 /// Something that the host has done to a job. If there are several, the last in this order is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Intervention {
@@ -41,6 +44,8 @@ pub(crate) struct JobReport {
     /// Whether a kill hit a job that had exceeded neither its reservation nor a limit.
     #[serde(default)]
     pub is_host_out_of_memory: bool,
+    #[serde(default)]
+    pub may_leave_container: bool,
 }
 
 impl JobReport {
@@ -50,19 +55,27 @@ impl JobReport {
             usage: self.usage.combine(other.usage),
             intervention: self.intervention.max(other.intervention),
             is_host_out_of_memory: self.is_host_out_of_memory || other.is_host_out_of_memory,
+            may_leave_container: self.may_leave_container || other.may_leave_container,
         }
     }
 
     pub fn add_to(self, end: &mut EndRecord) {
         end.usage = Some(self.usage);
+        if self.may_leave_container {
+            prepend_message(end, CONTAINER_WARNING);
+        }
         let Some(intervention) = self.intervention else { return };
 
         if intervention == Intervention::Administrator {
             end.state = JobState::Cancelled;
         }
-        let details = end.message.take().map_or_else(String::new, |message| format!("; {message}"));
-        end.message = Some(format!("{}{details}", intervention.explain(self.is_host_out_of_memory)));
+        prepend_message(end, &intervention.explain(self.is_host_out_of_memory));
     }
+}
+
+fn prepend_message(end: &mut EndRecord, text: &str) {
+    let details = end.message.take().map_or_else(String::new, |message| format!("; {message}"));
+    end.message = Some(format!("{text}{details}"));
 }
 
 #[cfg(test)]
@@ -79,12 +92,17 @@ mod tests {
     #[test]
     fn report_is_compatible_with_plain_usage() {
         let usage = ResourceUsage { cpu_millis: 7, peak_memory_bytes: 1 << 40, peak_total_memory_bytes: None };
-        let report = JobReport { usage, intervention: Some(Intervention::OomKill), is_host_out_of_memory: true };
+        let report = JobReport {
+            usage,
+            intervention: Some(Intervention::OomKill),
+            is_host_out_of_memory: true,
+            may_leave_container: true,
+        };
 
         assert_eq!(transmit::<ResourceUsage>(&report), usage);
         assert_eq!(
             transmit::<JobReport>(&usage),
-            JobReport { usage, intervention: None, is_host_out_of_memory: false }
+            JobReport { usage, intervention: None, is_host_out_of_memory: false, may_leave_container: false }
         );
     }
 }

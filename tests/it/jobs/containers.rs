@@ -21,6 +21,8 @@ fn warning_names_the_engines_option() {
     for (engine, arguments, option) in [
         ("./docker", "run --gpus all image", DOCKER_OPTION),
         ("./docker", "container run --gpus=device=7 image", DOCKER_OPTION),
+        ("./docker", "run --gpus all -e NVIDIA_VISIBLE_DEVICES=$CUDA_VISIBLE_DEVICES image", DOCKER_OPTION),
+        ("./docker", "run --gpus all image yolo train device=0", DOCKER_OPTION),
         ("./docker", "exec box train", "-e CUDA_VISIBLE_DEVICES"),
         ("./podman", "run --device nvidia.com/gpu=all image", "-e CUDA_VISIBLE_DEVICES"),
         ("./podman", "--root /scratch run image", "-e CUDA_VISIBLE_DEVICES"),
@@ -42,6 +44,8 @@ fn right_options_get_no_warning() {
         "./docker run --gpus all --env=CUDA_VISIBLE_DEVICES image",
         "./podman run --device nvidia.com/gpu=all -e CUDA_VISIBLE_DEVICES image",
         "./podman run --device=nvidia.com/gpu=1 image",
+        &format!("./docker run {DOCKER_OPTION} image yolo train device=3"),
+        "./docker run --runtime nvidia -e NVIDIA_VISIBLE_DEVICES=$CUDA_VISIBLE_DEVICES image",
         "./docker build .",
         "./docker build . && echo run",
         "./docker compose run train",
@@ -49,6 +53,31 @@ fn right_options_get_no_warning() {
         let outcome = cluster.run("run --gpu 2", script);
         assert!(outcome.code == Some(0) && !outcome.stderr.contains(WARNING), "{outcome:?}");
     }
+}
+
+#[test]
+fn killed_client_is_reported() {
+    let cluster = start_with_engines();
+    for (trap, warning_count) in [("''", 1), ("-", 0)] {
+        let script = format!("trap {trap} TERM; sleep 100 | ./docker run image");
+        let outcome = cluster.run("run --time 3s --grace 2", &script);
+        assert_eq!((outcome.code, outcome.stderr.matches("--init").count()), (Some(124), warning_count), "{outcome:?}");
+    }
+}
+
+#[test]
+fn sweep_gets_each_warning_once() {
+    let cluster = start_with_engines();
+    for (options, variable) in [("--detach --log %a", "SEED"), ("", "PARALLEL_SEQ")] {
+        let submit = |number: u8| {
+            let mut command = cluster.shell(&format!("run --gpu 2 {options}"), "./docker run --gpus all image");
+            Caller::spawn(command.env(variable, number.to_string()).stdin(Stdio::null())).finish().stderr
+        };
+        let messages: String = (1..=3).map(submit).collect();
+        assert_eq!(messages.matches(WARNING).count(), 1, "{messages}");
+        assert_eq!(messages.matches("no job arrays").count(), options.matches("%a").count(), "{messages}");
+    }
+    assert_eq!(Caller::spawn(&mut cluster.hosts[0].job_command("wait --all")).finish().code, Some(0));
 }
 
 #[test]

@@ -17,6 +17,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::plan::JobPlan;
 use crate::launch::job::caller::status::io_error_mapper;
+use crate::launch::job::execution::containers;
 use crate::launch::job::records::{
     Attempt, EndRecord, JobRecord, JobStore, SshArgs, SubmissionDetails, local_hostname,
 };
@@ -87,6 +88,10 @@ pub(crate) fn submit(
                 enqueue(&submission, keeps_environment, &store, &queue, &console)?;
 
                 if may_start_locally && let Some(warning) = context_warning(&submission, &queue) {
+                    plan.warn_once(warning);
+                }
+                let JobRecord { command, resources, .. } = &submission.record;
+                if let Some(warning) = containers::check_submission(&command.join(" "), resources.gpus) {
                     plan.warn_once(warning);
                 }
                 return announce(&submission, &console).map(|()| 0);

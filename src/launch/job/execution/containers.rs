@@ -74,8 +74,31 @@ pub(super) fn is_engine(program: &str) -> bool {
     ENGINES.contains(&program)
 }
 
+/// Whether `program` only controls a container, which outlives it.
+pub(super) fn is_client(program: &str) -> bool {
+    is_engine(program) && program != "enroot"
+}
+
+/// Like [`check_command_line`], for a job that has yet to get its `gpu_count` GPUs.
+pub(crate) fn check_submission(command_line: &str, gpu_count: u8) -> Option<String> {
+    // Which selector is right depends on the host.
+    if gpu_count == 0 || command_line.contains("/dev/dri") || command_line.contains("ROCR_VISIBLE_DEVICES") {
+        return None;
+    }
+
+    let first_gpus: Vec<String> = (0..gpu_count).map(|index| index.to_string()).collect();
+    let (engine, advice) = find_mistake(command_line, "CUDA_VISIBLE_DEVICES", &first_gpus.join(","))?;
+    Some(format!("the {engine} container does not follow this job's GPU reservation; {advice}"))
+}
+
 /// Returns a warning if `command_line` starts a container without `gpus`, which is the value of the variable `selector`.
 pub(super) fn check_command_line(command_line: &str, selector: &str, gpus: &str) -> Option<String> {
+    let (engine, advice) = find_mistake(command_line, selector, gpus)?;
+    Some(format!("the {engine} container does not follow this job's GPU reservation ({selector}={gpus}); {advice}"))
+}
+
+/// Returns the engine and the remedy.
+fn find_mistake(command_line: &str, selector: &str, gpus: &str) -> Option<(String, String)> {
     let unquoted = command_line.replace(['"', '\'', '\\'], "");
     let words: Vec<&str> = unquoted.split([' ', '\t', '\n', '\0', ';', '(']).filter(|word| !word.is_empty()).collect();
     let (position, (engine, subcommand)) =
@@ -91,7 +114,7 @@ pub(super) fn check_command_line(command_line: &str, selector: &str, gpus: &str)
         (_, _, "CUDA_VISIBLE_DEVICES") => format!("give it all GPUs and add -e {selector} -e CUDA_DEVICE_ORDER"),
         _ => format!("give it all GPUs and add -e {selector}"),
     };
-    Some(format!("the {engine} container does not follow this job's GPU reservation ({selector}={gpus}); {advice}"))
+    Some((engine.to_owned(), advice))
 }
 
 /// The engine and its subcommand, if `words` begin like `docker run`. Compose does not count, because its file may be right.
@@ -119,18 +142,25 @@ fn passes_selection(words: &[&str], selector: &str, gpus: &str) -> bool {
         list.contains('$') || devices.all(|device| gpus.split(',').any(|gpu| gpu == device))
     };
 
+    // Docker's --gpus replaces the variable.
+    let has_gpus_option = words.iter().any(|word| *word == "--gpus" || word.starts_with("--gpus="));
     let mut device_lists = Vec::new();
-    for word in words {
+    for (previous, word) in words.iter().zip(&words[1..]) {
+        // Any other `device=` is an argument of the container's program.
+        let is_gpus_value = *previous == "--gpus" || word.starts_with("--gpus=");
         let word = ["--env=", "--gpus=", "-e"].iter().find_map(|option| word.strip_prefix(option)).unwrap_or(word);
-        match word.rsplit_once("/gpu=").map(|(_, list)| ("device", list)).or_else(|| word.split_once('=')) {
+        device_lists.extend(word.rsplit_once("/gpu=").map(|(_, list)| list));
+
+        match word.split_once('=') {
             None if word == selector || word == "--env-host" => return true,
             Some((name, list)) if name == selector && is_reserved(list) => return true,
-            Some(("device" | "NVIDIA_VISIBLE_DEVICES" | "AMD_VISIBLE_DEVICES", list)) => device_lists.push(list),
+            Some(("device", list)) if is_gpus_value => device_lists.push(list),
+            Some(("NVIDIA_VISIBLE_DEVICES" | "AMD_VISIBLE_DEVICES", list)) if !has_gpus_option => {
+                device_lists.push(list)
+            }
             _ => {}
         }
     }
 
-    // A later `device=` may be an argument of the container's program.
-    device_lists.retain(|list| !list.starts_with("cuda"));
     !device_lists.is_empty() && device_lists.into_iter().all(is_reserved)
 }

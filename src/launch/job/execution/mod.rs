@@ -3,7 +3,7 @@
 //! The [`supervisor`] runs the job after `setup` has prepared it. [`takeover`] starts the [`holder`] of its reservation.
 
 mod channel;
-mod containers;
+pub(super) mod containers;
 mod descendants;
 pub mod detach;
 mod ending;

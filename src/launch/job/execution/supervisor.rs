@@ -27,17 +27,17 @@ use super::oom::{self, OomWatch};
 use super::priority::JobPriority;
 use super::setup::{self, StartedJob, Streams};
 use super::usage::UsageMonitor;
-use super::{job_pipe, log, terminal};
+use super::{containers, job_pipe, log, terminal};
 use crate::config::Environment;
 use crate::launch::job::control::administrator;
 use crate::launch::job::frames::{
     self, CANCEL_SIGNAL, Detachment, JobEnd, JobRole, JobSpec, PROTOCOL_VERSION, SUPERVISOR_BANNER, SupervisorMessage,
     WorkerStopReason,
 };
-use crate::launch::job::paths;
 use crate::launch::job::records::JobStore;
-use crate::launch::job::report::{Intervention, JobReport};
+use crate::launch::job::report::{CONTAINER_WARNING, Intervention, JobReport};
 use crate::launch::job::sweep::RecentJob;
+use crate::launch::job::{paths, program_files};
 use crate::model::Timestamp;
 use crate::model::job::JobId;
 use crate::os::clock;
@@ -87,6 +87,9 @@ pub(crate) fn supervise() -> io::Result<()> {
     let mut detached_job = match &spec.detachment {
         None => None,
         Some(Detachment::Check { log }) => {
+            if let Some(warning) = program_files::find_differences(&spec) {
+                channel::warn(&warning);
+            }
             return report_end(paths::check(&spec, log.as_ref().map(Path::new)).err().unwrap_or(JobEnd::Exited(0)));
         }
         Some(Detachment::Job { record, store, host }) => {
@@ -117,6 +120,7 @@ pub(crate) fn supervise() -> io::Result<()> {
         oom_watch,
         intervention: None,
         is_host_out_of_memory: false,
+        may_leave_container: false,
         retire: match &spec.role {
             JobRole::Worker { retire, .. } => retire.as_ref().map(|line| build_retire_command(line, variables, pid)),
             JobRole::Single | JobRole::Rank { .. } => None,
@@ -248,6 +252,7 @@ struct Supervisor {
     oom_watch: OomWatch,
     intervention: Option<Intervention>,
     is_host_out_of_memory: bool,
+    may_leave_container: bool,
     retire: Option<Command>,
     /// The master of the job's terminal.
     terminal: Option<File>,
@@ -322,6 +327,7 @@ impl Supervisor {
             usage: self.usage.total()?,
             intervention: self.intervention,
             is_host_out_of_memory: self.is_host_out_of_memory,
+            may_leave_container: self.may_leave_container,
         })
     }
 
@@ -375,7 +381,7 @@ impl Supervisor {
                 self.warn("some of the job's processes cannot be killed".to_owned());
                 self.phase = JobPhase::Done;
             }
-            JobPhase::Stopping { scope, kill_at } if kill_at <= now => self.descendants.signal(scope, Signal::SIGKILL),
+            JobPhase::Stopping { scope, kill_at } if kill_at <= now => self.kill_processes(scope),
             _ => {}
         }
     }
@@ -599,6 +605,15 @@ impl Supervisor {
         self.descendants.signal(scope, signal);
         self.descendants.signal(scope, Signal::SIGCONT);
         self.phase = JobPhase::Stopping { scope, kill_at };
+    }
+
+    fn kill_processes(&mut self, scope: ProcessScope) {
+        let processes = self.descendants.running_processes_in_scope(scope);
+        if !self.may_leave_container && processes.iter().any(|stat| containers::is_client(&stat.comm)) {
+            self.may_leave_container = true;
+            self.warn(CONTAINER_WARNING.to_owned());
+        }
+        self.descendants.signal(scope, Signal::SIGKILL);
     }
 
     fn spawn_output_relay(
