@@ -1,4 +1,7 @@
-"""allocate.py PROCESSES SHARED_MIB PRIVATE_MIB: holds memory until the file `free` exists, and runs until `finish` does."""
+"""allocate.py PROCESSES SHARED_MIB PRIVATE_MIB: holds memory until the file `free` exists, and runs until `finish` does.
+
+The private memory is not taken while the file `pause` exists.
+"""
 
 import os
 import sys
@@ -18,6 +21,8 @@ for _ in range(processes - 1):
     if os.fork() == 0:
         is_parent = False
         break
+while Path("pause").exists():
+    time.sleep(0.2)
 memory.append(b"p" * (private_mib << 20))
 
 wait_for("free")

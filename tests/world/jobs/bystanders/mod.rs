@@ -37,3 +37,13 @@ fn root_cancels_jobs_on_its_host() {
 fn slow_jobs_do_not_delay_other_cancellations() {
     run("slow_jobs_do_not_delay_other_cancellations");
 }
+
+#[test]
+fn growth_after_fork_is_measured() {
+    run("growth_after_fork_is_measured");
+}
+
+#[test]
+fn mapped_file_is_no_excess() {
+    run("mapped_file_is_no_excess");
+}

@@ -112,6 +112,36 @@ memory_of_all_processes_is_shown() {
     test ! -s "/home/ada/peermon-$shared.out"
 }
 
+growth_after_fork_is_measured() {
+    start_group 0
+    touch /home/ada/pause
+    id=$(ada 1 run --detach -- /usr/bin/python3 /tmp/allocate.py 9 1024 100)
+    eventually has_mib total_memory_bytes "$id" 1035 1100
+    rm /home/ada/pause
+    eventually has_mib peak_total_memory_bytes "$id" 1800 2000
+}
+
+mapped_file_is_no_excess() {
+    start_group 0
+    # The pages of a tmpfs would count, so this maps the system's libraries.
+    cat >/tmp/map.py <<'END'
+import glob, mmap, os, sys, time
+paths = sorted({os.path.realpath(path) for path in glob.glob("/usr/lib/*/*.so.*") if os.path.isfile(path)}, key=os.path.getsize)
+maps = []
+while sum(map(len, maps)) < 100 << 20:
+    maps.append(mmap.mmap(os.open(paths.pop(), os.O_RDONLY), 0, mmap.MAP_SHARED | mmap.MAP_POPULATE, mmap.PROT_READ))
+if sys.argv[1] == "fork":
+    os.fork()
+time.sleep(300)
+END
+    for mode in single fork; do
+        id=$(ada 1 run --detach --memory 20M -- /usr/bin/python3 /tmp/map.py $mode)
+        eventually has_mib total_memory_bytes "$id" 60 1000
+        ada 1 cancel "$id"
+        exits 1 '' grep -e --memory "/home/ada/peermon-$id.out"
+    done
+}
+
 root_cancels_jobs_on_its_host() {
     start_group 0 0
     local id single ranks waiting

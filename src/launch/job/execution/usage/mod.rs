@@ -3,6 +3,7 @@
 //! This has its own thread, because reading a process's memory map can block.
 
 mod excess;
+mod pace;
 pub mod published;
 mod sample;
 
@@ -21,16 +22,14 @@ use crate::launch::job::ticket::ReservationTicket;
 use crate::model::job::Resources;
 use crate::os::clock;
 use excess::ExcessCheck;
+use pace::{Pace, STEADY_PAUSE};
 use published::{MemoryFile, MemoryUse};
 use sample::{LARGE_PROCESS_BYTES, Sample};
 
 /// The shortest pause before a sample. A shorter job is never measured.
 const SAMPLE_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// The pause after a sample is this many times its CPU time, so that sampling takes 0.1% of a core.
-const PAUSE_PER_CPU_TIME: u32 = 1000;
-
-/// The CPU time that needs no such pause. Most jobs grow in their first seconds.
+/// The CPU time that needs no pause. Most jobs grow in their first seconds.
 const INITIAL_CPU_ALLOWANCE: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
@@ -89,30 +88,44 @@ impl UsageMonitor {
         // If the file fails, `jobs` shows no memory until the job has ended.
         let file = ticket.and_then(|ticket| MemoryFile::create(ticket.job_id()).ok());
         let mut paid_cpu_time = INITIAL_CPU_ALLOWANCE;
+        let mut pace = Pace::default();
+        let mut measured_at = clock::now();
 
         loop {
-            let sample = Sample::take(&self.tree.running_processes());
-            let memory = self.record(&sample);
-            if let Some(file) = &file {
-                let _ = file.write(memory);
+            let processes = self.tree.running_processes();
+            let sample = Sample::take(&processes);
+            self.findings().large_processes = sample.large_processes;
+            if let Some(warning) = excess.check_cpus(sample.cpu_time, clock::now()) {
+                warn(&warning);
             }
 
-            let warnings = [excess.check_memory(sample.memory_bytes), excess.check_cpus(sample.cpu_time, clock::now())];
-            for warning in warnings.iter().flatten() {
-                warn(warning);
+            if clock::now().since(measured_at) >= pace.pause(sample.counters) {
+                let cpu_time_before = thread_cpu_time();
+                let memory = sample::measure_memory(&processes);
+                let cost = thread_cpu_time() - cpu_time_before;
+                pace.record(sample.counters, memory.total_bytes, cost);
+                paid_cpu_time += cost;
+                measured_at = clock::now();
+
+                self.record(memory.total_bytes, file.as_ref());
+                if let Some(warning) = excess.check_memory(memory.total_bytes.saturating_sub(memory.file_bytes)) {
+                    warn(&warning);
+                }
             }
 
             let cost = thread_cpu_time().saturating_sub(paid_cpu_time);
             paid_cpu_time += cost;
-            thread::sleep(SAMPLE_INTERVAL_MIN.max(cost * PAUSE_PER_CPU_TIME));
+            thread::sleep(SAMPLE_INTERVAL_MIN.max(cost * STEADY_PAUSE));
         }
     }
 
-    fn record(&self, sample: &Sample) -> MemoryUse {
+    fn record(&self, current_bytes: u64, file: Option<&MemoryFile>) {
         let mut findings = self.findings();
-        let peak_bytes = findings.peak_bytes.unwrap_or(0).max(sample.memory_bytes);
-        *findings = Findings { peak_bytes: Some(peak_bytes), large_processes: sample.large_processes.clone() };
-        MemoryUse { current_bytes: sample.memory_bytes, peak_bytes }
+        let peak_bytes = findings.peak_bytes.unwrap_or(0).max(current_bytes);
+        findings.peak_bytes = Some(peak_bytes);
+        if let Some(file) = file {
+            let _ = file.write(MemoryUse { current_bytes, peak_bytes });
+        }
     }
 
     fn findings(&self) -> MutexGuard<'_, Findings> {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use procfs::process::Stat;
 
+use super::pace::Counters;
 use crate::launch::job::execution::descendants::reaped_usage;
 use crate::os::sysconf;
 
@@ -17,7 +18,7 @@ pub(super) const LARGE_PROCESS_BYTES: u64 = 64 << 20;
 const LARGE_PROCESSES_MAX: usize = 32;
 
 pub(super) struct Sample {
-    pub memory_bytes: u64,
+    pub counters: Counters,
     /// Since the job's start, including the processes that have ended.
     pub cpu_time: Duration,
     pub large_processes: Vec<i32>,
@@ -32,7 +33,11 @@ impl Sample {
         let reaped_millis = reaped_usage().map_or(0, |usage| usage.cpu_millis);
         let cpu_time = Duration::from_millis(reaped_millis + ticks * 1000 / sysconf::ticks_per_second());
 
-        Self { memory_bytes: total_bytes(processes), cpu_time, large_processes: large_processes(processes) }
+        let counters = Counters {
+            resident_bytes: processes.iter().map(resident_bytes).sum(),
+            faulted_bytes: processes.iter().map(|stat| stat.minflt * sysconf::page_bytes()).sum(),
+        };
+        Self { counters, cpu_time, large_processes: large_processes(processes) }
     }
 }
 
@@ -42,13 +47,35 @@ pub(super) fn large_processes(processes: &[Stat]) -> Vec<i32> {
     large.iter().take(LARGE_PROCESSES_MAX).map(|stat| stat.pid).collect()
 }
 
+#[derive(Default)]
+pub(super) struct Memory {
+    pub total_bytes: u64,
+    /// The part that is in mapped files, which the kernel can drop at any time.
+    pub file_bytes: u64,
+}
+
 /// Finding shared pages takes milliseconds for each GiB, which is needless if one process has 99% of the memory.
-fn total_bytes(processes: &[Stat]) -> u64 {
+pub(super) fn measure_memory(processes: &[Stat]) -> Memory {
     let sum: u64 = processes.iter().map(resident_bytes).sum();
-    if processes.iter().any(|stat| resident_bytes(stat) >= sum - sum / 100) {
-        return sum;
+    if let Some(largest) = processes.iter().find(|stat| resident_bytes(stat) >= sum - sum / 100) {
+        return resident_memory(largest);
     }
-    processes.iter().map(proportional_bytes).sum()
+
+    let mut memory = Memory::default();
+    for share in processes.iter().map(proportional_memory) {
+        memory.total_bytes += share.total_bytes;
+        memory.file_bytes += share.file_bytes;
+    }
+    memory
+}
+
+fn resident_memory(stat: &Stat) -> Memory {
+    let status = fs::read(format!("/proc/{}/status", stat.pid)).unwrap_or_default();
+    // The process may have unmapped a file or ended since `stat` was read.
+    Memory {
+        total_bytes: sum_field(&status, "VmRSS:").unwrap_or(0),
+        file_bytes: sum_field(&status, "RssFile:").unwrap_or(0),
+    }
 }
 
 fn resident_bytes(stat: &Stat) -> u64 {
@@ -56,16 +83,25 @@ fn resident_bytes(stat: &Stat) -> u64 {
 }
 
 /// The resident size, with each shared page divided among its processes.
-fn proportional_bytes(stat: &Stat) -> u64 {
+fn proportional_memory(stat: &Stat) -> Memory {
     let read = |name: &str| fs::read(format!("/proc/{}/{name}", stat.pid));
     // The summary exists since Linux 4.14.
     let map = match read("smaps_rollup").or_else(|_| read("smaps")) {
         Ok(map) => map,
         // A setuid program hides its map.
-        Err(error) if error.kind() == ErrorKind::PermissionDenied => return resident_bytes(stat),
-        Err(_) => return 0,
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => return resident_memory(stat),
+        Err(_) => return Memory::default(),
     };
 
-    let parse_kib = |line: &str| line.strip_prefix("Pss:")?.strip_suffix("kB")?.trim().parse::<u64>().ok();
-    String::from_utf8_lossy(&map).lines().filter_map(parse_kib).sum::<u64>() * 1024
+    let total_bytes = sum_field(&map, "Pss:").unwrap_or(0);
+    // This line exists since Linux 5.3.
+    let file_bytes = sum_field(&map, "Pss_File:").unwrap_or_else(|| resident_memory(stat).file_bytes.min(total_bytes));
+    Memory { total_bytes, file_bytes }
+}
+
+/// Adds up the lines like `NAME 4 kB`, in bytes.
+fn sum_field(text: &[u8], name: &str) -> Option<u64> {
+    let parse_kib = |line: &str| line.strip_prefix(name)?.strip_suffix("kB")?.trim().parse::<u64>().ok();
+    let kib = String::from_utf8_lossy(text).lines().filter_map(parse_kib).reduce(u64::saturating_add)?;
+    Some(kib * 1024)
 }
