@@ -2,6 +2,9 @@
 
 pub mod args;
 mod lookup;
+mod output;
+mod progress_bars;
+mod repeats;
 
 use std::{io, thread};
 
@@ -24,6 +27,7 @@ use crate::model::job::JobState;
 use crate::os::fs::nfs;
 use crate::os::shell;
 use args::LogsArgs;
+use output::LogOutput;
 
 /// Prints every log that it can, and fails if there is one that it cannot.
 pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
@@ -53,7 +57,8 @@ pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
                 let separator = if index == 0 { "" } else { "\n" };
                 console.print(&format!("{separator}==> {id} {} <==\n", excerpt(&title, UNTRUSTED_LINE_CHARS_MAX)))?;
             }
-            print_attempts(&session, &snapshot, record, surveyed_jobs.iter().find(|job| job.summary.id == id), args)
+            let surveyed = surveyed_jobs.iter().find(|job| job.summary.id == id);
+            print_attempts(&session, &snapshot, record, surveyed, args, LogOutput::new(args))
         });
         match result {
             Ok(true) => {}
@@ -76,8 +81,9 @@ fn print_attempts(
     record: &JobRecord,
     surveyed: Option<&Job>,
     args: &LogsArgs,
+    output: LogOutput,
 ) -> Result<bool, Failure> {
-    let result = print_job(session, snapshot, record, surveyed, args);
+    let result = print_job(session, snapshot, record, surveyed, args, &output);
     if !record.has_retries_left() || matches!(result, Ok(false)) {
         return result;
     }
@@ -97,7 +103,9 @@ fn print_attempts(
     let mut is_output_open = true;
     if let Some(next) = session.store.next_attempt(record) {
         session.console.info(describe_retry(record.id, &next));
-        is_output_open = print_attempts(session, snapshot, &next, None, args)?;
+        output.repeats().start_next_attempt();
+        let output = if next.log == record.log { output } else { LogOutput::new(args) };
+        is_output_open = print_attempts(session, snapshot, &next, None, args, output)?;
     }
     match result {
         Ok(_) => Ok(is_output_open),
@@ -112,6 +120,7 @@ fn print_job(
     record: &JobRecord,
     surveyed: Option<&Job>,
     args: &LogsArgs,
+    output: &LogOutput,
 ) -> Result<bool, Failure> {
     let id = record.id;
     let console = session.console;
@@ -136,7 +145,7 @@ fn print_job(
         progress = watcher.progress(id)?;
     };
 
-    let job_log = JobLog { session, snapshot, record, start: &start, last_lines: args.lines };
+    let job_log = JobLog { session, snapshot, record, start: &start, last_lines: args.lines, output };
     let is_output_open = job_log.print(args.follow.then_some(&mut watcher))?;
 
     if args.follow
@@ -159,6 +168,7 @@ struct JobLog<'a> {
     record: &'a JobRecord,
     start: &'a StartRecord,
     last_lines: Option<u64>,
+    output: &'a LogOutput,
 }
 
 impl JobLog<'_> {
@@ -179,7 +189,10 @@ impl JobLog<'_> {
         let remote =
             RemoteHost::new(&self.session.settings, &self.session.daemon, &host, self.snapshot.host(&host), &ssh, true);
         let writer = watcher.is_some().then(|| self.start.owner.clone());
-        match self.session.log_in_unless_failed(&place, || remote.print_log(path, self.last_lines, writer)) {
+        match self
+            .session
+            .log_in_unless_failed(&place, || remote.print_log(path, self.last_lines, writer, self.output.writer()))
+        {
             Ok(()) => Ok(true),
             Err(RemoteError::OutputClosed) => Ok(false),
             Err(error @ RemoteError::Login { .. }) if has_local_file => {
@@ -200,7 +213,7 @@ impl JobLog<'_> {
                 .as_mut()
                 .is_some_and(|watcher| matches!(watcher.progress(self.record.id), Ok(JobProgress::Started(_))))
         };
-        match log::copy_and_follow(&self.record.log, self.last_lines, &mut io::stdout(), is_job_running) {
+        match log::copy_and_follow(&self.record.log, self.last_lines, &mut self.output.writer(), is_job_running) {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
             Err(error) if error.raw_os_error().is_some() => {

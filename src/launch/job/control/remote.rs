@@ -147,27 +147,30 @@ impl RemoteHost {
         Ok(LiveDetails { note: Some(reply).filter(|note| !note.is_empty()), memory: None })
     }
 
-    /// Copies a file or its last lines to standard output, and what is appended to it while `writer` runs.
+    /// Copies a file or its last lines to `output`, and what is appended to it while `writer` runs.
     pub fn print_log(
         self,
         path: &Path,
         last_lines: Option<u64>,
         writer: Option<HostProcess>,
+        mut output: impl Write + Send + 'static,
     ) -> Result<(), RemoteError> {
+        let is_following = writer.is_some();
         let request = match last_lines {
             Some(lines) => Request::LogTail { path: path.into(), writer, lines },
             None => Request::Log { path: path.into(), writer },
         };
 
-        self.send_request(&request, None, |mut reply| {
-            let mut stdout = io::stdout().lock();
-            // Progress bars do not end their lines.
+        self.send_request(&request, None, move |mut reply| {
             while let bytes @ [_, ..] = reply.fill_buf()? {
                 let length = bytes.len();
-                stdout.write_all(bytes).and_then(|()| stdout.flush())?;
+                output.write_all(bytes)?;
+                if is_following {
+                    output.flush()?;
+                }
                 reply.consume(length);
             }
-            Ok(())
+            output.flush()
         })
     }
 
@@ -175,7 +178,7 @@ impl RemoteHost {
         self,
         request: &Request,
         timeout: Option<Duration>,
-        read_reply: fn(BufReader<ChildStdout>) -> io::Result<T>,
+        read_reply: impl FnOnce(BufReader<ChildStdout>) -> io::Result<T> + Send + 'static,
     ) -> Result<T, RemoteError> {
         let line = serde_json::to_string(request).expect("only strings and numbers") + "\n";
         let remote_command = bootstrap::job_control_command(self.shared_network_owner.as_deref());

@@ -54,3 +54,8 @@ fn context_is_the_submitters() {
 fn missing_context_is_reported() {
     run("missing_context_is_reported");
 }
+
+#[test]
+fn logs_repeat_nothing() {
+    run("logs_repeat_nothing");
+}

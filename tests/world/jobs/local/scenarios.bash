@@ -242,3 +242,17 @@ missing_context_is_reported() {
     pm wait "$(from_shell 2000,77 0 'ulimit -n 256' run --detach --no-wait --log direct -- id -G)"
     prints '2000 77' cat direct
 }
+
+logs_repeat_nothing() {
+    start_ada_network 0 0
+    for other in node3 node4; do
+        id=$(pm run --detach --exclude $other --retries 1 --log $other -- sh -c 'echo $PEERMON_JOB_ATTEMPT; [ $PEERMON_JOB_ATTEMPT = 2 ]')
+        prints $'1\n2' pm logs -f "$id"
+        prints $'1\n2' pm logs "$id"
+
+        id=$(pm run --detach --exclude $other --log bar.$other -- sh -c 'seq 3; printf "\rstep %s" $(seq 20000); echo; echo end')
+        pm wait "$id"
+        prints $'3\r\n\rstep 20000\r\nend\r' on 3 script -qec "peermon logs -n 3 $id" /dev/null
+        pm logs -n 3 "$id" | cmp - <(tail -n 3 bar.$other)
+    done
+}

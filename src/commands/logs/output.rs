@@ -1,0 +1,47 @@
+//! Standard output for the logs of one job.
+
+use std::io::{self, BufWriter, IsTerminal, Write};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use super::args::LogsArgs;
+use super::progress_bars::omit_overwritten;
+use super::repeats::RepeatFilter;
+
+/// A progress bar is shortened within each block of this size.
+const BLOCK_BYTES: usize = 4 << 20;
+
+/// Clones share their state, because a remote log arrives on another thread.
+#[derive(Clone)]
+pub(super) struct LogOutput {
+    repeats: Arc<Mutex<RepeatFilter>>,
+    shortens_progress_bars: bool,
+}
+
+impl LogOutput {
+    pub fn new(args: &LogsArgs) -> Self {
+        Self { repeats: Arc::default(), shortens_progress_bars: args.lines.is_some() && io::stdout().is_terminal() }
+    }
+
+    pub fn writer(&self) -> BufWriter<Self> {
+        BufWriter::with_capacity(BLOCK_BYTES, self.clone())
+    }
+
+    pub fn repeats(&self) -> MutexGuard<'_, RepeatFilter> {
+        self.repeats.lock().expect("a panic ends the process")
+    }
+}
+
+impl Write for LogOutput {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let mut text = self.repeats().filter(bytes);
+        if self.shortens_progress_bars {
+            text = omit_overwritten(&text);
+        }
+        io::stdout().write_all(&text)?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stdout().flush()
+    }
+}
