@@ -50,7 +50,7 @@ mod workers;
 use std::env;
 use std::ffi::OsString;
 use std::process::ExitCode;
-use std::thread;
+use std::{io, thread};
 
 pub use crate::cli::console::{Console, install_panic_hook};
 use crate::cli::exit::{Exit, Failure};
@@ -58,6 +58,7 @@ use crate::cli::usage;
 use crate::commands::invocation::Invocation;
 pub use crate::dashboard::tui::screen::KEY_HELP as TOP_KEYS;
 use args::Command;
+use hold::args::HoldStep;
 use query::monitoring;
 
 /// The program's entry point.
@@ -75,6 +76,7 @@ pub fn main() -> ExitCode {
         _ if invocation.unknown_program_name.is_some() => Err(unknown_program_name_error(&invocation)),
         Ok(command) => {
             start_failure_counter = daemon::failed_start_counter(&command);
+            enable_debug_log(&command);
             run(command, &console)
         }
         Err(error) => handle_parse_error(error, &invocation, &console),
@@ -89,6 +91,20 @@ pub fn main() -> ExitCode {
             }
             failure.exit.into()
         }
+    }
+}
+
+/// Applies `PEERMON_LOG=debug` to job commands. The daemon has its own log.
+fn enable_debug_log(command: &Command) {
+    let is_job_command = match command {
+        Command::Run(_) | Command::Workers(_) | Command::Rerun(_) => true,
+        Command::Jobs(_) | Command::Logs(_) | Command::Cancel(_) | Command::Wait(_) => true,
+        Command::Hold(args) => matches!(args.step, HoldStep::Launch { .. } | HoldStep::Rerun),
+        _ => false,
+    };
+    if is_job_command && env::var_os("PEERMON_LOG").is_some_and(|level| level.eq_ignore_ascii_case("debug")) {
+        let subscriber = tracing_subscriber::fmt().with_max_level(tracing::Level::DEBUG).with_writer(io::stderr);
+        subscriber.with_target(false).with_ansi(false).log_internal_errors(false).init();
     }
 }
 

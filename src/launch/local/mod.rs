@@ -56,7 +56,9 @@ impl LocalHost {
     /// Learns from `table` which host is the daemon's. If the daemon does not answer now, the next table decides.
     pub fn identify(&self, table: &HostTable, query: &HostQuery, login: &LoginSettings) {
         if self.access(table.own).is_none() {
-            self.decision.store(self.decide(table, query, login).map(|access| (table.own, access)));
+            let access = self.decide(table, query, login);
+            tracing::debug!("access to this host: {access:?}");
+            self.decision.store(access.map(|access| (table.own, access)));
         }
     }
 

@@ -141,7 +141,14 @@ impl SshCommand {
         }
     }
 
+    /// A copy for logs, without the values of `-o SetEnv`.
+    pub fn redacted(&self) -> Self {
+        let sets_variables = |arg: &OsString| arg.to_string_lossy().to_lowercase().contains("setenv");
+        Self(self.0.iter().map(|arg| if sets_variables(arg) { "SetEnv=...".into() } else { arg.clone() }).collect())
+    }
+
     pub fn into_std_command(self) -> Command {
+        tracing::debug!("running {}", self.redacted());
         let mut args = self.0.into_iter();
         let mut process = Command::new(args.next().unwrap_or_default());
         process.args(args);

@@ -126,7 +126,8 @@ impl ConfigCache {
 
         let config = ssh.effective_config();
         if config.hostname.is_some() {
-            let _ = self.store(&path, &config.text);
+            self.store(&path, &config.text)
+                .unwrap_or_else(|error| tracing::debug!("cannot cache ssh's settings: {error}"));
         }
         config
     }

@@ -70,3 +70,14 @@ fn job_exit_codes_follow_shell_conventions() {
         assert!(outcome.stderr.contains(program), "{outcome:?}");
     }
 }
+
+#[test]
+fn debug_log_omits_environment_values() {
+    let cluster = Cluster::start(&[0, 0]);
+    let mut command = cluster.shell("run --exclude node1 --env A=secret -o SetEnv=B=secret", "echo $A $C");
+    let outcome = Caller::spawn(command.env("PEERMON_LOG", "debug").env("C", "secret")).finish();
+
+    assert_eq!(outcome.stdout, "secret secret\n");
+    assert!(outcome.stderr.lines().any(|line| line.contains("ssh -") && line.contains("node2")), "{outcome:?}");
+    assert!(!outcome.stderr.contains("secret"), "{outcome:?}");
+}

@@ -34,7 +34,11 @@ impl HostMonitor {
         cache.take_if(|(_, fetched_at)| clock::now().since(*fetched_at) >= NO_RESPONSE_POLL_INTERVAL / 2);
         let (hosts, fetched_at) = cache.get_or_insert_with(|| {
             let client = Client::connect(&self.query.daemon, &self.query.settings.environment);
-            (client.and_then(|mut client| client.hosts()).map(|table| table.hosts).unwrap_or_default(), clock::now())
+            let table = client.and_then(|mut client| client.hosts());
+            if let Err(error) = &table {
+                tracing::debug!("cannot ask the daemon whether the job's host is up: {error}");
+            }
+            (table.map(|table| table.hosts).unwrap_or_default(), clock::now())
         });
 
         // Uptimes are rounded down and travel with a delay.

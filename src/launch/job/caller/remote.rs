@@ -268,6 +268,8 @@ impl RemoteJob {
             }
         };
 
+        tracing::debug!("the session ended: {outcome:?}");
+
         // A network error becomes part of peermon's own message, and a cancelled login's errors would mislead.
         if !matches!(outcome, JobOutcome::Cancelled(_) | JobOutcome::NotConnected { error: LoginError::Network(_), .. })
         {

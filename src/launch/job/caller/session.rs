@@ -63,7 +63,10 @@ impl Session {
         let (stderr, errors) = io::pipe()?;
 
         // If this fails, the session does not open.
-        let _ = master.request_session(command, variables, [input.as_fd(), output.as_fd(), errors.as_fd()]);
+        if let Err(error) = master.request_session(command, variables, [input.as_fd(), output.as_fd(), errors.as_fd()])
+        {
+            tracing::debug!("cannot reuse the connection: {error}");
+        }
         Ok((Self::Reused(master, slot), SessionStreams { stdin, stdout, stderr }))
     }
 

@@ -43,6 +43,7 @@ impl Transport {
                 ]);
                 // If this caller is itself part of a job, the new job must not count as part of that one.
                 background::set_background_process_env(&mut command);
+                tracing::debug!("starting a supervisor on this host, without ssh");
                 Session::spawn_local(command)
             }
             Self::Ssh(ssh) => ssh.spawn_supervisor(spec),
@@ -153,11 +154,13 @@ impl SshTransport {
         let remote_command = bootstrap::supervisor_command(spec);
         let slot = match self.pooled_connection.take() {
             Some(PooledConnection { slot, master: Some(master) }) => {
+                tracing::debug!("reusing the connection of {}", self.ssh.redacted());
                 return Session::reuse(master, slot, &remote_command, &reuse::variables_to_send(&self.config));
             }
             pooled_connection => pooled_connection.map(|pooled_connection| pooled_connection.slot),
         };
 
+        tracing::debug!("running {}", self.ssh.redacted());
         // ssh stays in the foreground process group to prompt for passwords, but must survive Ctrl-C to relay it.
         let mut command = Command::new("/bin/sh");
         command.args(["-c", r#"trap '' INT TERM; exec "$@""#, "sh"]).args(self.ssh.args());
