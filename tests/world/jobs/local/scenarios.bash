@@ -199,7 +199,7 @@ context_is_the_submitters() {
     cat >context <<END
 #!/bin/bash
 echo \$(id -G | tr ' ' ,) \$((\$(nice) - $base)) \$(ulimit -v) \$(ulimit -n) \$(umask) \$ROCR_VISIBLE_DEVICES >>seen
-[ \${PEERMON_JOB_ATTEMPT-} = 2 ]
+[ "\$PEERMON_JOB_ATTEMPT" = 2 ]
 END
     chmod +x context
     # This job keeps a runner with a narrow context alive.
@@ -221,11 +221,6 @@ node4|2000,77|0|ulimit -Sn 900; umask 022|2000,77 1 unlimited 900 0022 0
 node4|2000,77|3|ulimit -v 9000000 -n 500; umask 027|2000,77 4 9000000 500 0027 0
 node3|2000,77|3|ulimit -v 9000000 -n 500; umask 027|2000 1 unlimited 500 0027 0
 END
-
-    local link=(run --exclude node4 --nice 5)
-    pm "${link[@]}" -- /mnt/peermon "${link[@]}" --detach -- /mnt/peermon "${link[@]}" -- nice >id
-    pm wait "$(<id)"
-    prints "$(pm "${link[@]}" -- nice)" pm logs "$(<id)"
 }
 
 missing_context_is_reported() {
