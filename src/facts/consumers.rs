@@ -64,7 +64,7 @@ const FIELDS: &[Field] = &[
 pub struct Usage {
     /// The mean number of busy CPUs, in hundredths.
     pub cpu_hundredths: u32,
-    /// Memory that is not backed by a file.
+    /// Anonymous and shared memory. A page that several processes use is divided among them.
     pub memory_mib: u32,
 }
 

@@ -5,13 +5,17 @@
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use procfs::process::MountInfo;
 use procfs::{FromRead, ProcessCGroups};
 
-use super::machine::{LocalMachine, SystemdSlice, to_ascii};
+use super::container::Container;
+use super::cpus::CPU_DIRECTORY;
+use super::machine::{LocalMachine, SystemdSlice, read, to_ascii};
 use super::mounts::{MountTable, MountWatcher};
+use super::procfs::named_number;
 use super::source::{CachedFile, ReadContext};
 use crate::model::Timestamp;
 
@@ -55,9 +59,15 @@ pub(super) struct Cgroups {
     cgroup_membership: CachedFile,
     /// The `mountinfo` of a mock `/proc`.
     mock_mounts: Option<MountWatcher>,
-    /// The membership and mounts from which `controllers` was derived.
+    /// The membership and mounts from which the controllers were derived.
     last_cgroup_and_mount_state: (String, MountTable),
-    controllers: Vec<Controller>,
+    hierarchies: Vec<CgroupHierarchy>,
+    /// Those at the root of the visible hierarchies, which is the container if there is one.
+    root_controllers: Vec<Controller>,
+    slice_controllers: Vec<Controller>,
+    /// The limits from which `container` was derived.
+    root_limits: Option<CgroupLimits>,
+    container: Option<Arc<Container>>,
     configured_limits: CgroupLimits,
     limits_read_at: Option<Timestamp>,
 }
@@ -68,7 +78,11 @@ impl Cgroups {
             cgroup_membership: CachedFile::optional(machine.proc.join("self/cgroup")),
             mock_mounts: (!machine.uses_real_proc).then(|| MountWatcher::new(machine.proc.join("self/mountinfo"))),
             last_cgroup_and_mount_state: Default::default(),
-            controllers: Vec::new(),
+            hierarchies: Vec::new(),
+            root_controllers: Vec::new(),
+            slice_controllers: Vec::new(),
+            root_limits: None,
+            container: None,
             configured_limits: CgroupLimits::default(),
             limits_read_at: None,
         }
@@ -79,17 +93,61 @@ impl Cgroups {
         self.configured_limits.memory_kib.is_some()
     }
 
+    /// The container with limits that the last read found.
+    pub fn container(&self) -> Option<Arc<Container>> {
+        self.container.clone()
+    }
+
     /// The tightest of all limits.
     pub fn read(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) -> CgroupLimits {
         if self.limits_read_at.is_none_or(|last_read| cx.now.since(last_read) >= LIMITS_REFRESH_PERIOD) {
             self.discover_controllers(machine, cx);
-            let limits = self.controllers.iter_mut().map(|controller| controller.read_limit(cx));
-            self.configured_limits = limits.fold(CgroupLimits::default(), CgroupLimits::min_per_resource);
+            let root_limits = read_limits(&mut self.root_controllers, cx);
+            if self.root_limits.replace(root_limits) != Some(root_limits) {
+                self.container = self.find_container(machine, root_limits, cx).map(Arc::new);
+            }
+            self.configured_limits = root_limits.min_per_resource(read_limits(&mut self.slice_controllers, cx));
             self.limits_read_at = Some(cx.now);
         }
 
-        let available = self.controllers.iter_mut().filter_map(|controller| controller.available_kib(cx));
+        let controllers = self.root_controllers.iter_mut().chain(&mut self.slice_controllers);
+        let available = controllers.filter_map(|controller| controller.available_kib(cx));
         CgroupLimits { memory_available_kib: available.min(), ..self.configured_limits }
+    }
+
+    /// `None` on a whole machine, in a container without limits, and if the container's CPU time cannot be read.
+    fn find_container(&self, machine: &LocalMachine, limits: CgroupLimits, cx: &ReadContext<'_>) -> Option<Container> {
+        if limits == CgroupLimits::default() {
+            return None;
+        }
+        let hierarchy_of = |name| self.hierarchies.iter().find(|hierarchy| hierarchy.controllers.contains(&name));
+        let cpu_time = hierarchy_of("cpuacct")?;
+        let dir_of = |name| hierarchy_of(name).unwrap_or(cpu_time).mount_point.clone();
+
+        // The list of lxcfs is already reduced to the limit.
+        let online_path = machine.sys.join(CPU_DIRECTORY).join("online");
+        let online_list = if cx.mounts.is_fuse(&online_path) { None } else { read(&online_path) };
+        let online = online_list.and_then(|list| count_processors(&list));
+
+        // A machine's own root also lists its effective CPUs, which exclude isolated ones.
+        let has_fewer_cpus = limits.cores.is_some_and(|cores| cores < online.unwrap_or(u32::MAX));
+        let limit_files = [("cpu", "cpu.max"), ("cpu", "cpu.cfs_quota_us"), ("cpuset", "cpuset.cpus")];
+        let has_cpu_limit = has_fewer_cpus && limit_files.iter().any(|(name, file)| dir_of(name).join(file).exists());
+        if !has_cpu_limit && limits.memory_kib.is_none() {
+            return None;
+        }
+
+        let container = Container {
+            version: cpu_time.version,
+            cpu_dir: dir_of("cpu"),
+            cpu_time_dir: cpu_time.mount_point.clone(),
+            memory_dir: dir_of("memory"),
+            io_dir: dir_of("blkio"),
+            cores: limits.cores.into_iter().chain(online).min().unwrap_or(0),
+            memory_kib: limits.memory_kib,
+        };
+        container.read_cpu_ticks(cx.now)?;
+        Some(container)
     }
 
     /// Finds the controllers again if this process has moved or the mounts have changed.
@@ -102,28 +160,56 @@ impl Cgroups {
         }
 
         self.last_cgroup_and_mount_state = current;
-        self.controllers.clear();
+        self.hierarchies.clear();
+        self.root_controllers.clear();
+        self.slice_controllers.clear();
+        self.root_limits = None;
+
         let (cgroup_membership, mounts) = &self.last_cgroup_and_mount_state;
         let Ok(process_cgroups) = ProcessCGroups::from_read(cgroup_membership.as_bytes()) else { return };
         for hierarchy in
             mounts.cgroup_lines().filter_map(|line| CgroupHierarchy::parse(&to_ascii(line.to_vec()), &process_cgroups))
         {
-            for group in hierarchy.cgroup_dirs(machine.slice) {
-                self.controllers.extend(
-                    hierarchy.controllers.iter().filter_map(|name| Controller::new(hierarchy.version, name, &group)),
-                );
+            self.root_controllers.extend(hierarchy.controllers_in(&hierarchy.mount_point));
+            for group in hierarchy.slice_dirs(machine.slice) {
+                self.slice_controllers.extend(hierarchy.controllers_in(&group));
             }
+            self.hierarchies.push(hierarchy);
         }
     }
 }
 
-#[derive(Clone, Copy)]
-enum CgroupVersion {
+fn read_limits(controllers: &mut [Controller], cx: &ReadContext<'_>) -> CgroupLimits {
+    let limits = controllers.iter_mut().map(|controller| controller.read_limit(cx));
+    limits.fold(CgroupLimits::default(), CgroupLimits::min_per_resource)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum CgroupVersion {
     V1,
     V2,
 }
 
+impl CgroupVersion {
+    pub fn memory_usage_file(self) -> &'static str {
+        match self {
+            Self::V1 => "memory.usage_in_bytes",
+            Self::V2 => "memory.current",
+        }
+    }
+
+    /// The part of the usage that the kernel can reclaim.
+    pub fn cache_bytes(self, memory_stat: &str) -> u64 {
+        let names: &[&str] = match self {
+            Self::V1 => &["total_inactive_file ", "total_active_file "],
+            Self::V2 => &["inactive_file ", "active_file ", "slab_reclaimable "],
+        };
+        names.iter().filter_map(|name| named_number(memory_stat, name)).fold(0, u64::saturating_add)
+    }
+}
+
 /// A mounted cgroup hierarchy.
+#[derive(Debug)]
 struct CgroupHierarchy {
     version: CgroupVersion,
     mount_point: PathBuf,
@@ -150,7 +236,8 @@ impl CgroupHierarchy {
                 !process_cgroups.0.iter().flat_map(|group| &group.controllers).any(|attached| attached == name)
             }
         };
-        let controllers = ["cpu", "cpuset", "memory"].into_iter().filter(hierarchy_has_controller).collect();
+        let controllers =
+            ["cpu", "cpuacct", "cpuset", "memory", "blkio"].into_iter().filter(hierarchy_has_controller).collect();
 
         let process_cgroup = process_cgroups.0.iter().find(|group| match version {
             CgroupVersion::V1 => group.controllers.iter().any(|name| mount.super_options.contains_key(name)),
@@ -169,10 +256,14 @@ impl CgroupHierarchy {
         })
     }
 
-    /// The groups whose limits count: the root, `user.slice` (where every login lands), and for a private daemon its
-    /// user's slice.
-    fn cgroup_dirs(&self, slice: SystemdSlice) -> Vec<PathBuf> {
-        let mut cgroup_dirs = vec![self.mount_point.clone()];
+    fn controllers_in(&self, group: &Path) -> Vec<Controller> {
+        self.controllers.iter().filter_map(|name| Controller::new(self.version, name, group)).collect()
+    }
+
+    /// The groups below the root whose limits count: `user.slice` (where every login lands), and for a private daemon
+    /// its user's slice.
+    fn slice_dirs(&self, slice: SystemdSlice) -> Vec<PathBuf> {
+        let mut cgroup_dirs = Vec::new();
         if slice == SystemdSlice::Host {
             cgroup_dirs.push(self.mount_point.join("user.slice"));
         }
@@ -192,30 +283,21 @@ impl CgroupHierarchy {
 /// The files of one controller in one cgroup.
 #[derive(Debug)]
 enum Controller {
-    CpuV1 {
-        quota: CachedFile,
-        period: CachedFile,
-    },
+    CpuV1 { quota: CachedFile, period: CachedFile },
     CpuV2(CachedFile),
     Cpuset(CachedFile),
-    Memory {
-        limits: Vec<CachedFile>,
-        limit: Option<u64>,
-        usage: CachedFile,
-        stat: CachedFile,
-        cache_stat_keys: &'static [&'static str],
-    },
+    Memory { limits: Vec<CachedFile>, limit: Option<u64>, usage: CachedFile, stat: CachedFile, version: CgroupVersion },
 }
 
 impl Controller {
     fn new(version: CgroupVersion, name: &str, group: &Path) -> Option<Self> {
         let file = |name: &str| CachedFile::optional(group.join(name));
-        let memory = |limits: &[&str], usage: &str, cache_stat_keys: &'static [&'static str]| Self::Memory {
+        let memory = |limits: &[&str]| Self::Memory {
             limits: limits.iter().copied().map(file).collect(),
             limit: None,
-            usage: file(usage),
+            usage: file(version.memory_usage_file()),
             stat: file("memory.stat"),
-            cache_stat_keys,
+            version,
         };
 
         Some(match (version, name) {
@@ -225,17 +307,9 @@ impl Controller {
             (CgroupVersion::V2, "cpu") => Self::CpuV2(file("cpu.max")),
             (CgroupVersion::V1, "cpuset") => Self::Cpuset(file("cpuset.effective_cpus")),
             (CgroupVersion::V2, "cpuset") => Self::Cpuset(file("cpuset.cpus.effective")),
-            (CgroupVersion::V1, "memory") => memory(
-                &["memory.limit_in_bytes"],
-                "memory.usage_in_bytes",
-                &["total_inactive_file ", "total_active_file "],
-            ),
+            (CgroupVersion::V1, "memory") => memory(&["memory.limit_in_bytes"]),
             // Above memory.high the kernel throttles a job so hard that the memory is of no use.
-            (CgroupVersion::V2, "memory") => memory(
-                &["memory.max", "memory.high"],
-                "memory.current",
-                &["inactive_file ", "active_file ", "slab_reclaimable "],
-            ),
+            (CgroupVersion::V2, "memory") => memory(&["memory.max", "memory.high"]),
             _ => return None,
         })
     }
@@ -264,14 +338,9 @@ impl Controller {
 
     /// The memory left under this controller's limit, if it has one.
     fn available_kib(&mut self, cx: &ReadContext<'_>) -> Option<u64> {
-        let Self::Memory { limit: Some(limit), usage, stat, cache_stat_keys, .. } = self else { return None };
+        let Self::Memory { limit: Some(limit), usage, stat, version, .. } = self else { return None };
         let usage = usage.read_number(cx)?;
-        let memory_stat_text = stat.read_text(cx).unwrap_or_default();
-        let page_cache_bytes = memory_stat_text
-            .lines()
-            .filter_map(|line| cache_stat_keys.iter().find_map(|name| line.strip_prefix(name)))
-            .filter_map(|number| number.trim().parse().ok())
-            .fold(0, u64::saturating_add);
+        let page_cache_bytes = version.cache_bytes(&stat.read_text(cx).unwrap_or_default());
         Some(limit.saturating_sub(usage.saturating_sub(page_cache_bytes)) >> 10)
     }
 }

@@ -11,7 +11,9 @@ use crossbeam::channel::{self, Receiver};
 use nix::sys::statvfs::{Statvfs, statvfs};
 use procfs::process::MountInfo;
 
+use super::container::Container;
 use super::machine::{LocalMachine, read};
+use super::pressure;
 use crate::os::process::tool;
 
 /// The timeout for sshd, timedatectl and network file systems.
@@ -76,9 +78,10 @@ impl BuiltInCheck {
                 check_read_only_root(&read(&machine.proc.join("self/mountinfo")).ok_or("cannot read mountinfo")?)
             }
             Self::Gpu => Err("the GPU check needs a running daemon".to_owned()),
-            Self::Swap => check_thrashing(
-                &read(&machine.proc.join("pressure/memory")).ok_or("the kernel does not report memory pressure")?,
-            ),
+            Self::Swap => {
+                let path = pressure::path(&machine.proc, Container::find(machine).as_ref(), "memory");
+                check_thrashing(&read(&path).ok_or("the kernel does not report memory pressure")?)
+            }
             Self::Clock => {
                 let output =
                     tool::capture_output("timedatectl", &["show", "-p", "NTPSynchronized", "--value"], CHECK_TIMEOUT);

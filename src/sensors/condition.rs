@@ -1,6 +1,5 @@
 //! Detects conditions that need an administrator: a pending reboot and thermal throttling.
 
-use std::fs;
 use std::time::Duration;
 
 use super::gpu;
@@ -9,6 +8,9 @@ use crate::model::Timestamp;
 
 /// A machine counts as throttled for this long after the last event, because temperature fluctuates during a job.
 const THROTTLED_STATE_DURATION: Duration = Duration::from_secs(300);
+
+/// A healthy CPU in turbo mode touches its limit for milliseconds. It is slowed down from this share of the time.
+const SLOWED_PERCENT_MIN: u128 = 5;
 
 /// The files that signal a pending reboot on Debian and Ubuntu, and on openSUSE.
 const REBOOT_REQUIRED_FILES: [&str; 2] = ["reboot-required", "reboot-needed"];
@@ -23,6 +25,8 @@ pub struct HostCondition {
     pub(super) needs_reboot: Option<bool>,
     /// The throttle count of the first CPU package since boot.
     pub(super) throttle_count: Option<u64>,
+    /// How long those events lasted. Older kernels do not report it.
+    pub(super) throttle_millis: Option<u64>,
     /// Whether the machine has a GPU for compute jobs.
     pub(super) has_gpus: bool,
 }
@@ -34,14 +38,15 @@ impl HostCondition {
         let needs_reboot = if has_reboot_file { Some(true) } else { has_reboot_notifier().then_some(false) };
 
         // All CPUs of a package have the same counter. Only Intel CPUs have one.
-        let counter_path = machine.sys.join("devices/system/cpu/cpu0/thermal_throttle/package_throttle_count");
-        let throttle_count = if fs::exists(&counter_path).unwrap_or(false) {
-            read(&counter_path).and_then(|text| text.trim().parse().ok())
-        } else {
-            None
+        let dir = machine.sys.join("devices/system/cpu/cpu0/thermal_throttle");
+        let read_counter = |name: &str| read(&dir.join(name))?.trim().parse::<u64>().ok();
+        let throttle_count = read_counter("package_throttle_count");
+        let throttle_millis = match throttle_count {
+            Some(1..) => read_counter("package_throttle_total_time_ms"),
+            Some(0) | None => None,
         };
 
-        Self { needs_reboot, throttle_count, has_gpus: gpu::has_discrete_gpu(machine) }
+        Self { needs_reboot, throttle_count, throttle_millis, has_gpus: gpu::has_discrete_gpu(machine) }
     }
 }
 
@@ -49,15 +54,33 @@ impl HostCondition {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ThermalThrottleTracker {
     count: Option<u64>,
+    millis: Option<(Timestamp, u64)>,
     last_throttled_at: Option<Timestamp>,
+    last_slowed_at: Option<Timestamp>,
 }
 
 impl ThermalThrottleTracker {
-    pub fn record(&mut self, now: Timestamp, count: Option<u64>) {
+    pub fn record(&mut self, now: Timestamp, count: Option<u64>, millis: Option<u64>) {
         if self.count.zip(count).is_some_and(|(previous, count)| count > previous) {
             self.last_throttled_at = Some(now);
         }
         self.count = count;
+
+        let is_slowed = match self.millis.zip(millis) {
+            Some(((read_at, previous), millis)) => {
+                100 * u128::from(millis.saturating_sub(previous)) > SLOWED_PERCENT_MIN * now.since(read_at).as_millis()
+            }
+            None => self.last_throttled_at == Some(now),
+        };
+        if is_slowed {
+            self.last_slowed_at = Some(now);
+        }
+        self.millis = millis.map(|millis| (now, millis));
+    }
+
+    /// Like [`Self::is_throttled`], but ignores events that are known to have been brief.
+    pub fn is_slowed(&self, now: Timestamp) -> bool {
+        self.last_slowed_at.is_some_and(|time| now.since(time) < THROTTLED_STATE_DURATION)
     }
 
     pub fn is_throttled(&self, now: Timestamp) -> Option<bool> {
@@ -70,6 +93,7 @@ impl ThermalThrottleTracker {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::path::Path;
 
     use super::super::machine::SystemdSlice;
@@ -91,12 +115,23 @@ mod tests {
     }
 
     #[test]
+    fn brief_throttling_is_no_slowdown() {
+        let later = Timestamp::default().after(Duration::from_secs(60));
+        for (millis, is_slowed) in [(Some(40), false), (Some(20_000), true), (None, true)] {
+            let mut tracker = ThermalThrottleTracker::default();
+            tracker.record(Timestamp::default(), Some(1), Some(0));
+            tracker.record(later, Some(9), millis);
+            assert_eq!((tracker.is_throttled(later), tracker.is_slowed(later)), (Some(true), is_slowed));
+        }
+    }
+
+    #[test]
     fn thermal_throttling_is_reported_for_five_minutes() {
         let (now, mut tracker) = (Timestamp::from_micros(9), ThermalThrottleTracker::default());
         assert_eq!(tracker.is_throttled(now), None);
-        tracker.record(now, Some(7));
+        tracker.record(now, Some(7), None);
         assert_eq!(tracker.is_throttled(now), Some(false), "the first count may be from old events");
-        tracker.record(now, Some(8));
+        tracker.record(now, Some(8), None);
         assert_eq!(tracker.is_throttled(now.after(Duration::from_secs(299))), Some(true));
         assert_eq!(tracker.is_throttled(now.after(Duration::from_secs(300))), Some(false));
     }

@@ -7,9 +7,11 @@ use std::time::Duration;
 use super::activity::Counters;
 use super::cgroup::CgroupLimits;
 use super::condition::HostCondition;
+use super::container::Container;
 use super::cpus::CPU_DIRECTORY;
 use super::disk_usage::DiskUsage;
 use super::drain_files::DrainFile;
+use super::local_disks::LocalDiskUsage;
 use super::machine::LocalMachine;
 use super::mounts::MountTable;
 use super::procfs::Memory;
@@ -51,6 +53,8 @@ pub enum Metric {
     Sshd,
     /// Free space in a directory, and the name under which it is reported.
     FreeSpace(Arc<str>, PathBuf),
+    /// Free space on the local file systems that hold none of these directories.
+    LocalDisks(Vec<PathBuf>),
 }
 
 /// The result of reading one [`Metric`].
@@ -58,7 +62,7 @@ pub enum Metric {
 pub enum MetricValue {
     /// The current mounts.
     Mounts(MountTable),
-    /// The load in hundredths, and the number of runnable tasks.
+    /// The load and the number of runnable tasks, both in hundredths.
     Load(Option<u32>, Option<u32>),
     /// Memory before cgroup limits are applied.
     Memory(Memory),
@@ -68,8 +72,8 @@ pub enum MetricValue {
     Topology(Option<u32>),
     /// Time since boot.
     Uptime(Option<Duration>),
-    /// If `None`, the usable CPUs and memory are unknown.
-    Limits(Option<CgroupLimits>),
+    /// The limits, and the container if it has any of its own.
+    Limits(CgroupLimits, Option<Arc<Container>>),
     /// The pressure and the `some` value for I/O, if the kernel reports them.
     Pressure(Option<(Pressure, Option<u8>)>),
     /// The current counters.
@@ -84,6 +88,8 @@ pub enum MetricValue {
     Sshd(SshdReading),
     /// A directory's name and the state of its file system.
     FreeSpace(Arc<str>, Option<DiskUsage>),
+    /// The state of the other local file systems.
+    LocalDisks(LocalDiskUsage),
 }
 
 impl Metric {
@@ -95,6 +101,8 @@ impl Metric {
             [Self::Pressure, Self::Activity, Self::Users, Self::DrainFile, Self::Sshd, Self::Condition, Self::Topology];
         let tmp = machine.uses_real_proc.then(|| Self::FreeSpace(TMP_DIR_NAME.into(), "/tmp".into()));
         let root = machine.uses_real_proc.then(|| Self::FreeSpace(ROOT_DIR_NAME.into(), "/".into()));
+        let dirs: Vec<_> = dirs.into_iter().collect();
+        let watched_dirs = dirs.iter().map(|(_, path)| path.clone()).chain(["/".into(), "/tmp".into()]).collect();
         let dirs = dirs.into_iter().map(|(name, path)| Self::FreeSpace(name, path));
 
         // The load comes last, so that the thread that requested the sample is asleep and not counted as runnable.
@@ -104,7 +112,7 @@ impl Metric {
             .chain(tmp)
             .chain(root)
             .chain(dirs)
-            .chain([Self::Load])
+            .chain([Self::LocalDisks(watched_dirs), Self::Load])
             .collect()
     }
 
@@ -126,12 +134,17 @@ impl Metric {
             Self::Sshd => machine.etc.join("ssh"),
             Self::Condition => machine.run.join("reboot-required"),
             Self::FreeSpace(_, path) => path.clone(),
+            Self::LocalDisks(_) => machine.proc.join("self/mountinfo"),
         }
     }
 
     /// Describes the source in messages.
     #[must_use]
     pub fn source_name(&self, machine: &LocalMachine) -> String {
-        if *self == Self::Limits { "cgroup limits".to_owned() } else { self.path(machine).display().to_string() }
+        match self {
+            Self::Limits => "cgroup limits".to_owned(),
+            Self::LocalDisks(_) => "the free space of local disks".to_owned(),
+            _ => self.path(machine).display().to_string(),
+        }
     }
 }

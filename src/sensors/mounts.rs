@@ -6,66 +6,99 @@ use std::sync::Arc;
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
+use super::container::Container;
 use super::machine::LocalMachine;
-use super::source::{CachedFile, FileBackingKind, FileVersion, ReadContext, SingleEntryCache};
+use super::source::{CachedFile, FileBackingKind, FileVersion, ReadContext};
 use crate::os::fs::fuse;
 
 /// The lines of `mountinfo` that describe cgroups, or mounts above or below `/proc` and `/sys`. Other mounts, of which
 /// a host can have thousands, take no memory and invalidate no cache.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MountTable(Arc<Vec<u8>>);
+pub struct MountTable {
+    lines: Arc<Vec<u8>>,
+    /// The container whose cgroups are mounted, if it has limits. Its files then replace those in `/proc`.
+    pub(super) container: Option<Arc<Container>>,
+}
 
 impl MountTable {
+    fn new(lines: Vec<u8>) -> Self {
+        Self { lines: Arc::new(lines), container: None }
+    }
+
+    /// The same mounts, as those of `container`.
+    pub(super) fn with_container(self, container: Option<Arc<Container>>) -> Self {
+        Self { container, ..self }
+    }
+
     pub(super) fn is_fuse(&self, path: &Path) -> bool {
-        fuse::is_on_fuse(&self.0, path)
+        fuse::is_on_fuse(&self.lines, path)
     }
 
     /// Reads the superblock options, because `ProtectSystem` makes every mount's own flags read-only.
     pub(super) fn is_root_read_only(&self) -> bool {
-        let table = String::from_utf8_lossy(&self.0);
+        let table = String::from_utf8_lossy(&self.lines);
         let root = table.lines().rfind(|line| line.split(' ').nth(4) == Some("/"));
         root.and_then(|line| line.rsplit(' ').next()?.split(',').next()) == Some("ro")
     }
 
     pub(super) fn cgroup_lines(&self) -> impl Iterator<Item = &[u8]> {
-        self.0.split(|byte| *byte == b'\n').filter(|line| is_cgroup_mount(line))
+        self.lines.split(|byte| *byte == b'\n').filter(|line| is_cgroup_mount(line))
     }
 }
 
-/// Follows one `mountinfo` file.
+/// One `mountinfo` file.
+#[derive(Debug)]
+pub(super) struct Mountinfo {
+    file: CachedFile,
+    /// The version that was last read, if it is a regular file.
+    version: Option<FileVersion>,
+}
+
+impl Mountinfo {
+    pub fn new(path: PathBuf) -> Self {
+        Self { file: CachedFile::optional(path), version: None }
+    }
+
+    /// Folds its lines. `None` if they are unchanged or cannot be read.
+    pub fn fold_if_changed<T: Default>(&mut self, cx: &ReadContext<'_>, add: impl Fn(&mut T, &[u8])) -> Option<T> {
+        // The kernel signals a change with POLLPRI; see proc_pid_mounts(5).
+        if let Some(file) = self.file.open_file()
+            && poll(&mut [PollFd::new(file.as_fd(), PollFlags::POLLPRI)], PollTimeout::ZERO) == Ok(0)
+        {
+            return None;
+        }
+
+        let is_regular_file = self.file.backing_kind() == Some(FileBackingKind::Regular);
+        let version = if is_regular_file { FileVersion::read(self.file.path()).ok().flatten() } else { None };
+        if version.is_some() && version == self.version {
+            return None;
+        }
+        let folded = self.file.fold_lines(cx, add)?;
+        self.version = version;
+        Some(folded)
+    }
+}
+
+/// Keeps a [`MountTable`] current.
 #[derive(Debug)]
 pub(super) struct MountWatcher {
-    file: CachedFile,
-    cache: SingleEntryCache<FileVersion, MountTable>,
+    mountinfo: Mountinfo,
     table: MountTable,
 }
 
 impl MountWatcher {
     pub fn new(mountinfo: PathBuf) -> Self {
-        Self { file: CachedFile::optional(mountinfo), cache: SingleEntryCache::default(), table: MountTable::default() }
+        Self { mountinfo: Mountinfo::new(mountinfo), table: MountTable::default() }
     }
 
     /// The current table, or the previous one if the file cannot be read.
     pub fn read(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) -> MountTable {
-        // The kernel signals a change with POLLPRI; see proc_pid_mounts(5).
-        let is_current = self
-            .file
-            .open_file()
-            .is_some_and(|file| poll(&mut [PollFd::new(file.as_fd(), PollFlags::POLLPRI)], PollTimeout::ZERO) == Ok(0));
-        if is_current {
-            return self.table.clone();
-        }
-
-        let is_regular_file = self.file.backing_kind() == Some(FileBackingKind::Regular);
-        let file_version = if is_regular_file { FileVersion::read(self.file.path()).ok().flatten() } else { None };
         let append_relevant_mount = |lines: &mut Vec<u8>, line: &[u8]| {
             if is_relevant_mount(line, machine) {
                 lines.extend_from_slice(line);
             }
         };
-        let table = self.cache.get_or_compute(file_version, || {
-            self.file.fold_lines(cx, append_relevant_mount).map(Arc::new).map(MountTable)
-        });
+        let table = self.mountinfo.fold_if_changed(cx, append_relevant_mount).map(MountTable::new);
 
         // An equal table keeps its allocation, so that comparing with it stays a pointer comparison.
         if let Some(table) = table.filter(|table| *table != self.table) {
@@ -95,7 +128,7 @@ mod tests {
     #[test]
     fn only_superblock_makes_root_read_only() {
         let is_read_only =
-            |source| MountTable(Arc::new(format!("2 1 7:0 / / ro - {source}\n").into_bytes())).is_root_read_only();
+            |source| MountTable::new(format!("2 1 7:0 / / ro - {source}\n").into_bytes()).is_root_read_only();
         assert!(is_read_only("squashfs /dev/loop0 ro"));
         assert!(is_read_only("overlay composefs ro,lowerdir=/a::/b"));
         assert!(!is_read_only("ext4 /dev/sda1 rw,errors=remount-ro"));

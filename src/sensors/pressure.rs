@@ -1,7 +1,8 @@
 //! Reads the 10-second averages of pressure stall information (the kernel's Documentation/accounting/psi.rst).
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use super::container::Container;
 use super::source::{CachedFile, ReadContext};
 use crate::facts::Pressure;
 
@@ -10,8 +11,8 @@ use crate::facts::Pressure;
 pub(super) struct PressureFiles([CachedFile; 3]);
 
 impl PressureFiles {
-    pub fn new(proc: &Path) -> Self {
-        Self(["cpu", "memory", "io"].map(|file| CachedFile::optional(proc.join("pressure").join(file))))
+    pub fn new(proc: &Path, container: Option<&Container>) -> Self {
+        Self(["cpu", "memory", "io"].map(|resource| CachedFile::optional(path(proc, container, resource))))
     }
 
     /// Also returns the `some` value for I/O. `None` if the kernel does not report pressure.
@@ -24,6 +25,11 @@ impl PressureFiles {
             Pressure { cpu: read(cpu, "some")?, memory: read(memory, "full")?, io: parse_avg10(&io, "full")? };
         Some((pressure, parse_avg10(&io, "some")))
     }
+}
+
+/// The pressure file for `resource`.
+pub(super) fn path(proc: &Path, container: Option<&Container>, resource: &str) -> PathBuf {
+    container.map_or_else(|| proc.join("pressure").join(resource), |container| container.pressure_path(resource))
 }
 
 /// Parses a line like `some avg10=0.12 avg60=…` into a percentage, rounded down.

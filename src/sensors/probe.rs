@@ -7,9 +7,11 @@ use std::time::Duration;
 use super::activity::CounterFiles;
 use super::cgroup::Cgroups;
 use super::condition::HostCondition;
+use super::container::{Container, LoadEstimator};
 use super::cpus::{LogicalCpuCounter, PhysicalCoreCounter};
 use super::disk_usage::DiskUsage;
 use super::drain_files::DrainFile;
+use super::local_disks::LocalDisks;
 use super::machine::LocalMachine;
 use super::metric::{Metric, MetricValue};
 use super::mounts::{MountTable, MountWatcher};
@@ -45,7 +47,8 @@ pub struct MetricProbe {
 enum MetricReader {
     Mounts(MountWatcher),
     Load(CachedFile),
-    Memory(MemoryFiles),
+    ContainerLoad(Box<LoadEstimator>),
+    Memory(Box<MemoryFiles>),
     Cores(Box<LogicalCpuCounter>),
     Topology(Box<PhysicalCoreCounter>),
     Uptime(CachedFile),
@@ -57,25 +60,30 @@ enum MetricReader {
     DrainFile,
     Sshd(SshdReader),
     FreeSpace(Arc<str>, PathBuf),
+    LocalDisks(LocalDisks),
 }
 
 impl MetricReader {
-    fn new(metric: &Metric, machine: &LocalMachine) -> Self {
+    fn new(metric: &Metric, machine: &LocalMachine, container: Option<&Container>) -> Self {
         match metric {
             Metric::Mounts => Self::Mounts(MountWatcher::new(metric.path(machine))),
-            Metric::Load => Self::Load(CachedFile::required(metric.path(machine))),
-            Metric::Memory => Self::Memory(MemoryFiles::new(&machine.proc)),
+            Metric::Load => match container {
+                Some(container) => Self::ContainerLoad(Box::new(LoadEstimator::new(container))),
+                None => Self::Load(CachedFile::required(metric.path(machine))),
+            },
+            Metric::Memory => Self::Memory(Box::new(MemoryFiles::new(&machine.proc, container))),
             Metric::Cores => Self::Cores(Box::new(LogicalCpuCounter::new(machine))),
             Metric::Topology => Self::Topology(Box::new(PhysicalCoreCounter::new(machine))),
             Metric::Uptime => Self::Uptime(CachedFile::required(metric.path(machine))),
             Metric::Limits => Self::Limits(Box::new(Cgroups::new(machine))),
-            Metric::Pressure => Self::Pressure(Box::new(PressureFiles::new(&machine.proc))),
-            Metric::Activity => Self::Activity(Box::new(CounterFiles::new(machine))),
+            Metric::Pressure => Self::Pressure(Box::new(PressureFiles::new(&machine.proc, container))),
+            Metric::Activity => Self::Activity(Box::new(CounterFiles::new(machine, container))),
             Metric::Users => Self::Users(LoginSessionReader::default()),
             Metric::Condition => Self::Condition,
             Metric::DrainFile => Self::DrainFile,
             Metric::Sshd => Self::Sshd(SshdReader::default()),
             Metric::FreeSpace(name, path) => Self::FreeSpace(Arc::clone(name), path.clone()),
+            Metric::LocalDisks(watched_dirs) => Self::LocalDisks(LocalDisks::new(machine, watched_dirs.clone())),
         }
     }
 }
@@ -84,7 +92,7 @@ impl MetricProbe {
     /// Opens nothing until the first read.
     #[must_use]
     pub fn new(metric: Metric, machine: &LocalMachine) -> Self {
-        Self { reader: MetricReader::new(&metric, machine), metric, mounts: MountTable::default() }
+        Self { reader: MetricReader::new(&metric, machine, None), metric, mounts: MountTable::default() }
     }
 
     /// The metric that is read.
@@ -103,13 +111,13 @@ impl MetricProbe {
         };
 
         match &self.reader {
-            MetricReader::Load(_) | MetricReader::Memory(_) => Duration::ZERO,
+            MetricReader::Load(_) | MetricReader::ContainerLoad(_) | MetricReader::Memory(_) => Duration::ZERO,
             MetricReader::Limits(cgroups) if cgroups.has_memory_limit() => Duration::ZERO,
             MetricReader::Limits(_) => MEDIUM_SAMPLE_PERIOD,
             MetricReader::Cores(cpus) => period_if_kernel_file(&cpus.cpuinfo, MEDIUM_SAMPLE_PERIOD),
             MetricReader::Uptime(file) => period_if_kernel_file(file, LONG_SAMPLE_PERIOD),
             MetricReader::Activity(files) if files.has_rates() => {
-                period_if_kernel_file(&files.stat, RATE_SAMPLE_PERIOD).max(SHORT_SAMPLE_PERIOD)
+                period_if_kernel_file(files.cpu_file(), RATE_SAMPLE_PERIOD).max(SHORT_SAMPLE_PERIOD)
             }
             MetricReader::Mounts(_)
             | MetricReader::Activity(_)
@@ -117,7 +125,10 @@ impl MetricProbe {
             | MetricReader::Users(_)
             | MetricReader::DrainFile
             | MetricReader::Sshd(_) => SHORT_SAMPLE_PERIOD,
-            MetricReader::Condition | MetricReader::Topology(_) | MetricReader::FreeSpace(..) => LONG_SAMPLE_PERIOD,
+            MetricReader::Condition
+            | MetricReader::Topology(_)
+            | MetricReader::FreeSpace(..)
+            | MetricReader::LocalDisks(_) => LONG_SAMPLE_PERIOD,
         }
     }
 
@@ -131,13 +142,14 @@ impl MetricProbe {
     #[must_use]
     pub fn is_nonblocking(&self) -> bool {
         matches!(&self.reader, MetricReader::Load(file) if file.open_file().is_some())
+            || matches!(&self.reader, MetricReader::ContainerLoad(load) if load.is_nonblocking())
             || matches!(&self.reader, MetricReader::Memory(files) if files.is_nonblocking())
     }
 
     /// Reads the metric.
     pub fn read(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) -> MetricValue {
         if !self.is_valid_for_mounts(cx.mounts) {
-            self.reader = MetricReader::new(&self.metric, machine);
+            self.reader = MetricReader::new(&self.metric, machine, cx.mounts.container.as_deref());
             self.mounts = cx.mounts.clone();
         }
 
@@ -145,15 +157,21 @@ impl MetricProbe {
             MetricReader::Mounts(watch) => MetricValue::Mounts(watch.read(machine, cx)),
             MetricReader::Load(file) => {
                 let text = file.read_text(cx).unwrap_or_default();
-                MetricValue::Load(procfs::parse_load1(&text), run_queue::parse_runnable_task_count(&text))
+                let runnable = run_queue::parse_runnable_task_count(&text).map(|tasks| tasks.saturating_mul(100));
+                MetricValue::Load(procfs::parse_load1(&text), runnable)
             }
+            MetricReader::ContainerLoad(load) => {
+                let (average, recent) = load.read(cx).unzip();
+                MetricValue::Load(average, recent)
+            }
+            MetricReader::LocalDisks(disks) => MetricValue::LocalDisks(disks.read(cx)),
             MetricReader::Memory(files) => MetricValue::Memory(files.read(cx)),
             MetricReader::Cores(cpus) => MetricValue::Cores(cpus.read(cx)),
             MetricReader::Topology(cores) => MetricValue::Topology(cores.read(machine, cx)),
             MetricReader::Uptime(file) => {
                 MetricValue::Uptime(file.read_text(cx).and_then(|text| procfs::parse_uptime(&text)))
             }
-            MetricReader::Limits(cgroups) => MetricValue::Limits(Some(cgroups.read(machine, cx))),
+            MetricReader::Limits(cgroups) => MetricValue::Limits(cgroups.read(machine, cx), cgroups.container()),
             MetricReader::Pressure(files) => MetricValue::Pressure(files.read(cx)),
             MetricReader::Activity(files) => MetricValue::Activity(files.read(cx)),
             MetricReader::Users(sessions) => MetricValue::Users(sessions.read(machine)),

@@ -6,8 +6,15 @@ use std::time::Duration;
 use procfs::{FromRead, LoadAverage, Uptime};
 
 use super::cgroup::CgroupLimits;
+use super::container::{Container, Counter};
 use super::source::{CachedFile, ReadContext};
 use crate::os::sysconf;
+
+/// The number after `name`, in a file with one name and value on each line.
+pub(super) fn named_number(text: &str, name: &str) -> Option<u64> {
+    let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
+    rest.split_ascii_whitespace().next()?.parse().ok()
+}
 
 /// Parses the 1-minute load, in hundredths.
 pub(super) fn parse_load1(loadavg: &str) -> Option<u32> {
@@ -74,23 +81,31 @@ fn reclaimable_zfs_cache_kib(text: &str, total_kib: u64) -> Option<u64> {
 pub(super) struct MemoryFiles {
     meminfo: CachedFile,
     arcstats: CachedFile,
+    container_swap: Option<Counter>,
 }
 
 impl MemoryFiles {
-    pub fn new(proc: &Path) -> Self {
+    pub fn new(proc: &Path, container: Option<&Container>) -> Self {
         Self {
             meminfo: CachedFile::required(proc.join("meminfo")),
             arcstats: CachedFile::optional(proc.join("spl/kstat/zfs/arcstats")),
+            container_swap: container.map(Container::swap_bytes),
         }
     }
 
     /// Whether reading cannot block. ZFS takes locks to produce its statistics.
     pub fn is_nonblocking(&self) -> bool {
-        self.meminfo.open_file().is_some() && self.arcstats.is_missing()
+        self.meminfo.open_file().is_some()
+            && self.arcstats.is_missing()
+            && self.container_swap.as_ref().is_none_or(Counter::is_nonblocking)
     }
 
     pub fn read(&mut self, cx: &ReadContext<'_>) -> Memory {
-        let memory = self.meminfo.read_text(cx).map(|text| Memory::parse(&text)).unwrap_or_default();
+        let mut memory = self.meminfo.read_text(cx).map(|text| Memory::parse(&text)).unwrap_or_default();
+        if let Some(swap) = &mut self.container_swap {
+            memory.swap_used_kib = swap.read(cx).map(|bytes| bytes >> 10);
+        }
+
         let cache = memory
             .total_kib
             .and_then(|total| reclaimable_zfs_cache_kib(&self.arcstats.read_text(cx)?, total))
@@ -111,22 +126,51 @@ pub struct Memory {
 
 impl Memory {
     pub(super) fn parse(text: &str) -> Self {
-        let field = |name: &str| -> Option<u64> {
-            let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
-            line.trim().strip_suffix("kB")?.trim_end().parse().ok()
-        };
-        // Kernels before 3.14 and WSL 1 lack MemAvailable. Estimate it as `free` used to.
-        let estimate_available_kib = || -> Option<u64> {
-            let free: u64 = field("MemFree")?;
-            let cache_sizes_kib = ["Buffers", "Cached"].into_iter().filter_map(field);
-            Some(cache_sizes_kib.fold(free, u64::saturating_add))
-        };
-
-        Self {
-            total_kib: field("MemTotal"),
-            available_kib: field("MemAvailable").or_else(estimate_available_kib),
-            swap_used_kib: field("SwapTotal").zip(field("SwapFree")).map(|(total, free)| total.saturating_sub(free)),
+        // This runs for every sample, so it passes over the text once and stops early.
+        const NAMES: [&str; 7] =
+            ["MemTotal:", "MemFree:", "MemAvailable:", "Buffers:", "Cached:", "SwapTotal:", "SwapFree:"];
+        let mut values = [None; NAMES.len()];
+        for line in text.lines() {
+            let Some(index) = NAMES.iter().position(|name| line.starts_with(name)) else { continue };
+            let number = line[NAMES[index].len()..].trim_ascii().strip_suffix("kB");
+            values[index] = number.and_then(|number| number.trim_ascii().parse::<u64>().ok());
+            if values.iter().all(Option::is_some) {
+                break;
+            }
         }
+        let [total_kib, free, available, buffers, cached, swap_total, swap_free] = values;
+
+        // Kernels before 3.14 and WSL 1 lack MemAvailable. Estimate it as `free` used to.
+        let estimate = free.map(|free| [buffers, cached].into_iter().flatten().fold(free, u64::saturating_add));
+        Self {
+            total_kib,
+            available_kib: available.or(estimate),
+            swap_used_kib: swap_total.zip(swap_free).map(|(total, free)| total.saturating_sub(free)),
+        }
+    }
+}
+
+/// What the memory of a machine or container is used for.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct MemoryUse {
+    pub total_kib: u64,
+    pub used_kib: u64,
+    pub anonymous_kib: Option<u64>,
+    pub shared_kib: Option<u64>,
+    /// The files and shared memory that processes have mapped.
+    pub mapped_kib: Option<u64>,
+}
+
+impl MemoryUse {
+    pub fn parse(meminfo: &str) -> Option<Self> {
+        let memory = Memory::parse(meminfo);
+        Some(Self {
+            total_kib: memory.total_kib?,
+            used_kib: memory.total_kib?.saturating_sub(memory.available_kib?),
+            anonymous_kib: named_number(meminfo, "AnonPages:"),
+            shared_kib: named_number(meminfo, "Shmem:"),
+            mapped_kib: named_number(meminfo, "Mapped:"),
+        })
     }
 }
 

@@ -10,6 +10,7 @@ use super::cgroup::CgroupLimits;
 use super::condition::{HostCondition, ThermalThrottleTracker};
 use super::disk_usage::DiskUsage;
 use super::drain_files::DrainFile;
+use super::local_disks::LocalDiskUsage;
 use super::machine::{LocalMachine, SystemdSlice};
 use super::metric::{Metric, MetricValue, ROOT_DIR_NAME};
 use super::mounts::MountTable;
@@ -47,6 +48,7 @@ pub struct Readings {
     throttle_tracker: ThermalThrottleTracker,
     has_gpus: Option<bool>,
     free_space: BTreeMap<Arc<str>, Option<DiskUsage>>,
+    local_disks: Arc<LocalDiskUsage>,
 }
 
 /// The readings that can announce trouble.
@@ -54,12 +56,20 @@ pub struct Readings {
 pub struct Symptoms {
     /// Zero if it is unknown.
     pub pressure: Pressure,
-    /// Whether the CPU was throttled recently.
+    /// CPU utilisation and throughput.
+    pub activity: Activity,
+    /// The number of busy CPUs.
+    pub busy_cpu_hundredths: Option<u32>,
+    /// Whether throttling has recently slowed the CPU down.
     pub is_throttled: bool,
     /// When an out-of-memory kill was last noticed.
     pub last_oom_kill_at: Option<Timestamp>,
+    /// The kernel's count of out-of-memory kills.
+    pub oom_kills: Option<u64>,
     /// The watched directories by name.
     pub disks: BTreeMap<Arc<str>, Option<DiskUsage>>,
+    /// The other local file systems.
+    pub local_disks: Arc<LocalDiskUsage>,
 }
 
 impl Readings {
@@ -86,16 +96,20 @@ impl Readings {
     pub fn symptoms(&self, now: Timestamp) -> Symptoms {
         Symptoms {
             pressure: self.pressure.unwrap_or_default(),
-            is_throttled: self.throttle_tracker.is_throttled(now) == Some(true),
+            activity: self.activity.rates,
+            busy_cpu_hundredths: self.activity.busy_cpu_hundredths,
+            is_throttled: self.throttle_tracker.is_slowed(now),
             last_oom_kill_at: self.activity.last_oom_kill_at,
+            oom_kills: self.activity.oom_kills(),
             disks: self.free_space.clone(),
+            local_disks: Arc::clone(&self.local_disks),
         }
     }
 
     /// Stores a value that was read at `now`.
     pub fn update(&mut self, now: Timestamp, value: MetricValue) {
         match value {
-            MetricValue::Mounts(mounts) => self.mounts = mounts,
+            MetricValue::Mounts(mounts) => self.mounts = mounts.with_container(self.mounts.container.take()),
             MetricValue::Load(load, running) => {
                 self.load = load;
                 if let Some(tasks) = running {
@@ -106,7 +120,13 @@ impl Readings {
             MetricValue::Cores(cores) => self.cores = cores,
             MetricValue::Topology(cores) => self.physical_cores = cores,
             MetricValue::Uptime(uptime) => self.uptime = uptime.map(|uptime| (uptime, now)),
-            MetricValue::Limits(limits) => self.limits = limits,
+            MetricValue::Limits(limits, container) => {
+                self.limits = Some(limits);
+                if self.mounts.container != container {
+                    self.mounts.container = container;
+                    self.activity.clear_counters();
+                }
+            }
             MetricValue::Pressure(reading) => {
                 self.pressure = reading.map(|(pressure, _)| pressure);
                 self.io_waiting_percent = reading.and_then(|(_, percent)| percent);
@@ -115,11 +135,12 @@ impl Readings {
             MetricValue::Users(users) => self.users = users,
             MetricValue::DrainFile(drain_file) => self.drain_file = drain_file,
             MetricValue::Sshd(reading) => self.sshd = Some(reading),
-            MetricValue::Condition(HostCondition { needs_reboot, throttle_count: throttles, has_gpus }) => {
+            MetricValue::Condition(HostCondition { needs_reboot, throttle_count, throttle_millis, has_gpus }) => {
                 self.has_gpus = Some(has_gpus);
                 self.needs_reboot = needs_reboot;
-                self.throttle_tracker.record(now, throttles);
+                self.throttle_tracker.record(now, throttle_count, throttle_millis);
             }
+            MetricValue::LocalDisks(disks) => self.local_disks = Arc::new(disks),
             MetricValue::FreeSpace(name, usage) => {
                 self.free_space.insert(name, usage);
             }
@@ -145,7 +166,7 @@ impl Readings {
             Metric::Activity => self.activity.clear_rates(),
             Metric::Users => self.users = None,
             // A drained host stays drained while its disk hangs, and the last known mounts remain in use.
-            Metric::DrainFile | Metric::Mounts | Metric::Sshd => {}
+            Metric::DrainFile | Metric::Mounts | Metric::Sshd | Metric::LocalDisks(_) => {}
             Metric::Condition => {
                 self.needs_reboot = None;
                 self.throttle_tracker = ThermalThrottleTracker::default();

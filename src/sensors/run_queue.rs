@@ -9,16 +9,16 @@ use crate::model::Timestamp;
 /// The averaging window, so that a task that runs only briefly does not count as load.
 const AVERAGING_WINDOW: Duration = Duration::from_secs(10);
 
-/// The recent samples.
+/// The recent samples, in hundredths of a task.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RunQueueSamples(VecDeque<(Timestamp, u32)>);
 
 impl RunQueueSamples {
-    pub fn push(&mut self, now: Timestamp, tasks: u32) {
+    pub fn push(&mut self, now: Timestamp, task_hundredths: u32) {
         while self.0.front().is_some_and(|(sampled_at, _)| now.since(*sampled_at) > AVERAGING_WINDOW) {
             self.0.pop_front();
         }
-        self.0.push_back((now, tasks));
+        self.0.push_back((now, task_hundredths));
     }
 
     /// The mean in hundredths, or `None` without recent samples.
@@ -29,7 +29,7 @@ impl RunQueueSamples {
             .filter(|(sampled_at, _)| now.since(*sampled_at) <= AVERAGING_WINDOW)
             .map(|(_, tasks)| u64::from(*tasks));
         let (count, sum) = recent.fold((0, 0), |(count, sum), tasks| (count + 1, sum + tasks));
-        (sum * 100 + count / 2).checked_div(count).and_then(|mean| u32::try_from(mean).ok())
+        (sum + count / 2).checked_div(count).and_then(|mean| u32::try_from(mean).ok())
     }
 }
 
@@ -48,7 +48,7 @@ mod tests {
         let (start, mut queue) = (Timestamp::from_micros(1_000_000), RunQueueSamples::default());
         assert_eq!(queue.mean(start), None);
         for second in 0..20_u64 {
-            queue.push(start.after(Duration::from_secs(second)), if second < 15 { 0 } else { 4 });
+            queue.push(start.after(Duration::from_secs(second)), if second < 15 { 0 } else { 400 });
         }
         let now = start.after(Duration::from_secs(19));
         // Ten seconds hold eleven samples, counting both ends.

@@ -122,7 +122,7 @@ fn memory_and_cores_are_unknown_until_limits_are_read() {
     let mut readings = Readings::default();
     values.into_iter().for_each(|value| readings.update(now, value));
     assert_eq!(readings.to_facts(now), HostFacts { uptime_seconds: Some(9), ..facts_with_load(7) });
-    readings.update(now, MetricValue::Limits(Some(CgroupLimits::default())));
+    readings.update(now, MetricValue::Limits(CgroupLimits::default(), None));
     assert_eq!((readings.to_facts(now).cores, readings.to_facts(now).memory_total_mib), (Some(64), Some(1_024)));
     readings.mark_unknown(&Metric::Load);
     assert_eq!(readings.to_facts(now).load.load1_hundredths, None);
@@ -251,6 +251,57 @@ fn added_changed_and_removed_cgroup_limits_are_detected() {
     fs::remove_dir_all(host.root.path().join("cgroup")).unwrap();
     let unlimited = host.sample(50);
     assert_eq!((unlimited.cores, unlimited.memory_total_mib), (Some(8), Some(8192)));
+}
+
+/// Samples a machine at load 20 for half a minute. Its root cgroup has `limit`, uses two CPUs and waits on three more.
+fn sample_busy_machine(limit: (&str, &str)) -> (HostFacts, Symptoms) {
+    let mut host = MockHost::new(64, 0);
+    host.write(limit.0, limit.1);
+    host.write("loadavg", "20.00 20.00 20.00 21/900 1\n");
+    host.write("cgroup/memory.events", "oom 0\noom_kill 0\n");
+    host.write("sysfs/dev/block/8:0/device", "");
+    for resource in ["cpu", "memory", "io"] {
+        host.write(&format!("pressure/{resource}"), "some avg10=90.00\nfull avg10=90.00\n");
+        host.write(&format!("cgroup/{resource}.pressure"), "some avg10=7.00\nfull avg10=7.00\n");
+    }
+
+    let mut readings = Readings::default();
+    for second in [0, 10, 20, 30] {
+        let micros = second * 1_000_000;
+        host.write("vmstat", &format!("pgfault 1\noom_kill {second}\n"));
+        host.write("cgroup/cpu.stat", &format!("usage_usec {}\nthrottled_usec {}\n", 2 * micros, 3 * micros));
+        host.write("cgroup/io.stat", &format!("8:0 rbytes={micros} wbytes=0\n253:0 rbytes={micros} wbytes=0\n"));
+        for probe in &mut host.probes {
+            with_read_context(second, |cx| {
+                let value = probe.read(&host.machine, &ReadContext { mounts: readings.mounts(), ..*cx });
+                readings.update(cx.now, value);
+            });
+        }
+    }
+    with_read_context(30, |cx| (readings.to_facts(cx.now), readings.symptoms(cx.now)))
+}
+
+#[test]
+fn limited_container_describes_itself() {
+    for (limit, cpu_percent) in [(("cgroup/cpu.max", "400000 100000"), 50), (("cgroup/memory.max", "1073741824"), 3)] {
+        let (facts, symptoms) = sample_busy_machine(limit);
+        assert_eq!((facts.load.load1_hundredths, symptoms.activity.cpu_percent), (Some(500), Some(cpu_percent)));
+        assert_eq!((symptoms.pressure.memory, symptoms.last_oom_kill_at), (7, None));
+        assert_eq!(symptoms.activity.disk_read, Some(1_000_000));
+    }
+}
+
+#[test]
+fn other_limits_make_no_container() {
+    let limits = [
+        ("cgroup/cpu.max", "max 100000"),
+        ("cgroup/user.slice/cpu.max", "400000 100000"),
+        ("cgroup/cpuset.cpus.effective", "0-59"),
+    ];
+    for limit in limits {
+        let (facts, symptoms) = sample_busy_machine(limit);
+        assert_eq!((facts.load.load1_hundredths, symptoms.pressure.memory), (Some(2000), 90), "{limit:?}");
+    }
 }
 
 #[test]

@@ -43,6 +43,19 @@ fn sensor_finds_consumers_for_sandboxed_daemon() {
 }
 
 #[test]
+fn hidden_home_partition_is_reported() {
+    let setup_script = "mkdir -p /home; mount -t tmpfs -o size=9m tmpfs /home; fallocate -l 9m /home/file";
+    let script = r"systemctl start peermon; /case/peermon doctor
+        mkdir -p /run/systemd/system/peermon.service.d
+        printf '[Service]\nProtectHome=read-only\n' >/run/systemd/system/peermon.service.d/home.conf
+        systemctl daemon-reload; systemctl restart peermon; /case/peermon doctor
+        for try in $(seq 100); do /case/peermon show | grep disk.home && break; sleep 1; done";
+    let Some(output) = (Container { setup_script, ..Container::default() }).run(script) else { return };
+    assert_eq!(output.matches("/home is hidden").count(), 1, "{output}");
+    assert!(output.contains("/home is full"), "{output}");
+}
+
+#[test]
 fn sandboxed_daemon_reports_lxcfs_metrics() {
     // Like LXC, LXD and Proxmox, bind-mount other files over those in /proc before systemd starts.
     let mount_lxcfs = "echo 7.25 7.00 6.00 1/100 7 >/run/loadavg; mount --bind /run/loadavg /proc/loadavg\n\

@@ -1,6 +1,7 @@
 //! Checks the sensor helpers: GPU monitoring, the health checks and the scripts in facts.d.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use super::NO_DAEMON_MESSAGE;
 use super::check::DoctorCheck;
@@ -9,15 +10,17 @@ use crate::cli::render::doctor::Finding;
 use crate::config::paths::DaemonScope;
 use crate::daemon::CHECKS_DIR;
 use crate::facts::{DriverFault, Gpus, has_program_helper};
-use crate::os::process::processes;
+use crate::os::process::{processes, tool};
 use crate::sensors::programs::{self, FactProgram};
-use crate::sensors::{LocalMachine, SystemdSlice, gpu};
+use crate::sensors::{LocalMachine, SystemdSlice, gpu, local_mount_points};
 
 /// nvidia-persistenced, as the kernel truncates its process name.
 const NVIDIA_PERSISTENCED_NAME: &str = "nvidia-persiste";
 
 /// The time that a helper may need to start with the daemon and send its first report.
 const HELPER_START_SECONDS: u64 = 15;
+
+const SYSTEMCTL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The input of the check.
 #[derive(Clone, Debug, Default)]
@@ -38,6 +41,8 @@ struct SensorState {
     custom_metrics_error: Option<String>,
     /// Health checks or scripts are configured, but their helper does not report.
     lacks_program_helper: bool,
+    /// A local file system that the daemon's unit hides from it.
+    hidden_disk: Option<PathBuf>,
     /// The helpers run as systemd units.
     helpers_run_under_systemd: bool,
     /// The daemon starts its own helpers. A system daemon does not.
@@ -59,7 +64,11 @@ pub(crate) fn check_sensors(input: &DoctorInput) -> Finding {
     let may_helper_be_starting = (input.daemon_scope == DaemonScope::User || has_systemd())
         && running_daemon.status.up_seconds < HELPER_START_SECONDS;
 
+    let helpers_run_under_systemd = input.daemon_scope == DaemonScope::System && has_systemd();
+    let watches_disks = input.settings.as_ref().is_ok_and(|settings| settings.disk_warning_percent.is_some());
+
     evaluate_sensors(&SensorState {
+        hidden_disk: if helpers_run_under_systemd && watches_disks { find_hidden_disk(&machine) } else { None },
         lacks_program_helper: needs_program_helper
             && !may_helper_be_starting
             && local_host.is_some_and(|host| !has_program_helper(host)),
@@ -71,9 +80,17 @@ pub(crate) fn check_sensors(input: &DoctorInput) -> Finding {
             && !processes::is_running(NVIDIA_PERSISTENCED_NAME),
         rejected_scripts: programs::list_programs(&dir).into_iter().filter_map(check_script).collect(),
         custom_metrics_error: local_host.and_then(crate::facts::custom_error_of),
-        helpers_run_under_systemd: input.daemon_scope == DaemonScope::System && has_systemd(),
+        helpers_run_under_systemd,
         is_user_daemon: input.daemon_scope == DaemonScope::User,
     })
+}
+
+fn find_hidden_disk(machine: &LocalMachine) -> Option<PathBuf> {
+    let disk =
+        local_mount_points(machine).into_iter().find(|path| path.starts_with("/home") || path.starts_with("/root"))?;
+    let arguments = ["show", "--property=ProtectHome", "--value", "peermon.service"];
+    let protection = tool::capture_output("systemctl", &arguments, SYSTEMCTL_TIMEOUT)?;
+    matches!(protection.trim(), "yes" | "tmpfs").then_some(disk)
 }
 
 fn evaluate_sensors(state: &SensorState) -> Finding {
@@ -140,6 +157,12 @@ fn evaluate_sensors(state: &SensorState) -> Finding {
         return check.warn(
             "nvidia-persistenced is not running, so each sample reinitialises the driver, which takes seconds",
             "systemctl enable --now nvidia-persistenced",
+        );
+    }
+    if let Some(disk) = &state.hidden_disk {
+        return check.warn(
+            format!("{} is hidden from the daemon, which cannot warn when it is full", disk.display()),
+            "run systemctl edit peermon, add ProtectHome=read-only under [Service], and restart the daemon",
         );
     }
 

@@ -4,6 +4,7 @@
 //! To avoid flapping, a warning begins only if its reading stays bad, and ends only if it stays well below the limit.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use crate::facts::{
@@ -36,6 +37,16 @@ const MEMORY_STALL_PERCENT: (u32, u32) = (10, 20);
 const IO_STALL_PERCENT: (u32, u32) = (25, 50);
 const LOAD_PER_CORE_HUNDREDTHS: (u32, u32) = (200, 400);
 const GPU_CELSIUS: (u32, u32) = (85, 90);
+
+/// The same for the second signs, which tell trouble from a healthy host that gives the same first reading.
+const BLOCKED_TASK_HUNDREDTHS: (u32, u32) = (10, 30);
+const DISK_KIB_PER_SECOND: (u32, u32) = (256, 1024);
+const MEMORY_USED_PERCENT: (u32, u32) = (65, 75);
+const CPU_USED_PERCENT: (u32, u32) = (25, 50);
+const LOAD_HUNDREDTHS: (u32, u32) = (1500, 2000);
+
+/// The end of a longer mount point names its warning, which leaves room for the message.
+const MOUNT_NAME_LEN_MAX: usize = 18;
 
 /// A disk is good again this many percentage points below its limit.
 const DISK_MARGIN_PERCENT: u32 = 1;
@@ -87,22 +98,15 @@ impl Warnings {
         self.updated_at = now;
 
         let has_oom_kill = symptoms.last_oom_kill_at.is_some_and(|time| now.since(time) < OOM_KILL_DURATION);
-        let memory_stalls = Level::of(symptoms.pressure.memory, MEMORY_STALL_PERCENT);
         self.observe("oom", Level::bad_if(has_oom_kill), Duration::ZERO, "out of memory; a process was killed");
         self.observe("memory", memory_level(facts), SHORTAGE_DELAY, "almost none is available");
-        self.observe("thrashing", memory_stalls, SHORTAGE_DELAY, "tasks are stalled on memory");
+        self.observe("thrashing", thrashing_level(facts, symptoms), SHORTAGE_DELAY, "tasks are stalled on memory");
 
-        let load_per_core = facts.load.load1_hundredths.zip(facts.cores).map_or(0, |(load, cores)| load / cores.max(1));
-        let io_stalls = Level::of(symptoms.pressure.io, IO_STALL_PERCENT);
-        self.observe(
-            "load",
-            Level::of(load_per_core, LOAD_PER_CORE_HUNDREDTHS),
-            OVERLOAD_DELAY,
-            "far more tasks than CPUs",
-        );
-        self.observe("io", io_stalls, OVERLOAD_DELAY, "tasks are stalled on I/O");
+        self.observe("load", load_level(facts, symptoms), OVERLOAD_DELAY, "far more tasks than CPUs");
+        self.observe("io", io_level(facts, symptoms), OVERLOAD_DELAY, "tasks are stalled on I/O");
 
-        let gpu_heat = Level::of(Gpus::highest_temperature(facts).unwrap_or(0), GPU_CELSIUS);
+        let gpu_heat = Level::of(Gpus::highest_temperature(facts).unwrap_or(0), GPU_CELSIUS)
+            .max(Level::bad_if(Gpus::is_any_overheating(facts)));
         // A single throttling event sets the flag for five minutes.
         self.observe(
             "heat.cpu",
@@ -130,6 +134,14 @@ impl Warnings {
     /// Uses the names of the disk check, whose own results take precedence.
     fn observe_disks(&mut self, symptoms: &Symptoms, percent: u32) {
         let limits = (percent.saturating_sub(DISK_MARGIN_PERCENT), percent);
+        for (path, usage) in symptoms.local_disks.iter() {
+            let (level, state) = disk_level(Some(*usage), limits);
+            if level != Level::Good {
+                let (name, dir) = describe_mount_point(path);
+                self.observe(&name, level, SHORTAGE_DELAY, &format!("{dir} is {state}"));
+            }
+        }
+
         // `/` comes last and so supplies the message, because `/tmp` is often a part of it.
         for (dir, usage) in symptoms.disks.iter().rev() {
             let (level, state) = disk_level(*usage, limits);
@@ -166,10 +178,48 @@ impl Warnings {
         }
     }
 
-    /// The warnings to publish.
+    /// The warnings to publish. Named disks come last, so that the datasets of one full pool displace no other warning.
     pub fn current(&self) -> Vec<HealthCheckResult> {
-        self.troubles.values().filter_map(|trouble| trouble.warning.clone()).collect()
+        let mut warnings: Vec<_> = self.troubles.values().filter_map(|trouble| trouble.warning.clone()).collect();
+        warnings.sort_by_key(|warning| warning.reason.starts_with("disk."));
+        warnings
     }
+}
+
+/// The warning's name and the path for its message, such as `disk.mnt_data` and `/mnt/data`.
+fn describe_mount_point(path: &Path) -> (String, String) {
+    let path = path.to_string_lossy().replace(|char: char| !char.is_ascii(), "?");
+    let relative = path.trim_start_matches('/');
+    let end = &relative[relative.len().saturating_sub(MOUNT_NAME_LEN_MAX)..];
+    let name = disk_check_name(&end.replace(|char: char| !char.is_ascii_alphanumeric(), "_"));
+    (name, if end == relative { format!("/{end}") } else { format!("...{end}") })
+}
+
+/// Some drivers keep a dozen idle threads in uninterruptible sleep, which counts as load.
+fn load_level(facts: &HostFacts, symptoms: &Symptoms) -> Level {
+    let Some((load, cores)) = facts.load.load1_hundredths.zip(facts.cores) else { return Level::Good };
+    let cpu_use = Level::of(symptoms.activity.cpu_percent.unwrap_or(100), CPU_USED_PERCENT);
+    Level::of(load / cores.max(1), LOAD_PER_CORE_HUNDREDTHS).min(cpu_use.max(Level::of(load, LOAD_HUNDREDTHS)))
+}
+
+/// An idle program that waits in `io_uring` counts as stalled, but neither adds to the load nor uses a disk.
+fn io_level(facts: &HostFacts, symptoms: &Symptoms) -> Level {
+    let blocked = facts.load.load1_hundredths.unwrap_or(0).saturating_sub(symptoms.busy_cpu_hundredths.unwrap_or(0));
+    let second_sign = Level::of(blocked, BLOCKED_TASK_HUNDREDTHS).max(disk_traffic_level(symptoms));
+    Level::of(symptoms.pressure.io, IO_STALL_PERCENT).min(second_sign)
+}
+
+/// On an idle host, one service that is held at its own `memory.high` stalls "all" tasks.
+fn thrashing_level(facts: &HostFacts, symptoms: &Symptoms) -> Level {
+    let available = facts.load.memory_available_mib.unwrap_or(0);
+    let available_percent = available.saturating_mul(100) / facts.memory_total_mib.unwrap_or(0).max(1);
+    let memory_use = Level::of(100_u32.saturating_sub(available_percent), MEMORY_USED_PERCENT);
+    Level::of(symptoms.pressure.memory, MEMORY_STALL_PERCENT).min(memory_use.max(disk_traffic_level(symptoms)))
+}
+
+fn disk_traffic_level(symptoms: &Symptoms) -> Level {
+    let bytes = symptoms.activity.disk_read.max(symptoms.activity.disk_write).unwrap_or(0);
+    Level::of(u32::try_from(bytes >> 10).unwrap_or(u32::MAX), DISK_KIB_PER_SECOND)
 }
 
 fn memory_level(facts: &HostFacts) -> Level {
@@ -201,7 +251,7 @@ fn disk_level(usage: Option<DiskUsage>, limits: (u32, u32)) -> (Level, &'static 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::facts::{Load, Pressure, add_fact_program_error};
+    use crate::facts::{Activity, Gpu, Load, Pressure, add_fact_program_error};
 
     fn with_available_mib(mib: u32) -> HostFacts {
         let load = Load { load1_hundredths: Some(0), memory_available_mib: Some(mib) };
@@ -235,8 +285,40 @@ mod tests {
     }
 
     #[test]
+    fn ambiguous_readings_need_a_second_sign() {
+        let rows = [
+            // The situation, load, CPU %, disk MiB/s, memory and I/O pressure, and the warning.
+            ("idle io_uring", 0, 1, 0, (0, 95), ""),
+            ("failing disk", 1, 1, 0, (0, 95), "io"),
+            ("busy io_uring", 0, 1, 200, (0, 95), "io"),
+            ("sleeping driver threads", 12, 5, 0, (0, 0), ""),
+            ("too many jobs", 12, 100, 0, (0, 0), "load"),
+            ("silent file server", 60, 0, 0, (0, 0), "load"),
+            ("service at its limit", 1, 1, 0, (80, 0), ""),
+            ("mapped file exceeds memory", 1, 9, 200, (80, 0), "thrashing"),
+        ];
+        for (situation, load, cpu_percent, disk_mib, (memory, io), expected) in rows {
+            let mut facts = with_available_mib(30_000);
+            facts.load.load1_hundredths = Some(100 * load);
+            let symptoms = Symptoms {
+                pressure: Pressure { cpu: 0, memory, io },
+                activity: Activity {
+                    cpu_percent: Some(cpu_percent),
+                    disk_read: Some(disk_mib << 20),
+                    ..Activity::default()
+                },
+                busy_cpu_hundredths: Some(2 * u32::from(cpu_percent)),
+                ..Symptoms::default()
+            };
+            assert_eq!(hold(&mut Warnings::default(), 600, &facts, &symptoms), expected, "{situation}");
+        }
+    }
+
+    #[test]
     fn each_symptom_warns_and_recovers() {
-        let mut facts = with_available_mib(9000);
+        let mut facts = with_available_mib(3000);
+        let gpu = Gpu { temperature_celsius: Some(88), overheating: true, ..Gpu::default() };
+        Gpus { trouble: None, list: vec![gpu] }.add_to_facts(&mut facts);
         facts.load.load1_hundredths = Some(900);
         add_fact_program_error("licences: timed out", &mut facts);
         let disk = |used_percent, used_inodes_percent| {
@@ -247,11 +329,16 @@ mod tests {
             is_throttled: true,
             last_oom_kill_at: Some(Timestamp::default()),
             disks: [("/".into(), disk(96, 1)), ("data".into(), disk(1, 100)), ("home".into(), disk(94, 94))].into(),
+            local_disks: vec![("/mnt/raw data".into(), disk(99, 1).unwrap())].into(),
+            ..Symptoms::default()
         };
 
         let mut warnings = Warnings::default();
         assert_eq!(hold(&mut warnings, 5, &facts, &symptoms), "oom");
-        assert_eq!(hold(&mut warnings, 600, &facts, &symptoms), "disk disk.data facts heat.cpu io load thrashing");
+        assert_eq!(
+            hold(&mut warnings, 600, &facts, &symptoms),
+            "disk facts heat.cpu heat.gpu io load thrashing disk.data disk.mnt_raw_data"
+        );
         assert_eq!(hold(&mut warnings, 60, &with_available_mib(9000), &Symptoms::default()), "");
     }
 }

@@ -14,6 +14,7 @@ pub(super) const USERS_FACT_NUMBER: u32 = 34;
 /// The bits of a status byte.
 const UNUSABLE_REASON_MASK: u8 = 0x0f;
 const GPU_RESERVED_BIT: u8 = 0x10;
+const GPU_OVERHEATING_BIT: u8 = 0x20;
 
 pub(super) const NO_TEMPERATURE: u8 = u8::MAX;
 
@@ -36,12 +37,21 @@ pub(super) struct GpuStatus {
 
 /// The status of every possible slot.
 pub(super) fn decode_gpu_statuses(report: &OptionalFacts) -> impl Iterator<Item = GpuStatus> {
-    let entries = report.get(STATUS_FACT_NUMBER).and_then(|bytes| bytes.get(1..)).unwrap_or_default();
+    let entries = status_entries(report);
     (0..GPUS_MAX).map(move |slot| {
         let [byte] = unpack_entry(entries, slot).unwrap_or([0]);
         let unusable = GpuUnusableReason::ALL.into_iter().find(|reason| *reason as u8 == byte & UNUSABLE_REASON_MASK);
         GpuStatus { reserved: byte & GPU_RESERVED_BIT != 0, unusable }
     })
+}
+
+fn status_entries(report: &OptionalFacts) -> &[u8] {
+    report.get(STATUS_FACT_NUMBER).and_then(|bytes| bytes.get(1..)).unwrap_or_default()
+}
+
+/// This is no part of [`GpuStatus`], because it changes too often to trigger a report.
+pub(super) fn is_any_overheating(report: &OptionalFacts) -> bool {
+    status_entries(report).iter().any(|byte| byte & GPU_OVERHEATING_BIT != 0)
 }
 
 pub(super) fn decode_details_into_gpus(report: &OptionalFacts, gpus: &mut [Gpu]) {
@@ -57,6 +67,8 @@ pub(super) fn decode_details_into_gpus(report: &OptionalFacts, gpus: &mut [Gpu])
         gpu.set_aside = set_aside_gpus & (1 << slot) != 0 && !status.reserved && status.unusable.is_none();
         gpu.temperature_celsius =
             unpack_entry(temperatures, slot).map(|[byte]| byte).filter(|byte| *byte != NO_TEMPERATURE);
+        gpu.overheating =
+            unpack_entry(status_entries(report), slot).is_some_and(|[byte]| byte & GPU_OVERHEATING_BIT != 0);
         gpu.state_seconds = unpack_entry(durations, slot).map(decode_duration);
         let gpu_users = users.iter().filter(|(mask, _)| mask & (1 << slot) != 0);
         gpu.user_names = gpu_users.map(|(_, name)| (*name).to_owned()).collect();
@@ -64,8 +76,11 @@ pub(super) fn decode_details_into_gpus(report: &OptionalFacts, gpus: &mut [Gpu])
 }
 
 pub(super) fn write_gpu_statuses(gpus: &[Gpu], waiting: usize, report: &mut OptionalFacts) {
-    let status =
-        |gpu: &Gpu| [gpu.unusable.map_or(0, |reason| reason as u8) | (u8::from(gpu.reserved) * GPU_RESERVED_BIT)];
+    let status = |gpu: &Gpu| {
+        [gpu.unusable.map_or(0, |reason| reason as u8)
+            | (u8::from(gpu.reserved) * GPU_RESERVED_BIT)
+            | (u8::from(gpu.overheating) * GPU_OVERHEATING_BIT)]
+    };
     let mut bytes = vec![u8::try_from(waiting).unwrap_or(u8::MAX)];
     bytes.extend(pack_entries(gpus.iter().map(status)));
     if bytes.iter().any(|byte| *byte != 0) {

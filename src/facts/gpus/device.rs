@@ -47,6 +47,9 @@ pub struct Gpu {
     pub set_aside: bool,
     /// The core temperature.
     pub temperature_celsius: Option<u8>,
+    /// Whether it slows down to protect itself from heat.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub overheating: bool,
     /// Why it cannot run jobs.
     pub unusable: Option<GpuUnusableReason>,
     /// The number that `nvidia-smi` gives the physical card.

@@ -248,6 +248,12 @@ impl Gpus {
         temperatures.iter().copied().filter(|celsius| *celsius != details::NO_TEMPERATURE).max()
     }
 
+    /// Whether a GPU in this host's facts slows down to protect itself from heat.
+    #[must_use]
+    pub fn is_any_overheating(facts: &HostFacts) -> bool {
+        details::is_any_overheating(&facts.report_facts)
+    }
+
     /// Removes what `[host] share_presence` and `share_users` keep private from a sensor reading.
     pub fn redact_user_data(facts: &mut HostFacts, share_presence: bool, share_users: bool) {
         if !(share_presence && share_users) {

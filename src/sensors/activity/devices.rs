@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::sensors::cgroup::CgroupVersion;
+use crate::sensors::container::Container;
 use crate::sensors::machine::{LocalMachine, read};
 use crate::sensors::source::{CachedFile, ReadContext, SingleEntryCache};
 
@@ -14,7 +16,7 @@ const SECTOR_BYTES: u64 = 512;
 /// The incoming and outgoing bytes of each device.
 pub(super) type ByteCounters = BTreeMap<String, (u64, u64)>;
 
-/// A file in `/proc` with a line for each device.
+/// A file with a line for each device.
 #[derive(Debug)]
 pub(super) struct DeviceTable {
     file: CachedFile,
@@ -37,6 +39,32 @@ impl DeviceTable {
             },
             select: select_disks,
             selection: SingleEntryCache::default(),
+        }
+    }
+
+    pub fn container_disks(machine: &LocalMachine, container: &Container) -> Self {
+        // A line is `8:0 rbytes=1 wbytes=2 ...`.
+        let table = Self {
+            file: CachedFile::optional(container.io_dir.join("io.stat")),
+            sysfs_dir: machine.sys.join("dev/block"),
+            parse_name: |line| line.split_once(" rbytes=")?.0.split_ascii_whitespace().next_back(),
+            parse_bytes: |line| column(line.split_once("rbytes=")?.1, 0).zip(column(line.split_once("wbytes=")?.1, 0)),
+            select: select_numbered_disks,
+            selection: SingleEntryCache::default(),
+        };
+        match container.version {
+            CgroupVersion::V2 => table,
+            // A line is `8:0 Read 1`.
+            CgroupVersion::V1 => Self {
+                file: CachedFile::optional(container.io_dir.join("blkio.throttle.io_service_bytes_recursive")),
+                parse_name: |line| Some(line.rsplit_once(' ')?.0),
+                parse_bytes: |line| match line.split(' ').nth(1)? {
+                    "Read" => Some((column(line, 2)?, 0)),
+                    "Write" => Some((0, column(line, 2)?)),
+                    _ => None,
+                },
+                ..table
+            },
         }
     }
 
@@ -79,6 +107,11 @@ fn select_disks(dir: &Path, names: &[&str]) -> Vec<bool> {
     let multipath_disks: Vec<String> = names.iter().copied().filter_map(disk_of_nvme_path).collect();
     let is_hardware = |name: &str| dir.join(name.replace('/', "!")).join("device").exists();
     names.iter().map(|name| is_hardware(name) && !multipath_disks.iter().any(|disk| disk == name)).collect()
+}
+
+/// Each name begins with a device number.
+fn select_numbered_disks(dir: &Path, names: &[&str]) -> Vec<bool> {
+    names.iter().map(|name| dir.join(name.split(' ').next().unwrap_or(name)).join("device").exists()).collect()
 }
 
 /// For example, `nvme0c1n2` is a path to `nvme0n2`.

@@ -6,6 +6,7 @@ mod tests;
 
 use std::time::Duration;
 
+use super::container::{Container, Counter};
 use super::machine::LocalMachine;
 use super::procfs::CpuTicks;
 use super::source::{CachedFile, ReadContext};
@@ -25,24 +26,50 @@ pub struct Counters {
     oom_kills: Option<u64>,
 }
 
+/// Where the CPU time and the out-of-memory kills are counted.
+#[derive(Debug)]
+enum Scope {
+    Machine { stat: CachedFile, vmstat: CachedFile },
+    Container { container: Box<Container>, cpu_time: Counter, oom_kills: Counter },
+}
+
 /// The files that hold the counters.
 #[derive(Debug)]
 pub(super) struct CounterFiles {
-    pub stat: CachedFile,
-    vmstat: CachedFile,
+    scope: Scope,
     disks: DeviceTable,
     interfaces: DeviceTable,
     read_count: u8,
 }
 
 impl CounterFiles {
-    pub fn new(machine: &LocalMachine) -> Self {
+    pub fn new(machine: &LocalMachine, container: Option<&Container>) -> Self {
+        let scope = match container {
+            Some(container) => Scope::Container {
+                container: Box::new(container.clone()),
+                cpu_time: container.cpu_nanoseconds(),
+                oom_kills: container.oom_kills(),
+            },
+            None => Scope::Machine {
+                stat: CachedFile::optional(machine.proc.join("stat")),
+                vmstat: CachedFile::optional(machine.proc.join("vmstat")),
+            },
+        };
         Self {
-            stat: CachedFile::optional(machine.proc.join("stat")),
-            vmstat: CachedFile::optional(machine.proc.join("vmstat")),
-            disks: DeviceTable::disks(machine),
+            scope,
+            disks: match container {
+                Some(container) => DeviceTable::container_disks(machine, container),
+                None => DeviceTable::disks(machine),
+            },
             interfaces: DeviceTable::interfaces(machine),
             read_count: 0,
+        }
+    }
+
+    pub fn cpu_file(&self) -> &CachedFile {
+        match &self.scope {
+            Scope::Machine { stat, .. } => stat,
+            Scope::Container { cpu_time, .. } => &cpu_time.file,
         }
     }
 
@@ -53,12 +80,16 @@ impl CounterFiles {
 
     pub fn read(&mut self, cx: &ReadContext<'_>) -> Counters {
         self.read_count = self.read_count.saturating_add(1);
-        Counters {
-            cpu: self.stat.read_text(cx).and_then(|text| CpuTicks::parse(&text)),
-            disks: self.disks.read(cx),
-            interfaces: self.interfaces.read(cx),
-            oom_kills: self.vmstat.read_text(cx).and_then(|text| parse_oom_kills(&text)),
-        }
+        let (cpu, oom_kills) = match &mut self.scope {
+            Scope::Machine { stat, vmstat } => (
+                stat.read_text(cx).and_then(|text| CpuTicks::parse(&text)),
+                vmstat.read_text(cx).and_then(|text| parse_oom_kills(&text)),
+            ),
+            Scope::Container { container, cpu_time, oom_kills } => {
+                (cpu_time.read(cx).map(|busy| container.to_cpu_ticks(busy, cx.now)), oom_kills.read(cx))
+            }
+        };
+        Counters { cpu, disks: self.disks.read(cx), interfaces: self.interfaces.read(cx), oom_kills }
     }
 }
 
@@ -82,6 +113,15 @@ impl ActivityTracker {
     pub fn clear_rates(&mut self) {
         self.rates = Activity::default();
         self.busy_cpu_hundredths = None;
+    }
+
+    pub fn oom_kills(&self) -> Option<u64> {
+        self.previous.as_ref()?.1.oom_kills
+    }
+
+    /// Forgets the counters, because the next ones come from another source.
+    pub fn clear_counters(&mut self) {
+        self.previous = None;
     }
 
     pub fn record(&mut self, now: Timestamp, current: Counters) {

@@ -21,7 +21,7 @@ fn rates(sysfs: &[(&str, &str)], readings: &[&[(&str, u64)]]) -> Activity {
         write(&format!("sysfs/{name}"), text);
     }
 
-    let mut files = CounterFiles::new(&LocalMachine::new(root.path(), SystemdSlice::Host));
+    let mut files = CounterFiles::new(&LocalMachine::new(root.path(), SystemdSlice::Host), None);
     let mut tracker = ActivityTracker::default();
     for (step, devices) in (1..).zip(readings) {
         let disk = |(name, kib): &(&str, u64)| format!(" 8 0 {name} 1 1 {} 1 1 1 {} 1", 2 * kib, 4 * kib);

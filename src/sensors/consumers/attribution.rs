@@ -2,22 +2,28 @@
 
 use std::collections::BTreeMap;
 
-use super::scan::{INIT_PID, Process, Scan};
-use super::{Measurement, ProgramKey};
+use super::scan::{ANCESTORS_MAX, INIT_PID, Process, Scan};
+use super::{Measurement, ProgramKey, memory};
 use crate::facts::{CONSUMERS_MAX, Usage};
 use crate::sensors::procfs::CpuTicks;
 
 /// A program is listed if it reaches one of these amounts.
 const LISTED_USAGE_MIN: Usage = Usage { cpu_hundredths: 5, memory_mib: 128 };
 
-/// A scan is not atomic, so reused ids could make the parents form a cycle.
-const ANCESTORS_MAX: usize = 64;
-
 /// A quantity of which a part may have been counted elsewhere too.
 #[derive(Clone, Copy, Debug, Default)]
 struct Estimate {
     certain: u64,
     possible: u64,
+}
+
+/// The processes of one user that have the same name.
+#[derive(Clone, Copy, Debug, Default)]
+struct Program {
+    ticks: Estimate,
+    proportional_kib: u64,
+    /// The anonymous memory of its largest process, including what that shares.
+    largest_kib: u64,
 }
 
 pub(super) fn compare(before: &Scan, after: &Scan) -> Measurement {
@@ -29,36 +35,40 @@ pub(super) fn compare(before: &Scan, after: &Scan) -> Measurement {
     };
 
     let estimates = estimate_programs(before, after);
-    let ticks = fit_to_total(estimates.values().map(|(ticks, _)| *ticks), cpu.busy);
-    let kib = fit_to_total(estimates.values().map(|(_, kib)| *kib), after.used_kib);
-    let keys = estimates.keys().map(|(uid, name)| (*uid, (*name).to_owned()));
-    let mut programs = keys.zip(ticks.zip(kib).map(|(ticks, kib)| to_usage(ticks, kib))).collect();
-    keep_heaviest(&mut programs, to_usage(cpu.total, after.total_kib));
+    let ticks = fit_to_total(estimates.values().map(|program| program.ticks), cpu.busy);
+    let mut programs = Vec::new();
+    for (((uid, name), program), ticks) in estimates.iter().zip(ticks) {
+        // The parent of many workers has a small share, but its name identifies them.
+        if is_worth_listing(to_usage(ticks, program.proportional_kib.max(program.largest_kib))) {
+            programs.push(((*uid, (*name).to_owned()), to_usage(ticks, program.proportional_kib)));
+        }
+    }
+    keep_heaviest(&mut programs, to_usage(cpu.total, after.memory.total_kib));
 
-    let mut remainder = to_usage(cpu.busy, after.used_kib);
+    let mut remainder = to_usage(cpu.busy, after.memory.used_kib);
     for (_, usage) in &programs {
         remainder.cpu_hundredths = remainder.cpu_hundredths.saturating_sub(usage.cpu_hundredths);
         remainder.memory_mib = remainder.memory_mib.saturating_sub(usage.memory_mib);
     }
-    Measurement { programs, remainder, are_processes_hidden: !after.processes.contains_key(&INIT_PID) }
+    Measurement { programs, remainder, are_processes_hidden: after.are_processes_hidden }
 }
 
 /// The ticks and KiB of each user's programs. Processes that have ended count for the one that waited for them.
-fn estimate_programs<'a>(before: &Scan, after: &'a Scan) -> BTreeMap<(u32, &'a str), (Estimate, Estimate)> {
+fn estimate_programs<'a>(before: &Scan, after: &'a Scan) -> BTreeMap<(u32, &'a str), Program> {
     let excluded_ticks = excluded_child_ticks(before, after);
-    let mut programs = BTreeMap::<_, (Estimate, Estimate)>::new();
+    let proportional_kib = memory::proportional_kib(after);
+    let mut programs = BTreeMap::<_, Program>::new();
     for (pid, process) in &after.processes {
-        let (ticks, kib) = programs.entry((process.uid, process.name.as_str())).or_default();
+        let program = programs.entry((process.uid, process.name.as_str())).or_default();
 
         let (own_before, child_before) =
             before.find(*pid, process).map_or((0, 0), |old| (old.own_ticks, old.child_ticks));
         let excluded = excluded_ticks.get(pid).copied().unwrap_or(0);
-        ticks.certain += process.own_ticks.saturating_sub(own_before);
-        ticks.possible += process.child_ticks.saturating_sub(child_before).saturating_sub(excluded);
+        program.ticks.certain += process.own_ticks.saturating_sub(own_before);
+        program.ticks.possible += process.child_ticks.saturating_sub(child_before).saturating_sub(excluded);
 
-        // Forked workers may share all their pages with the largest of them.
-        kib.possible += kib.certain.min(process.anonymous_kib);
-        kib.certain = kib.certain.max(process.anonymous_kib);
+        program.proportional_kib += proportional_kib[pid];
+        program.largest_kib = program.largest_kib.max(process.memory.anonymous_kib);
     }
     programs
 }
@@ -100,6 +110,10 @@ fn fit_to_total(estimates: impl Iterator<Item = Estimate> + Clone, total: u64) -
     estimates.map(move |estimate| estimate.certain + (estimate.possible as f64 * scale).round() as u64)
 }
 
+fn is_worth_listing(usage: Usage) -> bool {
+    usage.cpu_hundredths >= LISTED_USAGE_MIN.cpu_hundredths || usage.memory_mib >= LISTED_USAGE_MIN.memory_mib
+}
+
 /// Orders programs by the larger of their shares of the machine's CPUs and memory.
 fn keep_heaviest(programs: &mut Vec<(ProgramKey, Usage)>, capacity: Usage) {
     let share = |usage: &Usage| {
@@ -107,9 +121,6 @@ fn keep_heaviest(programs: &mut Vec<(ProgramKey, Usage)>, capacity: Usage) {
         cpu_share.max(f64::from(usage.memory_mib) / f64::from(capacity.memory_mib.max(1)))
     };
 
-    programs.retain(|(_, usage)| {
-        usage.cpu_hundredths >= LISTED_USAGE_MIN.cpu_hundredths || usage.memory_mib >= LISTED_USAGE_MIN.memory_mib
-    });
     programs.sort_by(|(_, a), (_, b)| share(b).total_cmp(&share(a)));
     programs.truncate(CONSUMERS_MAX);
 }

@@ -3,6 +3,7 @@
 //! A scan blocks while any process is stuck in exec, so it needs a thread that nothing waits for.
 
 mod attribution;
+mod memory;
 mod scan;
 pub mod service;
 #[cfg(test)]

@@ -9,13 +9,21 @@ use std::path::Path;
 use crate::model::Timestamp;
 use crate::os::clock;
 use crate::os::sysconf;
+use crate::sensors::container::Container;
 use crate::sensors::machine::{LocalMachine, read, to_ascii, try_read};
-use crate::sensors::procfs::{CpuTicks, Memory};
+use crate::sensors::procfs::{CpuTicks, MemoryUse, named_number};
 
 /// The fields that are needed come within this many bytes of `stat` and `statm`.
 const LINE_BYTES_MAX: usize = 640;
 
 pub(super) const INIT_PID: u32 = 1;
+
+/// A scan is not atomic, so reused ids could make the parents form a cycle.
+pub(super) const ANCESTORS_MAX: usize = 64;
+
+/// Flags in `stat`: `PF_FORKNOEXEC` and `PF_KTHREAD`.
+const FORKED_WITHOUT_EXEC: u64 = 0x40;
+const KERNEL_THREAD: u64 = 0x20_0000;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Process {
@@ -28,27 +36,49 @@ pub(super) struct Process {
     /// The CPU time of the descendants that have ended and been waited for.
     pub child_ticks: u64,
     pub resident_pages: u64,
-    pub anonymous_kib: u64,
+    pub page_faults: u64,
+    /// Whether it still runs the program from which it was forked.
+    pub is_fork: bool,
+    pub is_kernel_thread: bool,
+    pub memory: ResidentMemory,
 }
 
-/// The processes and the machine's totals at one time.
+/// The pages that a process has mapped, whether or not others share them.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ResidentMemory {
+    pub anonymous_kib: u64,
+    pub shared_kib: u64,
+    pub file_kib: u64,
+    /// The most anonymous memory that it may have had.
+    pub peak_kib: u64,
+    /// The size of its executable's code.
+    pub code_kib: u64,
+}
+
+/// The processes and the totals of the machine or container at one time.
 #[derive(Debug, Default)]
 pub(super) struct Scan {
     pub taken_at: Timestamp,
     pub cpu: CpuTicks,
-    pub total_kib: u64,
-    pub used_kib: u64,
+    pub memory: MemoryUse,
     pub processes: BTreeMap<u32, Process>,
+    pub are_processes_hidden: bool,
+    /// Whether it has every process that counts towards the totals.
+    pub is_complete: bool,
 }
 
 impl Scan {
     /// `previous` saves reads for the processes that have not changed.
     pub fn take(machine: &LocalMachine, previous: Option<&Self>) -> io::Result<Self> {
+        let container = Container::find(machine);
         let taken_at = clock::now();
-        let cpu = CpuTicks::parse(&try_read(&machine.proc.join("stat"))?).ok_or(io::ErrorKind::InvalidData)?;
-        let memory = Memory::parse(&try_read(&machine.proc.join("meminfo"))?);
-        let (total_kib, available_kib) =
-            memory.total_kib.zip(memory.available_kib).ok_or(io::ErrorKind::InvalidData)?;
+        let meminfo = try_read(&machine.proc.join("meminfo"))?;
+        let memory = MemoryUse::parse(&meminfo).ok_or(io::ErrorKind::InvalidData)?;
+        let container_memory = container.as_ref().and_then(|container| container.read_memory_use(memory.total_kib));
+        let cpu = match &container {
+            Some(container) => container.read_cpu_ticks(taken_at),
+            None => CpuTicks::parse(&try_read(&machine.proc.join("stat"))?),
+        };
 
         let mut processes = BTreeMap::new();
         for entry in fs::read_dir(&machine.proc)? {
@@ -59,7 +89,23 @@ impl Scan {
                 processes.insert(pid, process);
             }
         }
-        Ok(Self { taken_at, cpu, total_kib, used_kib: total_kib.saturating_sub(available_kib), processes })
+
+        let are_processes_hidden = !processes.contains_key(&INIT_PID);
+        let sees_whole_machine = processes.values().any(|process| process.is_kernel_thread);
+        if sees_whole_machine && let Some(container) = &container {
+            let members = container.process_ids();
+            processes.retain(|pid, _| members.contains(pid));
+        }
+
+        let matches_totals = if container.is_some() { container_memory.is_some() } else { sees_whole_machine };
+        Ok(Self {
+            taken_at,
+            cpu: cpu.ok_or(io::ErrorKind::InvalidData)?,
+            memory: container_memory.unwrap_or(memory),
+            processes,
+            are_processes_hidden,
+            is_complete: matches_totals && !are_processes_hidden,
+        })
     }
 
     /// This scan's record of a process from another scan.
@@ -73,9 +119,10 @@ fn read_process(machine: &LocalMachine, dir: &Path, pid: u32, previous: Option<&
     let previous = previous.and_then(|scan| scan.find(pid, &process));
     let same_size = previous.filter(|previous| previous.resident_pages == process.resident_pages);
 
-    process.anonymous_kib = match same_size {
-        Some(previous) => previous.anonymous_kib,
-        None => parse_anonymous_kib(&read_line(&dir.join("statm"))?)?,
+    process.memory = match same_size {
+        Some(previous) => previous.memory,
+        None if process.is_kernel_thread => ResidentMemory::default(),
+        None => read_status(dir).or_else(|| read_statm(dir))?,
     };
     process.uid = match same_size {
         Some(previous) if previous.own_ticks == process.own_ticks => previous.uid,
@@ -108,12 +155,31 @@ pub(super) fn parse_stat(stat: &str) -> Option<Process> {
         child_ticks: field(16)?.checked_add(field(17)?)?,
         start_ticks: field(22)?,
         resident_pages: field(24)?,
+        page_faults: field(10)?,
+        is_fork: field(9)? & FORKED_WITHOUT_EXEC != 0,
+        is_kernel_thread: field(9)? & KERNEL_THREAD != 0,
         ..Process::default()
     })
 }
 
-/// Resident memory without mapped files, which many processes share and the kernel can reclaim.
-fn parse_anonymous_kib(statm: &str) -> Option<u64> {
+fn read_status(dir: &Path) -> Option<ResidentMemory> {
+    let status = read(&dir.join("status"))?;
+    let (_, sizes) = status.split_once("\nVmPeak:")?;
+    let file_kib = named_number(sizes, "RssFile:")?;
+    let shared_kib = named_number(sizes, "RssShmem:")?;
+    Some(ResidentMemory {
+        anonymous_kib: named_number(sizes, "RssAnon:")?,
+        shared_kib,
+        file_kib,
+        peak_kib: named_number(sizes, "VmHWM:")?.saturating_sub(file_kib).saturating_sub(shared_kib),
+        code_kib: named_number(sizes, "VmExe:")?,
+    })
+}
+
+/// Before Linux 4.5, shared memory cannot be told from mapped files.
+fn read_statm(dir: &Path) -> Option<ResidentMemory> {
+    let statm = read_line(&dir.join("statm"))?;
     let pages = |index: usize| statm.split_ascii_whitespace().nth(index)?.parse::<u64>().ok();
-    pages(1)?.saturating_sub(pages(2)?).checked_mul(sysconf::page_bytes() >> 10)
+    let anonymous_kib = pages(1)?.saturating_sub(pages(2)?).checked_mul(sysconf::page_bytes() >> 10)?;
+    Some(ResidentMemory { anonymous_kib, peak_kib: anonymous_kib, ..ResidentMemory::default() })
 }

@@ -1,9 +1,9 @@
 //! Attribution on a machine with four busy CPUs and 4 GiB in use.
 
-use super::scan::{Process, parse_stat};
+use super::scan::{Process, ResidentMemory, parse_stat};
 use super::*;
 use crate::model::Timestamp;
-use crate::sensors::procfs::CpuTicks;
+use crate::sensors::procfs::{CpuTicks, MemoryUse};
 
 fn process(name: &str, parent: u32, own_ticks: u64, child_ticks: u64) -> Process {
     Process { name: name.to_owned(), uid: 1000, parent, own_ticks, child_ticks, ..Process::default() }
@@ -14,9 +14,9 @@ fn compare(before: &[(u32, Process)], after: &[(u32, Process)]) -> Measurement {
     let scan = |seconds: u64, processes: &[(u32, Process)]| Scan {
         taken_at: Timestamp::default().after(Duration::from_secs(seconds)),
         cpu: CpuTicks { busy: 400 * seconds, total: 400 * seconds },
-        total_kib: 8 << 20,
-        used_kib: 4 << 20,
+        memory: MemoryUse { total_kib: 8 << 20, used_kib: 4 << 20, ..MemoryUse::default() },
         processes: processes.iter().cloned().collect(),
+        ..Scan::default()
     };
     attribution::compare(&scan(1, before), &scan(2, after))
 }
@@ -48,14 +48,31 @@ fn reused_id_is_a_new_process() {
     assert_eq!(cpus(&compare(&[(2, process("old", 1, 9000, 0))], &[(2, new)])), [("new", 80)]);
 }
 
-#[test]
-fn forked_workers_stay_within_used_memory() {
-    let holding = |name, gib: u64| Process { anonymous_kib: gib << 20, ..process(name, 1, 0, 0) };
-    let mut processes: Vec<_> = (3..20).map(|pid| (pid, holding("worker", 2))).collect();
-    processes.push((2, holding("editor", 1)));
+/// A parent of 900 MiB with the id `pid`, and two forks that have had `page_faults` each.
+fn pool(name: &str, pid: u32, page_faults: u64) -> Vec<(u32, Process)> {
+    let memory = ResidentMemory { anonymous_kib: 900 << 10, peak_kib: 900 << 10, ..ResidentMemory::default() };
+    let worker = Process { memory, is_fork: true, page_faults, ..process(name, pid, 0, 0) };
+    vec![(pid, Process { memory, ..process(name, 1, 0, 0) }), (pid + 1, worker.clone()), (pid + 2, worker)]
+}
 
-    let programs = compare(&processes, &processes).programs;
-    assert_eq!(programs.iter().map(|(_, usage)| usage.memory_mib).collect::<Vec<_>>(), [3072, 1024]);
+#[test]
+fn doubtful_memory_is_not_attributed() {
+    // The workers of b have copied everything. Those of a share everything, but may have had as many page faults.
+    for (faults_of_a, is_complete, expected) in
+        [(0, true, [2700, 900, 0]), (1 << 20, true, [900, 900, 1800]), (0, false, [900, 900, 1800])]
+    {
+        let kib = 3600 << 10;
+        let scan = Scan {
+            memory: MemoryUse { total_kib: 8 << 20, used_kib: kib, anonymous_kib: Some(kib), ..MemoryUse::default() },
+            processes: [pool("a", 10, faults_of_a), pool("b", 20, 1 << 20)].concat().into_iter().collect(),
+            is_complete,
+            ..Scan::default()
+        };
+
+        let Measurement { programs, remainder, .. } = attribution::compare(&scan, &scan);
+        let usage_of = |wanted: &str| programs.iter().find(|((_, name), _)| name == wanted).unwrap().1;
+        assert_eq!([usage_of("b"), usage_of("a"), remainder].map(|usage| usage.memory_mib), expected);
+    }
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use super::heat::{ThermalState, is_overheating};
 use super::idle::{GpuActivity, GraphicsUsage};
 use super::{FreeGpuThresholds, directory_entries, is_runtime_suspended, kfd, mark_suspended, read_number, read_text};
 use crate::facts::{Gpu, GpuUnusableReason, GpuVendor};
@@ -108,8 +109,11 @@ fn read_gpu_usage(
     gpu.memory_free_bytes =
         gpu.memory_total_bytes.zip(activity.used_bytes).map(|(total, used)| total.saturating_sub(used));
     gpu.utilization_percent = read_number(&device.join("gpu_busy_percent")).and_then(|busy| u8::try_from(busy).ok());
-    gpu.temperature_celsius = directory_entries(&device.join("hwmon"))
-        .find_map(|hwmon| u8::try_from(read_number(&hwmon.join("temp1_input"))? / 1_000).ok());
+    gpu.temperature_celsius = read_celsius(&device, "temp1_input").and_then(|celsius| celsius.try_into().ok());
+    gpu.overheating = is_overheating(gpu.temperature_celsius, || ThermalState {
+        limit_celsius: read_celsius(&device, "temp1_crit"),
+        ..ThermalState::default()
+    });
 
     let mut gpu = thresholds.set_gpu_users_and_availability(machine, gpu, &activity);
     if activity.compute_pids.is_none()
@@ -118,6 +122,10 @@ fn read_gpu_usage(
         gpu.free = Some(false);
     }
     gpu
+}
+
+fn read_celsius(device: &Path, file: &str) -> Option<u64> {
+    directory_entries(&device.join("hwmon")).find_map(|hwmon| Some(read_number(&hwmon.join(file))? / 1_000))
 }
 
 /// The product name from the card or from libdrm's table, or else the PCI device id.

@@ -4,6 +4,7 @@
 //! queried, because that would wake them.
 
 mod amd;
+mod heat;
 mod idle;
 mod ids;
 mod intel;

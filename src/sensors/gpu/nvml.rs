@@ -4,7 +4,8 @@ use std::cell::OnceCell;
 use std::ffi::OsStr;
 use std::path::Path;
 
-use nvml_wrapper::enum_wrappers::device::{ComputeMode, TemperatureSensor};
+use nvml_wrapper::bitmasks::device::ThrottleReasons;
+use nvml_wrapper::enum_wrappers::device::{ComputeMode, TemperatureSensor, TemperatureThreshold};
 use nvml_wrapper::enums::device::{SampleValue, UsedGpuMemory};
 use nvml_wrapper::error::NvmlError;
 use nvml_wrapper::struct_wrappers::device::ProcessInfo;
@@ -12,6 +13,7 @@ use nvml_wrapper::structs::device::FieldId;
 use nvml_wrapper::sys_exports::field_id::{NVML_FI_DEV_GET_GPU_RECOVERY_ACTION, NVML_FI_DEV_REMAPPED_FAILURE};
 use nvml_wrapper::{Device, Nvml};
 
+use super::heat::{ThermalState, is_overheating};
 use super::idle::{GpuActivity, GraphicsUsage};
 use super::processes::{self, MPS_PROCESS_NAME_PREFIX, Process};
 use super::{FreeGpuThresholds, nvidia, smi};
@@ -97,6 +99,15 @@ fn needs_repair(device: &Device<'_>) -> bool {
         || field(NVML_FI_DEV_REMAPPED_FAILURE).is_some_and(|failure| failure != 0)
 }
 
+fn read_thermal_state(device: &Device<'_>) -> ThermalState {
+    let reasons = device.current_throttle_reasons().unwrap_or(ThrottleReasons::empty());
+    ThermalState {
+        has_hardware_slowdown: reasons.contains(ThrottleReasons::HW_THERMAL_SLOWDOWN),
+        has_software_slowdown: reasons.contains(ThrottleReasons::SW_THERMAL_SLOWDOWN),
+        limit_celsius: device.temperature_threshold(TemperatureThreshold::Slowdown).ok().map(u64::from),
+    }
+}
+
 /// The compute slices of a MIG instance and of the GPU instance whose memory it shares: 1 and 3 for `MIG 1c.3g.71gb`.
 fn parse_mig_slice_counts(model: &str) -> Option<(u64, u64)> {
     let (compute_slices, rest) = model.split_once("MIG ")?.1.split_once("c.")?;
@@ -143,7 +154,11 @@ impl NvmlReader<'_> {
 
         let temperature_celsius =
             device.temperature(TemperatureSensor::Gpu).ok().and_then(|value| value.try_into().ok());
-        Ok(gpus.into_iter().map(|gpu| Gpu { card_uuid: uuid.clone(), temperature_celsius, ..gpu }).collect())
+        let overheating = is_overheating(temperature_celsius, || read_thermal_state(device));
+        Ok(gpus
+            .into_iter()
+            .map(|gpu| Gpu { card_uuid: uuid.clone(), temperature_celsius, overheating, ..gpu })
+            .collect())
     }
 
     fn device(&self, device: &Device<'_>, mig: bool) -> Result<Gpu, NvmlError> {

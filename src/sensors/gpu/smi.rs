@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use super::heat::{ThermalState, is_overheating};
 use super::idle::{GpuActivity, GraphicsUsage};
 use super::processes::{self, Process};
 use super::{FreeGpuThresholds, nvidia};
@@ -169,6 +170,7 @@ fn parse_row(
         model: nvidia::model_name(name),
         utilization_percent: utilization.parse().ok(),
         temperature_celsius: temperature.parse().ok(),
+        overheating: is_overheating(temperature.parse().ok(), || read_thermal_state(uuid)),
         driver_index: index.parse().ok(),
         card_uuid: Some(uuid.to_owned()),
         ..Gpu::default()
@@ -201,6 +203,17 @@ fn parse_row(
     let activity = GpuActivity { compute_pids: compute_job_pids, graphics, used_bytes: parse_mib(used), is_exclusive };
     let gpu = thresholds.set_gpu_users_and_availability(machine, gpu, &activity);
     Some(if mode == "Prohibited" { gpu.into_unusable(GpuUnusableReason::ComputeDisabled) } else { gpu })
+}
+
+fn read_thermal_state(uuid: &str) -> ThermalState {
+    let query = "--query-gpu=clocks_throttle_reasons.hw_thermal_slowdown,clocks_throttle_reasons.sw_thermal_slowdown";
+    let (_, text) = run_nvidia_smi(&[query, CSV_FORMAT_ARG, "-i", uuid]);
+    let (hardware, software) = text.split_once(',').unwrap_or_default();
+    ThermalState {
+        has_hardware_slowdown: hardware.trim() == "Active",
+        has_software_slowdown: software.trim() == "Active",
+        limit_celsius: None,
+    }
 }
 
 fn has_mig_instances(uuid: &str) -> bool {

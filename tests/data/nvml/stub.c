@@ -12,6 +12,7 @@
  *     graphics MIB                                         a graphics process
  *     reserved MIB                                         memory that the driver keeps
  *     field ID VALUE                                       a value for nvmlDeviceGetFieldValues
+ *     heat CELSIUS LIMIT REASONS                           its temperature, slowdown threshold and throttle reasons
  *     unified                                              it has no memory of its own
  *     mig-mode                                             MIG is enabled
  * Each initialisation appends "opened" to $NVML_STUB.log.
@@ -25,7 +26,7 @@ enum { MOST = 64, NAMED_MAX = 8, FIELDS = 256, SUCCESS = 0, INVALID = 2, NOT_SUP
 
 typedef struct { char type[4], name[96]; unsigned pid; unsigned long long mib; } named_process;
 typedef struct { unsigned id, scope; long long time, latency; int type, result; unsigned long long value; } field;
-typedef struct { char name[96]; named_process named[NAMED_MAX]; unsigned named_count, fields[FIELDS]; unsigned long long total, used, reserved, graphics; unsigned busy, processes, mode; int error, parent, unified, mig_mode; } gpu;
+typedef struct { char name[96]; named_process named[NAMED_MAX]; unsigned named_count, fields[FIELDS]; unsigned long long total, used, reserved, graphics; unsigned busy, processes, mode, celsius, limit, reasons; int error, parent, unified, mig_mode; } gpu;
 typedef struct { unsigned version; unsigned long long total, reserved, free, used; } memory;
 typedef struct { unsigned gpu, memory; } utilization;
 typedef struct { unsigned pid; unsigned long long used; unsigned gpu_instance, compute_instance; } process;
@@ -56,6 +57,7 @@ static int load(void) {
             gpu *last = &gpus[count - 1];
             sscanf(line, "graphics %llu", &last->graphics);
             sscanf(line, "reserved %llu", &last->reserved);
+            sscanf(line, "heat %u %u %u", &last->celsius, &last->limit, &last->reasons);
             unsigned id, value;
             if (sscanf(line, "field %u %u", &id, &value) == 2 && id < FIELDS) last->fields[id] = value;
             if (last->named_count < NAMED_MAX) {
@@ -159,7 +161,9 @@ int nvmlDeviceGetFieldValues(gpu *device, int wanted, field *fields) {
     return SUCCESS;
 }
 int nvmlDeviceGetUUID(gpu *device, char *uuid, unsigned length) { snprintf(uuid, length, "GPU-%s-%d", device->name, (int)(device - gpus)); return SUCCESS; }
-int nvmlDeviceGetTemperature(gpu *device, unsigned sensor, unsigned *celsius) { (void)sensor; *celsius = 30 + device->busy / 2; return SUCCESS; }
+int nvmlDeviceGetTemperature(gpu *device, unsigned sensor, unsigned *celsius) { (void)sensor; *celsius = device->celsius ? device->celsius : 30 + device->busy / 2; return SUCCESS; }
+int nvmlDeviceGetTemperatureThreshold(gpu *device, unsigned kind, unsigned *celsius) { *celsius = device->limit; return kind == 1 ? SUCCESS : NOT_SUPPORTED; }
+int nvmlDeviceGetCurrentClocksThrottleReasons(gpu *device, unsigned long long *reasons) { *reasons = device->reasons; return SUCCESS; }
 int nvmlDeviceGetMigMode(gpu *device, unsigned *current, unsigned *pending) {
     gpu *part;
     *current = *pending = device->mig_mode || nth(0, (int)(device - gpus), &part) == SUCCESS;

@@ -188,3 +188,20 @@ fn inventory_explains_unusable_gpus() {
         "1 x A30 (24G, MIG enabled without instances), 1 x T4 (16G, compute disabled)"
     );
 }
+
+#[test]
+fn heat_is_judged_by_the_card() {
+    // Reason 4 is the power limit, 32 the software's thermal slowdown and 64 the hardware's.
+    let cards = ["88 0 64", "86 87 32", "87 87 0", "83 95 32", "88 95 4", "50 87 96", "80 0 0"];
+    let mut machine =
+        Workstation::with_nvidia(&cards.map(|heat| format!("gpu V100 16384 0 0 0 0\nheat {heat}\n")).concat());
+    let overheating = |gpus: Gpus| gpus.list.iter().map(|gpu| gpu.overheating).collect::<Vec<_>>();
+    assert_eq!(overheating(machine.read_gpus()), [true, true, true, false, false, false, false]);
+
+    machine.with_library = false;
+    machine.install_smi(
+        "case $* in *thermal*GPU-0) echo 'Active, Not Active';; *thermal*) echo 'Not Active, Not Active';;
+           --query-gpu=*) for i in 0 1; do echo \"GPU-$i, V100, 16384, 0, 0, Default, $i, 88\"; done;; esac",
+    );
+    assert_eq!(overheating(machine.read_gpus()), [true, false]);
+}

@@ -12,7 +12,8 @@ fn check_scenario(name: &str) {
     }
     let Some(machine) = Machine::new_for_admin("box") else { return };
     let script = format!("{}\n{}\n{name}", HOSTS_SCRIPT, include_str!("scenarios.bash"));
-    let outcome: Outcome = machine.command("bash").args(["-c", &script]).output().unwrap().into();
+    let outcome: Outcome =
+        machine.command("bash").args(["-c", &script, "bash", include_str!("hold_memory.py")]).output().unwrap().into();
     assert_eq!(outcome.code, Some(0), "{}", outcome.stderr);
 }
 
@@ -24,6 +25,21 @@ fn peer_names_user_after_crash() {
 #[test]
 fn names_stay_local_by_default() {
     check_scenario("privacy");
+}
+
+#[test]
+fn memory_matches_proportional_sizes() {
+    check_scenario("proportional_memory");
+}
+
+#[test]
+fn container_reports_its_own_load() {
+    check_scenario("container");
+}
+
+#[test]
+fn unlisted_full_disk_warns() {
+    check_scenario("unlisted_disk");
 }
 
 #[test]

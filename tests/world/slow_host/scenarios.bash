@@ -2,6 +2,7 @@
 # Runs after hosts.bash. ada runs private daemons on three hosts, each with its own processes, and bob makes node2 slow.
 sed -i '/^\(ada\|bob\):/d' /etc/passwd
 printf '%s\n' ada:x:4242:4242::/:/bin/sh bob:x:4243:4243::/:/bin/sh >>/etc/passwd
+HOLD_MEMORY=$1
 link_commands peermon
 cd / || exit
 
@@ -92,6 +93,97 @@ privacy() {
 reload() {
     echo "$1" >>"$LAB_DIR/home2/.config/peermon/peermon.toml"
     run_on 2 kill -HUP "$(as ada 2 peermon query --status --json | jq .pid)"
+}
+
+# hold USER PATTERN MIB
+hold() { as "$1" 2 python3 -c "$HOLD_MEMORY" "$2" "$3" >>"$LAB_DIR/ready" 2>>"$LAB_DIR/hold.log" & }
+are_ready() { [ "$(wc -l <"$LAB_DIR/ready")" = "$1" ]; }
+
+# matches_kernel PROGRAM...: show lists just these, in this order, each within a quarter of its proportional size.
+matches_kernel() {
+    local program pid kib
+    eventually prints 2 nodes peermon show --json
+    jq '[.nodes[0].consumers[] | select(.memory_bytes > 3e7)]' "$LAB_DIR/output.log" >"$LAB_DIR/consumers.log"
+    same "$(jq -r 'map(.program) | join(" ")' "$LAB_DIR/consumers.log")" "$*"
+
+    for program; do
+        kib=$(for pid in $(run_on 2 pgrep -x "$program"); do run_on 2 cat "/proc/$pid/smaps_rollup"; done |
+            awk '$1 == "Pss:" { sum += $2 } END { print sum }')
+        jq -e ".[] | select(.program == \"$program\") | .memory_bytes / 1024 / $kib | . > 0.75 and . < 1.25" "$LAB_DIR/consumers.log"
+    done
+}
+
+proportional_memory() {
+    start 2 /proc
+    hold ada loader 300
+    for _ in 1 2 3 4; do hold bob solver 150; done
+    hold nobody shared 450
+    hold bob trainer 250
+    eventually are_ready 21
+    matches_kernel solver shared loader worker trainer
+
+    run_on 2 pgrep -x 'solver|shared|loader|worker|trainer' | run_on 2 xargs kill
+    hold ada pool 150
+    hold bob orphans 300
+    hold bob freed 200
+    eventually are_ready 32
+    matches_kernel pool orphans freed
+}
+
+# Gives node2 the mounts of a container with a quota of a fifth of a CPU. Its cgroups are in the array `groups`.
+create_container() {
+    local name
+    name=peermon-test-$(</proc/sys/kernel/random/uuid)
+    if [ -e /sys/fs/cgroup/cgroup.controllers ]; then
+        echo +cpu >/sys/fs/cgroup/cgroup.subtree_control
+        groups=("/sys/fs/cgroup/$name")
+    else
+        mapfile -t groups < <(realpath /sys/fs/cgroup/{cpu,cpuacct}/"$name" | uniq)
+    fi
+    mkdir "${groups[@]}"
+    trap 'kill -KILL "$(<"$LAB_DIR/2/holder")"; for group in "${groups[@]}"; do eventually rmdir "$group"; done' EXIT
+
+    local quota=${groups[0]}/cpu.max
+    [ -e "$quota" ] || quota=${groups[0]}/cpu.cfs_quota_us
+    echo 20000 >"$quota"
+    for group in "${groups[@]}"; do run_on 2 mount --bind "$group" "${group%/*}"; done
+}
+
+# in_container COMMAND...
+in_container() (
+    for group in "${groups[@]}"; do echo 0 >"$group/cgroup.procs"; done
+    "$@"
+)
+
+container() {
+    create_container
+    echo '20.00 20.00 20.00 21/900 1' >"$LAB_DIR/loadavg"
+    run_on 2 mount --bind "$LAB_DIR/loadavg" /proc/loadavg
+    timeout 100 yes &>/dev/null &
+
+    in_container start 2 /proc
+    eventually node2_has '.cores == 1 and ([.load1, .recent_load, .other_cpus] | all(. != null and . < 0.2))'
+    kill $!
+    as ada 2 timeout 60 peermon run --where name==node2 --cpus 1 -- true
+
+    for _ in 1 2 3 4; do in_container as bob 2 timeout 100 yes &>/dev/null & done
+    eventually node2_has '.load1 > 0.9 and .recent_load > 0.9 and .load1 < 20'
+    local status=0
+    as ada 2 timeout 60 peermon run --where name==node2 --cpus 1 -- true || status=$?
+    same $status 4
+}
+
+unlisted_disk() {
+    mkdir /mnt/{data,image}
+    for dir in /mnt/{data,image}; do
+        run_on 2 mount -t tmpfs -o size=20m tmpfs $dir
+        run_on 2 fallocate -l 20m $dir/file
+    done
+    run_on 2 mount -o remount,ro /mnt/image
+
+    start 2 /proc
+    eventually prints 1 'warning +disk.mnt_data: /mnt/data is full' peermon events
+    lacks image
 }
 
 hidepid() {

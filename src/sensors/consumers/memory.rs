@@ -1,0 +1,147 @@
+//! Estimates the proportional memory size of each process from counters that every user can read. No I/O.
+//!
+//! The kernel's own proportional sizes need permission to trace the process. Here, pages that several processes may
+//! share count once, unless the machine's total shows that they are copies and no other program could explain it.
+
+use std::collections::BTreeMap;
+
+use super::scan::{ANCESTORS_MAX, Process, Scan};
+use crate::os::sysconf;
+
+/// KiB by process id.
+type Sizes = BTreeMap<u32, u64>;
+
+/// A user id and a command name.
+type Owner<'a> = (u32, &'a str);
+
+/// Processes that may share pages.
+#[derive(Debug, Default)]
+struct Group<'a> {
+    owner: Owner<'a>,
+    /// How much each member may share with the others.
+    parts: Sizes,
+    /// By how much the sum of the parts is assumed to overstate the memory.
+    overlap: u64,
+    /// How much of the overlap the members' page faults could have turned into copies.
+    faulted: u64,
+}
+
+impl Group<'_> {
+    fn assume_full_overlap(&mut self) {
+        self.overlap = self.parts.values().sum::<u64>() - self.parts.values().max().unwrap_or(&0);
+    }
+
+    fn subtract_overlap(&self, sizes: &mut Sizes) {
+        let parts: Sizes = self.parts.iter().map(|(pid, part)| (*pid, sizes[pid].min(*part))).collect();
+        let sum = parts.values().sum();
+        for (pid, part) in parts {
+            sizes.entry(pid).and_modify(|size| *size -= scale_down(part, self.overlap, sum));
+        }
+    }
+}
+
+/// The anonymous and shared memory of every process.
+pub(super) fn proportional_kib(scan: &Scan) -> Sizes {
+    let mut sizes = divide(scan, |process| process.memory.anonymous_kib, fork_groups(scan), scan.memory.anonymous_kib);
+
+    // Files in a tmpfs are shared memory too, but belong to no process unless they are mapped.
+    let file_kib = scan.processes.values().map(|process| process.memory.file_kib).max().unwrap_or(0);
+    let mapped_kib = scan.memory.mapped_kib.map_or(u64::MAX, |kib| kib.saturating_sub(file_kib));
+    let shared_kib = scan.memory.shared_kib.map(|kib| kib.min(mapped_kib));
+    for (pid, kib) in divide(scan, |process| process.memory.shared_kib, shared_memory_groups(scan), shared_kib) {
+        *sizes.entry(pid).or_default() += kib;
+    }
+    sizes
+}
+
+/// Divides one kind of memory, of which `total` is in use.
+fn divide(scan: &Scan, resident: fn(&Process) -> u64, mut groups: Vec<Group<'_>>, total: Option<u64>) -> Sizes {
+    let mut sizes: Sizes = scan.processes.iter().map(|(pid, process)| (*pid, resident(process))).collect();
+    groups.iter_mut().for_each(Group::assume_full_overlap);
+
+    if scan.is_complete
+        && let Some(total) = total
+    {
+        let true_overlap = sizes.values().sum::<u64>().saturating_sub(total);
+        find_copies(&mut groups, true_overlap, |group| group.overlap.min(group.faulted));
+        // A single fault can also fill a huge page.
+        find_copies(&mut groups, true_overlap, |group| group.overlap);
+    }
+    for group in &groups {
+        group.subtract_overlap(&mut sizes);
+    }
+
+    // Unrelated programs can map the same segment, and the kernel can merge equal pages.
+    let sum = sizes.values().sum();
+    for size in sizes.values_mut() {
+        *size = scale_down(*size, total.unwrap_or(scan.memory.used_kib), sum);
+    }
+    sizes
+}
+
+/// Gives each owner the memory that would stay unexplained even if all others had as many copies as is `possible`.
+fn find_copies(groups: &mut [Group<'_>], true_overlap: u64, possible: fn(&Group<'_>) -> u64) {
+    let unexplained = groups.iter().map(|group| group.overlap).sum::<u64>().saturating_sub(true_overlap);
+    let mut possible_by_owner = BTreeMap::<Owner<'_>, u64>::new();
+    for group in groups.iter() {
+        *possible_by_owner.entry(group.owner).or_default() += possible(group);
+    }
+
+    let possible_in_all: u64 = possible_by_owner.values().sum();
+    for group in groups {
+        let own = possible_by_owner[&group.owner];
+        group.overlap -= scale_down(possible(group), unexplained.saturating_sub(possible_in_all - own), own);
+    }
+}
+
+/// Each parent with the children that it has forked, oldest parent first. Only they can share anonymous pages.
+fn fork_groups(scan: &Scan) -> Vec<Group<'_>> {
+    let page_kib = sysconf::page_bytes() >> 10;
+    let mut groups = BTreeMap::<_, Group<'_>>::new();
+    for (pid, child) in scan.processes.iter().filter(|(_, process)| process.is_fork) {
+        let parent = fork_parent(scan, child);
+        let key = (parent.map(|parent| parent.start_ticks), child.parent, child.uid, child.memory.code_kib);
+        let group = groups.entry(key).or_default();
+
+        // The parent may have freed the pages since, or have ended.
+        let inherited = child.memory.anonymous_kib.min(parent.map_or(u64::MAX, |parent| parent.memory.peak_kib));
+        group.owner = (child.uid, &child.name);
+        group.parts.insert(*pid, inherited);
+        group.faulted += inherited.min(child.page_faults.saturating_mul(page_kib));
+        if let Some(parent) = parent {
+            let part = group.parts.entry(child.parent).or_default();
+            *part = inherited.min(parent.memory.anonymous_kib).max(*part);
+        }
+    }
+    groups.into_values().collect()
+}
+
+/// The processes of each program, together with their forks.
+fn shared_memory_groups(scan: &Scan) -> Vec<Group<'_>> {
+    let mut groups = BTreeMap::<Owner<'_>, Group<'_>>::new();
+    for (pid, process) in scan.processes.iter().filter(|(_, process)| process.memory.shared_kib > 0) {
+        let lineage = std::iter::successors(Some(process), |process| fork_parent(scan, process));
+        let founder = lineage.take(ANCESTORS_MAX).last().unwrap_or(process);
+        let owner = (founder.uid, founder.name.as_str());
+
+        let group = groups.entry(owner).or_insert_with(|| Group { owner, ..Group::default() });
+        group.parts.insert(*pid, process.memory.shared_kib);
+    }
+    groups.into_values().collect()
+}
+
+/// A parent that runs other code has only adopted the process.
+fn fork_parent<'a>(scan: &'a Scan, process: &Process) -> Option<&'a Process> {
+    if !process.is_fork {
+        return None;
+    }
+    scan.processes.get(&process.parent).filter(|parent| parent.memory.code_kib == process.memory.code_kib)
+}
+
+/// Multiplies `amount` by a fraction, unless that is more than 1.
+fn scale_down(amount: u64, numerator: u64, denominator: u64) -> u64 {
+    if numerator >= denominator {
+        return amount;
+    }
+    (u128::from(amount) * u128::from(numerator) / u128::from(denominator)) as u64
+}

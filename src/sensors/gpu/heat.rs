@@ -1,0 +1,24 @@
+//! Decides whether a GPU is too hot by its own standard.
+
+/// A cooler card is not asked, because drivers have reported thermal events on healthy ones.
+const WARM_CELSIUS: u8 = 75;
+
+/// Desktop cards hold a target of up to 84 °C by design, and report that as a software slowdown.
+const ABOVE_TARGET_CELSIUS: u8 = 85;
+
+/// What a driver reports about heat.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ThermalState {
+    pub has_hardware_slowdown: bool,
+    pub has_software_slowdown: bool,
+    /// The temperature at which the hardware protects itself.
+    pub limit_celsius: Option<u64>,
+}
+
+pub(super) fn is_overheating(celsius: Option<u8>, read_state: impl FnOnce() -> ThermalState) -> bool {
+    let Some(celsius @ WARM_CELSIUS..) = celsius else { return false };
+    let state = read_state();
+    state.has_hardware_slowdown
+        || (state.has_software_slowdown && celsius >= ABOVE_TARGET_CELSIUS)
+        || state.limit_celsius.is_some_and(|limit| (u64::from(WARM_CELSIUS)..=u64::from(celsius)).contains(&limit))
+}

@@ -1,0 +1,135 @@
+//! Finds the local, writable file systems and reads how full they are. No path leads through a network mount.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use super::disk_usage::DiskUsage;
+use super::machine::{LocalMachine, read};
+use super::mounts::Mountinfo;
+use super::source::ReadContext;
+use crate::os::fs::fuse;
+
+/// Any other type may wait for a server, or is full by design, like squashfs and efivarfs.
+const LOCAL_TYPES: [&str; 16] = [
+    "bcachefs", "btrfs", "devtmpfs", "exfat", "ext2", "ext3", "ext4", "f2fs", "jfs", "nilfs2", "ntfs3", "reiserfs",
+    "tmpfs", "vfat", "xfs", "zfs",
+];
+
+/// Below these, a tmpfs belongs to the kernel, a service or a container, except for `/dev/shm`.
+const SYSTEM_DIRS: [&str; 5] = ["/dev", "/proc", "/run", "/sys", "/var/lib"];
+
+/// A file server can have thousands of datasets. Those nearest to the root are read.
+const DISKS_MAX: usize = 64;
+
+/// File systems by mount point.
+pub type LocalDiskUsage = Vec<(PathBuf, DiskUsage)>;
+
+#[derive(Debug)]
+pub(super) struct LocalDisks {
+    mountinfo: Mountinfo,
+    /// The directories whose file systems are read already.
+    watched_dirs: Vec<PathBuf>,
+    mount_points: Vec<PathBuf>,
+}
+
+impl LocalDisks {
+    pub fn new(machine: &LocalMachine, watched_dirs: Vec<PathBuf>) -> Self {
+        Self { mountinfo: Mountinfo::new(machine.proc.join("self/mountinfo")), watched_dirs, mount_points: Vec::new() }
+    }
+
+    pub fn read(&mut self, cx: &ReadContext<'_>) -> LocalDiskUsage {
+        if let Some(mounts) = self.mountinfo.fold_if_changed(cx, add_mount) {
+            // Containers also mount single files.
+            self.mount_points = select(&mounts, &self.watched_dirs, Path::is_dir);
+        }
+        self.mount_points.iter().filter_map(|path| Some((path.clone(), DiskUsage::read(path, cx.mounts)?))).collect()
+    }
+}
+
+/// The local, writable file systems other than the root. None of them is touched.
+#[must_use]
+pub fn local_mount_points(machine: &LocalMachine) -> Vec<PathBuf> {
+    let mut mounts = BTreeMap::new();
+    for line in read(&machine.proc.join("self/mountinfo")).unwrap_or_default().lines() {
+        add_mount(&mut mounts, line.as_bytes());
+    }
+    select(&mounts, &["/".into()], |_| true)
+}
+
+#[derive(Debug)]
+struct Mount {
+    device: Vec<u8>,
+    /// Whether all mounts at this point are local. A look at an automounted disk would keep it mounted.
+    is_local: bool,
+    stores_data: bool,
+}
+
+fn add_mount(mounts: &mut BTreeMap<PathBuf, Mount>, line: &[u8]) {
+    let fields: Vec<&[u8]> = line.trim_ascii_end().split(|byte| *byte == b' ').collect();
+    let [_, _, device, _, path, .., fs_type, _, options] = fields[..] else { return };
+    let path = fuse::unescape_path(path);
+
+    let is_local = LOCAL_TYPES.iter().any(|name| name.as_bytes() == fs_type)
+        && mounts.get(&path).is_none_or(|covered| covered.is_local);
+    let is_system_dir = path != Path::new("/dev/shm") && SYSTEM_DIRS.iter().any(|dir| path.starts_with(dir));
+    // These are the superblock's options, because `ProtectSystem` makes every mount's own flags read-only.
+    let stores_data = options.starts_with(b"rw") && !(is_system_dir && fs_type.ends_with(b"tmpfs"));
+    mounts.insert(path, Mount { device: device.to_vec(), is_local, stores_data });
+}
+
+/// One mount point for each file system that holds none of `watched_dirs`.
+fn select(mounts: &BTreeMap<PathBuf, Mount>, watched_dirs: &[PathBuf], is_dir: fn(&Path) -> bool) -> Vec<PathBuf> {
+    let watched_mounts = watched_dirs.iter().filter_map(|dir| dir.ancestors().find_map(|path| mounts.get(path)));
+    let mut devices: BTreeSet<&[u8]> = watched_mounts.map(|mount| mount.device.as_slice()).collect();
+    let mut candidates: Vec<_> = mounts.iter().filter(|(_, mount)| mount.stores_data).collect();
+    candidates.sort_by_cached_key(|(path, _)| path.components().count());
+
+    let mut selected = Vec::new();
+    for (path, mount) in candidates {
+        let mut mounts_on_path =
+            path.ancestors().filter(|dir| dir.parent().is_some()).filter_map(|dir| mounts.get(dir));
+        let is_new = !devices.contains(mount.device.as_slice());
+        if is_new && selected.len() < DISKS_MAX && mounts_on_path.all(|mount| mount.is_local) && is_dir(path) {
+            devices.insert(&mount.device);
+            selected.push(path.clone());
+        }
+    }
+    selected
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_local_writable_disks_are_touched() {
+        let table = [
+            (1, "/", "overlay", "rw"),
+            (2, "/srv/bound/home", "xfs", "rw"),
+            (2, "/home", "xfs", "rw,noquota"),
+            (3, r"/mnt/raw\040data", "btrfs", "rw"),
+            (4, "/scratch", "ext4", "rw"),
+            (5, "/archive", "ext4", "ro"),
+            (6, "/net", "nfs4", "rw"),
+            (7, "/net/cache", "ext4", "rw"),
+            (8, "/covered", "ext4", "rw"),
+            (9, "/covered", "fuse.sshfs", "rw"),
+            (10, "/efi", "autofs", "rw"),
+            (11, "/efi", "vfat", "rw"),
+            (12, "/sys/firmware/efi/efivars", "efivarfs", "rw"),
+            (13, "/dev", "devtmpfs", "rw"),
+            (14, "/dev/shm", "tmpfs", "rw"),
+            (15, "/run/user/1000", "tmpfs", "rw"),
+        ];
+        let mut mounts = BTreeMap::new();
+        for (device, path, fs_type, options) in table {
+            add_mount(&mut mounts, format!("9 1 0:{device} / {path} ro shared:1 - {fs_type} x {options}\n").as_bytes());
+        }
+
+        let selected = select(&mounts, &["/".into(), "/scratch/jobs".into()], |path| {
+            assert!(!path.starts_with("/net") && !path.starts_with("/covered"));
+            true
+        });
+        assert_eq!(selected, ["/home", "/dev/shm", "/mnt/raw data"].map(PathBuf::from));
+    }
+}
