@@ -15,6 +15,7 @@ pub(crate) mod down_hosts;
 pub(crate) mod exit;
 pub(crate) mod host_query;
 pub(crate) mod job_list;
+pub(crate) mod local_consumers;
 pub(crate) mod reminder;
 pub mod render;
 pub(crate) mod search;

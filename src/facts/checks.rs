@@ -3,7 +3,7 @@
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
-use super::fields::{Field, HostDetailSection, Unit, Value, text};
+use super::fields::{Field, Unit, Value, text};
 use crate::model::{HostState, HostView, NodeId};
 
 /// The worst result. Layout: level (1 byte), reason.
@@ -31,8 +31,7 @@ pub(super) const WORST_CHECK_RESULT_FACT: Fact = Fact::optional(
     &[
         Field::new("check", "CHECK", "message of the worst health check; empty if all pass", Unit::Text, |host| {
             text(HealthCheckResult::from_host(host).map(|result| result.reason).unwrap_or_default())
-        })
-        .with_detail_row(HostDetailSection::Health, "Check"),
+        }),
         Field::new(
             "failing",
             "FAILING",
@@ -43,8 +42,7 @@ pub(super) const WORST_CHECK_RESULT_FACT: Fact = Fact::optional(
                     HealthCheckResult::from_host(host).is_some_and(|result| result.level != HealthCheckLevel::Warning),
                 )
             },
-        )
-        .with_detail_row(HostDetailSection::Health, "Check failing"),
+        ),
     ],
     |bytes| read(bytes).is_some(),
     |published, current| published.metadata_facts.get(FACT_NUMBER) != current.metadata_facts.get(FACT_NUMBER),

@@ -87,7 +87,7 @@ const LAYERS: &[Layer] = &[
     (
         "cli",
         Kind::Io,
-        &["model", "model::parse", "facts", "scheduler::placement", "os", "config", "client", "cli::render"],
+        &["model", "model::parse", "facts", "scheduler::placement", "os", "sensors", "config", "client", "cli::render"],
     ),
     (
         "launch",

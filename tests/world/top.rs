@@ -18,6 +18,7 @@ use crate::fake_daemon::FakeDaemon;
 use crate::rows::{host_with_load, with_all_facts};
 use crate::skip;
 use crate::support::daemon::Host;
+use crate::support::troubled_lab;
 use crate::support::wait::{ensure, eventually};
 
 /// Generous, because other tests run concurrently on as few as two cores.
@@ -236,6 +237,33 @@ fn d_key_prompts_for_reason_and_drains_host() {
 }
 
 #[test]
+fn lone_host_fills_the_screen() {
+    let daemon = lab(1);
+    let Some(pane) = Pane::open(80, 24, &daemon.socket(), "") else { return };
+    pane.wait_for_screen("details", |lines| {
+        ["LOAD/CORES", "Logical CPUs", "Available"].iter().all(|text| screen_contains(lines, text))
+    });
+}
+
+#[test]
+fn warning_has_its_cause() {
+    let daemon = FakeDaemon::with_hosts(troubled_lab::hosts());
+    for (columns, arguments) in [(180, ""), (60, "--where name==full")] {
+        let Some(pane) = Pane::open(columns, 24, &daemon.socket(), arguments) else { return };
+        pane.wait_for_screen("the cause", |lines| screen_contains(lines, "disk.scratch: scratch is full"));
+    }
+}
+
+#[test]
+fn narrow_details_keep_gpu_rows_whole() {
+    let daemon = example::lab(12);
+    let Some(pane) = Pane::open(70, 40, &daemon.socket(), "--where name==gpu2") else { return };
+    pane.wait_for_screen("a table", |lines| screen_contains(lines, "gpu2"));
+    pane.press(&["s"]);
+    pane.wait_for_screen("a whole row", |lines| lines.iter().any(|line| line.contains("87%") && line.contains("user")));
+}
+
+#[test]
 fn exits_when_terminal_closes() {
     let daemon = lab(3);
     let Some(pane) = Pane::open(80, 24, &daemon.socket(), "") else { return };
@@ -326,6 +354,7 @@ fn loopback_host_stays_eligible_when_a_peer_expires() {
 fn show_command_prints_labels_and_drain_expiry() {
     let (_, text) = run(&example::lab(12), "show node7");
     assert!(["Replacing a fan", "2096-10-02", "\nMemory\n", "Uptime"].iter().all(|part| text.contains(part)), "{text}");
+    assert!(!text.contains("  no\n"), "{text}");
     assert!(!text.contains("_seconds") && !text.contains("_bytes"), "{text}");
 }
 
@@ -382,7 +411,6 @@ fn jobs_view_shows_totals_and_supports_scrolling_and_filtering() {
     pane.wait_for_screen("the last job", |lines| {
         screen_contains(lines, "sweep-60") && screen_contains(lines, "RESOURCES")
     });
-    pane.press(&["Right"]);
     pane.wait_for_screen("the reasons", |lines| screen_contains(lines, "needs 2 GPUs on one host"));
     pane.send("/gpu3\r");
     pane.wait_for_screen("one job", |lines| {

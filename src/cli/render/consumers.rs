@@ -38,6 +38,11 @@ pub(crate) fn format_table(consumers: &Consumers, style: ColourStyle) -> String 
     text
 }
 
+/// The section for a user who can see only their own processes.
+pub(crate) fn format_own(consumers: &Consumers, style: ColourStyle) -> String {
+    format!("Your processes on this host:\n{}", format_table(consumers, style))
+}
+
 /// `USER:PROGRAM:CPUS:MEMORY` for each consumer, separated by spaces. A hidden name is empty.
 pub(super) fn format_line(list: &[Consumer], format_bytes: fn(u64) -> String) -> String {
     let name = |name: Option<&str>| name.unwrap_or_default().replace([' ', ':'], "_");

@@ -166,6 +166,17 @@ pub fn format_table_within(width: usize, rows: &[GpuRow]) -> String {
     format_table_without(&MINOR_COLUMNS[..omitted_count], rows, ColourStyle::Plain)
 }
 
+/// The table of one host, without as many minor columns as it takes to fit within `width`.
+pub(super) fn format_host_table(width: usize, rows: &[GpuRow], style: ColourStyle) -> String {
+    const MINOR_COLUMNS: [&str; 5] = ["HOST", "WAITING", "FOR", "TEMP", "MODEL"];
+    let fits = |count: &usize| {
+        format_table_without(&MINOR_COLUMNS[..*count], rows, ColourStyle::Plain).lines().all(|line| line.len() <= width)
+    };
+
+    let omitted_count = (1..MINOR_COLUMNS.len()).find(fits).unwrap_or(MINOR_COLUMNS.len());
+    format_table_without(&MINOR_COLUMNS[..omitted_count], rows, style)
+}
+
 fn format_table_without(omitted_headings: &[&str], rows: &[GpuRow], style: ColourStyle) -> String {
     let styled_cells = |row: &GpuRow| {
         let mut cells = row.cells().map(Cell::from);

@@ -2,13 +2,16 @@
 
 use super::jobs::{self, JobRow};
 use super::table::{Alignment, Cell, Emphasis, cell, format_rows, severity_emphasis};
-use super::{ColourStyle, consumers, explain, gpus, units};
+use super::{ColourStyle, consumers, gpus, units};
 use crate::facts::{
     Consumers, DRAINED_UNTIL_FIELD, FIELDS, Field, HostDetailSection, Problem, QueueState, SchedulingPolicy, Value,
+    drain_of,
 };
 use crate::model::HostView;
 use crate::model::job::{JobList, JobState};
-use crate::scheduler::placement::{Policy, Ranking};
+use crate::scheduler::placement::Ranking;
+
+const INDENT: &str = "  ";
 
 /// The sections in display order.
 const SECTIONS: [(HostDetailSection, &str); 9] = [
@@ -30,13 +33,25 @@ pub fn running_jobs<'a>(list: &'a JobList, hosts: &[&HostView]) -> Vec<JobRow<'a
     running.filter(|job| hosts.iter().any(|host| job.hosts.contains(&host.name))).map(JobRow::from).collect()
 }
 
-/// Renders `host` as labelled sections, omitting unknown values. `format_date` formats a Unix time.
+/// The drain reason and the `problems` of `host` on one line.
+pub(crate) fn note(host: &HostView, problems: &[Problem]) -> Option<String> {
+    let drain_reason = drain_of(host).map(|drain| drain.reason);
+    // A check that drains its host supplies the reason.
+    let other_problems = problems.iter().map(Problem::to_string).filter(|text| Some(text) != drain_reason.as_ref());
+    let parts: Vec<String> =
+        drain_reason.iter().cloned().chain(other_problems).filter(|text| !text.is_empty()).collect();
+    if parts.is_empty() { None } else { Some(parts.join("; ")) }
+}
+
+/// Renders `host` as labelled sections, omitting unknown values and flags that are not set.
+///
+/// The GPUs fit within `width` columns. `format_date` formats a Unix time.
 #[must_use]
 pub fn host(
     host: &HostView,
     job_list: Option<&JobList>,
     ranking: &Ranking<'_>,
-    policy: &Policy,
+    width: usize,
     format_date: fn(u64) -> String,
     style: ColourStyle,
 ) -> String {
@@ -49,7 +64,7 @@ pub fn host(
         if body.is_empty() {
             return None;
         }
-        Some(body.lines().fold(title, |text, line| text + "  " + line + "\n"))
+        Some(body.lines().fold(title, |text, line| text + INDENT + line + "\n"))
     };
     let row = |label: &str, value: Cell| {
         format_rows(&[vec![format!("{label:<15}").into(), value]], &[Alignment::Left; 2], style)
@@ -64,7 +79,7 @@ pub fn host(
 
     let mut summary = row("State", state_cell(host))
         + &row("Last seen", format!("{} ago", units::format_age(host.age_hundredths)).into())
-        + &row("Eligible", describe_eligibility(host, ranking, policy).into());
+        + &row("Eligible", describe_eligibility(host, ranking).into());
     if host.address.is_unspecified() {
         summary += &row("Readings", "none since the local daemon started; see peermon history".to_owned().into());
     } else if !host.state.is_available() {
@@ -77,14 +92,16 @@ pub fn host(
     let problem_row = |problem: Problem| {
         row(&problem.name, Cell { text: problem.message, emphasis: severity_emphasis(problem.severity) })
     };
-    let problems = Problem::list(host).into_iter().map(problem_row).collect();
+    // A host that is down has only the check results of its last report.
+    let problems = if host.state.is_available() { Problem::list(host) } else { Problem::from_health_checks(host) };
+    let problems = problems.into_iter().map(problem_row).collect();
 
     let mut sections = vec![
         format_section(host.name.as_str(), summary),
         format_section("Problems", problems),
         format_section("Heaviest consumers", consumers.unwrap_or_default()),
         format_section("Running jobs", jobs.unwrap_or_default()),
-        format_section("GPUs", gpus::format_table(&gpus::rows(host), style)),
+        format_section("GPUs", gpus::format_host_table(width.saturating_sub(INDENT.len()), &gpus::rows(host), style)),
         format_section(
             "Jobs",
             scheduling_rows(host).into_iter().map(|(label, text)| row(label, text.into())).collect(),
@@ -135,7 +152,7 @@ fn state_cell(host: &HostView) -> Cell {
 
 fn value_cell(host: &HostView, field: &Field, format_date: fn(u64) -> String) -> Option<Cell> {
     match field.value(host) {
-        Value::Unknown => None,
+        Value::Unknown | Value::Flag(false) => None,
         // The uptime is extrapolated.
         Value::Number(_) if field.name == "uptime_seconds" && !host.state.is_available() => None,
         Value::Number(unix_seconds) if field.name == DRAINED_UNTIL_FIELD => Some(format_date(unix_seconds).into()),
@@ -144,15 +161,9 @@ fn value_cell(host: &HostView, field: &Field, format_date: fn(u64) -> String) ->
     }
 }
 
-fn describe_eligibility(host: &HostView, ranking: &Ranking<'_>, policy: &Policy) -> String {
+fn describe_eligibility(host: &HostView, ranking: &Ranking<'_>) -> String {
     if let Some(index) = ranking.eligible.iter().position(|ranked| ranked.host.id == host.id) {
-        let cost_terms = explain::format_cost_terms(&ranking.eligible[index], policy);
-        return format!(
-            "yes, rank {} of {}: {}",
-            index + 1,
-            ranking.eligible.len(),
-            cost_terms.trim_end_matches([';', ' '])
-        );
+        return format!("yes, rank {} of {}", index + 1, ranking.eligible.len());
     }
 
     let excluded = ranking.excluded.iter().find(|(other, _)| other.id == host.id);

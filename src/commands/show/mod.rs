@@ -1,7 +1,6 @@
 //! `peermon show`: prints the details of one host.
 
 pub mod args;
-mod local;
 
 use std::sync::Arc;
 
@@ -9,6 +8,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::{HostQuery, local_host, unknown_host_hint};
 use crate::cli::job_list::{JobListCache, OwnGpuCache};
+use crate::cli::local_consumers::LocalConsumers;
 use crate::cli::render::{consumers, host_details, json};
 use crate::cli::{down_hosts, time};
 use crate::client::HostTable;
@@ -33,11 +33,9 @@ pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
     if let Some(host) = table.hosts.iter_mut().find(|host| host.id == table.own)
         && args.host.as_ref().is_none_or(|pattern| pattern.matches(host))
     {
-        match local::replace_consumers(host, &mut reply.client) {
+        match LocalConsumers::default().replace_published(host, &mut reply.client) {
             Ok(own) => own_consumers = own,
-            Err(error) => {
-                console.warn(format_args!("cannot read this host's processes: {error}; showing what it has published"));
-            }
+            Err(message) => console.warn(message),
         }
     }
 
@@ -63,7 +61,7 @@ pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
                 host,
                 jobs.as_deref(),
                 &ranking,
-                query.policy(),
+                usize::MAX,
                 time::format_local_time,
                 console.colour_style(),
             )
@@ -72,8 +70,7 @@ pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
     console.print(&host_reports.join("\n"))?;
 
     if let Some(own) = own_consumers {
-        let own_table = consumers::format_table(&own, console.colour_style());
-        console.print(&format!("\nYour processes on this host:\n{own_table}"))?;
+        console.print(&format!("\n{}", consumers::format_own(&own, console.colour_style())))?;
     }
     Ok(Exit::Success)
 }

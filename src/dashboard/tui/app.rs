@@ -11,14 +11,15 @@ use crossbeam::channel::{self, Receiver, Sender};
 use nix::sys::signal::{Signal, raise};
 use ratatui::crossterm::event::{Event, KeyEventKind, poll, read};
 
-use super::listing::View;
+use super::listing::{Listing, View};
 use super::screen::{EventLoopAction, Screen};
 use super::terminal::RawTerminal;
 use crate::cli::args::ClientArgs;
 use crate::cli::exit::Failure;
 use crate::cli::host_query::HostQuery;
 use crate::cli::job_list::{JobListCache, OwnGpuCache};
-use crate::cli::render::{ColourStyle, history, host_details};
+use crate::cli::local_consumers::LocalConsumers;
+use crate::cli::render::{ColourStyle, consumers, history, host_details};
 use crate::cli::trends::{LoadTrendByHost, TrendCache};
 use crate::cli::{down_hosts, time};
 use crate::client::HostTable;
@@ -31,47 +32,68 @@ use crate::os::fs::atomic_file;
 /// The redraw interval, and the shortest refresh interval.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The hosts, their trends and, if they are needed, the jobs.
-type PollResult = Result<(HostTable, LoadTrendByHost, Option<Result<Arc<JobList>, Failure>>), Failure>;
+/// The result of one poll.
+struct Update {
+    table: HostTable,
+    trends: LoadTrendByHost,
+    /// `None` unless they are needed.
+    jobs: Option<Result<Arc<JobList>, Failure>>,
+    /// What follows the details of this machine: the user's own processes, or why they cannot be read.
+    local_text: String,
+}
 
-/// The data that the screen needs from other hosts.
+type PollResult = Result<Update, Failure>;
+
+/// The data that the screen needs besides the host table.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Needs {
     own_gpus: bool,
     jobs: bool,
+    local_consumers: bool,
 }
 
 impl Needs {
     fn of(screen: &Screen) -> Self {
-        let view = screen.listing.view;
-        Self { own_gpus: view == View::Gpus, jobs: view == View::Jobs || screen.host_shown_in_details().is_some() }
+        let Listing { view, table, .. } = &screen.listing;
+        let details = screen.host_shown_in_details();
+        Self {
+            own_gpus: *view == View::Gpus || details.is_some(),
+            jobs: *view == View::Jobs || details.is_some(),
+            local_consumers: table.hosts.iter().any(|host| host.id == table.own && Some(&host.name) == details),
+        }
     }
 }
 
 /// Runs until the user quits.
 pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interval: Duration) -> io::Result<()> {
-    let (updates, refresh_sender) = start_polling(query.clone(), Needs::of(&screen), interval.max(REDRAW_INTERVAL))?;
-    let mut app = App { screen, query, client, terminal: RawTerminal::open()?, host_history_text: String::new() };
+    let mut needs = Needs::of(&screen);
+    let (updates, refresh_sender) = start_polling(query.clone(), needs, interval.max(REDRAW_INTERVAL))?;
+    let mut app = App {
+        screen,
+        query,
+        client,
+        terminal: RawTerminal::open()?,
+        host_history_text: String::new(),
+        local_text: String::new(),
+    };
 
     loop {
         updates.try_iter().for_each(|update| app.update(update));
         app.terminal.0.draw(|frame| app.screen.draw(clock::now(), frame.area(), frame.buffer_mut()))?;
-        if !poll(REDRAW_INTERVAL)? {
-            continue;
-        }
 
-        let previous_needs = Needs::of(&app.screen);
-        let action = match read()? {
-            Event::Key(key) if key.kind != KeyEventKind::Release => app.screen.handle_key(key),
-            Event::Mouse(mouse) => {
+        let event = if poll(REDRAW_INTERVAL)? { Some(read()?) } else { None };
+        let action = match event {
+            Some(Event::Key(key)) if key.kind != KeyEventKind::Release => app.screen.handle_key(key),
+            Some(Event::Mouse(mouse)) => {
                 app.screen.handle_mouse(mouse);
                 EventLoopAction::None
             }
+            Some(Event::Resize(..)) => EventLoopAction::Refresh,
             _ => EventLoopAction::None,
         };
 
         match action {
-            EventLoopAction::None if Needs::of(&app.screen) == previous_needs => continue,
+            EventLoopAction::None if Needs::of(&app.screen) == needs => continue,
             EventLoopAction::Quit => return Ok(()),
             EventLoopAction::None | EventLoopAction::Refresh => {}
             EventLoopAction::Suspend => app.terminal.run_with_terminal_restored(|| raise(Signal::SIGTSTP))??,
@@ -89,7 +111,8 @@ pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interv
             }
         }
 
-        let _ = refresh_sender.send(Needs::of(&app.screen));
+        needs = Needs::of(&app.screen);
+        let _ = refresh_sender.send(needs);
     }
 }
 
@@ -105,16 +128,33 @@ fn start_polling(
     let mut trends = TrendCache::new();
     let mut own_gpus = OwnGpuCache::new();
     let mut jobs = JobListCache::new(JobScope::All);
+    let mut local_consumers = LocalConsumers::default();
     let mut fetch = move |needs: Needs| -> PollResult {
-        let mut table = query.fetch_host_table()?.table;
+        let mut reply = query.fetch_host_table()?;
+        let mut table = reply.table;
+        let mut local_text = String::new();
+        if needs.local_consumers
+            && let Some(host) = table.hosts.iter_mut().find(|host| host.id == table.own)
+        {
+            match local_consumers.replace_published(host, &mut reply.client) {
+                Ok(None) => {}
+                Ok(Some(own)) => local_text = consumers::format_own(&own, ColourStyle::Plain) + "\n",
+                Err(message) => local_text = format!("Note: {message}\n\n"),
+            }
+        }
+
         if needs.own_gpus {
-            own_gpus.annotate_own_gpus(&query, &mut table)?;
+            let result = own_gpus.annotate_own_gpus(&query, &mut table);
+            // The details report by themselves that jobs cannot be listed.
+            if !needs.jobs {
+                result?;
+            }
         }
         down_hosts::append_expired_hosts(&query, &mut table);
 
         let trends = trends.fetch(&query).unwrap_or_default();
         let jobs = if needs.jobs { Some(jobs.fetch(&query)) } else { None };
-        Ok((table, trends, jobs))
+        Ok(Update { table, trends, jobs, local_text })
     };
 
     thread::Builder::new().name("poll".to_owned()).spawn(move || {
@@ -132,12 +172,14 @@ struct App<'a> {
     terminal: RawTerminal,
     /// The history section of the open details.
     host_history_text: String,
+    local_text: String,
 }
 
 impl App<'_> {
     fn update(&mut self, update: PollResult) {
         self.screen.error = update.as_ref().err().map(|failure| format!("Stale data: {}", failure.message));
-        if let Ok((table, trends, jobs)) = update {
+        if let Ok(Update { table, trends, jobs, local_text }) = update {
+            self.local_text = local_text;
             if let Some(jobs) = jobs {
                 self.screen.jobs.update(jobs.map_err(|failure| failure.message));
             }
@@ -167,7 +209,7 @@ impl App<'_> {
                 host,
                 jobs.and_then(Result::ok),
                 &ranking,
-                self.query.policy(),
+                self.screen.width(),
                 time::format_local_time,
                 ColourStyle::Plain,
             ) + "\n"
@@ -177,7 +219,10 @@ impl App<'_> {
         if let Some(Err(message)) = jobs {
             text = format!("{text}Cannot list jobs: {message}\n\n");
         }
-        self.screen.set_details(text + &self.host_history_text);
+        if Needs::of(&self.screen).local_consumers {
+            text += &self.local_text;
+        }
+        self.screen.set_details(text, &self.host_history_text);
     }
 
     /// Runs another peermon command on the terminal.

@@ -9,7 +9,7 @@ use ratatui::layout::Rect;
 use ratatui::style::{Color, Modifier, Style};
 
 use super::listing::Listing;
-use super::pager::{scroll_delta, wrap_text};
+use super::pager::{line_break_offset, scroll_delta, wrap_text};
 use super::table::{Theme, draw_text};
 use crate::cli::render::ColourStyle;
 use crate::cli::render::jobs::{self, JobRow};
@@ -22,6 +22,9 @@ const SCREEN_TO_TOTALS_HEIGHT_RATIO: usize = 3;
 /// The columns by which Left and Right move the jobs.
 const HORIZONTAL_SCROLL_STEP: usize = 20;
 
+/// Aligns a reason with the name of its job.
+const REASON_INDENT: &str = "          ";
+
 /// The job list and its text.
 #[derive(Debug, Default)]
 pub(crate) struct JobsView {
@@ -33,10 +36,10 @@ pub(crate) struct JobsView {
     totals: Vec<String>,
     jobs: Vec<String>,
     table_width: usize,
-    /// For each job, whether it waits.
+    /// For each line below the heading, whether its job waits.
     job_waiting_flags: Vec<bool>,
-    /// The typed filter and the number of host filters for which the text was made.
-    last_rendered_filters: Option<(String, usize)>,
+    /// The typed filter, the number of host filters and the width for which the text was made.
+    last_rendered_filters: Option<(String, usize, usize)>,
     first_row: usize,
     first_column: usize,
     page_height: usize,
@@ -69,14 +72,14 @@ impl JobsView {
 
     /// The whole view as text.
     pub fn render_as_text(&mut self, listing: &Listing) -> String {
-        self.render(listing);
+        self.render(listing, usize::MAX);
         let title = self.notices.lines().fold(self.title.clone(), |text, notice| text + "\n" + notice);
         let parts = [title, self.totals.join("\n"), self.jobs.join("\n")];
         parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n\n") + "\n"
     }
 
     pub(super) fn draw(&mut self, listing: &Listing, area: Rect, theme: Theme, buffer: &mut Buffer) {
-        self.render(listing);
+        self.render(listing, area.width.into());
         let width = usize::from(area.width);
         let height = usize::from(area.height);
         self.first_column = self.first_column.min(self.table_width.saturating_sub(width));
@@ -112,8 +115,8 @@ impl JobsView {
     }
 
     /// Makes the text if the data or the filters have changed. Host filters select among the running jobs only.
-    fn render(&mut self, listing: &Listing) {
-        let filters = Some((listing.search.trim().to_lowercase(), listing.filters.len()));
+    fn render(&mut self, listing: &Listing, width: usize) {
+        let filters = Some((listing.search.trim().to_lowercase(), listing.filters.len(), width));
         if self.last_rendered_filters == filters {
             return;
         }
@@ -129,14 +132,13 @@ impl JobsView {
             listing.filters.is_empty() || job.hosts.is_empty() || job.hosts.iter().any(|host| hosts.contains(host))
         };
 
-        let text = filters.as_ref().map_or("", |(text, _)| text);
+        let text = filters.as_ref().map_or("", |(text, ..)| text);
         let matching_jobs = list.jobs.iter().filter(|job| is_on_selected_host(job) && matches_text(job, text));
         let rows: Vec<JobRow<'_>> = matching_jobs.map(JobRow::from).collect();
 
         let lines = |table: String| table.lines().map(str::to_owned).collect();
         self.totals = lines(jobs::format_totals(&jobs::totals_by_user(&rows), ColourStyle::Plain));
         self.jobs = lines(jobs::format_table(&rows, true, ColourStyle::Plain));
-        self.table_width = self.jobs.iter().map(|line| line.chars().count()).max().unwrap_or(0);
         self.job_waiting_flags = rows.iter().map(|row| row.summary.state == JobState::Waiting).collect();
         self.notices = jobs::notices(&list).iter().map(|notice| format!("Note: {notice}\n")).collect();
 
@@ -151,7 +153,33 @@ impl JobsView {
             Some(Ok(_)) => format!("{} job{}: {counts}", rows.len(), if rows.len() == 1 { "" } else { "s" }),
         };
         self.last_rendered_filters = filters;
+
+        if widest_line(&self.jobs) > width {
+            self.move_reasons_below_jobs(width);
+        }
+        self.table_width = widest_line(&self.jobs);
     }
+
+    /// Gives the text of the last column lines of its own.
+    fn move_reasons_below_jobs(&mut self, width: usize) {
+        let Some(heading) = self.jobs.first().and_then(|heading| heading.strip_suffix("REASON")) else { return };
+        let mut lines = vec![heading.trim_end().to_owned()];
+        let mut waiting_flags = Vec::new();
+        for (line, is_waiting) in self.jobs[1..].iter().zip(&self.job_waiting_flags) {
+            let (job, reason) = line.split_at(line_break_offset(line, heading.len()).unwrap_or(line.len()));
+            lines.push(job.trim_end().to_owned());
+            for part in wrap_text(reason, width.saturating_sub(REASON_INDENT.len())) {
+                lines.push(format!("{REASON_INDENT}{part}"));
+            }
+            waiting_flags.resize(lines.len() - 1, *is_waiting);
+        }
+        self.jobs = lines;
+        self.job_waiting_flags = waiting_flags;
+    }
+}
+
+fn widest_line(lines: &[String]) -> usize {
+    lines.iter().map(|line| line.chars().count()).max().unwrap_or(0)
 }
 
 fn skip_chars(line: &str, count: usize) -> &str {

@@ -3,8 +3,12 @@
 use ratatui::buffer::Buffer;
 use ratatui::crossterm::event::KeyCode;
 use ratatui::layout::Rect;
-use ratatui::style::Style;
+use ratatui::style::{Modifier, Style};
 use ratatui::text::Span;
+
+/// Two columns fill a standard terminal.
+const COLUMN_WIDTH: u16 = 40;
+const COLUMN_GAP: u16 = 1;
 
 /// Text and its scroll position.
 #[derive(Debug, Default)]
@@ -38,6 +42,31 @@ impl Pager {
     }
 }
 
+/// Draws each section of `text` at the highest place where it fits, so that short ones appear side by side.
+pub(super) fn draw_in_columns(text: &str, area: Rect, buffer: &mut Buffer) {
+    let mut drawn: Vec<Rect> = Vec::new();
+    for section in text.split("\n\n") {
+        let lines = wrap_text(section, area.width.into());
+        let width = lines.iter().map(|line| Span::raw(*line).width()).max().unwrap_or(0) as u16;
+        let height = lines.len().min(area.height.into()) as u16;
+        // Rounding keeps the sections in place while their numbers change.
+        let size = Rect::new(0, 0, (width + COLUMN_GAP).next_multiple_of(COLUMN_WIDTH), height + 1);
+
+        let lefts = (area.x..=area.right().saturating_sub(width)).step_by(COLUMN_WIDTH.into());
+        let mut places = (area.y..area.bottom()).flat_map(|y| lefts.clone().map(move |x| Rect { x, y, ..size }));
+        let Some(place) = places.find(|place| !drawn.iter().any(|other| other.intersects(*place))) else { continue };
+        if place.y + 1 == area.bottom() {
+            continue;
+        }
+
+        for (y, line) in (place.y..area.bottom()).zip(lines) {
+            let modifier = if y == place.y { Modifier::BOLD } else { Modifier::empty() };
+            buffer.set_stringn(place.x, y, line, width.into(), Style::new().add_modifier(modifier));
+        }
+        drawn.push(place);
+    }
+}
+
 /// The number of lines that `key` moves down, if it is a navigation key.
 pub(super) fn scroll_delta(key: KeyCode, page_height: usize) -> Option<isize> {
     match key {
@@ -66,7 +95,11 @@ pub(super) fn wrap_text(text: &str, width: usize) -> Vec<&str> {
 }
 
 /// The offset of the first character that does not fit. At least one character always fits.
-fn line_break_offset(line: &str, width: usize) -> Option<usize> {
+pub(super) fn line_break_offset(line: &str, width: usize) -> Option<usize> {
+    if line.is_ascii() {
+        return Some(width.max(1)).filter(|offset| *offset < line.len());
+    }
+
     let exceeds_width = |&(offset, char): &(usize, char)| Span::raw(&line[..offset + char.len_utf8()]).width() > width;
     line.char_indices().skip(1).find(exceeds_width).map(|(offset, _)| offset)
 }

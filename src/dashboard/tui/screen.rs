@@ -7,9 +7,10 @@ use ratatui::style::{Modifier, Style};
 
 use super::jobs::JobsView;
 use super::listing::{Listing, SortKey, View};
-use super::pager::{Pager, scroll_delta, wrap_text};
+use super::pager::{Pager, draw_in_columns, scroll_delta, wrap_text};
 use super::table::{self, Theme};
 use crate::cli::render::fold::fold_host_names;
+use crate::facts::Problem;
 use crate::model::{HostName, Timestamp};
 use crate::scheduler::placement::Filter;
 
@@ -85,6 +86,8 @@ pub(crate) struct Screen {
     pub status_message: String,
     is_readonly: bool,
     mode: InputMode,
+    /// The details that fill the screen if there is only one host.
+    lone_host_details: String,
     /// The first visible row.
     first_row: usize,
     /// Where the rows were last drawn.
@@ -101,20 +104,33 @@ impl Screen {
             status_message: String::new(),
             is_readonly,
             mode: InputMode::Table,
+            lone_host_details: String::new(),
             first_row: 0,
             area: Rect::ZERO,
         }
     }
 
-    /// The host whose details are open.
-    pub fn host_shown_in_details(&self) -> Option<&HostName> {
-        if let InputMode::Pager(_, name) = &self.mode { name.as_ref() } else { None }
+    pub fn width(&self) -> usize {
+        self.area.width.into()
     }
 
-    /// Replaces the text of the details, keeping the scroll position.
-    pub fn set_details(&mut self, text: String) {
-        if let InputMode::Pager(pager, _) = &mut self.mode {
-            pager.text = text;
+    /// The host whose details are open, or else the only host.
+    pub fn host_shown_in_details(&self) -> Option<&HostName> {
+        match &self.mode {
+            InputMode::Pager(_, name) => name.as_ref(),
+            _ if self.listing.view == View::Hosts && self.listing.table.hosts.len() == 1 => {
+                self.listing.selected_host().map(|host| &host.name)
+            }
+            _ => None,
+        }
+    }
+
+    /// Replaces the text of the details, keeping the scroll position. Only the pager shows `history`.
+    pub fn set_details(&mut self, text: String, history: &str) {
+        match &mut self.mode {
+            InputMode::Pager(pager, _) => pager.text = text + history,
+            // The table already has what the first section says.
+            _ => text.split_once("\n\n").unwrap_or_default().1.clone_into(&mut self.lone_host_details),
         }
     }
 
@@ -272,7 +288,8 @@ impl Screen {
     }
 
     pub fn draw(&mut self, now: Timestamp, area: Rect, buffer: &mut Buffer) {
-        let width = usize::from(area.width);
+        self.area.width = area.width;
+        let width = self.width();
         self.listing.set_gpu_table_width(width.saturating_sub(table::TAG_MARKER_WIDTH));
         let draw_line = |buffer: &mut Buffer, y: u16, text: &str, modifier: Modifier| {
             table::draw_text(buffer, area.x, y, &format!("{text:width$}"), width, Style::new().add_modifier(modifier));
@@ -288,7 +305,7 @@ impl Screen {
             let footer = pager.draw(body, buffer);
             draw_line(buffer, body.bottom(), &footer, Modifier::REVERSED);
         } else {
-            let footer = self.filter_status_text() + &self.prompt_text();
+            let footer = self.selected_problem_text() + &self.filter_status_text() + &self.prompt_text();
             let footer = wrap_text(&footer, width);
             let height = usize::from(area.height.saturating_sub(HEADER_HEIGHT)).saturating_sub(footer.len());
             self.area = Rect { y: area.y + HEADER_HEIGHT, height: height as u16, ..area };
@@ -306,6 +323,10 @@ impl Screen {
                 table::draw(&self.listing, now, self.first_row, body, self.theme, buffer);
             }
 
+            if self.host_shown_in_details().is_some() {
+                let below_table = Rect { y: self.area.y + self.listing.rows.len() as u16 + 1, ..self.area };
+                draw_in_columns(&self.lone_host_details, below_table.intersection(self.area), buffer);
+            }
             for (y, text) in (body.bottom()..area.bottom()).zip(footer) {
                 draw_line(buffer, y, text, Modifier::BOLD);
             }
@@ -314,6 +335,15 @@ impl Screen {
         if let Some(error) = &self.error {
             draw_line(buffer, area.y, error, Modifier::REVERSED | Modifier::BOLD);
         }
+    }
+
+    /// The worst problem of the selected host, for which a narrow table has no room.
+    fn selected_problem_text(&self) -> String {
+        if self.listing.view != View::Hosts || self.host_shown_in_details().is_some() {
+            return String::new();
+        }
+        let Some(host) = self.listing.selected_host() else { return String::new() };
+        Problem::list(host).first().map(|problem| format!("{}  {problem}\n", host.name)).unwrap_or_default()
     }
 
     /// The active filters and their error, or nothing if there are none.

@@ -7,10 +7,10 @@ use ratatui::text::Span;
 
 use super::gpu_bars::GpuBars;
 use super::listing::{Listing, Row, SortKey, View};
-use crate::cli::render::units;
+use crate::cli::render::{host_details, units};
 use crate::cli::search;
 use crate::cli::trends::TREND_POINTS;
-use crate::facts::{Gpus, QueueState, Severity, UserPresence, drain_of};
+use crate::facts::{Gpus, Problem, QueueState, Severity, UserPresence, drain_of};
 use crate::model::{HostState, HostView, Timestamp};
 
 /// The terminal's capabilities.
@@ -56,7 +56,7 @@ pub(crate) enum Column {
     PendingJobs,
     Uptime,
     Labels,
-    DrainReason,
+    Note,
 }
 
 impl Column {
@@ -66,7 +66,7 @@ impl Column {
             Self::State => "STATE",
             Self::Load => "LOAD/CORES",
             Self::LoadTrend => "LOAD, LAST 10 MIN",
-            Self::DrainReason => "DRAIN REASON",
+            Self::Note => "NOTE",
             Self::Memory => "MEM USED",
             Self::Gpus => "GPUS FREE",
             Self::Users => "USERS",
@@ -86,7 +86,7 @@ impl Column {
             Self::Gpus => Some(SortKey::Gpus),
             Self::Users => Some(SortKey::Users),
             Self::Age => Some(SortKey::Age),
-            Self::State | Self::PendingJobs | Self::Uptime | Self::Labels | Self::LoadTrend | Self::DrainReason => None,
+            Self::State | Self::PendingJobs | Self::Uptime | Self::Labels | Self::LoadTrend | Self::Note => None,
         }
     }
 }
@@ -104,6 +104,9 @@ pub(crate) const WIDE_LAYOUT_WIDTH_MIN: usize = 120;
 /// Longer labels are cut off; the details show them in full.
 const LABELS_WIDTH_MAX: usize = 40;
 
+/// A note is cut off to fit, as long as the name of a problem remains.
+const NOTE_WIDTH_MIN: usize = 6;
+
 /// The limits of the name column's width.
 const NAME_WIDTH_MAX: usize = 24;
 const NAME_WIDTH_MIN: usize = 8;
@@ -117,7 +120,9 @@ pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, usize)> {
     let longest_name_len = hosts.iter().map(|host| host.name.as_str().len()).max().unwrap_or(0);
     let max_text_width =
         |text: fn(&HostView) -> String| hosts.iter().map(|host| Span::raw(text(host)).width()).max().unwrap_or(0);
-    let reason = max_text_width(drain_reason);
+    let note_width = max_text_width(note).max(Column::Note.heading().len()).min(width / 4);
+    let has_problems = hosts.iter().any(|host| Severity::worst_on_host(host).is_some());
+    let has_drains = hosts.iter().any(|host| drain_of(host).is_some());
     let labels = max_text_width(labels);
     let bar_width = if width < MAIN_COLUMNS_WIDTH + longest_name_len.clamp(NAME_WIDTH_MIN, NAME_WIDTH_MAX) {
         NARROW_BAR_WIDTH
@@ -136,12 +141,8 @@ pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, usize)> {
         (Column::Memory, bar_width + 5, true),
         (Column::Gpus, 9, has_gpus),
         (Column::Users, 5, has_users),
+        (Column::Note, note_width, has_problems || (has_drains && width >= WIDE_LAYOUT_WIDTH_MIN)),
         (Column::LoadTrend, TREND_POINTS, width >= WIDE_LAYOUT_WIDTH_MIN && !listing.trends.is_empty()),
-        (
-            Column::DrainReason,
-            reason.max(Column::DrainReason.heading().len()).min(width / 5),
-            width >= WIDE_LAYOUT_WIDTH_MIN && reason > 0,
-        ),
         (Column::PendingJobs, 7, true),
         (Column::Uptime, 13, true),
         (Column::Labels, labels.clamp(Column::Labels.heading().len(), LABELS_WIDTH_MAX), labels > 0),
@@ -150,6 +151,7 @@ pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, usize)> {
     let mut remaining = width.saturating_sub(TAG_MARKER_WIDTH);
     let mut shown_columns = Vec::new();
     for (column, width, is_enabled) in candidates {
+        let width = if column == Column::Note && remaining > NOTE_WIDTH_MIN { width.min(remaining - 1) } else { width };
         if is_enabled && (remaining > width || shown_columns.is_empty()) {
             shown_columns.push((column, width));
             remaining = remaining.saturating_sub(width + 1);
@@ -329,7 +331,7 @@ fn cell(
             let loads = listing.trends.get(host.name.as_str()).into_iter().flatten();
             unstyled_cell(loads.map(|load| theme.sparkline_char(*load)).collect())
         }
-        Column::DrainReason => unstyled_cell(drain_reason(host)),
+        Column::Note => unstyled_cell(note(host)),
         Column::Load if is_down => {
             unstyled_cell(format!("seen {} ago", format_short_duration(listing.age_seconds(now, host))))
         }
@@ -382,8 +384,8 @@ fn labels(host: &HostView) -> String {
     host.labels.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }
 
-fn drain_reason(host: &HostView) -> String {
-    drain_of(host).map(|drain| drain.reason).unwrap_or_default()
+fn note(host: &HostView) -> String {
+    host_details::note(host, &Problem::list(host)).unwrap_or_default()
 }
 
 fn state_cell(host: &HostView, theme: Theme) -> (String, Style) {

@@ -1,6 +1,6 @@
 //! Access control: the client's address (`--allow`) and the Host header (`--name`).
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 use hyper::header::HOST;
@@ -12,7 +12,30 @@ use nix::unistd::gethostname;
 use super::http::Reply;
 use crate::model::NetworkList;
 use crate::os::fs::text_file;
-use crate::os::net::addresses;
+use crate::os::net::{addresses, socket_owner};
+use crate::os::process::privileges;
+
+/// A request with one of these headers was made for someone else.
+const PROXY_HEADERS: [&str; 5] = ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-real-ip"];
+
+/// The two ends of a TCP connection.
+#[derive(Clone, Copy)]
+pub(super) struct TcpEndpoints {
+    pub client: SocketAddr,
+    pub server: SocketAddr,
+}
+
+impl TcpEndpoints {
+    pub fn client_address(self) -> IpAddr {
+        self.client.ip().to_canonical()
+    }
+
+    /// Whether the user who runs this server made `request` on this machine, and so could run `ps` with the same rights.
+    pub fn is_own_request(self, request: &Parts) -> bool {
+        let is_proxied = PROXY_HEADERS.iter().any(|name| request.headers.contains_key(*name));
+        !is_proxied && socket_owner::peer_uid(self.client, self.server) == Some(privileges::current_uid())
+    }
+}
 
 /// The clients that are served, and the names under which they may address the server.
 pub(crate) struct AccessPolicy {

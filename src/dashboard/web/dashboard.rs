@@ -8,9 +8,10 @@ use super::assets;
 use super::seats::Room;
 use crate::cli::host_query::is_loopback_only_host;
 use crate::cli::render::gpus::{self, GpuRow};
+use crate::cli::render::host_details::note;
 use crate::cli::search::{self, state_label};
 use crate::client::HostTable;
-use crate::facts::{Problem, QueueState, UserPresence, drain_of};
+use crate::facts::{Problem, QueueState, UserPresence};
 use crate::model::{HostView, NodeId};
 use crate::scheduler::placement::Ranking;
 
@@ -59,15 +60,6 @@ pub(super) fn gpu_rows(host: &HostView, show_users: bool) -> Vec<GpuRow> {
         rows.iter_mut().for_each(|row| row.user_names.clear());
     }
     rows
-}
-
-fn note(host: &HostView, problems: &[Problem]) -> Option<String> {
-    let drain_reason = drain_of(host).map(|drain| drain.reason);
-    // A check that drains its host supplies the reason.
-    let other_problems = problems.iter().map(Problem::to_string).filter(|text| Some(text) != drain_reason.as_ref());
-    let parts: Vec<String> =
-        drain_reason.iter().cloned().chain(other_problems).filter(|text| !text.is_empty()).collect();
-    if parts.is_empty() { None } else { Some(parts.join("; ")) }
 }
 
 /// A JSON summary of every host. If `filter` is invalid, all hosts match and the error is included.

@@ -6,6 +6,7 @@ use hyper::http::request::Parts;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
+use super::access::TcpEndpoints;
 use super::http::{Reply, TEXT_CONTENT_TYPE, header_accepts_token};
 use super::jobs::JobSource;
 use super::seats::Room;
@@ -18,7 +19,7 @@ use crate::client::HostTable;
 use crate::facts::{FIELDS, Field, SchedulingPolicy, UserPresence};
 use crate::model::parse::hostlist::natural_order;
 use crate::model::parse::{excerpt, parse_boolean};
-use crate::model::{HistoryPeriod, HistoryReply, HostView};
+use crate::model::{HistoryPeriod, HistoryReply, HistorySummary, HostView};
 use crate::scheduler::placement::{Policy, SelectionCriteria, find_hosts_by_name, rank};
 
 /// The API rejects other parameters, so that a misspelt one is not silently ignored.
@@ -47,7 +48,7 @@ pub(crate) struct WebApp {
 }
 
 impl WebApp {
-    pub(super) fn reply(&mut self, request: &Parts) -> Reply {
+    pub(super) fn reply(&mut self, request: &Parts, endpoints: Option<TcpEndpoints>) -> Reply {
         let path = percent_decode_str(request.uri.path()).decode_utf8_lossy();
         let path: Vec<&str> = path.split('/').skip(1).collect();
         let query =
@@ -56,7 +57,9 @@ impl WebApp {
         let reply = match path[..] {
             [""] => Ok(self.index_page_reply()),
             ["assets", name] => Ok(assets::static_file_reply(name).unwrap_or_else(not_found)),
-            ["data", name] => self.dashboard_data_reply(name, &query),
+            ["data", name] => {
+                self.dashboard_data_reply(name, &query, || endpoints.is_some_and(|ends| ends.is_own_request(request)))
+            }
             _ => self.api_reply(&path, &query, request),
         };
         reply.unwrap_or_else(Reply::unavailable)
@@ -76,7 +79,12 @@ impl WebApp {
     }
 
     /// History is `null` if the daemon cannot provide it; the page then says so and shows the rest.
-    fn dashboard_data_reply(&mut self, name: &str, query: &Query) -> Result<Reply, String> {
+    fn dashboard_data_reply(
+        &mut self,
+        name: &str,
+        query: &Query,
+        is_own_request: impl FnOnce() -> bool,
+    ) -> Result<Reply, String> {
         let Ok(period) = query.get("seconds").map_or(Ok(LAST_DAY), |text| text.parse().map(HistoryPeriod::last)) else {
             return Ok(Reply::error(StatusCode::BAD_REQUEST, "seconds must be a whole number"));
         };
@@ -89,28 +97,53 @@ impl WebApp {
                 let is_demo = demo::is_demo(&self.source.query.daemon);
                 dashboard::overview_json(table, &ranking, filter, &self.rooms, self.show_users, is_demo)
             }
-            "host" => self.host_details(query.get("name").unwrap_or_default(), period)?.to_string(),
+            "host" => self.host_details(query.get("name").unwrap_or_default(), period, is_own_request)?.to_string(),
             "jobs" => self.jobs.dashboard_json(self.show_users)?,
+            "usage" => {
+                json!(self.source.summary(period).ok().map(|summary| HistorySummary { hosts: Vec::new(), ..summary }))
+                    .to_string()
+            }
             "trends" => json!(self.source.trends().ok()).to_string(),
             "events" => json!(self.source.history(None, period).ok()).to_string(),
             _ => return Ok(not_found()),
         }))
     }
 
-    fn host_details(&mut self, name: &str, period: HistoryPeriod) -> Result<Value, String> {
+    fn host_details(
+        &mut self,
+        name: &str,
+        period: HistoryPeriod,
+        is_own_request: impl FnOnce() -> bool,
+    ) -> Result<Value, String> {
         let snapshot = self.source.snapshot_with_down_hosts()?;
         // A host without an address is known only from the history, and has no fields.
         let matching_hosts =
             find_hosts_by_name(&snapshot.table.hosts, name).into_iter().filter(|host| !host.address.is_unspecified());
-        let host = matching_hosts.min_by_key(|host| host.age_hundredths);
-        let lists_jobs = host.is_some_and(SchedulingPolicy::can_list_jobs);
+        let mut host = matching_hosts.min_by_key(|host| host.age_hundredths).cloned();
+        let lists_jobs = host.as_ref().is_some_and(SchedulingPolicy::can_list_jobs);
 
-        let mut fields = host.map(render::json::host_json_object);
+        let (own_consumers, consumers_error) = match &mut host {
+            Some(host) if self.show_users && host.id == snapshot.table.own && is_own_request() => {
+                match self.source.name_local_consumers(host) {
+                    Ok(own) => (own.map(|own| own.list), None),
+                    Err(message) => (None, Some(message)),
+                }
+            }
+            _ => (None, None),
+        };
+
+        let mut fields = host.as_ref().map(render::json::host_json_object);
         if let Some(fields) = &mut fields {
             fields.retain(|name, _| self.is_field_visible(name));
         }
         let history = self.host_history(name, &snapshot.table, period);
-        Ok(json!({ "fields": fields, "lists_jobs": lists_jobs, "history": history }))
+        Ok(json!({
+            "fields": fields,
+            "lists_jobs": lists_jobs,
+            "history": history,
+            "own_consumers": own_consumers,
+            "consumers_error": consumers_error,
+        }))
     }
 
     fn api_reply(&mut self, path: &[&str], query: &Query, request: &Parts) -> Result<Reply, String> {

@@ -4,7 +4,6 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +19,7 @@ use tokio::sync::Mutex;
 use tokio::task::{self, JoinError, JoinHandle};
 use tokio::{runtime, time};
 
-use super::access::AccessPolicy;
+use super::access::{AccessPolicy, TcpEndpoints};
 use super::listener::Listener;
 use super::routes::WebApp;
 
@@ -71,7 +70,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 struct Connection {
     stream: Box<dyn Stream>,
     /// `None` on a Unix socket.
-    client: Option<IpAddr>,
+    endpoints: Option<TcpEndpoints>,
 }
 
 /// A [`Listener`] that is registered with the runtime.
@@ -92,9 +91,10 @@ impl Acceptor {
         Ok(match self {
             Self::Tcp(listener) => {
                 let (stream, client) = listener.accept().await?;
-                Connection { stream: Box::new(stream), client: Some(client.ip().to_canonical()) }
+                let endpoints = TcpEndpoints { client, server: stream.local_addr()? };
+                Connection { stream: Box::new(stream), endpoints: Some(endpoints) }
             }
-            Self::Unix(listener) => Connection { stream: Box::new(listener.accept().await?.0), client: None },
+            Self::Unix(listener) => Connection { stream: Box::new(listener.accept().await?.0), endpoints: None },
         })
     }
 }
@@ -144,7 +144,8 @@ impl Server {
     }
 
     async fn serve_http(self: Arc<Self>, connection: Connection) -> io::Result<()> {
-        let Connection { stream, client } = connection;
+        let Connection { stream, endpoints } = connection;
+        let client = endpoints.map(TcpEndpoints::client_address);
         let service = service_fn(move |request: Request<Incoming>| {
             let server = Arc::clone(&self);
             let request = request.into_parts().0;
@@ -152,7 +153,9 @@ impl Server {
                 match server.access.check_request_allowed(&request, client) {
                     Ok(()) => {
                         server
-                            .with_web_app(move |web_app| web_app.reply(&request).into_response(&request.headers))
+                            .with_web_app(move |web_app| {
+                                web_app.reply(&request, endpoints).into_response(&request.headers)
+                            })
                             .await
                     }
                     Err(refusal) => Ok(refusal.into_response(&request.headers)),
@@ -167,7 +170,7 @@ impl Server {
     }
 
     async fn serve_haproxy_agent_check(self: Arc<Self>, mut connection: Connection) -> io::Result<()> {
-        if !self.access.allows_client(connection.client) {
+        if !self.access.allows_client(connection.endpoints.map(TcpEndpoints::client_address)) {
             return Ok(());
         }
 

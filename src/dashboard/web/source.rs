@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 
 use crate::cli::down_hosts;
 use crate::cli::host_query::HostQuery;
+use crate::cli::local_consumers::LocalConsumers;
 use crate::cli::trends::{LoadTrendByHost, TrendCache};
 use crate::client::HostTable;
 use crate::facts::Consumers;
-use crate::model::{DaemonStatus, HistoryPeriod, HistoryReply, HostName, HostView};
+use crate::model::{DaemonStatus, HistoryPeriod, HistoryReply, HistorySummary, HostName, HostView};
 
 const HOST_TABLE_CACHE_TTL: Duration = Duration::from_millis(500);
 
@@ -42,6 +43,7 @@ pub(crate) struct DataSource {
     snapshot: CachedValue<Result<Arc<Snapshot>, String>>,
     down_hosts_cache: CachedValue<Vec<HostView>>,
     trends: TrendCache,
+    local_consumers: LocalConsumers,
     show_users: bool,
 }
 
@@ -53,6 +55,7 @@ impl DataSource {
             snapshot: CachedValue(None),
             down_hosts_cache: CachedValue(None),
             trends: TrendCache::new(),
+            local_consumers: LocalConsumers::default(),
             show_users,
         }
     }
@@ -88,8 +91,18 @@ impl DataSource {
         Ok(snapshot)
     }
 
+    /// Gives the daemon's own `host` the consumers that this process can see. Returns them instead if it sees only its user's.
+    pub(super) fn name_local_consumers(&mut self, host: &mut HostView) -> Result<Option<Consumers>, String> {
+        let mut reply = self.query.fetch_host_table().map_err(|failure| failure.message)?;
+        self.local_consumers.replace_published(host, &mut reply.client)
+    }
+
     pub(super) fn history(&self, name: Option<HostName>, period: HistoryPeriod) -> Result<HistoryReply, String> {
         self.query.fetch_period(name, period).map_err(|failure| failure.message)
+    }
+
+    pub(super) fn summary(&self, period: HistoryPeriod) -> Result<HistorySummary, String> {
+        self.query.fetch_summary(period).map_err(|failure| failure.message)
     }
 
     pub(super) fn trends(&mut self) -> Result<LoadTrendByHost, String> {

@@ -138,3 +138,18 @@ tests:
         exp_alerts:
           - exp_labels: { instance: a, check: memory, level: warning, severity: warning }
             exp_annotations: { summary: Check memory warns on a }
+
+  - name: the GPUs of a drained host are not free
+    interval: 1m
+    input_series:
+      - { series: 'peermon_gpus_free{instance="drained"}', values: 4 4 }
+      - { series: 'peermon_offered{instance="drained"}', values: 0 0 }
+      - { series: 'peermon_gpus_free{instance="open"}', values: 0 1 }
+      - { series: 'peermon_offered{instance="open"}', values: 1 1 }
+    promql_expr_test:
+      - expr: FREE_GPUS
+        eval_time: 0m
+        exp_samples: [{ labels: "{}", value: 0 }]
+      - expr: FREE_GPUS
+        eval_time: 1m
+        exp_samples: [{ labels: "{}", value: 1 }]

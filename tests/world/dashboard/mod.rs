@@ -55,7 +55,7 @@ fn dashboard_shows_live_state_of_real_daemons() {
     browser.interact("#filter", Some("node2"));
     browser.wait_until(&texts_script("td.name"), &json!(["node2"]));
     browser.interact("td a", Some(ENTER));
-    browser.wait_for_text("Load per core");
+    browser.wait_for_text("· peak");
     site.drain("3.sock", "<img src=x onerror=alert(1)>");
     browser.wait_for_text("Drained: <img src=x onerror=alert(1)>");
     browser.command("back", &json!({}));
@@ -94,6 +94,19 @@ fn overview_shows_totals() {
     browser.interact("#filter", Some(CLEAR));
     browser.interact("nav a[href*=rooms]", None);
     browser.wait_for_text("8\nfree\n9\ndown\n10");
+    browser.check_log();
+}
+
+#[test]
+fn lab_chart_weights_hosts_by_their_gpus() {
+    if is_browser_missing() {
+        return;
+    }
+    let daemon = example::lab(12);
+    let (_server, browser) = open_page(&daemon, "#/usage");
+    // Nine of sixteen GPUs are taken.
+    browser.wait_for_text("GPUs taken mean 56%");
+    browser.wait_for_text("per core mean");
     browser.check_log();
 }
 
@@ -222,6 +235,7 @@ fn dashboard_views_pass_accessibility_checks() {
             ("rooms", ".rooms"),
             ("gpus", ".model"),
             ("jobs", ".position"),
+            ("usage", ".lab .plot"),
             ("events", ".event"),
             ("host/gpu1", ".plot"),
         ] {

@@ -37,6 +37,9 @@ fn alert_rules_and_gpu_hours_query_pass_promtool() {
     let dir = tempfile::tempdir().unwrap();
     let query = format!("expr: {}", manual_block("promql"));
     let tests = read("tests/data/prometheus/alerts.test.yml").replace("expr: GPU_HOURS", &query);
+    let dashboard: Value = serde_json::from_str(&read("packaging/grafana/peermon.json")).unwrap();
+    let tile = dashboard["panels"].as_array().unwrap().iter().find(|panel| panel["title"] == "Free GPUs").unwrap();
+    let tests = tests.replace("expr: FREE_GPUS", &format!("expr: {}", tile["targets"][0]["expr"]));
     fs::write(dir.path().join("tests.yml"), tests).unwrap();
     fs::write(dir.path().join("alerts.yml"), read("packaging/prometheus/alerts.yml")).unwrap();
     check_with_promtool(dir.path(), "check rules alerts.yml");
@@ -103,6 +106,12 @@ fn prometheus_alerts_fire_and_dashboard_queries_return_data() {
 
     drop(server);
     wait_for_alerts(&["Prometheus gets no metrics from peermon serve"]);
+    for tile in panels.iter().filter(|panel| panel["type"] == "stat") {
+        // A range query would still return the last values, and the default thresholds are green and red.
+        assert_eq!(tile["targets"][0]["instant"], true);
+        assert_eq!(tile["fieldConfig"]["defaults"]["thresholds"]["steps"][0]["color"], "text");
+        assert!(prometheus.query(tile["targets"][0]["expr"].as_str().unwrap()).is_empty());
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use crate::skip;
 /// Runs a function of `scenarios.bash` on a new machine.
 #[track_caller]
 fn check_scenario(name: &str) {
-    if skip::unless_installed(&["/usr/bin/jq", "/usr/bin/curl", "/usr/sbin/sshd"]) {
+    if skip::unless_installed(&["/usr/bin/jq", "/usr/bin/curl", "/usr/bin/tmux", "/usr/sbin/sshd"]) {
         return;
     }
     let Some(machine) = Machine::new_for_admin("box") else { return };
@@ -40,6 +40,11 @@ fn container_reports_its_own_load() {
 #[test]
 fn unlisted_full_disk_warns() {
     check_scenario("unlisted_disk");
+}
+
+#[test]
+fn own_views_name_local_programs() {
+    check_scenario("own_views");
 }
 
 #[test]

@@ -89,6 +89,27 @@ privacy() {
     eventually node2_has '.consumers == null and .other_cpus == null'
 }
 
+own_views() {
+    overload hog
+    start 2 /proc
+    eventually node2_has '.consumers[0].memory_bytes > 3e8'
+    eventually prints 2 node2 peermon query --all
+
+    as ada 2 tmux new-session -d 'peermon top --where name==node2'
+    eventually prints 2 node2 tmux capture-pane -p
+    as ada 2 tmux send-keys s
+    eventually prints 2 'bob +hog ' tmux capture-pane -p
+
+    local page='data/host?name=node2' anonymous='"program":null'
+    as ada 2 peermon serve &>>"$LAB_DIR/serve.log" &
+    as ada 2 peermon serve --listen 9181 --no-people &>>"$LAB_DIR/serve.log" &
+    eventually prints 2 '"program":"hog"' curl -s "127.0.0.1:9180/$page"
+    eventually prints 2 "$anonymous" curl -s "127.0.0.1:9181/$page"
+    prints 2 "$anonymous" curl -s -H 'X-Forwarded-For: 10.7.0.1' "127.0.0.1:9180/$page"
+    prints 2 "$anonymous" curl -s 127.0.0.1:9180/api/v1/hosts/node2
+    as nobody 2 curl -s "127.0.0.1:9180/$page" | grep "$anonymous"
+}
+
 # reload SETTING
 reload() {
     echo "$1" >>"$LAB_DIR/home2/.config/peermon/peermon.toml"
@@ -168,9 +189,8 @@ container() {
 
     for _ in 1 2 3 4; do in_container as bob 2 timeout 100 yes &>/dev/null & done
     eventually node2_has '.load1 > 0.9 and .recent_load > 0.9 and .load1 < 20'
-    local status=0
-    as ada 2 timeout 60 peermon run --where name==node2 --cpus 1 -- true || status=$?
-    same $status 4
+    as ada 2 timeout 60 peermon run --where name==node2 --cpus 1 -- true &>"$LAB_DIR/run.log" &
+    eventually grep -q 'too few CPUs' "$LAB_DIR/run.log"
 }
 
 unlisted_disk() {

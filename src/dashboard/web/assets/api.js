@@ -128,7 +128,15 @@
 /** @typedef {{step_seconds: number, ended_seconds: number, figures: Series[]}} Span */
 /** @typedef {{ago_seconds: number, name: string, what: string, reason: string}} HostEvent */
 /** @typedef {{since_seconds: number, hosts: {recent: Span, day: Span}[], events: HostEvent[]}} History */
-/** @typedef {{fields: Fields | null, lists_jobs: boolean, history: History | null}} Details */
+/**
+ * @typedef {object} Details
+ * @property {Fields | null} fields
+ * @property {boolean} lists_jobs
+ * @property {History | null} history
+ * @property {Consumer[] | null} own_consumers The viewer's processes, on a host that hides those of other users.
+ * @property {string | null} consumers_error
+ */
+/** @typedef {{lab: Span}} Usage */
 /** @typedef {Record<string, (number | null)[]>} Trends */
 
 const TIMEOUT_MS = 8000;

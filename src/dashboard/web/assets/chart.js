@@ -1,21 +1,29 @@
 // Sparklines and time-series charts. Lines are drawn in a stretched 100 x 100 SVG; labels are HTML, so they keep their size.
 
 import { h, redraw } from "./dom.js";
-import { clock, date, dateTime, preciseClock } from "./format.js";
+import { clock, date, dateTime, preciseClock, ratio } from "./format.js";
 import { DAY } from "./ranges.js";
 import { panel } from "./widgets.js";
 
 /** @import { Series, Span } from "./api.js" */
 /** @import { Range } from "./ranges.js" */
 
+export const GPU_FIGURES = ["gpus_busy_percent", "gpu_utilization_percent"];
+
 const CANVAS = { viewBox: "0 0 100 100", preserveAspectRatio: "none" };
 
-/** @type {Record<string, string>} */
-const TITLES = {
-  load_percent: "Load per core",
-  memory_used_percent: "Memory used",
-  gpus_busy_percent: "GPUs busy",
-  users: "Users",
+/**
+ * How each figure of the history is shown.
+ * @type {Record<string, {title: string, unit: string, tone: string, divisor?: number}>}
+ */
+const FIGURES = {
+  load1_tenths: { title: "Load", unit: "", tone: "info", divisor: 10 },
+  load1_percent: { title: "Load per core", unit: "%", tone: "info" },
+  load_percent: { title: "Running tasks per core", unit: "%", tone: "info" },
+  memory_used_percent: { title: "Memory used", unit: "%", tone: "info" },
+  gpus_busy_percent: { title: "GPUs taken", unit: "%", tone: "warn" },
+  gpu_utilization_percent: { title: "GPU utilisation", unit: "%", tone: "good" },
+  users: { title: "Users", unit: "", tone: "info" },
 };
 
 /**
@@ -57,7 +65,7 @@ export function sparkline(percentages) {
     "svg",
     { ...CANVAS, class: "sparkline", role: "img", "aria-label": `peak ${peak}%` },
     h("path", { class: "area", d: area }),
-    h("path", { class: "line", d: line }),
+    h("path", { class: "line info", d: line }),
   );
 }
 
@@ -109,46 +117,87 @@ function cursorControls(index, steps) {
 }
 
 /**
+ * The last `steps + 1` samples of a series, in the unit that is shown.
  * @param {Series} series
+ * @param {number} steps
+ */
+function toCurve(series, steps) {
+  const { title, unit, tone, divisor = 1 } = FIGURES[series.figure];
+  const [means, peaks] = [series.mean, series.max].map((values) =>
+    Array.from({ length: steps + 1 }, (_, index) => ratio(values.at(index - steps - 1) ?? null, divisor)),
+  );
+  const known = means.filter((value) => value !== null);
+  const mean = known.reduce((total, sample) => total + sample, 0) / known.length;
+  const peak = Math.max(...known, ...peaks.map(Number));
+
+  /** @param {number} value */
+  const format = (value) => `${value.toFixed(Math.log10(divisor))}${unit}`;
+  /** @param {number} index */
+  const reading = (index) => {
+    if (means[index] === null) return "no data";
+    return `${format(means[index])}${peaks[index] === null ? "" : ` · peak ${format(peaks[index])}`}`;
+  };
+  const overall = known.length ? `mean ${format(mean)} · peak ${format(peak)}` : "no data in this range";
+  return { title, unit, tone, means, peaks, peak, reading, overall };
+}
+
+/**
+ * The figure that stands for the load. Older daemons recorded only the running tasks.
+ * @param {Span} span
+ * @param {string} loadAverage
+ */
+export function loadFigure(span, loadAverage) {
+  /** @param {string} name */
+  const sampleCount = (name) =>
+    span.figures.find(({ figure }) => figure === name)?.mean.filter((value) => value !== null).length ?? 0;
+  return 2 * sampleCount(loadAverage) >= sampleCount("load_percent") ? loadAverage : "load_percent";
+}
+
+/**
+ * Draws those of the figures that the span has. They must have the same unit.
+ * @param {string[]} figures
  * @param {Span} span
  * @param {Range} range
  * @param {number} fetched The time from which the span's age counts.
  */
-export function chart(series, span, range, fetched) {
-  const title = TITLES[series.figure] ?? series.figure;
-  const unit = series.figure.endsWith("_percent") ? "%" : "";
+export function chart(figures, span, range, fetched, title = FIGURES[figures[0]].title) {
   const steps = Math.round(range.seconds / span.step_seconds);
   const end = fetched - span.ended_seconds * 1000;
-  const [means, peaks] = [series.mean, series.max].map((values) =>
-    Array.from({ length: steps + 1 }, (_, index) => values.at(index - steps - 1) ?? null),
-  );
-  const known = means.filter((value) => value !== null);
-  const peak = Math.max(...known, ...peaks.map(Number));
+  const curves = figures
+    .flatMap((name) => span.figures.filter(({ figure }) => figure === name))
+    .map((series) => toCurve(series, steps));
+  if (curves.length === 0) return null;
+
+  const { unit } = curves[0];
   const round = unit ? 100 : 2;
-  const top = Math.max(Math.ceil(peak / round), 1) * round;
+  const top = Math.max(...curves.map(({ peak }) => Math.ceil(peak / round)), 1) * round;
+  const ticks = [top, top / 2, 0].map((tick) => h("span", {}, `${tick}${unit}`));
 
   const index = Math.round((cursor ?? 1) * steps);
   const timeOfDay = range.span === "recent" ? preciseClock : clock;
   const time = (range.seconds > DAY ? dateTime : timeOfDay)(end - (steps - index) * span.step_seconds * 1000);
-  const value = means[index] === null ? "no data" : `${means[index]}${unit}`;
-  const reading = `${time} · ${value}${peaks[index] === null ? "" : ` · peak ${peaks[index]}${unit}`}`;
-  const mean = Math.round(known.reduce((total, sample) => total + sample, 0) / known.length);
-  const overall = known.length ? `mean ${mean}${unit} · peak ${peak}${unit}` : "no data in this range";
+  const reading = [time, ...curves.map((curve) => `${curve.title} ${curve.reading(index)}`)].join(", ");
+  const legend = curves.map((curve) =>
+    h(
+      "p",
+      { class: `reading ${curve.tone}` },
+      figures.length > 1 && h("b", {}, curve.title, " "),
+      cursor === null ? curve.overall : `${time} · ${curve.reading(index)}`,
+    ),
+  );
 
-  const { line, area } = paths(means, top);
   const drawing = h(
     "svg",
     { ...CANVAS, "aria-hidden": "true" },
     h("path", { class: "rule", d: "M0 0H100M0 50H100M0 100H100" }),
-    h("path", { class: "area", d: paths(peaks, top).area }),
-    h("path", { class: "area", d: area }),
-    h("path", { class: "line", d: line }),
+    curves.length === 1 && h("path", { class: "area", d: paths(curves[0].peaks, top).area }),
+    curves.length === 1 && h("path", { class: "area", d: paths(curves[0].means, top).area }),
+    curves.map(({ tone, means }) => h("path", { class: `line ${tone}`, d: paths(means, top).line })),
     cursor !== null && h("path", { class: "cursor", d: `M${(100 * index) / steps} 0V100` }),
   );
-  const ticks = [top, top / 2, 0].map((tick) => h("span", {}, `${tick}${unit}`));
   return panel(
     title,
-    h("p", { class: "reading" }, cursor === null ? overall : reading),
+    h("div", { class: "readings" }, legend),
     h(
       "div",
       { class: "chart" },

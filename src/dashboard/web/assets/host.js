@@ -1,16 +1,16 @@
 // The page of one host.
 
-import { chart } from "./chart.js";
+import { GPU_FIGURES, chart, loadFigure } from "./chart.js";
 import { consumerSection } from "./consumers.js";
 import { h } from "./dom.js";
 import { eventTable } from "./events.js";
-import { bytes, dateTime, duration, percent, plural } from "./format.js";
+import { bytes, dateTime, duration, percent, plural, ratio } from "./format.js";
 import { hostGpuTable } from "./gpus.js";
-import { loadShare, note } from "./hosts.js";
+import { loadShare, note, stateLabel } from "./hosts.js";
 import { hostJobSection } from "./jobs.js";
 import { DAY, hostRange, rangeButtons } from "./ranges.js";
 import { route } from "./route.js";
-import { capacityCard, freeGpus } from "./summary.js";
+import { freeGpus } from "./summary.js";
 import { badge, bar, card, panel, placeholder, sshCommand } from "./widgets.js";
 
 /** @import { Details, Fields, Host, Jobs, Resource } from "./api.js" */
@@ -64,14 +64,22 @@ function lastReadings(host, { load1, memory_available_bytes, users }) {
 /** @param {Host} host */
 function liveCards(host) {
   const { load, cores, memory_free, memory_total, gpus, users } = host;
+  const taken = gpus.filter(({ state }) => state === "reserved" || state === "busy").length;
   return h(
     "div",
     { class: "cards" },
     load !== null &&
       cores !== null &&
       card("Load", load.toFixed(1), `on ${plural(cores, "core")}`, bar(loadShare(host))),
-    memory_free !== null && memory_total !== null && capacityCard("Memory free", memory_free, memory_total, bytes),
-    gpus.length > 0 && capacityCard("GPUs free", freeGpus(host), gpus.length),
+    memory_free !== null &&
+      memory_total !== null &&
+      card(
+        "Memory used",
+        bytes(memory_total - memory_free),
+        `of ${bytes(memory_total)}`,
+        bar(ratio(memory_total - memory_free, memory_total)),
+      ),
+    gpus.length > 0 && card("GPUs taken", taken, `of ${gpus.length}, ${freeGpus(host)} free`, bar(taken / gpus.length)),
     users !== null && card("Users", users, host.console ? "console in use" : "logged in"),
   );
 }
@@ -87,8 +95,11 @@ function charts(range, details, fetched) {
   if (!span?.figures.length) return placeholder("No history is available for this host in this range.");
   return h(
     "div",
-    { class: "panels" },
-    span.figures.map((series) => chart(series, span, range, fetched)),
+    { class: range.seconds > DAY ? "panels wide" : "panels" },
+    chart([loadFigure(span, "load1_tenths")], span, range, fetched),
+    chart(["memory_used_percent"], span, range, fetched),
+    chart(GPU_FIGURES, span, range, fetched, "GPUs"),
+    chart(["users"], span, range, fetched),
   );
 }
 
@@ -172,12 +183,19 @@ export function hostPage(host, details, fetched, jobs) {
   const labels = Object.entries(host.labels).map(([key, value]) => h("span", { class: "label" }, `${key}=${value}`));
   const events = details?.history?.events ?? [];
   return [
-    h("div", { class: "title" }, h("h1", {}, host.name), badge(host.status), labels, !isDown && sshCommand(host.name)),
+    h(
+      "div",
+      { class: "title" },
+      h("h1", {}, host.name),
+      badge(stateLabel(host)),
+      labels,
+      !isDown && sshCommand(host.name),
+    ),
     host.status !== "drained" && note(host) && h("p", { class: `notice ${isDown ? "bad" : "warn"}` }, note(host)),
     details?.fields?.drained && drainNotice(details.fields),
     !isDown && liveCards(host),
     ...(isDown && details?.fields ? lastReadings(host, details.fields) : []),
-    ...(details?.fields ? consumerSection(details.fields) : []),
+    ...(details ? consumerSection(details) : []),
     ...(details?.lists_jobs ? hostJobSection(host.name, jobs) : []),
     rangeButtons(hostRange(host)),
     charts(hostRange(host), details, fetched),

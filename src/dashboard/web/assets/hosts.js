@@ -29,7 +29,7 @@ export function note(host) {
  * The status, or the severity of the worst problem of a host that would otherwise look healthy.
  * @param {Host} host
  */
-function stateLabel(host) {
+export function stateLabel(host) {
   return host.status === "drained" ? host.status : (host.severity ?? host.status);
 }
 

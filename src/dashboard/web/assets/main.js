@@ -1,6 +1,7 @@
 // Polls the server and draws the view that the URL names.
 
 import { Resource } from "./api.js";
+import { GPU_FIGURES, chart, loadFigure } from "./chart.js";
 import { h, patch } from "./dom.js";
 import { eventTable } from "./events.js";
 import { count, dateTime, duration, naturalOrder, plural, preciseClock } from "./format.js";
@@ -14,14 +15,22 @@ import { link, reloadRoute, route, setOptions } from "./route.js";
 import { summaryCards } from "./summary.js";
 import { placeholder, select } from "./widgets.js";
 
-/** @import { Details, History, Host, Jobs, Overview, Trends } from "./api.js" */
+/** @import { Details, History, Host, Jobs, Overview, Trends, Usage } from "./api.js" */
 
 const POLL_MS = 2000;
 const STALE_MS = 10_000;
 const TYPING_PAUSE_MS = 200;
 
 const VIEWS = new Map(
-  Object.entries({ hosts: "Hosts", grid: "Grid", rooms: "Rooms", gpus: "GPUs", jobs: "Jobs", events: "Events" }),
+  Object.entries({
+    hosts: "Hosts",
+    grid: "Grid",
+    rooms: "Rooms",
+    gpus: "GPUs",
+    jobs: "Jobs",
+    usage: "Usage",
+    events: "Events",
+  }),
 );
 const THEMES = Object.entries({ "": "Auto theme", light: "Light", dark: "Dark" });
 
@@ -36,6 +45,8 @@ const details = new Resource("host", 0, draw);
 const trends = new Resource("trends", 15_000, draw);
 /** @type {Resource<History | null>} */
 const events = new Resource("events", 3000, draw);
+/** @type {Resource<Usage | null>} */
+const usage = new Resource("usage", 60_000, draw);
 /** @type {Resource<Jobs>} */
 const jobs = new Resource("jobs", 0, draw);
 
@@ -58,7 +69,7 @@ function detailsQuery() {
   return String(new URLSearchParams({ name: host?.name ?? route.host, seconds: requestedSeconds(hostRange(host)) }));
 }
 
-function eventsQuery() {
+function periodQuery() {
   return `seconds=${requestedSeconds(selectedRange())}`;
 }
 
@@ -66,7 +77,8 @@ async function refresh() {
   await overview.refresh(String(new URLSearchParams({ q: route.q })));
   if (route.view === "hosts") await trends.refresh();
   else if (route.view === "jobs") await jobs.refresh();
-  else if (route.view === "events") await events.refresh(eventsQuery());
+  else if (route.view === "events") await events.refresh(periodQuery());
+  else if (route.view === "usage") await usage.refresh(periodQuery());
   else if (route.view === "host") await details.refresh(detailsQuery());
   if (route.view === "host" && details.value?.lists_jobs) await jobs.refresh();
 }
@@ -174,9 +186,17 @@ function jobsPage() {
   ];
 }
 
+function labChart() {
+  if (usage.value === undefined || usage.query !== periodQuery()) return placeholder(usage.error || "Loading…");
+  const span = usage.value?.lab;
+  if (!span?.figures.length) return placeholder("The daemon provides no history of the lab for this range.");
+  const figures = [loadFigure(span, "load1_percent"), ...GPU_FIGURES];
+  return h("div", { class: "lab" }, chart(figures, span, selectedRange(), usage.time, "All hosts"));
+}
+
 /** @param {Host[]} hosts */
 function eventLog(hosts) {
-  if (events.value === undefined || events.query !== eventsQuery()) return placeholder(events.error || "Loading…");
+  if (events.value === undefined || events.query !== periodQuery()) return placeholder(events.error || "Loading…");
   if (events.value === null) return placeholder("The daemon provides no history for this range.");
   const names = new Set(hosts.map((host) => host.name));
   const shown = events.value.events.filter((event) => !route.q || names.has(event.name));
@@ -214,6 +234,8 @@ function content(title) {
   if (route.view === "host")
     return hostPage(currentHost(), details.query === detailsQuery() ? details.value : undefined, details.time, jobs);
   if (route.view === "jobs") return [heading, ...jobsPage()];
+  if (route.view === "usage")
+    return [heading, summaryCards(data.hosts), rangeButtons(selectedRange(), DAY), labChart()];
   const hosts = data.hosts.filter((host) => host.matches);
   return [
     heading,
