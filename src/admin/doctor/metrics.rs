@@ -158,7 +158,7 @@ pub(crate) fn check_metrics(input: &DoctorInput) -> Finding {
     };
 
     let result = if blocked_reads.is_some() { None } else { with_timeout(take_sample) };
-    let Some(sample) = result else {
+    let Some(mut sample) = result else {
         let blocked_reads = blocked_reads.unwrap_or_else(|| format!("reading {} timed out", proc_dir.display()));
         return DoctorCheck::Metrics.fail(
             format!("{blocked_reads}: a host with unknown load or core count receives no work"),
@@ -168,6 +168,14 @@ pub(crate) fn check_metrics(input: &DoctorInput) -> Finding {
             ),
         );
     };
+
+    // Only the daemon has a container's load average. A single sample shows just the present moment.
+    if !is_custom_proc_dir
+        && let Some(load) = running_daemon.and_then(local_host_view).and_then(|host| host.load1_hundredths)
+        && sensors::Container::find(&sensors::LocalMachine::new(&proc_dir, systemd_slice)).is_some()
+    {
+        sample.load.load1_hundredths = Some(load);
+    }
 
     let configured_properties = checkup.map(|checkup| checkup.given).unwrap_or_default();
     evaluate_metrics(
