@@ -164,9 +164,14 @@ create_container() {
     mkdir "${groups[@]}"
     trap 'kill -KILL "$(<"$LAB_DIR/2/holder")"; for group in "${groups[@]}"; do eventually rmdir "$group"; done' EXIT
 
-    local quota=${groups[0]}/cpu.max
-    [ -e "$quota" ] || quota=${groups[0]}/cpu.cfs_quota_us
-    echo 20000 >"$quota"
+    # The weight lets it reach its quota while other tests keep the machine busy.
+    if [ -e "${groups[0]}/cpu.max" ]; then
+        echo 20000 >"${groups[0]}/cpu.max"
+        echo 10000 >"${groups[0]}/cpu.weight"
+    else
+        echo 20000 >"${groups[0]}/cpu.cfs_quota_us"
+        echo 102400 >"${groups[0]}/cpu.shares"
+    fi
     for group in "${groups[@]}"; do run_on 2 mount --bind "$group" "${group%/*}"; done
 }
 
