@@ -31,7 +31,7 @@ use crate::model::job::{JobId, JobRequest, Resources, WaitReason};
 use crate::model::reservation::{RequestId, SubscriptionTopic};
 use crate::model::{Claim, HostView, NodeId, Timestamp};
 use crate::os::{clock, entropy};
-use crate::scheduler::placement::{RankedHost, Ranking};
+use crate::scheduler::placement::{ExclusionReason, RankedHost, Ranking};
 pub(crate) use crate::scheduler::reservation::waiter::WaitLimit;
 use crate::scheduler::reservation::waiter::{BlockReason, Waiter};
 
@@ -440,18 +440,7 @@ impl ReservationRequester {
         }
 
         if lacks_hosts && self.wait_limit != WaitLimit::None && self.purpose != ReservationPurpose::Worker {
-            let could_match_later =
-                |host: &&HostView| self.has_requested_gpus(host) == Some(true) && self.is_suitable(host);
-            let filtered_out_hosts: Vec<_> = ranking.hosts_excluded_by_filters().filter(could_match_later).collect();
-            let shortlist =
-                self.waiter.choose_hosts_to_queue_at(filtered_out_hosts.iter().map(|host| host.id).collect());
-            for host in filtered_out_hosts.into_iter().filter(|host| shortlist.contains(&host.id)) {
-                let claim = self.build_claim(host, 0);
-                // The first call may only collect the previous round's answer.
-                if self.send_claim(client, host.id, claim).is_some() {
-                    self.send_claim(client, host.id, claim);
-                }
-            }
+            self.queue_at_ineligible_hosts(query, client, table, ranking);
         }
 
         if is_lone_collector(table) && self.wait_limit != WaitLimit::None {
@@ -464,6 +453,37 @@ impl ReservationRequester {
             self.cancel_claims(client, |_| true);
         }
         result
+    }
+
+    /// Takes a position at the hosts that may become eligible, so that they then serve the waiting requests in order.
+    fn queue_at_ineligible_hosts(
+        &mut self,
+        query: &HostQuery,
+        client: &mut Client,
+        table: &HostTable,
+        ranking: &Ranking<'_>,
+    ) {
+        let could_match_later =
+            |host: &&HostView| self.has_requested_gpus(host) == Some(true) && self.is_suitable(host);
+        let mut hosts: Vec<_> = ranking.hosts_excluded_by_filters().filter(could_match_later).collect();
+        for (host, reason) in &ranking.excluded {
+            let is_temporary = matches!(
+                reason,
+                ExclusionReason::Drained(_) | ExclusionReason::ConsoleInUse | ExclusionReason::Thrashing(_)
+            );
+            if is_temporary && self.could_ever_use(query, table, host) {
+                hosts.push(*host);
+            }
+        }
+
+        let shortlist = self.waiter.choose_hosts_to_queue_at(hosts.iter().map(|host| host.id).collect());
+        for host in hosts.into_iter().filter(|host| shortlist.contains(&host.id)) {
+            let claim = self.build_claim(host, 0);
+            // The first call may only collect the previous round's answer.
+            if self.send_claim(client, host.id, claim).is_some() {
+                self.send_claim(client, host.id, claim);
+            }
+        }
     }
 
     /// Waits until at least `host_count` hosts have agreed and `count_missing_cpus` returns zero, and limits `query` to them.
