@@ -12,6 +12,7 @@ mod reservations {
     mod nights;
     mod runner;
     mod scenario;
+    mod users;
 }
 
 #[path = "fleets/rng.rs"]

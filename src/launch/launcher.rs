@@ -97,14 +97,12 @@ pub(crate) struct Launcher<'a> {
     pub reuse: Option<ConnectionReuse>,
     /// A host that is known to be able to start the job, and so is asked first.
     pub preferred_host: Option<NodeId>,
-    /// The hosts of a rerun's previous attempt, which are asked last.
-    pub previous_hosts: Vec<NodeId>,
     pub policy: StartPolicy,
     /// The latest failure on each host that the policy has excluded or avoided.
     pub failures: BTreeMap<NodeId, Failure>,
     last_excluded_host: Option<NodeId>,
     /// The hosts that the job could use in the latest round.
-    possible_hosts: Vec<NodeId>,
+    pub possible_hosts: Vec<NodeId>,
     console: &'a Console,
 }
 
@@ -122,7 +120,6 @@ impl<'a> Launcher<'a> {
             verbose: false,
             reuse: None,
             preferred_host: None,
-            previous_hosts: Vec::new(),
             policy: StartPolicy::default(),
             failures: BTreeMap::new(),
             last_excluded_host: None,
@@ -159,7 +156,7 @@ impl<'a> Launcher<'a> {
 
         let (mut connections, mut reply) =
             requester.retry_until_hosts_acquired(&query, self.console, prepare_table, |requester, round| {
-                let has_failed = |id| self.policy.has_failed(id) || self.previous_hosts.contains(&id);
+                let has_failed = |id| self.policy.has_failed(id) || self.policy.has_failed_previous_attempt(id);
                 if round.ranking.eligible.iter().any(|ranked| has_failed(ranked.host.id)) {
                     requester.record_avoided_host();
                 }
@@ -182,17 +179,13 @@ impl<'a> Launcher<'a> {
 
         for Connection { host, sweep, .. } in &mut connections {
             requester.warn_if_older_version(host, self.console);
-            sweep.has_other_host = self.may_decline(host.id, requester);
+            sweep.has_other_host =
+                self.policy.may_decline(clock::now(), host.id, &self.possible_hosts, requester.host_count());
         }
         if self.should_add_pending_load && placed_host_id != Some(connections[0].host.id) {
             report_job_placements(&mut reply.client, connections.iter().map(|connection| (&connection.host, 1)));
         }
         Ok(connections)
-    }
-
-    /// Whether `host`, which has just been chosen, may decline the job.
-    pub fn may_decline(&self, host: NodeId, requester: &ReservationRequester) -> bool {
-        self.policy.may_decline(clock::now(), host, &self.possible_hosts, requester.host_count())
     }
 
     /// Returns the best host and an ssh command for it, without contacting it.
@@ -260,6 +253,7 @@ impl<'a> Launcher<'a> {
     /// Keeps away from `host` as `step` says. If no other host is eligible, [`Launcher::connect_to_best_hosts`] waits, or fails
     /// with `failure`.
     pub fn take_step(&mut self, host: NodeId, step: NextStep, failure: Failure) {
+        tracing::debug!("{}; next step: {step:?}", failure.message);
         self.policy.take_step(clock::now(), host, step);
         self.failures.insert(host, failure);
     }
@@ -300,7 +294,7 @@ impl<'a> Launcher<'a> {
         if self.selection == HostSelectionMode::Sticky {
             ranking.move_sticky_host_to_front(&privileges::current_uid().to_string());
         }
-        ranking.eligible.sort_by_key(|ranked| self.previous_hosts.contains(&ranked.host.id));
+        ranking.eligible.sort_by_key(|ranked| self.policy.has_failed_previous_attempt(ranked.host.id));
         if let Some(index) = ranking.eligible.iter().position(|ranked| Some(ranked.host.id) == self.preferred_host) {
             ranking.eligible[..=index].rotate_right(1);
         }

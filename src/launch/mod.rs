@@ -11,5 +11,6 @@ pub mod launcher;
 pub mod local;
 pub(crate) mod mpi;
 pub mod reserve;
-pub(crate) mod script_position;
 pub mod ssh;
+
+pub(crate) use crate::scheduler::dispatch::script_position;

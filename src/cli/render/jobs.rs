@@ -75,6 +75,12 @@ pub struct DetachedJobDetails {
     pub rerun_of: Option<JobId>,
     /// The job that repeats it.
     pub rerun_as: Option<JobId>,
+    /// The number of this attempt, from 1.
+    pub attempt: u32,
+    /// The value of `--retries`.
+    pub retries: u32,
+    /// Whether it has failed or is lost, and another attempt is to follow.
+    pub is_retry_pending: bool,
 }
 
 /// One job.
@@ -414,6 +420,9 @@ pub struct JobJson<'a> {
     peak_total_memory_bytes: Option<u64>,
     rerun_of: Option<JobId>,
     rerun_as: Option<JobId>,
+    attempt: Option<u32>,
+    retries: Option<u32>,
+    retry_pending: Option<bool>,
 }
 
 impl<'a> From<&JobRow<'a>> for JobJson<'a> {
@@ -450,6 +459,9 @@ impl<'a> From<&JobRow<'a>> for JobJson<'a> {
             peak_total_memory_bytes: row.peak_total_memory_bytes,
             rerun_of: record.and_then(|record| record.rerun_of),
             rerun_as: record.and_then(|record| record.rerun_as),
+            attempt: record.map(|record| record.attempt),
+            retries: record.map(|record| record.retries),
+            retry_pending: record.map(|record| record.is_retry_pending),
         }
     }
 }

@@ -138,6 +138,9 @@ impl Canceller<'_> {
             self.record_failure(&Failure::new(Exit::Failed, message, ""));
         } else if store.next_attempt(&job.record).is_none() {
             self.cancelled_jobs += 1;
+            if let Err(error) = store.end_as_cancelled(&job) {
+                self.session.console.warn(format_args!("job {id} is not retried, but still counts as failed: {error}"));
+            }
         }
         true
     }
@@ -154,6 +157,7 @@ impl Canceller<'_> {
         }
 
         let mut cancellation = Cancellation::new(&self.session.store, queued_jobs);
+        cancellation.end_pauses();
         let is_announced = cancellation.announce();
         let has_waiting_commands = self.cancel_waiting_commands(&snapshot);
         snapshot.retain_jobs(&self.pending_job_ids);
@@ -171,6 +175,12 @@ impl Canceller<'_> {
         let Some(table) = &snapshot.table else { return Ok(()) };
         let daemon = DaemonLocator::new(table.own, &self.session.daemon);
         let ids: Vec<JobId> = snapshot.list.jobs.iter().map(|job| job.id).collect();
+        if let Some(id) = ids.iter().find(|id| administrator::is_worker(**id)) {
+            self.session.console.warn(format_args!(
+                "job {id} is a worker, which its pool will replace; to keep workers off this host, run 'peermon drain'"
+            ));
+        }
+
         let outcomes = administrator::cancel(&daemon, &ids).map_err(|error| {
             Failure::new(Exit::Failed, format_args!("cannot write to {}: {error}", administrator::REQUEST_DIR), "")
         })?;

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::launch::job::control::administrator;
 use crate::launch::job::records::{JobProgress, JobRecord, JobStore, StoredJob};
 use crate::model::job::{JobId, JobState};
 
@@ -90,7 +91,7 @@ impl Batch {
             JobProgress::Waiting | JobProgress::Started(_) => NEVER,
             // Earlier releases did not record what they had shown.
             JobProgress::Ended(_, end) if job.record.store_time().is_none() => Duration::from_secs(end.at),
-            JobProgress::Ended(_, end) if end.state == JobState::Cancelled => {
+            JobProgress::Ended(_, end) if end.state == JobState::Cancelled && !administrator::has_caused(end) => {
                 shown_at().min(store.end_stored_at(id, end))
             }
             JobProgress::Ended(..) => shown_at(),

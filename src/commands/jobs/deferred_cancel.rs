@@ -12,6 +12,7 @@ use crate::cli::args::ClientArgs;
 use crate::cli::console::Console;
 use crate::cli::exit::Failure;
 use crate::launch::job::control::{Action, Outcome, TargetJob};
+use crate::launch::job::ignore_error;
 use crate::launch::job::records::{CancelRequest, JobStore};
 use crate::model::job::JobId;
 use crate::os::process::background;
@@ -89,7 +90,7 @@ pub(crate) fn jobs_to_retry<'a>(
     for ActionReply { id, outcome, .. } in replies {
         match outcome {
             Err(error) if error.is_refusal() => {
-                let _ = store.set_cancel_request(*id, CancelRequest::Refused);
+                ignore_error("record the refused login", store.set_cancel_request(*id, CancelRequest::Refused));
             }
             Err(_) | Ok(Outcome::Failed(_)) => {
                 ids.insert(*id);

@@ -83,7 +83,7 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
         rerun_ids.contains(&rerun_id(id)) || explicit_ids.contains(&id) && session.store.read_rerun(id).is_some()
     };
     let details: Vec<Option<DetachedJobDetails>> =
-        jobs.iter().map(|job| record_details(job, has_been_rerun(job.summary.id))).collect();
+        jobs.iter().map(|job| record_details(&session.store, job, has_been_rerun(job.summary.id))).collect();
     let available_memory_mib =
         snapshot.table.as_ref().and_then(|table| QueueState::most_available_memory_mib(&table.hosts));
     let rows: Vec<JobRow> = jobs
@@ -103,8 +103,8 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
         .collect();
 
     console.print(&format_rows(&session, &snapshot, &rows, args, shows_details))?;
-    // Programs such as submitit poll the whole list as JSON, and read only their own jobs.
-    if !args.json || !args.jobs.is_empty() || args.filter.failed {
+    // A list in a pipe may reach nobody, as with `watch` or cron.
+    if shows_details || console.is_terminal() && !args.json {
         for stored in jobs.iter().filter(|job| job.end().is_some()).filter_map(|job| job.stored.as_ref()) {
             session.store.mark_shown(&stored.record);
         }
@@ -189,13 +189,17 @@ fn is_recent(store: &JobStore, job: &StoredJob) -> bool {
     !store.has_ended_for(job.record.id, end, ENDED_JOB_DISPLAY_SECONDS)
 }
 
-fn record_details(job: &Job, has_been_rerun: bool) -> Option<DetachedJobDetails> {
+fn record_details(store: &JobStore, job: &Job, has_been_rerun: bool) -> Option<DetachedJobDetails> {
     let record = &job.stored.as_ref()?.record;
     let end = job.end();
     let started_at = job.start().map(|start| start.at);
     let usage = end.and_then(|end| end.usage);
     // The time at which a lost job stopped is unknown.
     let stopped_at = (job.summary.state != JobState::Lost).then(|| end.map_or_else(clock::wall_seconds, |end| end.at));
+    // The next attempt may be newer than the list.
+    let is_retry_pending = matches!(job.summary.state, JobState::Failed | JobState::Lost)
+        && !has_been_rerun
+        && (store.may_be_retried(record) || store.next_attempt(record).is_some());
 
     Some(DetachedJobDetails {
         exit_code: end.and_then(|end| end.exit_code),
@@ -213,6 +217,9 @@ fn record_details(job: &Job, has_been_rerun: bool) -> Option<DetachedJobDetails>
         peak_memory_bytes: usage.map(|usage| usage.peak_memory_bytes),
         rerun_of: record.rerun_of(),
         rerun_as: has_been_rerun.then(|| rerun_id(record.id)),
+        attempt: record.attempt().map_or(1, |attempt| attempt.number),
+        retries: record.attempt().map_or(0, |attempt| attempt.retries),
+        is_retry_pending,
     })
 }
 

@@ -14,6 +14,7 @@ use crate::launch::job::control::concurrency::ask_all;
 use crate::launch::job::control::remote::{RemoteError, RemoteHost};
 use crate::launch::job::control::{Action, Outcome, TargetJob, host};
 use crate::launch::job::detached;
+use crate::launch::job::ignore_error;
 use crate::launch::job::records::{
     JobProgress, JobRecord, JobStore, RecordError, SshArgs, StartRecord, StoredJob, local_hostname,
 };
@@ -209,6 +210,9 @@ impl<'a> JobSession<'a> {
 
         let mut action_replies = Vec::new();
         for ((place, subjects), result) in replies {
+            if let (JobLocation::Remote { host, .. }, Err(error)) = (&place, &result) {
+                tracing::debug!("cannot ask {host} about its jobs: {error}");
+            }
             let outcomes = result.map(BTreeMap::from_iter);
             for TargetJob { id, owner, .. } in subjects {
                 let missing_outcome = || Outcome::Failed("the host's reply omits the job".to_owned());
@@ -219,7 +223,7 @@ impl<'a> JobSession<'a> {
                 if let (Some(_), Ok(Outcome::Ended(end))) = (owner, &mut outcome) {
                     *end = self.store.apply_cancel_request(id, end.clone());
                     // Without this copy the next command asks again.
-                    let _ = self.store.end(id, end);
+                    ignore_error("record the job's end", self.store.end(id, end));
                 }
                 action_replies.push(ActionReply { id, place: place.clone(), outcome });
             }

@@ -6,7 +6,8 @@ use std::time::Duration;
 use super::session::{JobSession, JobSnapshot};
 use super::survey::{Job, survey};
 use crate::cli::exit::{Exit, Failure};
-use crate::launch::job::records::{EndRecord, JobProgress, JobRecord, RecordError, local_hostname};
+use crate::launch::job::detached;
+use crate::launch::job::records::{EndRecord, HostProcess, JobProgress, JobRecord, RecordError, local_hostname};
 use crate::model::Timestamp;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
@@ -31,6 +32,8 @@ pub(crate) struct JobWatcher<'a> {
     /// The ends that surveys found, which a full disk may keep out of the records.
     ended_jobs: BTreeMap<JobId, JobProgress>,
     has_warned_of_stall: bool,
+    next_runner_check_at: Timestamp,
+    dead_runner: Option<HostProcess>,
 }
 
 impl<'a> JobWatcher<'a> {
@@ -44,6 +47,8 @@ impl<'a> JobWatcher<'a> {
             lost_or_stalled_since: BTreeMap::new(),
             ended_jobs: BTreeMap::new(),
             has_warned_of_stall: false,
+            next_runner_check_at: now.after(CLUSTER_QUERY_INTERVAL_MAX),
+            dead_runner: None,
         }
     }
 
@@ -53,6 +58,11 @@ impl<'a> JobWatcher<'a> {
 
     /// Reads the job's record and, if it has no end and a survey is due, asks the network about all watched jobs.
     pub fn progress(&mut self, id: JobId) -> Result<JobProgress, Failure> {
+        if clock::now() >= self.next_runner_check_at {
+            self.next_runner_check_at = clock::now().after(CLUSTER_QUERY_INTERVAL_MAX);
+            detached::replace_dead_runner(&self.session.store, &mut self.dead_runner, self.session.console);
+        }
+
         let progress = match self.session.store.progress(id).map_err(|error| record_failure(id, &error))? {
             // A survey has to confirm this, because the job may be listed again.
             JobProgress::Ended(Some(start), end) if end.state == JobState::Lost => JobProgress::Started(start),

@@ -20,6 +20,9 @@ impl Backoff {
     /// Something needs repair before a job can start. Each attempt costs a login.
     pub const START: Self = Self::from_seconds(2, 2, 5 * 60);
 
+    /// An attempt of a job with `--retries` has failed quickly. Three retries outlast a fault of a minute.
+    pub const RETRY: Self = Self::from_seconds(5, 3, 60);
+
     /// A login was refused. This stays below fail2ban's default of five failures in ten minutes.
     pub const REFUSED_LOGIN: Self = Self::from_seconds(5 * 60, 2, 3600);
 

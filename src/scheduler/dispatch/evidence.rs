@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::backoff::Backoff;
-use super::streak::{Blame, QUICK_FAILURE_TIME_MAX, SHORT_PAUSE, STREAK_LENGTH_MIN};
+use super::streak::{QUICK_FAILURE_TIME_MAX, SHORT_PAUSE, STREAK_LENGTH_MIN};
 use crate::model::job::JobId;
 use crate::model::{NodeId, Timestamp};
 
@@ -17,6 +16,16 @@ pub struct Placement {
     pub job: JobId,
     pub host: NodeId,
     pub at: Timestamp,
+    pub submitted_at: Timestamp,
+}
+
+/// The submission that similar jobs must not predate. One that had already run for a minute by then says nothing, because the
+/// user may have changed the program, its arguments or its data since.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Since {
+    /// That of the jobs that make up the host's streak.
+    FailingJobs,
+    ThisJob,
 }
 
 /// What has become of a placement.
@@ -34,6 +43,8 @@ pub enum Progress {
 /// The latest jobs that resemble the one to be started.
 #[derive(Debug)]
 pub struct SimilarJobs<'a, F> {
+    /// When the job to be started was submitted.
+    pub submitted_at: Timestamp,
     /// Oldest first.
     pub placements: &'a [Placement],
     /// The hosts that have declined a job within [`DECLINE_MEMORY`].
@@ -45,47 +56,29 @@ pub struct SimilarJobs<'a, F> {
 impl<F: Fn(&Placement) -> Progress> SimilarJobs<'_, F> {
     /// Whether they work on another host than `host` at present, or have since its latest job. An earlier success may predate a
     /// mistake in the program.
-    pub fn do_better_elsewhere(&self, now: Timestamp, host: NodeId) -> bool {
-        let latest = self.placements.iter().rfind(|placement| placement.host == host);
-        let age = latest.map_or(Duration::ZERO, |placement| now.since(placement.at));
-        self.have_worked(now, |other| other != host, now.before(age.clamp(SHORT_PAUSE, DECLINE_MEMORY)), now)
+    pub fn do_better_elsewhere(&self, now: Timestamp, host: NodeId, since: Since) -> bool {
+        let on_host = || self.placements.iter().rev().filter(|placement| placement.host == host);
+        let mut submitted_at = self.submitted_at;
+        if since == Since::FailingJobs {
+            let streak = on_host().take(STREAK_LENGTH_MIN).filter(|placement| now.since(placement.at) < DECLINE_MEMORY);
+            submitted_at = streak.map(|placement| placement.submitted_at).fold(submitted_at, Timestamp::min);
+        }
+
+        let age = on_host().next().map_or(Duration::ZERO, |placement| now.since(placement.at));
+        let is_witness =
+            |placement: &Placement| placement.host != host && submitted_at.since(placement.at) < QUICK_FAILURE_TIME_MAX;
+        self.have_worked(now, is_witness, now.before(age.clamp(SHORT_PAUSE, DECLINE_MEMORY)))
     }
 
-    /// How long a rerun avoids `host`, on which the previous attempt started at `started_at` and failed.
-    pub fn rerun_pause(
-        &self,
-        now: Timestamp,
-        host: NodeId,
-        started_at: Timestamp,
-        rerun_at: Timestamp,
-    ) -> (Duration, Blame) {
-        // Later jobs may run a corrected program.
-        let to = started_at.after(SHORT_PAUSE).min(rerun_at);
-        let has_worked_elsewhere = self.have_worked(now, |other| other != host, started_at, to);
-
-        let (pause, blame) = if has_worked_elsewhere && !self.have_worked(now, |other| other == host, started_at, now) {
-            (Backoff::FAILING_HOST.longest, Blame::Confirmed)
-        } else {
-            (SHORT_PAUSE, Blame::Suspected)
-        };
-        (pause.saturating_sub(now.since(rerun_at)), blame)
-    }
-
-    /// Whether one of them worked on a selected host at some time between `from` and `to`.
-    fn have_worked(
-        &self,
-        now: Timestamp,
-        is_selected: impl Fn(NodeId) -> bool,
-        from: Timestamp,
-        to: Timestamp,
-    ) -> bool {
+    /// Whether a selected job has worked at some time since `from`.
+    fn have_worked(&self, now: Timestamp, is_selected: impl Fn(&Placement) -> bool, from: Timestamp) -> bool {
         let mut starts_by_host = BTreeMap::<NodeId, Vec<Timestamp>>::new();
         let mut ended_counts = BTreeMap::<NodeId, usize>::new();
-        for placement in self.placements.iter().rev().filter(|placement| is_selected(placement.host)) {
+        for placement in self.placements.iter().rev().filter(|placement| is_selected(placement)) {
             let starts = starts_by_host.entry(placement.host).or_default();
             starts.push(placement.at);
             let ended_count = ended_counts.entry(placement.host).or_default();
-            if placement.at > to || *ended_count > STREAK_LENGTH_MIN {
+            if *ended_count > STREAK_LENGTH_MIN {
                 continue;
             }
 
@@ -125,7 +118,12 @@ mod tests {
     fn placements(seconds: &[i64]) -> Vec<Placement> {
         seconds
             .iter()
-            .map(|second| Placement { job: JobId::from_random(0), host: OTHER_HOST, at: at(*second) })
+            .map(|second| Placement {
+                job: JobId::from_random(0),
+                host: OTHER_HOST,
+                at: at(*second),
+                submitted_at: at(0),
+            })
             .collect()
     }
 
@@ -142,23 +140,33 @@ mod tests {
             (&[900, 930, 960, 990], Progress::Unknown, OTHER_HOST, false),
         ] {
             let jobs = SimilarJobs {
+                submitted_at: at(0),
                 placements: &placements(seconds),
                 declining_hosts: &[declining_host].into(),
                 progress: |_: &Placement| progress,
             };
-            assert_eq!(jobs.do_better_elsewhere(at(1000), HOST), expected, "{seconds:?} {progress:?}");
-            assert!(!jobs.do_better_elsewhere(at(1000), OTHER_HOST));
+            assert_eq!(
+                jobs.do_better_elsewhere(at(1000), HOST, Since::FailingJobs),
+                expected,
+                "{seconds:?} {progress:?}"
+            );
+            assert!(!jobs.do_better_elsewhere(at(1000), OTHER_HOST, Since::FailingJobs));
         }
     }
 
     #[test]
-    fn corrected_program_blames_no_host() {
-        let pause = |second| {
-            let progress = |_: &Placement| Progress::Worked(at(second + 1));
-            let jobs = SimilarJobs { placements: &placements(&[second]), declining_hosts: &[].into(), progress };
-            jobs.rerun_pause(at(1000), HOST, at(0), at(30))
-        };
-        assert_eq!(pause(10), (Duration::from_secs(4 * 3600 - 970), Blame::Confirmed));
-        assert_eq!(pause(40), (Duration::ZERO, Blame::Suspected));
+    fn job_from_before_the_submission_is_no_evidence() {
+        for (submitted, since, expected) in
+            [(59, Since::FailingJobs, true), (60, Since::FailingJobs, false), (59, Since::ThisJob, false)]
+        {
+            let long_job = placements(&[0])[0];
+            let jobs = SimilarJobs {
+                submitted_at: at(900),
+                placements: &[long_job, Placement { host: HOST, at: at(800), submitted_at: at(submitted), ..long_job }],
+                declining_hosts: &[].into(),
+                progress: |_: &Placement| Progress::Running,
+            };
+            assert_eq!(jobs.do_better_elsewhere(at(1000), HOST, since), expected, "{submitted} {since:?}");
+        }
     }
 }

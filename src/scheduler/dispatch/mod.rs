@@ -4,12 +4,17 @@
 //! workers do. A host that fails jobs is recognised by its [`streak`] and by [`evidence`] from other hosts. Every pause after a
 //! failure comes from [`backoff`]. [`retries`] decides whether a job that has ended is queued again.
 
+pub mod avoidance;
 pub mod backoff;
+pub(crate) mod checks;
 pub mod delays;
 pub mod evidence;
 pub mod logins;
+pub mod offer;
 pub mod queue;
 pub mod retries;
+pub(crate) mod script_position;
+pub mod similarity;
 mod slots;
 pub mod start_policy;
 pub mod streak;

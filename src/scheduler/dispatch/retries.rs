@@ -1,5 +1,9 @@
 //! Decides what follows an attempt of a job that has retries left.
 
+use std::time::Duration;
+
+use super::backoff::Backoff;
+use super::streak::QUICK_FAILURE_TIME_MAX;
 use crate::model::job::JobState;
 
 /// What is known about an attempt.
@@ -39,6 +43,16 @@ pub fn next_step(attempt: AttemptStatus) -> RetryStep {
     }
 }
 
+/// The time between the end of an attempt, counted from 1, and its retry. A brief fault must not use up all attempts.
+#[must_use]
+pub fn pause(attempt: u32, state: JobState, run_time: Duration) -> Duration {
+    if state == JobState::Failed && run_time < QUICK_FAILURE_TIME_MAX {
+        Backoff::RETRY.pause(attempt)
+    } else {
+        Duration::ZERO
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -50,6 +64,16 @@ mod tests {
         has_wait_expired: false,
         has_been_rerun: false,
     };
+
+    #[test]
+    fn only_quick_failures_pause() {
+        assert_eq!(
+            [1, 2, 3, 4].map(|attempt| pause(attempt, JobState::Failed, Duration::ZERO).as_secs()),
+            [5, 15, 45, 60]
+        );
+        assert!(pause(3, JobState::Failed, QUICK_FAILURE_TIME_MAX).is_zero());
+        assert!(pause(3, JobState::Lost, Duration::ZERO).is_zero());
+    }
 
     #[test]
     fn retry_needs_proof_of_the_end() {

@@ -5,7 +5,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::backoff::Backoff;
@@ -17,9 +17,6 @@ pub const FAILED_LOGINS_MAX: usize = 3;
 
 /// One refusal may be the host's fault. More would count towards a ban wherever passwords are the rule.
 const SUBMISSION_FAILED_LOGINS_MAX: usize = 2;
-
-/// While a user waits for the answer, checks end when this many hosts have failed for the same reason.
-const CHECKED_HOSTS_MAX: usize = 4;
 
 /// How often a host may close the connection without a reason before that counts as a refusal.
 const UNEXPLAINED_DISCONNECTS_MAX: u32 = 2;
@@ -40,7 +37,7 @@ const WORKER_FAILURE_EXPIRY: Duration = Duration::from_secs(300);
 const NEVER: Timestamp = Timestamp::from_micros(i64::MAX);
 
 /// A host that declines a sweep is asked again after at most this long, because a success there may have cleared it.
-const FAILING_HOST_RECHECK_INTERVAL: Duration = Duration::from_secs(60);
+pub(super) const FAILING_HOST_RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Why a job is known not to have started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,11 +99,12 @@ pub enum NextStep {
 pub struct StartPolicy {
     mode: StartMode,
     hosts: BTreeMap<NodeId, HostFailures>,
-    failed_logins: BTreeSet<NodeId>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct HostFailures {
+    has_login_failed: bool,
+    has_failed_previous_attempt: bool,
     disconnects: u32,
     hold_failures: u32,
     /// Failures that a few seconds of waiting will not repair.
@@ -124,7 +122,11 @@ struct HostFailures {
 
 impl StartPolicy {
     pub fn new(mode: StartMode) -> Self {
-        Self { mode, hosts: BTreeMap::new(), failed_logins: BTreeSet::new() }
+        Self { mode, hosts: BTreeMap::new() }
+    }
+
+    pub fn mode(&self) -> StartMode {
+        self.mode
     }
 
     /// Records a failure. `may_wait` says whether the job's wait limit allows a later attempt.
@@ -162,7 +164,7 @@ impl StartPolicy {
                 _,
             )
             | (StartFailure::LoginHung, StartMode::Foreground) => {
-                self.failed_logins.insert(host);
+                counts.has_login_failed = true;
                 if self.has_too_many_failed_logins() { NextStep::Fail } else { NextStep::Exclude }
             }
             (StartFailure::NoPeermon, StartMode::Foreground) => {
@@ -205,11 +207,11 @@ impl StartPolicy {
     }
 
     /// Notes that similar jobs do better elsewhere, which ranks `host` behind other suspected hosts.
-    pub fn record_evidence(&mut self, host: NodeId) {
+    pub(super) fn record_evidence(&mut self, host: NodeId) {
         self.hosts.entry(host).or_default().has_evidence = true;
     }
 
-    pub fn is_suspected(&self, now: Timestamp, host: NodeId) -> bool {
+    pub(super) fn is_suspected(&self, now: Timestamp, host: NodeId) -> bool {
         self.blame(now, host) == Some(Blame::Suspected)
     }
 
@@ -237,12 +239,12 @@ impl StartPolicy {
     }
 
     pub fn has_login_failed(&self, host: NodeId) -> bool {
-        self.failed_logins.contains(&host)
+        self.failures(host).has_login_failed
     }
 
     pub fn has_too_many_failed_logins(&self) -> bool {
         let limit = if self.mode == StartMode::Submission { SUBMISSION_FAILED_LOGINS_MAX } else { FAILED_LOGINS_MAX };
-        self.failed_logins.len() >= limit
+        self.hosts.values().filter(|host| host.has_login_failed).count() >= limit
     }
 
     /// Whether a check of `host` could show anything new.
@@ -250,9 +252,29 @@ impl StartPolicy {
         !self.has_login_failed(host) && self.hosts.get(&host).is_none_or(|counts| counts.faults == 0)
     }
 
-    /// How many hosts must fail a check for the same reason before concluding that none can start the job.
-    pub fn checked_hosts_max(&self) -> usize {
-        if self.mode == StartMode::Queued { usize::MAX } else { CHECKED_HOSTS_MAX }
+    /// Whether a job on this machine does without its optional login after that has failed.
+    pub fn gives_up_local_login(&self, failure: StartFailure, can_prompt: bool) -> bool {
+        match failure {
+            // The user is present, and can type a password.
+            StartFailure::Refused => !(self.mode == StartMode::Submission && can_prompt),
+            // sshd may only be busy.
+            StartFailure::Disconnected => false,
+            _ => true,
+        }
+    }
+
+    /// Notes that the job's previous attempt failed or was lost on `host`, which is therefore asked last.
+    pub fn record_previous_attempt(&mut self, host: NodeId) {
+        self.hosts.entry(host).or_default().has_failed_previous_attempt = true;
+    }
+
+    pub fn has_failed_previous_attempt(&self, host: NodeId) -> bool {
+        self.failures(host).has_failed_previous_attempt
+    }
+
+    /// Whether `host` has ever been excluded or avoided.
+    pub fn has_met_trouble(&self, host: NodeId) -> bool {
+        self.has_failed(host) || self.failures(host).avoided_until.is_some()
     }
 
     /// Whether `host` has ever been excluded.

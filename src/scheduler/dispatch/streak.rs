@@ -38,9 +38,10 @@ pub struct SweepJob {
     /// Set if the caller knows of no streak here, and so has not looked for evidence.
     #[serde(default)]
     pub is_unaware: bool,
+    /// Set for a rerun that should not serve as a trial.
     #[serde(default)]
     pub is_rerun: bool,
-    /// Always `None`. It is part of the released frame, and ends the pause of an older host.
+    /// The time since the user cancelled or reran jobs. If none has failed here since, the next trial is due at once.
     pub time_since_resumption: Option<Duration>,
 }
 
@@ -76,7 +77,9 @@ pub fn pause(starts: &[Start], now: Timestamp, job: SweepJob) -> Option<(Duratio
     let last_failure = streak.iter().filter_map(|start| start.failed_at).max()?;
 
     let first_trial = streak.iter().position(|start| start.has_evidence && start.started_at >= short_pause_end);
+    let is_resumed = job.time_since_resumption.is_some_and(|time| time < now.since(last_failure));
     let (due_at, blame) = match first_trial.map(|index| (streak.len() - index) as u32) {
+        Some(_) if is_resumed => (now, Blame::Confirmed),
         Some(trial_count) => (last_failure.after(Backoff::FAILING_HOST.pause(trial_count)), Blame::Confirmed),
         None if streak.len() >= LONG_STREAK_LENGTH => (last_failure.after(SHORT_PAUSE), Blame::Suspected),
         None => (short_pause_end, Blame::Suspected),
@@ -167,6 +170,16 @@ mod tests {
         starts.push(Start { started_at: at(77), failed_at: None, has_evidence: true });
         assert_eq!(pause(&starts, at(80), WITH_EVIDENCE), Some((Duration::from_secs(3), Blame::Suspected)));
         assert_eq!(pause(&starts, at(137), WITH_EVIDENCE), None);
+    }
+
+    #[test]
+    fn resumption_costs_one_trial() {
+        let resumed = |seconds| SweepJob { time_since_resumption: Some(Duration::from_secs(seconds)), ..WITH_EVIDENCE };
+        let mut starts = failures(WITH_EVIDENCE, 0, 120);
+        assert_eq!(pause(&starts, at(130), resumed(10)), None);
+
+        starts.push(Start { started_at: at(130), failed_at: Some(at(131)), has_evidence: true });
+        assert!(pause(&starts, at(140), resumed(20)).is_some());
     }
 
     #[test]

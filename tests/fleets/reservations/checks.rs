@@ -33,7 +33,7 @@ pub enum Check {
 }
 
 /// A user and a program.
-type Kind = (u32, u32);
+type Kind = (u32, &'static str);
 
 fn kind(job: &Submission) -> Kind {
     (job.stream.user, job.stream.program)
@@ -79,7 +79,7 @@ impl Lab {
 
         let seen = &mut self.observations;
         seen.idle_since.retain(|(idle_host, _), _| *idle_host != host);
-        if !self.scenario.is_broken(host) {
+        if !self.scenario.is_broken(host, now) {
             seen.running.insert(job.request.id, (kind(job), now));
             return;
         }
@@ -97,18 +97,26 @@ impl Lab {
 
     pub fn observe_end(&mut self, job: &Submission, has_failed: bool) {
         self.observations.running.remove(&job.request.id);
-        if !has_failed {
+        let outcome = &mut self.outcome.streams[job.stream_index];
+        if has_failed {
+            outcome.failures += 1;
+        } else {
+            outcome.successes += 1;
             self.observations.last_success.insert(kind(job), self.time());
         }
     }
 
     pub fn check_idle_gpus(&mut self, user: u32) {
         let now = self.time();
+        if now < self.scenario.ambiguous_until {
+            return;
+        }
+
         let mut jobs = self.users[&user].waiting.values().chain(&self.users[&user].stalled);
         let has_job = self.scenario.has_key(user, now) && jobs.any(|job| !self.may_be_delayed(job));
 
         for host in 0..self.scenario.gpu_hosts {
-            let is_usable = !self.scenario.is_broken(host) && self.is_reachable(self.origin(user), host);
+            let is_usable = !self.scenario.is_broken(host, now) && self.is_reachable(self.origin(user), host);
             if !(has_job && is_usable && self.has_free_gpu(host)) {
                 self.observations.idle_since.remove(&(host, user));
             } else if now - *self.observations.idle_since.entry((host, user)).or_insert(now) > IDLE_TIME_MAX {

@@ -7,6 +7,7 @@ use peermon::model::job::{AnswerDetails, ClaimIntent, HeldJob, JobRequest, Resou
 use peermon::model::reservation::{HoldReservationAnswer, HoldReservationRequest, ProcessToken, RequestId, WaitStatus};
 use peermon::model::{Claim, ClaimAnswer, Timestamp};
 use peermon::scheduler::dispatch::evidence::Placement;
+use peermon::scheduler::dispatch::similarity;
 use peermon::scheduler::reservation::forwarder::OutgoingClaim;
 use peermon::scheduler::reservation::ledger::{JOB_START_TIMEOUT, ReservationOwner};
 use peermon::scheduler::reservation::local_queue::QueueClient;
@@ -45,6 +46,9 @@ pub struct Submission {
     pub stream: Stream,
     pub request: JobRequest,
     pub submitted: Duration,
+    /// What the scheduler makes of its command line.
+    pub program: String,
+    pub attempt: u32,
     pub previous_attempt: Option<Placement>,
 }
 
@@ -61,7 +65,12 @@ impl Submission {
             age_seconds: 0,
             shape: u64::from(stream.gpus) << 16 | u64::from(stream.hosts),
         };
-        Self { stream_index, stream, request, submitted: lab.time(), previous_attempt: None }
+
+        let seed = request.id.as_u64().to_string();
+        let words =
+            lab.scenario.command.iter().map(|word| word.replace("PROGRAM", stream.program).replace("SEED", &seed));
+        let program = similarity::program(&words.collect::<Vec<_>>());
+        Self { stream_index, stream, request, submitted: lab.time(), program, attempt: 1, previous_attempt: None }
     }
 }
 
@@ -72,7 +81,7 @@ pub struct Job {
     number: u32,
     uid: u32,
     pub submission: Submission,
-    logins: Logins,
+    pub logins: Logins,
     waiter: Waiter,
     phase: Phase,
     was_woken: bool,
@@ -183,6 +192,10 @@ impl Job {
 
     fn begin_round(&mut self, lab: &mut Lab, hosts: Vec<usize>) -> Duration {
         if !self.report_waiting(lab, None) {
+            if lab.scenario.is_night {
+                // A declined job has taken the turn back, and a late grant must not stay with this one.
+                self.release_keeping_position(lab, |_| true);
+            }
             return SUBSCRIPTION_LIFETIME;
         }
         self.remaining_hosts = hosts.into_iter().rev().collect();

@@ -58,6 +58,9 @@ pub enum Event {
 pub enum WorkloadEvent {
     Submit(usize),
     End(u32),
+    /// The pause after a user's failed job ends.
+    Retry(u32, JobId),
+    Correct(usize),
     Fault,
     /// A pause ends, and must not be skipped.
     Wake,
@@ -154,6 +157,9 @@ impl Lab {
             lab.schedule(Duration::ZERO, event);
         }
         for (index, stream) in scenario.streams.iter().enumerate() {
+            if let Some((time, _)) = stream.correction {
+                lab.plan(Length::Between(time, time), WorkloadEvent::Correct(index));
+            }
             match stream.arrivals {
                 Arrivals::Backlog(count) => (0..count).for_each(|_| {
                     lab.plan(Length::Between(MINUTE, 2 * MINUTE), WorkloadEvent::Submit(index));
@@ -184,7 +190,7 @@ impl Lab {
         self.scenario.is_night
             && self.jobs.is_empty()
             && self.users.values().all(|user| user.waiting.is_empty() && user.stalled.is_empty())
-            && !self.agenda.iter().any(|Reverse((_, event))| matches!(event, WorkloadEvent::Submit(_)))
+            && self.agenda.iter().all(|Reverse((_, event))| matches!(event, WorkloadEvent::Fault | WorkloadEvent::Wake))
     }
 
     /// The host on which `user` submits.
@@ -423,6 +429,8 @@ impl Lab {
                     self.jobs.remove(&number).unwrap().end(self);
                     self.live_processes.remove(&number);
                 }
+                WorkloadEvent::Retry(user, id) => self.repeat(user, id, true),
+                WorkloadEvent::Correct(stream) => self.correct(stream),
                 WorkloadEvent::Wake => {}
                 WorkloadEvent::Fault => {
                     self.inject_fault();

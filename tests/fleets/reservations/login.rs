@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use peermon::model::{NodeId, Timestamp};
 use peermon::scheduler::dispatch::evidence::{Placement, Progress};
+use peermon::scheduler::dispatch::offer::{Offer, Rerun};
 use peermon::scheduler::dispatch::queue::Event;
 use peermon::scheduler::dispatch::start_policy::{NextStep, StartFailure, StartMode, StartPolicy};
-use peermon::scheduler::dispatch::streak::{self, Blame, Start, SweepJob};
+use peermon::scheduler::dispatch::streak::{self, Start};
 
 use super::job::Submission;
 use super::lab::{Lab, node};
@@ -29,17 +30,18 @@ impl Logins {
     pub fn new(lab: &mut Lab, job: &Submission) -> Self {
         let now = lab.wall_time();
         let user = lab.user(job.stream.user);
-        let mut pauses: Vec<_> =
-            user.avoided_until.iter().map(|(host, (until, blame))| (*host, (until.since(now), *blame))).collect();
-        if let Some(Placement { host, at, .. }) = job.previous_attempt {
-            let rerun_at = Timestamp::ZERO.after(job.submitted);
-            pauses.push((host, user.judge(now, job.stream.program, |jobs| jobs.rerun_pause(now, host, at, rerun_at))));
+        let mut steps: Vec<_> =
+            user.avoided.iter().filter_map(|(host, state)| Some((*host, state.step(now)?))).collect();
+        if let Some((previous, rerun)) = job.previous_attempt.zip(rerun(lab, job)) {
+            steps.push((previous.host, rerun.step()));
         }
 
         let mut policy = StartPolicy::new(StartMode::Queued);
-        for (host, (pause, blame)) in pauses {
-            policy.take_step(now, host, NextStep::Avoid(pause, blame));
-            lab.wake_after(pause);
+        for (host, step) in steps {
+            policy.take_step(now, host, step);
+            if let NextStep::Avoid(pause, _) = step {
+                lab.wake_after(pause);
+            }
         }
         Self { policy, hosts: (0..lab.scenario.gpu_hosts).map(node).collect(), is_searching: false, start: None }
     }
@@ -54,8 +56,12 @@ impl Logins {
             return Err(stall(lab, job));
         }
 
-        let skipped = self.policy.skipped_hosts(lab.wall_time(), &self.hosts, job.stream.hosts.into());
-        Ok((0..self.hosts.len()).filter(|host| skipped.iter().all(|(id, _)| *id != node(*host))).collect())
+        let skipped = self.skipped_hosts(lab.wall_time(), job);
+        Ok((0..self.hosts.len()).filter(|host| !skipped.contains(&node(*host))).collect())
+    }
+
+    pub fn skipped_hosts(&self, now: Timestamp, job: &Submission) -> Vec<NodeId> {
+        self.policy.skipped_hosts(now, &self.hosts, job.stream.hosts.into()).into_iter().map(|(host, _)| host).collect()
     }
 
     /// Returns whether other launches have been refused during the search, in which case the job starts over.
@@ -86,24 +92,26 @@ impl Logins {
             return Err(StartFailure::Rejected);
         }
 
-        if self.policy.is_suspected(now, node(host)) && has_evidence(lab, job, node(host)) {
-            self.policy.record_evidence(node(host));
-        }
-        let has_other_host = self.policy.may_decline(now, node(host), &self.hosts, job.stream.hosts.into());
-        let is_unaware = !matches!(lab.user(user).avoided_until.get(&node(host)), Some((_, Blame::Suspected)));
-        let has_evidence = has_other_host && !is_unaware && has_evidence(lab, job, node(host));
-        let sweep = SweepJob {
-            has_other_host,
-            lacks_evidence: !has_evidence,
-            is_unaware,
-            time_since_resumption: None,
-            is_rerun: job.previous_attempt.is_some(),
+        let offer = Offer {
+            host: node(host),
+            possible_hosts: &self.hosts,
+            host_count: job.stream.hosts.into(),
+            rerun: rerun(lab, job),
+            avoidance: lab.user(user).avoided.get(&node(host)).copied(),
+            wall_time: now,
         };
+        let sweep = offer.describe(now, &mut self.policy, |since| match lab.scenario.policy {
+            Policy::NoEvidence => false,
+            Policy::FalseEvidence => true,
+            _ => lab.users[&user].has_evidence(now, job, node(host), since),
+        });
         if let Some((pause, blame)) = streak::pause(lab.user(user).starts.entry(host).or_default(), now, sweep) {
             lab.count_logins(user, 1);
+            let avoidance = lab.user(user).avoided.entry(node(host)).or_default();
+            *avoidance = avoidance.after_decline(now, pause, blame);
             return Err(StartFailure::FailingHost(pause, blame));
         }
-        self.start = Some((host, Start { started_at: now, failed_at: None, has_evidence }));
+        self.start = Some((host, Start { started_at: now, failed_at: None, has_evidence: !sweep.lacks_evidence }));
         Ok(())
     }
 
@@ -122,8 +130,7 @@ impl Logins {
 
         match step {
             NextStep::Retry | NextStep::Wait | NextStep::Exclude => Ok(()),
-            NextStep::Avoid(pause, blame) => {
-                lab.user(user).avoided_until.insert(host, (now.after(pause), blame));
+            NextStep::Avoid(pause, _) => {
                 lab.wake_after(pause);
                 Ok(())
             }
@@ -144,10 +151,12 @@ impl Logins {
 
         let user = lab.user(job.stream.user);
         user.starts.entry(host).or_default().push(start);
-        user.placements.entry(job.stream.program).or_default().push(self.placement(job));
+        user.placements.entry(job.program.clone()).or_default().push(self.placement(job));
         user.progress.insert(job.request.id, Progress::Running);
         match lab.scenario.broken_host {
-            Some((broken_host, time)) if broken_host == host => Length::Between(time, time + Duration::from_secs(1)),
+            Some((_, time)) if lab.scenario.is_broken(host, start.started_at.since(Timestamp::ZERO)) => {
+                Length::Between(time, time + Duration::from_secs(1))
+            }
             _ => job.stream.length,
         }
     }
@@ -155,7 +164,8 @@ impl Logins {
     pub fn end_program(&self, lab: &mut Lab, job: &Submission) {
         let (host, start) = self.start.unwrap();
         let now = lab.wall_time();
-        let has_failed = job.stream.has_typo || lab.scenario.is_broken(host);
+        let started = start.started_at.since(Timestamp::ZERO);
+        let has_failed = job.stream.fails_everywhere(started) || lab.scenario.is_broken(host, started);
         lab.observe_end(job, has_failed);
 
         let progress = match (lab.scenario.has_shared_home, has_failed) {
@@ -171,26 +181,26 @@ impl Logins {
             starts.retain(|start| start.failed_at.is_none());
         }
 
-        if has_failed && !job.stream.has_typo && job.previous_attempt.is_none() {
-            let rerun = Submission::new(lab, job.stream_index);
-            lab.enqueue(Submission { previous_attempt: Some(self.placement(job)), ..rerun });
+        if job.stream.fed_jobs > 0 {
+            lab.feed(job);
+        } else if has_failed {
+            lab.handle_failure(job, self.placement(job));
         }
     }
 
     fn placement(&self, job: &Submission) -> Placement {
         let (host, start) = self.start.unwrap();
-        Placement { job: job.request.id, host: node(host), at: start.started_at }
+        Placement {
+            job: job.request.id,
+            host: node(host),
+            at: start.started_at,
+            submitted_at: Timestamp::ZERO.after(job.submitted),
+        }
     }
 }
 
-fn has_evidence(lab: &Lab, job: &Submission, host: NodeId) -> bool {
-    let now = lab.wall_time();
-    let user = &lab.users[&job.stream.user];
-    match lab.scenario.policy {
-        Policy::NoEvidence => false,
-        Policy::FalseEvidence => true,
-        _ => user.judge(now, job.stream.program, |jobs| jobs.do_better_elsewhere(now, host)),
-    }
+fn rerun(lab: &Lab, job: &Submission) -> Option<Rerun> {
+    job.previous_attempt.map(|_| Rerun { age: lab.time() - job.submitted, attempt: job.attempt })
 }
 
 fn stall(lab: &mut Lab, job: &Submission) -> GaveUp {

@@ -8,6 +8,7 @@ mod login;
 mod nights;
 mod runner;
 mod scenario;
+mod users;
 
 use std::time::Duration;
 
@@ -43,6 +44,9 @@ fn shared_lab(gpu_hosts: usize, gpus_per_host: u8, days: u32) -> Scenario {
         is_night: false,
         has_shared_home: true,
         broken_host: None,
+        broken_since: Duration::ZERO,
+        ambiguous_until: Duration::ZERO,
+        command: &["./PROGRAM"],
         missing_keys: Vec::new(),
     }
 }

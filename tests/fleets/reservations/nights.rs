@@ -1,14 +1,27 @@
-//! Random nights with typos, a broken host, missing programs and missing keys. `PEERMON_SEEDS=1..1000` runs more.
+//! Random nights with typos, corrections, retries, a broken host, missing programs and missing keys.
+//! `PEERMON_SEEDS=1..1000` runs more.
 
 use std::time::Duration;
 use std::{env, thread};
 
 use super::checks::Check;
 use super::lab::Lab;
-use super::scenario::{Arrivals, DAY, HOUR, Length, MINUTE, Policy, Scenario, Stream};
+use super::scenario::{Arrivals, Correction, DAY, HOUR, Length, MINUTE, Outcome, Policy, Scenario, Stream};
 use crate::rng::TestRng;
 
 const SECOND: Duration = Duration::from_secs(1);
+
+const PROGRAMS: [&str; 2] = ["train", "evaluate"];
+
+const COMMANDS: [&[&str]; 7] = [
+    &["python3", "PROGRAM.py", "--seed", "SEED"],
+    &["python3", "-m", "PROGRAM", "--seed", "SEED"],
+    &["uv", "run", "python", "-u", "-m", "lab.PROGRAM", "seed=SEED"],
+    &["sh", "-c", ". ./env.sh && python PROGRAM.py --out runs/SEED"],
+    &["env", "RUN=SEED", "nice", "./PROGRAM"],
+    &["bash", "runs/SEED/PROGRAM-SEED.sh"],
+    &["./PROGRAM", "SEED"],
+];
 
 /// Ends when all jobs have ended, which takes far less than its duration.
 fn night(gpu_hosts: usize, gpus_per_host: u8, streams: Vec<Stream>) -> Scenario {
@@ -25,6 +38,9 @@ fn night(gpu_hosts: usize, gpus_per_host: u8, streams: Vec<Stream>) -> Scenario 
         policy: Policy::Complete,
         has_shared_home: true,
         broken_host: None,
+        broken_since: Duration::ZERO,
+        ambiguous_until: Duration::ZERO,
+        command: COMMANDS[0],
         missing_keys: Vec::new(),
     }
 }
@@ -47,7 +63,7 @@ fn random_night(seed: u64) -> Scenario {
         let at = MINUTE + rng.duration_below(HOUR);
         if rng.number_below(2) == 0 {
             let typos = sweep(user, at, 1 + rng.number_below(40), rng.duration_below(20 * SECOND));
-            scenario.streams.push(Stream { has_typo: true, program: rng.number_below(2) as u32, ..typos });
+            scenario.streams.push(Stream { has_typo: true, program: PROGRAMS[rng.number_below(2)], ..typos });
         }
 
         let count = 20 + rng.number_below(60);
@@ -63,17 +79,59 @@ fn random_night(seed: u64) -> Scenario {
         }
         scenario.streams.push(stream);
     }
+    Scenario { command: COMMANDS[rng.number_below(COMMANDS.len())], ..scenario }
+}
+
+fn random_night_with_retries(seed: u64) -> Scenario {
+    let mut scenario = random_night(seed);
+    for stream in scenario.streams.iter_mut().filter(|stream| !stream.has_typo) {
+        stream.retries = (seed % 4) as u32;
+    }
     scenario
+}
+
+/// A user's long jobs fill all hosts but one, on which later jobs fail until the user corrects them.
+fn random_corrections(seed: u64) -> Scenario {
+    let mut rng = TestRng::new(!seed);
+    let hosts = 2 + rng.number_below(3);
+    let at = 4 * MINUTE + rng.duration_below(10 * MINUTE);
+    let correction = [Correction::Rerun, Correction::Repair, Correction::Cancel][rng.number_below(3)];
+    let mistakes = Stream {
+        has_typo: true,
+        program: PROGRAMS[rng.number_below(2)],
+        retries: rng.number_below(4) as u32,
+        correction: Some((at + rng.duration_below(10 * MINUTE), correction)),
+        ..sweep(1, at, 1 + rng.number_below(10), rng.duration_below(20 * SECOND))
+    };
+    let good_job = sweep(1, at + rng.duration_below(10 * MINUTE), 1, MINUTE);
+
+    Scenario {
+        command: COMMANDS[rng.number_below(COMMANDS.len())],
+        has_shared_home: rng.number_below(4) != 0,
+        ..night(hosts, 1, vec![sweep(1, MINUTE, hosts - 1, HOUR), mistakes, good_job])
+    }
 }
 
 #[test]
 fn random_nights_pass_all_checks() {
-    let range = env::var("PEERMON_SEEDS").unwrap_or("1..4".to_owned());
-    let (first, last) = range.split_once("..").unwrap_or((&range, &range));
-    let seeds: Vec<u64> = (first.parse().unwrap()..=last.parse().unwrap()).collect();
+    assert_seeds_pass(random_night_with_retries);
+}
 
+#[test]
+fn random_corrections_pass_all_checks() {
+    assert_seeds_pass(random_corrections);
+}
+
+fn seeds(default: &str) -> Vec<u64> {
+    let range = env::var("PEERMON_SEEDS").unwrap_or(default.to_owned());
+    let (first, last) = range.split_once("..").unwrap_or((&range, &range));
+    (first.parse().unwrap()..=last.parse().unwrap()).collect()
+}
+
+fn assert_seeds_pass(scenario: fn(u64) -> Scenario) {
+    let seeds = seeds("1..4");
     let run = |seeds: &[u64]| {
-        let results = seeds.iter().map(|seed| (seed, Lab::run(&random_night(*seed), *seed).violations));
+        let results = seeds.iter().map(|seed| (seed, Lab::run(&scenario(*seed), *seed).violations));
         let failures: Vec<_> = results.filter(|(_, violations)| !violations.is_empty()).collect();
         assert!(failures.is_empty(), "violations by seed: {failures:?}");
     };
@@ -104,6 +162,92 @@ fn unfinished_streak_is_no_evidence() {
 #[test]
 fn broken_host_is_avoided_while_all_are_suspected() {
     assert_nights_pass(&[957]);
+}
+
+#[track_caller]
+fn run_checked(scenario: &Scenario) -> Outcome {
+    let outcome = Lab::run(scenario, 1);
+    assert!(outcome.violations.is_empty(), "{:?}: {:?}", scenario.command, outcome.violations);
+    outcome
+}
+
+/// Two hosts, one of which runs the user's long job from the first minute on. That job is the last stream.
+fn beside_long_job(streams: &[Stream]) -> Scenario {
+    night(2, 1, [streams, &[sweep(1, MINUTE, 1, HOUR)]].concat())
+}
+
+fn mistakes(at: Duration, count: usize) -> Stream {
+    Stream { has_typo: true, ..sweep(1, at, count, SECOND) }
+}
+
+#[test]
+fn corrected_rerun_uses_free_gpu() {
+    for (at, count) in [(65 * SECOND, 1), (3 * MINUTE, 1), (3 * MINUTE, 6), (65 * SECOND, 5)] {
+        let stream = Stream { correction: Some((8 * MINUTE, Correction::Rerun)), ..mistakes(at, count) };
+        let outcome = run_checked(&Scenario { ambiguous_until: 8 * MINUTE, ..beside_long_job(&[stream]) });
+        assert_eq!(outcome.streams[0].successes, count);
+    }
+}
+
+#[test]
+fn retry_uses_free_gpu() {
+    let stream = Stream { retries: 9, correction: Some((10 * MINUTE, Correction::Repair)), ..mistakes(3 * MINUTE, 1) };
+    let outcome = run_checked(&beside_long_job(&[stream]));
+    assert_eq!(outcome.streams[0].successes, 1);
+}
+
+#[test]
+fn retries_outlast_brief_fault() {
+    let stream = Stream { retries: 3, correction: Some((90 * SECOND, Correction::Repair)), ..mistakes(MINUTE, 1) };
+    assert_eq!(run_checked(&night(1, 1, vec![stream])).streams[0].successes, 1);
+}
+
+#[test]
+fn earlier_job_is_no_evidence() {
+    let outcome = run_checked(&beside_long_job(&[mistakes(3 * MINUTE, 6), sweep(1, 181 * SECOND, 1, MINUTE)]));
+    assert!(outcome.streams[1].longest_wait() < 2 * MINUTE);
+}
+
+#[test]
+fn cancellation_ends_pause() {
+    let stream = Stream { correction: Some((8 * MINUTE, Correction::Cancel)), ..mistakes(65 * SECOND, 6) };
+    let scenario = beside_long_job(&[stream, sweep(1, 2 * MINUTE, 1, MINUTE)]);
+    run_checked(&Scenario { ambiguous_until: 8 * MINUTE, ..scenario });
+}
+
+#[test]
+fn other_program_is_no_evidence() {
+    let evaluations = Stream { program: "evaluate", ..mistakes(65 * SECOND, 7) };
+    let plot = Stream { program: "plot", ..sweep(1, 70 * SECOND, 1, MINUTE) };
+    for command in COMMANDS {
+        let outcome = run_checked(&Scenario { command, ..beside_long_job(&[evaluations, plot]) });
+        assert!(outcome.streams[1].longest_wait() < 2 * MINUTE);
+    }
+}
+
+#[test]
+fn host_that_breaks_later_fails_few_jobs() {
+    let scenario = night(3, 1, vec![Stream { retries: 3, ..sweep(1, MINUTE, 30, HOUR) }]);
+    let scenario = Scenario { broken_host: Some((0, SECOND)), broken_since: 2 * HOUR, ..scenario };
+    assert_eq!(run_checked(&scenario).streams[0].successes, 30);
+}
+
+/// Prints the figures in docs/internals/dispatch.md.
+#[test]
+fn fed_sweep_loses_bounded_number_of_jobs() {
+    // Without evidence, twelve jobs fail and then one every 75 s, until a job starts elsewhere. Six trials follow.
+    for (slots, broken_since, failures_max) in [(3, Duration::ZERO, 10), (3, 2 * HOUR, 12 + 56 + 6), (8, 2 * HOUR, 10)]
+    {
+        let length = Length::Between(50 * MINUTE, 70 * MINUTE);
+        let stream = Stream { fed_jobs: 1000, length, ..sweep(1, MINUTE, slots, HOUR) };
+        let scenario =
+            Scenario { broken_host: Some((0, SECOND)), broken_since, duration: 12 * HOUR, ..night(3, 1, vec![stream]) };
+
+        let failures: Vec<_> =
+            seeds("1").into_iter().map(|seed| Lab::run(&scenario, seed).streams[0].failures).collect();
+        println!("-j{slots}, broken after {broken_since:?}: {failures:?} failures");
+        assert!(failures.iter().all(|count| *count <= failures_max));
+    }
 }
 
 /// The night passes all checks as it is, and fails `checks` with the planted `fault`.

@@ -7,11 +7,12 @@ use std::time::Duration;
 use peermon::model::job::{JobId, JobRequest};
 use peermon::model::reservation::ProcessToken;
 use peermon::model::{NodeId, Timestamp};
+use peermon::scheduler::dispatch::avoidance::Avoidance;
 use peermon::scheduler::dispatch::delays::Obstacle;
-use peermon::scheduler::dispatch::evidence::{DECLINE_MEMORY, Placement, Progress, SimilarJobs};
+use peermon::scheduler::dispatch::evidence::{Placement, Progress, SimilarJobs, Since};
 use peermon::scheduler::dispatch::logins::LoginRetries;
 use peermon::scheduler::dispatch::queue::{Action, Decision, Dispatcher, Event, LaunchResult, QueuedJob};
-use peermon::scheduler::dispatch::streak::{Blame, Start};
+use peermon::scheduler::dispatch::streak::Start;
 use peermon::scheduler::reservation::local_queue::QueueClient;
 
 use super::checks::Check;
@@ -29,6 +30,8 @@ pub struct User {
     pub dispatcher: Dispatcher,
     pub waiting: BTreeMap<JobId, Submission>,
     pub stalled: Vec<Submission>,
+    /// The failed jobs that have not been repeated.
+    pub failed: BTreeMap<JobId, (Submission, Placement)>,
     /// The shapes that the daemon knows.
     pub registered: BTreeMap<JobId, u64>,
     pub next_pass: Timestamp,
@@ -37,27 +40,24 @@ pub struct User {
     /// The hosts that have refused the current credentials, and when.
     pub refusals: BTreeMap<NodeId, Timestamp>,
     login_retries: LoginRetries,
-    pub avoided_until: BTreeMap<NodeId, (Timestamp, Blame)>,
+    pub avoided: BTreeMap<NodeId, Avoidance>,
     /// By program.
-    pub placements: BTreeMap<u32, Vec<Placement>>,
+    pub placements: BTreeMap<String, Vec<Placement>>,
     pub progress: BTreeMap<JobId, Progress>,
     /// What each host keeps about the user's jobs.
     pub starts: BTreeMap<usize, Vec<Start>>,
 }
 
 impl User {
-    pub fn judge<T>(
-        &self,
-        now: Timestamp,
-        program: u32,
-        decide: impl FnOnce(SimilarJobs<'_, &dyn Fn(&Placement) -> Progress>) -> T,
-    ) -> T {
-        let declining = self.avoided_until.iter().filter(|(_, (until, _))| now.since(*until) < DECLINE_MEMORY);
-        decide(SimilarJobs {
-            placements: self.placements.get(&program).map_or(&[], Vec::as_slice),
+    pub fn has_evidence(&self, now: Timestamp, job: &Submission, host: NodeId, since: Since) -> bool {
+        let declining = self.avoided.iter().filter(|(_, avoidance)| avoidance.is_recent(now));
+        let jobs = SimilarJobs {
+            submitted_at: Timestamp::ZERO.after(job.submitted),
+            placements: self.placements.get(&job.program).map_or(&[], Vec::as_slice),
             declining_hosts: &declining.map(|(host, _)| *host).collect(),
-            progress: &|placement| self.progress[&placement.job],
-        })
+            progress: |placement: &Placement| self.progress[&placement.job],
+        };
+        jobs.do_better_elsewhere(now, host, since)
     }
 }
 

@@ -28,6 +28,11 @@ pub struct Scenario {
     pub has_shared_home: bool,
     /// A host that fails every job after about this time.
     pub broken_host: Option<(usize, Duration)>,
+    pub broken_since: Duration,
+    /// Until then the users' mistakes look exactly like a broken host, so a GPU may stay idle.
+    pub ambiguous_until: Duration,
+    /// The words of every command line, with `PROGRAM` and `SEED` to be replaced.
+    pub command: &'static [&'static str],
     /// When a user's logins are refused.
     pub missing_keys: Vec<(u32, Range<Duration>)>,
 }
@@ -37,8 +42,8 @@ impl Scenario {
         if self.policy == Policy::ArrivalOrder { 0 } else { user }
     }
 
-    pub fn is_broken(&self, host: usize) -> bool {
-        self.broken_host.is_some_and(|(broken, _)| broken == host)
+    pub fn is_broken(&self, host: usize, time: Duration) -> bool {
+        time >= self.broken_since && self.broken_host.is_some_and(|(broken, _)| broken == host)
     }
 
     pub fn has_key(&self, user: u32, time: Duration) -> bool {
@@ -78,11 +83,27 @@ pub struct Stream {
     pub length: Length,
     /// Whether it sends claims without details, as released versions do.
     pub is_older: bool,
-    pub program: u32,
+    pub program: &'static str,
     /// Whether its jobs fail on every host.
     pub has_typo: bool,
+    /// When and how the user reacts to that.
+    pub correction: Option<(Duration, Correction)>,
+    /// `--retries`
+    pub retries: u32,
+    /// This many further jobs are submitted as earlier ones end, as GNU parallel does.
+    pub fed_jobs: usize,
     /// From when until when no host finds the program.
     pub program_missing: Option<(Duration, Duration)>,
+}
+
+#[derive(Clone, Copy)]
+pub enum Correction {
+    /// The user repairs the cause, and runs `rerun --failed`.
+    Rerun,
+    /// The user repairs the cause, and relies on `--retries`.
+    Repair,
+    /// The user cancels the jobs that still wait.
+    Cancel,
 }
 
 #[derive(Clone, Copy)]
@@ -111,9 +132,19 @@ impl Stream {
             arrivals,
             length: Length::Exponential(2 * HOUR),
             is_older: false,
-            program: 0,
+            program: "train",
+            correction: None,
+            retries: 0,
+            fed_jobs: 0,
             has_typo: false,
             program_missing: None,
+        }
+    }
+
+    pub fn fails_everywhere(&self, time: Duration) -> bool {
+        match self.correction {
+            Some((at, Correction::Rerun | Correction::Repair)) => time < at,
+            Some((_, Correction::Cancel)) | None => self.has_typo,
         }
     }
 
@@ -143,6 +174,8 @@ pub struct StreamOutcome {
     /// The ages of the requests that still wait at the end.
     pub unfinished_waits: Vec<Duration>,
     pub gpu_hours: f64,
+    pub successes: usize,
+    pub failures: usize,
 }
 
 impl StreamOutcome {

@@ -8,6 +8,7 @@ mod fixture;
 mod gpus;
 mod listing;
 mod local;
+mod queue;
 mod ranks;
 mod results;
 mod run;

@@ -45,6 +45,13 @@ impl User {
         expect_exit(code, &mut self.0.hosts[0].job_command(arguments))
     }
 
+    /// The output must fit into the terminal's buffer.
+    #[track_caller]
+    fn expect_on_terminal(&self, code: i32, arguments: &str) {
+        let terminal = nix::pty::openpty(None, None).unwrap();
+        expect_exit(code, self.0.hosts[0].job_command(arguments).stdout(terminal.slave));
+    }
+
     fn shift_clock(&self, mut command: Command, days: i32) -> Command {
         let library = self.0.hosts[0].path("shifted_clock.so");
         let source = self.0.hosts[0].path("shifted_clock.c");
@@ -77,7 +84,7 @@ fn unseen_failure_stays_in_batch() {
     for command in
         ["logs other", "wait other", "jobs other", "jobs --json", "jobs --state done", &format!("logs {seen}")]
     {
-        user.expect(0, command);
+        user.expect_on_terminal(0, command);
     }
     let latest = user.finish_job("sweep", "true");
 
@@ -96,9 +103,20 @@ fn shown_results_end_batch() {
     for (code, command) in [(0, "jobs"), (0, "jobs --failed"), (0, "logs fit"), (0, "logs ID"), (1, "wait ID")] {
         let failed = user.finish_job("fit", "false");
         user.finish_job("fit", "true");
-        user.expect(code, &command.replace("ID", &failed));
+        user.expect_on_terminal(code, &command.replace("ID", &failed));
         user.finish_job("fit", "true");
         user.expect(0, "wait fit");
+    }
+}
+
+#[test]
+fn list_in_a_pipe_ends_no_batch() {
+    let user = User::new();
+    for command in ["jobs", "jobs fit", "jobs --failed", "jobs --json fit"] {
+        user.finish_job("fit", "false");
+        user.expect(0, command);
+        user.finish_job("fit", "true");
+        user.expect(1, "wait fit");
     }
 }
 

@@ -1,7 +1,6 @@
 //! Finds the hosts for each attempt to start a job, and carries out the steps of the [`StartPolicy`] in between.
 
 use std::collections::BTreeMap;
-use std::mem;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -17,7 +16,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::client::HostTable;
 use crate::launch::job::frames::JobEnd;
 use crate::launch::job::records::{JobProgress, JobRecord, JobStore};
-use crate::launch::job::sweep::{AvoidedHosts, Placements, Stage};
+use crate::launch::job::sweep::{AvoidedHosts, Placements, Stage, wall_clock};
 use crate::launch::launcher::{Connection, Launcher};
 use crate::launch::local::Access;
 use crate::launch::reserve::ReservationRequester;
@@ -26,6 +25,8 @@ use crate::launch::ssh::refusals;
 use crate::model::job::JobState;
 use crate::model::{HostView, NodeId};
 use crate::os::clock;
+use crate::scheduler::dispatch::checks::{self, CheckRound};
+use crate::scheduler::dispatch::offer::{Offer, Rerun};
 use crate::scheduler::dispatch::start_policy::{NextStep, StartFailure, StartMode, StartPolicy};
 use crate::scheduler::dispatch::streak::Blame;
 
@@ -89,7 +90,6 @@ pub(crate) struct HostSearch<'a> {
     /// Until when the first host of the current attempt had been avoided, as known before the login.
     avoided_until_at_login: Option<u64>,
     placements: Placements,
-    mode: StartMode,
     /// The exit code for each host that is excluded for good.
     exit_codes: BTreeMap<NodeId, i32>,
     /// Set when too many logins have failed, but this host needs none.
@@ -115,7 +115,7 @@ impl<'a> HostSearch<'a> {
             }
         }
 
-        let placements = Placements::of_similar_jobs(plan, &launcher.query.settings.environment);
+        let placements = Placements::of_similar_jobs(plan, observer.job_record(), &launcher.query.settings.environment);
         let exit_codes = BTreeMap::new();
         Self {
             plan,
@@ -125,7 +125,6 @@ impl<'a> HostSearch<'a> {
             avoided_hosts,
             avoided_until_at_login: None,
             placements,
-            mode,
             exit_codes,
             only_host: None,
         }
@@ -144,6 +143,7 @@ impl<'a> HostSearch<'a> {
                     connection.ssh = None;
                 }
                 self.describe_sweep_job(connection);
+                tracing::debug!("trying {}", connection.host.name);
             }
 
             self.observer.begin_logins(&connections);
@@ -152,7 +152,8 @@ impl<'a> HostSearch<'a> {
                 if self.plan.spec.detachment.is_none() {
                     self.placements.add(connections[0].host.id, Stage::Sent);
                 }
-                self.avoided_until_at_login = self.avoided_hosts.avoided_until(connections[0].host.id);
+                self.avoided_until_at_login =
+                    self.avoided_hosts.get(connections[0].host.id).map(|avoidance| avoidance.until);
                 return Ok(connections);
             }
             self.observer.end_logins();
@@ -172,38 +173,37 @@ impl<'a> HostSearch<'a> {
         self.record_login(host, false);
     }
 
-    /// Evidence takes time to collect, and only a host with a streak of failures needs it.
     fn describe_sweep_job(&mut self, Connection { host, sweep, .. }: &mut Connection) {
-        sweep.is_rerun = self.observer.job_record().and_then(JobRecord::rerun_of).is_some();
-        sweep.lacks_evidence = true;
         if !self.plan.is_sweep_job {
             return;
         }
 
-        // After the user's own failures all hosts are suspected, and a broken one is the first to be free.
-        if self.launcher.policy.is_suspected(clock::now(), host.id)
-            && self.placements.do_better_elsewhere(host.id, &self.launcher.query)
-        {
-            self.launcher.policy.record_evidence(host.id);
-            sweep.has_other_host = self.launcher.may_decline(host.id, &self.requester);
-        }
-        if !sweep.has_other_host {
-            return;
-        }
+        let offer = Offer {
+            host: host.id,
+            possible_hosts: &self.launcher.possible_hosts,
+            host_count: self.requester.host_count(),
+            rerun: self.rerun(),
+            avoidance: self.avoided_hosts.get(host.id),
+            wall_time: wall_clock(),
+        };
+        let has_evidence = |since| self.placements.do_better_elsewhere(host.id, since, &self.launcher.query);
+        *sweep = offer.describe(clock::now(), &mut self.launcher.policy, has_evidence);
+    }
 
-        sweep.is_unaware = !self.launcher.failures.contains_key(&host.id) && !self.avoided_hosts.is_suspected(host.id);
-        if !sweep.is_unaware {
-            sweep.lacks_evidence = !self.placements.do_better_elsewhere(host.id, &self.launcher.query);
-        }
+    fn mode(&self) -> StartMode {
+        self.launcher.policy.mode()
+    }
+
+    fn rerun(&self) -> Option<Rerun> {
+        let record = self.observer.job_record().filter(|record| record.rerun_of().is_some())?;
+        let attempt = record.attempt().map_or(1, |attempt| attempt.number);
+        Some(Rerun { age: wall_clock().since(self.placements.submitted_at), attempt })
     }
 
     /// Keeps a rerun away from the hosts of its previous attempt. If those cannot be found, it is placed like any other job.
     fn avoid_previous_hosts(&mut self) {
-        if !self.launcher.previous_hosts.is_empty() {
-            return;
-        }
-        let Some(record) = self.observer.job_record() else { return };
-        let Some(previous) = record.rerun_of() else { return };
+        let Some(rerun) = self.rerun() else { return };
+        let Some(previous) = self.observer.job_record().and_then(JobRecord::rerun_of) else { return };
         let Ok(store) = JobStore::open(&self.launcher.query.settings.environment) else { return };
         let Ok(JobProgress::Ended(Some(start), end)) = store.progress(previous) else { return };
         if !matches!(end.state, JobState::Failed | JobState::Lost) {
@@ -212,22 +212,21 @@ impl<'a> HostSearch<'a> {
 
         let Ok(reply) = self.launcher.query.fetch_host_table() else { return };
         for host in reply.table.hosts.iter().filter(|host| start.hosts.contains(&host.name)) {
-            self.launcher.previous_hosts.push(host.id);
+            if self.launcher.policy.has_failed_previous_attempt(host.id) {
+                continue;
+            }
+            self.launcher.policy.record_previous_attempt(host.id);
+
             // With several hosts, any of them may have caused the failure.
             if end.state == JobState::Failed && self.plan.is_sweep_job && start.hosts.len() == 1 {
-                let (pause, blame) = self.placements.rerun_pause(host.id, &start, record, &self.launcher.query);
                 let message = format!("its previous attempt failed on {}", host.name);
-                self.launcher.take_step(
-                    host.id,
-                    NextStep::Avoid(pause, blame),
-                    Failure::new(Exit::Failed, message, ""),
-                );
+                self.launcher.take_step(host.id, rerun.step(), Failure::new(Exit::Failed, message, ""));
             }
         }
     }
 
     fn report_skipped_hosts(&self) {
-        if self.mode != StartMode::Queued || self.launcher.failures.is_empty() {
+        if self.mode() != StartMode::Queued || self.launcher.failures.is_empty() {
             return;
         }
         let Ok(reply) = self.launcher.query.fetch_host_table() else { return };
@@ -269,7 +268,7 @@ impl<'a> HostSearch<'a> {
         // Hosts that cannot start jobs are idle, so the busy ones are the most likely to work.
         let hosts: Vec<&HostView> = self.possible_hosts(&table).into_iter().rev().collect();
         let remaining_count = hosts.iter().filter(|host| self.should_check(host)).count();
-        if self.mode == StartMode::Foreground && remaining_count < self.requester.host_count() {
+        if self.mode() == StartMode::Foreground && remaining_count < self.requester.host_count() {
             return Err(give_up());
         }
 
@@ -280,16 +279,13 @@ impl<'a> HostSearch<'a> {
         };
         self.launcher.preferred_host = Some(accepting_host.ok_or_else(give_up)?.id);
 
-        if let (StartMode::Queued, Some(failure)) = (self.mode, &failed.status.failure) {
+        if let (StartMode::Queued, Some(failure)) = (self.mode(), &failed.status.failure) {
             self.avoided_hosts.add(&failed.host, &failure.message, Duration::ZERO, Blame::Suspected);
         }
 
-        // A check cannot prompt, and an older peermon cannot answer one.
-        let applies_to_job = |failed: &FailedHost| {
-            self.mode == StartMode::Queued || matches!(failed.kind, StartFailure::Rejected | StartFailure::Refused)
-        };
-        let failed_hosts: Vec<FailedHost> = failed_hosts.into_iter().filter(applies_to_job).collect();
-        failed_hosts.into_iter().try_for_each(|failed| self.take_step(failed))
+        let mode = self.mode();
+        let mut failed_hosts = failed_hosts.into_iter().filter(|failed| checks::applies_to_job(mode, failed.kind));
+        failed_hosts.try_for_each(|failed| self.take_step(failed))
     }
 
     /// The hosts that could ever run the job: the eligible ones, best first, and then those that are busy, drained or down.
@@ -309,7 +305,7 @@ impl<'a> HostSearch<'a> {
         self.adopt_refused_logins()?;
         hosts.retain(|host| self.should_check(host));
         let mut result = CheckResult::default();
-        let mut causes = Vec::new();
+        let mut round = CheckRound::default();
         for host in hosts {
             self.skip_refused_local_login(host.id);
             let mut outcome = self.check_host(host)?;
@@ -318,7 +314,7 @@ impl<'a> HostSearch<'a> {
             }
 
             // The ranks of a coordinator do not detach, so a peermon that is too old for the check will do.
-            let can_run_rank = self.mode != StartMode::Foreground
+            let can_run_rank = self.mode() != StartMode::Foreground
                 && self.plan.spec.log().is_none()
                 && matches!(outcome, JobOutcome::NoSupervisor);
             if can_run_rank || matches!(outcome, JobOutcome::Ended(JobEnd::Exited(0))) {
@@ -326,16 +322,9 @@ impl<'a> HostSearch<'a> {
                 break;
             }
             let failed = self.record_failure(host.clone(), outcome);
-            // Only a cause that repeats points to the job and not to the hosts.
-            let cause = failed.as_ref().map(|failed| (mem::discriminant(&failed.kind), failed.status.code));
-            causes.push(cause);
-            let has_repeated =
-                causes.iter().filter(|other| **other == cause).count() >= self.launcher.policy.checked_hosts_max();
+            let cause = failed.as_ref().map(|failed| (failed.kind, failed.status.code));
             result.failed_hosts.extend(failed);
-            // A user who logs in with a password would be refused by every host.
-            let may_need_password =
-                self.mode == StartMode::Foreground && self.launcher.policy.has_login_failed(host.id);
-            if has_repeated || may_need_password || self.launcher.policy.has_too_many_failed_logins() {
+            if !round.continues_after(&self.launcher.policy, host.id, cause) {
                 break;
             }
         }
@@ -351,7 +340,7 @@ impl<'a> HostSearch<'a> {
     /// Gives up an optional login to this host if it was refused recently. Returns whether it did.
     fn skip_refused_local_login(&self, host: NodeId) -> bool {
         let should_skip = self.launcher.local.access(host) == Some(Access::SshIfPossible)
-            && (self.mode == StartMode::Queued || !can_prompt_user())
+            && (self.mode() == StartMode::Queued || !can_prompt_user())
             && refusals::refusing_hosts(&self.launcher.query.settings.environment).contains(&host);
         if should_skip {
             self.give_up_local_login();
@@ -368,13 +357,12 @@ impl<'a> HostSearch<'a> {
             return false;
         }
 
-        match StartFailure::of(outcome) {
-            // The user is present, and can type a password.
-            Some(StartFailure::Refused) if self.mode == StartMode::Submission && can_prompt_user() => return false,
-            Some(StartFailure::Refused) => self.record_login(host, true),
-            // sshd may only be busy. If this repeats, `take_step` gives the login up.
-            Some(StartFailure::Disconnected) => return false,
-            _ => {}
+        let failure = StartFailure::of(outcome);
+        if failure.is_some_and(|failure| !self.launcher.policy.gives_up_local_login(failure, can_prompt_user())) {
+            return false;
+        }
+        if failure == Some(StartFailure::Refused) {
+            self.record_login(host, true);
         }
         self.give_up_local_login();
         true
@@ -394,7 +382,7 @@ impl<'a> HostSearch<'a> {
         if self.only_host.is_some() {
             return true;
         }
-        if self.mode != StartMode::Queued || self.requester.host_count() > 1 {
+        if self.mode() != StartMode::Queued || self.requester.host_count() > 1 {
             return false;
         }
 
@@ -408,7 +396,8 @@ impl<'a> HostSearch<'a> {
     }
 
     fn check_host(&self, host: &HostView) -> Result<JobOutcome, Failure> {
-        let is_unattended = self.mode != StartMode::Foreground;
+        tracing::debug!("checking whether {} could start the job", host.name);
+        let is_unattended = self.mode() != StartMode::Foreground;
         let connection = self.launcher.connection_for_check(host, is_unattended);
         let check = self.plan.assign_check_to_host(connection, is_unattended);
         let job = check.start(Streams::discarded()).map_err(io_error_mapper("start the check"))?;
@@ -432,6 +421,7 @@ impl<'a> HostSearch<'a> {
         let step = self.launcher.policy.next_step(host.id, kind, self.requester.may_wait());
         let status = JobStatus::from_outcome(outcome, &host.name, &self.plan.spec);
         if let Some(failure) = &status.failure {
+            tracing::debug!("{} cannot start the job: {}", host.name, failure.message);
             self.observer.record_event(&format!("tried {}", host.name), &failure.message);
         }
 
@@ -456,6 +446,10 @@ impl<'a> HostSearch<'a> {
 
     fn take_step(&mut self, FailedHost { host, kind, step, status, .. }: FailedHost) -> Result<(), GiveUp> {
         let Some(failure) = status.failure.clone() else { return Err(GiveUp::NoHost(status)) };
+        if let StartFailure::FailingHost(pause, blame) = kind {
+            self.avoided_hosts.add(&host, &failure.message, pause, blame);
+        }
+
         let is_login_optional = self.launcher.local.access(host.id) == Some(Access::SshIfPossible);
         match step {
             NextStep::Exclude | NextStep::Fail if is_login_optional && kind == StartFailure::Disconnected => {
@@ -464,11 +458,7 @@ impl<'a> HostSearch<'a> {
             NextStep::Retry => {
                 self.launcher.reuse.iter_mut().for_each(|reuse| reuse.should_reuse_idle_connections = false);
             }
-            NextStep::Wait => self.leave_host(host.id, step, failure),
-            NextStep::Avoid(pause, blame) => {
-                self.avoided_hosts.add(&host, &failure.message, pause, blame);
-                self.leave_host(host.id, step, failure);
-            }
+            NextStep::Wait | NextStep::Avoid(..) => self.leave_host(host.id, step, failure),
             NextStep::CheckOtherHosts(_) if self.requester.may_wait() => self.leave_host(host.id, step, failure),
             NextStep::CheckOtherHosts(_) | NextStep::Exclude => self.exclude_host(host.id, failure, status.code),
             NextStep::Fail if self.limit_to_local_host() => self.exclude_host(host.id, failure, status.code),

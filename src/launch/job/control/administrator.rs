@@ -3,6 +3,7 @@
 //! Root creates an empty file named after the job, in a directory that only root can write, and sends the usual signal. The user's own
 //! process finds the file, ends the job and records why, so root never touches the user's files.
 
+use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -15,6 +16,7 @@ use crate::launch::job::records::EndRecord;
 use crate::launch::job::report::Intervention;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
+use crate::os::process::background::JOB_ID_VAR;
 
 /// Not in the daemon's directory, which belongs to its account and is removed when it stops.
 pub(crate) const REQUEST_DIR: &str = "/run/peermon-cancel";
@@ -52,6 +54,21 @@ pub(crate) fn cancelled_jobs() -> Vec<JobId> {
 pub(crate) fn cancelled_end(id: JobId) -> EndRecord {
     let message = has_cancelled(id).then(|| Intervention::Administrator.message().to_owned());
     EndRecord::now(JobState::Cancelled, None, message)
+}
+
+/// Whether root, and not the job's user, has caused this end.
+pub(crate) fn has_caused(end: &EndRecord) -> bool {
+    end.message.as_ref().is_some_and(|message| message.contains(Intervention::Administrator.message()))
+}
+
+/// Whether the job runs on this host for `peermon workers`.
+pub(crate) fn is_worker(id: JobId) -> bool {
+    let processes = procfs::process::all_processes().into_iter().flatten().flatten();
+    let id = id.to_string();
+    processes.flat_map(|process| process.environ()).any(|variables| {
+        variables.contains_key(OsStr::new("PEERMON_WORKER"))
+            && variables.get(OsStr::new(JOB_ID_VAR)).is_some_and(|value| *value == *id)
+    })
 }
 
 fn request_path(id: JobId) -> PathBuf {

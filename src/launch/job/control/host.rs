@@ -13,6 +13,7 @@ use crate::launch::job::execution::processes::has_processes;
 use crate::launch::job::execution::usage::published::MemoryUse;
 use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::frames::CANCEL_SIGNAL;
+use crate::launch::job::ignore_error;
 use crate::launch::job::records::{
     EndRecord, HostProcess, JobProgress, JobRecord, JobStore, RecordError, StoredJob, local_hostname,
 };
@@ -121,7 +122,7 @@ impl LocalJobs<'_> {
                 let end = EndRecord::now(JobState::Lost, None, Some(lost_job_reason(owner)));
                 let end = store.apply_cancel_request(*id, end);
                 // If this fails, the next check reaches the same conclusion.
-                let _ = store.end(*id, &end);
+                ignore_error("record the job's end", store.end(*id, &end));
                 Outcome::Ended(end)
             }
         }

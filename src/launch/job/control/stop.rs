@@ -22,6 +22,9 @@ pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) const OTHER_ACCOUNT_MESSAGE: &str = "its process belongs to another account; use -l USER";
 
+const STILL_WAITING_MESSAGE: &str =
+    "it is still waiting, because its queue hangs or runs an older peermon; cancel it again once it has started";
+
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Every listing queries all hosts.
@@ -118,6 +121,12 @@ fn signal_until_jobs_end(
             continue;
         }
         if remaining.is_empty() || clock::now() >= deadline {
+            // Only a running job has a grace period. A waiting one would start later.
+            for job in list.jobs.iter().filter(|job| job.state == JobState::Waiting) {
+                if let Some(outcome @ Outcome::Running) = outcomes.get_mut(&job.id) {
+                    *outcome = Outcome::Failed(STILL_WAITING_MESSAGE.to_owned());
+                }
+            }
             return Ok(());
         }
         wait_while(|| signalled.iter().any(|process| process.is_running() == Some(true)), deadline);

@@ -9,6 +9,7 @@ use std::{fs, io};
 
 use super::queue::{Queue, queues_directory};
 use crate::launch::job::records::{EndRecord, JobProgress, JobRecord, JobStore};
+use crate::launch::job::sweep::AvoidedHosts;
 use crate::model::job::{JobId, JobState};
 use crate::os::entropy;
 use crate::os::fs::{atomic_file, nfs};
@@ -47,6 +48,22 @@ impl<'a> Cancellation<'a> {
         self.jobs.iter().any(|(job, _)| *job == id)
     }
 
+    /// Ends the pauses of the hosts that the jobs wait for. Call it before the jobs leave their queues.
+    pub fn end_pauses(&self) {
+        let mut names = BTreeSet::new();
+        for queue in self.queues() {
+            for id in queue.list().unwrap_or_default().skipping_hosts.into_iter().filter(|id| self.contains(*id)) {
+                names.extend(queue.skipped_hosts(id).into_iter().map(|host| host.name));
+            }
+        }
+        AvoidedHosts::of_store(self.store).record_cancellation(&names);
+    }
+
+    fn queues(&self) -> Vec<Queue> {
+        let origins: BTreeSet<&String> = self.jobs.iter().map(|(_, origin)| origin).collect();
+        origins.into_iter().map(|origin| Queue::of_host(self.store, origin)).collect()
+    }
+
     /// Keeps the jobs from starting. Returns false if the disk is full, or if [`Self::apply`] is just as quick.
     pub fn announce(&mut self) -> bool {
         let path = directory(self.store).join(format!("{:016x}.json", entropy::random_u64()));
@@ -72,9 +89,8 @@ impl<'a> Cancellation<'a> {
         }
 
         let mut is_durable = writer.original.is_none_or(|id| self.store.sync_shared_end(id).is_ok());
-        for origin in self.jobs.iter().map(|(_, origin)| origin).collect::<BTreeSet<_>>() {
+        for queue in self.queues() {
             // A job without its file in the queue cannot start, even if a power loss undoes its record.
-            let queue = Queue::of_host(self.store, origin);
             is_durable &= queue.sync().is_ok();
             queue.wake_runner();
         }

@@ -19,6 +19,7 @@ use nix::fcntl::{Flock, FlockArg};
 
 use super::queue::Queue;
 use crate::cli::exit::{Exit, Failure};
+use crate::launch::job::ignore_error;
 use crate::launch::job::records::SshArgs;
 use crate::launch::job::sweep::wall_clock;
 use crate::launch::ssh::credentials::Credentials;
@@ -222,7 +223,10 @@ impl LoginHistory {
 
     fn write(&self, name: &str, bytes: &[u8]) {
         let path = self.0.join(name);
-        let _ = atomic_file::create_parent_dirs(&path).and_then(|()| atomic_file::write_unsynced(&path, bytes));
+        ignore_error(
+            "remember the result of a login",
+            atomic_file::create_parent_dirs(&path).and_then(|()| atomic_file::write_unsynced(&path, bytes)),
+        );
     }
 }
 

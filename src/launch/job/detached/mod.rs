@@ -32,7 +32,7 @@ pub(crate) use crontab::Crontab;
 pub(crate) use retries::SurveyReport;
 pub(crate) use submission::Submission;
 
-use super::records::{JobRecord, JobStore, local_hostname};
+use super::records::{HostProcess, JobRecord, JobStore, local_hostname};
 use crate::cli::console::Console;
 use crate::cli::exit::Failure;
 use crate::cli::render::units::format_duration;
@@ -123,6 +123,15 @@ pub(crate) fn resume_local_jobs(store: &JobStore, console: &Console) {
     }
     restart_jobs(store, &queue, &listing, console);
     retries::resume(store, &queue, console);
+}
+
+/// Replaces a runner that has been killed. `last_dead` is the one that the previous call found, so a failure is reported once.
+pub(crate) fn replace_dead_runner(store: &JobStore, last_dead: &mut Option<HostProcess>, console: &Console) {
+    let dead = Queue::of_host(store, &local_hostname()).runner().filter(|runner| runner.is_running() == Some(false));
+    if dead.is_some() && dead != *last_dead {
+        *last_dead = dead;
+        resume_local_jobs(store, console);
+    }
 }
 
 /// Whether this host's queue has no stalled job, and would be slow to list.

@@ -28,6 +28,7 @@ use serde::{Deserialize, Serialize};
 use super::submission::{Submission, age};
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::host_search::SkippedHost;
+use crate::launch::job::ignore_error;
 use crate::launch::job::records::{EndRecord, HostProcess, JobProgress, JobStore, RecordError};
 use crate::launch::job::sweep;
 use crate::model::job::{JobId, JobState};
@@ -225,7 +226,7 @@ impl Queue {
 
     /// Sets a waiting job aside. On a full disk only the reason is lost.
     pub fn mark_job_stalled(&self, id: JobId, reason: &str) -> io::Result<()> {
-        let _ = atomic_file::write_unsynced(&self.file(id, REASON_SUFFIX), reason);
+        ignore_error("save why the job is stalled", atomic_file::write_unsynced(&self.file(id, REASON_SUFFIX), reason));
         let result = fs::rename(self.file(id, ""), self.file(id, STALLED_SUFFIX));
         if result.is_err() {
             let _ = fs::remove_file(self.file(id, REASON_SUFFIX));

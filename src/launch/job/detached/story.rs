@@ -8,9 +8,12 @@ use crate::cli::render::fold::fold_host_names;
 use crate::cli::time::format_rfc3339;
 use crate::launch::job::bounded_log;
 use crate::launch::job::caller::host_search::SkippedHost;
-use crate::launch::job::records::JobStore;
+use crate::launch::job::ignore_error;
+use crate::launch::job::records::{JobRecord, JobStore};
+use crate::launch::job::sweep::AvoidedHosts;
 use crate::model::job::{JobId, JobState, JobSummary};
 use crate::os::clock;
+use crate::scheduler::dispatch::streak::Blame;
 
 /// A file in the job's record. Each line begins with a Unix time.
 const STORY_FILE: &str = "story";
@@ -21,7 +24,10 @@ const STORY_BYTES_MAX: u64 = 2048;
 pub(super) fn record(store: &JobStore, id: JobId, text: impl Display) {
     let line = format!("{} {}\n", clock::wall_seconds(), escape_to_one_line(&text.to_string()));
     // The runner's log has the line too, even if the home directory is full.
-    let _ = bounded_log::append(&store.dir(id).join(STORY_FILE), &line, STORY_BYTES_MAX);
+    ignore_error(
+        "add to the job's history",
+        bounded_log::append(&store.dir(id).join(STORY_FILE), &line, STORY_BYTES_MAX),
+    );
 }
 
 /// The job's past and next attempts, as headings and texts.
@@ -39,23 +45,27 @@ pub(crate) fn describe(store: &JobStore, job: &JobSummary) -> Vec<(&'static str,
     if job.state == JobState::Waiting
         && let Ok(record) = store.read(job.id)
     {
-        rows.extend(
-            next_attempts(&Queue::of_host(store, &record.origin), job.id).into_iter().map(|text| ("NEXT TRY", text)),
-        );
+        rows.extend(next_attempts(store, &record).into_iter().map(|text| ("NEXT TRY", text)));
     }
     rows
 }
 
-fn next_attempts(queue: &Queue, id: JobId) -> Vec<String> {
-    if let Some(group) = queue.delays().into_iter().find(|group| group.jobs.contains(&id)) {
+fn next_attempts(store: &JobStore, record: &JobRecord) -> Vec<String> {
+    let queue = Queue::of_host(store, &record.origin);
+    if let Some(group) = queue.delays().into_iter().find(|group| group.jobs.contains(&record.id)) {
         return vec![group.next_check_at.map_or("now".to_owned(), format_rfc3339)];
     }
 
-    let describe = |SkippedHost { name, until, .. }| match until {
-        Some(until) => format!("{} on {name}", format_rfc3339(until)),
-        None => format!("on {name} when refused logins are repeated"),
+    let describe = |SkippedHost { name, until, .. }| {
+        let Some(until) = until else { return format!("on {name} when refused logins are repeated") };
+        let avoidance = AvoidedHosts::of_store(store).find_by_name(&name).unwrap_or_default();
+        if avoidance.blame == Blame::Confirmed && !avoidance.is_used && record.rerun_of().is_some() {
+            return format!("on {name} only if no similar job starts and works elsewhere");
+        }
+        // The launch asks sooner, but only in case a success has cleared the host.
+        format!("{} on {name}", format_rfc3339(until.max(avoidance.due_at)))
     };
-    skipped_hosts(queue, id).into_iter().map(describe).collect()
+    skipped_hosts(&queue, record.id).into_iter().map(describe).collect()
 }
 
 /// Why the job does not use some hosts, which may well be free.

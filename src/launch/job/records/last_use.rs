@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::store::{JobStore, RETENTION_SECONDS};
+use crate::launch::job::ignore_error;
 use crate::model::job::JobId;
 use crate::os::fs::{atomic_file, nfs};
 
@@ -18,8 +19,10 @@ impl JobStore {
     pub fn replace_last_use(&self, resource: impl Hash, id: JobId) -> Option<JobId> {
         let path = self.last_use_path(resource);
         let previous = nfs::confirm_missing(&path, fs::read_to_string).ok().and_then(|text| text.parse().ok());
-        let _ =
-            atomic_file::create_parent_dirs(&path).and_then(|()| atomic_file::write_unsynced(&path, id.to_string()));
+        ignore_error(
+            "remember the job's log or input",
+            atomic_file::create_parent_dirs(&path).and_then(|()| atomic_file::write_unsynced(&path, id.to_string())),
+        );
         previous
     }
 

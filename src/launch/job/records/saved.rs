@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::format::{JobProgress, JobRecord, RecordError};
 use super::store::JobStore;
+use crate::launch::job::ignore_error;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
 use crate::os::fs::lock::{self, Lock};
@@ -71,7 +72,10 @@ impl JobStore {
         let ids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
         let expiry_times = ids.filter_map(|id| self.remove_if_due(id, &progress(id)));
         let next_scan = expiry_times.fold(clock::wall_seconds() + SCAN_INTERVAL_MAX_SECONDS, u64::min);
-        let _ = atomic_file::write_unsynced(&self.saved_dir().join(NEXT_SCAN_FILE), next_scan.to_string());
+        ignore_error(
+            "schedule the expiry of saved jobs",
+            atomic_file::write_unsynced(&self.saved_dir().join(NEXT_SCAN_FILE), next_scan.to_string()),
+        );
     }
 
     /// Removes the job's submission if it is no longer needed. Otherwise returns when that will be.

@@ -16,6 +16,7 @@ use super::format::{
 };
 use super::unsaved::retry_saving_end;
 use crate::config::Environment;
+use crate::launch::job::ignore_error;
 use crate::model::job::{JobId, JobState};
 use crate::os::entropy;
 use crate::os::fs::{atomic_file, nfs, text_file};
@@ -92,7 +93,7 @@ impl JobStore {
         }
 
         // Some file systems cannot sync a directory.
-        let _ = File::open(&self.path).and_then(|dir| dir.sync_all());
+        ignore_error("sync the job records", File::open(&self.path).and_then(|dir| dir.sync_all()));
         Ok(())
     }
 
@@ -192,6 +193,20 @@ impl JobStore {
         }
         self.expire_saved_submission(id);
         Ok(())
+    }
+
+    /// Turns the failure of an attempt into a cancellation, because the user has cancelled its retry.
+    pub fn end_as_cancelled(&self, job: &StoredJob) -> io::Result<()> {
+        let JobProgress::Ended(start, end) = &job.progress else { return Ok(()) };
+        let cause = end.message.as_deref().unwrap_or("the attempt had failed");
+        let end =
+            EndRecord { state: JobState::Cancelled, message: Some(format!("not retried; {cause}")), ..end.clone() };
+
+        let (name, text) = match start {
+            Some(_) => (END_FILE, encode(&end)?),
+            None => (START_FILE, encode(&StartOrEndRecord::Ended(end))?),
+        };
+        atomic_file::replace_secret_file(&self.dir(job.record.id).join(name), &text, None)
     }
 
     /// Like [`Self::end`], but blocks for as long as the file system is full or unwritable. Only the job's owner calls it.

@@ -12,6 +12,7 @@ use nix::sys::time::TimeSpec;
 
 use super::format::{EndRecord, JobProgress, JobRecord};
 use super::store::{END_FILE, JobStore, START_FILE};
+use crate::launch::job::ignore_error;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
 use crate::os::fs::nfs;
@@ -42,7 +43,10 @@ impl JobStore {
         }
 
         // Without the mark the job's batch continues, which hides nothing.
-        let _ = File::options().write(true).create_new(true).mode(0o600).open(self.dir(record.id).join(SHOWN_FILE));
+        ignore_error(
+            "mark the result as shown",
+            File::options().write(true).create_new(true).mode(0o600).open(self.dir(record.id).join(SHOWN_FILE)),
+        );
     }
 
     pub fn shown_at(&self, id: JobId) -> Option<Duration> {

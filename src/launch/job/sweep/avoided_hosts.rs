@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::wall_clock;
 use crate::config::Environment;
+use crate::launch::job::ignore_error;
 use crate::launch::job::records::JobStore;
 use crate::model::{HostName, HostView, NodeId};
 use crate::os::clock;
 use crate::os::fs::{atomic_file, nfs};
-use crate::scheduler::dispatch::evidence::DECLINE_MEMORY;
+use crate::scheduler::dispatch::avoidance::Avoidance;
 use crate::scheduler::dispatch::start_policy::NextStep;
 use crate::scheduler::dispatch::streak::Blame;
 
@@ -27,19 +29,8 @@ pub(crate) struct AvoidedHosts(Option<PathBuf>);
 struct AvoidedHost {
     host: HostName,
     cause: String,
-    /// The Unix time at which the host is asked again.
-    until: u64,
-    #[serde(default)]
-    blame: Blame,
-    /// Whether a job has started there since.
-    #[serde(default)]
-    is_used: bool,
-}
-
-impl AvoidedHost {
-    fn is_recent(&self) -> bool {
-        clock::wall_seconds() < self.until.saturating_add(DECLINE_MEMORY.as_secs())
-    }
+    #[serde(flatten)]
+    state: Avoidance,
 }
 
 impl AvoidedHosts {
@@ -51,33 +42,42 @@ impl AvoidedHosts {
         Self(Some(store.path().join("avoided")))
     }
 
-    /// Other jobs avoid the host for `delay` too.
-    pub fn add(&self, host: &HostView, cause: &str, delay: Duration, blame: Blame) {
-        let until = clock::wall_seconds() + delay.as_secs();
-        // Another launch may have recorded a later answer first.
-        if self.read(host.id).is_some_and(|entry| entry.until > until && entry.blame > blame) {
-            return;
+    /// Notes that the host declines jobs for `pause`.
+    pub fn add(&self, host: &HostView, cause: &str, pause: Duration, blame: Blame) {
+        let previous = self.get(host.id).unwrap_or_default();
+        let state = previous.after_decline(wall_clock(), pause, blame);
+        if state != previous {
+            self.write(host.id, &AvoidedHost { host: host.name.clone(), cause: cause.to_owned(), state });
         }
-
-        self.write(
-            host.id,
-            &AvoidedHost { host: host.name.clone(), cause: cause.to_owned(), until, blame, is_used: false },
-        );
     }
 
-    /// The Unix time until which the host was last avoided.
-    pub fn avoided_until(&self, host: NodeId) -> Option<u64> {
-        Some(self.read(host)?.until)
+    pub fn get(&self, host: NodeId) -> Option<Avoidance> {
+        Some(self.read(host)?.state)
+    }
+
+    pub fn find_by_name(&self, name: &str) -> Option<Avoidance> {
+        let entries = self.entries().filter(|(_, entry)| entry.host.as_str() == name);
+        entries.map(|(_, entry)| entry.state).max_by_key(|state| state.until)
+    }
+
+    /// Notes that the user has cancelled jobs that waited for these hosts.
+    pub fn record_cancellation(&self, names: &BTreeSet<String>) {
+        for (host, entry) in self.entries().filter(|(_, entry)| names.contains(entry.host.as_str())) {
+            self.write(host, &AvoidedHost { state: entry.state.after_cancellation(wall_clock()), ..entry });
+        }
     }
 
     /// Stops reporting a host that has started a job. That job may still fail.
     ///
-    /// `until_at_login` is the result of [`Self::avoided_until`] before the job was sent. A later decline stays reported.
+    /// `until_at_login` is [`Avoidance::until`] from before the job was sent. A later decline stays reported.
     pub fn mark_used(&self, host: NodeId, until_at_login: Option<u64>) {
         match self.read(host) {
-            Some(entry) if Some(entry.until) > until_at_login => {}
-            Some(entry) if !entry.is_recent() => self.remove(host),
-            Some(entry) if !entry.is_used => self.write(host, &AvoidedHost { is_used: true, ..entry }),
+            Some(entry) if Some(entry.state.until) > until_at_login => {}
+            Some(entry) if !entry.state.is_recent(wall_clock()) => self.remove(host),
+            Some(mut entry) if !entry.state.is_used => {
+                entry.state.is_used = true;
+                self.write(host, &entry);
+            }
             _ => {}
         }
     }
@@ -86,28 +86,20 @@ impl AvoidedHosts {
         let _ = self.file(host).map(fs::remove_file);
     }
 
-    /// Whether the host has declined a job, and the blame is still open.
-    pub fn is_suspected(&self, host: NodeId) -> bool {
-        self.read(host).is_some_and(|entry| entry.blame == Blame::Suspected)
-    }
-
     pub fn declining_hosts(&self) -> BTreeSet<NodeId> {
-        self.entries().filter(|(_, entry)| entry.is_recent()).map(|(host, _)| host).collect()
+        self.entries().filter(|(_, entry)| entry.state.is_recent(wall_clock())).map(|(host, _)| host).collect()
     }
 
     /// The hosts that need not be asked yet, with the causes.
     pub fn current(&self) -> Vec<(NodeId, NextStep, String)> {
-        let now = clock::wall_seconds();
-        let step = |entry: &AvoidedHost| NextStep::Avoid(Duration::from_secs(entry.until - now), entry.blame);
-        let current = self.entries().filter(|(_, entry)| entry.until > now);
-        current.map(|(host, entry)| (host, step(&entry), entry.cause)).collect()
+        self.entries().filter_map(|(host, entry)| Some((host, entry.state.step(wall_clock())?, entry.cause))).collect()
     }
 
     /// One line for each host that was avoided recently.
     pub fn warnings(&self) -> Vec<String> {
-        let describe = |AvoidedHost { host, cause, blame, .. }| {
+        let describe = |AvoidedHost { host, cause, state }| {
             let line = format!("your jobs have been avoiding {host}: {cause}");
-            match blame {
+            match state.blame {
                 Blame::Suspected => line,
                 Blame::Confirmed => {
                     format!("{line}; to use it again now, run: peermon run --where 'name == {host}' true")
@@ -115,7 +107,8 @@ impl AvoidedHosts {
             }
         };
 
-        let is_reported = |entry: &AvoidedHost| !entry.is_used && clock::wall_seconds() < entry.until + REPORT_SECONDS;
+        let is_reported =
+            |entry: &AvoidedHost| !entry.state.is_used && clock::wall_seconds() < entry.state.until + REPORT_SECONDS;
         let mut lines: Vec<String> = self.entries().map(|(_, entry)| entry).filter(is_reported).map(describe).collect();
         lines.sort_unstable();
         lines
@@ -134,7 +127,10 @@ impl AvoidedHosts {
 
     fn write(&self, host: NodeId, entry: &AvoidedHost) {
         if let (Some(path), Ok(bytes)) = (self.file(host), serde_json::to_vec(entry)) {
-            let _ = atomic_file::create_parent_dirs(&path).and_then(|()| atomic_file::write_unsynced(&path, bytes));
+            ignore_error(
+                "remember the avoided host",
+                atomic_file::create_parent_dirs(&path).and_then(|()| atomic_file::write_unsynced(&path, bytes)),
+            );
         }
     }
 
@@ -148,6 +144,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn released_entry_keeps_its_keys() {
+        let released =
+            serde_json::json!({"host": "node3", "cause": "x", "until": 7, "blame": "Confirmed", "is_used": true});
+        let entry: AvoidedHost = serde_json::from_str(&released.to_string()).unwrap();
+        let written = serde_json::to_value(entry).unwrap();
+        assert!(released.as_object().unwrap().iter().all(|(key, value)| written[key] == *value), "{written}");
+    }
+
+    #[test]
     fn decline_after_the_login_stays_reported() {
         let dir = tempfile::tempdir().unwrap();
         let hosts = AvoidedHosts(Some(dir.path().to_owned()));
@@ -155,17 +160,15 @@ mod tests {
         let entry = AvoidedHost {
             host: "node3".parse().unwrap(),
             cause: "jobs fail".to_owned(),
-            until: clock::wall_seconds() + 60,
-            blame: Blame::Suspected,
-            is_used: false,
+            state: Avoidance::default().after_decline(wall_clock(), Duration::from_secs(60), Blame::Suspected),
         };
 
-        let until_at_login = hosts.avoided_until(host);
+        let until_at_login = hosts.get(host).map(|state| state.until);
         hosts.write(host, &entry);
         hosts.mark_used(host, until_at_login);
         assert_eq!(hosts.warnings().len(), 1);
 
-        hosts.mark_used(host, hosts.avoided_until(host));
+        hosts.mark_used(host, Some(entry.state.until));
         assert!(hosts.warnings().is_empty());
     }
 }

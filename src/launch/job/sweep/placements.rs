@@ -5,10 +5,9 @@
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -19,20 +18,19 @@ use crate::client::Client;
 use crate::config::Environment;
 use crate::launch::job::bounded_log;
 use crate::launch::job::caller::plan::JobPlan;
-use crate::launch::job::records::{EndRecord, JobProgress, JobRecord, JobStore, StartRecord};
+use crate::launch::job::ignore_error;
+use crate::launch::job::records::{EndRecord, JobProgress, JobRecord, JobStore};
 use crate::model::job::{JobId, JobState};
 use crate::model::{NodeId, Timestamp};
-use crate::scheduler::dispatch::evidence::{Placement, Progress, SimilarJobs};
-use crate::scheduler::dispatch::streak::{Blame, QUICK_FAILURE_TIME_MAX};
+use crate::scheduler::dispatch::evidence::{Placement, Progress, SimilarJobs, Since};
+use crate::scheduler::dispatch::similarity;
+use crate::scheduler::dispatch::streak::QUICK_FAILURE_TIME_MAX;
 
 const LOCAL_FILE: &str = "placements";
 const STORE_FILE: &str = "queue/.placements";
 
 /// Enough for a night of 2,000 jobs.
 const PLACEMENTS_BYTES_MAX: u64 = 256 * 1024;
-
-/// An argument with one of these is the real program of an interpreter.
-const SCRIPT_EXTENSIONS: [&str; 8] = ["py", "sh", "bash", "R", "jl", "pl", "m", "jar"];
 
 /// How far a job had got when its line was written.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,62 +49,52 @@ struct Line {
     host: u64,
     unix_micros: i64,
     stage: Stage,
+    /// Earlier releases omit it.
+    submitted_unix_micros: Option<i64>,
 }
 
 /// The placements of the jobs that resemble one job.
 pub(crate) struct Placements {
     job: JobId,
     kind: u64,
+    pub submitted_at: Timestamp,
     store: Option<JobStore>,
 }
 
 impl Placements {
-    pub fn of_similar_jobs(plan: &JobPlan, environment: &Environment) -> Self {
+    /// A job without a `record` is being submitted now.
+    pub fn of_similar_jobs(plan: &JobPlan, record: Option<&JobRecord>, environment: &Environment) -> Self {
         Self {
+            submitted_at: record.map_or_else(wall_clock, submission_time),
             job: plan.request.id,
-            kind: kind(&plan.spec.command, plan.request.resources.gpus > 0),
+            kind: kind(plan),
             store: JobStore::open(environment).ok(),
         }
     }
 
     pub fn add(&self, host: NodeId, stage: Stage) {
-        let line =
-            Line { kind: self.kind, job: self.job, host: host.as_u64(), unix_micros: wall_clock().as_micros(), stage };
+        let line = Line {
+            kind: self.kind,
+            job: self.job,
+            host: host.as_u64(),
+            unix_micros: wall_clock().as_micros(),
+            stage,
+            submitted_unix_micros: Some(self.submitted_at.as_micros()),
+        };
         let append = || -> io::Result<()> {
             let text = serde_json::to_string(&line)? + "\n";
             bounded_log::append(&self.file(stage)?, &text, PLACEMENTS_BYTES_MAX)
         };
         // Without the line, a host that fails jobs gets only short pauses.
-        let _ = append();
+        ignore_error("remember the job's host", append());
     }
 
     /// See [`SimilarJobs::do_better_elsewhere`].
-    pub fn do_better_elsewhere(&self, host: NodeId, query: &HostQuery) -> bool {
-        self.judge(query, |jobs| jobs.do_better_elsewhere(wall_clock(), host))
-    }
-
-    /// See [`SimilarJobs::rerun_pause`].
-    pub fn rerun_pause(
-        &self,
-        host: NodeId,
-        previous: &StartRecord,
-        rerun: &JobRecord,
-        query: &HostQuery,
-    ) -> (Duration, Blame) {
-        let started_at = from_unix_seconds(previous.at);
-        self.judge(query, |jobs| {
-            jobs.rerun_pause(wall_clock(), host, started_at, from_unix_seconds(rerun.submitted_at))
-        })
-    }
-
-    fn judge<T>(
-        &self,
-        query: &HostQuery,
-        decide: impl FnOnce(SimilarJobs<'_, &dyn Fn(&Placement) -> Progress>) -> T,
-    ) -> T {
+    pub fn do_better_elsewhere(&self, host: NodeId, since: Since, query: &HostQuery) -> bool {
         let environment = &query.settings.environment;
         let lines = self.latest_lines();
-        let mut placements: Vec<Placement> = lines.values().map(Line::placement).collect();
+        let mut placements: Vec<Placement> =
+            lines.values().filter(|line| line.job != self.job).map(Line::placement).collect();
         placements.sort_by_key(|placement| placement.at);
 
         let list = LazyCell::new(|| Client::connect(&query.daemon, environment).ok()?.jobs(true).ok());
@@ -126,7 +114,13 @@ impl Placements {
         };
 
         let declining_hosts = AvoidedHosts::open(environment).declining_hosts();
-        decide(SimilarJobs { placements: &placements, declining_hosts: &declining_hosts, progress: &progress })
+        let jobs = SimilarJobs {
+            submitted_at: self.submitted_at,
+            placements: &placements,
+            declining_hosts: &declining_hosts,
+            progress,
+        };
+        jobs.do_better_elsewhere(wall_clock(), host, since)
     }
 
     fn file(&self, stage: Stage) -> io::Result<PathBuf> {
@@ -149,7 +143,12 @@ impl Placements {
 
 impl Line {
     fn placement(&self) -> Placement {
-        Placement { job: self.job, host: NodeId::from_u64(self.host), at: Timestamp::from_micros(self.unix_micros) }
+        Placement {
+            job: self.job,
+            host: NodeId::from_u64(self.host),
+            at: Timestamp::from_micros(self.unix_micros),
+            submitted_at: Timestamp::from_micros(self.submitted_unix_micros.unwrap_or(self.unix_micros)),
+        }
     }
 }
 
@@ -166,27 +165,17 @@ fn from_unix_seconds(seconds: u64) -> Timestamp {
     Timestamp::ZERO.after(Duration::from_secs(seconds))
 }
 
-/// A number that is equal for similar jobs. Directories and digits do not count, because a sweep may generate a script per job.
-fn kind(command: &[OsString], uses_gpus: bool) -> u64 {
-    let is_script =
-        |path: &&Path| SCRIPT_EXTENSIONS.iter().any(|extension| path.extension() == Some(extension.as_ref()));
-    let program = command.iter().map(Path::new).find(is_script).or(command.first().map(Path::new));
-    let name = program.and_then(Path::file_name).unwrap_or_default().to_string_lossy();
-
-    let mut hasher = DefaultHasher::new();
-    (name.replace(|character: char| character.is_ascii_digit(), ""), uses_gpus).hash(&mut hasher);
-    hasher.finish()
+fn submission_time(record: &JobRecord) -> Timestamp {
+    match &record.submission {
+        Some(details) => Timestamp::from_micros(details.at_micros.cast_signed()),
+        None => from_unix_seconds(record.submitted_at),
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn similar_jobs_share_their_program() {
-        let kind = |line: &str| kind(&line.split(' ').map(OsString::from).collect::<Vec<_>>(), true);
-        assert_eq!(kind("./sim alpha"), kind("./sim beta"));
-        assert_eq!(kind("bash a/job1.sh"), kind("bash b/job22.sh"));
-        assert_ne!(kind("python -u train.py"), kind("python -u eval.py"));
-    }
+/// A number that is equal for similar jobs.
+fn kind(plan: &JobPlan) -> u64 {
+    let command: Vec<String> = plan.spec.command.iter().map(|word| word.to_string_lossy().into_owned()).collect();
+    let mut hasher = DefaultHasher::new();
+    (similarity::program(&command), plan.request.resources.gpus > 0).hash(&mut hasher);
+    hasher.finish()
 }

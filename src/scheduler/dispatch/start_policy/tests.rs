@@ -106,3 +106,12 @@ fn worker_failures_expire() {
     assert_eq!(policy.worker_failure_count(NOW.after(MINUTE), HOST), 100);
     assert_eq!(policy.worker_failure_count(NOW.after(MINUTE + WORKER_FAILURE_EXPIRY), HOST), 0);
 }
+
+#[test]
+fn local_login_is_kept_if_it_may_still_work() {
+    let gives_up = |mode, failure, can_prompt| StartPolicy::new(mode).gives_up_local_login(failure, can_prompt);
+    assert!(!gives_up(StartMode::Submission, StartFailure::Refused, true));
+    assert!(!gives_up(StartMode::Queued, StartFailure::Disconnected, false));
+    assert!(gives_up(StartMode::Submission, StartFailure::Refused, false));
+    assert!(gives_up(StartMode::Queued, StartFailure::LoginHung, false));
+}

@@ -34,6 +34,21 @@ fn root_cancels_jobs_on_its_host() {
 }
 
 #[test]
+fn cancellation_by_root_stays_in_batch() {
+    run("cancellation_by_root_stays_in_batch");
+}
+
+#[test]
+fn root_hears_of_queue_that_ignores_it() {
+    run("root_hears_of_queue_that_ignores_it");
+}
+
+#[test]
+fn root_hears_how_to_keep_workers_away() {
+    run("root_hears_how_to_keep_workers_away");
+}
+
+#[test]
 fn slow_jobs_do_not_delay_other_cancellations() {
     run("slow_jobs_do_not_delay_other_cancellations");
 }

@@ -176,6 +176,43 @@ root_cancels_jobs_on_its_host() {
     same "$(find /home/ada/.local /home/ada/*.out -ignore_readdir_race -user root)" ''
 }
 
+cancellation_by_root_stays_in_batch() {
+    start_group 0
+    local id
+    id=$(ada 1 run --detach --name s -- sh -c 'touch ready; exec sleep 900')
+    eventually test -e /home/ada/ready
+    eventually lists s:running on 3 peermon jobs --all
+    exits 0 'cancelled 1 job' on 3 peermon cancel "$id"
+    omits worker cat "$LAB_DIR/stderr.log"
+
+    ada 1 run --detach --name s -- true
+    exits 143 'by an administrator' ada 1 wait s
+    ada 1 run --detach --name s -- true
+    ada 1 wait s
+}
+
+# Like the runner of an older release, this one sees none of root's requests.
+root_hears_of_queue_that_ignores_it() {
+    start_group 0
+    local id
+    ada 1 run --detach --cpus 4 -- sh -c 'touch ready; exec sleep 900'
+    eventually test -e /home/ada/ready
+    id=$(ada 1 run --detach --cpus 4 -- true)
+    eventually lists None:waiting on 1 peermon jobs --all --state waiting
+
+    exits 1 'still waiting' on 1 unshare --mount sh -c \
+        "mkdir -p /run/peermon-cancel && mount -t tmpfs tmpfs /run/peermon-cancel && /mnt/peermon cancel $id"
+    same "$(fields state ada 1 jobs "$id")" waiting
+}
+
+root_hears_how_to_keep_workers_away() {
+    start_group 0
+    ada 1 workers -n 1 -- sh -c 'echo $PEERMON_JOB_ID >worker; exec sleep 900' &
+    eventually test -s /home/ada/worker
+    eventually log_has running on 3 peermon jobs --all
+    exits 0 'peermon drain' on 3 peermon cancel "$(</home/ada/worker)"
+}
+
 # Jobs with different ssh options need separate logins, as if they were on ten hosts. None ends until all have been signalled.
 slow_jobs_do_not_delay_other_cancellations() {
     start_group 0

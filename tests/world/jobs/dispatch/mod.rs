@@ -39,3 +39,18 @@ fn jobs_that_differ_in_env_are_checked_together() {
 fn rerun_avoids_host_that_failed_it() {
     run("rerun_avoids_host_that_failed_it");
 }
+
+#[test]
+fn corrected_rerun_uses_free_gpu() {
+    run("corrected_rerun_uses_free_gpu");
+}
+
+#[test]
+fn other_module_is_no_evidence() {
+    run("other_module_is_no_evidence");
+}
+
+#[test]
+fn cancellation_ends_pause() {
+    run("cancellation_ends_pause");
+}

@@ -115,3 +115,47 @@ rerun_avoids_host_that_failed_it() {
     on 2 peermon wait --timeout 100 sim
     same "$(grep -c node3 runs)" "$failures"
 }
+
+# start_long_job COMMAND...: occupies node4 with one of three Python modules, which run their arguments.
+start_long_job() {
+    start_ada_network 1 1
+    echo 'import os, sys; os.execvp(sys.argv[1], sys.argv[1:])' | tee train.py evaluate.py >plot.py
+    eventually has_started "$(submit --gpu 1 --exclude node3 -- "$@" ./job)"
+}
+
+corrected_rerun_uses_free_gpu() {
+    start_long_job python3 train.py
+    id=$(submit --gpu 1 -- python3 train.py cat input)
+    ends_with 1 "$id"
+    # Only a job that has run for a minute could count against node3.
+    sleep 61
+
+    touch input
+    on 2 peermon wait --timeout 150 "$(on 2 peermon rerun "$id")"
+}
+
+other_module_is_no_evidence() {
+    start_long_job python3 -m train
+    submit_sweep 7 -- python3 -m evaluate false >/dev/null
+    on 2 peermon wait --timeout 200 "$(submit --gpu 1 -- python3 -m plot true)"
+}
+
+cancellation_ends_pause() {
+    start_long_job python3 train.py
+    mapfile -t typos < <(submit_sweep 6 --name typo -- python3 train.py false)
+    good=$(submit --gpu 1 -- python3 train.py true)
+    has_failures() { [ "$(count_state failed)" = "$1" ]; }
+    until has_failures 4; do [ $SECONDS -lt 300 ] && sleep 2 || false; done
+
+    # The fourth failure was a trial, so the next one is three minutes later.
+    failed_at=$(for id in "${typos[@]}"; do job_field 2 "$id" ended_at; done | sort -n | tail -n 1)
+    shows_next_trial() {
+        details_match "$good" '^NEXT TRY' &&
+            (($(date +%s -d "$(awk '/^NEXT TRY/ { print $3 }' "$LAB_DIR/details.log")") >= failed_at + 178))
+    }
+    eventually shows_next_trial
+
+    on 2 peermon cancel typo
+    on 2 peermon wait --timeout 200 "$good"
+    (($(job_field 2 "$good" started_at) < failed_at + 178))
+}

@@ -24,7 +24,7 @@ use crate::model::Timestamp;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
 use crate::scheduler::dispatch::backoff::Backoff;
-use crate::scheduler::dispatch::retries::{AttemptStatus, RetryStep, next_step};
+use crate::scheduler::dispatch::retries::{self, AttemptStatus, RetryStep, next_step};
 use survey_process::SurveyProcess;
 
 /// Each scan reads the records of all running attempts, and may start a survey, which queries every host.
@@ -74,7 +74,8 @@ struct WatchedAttempt {
     watched_since: Timestamp,
     next_survey_at: Timestamp,
     inconclusive_count: u32,
-    has_stopped: bool,
+    /// When a survey showed that it has stopped.
+    stopped_at: Option<Timestamp>,
 }
 
 impl Retries {
@@ -108,6 +109,9 @@ impl Retries {
 
         for &id in ids.difference(&self.queue.list()?.stalled) {
             if let Err(error) = self.take_step(id, log) {
+                if error.kind() == ErrorKind::InvalidData && self.has_become_final(id) {
+                    continue;
+                }
                 log.add(format_args!("{id} cannot be retried: {error}"));
                 if error.kind() == ErrorKind::InvalidData {
                     story::record(&self.store, id, format_args!("cannot be retried: {error}"));
@@ -120,6 +124,12 @@ impl Retries {
             self.start_due_survey()?;
         }
         Ok(())
+    }
+
+    /// A job can succeed or be rerun at any moment, which removes its saved submission.
+    fn has_become_final(&self, id: JobId) -> bool {
+        let Ok(job) = self.store.load(id) else { return false };
+        self.status(&job).is_ok_and(|status| next_step(status) == RetryStep::Finish)
     }
 
     /// Fails with [`ErrorKind::InvalidData`] if the job can never be retried.
@@ -136,16 +146,23 @@ impl Retries {
         match next_step(self.status(&job)?) {
             RetryStep::Wait => Ok(()),
             RetryStep::AskHosts => self.watch(id),
-            RetryStep::Retry if self.retries_in_scan >= RETRIES_PER_SCAN_MAX => Ok(()),
+            RetryStep::Retry if self.retries_in_scan >= RETRIES_PER_SCAN_MAX || self.is_pausing(&job) => Ok(()),
             RetryStep::Retry => self.retry(&job.record, log),
             RetryStep::Finish => self.finish(&job.record),
         }
     }
 
+    fn is_pausing(&self, StoredJob { record, progress }: &StoredJob) -> bool {
+        let (JobProgress::Ended(Some(start), end), Some(attempt)) = (progress, record.attempt()) else { return false };
+        let pause = retries::pause(attempt.number, end.state, Duration::from_secs(end.at.saturating_sub(start.at)));
+        let stopped_at = self.attempts.get(&record.id).and_then(|attempt| attempt.stopped_at);
+        stopped_at.is_some_and(|time| clock::now().since(time) < pause)
+    }
+
     fn status(&self, StoredJob { record, progress }: &StoredJob) -> io::Result<AttemptStatus> {
         let mut status = AttemptStatus {
             state: JobState::Waiting,
-            has_stopped: self.attempts.get(&record.id).is_some_and(|attempt| attempt.has_stopped),
+            has_stopped: self.attempts.get(&record.id).is_some_and(|attempt| attempt.stopped_at.is_some()),
             has_cancel_request: self.store.cancel_request(record.id).is_some(),
             has_wait_expired: false,
             has_been_rerun: self.store.read_rerun(record.id).is_some(),
@@ -173,18 +190,13 @@ impl Retries {
         if self.attempts.contains_key(&id) {
             return Ok(());
         }
-        let saved = self.saved_submission(id);
-        // A job that has just succeeded has removed it.
-        if matches!(self.store.progress(id), Ok(JobProgress::Ended(_, end)) if end.state == JobState::Done) {
-            return Ok(());
-        }
 
         let attempt = WatchedAttempt {
-            daemon: saved?.daemon,
+            daemon: self.saved_submission(id)?.daemon,
             watched_since: clock::now(),
             next_survey_at: clock::now(),
             inconclusive_count: 0,
-            has_stopped: false,
+            stopped_at: None,
         };
         self.attempts.insert(id, attempt);
         Ok(())
@@ -225,12 +237,19 @@ impl Retries {
     /// The attempt that is due first takes along the others of its daemon, except those that pause after an inconclusive login.
     fn start_due_survey(&mut self) -> io::Result<()> {
         let now = clock::now();
-        let due_attempts = self.attempts.iter().filter(|(_, attempt)| attempt.next_survey_at <= now);
+        let due_attempts =
+            self.attempts.iter().filter(|(_, attempt)| attempt.stopped_at.is_none() && attempt.next_survey_at <= now);
         let Some((&first_id, first)) = due_attempts.min_by_key(|(_, attempt)| attempt.next_survey_at) else {
             return Ok(());
         };
 
         let daemon = first.daemon.clone();
+        let Ok(submission) = self.saved_submission(first_id) else {
+            // The job has probably just succeeded. Otherwise the next scan reports the error.
+            self.attempts.remove(&first_id);
+            return Ok(());
+        };
+
         let mut ids = Vec::new();
         for (id, attempt) in &mut self.attempts {
             if attempt.daemon == daemon && (attempt.inconclusive_count == 0 || attempt.next_survey_at <= now) {
@@ -239,12 +258,7 @@ impl Retries {
             }
         }
 
-        let submission = self.saved_submission(first_id);
-        if submission.is_err() {
-            // The next scan decides whether that is final.
-            self.attempts.remove(&first_id);
-        }
-        self.survey = Some(SurveyProcess::spawn(submission?, &ids, &self.queue)?);
+        self.survey = Some(SurveyProcess::spawn(submission, &ids, &self.queue)?);
         Ok(())
     }
 
@@ -257,7 +271,9 @@ impl Retries {
         };
 
         for (id, attempt) in &mut self.attempts {
-            attempt.has_stopped |= report.stopped.contains(id);
+            if report.stopped.contains(id) {
+                attempt.stopped_at.get_or_insert_with(clock::now);
+            }
             if report.inconclusive.contains(id) {
                 // The survey itself waits longer after a host has denied the credentials.
                 attempt.inconclusive_count += 1;
@@ -265,5 +281,35 @@ impl Retries {
             }
         }
         Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::launch::job::records::EndRecord;
+    use crate::launch::job::records::tests::sample_record;
+
+    #[test]
+    fn success_during_scan_is_no_error() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = JobStore::at(directory.path().to_owned());
+        let record = sample_record("aaaaaaaa");
+        store.create(&record, None).unwrap();
+
+        let mut retries = Retries::new(&store);
+        let attempt = WatchedAttempt {
+            daemon: SavedDaemonSelector::Port("1".to_owned()),
+            watched_since: clock::now(),
+            next_survey_at: clock::now(),
+            inconclusive_count: 0,
+            stopped_at: None,
+        };
+        retries.attempts.insert(record.id, attempt);
+        assert!(!retries.has_become_final(record.id));
+
+        store.end_before_start(record.id, &EndRecord::now(JobState::Done, Some(0), None)).unwrap();
+        retries.start_due_survey().unwrap();
+        assert!(retries.survey.is_none() && retries.has_become_final(record.id));
     }
 }

@@ -25,6 +25,6 @@ pub(crate) fn is_shell(word: &str) -> bool {
 }
 
 /// `python` for `/usr/bin/python3.12`.
-fn program_name(word: &str) -> &str {
+pub(super) fn program_name(word: &str) -> &str {
     word.rsplit('/').next().unwrap_or(word).trim_end_matches(|char: char| char.is_ascii_digit() || char == '.')
 }

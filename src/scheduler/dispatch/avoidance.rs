@@ -1,0 +1,64 @@
+//! What a user's launches share about a host that has declined a job. It is stored, so all times are by the wall clock.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::evidence::DECLINE_MEMORY;
+use super::start_policy::{FAILING_HOST_RECHECK_INTERVAL, NextStep};
+use super::streak::Blame;
+use crate::model::Timestamp;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Avoidance {
+    /// The Unix time at which the host is asked again.
+    pub until: u64,
+    /// The Unix time at which the host's own pause ends.
+    pub due_at: u64,
+    pub blame: Blame,
+    /// Whether a job has started there since.
+    pub is_used: bool,
+    /// When the user last cancelled a job that waited for the host.
+    cancelled_at_micros: Option<i64>,
+}
+
+impl Avoidance {
+    #[must_use]
+    pub fn after_decline(self, now: Timestamp, pause: Duration, blame: Blame) -> Self {
+        let until = unix_seconds(now.after(pause.min(FAILING_HOST_RECHECK_INTERVAL)));
+        // Another launch may have recorded a later answer first.
+        if self.until > until && self.blame > blame {
+            return self;
+        }
+        Self { until, due_at: unix_seconds(now.after(pause)), blame, is_used: false, ..self }
+    }
+
+    /// Cancelling suggests that the failures were the user's own.
+    #[must_use]
+    pub fn after_cancellation(self, now: Timestamp) -> Self {
+        Self { due_at: self.until, cancelled_at_micros: Some(now.as_micros()), ..self }
+    }
+
+    /// `None` also if a host with a faster clock has recorded it.
+    pub(super) fn time_since_cancellation(self, now: Timestamp) -> Option<Duration> {
+        let cancelled_at = Timestamp::from_micros(self.cancelled_at_micros?);
+        (cancelled_at <= now).then(|| now.since(cancelled_at))
+    }
+
+    /// What a new launch does about the host, if it need not be asked yet.
+    #[must_use]
+    pub fn step(self, now: Timestamp) -> Option<NextStep> {
+        let seconds = self.until.saturating_sub(unix_seconds(now));
+        (seconds > 0).then_some(NextStep::Avoid(Duration::from_secs(seconds), self.blame))
+    }
+
+    #[must_use]
+    pub fn is_recent(self, now: Timestamp) -> bool {
+        unix_seconds(now) < self.until.saturating_add(DECLINE_MEMORY.as_secs())
+    }
+}
+
+fn unix_seconds(time: Timestamp) -> u64 {
+    time.since(Timestamp::ZERO).as_secs()
+}

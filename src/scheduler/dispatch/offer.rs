@@ -1,0 +1,107 @@
+//! Decides what a caller tells the chosen host about a sweep's job, from which [`super::streak`] admits or declines it.
+
+use std::time::Duration;
+
+use super::avoidance::Avoidance;
+use super::backoff::Backoff;
+use super::evidence::Since;
+use super::start_policy::{NextStep, StartPolicy};
+use super::streak::{Blame, SHORT_PAUSE, SweepJob};
+use crate::model::{NodeId, Timestamp};
+
+/// A job that repeats another.
+#[derive(Clone, Copy, Debug)]
+pub struct Rerun {
+    /// The time since its submission.
+    pub age: Duration,
+    /// 1 for the user's own rerun, and more for a retry.
+    pub attempt: u32,
+}
+
+impl Rerun {
+    /// What it does about the host on which the previous attempt failed. The pause before a retry counts towards the wait.
+    #[must_use]
+    pub fn step(self) -> NextStep {
+        let pause = if self.attempt > 1 { Backoff::RETRY.pause(self.attempt - 1) } else { Duration::ZERO };
+        NextStep::Avoid(SHORT_PAUSE.saturating_sub(pause + self.age), Blame::Suspected)
+    }
+}
+
+/// A job that is about to be sent to `host`.
+#[derive(Clone, Copy, Debug)]
+pub struct Offer<'a> {
+    pub host: NodeId,
+    /// The hosts that the job could use, and how many it needs.
+    pub possible_hosts: &'a [NodeId],
+    pub host_count: usize,
+    pub rerun: Option<Rerun>,
+    pub avoidance: Option<Avoidance>,
+    pub wall_time: Timestamp,
+}
+
+impl Offer<'_> {
+    /// `has_evidence` says whether similar jobs do better elsewhere. It is slow, so it is called only after failures.
+    pub fn describe(self, now: Timestamp, policy: &mut StartPolicy, has_evidence: impl Fn(Since) -> bool) -> SweepJob {
+        // After the user's own failures all hosts are suspected, and a broken one is the first to be free.
+        if policy.is_suspected(now, self.host) && has_evidence(Since::FailingJobs) {
+            policy.record_evidence(self.host);
+        }
+        if !policy.may_decline(now, self.host, self.possible_hosts, self.host_count) {
+            return SweepJob { lacks_evidence: true, ..SweepJob::default() };
+        }
+
+        let is_aware = policy.has_met_trouble(self.host)
+            || self.avoidance.is_some_and(|avoidance| avoidance.blame == Blame::Suspected);
+        let mut job = SweepJob {
+            has_other_host: true,
+            lacks_evidence: !(is_aware && has_evidence(Since::FailingJobs)),
+            is_unaware: !is_aware,
+            is_rerun: self.rerun.is_some(),
+            time_since_resumption: self
+                .avoidance
+                .and_then(|avoidance| avoidance.time_since_cancellation(self.wall_time)),
+        };
+
+        // Other hosts have had their chance, and the user may have corrected the job.
+        if let Some(Rerun { age, attempt }) = self.rerun
+            && is_aware
+            && age >= SHORT_PAUSE
+            && !has_evidence(Since::ThisJob)
+        {
+            job.is_rerun = false;
+            if attempt == 1 {
+                job.time_since_resumption = Some(job.time_since_resumption.map_or(age, |time| time.min(age)));
+            }
+        }
+        job
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: Timestamp = Timestamp::ZERO;
+    const HOSTS: [NodeId; 2] = [NodeId::from_u64(1), NodeId::from_u64(2)];
+    const OFFER: Offer =
+        Offer { host: HOSTS[0], possible_hosts: &HOSTS, host_count: 1, rerun: None, avoidance: None, wall_time: NOW };
+
+    #[test]
+    fn healthy_host_needs_no_evidence() {
+        let job = OFFER.describe(NOW, &mut StartPolicy::default(), |_| panic!("evidence was collected"));
+        assert!(job.has_other_host && job.is_unaware && job.lacks_evidence);
+    }
+
+    #[test]
+    fn rerun_is_risked_only_as_last_resort() {
+        let describe = |age, attempt, has_evidence| {
+            let offer = Offer { rerun: Some(Rerun { age, attempt }), avoidance: Some(Avoidance::default()), ..OFFER };
+            let job = offer.describe(NOW, &mut StartPolicy::default(), |_| has_evidence);
+            (job.is_rerun, job.time_since_resumption)
+        };
+        assert_eq!(describe(Duration::ZERO, 1, false), (true, None));
+        assert_eq!(describe(SHORT_PAUSE, 1, true), (true, None));
+        assert_eq!(describe(SHORT_PAUSE, 1, false), (false, Some(SHORT_PAUSE)));
+        assert_eq!(describe(SHORT_PAUSE, 2, false), (false, None));
+    }
+}

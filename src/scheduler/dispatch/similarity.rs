@@ -1,0 +1,69 @@
+//! Decides which jobs run the same program, so that the result of one says something about another.
+
+use super::script_position::{self, program_name};
+
+/// An argument with one of these is the real program of an interpreter.
+const SCRIPT_EXTENSIONS: [&str; 8] = ["py", "sh", "bash", "R", "jl", "pl", "m", "jar"];
+
+/// The programs whose `-m` names a Python module.
+const PYTHON_LAUNCHERS: [&str; 5] = ["python", "uv", "torchrun", "accelerate", "deepspeed"];
+
+/// A text that is equal for similar commands. Directories and digits do not count, because a sweep may generate a script per job.
+#[must_use]
+pub fn program(command: &[String]) -> String {
+    // The argument of `sh -c` is a command line too.
+    let words = command.iter().flat_map(|argument| argument.split([' ', '\t', '\n', ';', '&', '|', '\'', '"']));
+    let words: Vec<String> = words.filter(|word| !word.is_empty() && !word.contains('=')).map(str::to_owned).collect();
+
+    let python = words.iter().position(|word| PYTHON_LAUNCHERS.contains(&program_name(word)));
+    let words = &words[python.unwrap_or(0)..];
+    let script = words.iter().position(|word| is_script(word));
+    let module = python.and_then(|_| find_module(&words[..script.unwrap_or(words.len())]));
+
+    // A module may run the script, or read it as its configuration.
+    let file = if module.is_some() { script } else { script.or_else(|| script_position::find(words)) };
+    let file_name = file.and_then(|index| words[index].rsplit('/').next());
+    module.into_iter().chain(file_name).flat_map(str::chars).filter(|character| !character.is_ascii_digit()).collect()
+}
+
+fn is_script(word: &str) -> bool {
+    word.rsplit_once('.').is_some_and(|(_, extension)| SCRIPT_EXTENSIONS.contains(&extension))
+}
+
+fn find_module(words: &[String]) -> Option<&str> {
+    let index = words.iter().position(|word| word.starts_with("-m") || word == "--module")?;
+    match words[index].strip_prefix("-m") {
+        None | Some("") => words.get(index + 1).map(String::as_str),
+        attached => attached,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_program_counts() {
+        for line in [
+            "./PROGRAM VALUE",
+            "./PROGRAM -m VALUE",
+            "bash VALUE/PROGRAM.sh",
+            "env MODEL=VALUE timeout 5h ./PROGRAM",
+            "python -u PROGRAM.py -m VALUE",
+            "python3.12 -mPROGRAM VALUE",
+            "python -um PROGRAM VALUE",
+            "python -m PROGRAM config.py VALUE",
+            "python -m torch.distributed.run PROGRAM.py VALUE",
+            "conda run -n lab torchrun --standalone -m lab.PROGRAM VALUE",
+        ] {
+            let of = |name, value| {
+                let line = line.replace("PROGRAM", name).replace("VALUE", value);
+                let direct = program(&line.split(' ').map(str::to_owned).collect::<Vec<_>>());
+                assert_eq!(direct, program(&["sh".to_owned(), "-c".to_owned(), line]));
+                direct
+            };
+            assert_eq!(of("train1", "small"), of("train22", "large"), "{line}");
+            assert_ne!(of("train", "small"), of("plot", "small"), "{line}");
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! The order of detached jobs, and the time between their attempts.
+
+use std::fs;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::{Value, json};
+
+use super::fixture::{Caller, Cluster};
+use crate::command::Outcome;
+use crate::support::wait::{ensure, eventually};
+
+const AWAIT_FINISH: &str = "timeout 100 sh -c 'until [ -e finish ]; do sleep 0.1; done'";
+
+#[track_caller]
+fn submit(cluster: &Cluster, options: &str, script: &str) -> String {
+    let outcome = cluster.run(&format!("run --detach {options}"), script);
+    assert_eq!(outcome.code, Some(0), "{outcome:?}");
+    outcome.stdout.trim().to_owned()
+}
+
+#[track_caller]
+fn stdout(cluster: &Cluster, arguments: &str) -> String {
+    let outcome = Outcome::from(cluster.hosts[0].job_command(arguments).output().unwrap());
+    assert_eq!(outcome.code, Some(0), "{arguments}: {outcome:?}");
+    outcome.stdout
+}
+
+fn job(cluster: &Cluster, id: &str) -> Value {
+    serde_json::from_str::<Value>(&stdout(cluster, &format!("jobs --json {id}"))).unwrap()["jobs"][0].take()
+}
+
+/// Submits a job whose first attempt fails, and stops the runner before it can retry that. Returns the id and the runner.
+fn fail_first_attempt(cluster: &Cluster) -> (String, Pid) {
+    let id = submit(cluster, "--retries 2", &format!("touch started; {AWAIT_FINISH}; test $PEERMON_JOB_ATTEMPT = 2"));
+    eventually(|| ensure(cluster.directory.path().join("started").exists(), "the job has not started"));
+
+    let queues = fs::read_dir(cluster.hosts[0].path(".local/state/peermon/jobs/queue")).unwrap();
+    let bytes = queues.flatten().find_map(|queue| fs::read(queue.path().join("runner")).ok()).unwrap();
+    let runner = Pid::from_raw(serde_json::from_slice::<Value>(&bytes).unwrap()["pid"].as_i64().unwrap() as i32);
+    kill(runner, Signal::SIGSTOP).unwrap();
+
+    fs::write(cluster.directory.path().join("finish"), "").unwrap();
+    eventually(|| ensure(job(cluster, &id)["state"] == "failed", "the job has not failed"));
+    (id, runner)
+}
+
+#[test]
+fn job_cancelled_between_attempts_is_not_revived() {
+    let cluster = Cluster::start(&[0]);
+    let (id, runner) = fail_first_attempt(&cluster);
+    stdout(&cluster, &format!("cancel {id}"));
+    kill(runner, Signal::SIGCONT).unwrap();
+
+    assert_eq!(job(&cluster, &id)["state"], "cancelled");
+    assert_eq!(stdout(&cluster, "rerun --failed"), "");
+}
+
+#[test]
+fn json_shows_attempt_and_pending_retry() {
+    let cluster = Cluster::start(&[0]);
+    let keys = |job: &Value| json!([job["attempt"], job["retries"], job["retry_pending"]]);
+    let (id, runner) = fail_first_attempt(&cluster);
+    let pending = job(&cluster, &id);
+    kill(runner, Signal::SIGCONT).unwrap();
+    stdout(&cluster, &format!("wait {id}"));
+
+    let first = job(&cluster, &id);
+    let second = job(&cluster, first["rerun_as"].as_str().unwrap());
+    assert_eq!(
+        [&pending, &first, &second].map(keys),
+        [json!([1, 2, true]), json!([1, 2, false]), json!([2, 2, false])]
+    );
+}
+
+#[test]
+fn retry_pauses_after_quick_failure() {
+    let cluster = Cluster::start(&[0]);
+    let id = submit(&cluster, "--retries 1", "test $PEERMON_JOB_ATTEMPT = 2");
+    stdout(&cluster, &format!("wait {id}"));
+
+    let first = job(&cluster, &id);
+    let second = job(&cluster, first["rerun_as"].as_str().unwrap());
+    assert!(second["submitted_at"].as_u64().unwrap() >= first["ended_at"].as_u64().unwrap() + 5, "{first} {second}");
+}
+
+#[test]
+fn wait_replaces_killed_runner() {
+    let cluster = Cluster::start(&[0]);
+    let (id, runner) = fail_first_attempt(&cluster);
+    let mut wait = Caller::spawn(&mut cluster.hosts[0].job_command(&format!("wait {id}")));
+    wait.wait_for_lines("stderr", "failed with exit code 1", 1);
+    kill(runner, Signal::SIGKILL).unwrap();
+
+    let outcome = wait.finish();
+    assert_eq!(outcome.code, Some(0), "{outcome:?}");
+}
+
+#[test]
+fn jobs_start_in_order_after_drain() {
+    let cluster = Cluster::start(&[1]);
+    let host = &cluster.hosts[0];
+    for round in 0..3 {
+        host.change_drain("drain node1 --reason repair");
+        host.wait_for("query --all --output csv --fields drain_reason", "repair");
+        for number in 1..=5 {
+            submit(&cluster, "--gpu 1", &format!("printf {number} >>order{round}"));
+        }
+        host.wait_until("jobs", |list| list.matches("no eligible host").count() == 3);
+
+        host.change_drain("undrain");
+        stdout(&cluster, "wait --all");
+        assert_eq!(fs::read_to_string(cluster.directory.path().join(format!("order{round}"))).unwrap(), "12345");
+    }
+}
