@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use ciborium::Value;
 
 /// The releases recorded by the `record` script, oldest first.
-const RELEASES: &[&str] = &["11a464b", "3373d26", "9c0b05fd", "061e0e00"];
+const RELEASES: &[&str] = &["11a464b", "3373d26", "9c0b05fd", "061e0e00", "3ec7c9e7"];
 
 pub fn directory(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compat/fixtures").join(release)
@@ -31,6 +31,11 @@ pub fn releases_with_queue() -> impl Iterator<Item = PathBuf> {
 /// The releases from 061e0e00 on, which added `rerun`, cancellation lists, and the submitit and Hydra plugins.
 pub fn releases_with_sweeps() -> impl Iterator<Item = PathBuf> {
     releases().skip(3)
+}
+
+/// The releases from 3ec7c9e7 on, which added retries, a month of history and the list of recent logins.
+pub fn releases_with_retries() -> impl Iterator<Item = PathBuf> {
+    releases().skip(4)
 }
 
 pub fn read(path: &Path) -> String {

@@ -42,6 +42,8 @@ const SUBSCRIBE_WAITER: u64 = 19;
 const ENQUEUE: u64 = 23;
 const LIST_TURNS: u64 = 25;
 const LIST_JOBS: u64 = 30;
+const MACHINE_IDENTITY: u64 = 37;
+const DOWN_HOSTS: u64 = 42;
 
 /// The reply type of a refusal.
 const REFUSED: u64 = 0;
@@ -246,7 +248,7 @@ pub fn record(directory: &Path) {
     let host = Host::running();
     host.wait_for("query --gpu 1", "node1");
     host.wait_for("history node1 --json", "load_percent");
-    host.write(".config/peermon/peermon.toml", "[ssh]\nprogram = \"/bin/true\"\nprobe = false\n");
+    host.write(".config/peermon/peermon.toml", "[ssh]\nprogram = \"/bin/true\"\nprobe = false\nalways = true\n");
     let traffic = proxy(&host, |_| None);
     let mut lines = Vec::new();
     let mut keep = |command: &str| {
@@ -267,8 +269,20 @@ pub fn record(directory: &Path) {
     for (command, file) in PRINTED {
         fs::write(directory.join(file), run(command)).unwrap();
     }
-    for command in ["history node1", "query --at 1s", "events", "undrain"] {
+    for command in [
+        "history node1",
+        "history node1 --since 7d",
+        "history --all",
+        "query --at 1s",
+        "events",
+        "events --since 7d",
+        "undrain",
+    ] {
         run(command);
+    }
+    for (name, kind) in [("machine identity", MACHINE_IDENTITY), ("down hosts", DOWN_HOSTS)] {
+        send(&proxy_socket(&host), &with_field(HOSTS_REQUEST, 1, kind.into()));
+        keep(name);
     }
     record_holds(&mut lines);
     fixture::write_lines(&directory.join("frames.txt"), lines);

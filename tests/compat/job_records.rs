@@ -22,8 +22,11 @@ pub const STORE: &str = ".local/state/peermon/jobs";
 /// A directory in the store.
 pub const CANCELLATION_LISTS: &str = "queue/.cancelled";
 
+/// The directory of the attempts that may still be retried.
+const RETRIES: &str = "retries";
+
 /// The kernel's host name while recording.
-const RECORDED_HOST: &str = "login1";
+pub const RECORDED_HOST: &str = "login1";
 
 /// The keys whose values are Unix times.
 const TIMES: &[&str] = &["at", "submitted_at", "started_at", "ended_at", "secs_since_epoch"];
@@ -121,7 +124,7 @@ pub fn install(release: &Path, host: &Host, suffix: &str) -> Vec<Json> {
     for file in files(&release.join("jobs")) {
         let bytes = fs::read(release.join("jobs").join(&file)).unwrap();
         let path = format!("{STORE}/{}", relocation.replace(file.to_str().unwrap()));
-        if file.starts_with(CANCELLATION_LISTS) {
+        if file.starts_with(CANCELLATION_LISTS) || file.starts_with(RETRIES) {
             host.write(&path, relocation.replace(str::from_utf8(&bytes).unwrap()));
         } else if is_submission(&file) {
             let suffix = if file.starts_with("queue") { suffix } else { "" };
@@ -234,7 +237,7 @@ pub fn copy_store(host: &Host, directory: &Path) {
         if file.extension().is_some_and(|extension| extension == "json") {
             let text = String::from_utf8(bytes).unwrap();
             bytes = text.replace(boot_id.trim(), "00000000-0000-4000-8000-000000000000").into();
-        } else if !is_submission(&file) {
+        } else if !is_submission(&file) && !file.starts_with(RETRIES) {
             continue;
         }
         let copy = directory.join("jobs").join(file);

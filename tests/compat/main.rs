@@ -1,6 +1,7 @@
 //! Checks this version against the interfaces of released versions. See README.md in this directory.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests start daemons and wait for them")]
 
+mod activity_facts;
 mod first_release;
 mod fixture;
 mod flags;
@@ -11,6 +12,7 @@ mod host;
 mod job_records;
 mod jobs;
 mod outputs;
+mod retries;
 mod rust_api;
 mod sticky_hosts;
 mod stored_files;
@@ -80,6 +82,10 @@ recorders! {
     record_gpu_locks: gpu_locks::record,
     record_job_records: job_records::record,
     record_sweep: sweeps::record,
+    record_retry: retries::record,
+    record_month: stored_files::record_month,
+    record_recent_logins: stored_files::record_recent_logins,
+    record_activity_facts: activity_facts::record,
     record_job_list: frames::record_job_list,
     record_sticky_hosts: sticky_hosts::record,
 }

@@ -23,6 +23,7 @@ const JSON: &[&str] = &[
     "jobs --json",
     "show node1 --json",
     "history node1 --json",
+    "history --all --json",
     "events --json",
     "inventory --list",
     "inventory --host node1",
@@ -30,7 +31,7 @@ const JSON: &[&str] = &[
     "simulate -n 3 --hours 0.02 --json",
 ];
 
-const CSV: &[&str] = &["query --output csv", "history node1 --csv"];
+const CSV: &[&str] = &["query --output csv", "history node1 --csv", "history --all --csv"];
 
 const EXIT_CODES: &[&str] = &[
     "query --health",

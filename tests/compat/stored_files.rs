@@ -11,6 +11,8 @@ use crate::command::Outcome;
 use crate::fixture;
 use crate::host;
 use crate::support::daemon::Host;
+use crate::support::process::Process;
+use crate::support::wait::eventually;
 
 /// A fixture's name, and where the release stores the file in the home directory.
 type StoredFile = (&'static str, &'static str);
@@ -19,6 +21,7 @@ const SETTINGS: StoredFile = ("peermon.toml", ".config/peermon/peermon.toml");
 const KEY: StoredFile = ("test-key.txt", ".config/peermon/gossip.key");
 const DRAIN: StoredFile = ("drain.json", "STATE/28883.drained");
 const HISTORY: StoredFile = ("history.cbor", "STATE/28883.history");
+const RECENT_LOGINS: StoredFile = ("recent-logins.txt", ".local/state/peermon/recent-logins");
 const NETWORK: StoredFile = ("network.json", ".local/share/peermon/net/network.json");
 const JOINED: StoredFile = ("joined.toml", SETTINGS.1);
 
@@ -33,7 +36,8 @@ const VALUES: &str = "log=warn gossip.port=1300 gossip.interval=2.5 gossip.machi
     ssh.probe=false ssh.tries=2 ssh.names=node* ssh.sticky=true ssh.gpu_idle_timeout=10m
     ssh.reuse=false ssh.export=all host.max_gpus_per_user=2 host.max_job_time=2d sense.gpu_integrated=true
     ssh.keep_environment=false ssh.keep_kerberos_ticket=false mpigen.format=mpich dns.zone=cs.example.edu dns.name=lab
-    dns.count=3 dns.ttl=60 dns.server=127.0.0.1 dns.key_file=dns.key dns.hysteresis=20 dns.min=2";
+    dns.count=3 dns.ttl=60 dns.server=127.0.0.1 dns.key_file=dns.key dns.hysteresis=20 dns.min=2
+    host.share_programs=true host.min_job_nice=10 host.kill_jobs_first=true sense.disk_warning=90 ssh.always=true";
 
 /// The tables that `settings set` cannot write.
 const TABLES: &str = "[pool.gpu]\nwhere = \"gpus_free >= 1 && !console\"\n\n[sense]\npaths = { scratch = \"/scratch\" }\nchecks = { swap = \"warn\", sshd = \"off\" }\n";
@@ -78,30 +82,59 @@ fn key_and_drain_files_of_past_versions_load() {
     }
 }
 
+fn start_with_history(path: &Path) -> Host {
+    // History expires, so set its timestamp to now. The payload is unchanged.
+    let mut file: ciborium::Value = ciborium::from_reader(&*fs::read(path).unwrap()).unwrap();
+    let saved = file.as_map_mut().unwrap().iter_mut().find(|(key, _)| key.as_text() == Some("wall_seconds"));
+    saved.unwrap().1 = UNIX_EPOCH.elapsed().unwrap().as_secs().into();
+    let mut bytes = Vec::new();
+    ciborium::into_writer(&file, &mut bytes).unwrap();
+    let mut host = host::stopped();
+    host.write(&resolve(HISTORY.1), bytes);
+    host.start("node1");
+    host
+}
+
 #[test]
 fn history_files_of_past_versions_load() {
     for release in fixture::releases() {
-        // History expires after a day, so set its timestamp to now. The payload is unchanged.
-        let mut file: ciborium::Value = ciborium::from_reader(&*fs::read(release.join(HISTORY.0)).unwrap()).unwrap();
-        let saved = file.as_map_mut().unwrap().iter_mut().find(|(key, _)| key.as_text() == Some("wall_seconds"));
-        saved.unwrap().1 = UNIX_EPOCH.elapsed().unwrap().as_secs().into();
-        let mut bytes = Vec::new();
-        ciborium::into_writer(&file, &mut bytes).unwrap();
-        let mut host = host::stopped();
-        host.write(&resolve(HISTORY.1), bytes);
-        host.start("node1");
+        let host = start_with_history(&release.join(HISTORY.0));
 
-        let old = history(&fixture::read(&release.join("history.json")));
-        let new = history(&host.stdout("history recorded --json"));
+        let old = history(&fixture::read(&release.join("history.json")), "recent");
+        let new = history(&host.stdout("history recorded --json"), "recent");
         assert!(fixture::json_extends(&new, &old), "{old} became {new}");
     }
 }
 
+/// The demo's host that was down for a weekend, without the first hours, which expire during the test.
+const MONTH_COMMAND: &str = "history node3 --since 41790m --until 1530m --json";
+
+#[test]
+fn released_month_loads() {
+    for release in fixture::releases_with_retries() {
+        let host = start_with_history(&release.join("month.cbor"));
+
+        let old = history(&fixture::read(&release.join("month.json")), "day");
+        let new = history(&host.stdout(MONTH_COMMAND), "day");
+        assert!(fixture::json_extends(&new, &old), "{old} became {new}");
+    }
+}
+
+#[test]
+fn released_recent_logins_load() {
+    for release in fixture::releases_with_retries() {
+        let listed = host_with(&release, &[RECENT_LOGINS]).stdout("ssh --recent");
+
+        let hosts: Vec<&str> = listed.lines().skip(1).filter_map(|line| line.split(' ').next()).collect();
+        assert_eq!(hosts, ["node2", "node1"]);
+    }
+}
+
 /// The samples and events in the output of `history --json`, without the times and gaps that change as it ages.
-fn history(output: &str) -> String {
+fn history(output: &str, period: &str) -> String {
     let output: Value = serde_json::from_str(output).unwrap();
     let list = |value: &Value| value.as_array().filter(|list| !list.is_empty()).unwrap().clone().into_iter();
-    let samples = list(&output["hosts"][0]["recent"]["figures"])
+    let samples = list(&output["hosts"][0][period]["figures"])
         .map(|series| (series["figure"].clone(), list(&series["mean"]).filter(Value::is_number).collect::<Value>()));
     let events = list(&output["events"]).map(|event| (event["what"].clone(), event["reason"].clone()));
     serde_json::to_string(&(samples.collect::<Vec<_>>(), events.collect::<Vec<_>>())).unwrap()
@@ -179,4 +212,26 @@ pub fn record(directory: &Path) {
     let socket = sockets.split_whitespace().find(|name| name.starts_with("@peermon/net/")).unwrap();
     host.stdout(&format!("settings set --user client.socket {socket}"));
     save(&host, JOINED);
+}
+
+/// Only the demo can write a month without running for one.
+pub fn record_month(directory: &Path) {
+    let host = Host::new();
+    let _demo = Process(host.sandbox.peermon("demo 4").env("TMPDIR", host.path("")).spawn().unwrap());
+    let pattern = format!("{}/peermon-demo-*/**/*.history", host.sandbox.home.path().display());
+    let file = eventually(|| glob::glob(&pattern).unwrap().flatten().next().ok_or(format!("no {pattern}")));
+
+    let copy = directory.join("month.cbor");
+    fs::write(&copy, fs::read(file).unwrap()).unwrap();
+    fs::write(directory.join("month.json"), start_with_history(&copy).stdout(MONTH_COMMAND)).unwrap();
+}
+
+pub fn record_recent_logins(directory: &Path) {
+    let mut host = host::stopped();
+    host.write(SETTINGS.1, "[ssh]\nprogram = \"/bin/true\"\nprobe = false\nalways = true\n");
+    for name in ["node1", "node2"] {
+        host.start(name);
+        host.stdout("ssh -t");
+    }
+    fs::write(directory.join(RECENT_LOGINS.0), host.read(RECENT_LOGINS.1)).unwrap();
 }

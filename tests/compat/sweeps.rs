@@ -50,8 +50,10 @@ pub fn record(release: &Path) {
     run(&host, "rerun retried --env STATUS=0 --time 1h");
     assert_eq!(run(&host, "wait retried").code, Some(0));
 
-    // With a login name, `cancel` uses ssh to stop this job.
-    let blocker = submit(&host, "blocker", "--gpu 1 -l root", "exec sleep 120");
+    // The list exists only while `cancel` stops the running job, so that job copies it.
+    let lists = directory.join("jobs").join(CANCELLATION_LISTS);
+    let copy_lists = format!("cp -rT ../{STORE}/{CANCELLATION_LISTS} '{}'", lists.display());
+    let blocker = submit(&host, "blocker", "--gpu 1", &format!("trap \"{copy_lists}\" TERM; sleep 120 & wait"));
     host.wait_for("jobs blocker", "running");
     submit(&host, "listed1", "--gpu 1", "touch started");
     submit(&host, "listed2", "--gpu 1", "touch started");
@@ -62,11 +64,7 @@ pub fn record(release: &Path) {
     let listed = run(&host, &format!("jobs --json fails {original} retried listed*"));
     fs::write(directory.join("jobs.json"), listed.stdout).unwrap();
 
-    // The list exists only while `cancel` stops the running job, so that login copies it.
-    let lists = directory.join("jobs").join(CANCELLATION_LISTS);
-    host.write("login", format!("cp -rT {STORE}/{CANCELLATION_LISTS} '{}'", lists.display()));
     run(&host, "cancel --all");
-    host.write("login", "");
     assert_eq!(fs::read_dir(lists).unwrap().count(), 1);
 
     fs::write(directory.join("rerun.txt"), run(&host, "rerun --failed").stdout).unwrap();
