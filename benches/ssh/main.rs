@@ -128,6 +128,13 @@ fn concurrent_logins() -> bool {
         };
         println!("{name:<22} {mean:>10.3} {worst:>10.3} {max_users:>10} {worst_peak_ratio:>10.2}   {verdict}");
     }
+
+    println!("\nIn a mixed lab: the jobs' time relative to ignoring the clocks (mean, worst)");
+    for (rule, name) in RULES {
+        let ratios: Vec<f64> = SEEDS.map(|seed| fleet::mixed_lab_time_ratio(rule, seed)).collect();
+        let mean = ratios.iter().sum::<f64>() / ratios.len() as f64;
+        println!("{name:<22} {mean:>10.3} {:>10.3}", ratios.iter().copied().fold(0.0, f64::max));
+    }
     println!();
     limits_met
 }

@@ -22,7 +22,7 @@ use crate::cli::render::{self, ColourStyle};
 use crate::client::{Client, DaemonSelector, HostTable, Placement};
 use crate::config::closest_match;
 use crate::config::values::{Count, RandomSeed};
-use crate::facts::FIELDS;
+use crate::facts::{FIELDS, Processor};
 use crate::model::{HistoryPeriod, HistoryQuery, HistoryReply, HistorySummary, HostName, HostView, NodeId};
 use crate::os::entropy;
 use crate::scheduler::placement::{
@@ -40,6 +40,8 @@ pub(crate) struct HostQuery {
     pub daemon: DaemonSelector,
     /// `--min`
     pub min: Option<Count>,
+    /// Whether the CPU's clock breaks ties.
+    pub prefers_faster_hosts: bool,
     flags: ChooseArgs,
     /// Lacks `--exclude-self`, which needs this host's id from the daemon.
     criteria: SelectionCriteria,
@@ -99,6 +101,7 @@ impl HostQuery {
             daemon,
             settings,
             min: flags.min,
+            prefers_faster_hosts: flags.gpu.is_none(),
             seed: flags.seed.map_or_else(entropy::random_u64, |RandomSeed(seed)| seed),
             flags: flags.clone(),
             criteria,
@@ -181,6 +184,9 @@ impl HostQuery {
     /// Ranks the hosts of `table`.
     pub fn rank<'a>(&self, table: &'a HostTable) -> Ranking<'a> {
         let mut ranking = rank(&table.hosts, &self.criteria_for_table(table), self.seed);
+        if self.prefers_faster_hosts {
+            ranking.prefer_faster_hosts(self.policy());
+        }
         if let Some(reserved_hosts) = &self.reserved_hosts {
             ranking.exclude(&ExclusionReason::QueuedBehindOthers, |host| !reserved_hosts.contains(&host.id));
         }
@@ -226,7 +232,13 @@ impl HostQuery {
         if !self.flags.explain {
             return String::new();
         }
-        render::explain::ranking(ranking, self.policy(), self.seed, naming, ColourStyle::Plain)
+
+        let mut text = render::explain::ranking(ranking, self.policy(), self.seed, naming, ColourStyle::Plain);
+        let has_clocks = ranking.eligible.iter().any(|ranked| Processor::max_mhz_of(ranked.host).is_some());
+        if has_clocks && self.prefers_faster_hosts && self.policy().weighs_expected_load() {
+            text += "Among tied hosts, those with a clearly higher cpu_max_mhz come first.\n";
+        }
+        text
     }
 
     /// A continuation line for each filter condition that excludes available hosts.

@@ -9,6 +9,7 @@ use super::FACTS;
 use super::activity::ACTIVITY_FACT;
 use super::custom::ORIGINAL_TEXT_FACT;
 use super::fact::{Encoding, FactKind};
+use super::processor::PROCESSOR_FACT;
 use crate::model::cbor::limits::REPORT_LEN_MAX;
 use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::{Body, Label, LocalSample, OptionalFacts};
@@ -103,6 +104,7 @@ impl HostFacts {
     }
 
     /// Drops optional metadata facts, last first, until they fit in `max_len` bytes. Returns the number dropped.
+    /// The description of the CPU goes first and is not counted, so that it never keeps a warning from being added.
     pub fn trim_metadata(&mut self, max_len: usize) -> usize {
         let mut dropped_fact_count = 0;
         loop {
@@ -113,6 +115,10 @@ impl HostFacts {
                 last = Some(number);
             }
 
+            if len > max_len && self.metadata_facts.get(PROCESSOR_FACT.number).is_some() {
+                self.metadata_facts.remove(PROCESSOR_FACT.number);
+                continue;
+            }
             match last {
                 Some(last) if len > max_len => self.metadata_facts.remove(last),
                 Some(_) | None => return dropped_fact_count,

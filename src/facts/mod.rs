@@ -28,6 +28,7 @@ pub mod physical_cores;
 mod placements;
 mod pressure;
 mod problems;
+mod processor;
 #[cfg(test)]
 mod proptests;
 pub mod recent_load;
@@ -66,6 +67,7 @@ pub use isolation::{is_isolated, mark_isolated};
 pub use placements::{PLACED_JOBS_MAX, PLACEMENT_TARGETS_MAX, PlacedJobs};
 pub use pressure::Pressure;
 pub use problems::{Problem, Severity, disk_check_name};
+pub use processor::Processor;
 pub use scheduling::{QueueState, SchedulingPolicy};
 pub use space::{
     DIR_NAME_LEN_MAX, DiskSpace, MONITORED_DIRS_MAX, TMP_DIR_NAME, free_bytes_in_dir, from_host as disk_space_of,
@@ -116,6 +118,7 @@ pub const FACTS: &[Fact] = &[
     activity::ACTIVITY_FACT,
     space::PRECISE_SPACE_FACT,
     consumers::CONSUMERS_FACT,
+    processor::PROCESSOR_FACT,
     #[cfg(feature = "test-fact")]
     memory_used::MEMORY_USED_FACT,
 ];

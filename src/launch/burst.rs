@@ -6,12 +6,12 @@
 use crate::cli::host_query::HostQuery;
 use crate::client::Client;
 use crate::model::{NodeId, PLACEMENT_CANDIDATES_MAX, PlacementCandidate};
-use crate::scheduler::placement::{Policy, RankedHost, Ranking};
+use crate::scheduler::placement::{RankedHost, Ranking};
 
 /// Records a job on the host that is best now, and moves that host to the front. Returns `None` if no job was recorded,
 /// because the policy ignores pending jobs or the daemon is too old. The ranking is then still valid.
 pub(super) fn place_on_best_host(query: &HostQuery, ranking: &mut Ranking<'_>) -> Option<NodeId> {
-    if ranking.eligible.len() < 2 || !matches!(query.policy(), Policy::Balanced { .. } | Policy::Cpu { .. }) {
+    if ranking.eligible.len() < 2 || !query.policy().weighs_expected_load() {
         return None;
     }
 

@@ -17,7 +17,7 @@ use super::mounts::MountTable;
 use super::procfs::Memory;
 use super::sshd::SshdReading;
 use super::users::LoggedInUsers;
-use crate::facts::{Pressure, TMP_DIR_NAME};
+use crate::facts::{Pressure, Processor, TMP_DIR_NAME};
 
 /// The name under which `/` is read. Its free space can cause a warning, but is not published.
 pub const ROOT_DIR_NAME: &str = "/";
@@ -69,7 +69,7 @@ pub enum MetricValue {
     /// The number of online, allowed CPUs.
     Cores(Option<u32>),
     /// The number of physical cores.
-    Topology(Option<u32>),
+    Topology(Option<u32>, Option<Processor>),
     /// Time since boot.
     Uptime(Option<Duration>),
     /// The limits, and the container if it has any of its own.

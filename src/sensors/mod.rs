@@ -21,6 +21,7 @@ mod metric;
 mod mounts;
 mod pressure;
 mod probe;
+mod processor;
 mod procfs;
 pub mod programs;
 mod reading;

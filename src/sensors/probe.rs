@@ -16,6 +16,7 @@ use super::machine::LocalMachine;
 use super::metric::{Metric, MetricValue};
 use super::mounts::{MountTable, MountWatcher};
 use super::pressure::PressureFiles;
+use super::processor::ProcessorReader;
 use super::procfs::{self, MemoryFiles};
 use super::run_queue;
 use super::source::{CachedFile, FileBackingKind, ReadContext};
@@ -50,7 +51,7 @@ enum MetricReader {
     ContainerLoad(Box<LoadEstimator>),
     Memory(Box<MemoryFiles>),
     Cores(Box<LogicalCpuCounter>),
-    Topology(Box<PhysicalCoreCounter>),
+    Topology(Box<PhysicalCoreCounter>, ProcessorReader),
     Uptime(CachedFile),
     Limits(Box<Cgroups>),
     Pressure(Box<PressureFiles>),
@@ -73,7 +74,7 @@ impl MetricReader {
             },
             Metric::Memory => Self::Memory(Box::new(MemoryFiles::new(&machine.proc, container))),
             Metric::Cores => Self::Cores(Box::new(LogicalCpuCounter::new(machine))),
-            Metric::Topology => Self::Topology(Box::new(PhysicalCoreCounter::new(machine))),
+            Metric::Topology => Self::Topology(Box::new(PhysicalCoreCounter::new(machine)), ProcessorReader::default()),
             Metric::Uptime => Self::Uptime(CachedFile::required(metric.path(machine))),
             Metric::Limits => Self::Limits(Box::new(Cgroups::new(machine))),
             Metric::Pressure => Self::Pressure(Box::new(PressureFiles::new(&machine.proc, container))),
@@ -126,7 +127,7 @@ impl MetricProbe {
             | MetricReader::DrainFile
             | MetricReader::Sshd(_) => SHORT_SAMPLE_PERIOD,
             MetricReader::Condition
-            | MetricReader::Topology(_)
+            | MetricReader::Topology(..)
             | MetricReader::FreeSpace(..)
             | MetricReader::LocalDisks(_) => LONG_SAMPLE_PERIOD,
         }
@@ -167,7 +168,9 @@ impl MetricProbe {
             MetricReader::LocalDisks(disks) => MetricValue::LocalDisks(disks.read(cx)),
             MetricReader::Memory(files) => MetricValue::Memory(files.read(cx)),
             MetricReader::Cores(cpus) => MetricValue::Cores(cpus.read(cx)),
-            MetricReader::Topology(cores) => MetricValue::Topology(cores.read(machine, cx)),
+            MetricReader::Topology(cores, processor) => {
+                MetricValue::Topology(cores.read(machine, cx), processor.read(machine, cx))
+            }
             MetricReader::Uptime(file) => {
                 MetricValue::Uptime(file.read_text(cx).and_then(|text| procfs::parse_uptime(&text)))
             }

@@ -21,7 +21,7 @@ use super::source::{OpenFileLimit, ReadContext};
 use super::sshd::SshdReading;
 use super::users::LoggedInUsers;
 use crate::facts::{
-    Activity, DiskSpace, HostFacts, HostFlags, Load, Pressure, UserPresence, physical_cores, recent_load,
+    Activity, DiskSpace, HostFacts, HostFlags, Load, Pressure, Processor, UserPresence, physical_cores, recent_load,
 };
 use crate::model::Timestamp;
 use crate::os::clock;
@@ -35,6 +35,7 @@ pub struct Readings {
     memory: Memory,
     cores: Option<u32>,
     physical_cores: Option<u32>,
+    processor: Option<Processor>,
     /// The uptime and when it was read.
     uptime: Option<(Duration, Timestamp)>,
     limits: Option<CgroupLimits>,
@@ -118,7 +119,10 @@ impl Readings {
             }
             MetricValue::Memory(memory) => self.memory = memory,
             MetricValue::Cores(cores) => self.cores = cores,
-            MetricValue::Topology(cores) => self.physical_cores = cores,
+            MetricValue::Topology(cores, processor) => {
+                self.physical_cores = cores;
+                self.processor = processor;
+            }
             MetricValue::Uptime(uptime) => self.uptime = uptime.map(|uptime| (uptime, now)),
             MetricValue::Limits(limits, container) => {
                 self.limits = Some(limits);
@@ -201,6 +205,9 @@ impl Readings {
         }
         if let Some(cores) = self.physical_cores {
             physical_cores::add_to_facts(&mut facts, cores);
+        }
+        if let Some(processor) = &self.processor {
+            processor.add_to_facts(&mut facts);
         }
         if let Some(pressure) = self.pressure {
             pressure.add_to_facts(&mut facts);

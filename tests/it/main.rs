@@ -12,6 +12,7 @@ mod ci_stages;
 mod client;
 mod command_line;
 mod completion_files;
+mod cpu_speed;
 mod deepspeed;
 mod doctor;
 mod end_to_end;

@@ -3,8 +3,8 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use peermon::facts::{
-    Activity, Consumers, DiskSpace, Drain, Gpu, Gpus, HostFacts, HostFlags, Pressure, TMP_DIR_NAME, UserPresence,
-    recent_load,
+    Activity, Consumers, DiskSpace, Drain, Gpu, Gpus, HostFacts, HostFlags, Pressure, Processor, TMP_DIR_NAME,
+    UserPresence, recent_load,
 };
 use peermon::model::{HostName, HostState, HostView, NodeId};
 
@@ -58,6 +58,20 @@ pub fn without_metrics(host: HostView) -> HostView {
     }
 }
 
+/// `host` with the optional facts that `add` adds.
+pub fn with_facts(mut host: HostView, add: impl FnOnce(&mut HostFacts)) -> HostView {
+    let mut facts = HostFacts::default();
+    add(&mut facts);
+    for (number, bytes) in facts.metadata_facts.iter().chain(facts.report_facts.iter()) {
+        host.further.put(number, bytes);
+    }
+    host
+}
+
+pub fn with_clock(host: HostView, mhz: u32) -> HostView {
+    with_facts(host, |facts| Processor { max_mhz: Some(mhz), ..Processor::default() }.add_to_facts(facts))
+}
+
 /// A host that reports every optional fact.
 pub fn with_all_facts(host: HostView) -> HostView {
     let mut facts = HostFacts::default();
@@ -79,6 +93,7 @@ pub fn with_all_facts(host: HostView) -> HostView {
     Gpus { trouble: None, list: vec![gpu] }.add_to_facts(&mut facts);
     Drain { until: Some(4_000_000_000), ..Drain::default() }.add_to_facts(&mut facts);
     peermon::facts::physical_cores::add_to_facts(&mut facts, host.cores.unwrap_or(1));
+    Processor { max_mhz: Some(3_000), architecture: "x86_64".into(), model: "Xeon".into() }.add_to_facts(&mut facts);
     let rate = Some(1 << 20);
     Activity {
         cpu_percent: Some(50),

@@ -142,6 +142,9 @@ class Node(Mapping[str, Any]):
     other_cpus: Optional[float]
     other_memory_bytes: Optional[int]
     processes_hidden: Optional[bool]
+    cpu_model: Optional[str]
+    cpu_arch: Optional[str]
+    cpu_max_mhz: Optional[int]
 
     def __init__(self, row: Mapping[str, Any], interval_seconds: float = 20.0, score: int = 0) -> None:
         self._row = dict(row)

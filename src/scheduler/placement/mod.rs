@@ -11,6 +11,7 @@ pub mod pending;
 mod policy;
 mod rank;
 mod slots;
+mod speed;
 mod ties;
 
 pub use criteria::{ExclusionReason, HostPattern, SelectionCriteria, find_hosts_by_name};

@@ -142,6 +142,12 @@ impl Policy {
         }
     }
 
+    /// Whether this policy estimates how fast a job will run. The others ask for one particular order.
+    #[must_use]
+    pub fn weighs_expected_load(&self) -> bool {
+        matches!(self, Self::Balanced { .. } | Self::Cpu { .. })
+    }
+
     /// Whether this policy reproduces PeerMon 1.1, which trusts whatever hosts report.
     pub(super) fn is_classic_policy(&self) -> bool {
         matches!(self, Self::Classic { .. })

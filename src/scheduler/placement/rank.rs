@@ -59,10 +59,7 @@ impl<'a> Ranking<'a> {
         let best = self.preferred().iter().min_by(|a, b| a.cost.total().total_cmp(&b.cost.total()));
         best.map_or(0, |best| {
             let thresholds = TieThresholds::new(best, policy.tie_tolerance(), median_core_count);
-            self.preferred()
-                .iter()
-                .filter(|ranked| thresholds.is_tied_by_cost(ranked) || thresholds.is_tied_except_for_size(ranked))
-                .count()
+            self.preferred().iter().filter(|ranked| thresholds.is_tied(ranked)).count()
         })
     }
 

@@ -57,6 +57,11 @@ impl TieThresholds {
         Self { max_cost: best.cost.total() + tie_tolerance, median_core_count, max_load_per_core, max_memory_cost }
     }
 
+    /// Whether the host may come before the best.
+    pub fn is_tied(&self, host: &RankedHost<'_>) -> bool {
+        self.is_tied_by_cost(host) || self.is_tied_except_for_size(host)
+    }
+
     /// Whether the host is tied by cost alone.
     pub fn is_tied_by_cost(&self, host: &RankedHost<'_>) -> bool {
         host.cost.total() <= self.max_cost

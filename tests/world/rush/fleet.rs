@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use peermon::facts::{PLACED_JOBS_MAX, PLACEMENT_TARGETS_MAX};
+use peermon::facts::{PLACED_JOBS_MAX, PLACEMENT_TARGETS_MAX, Processor};
 use peermon::model::{HostView, NodeId, Timestamp};
 use peermon::scheduler::placement::pending::{ClientProcess, PendingJobs, PlacedJobs, UserId, decay};
 use peermon::scheduler::placement::{ClassicPolicySortKey, Policy, SelectionCriteria, rank};
 
-use crate::rows::host_with_load;
+use crate::rows::{host_with_load, with_clock};
 
 /// The number of users who choose a host.
 pub const USERS: u32 = 50;
@@ -71,6 +71,38 @@ pub fn random_fleet(seed: u64) -> Vec<HostView> {
 pub fn simulate(strategy: Strategy, seed: u64) -> Outcome {
     let (cost, users_per_host) = place_users(strategy, random_fleet(seed), USERS, seed);
     Outcome { mean_cost: cost / f64::from(USERS), max_users_per_host: users_per_host.into_values().max().unwrap_or(0) }
+}
+
+/// A hundred lightly loaded desktops of four generations. Between 2 and 40 are of the newest.
+fn mixed_lab(seed: u64) -> Vec<HostView> {
+    const OLDER_MODELS: [(u32, u32); 3] = [(4, 2_400), (8, 3_200), (8, 3_900)];
+    let mut rng = SplitMix64(seed);
+    let newest_count = 2 + rng.number_below(39);
+    let to_host = |number| {
+        let (cores, mhz) = if number < newest_count { (12, 5_000) } else { OLDER_MODELS[rng.number_below(3) as usize] };
+        let load = [0.0, 0.05, 0.2, 1.0][rng.number_below(4) as usize];
+        with_clock(host_with_load(&format!("node{number}"), load, cores, 16), mhz)
+    };
+    (0..100).map(to_host).collect()
+}
+
+/// The time that the users' jobs take in a mixed lab, relative to the same lab if its hosts publish no clocks.
+/// A job's time is inverse to the clock, and grows once its host has more jobs than cores.
+pub fn mixed_lab_time_ratio(strategy: Strategy, seed: u64) -> f64 {
+    let lab = mixed_lab(seed);
+    let without_clocks = lab.iter().map(|host| HostView { further: Default::default(), ..host.clone() }).collect();
+
+    let [with, without] = [lab.clone(), without_clocks].map(|table| {
+        let (_, users_per_host) = place_users(strategy, table, USERS, seed);
+        let time_on = |host: &HostView| {
+            let jobs = f64::from(users_per_host.get(&host.id).copied().unwrap_or(0));
+            let jobs_per_core =
+                (jobs + f64::from(host.load1_hundredths.unwrap()) / 100.0) / f64::from(host.cores.unwrap());
+            jobs * jobs_per_core.max(1.0) / f64::from(Processor::max_mhz_of(host).unwrap())
+        };
+        lab.iter().map(time_on).sum::<f64>()
+    });
+    with / without
 }
 
 /// Places `users` users on `hosts`. Returns the total cost and the number of users on each host.
@@ -142,7 +174,9 @@ pub fn place_users(
             }
             Strategy::Uniform => Policy::Random,
         };
-        let best = rank(&hosts, &SelectionCriteria::unfiltered(policy), tie_seed).eligible[0].host.clone();
+        let mut ranking = rank(&hosts, &SelectionCriteria::unfiltered(policy), tie_seed);
+        ranking.prefer_faster_hosts(&policy);
+        let best = ranking.eligible[0].host.clone();
         let placed_count = users_per_host.entry(best.id).or_default();
         let actual = HostView { pending_hundredths: *placed_count * 100, ..best.clone() };
         cost += BALANCED.cost(&actual).total();

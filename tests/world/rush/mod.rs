@@ -3,7 +3,7 @@
 
 pub mod fleet;
 
-use fleet::{Outcome, Strategy, place_users, simulate};
+use fleet::{Outcome, Strategy, mixed_lab_time_ratio, place_users, simulate};
 
 use crate::rows::host_with_load;
 
@@ -91,4 +91,13 @@ fn placement_without_gossip_beats_classic_and_random() {
     let cost = |strategy| SEEDS.map(|seed| simulate(strategy, seed).mean_cost).sum::<f64>();
     let actual = cost(Strategy::IsolatedDaemons);
     assert!(actual * 2.0 < cost(Strategy::Classic) && actual * 2.0 < cost(Strategy::Uniform), "{actual}");
+}
+
+#[test]
+fn clocks_shorten_jobs_in_mixed_lab() {
+    for strategy in [Strategy::OneDaemon, Strategy::GossipingDaemons] {
+        let ratios: Vec<f64> = SEEDS.map(|seed| mixed_lab_time_ratio(strategy, seed)).collect();
+        let mean = ratios.iter().sum::<f64>() / ratios.len() as f64;
+        assert!(mean < 0.95 && ratios.iter().all(|ratio| *ratio <= 1.0), "{strategy:?}: {ratios:?}");
+    }
 }

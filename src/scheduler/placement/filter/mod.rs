@@ -25,8 +25,18 @@ pub use parse::FilterError;
 pub use sort::SortKey;
 
 /// Fields that do not change while a host runs.
-const STATIC_HOST_FIELDS: [&str; 7] =
-    ["name", "address", "addresses", "port", "cores", memory_total::FIELD_NAME, "labels"];
+const STATIC_HOST_FIELDS: [&str; 10] = [
+    "name",
+    "address",
+    "addresses",
+    "port",
+    "cores",
+    memory_total::FIELD_NAME,
+    "labels",
+    "cpu_model",
+    "cpu_arch",
+    "cpu_max_mhz",
+];
 
 /// A parsed expression.
 #[derive(Clone, Debug, PartialEq)]
@@ -107,7 +117,7 @@ impl Filter {
         self.expression.evaluate(host)
     }
 
-    /// Whether `host` could match once it is idle. Only its name, labels, cores and total memory can rule that out.
+    /// Whether `host` could match once it is idle. Only its name, labels, CPUs and total memory can rule that out.
     #[must_use]
     pub fn could_match_when_idle(&self, host: &HostView) -> bool {
         self.expression.could_evaluate_to(true, host)

@@ -1,0 +1,63 @@
+//! The CPU's model and clock, and their effect on ties.
+
+use std::collections::BTreeSet;
+
+use peermon::model::HostView;
+
+use crate::command::run_against;
+use crate::fake_daemon::FakeDaemon;
+use crate::rows::{host_with_load, with_clock};
+use crate::support::daemon::Host;
+
+fn desktop(name: &str, load: f64, mhz: u32) -> HostView {
+    with_clock(host_with_load(name, load, 8, 16), mhz)
+}
+
+/// The hosts that `command` prints for any seed.
+fn choices(hosts: &[HostView], command: &str) -> Vec<String> {
+    let daemon = FakeDaemon::with_hosts(hosts.to_vec());
+    let outputs =
+        (0..24).map(|seed| run_against(&daemon, &format!("{command} --seed {seed}")).stdout.trim().to_owned());
+    outputs.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+#[test]
+fn daemon_publishes_its_processor() {
+    let mut host = Host::new();
+    host.write("proc/cpuinfo", "processor\t: 0\ncpu family\t: 6\nmodel name\t: Example  CPU 9\n\nprocessor\t: 1\n");
+    host.write("proc/sysfs/devices/system/cpu/cpu0/cpufreq/cpuinfo_max_freq", "3300000\n");
+    host.write("proc/sysfs/devices/system/cpu/cpu1/cpufreq/cpuinfo_max_freq", "4700000\n");
+    host.start("node1");
+
+    let query = "query --where cpu_max_mhz>4000 --output csv --fields cpu_model,cpu_arch,cpu_max_mhz";
+    host.wait_for(query, &format!("Example CPU 9,{},4700", std::env::consts::ARCH));
+    host.wait_for("show", "Example CPU 9");
+}
+
+#[test]
+fn faster_hosts_win_ties() {
+    let hosts = [desktop("fast", 0.0, 5_000), desktop("similar", 0.1, 4_400), desktop("slow", 0.0, 2_600)];
+    for command in ["ssh -i", "ssh -i -c", "mpigen -i --format slurm"] {
+        assert_eq!(choices(&hosts, command), ["fast", "similar"], "{command}");
+    }
+    for command in ["ssh -i -m", "ssh -i -r", "ssh -i --policy classic"] {
+        assert_eq!(choices(&hosts, command), ["fast", "similar", "slow"], "{command}");
+    }
+}
+
+#[test]
+fn speed_never_outweighs_load() {
+    assert_eq!(choices(&[desktop("fast", 1.0, 5_000), desktop("slow", 0.0, 1_500)], "ssh -i"), ["slow"]);
+}
+
+#[test]
+fn doubtful_clocks_change_nothing() {
+    let hosts = [
+        desktop("fast", 0.0, 4_000),
+        desktop("huge", 0.0, 90_000),
+        desktop("slow", 0.0, 2_000),
+        desktop("tiny", 0.0, 3),
+        host_with_load("unknown", 0.0, 8, 16),
+    ];
+    assert_eq!(choices(&hosts, "ssh -i"), ["fast", "huge", "tiny", "unknown"]);
+}
