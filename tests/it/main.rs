@@ -24,6 +24,7 @@ mod gpus;
 mod history;
 mod host_facts;
 mod host_file;
+mod host_file_fit;
 mod host_names;
 mod host_selection;
 mod host_state;

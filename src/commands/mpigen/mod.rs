@@ -1,6 +1,7 @@
 //! `peermon mpigen` and `autoMPIgen`: write a host file of the best hosts. After any failure the old file is unchanged.
 
 pub mod args;
+mod choice;
 mod network;
 
 use std::collections::BTreeMap;
@@ -21,7 +22,7 @@ use crate::cli::render::{self, table};
 use crate::cli::settings::LoadedSettings;
 use crate::client::HostTable;
 use crate::config::values::Count;
-use crate::facts::{lacks_sshd, physical_cores};
+use crate::facts::physical_cores;
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
 use crate::model::HostView;
 use crate::os::fs::atomic_file;
@@ -29,6 +30,7 @@ use crate::os::net::addresses::is_local;
 use crate::os::net::resolver;
 use crate::scheduler::placement::{HostSlots, Policy, SlotAssignment, SlotRequest, SlotsPerHost, assign_slots};
 use args::{MpigenArgs, SlotsArg};
+use choice::Job;
 
 /// Maximum slots per host. Formats that repeat names could otherwise fill the disk.
 const MAX_SLOTS: u32 = 65_536;
@@ -55,7 +57,10 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
 
     if slots == SlotsPerHost::PerFreeGpu {
         query.add_filter("gpus_free >= 1");
+        query.prefers_faster_hosts = false;
     }
+    let job = Job { request, slots, has_cpu_slots: has_cpu_slots(slots, format) };
+
     let mut gpu_requester =
         ReservationRequester::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), ReservationPurpose::Listing);
     let HostTableReply { mut client, table: host_table, .. } = if args.wait.is_some() {
@@ -63,6 +68,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
         gpu_requester.wait_for_hosts(
             &mut query,
             count,
+            |query, round| job.choose(query, round.table, &mut round.ranking, None).hosts.len(),
             |hosts| assign_slots(hosts, request, slots).shortfall,
             console,
         )?
@@ -70,17 +76,20 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
         query.fetch_and_print_warnings(console)?
     };
 
-    let ranking = query.rank(&host_table);
+    let mut ranking = query.rank(&host_table);
+    let SlotAssignment { hosts: slots_by_host, shortfall: missing_count } =
+        job.choose(&query, &host_table, &mut ranking, Some(console));
     let naming = if args.ip { HostNamingMode::Addresses } else { HostNamingMode::Names };
     console.print_stderr(&query.explanation(&ranking, naming));
+    if args.choose.explain && job.is_fitted(&query) {
+        console.print_stderr("Hosts on which the slots fit on idle cores were chosen first, whatever their cost.\n");
+    }
 
     let requested_hosts = match request {
         SlotRequest::Hosts(count) => Some(count),
         SlotRequest::Cpus(_) | SlotRequest::CpusExactly(_) => None,
     };
     query.check_enough_hosts(&ranking, &host_table, requested_hosts)?;
-    let SlotAssignment { hosts: slots_by_host, shortfall: missing_count } =
-        assign_slots(&ranking.eligible, request, slots);
     if let Some(failure) = shortfall_error(&slots_by_host, missing_count, request) {
         if query.is_strict() {
             return Err(failure);
@@ -89,7 +98,8 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     }
 
     let rows: Vec<&HostView> = slots_by_host.iter().map(|host_slots| host_slots.host).collect();
-    warn_if_sshd_is_down(&rows, &host_table, console);
+    choice::warn_if_logins_fail(&rows, &query, &host_table, console);
+    choice::warn_if_crowded(&job, &slots_by_host, &query, &host_table, console);
 
     if args.verbose {
         let fields = table::columns_to_show(&[], naming, &host_table.hosts);
@@ -131,20 +141,18 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     if !args.no_pending {
         report_job_placements(
             &mut client,
-            slots_by_host.iter().map(|host_slots| (host_slots.host, host_slots.pending_job_count())),
+            slots_by_host.iter().map(|host_slots| (host_slots.host, host_slots.rank_count())),
         );
     }
     network::print_options(&rows, &host_table, format, console);
     Ok(Exit::Success)
 }
 
-fn warn_if_sshd_is_down(rows: &[&HostView], host_table: &HostTable, console: &Console) {
-    let without_sshd: Vec<&HostView> = rows.iter().copied().filter(|host| lacks_sshd(host)).collect();
-    // Launchers need no ssh if all ranks run on this host.
-    let is_local_job = rows.iter().all(|host| host.id == host_table.own);
-    if !without_sshd.is_empty() && !is_local_job {
-        console
-            .warn(format_args!("sshd is down on {}, but too few other hosts are eligible", list_names(&without_sshd)));
+fn has_cpu_slots(slots: SlotsPerHost, format: HostfileFormat) -> bool {
+    match slots {
+        SlotsPerHost::PerFreeGpu => false,
+        SlotsPerHost::Unspecified => !matches!(format, HostfileFormat::DeepSpeed | HostfileFormat::Torchrun),
+        SlotsPerHost::Fixed(_) | SlotsPerHost::PerCpu | SlotsPerHost::PerCore => true,
     }
 }
 
@@ -207,7 +215,7 @@ fn warn_if_slots_are_hyperthreads(
     if slots == SlotsPerHost::PerCpu
         && format == HostfileFormat::OpenMpi
         && let Some(names) = names(|host_slots| {
-            physical_cores::from_host(host_slots.host).is_some_and(|cores| cores < host_slots.pending_job_count())
+            physical_cores::from_host(host_slots.host).is_some_and(|cores| cores < host_slots.rank_count())
         })
     {
         console.warn(format_args!(

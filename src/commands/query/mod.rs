@@ -106,7 +106,13 @@ pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
                 ReservationPurpose::Listing,
             );
             let host_count = printer.count.unwrap_or(1);
-            prefetched_reply.set(Some(gpu_requester.wait_for_hosts(&mut printer.query, host_count, |_| 0, console)?));
+            prefetched_reply.set(Some(gpu_requester.wait_for_hosts(
+                &mut printer.query,
+                host_count,
+                |_, _| host_count,
+                |_| 0,
+                console,
+            )?));
         }
 
         // Reminders are only for interactive use.

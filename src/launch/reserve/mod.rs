@@ -488,10 +488,13 @@ impl ReservationRequester {
 
     /// Waits until at least `host_count` hosts have agreed and `count_missing_cpus` returns zero, and limits `query` to them.
     /// The returned table predates the grants, so it does not show them as taken.
+    ///
+    /// `choose_hosts` may change the ranking of each round, and returns how many of its first hosts it wants.
     pub fn wait_for_hosts(
         &mut self,
         query: &mut HostQuery,
         host_count: usize,
+        choose_hosts: impl Fn(&HostQuery, &mut HostSelectionRound<'_>) -> usize,
         count_missing_cpus: impl Fn(&[RankedHost<'_>]) -> u32,
         console: &Console,
     ) -> Result<HostTableReply, Failure> {
@@ -502,12 +505,15 @@ impl ReservationRequester {
             self.use_separate_queue();
         }
 
-        let has_enough_hosts = |hosts: &[RankedHost<'_>]| hosts.len() >= min_hosts && count_missing_cpus(hosts) == 0;
         let (grants, reply) = self.retry_until_hosts_acquired(
             query,
             console,
             |_| {},
             |requester, round| {
+                let min_hosts = min_hosts.max(choose_hosts(query, round));
+                let has_enough_hosts =
+                    |hosts: &[RankedHost<'_>]| hosts.len() >= min_hosts && count_missing_cpus(hosts) == 0;
+
                 query.require_requested_host_count(&round.ranking, round.table, host_count)?;
                 if let shortfall @ 1.. = count_missing_cpus(&round.ranking.eligible) {
                     let requested = count_missing_cpus(&[]);

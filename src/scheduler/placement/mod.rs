@@ -2,11 +2,12 @@
 //!
 //! [`rank()`] orders the eligible hosts and records why the others are excluded; [`pick_best_hosts`] takes the best few.
 //! [`Policy`] defines a host's cost and [`SelectionCriteria`] its eligibility. [`pending`] tracks recently placed jobs, and
-//! [`dns_selection`] selects the hosts for a DNS name.
+//! [`dns_selection`] selects the hosts for a DNS name. [`fit_slots`] chooses those of a parallel job.
 
 mod criteria;
 pub mod dns_selection;
 mod filter;
+mod fit;
 pub mod pending;
 mod policy;
 mod rank;
@@ -16,6 +17,7 @@ mod ties;
 
 pub use criteria::{ExclusionReason, HostPattern, SelectionCriteria, find_hosts_by_name};
 pub use filter::{Filter, FilterError, SortKey};
+pub use fit::{busy_cpus, fit_slots};
 pub use policy::{ClassicPolicySortKey, Cost, Policy};
 pub use rank::{RankedHost, Ranking, pick_best_hosts, rank};
 pub use slots::{HostSlots, SlotAssignment, SlotRequest, SlotsPerHost, assign_slots};

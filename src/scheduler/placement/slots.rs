@@ -41,12 +41,30 @@ pub struct HostSlots<'a> {
     pub cores: u32,
 }
 
-impl HostSlots<'_> {
-    /// The number of jobs to count as pending: the slots, or the cores if no slot count is written.
-    #[must_use]
-    pub fn pending_job_count(&self) -> u32 {
-        self.slots.unwrap_or(self.cores)
+impl<'a> HostSlots<'a> {
+    pub(super) fn new(&RankedHost { host, cores, .. }: &RankedHost<'a>, slots: SlotsPerHost) -> Self {
+        let slots = match slots {
+            SlotsPerHost::Unspecified => None,
+            SlotsPerHost::Fixed(slots) => Some(slots),
+            SlotsPerHost::PerCpu => Some(cores),
+            SlotsPerHost::PerCore => Some(physical_core_count(host, cores)),
+            SlotsPerHost::PerFreeGpu => {
+                Gpus::from_host(host).and_then(|gpus| gpus.free_count()).map(|free| free as u32)
+            }
+        };
+        Self { host, slots, cores }
     }
+
+    /// The number of processes to expect. Without a slot count, Open MPI starts one for each physical core.
+    #[must_use]
+    pub fn rank_count(&self) -> u32 {
+        self.slots.unwrap_or_else(|| physical_core_count(self.host, self.cores))
+    }
+}
+
+/// The physical cores of `host`, or `cpus` if that is less or the topology is unknown.
+pub(super) fn physical_core_count(host: &HostView, cpus: u32) -> u32 {
+    physical_cores::from_host(host).unwrap_or(cpus).min(cpus)
 }
 
 /// The chosen hosts.
@@ -58,31 +76,20 @@ pub struct SlotAssignment<'a> {
     pub shortfall: u32,
 }
 
-/// Takes the best hosts of `ranked` until `request` is met.
+impl<'a> SlotAssignment<'a> {
+    pub(super) fn of_first_hosts(hosts: impl Iterator<Item = HostSlots<'a>>, count: usize) -> Self {
+        let hosts: Vec<HostSlots<'a>> = hosts.take(count).collect();
+        let shortfall = u32::try_from(count - hosts.len()).unwrap_or(u32::MAX);
+        Self { hosts, shortfall }
+    }
+}
+
+/// Takes the hosts of `ranked` in their order until `request` is met, whether or not the slots fit.
 #[must_use]
 pub fn assign_slots<'a>(ranked: &[RankedHost<'a>], request: SlotRequest, slots: SlotsPerHost) -> SlotAssignment<'a> {
-    let physical_core_count =
-        |ranked: &RankedHost<'a>| physical_cores::from_host(ranked.host).unwrap_or(ranked.cores).min(ranked.cores);
-    let to_host_slots = |ranked: &RankedHost<'a>| HostSlots {
-        host: ranked.host,
-        slots: match slots {
-            SlotsPerHost::Unspecified => None,
-            SlotsPerHost::Fixed(slots) => Some(slots),
-            SlotsPerHost::PerCpu => Some(ranked.cores),
-            SlotsPerHost::PerCore => Some(physical_core_count(ranked)),
-            SlotsPerHost::PerFreeGpu => {
-                Gpus::from_host(ranked.host).and_then(|gpus| gpus.free_count()).map(|free| free as u32)
-            }
-        },
-        cores: ranked.cores,
-    };
-
+    let to_host_slots = |ranked: &RankedHost<'a>| HostSlots::new(ranked, slots);
     let (cpus, exact) = match request {
-        SlotRequest::Hosts(count) => {
-            let hosts: Vec<HostSlots<'a>> = ranked.iter().take(count).map(to_host_slots).collect();
-            let shortfall = u32::try_from(count - hosts.len()).unwrap_or(u32::MAX);
-            return SlotAssignment { hosts, shortfall };
-        }
+        SlotRequest::Hosts(count) => return SlotAssignment::of_first_hosts(ranked.iter().map(to_host_slots), count),
         SlotRequest::Cpus(cpus) => (cpus, false),
         SlotRequest::CpusExactly(cpus) => (cpus, true),
     };
@@ -91,7 +98,8 @@ pub fn assign_slots<'a>(ranked: &[RankedHost<'a>], request: SlotRequest, slots: 
     let mut hosts = Vec::new();
     for ranked in ranked {
         // A host with no CPUs is of no use.
-        let cores = if slots == SlotsPerHost::PerCore { physical_core_count(ranked) } else { ranked.cores };
+        let cores =
+            if slots == SlotsPerHost::PerCore { physical_core_count(ranked.host, ranked.cores) } else { ranked.cores };
         if shortfall == 0 {
             break;
         }

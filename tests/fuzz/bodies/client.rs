@@ -9,7 +9,7 @@ use peermon::cluster::session::RejectReason;
 use peermon::facts::FIELDS;
 use peermon::model::{Checkup, DaemonStatus, HostView};
 use peermon::scheduler::placement::{
-    ClassicPolicySortKey, Policy, SelectionCriteria, SlotRequest, SlotsPerHost, assign_slots, rank,
+    ClassicPolicySortKey, Policy, SelectionCriteria, SlotRequest, SlotsPerHost, assign_slots, fit_slots, rank,
 };
 use peermon::wire::client::{self, FRAME_HEADER_LEN, HostTable, Reply};
 use peermon::wire::limits::{REPLY_LEN_MAX, REQUEST_LEN_MAX};
@@ -122,6 +122,12 @@ fn check_ranking(hosts: &[HostView]) {
         assert_eq!(ranking.eligible.len() + ranking.excluded.len(), hosts.len());
         let explained = explain::ranking(&ranking, &policy, 1, HostNamingMode::Names, ColourStyle::Plain);
         explained.lines().for_each(check_one_line);
+        for (request, slots) in
+            [(SlotRequest::Hosts(3), SlotsPerHost::PerCpu), (SlotRequest::Cpus(40), SlotsPerHost::PerCore)]
+        {
+            let fitted = fit_slots(&ranking.eligible, request, slots, &[]);
+            assert_eq!(fitted.shortfall, assign_slots(&ranking.eligible, request, slots).shortfall);
+        }
         let shares = assign_slots(&ranking.eligible, SlotRequest::CpusExactly(40), SlotsPerHost::PerCpu).hosts;
         let chosen: Vec<&HostView> = shares.iter().map(|share| share.host).collect();
         for format in HostfileFormat::ALL {

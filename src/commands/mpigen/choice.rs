@@ -1,0 +1,119 @@
+//! Chooses the hosts of a host file, and warns if the job does not fit on them.
+
+use std::collections::BTreeMap;
+
+use super::list_names;
+use crate::cli::console::Console;
+use crate::cli::host_query::HostQuery;
+use crate::client::HostTable;
+use crate::facts::lacks_sshd;
+use crate::launch::ssh::candidates::exclude_untrusted_host_names;
+use crate::launch::ssh::refusals;
+use crate::model::{HostView, NodeId};
+use crate::scheduler::placement::{
+    HostSlots, Ranking, SlotAssignment, SlotRequest, SlotsPerHost, assign_slots, busy_cpus, fit_slots,
+};
+
+/// The size and shape of a job.
+pub(super) struct Job {
+    pub request: SlotRequest,
+    pub slots: SlotsPerHost,
+    /// False if the launcher starts one process for each GPU.
+    pub has_cpu_slots: bool,
+}
+
+impl Job {
+    pub fn is_fitted(&self, query: &HostQuery) -> bool {
+        self.has_cpu_slots && query.policy().weighs_expected_load()
+    }
+
+    /// Chooses among the hosts to which smarterSSH would log in, and moves the chosen ones to the front of `ranking`.
+    pub fn choose<'a>(
+        &self,
+        query: &HostQuery,
+        table: &HostTable,
+        ranking: &mut Ranking<'a>,
+        console: Option<&Console>,
+    ) -> SlotAssignment<'a> {
+        let refusing = refusing_hosts(query, table);
+        exclude_untrusted_host_names(query, ranking, console);
+        refusals::demote_refusing_hosts(&refusing, ranking, None);
+        if !self.is_fitted(query) {
+            return assign_slots(&ranking.eligible, self.request, self.slots);
+        }
+
+        let assignment = fit_slots(&ranking.eligible, self.request, self.slots, &refusing);
+        let positions: BTreeMap<NodeId, usize> =
+            assignment.hosts.iter().map(|chosen| chosen.host.id).zip(0..).collect();
+        ranking.eligible.sort_by_cached_key(|ranked| positions.get(&ranked.host.id).copied().unwrap_or(usize::MAX));
+        assignment
+    }
+}
+
+/// Launchers start the ranks of their own host without a login.
+fn refusing_hosts(query: &HostQuery, table: &HostTable) -> Vec<NodeId> {
+    let mut hosts = refusals::refusing_hosts(&query.settings.environment);
+    hosts.retain(|host| *host != table.own);
+    hosts
+}
+
+pub(super) fn warn_if_logins_fail(hosts: &[&HostView], query: &HostQuery, table: &HostTable, console: &Console) {
+    let without_sshd: Vec<&HostView> = hosts.iter().copied().filter(|host| lacks_sshd(host)).collect();
+    let is_local_job = hosts.iter().all(|host| host.id == table.own);
+    if !without_sshd.is_empty() && !is_local_job {
+        console
+            .warn(format_args!("sshd is down on {}, but too few other hosts are eligible", list_names(&without_sshd)));
+    }
+
+    let refusing_ids = refusing_hosts(query, table);
+    let refusing: Vec<&HostView> = hosts.iter().copied().filter(|host| refusing_ids.contains(&host.id)).collect();
+    if !refusing.is_empty() {
+        console.warn(format_args!(
+            "{} recently refused your login, but too few other hosts are eligible; 'peermon ssh-config prepare' checks again",
+            list_names(&refusing)
+        ));
+    }
+}
+
+/// Names the hosts that will have more tasks than CPUs.
+pub(super) fn warn_if_crowded(
+    job: &Job,
+    chosen: &[HostSlots<'_>],
+    query: &HostQuery,
+    table: &HostTable,
+    console: &Console,
+) {
+    let crowded = crowded_hosts(chosen);
+    if !job.has_cpu_slots || crowded.is_empty() {
+        return;
+    }
+
+    let advice = if table.hosts.iter().any(|host| host.pending_hundredths > 0)
+        && count_crowded_without_pending(job, query, table) < crowded.len()
+    {
+        "the cause is pending work, such as a recent host file; it fades within minutes, and a file written with \
+         --no-pending adds none"
+    } else if job.slots == SlotsPerHost::PerCore && !matches!(job.request, SlotRequest::Hosts(_)) {
+        "request fewer slots"
+    } else {
+        "request fewer, or use '-s cores -x -n RANKS' to take idle cores first"
+    };
+    console.warn(format_args!(
+        "the slots exceed the idle CPUs of {}, which slows the whole job; {advice}",
+        list_names(&crowded)
+    ));
+}
+
+fn crowded_hosts<'a>(chosen: &[HostSlots<'a>]) -> Vec<&'a HostView> {
+    let crowded =
+        chosen.iter().filter(|slots| Some(busy_cpus(slots.host).saturating_add(slots.rank_count())) > slots.host.cores);
+    crowded.map(|slots| slots.host).collect()
+}
+
+fn count_crowded_without_pending(job: &Job, query: &HostQuery, table: &HostTable) -> usize {
+    let mut table = table.clone();
+    for host in &mut table.hosts {
+        host.pending_hundredths = 0;
+    }
+    crowded_hosts(&job.choose(query, &table, &mut query.rank(&table), None).hosts).len()
+}
