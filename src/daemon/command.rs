@@ -29,7 +29,7 @@ pub(super) enum CoreCommand {
     /// The host was drained or undrained.
     DrainChanged(Option<DrainRecord>),
     /// Local clients placed this many jobs on these hosts.
-    Placed(Vec<(NodeId, u8)>),
+    Placed(Vec<(NodeId, u16)>),
     /// History backfill messages to send.
     Backfill(Vec<(NodeId, BackfillMessage)>),
     /// The lines of machines.txt, resolved.

@@ -173,13 +173,8 @@ impl CoreThread {
         }
     }
 
-    fn record_placements(&mut self, placements: Vec<(NodeId, u8)>) {
-        let now = clock::now();
-        let mut should_report = false;
-        for (target, jobs) in placements {
-            should_report |= self.recent_placements.record(now, target, jobs);
-        }
-        if should_report {
+    fn record_placements(&mut self, placements: Vec<(NodeId, u16)>) {
+        if self.recent_placements.record(clock::now(), &placements) {
             self.transport.handle_input(NodeInput::LocalStateChanged);
         }
     }

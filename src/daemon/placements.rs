@@ -1,10 +1,11 @@
 //! Recent job placements by local clients, advertised so that peers count them as pending load.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::facts::{HostFacts, PLACEMENT_TARGETS_MAX, PlacedJobs};
+use crate::facts::{HostFacts, PLACED_JOBS_MAX, PLACEMENT_TARGETS_MAX, PlacedJobs, PlacementSummary};
 use crate::model::{NodeId, Timestamp};
+use crate::scheduler::placement::pending::decay;
 
 /// After this long, the target's own load average shows the job.
 const PLACEMENT_ADVERTISE_DURATION: Duration = Duration::from_secs(60);
@@ -13,31 +14,38 @@ const PLACEMENT_ADVERTISE_DURATION: Duration = Duration::from_secs(60);
 const IMMEDIATE_REPORT_BURST_MAX: u32 = 8;
 const TOKEN_REFILL_INTERVAL: Duration = Duration::from_secs(2);
 
+/// Enough for several jobs on all hosts of a large lab.
+const ENTRIES_MAX: usize = 1_024;
+
 /// The most recent placements.
 #[derive(Debug, Default)]
 pub(super) struct RecentPlacements {
-    entries: VecDeque<(Timestamp, NodeId, u8)>,
+    entries: VecDeque<(Timestamp, NodeId, u16)>,
     /// Tokens in use; `last_refill_time` is the time of the last refill.
     rate_limit_tokens_used: u32,
     last_refill_time: Timestamp,
 }
 
 impl RecentPlacements {
-    /// Records a placement. Returns whether to send a report immediately.
-    pub fn record(&mut self, now: Timestamp, target: NodeId, jobs: u8) -> bool {
+    /// Records the placements of one request. Returns whether to send a report immediately.
+    pub fn record(&mut self, now: Timestamp, placements: &[(NodeId, u16)]) -> bool {
         self.entries.retain(|(placed_at, ..)| now.since(*placed_at) < PLACEMENT_ADVERTISE_DURATION);
-        match self
-            .entries
-            .iter_mut()
-            .find(|(placed_at, id, _)| *id == target && now.since(*placed_at) < TOKEN_REFILL_INTERVAL)
-        {
-            Some((_, _, total_jobs)) => *total_jobs = total_jobs.saturating_add(jobs),
-            None => self.entries.push_back((now, target, jobs)),
+        for &(target, jobs) in placements {
+            match self
+                .entries
+                .iter_mut()
+                .find(|(placed_at, id, _)| *id == target && now.since(*placed_at) < TOKEN_REFILL_INTERVAL)
+            {
+                Some((_, _, total_jobs)) => *total_jobs = total_jobs.saturating_add(jobs),
+                None => self.entries.push_back((now, target, jobs)),
+            }
         }
-        if self.entries.len() > PLACEMENT_TARGETS_MAX {
-            self.entries.pop_front();
-        }
+        self.entries.drain(..self.entries.len().saturating_sub(ENTRIES_MAX));
 
+        !placements.is_empty() && self.take_report_token(now)
+    }
+
+    fn take_report_token(&mut self, now: Timestamp) -> bool {
         let refilled_tokens =
             u32::try_from(now.since(self.last_refill_time).as_micros() / TOKEN_REFILL_INTERVAL.as_micros())
                 .unwrap_or(u32::MAX);
@@ -54,12 +62,26 @@ impl RecentPlacements {
     /// Adds the recent placements to this host's facts.
     pub fn add_to_facts(&self, now: Timestamp, facts: &mut HostFacts) {
         let recent = self.entries.iter().filter(|(placed_at, ..)| now.since(*placed_at) < PLACEMENT_ADVERTISE_DURATION);
-        let placements = recent.map(|(placed_at, target, jobs)| PlacedJobs {
-            target: *target,
-            jobs: *jobs,
-            age_seconds: u8::try_from(now.since(*placed_at).as_secs()).unwrap_or(u8::MAX),
-        });
-        PlacedJobs::add_to_facts(&placements.collect::<Vec<_>>(), facts);
+
+        // Earlier versions read only this list.
+        let mut listed = Vec::new();
+        let mut job_count = 0;
+        let mut jobs_by_host: BTreeMap<NodeId, f64> = BTreeMap::new();
+        for &(placed_at, target, jobs) in recent.clone().rev() {
+            let age = now.since(placed_at);
+            if job_count < PLACED_JOBS_MAX {
+                let jobs = u8::try_from(jobs).unwrap_or(u8::MAX);
+                listed.insert(0, PlacedJobs { target, jobs, age_seconds: age.as_secs() as u8 });
+            }
+            job_count += u32::from(jobs);
+            *jobs_by_host.entry(target).or_default() += decay(jobs.into(), age);
+        }
+        PlacedJobs::add_to_facts(&listed, facts);
+
+        if job_count > PLACED_JOBS_MAX || recent.count() > PLACEMENT_TARGETS_MAX {
+            let rounded = jobs_by_host.into_iter().map(|(host, jobs)| (host, jobs.round() as u16));
+            PlacementSummary::add_to_facts(&rounded.filter(|(_, jobs)| *jobs > 0).collect(), facts);
+        }
     }
 }
 
@@ -72,7 +94,7 @@ mod tests {
         let mut placements = RecentPlacements::default();
         let at = |millis: u64| Timestamp::from_micros(1).after(Duration::from_millis(millis));
         let host = |number: u64| NodeId::from_bytes([number as u8 % 5; 6]);
-        let reports = (0..1_000).filter(|number| placements.record(at(number * 20), host(*number), 1)).count();
+        let reports = (0..1_000).filter(|number| placements.record(at(number * 20), &[(host(*number), 1)])).count();
         assert!((16..=19).contains(&reports), "{reports}");
         let mut facts = HostFacts::default();
         placements.add_to_facts(at(20_000), &mut facts);

@@ -83,6 +83,12 @@ impl HostFacts {
         body
     }
 
+    /// The length of the largest fact that the report could take without losing another.
+    pub(super) fn spare_report_bytes(&self) -> usize {
+        let used = REPORT_HEADER_BYTES_MAX + self.write(FactKind::Report, &self.report_facts).0.len();
+        REPORT_LEN_MAX.saturating_sub(used + FACT_HEADER_BYTES_MAX)
+    }
+
     /// Encodes the metadata body.
     #[must_use]
     pub fn encode_metadata(&self) -> Body {

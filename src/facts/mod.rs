@@ -25,6 +25,7 @@ pub(crate) mod memory_total;
 #[cfg(feature = "test-fact")]
 pub mod memory_used;
 pub mod physical_cores;
+mod placement_summary;
 mod placements;
 mod pressure;
 mod problems;
@@ -64,6 +65,7 @@ pub use gpus::{
     GpuVendor, Gpus, gpu_inventory,
 };
 pub use isolation::{is_isolated, mark_isolated};
+pub use placement_summary::PlacementSummary;
 pub use placements::{PLACED_JOBS_MAX, PLACEMENT_TARGETS_MAX, PlacedJobs};
 pub use pressure::Pressure;
 pub use problems::{Problem, Severity, disk_check_name};
@@ -119,6 +121,7 @@ pub const FACTS: &[Fact] = &[
     space::PRECISE_SPACE_FACT,
     consumers::CONSUMERS_FACT,
     processor::PROCESSOR_FACT,
+    placement_summary::PLACEMENT_SUMMARY_FACT,
     #[cfg(feature = "test-fact")]
     memory_used::MEMORY_USED_FACT,
 ];

@@ -10,8 +10,8 @@ const FACT_NUMBER: u32 = 27;
 /// Maximum number of target hosts reported. The most recent are kept.
 pub const PLACEMENT_TARGETS_MAX: usize = 6;
 
-/// Maximum jobs accepted from one host across all targets, about the logins of a busy quarter of an hour. This limits
-/// the effect of false reports.
+/// Maximum jobs in the list across all targets, about the logins of a busy quarter of an hour. More need a
+/// [`super::PlacementSummary`].
 pub const PLACED_JOBS_MAX: u32 = 16;
 
 /// An entry holds an id, a job count and an age in seconds.

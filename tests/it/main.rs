@@ -33,6 +33,7 @@ mod invite;
 mod ipv6;
 mod jobs;
 mod keygen;
+mod large_jobs;
 mod layering;
 mod legacy_python_call;
 mod man_pages;

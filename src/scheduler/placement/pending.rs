@@ -24,9 +24,13 @@ const OWN_JOBS_PER_CORE_MAX: f64 = 4.0;
 const OTHER_USERS_JOBS_PER_CORE_MAX: f64 = 1.0;
 
 /// Token bucket for the jobs of one user that count for others. The burst covers the logins of a busy quarter of an
-/// hour. A larger MPI job shows in the load instead.
+/// hour.
 const JOB_TOKEN_BUCKET_CAPACITY: f64 = 16.0;
 const JOB_TOKEN_REFILL_PERIOD: Duration = Duration::from_secs(60);
+
+/// A parallel job that exceeds the bucket still counts in full, unless its user has reported more than this many in about
+/// a minute. Every attempt counts, so a flood gets no more than the bucket for as long as it lasts.
+const LARGE_JOBS_PER_MINUTE_MAX: f64 = 4.0;
 
 /// Minimum time between two placement requests of one client.
 const REQUEST_INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -129,11 +133,24 @@ struct UserState {
     /// A token bucket: how many more jobs may count for other users, and when it was last updated.
     job_tokens: f64,
     refilled_at: Timestamp,
+    large_jobs: DecayingCount,
 }
 
 impl UserState {
     fn new(now: Timestamp) -> Self {
         Self { job_tokens: JOB_TOKEN_BUCKET_CAPACITY, refilled_at: now, ..Self::default() }
+    }
+
+    /// Whether `placements`, which exceed the bucket, count in full.
+    fn admit_large_job(&mut self, now: Timestamp, placements: &[PlacedJobs]) -> bool {
+        let is_parallel = placements.len() > 1 || placements.iter().any(|placed| placed.count > 1);
+        let is_plausible = placements.iter().all(|placed| f64::from(placed.count) <= job_cap_for_owner(placed.cores));
+        if !is_parallel || !is_plausible {
+            return false;
+        }
+
+        self.large_jobs.add(now, 1.0, 2.0 * LARGE_JOBS_PER_MINUTE_MAX);
+        self.large_jobs.remaining(now) <= LARGE_JOBS_PER_MINUTE_MAX
     }
 
     /// The part of `jobs` that counts for other users.
@@ -162,7 +179,7 @@ impl PendingJobs {
         now: Timestamp,
         client: ClientProcess,
         placements: impl IntoIterator<Item = PlacedJobs>,
-    ) -> Result<Vec<(NodeId, u8)>, RateLimited> {
+    ) -> Result<Vec<(NodeId, u16)>, RateLimited> {
         let ClientProcess { user, process } = client;
         self.enforce_user_limit(user);
         let user_state = self.users.entry(user).or_insert_with(|| UserState::new(now));
@@ -177,13 +194,15 @@ impl PendingJobs {
         // Other users never see more than one job per core.
         let placements: Vec<PlacedJobs> = placements.into_iter().collect();
         let capped_count = |placed: &PlacedJobs| f64::from(placed.count).min(job_cap_for_other_users(placed.cores));
-        let allowed_fraction = user_state.take_job_tokens(now, placements.iter().map(capped_count).sum());
+        let mut allowed_fraction = user_state.take_job_tokens(now, placements.iter().map(capped_count).sum());
+        if allowed_fraction < 1.0 && user_state.admit_large_job(now, &placements) {
+            allowed_fraction = 1.0;
+        }
 
         self.prune_negligible_job_counts(now);
         for placed in &placements {
             let jobs = self.jobs.entry(placed.id).or_default().entry(user).or_default();
-            let own_jobs_max = OWN_JOBS_PER_CORE_MAX * f64::from(placed.cores.unwrap_or(1));
-            jobs.count_seen_by_owner.add(now, f64::from(placed.count), own_jobs_max);
+            jobs.count_seen_by_owner.add(now, f64::from(placed.count), job_cap_for_owner(placed.cores));
             jobs.count_seen_by_other_users.add(
                 now,
                 capped_count(placed) * allowed_fraction,
@@ -193,7 +212,7 @@ impl PendingJobs {
         self.enforce_entry_limit();
 
         let advertised_job_count =
-            |placed: &PlacedJobs| (placed.id, (capped_count(placed) * allowed_fraction).round() as u8);
+            |placed: &PlacedJobs| (placed.id, (capped_count(placed) * allowed_fraction).round() as u16);
         Ok(placements.iter().map(advertised_job_count).filter(|(_, jobs)| *jobs > 0).collect())
     }
 
@@ -274,6 +293,10 @@ pub fn choose_candidate(
     };
     let unchanged_first_candidate = candidates.first().filter(|first| added_load_hundredths(first) == 0);
     unchanged_first_candidate.or_else(|| candidates.iter().min_by_key(cost)).map(|candidate| candidate.id)
+}
+
+fn job_cap_for_owner(cores: Option<u32>) -> f64 {
+    OWN_JOBS_PER_CORE_MAX * f64::from(cores.unwrap_or(1))
 }
 
 fn job_cap_for_other_users(cores: Option<u32>) -> f64 {

@@ -119,7 +119,7 @@ pub fn place_users(
     for user in 0..users {
         let now = Timestamp::ZERO.after(ARRIVAL_INTERVAL * user);
         let tie_seed = seed << 32 | u64::from(user);
-        // The most that one member can report, given the limits on placements in `facts`.
+        // The most that one member can list. A false summary can do more; see docs/security.md.
         let false_placements: BTreeMap<NodeId, f64> = if strategy == Strategy::WithDishonestPeer {
             let best = rank(&hosts, &SelectionCriteria::unfiltered(BALANCED), tie_seed);
             best.best(PLACEMENT_TARGETS_MAX)
