@@ -12,7 +12,7 @@ use super::key::TsigKey;
 use super::message::{
     self, ADDRESS_TYPES, AddressChange, AddressRecordSets, DATAGRAM_BYTES_MAX, DnsReply, DnsRequest, EdnsMode,
 };
-use super::name::OwnerName;
+use super::name::{OwnerName, Zone};
 use crate::model::SeededRng;
 use crate::os::net::resolver::PendingNameLookups;
 
@@ -77,6 +77,11 @@ impl DnsClient {
             }
         }
         Ok(record_sets)
+    }
+
+    /// The server's zone that contains `owner`, if the server names it.
+    pub fn find_zone(&mut self, owner: &OwnerName) -> Result<Option<Zone>, DnsError> {
+        Ok(message::enclosing_zone(&self.query_records(owner, Rtype::SOA)?, owner))
     }
 
     /// Whether the CNAME returned for `owner` comes from a wildcard. In that case a nonexistent name below it returns a

@@ -318,6 +318,18 @@ pub(super) fn read_address_records(
     if response.header().aa() { Ok(()) } else { Err(error_for_rcode(Rcode::NOTAUTH, owner.zone(), server)) }
 }
 
+/// The zone that contains `owner`, from the SOA record in the response to a query for that type (RFC 2308, 3).
+pub(super) fn enclosing_zone(response: &Message<Vec<u8>>, owner: &OwnerName) -> Option<Zone> {
+    let name = owner.to_wire();
+    let mut records = response.authority().ok()?.map_while(Result::ok);
+    let soa = records.find(|record| record.rtype() == Rtype::SOA && name.ends_with(&record.owner()))?;
+    // After an alias, the record is that of the target's zone.
+    if !response.header().aa() || response.header_counts().ancount() > 0 {
+        return None;
+    }
+    soa.owner().to_string().parse().ok()
+}
+
 /// Whether the update was applied. `false` means that a prerequisite failed and nothing was changed.
 pub(super) fn is_update_applied(
     response: &Message<Vec<u8>>,

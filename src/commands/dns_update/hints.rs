@@ -15,6 +15,9 @@ pub(super) fn lookup_failure(error: &DnsError, owner: &OwnerName) -> Failure {
         DnsError::Unsigned { code, .. } if code == "REFUSED" || code == "NOTAUTH" => {
             Failure { hint: format!("{zone_hint}; if so, {}", failure.hint), ..failure }
         }
+        DnsError::NoAnswer { .. } => {
+            Failure { hint: format!("{}; --dry-run shows the records without a server", failure.hint), ..failure }
+        }
         _ => failure,
     }
 }

@@ -128,7 +128,12 @@ pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
     let mut dns_client = DnsClient::new(&options.server, key, options.timeout, entropy::random_u64())
         .map_err(|error| dns_failure(&error))?;
     let current_records = match dns_client.read_addresses(&options.owner) {
-        Ok(records) => records,
+        Ok(records) => {
+            if options.dry_run {
+                check_zone(&options.owner, &mut dns_client, console)?;
+            }
+            records
+        }
         Err(error) if options.dry_run && is_name_server_missing(&error, is_server_configured) => {
             caveats.push(format!("could not check the zone or its current records: {error}; see --server"));
             AddressRecordSets::default()
@@ -179,6 +184,19 @@ fn is_name_server_missing(error: &DnsError, is_server_configured: bool) -> bool 
     }
 }
 
+/// Fails if the server keeps the name in another zone than `--zone`. It then answers queries, but refuses the update.
+fn check_zone(owner: &OwnerName, dns_client: &mut DnsClient, console: &Console) -> Result<(), Failure> {
+    match dns_client.find_zone(owner) {
+        Ok(Some(zone)) if zone != *owner.zone() => {
+            let message = format!("{} has {owner} in the zone {zone}, not {}", dns_client.server(), owner.zone());
+            return Err(Failure::new(Exit::Refused, message, format!("use --zone {zone} --name {owner}")));
+        }
+        Ok(_) => {}
+        Err(error) => console.warn(format_args!("could not check the zone: {error}")),
+    }
+    Ok(())
+}
+
 /// Updates the records if they differ from the selection.
 fn update_dns_records(
     options: &DnsUpdateOptions,
@@ -221,7 +239,11 @@ fn update_dns_records(
             console.print(&nsupdate_script(&change, dns_client.server()))?;
             return Ok(Exit::Success);
         }
-        if dns_client.apply_address_change(&change).map_err(to_failure)? {
+        let result = dns_client.apply_address_change(&change);
+        if let Err(DnsError::NotAuthoritative { .. } | DnsError::NotZone { .. } | DnsError::Unsigned { .. }) = result {
+            check_zone(&options.owner, dns_client, console)?;
+        }
+        if result.map_err(to_failure)? {
             console.info(change_summary(options, &current_records.addresses, &change.new_addresses, ranking));
             return Ok(Exit::Success);
         }
@@ -351,7 +373,9 @@ fn daemon_health(table: &HostTable) -> DaemonHealth {
 fn unreliable_table_error(problem: UnreliableTableReason) -> Failure {
     let hint = match problem {
         UnreliableTableReason::Isolated => "the records were not changed; check connectivity with peermon doctor",
-        UnreliableTableReason::RecentlyStarted { .. } => "the records were not changed; try again later",
+        UnreliableTableReason::RecentlyStarted { .. } => {
+            "the records were not changed; try again later, or preview them with --dry-run"
+        }
         UnreliableTableReason::AllStale => "the records were not changed; check connectivity with peermon doctor",
     };
     Failure::new(Exit::NoEligibleHost, problem, hint)

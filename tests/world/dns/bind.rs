@@ -366,3 +366,18 @@ fn concurrent_updates_never_mix_records() {
     }
     eprintln!("{conflicts} of 100 runs conflicted twice");
 }
+
+#[test]
+fn subdomain_is_not_taken_for_zone() {
+    let Some((server, updater)) = start_open_zone(lab_hosts()) else { return skip::because(NO_BIND) };
+    let run = |options: &str| updater.run(&format!("--server {} {options}", server.address()));
+    let advice = "--zone open.test --name peermon.gpu.open.test";
+
+    check_failure(&run("--zone gpu.open.test --dry-run"), 6, "in the zone open.test", advice);
+    check_failure(&run("--zone gpu.open.test"), 6, "in the zone open.test", advice);
+    assert_eq!(run("--zone OPEN.test. --dry-run").code, Some(0));
+    assert_eq!(run(advice).code, Some(0));
+
+    // The name now has records, so the answers to address queries may not name the zone.
+    check_failure(&run("--zone gpu.open.test --dry-run"), 6, "in the zone open.test", advice);
+}

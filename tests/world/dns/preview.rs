@@ -19,7 +19,7 @@ fn preview_names_every_excluded_host() {
         assert!(outcome.stderr.contains(text), "{outcome:?}");
     }
 
-    check_failure(&updater.run(&arguments), 7, "no answer from", "--server");
+    check_failure(&updater.run(&arguments), 7, "no answer from", "--server; --dry-run");
 }
 
 #[test]
