@@ -1,5 +1,5 @@
 //! Decides how to write a host in a host file so that the launcher reaches it: by name if the name resolves to that
-//! host alone, otherwise by address. peermon-mpigen(1) has the rules for each launcher.
+//! host alone or ssh maps it, otherwise by address. peermon-mpigen(1) has the rules for each launcher.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -18,6 +18,8 @@ pub struct NameResolutionContext {
     pub local_ids: BTreeSet<NodeId>,
     /// The addresses of each name. Lookups that timed out are missing.
     pub addresses_by_name: BTreeMap<String, Vec<IpAddr>>,
+    /// The names for which ssh's configuration has a `HostName`, so that they need not resolve.
+    pub mapped_names: BTreeSet<String>,
 }
 
 /// Why a launcher might not reach a host by its name.
@@ -84,7 +86,8 @@ const OPEN_MPI_KEYWORDS: [&str; 16] = [
 ];
 
 /// The form to which a launcher normalises `name`.
-fn normalized_name(name: &str, format: HostfileFormat) -> &str {
+#[must_use]
+pub fn normalized_name(name: &str, format: HostfileFormat) -> &str {
     match format {
         // The domain is dropped unless the name is an address (orte_keep_fqdn_hostnames).
         HostfileFormat::OpenMpi if name.parse::<IpAddr>().is_err() => short_name(name),
@@ -173,6 +176,10 @@ fn find_name_resolution_problem(
     }
     if is_same_name(short_name(name), short_name(&context.local_name)) {
         return (!is_local_host).then_some(HostNameProblem::RefersToLocalHost);
+    }
+
+    if context.mapped_names.contains(normalized_name(name, format)) {
+        return None;
     }
 
     let is_host_address = |address: &IpAddr| host.address == *address || host.addresses.contains(address);

@@ -54,6 +54,18 @@ impl HostfileFormat {
         Self::Parallel,
     ];
 
+    /// Whether the launcher only passes the names to ssh. Other launchers resolve them too, or do not run ssh.
+    #[must_use]
+    pub fn passes_names_to_ssh(self) -> bool {
+        matches!(self, Self::OpenMpi | Self::Mpich | Self::Parallel)
+    }
+
+    /// Whether the file is for a launcher that logs in to its hosts.
+    #[must_use]
+    pub fn needs_logins(self) -> bool {
+        !matches!(self, Self::Slurm | Self::Torchrun)
+    }
+
     /// The name that users type.
     #[must_use]
     pub fn as_str(self) -> &'static str {

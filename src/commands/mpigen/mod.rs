@@ -2,32 +2,29 @@
 
 pub mod args;
 mod choice;
+pub(super) mod names;
 mod network;
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
-
-use nix::unistd::gethostname;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::{HostQuery, HostTableReply, report_job_placements};
 use crate::cli::render::deepspeed::{self, GpuSelection};
-use crate::cli::render::host_naming::{self, HostNameProblem, NameResolutionContext};
 use crate::cli::render::hostfile::{self, HostfileFormat};
 use crate::cli::render::names::HostNamingMode;
 use crate::cli::render::{self, table};
 use crate::cli::settings::LoadedSettings;
-use crate::client::HostTable;
 use crate::config::values::Count;
 use crate::facts::physical_cores;
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
+use crate::launch::ssh::command::LoginSettings;
+use crate::launch::ssh::options::SshOptions;
+use crate::launch::ssh::plain_logins::PlainLogins;
 use crate::model::HostView;
 use crate::os::fs::atomic_file;
-use crate::os::net::addresses::is_local;
-use crate::os::net::resolver;
 use crate::scheduler::placement::{HostSlots, Policy, SlotAssignment, SlotRequest, SlotsPerHost, assign_slots};
 use args::{MpigenArgs, SlotsArg};
 use choice::Job;
@@ -110,7 +107,9 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
         console.print_stderr(&table::hosts(&rows, &fields, render::ColourStyle::Plain));
     }
 
-    let host_entries = hostfile_entries(&rows, &host_table, format, naming, args, console)?;
+    let login = LoginSettings::new(&query.settings, SshOptions::default());
+    let mut logins = PlainLogins::new(&login);
+    let host_entries = names::hostfile_entries(&rows, &host_table, format, naming, args, &mut logins, console)?;
     warn_if_slots_are_hyperthreads(&slots_by_host, slots, format, console);
     let mut output_slots = slots_by_host.clone();
     let deepspeed_include_arg = if format == HostfileFormat::DeepSpeed {
@@ -143,6 +142,10 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
             &mut client,
             slots_by_host.iter().map(|host_slots| (host_slots.host, host_slots.rank_count())),
         );
+    }
+    if format.needs_logins() && rows.iter().any(|host| host.id != host_table.own) {
+        names::prepare_logins(&rows, &host_entries, format, &mut logins, console);
+        network::print_ssh_option(&rows, &login, format, console);
     }
     network::print_options(&rows, &host_table, format, console);
     Ok(Exit::Success)
@@ -267,99 +270,6 @@ fn slot_request_from_args(args: &MpigenArgs) -> Result<SlotRequest, Failure> {
             let message = "-x requires -n and either -q or -s cores";
             Err(Failure::new(Exit::Usage, message, "for 16 CPUs in total, use -n 16 -q -x"))
         }
-    }
-}
-
-/// The name or address to write for each host. Warns about those that a launcher may mishandle.
-fn hostfile_entries(
-    hosts: &[&HostView],
-    table: &HostTable,
-    format: HostfileFormat,
-    naming: HostNamingMode,
-    args: &MpigenArgs,
-    console: &Console,
-) -> Result<Vec<String>, Failure> {
-    let name_resolution_context = match naming {
-        HostNamingMode::Names => resolve_host_names(hosts, format),
-        HostNamingMode::Addresses => NameResolutionContext::default(),
-    };
-    let entries = host_naming::host_entries(hosts, &table.hosts, format, naming, &name_resolution_context);
-
-    let mut hosts_by_problem: BTreeMap<HostNameProblem, Vec<&HostView>> = BTreeMap::new();
-    let mut unsupported_hosts = Vec::new();
-    let mut hosts_by_entry: BTreeMap<&str, Vec<&HostView>> = BTreeMap::new();
-    for (host, entry) in hosts.iter().zip(&entries) {
-        if let Some(problem) = entry.problem {
-            hosts_by_problem.entry(problem).or_default().push(host);
-        }
-        match &entry.text {
-            Some(text) => hosts_by_entry.entry(text).or_default().push(host),
-            None => unsupported_hosts.push(*host),
-        }
-    }
-
-    if !unsupported_hosts.is_empty() {
-        return Err(unsupported_address_error(
-            &unsupported_hosts,
-            format,
-            hosts_by_problem.keys().next_back().copied(),
-        ));
-    }
-
-    for (problem, hosts) in &hosts_by_problem {
-        let names = list_names(hosts);
-        match (format, problem) {
-            (HostfileFormat::Slurm, _) => console.warn(format_args!(
-                "check that {names} matches a NodeName in slurm.conf (scontrol show nodes), or use --exclude: {problem}"
-            )),
-            (_, HostNameProblem::LookupTimedOut) => {
-                console.warn(format_args!(
-                    "{problem} within {} ms: using addresses for {names}",
-                    LOOKUP_TIMEOUT.as_millis()
-                ));
-            }
-            _ if args.verbose => console.info(format_args!("using addresses for {names} ({problem})")),
-            _ => {}
-        }
-    }
-
-    if format == HostfileFormat::Slurm && naming == HostNamingMode::Addresses {
-        console.warn("Slurm needs node names, not addresses; omit -I");
-    }
-    if format == HostfileFormat::OpenMpi
-        && let Some(address) = hosts_by_entry.keys().find(|text| text.contains(':'))
-    {
-        console.warn(format_args!(
-            "Open MPI 4 cannot launch on IPv6 addresses like {address} unless you run mpirun --mca regx naive"
-        ));
-    }
-
-    for (text, hosts) in hosts_by_entry.iter().filter(|(_, hosts)| hosts.len() > 1) {
-        let names = list_names(hosts);
-        console.warn(format_args!(
-            "{names} are all written as {text}, which a launcher treats as one host; --exclude all but one"
-        ));
-    }
-    Ok(entries.into_iter().filter_map(|entry| entry.text).collect())
-}
-
-fn resolve_host_names(hosts: &[&HostView], format: HostfileFormat) -> NameResolutionContext {
-    NameResolutionContext {
-        local_name: gethostname().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default(),
-        local_ids: hosts.iter().filter(|host| is_local(host.address)).map(|host| host.id).collect(),
-        addresses_by_name: resolver::resolve_all(host_naming::names_to_look_up(hosts, format), LOOKUP_TIMEOUT),
-    }
-}
-
-fn unsupported_address_error(hosts: &[&HostView], format: HostfileFormat, problem: Option<HostNameProblem>) -> Failure {
-    let message = format!("{format} host files cannot hold the IPv6 address of {}", list_names(hosts));
-    match problem {
-        None => Failure::new(Exit::Usage, message, "omit -I, or choose another --format"),
-        Some(problem) => Failure::new(
-            Exit::Usage,
-            format_args!("{message}, and {problem}"),
-            "add these names to DNS or /etc/hosts, --exclude the hosts, or choose another --format",
-        ),
     }
 }
 

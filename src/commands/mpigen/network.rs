@@ -14,6 +14,7 @@ use crate::cli::console::Console;
 use crate::cli::render::hostfile::HostfileFormat;
 use crate::client::HostTable;
 use crate::launch::mpi::MpiSettings;
+use crate::launch::ssh::command::LoginSettings;
 use crate::model::HostView;
 use crate::os::net::addresses::{LocalAddress, is_local, local_addresses};
 use crate::os::net::resolver::PendingNameLookups;
@@ -61,6 +62,21 @@ pub(super) fn print_options(hosts: &[&HostView], table: &HostTable, format: Host
         {
             console.info(format_args!("if other hosts cannot resolve {name}, use mpiexec -localhost {own_address}"));
         }
+    }
+}
+
+/// Prints the option with which the launcher uses the same ssh client as peermon, if that is not the default one.
+pub(super) fn print_ssh_option(hosts: &[&HostView], login: &LoginSettings, format: HostfileFormat, console: &Console) {
+    let option = match format {
+        HostfileFormat::OpenMpi => "mpirun --mca plm_rsh_agent",
+        HostfileFormat::Mpich => "mpiexec -launcher-exec",
+        _ => return,
+    };
+    if login.program != "ssh"
+        && hosts.iter().any(|host| !host.address.is_loopback())
+        && !MpiSettings::read(&[], &[]).mentions(&["plm_rsh_agent", "plm_ssh_agent", "hydra_launcher_exec="])
+    {
+        console.info(format_args!("to log in as smarterSSH does, use {option} {}", login.program.display()));
     }
 }
 

@@ -15,6 +15,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::fold::fold_host_names;
 use crate::client::HostTable;
+use crate::commands::mpigen::names::share_host_keys;
 use crate::launch::job::detached;
 use crate::launch::local::{LocalHost, Work};
 use crate::launch::ssh::command::{LoginSettings, SshCommand};
@@ -66,6 +67,14 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
             results.extract_if(.., |(_, outcome)| matches!(outcome, LoginCheckResult::UnknownKey(_)));
         let retry_results = check_logins(hosts_with_new_keys.map(|(host, _)| host).collect());
         results.extend(retry_results);
+    }
+
+    let verified = results
+        .iter()
+        .filter(|(_, result)| matches!(result, LoginCheckResult::Succeeded | LoginCheckResult::NeedsForwardedAgent));
+    if let Err(failure) = share_host_keys(&verified.map(|(host, _)| *host).collect::<Vec<_>>(), &table, &login, console)
+    {
+        console.warn(format_args!("mpirun's logins may fail: {}", failure.message));
     }
 
     if login.options.login.is_none() {

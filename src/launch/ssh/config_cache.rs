@@ -59,8 +59,15 @@ impl ConfigFile {
         lines.any(|line| keywords.contains(&split_keyword(line.trim()).0.as_str()))
     }
 
-    /// The texts of all files, including those that they include. `None` if they do not determine the configuration.
+    /// The texts of all files. `None` if they do not determine the configuration.
     fn read_all(options: &SshOptions) -> Option<Vec<String>> {
+        let texts = Self::read_with_includes(options)?;
+        let has_dynamic_line = texts.iter().flat_map(|text| content_lines(text)).any(is_dynamic);
+        if has_dynamic_line { None } else { Some(texts) }
+    }
+
+    /// The texts of all files, including those that they include. `None` if an `Include` cannot be followed.
+    pub(super) fn read_with_includes(options: &SshOptions) -> Option<Vec<String>> {
         let mut texts = Vec::new();
         Self::list(options).iter().try_for_each(|file| file.read_tree(&mut texts, 0))?;
         Some(texts)
@@ -73,11 +80,7 @@ impl ConfigFile {
         }
         texts.push(text.clone());
 
-        for line in text.lines().map(str::trim).filter(|line| !line.starts_with('#')) {
-            if is_dynamic(line) {
-                return None;
-            }
-
+        for line in content_lines(&text) {
             let (keyword, value) = split_keyword(line);
             if keyword != "include" {
                 continue;
@@ -85,7 +88,7 @@ impl ConfigFile {
 
             for pattern in shlex::split(value.trim_start_matches([' ', '\t', '=']))? {
                 // Versions of ssh expand these differently.
-                if pattern.contains(['~', '%']) {
+                if pattern.contains(['~', '%', '$']) {
                     return None;
                 }
                 let directory = self.include_directory.as_ref()?;
@@ -99,8 +102,12 @@ impl ConfigFile {
     }
 }
 
+pub(super) fn content_lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
+}
+
 /// The line's keyword in lower case, and the rest.
-fn split_keyword(line: &str) -> (String, &str) {
+pub(super) fn split_keyword(line: &str) -> (String, &str) {
     let (keyword, value) = line.split_once([' ', '\t', '=']).unwrap_or_default();
     (keyword.trim_matches('"').to_ascii_lowercase(), value)
 }

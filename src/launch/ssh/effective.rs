@@ -92,6 +92,11 @@ impl EffectiveConfig {
         }
     }
 
+    /// The `HostName`, if the configuration replaces the destination `name` with one.
+    pub fn mapped_hostname(&self, name: &str) -> Option<&str> {
+        self.hostname.as_deref().filter(|hostname| !hostname.eq_ignore_ascii_case(name))
+    }
+
     /// The values of a lower-case keyword.
     pub fn values(&self, keyword: &'static str) -> impl Iterator<Item = &str> {
         self.text.lines().filter_map(move |line| line.strip_prefix(keyword)?.strip_prefix(' '))

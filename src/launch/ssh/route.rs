@@ -46,7 +46,7 @@ impl Route {
 
         let lookup = PendingNameLookups::start([name]);
         let effective = effective_config(login, passthrough_args(&login.options), name);
-        match effective.hostname.clone().filter(|hostname| !hostname.eq_ignore_ascii_case(name)) {
+        match effective.mapped_hostname(name).map(str::to_owned) {
             Some(hostname) => {
                 let literal_addresses = hostname.parse().ok().map(|address: IpAddr| vec![address.to_canonical()]);
                 let addresses = literal_addresses

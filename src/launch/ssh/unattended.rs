@@ -1,8 +1,8 @@
 //! Logins that never ask the user anything, to test a host or to fetch its key.
 
-use std::fs::{self, DirBuilder, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -16,8 +16,8 @@ use nix::unistd::Pid;
 
 use super::command::SshCommand;
 use super::deadline::{self, SshOutput, SshRunError};
+use super::known_hosts;
 use crate::os::entropy;
-use crate::os::fs::atomic_file;
 use crate::os::process::tool;
 
 /// Bounds a login that hangs after it has connected, for example on a home directory.
@@ -148,10 +148,7 @@ impl HostKey {
 
     /// Appends the key to its file.
     pub fn append_to_known_hosts(&self) -> io::Result<()> {
-        atomic_file::create_parent_dirs(&self.file)?;
-        let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(&self.file)?;
-        let separator = if fs::read(&self.file)?.last().is_none_or(|last| *last == b'\n') { "" } else { "\n" };
-        file.write_all(format!("{separator}{}", self.line).as_bytes())
+        known_hosts::append(&self.file, &self.line)
     }
 }
 

@@ -125,6 +125,20 @@ fn mpich_works_on_shared_hosts() {
 }
 
 #[test]
+fn open_mpi_works_without_dns() {
+    if !skip::unless_installed(&["/usr/bin/mpirun.openmpi"]) {
+        run_on_network(&mpi_script("check_new_account libmpi.so.40 openmpi mpirun.openmpi --hostfile"));
+    }
+}
+
+#[test]
+fn mpich_works_without_dns() {
+    if !skip::unless_installed(&["/usr/bin/mpiexec.hydra"]) {
+        run_on_network(&mpi_script("check_new_account libmpich.so.12 mpich mpiexec.hydra -localhost $NET.1 -f"));
+    }
+}
+
+#[test]
 fn user_settings_override_default_nccl_and_pytorch_variables() {
     run_on_network(include_str!("rendezvous.bash"));
 }

@@ -1,6 +1,9 @@
 # shellcheck shell=bash
 # MPI on hosts that resolve their own name to 127.0.1.1, cannot resolve the login host, and have several interfaces.
 export OMPI_ALLOW_RUN_AS_ROOT=1 OMPI_ALLOW_RUN_AS_ROOT_CONFIRM=1
+mkdir -p "$LAB_DIR"
+mount -t tmpfs -o mode=755 tmpfs /home
+create_account ada 2000
 start_network 0 0
 for host in 1 3 4; do on $host mount -t sysfs sysfs /sys; done
 
@@ -88,4 +91,49 @@ check_mpich() {
     exec < <(sleep 600)
     all_reduce libmpich.so.12 mpiexec.hydra "${options[@]}" -f hosts
     all_reduce libmpich.so.12 peermon run --cpus 2 -- mpiexec.hydra -n 2
+}
+
+AS_ADA=(setpriv --reuid ada --regid 2000 --clear-groups env -i --chdir /home/ada HOME=/home/ada PATH="$PATH")
+as_ada() { "${AS_ADA[@]}" "$@"; }
+
+# check_new_account LIBRARY FORMAT LAUNCHER...: the launcher's last option takes the host file.
+check_new_account() {
+    local host logins write=(as_ada peermon mpigen -n 2 -s 1 --no-pending --format "$2" hosts)
+    local launch=("${AS_ADA[@]}" "${@:3}" hosts)
+    for host in 1 3 4; do
+        printf '127.0.0.1 localhost\n127.0.1.1 node%s\n' $host >"$LAB_DIR/$host/hosts"
+    done
+    write_seeds /home/ada "$NET.0/24" "$NET.1:2002"
+    chown -R ada /home/ada
+    as_ada peermon daemon --user --collector --port 3000 --advertise "$NET.1" --name login &>"$LAB_DIR/ada.log" &
+    eventually as_ada peermon query --min 2
+    exec < <(sleep 600)
+
+    as_ada peermon ssh-config prepare --yes
+    logins=$(cat "$LAB_DIR"/sshd-*.log | grep -c Accepted)
+    omits 'trusted keys' "${write[@]}"
+    same "$(cat "$LAB_DIR"/sshd-*.log | grep -c Accepted)" "$logins"
+    all_reduce "$1" "${launch[@]}"
+
+    # Keys that the user has accepted at smarterSSH's prompt.
+    rm /home/ada/.ssh/known_hosts
+    for host in 3 4; do as_ada smarterSSH --host node$host -o StrictHostKeyChecking=accept-new -- true </dev/null; done
+    exits 0 'trusted keys of node[3-4]' "${write[@]}"
+    all_reduce "$1" "${launch[@]}"
+
+    # An address that ssh knows with another key keeps it.
+    as_ada ssh-keygen -q -R "$NET.3"
+    echo "$NET.3 $(host_key 4)" >>/home/ada/.ssh/known_hosts
+    cp /home/ada/.ssh/known_hosts before
+    exits 0 "ssh-keygen -R '$NET.3'" "${write[@]}"
+    cmp before /home/ada/.ssh/known_hosts
+
+    # Settings that apply only to a name, and then the warning's remedy.
+    start_sshd 3 -p 2222
+    printf 'Host node3\n    Port 2222\n' >/home/ada/.ssh/config
+    exits 0 'settings for node3 will not apply' "${write[@]}"
+    printf '    %s\n' "HostName $NET.3" 'HostKeyAlias node3' >>/home/ada/.ssh/config
+    omits 'will not apply' "${write[@]}"
+    grep -q ^node3 /home/ada/hosts
+    all_reduce "$1" "${launch[@]}"
 }

@@ -5,14 +5,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::GatewayOptions;
-use super::known_hosts::{self, KeyRole, KnownHostsEntry};
 use crate::cli::console::Console;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::fold::fold_host_names;
 use crate::client::HostTable;
-use crate::launch::ssh::effective::{EffectiveConfig, SSH_PORT};
+use crate::launch::ssh::effective::EffectiveConfig;
+use crate::launch::ssh::known_hosts::{self, KeyRole, KnownHosts, KnownHostsEntry};
 use crate::model::{HostName, HostView};
 
 /// Prints the known-hosts lines, then fails if a host has none.
@@ -25,13 +25,14 @@ pub(crate) fn print_known_hosts_lines(
     let mut table = query.fetch_and_print_warnings(console).map_err(|failure| options.add_port_hint(failure))?.table;
     down_hosts::append_expired_hosts(&query, &mut table);
     let hosts = selectable_hosts(options, &query, &table)?;
-    let all_revoked_keys = collect_revoked_keys(&hosts, console)?;
+    let mut known_hosts = KnownHosts::default();
+    let all_revoked_keys = collect_revoked_keys(&hosts, &mut known_hosts, console)?;
 
     let mut hosts_by_key: BTreeMap<KnownHostsEntry, Vec<&str>> = BTreeMap::new();
     let mut hosts_without_keys = Vec::new();
     let mut certificate_only_hosts = Vec::new();
     for (name, effective) in &hosts {
-        let mut entries = known_host_entries(name, effective)?;
+        let mut entries = known_hosts.find(&key_names(name, effective), effective)?;
         entries.retain(|entry| !all_revoked_keys.contains(&entry.key));
         if entries.is_empty() {
             hosts_without_keys.push(*name);
@@ -105,6 +106,7 @@ fn selectable_hosts<'t>(
 /// All revoked keys. The alias stands for every host, so a revocation for any name applies to it.
 fn collect_revoked_keys(
     hosts: &BTreeMap<&str, EffectiveConfig>,
+    known_hosts: &mut KnownHosts,
     console: &Console,
 ) -> Result<BTreeSet<String>, Failure> {
     for list in hosts.values().flat_map(|host| &host.revoked_keys_file).collect::<BTreeSet<_>>() {
@@ -113,31 +115,17 @@ fn collect_revoked_keys(
 
     let files: BTreeSet<_> = hosts.values().flat_map(|host| &host.known_hosts_files).collect();
     let mut all_revoked_keys = BTreeSet::new();
-    for file in files.into_iter().filter(|file| file.exists()) {
-        all_revoked_keys.extend(known_hosts::revoked_keys(file)?);
+    for file in files {
+        all_revoked_keys.extend(known_hosts.revoked_keys(file)?);
     }
     Ok(all_revoked_keys)
 }
 
-/// Looks a host up as ssh does: with its port, then without. The last resort is the advertised name, which peermon's
-/// own commands use as `HostKeyAlias`.
-fn known_host_entries(name: &str, effective: &EffectiveConfig) -> Result<BTreeSet<KnownHostsEntry>, Failure> {
-    let hostname = effective.hostname.as_deref().unwrap_or(name);
-    let mut lookup_names = match &effective.host_key_alias {
-        Some(alias) => vec![alias.clone()],
-        None if effective.port == SSH_PORT => vec![hostname.to_owned(), name.to_owned()],
-        None => vec![format!("[{hostname}]:{}", effective.port), hostname.to_owned(), name.to_owned()],
-    };
-    lookup_names.dedup();
-
-    let mut entries = BTreeSet::new();
-    for lookup in lookup_names {
-        for file in effective.known_hosts_files.iter().filter(|file| file.exists()) {
-            entries.extend(known_hosts::find_entries_for_host(file, &lookup.to_ascii_lowercase())?);
-        }
-        if entries.iter().any(|entry| entry.role == KeyRole::Host) {
-            break;
-        }
+/// The names that ssh looks up, and then the advertised name, which peermon's own commands use as `HostKeyAlias`.
+fn key_names(name: &str, effective: &EffectiveConfig) -> Vec<String> {
+    let mut names = known_hosts::lookup_names(effective.hostname.as_deref().unwrap_or(name), effective);
+    if effective.host_key_alias.is_none() {
+        names.push(name.to_owned());
     }
-    Ok(entries)
+    names
 }

@@ -2,7 +2,6 @@
 
 pub mod connect;
 pub mod keys;
-mod known_hosts;
 mod relay;
 pub mod stanza;
 

@@ -1,0 +1,82 @@
+//! Gets ssh's configuration for many destinations with few runs of `ssh -G`, which take several milliseconds each.
+//!
+//! Destinations to which the same lines apply share one run. ssh itself still interprets those lines.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use super::command::{LoginSettings, passthrough_args};
+use super::config_cache::{ConfigFile, content_lines, split_keyword};
+use super::effective::EffectiveConfig;
+use super::known_hosts::matches_patterns;
+
+/// The configuration of a group of destinations.
+pub(super) struct GroupConfig {
+    /// Whether the destinations have a `HostName`. Its value in `effective` is valid only for the first of them.
+    pub is_mapped: bool,
+    pub effective: EffectiveConfig,
+}
+
+pub(super) struct ConfigGroups<'a> {
+    login: &'a LoginSettings,
+    /// The keywords and values of each file. `None` if they are unknown, in which case no run is shared.
+    files: Option<Vec<Vec<(String, String)>>>,
+    groups: BTreeMap<String, Rc<GroupConfig>>,
+}
+
+impl<'a> ConfigGroups<'a> {
+    pub fn new(login: &'a LoginSettings) -> Self {
+        let texts = ConfigFile::read_with_includes(&login.options);
+        let files = texts.map(|texts| texts.iter().map(|text| content_lines(text).map(parse_line).collect()).collect());
+        Self { login, files, groups: BTreeMap::new() }
+    }
+
+    /// What the `ssh` in the PATH, which other programs run, does for `destination`.
+    pub fn config_for(&mut self, destination: &str) -> Rc<GroupConfig> {
+        let key = match &self.files {
+            Some(files) => files.iter().map(|lines| applicable_lines(lines, destination)).collect(),
+            None => destination.to_owned(),
+        };
+
+        let config = self.groups.entry(key).or_insert_with(|| {
+            let options = passthrough_args(&self.login.options);
+            let effective = EffectiveConfig::for_destination("ssh".as_ref(), &options, destination);
+            Rc::new(GroupConfig { is_mapped: effective.mapped_hostname(destination).is_some(), effective })
+        });
+        Rc::clone(config)
+    }
+}
+
+fn parse_line(line: &str) -> (String, String) {
+    let (keyword, value) = split_keyword(line);
+    let value = value.split(" #").next().unwrap_or_default();
+    (keyword, value.trim_start_matches([' ', '\t', '=']).replace('"', ""))
+}
+
+/// A text that differs between two destinations if the file may treat them differently.
+fn applicable_lines(lines: &[(String, String)], destination: &str) -> String {
+    let mut text = String::new();
+    let mut is_active = true;
+    for (keyword, value) in lines {
+        match keyword.as_str() {
+            "host" => is_active = matches_patterns(value.split_whitespace(), destination),
+            "match" => {
+                let conditions = value.to_ascii_lowercase();
+                let name = destination.to_ascii_lowercase();
+                is_active = match conditions.split_whitespace().collect::<Vec<_>>()[..] {
+                    ["originalhost", patterns, ..] => matches_patterns(patterns.split(','), &name),
+                    _ => true,
+                };
+                if is_active && (conditions.contains("host") || conditions.contains('%')) {
+                    return destination.to_owned();
+                }
+            }
+            _ if !is_active => {}
+            "hostname" if value != "%h" && !value.eq_ignore_ascii_case(destination) => text += "mapped\n",
+            "canonicalizehostname" if value != "no" => return destination.to_owned(),
+            "userknownhostsfile" if value.contains('%') => return destination.to_owned(),
+            _ => text += &format!("{keyword} {value}\n"),
+        }
+    }
+    text
+}

@@ -1,0 +1,141 @@
+//! Lets a program that runs plain `ssh DESTINATION`, such as mpirun, reach the hosts that peermon's own logins reach.
+//!
+//! A [`super::route::Route`] uses a host's name, and supplies the address in an option if the name does not resolve. A host
+//! file cannot hold options, so it then has the address, under which ssh must find the same key and the same settings.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use super::command::LoginSettings;
+use super::config_groups::ConfigGroups;
+use super::effective::EffectiveConfig;
+use super::known_hosts::{self, KeyRole, KnownHosts};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::render::fold::fold_host_names;
+
+/// The settings without which a login can fail.
+const LOGIN_KEYWORDS: [&str; 8] = [
+    "user",
+    "port",
+    "identityfile",
+    "certificatefile",
+    "proxyjump",
+    "proxycommand",
+    "gssapiauthentication",
+    "stricthostkeychecking",
+];
+
+/// A host that the other program passes to ssh as something other than its name.
+pub(crate) struct Substitute<'a> {
+    pub name: &'a str,
+    pub destination: String,
+}
+
+pub(crate) struct PlainLogins<'a> {
+    configs: ConfigGroups<'a>,
+    known_hosts: KnownHosts,
+    /// The hosts whose only trusted key is that of an authority.
+    certified_names: BTreeSet<String>,
+}
+
+impl<'a> PlainLogins<'a> {
+    pub fn new(login: &'a LoginSettings) -> Self {
+        Self { configs: ConfigGroups::new(login), known_hosts: KnownHosts::default(), certified_names: BTreeSet::new() }
+    }
+
+    /// Whether ssh's configuration supplies the address of `name`.
+    pub fn is_mapped(&mut self, name: &str) -> bool {
+        self.configs.config_for(name).is_mapped
+    }
+
+    /// Records the keys that ssh trusts for each name under its destination too. Changes only files below `directory`.
+    pub fn share_keys(&mut self, hosts: &[Substitute<'_>], directory: &Path, console: &Console) -> Result<(), Failure> {
+        let mut additions: BTreeMap<PathBuf, (String, Vec<&str>)> = BTreeMap::new();
+        for host in hosts {
+            let config = self.configs.config_for(&host.destination);
+            let missing_lines = self.missing_lines(host, &config.effective, console)?;
+            if let Some(file) = &config.effective.user_known_hosts_file
+                && !missing_lines.is_empty()
+            {
+                let (lines, names) = additions.entry(file.clone()).or_default();
+                lines.push_str(&missing_lines);
+                names.push(host.name);
+            }
+        }
+
+        for (file, (lines, names)) in additions {
+            let names = fold_host_names(names);
+            let path = file.display();
+            if !file.starts_with(directory) {
+                let message = format!("{path} has the keys of {names} only under their full names");
+                return Err(Failure::new(Exit::Failed, message, "run 'peermon ssh-config prepare'"));
+            }
+
+            known_hosts::append(&file, &lines).map_err(|error| {
+                let message = format!("cannot change {path} ({error})");
+                Failure::new(Exit::Failed, message, "check the permissions and the free disk space")
+            })?;
+            console.info(format_args!(
+                "added the trusted keys of {names} to {path} under the names or addresses that mpirun uses"
+            ));
+        }
+        Ok(())
+    }
+
+    fn missing_lines(
+        &mut self,
+        host: &Substitute<'_>,
+        config: &EffectiveConfig,
+        console: &Console,
+    ) -> Result<String, Failure> {
+        let by_name = self.configs.config_for(host.name);
+        if by_name.is_mapped || self.is_mapped(&host.destination) {
+            return Ok(String::new());
+        }
+        let trusted =
+            self.known_hosts.find(&known_hosts::lookup_names(host.name, &by_name.effective), &by_name.effective)?;
+        if trusted.is_empty() {
+            return Ok(String::new());
+        }
+
+        let names = known_hosts::lookup_names(&host.destination, config);
+        let present = self.known_hosts.find(&names, config)?;
+        if present.is_empty() && trusted.iter().all(|entry| entry.role == KeyRole::Authority) {
+            self.certified_names.insert(host.name.to_owned());
+        }
+        // Hosts report their own addresses, so one must not get its key trusted for a machine that ssh knows already.
+        if present.iter().any(|entry| entry.role == KeyRole::Host) {
+            if present.is_disjoint(&trusted) && trusted.iter().any(|entry| entry.role == KeyRole::Host) {
+                console.warn(format_args!(
+                    "ssh knows {0} with another key than {1}; if that entry is outdated, run: ssh-keygen -R '{0}'",
+                    names[0], host.name
+                ));
+            }
+            return Ok(String::new());
+        }
+
+        let is_revoked = |key: &str| trusted.iter().any(|entry| entry.role == KeyRole::Revoked && entry.key == key);
+        let keys = trusted.iter().filter(|entry| entry.role == KeyRole::Host && !is_revoked(&entry.key));
+        Ok(keys.map(|entry| known_hosts::format_line(&names[0], &entry.key, config)).collect())
+    }
+
+    /// Warns about the hosts whose settings or certificates apply only to their names. Call [`Self::share_keys`] first.
+    pub fn warn_about_differences(&mut self, hosts: &[Substitute<'_>], console: &Console) {
+        let affected: Vec<_> = hosts.iter().filter(|host| self.needs_name(host)).collect();
+        if let Some(Substitute { name, destination }) = affected.first() {
+            console.warn(format_args!(
+                "your ssh settings for {} will not apply, because the launcher reaches {name} as {destination}; in \
+                 ~/.ssh/config, give each host a block with its short name, 'HostName ADDRESS' and 'HostKeyAlias NAME'",
+                fold_host_names(affected.iter().map(|host| host.name))
+            ));
+        }
+    }
+
+    fn needs_name(&mut self, host: &Substitute<'_>) -> bool {
+        let by_name = self.configs.config_for(host.name);
+        let by_destination = self.configs.config_for(&host.destination);
+        let differs = |keyword| by_name.effective.values(keyword).ne(by_destination.effective.values(keyword));
+        LOGIN_KEYWORDS.into_iter().any(differs) || self.certified_names.contains(host.name)
+    }
+}
