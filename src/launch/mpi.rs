@@ -76,9 +76,17 @@ impl MpiSettings {
         keywords.iter().chain(PARAMETER_FILE_KEYWORDS).any(|keyword| self.0.contains(keyword))
     }
 
-    /// The variables that turn off Open MPI's default binding, under which every job on a host starts at core 0.
-    pub fn binding_variables(&self) -> Vec<(&'static str, &'static str)> {
-        if self.mentions(BINDING_KEYWORDS) { Vec::new() } else { BINDING_VARS.map(|name| (name, "none")).into() }
+    /// The variables that adapt Open MPI to a shared host. By default it binds every job from core 0, and a waiting rank
+    /// spins on the CPU that another rank needs.
+    pub fn shared_host_variables(&self) -> Vec<(&'static str, &'static str)> {
+        let mut variables = Vec::new();
+        if !self.mentions(BINDING_KEYWORDS) {
+            variables.extend(BINDING_VARS.map(|name| (name, "none")));
+        }
+        if !self.mentions(&["mpi_yield_when_idle"]) {
+            variables.push(("OMPI_MCA_mpi_yield_when_idle", "1"));
+        }
+        variables
     }
 }
 

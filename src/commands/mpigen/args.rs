@@ -12,11 +12,8 @@ use crate::commands::help;
 use crate::config::values::{Count, ValueError, WaitTime};
 
 const EXAMPLES: &[(&str, &str)] = &[
-    (
-        "autoMPIgen -n 20 -s cores hosts && mpirun --hostfile hosts ./a.out",
-        "Run one rank per core on the 20 best hosts",
-    ),
-    ("autoMPIgen -n 64 -s cores -x --exact hosts", "Choose enough hosts for exactly 64 ranks"),
+    ("autoMPIgen -n 20 -s cores hosts", "Write one slot per core for the 20 best hosts"),
+    ("autoMPIgen -n 64 -s cores -x --exact hosts", "Choose idle cores for exactly 64 ranks"),
     ("autoMPIgen -n 20 -I -s 4 hosts", "Write addresses, with four slots each"),
     ("autoMPIgen -n 4 -q --format slurm h", "Write a file for SLURM_HOSTFILE=h srun --distribution=arbitrary"),
     (

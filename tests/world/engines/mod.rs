@@ -125,6 +125,15 @@ fn mpich_works_on_shared_hosts() {
 }
 
 #[test]
+fn mpi_recipe_keeps_virtual_environment() {
+    if !skip::unless_installed(&["/usr/bin/mpirun.openmpi"]) {
+        run_on_network(
+            &(write_example_script("user-guide.md", "simulate.py") + &mpi_script("check_virtual_environment")),
+        );
+    }
+}
+
+#[test]
 fn open_mpi_works_without_dns() {
     if !skip::unless_installed(&["/usr/bin/mpirun.openmpi"]) {
         run_on_network(&mpi_script("check_new_account libmpi.so.40 openmpi mpirun.openmpi --hostfile"));

@@ -55,6 +55,24 @@ check_binding() {
     PMIX_RANK=0 OMPI_MCA_orte_hnp_uri=enclosing exits 1 '' "${job[@]}" printenv OMPI_MCA_orte_hnp_uri
 }
 
+check_yielding() {
+    local show=(peermon run -- sh -c 'ompi_info --parsable --all | grep when_idle:value: | cut -d: -f7')
+    same "$("${show[@]}")" true
+    same "$(OMPI_MCA_mpi_yield_when_idle=0 "${show[@]}")" false
+    mkdir -p ~/.openmpi
+    echo 'mpi_yield_when_idle = 0' >>~/.openmpi/mca-params.conf
+    same "$("${show[@]}")" false
+    sed -i /yield/d ~/.openmpi/mca-params.conf
+}
+
+# The manual's recipe, which is in /tmp/example.
+check_virtual_environment() (
+    /usr/bin/python3 -m venv --without-pip /tmp/venv
+    echo 'import sys; sys.stdout.write(sys.prefix + "\n")' >simulate.py
+    printf 'node%s slots=1\n' 3 4 >hosts
+    same "$(PATH=/tmp/venv/bin:$PATH bash /tmp/example)" $'/tmp/venv\n/tmp/venv'
+)
+
 # check_open_mpi LIBRARY SITE_DIRECTORY
 check_open_mpi() {
     local options=(--mca btl_tcp_if_include "$NET.0/24")
@@ -63,6 +81,7 @@ check_open_mpi() {
     else
         check_binding PRTE_MCA_hwloc_default_binding_policy ~/.prte/mca-params.conf "$2/prte-mca-params.conf"
     fi
+    check_yielding
     exits 0 'mpirun -np 1' peermon run --cpus 1 -- mpirun true
     same "$(advice)" ''
     script -qec 'peermon mpigen -n 2 --no-pending hosts' /dev/null | grep -F -- "${options[*]}"

@@ -79,7 +79,7 @@ pub(super) fn start(
     let mut command = build_command(spec)?;
     acquire_job_reservation(spec, &mut command, events)?;
     env::set_current_dir(&spec.directory).map_err(|error| JobEnd::NoDirectory(error.to_string()))?;
-    command.envs(MpiSettings::read(&spec.variables, &spec.command).binding_variables());
+    command.envs(MpiSettings::read(&spec.variables, &spec.command).shared_host_variables());
 
     if let Err(error) = priority.apply_nice(spec.nice) {
         warn(&format!("cannot lower the job's priority: {error}"));
