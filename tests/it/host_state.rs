@@ -216,7 +216,7 @@ fn mpigen_counts_physical_cores_or_warns_about_hyperthreads() {
         ("-q", "slots=4", true),
         ("-q --format mpich", ":4", false),
     ] {
-        let outcome = host.run(&format!("mpigen -I {options} -"));
+        let outcome = host.run(&format!("mpigen -I --no-pending {options} -"));
         assert!(outcome.stdout.trim_end().ends_with(slots), "{outcome:?}");
         assert_eq!(outcome.stderr.contains("hardware threads"), warns, "{outcome:?}");
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::list_names;
 use crate::cli::console::Console;
 use crate::cli::host_query::HostQuery;
+use crate::cli::render::hostfile::HostfileFormat;
 use crate::client::HostTable;
 use crate::facts::lacks_sshd;
 use crate::launch::ssh::candidates::exclude_untrusted_host_names;
@@ -18,13 +19,29 @@ use crate::scheduler::placement::{
 pub(super) struct Job {
     pub request: SlotRequest,
     pub slots: SlotsPerHost,
-    /// False if the launcher starts one process for each GPU.
-    pub has_cpu_slots: bool,
+    pub format: HostfileFormat,
 }
 
 impl Job {
+    /// False if the launcher starts one process for each GPU.
+    fn has_cpu_slots(&self) -> bool {
+        match self.slots {
+            SlotsPerHost::PerFreeGpu => false,
+            SlotsPerHost::Unspecified => !matches!(self.format, HostfileFormat::DeepSpeed | HostfileFormat::Torchrun),
+            SlotsPerHost::Fixed(_) | SlotsPerHost::PerCpu | SlotsPerHost::PerCore => true,
+        }
+    }
+
+    fn may_split_hosts(&self) -> bool {
+        self.slots == SlotsPerHost::PerCore && !matches!(self.request, SlotRequest::Hosts(_))
+    }
+
     pub fn is_fitted(&self, query: &HostQuery) -> bool {
-        self.has_cpu_slots && query.policy().weighs_expected_load()
+        // torchrun gives every host the slots of the smallest, so a part of a host would miss the total.
+        if self.format == HostfileFormat::Torchrun && self.may_split_hosts() {
+            return false;
+        }
+        self.has_cpu_slots() && query.policy().weighs_expected_load()
     }
 
     /// Chooses among the hosts to which smarterSSH would log in, and moves the chosen ones to the front of `ranking`.
@@ -84,7 +101,7 @@ pub(super) fn warn_if_crowded(
     console: &Console,
 ) {
     let crowded = crowded_hosts(chosen);
-    if !job.has_cpu_slots || crowded.is_empty() {
+    if !job.has_cpu_slots() || crowded.is_empty() {
         return;
     }
 
@@ -93,7 +110,7 @@ pub(super) fn warn_if_crowded(
     {
         "the cause is pending work, such as a recent host file; it fades within minutes, and a file written with \
          --no-pending adds none"
-    } else if job.slots == SlotsPerHost::PerCore && !matches!(job.request, SlotRequest::Hosts(_)) {
+    } else if job.may_split_hosts() {
         "request fewer slots"
     } else {
         "request fewer, or use '-s cores -x -n RANKS' to take idle cores first"

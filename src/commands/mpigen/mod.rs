@@ -56,7 +56,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
         query.add_filter("gpus_free >= 1");
         query.prefers_faster_hosts = false;
     }
-    let job = Job { request, slots, has_cpu_slots: has_cpu_slots(slots, format) };
+    let job = Job { request, slots, format };
 
     let mut gpu_requester =
         ReservationRequester::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), ReservationPurpose::Listing);
@@ -96,15 +96,18 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
 
     let rows: Vec<&HostView> = slots_by_host.iter().map(|host_slots| host_slots.host).collect();
     choice::warn_if_logins_fail(&rows, &query, &host_table, console);
-    choice::warn_if_crowded(&job, &slots_by_host, &query, &host_table, console);
 
     if args.verbose {
         let fields = table::columns_to_show(&[], naming, &host_table.hosts);
         if args.info {
             console.print(&table::hosts(&rows, &fields, console.colour_style()))?;
-            return Ok(Exit::Success);
+        } else {
+            console.print_stderr(&table::hosts(&rows, &fields, render::ColourStyle::Plain));
         }
-        console.print_stderr(&table::hosts(&rows, &fields, render::ColourStyle::Plain));
+    }
+    choice::warn_if_crowded(&job, &slots_by_host, &query, &host_table, console);
+    if args.verbose && args.info {
+        return Ok(Exit::Success);
     }
 
     let login = LoginSettings::new(&query.settings, SshOptions::default());
@@ -149,14 +152,6 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     }
     network::print_options(&rows, &host_table, format, console);
     Ok(Exit::Success)
-}
-
-fn has_cpu_slots(slots: SlotsPerHost, format: HostfileFormat) -> bool {
-    match slots {
-        SlotsPerHost::PerFreeGpu => false,
-        SlotsPerHost::Unspecified => !matches!(format, HostfileFormat::DeepSpeed | HostfileFormat::Torchrun),
-        SlotsPerHost::Fixed(_) | SlotsPerHost::PerCpu | SlotsPerHost::PerCore => true,
-    }
 }
 
 fn write_hostfile(path: &Path, text: &str, args: &MpigenArgs, console: &Console) -> Result<(), Failure> {

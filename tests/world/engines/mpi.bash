@@ -20,7 +20,8 @@ add_docker() {
 # advice OPTION...: writes the file `hosts`, and prints the launcher options that mpigen recommends.
 advice() (
     set -o pipefail
-    peermon mpigen -n 2 -s 1 --no-pending "$@" hosts 2>&1 | sed -E 's/.* (mpirun|mpiexec) //' | xargs
+    # The jobs of the earlier checks are still pending.
+    peermon mpigen -n 2 -s 1 --no-pending "$@" hosts 2>&1 | sed -E '/the cause is pending work/d; s/.* (mpirun|mpiexec) //' | xargs
 )
 advises() { [ "$(advice "${@:2}")" = "$1" ]; }
 
