@@ -33,7 +33,7 @@ pub(super) fn path(proc: &Path, container: Option<&Container>, resource: &str) -
 }
 
 /// Parses a line like `some avg10=0.12 avg60=…` into a percentage, rounded down.
-fn parse_avg10(text: &str, line_kind: &str) -> Option<u8> {
+pub(super) fn parse_avg10(text: &str, line_kind: &str) -> Option<u8> {
     let mut fields = text
         .lines()
         .map(str::split_whitespace)

@@ -97,7 +97,7 @@ impl MemoryFiles {
     pub fn is_nonblocking(&self) -> bool {
         self.meminfo.open_file().is_some()
             && self.arcstats.is_missing()
-            && self.container_swap.as_ref().is_none_or(Counter::is_nonblocking)
+            && self.container_swap.as_ref().is_none_or(|swap| swap.file.is_nonblocking())
     }
 
     pub fn read(&mut self, cx: &ReadContext<'_>) -> Memory {

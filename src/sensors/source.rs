@@ -110,6 +110,11 @@ impl CachedFile {
         self.missing_since.is_some()
     }
 
+    /// Whether a read that may not block gives the right result.
+    pub fn is_nonblocking(&self) -> bool {
+        self.open_file.is_some() || self.is_missing()
+    }
+
     /// The current content of a small file.
     pub fn read_text(&mut self, cx: &ReadContext<'_>) -> Option<String> {
         self.read_with(cx, |file| {

@@ -294,6 +294,20 @@ fn limited_container_describes_itself() {
 }
 
 #[test]
+fn starved_container_is_not_idle() {
+    let host = MockHost::new(64, 0);
+    host.write("cgroup/cpu.max", "800000 100000");
+    host.write("cgroup/cpu.stat", "usage_usec 0\n");
+    let mut load = container::LoadEstimator::new(&Container::find(&host.machine).unwrap());
+
+    // Four tasks get a quarter of a CPU each.
+    host.write("cgroup/cpu.pressure", "some avg10=75.00\nfull avg10=75.00\n");
+    assert_eq!(with_read_context(0, |cx| load.read(cx)), Some((0, 0)));
+    host.write("cgroup/cpu.stat", "usage_usec 600000000\n");
+    assert_eq!(with_read_context(600, |cx| load.read(cx)), Some((400, 400)));
+}
+
+#[test]
 fn other_limits_make_no_container() {
     let limits = [
         ("cgroup/cpu.max", "max 100000"),

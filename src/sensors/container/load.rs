@@ -1,12 +1,13 @@
 //! Estimates a container's load, for which the kernel keeps no average: its busy CPUs, plus those on which its tasks wait
-//! for the next quota.
+//! for the next quota or behind other containers.
 
 use std::thread;
 use std::time::Duration;
 
 use super::{Container, Counter};
 use crate::model::Timestamp;
-use crate::sensors::source::ReadContext;
+use crate::sensors::pressure::parse_avg10;
+use crate::sensors::source::{CachedFile, ReadContext};
 
 /// The default period of a quota. In a shorter time, a full container could look idle.
 const WINDOW_MIN: Duration = Duration::from_millis(100);
@@ -14,12 +15,17 @@ const WINDOW_MIN: Duration = Duration::from_millis(100);
 /// The time constant of the kernel's 1-minute load average.
 const AVERAGING_SECONDS: f64 = 60.0;
 
+/// Below this many busy CPUs, the pressure is not worth a read.
+const IDLE_CPUS: f64 = 0.05;
+
 #[derive(Debug)]
 pub(in crate::sensors) struct LoadEstimator {
     cpu_time: Counter,
     throttled_time: Counter,
-    /// When the counters were last read, and their sum.
-    previous: Option<(Timestamp, u64)>,
+    pressure: CachedFile,
+    cores: f64,
+    /// When the two counters were last read, and their values.
+    previous: Option<(Timestamp, [u64; 2])>,
     observed_seconds: f64,
     average: f64,
     recent: f64,
@@ -30,6 +36,8 @@ impl LoadEstimator {
         Self {
             cpu_time: container.cpu_nanoseconds(),
             throttled_time: container.throttled_nanoseconds(),
+            pressure: CachedFile::optional(container.pressure_path("cpu")),
+            cores: container.cores.into(),
             previous: None,
             observed_seconds: 0.0,
             average: 0.0,
@@ -38,34 +46,52 @@ impl LoadEstimator {
     }
 
     pub fn is_nonblocking(&self) -> bool {
-        self.previous.is_some() && self.cpu_time.is_nonblocking() && self.throttled_time.is_nonblocking()
+        self.previous.is_some()
+            && [&self.cpu_time.file, &self.throttled_time.file, &self.pressure]
+                .into_iter()
+                .all(CachedFile::is_nonblocking)
     }
 
     /// The load over a minute and since the previous read, in hundredths. The first read takes a moment.
     pub fn read(&mut self, cx: &ReadContext<'_>) -> Option<(u32, u32)> {
         let mut now = cx.now;
         if self.previous.is_none() {
-            self.previous = Some((now, self.read_demand(cx)?));
+            // This opens the file, which a read that must not block cannot do.
+            self.pressure.read_text(cx);
+            self.previous = Some((now, self.read_counters(cx)?));
             thread::sleep(WINDOW_MIN);
             now = now.after(WINDOW_MIN);
         }
 
-        let (read_at, previous_demand) = self.previous?;
+        let (read_at, previous) = self.previous?;
         let elapsed = now.since(read_at);
         if elapsed >= WINDOW_MIN {
-            let demand = self.read_demand(cx)?;
-            self.previous = Some((now, demand));
-            self.record(Duration::from_nanos(demand.saturating_sub(previous_demand)), elapsed.as_secs_f64());
+            let current = self.read_counters(cx)?;
+            self.previous = Some((now, current));
+
+            let [busy, throttled] =
+                [0, 1].map(|index| current[index].saturating_sub(previous[index]) as f64 / elapsed.as_nanos() as f64);
+            let wanted = self.wanted_cpus(busy, cx).unwrap_or(busy);
+            self.record(wanted.max(busy + throttled), elapsed.as_secs_f64());
         }
         Some(((100.0 * self.average).round() as u32, (100.0 * self.recent).round() as u32))
     }
 
-    fn read_demand(&mut self, cx: &ReadContext<'_>) -> Option<u64> {
-        self.cpu_time.read(cx)?.checked_add(self.throttled_time.read(cx).unwrap_or(0))
+    fn read_counters(&mut self, cx: &ReadContext<'_>) -> Option<[u64; 2]> {
+        Some([self.cpu_time.read(cx)?, self.throttled_time.read(cx).unwrap_or(0)])
     }
 
-    fn record(&mut self, demand: Duration, seconds: f64) {
-        self.recent = demand.as_secs_f64() / seconds;
+    /// How many of its CPUs the container would use if nothing else ran on them.
+    fn wanted_cpus(&mut self, busy: f64, cx: &ReadContext<'_>) -> Option<f64> {
+        if busy < IDLE_CPUS {
+            return None;
+        }
+        let waiting_percent = parse_avg10(&self.pressure.read_text(cx)?, "full")?;
+        Some((100.0 * busy / f64::from(100 - waiting_percent)).min(self.cores))
+    }
+
+    fn record(&mut self, load: f64, seconds: f64) {
+        self.recent = load;
         self.observed_seconds += seconds;
 
         // The first minute uses a plain mean, because the time before it was not necessarily idle.

@@ -138,10 +138,6 @@ impl Counter {
         Self { file: CachedFile::optional(path), name, factor }
     }
 
-    pub fn is_nonblocking(&self) -> bool {
-        self.file.open_file().is_some() || self.file.is_missing()
-    }
-
     pub fn read(&mut self, cx: &ReadContext<'_>) -> Option<u64> {
         let text = self.file.read_text(cx)?;
         self.parse(&text)

@@ -121,6 +121,7 @@ hold() { as "$1" 2 python3 -c "$HOLD_MEMORY" "$2" "$3" >>"$LAB_DIR/ready" 2>>"$L
 are_ready() { [ "$(wc -l <"$LAB_DIR/ready")" = "$1" ]; }
 
 # matches_kernel PROGRAM...: show lists just these, in this order, each within a quarter of its proportional size.
+# The programs are then ended.
 matches_kernel() {
     local program pid kib
     eventually prints 2 nodes peermon show --json
@@ -132,6 +133,7 @@ matches_kernel() {
             awk '$1 == "Pss:" { sum += $2 } END { print sum }')
         jq -e ".[] | select(.program == \"$program\") | .memory_bytes / 1024 / $kib | . > 0.75 and . < 1.25" "$LAB_DIR/consumers.log"
     done
+    for program; do run_on 2 pgrep -x "$program" | run_on 2 xargs kill; done
 }
 
 proportional_memory() {
@@ -139,11 +141,13 @@ proportional_memory() {
     hold ada loader 300
     for _ in 1 2 3 4; do hold bob solver 150; done
     hold nobody shared 450
+    eventually are_ready 16
+    matches_kernel solver shared loader
+
     hold bob trainer 250
     eventually are_ready 21
-    matches_kernel solver shared loader worker trainer
+    matches_kernel worker trainer
 
-    run_on 2 pgrep -x 'solver|shared|loader|worker|trainer' | run_on 2 xargs kill
     hold ada pool 150
     hold bob orphans 300
     hold bob freed 200
@@ -201,8 +205,8 @@ container() {
 unlisted_disk() {
     mkdir /mnt/{data,image}
     for dir in /mnt/{data,image}; do
-        run_on 2 mount -t tmpfs -o size=20m tmpfs $dir
-        run_on 2 fallocate -l 20m $dir/file
+        run_on 2 mount -t tmpfs -o size=20m tmpfs "$dir"
+        run_on 2 fallocate -l 20m "$dir/file"
     done
     run_on 2 mount -o remount,ro /mnt/image
 
