@@ -136,7 +136,8 @@
  * @property {Consumer[] | null} own_consumers The viewer's processes, on a host that hides those of other users.
  * @property {string | null} consumers_error
  */
-/** @typedef {{lab: Span}} Usage */
+/** @typedef {{name: string, from_seconds: number, until_seconds: number}} Gap */
+/** @typedef {{lab: Span, unobserved?: Gap[] | null}} Usage */
 /** @typedef {Record<string, (number | null)[]>} Trends */
 
 const TIMEOUT_MS = 8000;

@@ -1,7 +1,7 @@
 // Sparklines and time-series charts. Lines are drawn in a stretched 100 x 100 SVG; labels are HTML, so they keep their size.
 
 import { h, redraw } from "./dom.js";
-import { clock, date, dateTime, preciseClock, ratio } from "./format.js";
+import { clock, date, dateTime, duration, preciseClock, ratio } from "./format.js";
 import { DAY } from "./ranges.js";
 import { panel } from "./widgets.js";
 
@@ -120,8 +120,9 @@ function cursorControls(index, steps) {
  * The last `steps + 1` samples of a series, in the unit that is shown.
  * @param {Series} series
  * @param {number} steps
+ * @param {number} stepSeconds
  */
-function toCurve(series, steps) {
+function toCurve(series, steps, stepSeconds) {
   const { title, unit, tone, divisor = 1 } = FIGURES[series.figure];
   const [means, peaks] = [series.mean, series.max].map((values) =>
     Array.from({ length: steps + 1 }, (_, index) => ratio(values.at(index - steps - 1) ?? null, divisor)),
@@ -137,7 +138,9 @@ function toCurve(series, steps) {
     if (means[index] === null) return "no data";
     return `${format(means[index])}${peaks[index] === null ? "" : ` · peak ${format(peaks[index])}`}`;
   };
-  const overall = known.length ? `mean ${format(mean)} · peak ${format(peak)}` : "no data in this range";
+  // Without maxima, only the highest mean of a step is known.
+  const peakName = series.max.length || stepSeconds < 60 ? "peak" : `busiest ${duration(stepSeconds)}:`;
+  const overall = known.length ? `mean ${format(mean)} · ${peakName} ${format(peak)}` : "no data in this range";
   return { title, unit, tone, means, peaks, peak, reading, overall };
 }
 
@@ -165,7 +168,7 @@ export function chart(figures, span, range, fetched, title = FIGURES[figures[0]]
   const end = fetched - span.ended_seconds * 1000;
   const curves = figures
     .flatMap((name) => span.figures.filter(({ figure }) => figure === name))
-    .map((series) => toCurve(series, steps));
+    .map((series) => toCurve(series, steps, span.step_seconds));
   if (curves.length === 0) return null;
 
   const { unit } = curves[0];

@@ -1,17 +1,50 @@
 // The log of state changes and problems.
 
-import { dateTime, duration } from "./format.js";
+import { h } from "./dom.js";
+import { dateTime, duration, plural } from "./format.js";
 import { table } from "./table.js";
 import { badge, hostLink } from "./widgets.js";
 
-/** @import { HostEvent } from "./api.js" */
+/** @import { Gap, HostEvent } from "./api.js" */
 /** @import { Column } from "./table.js" */
 
+const GAPS_SHOWN = 5;
+
 /**
- * The event of a host that went down carries its seat label in place of a reason.
+ * Names the latest periods whose events are unknown.
+ * @param {Gap[]} gaps Oldest first.
+ * @param {number} fetched The time from which their ages count.
+ */
+export function gapNotice(gaps, fetched) {
+  /** @type {Map<string, string[]>} */
+  const periods = new Map();
+  for (const { name, from_seconds, until_seconds } of gaps) {
+    const period = [from_seconds, until_seconds].map((age) => dateTime(fetched - age * 1000)).join(" to ");
+    periods.set(period, [...(periods.get(period) ?? []), name]);
+  }
+  if (periods.size === 0) return null;
+
+  const lines = [...periods]
+    .slice(-GAPS_SHOWN)
+    .map(
+      ([period, names]) =>
+        `Nothing is known about ${names.length > 1 ? plural(names.length, "host") : names[0]} from ${period}.`,
+    );
+  if (periods.size > GAPS_SHOWN)
+    lines.push(`The same applies to ${plural(periods.size - GAPS_SHOWN, "earlier period")}.`);
+  return h(
+    "div",
+    { class: "notice neutral" },
+    lines.map((line) => h("p", {}, line)),
+  );
+}
+
+/**
+ * The event of a host that went down may carry its seat label in place of a reason.
  * @param {HostEvent} event
  */
 function reason(event) {
+  if (event.reason && !event.reason.startsWith("seat=")) return event.reason;
   if (event.what === "left") return "Shut down";
   return ["suspected", "dead"].includes(event.what) ? "Stopped responding" : event.reason;
 }

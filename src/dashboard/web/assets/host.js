@@ -79,7 +79,8 @@ function liveCards(host) {
         `of ${bytes(memory_total)}`,
         bar(ratio(memory_total - memory_free, memory_total)),
       ),
-    gpus.length > 0 && card("GPUs taken", taken, `of ${gpus.length}, ${freeGpus(host)} free`, bar(taken / gpus.length)),
+    gpus.some(({ state }) => state !== "unknown") &&
+      card("GPUs taken", taken, `of ${gpus.length}, ${freeGpus(host)} free`, bar(taken / gpus.length)),
     users !== null && card("Users", users, host.console ? "console in use" : "logged in"),
   );
 }

@@ -3,7 +3,7 @@
 import { Resource } from "./api.js";
 import { GPU_FIGURES, chart, loadFigure } from "./chart.js";
 import { h, patch } from "./dom.js";
-import { eventTable } from "./events.js";
+import { eventTable, gapNotice } from "./events.js";
 import { count, dateTime, duration, naturalOrder, plural, preciseClock } from "./format.js";
 import { gpuCards, gpuTable } from "./gpus.js";
 import { hostPage } from "./host.js";
@@ -77,7 +77,7 @@ async function refresh() {
   await overview.refresh(String(new URLSearchParams({ q: route.q })));
   if (route.view === "hosts") await trends.refresh();
   else if (route.view === "jobs") await jobs.refresh();
-  else if (route.view === "events") await events.refresh(periodQuery());
+  else if (route.view === "events") await Promise.all([events.refresh(periodQuery()), usage.refresh(periodQuery())]);
   else if (route.view === "usage") await usage.refresh(periodQuery());
   else if (route.view === "host") await details.refresh(detailsQuery());
   if (route.view === "host" && details.value?.lists_jobs) await jobs.refresh();
@@ -195,6 +195,16 @@ function labChart() {
 }
 
 /** @param {Host[]} hosts */
+function unobserved(hosts) {
+  if (usage.query !== periodQuery()) return null;
+  const names = new Set(hosts.map((host) => host.name));
+  return gapNotice(
+    (usage.value?.unobserved ?? []).filter(({ name }) => !route.q || names.has(name)),
+    usage.time,
+  );
+}
+
+/** @param {Host[]} hosts */
 function eventLog(hosts) {
   if (events.value === undefined || events.query !== periodQuery()) return placeholder(events.error || "Loading…");
   if (events.value === null) return placeholder("The daemon provides no history for this range.");
@@ -220,7 +230,7 @@ function listing(data, hosts) {
     case "gpus":
       return [gpuTable(hosts)];
     case "events":
-      return [rangeButtons(selectedRange(), DAY), eventLog(hosts)];
+      return [rangeButtons(selectedRange(), DAY), unobserved(hosts), eventLog(hosts)];
     default:
       return [placeholder("This view does not exist.")];
   }
