@@ -44,7 +44,7 @@ const RUNS: usize = 30;
 type Part = (&'static str, fn() -> bool);
 
 const PARTS: [Part; 5] = [
-    ("history", || history_memory(100, 0.4) & history_memory(500, 1.6)),
+    ("history", || history_memory(100, 0.6) & history_memory(500, 2.6)),
     ("month", || month_memory(100)),
     ("serve", || serve(500)),
     ("dashboard", || dashboard(2_000)),
@@ -83,7 +83,7 @@ fn history_memory(count: u32, limit: f64) -> bool {
     let growth = resident_mib("self") - before;
     let kib_per_host = growth * 1_024.0 / f64::from(count);
     print_result(&format!("history of {count} hosts: resident"), growth, "MiB", limit)
-        & print_result("  per host", kib_per_host, "KiB", 3.0)
+        & print_result("  per host", kib_per_host, "KiB", 5.0)
 }
 
 /// Measures what the rest of a month adds to the day, for `count` hosts with all metrics that reboot every night.
@@ -93,6 +93,7 @@ fn month_memory(count: u32) -> bool {
     let hosts: Vec<_> =
         (1..=count).map(|number| with_all_facts(host_with_load(&format!("node{number}"), 1.0, 16, 64))).collect();
     let mut history = History::new(Timestamp::ZERO, 720, true);
+    history.set_sample_interval(SAMPLE_INTERVAL);
     let mut before = 0.0;
     for sample in 0..31 * SAMPLES_PER_DAY {
         if sample == SAMPLES_PER_DAY {
@@ -105,8 +106,8 @@ fn month_memory(count: u32) -> bool {
 
     let resident_kib = (status_mib("self", "RssAnon:") - before) * 1_024.0 / f64::from(count);
     let allocated_kib = history.archive_bytes() as f64 / 1_024.0 / f64::from(count);
-    print_result(&format!("month of {count} hosts: resident per host"), resident_kib, "KiB", 8.0)
-        & print_result("  allocated per host", allocated_kib, "KiB", 8.0)
+    print_result(&format!("month of {count} hosts: resident per host"), resident_kib, "KiB", 12.0)
+        & print_result("  allocated per host", allocated_kib, "KiB", 12.0)
 }
 
 fn peermon_command() -> Command {

@@ -1,4 +1,4 @@
-//! Runs a few of the queue's virtual nights in plain `cargo test`, which skips the rest of `tests/fleets`.
+//! Runs a few of the queue's virtual nights and of the history's weeks in plain `cargo test`, which skips the rest of `tests/fleets`.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests may panic and start threads")]
 #![allow(dead_code, reason = "the lab also serves the tests of fair sharing")]
@@ -13,6 +13,14 @@ mod reservations {
     mod runner;
     mod scenario;
     mod users;
+}
+
+#[path = "fleets/history"]
+mod history {
+    mod incidents;
+    mod lab;
+    mod truth;
+    mod weeks;
 }
 
 #[path = "fleets/rng.rs"]

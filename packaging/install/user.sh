@@ -61,7 +61,8 @@ has_pid() {
 
 # Removes a detached daemon's runtime files.
 clear_detached() {
-    rm -f "$1".sock "$1".lock "$1".pid "$1".log "$1".log.old "$1".history "$1".drained
+    rm -f "$1".sock "$1".lock "$1".pid "$1".log "$1".log.old "$1".drained
+    rm -f "$1".history "$1".history.new "$1".history.previous "$1".history.aside
     rmdir "${1%/*}" 2>/dev/null
     rmdir "$state/peermon" "$state" 2>/dev/null
     false

@@ -31,7 +31,9 @@ pub(crate) fn parse_seconds_ago(text: &str) -> Result<u64, Failure> {
     let time = parse::time::parse_past(text, &now).map_err(usage_error)?;
     match now.timestamp().as_second().abs_diff(time.as_second()) {
         seconds_ago @ 0..=HistoryPeriod::MONTH_SECONDS => Ok(seconds_ago),
-        _ => Err(usage_error(ValueError::with_problem(text, "is too long ago: history covers at most 30 days"))),
+        _ => {
+            Err(usage_error(ValueError::with_problem(text, "is too long ago: history covers at most 30 days; try 30d")))
+        }
     }
 }
 
@@ -70,6 +72,6 @@ pub(crate) fn format_rfc3339(unix_seconds: u64) -> String {
 /// the date if `oldest_seconds` is more than a day.
 pub(crate) fn past_time_formatter(oldest_seconds: u64) -> impl Fn(u64) -> String {
     let now = clock::wall_seconds();
-    let layout = if oldest_seconds > HistoryPeriod::DAY_SECONDS { "%a %Y-%m-%d %H:%M" } else { "%H:%M:%S" };
+    let layout = if oldest_seconds > HistoryPeriod::DAY_SECONDS { "%a %Y-%m-%d %H:%M:%S" } else { "%H:%M:%S" };
     move |seconds_ago| format_local_strftime(now.saturating_sub(seconds_ago), layout)
 }

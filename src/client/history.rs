@@ -1,7 +1,7 @@
 //! The history requests that reach beyond the last day.
 
 use super::{Client, ClientError};
-use crate::model::{HistoryPeriod, HistoryQuery, HistoryReply, HistorySummary, HostName};
+use crate::model::{HistoryPeriod, HistoryQuery, HistoryReply, HistorySummary, HostName, UnobservedPeriod};
 use crate::wire::client::{Reply, Request};
 
 impl Client {
@@ -29,12 +29,23 @@ impl Client {
         }
     }
 
-    fn history_error(&self, reply: Reply) -> ClientError {
-        match reply {
-            Reply::Refused(reason) if reason.starts_with("unknown frame type") => {
-                ClientError::Refused("its version keeps only 24 hours of history, and no summary".to_owned())
-            }
+    /// The gaps in `period`. `None` if the daemon is too old to know them.
+    pub(crate) fn unobserved_periods(
+        &mut self,
+        period: HistoryPeriod,
+    ) -> Result<Option<Vec<UnobservedPeriod>>, ClientError> {
+        let error = match self.exchange(&Request::HistorySummary(period))? {
+            Reply::HistorySummary(summary) => return Ok(summary.unobserved),
             other => self.unexpected_reply(other),
+        };
+        if error.is_unsupported_request() { Ok(None) } else { Err(error) }
+    }
+
+    fn history_error(&self, reply: Reply) -> ClientError {
+        let error = self.unexpected_reply(reply);
+        if error.is_unsupported_request() {
+            return ClientError::Refused("its version keeps only 24 hours of history, and no summary".to_owned());
         }
+        error
     }
 }

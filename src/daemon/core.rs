@@ -346,6 +346,7 @@ impl CoreThread {
             feed.send(HistorySample {
                 silence: summary.last_heard.unwrap_or_default(),
                 is_isolated: summary.isolated,
+                oom_kills: feed.oom_kills.count,
                 taken_at: now,
                 local_id: self.transport.membership.node().id(),
                 rows: self.current_rows(now),
@@ -496,7 +497,12 @@ impl CoreThread {
     fn update_warnings(&mut self, sample: &HostFacts) {
         let now = clock::now();
         if self.warnings.is_update_due(now) {
-            self.warnings.update(now, sample, &self.sensors.symptoms(now), self.settings.disk_warning_percent);
+            let mut symptoms = self.sensors.symptoms(now);
+            if let Some(feed) = &mut self.history {
+                symptoms.last_oom_kill_at =
+                    symptoms.last_oom_kill_at.or(feed.oom_kills.update(now, symptoms.oom_kills));
+            }
+            self.warnings.update(now, sample, &symptoms, self.settings.disk_warning_percent);
         }
     }
 

@@ -31,7 +31,7 @@ use super::shared::SharedState;
 use super::stalls::StallTracker;
 use super::startup::{Listeners, StartError, StartupResources};
 use super::store::history::HistoryStore;
-use super::store::history_feed::HistorySampleSender;
+use super::store::history_feed::{HistorySampleSender, OomKills};
 use super::store::{drain, rename};
 use super::waker::{Waker, WakingSender};
 use super::{StartOptions, reservations, to_start_error};
@@ -48,8 +48,8 @@ use crate::scheduler::placement::pending::UserId;
 use crate::sensors::{LocalMachine, Metric, SystemdSlice};
 use crate::sensors::{gpu, programs};
 
-/// Backfill messages queued between two history samples: one peer's pieces plus some requests.
-const HISTORY_MESSAGE_QUEUE_CAPACITY: usize = 32;
+/// Backfill messages queued between two history samples: one peer's pieces plus the requests of a lab that has just booted.
+const HISTORY_MESSAGE_QUEUE_CAPACITY: usize = 256;
 
 /// Time allowed for announcing the departure. If that fails, peers detect the missed heartbeats.
 const LEAVE_ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -159,9 +159,11 @@ impl Threads {
         let samples = WakingSender { sender, waker: Arc::clone(&reservation_handle.waker) };
 
         let mut core = CoreThread {
-            history: history
-                .as_ref()
-                .map(|history| HistorySampleSender { next_sample_time: history.next_sample_deadline(), samples }),
+            history: history.as_ref().map(|history| HistorySampleSender {
+                next_sample_time: history.next_sample_deadline(),
+                samples,
+                oom_kills: OomKills::new(history.previous_oom_kills()),
+            }),
             reservations,
             transport,
             shared: Arc::clone(&shared),

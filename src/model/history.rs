@@ -104,7 +104,7 @@ pub struct HostHistory {
     /// The host name.
     #[serde(with = "serde_adapters::text")]
     pub name: HostName,
-    /// The latest state, or that at the requested time: `up`, `drained`, `suspected`, `left` or `dead`.
+    /// The latest state, or that at the requested time: `up`, `drained`, `suspected`, `left`, `dead` or `unknown`.
     #[serde(deserialize_with = "serde_adapters::plain")]
     pub state: String,
     /// The last ten minutes at full resolution, or the requested point in time.
@@ -127,12 +127,13 @@ pub struct HistorySpan {
 /// The samples of one metric, oldest first. `None` marks a gap.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetricSeries {
-    /// The metric: `load_percent` (load relative to cores), `memory_used_percent`, `gpus_busy_percent` or `users`.
+    /// The metric: `load_percent` (running tasks relative to cores), `memory_used_percent`, `gpus_busy_percent`, `users`,
+    /// `load1_tenths` (ten times the load average) or `gpu_utilization_percent`. Later versions may add others.
     #[serde(deserialize_with = "serde_adapters::plain")]
     pub figure: String,
     /// The mean of each step.
     pub mean: Vec<Option<u16>>,
-    /// The maximum of each step. Empty if each step is a single sample.
+    /// The maximum of each step. Empty if each step is a single sample, or if the metric has no maxima.
     pub max: Vec<Option<u16>>,
 }
 

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::history::HistorySpan;
+use super::history::{BackfilledPeriod, HistorySpan};
 use super::node::HostName;
 use super::serde_adapters;
 
@@ -26,6 +26,25 @@ pub struct HistorySummary {
     /// The means of the whole lab over time, as percentages. Empty if the daemon is too old.
     #[serde(default)]
     pub lab: HistorySpan,
+    /// The gaps of a minute or more, oldest first. `None` if the daemon is too old to know them.
+    #[serde(default)]
+    pub unobserved: Option<Vec<UnobservedPeriod>>,
+    /// The periods that were backfilled from peers.
+    #[serde(default)]
+    pub heard_from: Vec<BackfilledPeriod>,
+}
+
+/// A period in which nothing is known about a host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct UnobservedPeriod {
+    /// The host name.
+    #[serde(with = "serde_adapters::text")]
+    pub name: HostName,
+    /// The start of the period, in seconds before now.
+    pub from_seconds: u64,
+    /// The end of the period, in seconds before now.
+    pub until_seconds: u64,
 }
 
 /// One host of a summary.
@@ -51,7 +70,7 @@ pub struct UsageSummary {
     pub observed_percent: Option<f64>,
     /// The share of the observed time in which it was up.
     pub up_percent: Option<f64>,
-    /// The time in which it was up, in steps of five minutes.
+    /// The time in which it was up.
     pub up_seconds: u64,
     /// The mean number of running and waiting tasks.
     pub load_mean: Option<f64>,
@@ -61,12 +80,18 @@ pub struct UsageSummary {
     pub memory_used_percent_mean: Option<f64>,
     /// The highest share of the memory in use.
     pub memory_used_percent_max: Option<f64>,
-    /// The mean share of the GPUs that were not free.
+    /// The mean share of the usable GPUs that were reserved or busy.
     pub gpus_busy_percent_mean: Option<f64>,
-    /// The highest share of the GPUs that were not free.
+    /// The highest share of the usable GPUs that were reserved or busy.
     pub gpus_busy_percent_max: Option<f64>,
-    /// The share of the time in which no GPU was free for a whole five-minute or hourly cell.
+    /// The share of the time in which a job could have got no GPU.
     pub gpus_all_busy_percent: Option<f64>,
+    /// The mean load average, which also counts tasks that are blocked on I/O.
+    pub load1_mean: Option<f64>,
+    /// The highest load average.
+    pub load1_max: Option<f64>,
+    /// The mean utilisation of the usable GPUs.
+    pub gpu_utilization_percent_mean: Option<f64>,
 }
 
 /// The size of a host, as far as it is known.
@@ -77,7 +102,7 @@ pub struct HostCapacity {
     pub cores: Option<u64>,
     /// The installed memory.
     pub memory_total_bytes: Option<u64>,
-    /// The number of GPUs.
+    /// The number of usable GPUs.
     pub gpus: Option<u64>,
 }
 

@@ -49,7 +49,7 @@ pub use history::{
     BackfillMessage, BackfilledPeriod, HistoryPeriod, HistoryQuery, HistoryReply, HistorySpan, HostHistory, LabEvent,
     MetricSeries,
 };
-pub use history_summary::{HistorySummary, HostCapacity, HostUsage, UsageSummary};
+pub use history_summary::{HistorySummary, HostCapacity, HostUsage, UnobservedPeriod, UsageSummary};
 pub(crate) use id_map::IdMap;
 pub use message::{Destination, Inquiry, KnownVersion, Member, Message, Sender, Urgency, Verdict};
 pub use metadata::{Endpoint, HostMetadata, LABELS_MAX, Label, LabelError, NETWORK_ADDRESSES_MAX, OriginProof};

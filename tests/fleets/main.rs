@@ -18,6 +18,7 @@ mod fleet_ext;
 mod forged;
 mod fuzz;
 mod handshakes;
+mod history;
 mod invented_hosts;
 mod isolation;
 mod joining;

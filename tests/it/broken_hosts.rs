@@ -81,7 +81,8 @@ fn events_after(steps: &[(u64, usize)]) -> Vec<String> {
         });
         history.record_host_samples(now, hosts.into_iter());
     }
-    let events = history.query(now, &HistoryQuery::Events).events;
+    let mut events = history.query(now, &HistoryQuery::Events).events;
+    events.sort_by_key(|event| (std::cmp::Reverse(event.ago_seconds), event.name.clone()));
     events.iter().map(|event| format!("{} {}", event.name, event.what)).collect()
 }
 

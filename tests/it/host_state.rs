@@ -138,6 +138,8 @@ fn corrupt_history_file_is_moved_aside() {
 fn failed_history_save_is_logged() {
     let mut host = new_host();
     restart(&mut host);
+    wait_until(&host, || state_file(&host, "history").exists());
+    fs::remove_file(state_file(&host, "history")).unwrap();
     fs::create_dir(state_file(&host, "history")).unwrap();
     host.stop();
     host.wait_for_log("cannot save history");
@@ -241,5 +243,27 @@ fn explain_option_notes_load_from_blocked_tasks() {
         restart(&mut host);
         let outcome = host.run("query --explain");
         assert_eq!((outcome.stdout + &outcome.stderr).contains("blocked tasks"), is_blocked);
+    }
+}
+
+#[test]
+fn killed_daemon_keeps_events_and_notices_oom_kills() {
+    let mut host = new_host();
+    host.write("proc/vmstat", "pgfault 0\noom_kill 3\n");
+    restart(&mut host);
+    host.wait_for("history n1", "LOAD");
+    host.change_drain("drain fan-change");
+    wait_until(&host, || {
+        String::from_utf8_lossy(&fs::read(state_file(&host, "history")).unwrap_or_default()).contains("fan-change")
+    });
+    host.change_drain("undrain");
+    assert!(!host.stdout("events").contains("oom"));
+
+    host.signal(Signal::SIGKILL);
+    host.stop();
+    host.write("proc/vmstat", "pgfault 0\noom_kill 4\n");
+    restart(&mut host);
+    for text in ["fan-change", "crashed or lost power", "oom: "] {
+        host.wait_for("events", text);
     }
 }

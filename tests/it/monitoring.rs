@@ -115,10 +115,12 @@ fn metrics_hide_user_names_unless_allowed() {
 
 #[test]
 fn manual_lists_every_metric() {
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/monitoring.md")).unwrap();
+    let page =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/man/src/peermon-serve.txt")).unwrap();
+    let words: Vec<&str> = page.split_once("== METRICS").unwrap().1.split([' ', ',', '.', '\n']).collect();
     let mut names = metrics::metric_names();
-    names.retain(|name| !page.contains(&format!("`{}`", name.trim_start_matches("peermon_"))));
-    assert!(names.is_empty(), "docs/monitoring.md lacks {names:?}");
+    names.retain(|name| !words.contains(&name.trim_start_matches("peermon_")));
+    assert!(names.is_empty(), "man peermon-serve lacks {names:?}");
 }
 
 /// The first version that logged problems wrote this file. It must stay readable, so do not regenerate it.

@@ -119,10 +119,10 @@ fn example_notifiers_send_each_event_once_across_restarts() {
 
     // Each recipe polls by itself, and a crash would lose an event that only one of them has seen.
     wait_for_output("cat mailbox", "recovered");
-    // A crash loses the drain event, so the daemon logs it again.
     host.signal(Signal::SIGKILL);
     host.start("alone");
-    wait_for_output("peermon events", "drained");
+    expect_post("dead", "crashed or lost power");
+    expect_post("drained", "new \"disk\"");
     assert!(shell("peermon undrain").status().unwrap().success());
     expect_post("undrained", "");
 

@@ -22,12 +22,40 @@ const FULL_SCALE_PERCENT: u16 = 100;
 /// Converts an age to a time of day.
 pub type TimeFormatter<'a> = &'a dyn Fn(u64) -> String;
 
+/// The metrics in the order of a table's columns.
+const METRICS: [&str; 6] =
+    ["load1_tenths", "load_percent", "memory_used_percent", "gpus_busy_percent", "gpu_utilization_percent", "users"];
+
+/// The metrics before the time in CSV. Later ones follow it, so that no column moves.
+const LEADING_CSV_METRICS: [&str; 4] = ["load_percent", "memory_used_percent", "gpus_busy_percent", "users"];
+
+/// The series to display. Running tasks appear only if the load average was not always recorded.
+fn displayed_series(span: &HistorySpan) -> Vec<&MetricSeries> {
+    let find = |metric: &str| span.figures.iter().find(|series| series.figure == metric);
+    let count = |metric: &str| find(metric).map(|series| series.mean.iter().flatten().count());
+    let has_load_average = count("load1_tenths") >= count("load_percent");
+    METRICS.into_iter().filter(|metric| *metric != "load_percent" || !has_load_average).filter_map(find).collect()
+}
+
+fn rounded_mean(values: &[u64]) -> Option<u64> {
+    let count = values.len() as u64;
+    (values.iter().sum::<u64>() + count / 2).checked_div(count)
+}
+
+/// The reason of an event. A seat label is not a reason, so it appears only in JSON.
+#[must_use]
+pub fn displayed_reason(event: &LabEvent) -> &str {
+    if event.what != "drained" && event.reason.starts_with("seat=") { "" } else { &event.reason }
+}
+
 /// The headings and unit suffixes.
 fn heading_and_unit(metric: &str) -> (&'static str, &'static str) {
     match metric {
-        "load_percent" => ("LOAD", " % per core"),
+        "load1_tenths" => ("LOAD", ""),
+        "load_percent" => ("RUNNING", " % per core"),
         "memory_used_percent" => ("MEM USED", " %"),
-        "gpus_busy_percent" => ("GPUS BUSY", " %"),
+        "gpus_busy_percent" => ("GPUS TAKEN", " %"),
+        "gpu_utilization_percent" => ("GPU UTIL", " %"),
         "users" => ("USERS", ""),
         _ => ("", ""),
     }
@@ -36,6 +64,7 @@ fn heading_and_unit(metric: &str) -> (&'static str, &'static str) {
 /// Formats a value. Load is a number of tasks, as in every other table, if the host's `cores` are known.
 fn format_value(metric: &str, value: u64, cores: Option<u64>) -> String {
     match (metric, cores) {
+        ("load1_tenths", _) => format!("{:.1}", value as f64 / 10.0),
         ("load_percent", Some(cores)) => format!("{:.1}", value as f64 * cores as f64 / 100.0),
         _ => format!("{value}{}", heading_and_unit(metric).1),
     }
@@ -84,7 +113,11 @@ pub fn sparklines(span: &HistorySpan, cores: Option<u64>, is_ascii: bool) -> Str
 
         let points = downsample(&series.mean, SPARKLINE_LEN_MAX);
         let highest_point = points.iter().flatten().max().copied()?;
-        let full_scale = if unit.is_empty() { max_value.max(1) } else { highest_point.max(FULL_SCALE_PERCENT) };
+        let full_scale = match &*series.figure {
+            "load1_tenths" => highest_point.max(cores.unwrap_or(1).clamp(1, u64::from(u16::MAX / 10)) as u16 * 10),
+            _ if unit.is_empty() => max_value.max(1),
+            _ => highest_point.max(FULL_SCALE_PERCENT),
+        };
         let spark_chars = if is_ascii { SPARKLINE_CHARS_ASCII } else { SPARKLINE_CHARS };
         let to_spark_char = |value: Option<u16>| {
             value.map_or(" ", |value| {
@@ -93,11 +126,11 @@ pub fn sparklines(span: &HistorySpan, cores: Option<u64>, is_ascii: bool) -> Str
         };
         let sparkline: String = points.into_iter().map(to_spark_char).collect();
 
-        let mean = mean_values.iter().sum::<u64>() / (mean_values.len() as u64).max(1);
+        let mean = rounded_mean(&mean_values)?;
         let [mean, max] = [mean, max_value.into()].map(|value| format_value(&series.figure, value, cores));
-        Some(format!("{heading:<9} {sparkline}  mean {mean}, max {max}\n"))
+        Some(format!("{heading:<10} {sparkline}  mean {mean}, max {max}\n"))
     };
-    span.figures.iter().filter_map(format_series_line).collect()
+    displayed_series(span).into_iter().filter_map(format_series_line).collect()
 }
 
 /// The age of the last sample.
@@ -144,7 +177,8 @@ pub fn format_host(
 
     let steps_per_row = steps_per_row(step_count, span.step_seconds);
     let mut rows = vec![vec!["TIME".to_owned()]];
-    rows[0].extend(span.figures.iter().flat_map(|series| {
+    let figures = displayed_series(span);
+    rows[0].extend(figures.iter().flat_map(|series| {
         let heading = heading_and_unit(&series.figure).0;
         if series.max.is_empty() { vec![heading.to_owned()] } else { vec![heading.to_owned(), "MAX".to_owned()] }
     }));
@@ -152,15 +186,14 @@ pub fn format_host(
     for first_step in (0..step_count).step_by(steps_per_row) {
         let age_seconds = span.ended_seconds + (step_count - 1 - first_step) as u64 * u64::from(span.step_seconds);
         let mut row = vec![format_time(age_seconds)];
-        for series in &span.figures {
+        for series in &figures {
             let format_value =
                 |value: Option<u64>| value.map_or("-".to_owned(), |value| format_value(&series.figure, value, cores));
             let row_values = |values: &[Option<u16>]| -> Vec<u64> {
                 values.iter().skip(first_step).take(steps_per_row).flatten().map(|value| (*value).into()).collect()
             };
 
-            let means = row_values(&series.mean);
-            row.push(format_value((!means.is_empty()).then(|| means.iter().sum::<u64>() / means.len() as u64)));
+            row.push(format_value(rounded_mean(&row_values(&series.mean))));
             if !series.max.is_empty() {
                 row.push(format_value(row_values(&series.max).into_iter().max()));
             }
@@ -183,7 +216,12 @@ pub fn format_host(
 #[must_use]
 pub fn format_events(events: &[LabEvent], format_time: TimeFormatter<'_>) -> String {
     let row = |event: &LabEvent| {
-        vec![format_time(event.ago_seconds), event.name.to_string(), event.what.clone(), event.reason.clone()]
+        vec![
+            format_time(event.ago_seconds),
+            event.name.to_string(),
+            event.what.clone(),
+            displayed_reason(event).to_owned(),
+        ]
     };
     format_plain(&events.iter().map(row).collect::<Vec<_>>())
 }
@@ -191,9 +229,10 @@ pub fn format_events(events: &[LabEvent], format_time: TimeFormatter<'_>) -> Str
 /// All hosts at a past time.
 #[must_use]
 pub fn format_past_snapshot(hosts: &[HostHistory], cores: impl Fn(&HostName) -> Option<u64>) -> String {
-    let metrics = ["load_percent", "memory_used_percent", "gpus_busy_percent", "users"];
-    let has_metric = |metric: &str| hosts.iter().any(|host| first_mean_value(host, metric).is_some());
-    let metrics: Vec<&str> = metrics.into_iter().filter(|metric| has_metric(metric)).collect();
+    let displayed = hosts.iter().flat_map(|host| displayed_series(&host.recent));
+    let known: Vec<&MetricSeries> = displayed.filter(|series| series.mean.iter().any(Option::is_some)).collect();
+    let metrics: Vec<&str> =
+        METRICS.into_iter().filter(|metric| known.iter().any(|series| series.figure == *metric)).collect();
     let mut rows = vec![vec!["NAME".to_owned(), "STATE".to_owned()]];
     rows[0].extend(metrics.iter().map(|metric| heading_and_unit(metric).0.to_owned()));
 
@@ -218,22 +257,30 @@ fn first_mean_value(host: &HostHistory, metric: &str) -> Option<u16> {
 #[must_use]
 pub fn format_csv(span: &HistorySpan, format_time: TimeFormatter<'_>) -> String {
     let step_count = span.figures.iter().map(|series| series.mean.len()).max().unwrap_or(0);
-    let heading = |series: &MetricSeries| match series.max.is_empty() {
-        true => format!(",{}", series.figure),
-        false => format!(",{0}_mean,{0}_max", series.figure),
-    };
-    let mut text = "seconds_ago".to_owned() + &span.figures.iter().map(heading).collect::<String>() + ",time\n";
+    let (leading, trailing): (Vec<_>, Vec<_>) =
+        span.figures.iter().partition(|series| LEADING_CSV_METRICS.contains(&&*series.figure));
+    let mut text = format!("seconds_ago{},time{}\n", csv_headings(&leading), csv_headings(&trailing));
 
     for step in 0..step_count {
         let age_seconds = span.ended_seconds + (step_count - 1 - step) as u64 * u64::from(span.step_seconds);
-        text += &age_seconds.to_string();
-        for values in span.figures.iter().flat_map(|series| [&series.mean, &series.max]) {
-            if !values.is_empty() {
-                text.push(',');
-                text += &values.get(step).copied().flatten().map(|value| value.to_string()).unwrap_or_default();
-            }
-        }
-        text += &format!(",{}\n", format_time(age_seconds));
+        let time = format_time(age_seconds);
+        text += &format!("{age_seconds}{},{time}{}\n", csv_values(&leading, step), csv_values(&trailing, step));
+    }
+    text
+}
+
+fn csv_headings(figures: &[&MetricSeries]) -> String {
+    let headings = figures.iter().map(|series| {
+        if series.max.is_empty() { format!(",{}", series.figure) } else { format!(",{0}_mean,{0}_max", series.figure) }
+    });
+    headings.collect()
+}
+
+fn csv_values(figures: &[&MetricSeries], step: usize) -> String {
+    let mut text = String::new();
+    for values in figures.iter().flat_map(|series| [&series.mean, &series.max]).filter(|values| !values.is_empty()) {
+        text.push(',');
+        text += &values.get(step).copied().flatten().map(|value| value.to_string()).unwrap_or_default();
     }
     text
 }
@@ -287,8 +334,8 @@ mod tests {
             LabEvent { ago_seconds: 9, name: "node7".parse().unwrap(), what: "dead".to_owned(), reason: String::new() };
         let text =
             format_state(&host_history, &format_time) + &format_host(&day, Some(4), &[event], &format_time, false);
-        let expected = "node7: dead, last seen at -2\nLOAD      ▁ ▄█  mean 2.0, max 8.0\n\n\
-                        TIME  LOAD  MAX\n-902  0.0   0.0\n-602  -     -\n-302  2.0   4.0\n-2    4.0   8.0\n\n-9  node7  dead\n";
+        let expected = "node7: dead, last seen at -2\nRUNNING    ▁ ▄█  mean 2.0, max 8.0\n\n\
+                        TIME  RUNNING  MAX\n-902  0.0      0.0\n-602  -        -\n-302  2.0      4.0\n-2    4.0      8.0\n\n-9  node7  dead\n";
         assert_eq!(text, expected);
         assert_eq!(trim_to_period(&day, HistoryPeriod::last(400)).figures[0].mean, [Some(50), Some(100)]);
     }
@@ -297,7 +344,7 @@ mod tests {
     fn sparkline_draws_means_rather_than_peaks() {
         let load = series("load_percent", &[Some(15), Some(45)], &[Some(120), Some(126)]);
         let span = HistorySpan { step_seconds: 300, ended_seconds: 0, figures: vec![load] };
-        assert_eq!(sparklines(&span, None, false), "LOAD      ▂▄  mean 30 % per core, max 126 % per core\n");
+        assert_eq!(sparklines(&span, None, false), "RUNNING    ▂▄  mean 30 % per core, max 126 % per core\n");
         assert_eq!(downsample(&[Some(0), Some(100), None, None], 2), [Some(50), None]);
     }
 
@@ -305,7 +352,7 @@ mod tests {
     fn sparkline_scale_fits_overload() {
         let load = series("load_percent", &[Some(248), Some(450), Some(681)], &[]);
         let span = HistorySpan { step_seconds: 5, ended_seconds: 0, figures: vec![load] };
-        assert_eq!(sparklines(&span, Some(2), false), "LOAD      ▃▅█  mean 9.2, max 13.6\n");
+        assert_eq!(sparklines(&span, Some(2), false), "RUNNING    ▃▅█  mean 9.2, max 13.6\n");
     }
 
     #[test]

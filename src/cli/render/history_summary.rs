@@ -8,8 +8,23 @@ use crate::model::{HistorySummary, UsageSummary};
 /// The name in the last row. No host name has parentheses.
 const TOTAL_NAME: &str = "(all)";
 
-const HEADINGS: [&str; 12] =
-    ["NAME", "OBSERVED", "UP", "CORES", "LOAD", "MAX", "MEM USED", "MAX", "GPUS", "BUSY", "MAX", "ALL BUSY"];
+const HEADINGS: [&str; 15] = [
+    "NAME",
+    "OBSERVED",
+    "UP",
+    "CORES",
+    "LOAD",
+    "MAX",
+    "RUNNING",
+    "MAX",
+    "MEM USED",
+    "MAX",
+    "GPUS",
+    "TAKEN",
+    "MAX",
+    "UTIL",
+    "NONE FREE",
+];
 
 /// A name, which is the same in JSON, and its value.
 type CsvColumn = (&'static str, fn(&UsageSummary) -> Option<f64>);
@@ -30,6 +45,13 @@ const CSV_COLUMNS: [CsvColumn; 13] = [
     ("gpus_all_busy_percent", |usage| usage.gpus_all_busy_percent),
 ];
 
+/// These follow the times, so that no released column moves.
+const TRAILING_CSV_COLUMNS: [CsvColumn; 3] = [
+    ("load1_mean", |usage| usage.load1_mean),
+    ("load1_max", |usage| usage.load1_max),
+    ("gpu_utilization_percent_mean", |usage| usage.gpu_utilization_percent_mean),
+];
+
 fn rows(summary: &HistorySummary) -> impl Iterator<Item = (&str, &UsageSummary)> {
     summary.hosts.iter().map(|host| (host.name.as_str(), &host.usage)).chain([(TOTAL_NAME, &summary.total)])
 }
@@ -42,21 +64,28 @@ pub fn format_table(summary: &HistorySummary, style: ColourStyle) -> String {
     let percent = |value: Option<f64>| value.map(|value| format!("{value:.0} %"));
     // Rounded down, so that 100 % means no outage.
     let time_share = |value: Option<f64>| percent(value.map(f64::floor));
+    // Older versions recorded only the running tasks.
+    let lacks_load_average = rows(summary).any(|(_, usage)| usage.load_mean.is_some() && usage.load1_mean.is_none());
+    let running = |value: Option<f64>| if lacks_load_average { load(value) } else { None };
 
     let row = |(name, usage): (&str, &UsageSummary)| {
+        let gpu_share = |value| percent(value).or(usage.gpus_busy_percent_mean.map(|_| "?".to_owned()));
         let texts = [
             Some(name.to_owned()),
-            time_share(usage.observed_percent),
+            percent(usage.observed_percent),
             time_share(usage.up_percent),
             count(usage.capacity.cores),
-            load(usage.load_mean),
-            load(usage.load_max),
+            load(usage.load1_mean),
+            load(usage.load1_max),
+            running(usage.load_mean),
+            running(usage.load_max),
             percent(usage.memory_used_percent_mean),
             percent(usage.memory_used_percent_max),
             count(usage.capacity.gpus),
             percent(usage.gpus_busy_percent_mean),
             percent(usage.gpus_busy_percent_max),
-            percent(usage.gpus_all_busy_percent),
+            gpu_share(usage.gpu_utilization_percent_mean),
+            gpu_share(usage.gpus_all_busy_percent),
         ];
         texts.map(|text| Cell::from(text.unwrap_or_default()))
     };
@@ -65,13 +94,16 @@ pub fn format_table(summary: &HistorySummary, style: ColourStyle) -> String {
     format_nonempty_columns(HEADINGS, rows(summary).map(row).collect(), alignment, style)
 }
 
-/// The rows of the table. Each ends with the times at which the period starts and ends.
+/// The rows of the table. Each has the times at which the period starts and ends.
 #[must_use]
 pub fn format_csv(summary: &HistorySummary, since: &str, until: &str) -> String {
-    let mut text = format!("name,{},since,until\n", CSV_COLUMNS.map(|(name, _)| name).join(","));
+    let groups: [&[CsvColumn]; 2] = [&CSV_COLUMNS, &TRAILING_CSV_COLUMNS];
+    let [leading, trailing] = groups.map(|columns| columns.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(","));
+    let mut text = format!("name,{leading},since,until,{trailing}\n");
     for (name, usage) in rows(summary) {
-        let values = CSV_COLUMNS.map(|(_, value)| value(usage).map(|value| value.to_string()).unwrap_or_default());
-        text += &format!("{name},{},{since},{until}\n", values.join(","));
+        let value = |(_, value): &CsvColumn| value(usage).map(|value| value.to_string()).unwrap_or_default();
+        let [leading, trailing] = groups.map(|columns| columns.iter().map(value).collect::<Vec<_>>().join(","));
+        text += &format!("{name},{leading},{since},{until},{trailing}\n");
     }
     text
 }

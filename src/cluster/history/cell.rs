@@ -1,6 +1,10 @@
 //! A decoded period of one host, which can be merged with other periods.
 
 use super::Metric;
+use crate::model::MetricSeries;
+
+/// In the order of [`Metric::ALL`].
+pub(super) type Readings = [Option<Reading>; Metric::ALL.len()];
 
 /// One metric over a period.
 #[derive(Clone, Copy, Debug)]
@@ -12,15 +16,19 @@ pub(super) struct Reading {
 }
 
 impl Reading {
-    /// Decodes a mean and a maximum that cover `cell_count` five-minute cells.
-    pub fn decode(metric: Metric, (mean, max): (u8, u8), cell_count: u32) -> Option<Self> {
-        if cell_count == 0 {
+    /// Decodes a mean and a maximum that cover `step_count` steps.
+    pub fn decode(metric: Metric, (mean, max): (u8, u8), step_count: u64) -> Option<Self> {
+        if step_count == 0 {
             return None;
         }
-        Some(Self { mean: metric.decode(mean)?, max: metric.decode(max)?, weight: cell_count.into() })
+        Some(Self { mean: metric.decode(mean)?, max: metric.decode(max)?, weight: step_count as f64 })
     }
 
-    fn merge(self, other: Self) -> Self {
+    pub fn encode(self, metric: Metric) -> (u8, u8) {
+        (metric.encode(self.mean), metric.encode(self.max))
+    }
+
+    pub fn merge(self, other: Self) -> Self {
         let weight = self.weight + other.weight;
         let mean = (self.mean * self.weight + other.mean * other.weight) / weight;
         Self { mean, max: self.max.max(other.max), weight }
@@ -30,12 +38,10 @@ impl Reading {
 /// A period. The time in which the host was neither up nor down was not observed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Cell {
-    /// The number of five-minute cells with a sample.
-    pub up: u32,
-    /// The number of five-minute cells in which the host is known to have been down.
-    pub down: u32,
-    /// In the order of [`Metric::ALL`].
-    pub readings: [Option<Reading>; Metric::ALL.len()],
+    /// The number of steps in which the host is known to have been up, and down.
+    pub up: u64,
+    pub down: u64,
+    pub readings: Readings,
 }
 
 impl Cell {
@@ -50,4 +56,15 @@ impl Cell {
         });
         Self { up: self.up + other.up, down: self.down + other.down, readings }
     }
+}
+
+/// One series for each listed metric that has a value.
+pub(super) fn to_series(cells: &[Cell]) -> Vec<MetricSeries> {
+    let series = |metric: Metric| {
+        let values = |value: fn(Reading) -> f64| {
+            cells.iter().map(|cell| Some(value(cell.reading(metric)?).round() as u16)).collect()
+        };
+        metric.series(values(|reading| reading.mean), values(|reading| reading.max))
+    };
+    Metric::LISTED.into_iter().map(series).filter(|series| series.mean.iter().any(Option::is_some)).collect()
 }

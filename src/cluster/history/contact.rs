@@ -28,15 +28,22 @@ pub struct Contact {
 pub(super) struct ContactTracker {
     pub latest: Option<Contact>,
     /// The peers that were alive before this step.
-    peer_count: usize,
+    pub peer_count: usize,
     /// No failure is recorded before this step.
     trusted_from_step: u64,
 }
 
 impl ContactTracker {
+    pub fn local_id(&self) -> Option<NodeId> {
+        self.latest.map(|contact| contact.local_id)
+    }
+
     pub fn start_step(&mut self, step: u64, live_hosts: impl Iterator<Item = NodeId>) {
         let Some(contact) = self.latest else { return };
-        self.peer_count = live_hosts.filter(|id| *id != contact.local_id).count();
+        // Peers expire after a day, which does not end an isolation.
+        if !contact.is_isolated || self.peer_count <= 1 {
+            self.peer_count = live_hosts.filter(|id| *id != contact.local_id).count();
+        }
         if self.contact_with_several_peers().is_some() && (contact.is_isolated || contact.silence >= STEP_DURATION) {
             self.trusted_from_step = step + if contact.is_isolated { STARTUP_STEPS } else { STEPS_AFTER_SILENCE };
         }

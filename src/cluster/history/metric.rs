@@ -1,7 +1,7 @@
 //! The recorded metrics and their one-byte encodings.
 
-use crate::facts::{Gpus, UserPresence, recent_load};
-use crate::model::HostView;
+use crate::facts::{GpuState, Gpus, UserPresence, recent_load};
+use crate::model::{HostView, MetricSeries};
 
 /// Marks a missing sample.
 pub(super) const MISSING_SAMPLE: u8 = u8::MAX;
@@ -9,27 +9,89 @@ pub(super) const MISSING_SAMPLE: u8 = u8::MAX;
 /// The largest encoded value.
 const ENCODED_VALUE_MAX: f64 = 254.0;
 
-/// The load scale is nearly linear up to this percentage; above it, 32 steps double the value. Encoding uses a binary
-/// search because a logarithm would load libm into every daemon.
-const LINEAR_LOAD_LIMIT_PERCENT: f64 = 6.25;
-const LOAD_SCALE_GROWTH_FACTOR: f64 = 1.021_897_148_654_116_6;
+/// The value of each byte.
+type Scale = [f32; MISSING_SAMPLE as usize];
 
-fn decode_load(byte: u8) -> f64 {
-    LINEAR_LOAD_LIMIT_PERCENT * (LOAD_SCALE_GROWTH_FACTOR.powi(byte.into()) - 1.0)
+/// The end of [`LOAD_SCALE`].
+pub(super) const LOAD_PERCENT_MAX: f64 = 1_525.0;
+
+/// Nearly linear up to 6.25 %; above that, 32 steps double the value.
+static LOAD_SCALE: Scale = {
+    let mut scale = [0.0; MISSING_SAMPLE as usize];
+    let mut growth = 1.0_f64;
+    let mut byte = 0;
+    while byte < scale.len() {
+        scale[byte] = (6.25 * (growth - 1.0)) as f32;
+        growth *= 1.021_897_148_654_116_6;
+        byte += 1;
+    }
+    scale
+};
+
+/// In tenths. The steps are round numbers, so that a steady number of tasks is usually exact.
+static LOAD_AVERAGE_SCALE: Scale = {
+    let mut scale = [0.0; MISSING_SAMPLE as usize];
+    let mut byte = 1;
+    while byte < scale.len() {
+        let step = match scale[byte - 1] as u32 {
+            0..10 => 0.5,
+            10..40 => 1.0,
+            40..100 => 2.0,
+            100..200 => 5.0,
+            200..640 => 10.0,
+            640..1_280 => 20.0,
+            1_280..2_560 => 40.0,
+            2_560..5_120 => 160.0,
+            5_120..10_240 => 640.0,
+            10_240..20_480 => 1_280.0,
+            _ => 2_560.0,
+        };
+        scale[byte] = scale[byte - 1] + step;
+        byte += 1;
+    }
+    scale
+};
+
+/// The byte with the nearest value. Ties go to the even one, so that they do not bias means.
+fn nearest_byte(scale: &Scale, value: f64) -> u8 {
+    let value = value as f32;
+    let above = scale.partition_point(|other| *other < value).clamp(1, scale.len() - 1);
+    let middle = f32::midpoint(scale[above - 1], scale[above]);
+    let rounds_down = value < middle || value == middle && above % 2 == 1;
+    (above - usize::from(rounds_down)) as u8
 }
 
-/// The byte that encodes the nearest load.
-fn encode_load(load: f64) -> u8 {
-    let (mut low, mut high) = (0, MISSING_SAMPLE - 1);
-    while low < high {
-        let middle = low + (high - low) / 2;
-        if decode_load(middle) < load {
-            low = middle + 1;
-        } else {
-            high = middle;
+/// In the order of [`Metric::ALL`].
+pub(super) type Values = [Option<f64>; Metric::ALL.len()];
+
+/// The current values on `host`, as far as they are known.
+pub(super) fn current_values(host: &HostView) -> Values {
+    let percent = |part: f64, total: f64| (total > 0.0).then(|| 100.0 * part / total);
+    let mut gpus = Gpus::from_host(host).unwrap_or_default().list;
+    gpus.retain(|gpu| matches!(gpu.state(), GpuState::Free | GpuState::Reserved | GpuState::Busy));
+    let taken_count = gpus.iter().filter(|gpu| gpu.state() != GpuState::Free).count();
+
+    Metric::ALL.map(|metric| match metric {
+        Metric::Load => {
+            percent(f64::from(recent_load::from_host(host).or(host.load1_hundredths)?) / 100.0, host.cores?.into())
         }
-    }
-    if low > 0 && load - decode_load(low - 1) < decode_load(low) - load { low - 1 } else { low }
+        Metric::Memory => {
+            let total = host.memory_total_mib?;
+            percent(total.saturating_sub(host.memory_available_mib?).into(), total.into())
+        }
+        Metric::Gpus => percent(taken_count as f64, gpus.len() as f64),
+        Metric::Users => UserPresence::from_host(host).map(|presence| presence.users.into()),
+        Metric::LoadAverage => Some(f64::from(host.load1_hundredths?) / 10.0),
+        Metric::GpuUtilization => {
+            let known = gpus.iter().filter_map(|gpu| gpu.utilization_percent).map(f64::from);
+            percent(known.clone().sum(), 100.0 * known.count() as f64)
+        }
+        Metric::NoGpu if gpus.is_empty() => None,
+        Metric::NoGpu => {
+            Some(if host.not_offered || host.collector || taken_count == gpus.len() { 100.0 } else { 0.0 })
+        }
+        Metric::NoGpuInLab => None,
+    })
 }
 
 /// A recorded metric.
@@ -39,15 +101,36 @@ pub enum Metric {
     Load,
     /// Percentage of memory in use, accurate to 0.25.
     Memory,
-    /// Percentage of GPUs in use, accurate to 0.25.
+    /// Percentage of the usable GPUs that are reserved or busy, accurate to 0.25.
     Gpus,
     /// Logged-in users, up to 254.
     Users,
+    /// The one-minute load average in tenths, up to a load of 5,632. Up to 256, the error is at most 2.5 % or 0.05.
+    LoadAverage,
+    /// The mean utilisation of the usable GPUs.
+    GpuUtilization,
+    /// 100 while a job could get none of the host's GPUs, and otherwise 0.
+    NoGpu,
+    /// The same for all hosts that this host sees. It cannot be derived later from the means of each host.
+    NoGpuInLab,
 }
 
 impl Metric {
     /// All metrics.
-    pub const ALL: [Self; 4] = [Self::Load, Self::Memory, Self::Gpus, Self::Users];
+    pub const ALL: [Self; 8] = [
+        Self::Load,
+        Self::Memory,
+        Self::Gpus,
+        Self::Users,
+        Self::LoadAverage,
+        Self::GpuUtilization,
+        Self::NoGpu,
+        Self::NoGpuInLab,
+    ];
+
+    /// The metrics in a host's history. The others serve only the summary.
+    pub(super) const LISTED: [Self; 6] =
+        [Self::Load, Self::Memory, Self::Gpus, Self::Users, Self::LoadAverage, Self::GpuUtilization];
 
     /// The name in JSON.
     #[must_use]
@@ -57,35 +140,27 @@ impl Metric {
             Self::Memory => "memory_used_percent",
             Self::Gpus => "gpus_busy_percent",
             Self::Users => "users",
+            Self::LoadAverage => "load1_tenths",
+            Self::GpuUtilization => "gpu_utilization_percent",
+            Self::NoGpu | Self::NoGpuInLab => "gpus_all_busy_percent",
         }
     }
 
-    /// The current value on `host`, if known.
-    pub(super) fn current_value(self, host: &HostView) -> Option<f64> {
-        let percent = |part: f64, total: f64| (total > 0.0).then(|| 100.0 * part / total);
-        match self {
-            Self::Load => {
-                percent(f64::from(recent_load::from_host(host).or(host.load1_hundredths)?) / 100.0, host.cores?.into())
-            }
-            Self::Memory => {
-                let available = host.memory_available_mib?;
-                let total = host.memory_total_mib?;
-                percent(total.saturating_sub(available).into(), total.into())
-            }
-            Self::Gpus => {
-                let gpus = Gpus::from_host(host).filter(|gpus| !gpus.list.is_empty())?;
-                let total = gpus.list.len() as f64;
-                percent(total - gpus.free_count()? as f64, total)
-            }
-            Self::Users => UserPresence::from_host(host).map(|presence| presence.users.into()),
-        }
+    /// Whether its maximum is kept. That of the others is nearly always 100 %.
+    pub(super) fn has_peak(self) -> bool {
+        !matches!(self, Self::GpuUtilization | Self::NoGpu | Self::NoGpuInLab)
+    }
+
+    pub(super) fn series(self, mean: Vec<Option<u16>>, max: Vec<Option<u16>>) -> MetricSeries {
+        MetricSeries { figure: self.name().to_owned(), mean, max: if self.has_peak() { max } else { Vec::new() } }
     }
 
     /// Encodes a value.
     pub(super) fn encode(self, value: f64) -> u8 {
         let byte = match self {
-            Self::Load => return encode_load(value),
-            Self::Memory | Self::Gpus => value * 2.0,
+            Self::Load => return nearest_byte(&LOAD_SCALE, value),
+            Self::LoadAverage => return nearest_byte(&LOAD_AVERAGE_SCALE, value),
+            Self::Memory | Self::Gpus | Self::GpuUtilization | Self::NoGpu | Self::NoGpuInLab => value * 2.0,
             Self::Users => value,
         };
         byte.round().clamp(0.0, ENCODED_VALUE_MAX) as u8
@@ -99,8 +174,9 @@ impl Metric {
 
         let encoded_value = f64::from(byte);
         Some(match self {
-            Self::Load => decode_load(byte),
-            Self::Memory | Self::Gpus => encoded_value / 2.0,
+            Self::Load => LOAD_SCALE[usize::from(byte)].into(),
+            Self::LoadAverage => LOAD_AVERAGE_SCALE[usize::from(byte)].into(),
+            Self::Memory | Self::Gpus | Self::GpuUtilization | Self::NoGpu | Self::NoGpuInLab => encoded_value / 2.0,
             Self::Users => encoded_value,
         })
     }

@@ -3,39 +3,50 @@
 //! Samples are [`STEP_DURATION`] apart on the boot clock, so wall-clock changes have no effect and a suspend leaves a gap. The
 //! last ten minutes are kept in full. The last day is reduced to five-minute cells of mean and maximum, and the rest
 //! of the month to the hourly cells of the archive. Each value takes one byte; [`Metric`] describes the scales.
+//!
+//! Beside these readings, each host has a log of its events and of when it was up, down or not observed.
 
 mod archive;
-mod archived_events;
 mod backfill;
 mod cell;
 mod contact;
+mod event_list;
+mod excerpt;
+mod file;
+mod log;
 mod metric;
-mod period;
+mod migration;
 mod persistence;
+mod presence;
 mod problems;
+mod query;
+mod recorder;
 mod ring;
-mod simulated;
+mod sampling;
 mod summary;
 mod timeline;
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::facts::{Problem, drain_of};
-use crate::model::{
-    HistoryQuery, HistoryReply, HistorySpan, HostHistory, HostName, HostState, HostView, LabEvent, NodeId, Timestamp,
-};
-use archive::Archive;
-use backfill::{BackfilledRange, HistoryGap};
+use crate::facts::drain_of;
+use crate::model::{HostState, HostView, NodeId, Timestamp};
+use archive::{ALLOCATION_OVERHEAD_BYTES, Archive};
+use backfill::Backfill;
+pub use backfill::LivePeer;
 pub use contact::Contact;
 use contact::ContactTracker;
+use event_list::Event;
+pub use file::{HistoryFile, OomKillCount};
+use log::HostLog;
 pub use metric::Metric;
 pub use persistence::RestoreError;
-use problems::{OpenProblem, ProblemChange};
+use presence::{Presence, Status};
+pub use recorder::{FileRole, FileWrite, Recorder};
 use ring::{HOST_HISTORY_BYTES_MAX, HostRingBuffers};
+use sampling::Stop;
 
 /// The sample interval.
 pub const STEP_DURATION: Duration = Duration::from_secs(5);
@@ -44,24 +55,26 @@ pub const STEP_DURATION: Duration = Duration::from_secs(5);
 const RECENT_SAMPLE_COUNT: usize = 120;
 
 /// Samples per cell: five minutes.
-const STEPS_PER_AGGREGATE: usize = 60;
+const STEPS_PER_CELL: u64 = 60;
 
 /// Cells per hour.
 const AGGREGATES_PER_HOUR: usize = 12;
 
-const STEPS_PER_HOUR: u64 = (AGGREGATES_PER_HOUR * STEPS_PER_AGGREGATE) as u64;
+const STEPS_PER_HOUR: u64 = AGGREGATES_PER_HOUR as u64 * STEPS_PER_CELL;
+
+/// The step at which a new history starts. It leaves room for a month of backfill.
+const FIRST_STEP: u64 = 31 * 24 * STEPS_PER_HOUR;
 
 /// Hours for which five-minute cells are kept, and for which a host that is down stays listed.
 const DAY_HOURS: u16 = 24;
 
 /// Memory limit for the last day of all hosts. At the limit, new hosts get no history.
-const HISTORY_BYTES_MAX: usize = 16 << 20;
+const HISTORY_BYTES_MAX: usize = 32 << 20;
 
 const HOSTS_MAX: usize = HISTORY_BYTES_MAX / HOST_HISTORY_BYTES_MAX;
 
-/// Limits on each event log in total and per host, so that a flapping host cannot evict the others' events.
-const EVENTS_MAX: usize = 2_000;
-const EVENTS_PER_HOST_MAX: usize = 40;
+/// The memory limit of one host's archive and log, less a margin for the maps. Its events get what the rest leaves.
+const HOST_MONTH_BYTES_MAX: usize = (12 << 10) - 256;
 
 /// Steps after startup by which all live hosts are known.
 const STARTUP_STEPS: u64 = 6;
@@ -100,100 +113,115 @@ impl RecordedHostState {
             Self::Dead => "dead",
         }
     }
-}
 
-#[derive(Clone, Debug)]
-struct StateChange {
-    step: u64,
-    host: NodeId,
-    name: HostName,
-    /// `None` if the host is new.
-    old_state: Option<RecordedHostState>,
-    new_state: RecordedHostState,
-}
-
-/// An entry in one of the event logs.
-trait HostEvent {
-    fn host(&self) -> NodeId;
-
-    fn move_to(self, archive: &mut Archive);
-}
-
-impl HostEvent for StateChange {
-    fn host(&self) -> NodeId {
-        self.host
+    fn drain_reason(&self) -> &str {
+        if let Self::Drained(reason) = self { reason } else { "" }
     }
 
-    fn move_to(self, archive: &mut Archive) {
-        archive.record_event(self.host, self.step, &to_lab_event(&self, None, 0));
-    }
-}
-
-impl StateChange {
-    fn event_name(&self) -> &'static str {
-        match (&self.old_state, &self.new_state) {
+    /// The kind and the reason of the event that leads from `old` to this state. That of a host that went down has its
+    /// seat label, which outlives the host's row in the table.
+    fn event(&self, old: Option<&Self>, seat: Option<&str>) -> (&'static str, String) {
+        let what = match (old, self) {
             (None, _) => "joined",
-            (Some(RecordedHostState::Drained(_)), RecordedHostState::Up) => "undrained",
-            (Some(_), RecordedHostState::Up) => "back",
-            (Some(_), new_state) => new_state.as_str(),
+            (Some(Self::Drained(_)), Self::Up) => "undrained",
+            (Some(_), Self::Up) => "back",
+            (Some(_), state) => state.as_str(),
+        };
+        match seat {
+            Some(seat) if !self.is_alive() => (what, format!("seat={seat}")),
+            _ => (what, self.drain_reason().to_owned()),
         }
     }
+
+    /// The state after `event`. `None` for the event of a problem.
+    fn after(event: Event<'_>) -> Option<Self> {
+        let name = event.state()?;
+        let states = [Self::Up, Self::Drained(event.reason.to_owned()), Self::Suspected, Self::Left, Self::Dead];
+        states.into_iter().find(|state| state.as_str() == name)
+    }
 }
 
-/// The ring buffers of all hosts and the event log.
+/// The readings and logs of all hosts.
 #[derive(Clone, Debug)]
 pub struct History {
     /// The time of step 0.
     step_zero_time: Timestamp,
-    /// The step of the first sample.
-    first_step: u64,
-    /// The step of the latest sample.
+    /// The latest step.
     step: u64,
+    /// The step after the latest sample.
+    sampled_end: u64,
+    steps_per_sample: u64,
+    /// Whether the latest sample was taken by this process.
+    is_sampling: bool,
     retention_hours: u16,
     aggregate_count: usize,
     should_record_user_counts: bool,
+    /// The hosts that were up in the last day. Each has a log.
     hosts: BTreeMap<NodeId, HostRingBuffers>,
-    events: VecDeque<StateChange>,
-    problem_events: VecDeque<ProblemChange>,
+    logs: BTreeMap<NodeId, HostLog>,
+    archive: Archive,
+    /// Up whenever this daemon or a source of backfill observed the whole lab.
+    coverage: Presence,
     unrecorded_host_count: u32,
     /// Hosts first seen before this step were already running and get no "joined" event.
     startup_end_step: u64,
-    /// The gap that is being backfilled.
-    gap: Option<HistoryGap>,
-    backfilled_ranges: Vec<BackfilledRange>,
+    /// From this step, a host that the table lacks is down. `None` until a peer is heard after an absence.
+    table_complete_step: Option<u64>,
+    /// The start and the cause of this daemon's absence, until it is logged.
+    absence: Option<(u64, Stop)>,
+    /// After an unclean stop, the step by which the other hosts should have returned.
+    boot_deadline: Option<u64>,
+    /// The step of the oldest observed event that has not been written.
+    oldest_unsaved_event: Option<u64>,
+    /// When the daemon started, by the boot clock and in Unix time. Only the wall clock dates what came before.
+    start_times: Option<(Timestamp, u64)>,
     contact: ContactTracker,
-    archive: Archive,
+    backfill: Backfill,
 }
 
 impl History {
     /// An empty history that retains `hours`. User counts are recorded only if `should_record_user_counts` is set.
     #[must_use]
     pub fn new(now: Timestamp, hours: u16, should_record_user_counts: bool) -> Self {
-        let aggregate_count = usize::from(hours.min(DAY_HOURS)) * AGGREGATES_PER_HOUR;
-        let first_step = (aggregate_count * STEPS_PER_AGGREGATE) as u64;
         Self {
-            step_zero_time: now.before(STEP_DURATION * u32::try_from(first_step).unwrap_or(u32::MAX)),
-            first_step,
-            step: first_step,
+            step_zero_time: now.before(STEP_DURATION * FIRST_STEP as u32),
+            step: FIRST_STEP,
+            sampled_end: FIRST_STEP,
+            steps_per_sample: 1,
+            is_sampling: false,
             retention_hours: hours,
-            aggregate_count,
+            aggregate_count: usize::from(hours.min(DAY_HOURS)) * AGGREGATES_PER_HOUR,
             should_record_user_counts,
             hosts: BTreeMap::new(),
-            events: VecDeque::new(),
-            problem_events: VecDeque::new(),
-            unrecorded_host_count: 0,
-            startup_end_step: first_step + STARTUP_STEPS,
-            gap: HistoryGap::from_step_range(0, first_step, &[]),
-            backfilled_ranges: Vec::new(),
-            contact: ContactTracker::default(),
+            logs: BTreeMap::new(),
             archive: Archive::new(hours),
+            coverage: Presence::default(),
+            unrecorded_host_count: 0,
+            startup_end_step: FIRST_STEP + STARTUP_STEPS,
+            table_complete_step: None,
+            absence: None,
+            boot_deadline: None,
+            oldest_unsaved_event: None,
+            start_times: None,
+            contact: ContactTracker::default(),
+            backfill: Backfill::default(),
         }
     }
 
-    /// The memory that the history before the last day occupies.
+    /// Lets each sample stand for up to `interval`, so that a simulation need not take every one.
+    pub fn set_sample_interval(&mut self, interval: Duration) {
+        self.steps_per_sample = (interval.as_secs() / STEP_DURATION.as_secs()).max(1);
+    }
+
+    /// The memory of the logs, and of the readings before the last day.
     #[must_use]
     pub fn archive_bytes(&self) -> usize {
-        self.archive.hosts.values().map(|host| host.size_bytes()).sum()
+        self.logs.iter().map(|(id, log)| self.bytes_without_events(*id, log) + log.stored_events.size_bytes()).sum()
+    }
+
+    fn bytes_without_events(&self, id: NodeId, log: &HostLog) -> usize {
+        let allocations = log.name.as_str().len() + log.presence.size_bytes() + 2 * ALLOCATION_OVERHEAD_BYTES;
+        size_of::<HostLog>() + allocations + self.archive.host_bytes(id)
     }
 
     /// When the next sample is due.
@@ -212,8 +240,15 @@ impl History {
 
     /// The step `age_seconds` ago, or the nearest one that exists.
     fn step_at_age(&self, now: Timestamp, age_seconds: u64) -> u64 {
-        let time = now.before(Duration::from_secs(age_seconds));
-        (time.since(self.step_zero_time).as_secs() / STEP_DURATION.as_secs()).min(self.step)
+        self.step_at(now.before(Duration::from_secs(age_seconds))).min(self.step)
+    }
+
+    fn step_at(&self, time: Timestamp) -> u64 {
+        time.since(self.step_zero_time).as_secs() / STEP_DURATION.as_secs()
+    }
+
+    fn retention_start(&self) -> u64 {
+        self.step.saturating_sub(u64::from(self.retention_hours) * STEPS_PER_HOUR)
     }
 
     /// Sets this host's contact with its peers for the following samples.
@@ -221,62 +256,53 @@ impl History {
         self.contact.latest = Some(contact);
     }
 
-    /// Records a sample of all hosts.
-    pub fn record_host_samples(&mut self, now: Timestamp, hosts: impl Iterator<Item = HostView>) {
-        self.advance_to_step(now.since(self.step_zero_time).as_secs() / STEP_DURATION.as_secs());
-        self.unrecorded_host_count = 0;
-
-        self.contact
-            .start_step(self.step, self.hosts.iter().filter(|(_, ring)| ring.state.is_alive()).map(|(id, _)| *id));
-        for host in hosts {
-            self.record_host(&host);
-        }
-
-        self.mark_missing_hosts_dead();
-        self.expire_day();
+    /// Adds an event that this daemon has observed.
+    fn log_event(&mut self, id: NodeId, event: Event<'_>) {
+        self.oldest_unsaved_event = Some(self.oldest_unsaved_event.map_or(event.step, |step| step.min(event.step)));
+        self.store_event(id, event);
     }
 
-    /// Removes the hosts and archives the events that are older than the last day.
+    fn store_event(&mut self, id: NodeId, event: Event<'_>) {
+        if let Some(log) = self.logs.get_mut(&id) {
+            log.stored_events.insert(event.step, event.what, event.reason);
+        }
+        self.limit_events(id);
+    }
+
+    fn limit_events(&mut self, id: NodeId) {
+        let used = self.logs.get(&id).map_or(0, |log| self.bytes_without_events(id, log));
+        if let Some(log) = self.logs.get_mut(&id) {
+            log.stored_events.shrink_to(HOST_MONTH_BYTES_MAX.saturating_sub(used));
+        }
+    }
+
+    /// Removes the ring buffers of the hosts that have not been up for a day.
     fn expire_day(&mut self) {
-        let retention_start_step = self.step.saturating_sub((self.aggregate_count * STEPS_PER_AGGREGATE) as u64);
+        let day_start = self.step.saturating_sub(self.aggregate_count as u64 * STEPS_PER_CELL);
         // Short-lived hosts may be fake, so they expire early.
-        let recent_start_step = self.step.saturating_sub(RECENT_SAMPLE_COUNT as u64);
-        self.hosts.retain(|_, ring| {
-            ring.last_step
-                >= if ring.has_enough_history_to_aggregate() { retention_start_step } else { recent_start_step }
+        let recent_start = self.step.saturating_sub(RECENT_SAMPLE_COUNT as u64);
+        self.hosts.retain(|id, ring| {
+            let has_cells = ring.has_enough_history_to_aggregate() || ring.has_cells();
+            let is_kept = ring.last_step >= if has_cells { day_start } else { recent_start };
+            if !is_kept && self.logs.len() > excerpt::FETCHED_HOSTS_MAX && !self.archive.hosts.contains_key(id) {
+                self.logs.remove(id);
+            }
+            is_kept
         });
-
-        while self.events.front().is_some_and(|event| event.step < retention_start_step) {
-            evict_event(&mut self.events, &mut self.archive, 0);
-        }
-        while self.problem_events.front().is_some_and(|event| event.step < retention_start_step) {
-            evict_event(&mut self.problem_events, &mut self.archive, 0);
-        }
-
-        // A backfilled range lives on in the archive.
-        self.first_step =
-            self.backfilled_ranges.iter().map(BackfilledRange::first_step).fold(self.first_step, u64::min);
-        self.backfilled_ranges.retain(|range| range.ends_after_step(retention_start_step));
     }
 
-    /// Marks hosts as dead that vanished while this daemon was down.
-    fn mark_missing_hosts_dead(&mut self) {
-        if self.step < self.startup_end_step || !self.contact.confirms_failure(self.step, true) {
-            return;
-        }
-
-        let last_seen_cutoff = self.step.saturating_sub(STARTUP_STEPS);
-        for (id, ring) in
-            self.hosts.iter_mut().filter(|(_, ring)| ring.state.is_alive() && ring.last_step < last_seen_cutoff)
-        {
-            let old_state = std::mem::replace(&mut ring.state, RecordedHostState::Dead);
-            let step = self.step;
-            let name = ring.name.clone();
-            push_event(
-                &mut self.events,
-                &mut self.archive,
-                StateChange { step, host: *id, name, old_state: Some(old_state), new_state: RecordedHostState::Dead },
-            );
+    /// Forgets what is older than the retention.
+    fn expire_logs(&mut self) {
+        let start = self.retention_start();
+        self.coverage.set(0..start, Status::Unknown, None);
+        self.logs.retain(|id, log| {
+            log.presence.set(0..start, Status::Unknown, None);
+            log.stored_events.remove_before(start);
+            self.hosts.contains_key(id) || log.presence.count(start..self.step + 1, Status::Up) > 0
+        });
+        self.archive.hosts.retain(|id, _| self.logs.contains_key(id));
+        for id in self.logs.keys().copied().collect::<Vec<_>>() {
+            self.limit_events(id);
         }
     }
 
@@ -284,218 +310,20 @@ impl History {
     fn advance_to_step(&mut self, target_step: u64) {
         self.archive_expiring_hours(target_step);
 
-        let retained_steps = ((self.aggregate_count + 1) * STEPS_PER_AGGREGATE) as u64;
-        for step in (self.step + 1).max(target_step.saturating_sub(retained_steps))..=target_step {
+        let retained_steps = (self.aggregate_count as u64 + 1) * STEPS_PER_CELL;
+        let new_steps = (self.step + 1).max(target_step.saturating_sub(retained_steps))..target_step + 1;
+        for steps in timeline::divide(new_steps, STEPS_PER_CELL) {
             for ring in self.hosts.values_mut() {
-                ring.start_step(step, self.aggregate_count);
+                ring.start_steps(&steps, self.aggregate_count);
             }
         }
+
+        let is_new_hour = target_step / STEPS_PER_HOUR > self.step / STEPS_PER_HOUR;
         self.step = self.step.max(target_step);
-    }
-
-    fn record_host(&mut self, host: &HostView) {
-        let state = RecordedHostState::from_host(host);
-        let has_room = self.hosts.len() < HOSTS_MAX;
-        let ring = match self.hosts.entry(host.id) {
-            Entry::Occupied(ring) => ring.into_mut(),
-            // A host that was never seen alive has no history.
-            Entry::Vacant(_) if !state.is_alive() => return,
-            Entry::Vacant(_) if !has_room => {
-                self.unrecorded_host_count += 1;
-                return;
-            }
-            Entry::Vacant(entry) => {
-                let ring = entry.insert(HostRingBuffers::new(host.name.clone(), self.step, state.clone()));
-                let has_returned = self.archive.hosts.get(&host.id).is_some_and(|archived| archived.is_down());
-                if has_returned || self.step >= self.startup_end_step {
-                    let event = StateChange {
-                        step: self.step,
-                        host: host.id,
-                        name: host.name.clone(),
-                        old_state: has_returned.then_some(RecordedHostState::Dead),
-                        new_state: state.clone(),
-                    };
-                    push_event(&mut self.events, &mut self.archive, event);
-                }
-                ring
-            }
-        };
-
-        let is_down = matches!(state, RecordedHostState::Suspected | RecordedHostState::Dead);
-        let was_down = std::mem::replace(&mut ring.is_down_in_table, is_down);
-        if is_down && !self.contact.confirms_failure(self.step, was_down) {
-            return;
-        }
-
-        if ring.state != state {
-            let old_state = std::mem::replace(&mut ring.state, state.clone());
-            let event = StateChange {
-                step: self.step,
-                host: host.id,
-                name: host.name.clone(),
-                old_state: Some(old_state),
-                new_state: state,
-            };
-            push_event(&mut self.events, &mut self.archive, event);
-        }
-        if !ring.state.is_alive() {
-            return;
-        }
-
-        ring.name.clone_from(&host.name);
-        let seat = host.labels.iter().find(|label| label.key() == "seat").map(|label| label.value());
-        if ring.seat.as_deref() != seat {
-            ring.seat = seat.map(str::to_owned);
-        }
-
-        if self.step > ring.last_step + 1 {
-            for problem in ring.problems.values_mut() {
-                *problem = OpenProblem::after_outage(problem.severity, self.step);
-            }
-        }
-        let problems = Problem::list(host).into_iter().chain(self.contact.problem_of(host.id));
-        problems::record_problem_changes(
-            self.step,
-            host,
-            problems,
-            &mut ring.problems,
-            &mut self.problem_events,
-            &mut self.archive,
-        );
-
-        ring.update_capacity(self.step, host);
-        ring.last_step = self.step;
-        for metric in
-            Metric::ALL.into_iter().filter(|metric| self.should_record_user_counts || *metric != Metric::Users)
-        {
-            ring.record_sample(self.step, metric, metric.current_value(host));
+        if is_new_hour {
+            self.expire_logs();
         }
     }
-
-    /// A reply without hosts and events, to a query that reaches back at most `hours`.
-    fn empty_reply(&self, now: Timestamp, hours: u16) -> HistoryReply {
-        let first_step = self.backfilled_ranges.iter().map(BackfilledRange::first_step).fold(self.first_step, u64::min);
-        HistoryReply {
-            since_seconds: self.age_of_step(now, first_step).min(u64::from(hours.min(self.retention_hours)) * 3_600),
-            without: self.unrecorded_host_count,
-            hosts: Vec::new(),
-            events: Vec::new(),
-            heard_from: self.backfilled_periods(now),
-        }
-    }
-
-    fn day_events(&self, now: Timestamp) -> impl Iterator<Item = (NodeId, LabEvent)> {
-        let seconds_ago = move |step: u64| self.age_of_step(now, step);
-        let seat = |host| self.hosts.get(&host)?.seat.as_deref();
-        let state_events = self
-            .events
-            .iter()
-            .map(move |event| (event.host, to_lab_event(event, seat(event.host), seconds_ago(event.step))));
-        let problems =
-            self.problem_events.iter().map(move |event| (event.host, event.to_lab_event(seconds_ago(event.step))));
-        state_events.chain(problems)
-    }
-
-    /// Answers a client's query.
-    #[must_use]
-    pub fn query(&self, now: Timestamp, query: &HistoryQuery) -> HistoryReply {
-        let seconds_ago = |step: u64| self.age_of_step(now, step);
-        let hours = if matches!(query, HistoryQuery::Then(_)) { self.retention_hours } else { DAY_HOURS };
-        let mut reply = self.empty_reply(now, hours);
-        let events = self.evicted_day_events(now).chain(self.day_events(now));
-
-        match query {
-            HistoryQuery::Events => reply.events = events.map(|(_, event)| event).collect(),
-            HistoryQuery::Host(name) => {
-                // A host that changed its address has several ids.
-                let mut matching_host_buffers: Vec<&HostRingBuffers> =
-                    self.hosts.values().filter(|ring| ring.name == *name).collect();
-                matching_host_buffers.sort_by_key(|ring| std::cmp::Reverse(ring.last_step));
-                reply.hosts = matching_host_buffers
-                    .into_iter()
-                    .map(|ring| ring.to_host_history(self.step, self.aggregate_count, seconds_ago))
-                    .collect();
-                // Events from before a rename carry the old name.
-                let has_queried_name = |id: &NodeId| self.hosts.get(id).is_some_and(|ring| ring.name == *name);
-                let events = events.filter(|(host, event)| event.name == *name || has_queried_name(host));
-                reply.events = events.map(|(_, event)| event).collect();
-            }
-            HistoryQuery::Then(age_seconds) => {
-                let age_seconds = u64::from(*age_seconds);
-                let step = self.step_at_age(now, age_seconds);
-                let is_in_day = self.step - step <= (self.aggregate_count * STEPS_PER_AGGREGATE) as u64;
-                if is_in_day && age_seconds <= seconds_ago(0) {
-                    reply.hosts = self.snapshot_at(step, seconds_ago(step));
-                } else if age_seconds <= reply.since_seconds {
-                    reply.hosts = self.archived_snapshot_at(step, seconds_ago(step));
-                }
-            }
-        }
-
-        reply.events.sort_by_key(|event| std::cmp::Reverse(event.ago_seconds));
-        reply
-    }
-
-    /// All hosts known at `step`.
-    fn snapshot_at(&self, step: u64, ended_seconds: u64) -> Vec<HostHistory> {
-        let last_event = |host: &NodeId| self.events.iter().rfind(|event| event.host == *host && event.step <= step);
-        let known_hosts = self.hosts.iter().filter(|(_, ring)| ring.first_step <= step);
-        let host = |(id, ring): (&NodeId, &HostRingBuffers)| {
-            // Before its first event, a host was in that event's previous state.
-            let earliest_state = self
-                .events
-                .iter()
-                .find(|event| event.host == *id)
-                .and_then(|event| event.old_state.as_ref())
-                .map(RecordedHostState::as_str);
-            let state =
-                last_event(id).map(|event| event.new_state.as_str()).or(earliest_state).unwrap_or(ring.state.as_str());
-
-            let series = ring.values_at_step(step, self.step, self.aggregate_count);
-            let has_samples = series.iter().any(|series| series.mean.iter().any(Option::is_some));
-            // There is no sample for that time.
-            let state = if matches!(state, "up" | "drained") && !has_samples { "unknown" } else { state };
-
-            HostHistory {
-                name: ring.name.clone(),
-                state: state.to_owned(),
-                recent: HistorySpan { step_seconds: 0, ended_seconds, figures: series },
-                day: HistorySpan::default(),
-            }
-        };
-        known_hosts.map(host).collect()
-    }
-}
-
-/// Appends an event. At a limit, evicts the oldest event of the same host, or else the oldest of all.
-fn push_event<E: HostEvent>(events: &mut VecDeque<E>, archive: &mut Archive, event: E) {
-    let host_event_count = events.iter().filter(|other| other.host() == event.host()).count();
-    if host_event_count >= EVENTS_PER_HOST_MAX
-        && let Some(index) = events.iter().position(|other| other.host() == event.host())
-    {
-        evict_event(events, archive, index);
-    } else if events.len() >= EVENTS_MAX {
-        evict_event(events, archive, 0);
-    }
-    events.push_back(event);
-}
-
-fn evict_event<E: HostEvent>(events: &mut VecDeque<E>, archive: &mut Archive, index: usize) {
-    if let Some(event) = events.remove(index) {
-        event.move_to(archive);
-    }
-}
-
-/// The event of a host that went down includes its seat label, which outlives the host's row in the table.
-fn to_lab_event(event: &StateChange, seat: Option<&str>, ago_seconds: u64) -> LabEvent {
-    let reason = match &event.new_state {
-        RecordedHostState::Drained(reason) => reason.clone(),
-        RecordedHostState::Up => String::new(),
-        RecordedHostState::Suspected | RecordedHostState::Left | RecordedHostState::Dead => {
-            seat.map(|seat| format!("seat={seat}")).unwrap_or_default()
-        }
-    };
-    LabEvent { ago_seconds, name: event.name.clone(), what: event.event_name().to_owned(), reason }
 }
 
 #[cfg(test)]

@@ -1,14 +1,8 @@
-//! Logs when the problems of hosts begin and end.
-//!
-//! This log is separate from the state changes, so that a flapping check cannot evict them, and so that older versions
-//! can skip it in a history file.
+//! Decides when the problems of hosts begin and end.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
-use super::archive::Archive;
-use super::{HostEvent, push_event};
 use crate::facts::{Problem, Severity};
-use crate::model::{HostName, HostView, LabEvent, NodeId};
 
 /// Steps for which a problem must be absent to count as ended. A check reports nothing until its third run, so a quick
 /// restart of a daemon would otherwise look like a recovery.
@@ -35,48 +29,13 @@ impl OpenProblem {
     }
 }
 
-/// The start of a problem, a change of its severity, or its end.
-#[derive(Clone, Debug)]
-pub(super) struct ProblemChange {
-    pub step: u64,
-    pub host: NodeId,
-    pub name: HostName,
-    /// `None` if the problem has ended.
-    pub severity: Option<Severity>,
-    /// The problem's name, followed by its message unless it has ended.
-    pub reason: String,
-}
-
-impl HostEvent for ProblemChange {
-    fn host(&self) -> NodeId {
-        self.host
-    }
-
-    fn move_to(self, archive: &mut Archive) {
-        archive.record_event(self.host, self.step, &self.to_lab_event(0));
-    }
-}
-
-impl ProblemChange {
-    pub fn to_lab_event(&self, ago_seconds: u64) -> LabEvent {
-        let what = self.severity.map_or("recovered", Severity::as_str).to_owned();
-        LabEvent { ago_seconds, name: self.name.clone(), what, reason: self.reason.clone() }
-    }
-}
-
-/// Updates the `open` problems of the live `host`, by name, and logs the changes.
-pub(super) fn record_problem_changes(
+/// Updates the open problems of a live host, by name. Returns the kind and the reason of each event.
+pub(super) fn update(
     step: u64,
-    host: &HostView,
     problems: impl Iterator<Item = Problem>,
     open_problems: &mut BTreeMap<String, OpenProblem>,
-    log: &mut VecDeque<ProblemChange>,
-    archive: &mut Archive,
-) {
-    let mut log_change = |severity, reason| {
-        push_event(log, archive, ProblemChange { step, host: host.id, name: host.name.clone(), severity, reason })
-    };
-
+) -> Vec<(&'static str, String)> {
+    let mut events = Vec::new();
     for problem in problems {
         let current = OpenProblem { severity: problem.severity, expiry_step: step + RECOVERY_STEPS };
         // A hostile host could otherwise fill the memory with new names.
@@ -85,15 +44,16 @@ pub(super) fn record_problem_changes(
         }
         let previous = open_problems.insert(problem.name.clone(), current);
         if previous.is_none_or(|previous| previous.severity != problem.severity) {
-            log_change(Some(problem.severity), problem.to_string());
+            events.push((problem.severity.as_str(), problem.to_string()));
         }
     }
 
     open_problems.retain(|name, problem| {
         let has_ended = step >= problem.expiry_step;
         if has_ended {
-            log_change(None, name.clone());
+            events.push(("recovered", name.clone()));
         }
         !has_ended
     });
+    events
 }

@@ -2,18 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use super::cell::Reading;
 use super::metric::MISSING_SAMPLE;
+use super::presence::{Steps, length};
 use super::problems::OpenProblem;
-use super::{Metric, RECENT_SAMPLE_COUNT, RecordedHostState, STEP_DURATION, STEPS_PER_AGGREGATE};
-use crate::facts::Gpus;
-use crate::model::{HistorySpan, HostCapacity, HostHistory, HostName, HostView, MetricSeries};
+use super::{Metric, RECENT_SAMPLE_COUNT, RecordedHostState, STEP_DURATION, STEPS_PER_CELL};
+use crate::model::{HistorySpan, MetricSeries};
 
 /// Steps before a host gets cells, which limits the cost of fake hosts. Until then, the recent samples hold all its
 /// data.
-const STEPS_BEFORE_FIRST_AGGREGATE: u64 = STEPS_PER_AGGREGATE as u64;
+const STEPS_BEFORE_FIRST_AGGREGATE: u64 = STEPS_PER_CELL;
 
-/// Size of one host over 24 hours: four metrics of 696 bytes, plus overhead.
-pub(super) const HOST_HISTORY_BYTES_MAX: usize = 3 << 10;
+/// Size of one host over 24 hours: eight metrics of 696 bytes, plus overhead.
+pub(super) const HOST_HISTORY_BYTES_MAX: usize = 6 << 10;
 
 /// The samples of one metric.
 #[derive(Clone, Debug)]
@@ -21,17 +22,18 @@ pub(super) struct MetricRingBuffer {
     pub recent: [u8; RECENT_SAMPLE_COUNT],
     /// Mean and maximum of each cell. Empty for a new host.
     pub aggregates: Box<[(u8, u8)]>,
+    /// The peak of the readings that were added to the open cell. Their samples have only the mean.
+    pub added_peak: u8,
 }
 
 impl Default for MetricRingBuffer {
     fn default() -> Self {
-        Self { recent: [MISSING_SAMPLE; RECENT_SAMPLE_COUNT], aggregates: Box::default() }
+        Self { recent: [MISSING_SAMPLE; RECENT_SAMPLE_COUNT], aggregates: Box::default(), added_peak: 0 }
     }
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct HostRingBuffers {
-    pub name: HostName,
     /// The steps of the first and the latest sample.
     pub first_step: u64,
     pub last_step: u64,
@@ -40,7 +42,8 @@ pub(super) struct HostRingBuffers {
     pub is_down_in_table: bool,
     /// The value of its seat label.
     pub seat: Option<String>,
-    pub capacity: HostCapacity,
+    /// Whether it has been seen alive since this daemon's last absence.
+    pub is_tracked: bool,
     /// By name.
     pub problems: BTreeMap<String, OpenProblem>,
     /// In the order of [`Metric::ALL`]; `None` for metrics that the host never reported.
@@ -52,15 +55,14 @@ pub(super) fn ring_index(step: u64, ring_len: usize) -> usize {
 }
 
 impl HostRingBuffers {
-    pub fn new(name: HostName, step: u64, state: RecordedHostState) -> Self {
+    pub fn new(step: u64, state: RecordedHostState) -> Self {
         Self {
-            name,
             first_step: step,
             last_step: step,
             state,
             is_down_in_table: false,
             seat: None,
-            capacity: HostCapacity::default(),
+            is_tracked: false,
             problems: BTreeMap::new(),
             columns: Default::default(),
         }
@@ -71,49 +73,34 @@ impl HostRingBuffers {
         self.last_step - self.first_step >= STEPS_BEFORE_FIRST_AGGREGATE
     }
 
-    /// Notes the size of the host. After its first minutes, once per cell is enough.
-    pub fn update_capacity(&mut self, step: u64, host: &HostView) {
-        let is_known = self.capacity.cores.is_some() && self.has_enough_history_to_aggregate();
-        if is_known && step / STEPS_PER_AGGREGATE as u64 == self.last_step / STEPS_PER_AGGREGATE as u64 {
-            return;
-        }
-
-        let current = HostCapacity {
-            cores: host.cores.map(u64::from),
-            memory_total_bytes: host.memory_total_mib.map(|mib| u64::from(mib) << 20),
-            gpus: Gpus::from_host(host).map(|gpus| gpus.list.len() as u64).filter(|count| *count > 0),
-        };
-        self.capacity = current.or(self.capacity);
+    pub fn has_cells(&self) -> bool {
+        self.columns.iter().flatten().any(|column| !column.aggregates.is_empty())
     }
 
-    /// Starts an empty step. At a cell boundary, aggregates the finished cell.
-    pub fn start_step(&mut self, step: u64, aggregates: usize) {
+    /// Starts empty steps, which are part of one cell. At a cell boundary, aggregates the finished cell.
+    pub fn start_steps(&mut self, steps: &Steps, aggregates: usize) {
+        let step = steps.start;
         let has_enough_history_to_aggregate = self.has_enough_history_to_aggregate();
         for (metric, column) in Metric::ALL.into_iter().zip(&mut self.columns) {
             let Some(column) = column else { continue };
-            if step.is_multiple_of(STEPS_PER_AGGREGATE as u64) && aggregates > 0 {
+            if step.is_multiple_of(STEPS_PER_CELL) && aggregates > 0 {
                 let needs_aggregate_buffer = column.aggregates.is_empty() && has_enough_history_to_aggregate;
                 if needs_aggregate_buffer {
                     column.aggregates = vec![(MISSING_SAMPLE, MISSING_SAMPLE); aggregates].into();
                 }
 
                 // For a new host, aggregate all recent samples.
-                let cell_count =
-                    if needs_aggregate_buffer { (RECENT_SAMPLE_COUNT / STEPS_PER_AGGREGATE) as u64 } else { 1 };
+                let cell_count = if needs_aggregate_buffer { RECENT_SAMPLE_COUNT as u64 / STEPS_PER_CELL } else { 1 };
                 for cells_back in 1..=cell_count {
-                    let Some(cell) = (step / STEPS_PER_AGGREGATE as u64).checked_sub(cells_back) else { break };
-                    let new_aggregate = column.mean_and_max(
-                        metric,
-                        cell * STEPS_PER_AGGREGATE as u64,
-                        (cell + 1) * STEPS_PER_AGGREGATE as u64,
-                    );
+                    let Some(cell) = (step / STEPS_PER_CELL).checked_sub(cells_back) else { break };
+                    let new_aggregate = column.mean_and_max(metric, cell * STEPS_PER_CELL, (cell + 1) * STEPS_PER_CELL);
                     if let Some(stored) = column.aggregates.get_mut(ring_index(cell, aggregates)) {
-                        *stored = new_aggregate;
+                        *stored = (new_aggregate.0, new_aggregate.1.max(std::mem::take(&mut column.added_peak)));
                     }
                 }
             }
 
-            column.recent[ring_index(step, RECENT_SAMPLE_COUNT)] = MISSING_SAMPLE;
+            column.recent[ring_index(step, RECENT_SAMPLE_COUNT)..][..length(steps) as usize].fill(MISSING_SAMPLE);
         }
     }
 
@@ -125,49 +112,38 @@ impl HostRingBuffers {
         }
     }
 
-    /// The cells of a metric at `step`. If they must be allocated, only the last finished cell is filled.
-    pub fn aggregates_mut(&mut self, metric: Metric, step: u64, aggregates: usize) -> &mut [(u8, u8)] {
+    /// The column of a metric at `step`. If its cells must be allocated, only the last finished cell is filled.
+    pub fn column_with_cells(&mut self, metric: Metric, step: u64, aggregates: usize) -> &mut MetricRingBuffer {
         let column = self.columns[metric as usize].get_or_insert_with(Box::default);
         if column.aggregates.is_empty() {
             column.aggregates = vec![(MISSING_SAMPLE, MISSING_SAMPLE); aggregates].into();
-            let current_aggregate_start = step / STEPS_PER_AGGREGATE as u64 * STEPS_PER_AGGREGATE as u64;
-            if let Some(previous_cell_start) = current_aggregate_start.checked_sub(STEPS_PER_AGGREGATE as u64) {
-                column.aggregates[ring_index(previous_cell_start / STEPS_PER_AGGREGATE as u64, aggregates)] =
+            let current_aggregate_start = step / STEPS_PER_CELL * STEPS_PER_CELL;
+            if let Some(previous_cell_start) = current_aggregate_start.checked_sub(STEPS_PER_CELL) {
+                column.aggregates[ring_index(previous_cell_start / STEPS_PER_CELL, aggregates)] =
                     column.mean_and_max(metric, previous_cell_start, current_aggregate_start);
             }
         }
-        &mut column.aggregates
+        column
     }
 
-    /// The full history up to `step`.
-    pub fn to_host_history(&self, step: u64, aggregates: usize, seconds_ago: impl Fn(u64) -> u64) -> HostHistory {
+    /// The last ten minutes and the last day up to `step`.
+    pub fn to_spans(&self, step: u64, aggregates: usize, ended_seconds: u64) -> (HistorySpan, HistorySpan) {
         let first = self.first_step.max((step + 1).saturating_sub(RECENT_SAMPLE_COUNT as u64));
-        let current_aggregate_index = step / STEPS_PER_AGGREGATE as u64;
-        let first_aggregate_index = (self.first_step / STEPS_PER_AGGREGATE as u64)
-            .max((current_aggregate_index + 1).saturating_sub(aggregates as u64));
+        let current_aggregate_index = step / STEPS_PER_CELL;
+        let first_aggregate_index =
+            (self.first_step / STEPS_PER_CELL).max((current_aggregate_index + 1).saturating_sub(aggregates as u64));
 
-        HostHistory {
-            name: self.name.clone(),
-            state: self.state.as_str().to_owned(),
-            recent: self.build_history_span(STEP_DURATION.as_secs() as u32, seconds_ago(step), |metric, column| {
-                MetricSeries {
-                    figure: metric.name().to_owned(),
-                    mean: (first..=step)
-                        .map(|step| metric.decode_rounded(column.recent[ring_index(step, RECENT_SAMPLE_COUNT)]))
-                        .collect(),
-                    max: Vec::new(),
-                }
-            }),
-            day: self.build_history_span(
-                (STEP_DURATION.as_secs() * STEPS_PER_AGGREGATE as u64) as u32,
-                seconds_ago(step),
-                |metric, column| {
-                    let cell = |cell: u64| column.decode_aggregate(metric, cell, step, aggregates);
-                    let (mean, max) = (first_aggregate_index..=current_aggregate_index).map(cell).unzip();
-                    MetricSeries { figure: metric.name().to_owned(), mean, max }
-                },
-            ),
-        }
+        let step_seconds = STEP_DURATION.as_secs() as u32;
+        let recent = self.build_history_span(step_seconds, ended_seconds, |metric, column| {
+            let sample = |step| metric.decode_rounded(column.recent[ring_index(step, RECENT_SAMPLE_COUNT)]);
+            metric.series((first..=step).map(sample).collect(), Vec::new())
+        });
+        let day = self.build_history_span(step_seconds * STEPS_PER_CELL as u32, ended_seconds, |metric, column| {
+            let cell = |cell: u64| column.decode_aggregate(metric, cell, step, aggregates);
+            let (mean, max) = (first_aggregate_index..=current_aggregate_index).map(cell).unzip();
+            metric.series(mean, max)
+        });
+        (recent, day)
     }
 
     fn build_history_span(
@@ -176,7 +152,7 @@ impl HostRingBuffers {
         ended_seconds: u64,
         series: impl Fn(Metric, &MetricRingBuffer) -> MetricSeries,
     ) -> HistorySpan {
-        let columns = Metric::ALL.into_iter().zip(&self.columns);
+        let columns = Metric::LISTED.into_iter().zip(&self.columns);
         let all_series = columns.filter_map(|(metric, column)| Some(series(metric, column.as_deref()?))).collect();
         HistorySpan { step_seconds, ended_seconds, figures: all_series }
     }
@@ -188,29 +164,57 @@ impl HostRingBuffers {
             let (mean, max) = if is_recent {
                 (metric.decode_rounded(column.recent[ring_index(step, RECENT_SAMPLE_COUNT)]), None)
             } else {
-                column.decode_aggregate(metric, step / STEPS_PER_AGGREGATE as u64, latest_step, aggregates)
+                column.decode_aggregate(metric, step / STEPS_PER_CELL, latest_step, aggregates)
             };
-            MetricSeries {
-                figure: metric.name().to_owned(),
-                mean: vec![mean],
-                max: max.into_iter().map(Some).collect(),
-            }
+            metric.series(vec![mean], max.into_iter().map(Some).collect())
         };
         self.build_history_span(0, 0, series).figures
     }
 }
 
 impl MetricRingBuffer {
-    /// Mean and maximum of a range of recent steps.
+    /// Mean and maximum of recent steps that are part of one cell.
     fn mean_and_max(&self, metric: Metric, from: u64, to: u64) -> (u8, u8) {
-        let bytes = (from..to)
-            .map(|step| self.recent[ring_index(step, RECENT_SAMPLE_COUNT)])
-            .filter(|byte| *byte != MISSING_SAMPLE);
-        let values: Vec<f64> = bytes.clone().filter_map(|byte| metric.decode(byte)).collect();
-        if values.is_empty() {
-            return (MISSING_SAMPLE, MISSING_SAMPLE);
+        let mut sum = 0.0;
+        let mut count = 0_u32;
+        let mut max = 0;
+        for byte in &self.recent[ring_index(from, RECENT_SAMPLE_COUNT)..][..(to - from) as usize] {
+            let Some(value) = metric.decode(*byte) else { continue };
+            sum += value;
+            count += 1;
+            max = max.max(*byte);
         }
-        (metric.encode(values.iter().sum::<f64>() / values.len() as f64), bytes.max().unwrap_or(MISSING_SAMPLE))
+        if count == 0 { (MISSING_SAMPLE, MISSING_SAMPLE) } else { (metric.encode(sum / f64::from(count)), max) }
+    }
+
+    /// The encoded mean and maximum of `steps`, or of their whole cell if the samples are gone.
+    pub fn read(&self, metric: Metric, steps: &Steps, latest_step: u64, aggregates: usize) -> (u8, u8) {
+        let cell = steps.start / STEPS_PER_CELL;
+        let is_whole = length(steps) == STEPS_PER_CELL.min(latest_step + 1 - cell * STEPS_PER_CELL);
+        if !is_whole && latest_step - steps.start < RECENT_SAMPLE_COUNT as u64 {
+            let samples = self.mean_and_max(metric, steps.start, steps.end);
+            if samples.0 != MISSING_SAMPLE {
+                return samples;
+            }
+        }
+        self.aggregate(metric, cell, latest_step, aggregates)
+    }
+
+    /// Adds the reading of `steps` to their cell, of which `known_steps` others have been recorded.
+    pub fn add(&mut self, metric: Metric, steps: &Steps, reading: Reading, known_steps: u64, latest_step: u64) {
+        let (mean, max) = reading.encode(metric);
+        for step in steps.start.max((latest_step + 1).saturating_sub(RECENT_SAMPLE_COUNT as u64))..steps.end {
+            self.recent[ring_index(step, RECENT_SAMPLE_COUNT)] = mean;
+        }
+
+        let cell = steps.start / STEPS_PER_CELL;
+        if cell == latest_step / STEPS_PER_CELL {
+            self.added_peak = self.added_peak.max(max);
+            return;
+        }
+        let index = ring_index(cell, self.aggregates.len());
+        let known = Reading::decode(metric, self.aggregates[index], known_steps);
+        self.aggregates[index] = known.map_or(reading, |known| known.merge(reading)).encode(metric);
     }
 
     fn decode_aggregate(&self, metric: Metric, cell: u64, step: u64, aggregates: usize) -> (Option<u16>, Option<u16>) {
@@ -220,15 +224,16 @@ impl MetricRingBuffer {
 
     /// The encoded mean and maximum of a cell. The cell may still be open at `step`, the latest step.
     pub fn aggregate(&self, metric: Metric, cell: u64, step: u64, aggregates: usize) -> (u8, u8) {
-        let from = cell * STEPS_PER_AGGREGATE as u64;
-        let to = ((cell + 1) * STEPS_PER_AGGREGATE as u64).min(step + 1);
+        let from = cell * STEPS_PER_CELL;
+        let to = ((cell + 1) * STEPS_PER_CELL).min(step + 1);
         let stored = self.aggregates.get(ring_index(cell, aggregates.max(1))).copied();
-        let is_finished = (cell + 1) * STEPS_PER_AGGREGATE as u64 <= step;
+        let is_finished = (cell + 1) * STEPS_PER_CELL <= step;
 
         if is_finished && let Some(stored) = stored {
             stored
         } else if step - from < RECENT_SAMPLE_COUNT as u64 {
-            self.mean_and_max(metric, from, to)
+            let (mean, max) = self.mean_and_max(metric, from, to);
+            (mean, max.max(self.added_peak))
         } else {
             (MISSING_SAMPLE, MISSING_SAMPLE)
         }

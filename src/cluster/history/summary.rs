@@ -1,122 +1,166 @@
 //! Summarises the use of each host and of the whole lab over a period.
 
+use std::collections::BTreeMap;
+
 use super::cell::{Cell, Reading};
-use super::timeline::{CELLS_PER_HOUR, STEPS_PER_CELL, Slot, hour_slot, read_host};
-use super::{History, Metric, STEP_DURATION};
-use crate::model::{HistoryPeriod, HistorySpan, HistorySummary, HostCapacity, HostUsage, Timestamp, UsageSummary};
+use super::metric::LOAD_PERCENT_MAX;
+use super::presence::{Presence, Status, Steps, length, overlap};
+use super::query::REPLY_ITEMS_MAX;
+use super::{History, Metric, STEP_DURATION, STEPS_PER_CELL, STEPS_PER_HOUR};
+use crate::model::{
+    HistoryPeriod, HistorySpan, HistorySummary, HostCapacity, HostUsage, MetricSeries, Timestamp, UnobservedPeriod,
+    UsageSummary,
+};
 
-const CELL_SECONDS: u64 = STEPS_PER_CELL * STEP_DURATION.as_secs();
+/// Older versions did not record all metrics. A mean that misses more of the period than this allows is unknown.
+const RECORDED_SHARE_MIN: f64 = 0.95;
 
-/// From this mean, all GPUs count as busy. It allows for the moments between two jobs.
-const ALL_BUSY_PERCENT: f64 = 99.0;
+/// A share of time counts as known if its bounds are this close, in percentage points.
+const SHARE_UNCERTAINTY_MAX: f64 = 5.0;
+
+/// Gaps of less than a minute, such as a restart of the daemon, are not listed.
+const LISTED_GAP_STEPS_MIN: u64 = 12;
+
+const LOADS: [Metric; 2] = [Metric::Load, Metric::LoadAverage];
 
 /// The hosts' sums in one slot.
 #[derive(Clone, Copy, Default)]
 struct LabSlot {
-    /// The readings are weighted by the size of each host.
+    /// The readings are percentages, weighted by the size of each host.
     cell: Cell,
-    /// The load of each host, multiplied by the cells in which it was up.
-    load_sum: f64,
-    /// The most cells for which any host was observed.
-    observed: u32,
+    /// For each of [`LOADS`], the tasks of each host, multiplied by the steps in which it was up.
+    task_steps: [f64; 2],
+    /// The most steps for which any host was observed.
+    observed: u64,
+    /// Bounds on the steps in which some GPU was available: the longest time of any host, and the sum of all.
+    gpu_available: Option<(f64, f64)>,
 }
 
 impl History {
-    /// Summarises `period`, which is widened to whole cells.
+    /// Summarises `period`. Where it starts or ends within a cell or an hour, that part has the readings of the whole.
     #[must_use]
     pub fn summarise(&self, now: Timestamp, period: HistoryPeriod) -> HistorySummary {
-        let covered_seconds = self.empty_reply(now, self.retention_hours).since_seconds;
-        let since_seconds = period.since_seconds.min(covered_seconds);
-        let slots = self.slots(now, HistoryPeriod { since_seconds, ..period });
-        let uncovered_cells = (period.since_seconds - since_seconds) / CELL_SECONDS;
-        let period_cells = (uncovered_cells + cell_count(&slots)) as f64;
-        let observed = self.observed_cells(self.day_cells());
+        let end = self.step_at_age(now, period.until_seconds) + 1;
+        let end_age = period.until_seconds.max(self.age_of_step(now, self.step));
+        let period_steps = period.since_seconds.saturating_sub(end_age).div_ceil(STEP_DURATION.as_secs()).max(1);
+        let steps = end.saturating_sub(period_steps).max(self.first_step()).max(self.retention_start())..end;
+        let slots: Vec<Steps> = self.slots(steps.clone()).collect();
 
         let mut hosts = Vec::new();
+        let mut unobserved = Vec::new();
         let mut lab_slots = vec![LabSlot::default(); slots.len()];
         let mut lab_capacities = Vec::new();
-        let mut lab_period_cells = 0.0;
-        for (name, timelines) in self.timelines() {
-            let cells: Vec<Cell> = slots.iter().map(|slot| read_host(&timelines, slot, &observed)).collect();
-            let is_listed = timelines[0].ring.is_some();
+        let mut lab_period_steps = 0.0;
+        for (name, timeline) in self.timelines() {
+            unobserved.extend(self.gaps(&timeline.presence, &steps).map(|gap| UnobservedPeriod {
+                name: name.clone(),
+                from_seconds: self.age_of_step(now, gap.start),
+                until_seconds: self.age_of_step(now, gap.end),
+            }));
+            let cells: Vec<Cell> = slots.iter().map(|slot| infer_availability(timeline.read(slot))).collect();
+            let is_listed = timeline.ring().is_some();
             if !cells.iter().any(|cell| cell.up > 0 || is_listed && cell.down > 0) {
                 continue;
             }
 
-            let capacity = timelines[0].capacity();
+            let capacity = timeline.logs[0].1.capacity;
             let member_slots = if is_listed { cells.len() } else { slots_before_retirement(&cells) };
             if member_slots == cells.len() {
                 lab_capacities.push(capacity);
             }
-            lab_period_cells += period_cells - cell_count(&slots[member_slots..]) as f64;
+            lab_period_steps += (period_steps - slots[member_slots..].iter().map(length).sum::<u64>()) as f64;
             for (lab_slot, cell) in lab_slots.iter_mut().zip(&cells[..member_slots]) {
                 lab_slot.add(*cell, capacity);
             }
-            hosts.push(HostUsage { name: name.clone(), usage: usage(&cells, capacity, period_cells) });
+            let total = cells.into_iter().fold(Cell::default(), Cell::merge);
+            hosts.push(HostUsage { name: name.clone(), usage: usage(&total, capacity, period_steps as f64) });
         }
+        unobserved.sort_by_key(|gap| std::cmp::Reverse(gap.from_seconds));
+        unobserved.truncate(REPLY_ITEMS_MAX);
 
+        let is_within_day = period.is_within_day();
         HistorySummary {
             since_seconds: period.since_seconds,
             until_seconds: period.until_seconds,
-            covered_seconds,
-            unrecorded_hosts: if period.is_within_day() {
-                self.unrecorded_host_count
-            } else {
-                self.unarchived_host_count()
-            },
-            total: lab_usage(&lab_slots, &lab_capacities, lab_period_cells),
-            lab: self.lab_span(now, period, &slots, &lab_slots),
+            covered_seconds: self.empty_reply(now, self.retention_hours).since_seconds,
+            unrecorded_hosts: if is_within_day { self.unrecorded_host_count } else { self.unarchived_host_count() },
+            total: lab_usage(&lab_slots, &lab_capacities, lab_period_steps),
+            lab: self.lab_span(now, if is_within_day { STEPS_PER_CELL } else { STEPS_PER_HOUR }, &slots, &lab_slots),
             hosts,
+            unobserved: Some(unobserved),
+            heard_from: self.sources(now, None, steps),
         }
     }
 
-    fn lab_span(&self, now: Timestamp, period: HistoryPeriod, slots: &[Slot], sums: &[LabSlot]) -> HistorySpan {
-        let width = if period.is_within_day() { 1 } else { CELLS_PER_HOUR };
-        let mut points = std::collections::BTreeMap::<u64, Cell>::new();
+    /// The parts of `steps` in which a host's events may be missing. Before it joined an observed lab, it had none.
+    fn gaps(&self, presence: &Presence, steps: &Steps) -> impl Iterator<Item = Steps> {
+        let before = self.coverage.ranges(overlap(steps, &(0..presence.start())), Status::Unknown);
+        let after = presence.ranges(overlap(steps, &(presence.start()..steps.end)), Status::Unknown);
+        before.chain(after).filter(|gap| length(gap) >= LISTED_GAP_STEPS_MIN)
+    }
+
+    /// The lab's means, with one point for every `width` steps.
+    fn lab_span(&self, now: Timestamp, width: u64, slots: &[Steps], sums: &[LabSlot]) -> HistorySpan {
+        let mut points = BTreeMap::<u64, Cell>::new();
         for (slot, sum) in slots.iter().zip(sums) {
-            let point = points.entry(slot.start / width).or_default();
+            let point = points.entry(slot.start / width * width).or_default();
             *point = point.merge(sum.cell);
         }
 
-        let last_step = points.keys().next_back().map_or(self.step, |point| point * width * STEPS_PER_CELL);
-        let mut figures = super::period::to_series(&points.into_values().collect::<Vec<_>>());
-        figures.retain(|series| series.figure != Metric::Users.name());
-        figures.iter_mut().for_each(|series| series.max.clear());
+        let metrics = [Metric::Load, Metric::Memory, Metric::Gpus, Metric::LoadAverage, Metric::GpuUtilization];
+        let series = metrics.into_iter().map(|metric| MetricSeries {
+            figure: if metric == Metric::LoadAverage { "load1_percent" } else { metric.name() }.to_owned(),
+            mean: points.values().map(|point| Some(point.reading(metric)?.mean.round() as u16)).collect(),
+            max: Vec::new(),
+        });
         HistorySpan {
-            step_seconds: (width * CELL_SECONDS) as u32,
-            ended_seconds: self.age_of_step(now, last_step),
-            figures,
+            step_seconds: (width * STEP_DURATION.as_secs()) as u32,
+            ended_seconds: self.age_of_step(now, points.keys().next_back().copied().unwrap_or(self.step)),
+            figures: series.filter(|series| series.mean.iter().any(Option::is_some)).collect(),
         }
     }
+}
 
-    /// Divides `period` into the shortest slots that are stored.
-    fn slots(&self, now: Timestamp, period: HistoryPeriod) -> Vec<Slot> {
-        let mut slots = Vec::new();
-        if period.until_seconds > period.since_seconds {
-            return slots;
+/// Older versions recorded only the share of GPUs that were taken. It decides the matter if all were taken always, or never.
+fn infer_availability(mut cell: Cell) -> Cell {
+    if let (None, Some(taken)) = (cell.reading(Metric::NoGpu), cell.reading(Metric::Gpus)) {
+        if taken.mean >= 99.0 {
+            cell.readings[Metric::NoGpu as usize] = Some(taken);
+        } else if taken.max < 100.0 {
+            cell.readings[Metric::NoGpu as usize] = Some(Reading { mean: 0.0, ..taken });
         }
-
-        let mut cell = self.step_at_age(now, period.since_seconds) / STEPS_PER_CELL;
-        let last_cell = self.step_at_age(now, period.until_seconds) / STEPS_PER_CELL;
-        while cell <= last_cell {
-            let slot = if cell < self.day_cells().start { hour_slot(cell / CELLS_PER_HOUR) } else { cell..cell + 1 };
-            cell = slot.end;
-            slots.push(slot);
-        }
-        slots
     }
+    cell
 }
 
 impl LabSlot {
     fn add(&mut self, mut cell: Cell, capacity: HostCapacity) {
-        if let (Some(load), Some(cores)) = (cell.reading(Metric::Load), capacity.cores) {
-            self.load_sum += load.mean / 100.0 * cores as f64 * f64::from(cell.up);
-        }
+        let up = cell.up as f64;
         self.observed = self.observed.max(cell.up + cell.down);
 
-        let sizes = [capacity.cores, capacity.memory_total_bytes, capacity.gpus];
-        for (metric, size) in [Metric::Load, Metric::Memory, Metric::Gpus].into_iter().zip(sizes) {
-            if let Some(reading) = &mut cell.readings[metric as usize] {
+        let cores = capacity.cores.unwrap_or(1).max(1) as f64;
+        if let Some(load) = &mut cell.readings[Metric::LoadAverage as usize] {
+            load.mean *= 10.0 / cores;
+        }
+        for (sum, metric) in self.task_steps.iter_mut().zip(LOADS) {
+            *sum += cell.reading(metric).map_or(0.0, |load| load.mean / 100.0 * cores * up);
+        }
+
+        // A host that is down offers no GPU.
+        if cell.reading(Metric::Gpus).is_some() || capacity.gpus.is_some() && cell.down > 0 {
+            let available = cell.reading(Metric::NoGpu).map(|none| up * (1.0 - none.mean / 100.0).max(0.0));
+            let (longest, sum) = self.gpu_available.unwrap_or_default();
+            self.gpu_available = Some((longest.max(available.unwrap_or(0.0)), sum + available.unwrap_or(up)));
+        }
+
+        for (metric, reading) in Metric::ALL.into_iter().zip(&mut cell.readings) {
+            let size = match metric {
+                Metric::Load | Metric::LoadAverage => capacity.cores,
+                Metric::Memory => capacity.memory_total_bytes,
+                Metric::Gpus | Metric::GpuUtilization => capacity.gpus,
+                Metric::Users | Metric::NoGpu | Metric::NoGpuInLab => None,
+            };
+            if let Some(reading) = reading {
                 reading.weight *= size.unwrap_or(1).max(1) as f64;
             }
         }
@@ -129,10 +173,16 @@ impl LabSlot {
             self.cell.readings.map(|reading| reading.map(|reading| Reading { max: reading.mean, ..reading }));
         Cell { readings, ..self.cell }
     }
-}
 
-fn cell_count(slots: &[Slot]) -> u64 {
-    slots.iter().map(|slot| slot.end - slot.start).sum()
+    /// Bounds on the steps without any available GPU. The hosts' own times correct an observer that saw only some of them.
+    fn steps_without_gpu(&self) -> Option<(f64, f64)> {
+        let (longest, sum) = self.gpu_available?;
+        let observed = self.observed as f64;
+        let (least, most) = ((observed - sum).max(0.0), observed - longest);
+        let Some(counted) = self.cell.reading(Metric::NoGpuInLab) else { return Some((least, most)) };
+        let steps = (observed * counted.mean / 100.0).max(least).min(most);
+        Some((steps, steps))
+    }
 }
 
 /// A host that is no longer listed left the lab when it went down for the last time.
@@ -141,8 +191,8 @@ fn slots_before_retirement(cells: &[Cell]) -> usize {
     if cells[end..].iter().any(|cell| cell.down > 0) { end } else { cells.len() }
 }
 
-/// `period_cells` is the sum over all hosts.
-fn lab_usage(slots: &[LabSlot], capacities: &[HostCapacity], period_cells: f64) -> UsageSummary {
+/// `period_steps` is the sum over all hosts.
+fn lab_usage(slots: &[LabSlot], capacities: &[HostCapacity], period_steps: f64) -> UsageSummary {
     let sum =
         |size: fn(HostCapacity) -> Option<u64>| capacities.iter().copied().filter_map(size).reduce(u64::saturating_add);
     let capacity = HostCapacity {
@@ -150,45 +200,79 @@ fn lab_usage(slots: &[LabSlot], capacities: &[HostCapacity], period_cells: f64) 
         memory_total_bytes: sum(|capacity| capacity.memory_total_bytes),
         gpus: sum(|capacity| capacity.gpus),
     };
-
-    let cells: Vec<Cell> = slots.iter().map(LabSlot::without_host_maxima).collect();
-    let total = usage(&cells, capacity, period_cells);
-    if total.load_mean.is_none() {
-        return total;
-    }
+    let cell = slots.iter().map(LabSlot::without_host_maxima).fold(Cell::default(), Cell::merge);
+    let total = usage(&cell, capacity, period_steps);
 
     // Hosts that are down have no load, so the lab's load does not follow from its load per core.
-    let loads = slots.iter().filter_map(|slot| ratio(slot.load_sum, slot.observed.into()));
-    let observed = slots.iter().map(|slot| f64::from(slot.observed)).sum();
+    let observed = slots.iter().map(|slot| slot.observed as f64).sum();
+    let mean = |load: usize| ratio(slots.iter().map(|slot| slot.task_steps[load]).sum(), observed);
+    let max = |load: usize| {
+        slots.iter().filter_map(|slot| ratio(slot.task_steps[load], slot.observed as f64)).reduce(f64::max)
+    };
     UsageSummary {
-        load_mean: ratio(slots.iter().map(|slot| slot.load_sum).sum(), observed),
-        load_max: loads.reduce(f64::max),
+        load_mean: total.load_mean.and(mean(0)),
+        load_max: total.load_max.and(max(0)),
+        load1_mean: total.load1_mean.and(mean(1)),
+        load1_max: total.load1_max.and(max(1)),
+        gpus_all_busy_percent: percent_without_gpu(slots),
         ..total
     }
 }
 
-fn usage(cells: &[Cell], capacity: HostCapacity, period_cells: f64) -> UsageSummary {
-    let total = cells.iter().copied().fold(Cell::default(), Cell::merge);
-    let observed = f64::from(total.up + total.down);
+fn percent_without_gpu(slots: &[LabSlot]) -> Option<f64> {
+    let mut observed = 0.0;
+    let mut estimate = 0.0;
+    let mut uncertainty = 0.0;
+    for slot in slots {
+        let Some((least, most)) = slot.steps_without_gpu() else { continue };
+        observed += slot.observed as f64;
+        estimate += f64::midpoint(least, most);
+        uncertainty += most - least;
+    }
+
+    if ratio(100.0 * uncertainty, observed)? > SHARE_UNCERTAINTY_MAX {
+        return None;
+    }
+    ratio(100.0 * estimate, observed)
+}
+
+fn usage(total: &Cell, capacity: HostCapacity, period_steps: f64) -> UsageSummary {
+    let observed = (total.up + total.down) as f64;
     let mean = |metric| total.reading(metric).map(|reading| round(reading.mean));
     let max = |metric| total.reading(metric).map(|reading| round(reading.max));
     let to_load = |percent: f64| ratio(percent * capacity.cores? as f64, 100.0);
 
-    let gpu_readings = cells.iter().filter_map(|cell| cell.reading(Metric::Gpus));
-    let all_busy = gpu_readings.filter(|gpus| gpus.mean >= ALL_BUSY_PERCENT).fold(0.0, |sum, gpus| sum + gpus.weight);
+    let load_average = recorded_throughout(total, Metric::LoadAverage, Metric::Load);
+    let load1_max = load_average.map(|load| round(load.max / 10.0));
+    let mut load_max = max(Metric::Load).and_then(to_load);
+    if max(Metric::Load) >= Some(LOAD_PERCENT_MAX) && load1_max > load_max {
+        // The peak is beyond the end of the scale.
+        load_max = load1_max;
+    }
+
+    let gpu_mean = |metric| recorded_throughout(total, metric, Metric::Gpus).map(|reading| round(reading.mean));
     UsageSummary {
         capacity,
-        observed_percent: ratio(100.0 * observed, period_cells),
-        up_percent: ratio(100.0 * f64::from(total.up), observed),
-        up_seconds: u64::from(total.up) * CELL_SECONDS,
+        observed_percent: ratio(100.0 * observed, period_steps),
+        up_percent: ratio(100.0 * total.up as f64, observed),
+        up_seconds: total.up * STEP_DURATION.as_secs(),
         load_mean: mean(Metric::Load).and_then(to_load),
-        load_max: max(Metric::Load).and_then(to_load),
+        load_max,
         memory_used_percent_mean: mean(Metric::Memory),
         memory_used_percent_max: max(Metric::Memory),
         gpus_busy_percent_mean: mean(Metric::Gpus),
         gpus_busy_percent_max: max(Metric::Gpus),
-        gpus_all_busy_percent: total.reading(Metric::Gpus).and_then(|gpus| ratio(100.0 * all_busy, gpus.weight)),
+        gpus_all_busy_percent: gpu_mean(Metric::NoGpu),
+        load1_mean: load_average.map(|load| round(load.mean / 10.0)),
+        load1_max,
+        gpu_utilization_percent_mean: gpu_mean(Metric::GpuUtilization),
     }
+}
+
+/// The reading of `metric`, if it covers about as much time as `older`, which every version has recorded.
+fn recorded_throughout(total: &Cell, metric: Metric, older: Metric) -> Option<Reading> {
+    let weight_min = total.reading(older).map_or(0.0, |older| RECORDED_SHARE_MIN * older.weight);
+    total.reading(metric).filter(|reading| reading.weight >= weight_min)
 }
 
 fn ratio(part: f64, total: f64) -> Option<f64> {

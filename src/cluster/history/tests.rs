@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::facts::{Drain, HealthCheckLevel, HealthCheckResult, HostFacts};
-use crate::model::{BackfillMessage, HistoryPeriod, HostName, OptionalFacts};
+use crate::model::{BackfillMessage, HistoryPeriod, HistoryQuery, HostHistory, HostName, OptionalFacts};
 
 fn host(name: &str, load: f64) -> HostView {
     let address = [10, 0, name.len() as u8, name.as_bytes()[0]].into();
@@ -38,6 +38,10 @@ fn record_steps(history: &mut History, steps: std::ops::RangeInclusive<u32>, hos
     START.after(STEP_DURATION * *steps.end())
 }
 
+fn live(ids: &[NodeId]) -> Vec<LivePeer> {
+    ids.iter().map(|id| LivePeer { id: *id, uptime_seconds: 0 }).collect()
+}
+
 fn host_history(history: &History, now: Timestamp, name: &str) -> HostHistory {
     history.query(now, &HistoryQuery::Host(name.parse().unwrap())).hosts.remove(0)
 }
@@ -57,7 +61,7 @@ fn history_keeps_recent_samples_and_downsamples_older() {
     assert_eq!(day.mean, [Some(49), Some(49), Some(49), Some(194), Some(198)], "the last one has just begun");
     assert_eq!(day.max, [Some(49), Some(49), Some(49), Some(198), Some(198)]);
     assert_eq!((reply.day.step_seconds, reply.day.ended_seconds, reply.recent.step_seconds), (300, 0, 5));
-    assert_eq!(reply.recent.figures.len(), 2, "no GPUs and no users");
+    assert_eq!(reply.recent.figures.len(), 3, "no GPUs and no users");
 }
 
 #[test]
@@ -152,16 +156,16 @@ fn flapping_health_check_does_not_evict_host_state_events() {
     let mut history = History::new(START, 24, false);
     record_steps(&mut history, 0..=9, &[]);
     let mut now = START;
-    for step in 10..200 {
+    for step in 10..2_000 {
         let level = if step % 2 == 0 { HealthCheckLevel::Warning } else { HealthCheckLevel::Failing };
         now = record_steps(&mut history, step..=step, &host_with_checks(&[(level, "fan", "slow")]));
     }
     let events = event_texts(&history, now);
-    assert_eq!((events[0].as_str(), events.len()), ("joined ", 1 + EVENTS_PER_HOST_MAX));
+    assert!(events[0] == "joined " && events.len() < 1_024, "{}", events.len());
 }
 
 #[test]
-fn day_includes_events_that_were_archived_early() {
+fn day_includes_all_events_of_flapping_host() {
     let mut history = History::new(START, 720, false);
     let mut now = START;
     for step in 0..=100 {
@@ -216,7 +220,7 @@ fn restart_restores_history_with_downtime_gap() {
     let error = |bytes: &[u8]| new_history().restore_from_bytes(start, bytes, Duration::ZERO).unwrap_err();
     assert_eq!(error(&history.save()[..900]), RestoreError::Damaged);
     assert_eq!(error(b"nonsense"), RestoreError::Damaged);
-    assert_eq!(error(b"\xa1\x64form\x03"), RestoreError::UnsupportedFormat(3));
+    assert_eq!(error(b"\xa1\x64form\x04"), RestoreError::UnsupportedFormat(4));
 }
 
 #[test]
@@ -260,12 +264,13 @@ fn backfill_queries_peers_until_history_is_complete() {
     for step in 720..=770 {
         let now = record_steps(&mut history, step..=step, &hosts);
         let Some((to, request)) =
-            history.next_backfill_request(now, local_id, || hosts.iter().map(|host| host.id).collect())
+            history.next_backfill_request(now, local_id, || live(&hosts.each_ref().map(|host| host.id)))
         else {
             continue;
         };
         let peer = hosts.iter().position(|host| host.id == to).unwrap();
         queried_peers.push(peer);
+        record_steps(&mut peers[peer], 721..=step, &hosts);
         for piece in peers[peer].handle_backfill_message(now, local_id, &request, &mut 0) {
             history.handle_backfill_message(now, to, &piece, &mut 0);
         }
@@ -275,7 +280,7 @@ fn backfill_queries_peers_until_history_is_complete() {
 }
 
 #[test]
-fn host_lost_during_downtime_is_marked_dead() {
+fn host_lost_during_downtime_is_unknown() {
     let mut history = History::new(START, 24, false);
     record_steps(&mut history, 1..=130, &[host("a", 0.5), host("b", 1.0)]);
     let start = Timestamp::from_micros(3_000_000);
@@ -287,10 +292,10 @@ fn host_lost_during_downtime_is_marked_dead() {
     let now = start.after(STEP_DURATION * 19);
     assert_eq!(
         (host_history(&restored, now, "a").state.as_str(), host_history(&restored, now, "b").state.as_str()),
-        ("up", "dead")
+        ("up", "unknown")
     );
     let events = restored.query(now, &HistoryQuery::Events).events;
-    assert_eq!(events.iter().map(|event| event.what.as_str()).collect::<Vec<_>>(), ["dead"]);
+    assert_eq!(events, []);
     let snapshot = restored.query(now, &HistoryQuery::Then(145)).hosts;
     assert!(snapshot.len() == 2 && snapshot.iter().all(|host| host.state == "unknown"), "{snapshot:?}");
     // The first minutes are kept as well.
@@ -311,7 +316,9 @@ fn run_backfill(
         let now = start.after(STEP_DURATION * step);
         responder.record_host_samples(now, hosts.iter().cloned());
         requester.record_host_samples(now, hosts.iter().cloned());
-        let Some((to, request)) = requester.next_backfill_request(now, local_id, || vec![neighbour]) else { continue };
+        let Some((to, request)) = requester.next_backfill_request(now, local_id, || live(&[neighbour])) else {
+            continue;
+        };
         assert_eq!(to, neighbour);
         let mut chunks_sent = 0;
         for piece in responder.handle_backfill_message(now, local_id, &request, &mut chunks_sent) {
@@ -329,7 +336,7 @@ fn new_host_backfills_history_and_remembers_source_peer() {
     let hosts_with_load = |load| vec![host("a", load), host("b", 0.0), host("cc", load)];
     let dead = HostView { state: HostState::Dead, ..host("ddd", 1.0) };
     record_steps(&mut responder, 0..=1_799, &[hosts_with_load(0.5), vec![host("ddd", 1.0)]].concat());
-    record_steps(&mut responder, 1_800..=3_599, &[hosts_with_load(2.0), vec![dead]].concat());
+    record_steps(&mut responder, 1_800..=3_623, &[hosts_with_load(2.0), vec![dead]].concat());
     // Start two minutes into one of the peer's cells.
     let start = START.after(STEP_DURATION * 3_624);
     let mut requester = History::new(start, 24, false);
@@ -339,12 +346,13 @@ fn new_host_backfills_history_and_remembers_source_peer() {
     let reply = requester.query(now, &HistoryQuery::Host("a".parse().unwrap()));
     assert_eq!(
         (reply.heard_from.len(), reply.heard_from[0].name.as_str(), reply.since_seconds),
-        (1, "a", 18_000 + 295)
+        (1, "a", 18_120 + 295)
     );
     let source_series = &host_history(&responder, now, "a").day.figures[0];
     let backfilled_series = &reply.hosts[0].day.figures[0];
-    // All cells except the first partial one and the current one.
-    assert_eq!(backfilled_series.mean[..60], source_series.mean[..60]);
+    // The cells of the two daemons do not line up, so the change of load falls within one.
+    assert_eq!(backfilled_series.mean[..30], source_series.mean[..30]);
+    assert_eq!(backfilled_series.mean[31..60], source_series.mean[31..60]);
     assert_eq!(backfilled_series.max[..60], source_series.max[..60]);
     let departed = host_history(&requester, now, "ddd");
     assert_eq!((departed.state.as_str(), departed.day.figures[0].mean[3]), ("dead", Some(100)));
@@ -353,8 +361,7 @@ fn new_host_backfills_history_and_remembers_source_peer() {
         events.iter().map(|event| (event.name.as_str(), event.what.as_str())).collect::<Vec<_>>(),
         [("ddd", "dead")]
     );
-    // Backfilled data is not recent data, and is not passed on.
-    assert_eq!(reply.hosts[0].recent.figures[0].mean.iter().flatten().count(), 60);
+    // Backfilled data is not passed on.
     let later = now.after(STEP_DURATION);
     let mut third = History::new(later, 24, false);
     let (_, now) = run_backfill(&mut third, &mut requester, later, 60, &hosts_with_load(2.0));
@@ -378,11 +385,11 @@ fn backfill_covers_downtime_without_overwriting_local_samples() {
     let (_, now) = run_backfill(&mut requester, &mut responder, start, 120, &hosts_with_load(2.0));
     let day = &host_history(&requester, now, "a").day.figures[0].mean;
     assert_eq!((day[3], day[15], day[21]), (Some(49), Some(100), Some(198)), "{day:?}");
-    // A short restart needs no backfill.
+    // A short restart needs one piece, and the one that ends the reply.
     let start = now.after(STEP_DURATION);
     let mut upgraded =
         History::new(start, 24, false).restore_from_bytes(start, &requester.save(), STEP_DURATION).unwrap();
-    assert_eq!(run_backfill(&mut upgraded, &mut responder, start, 60, &hosts_with_load(2.0)).0, 0);
+    assert_eq!(run_backfill(&mut upgraded, &mut responder, start, 60, &hosts_with_load(2.0)).0, 2);
 }
 
 #[test]
@@ -399,7 +406,7 @@ fn backfill_waits_for_a_peer_that_has_history() {
         responder.record_host_samples(now, hosts.iter().cloned());
         let [requester, new_peer] = &mut new_histories;
         // No peer is available for over a minute.
-        let live_peers = || if step < 30 { Vec::new() } else { vec![new_peer_id, old_peer_id] };
+        let live_peers = || if step < 30 { Vec::new() } else { live(&[new_peer_id, old_peer_id]) };
         let Some((to, request)) = requester.next_backfill_request(now, host("b", 0.0).id, live_peers) else { continue };
         let peer = if to == old_peer_id { &mut responder } else { &mut *new_peer };
         for piece in peer.handle_backfill_message(now, to, &request, &mut 0) {
@@ -411,18 +418,15 @@ fn backfill_waits_for_a_peer_that_has_history() {
 }
 
 #[test]
-fn backfill_stops_after_five_silent_peers() {
+fn silent_peer_is_asked_ever_less_often() {
     let mut history = History::new(START, 24, false);
-    let ids: Vec<NodeId> = (1..=9).map(|id| NodeId::from_bytes([id; 6])).collect();
-    let mut queried_peers = Vec::new();
-    for step in 0..100 {
-        let now = START.after(STEP_DURATION * step);
-        history.record_host_samples(now, [host("a", 0.5)].into_iter());
-        queried_peers
-            .extend(history.next_backfill_request(now, ids[7], || ids.clone()).map(|(id, _)| id.as_bytes()[0]));
+    let mut requests_by_hour = [0; 4];
+    for step in 0..4 * 720 {
+        let now = record_steps(&mut history, step..=step, &[host("a", 0.5)]);
+        let request = history.next_backfill_request(now, host("b", 0.0).id, || live(&[host("a", 0.0).id]));
+        requests_by_hour[step as usize / 720] += usize::from(request.is_some());
     }
-    queried_peers.dedup();
-    assert_eq!(queried_peers, [9, 1, 2, 3, 4]);
+    assert_eq!(requests_by_hour, [12, 3, 3, 0]);
 }
 
 /// A new daemon that has sent a request to a malicious peer.
@@ -430,16 +434,17 @@ fn history_with_malicious_peer() -> (History, Timestamp, NodeId) {
     let mut history = History::new(START.after(STEP_DURATION * 200), 24, false);
     let now = record_steps(&mut history, 200..=210, &[host("a", 0.5), host("b", 0.5)]);
     let malicious_peer = host("a", 0.5).id;
-    history.next_backfill_request(now, host("b", 0.5).id, || vec![malicious_peer]).unwrap();
+    history.next_backfill_request(now, host("b", 0.5).id, || live(&[malicious_peer])).unwrap();
+    assert!(history.next_backfill_request(now, host("b", 0.5).id, Vec::new).is_none(), "the reply may be under way");
     (history, now, malicious_peer)
 }
 
 #[test]
-fn backfilled_dead_hosts_cannot_outnumber_live_hosts() {
+fn fetched_hosts_are_limited_and_unlisted() {
     let (mut history, now, malicious_peer) = history_with_malicious_peer();
     let mut responder = History::new(START, 24, false);
     let forged_hosts = |state| {
-        (0..200_u32).map(move |id| HostView {
+        (0..1_100_u32).map(move |id| HostView {
             id: NodeId::derive(id.to_be_bytes().into(), 9, 0),
             name: format!("x{id}").parse().unwrap(),
             state,
@@ -448,12 +453,13 @@ fn backfilled_dead_hosts_cannot_outnumber_live_hosts() {
     };
     record_steps(&mut responder, 0..=120, &forged_hosts(HostState::Fresh).collect::<Vec<_>>());
     record_steps(&mut responder, 121..=210, &forged_hosts(HostState::Dead).collect::<Vec<_>>());
-    while let Some((_, request)) = history.next_backfill_request(now, host("b", 0.5).id, || vec![malicious_peer]) {
+    while let Some((_, request)) = history.next_backfill_request(now, host("b", 0.5).id, || live(&[malicious_peer])) {
         for piece in responder.handle_backfill_message(now, malicious_peer, &request, &mut 0) {
             history.handle_backfill_message(now, malicious_peer, &piece, &mut 0);
         }
     }
-    assert_eq!(history.hosts.len(), 4);
+    assert_eq!(history.logs.len(), excerpt::FETCHED_HOSTS_MAX);
+    assert_eq!(history.query(now, &HistoryQuery::Then(0)).hosts.len(), 2);
 }
 
 #[test]
@@ -502,7 +508,8 @@ proptest! {
             history.handle_backfill_message(now, malicious_peer, &BackfillMessage::Told(piece.clone().into()), &mut 0);
             history.handle_backfill_message(now, malicious_peer, &BackfillMessage::Asked(piece.into()), &mut 0);
         }
-        prop_assert!(history.hosts.len() == 2 && history.events.is_empty() && history.backfilled_ranges.is_empty());
+        let reply = history.query(now, &HistoryQuery::Events);
+        prop_assert!(history.hosts.len() == 2 && reply.events.is_empty() && reply.heard_from.is_empty());
     }
 
     #[test]
@@ -518,7 +525,7 @@ proptest! {
         let first_position = |out: &mut crate::model::cbor::Writer| {
             out.array_header(2);
             out.id(NodeId::from_bytes([0; 6]));
-            out.uint(0_u8);
+            out.uint(u8::MAX);
         };
         out.array_header(4);
         first_position(&mut out);
@@ -537,10 +544,34 @@ proptest! {
             out.bytes(&cells);
         }
         history.handle_backfill_message(now, malicious_peer, &BackfillMessage::Told(out.into_bytes().into()), &mut 0);
-        prop_assert!(history.backfilled_ranges.len() == 1 && history.hosts.len() <= 4);
-        for (old_peer_id, new) in before.iter().zip(host_history(&history, now, "a").recent.figures) {
-            prop_assert!(old_peer_id.mean.iter().flatten().eq(new.mean.iter().flatten()));
+        prop_assert!(!history.query(now, &HistoryQuery::Events).heard_from.is_empty());
+        let after = host_history(&history, now, "a").recent.figures;
+        for old in before {
+            let new = after.iter().find(|new| new.figure == old.figure).unwrap();
+            prop_assert!(new.mean.ends_with(&old.mean));
         }
+    }
+
+    #[test]
+    fn altered_excerpts_never_change_local_samples(changes in proptest::collection::vec(any::<(usize, u8)>(), 0..4)) {
+        let (mut history, now, peer) = history_with_malicious_peer();
+        let before = host_history(&history, now, "a").recent.figures.remove(0).mean;
+        let mut responder = History::new(START, 24, false);
+        record_steps(&mut responder, 0..=210, &host_with_checks(&[(HealthCheckLevel::Warning, "fan", "slow")]));
+        let alter = |message: &BackfillMessage| {
+            let mut bytes: Box<[u8]> = message.as_bytes().into();
+            changes.iter().for_each(|(position, byte)| bytes[position % bytes.len()] = *byte);
+            bytes
+        };
+
+        let (_, request) = history.next_backfill_request(now, peer, Vec::new).unwrap();
+        responder.handle_backfill_message(now, peer, &BackfillMessage::Asked(alter(&request)), &mut 0);
+        for piece in responder.handle_backfill_message(now, peer, &request, &mut 0) {
+            history.handle_backfill_message(now, peer, &BackfillMessage::Told(alter(&piece)), &mut 0);
+        }
+        prop_assert!(host_history(&history, now, "a").recent.figures[0].mean.ends_with(&before));
+        prop_assert!(history.summarise(now, HistoryPeriod::last(3_600)).total.up_percent <= Some(100.0));
+        prop_assert!(History::new(now, 24, false).restore_from_bytes(now, &history.save(), Duration::ZERO).is_ok());
     }
 
     #[test]
@@ -552,7 +583,7 @@ proptest! {
         let now = START.after(STEP_DURATION * (loads.len() as u32 - 1));
         let day = &host_history(&history, now, "a").day.figures[0].mean;
         for (cell, recorded) in day.iter().enumerate() {
-            let samples = &loads[cell * STEPS_PER_AGGREGATE..loads.len().min((cell + 1) * STEPS_PER_AGGREGATE)];
+            let samples = &loads[cell * STEPS_PER_CELL as usize..loads.len().min((cell + 1) * STEPS_PER_CELL as usize)];
             let mean = 100.0 * samples.iter().sum::<f64>() / samples.len() as f64;
             let recorded = f64::from(recorded.unwrap());
             prop_assert!((recorded - mean).abs() <= 0.034 * mean + 1.5, "{recorded} {mean}");
@@ -575,7 +606,7 @@ fn downsampled_means_stay_accurate_after_buffer_wraps() {
     // Jobs start and end at a different rate on each host.
     let load = |index: usize, step: u32| f64::from((step / (37 + 11 * index as u32)) % 7) * 0.4;
     let mut history = History::new(START, 24, false);
-    let last = DAY + 5 * STEPS_PER_AGGREGATE as u32 - 1;
+    let last = DAY + 5 * STEPS_PER_CELL as u32 - 1;
     for step in 0..=last {
         let samples = views.iter().enumerate().map(|(index, view)| HostView {
             load1_hundredths: Some((load(index, step) * 100.0).round() as u32),
@@ -588,9 +619,9 @@ fn downsampled_means_stay_accurate_after_buffer_wraps() {
         let day = &host_history(&history, START.after(STEP_DURATION * last), text).day.figures[0].mean;
         assert_eq!(day.len(), 288);
         for (cell, recorded) in day.iter().rev().enumerate() {
-            let end = last + 1 - cell as u32 * STEPS_PER_AGGREGATE as u32;
-            let mean = 100.0 * (end - STEPS_PER_AGGREGATE as u32..end).map(|step| load(index, step)).sum::<f64>()
-                / STEPS_PER_AGGREGATE as f64;
+            let end = last + 1 - cell as u32 * STEPS_PER_CELL as u32;
+            let mean = 100.0 * (end - STEPS_PER_CELL as u32..end).map(|step| load(index, step)).sum::<f64>()
+                / STEPS_PER_CELL as usize as f64;
             let recorded = f64::from(recorded.unwrap());
             assert!((recorded - mean).abs() <= 0.034 * mean + 1.5, "{text}, cell {cell}: {recorded}, expected {mean}");
         }

@@ -6,7 +6,9 @@ use std::time::Duration;
 use crate::cluster::gossip::NodeInput;
 use crate::cluster::membership::Membership;
 use crate::facts::{Drain, HostFacts};
-use crate::model::{Claim, ClaimAnswer, Label, NetworkList, OptionalFacts, Timestamp};
+use crate::model::{
+    BackfillMessage, Claim, ClaimAnswer, Destination, Label, Message, NetworkList, NodeId, OptionalFacts, Timestamp,
+};
 
 use super::fleet::{Fleet, address_of};
 use super::host::{PowerState, SimHost};
@@ -171,6 +173,16 @@ impl Fleet {
     pub fn set_load(&mut self, host: usize, load_hundredths: u32) -> &mut Self {
         self.hosts[host].facts.load.load1_hundredths = Some(load_hundredths);
         self
+    }
+
+    /// Sends a message of the history, which the caller keeps.
+    pub fn send_backfill(&mut self, host: usize, to: NodeId, message: BackfillMessage) {
+        self.hosts[host].send_raw(&mut self.world, Destination::Member(to), Message::Past(message));
+    }
+
+    /// The history's messages that `host` has received since the last call, with their senders.
+    pub fn take_backfill(&mut self, host: usize) -> Vec<(NodeId, BackfillMessage)> {
+        self.world.backfill.remove(&host).unwrap_or_default()
     }
 
     /// Starts a job on every host at a random time within `duration`, which sets the load to this value in hundredths.

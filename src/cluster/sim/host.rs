@@ -361,7 +361,10 @@ impl SimHost {
         {
             match action {
                 IoAction::Transmission(transmit) => self.send(world, transmit),
-                IoAction::Backfill(..) | IoAction::JobList(..) => {}
+                IoAction::Backfill(sender, message) => {
+                    world.backfill.entry(self.index).or_default().push((sender, message))
+                }
+                IoAction::JobList(..) => {}
                 IoAction::SampleMetrics => {
                     let facts = world.assign_sample_id(self.facts.clone(), self);
                     if let Some(daemon) = &mut self.daemon {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::cluster::auth::{SessionKeys, enable_cache};
 use crate::cluster::gossip::Event;
 use crate::cluster::session::RejectReason;
-use crate::model::{NodeId, SeededRng, Timestamp};
+use crate::model::{BackfillMessage, NodeId, SeededRng, Timestamp};
 
 use super::ages::SampleOrigin;
 use super::attacker::Datagram;
@@ -67,6 +67,8 @@ pub(super) struct World {
     pub suspicions: BTreeSet<(Timestamp, usize, NodeId)>,
     /// All datagrams sent, if capturing is enabled.
     pub captured_datagrams: Option<Vec<Datagram>>,
+    /// The backfill messages that each host has received, with their senders.
+    pub backfill: BTreeMap<usize, Vec<(NodeId, BackfillMessage)>>,
     queue: BinaryHeap<Reverse<ScheduledEvent>>,
     sequence: u64,
     event_hash: u64,
@@ -89,6 +91,7 @@ impl World {
             sample_origins: None,
             suspicions: BTreeSet::new(),
             captured_datagrams: None,
+            backfill: BTreeMap::new(),
             queue: BinaryHeap::new(),
             sequence: 0,
             event_hash: seed,

@@ -25,11 +25,11 @@ const EVENTS_EXAMPLES: &[(&str, &str)] = &[
 /// `--field`
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum HistoryField {
-    /// Running and waiting tasks
+    /// Load average
     Load,
     /// Memory in use
     Memory,
-    /// GPUs in use
+    /// GPUs that are taken, and their utilisation
     Gpus,
     /// Logged-in users (needs people = true in [history])
     Users,

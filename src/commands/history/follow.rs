@@ -10,9 +10,9 @@ use std::time::Duration;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
-use crate::cli::render::json;
+use crate::cli::render::{history, json};
 use crate::cli::time;
-use crate::model::{HistoryPeriod, HostName, LabEvent, Timestamp};
+use crate::model::{BackfilledPeriod, HistoryPeriod, HostName, LabEvent, Timestamp};
 use crate::os::clock;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -46,10 +46,13 @@ pub(super) fn run(
                     console.info("the daemon answers again");
                 }
 
+                let fetched = if filter.is_some() { history.heard_from } else { Vec::new() };
                 let filter =
                     filter.get_or_insert_with(|| NewEventFilter::new(start, requested_at, since, &history.events));
                 for event in filter.extract_new_events(requested_at, history.events) {
-                    console.print(&format_line(&event, is_json))?;
+                    if !is_fetched(&event, &fetched) {
+                        console.print(&format_line(&event, is_json))?;
+                    }
                 }
             }
             Ok(_) => {}
@@ -65,13 +68,18 @@ pub(super) fn run(
     }
 }
 
+/// An event that a peer has supplied must not raise an alert. Observed ones are printed before backfill reaches their time.
+fn is_fetched(event: &LabEvent, periods: &[BackfilledPeriod]) -> bool {
+    periods.iter().any(|period| (period.until_seconds..=period.from_seconds).contains(&event.ago_seconds))
+}
+
 fn format_line(event: &LabEvent, is_json: bool) -> String {
     let unix_seconds = clock::wall_seconds().saturating_sub(event.ago_seconds);
     let time = time::format_rfc3339(unix_seconds);
     if is_json {
         return json::event(&time, event);
     }
-    format!("{time}  {}  {}  {}", event.name, event.what, event.reason).trim_end().to_owned() + "\n"
+    format!("{time}  {}  {}  {}", event.name, event.what, history::displayed_reason(event)).trim_end().to_owned() + "\n"
 }
 
 /// An event without its time: host, kind and reason.
@@ -200,6 +208,13 @@ mod tests {
         assert_eq!(poll(&mut filter, 30, &[(9, "warning disk: full"), (4, "dead")]), ["warning", "dead"]);
         assert!(poll(&mut filter, 60, &[]).is_empty());
         assert_eq!(poll(&mut filter, 99, &[(9, "warning disk: full"), (4, "dead"), (1, "back")]), ["back"]);
+    }
+
+    #[test]
+    fn fetched_events_raise_no_alert() {
+        let night = [BackfilledPeriod { name: "b".parse().unwrap(), from_seconds: 900, until_seconds: 60 }];
+        let events = log(&[(600, "dead"), (60, "back"), (2, "dead")]);
+        assert_eq!(events.iter().map(|event| is_fetched(event, &night)).collect::<Vec<_>>(), [true, true, false]);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 pub mod args;
 mod follow;
+mod gaps;
 mod hosts;
 
 use std::env;
@@ -13,13 +14,21 @@ use crate::cli::host_query::HostQuery;
 use crate::cli::render::{history, history_summary, json};
 use crate::cli::time;
 use crate::model::parse::hostlist::natural_order;
-use crate::model::{HistoryPeriod, HistoryQuery, HistoryReply, HostHistory};
+use crate::model::{HistoryPeriod, HistoryQuery, HistoryReply, HostHistory, UnobservedPeriod};
 use crate::os::clock;
 use args::{EventsArgs, HistoryArgs, HistoryField};
 use hosts::KnownHosts;
 
 /// Periods up to this length use individual samples; longer ones use aggregates.
 const RECENT_HISTORY_SECONDS: u64 = 600;
+
+/// The JSON of `history HOST` and `events`.
+#[derive(serde::Serialize)]
+struct ReplyWithGaps<'a> {
+    #[serde(flatten)]
+    reply: &'a HistoryReply,
+    unobserved: Option<&'a [UnobservedPeriod]>,
+}
 
 /// Prints the history of one host, or a summary of all.
 pub fn run(args: &HistoryArgs, console: &Console) -> Result<Exit, Failure> {
@@ -61,8 +70,9 @@ fn print_host(query: &HostQuery, period: HistoryPeriod, args: &HistoryArgs, cons
 
     let is_recent = period.is_within_day() && period.since_seconds.min(history.since_seconds) <= RECENT_HISTORY_SECONDS;
     let span = if is_recent { &host.recent } else { &host.day };
+    let unobserved = gaps::fetch(query, Some(&name), period)?;
     let text = if args.json {
-        json::history(&history)
+        json::history(&ReplyWithGaps { reply: &history, unobserved: unobserved.as_deref() })
     } else if args.csv {
         history::format_csv(span, &rfc3339_formatter())
     } else {
@@ -74,13 +84,13 @@ fn print_host(query: &HostQuery, period: HistoryPeriod, args: &HistoryArgs, cons
     if span.figures.iter().all(|series| series.mean.iter().all(Option::is_none)) {
         console.info(format_args!("{name} has no matching samples in this period"));
     }
-    report_history_gaps(&history, period, args.since.is_some(), console);
+    gaps::report(&history, unobserved.as_deref(), period, args.since.is_some(), console);
     Ok(())
 }
 
 fn select_samples(host: &mut HostHistory, field: Option<HistoryField>, period: HistoryPeriod) {
     for span in [&mut host.recent, &mut host.day] {
-        span.figures.retain(|series| field.is_none_or(|field| field.metric_name() == series.figure));
+        span.figures.retain(|series| field.is_none_or(|field| field.metric_names().contains(&&*series.figure)));
         // The daemon has already trimmed a longer period.
         if period.is_within_day() {
             *span = history::trim_to_period(span, period);
@@ -98,6 +108,7 @@ fn print_summary(
     let coverage = HistoryReply {
         since_seconds: summary.covered_seconds,
         without: summary.unrecorded_hosts,
+        heard_from: summary.heard_from.clone(),
         ..HistoryReply::default()
     };
     if summary.hosts.is_empty() {
@@ -120,7 +131,7 @@ fn print_summary(
     for host in summary.hosts.iter().filter(|host| host.usage.capacity.cores.is_none()) {
         console.warn(format_args!("the size of {} was not recorded, so the totals understate it", host.name));
     }
-    report_history_gaps(&coverage, period, true, console);
+    gaps::report(&coverage, summary.unobserved.as_deref(), period, true, console);
     Ok(())
 }
 
@@ -134,12 +145,13 @@ pub fn run_events(args: &EventsArgs, console: &Console) -> Result<Exit, Failure>
         return follow::run(&query, name.as_ref(), since, args.json, console);
     }
 
+    let unobserved = gaps::fetch(&query, name.as_ref(), period)?;
     let mut history = query.fetch_period(name, period)?;
     history.hosts.clear();
     history.events.retain(|event| period.contains(event.ago_seconds));
     let format_time = time::past_time_formatter(period.since_seconds);
     console.print(&if args.json {
-        json::history(&history)
+        json::history(&ReplyWithGaps { reply: &history, unobserved: unobserved.as_deref() })
     } else {
         history::format_events(&history.events, &format_time)
     })?;
@@ -150,7 +162,7 @@ pub fn run_events(args: &EventsArgs, console: &Console) -> Result<Exit, Failure>
             None => format!("no events since {}", format_time(period.since_seconds.min(history.since_seconds))),
         });
     }
-    report_history_gaps(&history, period, args.since.is_some(), console);
+    gaps::report(&history, unobserved.as_deref(), period, true, console);
     Ok(Exit::Success)
 }
 
@@ -200,24 +212,6 @@ fn no_history_error(history: &HistoryReply, seconds_ago: u64) -> Failure {
     Failure::new(Exit::NoEligibleHost, format_args!("no history for {time}"), hint)
 }
 
-/// Reports the parts of `period` that are missing or were fetched from a peer.
-fn report_history_gaps(history: &HistoryReply, period: HistoryPeriod, needs_start: bool, console: &Console) {
-    let format_time = time::past_time_formatter(period.since_seconds);
-    for backfill in &history.heard_from {
-        if backfill.until_seconds > period.since_seconds || backfill.from_seconds < period.until_seconds {
-            continue;
-        }
-        let from = format_time(backfill.from_seconds);
-        let until = format_time(backfill.until_seconds);
-        console.info(format_args!("history from {from} to {until} was fetched from {}", backfill.name));
-    }
-
-    let needed_seconds = if needs_start { period.since_seconds } else { period.until_seconds };
-    if let Some(missing) = history::incomplete_history_warning(history, needed_seconds) {
-        console.warn(missing);
-    }
-}
-
 /// Whether output must be limited to ASCII.
 pub(super) fn is_ascii_only(console: &Console) -> bool {
     let locale =
@@ -226,12 +220,12 @@ pub(super) fn is_ascii_only(console: &Console) -> bool {
 }
 
 impl HistoryField {
-    fn metric_name(self) -> &'static str {
+    fn metric_names(self) -> &'static [&'static str] {
         match self {
-            Self::Load => "load_percent",
-            Self::Memory => "memory_used_percent",
-            Self::Gpus => "gpus_busy_percent",
-            Self::Users => "users",
+            Self::Load => &["load_percent", "load1_tenths"],
+            Self::Memory => &["memory_used_percent"],
+            Self::Gpus => &["gpus_busy_percent", "gpu_utilization_percent"],
+            Self::Users => &["users"],
         }
     }
 }

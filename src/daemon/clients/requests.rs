@@ -134,8 +134,8 @@ impl RequestHandler {
     }
 
     /// Saves state at shutdown.
-    pub fn shutdown(&self) {
-        if let Some(history) = &self.history {
+    pub fn shutdown(&mut self) {
+        if let Some(history) = &mut self.history {
             history.shutdown();
         }
     }

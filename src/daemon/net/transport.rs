@@ -55,7 +55,7 @@ pub(crate) struct Transport {
     /// Time of the last address change.
     address_changed_at: Timestamp,
     /// Forwards backfill messages to the history store.
-    history_message_sender: Sender<(NodeId, BackfillMessage)>,
+    history_message_sender: Sender<(Timestamp, NodeId, BackfillMessage)>,
 }
 
 impl Transport {
@@ -63,7 +63,7 @@ impl Transport {
         now: Timestamp,
         membership: Membership,
         sockets: GossipSockets,
-        history_message_sender: Sender<(NodeId, BackfillMessage)>,
+        history_message_sender: Sender<(Timestamp, NodeId, BackfillMessage)>,
     ) -> Self {
         Self {
             membership,
@@ -146,7 +146,7 @@ impl Transport {
                 IoAction::Transmission(transmit) => self.transmit(&transmit),
                 IoAction::Backfill(sender, message) => {
                     // If the queue is full, the requester retries.
-                    let _ = self.history_message_sender.try_send((sender, message));
+                    let _ = self.history_message_sender.try_send((clock::now(), sender, message));
                 }
                 IoAction::JobList(sender, message) => self.job_list_messages.push((sender, message)),
                 IoAction::SampleMetrics => self.is_sample_due = true,

@@ -1,47 +1,39 @@
-//! Keeps the history of all hosts in memory and saves it across restarts.
+//! Keeps the history of all hosts in memory, and reads and writes its files.
 
-use std::fs;
-use std::io;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crossbeam::channel::{self, Receiver, RecvTimeoutError};
-use serde::{Deserialize, Serialize};
 use tracing::warn;
 
-use super::history_feed::HistorySample;
-use crate::cluster::history::{Contact, History, RestoreError};
+use super::history_feed::{HistorySample, ReceivedBackfill};
+use crate::cluster::history::{Contact, FileRole, FileWrite, History, HistoryFile, LivePeer, OomKillCount, Recorder};
 use crate::facts;
 use crate::model::{BackfillMessage, HostState, NodeId, Timestamp};
 use crate::os::clock;
 use crate::os::fs::atomic_file;
 
-/// Time between saves, and so the most history that a crash loses.
-const SAVE_INTERVAL: Duration = Duration::from_secs(3_600);
-
 /// Time allowed for the final save.
 const FINAL_SAVE_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// The contents of the history file. Its age comes from the wall clock, because the monotonic clock resets at boot.
-#[derive(Serialize, Deserialize)]
-struct HistoryFile {
-    wall_seconds: u64,
-    #[serde(with = "serde_bytes")]
-    past: Vec<u8>,
-    /// Distinguishes a renamed host from another host that shares the home directory.
-    #[serde(default)]
-    machine_id: Option<String>,
-}
+/// After a longer stop, a warning about the kills in between would suggest a shortage that is long over.
+const OOM_KILL_AGE_SECONDS_MAX: i64 = 3_600;
 
 #[derive(Debug)]
 pub(crate) struct HistoryStore {
-    history: History,
+    recorder: Recorder,
     /// `None` if saving would overwrite an unreadable file that could not be moved.
     path: Option<PathBuf>,
-    last_save_time: Timestamp,
-    /// Incoming backfill messages.
-    backfill_receiver: Receiver<(NodeId, BackfillMessage)>,
+    boot_id: Option<String>,
+    /// Receives the outcome of the writes that are in progress.
+    writing: Option<Receiver<io::Result<()>>>,
+    /// Whether the last writes failed. Only the first of a series of failures is logged.
+    is_failing: bool,
+    backfill_receiver: Receiver<ReceivedBackfill>,
     samples: Receiver<HistorySample>,
 }
 
@@ -52,124 +44,227 @@ impl HistoryStore {
         path: PathBuf,
         hours: u16,
         should_record_users: bool,
-        backfill_receiver: Receiver<(NodeId, BackfillMessage)>,
+        backfill_receiver: Receiver<ReceivedBackfill>,
         samples: Receiver<HistorySample>,
     ) -> Self {
-        let new_history = || History::new(now, hours, should_record_users);
-        let (history, can_save) = match restore_history(now, &path, new_history()) {
-            Ok(history) => (history, true),
+        let mut recorder = Recorder::new(History::new(now, hours, should_record_users), now, wall_seconds_at(now));
+        recorder.machine_id = machine_id();
+        let can_save = match restore(&mut recorder, &path) {
+            Ok(()) => true,
             Err(error) => {
                 warn!("cannot restore history from {}: {error}", path.display());
-                let rename_result = super::rename_unreadable_file(&path);
-                if let Err(error) = &rename_result {
-                    warn!("history will not be saved: cannot move {}: {error}", path.display());
-                }
-                (new_history(), rename_result.is_ok())
+                replace_unreadable_file(&mut recorder, &path)
             }
         };
-        Self { history, path: can_save.then_some(path), last_save_time: now, backfill_receiver, samples }
+
+        Self {
+            recorder,
+            path: can_save.then_some(path),
+            boot_id: procfs::sys::kernel::random::boot_id().ok(),
+            writing: None,
+            is_failing: false,
+            backfill_receiver,
+            samples,
+        }
     }
 
     pub fn next_sample_deadline(&self) -> Timestamp {
-        self.history.next_sample_time()
+        self.history().next_sample_time()
+    }
+
+    /// The kernel's count of out-of-memory kills, as the previous daemon of this boot last stored it.
+    pub fn previous_oom_kills(&self) -> Option<u64> {
+        let stored = self.recorder.oom_kills.as_ref()?;
+        let is_recent = self.recorder.file_age_seconds? <= OOM_KILL_AGE_SECONDS_MAX;
+        (is_recent && self.boot_id.as_ref() == Some(&stored.boot_id)).then_some(stored.count)
     }
 
     /// Records the core's sample, if there is a new one. Returns the backfill messages to send.
     pub fn record_pending_sample(&mut self, now: Timestamp) -> Vec<(NodeId, BackfillMessage)> {
-        let Ok(HistorySample { taken_at, local_id, silence, is_isolated, rows }) = self.samples.try_recv() else {
+        let Ok(HistorySample { taken_at, local_id, silence, is_isolated, oom_kills, rows }) = self.samples.try_recv()
+        else {
             return Vec::new();
         };
 
-        self.history.set_contact(Contact { local_id, silence, is_isolated });
-        self.history.record_host_samples(taken_at, rows.iter().map(|row| facts::host_view_from_row(row, taken_at)));
-        if now.since(self.last_save_time) >= SAVE_INTERVAL {
-            self.last_save_time = now;
-            self.save_in_background();
+        let read = |role| load_earlier(self.path.as_deref()?, role);
+        if let Err(error) = self.recorder.follow_clock(now, wall_seconds_at(now), read) {
+            warn!("cannot date the stored history by the corrected clock: {error}");
+        }
+        if let (Some(count), Some(boot_id)) = (oom_kills, &self.boot_id) {
+            self.recorder.oom_kills = Some(OomKillCount { boot_id: boot_id.clone(), count });
         }
 
-        let fresh_host_ids = rows.iter().filter(|row| row.state == HostState::Fresh).map(|row| row.card.id);
-        self.handle_backfill_messages(now, local_id, || fresh_host_ids.filter(|id| *id != local_id).collect())
+        let hosts = rows.iter().map(|row| facts::host_view_from_row(row, taken_at));
+        self.recorder.history.set_contact(Contact { local_id, silence, is_isolated });
+        self.recorder.history.record_host_samples(taken_at, hosts.clone());
+        if self.wait_for_writes(Duration::ZERO) {
+            let writes = self.recorder.due_writes();
+            self.write_in_background(writes);
+        }
+
+        let peers = hosts.filter(|host| host.state == HostState::Fresh && host.id != local_id);
+        let peers = peers.map(|host| LivePeer { id: host.id, uptime_seconds: host.uptime_seconds.unwrap_or(0) });
+        let mut outgoing = self.handle_backfill_messages();
+        outgoing.extend(self.recorder.history.next_backfill_request(clock::now(), local_id, || peers.collect()));
+        outgoing
     }
 
-    /// Processes backfill messages and returns those to send. `live_peers` lists the live peers.
-    fn handle_backfill_messages(
-        &mut self,
-        now: Timestamp,
-        local_id: NodeId,
-        live_peers: impl FnOnce() -> Vec<NodeId>,
-    ) -> Vec<(NodeId, BackfillMessage)> {
+    /// Processes the queued backfill messages and returns the replies.
+    fn handle_backfill_messages(&mut self) -> Vec<(NodeId, BackfillMessage)> {
         let mut outgoing = Vec::new();
-        let mut reply_count = 0;
-        while let Ok((peer, message)) = self.backfill_receiver.try_recv() {
-            let replies = self.history.handle_backfill_message(now, peer, &message, &mut reply_count);
+        let mut pieces_sent = 0;
+        for (received_at, peer, message) in self.backfill_receiver.try_iter().take(self.backfill_receiver.len()) {
+            let replies = self.recorder.history.handle_backfill_message(received_at, peer, &message, &mut pieces_sent);
             outgoing.extend(replies.into_iter().map(|piece| (peer, piece)));
         }
-        outgoing.extend(self.history.next_backfill_request(now, local_id, live_peers));
         outgoing
     }
 
     pub fn history(&self) -> &History {
-        &self.history
+        &self.recorder.history
     }
 
     /// Saves the history at shutdown.
-    pub fn shutdown(&self) {
-        if self.save_in_background().recv_timeout(FINAL_SAVE_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
-            warn!("saving history timed out; up to an hour of it may be lost");
+    pub fn shutdown(&mut self) {
+        let started = Instant::now();
+        if self.wait_for_writes(FINAL_SAVE_TIMEOUT) {
+            let writes = self.recorder.final_writes();
+            self.write_in_background(writes);
+        }
+        if !self.wait_for_writes(FINAL_SAVE_TIMEOUT.saturating_sub(started.elapsed())) {
+            warn!("saving history timed out; its last minutes may be lost");
         }
     }
 
-    /// Saves in a separate thread, because the disk may hang.
-    fn save_in_background(&self) -> Receiver<()> {
-        let (sender, done) = channel::unbounded();
-        let Some(path) = self.path.clone() else { return done };
-
-        let wall_seconds = clock::wall_seconds();
-        let encoded_history = self.history.save();
-        let task = move || {
-            if let Err(error) =
-                save(&path, &HistoryFile { wall_seconds, past: encoded_history, machine_id: machine_id() })
-            {
-                warn!("cannot save history to {}: {error}", path.display());
-            }
-            let _ = sender.send(());
-        };
-        if let Err(error) = thread::Builder::new().name("history".to_owned()).spawn(task) {
-            warn!("cannot save history: {error}");
+    /// Writes in a separate thread, because the disk may hang.
+    fn write_in_background(&mut self, writes: Vec<FileWrite>) {
+        if writes.is_empty() {
+            return;
         }
-        done
+        let Some(path) = self.path.clone() else { return };
+
+        let (sender, outcome) = channel::bounded(1);
+        let task = move || sender.send(writes.iter().try_for_each(|write| perform(&path, write)));
+        match thread::Builder::new().name("history".to_owned()).spawn(task) {
+            Ok(_) => self.writing = Some(outcome),
+            Err(error) => self.finish_writes(Err(error)),
+        }
     }
+
+    /// Returns whether no write is in progress any more.
+    fn wait_for_writes(&mut self, timeout: Duration) -> bool {
+        match self.writing.as_ref().map(|outcome| outcome.recv_timeout(timeout)) {
+            None => {}
+            Some(Err(RecvTimeoutError::Timeout)) => return false,
+            Some(Err(error)) => self.finish_writes(Err(io::Error::other(error))),
+            Some(Ok(outcome)) => self.finish_writes(outcome),
+        }
+        true
+    }
+
+    fn finish_writes(&mut self, outcome: io::Result<()>) {
+        if let (Err(error), Some(path)) = (&outcome, &self.path)
+            && !self.is_failing
+        {
+            warn!("cannot save history to {}: {error}", path.display());
+        }
+        self.writing = None;
+        self.is_failing = outcome.is_err();
+        self.recorder.finish_writes(outcome.is_ok());
+    }
+}
+
+/// The Unix time of a recent moment, to the nearest second.
+fn wall_seconds_at(time: Timestamp) -> u64 {
+    let wall_time = Duration::from_micros(clock::unix_micros()).saturating_sub(clock::now().since(time));
+    (wall_time + Duration::from_millis(500)).as_secs()
 }
 
 /// Writes the file from which a daemon that starts now restores `history`.
 pub(crate) fn write_history_file(path: &Path, history: &History) -> io::Result<()> {
-    save(path, &HistoryFile { wall_seconds: clock::wall_seconds(), past: history.save(), machine_id: machine_id() })
+    atomic_file::create_parent_dirs(path)?;
+    atomic_file::write_unsynced(path, HistoryFile::of(history, clock::wall_seconds()).into_bytes())
 }
 
-fn save(path: &Path, file: &HistoryFile) -> io::Result<()> {
-    atomic_file::create_parent_dirs(path)?;
-    // Unbuffered, because nearly all of the file is one byte string.
-    atomic_file::write_unsynced_with(path, |output| match ciborium::into_writer(file, output) {
-        Err(ciborium::ser::Error::Io(error)) => Err(error),
-        result => result.map_err(io::Error::other),
-    })
+fn path_of(current: &Path, role: FileRole) -> PathBuf {
+    match role {
+        FileRole::Current => current.to_owned(),
+        FileRole::Previous => current.with_extension("history.previous"),
+        FileRole::SetAside => current.with_extension("history.aside"),
+    }
+}
+
+fn perform(current: &Path, write: &FileWrite) -> io::Result<()> {
+    match write {
+        FileWrite::Append(bytes) => write_synced(OpenOptions::new().append(true).open(current)?, bytes),
+        FileWrite::Replace(role, bytes) => {
+            atomic_file::create_parent_dirs(current)?;
+            // With a fixed name, the remains of interrupted saves do not pile up.
+            let new = current.with_extension("history.new");
+            let _ = fs::remove_file(&new);
+            write_synced(OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?, bytes)?;
+            fs::rename(&new, path_of(current, *role))?;
+            atomic_file::sync_parent_dir(current);
+            Ok(())
+        }
+    }
+}
+
+fn write_synced(mut file: File, bytes: &[u8]) -> io::Result<()> {
+    file.write_all(bytes)?;
+    file.sync_data()
 }
 
 fn load(path: &Path) -> io::Result<Option<HistoryFile>> {
-    let file = super::read(path)?.map(|bytes| ciborium::from_reader(&*bytes));
-    file.transpose().map_err(|_| io::Error::other(RestoreError::Damaged))
+    super::read(path)?.map(|bytes| HistoryFile::parse(&bytes)).transpose().map_err(io::Error::other)
 }
 
-fn restore_history(now: Timestamp, path: &Path, empty_history: History) -> io::Result<History> {
-    let Some(file) = load(path)? else { return Ok(empty_history) };
-    let now_seconds = clock::wall_seconds();
-    if now_seconds < file.wall_seconds {
-        let clock_lag_seconds = file.wall_seconds - now_seconds;
-        warn!("the clock is {clock_lag_seconds} s behind {}; treating that history as just saved", path.display());
+fn load_earlier(current: &Path, role: FileRole) -> Option<HistoryFile> {
+    let path = path_of(current, role);
+    load(&path).unwrap_or_else(|error| {
+        warn!("ignoring {}: {error}", path.display());
+        None
+    })
+}
+
+fn earlier_files(current: &Path) -> Vec<(FileRole, HistoryFile)> {
+    let roles = [FileRole::Previous, FileRole::SetAside];
+    roles.into_iter().filter_map(|role| Some((role, load_earlier(current, role)?))).collect()
+}
+
+fn restore(recorder: &mut Recorder, path: &Path) -> io::Result<()> {
+    // Deleting the current file starts a new history.
+    let Some(file) = load(path)? else { return Ok(()) };
+    if file.is_cut_short {
+        warn!("the end of {} is damaged; restoring the history before it", path.display());
     }
-    empty_history
-        .restore_from_bytes(now, &file.past, Duration::from_secs(now_seconds.saturating_sub(file.wall_seconds)))
-        .map_err(io::Error::other)
+
+    let mut files = earlier_files(path);
+    files.push((FileRole::Current, file));
+    recorder.open(files).map_err(io::Error::other)?;
+
+    if recorder.has_set_file_aside() {
+        warn!("the date of {} does not fit the clock; it is kept until the clock is corrected", path.display());
+    } else if let Some(age @ ..-1) = recorder.file_age_seconds {
+        warn!(
+            "the clock is {} s behind {}; until it is corrected, that history counts as just saved",
+            -age,
+            path.display()
+        );
+    }
+    Ok(())
+}
+
+/// Moves the file away and continues an earlier one, if there is any. Returns whether `path` may be written.
+fn replace_unreadable_file(recorder: &mut Recorder, path: &Path) -> bool {
+    if let Err(error) = recorder.open(earlier_files(path)) {
+        warn!("cannot restore the history of the previous start either: {error}");
+    }
+    let outcome = super::rename_unreadable_file(path);
+    if let Err(error) = &outcome {
+        warn!("history will not be saved: cannot move {}: {error}", path.display());
+    }
+    outcome.is_ok()
 }
 
 fn machine_id() -> Option<String> {
@@ -178,5 +273,6 @@ fn machine_id() -> Option<String> {
 
 /// Whether the history file at `path` is known to come from another machine.
 pub(super) fn is_from_other_machine(path: &Path) -> bool {
-    load(path).ok().flatten().is_some_and(|file| file.machine_id.is_some() && file.machine_id != machine_id())
+    let Ok(Some(file)) = load(path) else { return false };
+    file.machine_id().is_some() && file.machine_id() != machine_id().as_deref()
 }

@@ -6,10 +6,13 @@ use std::time::Duration;
 
 use crate::cluster::history::STEP_DURATION;
 use crate::daemon::waker::WakingSender;
-use crate::model::{NodeId, Row, Timestamp};
+use crate::model::{BackfillMessage, NodeId, Row, Timestamp};
 
 /// How long a sample may wait for another event to wake the core.
 const SAMPLE_DELAY_TOLERANCE: Duration = Duration::from_millis(500);
+
+/// A backfill message, with the time of its arrival and its sender.
+pub(crate) type ReceivedBackfill = (Timestamp, NodeId, BackfillMessage);
 
 /// The table at one step.
 #[derive(Debug)]
@@ -19,6 +22,8 @@ pub(crate) struct HistorySample {
     /// The time since a peer was last heard.
     pub silence: Duration,
     pub is_isolated: bool,
+    /// The kernel's count of out-of-memory kills.
+    pub oom_kills: Option<u64>,
     pub rows: Vec<Arc<Row>>,
 }
 
@@ -28,6 +33,29 @@ pub(crate) struct HistorySampleSender {
     /// The start of the next step.
     pub next_sample_time: Timestamp,
     pub samples: WakingSender<HistorySample>,
+    pub oom_kills: OomKills,
+}
+
+/// Carries the kernel's count of out-of-memory kills from one daemon to the next, by way of the history file.
+#[derive(Debug)]
+pub(crate) struct OomKills {
+    pub count: Option<u64>,
+    raised_at: Option<Timestamp>,
+}
+
+impl OomKills {
+    pub fn new(stored_count: Option<u64>) -> Self {
+        Self { count: stored_count, raised_at: None }
+    }
+
+    /// Returns when the count was last found to have risen.
+    pub fn update(&mut self, now: Timestamp, count: Option<u64>) -> Option<Timestamp> {
+        if self.count.is_some() && count > self.count {
+            self.raised_at = Some(now);
+        }
+        self.count = count.or(self.count);
+        self.raised_at
+    }
 }
 
 impl HistorySampleSender {

@@ -30,8 +30,16 @@ pub fn parse_future(text: &str, now: &Zoned) -> Result<Timestamp, ValueError> {
 
 /// Parses a time no later than `now`. A time of day or a weekday means its latest occurrence.
 pub fn parse_past(text: &str, now: &Zoned) -> Result<Timestamp, ValueError> {
-    let times = candidate_times(text, now, TimeDirection::Past)
-        .ok_or_else(|| invalid_time_error(text, "a time (such as 2h, 03:10, 'yesterday 22:00' or YYYY-MM-DDTHH:MM)"))?;
+    let span = text.trim().trim_start_matches('-').trim_end_matches("ago").trim_end();
+    if span.strip_suffix('M').and_then(number).is_some() {
+        return Err(ValueError::with_problem(
+            text,
+            "could mean minutes or months; write 1m for a minute, or 30d for a month",
+        ));
+    }
+    let times = candidate_times(text, now, TimeDirection::Past).ok_or_else(|| {
+        invalid_time_error(text, "a time (such as 2h, 30d, 03:10, 'yesterday 22:00' or YYYY-MM-DDTHH:MM)")
+    })?;
     let latest = times.into_iter().filter(|time| *time <= now.timestamp()).max();
     latest.ok_or_else(|| ValueError::with_problem(text, "is in the future"))
 }
@@ -97,6 +105,14 @@ fn parse_calendar_times(text: &str, now: &Zoned) -> Option<Vec<Timestamp>> {
         [word] => parse_day_and_time(word, "00:00")
             .or_else(|| Some((surrounding_days(today).collect(), time_of_day(word)?)))?,
         [first, second] => parse_day_and_time(first, second).or_else(|| parse_day_and_time(second, first))?,
+        // As `events` prints it. The weekday must be that of the date.
+        [weekday, date, time] => {
+            let (days, time) = parse_day_and_time(date, time)?;
+            if !candidate_dates(weekday, days[0])?.contains(&days[0]) {
+                return None;
+            }
+            (days, time)
+        }
         _ => return None,
     };
 

@@ -144,7 +144,7 @@ fn umask() -> u32 {
 }
 
 /// Syncs the directory so that the name survives a crash. Some file systems do not support this.
-fn sync_parent_dir(path: &Path) {
+pub(crate) fn sync_parent_dir(path: &Path) {
     if let Ok(dir) = File::open(parent_dir(path)) {
         let _ = dir.sync_all();
     }

@@ -2,11 +2,15 @@
 
 use std::sync::Arc;
 
+use peermon::cluster::history::History;
+use peermon::facts::{Gpu, GpuUnusableReason, Gpus, HostFacts, recent_load};
+use peermon::model::HostView;
 use serde_json::Value;
 
 use super::{DAY, HOUR, LAB, LAB_SECONDS, lab_hosts, time};
 use crate::command::{check_failure, run_against};
 use crate::fake_daemon::{Behavior, FakeDaemon, table};
+use crate::rows::host_with_load;
 
 fn daemon() -> FakeDaemon {
     let table = table(lab_hosts(LAB_SECONDS)[..3].to_vec());
@@ -64,7 +68,8 @@ fn csv_covers_period_with_times() {
         let ages = ends.map(|row| row[0].parse::<u64>().unwrap());
         assert!(ages[0].abs_diff(since) <= step && (until..until + step).contains(&ages[1]), "{range}: {ages:?}");
 
-        let times = ends.map(|row| row.last().unwrap().parse::<jiff::Timestamp>().unwrap().as_second());
+        let time_column = if step == 5 { 3 } else { 5 };
+        let times = ends.map(|row| row[time_column].parse::<jiff::Timestamp>().unwrap().as_second());
         assert_eq!(times[1] - times[0], (ages[0] - ages[1]) as i64);
     }
 }
@@ -142,4 +147,73 @@ fn impossible_periods_are_explained() {
         check_failure(&run_against(&daemon, arguments), 4, "no history for", "only the last 9 d");
     }
     assert!(run_against(&daemon, "history --since 31d").stderr.contains("at most 30 days"));
+    for since in ["31d", "1M", "1month"] {
+        let outcome = run_against(&daemon, &format!("history --since {since}"));
+        assert!(outcome.code == Some(2) && outcome.stderr.contains("30d"), "{outcome:?}");
+    }
+}
+
+#[test]
+fn printed_time_is_accepted() {
+    let events = words("events node3 --since 30d");
+    let printed = events.split(" node3").next().unwrap();
+    let now = jiff::Zoned::now();
+    let parsed = peermon::model::parse::time::parse_past(printed, &now).unwrap();
+    assert_eq!(((now.timestamp().as_second() - parsed.as_second()) as f64 / DAY as f64).round(), 7.0);
+}
+
+#[test]
+fn events_name_unobserved_periods() {
+    assert!(run_against(&daemon(), "events node3 --since 5d").stderr.contains("nothing is known about node3 from"));
+    let gaps = &json("events node3 --since 5d")["unobserved"];
+    assert_eq!(
+        *gaps,
+        serde_json::json!([{"name": "node3", "from_seconds": 3 * DAY - 5, "until_seconds": 2 * DAY - 5}])
+    );
+}
+
+#[test]
+fn summary_keeps_to_its_period() {
+    assert_eq!(json("history --all --since 200h30m --until 190h30m")["hosts"][0]["up_seconds"], 10 * HOUR);
+}
+
+/// The words of the last 40 seconds' history and summary, if `host` has replaced an idle one for that time.
+fn recent_tables(mut host: HostView, facts: &HostFacts) -> [String; 2] {
+    for (number, bytes) in facts.metadata_facts.iter().chain(facts.report_facts.iter()) {
+        host.further.put(number, bytes);
+    }
+    let mut history = History::new(time(0), 24, false);
+    for second in (0..=200).step_by(5) {
+        let sample = if second > 160 { host.clone() } else { host_with_load("n", 0.0, 2, 8) };
+        history.record_host_samples(time(second), [sample].into_iter());
+    }
+
+    let daemon = FakeDaemon::with_behavior(Behavior::WithHistory(Arc::new((table(vec![host]), history, time(200)))));
+    ["history n --since 40s", "history --all --since 40s"]
+        .map(|arguments| run_against(&daemon, arguments).stdout.split_whitespace().collect::<Vec<_>>().join(" "))
+}
+
+#[test]
+fn load_is_the_load_average() {
+    for (load, running, cores) in [(60.0, 0, 8), (1.0, 100, 256), (106.0, 10_600, 2)] {
+        let mut facts = HostFacts::default();
+        recent_load::add_to_facts(&mut facts, running);
+        let [host, all] = recent_tables(host_with_load("n", load, cores, 8), &facts);
+        assert!(host.contains(&format!("mean {load:.1}, max {load:.1}")), "{host}");
+        assert!(all.contains(&format!("n 100 % 100 % {cores} {load:.1} {load:.1}")), "{all}");
+    }
+}
+
+#[test]
+fn taken_gpus_are_usable_but_may_idle() {
+    let idle = Gpu { model: "T4".to_owned(), free: Some(true), utilization_percent: Some(0), ..Gpu::default() };
+    let prohibited = idle.clone().into_unusable(GpuUnusableReason::ComputeDisabled);
+    let taken = Gpu { free: Some(false), ..idle.clone() };
+    for (list, ending) in [(vec![idle, prohibited], " 1 0 % 0 % 0 % 0 %"), (vec![taken; 2], " 2 100 % 100 % 0 % 100 %")]
+    {
+        let mut facts = HostFacts::default();
+        Gpus { trouble: None, list }.add_to_facts(&mut facts);
+        let [_, all] = recent_tables(host_with_load("n", 0.0, 2, 8), &facts);
+        assert!(all.contains("GPUS TAKEN MAX UTIL NONE FREE") && all.ends_with(ending), "{all}");
+    }
 }

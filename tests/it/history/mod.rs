@@ -26,6 +26,7 @@ fn time(seconds: u64) -> Timestamp {
 
 /// Records one sample for each five-minute cell.
 fn record(history: &mut History, seconds: Range<u64>, hosts: impl Fn(u64) -> Vec<HostView>) {
+    history.set_sample_interval(Duration::from_secs(CELL));
     for second in seconds.step_by(CELL as usize) {
         history.record_host_samples(time(second), hosts(second).into_iter());
     }

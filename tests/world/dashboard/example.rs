@@ -108,6 +108,7 @@ fn table_at(hosts: &[HostView], seconds_ago: u32) -> Vec<HostView> {
 pub fn lab(size: u32) -> FakeDaemon {
     let hosts: Vec<HostView> = (1..=size).map(host).collect();
     let mut history = History::new(time_ago(DAY_SECONDS), 24, true);
+    history.set_sample_interval(Duration::from_secs(100));
     for seconds_ago in
         (0..=DAY_SECONDS).rev().step_by(5).filter(|seconds_ago| *seconds_ago <= 600 || seconds_ago % 100 == 0)
     {
@@ -122,6 +123,7 @@ pub fn lab(size: u32) -> FakeDaemon {
 /// node2 was fully loaded until it died nine days ago.
 pub fn lab_with_retired_host() -> FakeDaemon {
     let mut history = History::new(time_ago(12 * DAY_SECONDS), 720, false);
+    history.set_sample_interval(Duration::from_secs(300));
     for seconds_ago in (0..=12 * DAY_SECONDS).rev().step_by(300) {
         let state = if seconds_ago > 9 * DAY_SECONDS { HostState::Fresh } else { HostState::Dead };
         let hosts = [rows::host("node1"), HostView { state, ..rows::host_with_load("node2", 4.0, 4, 8) }];

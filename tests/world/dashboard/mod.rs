@@ -122,7 +122,7 @@ fn month_shows_retired_host() {
     browser.wait_for_text("node2");
 
     browser.interact("td.name a", None);
-    browser.wait_for_text("mean 100%");
+    browser.wait_for_text("mean 4");
     browser.interact(".ranges button:nth-child(2)", None);
     browser.wait_for_text("No history is available");
     browser.check_log();

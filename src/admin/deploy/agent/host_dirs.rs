@@ -133,7 +133,9 @@ impl HostDirs {
         for dir in self.runtime_dirs.iter().filter(|dir| privileges::is_owned_by_current_user(dir)) {
             let path_with_extension = |extension: &str| dir.join(format!("{client_port}.{extension}"));
             if let Ok(Some(_lock)) = lock::try_acquire(&path_with_extension("lock")) {
-                for extension in ["sock", "lock", "pid", "log", "log.old", "history", "drained", "sshd"] {
+                let history = ["history", "history.new", "history.previous", "history.aside"];
+                for extension in ["sock", "lock", "pid", "log", "log.old", "drained", "sshd"].into_iter().chain(history)
+                {
                     let _ = fs::remove_file(path_with_extension(extension));
                 }
             }

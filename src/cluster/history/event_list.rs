@@ -1,4 +1,4 @@
-//! One host's archived events. A text is stored once, so a repeated event takes eight bytes.
+//! One host's events. A text is stored once, so a repeated event takes eight bytes.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,14 +7,21 @@ use super::archive::ALLOCATION_OVERHEAD_BYTES;
 /// Problems cannot evict this many state changes: four for each night of a month.
 const PROTECTED_STATE_CHANGES: usize = 120;
 
-/// More than fit in a host's memory limit.
+/// Nor can state changes evict the latest events of problems.
+const PROTECTED_PROBLEM_EVENTS: usize = 4;
+
+/// The least and the most memory for one host's events, whatever its readings leave.
+const BYTES_MIN: usize = 1 << 10;
+const BYTES_MAX: usize = 8 << 10;
+
+/// More than fit in that memory.
 const EVENTS_MAX: usize = 1_024;
 
 /// The list grows and shrinks by this many entries, because each reallocation leaves a hole in the heap.
 const ENTRIES_PER_BLOCK: usize = 32;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct ArchivedEvents {
+pub(super) struct EventList {
     /// The step of each event and the index of its text, oldest first.
     entries: Vec<(u32, u16)>,
     /// The kind of an event, a space and its reason.
@@ -22,34 +29,43 @@ pub(super) struct ArchivedEvents {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ArchivedEvent<'a> {
+pub(super) struct Event<'a> {
     pub step: u64,
     pub what: &'a str,
     pub reason: &'a str,
 }
 
-impl ArchivedEvent<'_> {
+impl<'a> Event<'a> {
+    pub fn is_departure(&self) -> bool {
+        matches!(self.what, "suspected" | "left" | "dead")
+    }
+
+    pub fn problem_name(&self) -> &'a str {
+        self.reason.split_once(": ").map_or(self.reason, |(name, _)| name)
+    }
+
     /// The state of the host after the event. `None` for the event of a problem.
     pub fn state(&self) -> Option<&'static str> {
         match self.what {
+            "joined" if !self.reason.is_empty() => Some("drained"),
             "joined" | "back" | "undrained" => Some("up"),
             what => ["drained", "suspected", "left", "dead"].into_iter().find(|state| *state == what),
         }
     }
 }
 
-impl ArchivedEvents {
+impl EventList {
     /// The events, oldest first.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = ArchivedEvent<'_>> {
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = Event<'_>> {
         self.since(0)
     }
 
     /// The events from `first_step` on, oldest first.
-    pub fn since(&self, first_step: u64) -> impl DoubleEndedIterator<Item = ArchivedEvent<'_>> {
+    pub fn since(&self, first_step: u64) -> impl DoubleEndedIterator<Item = Event<'_>> {
         let start = self.entries.partition_point(|(step, _)| u64::from(*step) < first_step);
         self.entries[start..].iter().map(|(step, index)| {
             let (what, reason) = self.texts[usize::from(*index)].split_once(' ').unwrap_or_default();
-            ArchivedEvent { step: u64::from(*step), what, reason }
+            Event { step: u64::from(*step), what, reason }
         })
     }
 
@@ -75,9 +91,10 @@ impl ArchivedEvents {
 
     /// Removes the oldest events until the others fit in `bytes`.
     pub fn shrink_to(&mut self, bytes: usize) {
-        while self.size_bytes() > bytes && !self.entries.is_empty() {
+        while self.size_bytes() > bytes.clamp(BYTES_MIN, BYTES_MAX) && !self.entries.is_empty() {
             let state_changes = self.iter().filter(|event| event.state().is_some()).count();
-            let evicts_state_change = state_changes > PROTECTED_STATE_CHANGES;
+            let problems = self.entries.len() - state_changes;
+            let evicts_state_change = state_changes > PROTECTED_STATE_CHANGES || problems <= PROTECTED_PROBLEM_EVENTS;
             let position = self.iter().position(|event| event.state().is_some() == evicts_state_change);
             self.remove(position.unwrap_or(0));
         }

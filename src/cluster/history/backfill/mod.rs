@@ -1,0 +1,295 @@
+//! Backfill: fetches from peers what this daemon did not observe.
+//!
+//! A peer is asked about all hosts for the gaps in this daemon's coverage, and about itself for the time in which it
+//! seemed down. What a peer has observed never changes, so it is asked about each period only once.
+//!
+//! Fetched data and user counts are never passed on. A malicious member can therefore falsify only its own past and
+//! the gaps of the hosts that ask it, and only under its own name.
+
+mod legacy;
+mod responder;
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use super::excerpt::{read_excerpt, read_step};
+use super::log::HostLog;
+use super::presence::{Status, Steps, length};
+use super::{History, STARTUP_STEPS, STEP_DURATION, STEPS_PER_CELL, STEPS_PER_HOUR};
+use crate::model::cbor::{CborError, Reader, Writer};
+use crate::model::{BackfillMessage, NodeId, Timestamp};
+
+/// The first item of a message. The messages of older daemons start with an array.
+const REQUEST: u8 = 0;
+const EXCERPTS: u8 = 1;
+const END: u8 = 2;
+const BUSY: u8 = 3;
+
+/// The payload of a piece, which then fits the smallest datagram.
+const PIECE_BYTES_MAX: usize = 900;
+
+/// Shorter gaps come from the rounding between two daemons' steps.
+const GAP_STEPS_MIN: u64 = 3;
+
+/// Time for three requests, after which the next peer is asked.
+const SILENT_STEPS_MAX: u8 = 5;
+
+/// The pause after a peer has said that it is busy.
+const BUSY_STEPS: u64 = 4;
+
+/// A peer that never finishes must not keep the others from being asked.
+const FETCH_STEPS_MAX: u64 = 2 * STEPS_PER_HOUR;
+
+/// After this many peers in a row had nothing new, the rest are asked at a slow pace: one every two minutes.
+const FRUITLESS_FETCHES_MAX: u32 = 24;
+const SLOW_PACE_STEPS: u64 = 24;
+
+/// The next host, and its next step.
+type Cursor = (NodeId, u64);
+
+const FIRST_ID: NodeId = NodeId::from_bytes([0; 6]);
+
+/// A peer that can be asked.
+#[derive(Clone, Copy, Debug)]
+pub struct LivePeer {
+    /// Its id.
+    pub id: NodeId,
+    /// The time since it booted, or 0 if that is unknown.
+    pub uptime_seconds: u64,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Backfill {
+    fetch: Option<Fetch>,
+    /// No request is sent before this step.
+    next_request_step: u64,
+    /// If there was nothing to ask, the step of the next search.
+    next_search_step: u64,
+    fruitless_fetches: u32,
+    /// For each peer that did not answer, the step from which it is asked again and the length of that pause.
+    retries: BTreeMap<NodeId, (u64, u64)>,
+    /// Older daemons have supplied the readings up to this step.
+    legacy_end: u64,
+}
+
+impl Backfill {
+    /// Notes that there may be a new gap, or a new peer to ask.
+    pub fn review(&mut self) {
+        self.next_search_step = 0;
+    }
+}
+
+/// One question to one peer.
+#[derive(Clone, Debug)]
+struct Fetch {
+    peer: NodeId,
+    steps: Steps,
+    is_about_lab: bool,
+    cursor: Cursor,
+    /// Set once the peer has turned out to be an older daemon.
+    legacy_cursor: Option<legacy::Cursor>,
+    deadline_step: u64,
+    silent_steps: u8,
+    has_new_data: bool,
+}
+
+impl History {
+    /// The request to send after a sample, and its recipient.
+    pub fn next_backfill_request(
+        &mut self,
+        now: Timestamp,
+        local_id: NodeId,
+        live_peers: impl FnOnce() -> Vec<LivePeer>,
+    ) -> Option<(NodeId, BackfillMessage)> {
+        // Peers have sampled the end of a gap only a little later.
+        let coverage = self.coverage.at(self.step);
+        let is_settled = coverage.status == Status::Up && self.step >= coverage.steps.start + GAP_STEPS_MIN;
+        if !is_settled || self.step < self.backfill.next_request_step {
+            return None;
+        }
+
+        self.abandon_stalled_fetch();
+        if self.backfill.fetch.is_none() && self.step >= self.backfill.next_search_step {
+            self.backfill.fetch = self.choose_fetch(local_id, &live_peers());
+            if self.backfill.fetch.is_none() {
+                self.backfill.next_search_step = self.step + STEPS_PER_CELL;
+                self.backfill.fruitless_fetches = 0;
+            }
+        }
+
+        self.backfill.fetch.as_mut()?.silent_steps += 1;
+        let fetch = self.backfill.fetch.as_ref()?;
+        let request = match (fetch.silent_steps, fetch.legacy_cursor) {
+            // A reply takes up to two steps, because both sides handle messages only when they sample.
+            (2 | 5, _) => return None,
+            // An older daemon ignores the current request.
+            (4, _) | (_, Some(_)) => self.encode_legacy_request(now, fetch),
+            _ => self.encode_request(now, fetch),
+        };
+        Some((fetch.peer, BackfillMessage::Asked(request.into())))
+    }
+
+    fn abandon_stalled_fetch(&mut self) {
+        let step = self.step;
+        let is_stalled = |fetch: &mut Fetch| fetch.silent_steps >= SILENT_STEPS_MAX || step >= fetch.deadline_step;
+        let Some(fetch) = self.backfill.fetch.take_if(is_stalled) else { return };
+        let pause = self.backfill.retries.get(&fetch.peer).map_or(STEPS_PER_CELL, |(_, pause)| 2 * pause);
+        self.backfill.retries.retain(|id, _| self.hosts.contains_key(id));
+        self.backfill.retries.insert(fetch.peer, (step + pause, pause));
+        self.set_pace(&fetch);
+    }
+
+    /// Prefers a peer that has been running since the gap began and is seldom down. Among equals, each host starts
+    /// with its successor, which spreads the requests.
+    fn choose_fetch(&self, local_id: NodeId, peers: &[LivePeer]) -> Option<Fetch> {
+        let candidates = peers.iter().filter_map(|peer| {
+            if self.backfill.retries.get(&peer.id).is_some_and(|(retry_step, _)| self.step < *retry_step) {
+                return None;
+            }
+            let log = self.logs.get(&peer.id)?;
+            let lab_gap = self.next_lab_gap(log);
+            let is_about_lab = lab_gap.is_some();
+            let steps = lab_gap.or_else(|| self.next_outage(peer.id, log))?;
+
+            let boot_step = self.step.saturating_sub(peer.uptime_seconds / STEP_DURATION.as_secs());
+            let missed_hours = boot_step.saturating_sub(steps.start).div_ceil(STEPS_PER_HOUR);
+            let up_hours = log.presence.count(0..self.step, Status::Up) / STEPS_PER_HOUR;
+            let rank = (!is_about_lab, missed_hours, Reverse(up_hours), peer.id < local_id, peer.id);
+            Some((rank, peer.id, steps, is_about_lab))
+        });
+
+        let (_, peer, steps, is_about_lab) = candidates.min_by_key(|(rank, ..)| *rank)?;
+        // A host dates its crash by its last record, up to a cell before its peers lost it.
+        let steps = steps.start.saturating_sub(STEPS_PER_CELL)..steps.end;
+        Some(Fetch {
+            peer,
+            cursor: (if is_about_lab { FIRST_ID } else { peer }, steps.start),
+            steps,
+            is_about_lab,
+            legacy_cursor: None,
+            deadline_step: self.step + FETCH_STEPS_MAX,
+            silent_steps: 0,
+            has_new_data: false,
+        })
+    }
+
+    fn next_lab_gap(&self, peer: &HostLog) -> Option<Steps> {
+        let unasked = peer.asked_about_lab.max(self.retention_start())..self.step;
+        self.coverage.ranges(unasked, Status::Unknown).find(|gap| length(gap) >= GAP_STEPS_MIN)
+    }
+
+    /// The next period in which a peer is not known to have been up, and for which it has not accounted itself.
+    fn next_outage(&self, id: NodeId, peer: &HostLog) -> Option<Steps> {
+        let unasked = peer.asked_about_itself.max(peer.presence.start()).max(self.retention_start())..self.step;
+        let runs: Vec<_> = peer.presence.runs(unasked).collect();
+        runs.split(|run| run.status == Status::Up || run.source == Some(id))
+            .find(|outage| outage.iter().any(|run| run.status == Status::Down || length(&run.steps) > STARTUP_STEPS))
+            .map(|outage| outage[0].steps.start..outage[outage.len() - 1].steps.end)
+    }
+
+    fn encode_request(&self, now: Timestamp, fetch: &Fetch) -> Vec<u8> {
+        let mut out = Writer::default();
+        out.uint(REQUEST);
+        out.uint(now.since(self.step_zero_time).as_millis() as u64);
+        out.uint(fetch.steps.start);
+        out.uint(length(&fetch.steps));
+        out.bool(fetch.is_about_lab);
+        write_cursor(&mut out, fetch.cursor);
+        out.optional_uint(self.wall_seconds(now));
+        out.into_bytes()
+    }
+
+    fn wall_seconds(&self, now: Timestamp) -> Option<u64> {
+        self.start_times.map(|(started_at, wall_seconds)| wall_seconds + now.since(started_at).as_secs())
+    }
+
+    /// Handles a message from `sender` and returns the replies. `pieces_sent` counts the pieces sent in this step.
+    pub fn handle_backfill_message(
+        &mut self,
+        received_at: Timestamp,
+        sender: NodeId,
+        message: &BackfillMessage,
+        pieces_sent: &mut usize,
+    ) -> Vec<BackfillMessage> {
+        let mut reader = Reader::new(message.as_bytes());
+        let is_legacy = reader.clone().array_header().is_ok();
+        if let BackfillMessage::Asked(_) = message {
+            let pieces = if is_legacy {
+                self.answer_legacy_request(received_at, &mut reader, pieces_sent)
+            } else {
+                self.answer_request(received_at, &mut reader, pieces_sent)
+            };
+            return pieces.unwrap_or_default().into_iter().map(|piece| BackfillMessage::Told(piece.into())).collect();
+        }
+
+        let Some(mut fetch) = self.backfill.fetch.take_if(|fetch| fetch.peer == sender) else { return Vec::new() };
+        let is_finished = if is_legacy {
+            self.merge_legacy_piece(received_at, &mut reader, &mut fetch)
+        } else {
+            self.merge_piece(&mut reader, &mut fetch)
+        };
+        // The rest of a malformed piece is ignored.
+        if is_finished.unwrap_or(false) {
+            self.finish_fetch(&fetch);
+        } else {
+            self.backfill.fetch = Some(fetch);
+        }
+        Vec::new()
+    }
+
+    /// Returns whether the piece is the last.
+    fn merge_piece(&mut self, reader: &mut Reader<'_>, fetch: &mut Fetch) -> Result<bool, CborError> {
+        let kind: u8 = reader.uint()?;
+        // After a lost piece, the next request resumes from the cursor.
+        if read_step(reader)? != fetch.steps.end || read_cursor(reader)? != fetch.cursor {
+            return Ok(false);
+        }
+
+        match kind {
+            EXCERPTS => {
+                let next = read_cursor(reader)?;
+                while !reader.is_empty() {
+                    let excerpt = read_excerpt(reader)?;
+                    if fetch.is_about_lab || excerpt.id == fetch.peer {
+                        fetch.has_new_data |= self.merge_excerpt(excerpt, &fetch.steps, Some(fetch.peer));
+                    }
+                }
+                fetch.cursor = next;
+            }
+            END if fetch.is_about_lab => self.merge_coverage(reader, &fetch.steps, Some(fetch.peer))?,
+            END => {}
+            BUSY => self.backfill.next_request_step = self.step + BUSY_STEPS,
+            _ => return Err(CborError::OutOfRange),
+        }
+        fetch.silent_steps = 0;
+        Ok(kind == END)
+    }
+
+    fn finish_fetch(&mut self, fetch: &Fetch) {
+        if let Some(log) = self.logs.get_mut(&fetch.peer) {
+            let asked = if fetch.is_about_lab { &mut log.asked_about_lab } else { &mut log.asked_about_itself };
+            *asked = fetch.steps.end;
+        }
+        if fetch.has_new_data {
+            self.adopt_logged_states();
+        }
+        self.backfill.retries.remove(&fetch.peer);
+        self.set_pace(fetch);
+    }
+
+    fn set_pace(&mut self, ended: &Fetch) {
+        self.backfill.fruitless_fetches = if ended.has_new_data { 0 } else { self.backfill.fruitless_fetches + 1 };
+        if self.backfill.fruitless_fetches >= FRUITLESS_FETCHES_MAX {
+            self.backfill.next_request_step = self.step + SLOW_PACE_STEPS;
+        }
+    }
+}
+
+fn write_cursor(out: &mut Writer, (id, step): Cursor) {
+    out.id(id);
+    out.uint(step);
+}
+
+fn read_cursor(reader: &mut Reader<'_>) -> Result<Cursor, CborError> {
+    Ok((reader.id()?, read_step(reader)?))
+}

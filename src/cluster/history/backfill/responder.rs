@@ -1,0 +1,123 @@
+//! Answers backfill requests. A reply counts in the requester's steps.
+
+use super::{BUSY, Cursor, END, EXCERPTS, PIECE_BYTES_MAX, REQUEST, read_cursor, write_cursor};
+use crate::cluster::history::excerpt::{Recipient, read_steps};
+use crate::cluster::history::presence::Steps;
+use crate::cluster::history::recorder::CORRECTION_PERIOD;
+use crate::cluster::history::{History, STEP_DURATION};
+use crate::model::Timestamp;
+use crate::model::cbor::{CborError, Reader, Writer};
+
+/// Pieces sent per step to all requesters together. They fit in a socket's buffer, and amount to 13 kB/s.
+const PIECES_PER_STEP_MAX: usize = 64;
+const PIECES_PER_REQUEST_MAX: usize = 32;
+
+/// A period takes up to ten bytes of the last piece.
+const COVERAGE_PERIODS_MAX: usize = PIECE_BYTES_MAX / 10;
+
+/// A smaller difference between two wall clocks moves readings by at most one cell.
+const CLOCK_DIFFERENCE_SECONDS_MAX: u64 = 300;
+
+struct Request {
+    /// In the requester's steps, as are cursors.
+    steps: Steps,
+    is_about_lab: bool,
+    requester: Recipient,
+}
+
+impl Request {
+    /// The steps of the answering history from the requester's `start` on.
+    fn own_steps(&self, start: u64) -> Steps {
+        let offset = -self.requester.step_offset;
+        start.saturating_add_signed(offset)..self.steps.end.saturating_add_signed(offset)
+    }
+
+    fn start_piece(&self, kind: u8, cursor: Cursor) -> Writer {
+        let mut out = Writer::default();
+        out.uint(kind);
+        out.uint(self.steps.end);
+        write_cursor(&mut out, cursor);
+        out
+    }
+}
+
+impl History {
+    pub(super) fn answer_request(
+        &self,
+        received_at: Timestamp,
+        reader: &mut Reader<'_>,
+        pieces_sent: &mut usize,
+    ) -> Result<Vec<Vec<u8>>, CborError> {
+        if reader.uint::<u8>()? != REQUEST {
+            return Err(CborError::OutOfRange);
+        }
+        let lead_millis = reader.uint::<u64>()? as f64 - received_at.since(self.step_zero_time).as_millis() as f64;
+        let step_offset = (lead_millis / STEP_DURATION.as_millis() as f64).round() as i64;
+        let requester = Recipient { step_offset, gets_user_counts: false };
+        let request = Request { steps: read_steps(reader)?, is_about_lab: reader.bool()?, requester };
+        let mut cursor = read_cursor(reader)?;
+        if self.may_be_misdated(received_at, request.own_steps(request.steps.start).start, reader.optional_uint()?) {
+            // The requester turns to other peers, and asks again later.
+            return Ok(Vec::new());
+        }
+
+        let allowance = PIECES_PER_STEP_MAX.saturating_sub(*pieces_sent).min(PIECES_PER_REQUEST_MAX);
+        if allowance == 0 {
+            return Ok(vec![request.start_piece(BUSY, cursor).into_bytes()]);
+        }
+
+        let mut pieces = Vec::new();
+        while pieces.len() < allowance {
+            let (excerpts, next) = self.fill_piece(&request, cursor);
+            if next == cursor {
+                let mut out = request.start_piece(END, cursor);
+                self.write_coverage(&mut out, request.own_steps(request.steps.start), requester, COVERAGE_PERIODS_MAX);
+                pieces.push(out.into_bytes());
+                break;
+            }
+
+            let mut out = request.start_piece(EXCERPTS, cursor);
+            write_cursor(&mut out, next);
+            out.append_raw_bytes(&excerpts);
+            pieces.push(out.into_bytes());
+            cursor = next;
+        }
+        *pieces_sent += pieces.len();
+        Ok(pieces)
+    }
+
+    /// Whether `step` was dated by a wall clock that disagrees with the requester's and may yet be corrected.
+    fn may_be_misdated(&self, now: Timestamp, step: u64, requester_wall_seconds: Option<u64>) -> bool {
+        let Some((started_at, _)) = self.start_times else { return false };
+        let Some((own, other)) = self.wall_seconds(now).zip(requester_wall_seconds) else { return false };
+        own.abs_diff(other) > CLOCK_DIFFERENCE_SECONDS_MAX
+            && step < self.step_at(started_at)
+            && now.since(started_at) < CORRECTION_PERIOD
+    }
+
+    /// The excerpts that fit in one piece, and the cursor after them.
+    fn fill_piece(&self, request: &Request, cursor: Cursor) -> (Vec<u8>, Cursor) {
+        let mut piece = Vec::new();
+        let mut next = cursor;
+        let ids = self.logs.range(cursor.0..).map(|(id, _)| *id);
+        for id in ids.take_while(|id| request.is_about_lab || *id == cursor.0) {
+            let steps = request.own_steps(if id == cursor.0 { cursor.1 } else { request.steps.start });
+            let (excerpt, mut reached) =
+                self.encode_excerpt(id, steps.clone(), request.requester, PIECE_BYTES_MAX - piece.len());
+            piece.extend(&excerpt);
+
+            if reached < steps.end {
+                if piece.is_empty() {
+                    // The events of one step exceed a whole piece. That step stays unknown.
+                    let mut runs = self.logs[&id].presence.runs(steps);
+                    reached = runs.find(|run| run.is_first_hand()).map_or(reached, |run| run.steps.start) + 1;
+                }
+                return (piece, (id, request.requester.step(reached)));
+            }
+            if !excerpt.is_empty() {
+                next = (id, request.steps.end);
+            }
+        }
+        (piece, next)
+    }
+}

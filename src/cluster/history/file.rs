@@ -1,0 +1,176 @@
+//! The history file: a snapshot, followed by a journal of what has been observed since. Each is a record with a checksum.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::excerpt::{Recipient, read_excerpt, read_steps};
+use super::presence::{Steps, length};
+use super::sampling::Stop;
+use super::{History, RestoreError};
+use crate::model::cbor::{CborError, Reader, Writer};
+use crate::model::{NodeId, Timestamp};
+
+/// What a daemon leaves for its successor besides the history.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OomKillCount {
+    /// The boot that the kernel's counter belongs to.
+    pub boot_id: String,
+    /// The number of out-of-memory kills.
+    pub count: u64,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Record {
+    /// The Unix time of the latest step. The boot clock cannot date a file.
+    pub wall_seconds: u64,
+    /// The same by the clock as it was before it last jumped.
+    pub wall_seconds_before_jump: Option<u64>,
+    /// Whether the daemon had shut down. Absent, like the checksum, from the files of older versions.
+    pub is_final: Option<bool>,
+    pub oom_kills: Option<OomKillCount>,
+    /// Distinguishes a renamed host from another host that shares the home directory.
+    pub machine_id: Option<String>,
+    pub checksum: Option<u32>,
+    #[serde(with = "serde_bytes")]
+    pub past: Vec<u8>,
+}
+
+impl Record {
+    pub fn encode(mut self) -> Vec<u8> {
+        self.checksum = Some(self.actual_checksum());
+        let mut out = Writer::default();
+        out.serde_value(&self);
+        out.into_bytes()
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Option<Self> {
+        let record: Self = reader.serde_value().ok()?;
+        record.checksum.is_none_or(|checksum| checksum == record.actual_checksum()).then_some(record)
+    }
+
+    fn actual_checksum(&self) -> u32 {
+        let mut crc = flate2::Crc::new();
+        crc.update(&self.past);
+        crc.sum()
+    }
+}
+
+/// The intact records of a file.
+#[derive(Clone, Debug)]
+pub struct HistoryFile {
+    snapshot: Record,
+    journal: Vec<Record>,
+    /// Whether the journal continues with a damaged record.
+    pub is_cut_short: bool,
+}
+
+impl HistoryFile {
+    /// Fails if the snapshot is damaged.
+    pub fn parse(bytes: &[u8]) -> Result<Self, RestoreError> {
+        let mut reader = Reader::new(bytes);
+        let snapshot = Record::read(&mut reader).ok_or(RestoreError::Damaged)?;
+        let mut file = Self { snapshot, journal: Vec::new(), is_cut_short: false };
+        while !reader.is_empty() && !file.is_cut_short {
+            match Record::read(&mut reader) {
+                Some(record) => file.add_to_journal(record),
+                None => file.is_cut_short = true,
+            }
+        }
+        Ok(file)
+    }
+
+    /// A record supersedes one that starts at the same step.
+    fn add_to_journal(&mut self, record: Record) {
+        let start = |record: &Record| Reader::new(&record.past).uint::<u64>().ok();
+        self.journal.pop_if(|previous| start(previous) == start(&record));
+        self.journal.push(record);
+    }
+
+    /// A file from which a daemon continues `history`, which ends at `wall_seconds`.
+    #[must_use]
+    pub fn of(history: &History, wall_seconds: u64) -> Self {
+        let snapshot = Record { wall_seconds, past: history.save(), ..Record::default() };
+        Self { snapshot, journal: Vec::new(), is_cut_short: false }
+    }
+
+    /// The contents of the file.
+    #[must_use]
+    pub fn into_bytes(self) -> Vec<u8> {
+        let mut bytes = self.snapshot.encode();
+        for record in self.journal {
+            bytes.extend(record.encode());
+        }
+        bytes
+    }
+
+    /// The machine that wrote it, if known.
+    #[must_use]
+    pub fn machine_id(&self) -> Option<&str> {
+        self.snapshot.machine_id.as_deref()
+    }
+
+    pub(super) fn last_record(&self) -> &Record {
+        self.journal.last().unwrap_or(&self.snapshot)
+    }
+
+    /// Restores the history, which ended `age` before `now`. If the file `is_latest`, this host has been down since.
+    pub(super) fn restore(
+        &self,
+        empty: History,
+        now: Timestamp,
+        age: Duration,
+        is_latest: bool,
+    ) -> Result<History, RestoreError> {
+        let mut history = empty.load(&self.snapshot.past)?;
+        for record in &self.journal {
+            history.replay(&record.past).map_err(|_| RestoreError::Damaged)?;
+        }
+        if !self.journal.is_empty() {
+            history.adopt_logged_states();
+        }
+        if is_latest && let Some(is_final) = self.last_record().is_final {
+            history.absence = Some((history.sampled_end, if is_final { Stop::Clean } else { Stop::Unclean }));
+        }
+        history.resume(now, age);
+        Ok(history)
+    }
+}
+
+impl History {
+    /// The journal entry for `steps`. Unless it `is_complete`, it has only this host and those with events.
+    pub(super) fn encode_journal_entry(&self, steps: Steps, step_offset: i64, is_complete: bool) -> Vec<u8> {
+        let to = Recipient { step_offset, gets_user_counts: true };
+        let mut out = Writer::default();
+        out.uint(to.step(steps.start));
+        out.uint(length(&steps));
+        self.write_coverage(&mut out, steps.clone(), to, if is_complete { usize::MAX } else { 0 });
+
+        for (id, log) in &self.logs {
+            let has_events = log.stored_events.since(steps.start).next().is_some();
+            if is_complete || has_events || self.contact.local_id() == Some(*id) {
+                out.append_raw_bytes(&self.encode_excerpt(*id, steps.clone(), to, usize::MAX).0);
+            }
+        }
+        out.into_bytes()
+    }
+
+    pub(super) fn replay(&mut self, entry: &[u8]) -> Result<(), CborError> {
+        let mut reader = Reader::new(entry);
+        let steps = read_steps(&mut reader)?;
+        self.advance_to_step(steps.end.saturating_sub(1));
+        self.sampled_end = steps.end;
+
+        self.merge_coverage(&mut reader, &steps, None)?;
+        while !reader.is_empty() {
+            self.merge_excerpt(read_excerpt(&mut reader)?, &steps, None);
+        }
+        Ok(())
+    }
+
+    pub(super) fn adopt_logged_states(&mut self) {
+        for id in self.hosts.keys().copied().collect::<Vec<NodeId>>() {
+            self.adopt_logged_state(id);
+        }
+    }
+}

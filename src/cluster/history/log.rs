@@ -1,0 +1,155 @@
+//! The presence and the events of one host.
+//!
+//! Events are stored as each observer saw them. An observer that returns from an absence notices changes late, so
+//! [`HostLog::events`] combines the accounts into one.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::event_list::{Event, EventList};
+use super::presence::{Presence, Status};
+use super::{STARTUP_STEPS, STEPS_PER_CELL};
+use crate::model::{HostCapacity, HostName};
+
+/// The reasons with which a daemon logs its own death, dated at its last sample.
+pub(super) const UNCLEAN_STOP: &str = "crashed or lost power";
+pub(super) const SUSPENDED: &str = "suspended or stalled";
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct HostLog {
+    #[serde(with = "crate::model::serde_adapters::text")]
+    pub name: HostName,
+    pub capacity: HostCapacity,
+    pub presence: Presence,
+    pub stored_events: EventList,
+    /// The steps up to which this host has been asked about the lab, and about itself.
+    pub asked_about_lab: u64,
+    pub asked_about_itself: u64,
+}
+
+impl HostLog {
+    pub fn new(name: HostName) -> Self {
+        Self {
+            name,
+            capacity: HostCapacity::default(),
+            presence: Presence::default(),
+            stored_events: EventList::default(),
+            asked_about_lab: 0,
+            asked_about_itself: 0,
+        }
+    }
+
+    /// Whether this daemon has itself seen the host alive.
+    pub fn was_seen(&self) -> bool {
+        self.presence.runs(0..self.presence.end()).any(|run| run.status == Status::Up && run.is_first_hand())
+    }
+
+    /// Whether `event` is a departure, and none is known from about that time.
+    pub fn lacks_departure(&self, event: Event<'_>) -> bool {
+        let later = self.stored_events.since(event.step.saturating_sub(STEPS_PER_CELL));
+        let mut nearby = later.take_while(|known| known.step <= event.step + STEPS_PER_CELL);
+        event.is_departure() && !nearby.any(|known| known.is_departure())
+    }
+
+    /// Each event once, oldest first.
+    pub fn events(&self) -> Vec<Event<'_>> {
+        let mut accounts: Vec<Event<'_>> = self.stored_events.iter().map(|event| self.corrected(event)).collect();
+        accounts.sort_by_key(|event| event.step);
+
+        let mut events = Vec::new();
+        let mut last_change: Option<Event<'_>> = None;
+        let mut problems = BTreeMap::new();
+        for mut event in accounts {
+            if let Some(back) = last_change.and_then(|change| self.unlogged_return(change, event.step)) {
+                events.push(back);
+                last_change = Some(back);
+            }
+
+            if event.state().is_none() {
+                let previous = problems.insert(event.problem_name(), event);
+                if previous.is_some_and(|previous| self.repeats_problem(previous, event)) {
+                    continue;
+                }
+            } else {
+                if last_change.is_some_and(|previous| repeats_state(previous, event)) {
+                    continue;
+                }
+                let Some(what) = self.name_change(last_change, event) else { continue };
+                event.what = what;
+                last_change = Some(event);
+            }
+            events.push(event);
+        }
+        events.extend(last_change.and_then(|change| self.unlogged_return(change, u64::MAX)));
+        events.sort_by_key(|event| event.step);
+        events
+    }
+
+    /// An observer names a change by the state that it saw last, which need not be the `previous` one. Returns `None`
+    /// if the host had been up all along.
+    fn name_change<'a>(&self, previous: Option<Event<'_>>, event: Event<'a>) -> Option<&'a str> {
+        let before = self.presence.at(event.step.saturating_sub(STARTUP_STEPS));
+        match (previous, event.what) {
+            (Some(_), "joined") if event.state() == Some("drained") => Some("drained"),
+            (Some(previous), "joined" | "back" | "undrained") if previous.is_departure() => Some("back"),
+            (Some(_), "joined" | "back") => Some("undrained"),
+            (None, "joined") if self.presence.start() + STARTUP_STEPS < event.step => None,
+            (None, "back") if before.status == Status::Up && before.source.is_some() => None,
+            _ => Some(event.what),
+        }
+    }
+
+    /// Corrects a departure after which the host turns out to have been running.
+    fn corrected<'a>(&self, event: Event<'a>) -> Event<'a> {
+        let run = self.presence.at(event.step);
+        if !event.is_departure() || run.status != Status::Up {
+            return event;
+        }
+
+        let is_own_account = event.what == "left" || matches!(event.reason, UNCLEAN_STOP | SUSPENDED);
+        let next = self.presence.at(run.steps.end);
+        let is_early = if is_own_account {
+            run.steps.end <= event.step + STEPS_PER_CELL + STARTUP_STEPS
+        } else {
+            run.steps.end <= event.step + STARTUP_STEPS && next.status != Status::Up
+        };
+        if is_early && run.source.or(next.source).is_some() {
+            return Event { step: run.steps.end, ..event };
+        }
+        if is_own_account || run.source.is_none() {
+            return event;
+        }
+        Event { what: "unreachable", reason: "it kept running", ..event }
+    }
+
+    /// The return after `change` and well before `next_step`, if it fell between the accounts of two observers.
+    fn unlogged_return(&self, change: Event<'_>, next_step: u64) -> Option<Event<'static>> {
+        if !change.is_departure() {
+            return None;
+        }
+        let later = self.presence.at(change.step).steps.end..next_step.saturating_sub(STARTUP_STEPS);
+        let step = self.presence.ranges(later, Status::Up).next()?.start;
+        let has_one_observer = [change.step, step].iter().all(|step| self.presence.at(*step).source.is_none());
+        (!has_one_observer).then_some(Event { step, what: "back", reason: "" })
+    }
+
+    /// An observer logs the problems that it finds when it starts to observe, although they are not new.
+    fn repeats_problem(&self, previous: Event<'_>, event: Event<'_>) -> bool {
+        let run_start = self.presence.at(event.step).steps.start;
+        match event.what {
+            what if what != previous.what => false,
+            "recovered" => true,
+            "unreachable" => previous.step >= run_start,
+            _ => event.step < run_start.max(previous.step) + STEPS_PER_CELL,
+        }
+    }
+}
+
+fn repeats_state(previous: Event<'_>, event: Event<'_>) -> bool {
+    match (previous.what, event.what) {
+        ("left" | "dead", "suspected" | "dead") => true,
+        ("drained", "drained") => previous.reason == event.reason,
+        _ => previous.state() == event.state(),
+    }
+}

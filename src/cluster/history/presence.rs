@@ -1,0 +1,171 @@
+//! When a host was up or down, and who observed it. All other time is unknown.
+
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use super::STEPS_PER_CELL;
+use crate::model::NodeId;
+
+/// Six changes for each day of a month.
+const RUNS_MAX: usize = 192;
+
+/// The list grows by this many runs at a time.
+const RUNS_PER_BLOCK: usize = 8;
+
+pub(super) type Steps = Range<u64>;
+
+/// The common part of two ranges, which may be empty.
+pub(super) fn overlap(first: &Steps, second: &Steps) -> Steps {
+    let start = first.start.max(second.start);
+    start..first.end.min(second.end).max(start)
+}
+
+pub(super) fn length(steps: &Steps) -> u64 {
+    steps.end.saturating_sub(steps.start)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Status {
+    Unknown,
+    Up,
+    Down,
+}
+
+/// A period with one status.
+#[derive(Clone, Debug)]
+pub(super) struct Run {
+    pub steps: Steps,
+    pub status: Status,
+    /// The peer that it was fetched from.
+    pub source: Option<NodeId>,
+}
+
+impl Run {
+    pub fn is_first_hand(&self) -> bool {
+        self.status != Status::Unknown && self.source.is_none()
+    }
+}
+
+/// The end of a run, its status and its source. A run starts where the previous one ends, and the first at step 0.
+type StoredRun = (u32, Status, Option<[u8; 6]>);
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Presence(Vec<StoredRun>);
+
+impl Presence {
+    /// The first step that is known.
+    pub fn start(&self) -> u64 {
+        match self.0.first() {
+            Some((end, Status::Unknown, _)) => u64::from(*end),
+            _ => 0,
+        }
+    }
+
+    /// The step after the last one that is known.
+    pub fn end(&self) -> u64 {
+        self.start_of(self.0.len())
+    }
+
+    fn start_of(&self, index: usize) -> u64 {
+        if index == 0 { 0 } else { self.0[index - 1].0.into() }
+    }
+
+    fn index_at(&self, step: u64) -> usize {
+        self.0.partition_point(|(end, ..)| u64::from(*end) <= step)
+    }
+
+    fn run(&self, index: usize) -> Run {
+        let (end, status, source) = self.0.get(index).copied().unwrap_or((u32::MAX, Status::Unknown, None));
+        Run { steps: self.start_of(index)..end.into(), status, source: source.map(NodeId::from_bytes) }
+    }
+
+    /// The whole run that includes `step`.
+    pub fn at(&self, step: u64) -> Run {
+        self.run(self.index_at(step))
+    }
+
+    /// The runs that make up `steps`.
+    pub fn runs(&self, steps: Steps) -> impl Iterator<Item = Run> {
+        (self.index_at(steps.start)..=self.0.len())
+            .map(|index| self.run(index))
+            .map(move |run| Run { steps: overlap(&run.steps, &steps), ..run })
+            .take_while(|run| !run.steps.is_empty())
+    }
+
+    /// The parts of `steps` that have this status.
+    pub fn ranges(&self, steps: Steps, status: Status) -> impl Iterator<Item = Steps> {
+        self.runs(steps).filter(move |run| run.status == status).map(|run| run.steps)
+    }
+
+    /// How many of `steps` have this status.
+    pub fn count(&self, steps: Steps, status: Status) -> u64 {
+        self.ranges(steps, status).map(|steps| length(&steps)).sum()
+    }
+
+    /// Lengthens the last run by `steps`, if they follow it directly.
+    pub fn continue_through(&mut self, steps: Steps) {
+        if let Some((end, ..)) = self.0.last_mut()
+            && u64::from(*end) == steps.start
+        {
+            *end = steps.end as u32;
+        }
+    }
+
+    /// Replaces what is known about `steps`.
+    pub fn set(&mut self, steps: Steps, status: Status, source: Option<NodeId>) {
+        if steps.is_empty() {
+            return;
+        }
+        let new = (steps.end as u32, status, source.map(|id| *id.as_bytes()));
+        if self.0.last() == Some(&(steps.start as u32, new.1, new.2)) {
+            return self.continue_through(steps);
+        }
+
+        let replaced = self.index_at(steps.start)..self.index_at(steps.end);
+        let cut = self.run(replaced.start);
+        let remainder = (steps.start as u32, cut.status, cut.source.map(|id| *id.as_bytes()));
+        let remainder = (cut.steps.start < steps.start).then_some(remainder);
+        self.0.reserve_exact((self.0.len() + 2).next_multiple_of(RUNS_PER_BLOCK) - self.0.len());
+        self.0.splice(replaced, remainder.into_iter().chain([new]));
+
+        self.join_equal_runs();
+        while self.0.len() > RUNS_MAX {
+            self.drop_detail();
+        }
+    }
+
+    fn join_equal_runs(&mut self) {
+        self.0.dedup_by(|later, earlier| {
+            let is_equal = (later.1, later.2) == (earlier.1, earlier.2);
+            if is_equal {
+                earlier.0 = later.0;
+            }
+            is_equal
+        });
+    }
+
+    /// Gives up the oldest change of source, or else the oldest run of a few minutes, or else the oldest run.
+    fn drop_detail(&mut self) {
+        let mut older = 1..RUNS_MAX / 2;
+        if let Some(index) = older.clone().find(|index| self.0[*index].1 == self.0[index + 1].1) {
+            let (.., source) = self.0.remove(index);
+            self.0[index].2 = self.0[index].2.or(source);
+        } else if let Some(index) = older.find(|index| length(&self.run(*index).steps) < STEPS_PER_CELL) {
+            self.0.remove(index);
+        } else {
+            self.0.remove(0);
+            self.0[0] = (self.0[0].0, Status::Unknown, None);
+        }
+        self.join_equal_runs();
+    }
+
+    pub fn size_bytes(&self) -> usize {
+        self.0.capacity() * size_of::<StoredRun>()
+    }
+
+    /// Whether runs that were read from a file are usable.
+    pub fn is_consistent(&self) -> bool {
+        self.0.len() <= RUNS_MAX && (0..self.0.len()).all(|index| !self.run(index).steps.is_empty())
+    }
+}

@@ -1,0 +1,283 @@
+//! Decides which stored history a daemon continues, and what it writes when.
+//!
+//! Only the wall clock tells how long a daemon was down, and at boot it may be wrong. The file that a daemon starts from
+//! is therefore kept unchanged. When the clock is corrected, or at the next start, the file that fits it best is used.
+
+use std::time::Duration;
+
+use super::event_list::Event;
+use super::file::{HistoryFile, OomKillCount, Record};
+use super::sampling::Stop;
+use super::{History, RestoreError, STARTUP_STEPS, STEPS_PER_CELL, STEPS_PER_HOUR};
+use crate::model::{HistoryPeriod, Timestamp};
+
+/// A snapshot replaces the journal every six hours.
+const SNAPSHOT_STEPS: u64 = 6 * STEPS_PER_HOUR;
+
+/// Events are written at once, but at most every 30 seconds.
+const EVENT_WRITE_STEPS: u64 = 6;
+
+/// A larger change of the wall clock against the boot clock is a correction, not drift.
+const JUMP_SECONDS_MIN: u64 = 10;
+
+/// A clock that is up to a day behind a file may be in another time zone, or may have stood still.
+const CLOCK_LAG_SECONDS_MAX: i64 = HistoryPeriod::DAY_SECONDS as i64;
+
+/// A later jump says nothing about the clock at the start.
+pub(super) const CORRECTION_PERIOD: Duration = Duration::from_secs(HistoryPeriod::DAY_SECONDS);
+
+/// One of a daemon's history files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FileRole {
+    /// The file that the daemon writes.
+    Current,
+    /// The file that it started from.
+    Previous,
+    /// A file whose date did not fit the clock.
+    SetAside,
+}
+
+/// A change to the files. Each must be durable before the next begins.
+#[derive(Debug)]
+pub enum FileWrite {
+    /// Replaces a file atomically.
+    Replace(FileRole, Vec<u8>),
+    /// Appends to the current file.
+    Append(Vec<u8>),
+}
+
+/// A history and the state of its files.
+#[derive(Debug)]
+pub struct Recorder {
+    /// The history, which the caller feeds with samples and backfill.
+    pub history: History,
+    /// Stored with every snapshot.
+    pub machine_id: Option<String>,
+    /// Stored with every record. At first, the count of the previous daemon.
+    pub oom_kills: Option<OomKillCount>,
+    /// The age of the current file at the start. It is negative if the clock is behind.
+    pub file_age_seconds: Option<i64>,
+    started_at: Timestamp,
+    /// The Unix time of `started_at`, by the clock as it is now and as it was before it last jumped.
+    start_wall_seconds: u64,
+    start_wall_seconds_before_jump: Option<u64>,
+    /// Where the file that was current at the start is now.
+    latest_role: Option<FileRole>,
+    is_continued: bool,
+    /// The copies that must be made before the current file is replaced.
+    copies: Vec<(FileRole, Vec<u8>)>,
+    next_snapshot_step: u64,
+    /// The step up to which all hosts have been written. `None` if the file needs a snapshot.
+    written_end: Option<u64>,
+    next_event_write_step: u64,
+}
+
+impl Recorder {
+    /// Starts without any file.
+    #[must_use]
+    pub fn new(history: History, now: Timestamp, wall_seconds: u64) -> Self {
+        Self {
+            history,
+            machine_id: None,
+            oom_kills: None,
+            file_age_seconds: None,
+            started_at: now,
+            start_wall_seconds: wall_seconds,
+            start_wall_seconds_before_jump: None,
+            latest_role: None,
+            is_continued: false,
+            copies: Vec::new(),
+            next_snapshot_step: 0,
+            written_end: None,
+            next_event_write_step: 0,
+        }
+    }
+
+    /// Continues the file that fits the clock best. After an error, nothing has changed.
+    pub fn open(&mut self, files: Vec<(FileRole, HistoryFile)>) -> Result<(), RestoreError> {
+        let mut chosen = None;
+        if let Some((role, history)) = self.restore_best(&files, Some(FileRole::Current))? {
+            self.history = history;
+            self.is_continued = true;
+            chosen = Some(role);
+        }
+
+        for (role, file) in files {
+            let new_role = if Some(role) == chosen { FileRole::Previous } else { FileRole::SetAside };
+            if role == FileRole::Current {
+                self.latest_role = Some(new_role);
+                self.oom_kills.clone_from(&file.last_record().oom_kills);
+                self.file_age_seconds = Some(self.age_at_start(file.last_record().wall_seconds));
+            }
+            if role != new_role && (role == FileRole::Current || Some(role) == chosen) {
+                self.copies.push((new_role, file.into_bytes()));
+            }
+        }
+        self.copies.sort_by_key(|(role, _)| *role);
+        Ok(())
+    }
+
+    /// Whether the current file did not fit the clock at the start.
+    #[must_use]
+    pub fn has_set_file_aside(&self) -> bool {
+        self.latest_role == Some(FileRole::SetAside)
+    }
+
+    fn age_at_start(&self, wall_seconds: u64) -> i64 {
+        (self.start_wall_seconds as i64).saturating_sub_unsigned(wall_seconds)
+    }
+
+    fn restore_best(
+        &self,
+        files: &[(FileRole, HistoryFile)],
+        latest_role: Option<FileRole>,
+    ) -> Result<Option<(FileRole, History)>, RestoreError> {
+        let plausible = -CLOCK_LAG_SECONDS_MAX..HistoryPeriod::MONTH_SECONDS as i64;
+        let candidates = files.iter().filter_map(|(role, file)| {
+            let record = file.last_record();
+            let dates = [Some(record.wall_seconds), record.wall_seconds_before_jump].into_iter().flatten();
+            let age = dates.map(|date| self.age_at_start(date)).find(|age| plausible.contains(age))?;
+            Some((*role, file, age))
+        });
+        let best = candidates.min_by_key(|(role, _, age)| (age.abs(), Some(*role) != latest_role));
+        let Some((role, file, age)) = best else { return Ok(None) };
+
+        let empty = History::new(self.started_at, self.history.retention_hours, self.history.should_record_user_counts);
+        let empty = History { steps_per_sample: self.history.steps_per_sample, ..empty };
+        let age = Duration::from_secs(age.max(0).unsigned_abs());
+        Ok(Some((role, file.restore(empty, self.started_at, age, Some(role) == latest_role)?)))
+    }
+
+    /// Follows the wall clock; call it before each sample. After a correction, it uses `read` to date the stored past again.
+    pub fn follow_clock(
+        &mut self,
+        now: Timestamp,
+        wall_seconds: u64,
+        read: impl Fn(FileRole) -> Option<HistoryFile>,
+    ) -> Result<(), RestoreError> {
+        let elapsed = now.since(self.started_at);
+        let before = std::mem::replace(&mut self.start_wall_seconds, wall_seconds.saturating_sub(elapsed.as_secs()));
+        self.history.start_times = Some((self.started_at, self.start_wall_seconds));
+        if before.abs_diff(self.start_wall_seconds) <= JUMP_SECONDS_MIN {
+            return Ok(());
+        }
+        self.start_wall_seconds_before_jump = Some(before);
+        self.written_end = None;
+        self.next_event_write_step = 0;
+        if self.latest_role.is_none() || self.is_continued && elapsed > CORRECTION_PERIOD {
+            return Ok(());
+        }
+
+        let files = [FileRole::Previous, FileRole::SetAside].into_iter().filter_map(|role| {
+            let file = match self.copies.iter().find(|(copied, _)| *copied == role) {
+                Some((_, bytes)) => HistoryFile::parse(bytes).ok(),
+                None => read(role),
+            };
+            Some((role, file?))
+        });
+        if let Some((_, past)) = self.restore_best(&files.collect::<Vec<_>>(), self.latest_role)? {
+            self.history = self.append_own_observations(past)?;
+            self.is_continued = true;
+        }
+        Ok(())
+    }
+
+    /// Adds what this daemon has observed since its start to `past`. What it has fetched is fetched again.
+    fn append_own_observations(&self, mut past: History) -> Result<History, RestoreError> {
+        let start = self.history.step_at(self.started_at);
+        let new_start = past.step_at(self.started_at);
+        past.start_times = self.history.start_times;
+        let Some(local_id) = self.history.contact.local_id() else { return Ok(past) };
+
+        past.record_own_absence(local_id, new_start);
+        let steps = start..self.history.sampled_end;
+        let entry = self.history.encode_journal_entry(steps, new_start as i64 - start as i64, true);
+        past.replay(&entry).map_err(|_| RestoreError::Damaged)?;
+
+        // A daemon that started without its past could not log its return.
+        let mut events = past.logs.get(&local_id).map(|log| log.events()).unwrap_or_default();
+        events.retain(|event| event.state().is_some() && event.step <= new_start + 1);
+        if events.last().is_some_and(Event::is_departure) {
+            past.store_event(local_id, Event { step: new_start, what: "back", reason: "" });
+        }
+
+        past.adopt_logged_states();
+        past.is_sampling = true;
+        past.startup_end_step = past.step + STARTUP_STEPS;
+        Ok(past)
+    }
+
+    /// The writes that are due after a sample. Report their outcome with [`Recorder::finish_writes`].
+    pub fn due_writes(&mut self) -> Vec<FileWrite> {
+        let step = self.history.step;
+        let Some(written_end) = self.written_end else {
+            return if step >= self.next_event_write_step { self.snapshot(Some(false)) } else { Vec::new() };
+        };
+        // The journal cannot add to a period that it has covered.
+        if step >= self.next_snapshot_step || self.history.oldest_unsaved_event.is_some_and(|event| event < written_end)
+        {
+            return self.snapshot(Some(false));
+        }
+
+        let is_complete = (step + 1) / STEPS_PER_CELL > written_end / STEPS_PER_CELL;
+        let has_events = self.history.oldest_unsaved_event.is_some() && step >= self.next_event_write_step;
+        if !is_complete && !has_events {
+            return Vec::new();
+        }
+        if is_complete {
+            self.written_end = Some(step + 1);
+        }
+        if self.history.oldest_unsaved_event.take().is_some() {
+            self.next_event_write_step = step + EVENT_WRITE_STEPS;
+        }
+        let entry = self.history.encode_journal_entry(written_end..step + 1, 0, is_complete);
+        vec![FileWrite::Append(self.record(entry, Some(false)).encode())]
+    }
+
+    /// After a failure the file may end with a part of a record, so a snapshot replaces it five minutes later.
+    pub fn finish_writes(&mut self, has_succeeded: bool) {
+        if has_succeeded {
+            self.copies.clear();
+        } else {
+            self.written_end = None;
+            self.next_event_write_step = self.history.step + STEPS_PER_CELL;
+        }
+    }
+
+    /// The writes at shutdown. The first is small, in case there is no time for the snapshot with its detail.
+    pub fn final_writes(&mut self) -> Vec<FileWrite> {
+        let mut writes = Vec::new();
+        if let Some(written_end) = self.written_end {
+            let entry = self.history.encode_journal_entry(written_end..self.history.sampled_end, 0, true);
+            writes.push(FileWrite::Append(self.record(entry, Some(true)).encode()));
+        }
+        // A daemon that took no sample passes on how its predecessor stopped.
+        let inherited = self.history.absence.map(|(_, stop)| stop != Stop::Unclean);
+        writes.extend(self.snapshot(if self.history.is_sampling { Some(true) } else { inherited }));
+        writes
+    }
+
+    fn snapshot(&mut self, is_final: Option<bool>) -> Vec<FileWrite> {
+        self.next_snapshot_step = self.history.step + SNAPSHOT_STEPS;
+        self.written_end = Some(self.history.sampled_end);
+        self.history.oldest_unsaved_event = None;
+
+        let record = Record { machine_id: self.machine_id.clone(), ..self.record(self.history.save(), is_final) };
+        let files = self.copies.iter().cloned().chain([(FileRole::Current, record.encode())]);
+        files.map(|(role, bytes)| FileWrite::Replace(role, bytes)).collect()
+    }
+
+    fn record(&self, past: Vec<u8>, is_final: Option<bool>) -> Record {
+        let step_time = self.history.time_of_step(self.history.step);
+        let elapsed_seconds = (step_time.as_micros() - self.started_at.as_micros()) / 1_000_000;
+        let date = |start: u64| start.saturating_add_signed(elapsed_seconds);
+        Record {
+            wall_seconds: date(self.start_wall_seconds),
+            wall_seconds_before_jump: self.start_wall_seconds_before_jump.map(date),
+            is_final,
+            oom_kills: self.oom_kills.clone(),
+            past,
+            ..Record::default()
+        }
+    }
+}

@@ -1,0 +1,262 @@
+//! Turns samples of the host table into readings, presence and events.
+
+use super::event_list::Event;
+use super::log::{HostLog, SUSPENDED, UNCLEAN_STOP};
+use super::metric::{self, Values};
+use super::presence::Status;
+use super::problems::{self, OpenProblem};
+use super::ring::HostRingBuffers;
+use super::{HOSTS_MAX, History, Metric, RecordedHostState, STARTUP_STEPS, STEPS_PER_CELL};
+use crate::facts::{Gpus, Problem, Severity};
+use crate::model::{HostCapacity, HostView, NodeId, Timestamp};
+
+/// A busy machine may skip this many samples without having been absent.
+const SKIPPED_STEPS_MAX: u64 = 2;
+
+/// The time that hosts get to boot after a power cut: ten minutes.
+const BOOT_STEPS: u64 = 120;
+
+/// Why this daemon stopped sampling.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stop {
+    Clean,
+    Unclean,
+    Suspend,
+}
+
+impl History {
+    /// Records a sample of all hosts.
+    pub fn record_host_samples(&mut self, now: Timestamp, hosts: impl Iterator<Item = HostView>) {
+        self.advance_to_step(self.step_at(now));
+        self.bridge_to_sample();
+        self.unrecorded_host_count = 0;
+
+        let live_hosts = self.hosts.iter().filter(|(_, ring)| ring.is_tracked && ring.state.is_alive());
+        self.contact.start_step(self.step, live_hosts.map(|(id, _)| *id));
+        let mut observer = self.contact.local_id();
+        let mut no_gpu_in_lab: Option<f64> = None;
+        for host in hosts {
+            let state = RecordedHostState::from_host(&host);
+            if !state.is_alive() {
+                self.record_down_host(host.id, state);
+                continue;
+            }
+
+            let values = metric::current_values(&host);
+            self.record_live_host(&host, state, &values);
+            observer.get_or_insert(host.id);
+            no_gpu_in_lab = no_gpu_in_lab.into_iter().chain(values[Metric::NoGpu as usize]).reduce(f64::min);
+        }
+
+        if self.contact.confirms_failure(self.step, true) {
+            self.record_missing_hosts();
+            if let Some(ring) = observer.and_then(|id| self.hosts.get_mut(&id)) {
+                ring.record_sample(self.step, Metric::NoGpuInLab, no_gpu_in_lab);
+            }
+        }
+        self.sampled_end = self.step + 1;
+        self.expire_day();
+    }
+
+    /// Accounts for the steps since the previous sample.
+    fn bridge_to_sample(&mut self) {
+        if !std::mem::replace(&mut self.is_sampling, true) || self.step <= self.sampled_end {
+            return;
+        }
+
+        let due_step = self.sampled_end + self.steps_per_sample - 1;
+        let was_absent = self.step > due_step + SKIPPED_STEPS_MAX;
+        let bridged = self.sampled_end..if was_absent { due_step } else { self.step };
+        for presence in self.logs.values_mut().map(|log| &mut log.presence).chain([&mut self.coverage]) {
+            presence.continue_through(bridged.clone());
+        }
+        if !was_absent {
+            return;
+        }
+
+        self.absence.get_or_insert((due_step, Stop::Suspend));
+        self.startup_end_step = self.step + STARTUP_STEPS;
+        self.table_complete_step = None;
+        self.boot_deadline = None;
+        self.contact.peer_count = 0;
+        self.backfill = Default::default();
+        for ring in self.hosts.values_mut() {
+            ring.is_tracked = false;
+        }
+    }
+
+    /// Records that this host, `id`, was down until `end`.
+    pub(super) fn record_own_absence(&mut self, id: NodeId, end: u64) {
+        let Some(log) = self.logs.get_mut(&id) else { return };
+        let Some((start, stop)) = self.absence.take() else { return };
+        log.presence.set(start..end, Status::Down, None);
+
+        let (what, reason) = match stop {
+            Stop::Unclean => ("dead", UNCLEAN_STOP),
+            // A restart of the daemon is not worth an alert.
+            Stop::Clean | Stop::Suspend if end < start + STARTUP_STEPS => return,
+            Stop::Clean => ("left", ""),
+            Stop::Suspend => ("dead", SUSPENDED),
+        };
+        if stop == Stop::Unclean {
+            self.boot_deadline = Some(end + BOOT_STEPS);
+        }
+        self.log_event(id, Event { step: start.min(end), what, reason });
+        if let Some(ring) = self.hosts.get_mut(&id) {
+            ring.state = RecordedHostState::Dead;
+        }
+    }
+
+    fn record_down_host(&mut self, id: NodeId, state: RecordedHostState) {
+        // A host that was never seen alive has no history.
+        let Some(ring) = self.hosts.get_mut(&id) else { return };
+        let is_silent = state != RecordedHostState::Left;
+        let was_silent = std::mem::replace(&mut ring.is_down_in_table, is_silent);
+
+        // After an absence, the table shows every host as dead until it is heard again.
+        let has_failed = ring.is_tracked
+            && ring.state != RecordedHostState::Left
+            && self.contact.confirms_failure(self.step, was_silent);
+        if has_failed || !is_silent {
+            self.change_state(id, state);
+        }
+    }
+
+    fn record_live_host(&mut self, host: &HostView, state: RecordedHostState, values: &Values) {
+        let step = self.step;
+        if !self.hosts.contains_key(&host.id) && !self.add_host(host, &state) {
+            self.unrecorded_host_count += 1;
+            return;
+        }
+        if self.contact.local_id() == Some(host.id) {
+            self.record_own_absence(host.id, step);
+        } else {
+            self.table_complete_step.get_or_insert(step + STARTUP_STEPS);
+        }
+        self.change_state(host.id, state);
+
+        let (Some(ring), Some(log)) = (self.hosts.get_mut(&host.id), self.logs.get_mut(&host.id)) else { return };
+        if log.name != host.name {
+            log.name.clone_from(&host.name);
+        }
+        log.presence.set(step..step + 1, Status::Up, None);
+        // After its first minutes, once per cell is enough.
+        if !ring.has_enough_history_to_aggregate() || step / STEPS_PER_CELL != ring.last_step / STEPS_PER_CELL {
+            log.capacity = capacity_of(host).or(log.capacity);
+        }
+        let seat = host.labels.iter().find(|label| label.key() == "seat").map(|label| label.value());
+        if ring.seat.as_deref() != seat {
+            ring.seat = seat.map(str::to_owned);
+        }
+
+        if !ring.is_tracked || step > ring.last_step + self.steps_per_sample {
+            self.backfill.review();
+            for problem in ring.problems.values_mut() {
+                *problem = OpenProblem::after_outage(problem.severity, step);
+            }
+        }
+        ring.is_tracked = true;
+        ring.is_down_in_table = false;
+        ring.last_step = step;
+        for metric in Metric::ALL {
+            if self.should_record_user_counts || metric != Metric::Users {
+                ring.record_sample(step, metric, values[metric as usize]);
+            }
+        }
+
+        let problems = Problem::list(host).into_iter().chain(self.contact.problem_of(host.id));
+        for (what, reason) in problems::update(step, problems, &mut ring.problems) {
+            self.log_event(host.id, Event { step, what, reason: &reason });
+        }
+    }
+
+    /// Starts the day of a host. Returns whether there is room for it.
+    fn add_host(&mut self, host: &HostView, state: &RecordedHostState) -> bool {
+        if self.hosts.len() >= HOSTS_MAX {
+            return false;
+        }
+        self.hosts.insert(host.id, HostRingBuffers::new(self.step, state.clone()));
+        if self.logs.contains_key(&host.id) {
+            self.adopt_logged_state(host.id);
+            return true;
+        }
+
+        self.logs.insert(host.id, HostLog::new(host.name.clone()));
+        if self.step >= self.startup_end_step {
+            self.log_event(host.id, Event { step: self.step, what: "joined", reason: state.drain_reason() });
+        }
+        true
+    }
+
+    fn change_state(&mut self, id: NodeId, state: RecordedHostState) {
+        let Some(ring) = self.hosts.get_mut(&id).filter(|ring| ring.state != state) else { return };
+        let (what, reason) = state.event(Some(&ring.state), ring.seat.as_deref());
+        ring.state = state;
+        self.log_event(id, Event { step: self.step, what, reason: &reason });
+    }
+
+    /// Records the hosts without a sample as down. When and how they went down during an absence is for backfill to find out.
+    fn record_missing_hosts(&mut self) {
+        let step = self.step;
+        let is_table_complete = self.table_complete_step.is_some_and(|complete| step >= complete);
+        if is_table_complete {
+            if self.coverage.end() < step {
+                self.backfill.review();
+            }
+            self.coverage.set(step..step + 1, Status::Up, None);
+        }
+
+        // Nobody else may have seen a power cut, so a host that has not returned from it counts as dead.
+        let is_boot_over = is_table_complete && self.boot_deadline.take_if(|deadline| step >= *deadline).is_some();
+        let mut vanished = Vec::new();
+        for (id, log) in self.logs.iter_mut().filter(|(_, log)| log.presence.end() <= step) {
+            let ring = self.hosts.get(id);
+            let is_tracked = ring.is_some_and(|ring| ring.is_tracked);
+            if let Some(ring) = ring.filter(|ring| ring.state.is_alive() && (is_tracked || is_boot_over)) {
+                if step <= ring.last_step + STARTUP_STEPS {
+                    continue;
+                }
+                vanished.push(*id);
+            }
+            if is_tracked || is_table_complete {
+                log.presence.set(step..step + 1, Status::Down, None);
+            }
+        }
+        for id in vanished {
+            self.change_state(id, RecordedHostState::Dead);
+        }
+    }
+
+    /// Continues from the last logged state and problems of a host, unless the table shows better.
+    pub(super) fn adopt_logged_state(&mut self, id: NodeId) {
+        let (Some(ring), Some(log)) = (self.hosts.get_mut(&id), self.logs.get(&id)) else { return };
+        let is_live = ring.is_tracked && ring.state.is_alive();
+        let mut open_problems = ring.problems.clone();
+        for event in log.events() {
+            let severity = [Severity::Warning, Severity::Failing].into_iter().find(|kind| kind.as_str() == event.what);
+            if let Some(severity) = severity {
+                open_problems.insert(event.problem_name().to_owned(), OpenProblem::after_outage(severity, self.step));
+            } else if event.what == "recovered" {
+                open_problems.remove(event.problem_name());
+            } else if !is_live && let Some(state) = RecordedHostState::after(event) {
+                ring.state = state;
+            }
+        }
+
+        if is_live {
+            // A problem that ended during the absence and has begun again is logged anew.
+            ring.problems.retain(|name, _| open_problems.contains_key(name));
+            open_problems.append(&mut ring.problems);
+        }
+        ring.problems = open_problems;
+    }
+}
+
+fn capacity_of(host: &HostView) -> HostCapacity {
+    let usable_gpus = Gpus::from_host(host).map(|gpus| gpus.list.iter().filter(|gpu| gpu.unusable.is_none()).count());
+    HostCapacity {
+        cores: host.cores.map(u64::from),
+        memory_total_bytes: host.memory_total_mib.map(|mib| u64::from(mib) << 20),
+        gpus: usable_gpus.map(|count| count as u64).filter(|count| *count > 0),
+    }
+}

@@ -1,0 +1,221 @@
+//! Random weeks, after which every host must tell the truth. `PEERMON_SEEDS=1..300` runs more. A tick is a minute.
+
+use std::env;
+use std::ops::Range;
+
+use peermon::model::UsageSummary;
+
+use super::lab::Lab;
+use super::truth::{GPUS, Moment, Power, Truth};
+use crate::rng::TestRng;
+
+const HOUR: usize = 60;
+const DAY: usize = 24 * HOUR;
+const WEEK: usize = 7 * DAY;
+
+/// Two servers with GPUs, a desktop that is shut down, one that is suspended, and one that is installed later.
+const HOSTS: usize = 5;
+
+/// A crash that nobody else saw is dated up to five minutes early.
+const EVENT_TOLERANCE: usize = 6;
+
+const CLOCK_ERRORS: [i64; 5] = [7_200, -7_200, 20 * 86_400, 60 * 86_400, -365 * 86_400];
+
+/// A day starts at noon. In the two hours before, all hosts are on and connected, except at the weekend.
+fn random_week(rng: &mut TestRng) -> Truth {
+    let mut truth = Truth::idle(HOSTS, WEEK);
+    for host in 0..HOSTS {
+        add_jobs(&mut truth, host, rng);
+        for day in 0..7 {
+            add_night(&mut truth, host, day, rng);
+        }
+        // The cells of different hosts must not line up.
+        let installed = if host == 4 { DAY + 30 + rng.number_below(HOUR) } else { host * (2 + rng.number_below(12)) };
+        truth.set(host, 0..installed, |moment| moment.power = Power::NotInstalled);
+        add_incidents(&mut truth, host, rng);
+    }
+
+    for _ in 0..2 {
+        let start = rng.number_below(7) * DAY + 2 * HOUR + rng.number_below(16 * HOUR);
+        let ticks = start..start + 10 + rng.number_below(3 * HOUR);
+        for host in 0..HOSTS {
+            let side = rng.number_below(2);
+            truth.set(host, ticks.clone(), |moment| moment.side = side);
+        }
+    }
+    truth
+}
+
+fn add_jobs(truth: &mut Truth, host: usize, rng: &mut TestRng) {
+    let mut start = 0;
+    while start < WEEK {
+        let end = start + 8 + rng.number_below(3 * HOUR);
+        let job = Moment {
+            load: rng.number_below(if start % DAY < 8 * HOUR { 30 } else { 8 }) as u32,
+            memory_percent: rng.number_below(100) as u32,
+            taken_gpus: (host < 2).then_some(rng.number_below(2 * GPUS).min(GPUS)),
+            utilization: rng.number_below(101) as u8,
+            ..Moment::default()
+        };
+        truth.set(host, start..end, |moment| *moment = job);
+        start = end;
+    }
+}
+
+fn add_night(truth: &mut Truth, host: usize, day: usize, rng: &mut TestRng) {
+    let power = match host {
+        2.. if matches!(day, 4 | 5) => return,
+        _ if rng.number_below(5) == 0 => Power::Crashed,
+        0 | 1 => return,
+        3 => Power::Asleep,
+        _ => Power::Off,
+    };
+    let weekend = if host >= 2 && day == 3 { 2 * DAY } else { 0 };
+    let start = day * DAY + 4 * HOUR + rng.number_below(8 * HOUR);
+    let end = day * DAY + 13 * HOUR + rng.number_below(8 * HOUR) + weekend;
+    truth.set(host, start..end, |moment| moment.power = power);
+
+    if power != Power::Asleep && rng.number_below(3) == 0 {
+        let error = CLOCK_ERRORS[rng.number_below(CLOCK_ERRORS.len())];
+        truth.set(host, end..end + 1 + rng.number_below(20), |moment| moment.clock_error_seconds = error);
+    }
+}
+
+fn add_incidents(truth: &mut Truth, host: usize, rng: &mut TestRng) {
+    for _ in 0..10 {
+        let start = HOUR + rng.number_below(WEEK - 8 * HOUR);
+        let end = start + 10 + rng.number_below(5 * HOUR);
+        let is_drain = rng.number_below(2) == 0;
+        let is_calm = |moment: &Moment| moment.is_on() && !moment.is_drained && !moment.is_out_of_memory;
+        if truth.0[host][start - 10..end + 10].iter().all(is_calm) {
+            truth.set(host, start..end, |moment| {
+                moment.is_drained = is_drain;
+                moment.is_out_of_memory = !is_drain;
+            });
+        }
+    }
+}
+
+/// The name of a figure, its largest value, its true value at a moment, and the reported mean and peak.
+type Figure = (&'static str, f64, fn(&Moment) -> Option<f64>, Option<f64>, Option<Option<f64>>);
+
+fn figures(usage: &UsageSummary) -> [Figure; 6] {
+    [
+        ("load", 30.0, |moment| Some(moment.load.into()), usage.load1_mean, Some(usage.load1_max)),
+        ("tasks", 30.0, |moment| Some(moment.load.into()), usage.load_mean, Some(usage.load_max)),
+        (
+            "memory",
+            100.0,
+            |moment| Some(moment.memory_percent.into()),
+            usage.memory_used_percent_mean,
+            Some(usage.memory_used_percent_max),
+        ),
+        (
+            "taken",
+            100.0,
+            |moment| Some(25.0 * moment.taken_gpus? as f64),
+            usage.gpus_busy_percent_mean,
+            Some(usage.gpus_busy_percent_max),
+        ),
+        (
+            "utilisation",
+            100.0,
+            |moment| Some(f64::from(moment.utilization) * moment.taken_gpus? as f64 / 4.0),
+            usage.gpu_utilization_percent_mean,
+            None,
+        ),
+        (
+            "none free",
+            100.0,
+            |moment| moment.taken_gpus.map(|_| if moment.offers_gpu() { 0.0 } else { 100.0 }),
+            usage.gpus_all_busy_percent,
+            None,
+        ),
+    ]
+}
+
+/// Every host is reachable and knows its own past, so nothing may be unknown.
+///
+/// Time up may be off by six minutes per outage. Means and peaks may be off by 2 % of their scale. A peak may come from
+/// the two cells before the period.
+fn check_figures(lab: &mut Lab, observer: usize, ticks: Range<usize>) -> Vec<String> {
+    let summary = lab.summary(observer, ticks.start, ticks.end);
+    let truth = &lab.truth;
+    let mut errors = Vec::new();
+    let mut check = |name: String, said: Option<f64>, right: Range<f64>, tolerance: f64| {
+        if !said.is_some_and(|said| (right.start - tolerance..=right.end + tolerance).contains(&said)) {
+            errors.push(format!("{name} in {ticks:?}: {said:?}, not {right:?}"));
+        }
+    };
+
+    assert_eq!(summary.hosts.len(), HOSTS);
+    let mut lab_load = 0.0;
+    for (host, usage) in summary.hosts.iter().map(|host| &host.usage).enumerate() {
+        let moments = &truth.0[host][ticks.clone()];
+        let outages = moments.windows(2).filter(|pair| pair[0].is_on() && !pair[1].is_on()).count();
+        let up = moments.iter().filter(|moment| moment.is_on()).count() as f64;
+        let minutes = usage.up_seconds as f64 / 60.0;
+        check(format!("node{host} up"), Some(minutes), up..up, (2 + outages * EVENT_TOLERANCE) as f64);
+        let installed = moments.iter().filter(|moment| moment.power != Power::NotInstalled).count();
+        let observed = 100.0 * installed as f64 / moments.len() as f64;
+        check(format!("node{host} observed"), usage.observed_percent, observed..observed, 0.5);
+        lab_load += moments.iter().filter(|moment| moment.is_on()).map(|moment| f64::from(moment.load)).sum::<f64>();
+
+        for (name, scale, value, said_mean, said_peak) in figures(usage) {
+            let values = truth.values(host, ticks.clone(), value);
+            if values.is_empty() {
+                continue;
+            }
+            let mean = values.iter().sum::<f64>() / values.len() as f64;
+            check(format!("node{host} {name}"), said_mean, mean..mean, 0.02 * scale);
+
+            let Some(said_peak) = said_peak else { continue };
+            // The last five minutes before a crash may be lost.
+            let kept =
+                moments.windows(EVENT_TOLERANCE).filter(|next| next[0].is_on() && next[5].power != Power::Crashed);
+            let lowest = kept.filter_map(|next| value(&next[0])).fold(0.0, f64::max);
+            let highest =
+                truth.values(host, ticks.start.saturating_sub(10)..ticks.end, value).into_iter().fold(0.0, f64::max);
+            check(format!("node{host} peak {name}"), said_peak, lowest..highest, 0.02 * scale);
+        }
+    }
+
+    lab_load /= ticks.len() as f64;
+    check("the lab's load".to_owned(), summary.total.load1_mean, lab_load..lab_load, 0.02 * lab_load);
+    let without_gpu = truth.percent_without_gpu(ticks.clone());
+    check("the lab's none free".to_owned(), summary.total.gpus_all_busy_percent, without_gpu..without_gpu, 2.0);
+    errors
+}
+
+fn check_events(lab: &mut Lab, observer: usize, host: usize) -> Option<String> {
+    let mut said = lab.events(observer, host);
+    let mut missing = lab.truth.events(host, lab.tick);
+    missing.retain(|(tick, what)| {
+        let found = said.iter().position(|event| event.1 == *what && event.0.abs_diff(*tick) <= EVENT_TOLERANCE);
+        found.map(|index| said.remove(index)).is_none() && tick + EVENT_TOLERANCE < lab.tick
+    });
+    // Hosts that start together with the observer have not joined its lab.
+    missing.retain(|(tick, what)| *what != "joined" || host != observer && *tick > HOUR);
+    (!said.is_empty() || !missing.is_empty()).then(|| format!("node{host}: invented {said:?}, missed {missing:?}"))
+}
+
+#[test]
+fn every_host_tells_the_truth() {
+    let range = env::var("PEERMON_SEEDS").unwrap_or("1..3".to_owned());
+    let (first, last) = range.split_once("..").unwrap_or((&range, &range));
+
+    let mut report = String::new();
+    for seed in first.parse().unwrap()..=last.parse().unwrap() {
+        let mut lab = Lab::new(random_week(&mut TestRng::new(seed)), 60);
+        for end in [3 * DAY, WEEK] {
+            lab.run_until(end);
+            for observer in 0..HOSTS {
+                let mut errors = check_figures(&mut lab, observer, 0..end);
+                errors.extend(check_figures(&mut lab, observer, end - DAY..end));
+                errors.extend((0..HOSTS).filter_map(|host| check_events(&mut lab, observer, host)));
+                report.extend(errors.iter().map(|error| format!("\nseed {seed}, node{observer} at {end}: {error}")));
+            }
+        }
+    }
+    assert!(report.is_empty(), "{report}");
+}
