@@ -103,7 +103,7 @@ pub fn move_to_own_scope() {
     busctl.args(["StartTransientUnit", "ssa(sv)a(sa(sv))", &scope, "fail"]);
     busctl.args(["2", "PIDs", "au", "1", &pid, "OOMPolicy", "s", "continue", "0"]);
     // Versions that reject the property stop no scope after a kill.
-    if !tool::run(&mut busctl, BUSCTL_TIMEOUT).is_ok_and(|output| output.status.success()) {
+    if !tool::run(&mut busctl, tool::DEFAULT_TIMEOUT).is_ok_and(|output| output.status.success()) {
         return;
     }
 

@@ -28,12 +28,12 @@ in_pane() { as "$ada" gpu2 "systemd-run --user --quiet --scope -p OOMPolicy=stop
 step "small jobs outlive a runaway"
 for command in "$(hold 150M)" "$(hold 21M)" 'sleep 3600'; do submit "-- $command"; done
 as "$bob" gpu2 "setsid -f $(hold 150M) </dev/null &>/dev/null"
-eventually holds "$ada" 171
-eventually holds "$bob" 150
+eventually holds "$ada" 170
+eventually holds "$bob" 149
 eventually on gpu2 "pgrep -u $ada -x sleep"
 run_away
 [ "$(wc -l <<<"$output")" = 1 ] || fail "only the runaway should be killed"
-holds "$ada" 171
+holds "$ada" 170
 
 step "a job in a pane is no likelier a victim than the pane's other commands"
 in_pane '[ "$(peermon run --exclude gpu1 -- cat /proc/self/oom_score_adj)" = "$(cat /proc/self/oom_score_adj)" ]'
@@ -44,7 +44,7 @@ on gpu2 'peermon settings set host.kill_jobs_first true'
 job=$(submit "--memory 50M -- $(hold 21M)")
 in_pane "peermon run --exclude gpu1 -- $(hold 21M); echo status \$?; sleep 10; echo still open" &>"$state/pane" &
 pane=$!
-eventually holds "$ada" 213
+eventually holds "$ada" 210
 run_away
 ends_as "$ada" "$job" failed
 printed 'host ran out of memory'

@@ -97,7 +97,18 @@ impl OomWatch {
         let had_just_risen = self.has_just_risen;
         let finding = self.poll(usage);
 
-        if is_killed(end) && (had_just_risen || self.has_just_risen) { Some(Intervention::OomKill) } else { finding }
+        if !had_just_risen && !self.has_just_risen {
+            return finding;
+        }
+
+        if is_killed(end) {
+            Some(Intervention::OomKill)
+        } else if *end != JobEnd::Exited(0) && self.group_counter.is_some() {
+            // Processes that are exiting show no size, so the victim may not be known as large.
+            finding.or(Some(Intervention::PossibleOomKill))
+        } else {
+            finding
+        }
     }
 
     fn update_count(&mut self) {

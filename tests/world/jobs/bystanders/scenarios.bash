@@ -88,6 +88,14 @@ only_counted_kill_is_out_of_memory() {
     exits 137 '' ada 1 wait "$id"
     same "$(detail REASON ada 1 jobs "$id")" 'sh was killed by SIGKILL'
     test ! -s "/home/ada/peermon-$id.out"
+
+    # The command fails just as its control group counts a kill, and no process was seen to be large.
+    local group
+    group=/sys/fs/cgroup/memory$(sed -n 's/.*:memory://p' /proc/self/cgroup)
+    on 3 mkdir -p "$group"
+    on 3 ln -s /tmp/vmstat "$group/memory.oom_control"
+    on 3 ln -s /tmp/vmstat /sys/fs/cgroup/memory.events
+    exits 1 'possibly of this job' ada 1 run --exclude node4 -- sh -c "$count; exit 1"
 }
 
 memory_of_all_processes_is_shown() {
