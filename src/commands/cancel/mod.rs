@@ -18,6 +18,7 @@ use crate::launch::job::control::{Action, Outcome, TargetJob, administrator};
 use crate::launch::job::detached::Cancellation;
 use crate::launch::job::find_daemon::DaemonLocator;
 use crate::launch::job::records::{CancelRequest, EndRecord, JobProgress, JobRecord, SshArgs, StoredJob};
+use crate::launch::job::report::CONTAINER_WARNING;
 use crate::model::HostName;
 use crate::model::job::{JobId, JobState};
 use args::CancelArgs;
@@ -393,6 +394,11 @@ impl Canceller<'_> {
                 }
                 Ok(outcome @ (Outcome::Ended(_) | Outcome::Gone | Outcome::Running)) => {
                     cancelled_jobs.insert(id);
+                    if let Outcome::Ended(EndRecord { message: Some(message), .. }) = &outcome
+                        && message.contains(CONTAINER_WARNING)
+                    {
+                        self.session.console.warn(format_args!("job {id} on {host}: {CONTAINER_WARNING}"));
+                    }
                     if outcome == Outcome::Running {
                         stopping.insert(id);
                     }

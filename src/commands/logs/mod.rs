@@ -136,7 +136,7 @@ fn print_job(
         match progress {
             JobProgress::Started(start) | JobProgress::Ended(Some(start), _) => break start,
             JobProgress::Ended(None, end) => {
-                session.store.mark_shown(record);
+                mark_shown(session, record);
                 return Err(Failure::new(Exit::Failed, format_args!("no output: {}", describe_job_end(id, &end)), ""));
             }
             JobProgress::Waiting if !args.follow => return Ok(true),
@@ -157,9 +157,16 @@ fn print_job(
         console.info(describe_job_end(id, &end));
     }
     if has_ended || args.follow && is_output_open && matches!(session.store.progress(id), Ok(JobProgress::Ended(..))) {
-        session.store.mark_shown(record);
+        mark_shown(session, record);
     }
     Ok(is_output_open)
+}
+
+/// A log in a pipe may reach nobody, as with `watch` or cron.
+fn mark_shown(session: &JobSession, record: &JobRecord) {
+    if session.console.is_terminal() {
+        session.store.mark_shown(record);
+    }
 }
 
 struct JobLog<'a> {

@@ -58,10 +58,16 @@ fn right_options_get_no_warning() {
 #[test]
 fn killed_client_is_reported() {
     let cluster = start_with_engines();
+    let peermon = |arguments: String| Caller::spawn(&mut cluster.hosts[0].job_command(&arguments));
     for (trap, warning_count) in [("''", 1), ("-", 0)] {
         let script = format!("trap {trap} TERM; sleep 100 | ./docker run image");
-        let outcome = cluster.run("run --time 3s --grace 2", &script);
-        assert_eq!((outcome.code, outcome.stderr.matches("--init").count()), (Some(124), warning_count), "{outcome:?}");
+        let id = cluster.run("run --detach --grace 2", &script).stdout;
+        let mut follower = peermon(format!("logs -f {id}"));
+        follower.first_line();
+
+        for output in [peermon(format!("cancel {id}")).finish().stderr, follower.finish().stdout] {
+            assert_eq!(output.matches("--init").count(), warning_count, "{output}");
+        }
     }
 }
 

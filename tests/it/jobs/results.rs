@@ -112,7 +112,7 @@ fn shown_results_end_batch() {
 #[test]
 fn list_in_a_pipe_ends_no_batch() {
     let user = User::new();
-    for command in ["jobs", "jobs fit", "jobs --failed", "jobs --json fit"] {
+    for command in ["jobs", "jobs fit", "jobs --failed", "jobs --json fit", "logs fit"] {
         user.finish_job("fit", "false");
         user.expect(0, command);
         user.finish_job("fit", "true");

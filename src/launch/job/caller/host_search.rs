@@ -406,6 +406,9 @@ impl<'a> HostSearch<'a> {
         let monitor = HostMonitor::new(self.launcher.query.clone());
         let started_at = clock::now();
         Ok(job.wait(|notice| {
+            if let (JobNotice::Warning(text), StartMode::Submission) = (&notice, self.mode()) {
+                self.plan.warn_once(format_args!("{}: {text}", host.name));
+            }
             if matches!(notice, JobNotice::HeartbeatOverdue)
                 && monitor.host_liveness(host.id, started_at) != Liveness::Up
             {

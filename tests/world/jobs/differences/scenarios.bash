@@ -40,7 +40,8 @@ other_interpreter_is_reported() {
     is_quiet echo python3
     is_quiet timeout 60 echo python3
     is_quiet sh -c 'echo python3'
-    on 2 peermon wait "$(submit --log detached.log -- python3 x.py)"
+    exits 0 "$warning" submit --log detached.log -- python3 x.py >id
+    on 2 peermon wait "$(<id)"
     same "$(grep -c "$warning" detached.log)" 1
 
     ln -s /usr/bin/true /tmp/python.3/python3

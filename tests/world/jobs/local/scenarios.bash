@@ -221,6 +221,11 @@ node4|2000,77|0|ulimit -Sn 900; umask 022|2000,77 1 unlimited 900 0022 0
 node4|2000,77|3|ulimit -v 9000000 -n 500; umask 027|2000,77 4 9000000 500 0027 0
 node3|2000,77|3|ulimit -v 9000000 -n 500; umask 027|2000 1 unlimited 500 0027 0
 END
+
+    local link=(run --exclude node4 --nice 5)
+    from_shell 2000,77 0 : "${link[@]}" -- /mnt/peermon "${link[@]}" --detach -- /mnt/peermon "${link[@]}" -- nice >id
+    pm wait "$(<id)"
+    prints "$(pm "${link[@]}" -- nice)" pm logs "$(<id)"
 }
 
 missing_context_is_reported() {
