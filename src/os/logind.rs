@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
 use std::time::Duration;
-use std::{env, fs, process, thread};
+use std::{env, fs, io, process, thread};
 
 use super::clock;
 use super::process::{privileges, processes, tool};
@@ -90,9 +90,9 @@ pub fn can_leave_unit() -> bool {
 }
 
 /// Moves this process from a unit of the user's service manager to a scope that survives out-of-memory kills.
-pub fn move_to_own_scope() {
+pub fn move_to_own_scope() -> io::Result<()> {
     if !is_under_user_manager(&read_cgroup("self")) {
-        return;
+        return Ok(());
     }
 
     let pid = process::id().to_string();
@@ -102,15 +102,23 @@ pub fn move_to_own_scope() {
     busctl.env("XDG_RUNTIME_DIR", runtime_dir()).args(["--user", "call"]).args(manager);
     busctl.args(["StartTransientUnit", "ssa(sv)a(sa(sv))", &scope, "fail"]);
     busctl.args(["2", "PIDs", "au", "1", &pid, "OOMPolicy", "s", "continue", "0"]);
+    let reply = tool::run_ignoring_status(&mut busctl, tool::DEFAULT_TIMEOUT)?;
     // Versions that reject the property stop no scope after a kill.
-    if !tool::run(&mut busctl, tool::DEFAULT_TIMEOUT).is_ok_and(|output| output.status.success()) {
-        return;
+    if reply.contains("OOMPolicy") {
+        return Ok(());
+    }
+    if !reply.contains("/job/") {
+        return Err(io::Error::other(reply.trim()));
     }
 
     let deadline = clock::now().after(BUSCTL_TIMEOUT);
-    while !read_cgroup("self").contains(&scope) && clock::now() < deadline {
+    while !read_cgroup("self").contains(&scope) {
+        if clock::now() >= deadline {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
         thread::sleep(SCOPE_POLL_INTERVAL);
     }
+    Ok(())
 }
 
 /// Makes `systemd_run` execute `program` under the user's service manager.

@@ -55,8 +55,13 @@ impl JobPriority {
 
     /// Keeps a job that is killed first from taking its caller's terminal with it.
     pub fn leave_callers_unit(&self, spec: &JobSpec) {
-        if self.oom_score == Some(KILL_FIRST_OOM_SCORE) && shares_callers_unit(spec) {
-            logind::move_to_own_scope();
+        if self.oom_score == Some(KILL_FIRST_OOM_SCORE)
+            && shares_callers_unit(spec)
+            && let Err(error) = logind::move_to_own_scope()
+        {
+            warn(&format!(
+                "cannot give the job its own scope ({error}); if it is killed for memory, this terminal may close"
+            ));
         }
     }
 
