@@ -1,6 +1,11 @@
 //! Runs a few of the queue's virtual nights and of the history's weeks in plain `cargo test`, which skips the rest of `tests/fleets`.
 
-#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests may panic and start threads")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    clippy::disallowed_macros,
+    reason = "tests may panic, print and start threads"
+)]
 #![allow(dead_code, reason = "the lab also serves the tests of fair sharing")]
 
 #[path = "fleets/reservations"]

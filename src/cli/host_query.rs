@@ -236,7 +236,7 @@ impl HostQuery {
         let mut text = render::explain::ranking(ranking, self.policy(), self.seed, naming, ColourStyle::Plain);
         let has_clocks = ranking.eligible.iter().any(|ranked| Processor::max_mhz_of(ranked.host).is_some());
         if has_clocks && self.prefers_faster_hosts && self.policy().weighs_expected_load() {
-            text += "Among tied hosts, those with a clearly higher cpu_max_mhz come first.\n";
+            text += "Among tied hosts, those with a clearly higher maximum clock come first.\n";
         }
         text
     }

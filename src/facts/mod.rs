@@ -29,7 +29,7 @@ mod placement_summary;
 mod placements;
 mod pressure;
 mod problems;
-mod processor;
+pub(crate) mod processor;
 #[cfg(test)]
 mod proptests;
 pub mod recent_load;

@@ -8,6 +8,10 @@ use crate::model::cbor::{Reader, Writer};
 
 const FACT_NUMBER: u32 = 52;
 
+pub const MODEL_FIELD_NAME: &str = "cpu_model";
+pub const ARCH_FIELD_NAME: &str = "cpu_arch";
+pub const MAX_MHZ_FIELD_NAME: &str = "cpu_max_mhz";
+
 /// The length of an x86 brand string.
 const TEXT_LEN_MAX: usize = 48;
 
@@ -20,15 +24,15 @@ pub(super) const PROCESSOR_FACT: Fact = Fact::optional(
 );
 
 const FIELDS: &[Field] = &[
-    Field::new("cpu_model", "CPU", "CPU model", Unit::Text, |host| known_text(Processor::from_host(host).model))
+    Field::new(MODEL_FIELD_NAME, "CPU", "CPU model", Unit::Text, |host| known_text(Processor::from_host(host).model))
         .with_detail_row(HostDetailSection::Cpu, "Model")
         .may_be_unknown(),
-    Field::new("cpu_arch", "ARCH", "CPU architecture, such as x86_64", Unit::Text, |host| {
+    Field::new(ARCH_FIELD_NAME, "ARCH", "CPU architecture, such as x86_64", Unit::Text, |host| {
         known_text(Processor::from_host(host).architecture)
     })
     .with_detail_row(HostDetailSection::Cpu, "Architecture")
     .may_be_unknown(),
-    Field::new("cpu_max_mhz", "MHZ", "maximum clock of the fastest core, in MHz", Unit::Count, |host| {
+    Field::new(MAX_MHZ_FIELD_NAME, "MHZ", "maximum clock of the fastest core, in MHz", Unit::Count, |host| {
         number(Processor::max_mhz_of(host))
     })
     .with_detail_row(HostDetailSection::Cpu, "Maximum MHz")

@@ -50,15 +50,13 @@ fn facts_with_cores(cores: u32) -> HostFacts {
 
 #[test]
 fn reads_load_memory_cores_and_uptime() {
-    let mut expected = HostFacts {
+    let expected = HostFacts {
         load: Load { load1_hundredths: Some(263), memory_available_mib: Some(2048) },
         cores: Some(2),
         memory_total_mib: Some(4096),
         uptime_seconds: Some(12345),
         ..HostFacts::default()
     };
-    crate::facts::Processor { max_mhz: None, architecture: std::env::consts::ARCH.into(), model: "x".into() }
-        .add_to_facts(&mut expected);
     let files = [
         ("loadavg", "2.63 1.00 1.42 3/4280 2496732\n"),
         ("meminfo", "MemTotal:        4194304 kB\nMemFree: 1 kB\nMemAvailable:    2097152 kB\n"),

@@ -61,9 +61,7 @@ impl ConfigFile {
 
     /// The texts of all files. `None` if they do not determine the configuration.
     fn read_all(options: &SshOptions) -> Option<Vec<String>> {
-        let texts = Self::read_with_includes(options)?;
-        let has_dynamic_line = texts.iter().flat_map(|text| content_lines(text)).any(is_dynamic);
-        if has_dynamic_line { None } else { Some(texts) }
+        Self::read_with_includes(options).filter(|texts| are_static(texts))
     }
 
     /// The texts of all files, including those that they include. `None` if an `Include` cannot be followed.
@@ -110,6 +108,10 @@ pub(super) fn content_lines(text: &str) -> impl Iterator<Item = &str> {
 pub(super) fn split_keyword(line: &str) -> (String, &str) {
     let (keyword, value) = line.split_once([' ', '\t', '=']).unwrap_or_default();
     (keyword.trim_matches('"').to_ascii_lowercase(), value)
+}
+
+fn are_static(texts: &[String]) -> bool {
+    !texts.iter().flat_map(|text| content_lines(text)).any(is_dynamic)
 }
 
 fn is_dynamic(text: &str) -> bool {
@@ -172,7 +174,7 @@ mod tests {
         let file = ConfigFile { path: directory.join("config"), include_directory: Some(directory.to_owned()) };
         fs::write(&file.path, text).unwrap();
         let mut texts = Vec::new();
-        file.read_tree(&mut texts, 0).map(|()| texts)
+        file.read_tree(&mut texts, 0).map(|()| texts).filter(|texts| are_static(texts))
     }
 
     #[test]

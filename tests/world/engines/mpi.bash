@@ -69,7 +69,7 @@ check_yielding() {
 # The manual's recipe, which is in /tmp/example.
 check_virtual_environment() (
     /usr/bin/python3 -m venv --without-pip /tmp/venv
-    echo 'import sys; sys.stdout.write(sys.prefix + "\n")' >simulate.py
+    printf '%s\n' 'import sys; sys.stdout.write(sys.prefix + "\n")' >simulate.py
     printf 'node%s slots=1\n' 3 4 >hosts
     same "$(PATH=/tmp/venv/bin:$PATH bash /tmp/example)" $'/tmp/venv\n/tmp/venv'
 )

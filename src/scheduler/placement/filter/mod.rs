@@ -18,7 +18,7 @@ use std::fmt;
 
 use self::literal::Literal;
 use self::values::HostValue;
-use crate::facts::{Field, GpuRequest, Gpus, Unit, gpu_inventory, memory_available, memory_total};
+use crate::facts::{Field, GpuRequest, Gpus, Unit, gpu_inventory, memory_available, memory_total, processor};
 use crate::model::HostView;
 
 pub use parse::FilterError;
@@ -33,9 +33,9 @@ const STATIC_HOST_FIELDS: [&str; 10] = [
     "cores",
     memory_total::FIELD_NAME,
     "labels",
-    "cpu_model",
-    "cpu_arch",
-    "cpu_max_mhz",
+    processor::MODEL_FIELD_NAME,
+    processor::ARCH_FIELD_NAME,
+    processor::MAX_MHZ_FIELD_NAME,
 ];
 
 /// A parsed expression.

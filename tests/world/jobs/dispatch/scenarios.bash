@@ -145,10 +145,14 @@ cancellation_ends_pause() {
     mapfile -t typos < <(submit_sweep 6 --name typo -- python3 train.py false)
     good=$(submit --gpu 1 -- python3 train.py true)
     has_failures() { [ "$(count_state failed)" = "$1" ]; }
-    until has_failures 4; do [ $SECONDS -lt 300 ] && sleep 2 || false; done
+    until has_failures 4; do
+        [ $SECONDS -lt 300 ]
+        sleep 2
+    done
 
     # The fourth failure was a trial, so the next one is three minutes later.
     failed_at=$(for id in "${typos[@]}"; do job_field 2 "$id" ended_at; done | sort -n | tail -n 1)
+    # shellcheck disable=SC2317 # `eventually` calls it
     shows_next_trial() {
         details_match "$good" '^NEXT TRY' &&
             (($(date +%s -d "$(awk '/^NEXT TRY/ { print $3 }' "$LAB_DIR/details.log")") >= failed_at + 178))
