@@ -107,6 +107,8 @@ pub fn man_page(command: clap::Command, name: &str) -> String {
     let usage = usage.strip_prefix("Usage: ").expect("clap's usage").to_owned();
     let (has_options, has_subcommands) = (command.get_arguments().next().is_some(), command.has_subcommands());
     let version = env!("CARGO_PKG_VERSION");
+    // clap_mangen would omit the description of every option that -h hides.
+    let command = command.mut_args(|argument| argument.hide_short_help(false));
     let man = Man::new(command).title(name).source(format!("peermon {version}")).manual("peermon");
     let mut text = Vec::new();
     man.render_title(&mut text).unwrap();
@@ -123,7 +125,9 @@ pub fn man_page(command: clap::Command, name: &str) -> String {
         man.render_subcommands_section(&mut text).unwrap();
     }
     text.extend(render_sections(&page).into_bytes());
-    String::from_utf8(text).unwrap()
+    let text = String::from_utf8(text).unwrap();
+    assert!(!text.contains("\\fR\n\n.TP"), "{name} has an option without a description");
+    text
 }
 
 fn render_sections(page: &Page) -> String {
