@@ -28,6 +28,9 @@ const BUSY: u8 = 3;
 /// The payload of a piece, which then fits the smallest datagram.
 const PIECE_BYTES_MAX: usize = 900;
 
+/// The most pieces in the reply to one request.
+const PIECES_PER_REQUEST_MAX: usize = 32;
+
 /// Shorter gaps come from the rounding between two daemons' steps.
 const GAP_STEPS_MIN: u64 = 3;
 
@@ -86,6 +89,8 @@ struct Fetch {
     steps: Steps,
     is_about_lab: bool,
     cursor: Cursor,
+    /// The pieces that have overtaken an earlier one, by their cursors.
+    early_pieces: BTreeMap<Cursor, Box<[u8]>>,
     /// Set once the peer has turned out to be an older daemon.
     legacy_cursor: Option<legacy::Cursor>,
     deadline_step: u64,
@@ -166,6 +171,7 @@ impl History {
             cursor: (if is_about_lab { FIRST_ID } else { peer }, steps.start),
             steps,
             is_about_lab,
+            early_pieces: BTreeMap::new(),
             legacy_cursor: None,
             deadline_step: self.step + FETCH_STEPS_MAX,
             silent_steps: 0,
@@ -226,7 +232,7 @@ impl History {
         let is_finished = if is_legacy {
             self.merge_legacy_piece(received_at, &mut reader, &mut fetch)
         } else {
-            self.merge_piece(&mut reader, &mut fetch)
+            self.merge_in_order(message.as_bytes(), &mut fetch)
         };
         // The rest of a malformed piece is ignored.
         if is_finished.unwrap_or(false) {
@@ -237,11 +243,30 @@ impl History {
         Vec::new()
     }
 
+    /// Merges `piece` and the early pieces that follow it. Returns whether the last piece was among them.
+    fn merge_in_order(&mut self, piece: &[u8], fetch: &mut Fetch) -> Result<bool, CborError> {
+        let mut is_last = self.merge_piece(piece, fetch)?;
+        while !is_last && let Some(next) = fetch.early_pieces.remove(&fetch.cursor) {
+            is_last = self.merge_piece(&next, fetch)?;
+        }
+        fetch.early_pieces.retain(|cursor, _| *cursor > fetch.cursor);
+        Ok(is_last)
+    }
+
     /// Returns whether the piece is the last.
-    fn merge_piece(&mut self, reader: &mut Reader<'_>, fetch: &mut Fetch) -> Result<bool, CborError> {
+    fn merge_piece(&mut self, piece: &[u8], fetch: &mut Fetch) -> Result<bool, CborError> {
+        let reader = &mut Reader::new(piece);
         let kind: u8 = reader.uint()?;
+        if read_step(reader)? != fetch.steps.end {
+            return Ok(false);
+        }
+
         // After a lost piece, the next request resumes from the cursor.
-        if read_step(reader)? != fetch.steps.end || read_cursor(reader)? != fetch.cursor {
+        let cursor = read_cursor(reader)?;
+        if cursor != fetch.cursor {
+            if fetch.early_pieces.len() < PIECES_PER_REQUEST_MAX {
+                fetch.early_pieces.insert(cursor, piece.into());
+            }
             return Ok(false);
         }
 

@@ -1,6 +1,6 @@
 //! Answers backfill requests. A reply counts in the requester's steps.
 
-use super::{BUSY, Cursor, END, EXCERPTS, PIECE_BYTES_MAX, REQUEST, read_cursor, write_cursor};
+use super::{BUSY, Cursor, END, EXCERPTS, PIECE_BYTES_MAX, PIECES_PER_REQUEST_MAX, REQUEST, read_cursor, write_cursor};
 use crate::cluster::history::excerpt::{Recipient, read_steps};
 use crate::cluster::history::presence::Steps;
 use crate::cluster::history::recorder::CORRECTION_PERIOD;
@@ -10,7 +10,6 @@ use crate::model::cbor::{CborError, Reader, Writer};
 
 /// Pieces sent per step to all requesters together. They fit in a socket's buffer, and amount to 13 kB/s.
 const PIECES_PER_STEP_MAX: usize = 64;
-const PIECES_PER_REQUEST_MAX: usize = 32;
 
 /// A period takes up to ten bytes of the last piece.
 const COVERAGE_PERIODS_MAX: usize = PIECE_BYTES_MAX / 10;
