@@ -261,9 +261,13 @@ impl Machine {
         fs::set_permissions(&path, Permissions::from_mode(0o755)).unwrap();
     }
 
-    /// The names, modes, owners, sizes and times of everything below these directories.
+    /// The names, modes, owners, sizes and times of everything below these directories. A running daemon may write its
+    /// history at any moment, so those files are omitted, as are the size and time of their directory.
     pub fn snapshot(&self, dirs: &str) -> BTreeSet<String> {
-        let line = format!(r"find {dirs} -printf '%p %M %u:%g %s %T@ %l\n' | sort");
+        let state = r"\( -path /run/peermon -o -path /var/lib/peermon \)";
+        let line = format!(
+            r"find {dirs} -name '[0-9]*.history*' -o {state} -printf '%p %M %u:%g\n' -o -printf '%p %M %u:%g %s %T@ %l\n'"
+        );
         self.stdout_of(&line).lines().map(str::to_owned).collect()
     }
 

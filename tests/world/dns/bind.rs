@@ -92,12 +92,7 @@ fn unauthorized_updates_leave_zone_unchanged() {
         ("closed.test", String::new(), 6, "rejected the request (REFUSED)"),
         ("none.test", format!("--key-file {}", valid_key.display()), 6, "rejected the request (REFUSED)"),
         // A subdomain of one of the server's zones that is not a zone itself.
-        (
-            "sub.key.test",
-            format!("--key-file {}", valid_key.display()),
-            6,
-            "is not authoritative for the zone sub.key.test",
-        ),
+        ("sub.key.test", format!("--key-file {}", valid_key.display()), 6, "in the zone key.test, not sub.key.test"),
     ] {
         let before = if zone.ends_with("key.test") { server.records("key.test") } else { server.records(zone) };
         let outcome = updater.run(&format!("--zone {zone} --server {} {arguments}", server.address()));

@@ -173,7 +173,8 @@ start_sshd 3
 exits 127 'command not found' submit --gpu 1 -- pyhton
 stop_sshd 3
 rm -rf $RECORDS/queue/node2/logins
-for _ in 1 2; do exits 0 'cannot check' submit --gpu 1 -- true; done
+# One terminal session gets a warning only once.
+for _ in 1 2; do exits 0 'cannot check' on 2 setsid --wait peermon run --detach --gpu 1 -- true; done
 "#);
 }
 
