@@ -237,7 +237,7 @@ fn check_unexecuted_command(line: &str, install_script: &str) {
             assert!(path.is_dir() || path.with_extension("rs").is_file(), "{line}: no bench {bench}");
         }
         // Other programs.
-        Some("apt" | "dnf" | "pip" | "cargo" | "parallel" | "scp" | "source" | "ssh") => {}
+        Some("apt" | "dnf" | "pip" | "cargo" | "mpirun" | "parallel" | "scp" | "source" | "ssh") => {}
         Some(path) if path.contains('/') => {
             assert!(Path::new(env!("CARGO_MANIFEST_DIR")).join(path).is_file(), "{line}: no {path}");
         }

@@ -15,7 +15,7 @@ fn hosts_with_shared_home_share_executable_and_key() {
     for host in 1..=3 {
         assert_eq!(lab.daemons(host, "ada").len(), 1);
         assert_eq!(
-            lab.stdout_on(host, "ls /home/ada/.local/state/peermon/$(uname -n) | grep -c ."),
+            lab.stdout_on(host, "ls -I '*.history*' /home/ada/.local/state/peermon/$(uname -n) | grep -c ."),
             "6\n",
             "expected a socket, lock, pid file, log, record and sshd marker per host"
         );
