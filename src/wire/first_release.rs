@@ -1,4 +1,4 @@
-//! Decoders for the status and checkup replies of the first release (e0050a6).
+//! Decoders for the status and checkup replies of the first release.
 //!
 //! That release sends positional fields; later ones send one CBOR map. The requests are identical, so a daemon cannot
 //! tell which form a client expects and always sends the map. Clients accept both, because an old daemon keeps running

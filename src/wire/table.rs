@@ -15,7 +15,7 @@ pub(super) const TABLE_FIELD_COUNT: usize = 6;
 const ROW_FIELD_COUNT: usize = 17;
 const BLOCKED_OPERATION_FIELD_COUNT: usize = 2;
 
-/// The first release (e0050a6) sends a prefix of the reply's fields and of each row's.
+/// The first release sends a prefix of the reply's fields and of each row's.
 pub(super) const FIRST_RELEASE_FIELD_COUNT: usize = 5;
 const FIRST_RELEASE_ROW_FIELD_COUNT: usize = 15;
 

@@ -1,4 +1,4 @@
-//! Converts format 2, which releases up to 3ec7c9e7 wrote. It has no presence, so that is derived from its cells and events.
+//! Converts format 2, which releases up to 2.1.0 wrote. It has no presence, so that is derived from its cells and events.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -114,7 +114,7 @@ fn journal_at_most_doubles_writes() {
     let mut recorder = Recorder::new(History::new(time(0), 720, false), time(0), 1_800_000_000);
     recorder.history.set_sample_interval(Duration::from_secs(300));
 
-    // 3ec7c9e7 wrote every hour. These are the bytes of a host's three columns alone, without and with the archive.
+    // 2.1.0 wrote every hour. These are the bytes of a host's three columns alone, without and with the archive.
     for (day, released_bytes) in [(0, 3 * 696), (1, 3 * 696 + 7 * 697)] {
         let mut bytes = 0;
         for second in (day * 24 * HOUR..(day + 1) * 24 * HOUR).step_by(300) {

@@ -1,4 +1,4 @@
-//! Backfill with daemons up to 3ec7c9e7, which exchange three metrics of the last day and no events.
+//! Backfill with daemons up to 2.1.0, which exchange three metrics of the last day and no events.
 
 use super::{FIRST_ID, Fetch, PIECE_BYTES_MAX};
 use crate::cluster::history::cell::{Reading, Readings};
