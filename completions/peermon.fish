@@ -128,7 +128,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l no-discovery 
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l no-tcp -d 'Serve clients through the Unix socket only'
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s u -l user -d 'Run a private network as the current user, configured in ~/.config/peermon'
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l detach -d 'Start in the background and return when the daemon is ready'
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l stop -d 'Stop your private daemon on this host; requires --user'
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l stop -d 'Stop your private daemon on this host'
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l check -d 'Check the configuration and exit'
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s v -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s h -l help -d 'Print help (see more with \'--help\')'

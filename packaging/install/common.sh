@@ -11,6 +11,16 @@ say() {
     printf '%s\n' "$*" >&2
 }
 
+# confirm QUESTION: exits unless the user agrees. A script is not asked.
+confirm() {
+    [ -t 0 ] && [ -t 2 ] || return 0
+    printf '%s [y/N] ' "$1" >&2
+    read -r answer || true
+    case $answer in [Yy] | [Yy][Ee][Ss]) return ;; esac
+    say "nothing was changed"
+    exit 1
+}
+
 has() {
     command -v "$1" >/dev/null 2>&1
 }

@@ -144,7 +144,7 @@ uninstall_machine() {
         stop_daemon
         service disable || true
         # Remove the runtime files of all ports, runtime drop-ins and the restart marker.
-        rm -rf /run/peermon /run/peermon.stopped /run/systemd/system/peermon.service.d "$unfinished"
+        rm -rf /run/peermon /run/peermon.stopped /run/peermon-sensors.log /run/systemd/system/peermon.service.d "$unfinished"
         [ "$purge" = no ] || rm -rf "$settings" /var/lib/peermon
         rm -f "$binaries"/.peermon.replaced.*
         remove_files "$manifest"

@@ -100,9 +100,48 @@ start_user_daemon() {
     answers 15 || fail 1 "the daemon does not answer (tried $peermon query --status)" "run $peermon daemon --user in the foreground to see the error"
 }
 
+# /etc/peermon proves nothing, because uninstalling keeps it.
+has_system_daemon() {
+    for file in /run/peermon/*.sock /etc/init.d/peermon /etc/systemd/system/multi-user.target.wants/peermon.service; do
+        [ ! -e "$file" ] || return 0
+    done
+    return 1
+}
+
+confirm_second_network() {
+    has_system_daemon || return 0
+    say "This host already has peermon for all users. You can use it without installing anything:"
+    say "    peermon query"
+    say "A private daemon forms a second network, which your commands use instead. Your jobs then bypass the shared"
+    say "queue and its limits, and colleagues cannot list them. To undo that, run ./install.sh --uninstall --user."
+    [ -e "$hosts/$(uname -n)" ] || confirm "Install a private daemon anyway?"
+}
+
+confirm_unfinished_jobs() {
+    [ -d "${XDG_STATE_HOME:-$HOME/.local/state}/peermon/jobs" ] || return 0
+    code=0
+    "$peermon" wait --all --timeout 1 >/dev/null 2>&1 || code=$?
+    [ $code = 124 ] || return 0
+    say "You have unfinished jobs, and those that wait for this daemon cannot start without it. Let them end first"
+    say "with peermon wait --all, or move them to another daemon afterwards with peermon cancel and peermon rerun."
+    confirm "Uninstall anyway?"
+}
+
+# Removes the line that the installer wrote, which would hide a system daemon. The gossip port stays, so that a later
+# installation finds its peers.
+forget_client_port() {
+    client_port=$(setting client.port '')
+    [ -n "$client_port" ] || return 0
+    if [ ! -d "$hosts" ] || grep -qsxF "$client_port" "$hosts"/*; then
+        sed -i "/^\[client]/,/^\[/{/^port = $client_port\$/d;}" "$(readlink -f "$settings_file")" || true
+    fi
+    [ -z "$(setting client.port '')" ] || say "to use another daemon, remove client.port from $settings_file"
+}
+
 # shellcheck disable=SC2086 # Each of those to join is a word.
 install_user() {
     set_user_folders
+    confirm_second_network
     build
     settle_network --user
     require_settings --user
@@ -125,11 +164,13 @@ uninstall_user() {
     set_user_folders
     [ -f "$manifest" ] || fail 1 "peermon is not installed for you (no $manifest)" "use the same HOME and XDG_DATA_HOME as when you installed it"
     built=$peermon
+    confirm_unfinished_jobs
     stop_user_daemon
     ! user_systemd_runs || systemctl --user disable --quiet peermon.service 2>/dev/null || true
     # Timestamps of reminders.
     rm -f "${XDG_STATE_HOME:-$HOME/.local/state}/peermon/told-open" "${XDG_STATE_HOME:-$HOME/.local/state}/peermon/told-silent"
     for_detached clear_detached || true
+    forget_client_port
     rm -f "$hosts/$(uname -n)" "$binaries"/.peermon.replaced.*
     for host in "$hosts"/*; do
         [ ! -e "$host" ] || say "a daemon may still run on ${host##*/}; stop it there with systemctl --user stop peermon, or kill it"
@@ -138,4 +179,5 @@ uninstall_user() {
     remove_files "$manifest"
     ! user_systemd_runs || systemctl --user daemon-reload
     say "uninstalled peermon; kept your key and settings in $settings"
+    ! has_system_daemon || say "the system's peermon remains; if your shell does not find it, run hash -r"
 }

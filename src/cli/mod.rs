@@ -10,6 +10,7 @@
 pub(crate) mod args;
 pub(crate) mod console;
 pub(crate) mod criteria;
+pub(crate) mod daemon_commands;
 pub(crate) mod demo;
 pub(crate) mod down_hosts;
 pub(crate) mod exit;

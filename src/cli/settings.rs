@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::args::ClientArgs;
 use super::console::Console;
+use super::daemon_commands::{self, has_user_unit};
 use super::demo;
 use super::exit::{Exit, Failure};
 use crate::client::{
@@ -14,7 +15,7 @@ use crate::client::{
 };
 use crate::config::client::{DaemonPortOrSocket, read_settings_files};
 use crate::config::paths::{DaemonPaths, DaemonScope};
-use crate::config::{Environment, FileSettings, deployment};
+use crate::config::{Environment, FileSettings, deployment, system_install, user_install};
 use crate::os::fs::nfs;
 use crate::os::net::shared_socket;
 use crate::os::process::{privileges, processes};
@@ -234,12 +235,6 @@ fn hint_for_write_error(reason: &str) -> &'static str {
     matching_entry.map_or("check the file system of the daemon's state directory", |(_, remedy)| remedy)
 }
 
-/// Whether the user has a systemd unit for the daemon, as `install.sh --user` creates.
-pub(crate) fn has_user_unit() -> bool {
-    let Environment { config_folder, data_folder, .. } = Environment::of_process();
-    [config_folder, data_folder].into_iter().flatten().any(|dir| dir.join("systemd/user/peermon.service").exists())
-}
-
 fn no_daemon_hint(daemon: &DaemonSelector) -> String {
     let environment = Environment::of_process();
     match (daemon, deployment::client_port(&environment)) {
@@ -279,18 +274,18 @@ fn start_hint(daemon: &DaemonSelector) -> String {
                 return format!("this host runs {}", other_users_network_advice(&owner));
             }
 
-            let user_daemon_hint = "'peermon daemon --user --detach' for a daemon of your own";
-            match ServiceManager::for_service("peermon") {
-                Some(ServiceManager::Systemd) if has_user_unit() => {
-                    "run 'systemctl --user start peermon', or 'systemctl start peermon' for the system daemon"
-                        .to_owned()
-                }
-                Some(manager) => format!("run '{}', or {user_daemon_hint}", manager.command("start", "peermon")),
-                None => format!("run 'peermon daemon --detach' as root, or {user_daemon_hint}"),
-            }
+            let environment = Environment::of_process();
+            let scope = if user_install::has_port_on_this_host(&environment, Port::CLIENT) {
+                DaemonScope::User
+            } else {
+                system_install::default_scope(&environment)
+            };
+            format!("start it with: {}", daemon_commands::start(scope))
         }
         DaemonSelector::OfPort(port) => {
-            format!("check that the daemon is running and that {port} is its client port (daemon -l)")
+            format!(
+                "check that the daemon is running and that {port} is its client port (daemon -l), or run 'peermon doctor'"
+            )
         }
         DaemonSelector::At(_) => {
             "check that the daemon is running, or remove --socket or PEERMON_SOCKET to use the default daemon"

@@ -196,6 +196,12 @@ fn handle_parse_error(error: clap::Error, invocation: &Invocation, console: &Con
         usage::ParseOutcome::UsageError(failure) if invocation.arguments.iter().any(is_check_limit_option) => {
             Err(failure.with_generic_exit_code())
         }
+        usage::ParseOutcome::UsageError(failure)
+            if path == "peermon"
+                && invocation.arguments.first().is_some_and(|name| name == "restart" || name == "reload") =>
+        {
+            Err(Failure { hint: daemon::restart_hint(), ..failure })
+        }
         usage::ParseOutcome::UsageError(failure) => Err(failure),
     }
 }

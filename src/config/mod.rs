@@ -24,7 +24,7 @@ pub mod sense;
 pub mod sharing;
 pub mod ssh_hosts;
 pub(crate) mod system_install;
-mod user_install;
+pub(crate) mod user_install;
 pub mod valid_ips;
 pub mod values;
 

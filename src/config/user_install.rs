@@ -24,3 +24,10 @@ pub(super) fn is_port_for_other_hosts(environment: &Environment, port: Port) -> 
         && !candidate_endpoints(environment, privileges::current_uid(), port).iter().any(has_socket)
         && nfs::read_dir(&hosts).into_iter().flatten().flatten().any(has_port)
 }
+
+/// Whether the installer set up a private daemon with `port` on this host.
+pub(crate) fn has_port_on_this_host(environment: &Environment, port: Port) -> bool {
+    let Some(data) = &environment.data_folder else { return false };
+    let file = data.join(HOSTS_DIRECTORY).join(gethostname().unwrap_or_default());
+    fs::read_to_string(file).is_ok_and(|text| text.trim() == port.to_string())
+}

@@ -124,7 +124,7 @@ fn run_until_stopped(options: StartOptions, log: &Log, stalls: StallTracker) -> 
         if has_cluster_key { "encrypted" } else { "open" },
     );
     if !has_cluster_key {
-        warn_if_no_cluster_key(&key);
+        warn!("{}", open_network_warning(&key));
     }
 
     notify::notify_ready();
@@ -157,13 +157,13 @@ fn wait_for_shutdown(signals: &mut Signals, threads: &Threads) {
     }
 }
 
-/// Warns that gossip is unauthenticated.
-fn warn_if_no_cluster_key(key: &Path) {
+/// The warning that gossip is unauthenticated.
+pub(crate) fn open_network_warning(key: &Path) -> String {
     let key = shell::quote_path(key);
-    warn!(
+    format!(
         "this network is open: anyone who can reach its UDP port can join and send false data. \
          To secure it, run peermon keygen {key}, copy that file to every host, and reload each daemon"
-    );
+    )
 }
 
 /// A daemon that lost a thread would appear healthy without working.

@@ -110,7 +110,7 @@ fn stop_ends_only_the_selected_private_daemon() {
     let stop =
         |host: &Host, args: &str| Outcome::from(host.command(args).env_remove("PEERMON_SOCKET").output().unwrap());
     let stop_own = format!("daemon --user --stop -l {CLIENT_PORT}");
-    assert_eq!(stop(&host, "daemon --stop -l 9").code, Some(2), "--user is required");
+    assert_eq!(stop(&host, "daemon --stop -l 9").code, Some(2), "--user is required beside a system installation");
     let other = stop(&host, "daemon --user --stop -l 8");
     assert!(other.code == Some(0) && other.stderr.contains("no private daemon with client port 8"), "{other:?}");
     assert_eq!(host.run("query --health").code, Some(0));

@@ -158,6 +158,7 @@ const LAYERS: &[Layer] = &[
             "daemon",
             "cli::render",
             "cli::console",
+            "cli::daemon_commands",
             "cli::demo",
             "cli::settings",
             "launch",

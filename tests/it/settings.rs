@@ -88,7 +88,18 @@ fn invalid_settings_are_reported_and_not_written() {
         assert_eq!(read_settings(&sandbox), text);
     }
     let sandbox = sandbox_with_settings(SETTINGS_TEXT);
-    check_failure(&sandbox.run("settings set -u gossip.port 70000"), 2, "peermon.toml:3: '70000' is not a port", "");
+    check_failure(
+        &sandbox.run("settings set -u gossip.port 70000"),
+        2,
+        "cannot set gossip.port: '70000' is not a port",
+        "",
+    );
+    check_failure(
+        &sandbox.run("settings set -u host.share_programs yes"),
+        2,
+        "cannot set host.share_programs",
+        "true or false",
+    );
     check_failure(&sandbox.run("settings set -u gossip.prot 1"), 2, "(did you mean 'gossip.port'?)", "");
     for (arguments, message) in [
         ("sense.paths.scratch scratch", "must be absolute"),

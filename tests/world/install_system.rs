@@ -767,10 +767,3 @@ fn root_runs_no_tool_from_user_directories() {
     // Only the build runs ben's tools, and it runs as ben.
     assert_eq!(machine.stdout_of("sort -u /mnt/built/ran"), "ben id\n");
 }
-
-#[test]
-fn install_without_systemd_names_gpu_sensor() {
-    let Some(machine) = fresh_machine() else { return };
-    machine.run_hosts_script("add_gpu gpu 0; mount --bind $LAB_DIR/gpu/sysfs/class /sys/class");
-    check_contains(&install(&machine, "").stdout, &["setsid -f /usr/local/bin/peermon sense"]);
-}

@@ -271,10 +271,11 @@ impl Machine {
         self.stdout_of(&line).lines().map(str::to_owned).collect()
     }
 
-    /// The `/proc/PID/exe` paths of all peermon processes.
+    /// The `/proc/PID/exe` paths of all peermon processes except sensors, which run briefly after each start of the service.
     pub fn daemons(&self) -> Vec<String> {
-        let line =
-            r#"for exe in /proc/[0-9]*/exe; do case $(readlink "$exe") in */peermon*) echo "$exe" ;; esac; done"#;
+        let line = r#"for exe in /proc/[0-9]*/exe; do
+                grep -qsw sense "${exe%exe}cmdline" || case $(readlink "$exe") in */peermon*) echo "$exe" ;; esac
+            done"#;
         self.stdout_of(line).lines().map(str::to_owned).collect()
     }
 }

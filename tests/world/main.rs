@@ -23,6 +23,7 @@ mod history;
 mod install;
 mod install_errors;
 mod install_first_use;
+mod install_paths;
 mod install_system;
 mod jobs;
 mod lab;

@@ -12,7 +12,8 @@ use nix::unistd::gethostname;
 
 use super::check::DoctorCheck;
 use super::input::{DoctorInput, RunningDaemon, has_systemd};
-use super::state_dir;
+use super::{networks, state_dir};
+use crate::cli::daemon_commands;
 use crate::cli::render::doctor::Finding;
 use crate::cli::render::units;
 use crate::cli::settings::private_daemon_hint;
@@ -46,6 +47,11 @@ pub(crate) fn check_daemon(input: &DoctorInput) -> Finding {
             Some(fix) if input.deployment.is_none() => format!("{fix} (or, {selection_hint})"),
             Some(_) | None => selection_hint,
         });
+    }
+    if let (Err(ClientError::NoDaemon(_)), DaemonSelector::OfPort(_)) = (&input.running_daemon, &input.selected_daemon)
+        && let Some(system_fix) = networks::system_daemon_fix(input)
+    {
+        finding.fix = finding.fix.map(|fix| format!("{system_fix}; for your private one: {fix}"));
     }
     finding
 }
@@ -205,11 +211,8 @@ fn diagnose_missing_daemon(input: &DoctorInput, symptom: &str) -> Finding {
         SystemdUnitState::Unknown => {
             let start_command = match input.daemon_scope {
                 DaemonScope::System if Path::new(INIT_SCRIPT).exists() => services::service_command("start", "peermon"),
-                DaemonScope::System => {
-                    let start = shell::sudo_peermon("daemon --detach");
-                    format!("{start}, or peermon daemon --user --detach for a private network")
-                }
-                DaemonScope::User => "peermon daemon --user --detach".to_owned(),
+                DaemonScope::System => shell::sudo_peermon("daemon --detach"),
+                DaemonScope::User => daemon_commands::start_private(),
             };
             DoctorCheck::Daemon.fail(format!("{symptom}, and UDP port {port} is not in use{log}"), start_command)
         }

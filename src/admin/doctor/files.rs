@@ -364,6 +364,9 @@ pub(crate) fn check_key(input: &DoctorInput, config_files: &ConfigFiles) -> Find
             keygen_fix(),
         ),
         (Err(_), Ok(KeyStatus::Keys(_) | KeyStatus::Unreadable)) => DoctorCheck::Key.ok("a cluster key is configured"),
+        (Err(_), Ok(KeyStatus::None)) if input.daemon_scope == DaemonScope::User && !input.files.settings.exists() => {
+            DoctorCheck::Key.skip("no cluster key exists yet (see daemon)")
+        }
         (Err(_), Ok(KeyStatus::None)) => DoctorCheck::Key.warn(
             "no cluster key is configured: the network will be open to any host that can reach it".to_owned(),
             keygen_fix(),

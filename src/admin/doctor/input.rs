@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::timeout::with_timeout;
 use crate::cli::console::Console;
+use crate::cli::daemon_commands;
 use crate::cli::render::units;
 use crate::cli::settings::default_daemon;
 use crate::client::{Client, ClientError, DaemonEndpoint, DaemonSelector, HostTable, Port};
@@ -18,6 +19,7 @@ use crate::config::file::SettingsFileError;
 use crate::config::paths::{DaemonPaths, DaemonScope};
 use crate::config::{
     DaemonConfigSources, DaemonSettings, DefaultOrExplicitPath, Environment, FileSettings, FileWarning, deployment,
+    system_install, user_install,
 };
 use crate::model::{BlockedOperation, Checkup, DaemonStatus, FileInUse, RejectCount};
 use crate::os::clock;
@@ -321,7 +323,7 @@ impl DoctorInput {
             }
             (_, Err(_)) if self.deployment.is_some() => "peermon net up".to_owned(),
             (DaemonScope::System, Err(_)) => shell::sudo_peermon("daemon --detach"),
-            (DaemonScope::User, Err(_)) => "peermon daemon --user --detach".to_owned(),
+            (DaemonScope::User, Err(_)) => daemon_commands::start(DaemonScope::User),
         }
     }
 }
@@ -395,24 +397,19 @@ fn has_user_scope_key(environment: &Environment) -> bool {
     DaemonPaths::for_scope(DaemonScope::User, environment).is_some_and(|paths| paths.key.exists())
 }
 
-/// The scope to check if no daemon answers: the system's, unless a private one is selected or the only one configured.
+/// The scope to check if no daemon answers: that of `peermon daemon`, unless a private one is selected or installed.
 fn fallback_daemon_scope(
     is_private_requested: bool,
     selected_daemon: &DaemonSelector,
     environment: &Environment,
 ) -> DaemonScope {
-    let has_config_dir = |daemon_scope| {
-        let paths = DaemonPaths::for_scope(daemon_scope, environment);
-        paths.is_some_and(|paths| paths.settings.parent().is_some_and(Path::exists))
-    };
-    let has_only_user_config =
-        privileges::current_uid() != 0 && !has_config_dir(DaemonScope::System) && has_config_dir(DaemonScope::User);
+    let is_installed_for_user = user_install::has_port_on_this_host(environment, Port::CLIENT);
     let selects_user_daemon = || *selected_daemon != DaemonSelector::default() && has_user_scope_key(environment);
 
-    if is_private_requested || has_only_user_config || selects_user_daemon() {
+    if is_private_requested || is_installed_for_user || selects_user_daemon() {
         DaemonScope::User
     } else {
-        DaemonScope::System
+        system_install::default_scope(environment)
     }
 }
 

@@ -412,6 +412,11 @@ pub(crate) fn check_sshd(input: &DoctorInput, config_files: &ConfigFiles) -> Fin
         return DoctorCheck::Sshd.ok("none is listening, and none is needed until there are other hosts");
     }
 
+    let has_seeds = matches!(&config_files.seeds, Ok((Some(seeds), _)) if !seeds.is_empty());
+    if listener.is_none() && running_daemon.is_none() && !has_seeds {
+        return DoctorCheck::Sshd.skip("none is listening, which matters only if there are other hosts");
+    }
+
     if listener.is_some_and(|listener| listener.pending_connections > 0) {
         // The queued connection may have only just arrived.
         thread::sleep(SSHD_ACCEPT_TIMEOUT);

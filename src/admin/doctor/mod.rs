@@ -12,6 +12,7 @@ mod hosts;
 mod input;
 mod libc;
 mod metrics;
+mod networks;
 mod reachability;
 mod sensors;
 mod sharing;
@@ -74,6 +75,11 @@ pub(crate) fn diagnose(
 
     let findings = DoctorCheck::ALL
         .map(|check| sharing::shared_network_finding(&input, check).unwrap_or_else(|| run_check(check)));
-    let findings = findings.into_iter().chain(sharing::check_membership(&input)).chain(libc::check_libc()).collect();
+    let findings = findings
+        .into_iter()
+        .chain(sharing::check_membership(&input))
+        .chain(networks::check_networks(&input))
+        .chain(libc::check_libc())
+        .collect();
     Ok(DoctorReport { host: input.running_daemon.ok().map(|running_daemon| running_daemon.status.name), findings })
 }

@@ -6,9 +6,11 @@ use std::path::Path;
 use super::check::DoctorCheck;
 use super::input::DoctorInput;
 use super::{NO_DAEMON_MESSAGE, OLD_DAEMON_MESSAGE, OLDER_VERSION_REJECT_REASON, firewall, hosts};
+use crate::cli::daemon_commands;
 use crate::cli::render::doctor::Finding;
 use crate::cli::render::units;
 use crate::cluster::session::RejectReason;
+use crate::config::paths::DaemonScope;
 use crate::model::{Checkup, DaemonStatus, PeerFinding, Reachability, RejectCount, SeedFinding, SeedState};
 use crate::os::{services, shell};
 
@@ -122,6 +124,11 @@ fn is_seed_with_closed_port(peer: &PeerFinding, seeds: &[SeedFinding]) -> bool {
 pub(crate) fn check_seeds(input: &DoctorInput) -> Finding {
     let Ok(running_daemon) = &input.running_daemon else { return DoctorCheck::Seeds.skip(NO_DAEMON_MESSAGE) };
     let Some(checkup) = &running_daemon.checkup else { return DoctorCheck::Seeds.skip(OLD_DAEMON_MESSAGE) };
+    if running_daemon.table.hosts.len() <= 1 && checkup.seeds.iter().all(|seed| seed.state == SeedState::Own) {
+        return DoctorCheck::Seeds
+            .ok("none is needed on a single machine; peermon invite and peermon join connect hosts");
+    }
+
     let context = SeedFixContext {
         file: input.files.seed_file.path(),
         reload_daemon_command: &input.reload_command(),
@@ -202,8 +209,21 @@ fn evaluate_seeds(
         failing_seeds.iter().map(|seed| format!("{} {}", seed.machine, describe_seed_problem(seed, rejects))).collect(),
     );
     let message = format!("{summary}: {problems}");
-    let fix = suggest_seed_fix(first, context);
+    let mut fix = suggest_seed_fix(first, context);
+    if first.state == SeedState::Silent && status.keyed && !context.is_deployed_network {
+        fix += &format!("; if its key differs, {}", suggest_sharing_key(first, checkup, status));
+    }
     if responding_count > 0 { DoctorCheck::Seeds.warn(message, fix) } else { DoctorCheck::Seeds.fail(message, fix) }
+}
+
+/// A host that has peers keeps its key.
+fn suggest_sharing_key(seed: &SeedFinding, checkup: &Checkup, status: &DaemonStatus) -> String {
+    let scope = if checkup.private { DaemonScope::User } else { DaemonScope::System };
+    if checkup.peers.is_empty() {
+        return daemon_commands::share_key(scope, "that host", &seed.machine, "this one");
+    }
+    let address = SocketAddr::new(status.address, status.port).to_string();
+    daemon_commands::share_key(scope, "this host", &address, "that one")
 }
 
 fn describe_seed_problem(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
@@ -261,15 +281,14 @@ fn suggest_seed_fix(seed: &SeedFinding, context: &SeedFixContext<'_>) -> String 
             )
         }
         SeedState::Refuses if *is_deployed_network => "peermon net up".to_owned(),
-        SeedState::Silent if *is_deployed_network => format!("ssh {host} {doctor_command}"),
+        SeedState::Silent => format!("ssh {host} {doctor_command}"),
         SeedState::Refuses if *is_private_network => {
-            format!("on {host}: peermon daemon --user --detach; or remove it from {file} and {reload_daemon_command}")
+            format!(
+                "on {host}: {doctor_command}, which shows how to start it; or remove it from {file} and {reload_daemon_command}"
+            )
         }
         SeedState::Refuses => {
             format!("ssh {host} {start_command}; or remove it from {file} and {reload_daemon_command}")
-        }
-        SeedState::Silent => {
-            format!("ssh {host} {doctor_command}; or remove it from {file} and {reload_daemon_command}")
         }
     }
 }
@@ -455,9 +474,12 @@ mod tests {
             |seeds| evaluate_seeds(&checkup(Vec::new(), seeds), &status(), &context, |_| String::new()).fix.unwrap();
         assert_eq!(fix(&[]), "echo HOST >> 'x; touch pwned' && reload");
         assert_eq!(
-            fix(&[("$(touch pwned):1", SeedState::Silent)]),
-            "ssh '$(touch pwned)' peermon doctor; or remove it from 'x; touch pwned' and reload"
+            fix(&[("$(touch pwned):1", SeedState::Refuses)]),
+            "ssh '$(touch pwned)' start it; or remove it from 'x; touch pwned' and reload"
         );
+        let silent = fix(&[("$(touch pwned):1", SeedState::Silent)]);
+        assert!(silent.starts_with("ssh '$(touch pwned)' peermon doctor;"), "{silent}");
+        assert!(silent.contains("--replace '$(touch pwned):1'"), "{silent}");
     }
 
     #[track_caller]

@@ -61,8 +61,7 @@ pub(crate) fn check_sensors(input: &DoctorInput) -> Finding {
         running_daemon.checkup.as_ref().is_some_and(|checkup| checkup.proc_root != b"/proc"[..].into());
     let needs_program_helper = input.settings.as_ref().is_ok_and(|settings| settings.has_health_checks)
         || [&dir, &dir.with_file_name(CHECKS_DIR)].iter().any(|dir| !programs::list_programs(dir).is_empty());
-    let may_helper_be_starting = (input.daemon_scope == DaemonScope::User || has_systemd())
-        && running_daemon.status.up_seconds < HELPER_START_SECONDS;
+    let may_helper_be_starting = running_daemon.status.up_seconds < HELPER_START_SECONDS;
 
     let helpers_run_under_systemd = input.daemon_scope == DaemonScope::System && has_systemd();
     let watches_disks = input.settings.as_ref().is_ok_and(|settings| settings.disk_warning_percent.is_some());
@@ -125,7 +124,7 @@ fn evaluate_sensors(state: &SensorState) -> Finding {
         let fix = if state.helpers_run_under_systemd {
             "systemctl restart peermon-sense; if it fails, see journalctl -u peermon-sense -n 20"
         } else if !state.is_user_daemon {
-            "without systemd, start the GPU sensor at each boot: su -s /bin/sh peermon -c 'setsid -f peermon sense'"
+            "/etc/init.d/peermon restart, which starts peermon sense; if it fails, see /run/peermon-sensors.log"
         } else {
             "check the permissions of /dev/nvidia* and /dev/dri and, for NVIDIA, that nvidia-smi works; then restart the daemon"
         };
@@ -142,7 +141,7 @@ fn evaluate_sensors(state: &SensorState) -> Finding {
         } else if state.is_user_daemon {
             "restart the daemon, which then starts the helper"
         } else {
-            "without systemd, start it at each boot: su -s /bin/sh peermon-facts -c 'setsid -f peermon sense --programs /etc/peermon/facts.d'"
+            "/etc/init.d/peermon restart; if the helper fails, see /run/peermon-sensors.log"
         };
         return check.warn("health checks or custom metrics are configured, but their helper is not running", fix);
     }

@@ -12,8 +12,8 @@ use std::path::PathBuf;
 const EXAMPLES: &[(&str, &str)] = &[
     ("peermon daemon", "Run the system daemon (as root), or a private one if there is no system installation"),
     ("peermon daemon -p 1288 -c", "Collect data without accepting work, for example on a DNS server"),
-    ("peermon daemon --user --detach", "Run a private network in the background"),
-    ("peermon daemon --user --stop", "Stop it again"),
+    ("peermon daemon --detach", "Run it in the background"),
+    ("peermon daemon --user --stop", "Stop your private daemon"),
     ("peermon daemon --check && systemctl restart peermon", "Restart only if the configuration is valid"),
 ];
 
@@ -79,8 +79,8 @@ pub struct DaemonArgs {
     /// Start in the background and return when the daemon is ready
     #[arg(long)]
     pub detach: bool,
-    /// Stop your private daemon on this host; requires --user
-    #[arg(long, requires = "user", conflicts_with_all = ["detach", "check"])]
+    /// Stop your private daemon on this host
+    #[arg(long, conflicts_with_all = ["detach", "check"])]
     pub stop: bool,
     /// Check the configuration and exit
     #[arg(long, conflicts_with = "detach")]

@@ -1,15 +1,14 @@
 //! Names the running daemon that prevents another from starting, and says what to do instead.
 
+use crate::cli::daemon_commands;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::settings::has_user_unit;
 use crate::client::{Client, ClientError, DaemonSelector, Refusal, SkipReason};
-use crate::config::paths::DaemonEndpoint;
+use crate::config::paths::{DaemonEndpoint, DaemonScope};
 use crate::config::values::Port;
 use crate::config::{DaemonSettings, Environment};
 use crate::os::process::{privileges, processes};
-use crate::os::services::ServiceManager;
 
-const OTHER_PORTS_HINT: &str = "to run a second daemon, give it other ports with --user -p PORT -l PORT";
+const OTHER_PORTS_HINT: &str = "to run a second daemon, give it other ports and a key from 'peermon keygen FILE': --user -p PORT -l PORT --key-file FILE";
 
 /// The error to report if a running daemon has one of the ports in `settings`.
 pub(super) fn find(settings: &DaemonSettings, environment: &Environment) -> Option<Failure> {
@@ -88,15 +87,15 @@ impl RunningDaemon {
 
         let sudo = if privileges::current_uid() == 0 { "" } else { "sudo " };
         let set = format!("{sudo}peermon settings set host.collector {is_collector}");
-        match ServiceManager::for_service("peermon") {
-            Some(manager) => format!("run: {set} && {sudo}{}", manager.command("restart", "peermon")),
+        match daemon_commands::service(DaemonScope::System, "restart") {
+            Some(restart) => format!("run: {set} && {restart}"),
             None => format!("run this, then start it again: {set} && {sudo}kill {}", self.pid),
         }
     }
 
     fn private_commands(&self, set: &str) -> String {
-        if has_user_unit() && ServiceManager::for_service("peermon") == Some(ServiceManager::Systemd) {
-            return format!("run: {set} && systemctl --user restart peermon");
+        if let Some(restart) = daemon_commands::service(DaemonScope::User, "restart") {
+            return format!("run: {set} && {restart}");
         }
 
         let mut command = "peermon daemon --user".to_owned();

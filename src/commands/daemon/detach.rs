@@ -17,6 +17,7 @@ use crate::config::paths::{DaemonScope, socket_path};
 use crate::config::seeds::HostAddress;
 use crate::config::values::Port;
 use crate::daemon;
+use crate::model::DaemonStatus;
 use crate::os::process::{background, privileges};
 
 /// Set in the environment of the background process.
@@ -42,7 +43,7 @@ pub(crate) fn is_detached() -> bool {
 }
 
 /// Starts the daemon in the background and waits until it answers.
-pub(crate) fn run(source: &DaemonConfigSources, client_port: Port) -> Result<Exit, Failure> {
+pub(crate) fn run(source: &DaemonConfigSources, client_port: Port) -> Result<DaemonStatus, Failure> {
     let to_failure = |error: io::Error| {
         Failure::new(
             Exit::Failed,
@@ -82,8 +83,8 @@ pub(crate) fn run(source: &DaemonConfigSources, client_port: Port) -> Result<Exi
             let code = status.code().unwrap_or(128 + status.signal().unwrap_or(0));
             std::process::exit(code);
         }
-        if is_responding(endpoints(), source, &daemon) {
-            return Ok(Exit::Success);
+        if let Some(status) = query_status(endpoints(), source, &daemon) {
+            return Ok(status);
         }
         if start_time.elapsed() > STARTUP_TIMEOUT {
             let message =
@@ -94,14 +95,14 @@ pub(crate) fn run(source: &DaemonConfigSources, client_port: Port) -> Result<Exi
     }
 }
 
-fn is_responding(
+fn query_status(
     mut endpoints: impl Iterator<Item = DaemonSelector>,
     source: &DaemonConfigSources,
     daemon: &Child,
-) -> bool {
-    endpoints.any(|endpoint| {
+) -> Option<DaemonStatus> {
+    endpoints.find_map(|endpoint| {
         let status = Client::connect(&endpoint, &source.environment).and_then(|mut client| client.status());
-        status.is_ok_and(|status| status.pid == daemon.id())
+        status.ok().filter(|status| status.pid == daemon.id())
     })
 }
 

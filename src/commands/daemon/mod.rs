@@ -14,7 +14,9 @@ use std::thread;
 use nix::sys::signal::{Signal, raise};
 
 use super::args::Command;
+use super::join::LocalDaemonConfig;
 use crate::cli::console::Console;
+use crate::cli::daemon_commands;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::daemon::DaemonSettingsError;
 use crate::config::file::{Client, FileSettings, Gossip, Host};
@@ -47,6 +49,12 @@ pub(super) fn run(args: &DaemonArgs, console: &Console) -> Result<Exit, Failure>
         return daemon::check_config(&settings).map(|()| Exit::Success).map_err(start_failure);
     }
     if args.stop {
+        if source.scope == DaemonScope::System {
+            let command = daemon_commands::service(DaemonScope::System, "stop");
+            let command = command.as_deref().unwrap_or("kill the process that 'peermon status' shows");
+            let hint = format!("add --user for your private daemon; for the system's: {command}");
+            return Err(Failure::new(Exit::Usage, "--stop does not stop the system daemon", hint));
+        }
         return stop::run(&source.environment, settings.client_port, console);
     }
 
@@ -59,7 +67,11 @@ pub(super) fn run(args: &DaemonArgs, console: &Console) -> Result<Exit, Failure>
         private::prepare(&settings, console)?;
     }
     if args.detach {
-        return detach::run(&source, settings.client_port);
+        // The daemon's own warning goes to its log file.
+        if !detach::run(&source, settings.client_port)?.keyed {
+            console.warn(daemon::open_network_warning(settings.key.path()));
+        }
+        return Ok(Exit::Success);
     }
 
     let start_options = StartOptions {
@@ -81,6 +93,15 @@ pub(super) fn run(args: &DaemonArgs, console: &Console) -> Result<Exit, Failure>
         return Err(failure);
     }
     Err(start_failure(error))
+}
+
+/// The hint for `peermon restart`, which is not a command.
+pub(super) fn restart_hint() -> String {
+    let mut configs = [DaemonScope::User, DaemonScope::System].into_iter().flat_map(LocalDaemonConfig::for_scope);
+    match configs.find_map(|config| config.restart_command()) {
+        Some(command) => format!("use 'peermon rerun' for a job; to restart the daemon: {command}"),
+        None => "use 'peermon rerun' for a job; 'peermon doctor' shows how to start the daemon".to_owned(),
+    }
 }
 
 /// Whether `error` is what a user gets who starts a daemon although one is running.
@@ -156,9 +177,11 @@ fn start_failure(error: StartError) -> Failure {
     let (exit, hint) = match &error {
         StartError::DaemonUserMissing => {
             let adduser_command = format!("adduser --system --group {}", privileges::DAEMON_USER);
-            (Exit::Usage, format!("{adduser_command}; or peermon daemon -u for a private network"))
+            (Exit::Usage, format!("{adduser_command}; or, for a private network: {}", daemon_commands::start_private()))
         }
-        StartError::NotRoot => (Exit::Usage, "use peermon daemon -u to run a private network as yourself".to_owned()),
+        StartError::NotRoot => {
+            (Exit::Usage, format!("use sudo; or, for a private network: {}", daemon_commands::start_private()))
+        }
         StartError::HostName { .. } => (Exit::Usage, "set a valid host name with --name NAME".to_owned()),
         StartError::Bind(bind) if bind.is_in_use() => (
             Exit::Usage,

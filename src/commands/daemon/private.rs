@@ -4,11 +4,13 @@ use std::path::Path;
 use std::{fs, io};
 
 use crate::cli::console::Console;
+use crate::cli::daemon_commands;
 use crate::cli::exit::{Exit, Failure};
 use crate::cluster::session::format_key_file;
 use crate::commands::settings::SettingsFile;
 use crate::commands::settings::args::SettingsFileArgs;
 use crate::commands::setup::create_private_network_files;
+use crate::config::paths::DaemonScope;
 use crate::config::{DaemonSettings, DefaultOrExplicitPath};
 use crate::os::entropy;
 use crate::os::fs::{atomic_file, nfs};
@@ -28,6 +30,14 @@ pub(super) fn prepare(settings: &DaemonSettings, console: &Console) -> Result<()
         })?;
         create_private_network_files()?;
         notice += &format!(" with the new key {}", key_path.display());
+
+        let steps = daemon_commands::share_key(
+            DaemonScope::User,
+            "one HOST",
+            &format!("HOST:{}", settings.port),
+            "each other one",
+        );
+        notice += &format!("\n    hosts meet only if they have the same key; unless they share this home, {steps}");
     }
     console.info(notice);
     Ok(())

@@ -20,8 +20,8 @@ use super::setup::append_missing_lines;
 use crate::admin::deploy::invitation::JoinTicket;
 use crate::admin::deploy::invitation::client::fetch_join_ticket;
 use crate::cli::console::Console;
+use crate::cli::daemon_commands;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::settings::has_user_unit;
 use crate::client::{Client, DaemonLocation, DaemonSelector};
 use crate::cluster::session::Keyring;
 use crate::cluster::session::pairing::JoinCode;
@@ -34,7 +34,7 @@ use crate::config::{
 use crate::os::clock;
 use crate::os::fs::{atomic_file, nfs};
 use crate::os::process::privileges;
-use crate::os::services::ServiceManager;
+use crate::os::shell;
 
 /// Peers are normally discovered within a second or two.
 const PEER_DISCOVERY_TIMEOUT: Duration = Duration::from_secs(6);
@@ -57,6 +57,15 @@ pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
         DaemonScope::System
     };
     let daemon_config = LocalDaemonConfig::for_scope(scope)?;
+    if scope == DaemonScope::User
+        && !args.user
+        && LocalDaemonConfig::for_scope(DaemonScope::System).is_ok_and(|config| config.connect_daemon().is_some())
+    {
+        console.warn(format_args!(
+            "this configures a private daemon; for the system's, use {}",
+            shell::sudo_peermon("join")
+        ));
+    }
     let needs_restart =
         daemon_config.join(&args.host, args.replace || daemon_config.has_no_seeds_or_peers(), console)?;
 
@@ -70,12 +79,12 @@ pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
                 Failure::new(
                     Exit::Failed,
                     format_args!("cannot reload the daemon ({errno})"),
-                    daemon_config.start_command(),
+                    daemon_commands::start(scope),
                 )
             })?;
             daemon_config.wait_for_peers(&mut client, console);
         }
-        None => console.info(format_args!("no daemon is running; start it with: {}", daemon_config.start_command())),
+        None => console.info(format_args!("no daemon is running; start it with: {}", daemon_commands::start(scope))),
     }
     Ok(Exit::Success)
 }
@@ -145,6 +154,7 @@ impl LocalDaemonConfig {
         };
 
         let (mut connection, session_keys, ticket, peer_address) = fetch_join_ticket(&inviter.address, &code)?;
+        self.keep_old_key(console)?;
         let has_network_changed = self.save_join_ticket(&ticket, &inviter.address, peer_address)?;
 
         let name = gethostname().unwrap_or_default();
@@ -241,14 +251,29 @@ impl LocalDaemonConfig {
         })
     }
 
-    /// The command that starts the daemon.
-    fn start_command(&self) -> String {
-        let manager = || ServiceManager::for_service("peermon").map(|manager| manager.command("start", "peermon"));
-        match self.scope {
-            DaemonScope::System => manager().unwrap_or_else(|| "peermon daemon --detach".to_owned()),
-            DaemonScope::User if has_user_unit() => "systemctl --user start peermon".to_owned(),
-            DaemonScope::User => "peermon daemon --user --detach".to_owned(),
+    /// The command that restarts the daemon, if it is running.
+    pub fn restart_command(&self) -> Option<String> {
+        let (_, pid) = self.connect_daemon()?;
+        let mut command = daemon_commands::service(self.scope, "restart");
+        if command.is_none() && self.scope == DaemonScope::User {
+            command = daemon_commands::restart_private(pid.as_raw(), self.settings.client_port);
         }
+        Some(command.unwrap_or_else(|| format!("kill {pid} and start it again")))
+    }
+
+    /// Whether the daemon's settings have changed since they were read.
+    pub fn is_outdated(&self) -> bool {
+        Self::for_scope(self.scope).is_ok_and(|current| current.settings != self.settings)
+    }
+
+    /// Backs up an existing key, because this host may have its only copy.
+    fn keep_old_key(&self, console: &Console) -> Result<(), Failure> {
+        let Ok(text) = fs::read_to_string(self.key_path()) else { return Ok(()) };
+        let backup = self.key_path().with_extension("key.replaced");
+        atomic_file::replace_secret_file(&backup, &text, None)
+            .map_err(|error| failure_from_write_error(&backup, &error))?;
+        console.info(format_args!("kept the previous key in {}", backup.display()));
+        Ok(())
     }
 
     /// Waits for the daemon to discover peers and prints their number.

@@ -7,6 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::daemon::settings_failure;
+use super::join::LocalDaemonConfig;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::hostfile::HostfileFormat;
@@ -41,12 +42,22 @@ pub fn run(action: &SettingsAction, console: &Console) -> Result<Exit, Failure> 
         }
         SettingsAction::Set(SetArgs { name, values, file }) => {
             let mut settings = SettingsFile::open_or_default(file)?;
+            let previous = LocalDaemonConfig::for_scope(settings.source.scope);
             settings.set(name, values)?;
             if settings.source.scope == DaemonScope::User && !file.user {
                 console.info(format_args!("set {name} in {}", settings.path.display()));
                 if deployment::client_port(&settings.source.environment).is_some() {
                     console.warn(DEPLOYED_SETTINGS_HINT);
                 }
+            }
+
+            // The sensors read the [sense] table, and restart with the daemon.
+            if let Ok(previous) = previous
+                && file.file.is_none()
+                && (previous.is_outdated() || name.to_string().starts_with("sense."))
+                && let Some(command) = previous.restart_command()
+            {
+                console.info(format_args!("to apply this, restart the daemon: {command}"));
             }
         }
         SettingsAction::List(file) => console.print(&SettingsFile::open_or_default(file)?.list()?)?,
@@ -129,7 +140,13 @@ impl SettingsFile {
 
     /// Sets `name` and saves the file, if that changes it and the result is valid.
     pub fn set(&mut self, name: &SettingName, values: &[String]) -> Result<(), Failure> {
-        let text = edit::set(&self.path, &self.text, name, values).map_err(invalid_file_failure)?;
+        let text = edit::set(&self.path, &self.text, name, values).map_err(|error| {
+            // If an empty file cannot take the value either, the argument is at fault.
+            match edit::set(&self.path, "", name, values) {
+                Ok(_) => invalid_file_failure(error),
+                Err(error) => invalid_value_failure(name, &error.message),
+            }
+        })?;
         if text != self.text {
             self.text = text;
             let setting_errors = mpigen_and_dns_setting_errors(&self.parse_and_validate()?);
@@ -186,4 +203,14 @@ pub(super) fn failure_from_write_error(path: &Path, error: &io::Error) -> Failur
 
 fn invalid_file_failure(file_warning: FileWarning) -> Failure {
     settings_failure(DaemonSettingsError::File(SettingsFileError::Invalid(file_warning)))
+}
+
+fn invalid_value_failure(name: &SettingName, problem: &str) -> Failure {
+    let problem = problem.strip_prefix(&format!("{name}: ")).unwrap_or(problem);
+    let hint = if problem.ends_with("expected a boolean") {
+        "use true or false"
+    } else {
+        "man peermon-daemon describes the settings"
+    };
+    Failure::new(Exit::Usage, format_args!("cannot set {name}: {problem}"), hint)
 }

@@ -2,6 +2,7 @@
 
 pub mod args;
 mod network;
+mod trial;
 
 use std::collections::BTreeSet;
 use std::env;
@@ -22,6 +23,7 @@ use super::settings::args::SettingsFileArgs;
 use super::settings::{SettingsFile, failure_from_write_error};
 use crate::admin::deploy::ports::Ports;
 use crate::cli::console::Console;
+use crate::cli::daemon_commands;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::is_loopback_only_host;
 use crate::client::{Client, DaemonSelector, HostTable};
@@ -32,9 +34,7 @@ use crate::config::{DaemonConfigSources, DaemonSettings, Environment, FileSettin
 use crate::os::fs::{atomic_file, nfs};
 use crate::os::net::{listeners, udp};
 use crate::os::process::{privileges, processes};
-use crate::os::services::ServiceManager;
 use crate::os::{logind, shell};
-use crate::sensors::{LocalMachine, SystemdSlice, gpu};
 use args::SetupStep;
 
 /// Peers are normally discovered within a second or two.
@@ -44,7 +44,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Runs one step.
 pub(super) fn run(step: &SetupStep, console: &Console) -> Result<Exit, Failure> {
     match step {
-        SetupStep::Ports { port, client_port } => PortsInUse::snapshot().check_ports_free(*port, *client_port),
+        SetupStep::Ports { port, client_port } => PortsInUse::snapshot()
+            .check_ports_free(*port, *client_port)
+            .map_err(|failure| trial::find_conflict(*port, *client_port).unwrap_or(failure)),
         SetupStep::Network(args) => network::configure_network(args, console),
         SetupStep::PrivatePorts => choose_ports(console),
         SetupStep::Next { user, joins: seeds } => {
@@ -153,7 +155,11 @@ fn choose_ports(console: &Console) -> Result<Exit, Failure> {
     let port = match gossip.port {
         Some(port) => port,
         None if ports_in_use.is_gossip_port_taken(Port::GOSSIP) => {
-            console.info(format_args!("port {} is in use; this network will use {}", Port::GOSSIP, user_ports.gossip));
+            console.info(format_args!(
+                "port {} is in use; this network will use {}, and shares no queue with a daemon on that port",
+                Port::GOSSIP,
+                user_ports.gossip
+            ));
             save_port("gossip.port", user_ports.gossip)?
         }
         None => save_port("gossip.port", Port::GOSSIP)?,
@@ -189,7 +195,7 @@ fn print_next_steps(daemon_scope: DaemonScope, seeds: &[String], console: &Conso
     let mut latest_table = fetch_table();
     while !seeds.is_empty() && latest_table.as_ref().is_none_or(|table| table.hosts.len() < 2) {
         if started.elapsed() > PEER_DISCOVERY_TIMEOUT {
-            console.print_stderr(&no_response_message(seeds, settings.port));
+            console.print_stderr(&no_response_message(seeds, settings.port, daemon_scope));
             break;
         }
         thread::sleep(POLL_INTERVAL);
@@ -217,10 +223,11 @@ fn print_next_steps(daemon_scope: DaemonScope, seeds: &[String], console: &Conso
     Ok(Exit::Success)
 }
 
-fn no_response_message(seeds: &[String], port: Port) -> String {
+fn no_response_message(seeds: &[String], port: Port, scope: DaemonScope) -> String {
+    let steps = daemon_commands::share_key(scope, "that host", &seeds[0], "this one");
     format!(
-        "no response yet from {}; the daemon will keep trying\nhint: check that its daemon is running with the same key \
-         (see peermon join) and that firewalls allow UDP ports {port} and {}\n",
+        "no response yet from {}; the daemon will keep trying\nhint: check that its daemon is running and that firewalls \
+         allow UDP ports {port} and {}; if it has a different key, {steps}\n",
         seeds.join(" "),
         port.next_port()
     )
@@ -242,13 +249,6 @@ fn system_install_next_steps(settings: &DaemonSettings, address: &str) -> String
     let mut steps = zsh_completion_hint(&install_prefix().join("share"));
     // sudo's secure_path does not always include /usr/local/bin.
     let executable = shell::quote_path(&install_prefix().join("bin/peermon"));
-
-    let has_gpus = gpu::has_discrete_gpu(&LocalMachine::new(Path::new("/proc"), SystemdSlice::Host));
-    if has_gpus && !matches!(ServiceManager::for_service("peermon"), Some(ServiceManager::Systemd)) {
-        steps += &format!(
-            "\nWithout systemd, GPUs appear only while 'peermon sense' runs. Start it as root, now and at each boot:\n    su -s /bin/sh peermon -c \"setsid -f {executable} sense\"\n"
-        );
-    }
 
     if settings.key.path().exists() {
         steps += &format!(

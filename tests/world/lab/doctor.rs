@@ -654,7 +654,7 @@ fn doctor_works_without_read_access_to_system_key() {
         {
             // There is no other host yet.
             let report = doctor_as(uid);
-            report.assert_only_problem(DoctorCheck::Seeds, "warn", "lists no other host");
+            assert!(report.problems().iter().all(|(_, result)| result.verdict == "skip"), "{report:#?}");
             let files_result = &report.checks.iter().find(|(name, _)| name == DoctorCheck::Files.name()).unwrap().1;
             assert_eq!(
                 files_result.message,
@@ -675,7 +675,7 @@ fn doctor_works_without_read_access_to_system_key() {
         fs::set_permissions(&file, Permissions::from_mode(0o644)).unwrap();
         let report = doctor_as(OTHER_UID);
         let problems: Vec<&str> = report.problems().iter().map(|(name, _)| name.as_str()).collect();
-        assert_eq!(problems, ["files", "reached", "seeds"], "{report:#?}");
+        assert_eq!(problems, ["files", "reached"], "{report:#?}");
     });
 }
 

@@ -207,7 +207,11 @@ fn failed_reload_keeps_settings_and_logs_one_error() {
 fn check_refused_start(host: &Host, expected_stderr: &str) {
     let output = host.run_daemon();
     assert_eq!((output.status.code(), &output.stdout[..]), (Some(2), &b""[..]));
-    assert_eq!(String::from_utf8(output.stderr).unwrap(), expected_stderr);
+    let private_key = host.dir.join("config/peermon/gossip.key");
+    assert_eq!(
+        String::from_utf8(output.stderr).unwrap().replace(private_key.to_str().unwrap(), "KEY"),
+        expected_stderr
+    );
 }
 
 #[test]
@@ -277,7 +281,7 @@ fn only_root_or_peermon_may_start_system_daemon() {
         let as_user = |user: u32| [mount_wrapper.clone(), run_as_user_prefix(user).to_vec()].concat();
         lab[0].wrapper = as_user(PEERMON_UID + 1);
         let expected_stderr = "peermon daemon: only root or user peermon may start the system daemon\n\
-                    hint: use peermon daemon -u to run a private network as yourself\n";
+                    hint: use sudo; or, for a private network: peermon keygen KEY && peermon daemon --user --detach\n";
         check_refused_start(&lab[0], expected_stderr);
 
         lab[0].wrapper = as_user(PEERMON_UID);
@@ -295,7 +299,8 @@ fn missing_peermon_user_is_reported_with_hint() {
         fs::write(etc.join("passwd"), "root:x:0:0:root:/root:/bin/sh\n").unwrap();
         fs::write(etc.join("group"), "root:x:0:\nadm:x:4:root,peermon\n").unwrap();
         let expected_stderr = "peermon daemon: the system daemon runs as user peermon, which does not exist\n\
-                    hint: adduser --system --group peermon; or peermon daemon -u for a private network\n";
+                    hint: adduser --system --group peermon; or, for a private network: \
+                    peermon keygen KEY && peermon daemon --user --detach\n";
         check_refused_start(&lab[0], expected_stderr);
     });
 }

@@ -1,0 +1,54 @@
+//! The paths from a trial to a lab. Each scenario runs the commands that the program or the manual prints.
+
+use std::fs;
+
+use crate::machine::Machine;
+
+/// Runs a function of `scenarios.bash` on a new machine without systemd.
+#[track_caller]
+fn check_scenario(name: &str) {
+    let Some(machine) = Machine::new_for_admin("box") else { return };
+    let scenarios = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/world/install_paths/scenarios.bash");
+    fs::copy(scenarios, machine.path("/mnt/scenarios.bash")).unwrap();
+    machine.run_hosts_script(&format!(". /mnt/scenarios.bash; {name}"));
+}
+
+#[test]
+fn trial_becomes_system_installation() {
+    check_scenario("trial_becomes_system_installation");
+}
+
+#[test]
+fn newcomer_returns_to_shared_queue() {
+    check_scenario("newcomer_returns_to_shared_queue");
+}
+
+#[test]
+fn separate_installations_join() {
+    check_scenario("separate_installations_join");
+}
+
+#[test]
+fn legacy_start_lines_join() {
+    check_scenario("legacy_start_lines_join");
+}
+
+#[test]
+fn hints_manage_lone_daemon() {
+    check_scenario("hints_manage_lone_daemon");
+}
+
+#[test]
+fn init_script_manages_sensors() {
+    check_scenario("init_script_manages_sensors");
+}
+
+#[test]
+fn crontab_line_resumes_local_queue() {
+    check_scenario("crontab_line_resumes_local_queue");
+}
+
+#[test]
+fn loopback_recipe_forms_network() {
+    check_scenario("loopback_recipe_forms_network");
+}
