@@ -645,20 +645,24 @@ mod tests {
         assert_eq!(decode_request(&list), Err(FrameError::OutOfRange));
     }
 
+    fn table_body(host: HostView) -> Vec<u8> {
+        let table = HostTable {
+            own: host.id,
+            interval_hundredths: 1,
+            isolated: true,
+            up_seconds: 1,
+            hosts: vec![host],
+            hanging: Vec::new(),
+        };
+        encode_reply(&Reply::Hosts(table)).split_off(FRAME_HEADER_LEN)
+    }
+
     #[test]
     fn duplicate_host_address_is_rejected() {
         let decode = |addresses: &[&str]| {
             let addresses: Vec<_> = addresses.iter().map(|address| address.parse().unwrap()).collect();
             let host = HostView { address: addresses[0], addresses, ..samples::host_view() };
-            let table = HostTable {
-                own: host.id,
-                interval_hundredths: 1,
-                isolated: true,
-                up_seconds: 1,
-                hosts: vec![host],
-                hanging: Vec::new(),
-            };
-            decode_reply(&encode_reply(&Reply::Hosts(table))[FRAME_HEADER_LEN..])
+            decode_reply(&table_body(host))
         };
         assert!(decode(&["192.0.2.1", "192.0.2.2", "2001:db8::1"]).is_ok());
         assert_eq!(decode(&["192.0.2.1", "192.0.2.2", "192.0.2.2"]), Err(FrameError::OutOfRange));
@@ -668,15 +672,7 @@ mod tests {
     fn excessive_core_count_is_neither_sent_nor_accepted() {
         let body = |cores| {
             let host = HostView { cores: Some(cores), ..samples::host_view() };
-            let table = HostTable {
-                own: host.id,
-                interval_hundredths: 1,
-                isolated: true,
-                up_seconds: 1,
-                hosts: vec![host],
-                hanging: Vec::new(),
-            };
-            encode_reply(&Reply::Hosts(table)).split_off(FRAME_HEADER_LEN)
+            table_body(host)
         };
         let cores = |body: &[u8]| match decode_reply(body) {
             Ok(Reply::Hosts(table)) => Ok(table.hosts[0].cores),

@@ -183,13 +183,13 @@ fn read_job(reader: &mut Reader<'_>) -> Result<ListedJob, CborError> {
 }
 
 /// Three fields.
-fn write_resources(out: &mut Writer, resources: Resources) {
+pub(super) fn write_resources(out: &mut Writer, resources: Resources) {
     out.uint(resources.gpus);
     out.uint(resources.cpus);
     out.uint(resources.memory_mib);
 }
 
-fn read_resources(reader: &mut Reader<'_>) -> Result<Resources, CborError> {
+pub(super) fn read_resources(reader: &mut Reader<'_>) -> Result<Resources, CborError> {
     Ok(Resources { gpus: reader.uint()?, cpus: reader.uint()?, memory_mib: reader.uint()? })
 }
 

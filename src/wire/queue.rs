@@ -4,9 +4,10 @@
 mod tests;
 
 use super::client::{FrameError, FrameFieldReader, frame};
+use super::job_list::{read_resources, write_resources};
 use super::{claim, hold};
 use crate::model::cbor::{CborError, Reader, Writer};
-use crate::model::job::{HeldJob, JobId, JobRequest, Resources, WAITING_JOBS_PER_USER_MAX, is_valid_label};
+use crate::model::job::{HeldJob, JobId, JobRequest, WAITING_JOBS_PER_USER_MAX, is_valid_label};
 use crate::model::reservation::{
     JOBS_PER_REQUEST_MAX, ProcessToken, QueuePosition, QueueReply, QueueRequest, WaitStatus,
 };
@@ -158,17 +159,6 @@ fn write_ids(out: &mut Writer, ids: &[JobId]) {
 fn read_label(reader: &mut Reader<'_>) -> Result<String, CborError> {
     let label = reader.text()?;
     if is_valid_label(label) { Ok(label.to_owned()) } else { Err(CborError::OutOfRange) }
-}
-
-/// Three fields.
-fn write_resources(out: &mut Writer, resources: Resources) {
-    out.uint(resources.gpus);
-    out.uint(resources.cpus);
-    out.uint(resources.memory_mib);
-}
-
-fn read_resources(reader: &mut Reader<'_>) -> Result<Resources, CborError> {
-    Ok(Resources { gpus: reader.uint()?, cpus: reader.uint()?, memory_mib: reader.uint()? })
 }
 
 fn write_job_request(out: &mut Writer, job: &JobRequest) {

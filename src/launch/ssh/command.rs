@@ -128,6 +128,20 @@ impl SshCommand {
         self
     }
 
+    /// Turns off what the user may have configured for their own logins, such as a terminal and forwarding.
+    pub fn for_internal_command(self) -> Self {
+        let options = [
+            ("ControlMaster", "no"),
+            ("RequestTTY", "no"),
+            ("PermitLocalCommand", "no"),
+            ("ClearAllForwardings", "yes"),
+            ("ForwardAgent", "no"),
+            ("ForwardX11", "no"),
+            ("LogLevel", "INFO"),
+        ];
+        self.with_options(&options.map(|(keyword, value)| (keyword, value.to_owned())))
+    }
+
     /// The configuration that ssh would use. Call it before [`SshCommand::with_remote_command`].
     pub fn effective_config(&self) -> EffectiveConfig {
         EffectiveConfig::from_command(Command::new(&self.0[0]).arg("-G").args(&self.0[1..]))

@@ -23,19 +23,6 @@ use crate::os::process::tool;
 /// Bounds a login that hangs after it has connected, for example on a home directory.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A shared connection would hide a login that fails, and the host is not trusted with any forwarding.
-const UNATTENDED_SSH_OPTIONS: [(&str, &str); 9] = [
-    ("BatchMode", "yes"),
-    ("ControlMaster", "no"),
-    ("ControlPath", "none"),
-    ("RequestTTY", "no"),
-    ("PermitLocalCommand", "no"),
-    ("ClearAllForwardings", "yes"),
-    ("ForwardAgent", "no"),
-    ("ForwardX11", "no"),
-    ("LogLevel", "INFO"),
-];
-
 pub(crate) const AGENT_VAR: &str = "SSH_AUTH_SOCK";
 
 /// The starts of the process names of OpenSSH, Dropbear and Tailscale SSH.
@@ -90,7 +77,9 @@ fn has_relay_address(socket: &UnixStream) -> bool {
 /// Runs `true` on the host. Returns what ssh printed if that fails, and `None` if it succeeds.
 pub(crate) fn try_login(ssh: &SshCommand, use_agent: bool) -> io::Result<Option<String>> {
     let ssh = ssh.clone().without_configured_command();
-    let ssh = ssh.with_options(&UNATTENDED_SSH_OPTIONS.map(|(keyword, value)| (keyword, value.to_owned())));
+    // A shared connection would hide a login that fails.
+    let ssh =
+        ssh.for_internal_command().with_options(&[("BatchMode", "yes".to_owned()), ("ControlPath", "none".to_owned())]);
     let mut command = ssh.with_flag("-oConnectTimeout=15").with_remote_command(&["true".into()]).into_std_command();
     if !use_agent {
         command.env_remove(AGENT_VAR);

@@ -36,18 +36,6 @@ const NON_INTERACTIVE_TIMEOUT: Duration = Duration::from_secs(40);
 /// Printed once the login shell has run its startup files, which may read their input.
 const READY_BANNER: &str = "peermon-job-ready";
 
-/// An existing shared connection is used, because it may be the only way in without a second factor.
-const SSH_OPTIONS: [(&str, &str); 8] = [
-    ("ControlMaster", "no"),
-    ("RequestTTY", "no"),
-    ("PermitLocalCommand", "no"),
-    ("ClearAllForwardings", "yes"),
-    ("ForwardAgent", "no"),
-    ("ForwardX11", "no"),
-    ("LogLevel", "INFO"),
-    ("ServerAliveInterval", "15"),
-];
-
 /// Why a host gave no complete reply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RemoteError {
@@ -112,7 +100,8 @@ impl RemoteHost {
 
         let is_down = view.is_some_and(|view| !view.state.is_available());
         let timeout = if is_down { DOWN_HOST_CONNECT_TIMEOUT_SECONDS } else { CONNECT_TIMEOUT_SECONDS };
-        let ssh = ssh.with_options(&SSH_OPTIONS.map(|(keyword, value)| (keyword, value.to_owned())));
+        // An existing shared connection is used, because it may be the only way in without a second factor.
+        let ssh = ssh.for_internal_command().with_options(&[("ServerAliveInterval", "15".to_owned())]);
         let ssh = ssh.with_flag(format!("-oConnectTimeout={timeout}"));
         let ssh = if may_prompt { ssh } else { ssh.with_options(&[("BatchMode", "yes".to_owned())]) };
 
