@@ -36,6 +36,14 @@ pub(crate) const HIDDEN_GPU_VARS: [(&str, &str); 4] = [
     ("ZE_AFFINITY_MASK", "99"),
 ];
 
+/// A command says only once that it uses a demo.
+static NOTICE_ONCE: Once = Once::new();
+
+/// Omits the notice about the demo, because the parent process has printed it.
+pub(crate) fn suppress_notice() {
+    NOTICE_ONCE.call_once(|| {});
+}
+
 /// Whether `daemon` belongs to a demo.
 pub(crate) fn is_demo(daemon: &DaemonSelector) -> bool {
     directory(daemon).is_some()
@@ -48,7 +56,6 @@ pub(crate) fn ssh_program(daemon: &DaemonSelector) -> Option<OsString> {
 
 /// If `daemon` belongs to a demo, makes the command use the demo's logins and job records instead of the user's.
 pub(crate) fn adapt_settings(settings: &mut LoadedSettings, daemon: &DaemonSelector, console: &Console) {
-    static NOTICE_ONCE: Once = Once::new();
     let Some(directory) = own_directory(daemon) else { return };
 
     settings.environment.state_folder = Some(directory.join(STATE_DIR));

@@ -5,8 +5,8 @@ mod failures;
 mod overrides;
 
 use std::collections::BTreeMap;
-use std::io;
 use std::process::ExitStatus;
+use std::{env, io};
 
 use super::jobs::attempts::with_latest_attempts;
 use super::jobs::omissions::{join_ids, warn_of_unconfirmed_jobs};
@@ -33,7 +33,9 @@ pub fn run(args: &RerunArgs, console: &Console) -> Result<Exit, Failure> {
     session.resume_stalled_jobs();
 
     let words = with_latest_attempts(&session.store, &args.jobs);
-    let mut selection = select(&session, &words, &args.filter, Scope::LatestBatch)?.require_all()?;
+    let mut selection = select(&session, &words, &args.filter, Scope::LatestBatch)?
+        .require_all()
+        .map_err(|failure| add_command_hint(failure, args))?;
     let mut jobs = survey(&session, &selection.snapshot, false);
     let unconfirmed_ids =
         if args.filter.accepts(JobState::Lost) { warn_of_unconfirmed_jobs(&session, &jobs) } else { Vec::new() };
@@ -57,6 +59,16 @@ pub fn run(args: &RerunArgs, console: &Console) -> Result<Exit, Failure> {
         console.info("no selected job needs a rerun");
     }
     Ok(exit)
+}
+
+/// In `rerun JOB -- WORD...`, words that name no job were probably meant as a new command.
+fn add_command_hint(failure: Failure, args: &RerunArgs) -> Failure {
+    let trailing_count = env::args_os().skip_while(|word| word != "--").skip(1).count();
+    if trailing_count == 0 || trailing_count == args.jobs.len() {
+        return failure;
+    }
+    let hint = "rerun repeats the job's own command; to change it, use 'peermon run --detach -- COMMAND'";
+    Failure { hint: hint.to_owned(), ..failure }
 }
 
 /// Reports each selected job that it does not submit.

@@ -14,6 +14,7 @@ use std::io::IsTerminal;
 use std::{env, io, process};
 
 use crate::cli::console::Console;
+use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::commands::args::Command;
 use crate::commands::invocation::Invocation;
@@ -147,6 +148,7 @@ fn to_strings(words: &[OsString]) -> Vec<String> {
 pub(super) fn resubmit() -> io::Result<()> {
     let original = Submission::decode(io::stdin().lock())?;
     original.enter_directory();
+    demo::suppress_notice();
     let console = Console::new("peermon rerun");
     let result = parse_saved_arguments(&original.arguments).and_then(|args| {
         let (mut plan, launcher) = prepare_run(&args, &console)?;

@@ -87,6 +87,7 @@ fn wait(args: &WaitArgs, console: &Console) -> Result<i32, Failure> {
         session.store.mark_shown(record);
     }
     records.retain(|record| !explicit_ids.contains(&record.id));
+    suggest_logs(&session, &failed_jobs);
     suggest_latest_job(&records, &failed_jobs, console);
 
     match failed_jobs.first() {
@@ -123,6 +124,15 @@ fn wait_for_attempt(
             return Ok(None);
         }
         thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Names the log of the first job that started and then failed.
+fn suggest_logs(session: &JobSession, failed_jobs: &[(JobId, i32)]) {
+    let mut jobs = failed_jobs.iter().filter_map(|(id, _)| session.store.load(*id).ok());
+    let first = jobs.find(|job| matches!(&job.progress, JobProgress::Ended(Some(_), end) if end.state.is_failure()));
+    if let Some(job) = first {
+        session.console.info(format_args!("to see the output, run 'peermon logs {}'", job.record.id));
     }
 }
 

@@ -254,3 +254,24 @@ fn rerun_limits_refused_logins() {
     let messages = user.expect(1, "rerun --failed").stderr;
     assert_eq!(messages.matches("has not been rerun").count(), 3, "{messages}");
 }
+
+#[test]
+fn wait_names_log_of_failed_job() {
+    let user = User::new();
+    let done = user.finish_job("prepare", "true");
+    let failed = user.finish_job("fit", "false");
+    assert_mentions(&user.expect(1, &format!("wait {done} {failed}")).stderr, &format!("'peermon logs {failed}'"));
+    assert_eq!(user.expect(0, &format!("wait {done}")).stderr, "");
+}
+
+#[test]
+fn rerun_with_command_suggests_run() {
+    let user = User::new();
+    let id = user.finish_job("fit", "false");
+    for command in ["true", "python3 ./fit.py --layers [2"] {
+        let outcome = Outcome::from(user.0.hosts[0].job_command(&format!("rerun {id} -- {command}")).output().unwrap());
+        assert!(outcome.code != Some(0) && outcome.stdout.is_empty(), "{outcome:?}");
+        assert_mentions(&outcome.stderr, "peermon run --detach -- COMMAND");
+    }
+    assert_ne!(user.expect(0, &format!("rerun -- {id}")).stdout, "");
+}

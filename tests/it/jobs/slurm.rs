@@ -214,6 +214,12 @@ fn slurm_options_get_their_equivalent() {
         ("--requeue", "--detach --retries N"),
         ("-p gpu", "--pool"),
         ("--array=1-9", "loop"),
+        ("-d afterok:12", "peermon wait JOB"),
+        ("-d", "use --detach\n"),
+        ("-d --mem=8G", "use --detach; for Slurm's"),
+        ("-d head -c 4", "use --detach\n"),
+        ("--host node2", "use --where 'name in (node2)'"),
+        ("--node=node2,node3", "use --where 'name in (node2,node3)'"),
         ("--detatch", "did you mean '--detach'?"),
     ] {
         let outcome = Caller::spawn(&mut host.command(&format!("run {options} echo started -x 1"))).finish();

@@ -13,10 +13,14 @@ use crate::cli::exit::Failure;
 use crate::os::shell;
 use options::{Equivalent, Request, Tasks};
 
-/// Replaces the hint of a usage error of `peermon run` if its command line has options of srun or sbatch.
+/// Replaces the hint of a usage error of `peermon run` if its command line has options of srun, sbatch or similar tools.
 pub(crate) fn add_hint(failure: Failure) -> Failure {
-    let requests = options::parse_slurm(&run_arguments()).into_iter();
-    let requests = requests.take_while(|request| request.name.starts_with('-'));
+    let mut requests = options::parse_slurm(&run_arguments());
+    // The word after such a flag starts the command.
+    if let Some(index) = requests.iter().position(|request| means_detach(request) && request.words.len() > 1) {
+        requests.truncate(index + 1);
+    }
+    let requests = requests.into_iter().take_while(|request| request.name.starts_with('-'));
     let (host_counts, requests): (Vec<_>, Vec<_>) = requests.partition(|request| request.name == "-n");
 
     let is_foreign = |request: &&Request| match request.name.as_str() {
@@ -34,7 +38,11 @@ pub(crate) fn add_hint(failure: Failure) -> Failure {
         Equivalent::Missing(advice) => Some(format!("Slurm's {request} has no equivalent: {advice}")),
     };
 
-    let mut hints: Vec<String> = requests.iter().filter(is_foreign).filter_map(describe).collect();
+    let mut hints: Vec<String> = requests
+        .iter()
+        .filter(is_foreign)
+        .filter_map(|request| suggest_own_option(request).or_else(|| describe(request)))
+        .collect();
     if let Some(tasks) = Tasks::requested_by(&requests)
         && let Some(option) = tasks.thread_option()
     {
@@ -43,6 +51,26 @@ pub(crate) fn add_hint(failure: Failure) -> Failure {
 
     let reminder = if host_counts.is_empty() { "" } else { "; -n counts hosts, not tasks" };
     if hints.is_empty() { failure } else { Failure { hint: hints.join("; ") + reminder, ..failure } }
+}
+
+/// The hint for an option that users guess, or know from tools such as docker and mpirun.
+fn suggest_own_option(request: &Request) -> Option<String> {
+    if means_detach(request) {
+        return Some("to run the job in the background, use --detach".to_owned());
+    }
+    if !request.is_one_of("--host --hosts --hostname --node --machine --on") {
+        return None;
+    }
+    let hosts = if request.value.is_empty() { "HOST" } else { &request.value };
+    Some(format!("to choose the host, use --where {}", shell::quote(&format!("name in ({hosts})"))))
+}
+
+/// `-d` is Slurm's option only if a dependency follows it, such as `afterok:12`, `singleton` or `12`.
+fn means_detach(request: &Request) -> bool {
+    let value = &request.value;
+    let is_dependency =
+        value.starts_with("after") && value.contains(':') || value == "singleton" || value.parse::<u64>().is_ok();
+    request.is_one_of("-d --background --bg") && !is_dependency
 }
 
 /// The words after `peermon run`.

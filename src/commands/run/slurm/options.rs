@@ -88,7 +88,7 @@ pub(super) enum Equivalent {
 }
 
 impl Request {
-    fn is_one_of(&self, names: &str) -> bool {
+    pub fn is_one_of(&self, names: &str) -> bool {
         names.split_whitespace().any(|name| name == self.name)
     }
 
