@@ -23,7 +23,9 @@ use crate::client::{Client, DaemonSelector, HostTable, Placement};
 use crate::config::closest_match;
 use crate::config::values::{Count, RandomSeed};
 use crate::facts::{FIELDS, Processor};
-use crate::model::{HistoryPeriod, HistoryQuery, HistoryReply, HistorySummary, HostName, HostView, NodeId};
+use crate::model::{
+    HistoryPeriod, HistoryQuery, HistoryReply, HistorySummary, HostName, HostView, NodeId, UnobservedPeriod,
+};
 use crate::os::entropy;
 use crate::scheduler::placement::{
     ExclusionReason, Filter, FilterError, HostPattern, Policy, Ranking, SelectionCriteria, rank,
@@ -122,6 +124,19 @@ impl HostQuery {
     /// Fetches at least `period` of the host `name`, or without one, of the events of all hosts.
     pub fn fetch_period(&self, name: Option<HostName>, period: HistoryPeriod) -> Result<HistoryReply, Failure> {
         Ok(self.settings.request(&self.daemon, |client| client.history_of_period(name, period))?.1)
+    }
+
+    /// Fetches the gaps in the record of the host `name`, or of all. `None` if the daemon is too old to know them.
+    pub fn fetch_gaps(
+        &self,
+        name: Option<&HostName>,
+        period: HistoryPeriod,
+    ) -> Result<Option<Vec<UnobservedPeriod>>, Failure> {
+        let (_, mut gaps, _) = self.settings.request(&self.daemon, |client| client.unobserved_periods(period))?;
+        if let (Some(gaps), Some(name)) = (&mut gaps, name) {
+            gaps.retain(|gap| gap.name == *name);
+        }
+        Ok(gaps)
     }
 
     /// Fetches the use of all hosts in `period`.

@@ -47,11 +47,22 @@ pub(crate) fn parse_period(since: Option<&str>, until: Option<&str>) -> Result<H
     };
 
     if since_seconds < until_seconds {
-        let [since, until] = [since_seconds, until_seconds].map(past_time_formatter(HistoryPeriod::MONTH_SECONDS));
+        let hint = since.and_then(|since| overnight_hint(since, until_seconds));
+        let [since, until] = [since_seconds, until_seconds].map(format_past_date_time);
         let message = format!("--since ({since}) is later than --until ({until})");
-        return Err(Failure::new(Exit::Usage, message, "swap them, or name the day, as in 'yesterday 22:00'"));
+        return Err(Failure::new(Exit::Usage, message, hint.as_deref().unwrap_or("swap them, or give their dates")));
     }
     Ok(HistoryPeriod { since_seconds, until_seconds })
+}
+
+/// A time of day means its latest occurrence, so a range such as 22:00 to 06:00 is reversed while it is in progress.
+fn overnight_hint(since: &str, until_seconds: u64) -> Option<String> {
+    if !parse::time::is_time_of_day(since) {
+        return None;
+    }
+    let until = to_local_time(clock::wall_seconds().saturating_sub(until_seconds))?;
+    let start = format_local_time(parse::time::parse_past(since, &until).ok()?.as_second().unsigned_abs());
+    Some(format!("omit --until to end now, or use --since {start} for the earlier period"))
 }
 
 fn format_local_strftime(unix_seconds: u64, layout: &str) -> String {
@@ -66,6 +77,11 @@ pub(crate) fn format_local_time(unix_seconds: u64) -> String {
 /// Formats a Unix time with seconds and the local offset, such as `2026-03-01T14:05:09+01:00`.
 pub(crate) fn format_rfc3339(unix_seconds: u64) -> String {
     format_local_strftime(unix_seconds, "%Y-%m-%dT%H:%M:%S%:z")
+}
+
+/// Formats the local day and time of `seconds_ago`.
+pub(crate) fn format_past_date_time(seconds_ago: u64) -> String {
+    past_time_formatter(HistoryPeriod::MONTH_SECONDS)(seconds_ago)
 }
 
 /// Returns a function that formats "this many seconds ago" as the time that the local clock showed then. It includes

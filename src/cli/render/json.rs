@@ -7,7 +7,7 @@ use super::doctor::{CheckVerdict, Finding};
 use super::escape_to_ascii;
 use super::jobs::{JobJson, JobRow};
 use crate::facts::{DRAIN_REASON_FIELD, FIELDS, Field, Value};
-use crate::model::{DaemonStatus, HostName, HostView, LabEvent};
+use crate::model::{DaemonStatus, HistoryReply, HostName, HostView, LabEvent, UnobservedPeriod};
 
 /// Incremented when a name or a meaning changes, but not when a name is added.
 const JSON_SCHEMA_VERSION: u32 = 1;
@@ -74,6 +74,19 @@ pub fn history(history: &impl serde::Serialize) -> String {
     }
 
     to_json_line(&HistoryJson { schema: JSON_SCHEMA_VERSION, past: history })
+}
+
+/// A host's history or the event log, with the periods about which nothing is known.
+#[must_use]
+pub fn history_with_gaps(reply: &HistoryReply, unobserved: Option<&[UnobservedPeriod]>) -> String {
+    #[derive(serde::Serialize)]
+    struct ReplyWithGaps<'a> {
+        #[serde(flatten)]
+        reply: &'a HistoryReply,
+        unobserved: Option<&'a [UnobservedPeriod]>,
+    }
+
+    history(&ReplyWithGaps { reply, unobserved })
 }
 
 /// One line of `peermon events --follow --json`.

@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 
 use crate::cli::console::Console;
-use crate::cli::exit::Failure;
-use crate::cli::host_query::HostQuery;
 use crate::cli::render::history;
 use crate::cli::time;
 use crate::model::{HistoryPeriod, HistoryReply, HostName, UnobservedPeriod};
@@ -27,19 +25,6 @@ impl Group<'_> {
             others => format!("{listed} and {others} more"),
         }
     }
-}
-
-/// The gaps in the record of the host `name`, or of all. `None` if the daemon is too old to know them.
-pub(super) fn fetch(
-    query: &HostQuery,
-    name: Option<&HostName>,
-    period: HistoryPeriod,
-) -> Result<Option<Vec<UnobservedPeriod>>, Failure> {
-    let (_, mut gaps, _) = query.settings.request(&query.daemon, |client| client.unobserved_periods(period))?;
-    if let (Some(gaps), Some(name)) = (&mut gaps, name) {
-        gaps.retain(|gap| gap.name == *name);
-    }
-    Ok(gaps)
 }
 
 /// Prints the notes. With `needs_start`, a history that starts within `period` gets a warning too.

@@ -5,6 +5,7 @@ use std::cell::OnceCell;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::{HostQuery, local_host, unknown_host_hint};
 use crate::client::HostTable;
+use crate::facts::Gpus;
 use crate::model::{HistoryPeriod, HistoryQuery, HostName, HostUsage};
 use crate::scheduler::placement::HostPattern;
 
@@ -50,6 +51,12 @@ impl<'a> KnownHosts<'a> {
             return Some(cores.into());
         }
         self.recorded().iter().find(|host| host.name == *name)?.usage.capacity.cores
+    }
+
+    /// Whether the host reports that it has no GPUs.
+    pub fn has_no_gpus(&self, name: &HostName) -> bool {
+        let gpus = self.table.hosts.iter().filter(|host| host.name == *name).find_map(Gpus::from_host);
+        gpus.is_some_and(|gpus| gpus.list.is_empty() && gpus.trouble.is_none())
     }
 
     /// The error for a known host that is missing from a reply.

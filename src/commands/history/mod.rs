@@ -14,21 +14,13 @@ use crate::cli::host_query::HostQuery;
 use crate::cli::render::{history, history_summary, json};
 use crate::cli::time;
 use crate::model::parse::hostlist::natural_order;
-use crate::model::{HistoryPeriod, HistoryQuery, HistoryReply, HostHistory, UnobservedPeriod};
+use crate::model::{HistoryPeriod, HistoryQuery, HistoryReply, HostHistory};
 use crate::os::clock;
 use args::{EventsArgs, HistoryArgs, HistoryField};
 use hosts::KnownHosts;
 
 /// Periods up to this length use individual samples; longer ones use aggregates.
 const RECENT_HISTORY_SECONDS: u64 = 600;
-
-/// The JSON of `history HOST` and `events`.
-#[derive(serde::Serialize)]
-struct ReplyWithGaps<'a> {
-    #[serde(flatten)]
-    reply: &'a HistoryReply,
-    unobserved: Option<&'a [UnobservedPeriod]>,
-}
 
 /// Prints the history of one host, or a summary of all.
 pub fn run(args: &HistoryArgs, console: &Console) -> Result<Exit, Failure> {
@@ -70,9 +62,9 @@ fn print_host(query: &HostQuery, period: HistoryPeriod, args: &HistoryArgs, cons
 
     let is_recent = period.is_within_day() && period.since_seconds.min(history.since_seconds) <= RECENT_HISTORY_SECONDS;
     let span = if is_recent { &host.recent } else { &host.day };
-    let unobserved = gaps::fetch(query, Some(&name), period)?;
+    let unobserved = query.fetch_gaps(Some(&name), period)?;
     let text = if args.json {
-        json::history(&ReplyWithGaps { reply: &history, unobserved: unobserved.as_deref() })
+        json::history_with_gaps(&history, unobserved.as_deref())
     } else if args.csv {
         history::format_csv(span, &rfc3339_formatter())
     } else {
@@ -82,7 +74,11 @@ fn print_host(query: &HostQuery, period: HistoryPeriod, args: &HistoryArgs, cons
     console.print(&text)?;
 
     if span.figures.iter().all(|series| series.mean.iter().all(Option::is_none)) {
-        console.info(format_args!("{name} has no matching samples in this period"));
+        if args.field == Some(HistoryField::Gpus) && known_hosts.has_no_gpus(&name) {
+            console.info(format_args!("{name} has no GPUs; 'peermon history --all' shows the GPU use of all hosts"));
+        } else {
+            console.info(format_args!("{name} has no matching samples in this period"));
+        }
     }
     gaps::report(&history, unobserved.as_deref(), period, args.since.is_some(), console);
     Ok(())
@@ -145,13 +141,13 @@ pub fn run_events(args: &EventsArgs, console: &Console) -> Result<Exit, Failure>
         return follow::run(&query, name.as_ref(), since, args.json, console);
     }
 
-    let unobserved = gaps::fetch(&query, name.as_ref(), period)?;
+    let unobserved = query.fetch_gaps(name.as_ref(), period)?;
     let mut history = query.fetch_period(name, period)?;
     history.hosts.clear();
     history.events.retain(|event| period.contains(event.ago_seconds));
     let format_time = time::past_time_formatter(period.since_seconds);
     console.print(&if args.json {
-        json::history(&ReplyWithGaps { reply: &history, unobserved: unobserved.as_deref() })
+        json::history_with_gaps(&history, unobserved.as_deref())
     } else {
         history::format_events(&history.events, &format_time)
     })?;
@@ -180,7 +176,7 @@ pub(super) fn run_query_at_past_time(time_arg: &str, args: &QueryArgs, console: 
     }
 
     if console.is_stderr_terminal() {
-        console.info(format_args!("hosts at {}", time::past_time_formatter(seconds_ago)(seconds_ago)));
+        console.info(format_args!("hosts at {}", time::format_past_date_time(seconds_ago)));
     }
     console.print(&if args.json {
         json::history(&history)
@@ -205,7 +201,7 @@ fn rfc3339_formatter() -> impl Fn(u64) -> String {
 }
 
 fn no_history_error(history: &HistoryReply, seconds_ago: u64) -> Failure {
-    let time = time::past_time_formatter(seconds_ago)(seconds_ago);
+    let time = time::format_past_date_time(seconds_ago);
     let hint = history::incomplete_history_warning(history, seconds_ago).unwrap_or_else(|| {
         "this daemon has no sample of that time; try another host, or wait if it has just started".to_owned()
     });

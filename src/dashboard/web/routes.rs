@@ -19,7 +19,7 @@ use crate::client::HostTable;
 use crate::facts::{FIELDS, Field, SchedulingPolicy, UserPresence};
 use crate::model::parse::hostlist::natural_order;
 use crate::model::parse::{excerpt, parse_boolean};
-use crate::model::{HistoryPeriod, HistoryReply, HistorySummary, HostView};
+use crate::model::{HistoryPeriod, HistoryReply, HistorySummary, HostName, HostView};
 use crate::scheduler::placement::{Policy, SelectionCriteria, find_hosts_by_name, rank};
 
 /// The API rejects other parameters, so that a misspelt one is not silently ignored.
@@ -154,7 +154,7 @@ impl WebApp {
 
         Ok(match (path, unknown_parameter) {
             (["api", "v1", "hosts", name, "history"], _) => match self.host_history(name, table, LAST_DAY) {
-                Some(history) => Reply::json(render::json::history(&history)),
+                Some(history) => self.history_reply(&history, Some(&history.hosts[0].name))?,
                 None => Reply::error(StatusCode::NOT_FOUND, "no history for this host"),
             },
             (_, Some((key, _))) => {
@@ -177,7 +177,7 @@ impl WebApp {
                 Reply::json(render::gpus::format_json(&rows))
             }
             (["api", "v1", "jobs"], _) => Reply::json(self.jobs.api_json()?),
-            (["api", "v1", "events"], _) => Reply::json(render::json::history(&self.source.history(None, LAST_DAY)?)),
+            (["api", "v1", "events"], _) => self.history_reply(&self.source.history(None, LAST_DAY)?, None)?,
             (["metrics"], _) => self.metrics_reply(&snapshot, include_all_hosts, request)?,
             (["sd"], _) => feeds::prometheus_targets_reply(table, query.get("port"), query.get("state")),
             (["healthz"], _) if table.isolated => Reply::unavailable("the daemon has lost contact with all peers"),
@@ -205,6 +205,12 @@ impl WebApp {
             span.figures.retain(|series| self.is_field_visible(&series.figure));
         }
         if history.hosts.is_empty() { None } else { Some(history) }
+    }
+
+    /// Adds the last day's gaps in the record of the host `name`, or of all.
+    fn history_reply(&self, history: &HistoryReply, name: Option<&HostName>) -> Result<Reply, String> {
+        let gaps = self.source.query.fetch_gaps(name, LAST_DAY).map_err(|failure| failure.message)?;
+        Ok(Reply::json(render::json::history_with_gaps(history, gaps.as_deref())))
     }
 
     fn metrics_reply(

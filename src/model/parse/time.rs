@@ -44,6 +44,11 @@ pub fn parse_past(text: &str, now: &Zoned) -> Result<Timestamp, ValueError> {
     latest.ok_or_else(|| ValueError::with_problem(text, "is in the future"))
 }
 
+/// Whether `text` is a time without a day, such as `22:00` or `10 pm`.
+pub(crate) fn is_time_of_day(text: &str) -> bool {
+    time_of_day(&text.to_ascii_lowercase().replace(' ', "")).is_some()
+}
+
 fn invalid_time_error(text: &str, expected: &str) -> ValueError {
     if number(text).is_some_and(|number| number > 0.0) {
         return ValueError::with_problem(

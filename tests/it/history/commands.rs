@@ -8,7 +8,7 @@ use peermon::model::HostView;
 use serde_json::Value;
 
 use super::{DAY, HOUR, LAB, LAB_SECONDS, lab_hosts, time};
-use crate::command::{check_failure, run_against};
+use crate::command::{Outcome, Sandbox, check_failure, run_against};
 use crate::fake_daemon::{Behavior, FakeDaemon, table};
 use crate::rows::host_with_load;
 
@@ -151,6 +151,23 @@ fn impossible_periods_are_explained() {
         let outcome = run_against(&daemon, &format!("history --since {since}"));
         assert!(outcome.code == Some(2) && outcome.stderr.contains("30d"), "{outcome:?}");
     }
+}
+
+#[test]
+fn hint_for_overnight_range_works() {
+    let daemon = daemon();
+    let run = |since: &str, until: &str| -> Outcome {
+        let sandbox = Sandbox::new();
+        let mut command = sandbox.peermon(&format!("history --all --json --since {since} --until {until}"));
+        command.env("TZ", "UTC").arg("--socket").arg(daemon.socket()).output().unwrap().into()
+    };
+    let now = jiff::Timestamp::now();
+    let time = |hours, layout: &str| (now + jiff::SignedDuration::from_hours(hours)).strftime(layout).to_string();
+
+    let until = time(6, "%H:%M");
+    let earlier_start = time(-26, "%Y-%m-%dT%H:%M");
+    check_failure(&run(&time(-2, "%H:%M"), &until), 2, "later than --until", &format!("--since {earlier_start}"));
+    assert_eq!(run(&earlier_start, &until).code, Some(0));
 }
 
 #[test]

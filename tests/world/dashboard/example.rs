@@ -132,6 +132,17 @@ pub fn lab_with_retired_host() -> FakeDaemon {
     FakeDaemon::with_behavior(Behavior::WithHistory(Arc::new((table(vec![rows::host("node1")]), history, time_ago(0)))))
 }
 
+/// Two days of node1 and node2. The daemon was off from five hours ago until two hours ago.
+pub fn lab_with_unobserved_hours() -> FakeDaemon {
+    let hosts = vec![rows::host("node1"), rows::host("node2")];
+    let mut history = History::new(time_ago(2 * DAY_SECONDS), 720, false);
+    history.set_sample_interval(Duration::from_secs(100));
+    for seconds_ago in (0..=2 * DAY_SECONDS).rev().step_by(100).filter(|age| !(7_201..18_000).contains(age)) {
+        history.record_host_samples(time_ago(seconds_ago), hosts.iter().cloned());
+    }
+    FakeDaemon::with_behavior(Behavior::WithHistory(Arc::new((table(hosts), history, time_ago(0)))))
+}
+
 /// One host, node1, with `<i>` in every text that can hold it. Names and labels cannot.
 pub fn lab_with_markup() -> FakeDaemon {
     let mut facts = HostFacts::default();

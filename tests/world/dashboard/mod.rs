@@ -111,6 +111,22 @@ fn lab_chart_weights_hosts_by_their_gpus() {
 }
 
 #[test]
+fn events_name_unobserved_periods() {
+    if is_browser_missing() {
+        return;
+    }
+    let daemon = example::lab_with_unobserved_hours();
+    let (_server, browser) = open_page(&daemon, "#/events");
+    browser.wait_for_text("Nothing is known about 2 hosts from");
+    browser.wait_for_text("No events");
+    browser.wait_until("document.body.textContent.includes('covers only')", &json!(false));
+
+    browser.interact(".ranges button:last-child", None);
+    browser.wait_for_text("History covers only the last 2 d");
+    browser.check_log();
+}
+
+#[test]
 fn month_shows_retired_host() {
     if is_browser_missing() {
         return;

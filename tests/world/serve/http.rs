@@ -272,3 +272,19 @@ fn allowlist_applies_to_http_and_haproxy_agent() {
     "#;
     assert_eq!(machine.stdout_of(script).trim(), "200 1\n403 0");
 }
+
+#[test]
+fn api_names_unobserved_periods() {
+    let daemon = example::lab_with_unobserved_hours();
+    let server = Server::start(&daemon, "");
+    for (path, host_count) in [("/api/v1/events", 2), ("/api/v1/hosts/node2/history", 1)] {
+        let reply: serde_json::Value = serde_json::from_str(&server.get(path)).unwrap();
+        let gaps = reply["unobserved"].as_array().expect(path);
+        assert_eq!(gaps.len(), host_count, "{gaps:?}");
+
+        let gap = gaps.iter().find(|gap| gap["name"] == "node2").expect(path);
+        for (key, expected) in [("from_seconds", 18_000), ("until_seconds", 7_200)] {
+            assert!(gap[key].as_u64().unwrap().abs_diff(expected) <= 100, "{gap}");
+        }
+    }
+}

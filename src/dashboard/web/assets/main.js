@@ -204,6 +204,14 @@ function unobserved(hosts) {
   );
 }
 
+function historyStartNotice() {
+  if (!events.value || events.query !== periodQuery()) return null;
+  const covered = events.value.since_seconds;
+  // The oldest sample can be a few seconds younger than the range.
+  if (covered + 10 >= selectedRange().seconds) return null;
+  return h("p", { class: "notice neutral" }, `History covers only the last ${duration(covered)}.`);
+}
+
 /** @param {Host[]} hosts */
 function eventLog(hosts) {
   if (events.value === undefined || events.query !== periodQuery()) return placeholder(events.error || "Loading…");
@@ -230,7 +238,7 @@ function listing(data, hosts) {
     case "gpus":
       return [gpuTable(hosts)];
     case "events":
-      return [rangeButtons(selectedRange(), DAY), unobserved(hosts), eventLog(hosts)];
+      return [rangeButtons(selectedRange(), DAY), historyStartNotice(), unobserved(hosts), eventLog(hosts)];
     default:
       return [placeholder("This view does not exist.")];
   }
