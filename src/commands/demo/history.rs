@@ -31,9 +31,12 @@ const OUTAGE: Range<u32> = 5 * HOUR..7 * HOUR;
 const LONG_OUTAGE_HOURS: Range<u32> = 70..130;
 const DEADLINE_HOURS: Range<u32> = 200..310;
 
-/// Hosts take turns through these lists, so that they differ in their load, their memory and how well jobs use a GPU.
+/// The slow host of the manual, and for how many seconds it has been overloaded when the demo starts.
+const SLOW_HOST_INDEX: usize = 4;
+const OVERLOAD_SECONDS: u32 = HOUR;
+
+/// Hosts take turns through these lists, so that they differ in their load and in how well jobs use a GPU.
 const POPULARITY: [f64; 9] = [0.35, 1.0, 0.8, 0.25, 1.3, 0.6, 0.45, 0.3, 0.9];
-const MEMORY_PER_LOAD: [f64; 5] = [0.4, 0.7, 0.55, 1.1, 0.5];
 const UTILIZATION_PERCENT: [u8; 7] = [55, 90, 75, 30, 45, 85, 60];
 
 /// The number of the host that has crashed. It is a workstation, whose simulated jobs are younger than the outage.
@@ -63,7 +66,11 @@ pub(super) fn simulate_month(machines: &mut [DemoMachine], port: Port, rng: &mut
         let is_down = OUTAGE.contains(&age) || LONG_OUTAGE_HOURS.contains(&(age / HOUR));
         hosts[crashed].state = if is_down { HostState::Dead } else { HostState::Fresh };
         for (index, (host, machine)) in hosts.iter_mut().zip(machines.iter_mut()).enumerate() {
-            let mut usage = if age > DAY { earlier_usage(index, age / HOUR, rng) } else { advance(machine, age, rng) };
+            if index == SLOW_HOST_INDEX && age <= OVERLOAD_SECONDS {
+                machine.overload();
+            }
+            let mut usage =
+                if age > DAY { earlier_usage(index, machine, age / HOUR, rng) } else { advance(machine, age, rng) };
             if index == crashed {
                 usage.memory += leaked_fraction(age) * (1.0 - usage.memory);
             }
@@ -84,13 +91,13 @@ fn advance(machine: &mut DemoMachine, age: u32, rng: &mut SeededRng) -> Usage {
     machine.advance(SIMULATION_STEP, rng);
     Usage {
         load_per_core: machine.load_per_core(),
-        memory: machine.used_memory_fraction(),
+        memory: machine.used_memory_fraction(machine.load_per_core()),
         taken_gpus: machine.busy_gpu_fraction(age).unwrap_or(0.0),
     }
 }
 
 /// The lab is busy by day, and quiet at night and on two days of each week.
-fn earlier_usage(index: usize, hours_ago: u32, rng: &mut SeededRng) -> Usage {
+fn earlier_usage(index: usize, machine: &DemoMachine, hours_ago: u32, rng: &mut SeededRng) -> Usage {
     let is_deadline = DEADLINE_HOURS.contains(&hours_ago);
     let is_working_time = hours_ago % 24 < 10 && !matches!(hours_ago / 24 % 7, 3 | 4);
     let base_percent = match (is_deadline, is_working_time) {
@@ -102,7 +109,7 @@ fn earlier_usage(index: usize, hours_ago: u32, rng: &mut SeededRng) -> Usage {
     let load_per_core = POPULARITY[index % POPULARITY.len()] * (base_percent + rng.number_below(35)) as f64 / 100.0;
     Usage {
         load_per_core,
-        memory: (0.1 + MEMORY_PER_LOAD[index % MEMORY_PER_LOAD.len()] * load_per_core).min(0.97),
+        memory: machine.used_memory_fraction(load_per_core),
         taken_gpus: if is_deadline { 1.0 } else { 0.15 + 1.1 * load_per_core },
     }
 }

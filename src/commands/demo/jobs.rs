@@ -19,6 +19,9 @@ const USER_DAN: u64 = 3;
 /// No host has more free GPUs than this until the user asks for more. Every simulated waiting job needs more.
 pub(super) const FREE_GPUS_MAX: u32 = 3;
 
+/// The only host that frees more GPUs for the user. Its six are too few for any simulated waiting job.
+pub(super) const SPARE_GPU_HOST_INDEX: usize = 11;
+
 const MINUTE: u32 = 60;
 const HOUR: u32 = 60 * MINUTE;
 
@@ -28,7 +31,7 @@ enum JobActivity {
     Computing,
     /// It runs, but does not use its GPUs.
     Idle,
-    /// It waits for exactly the GPUs in `gpus_by_host`, so the others stay available.
+    /// It queues for exactly the GPUs of its first host, so the others stay available.
     Waiting,
 }
 
@@ -46,7 +49,7 @@ struct DemoJob {
     time_limit_seconds: Option<u32>,
 }
 
-/// A demo has those jobs whose hosts all exist.
+/// A demo has the running jobs whose hosts all exist. A waiting job asks for those of its hosts that do.
 static JOBS: LazyLock<Vec<DemoJob>> = LazyLock::new(all_jobs);
 
 fn all_jobs() -> Vec<DemoJob> {
@@ -64,7 +67,7 @@ fn all_jobs() -> Vec<DemoJob> {
 
     let mut jobs = vec![
         DemoJob { time_limit_seconds: Some(8 * HOUR), ..job(USER_ADA, "bert", Computing, &[(2, 0..1)], 47 * MINUTE) },
-        job(USER_BOB, "evaluate", Waiting, &[(2, 0..4)], 4 * MINUTE),
+        job(USER_BOB, "evaluate", Waiting, &[(2, 0..4), (8, 0..4)], 4 * MINUTE),
         job(USER_CAROL, "plots", Computing, &[(1, 0..0)], 2 * MINUTE),
         DemoJob {
             cpus: 8,
@@ -74,7 +77,7 @@ fn all_jobs() -> Vec<DemoJob> {
         job(USER_CAROL, "resnet-ddp", Computing, &[(5, 4..6), (11, 0..2)], 9 * HOUR + 5 * MINUTE),
         job(USER_BOB, "diffusion", Computing, &[(8, 0..2)], 26 * HOUR),
         job(USER_DAN, "notebook", Idle, &[(8, 2..3)], 3 * HOUR + 12 * MINUTE),
-        job(USER_CAROL, "llm-finetune", Waiting, &[(8, 0..4)], 35 * MINUTE),
+        job(USER_CAROL, "llm-finetune", Waiting, &[(8, 0..4), (2, 0..4), (5, 0..4)], 35 * MINUTE),
         job(USER_ADA, "pretrain", Waiting, &[(5, 0..8)], 2 * MINUTE),
     ];
     for gpu in 0..4 {
@@ -106,7 +109,8 @@ pub(super) fn hold_running_jobs(client: &mut Client, host: usize, host_count: us
             continue;
         }
 
-        let JobRequest { id, label, resources, hosts, time_limit_seconds, age_seconds, .. } = job.request(number);
+        let JobRequest { id, label, resources, hosts, time_limit_seconds, age_seconds, .. } =
+            job.request(number, host_count);
         let hold_request = HoldReservationRequest {
             host: host_id,
             request: encode_request_id(number),
@@ -127,7 +131,7 @@ pub(super) fn hold_running_jobs(client: &mut Client, host: usize, host_count: us
 pub(super) fn queue_waiting_jobs(client: &mut Client, host_ids: &[Option<NodeId>]) -> Result<(), ClientError> {
     for (job, number) in JOBS.iter().zip(1..).filter(|(job, _)| job.activity == JobActivity::Waiting) {
         let (host, gpus) = &job.gpus_by_host[0];
-        let request = job.request(number);
+        let request = job.request(number, host_ids.len());
         let Some(host_id) = host_ids.get(*host) else { continue };
 
         let status = WaitStatus {
@@ -149,7 +153,7 @@ pub(super) fn queue_waiting_jobs(client: &mut Client, host_ids: &[Option<NodeId>
 }
 
 impl DemoJob {
-    fn request(&self, number: u32) -> JobRequest {
+    fn request(&self, number: u32, host_count: usize) -> JobRequest {
         let (host, gpus) = &self.gpus_by_host[0];
         let user_count = USERS.len() as u64;
         let random_id = JobId::from_random(SeededRng::new(number.into()).next_u64()).as_u64();
@@ -158,7 +162,7 @@ impl DemoJob {
             label: self.label.clone(),
             resources: Resources { gpus: gpus.len() as u8, cpus: self.cpus, memory_mib: self.memory_gib << 10 },
             min_free_memory_mib: 0,
-            hosts: self.gpus_by_host.len() as u16,
+            hosts: self.gpus_by_host.iter().filter(|(host, _)| *host < host_count).count() as u16,
             time_limit_seconds: self.time_limit_seconds,
             age_seconds: self.age_seconds,
             shape: *host as u64,

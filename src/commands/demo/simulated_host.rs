@@ -30,6 +30,9 @@ const HARDWARE_MODELS: [HardwareModel; 6] = [
     HardwareModel { cores: 64, memory_gib: 512, room: "rack", gpus: 8, is_workstation: false },
 ];
 
+/// The fraction of its memory that a host's jobs use at full load. Hosts take turns through this list.
+const MEMORY_PER_LOAD: [f64; 11] = [0.2, 0.45, 0.37, 0.55, 0.65, 0.28, 0.33, 0.5, 0.6, 0.7, 0.24];
+
 /// The memory of each GPU.
 const GPU_MEMORY_BYTES: u64 = 64 << 30;
 
@@ -66,6 +69,7 @@ pub struct DemoMachine {
     /// The time until the jobs change.
     job_time_left: Duration,
     load: f64,
+    stays_overloaded: bool,
     /// The time since it booted.
     pub uptime: Duration,
     /// How long jobs have been waiting for its GPUs.
@@ -86,6 +90,7 @@ impl DemoMachine {
             runnable_processes: 0,
             job_time_left: Duration::ZERO,
             load: 0.0,
+            stays_overloaded: false,
             uptime,
             gpu_wait: Duration::ZERO,
             reserved_gpu_mask: 0,
@@ -136,6 +141,12 @@ impl DemoMachine {
         self.load = self.load * decay + f64::from(self.runnable_processes) * (1.0 - decay);
     }
 
+    /// From now on, it has more runnable processes than cores.
+    pub fn overload(&mut self) {
+        self.stays_overloaded = true;
+        self.job_time_left = Duration::ZERO;
+    }
+
     /// Advances the kernel's counters, which start with the demo and not with its example history.
     pub fn advance_counters(&mut self, elapsed: Duration) {
         self.workload.advance(elapsed, self.runnable_processes.min(self.model.cores));
@@ -155,9 +166,9 @@ impl DemoMachine {
         self.load / f64::from(self.model.cores)
     }
 
-    /// The system uses 10% of the memory, and jobs use another 70% at full load.
-    pub fn used_memory_fraction(&self) -> f64 {
-        0.1 + 0.7 * self.load_per_core().min(1.2)
+    /// The system uses 10% of the memory, and jobs use more as the load rises.
+    pub fn used_memory_fraction(&self, load_per_core: f64) -> f64 {
+        0.1 + MEMORY_PER_LOAD[self.index % MEMORY_PER_LOAD.len()] * load_per_core.min(1.2)
     }
 
     /// The fraction of its GPUs that were in use `age_seconds` before the demo started. `None` if it has none.
@@ -178,7 +189,8 @@ impl DemoMachine {
 
     /// The process without a reservation uses about the same fraction of the GPUs as of the cores.
     fn is_used_by_process(&self, gpu: u32) -> bool {
-        if self.gpu_wait >= GPU_RELEASE_DELAY || self.reserved_gpu_mask & (1 << gpu) != 0 {
+        let is_released = self.index == jobs::SPARE_GPU_HOST_INDEX && self.gpu_wait >= GPU_RELEASE_DELAY;
+        if is_released || self.reserved_gpu_mask & (1 << gpu) != 0 {
             return false;
         }
         let HardwareModel { cores, gpus, .. } = self.model;
@@ -189,6 +201,7 @@ impl DemoMachine {
     fn start_jobs(&mut self, rng: &mut SeededRng) {
         let cores = self.model.cores as usize;
         let runnable_processes = match rng.number_below(5) {
+            _ if self.stays_overloaded => cores + cores / 4 + rng.number_below(cores / 4),
             0 | 1 => 0,
             2 | 3 => 1 + rng.number_below(cores / 2),
             _ => cores + rng.number_below(cores / 4 + 1),
@@ -241,7 +254,7 @@ impl DemoMachine {
             ..
         } = *self;
         let total_kib = f64::from(memory_gib) * f64::from(1 << 20);
-        let available_kib = total_kib * (1.0 - self.used_memory_fraction());
+        let available_kib = total_kib * (1.0 - self.used_memory_fraction(self.load_per_core()));
         let mut files = vec![
             ("loadavg".to_owned(), format!("{load:.2} {load:.2} {load:.2} {}/200 1\n", runnable_processes + 1)),
             ("meminfo".to_owned(), format!("MemTotal: {total_kib:.0} kB\nMemAvailable: {available_kib:.0} kB\n")),

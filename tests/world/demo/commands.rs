@@ -1,5 +1,6 @@
 //! The commands that a new user tries in the demo.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -87,6 +88,8 @@ fn job_waits_for_simulated_gpus() {
     let output = terminal.stdout(&format!("{suggestion} 2>&1"));
     assert!(output.contains("waiting: "), "{output}");
     assert_eq!(output.lines().last().unwrap().split(',').count(), 4, "{output}");
+    let queue = terminal.stdout("peermon jobs --all | grep needs");
+    assert!(!queue.contains("needs 4 GPUs on one host"), "an equal job was overtaken: {queue}");
 
     assert_eq!(terminal.stdout("peermon run -n 2 --gpu 2 -- echo trained").matches("trained").count(), 2);
     terminal.stop();
@@ -205,5 +208,51 @@ fn history_has_month_with_crash() {
     for event in ["node7  dead", "node7  back", "node6  drained"] {
         terminal.check("peermon events", event);
     }
+    terminal.stop();
+}
+
+#[test]
+fn memory_peaks_differ_between_hosts() {
+    let terminal = Terminal::start(8);
+    let summary: Value = serde_json::from_str(&terminal.stdout("peermon history --all --since 30d --json")).unwrap();
+    let hosts = summary["hosts"].as_array().unwrap();
+    let deciles: BTreeSet<u64> =
+        hosts.iter().map(|host| host["memory_used_percent_max"].as_f64().unwrap() as u64 / 10).collect();
+    assert!(deciles.len() >= 5, "{deciles:?}");
+    terminal.stop();
+}
+
+#[test]
+fn node4_stays_overloaded() {
+    let terminal = Terminal::start(5);
+    terminal.check("peermon query --where 'load1 > 18'", "node4");
+    let summary: Value = serde_json::from_str(&terminal.stdout("peermon history --all --since 30m --json")).unwrap();
+    assert!(summary["hosts"][4]["load_mean"].as_f64().unwrap() > 18.0, "{summary}");
+    terminal.stop();
+}
+
+#[test]
+fn rerun_mentions_demo_once() {
+    let terminal = Terminal::start(2);
+    terminal.stdout("peermon run --detach --name fit -- false && ! peermon wait fit");
+    let screen = terminal.stdout("script -qec 'peermon rerun fit' /dev/null");
+    assert_eq!(screen.matches("demo with simulated hosts").count(), 1, "{screen}");
+    terminal.stop();
+}
+
+#[test]
+fn past_table_names_its_day() {
+    let terminal = Terminal::start(2);
+    let time = jiff::Timestamp::now() - Duration::from_secs(3_600);
+    let line = format!("TZ=UTC script -qec 'peermon query --at @{}' /dev/null", time.as_second());
+    terminal.check(&line, &time.strftime("hosts at %a %Y-%m-%d").to_string());
+    terminal.stop();
+}
+
+#[test]
+fn gpu_history_explains_missing_gpus() {
+    let terminal = Terminal::start(3);
+    terminal.check("peermon history --field gpus 2>&1", "login has no GPUs");
+    assert_eq!(terminal.stdout("peermon history node2 --field gpus 2>&1 >/dev/null"), "");
     terminal.stop();
 }

@@ -245,8 +245,9 @@ fn demo_has_jobs_of_several_users() {
     wait_until("all jobs are listed", Duration::from_secs(10), || {
         has("top --view jobs", "13 jobs: 10 running, 3 waiting")
     });
-    let waiting = lines("top --view jobs").into_iter().filter(|line| line.ends_with(" GPUs on one host"));
-    assert_eq!(waiting.filter(|line| line.contains(" needs 4 GPUs ") || line.contains(" needs 8 GPUs ")).count(), 3);
+    for need in ["4 GPUs on each of 2 hosts", "4 GPUs on each of 3 hosts", "8 GPUs on one host"] {
+        assert!(has("top --view jobs", need), "{need}");
+    }
     assert_eq!(lines("query --count --where 'gpus_free >= 4'"), ["0"], "a waiting job could start");
     assert!(has("top --view jobs", "resnet-ddp carol running node[5,11] 2 GPUs"));
     wait_until("a GPU is set aside", Duration::from_secs(10), || has("gpus node8", "set aside"));
