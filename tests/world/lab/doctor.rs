@@ -512,7 +512,10 @@ fn copy_with_other_version(dir: &Path) -> PathBuf {
     let offsets: Vec<usize> =
         (0..bytes.len() - version.len()).filter(|offset| bytes[*offset..].starts_with(version)).collect();
     for offset in offsets {
-        bytes[offset] += 1;
+        // The dynamic linker needs symbol versions such as GLIBC_2.2.5.
+        if !bytes[..offset].ends_with(b"GLIBC_") {
+            bytes[offset] += 1;
+        }
     }
     let path = dir.join("another-version");
     fs::write(&path, bytes).unwrap();
