@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use peermon::cluster::auth::SessionKeys;
 use peermon::cluster::session::{
     DATAGRAM_LEN_DEFAULT, DecryptedDatagram, Keyring, RejectReason, Session, format_key_file,
 };
@@ -394,6 +395,31 @@ fn nonce_counter_never_repeats_and_reports_exhaustion() {
     assert!(!a.session.is_counter_exhausted());
     let mut next = a.seal_for(&receivers[0].member, &Message::Heartbeat);
     assert_eq!(next.split_off(4)[..12], [0, 0, 0, 0, 0, 0, 0, 0xaa, 0, 0, 0, 0]);
+}
+
+#[test]
+fn replaced_key_is_rejected_despite_equal_id() {
+    let mut pairs = (0..=u8::MAX).flat_map(|old| (0..old).map(move |new| (old, new)));
+    let (old, new) =
+        pairs.find(|(old, new)| test_keyring(&[*old]).key_ids() == test_keyring(&[*new]).key_ids()).unwrap();
+    let [mut a, b] = [1, 2].map(|number| {
+        let mut host = Host::in_network("lab", test_keyring(&[old]), number, 0xa);
+        host.session.start_session(NOW, SessionKeys::generate([number; 32], true));
+        host.member.session = host.session.id();
+        host.member.key = host.session.public_key();
+        host
+    });
+    let mut b = b.with_peer(&a);
+    let is_delivered = |a: &mut Host, b: &mut Host| {
+        let datagram = a.seal_for(&b.member, &Message::Heartbeat);
+        b.receive(&a.member, &datagram).is_ok()
+    };
+
+    assert!(is_delivered(&mut a, &mut b));
+    b.session.set_keyring(test_keyring(&[new]));
+    assert!(!is_delivered(&mut a, &mut b));
+    a.session.set_keyring(test_keyring(&[new]));
+    assert!(is_delivered(&mut a, &mut b));
 }
 
 #[test]

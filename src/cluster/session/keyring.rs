@@ -53,16 +53,16 @@ impl Key {
         }
     }
 
-    /// The cipher for two sessions whose hosts share `secret`. Deriving it needs both the cluster key and one of the
+    /// The key for two sessions whose hosts share `secret`. Deriving it needs both the cluster key and one of the
     /// two session keys (HKDF, RFC 5869).
-    pub fn pairwise_cipher(&self, secret: &SharedSecret, sessions: [SessionId; 2]) -> Cipher {
+    pub fn pairwise_key(&self, secret: &SharedSecret, sessions: [SessionId; 2]) -> PairwiseKey {
         let [first, second] = if sessions[0] < sessions[1] { sessions } else { [sessions[1], sessions[0]] };
-        let mut key = Zeroizing::new([0; KEY_BYTES]);
+        let mut key = Box::new(Zeroizing::new([0; KEY_BYTES]));
         let hkdf_info = [&b"peermon pair 1"[..], &first.get().to_be_bytes(), &second.get().to_be_bytes()];
         Hkdf::<Sha256>::new(Some(&*self.pairwise_salt), secret.as_bytes())
-            .expand_multi_info(&hkdf_info, &mut *key)
+            .expand_multi_info(&hkdf_info, &mut **key)
             .expect("HKDF can always produce one block");
-        Cipher { key_id: self.id, cipher: Aes256GcmSiv::new((&*key).into()) }
+        PairwiseKey { key_id: self.id, bytes: key }
     }
 
     /// The cipher that all holders of the cluster key share.
@@ -73,6 +73,20 @@ impl Key {
     /// The first byte of the key's hash, which selects the key without trial decryption.
     pub fn id(&self) -> u8 {
         self.id
+    }
+}
+
+/// The key that two sessions share.
+#[derive(Clone)]
+pub(super) struct PairwiseKey {
+    key_id: u8,
+    /// Boxed, so that a move leaves no copy behind.
+    bytes: Box<Zeroizing<[u8; KEY_BYTES]>>,
+}
+
+impl PairwiseKey {
+    pub fn cipher(&self) -> Cipher {
+        Cipher { key_id: self.key_id, cipher: Aes256GcmSiv::new((&**self.bytes).into()) }
     }
 }
 

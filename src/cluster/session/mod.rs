@@ -42,7 +42,7 @@ use addresses::AddressLimits;
 use hellos::{Challenge, HelloTracker};
 use keyring::{Cipher, Key};
 use lru::LruMap;
-use pairs::{KEY_AGREEMENT_RATE, PairwiseKeyState, challenge_response};
+use pairs::{KEY_AGREEMENT_RATE, PairwiseKeyCache, PairwiseKeyState, challenge_response};
 use rejects::RejectCounters;
 use seal::{DatagramEncryptor, DatagramKind, Header, UNKNOWN_RECEIVER};
 use senders::SenderTable;
@@ -113,6 +113,7 @@ pub struct Session {
     verified_sessions: LruMap<SocketAddr, SessionId>,
     /// The public keys of peers without known metadata.
     peer_keys: LruMap<SessionId, PairwiseKeyState>,
+    key_cache: PairwiseKeyCache,
     /// Separate limits for members and others, so that a flood of new keys cannot block key agreement with members.
     key_agreement_rate_limits: [TokenBucket; 2],
     stale_session_senders: StaleSessionSenders,
@@ -145,6 +146,7 @@ impl Session {
             addresses: AddressLimits::new(),
             verified_sessions: LruMap::new(addresses::TRACKED_ADDRESSES_MAX),
             peer_keys: LruMap::new(addresses::TRACKED_ADDRESSES_MAX),
+            key_cache: PairwiseKeyCache::default(),
             key_agreement_rate_limits: [TokenBucket::with_rate(now, KEY_AGREEMENT_RATE); 2],
             stale_session_senders: StaleSessionSenders::new(),
             reject_counts: RejectCounters::default(),
@@ -208,7 +210,7 @@ impl Session {
         };
 
         let secret = self.shared_secret_with(now, session).ok()?;
-        let cipher = self.cipher(self.keyring.preferred_key(&key_ids), secret, session);
+        let cipher = self.key_cache.cipher(self.keyring.preferred_key(&key_ids), secret, self.id(), session);
         let seal = |text: &Vec<u8>| self.encryptor.encrypt_datagram(&cipher, DatagramKind::Data, session.get(), text);
         let datagrams: Vec<Vec<u8>> = plaintexts.iter().map_while(seal).collect();
         (!datagrams.is_empty()).then_some(EncryptedDatagrams { to, datagrams })
@@ -273,6 +275,7 @@ impl Session {
     /// would be accepted again. Repair recovers what is lost until peers learn the new session, and this host's next
     /// message makes them request its metadata.
     pub fn start_session(&mut self, _now: Timestamp, keys: impl Into<SessionKeys>) {
+        self.key_cache = PairwiseKeyCache::default();
         self.keys = keys.into();
         self.encryptor.start_session(self.keys.session());
         self.is_session_used_by_other_host = false;
@@ -313,6 +316,7 @@ impl Session {
     /// Applies a reloaded key file.
     pub fn set_keyring(&mut self, keyring: Keyring) {
         self.keyring = keyring;
+        self.key_cache = PairwiseKeyCache::default();
     }
 
     /// Whether the network uses a key file.

@@ -1,11 +1,13 @@
 //! Pairwise secrets between hosts, and the exchange of their public keys in the handshake.
 
+use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 
 use super::hellos::Challenge;
-use super::keyring::{Cipher, Key};
+use super::keyring::{Cipher, Key, PairwiseKey};
 use super::rejects::RejectReason;
 use super::seal::Header;
 use super::{Session, SharedSecret};
@@ -23,6 +25,30 @@ pub(super) enum PairwiseKeyState {
     Pending(PublicKey),
     /// The computed secret.
     Agreed(SharedSecret),
+}
+
+/// Enough for all hosts of most labs. A full cache is emptied.
+const CACHED_KEYS_MAX: usize = 512;
+
+/// Recent pairwise keys, by the peer's session and the cluster key's id. Deriving one costs more than decrypting a
+/// datagram. It is valid for one local session and one keyring.
+#[derive(Clone, Default)]
+pub(super) struct PairwiseKeyCache(BTreeMap<(SessionId, u8), PairwiseKey>);
+
+impl PairwiseKeyCache {
+    pub fn cipher(&mut self, key: &Key, secret: Option<SharedSecret>, local: SessionId, peer: SessionId) -> Cipher {
+        let Some(secret) = secret else { return key.cluster_cipher() };
+        if self.0.len() >= CACHED_KEYS_MAX {
+            self.0.clear();
+        }
+        self.0.entry((peer, key.id())).or_insert_with(|| key.pairwise_key(&secret, [local, peer])).cipher()
+    }
+}
+
+impl fmt::Debug for PairwiseKeyCache {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PairwiseKeyCache").finish_non_exhaustive()
+    }
 }
 
 impl Session {
@@ -69,23 +95,23 @@ impl Session {
         }
         let secret = self.keys.shared_secret(key).ok_or(RejectReason::Malformed)?;
         *key_state = PairwiseKeyState::Agreed(secret);
+        for key in self.keyring.keys() {
+            self.key_cache.0.remove(&(session, key.id()));
+        }
         Ok(Some(secret))
-    }
-
-    pub(super) fn cipher(&self, key: &Key, secret: Option<SharedSecret>, session: SessionId) -> Cipher {
-        secret.map_or_else(|| key.cluster_cipher(), |secret| key.pairwise_cipher(&secret, [self.id(), session]))
     }
 
     /// Decrypts a datagram. Returns the cipher that was used and the plaintext.
     pub(super) fn decrypt_datagram(
-        &self,
+        &mut self,
         header: &Header,
         secret: Option<SharedSecret>,
         receiver: u64,
         bytes: &[u8],
     ) -> Result<(Cipher, Vec<u8>), RejectReason> {
+        let local = self.id();
         let keys = self.keyring.keys_with_id(header.key_id);
-        let mut ciphers = keys.map(|key| self.cipher(key, secret, header.session));
+        let mut ciphers = keys.map(|key| self.key_cache.cipher(key, secret, local, header.session));
         ciphers
             .find_map(|cipher| {
                 let plaintext = self.encryptor.decrypt_datagram(&cipher, header, receiver, bytes)?;

@@ -261,11 +261,12 @@ impl<'a> Reader<'a> {
 
     /// Reads the next head, which must use the shortest encoding.
     fn read_header(&mut self) -> Result<Header, CborError> {
-        // Most items are small numbers and short strings, whose head is one byte and always canonical.
+        // Most items are small numbers, short strings and short arrays, whose head is one byte and always canonical.
         let short_header = match self.rest.first() {
             Some(&byte @ 0x00..0x18) => Some(Header::Positive(byte.into())),
             Some(&byte @ 0x40..0x58) => Some(Header::Bytes(Some((byte - 0x40).into()))),
             Some(&byte @ 0x60..0x78) => Some(Header::Text(Some((byte - 0x60).into()))),
+            Some(&byte @ 0x80..0x98) => Some(Header::Array(Some((byte - 0x80).into()))),
             _ => None,
         };
         if let Some(header) = short_header {
