@@ -37,8 +37,9 @@ const GAP_STEPS_MIN: u64 = 3;
 /// Time for three requests, after which the next peer is asked.
 const SILENT_STEPS_MAX: u8 = 5;
 
-/// The pause after a peer has said that it is busy.
-const BUSY_STEPS: u64 = 4;
+/// The pauses after a peer has said that it is busy. Each host takes one by its id, or hosts that booted together would
+/// keep asking in the same steps and leave the peer idle in the others.
+const BUSY_STEPS: Steps = 2..7;
 
 /// A peer that never finishes must not keep the others from being asked.
 const FETCH_STEPS_MAX: u64 = 2 * STEPS_PER_HOUR;
@@ -283,7 +284,10 @@ impl History {
             }
             END if fetch.is_about_lab => self.merge_coverage(reader, &fetch.steps, Some(fetch.peer))?,
             END => {}
-            BUSY => self.backfill.next_request_step = self.step + BUSY_STEPS,
+            BUSY => {
+                let spread = self.contact.local_id().map_or(0, NodeId::as_u64) % length(&BUSY_STEPS);
+                self.backfill.next_request_step = self.step + BUSY_STEPS.start + spread;
+            }
             _ => return Err(CborError::OutOfRange),
         }
         fetch.silent_steps = 0;
