@@ -186,7 +186,7 @@ pub(crate) fn write_history_file(path: &Path, history: &History) -> io::Result<(
     atomic_file::write_unsynced(path, HistoryFile::of(history, clock::wall_seconds()).into_bytes())
 }
 
-fn path_of(current: &Path, role: FileRole) -> PathBuf {
+pub(super) fn path_of(current: &Path, role: FileRole) -> PathBuf {
     match role {
         FileRole::Current => current.to_owned(),
         FileRole::Previous => current.with_extension("history.previous"),

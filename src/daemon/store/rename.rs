@@ -8,12 +8,13 @@ use std::path::{Path, PathBuf};
 use tracing::{info, warn};
 
 use super::history;
+use crate::cluster::history::FileRole;
 use crate::os::fs::atomic_file;
 
 /// If `dir` has no state for `client_port`, moves it there from the directory of this host's previous name.
 pub(crate) fn move_state_from_old_host_name(dir: &Path, client_port: u16) {
-    let history = format!("{client_port}.history");
-    let drain = format!("{client_port}.drained");
+    let history = PathBuf::from(format!("{client_port}.history"));
+    let drain = PathBuf::from(format!("{client_port}.drained"));
     let has_state = |dir: &Path| dir.join(&history).exists() || dir.join(&drain).exists();
     if has_state(dir) {
         return;
@@ -32,7 +33,8 @@ pub(crate) fn move_state_from_old_host_name(dir: &Path, client_port: u16) {
         _ => return warn!("not restoring history or drain: cannot tell which of {candidates:?} belongs to this host"),
     };
 
-    for name in [&drain, &history].into_iter().filter(|name| previous_dir.join(name).exists()) {
+    let earlier_histories = [FileRole::Previous, FileRole::SetAside].map(|role| history::path_of(&history, role));
+    for name in earlier_histories.iter().chain([&drain, &history]).filter(|name| previous_dir.join(name).exists()) {
         let from = previous_dir.join(name);
         let to = dir.join(name);
         match atomic_file::create_parent_dirs(&to).and_then(|()| fs::rename(&from, &to)) {
@@ -60,7 +62,7 @@ mod tests {
             let root = tempfile::tempdir().unwrap();
             let (old, new) = (root.path().join(old), root.path().join(new));
             fs::create_dir(&old).unwrap();
-            let files = ["9.history", "9.drained"];
+            let files = ["9.history", "9.history.previous", "9.history.aside", "9.drained"];
             files.iter().for_each(|file| fs::write(old.join(file), "x").unwrap());
             move_state_from_old_host_name(&new, 9);
             for file in files {
