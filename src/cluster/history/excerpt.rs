@@ -140,7 +140,8 @@ impl History {
         }
 
         let events = self.logs[&id].stored_events.since(run.steps.start);
-        let events: Vec<_> = events.take_while(|event| event.step < run.steps.end).collect();
+        let events = events.take_while(|event| event.step < run.steps.end);
+        let events: Vec<_> = self.early_departure(id, run).into_iter().chain(events).collect();
         out.array_header(events.len());
         for event in events {
             out.array_header(3);
@@ -149,6 +150,22 @@ impl History {
             out.text(event.reason);
         }
         out.into_bytes()
+    }
+
+    /// This host dates its departure by its last record. If peers saw it for longer, the event lies in a fetched
+    /// period, which is not passed on. It then goes with the `outage` that follows.
+    fn early_departure(&self, id: NodeId, outage: &Run) -> Option<Event<'_>> {
+        if self.contact.local_id() != Some(id) || outage.status != Status::Down {
+            return None;
+        }
+        let log = &self.logs[&id];
+        let start = outage.steps.start;
+        let events = log.stored_events.since(start.saturating_sub(STEPS_PER_CELL + STARTUP_STEPS));
+        let is_fetched_since = |step| log.presence.runs(step..start).all(|run| run.source.is_some());
+
+        let mut events = events.take_while(|event| event.step < start);
+        let departure = events.find(|event| event.is_departure() && is_fetched_since(event.step))?;
+        Some(Event { step: start, ..departure })
     }
 
     /// Adds what `excerpt` knows better about `wanted`. Without a `source`, it is this daemon's own. Returns whether

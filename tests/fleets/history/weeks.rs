@@ -1,7 +1,7 @@
 //! Random weeks, after which every host must tell the truth. `PEERMON_SEEDS=1..300` runs more. A tick is a minute.
 
 use std::env;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use peermon::model::UsageSummary;
 
@@ -203,9 +203,18 @@ fn check_events(lab: &mut Lab, observer: usize, host: usize) -> Option<String> {
 fn every_host_tells_the_truth() {
     let range = env::var("PEERMON_SEEDS").unwrap_or("1..3".to_owned());
     let (first, last) = range.split_once("..").unwrap_or((&range, &range));
+    check_weeks(first.parse().unwrap()..=last.parse().unwrap());
+}
 
+/// In this week, the only witness of a shutdown has just lost its other peer, and so does not vouch for it.
+#[test]
+fn host_reports_departure_that_peer_has_dated() {
+    check_weeks(30..=30);
+}
+
+fn check_weeks(seeds: RangeInclusive<u64>) {
     let mut report = String::new();
-    for seed in first.parse().unwrap()..=last.parse().unwrap() {
+    for seed in seeds {
         let mut lab = Lab::new(random_week(&mut TestRng::new(seed)), 60);
         for end in [3 * DAY, WEEK] {
             lab.run_until(end);
