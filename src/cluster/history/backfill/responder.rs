@@ -8,8 +8,8 @@ use crate::cluster::history::{History, STEP_DURATION};
 use crate::model::Timestamp;
 use crate::model::cbor::{CborError, Reader, Writer};
 
-/// Pieces sent per step to all requesters together. They fit in a socket's buffer, and amount to 13 kB/s.
-const PIECES_PER_STEP_MAX: usize = 64;
+/// Pieces sent per step to all requesters together. They fit in a socket's buffer, and amount to 19 kB/s.
+const PIECES_PER_STEP_MAX: usize = 96;
 
 /// A period takes up to ten bytes of the last piece.
 const COVERAGE_PERIODS_MAX: usize = PIECE_BYTES_MAX / 10;
