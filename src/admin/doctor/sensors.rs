@@ -27,6 +27,8 @@ const SYSTEMCTL_TIMEOUT: Duration = Duration::from_secs(5);
 struct SensorState {
     /// This machine has GPUs.
     has_gpus: bool,
+    /// The daemon has only just started.
+    may_helper_be_starting: bool,
     /// The GPUs that the daemon advertises.
     advertised_gpus: Option<Gpus>,
     /// The cards that have failed.
@@ -72,6 +74,7 @@ pub(crate) fn check_sensors(input: &DoctorInput) -> Finding {
             && !may_helper_be_starting
             && local_host.is_some_and(|host| !has_program_helper(host)),
         has_gpus: gpu::has_discrete_gpu(&machine) && !is_custom_root,
+        may_helper_be_starting,
         advertised_gpus: local_host.and_then(Gpus::from_host),
         gpu_failure_message: local_host.and_then(Gpus::failure_message),
         gpu_problems: local_host.map(Gpus::problems).unwrap_or_default(),
@@ -120,7 +123,8 @@ fn evaluate_sensors(state: &SensorState) -> Finding {
             "list the MIG instances with nvidia-smi -L and change them with nvidia-smi mig",
         );
     }
-    if state.has_gpus && advertised_gpus.list.is_empty() {
+    let lacks_gpu_report = state.has_gpus && advertised_gpus.list.is_empty();
+    if lacks_gpu_report && !state.may_helper_be_starting {
         let fix = if state.helpers_run_under_systemd {
             "systemctl restart peermon-sense; if it fails, see journalctl -u peermon-sense -n 20"
         } else if !state.is_user_daemon {
@@ -165,6 +169,9 @@ fn evaluate_sensors(state: &SensorState) -> Finding {
         );
     }
 
+    if lacks_gpu_report {
+        return check.skip("the daemon has just started, and has not read the GPUs yet");
+    }
     if advertised_gpus.list.is_empty() {
         return check.ok("no GPUs detected");
     }
@@ -204,6 +211,13 @@ mod tests {
             evaluate_sensors(&SensorState { advertised_gpus: None, is_user_daemon, ..healthy_state() }).fix.unwrap()
         };
         assert!(fix(false).contains("peermon sense") && !fix(true).contains("peermon sense"));
+    }
+
+    #[test]
+    fn starting_sensor_is_neither_faulty_nor_healthy() {
+        let starting = SensorState { may_helper_be_starting: true, ..healthy_state() };
+        assert_finding(starting.clone(), CheckVerdict::Ok, "1 of 1 GPUs free");
+        assert_eq!(evaluate_sensors(&SensorState { advertised_gpus: None, ..starting }).verdict, CheckVerdict::Skip);
     }
 
     #[test]
