@@ -1,14 +1,14 @@
 //! Decides whether the kernel has killed one of a job's processes for lack of memory.
 //!
 //! Only the kernel's log names the victim, and users may not read it. They can read the number of kills in their control group, which
-//! other jobs may share. So a kill is attributed to the job if the command or a large process dies just as that number rises.
+//! other jobs may share. So a kill is attributed to the job if one of its processes dies just as that number rises.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use procfs::process::{Process, StatFlags};
+use procfs::process::{Process, Stat, StatFlags};
 
 use super::usage::UsageMonitor;
 use crate::launch::job::frames::JobEnd;
@@ -83,7 +83,8 @@ impl OomWatch {
             return None;
         }
 
-        if previous.into_iter().any(is_dead_or_dying) {
+        // A process that grew between two samples was never listed as large.
+        if previous.into_iter().any(is_dead_or_dying) || usage.running_processes().iter().any(is_dying) {
             Some(Intervention::OomKill)
         } else if self.group_counter.is_some() && usage.has_had_large_process() {
             Some(Intervention::PossibleOomKill)
@@ -124,9 +125,13 @@ pub(super) fn is_killed(end: &JobEnd) -> bool {
     [JobEnd::Signalled(signal), JobEnd::Exited(128 + signal)].contains(end)
 }
 
-/// A large process can take seconds to release its memory.
 fn is_dead_or_dying(pid: i32) -> bool {
     let Ok(stat) = Process::new(pid).and_then(|process| process.stat()) else { return true };
+    is_dying(&stat)
+}
+
+/// A large process can take seconds to release its memory.
+fn is_dying(stat: &Stat) -> bool {
     let is_kill_pending = (stat.signal >> (Signal::SIGKILL as u32 - 1)) & 1 == 1;
     is_kill_pending || stat.flags & StatFlags::PF_SIGNALED.bits() != 0
 }

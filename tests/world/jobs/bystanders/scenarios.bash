@@ -83,6 +83,15 @@ only_counted_kill_is_out_of_memory() {
     log_has 'out of memory' ada 1 jobs "$id"
     exits 1 '' log_has 'host ran out' ada 1 jobs "$id"
 
+    # A child that no sample showed as large takes seconds to die. PTRACE_SEIZE with PTRACE_O_TRACEEXIT holds it.
+    exits 137 'out of memory' ada 1 run -- /usr/bin/python3 -c 'import ctypes, os, subprocess, sys, time
+child = subprocess.Popen(["sleep", "60"])
+assert ctypes.CDLL(None).ptrace(0x4206, child.pid, 0, 0x40) == 0
+child.kill()
+os.system(sys.argv[1])
+time.sleep(5)
+sys.exit(137)' "$count"
+
     # An earlier kill was another program's.
     id=$(ada 1 run --detach -- sh -c "$count; sleep 5; kill -9 \$\$")
     exits 137 '' ada 1 wait "$id"

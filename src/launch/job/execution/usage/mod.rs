@@ -14,6 +14,7 @@ use std::time::Duration;
 use nix::sys::signal::kill;
 use nix::time::ClockId;
 use nix::unistd::Pid;
+use procfs::process::Stat;
 
 use super::channel::warn;
 use super::descendants::{ProcessTree, reaped_usage};
@@ -67,6 +68,10 @@ impl UsageMonitor {
         let peak_bytes =
             self.total().map_or(0, |usage| usage.peak_total_memory_bytes.unwrap_or(usage.peak_memory_bytes));
         self.reserved.memory_mib > 0 && peak_bytes > u64::from(self.reserved.memory_mib) << 20
+    }
+
+    pub fn running_processes(&self) -> Vec<Stat> {
+        self.tree.running_processes()
     }
 
     /// The large processes of the last sample that still exist.
