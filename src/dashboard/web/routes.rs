@@ -78,7 +78,7 @@ impl WebApp {
         assets::index_page_reply(&text.unwrap_or_else(|error| error))
     }
 
-    /// History is `null` if the daemon cannot provide it; the page then says so and shows the rest.
+    /// Trends and events are `null` if the daemon cannot provide them; the page then says so and shows the rest.
     fn dashboard_data_reply(
         &mut self,
         name: &str,
@@ -99,10 +99,7 @@ impl WebApp {
             }
             "host" => self.host_details(query.get("name").unwrap_or_default(), period, is_own_request)?.to_string(),
             "jobs" => self.jobs.dashboard_json(self.show_users)?,
-            "usage" => {
-                json!(self.source.summary(period).ok().map(|summary| HistorySummary { hosts: Vec::new(), ..summary }))
-                    .to_string()
-            }
+            "usage" => json!(HistorySummary { hosts: Vec::new(), ..self.source.summary(period)? }).to_string(),
             "trends" => json!(self.source.trends().ok()).to_string(),
             "events" => json!(self.source.history(None, period).ok()).to_string(),
             _ => return Ok(not_found()),

@@ -45,7 +45,7 @@ const details = new Resource("host", 0, draw);
 const trends = new Resource("trends", 15_000, draw);
 /** @type {Resource<History | null>} */
 const events = new Resource("events", 3000, draw);
-/** @type {Resource<Usage | null>} */
+/** @type {Resource<Usage>} */
 const usage = new Resource("usage", 60_000, draw);
 /** @type {Resource<Jobs>} */
 const jobs = new Resource("jobs", 0, draw);
@@ -188,7 +188,7 @@ function jobsPage() {
 
 function labChart() {
   if (usage.value === undefined || usage.query !== periodQuery()) return placeholder(usage.error || "Loading…");
-  const span = usage.value?.lab;
+  const span = usage.value.lab;
   if (!span?.figures.length) return placeholder("The daemon provides no history of the lab for this range.");
   const figures = [loadFigure(span, "load1_percent"), ...GPU_FIGURES];
   return h("div", { class: "lab" }, chart(figures, span, selectedRange(), usage.time, "All hosts"));
@@ -196,10 +196,12 @@ function labChart() {
 
 /** @param {Host[]} hosts */
 function unobserved(hosts) {
-  if (usage.query !== periodQuery()) return null;
+  if (!usage.value || usage.query !== periodQuery()) {
+    return usage.error ? h("p", { class: "notice" }, `The history may have gaps: ${usage.error}`) : null;
+  }
   const names = new Set(hosts.map((host) => host.name));
   return gapNotice(
-    (usage.value?.unobserved ?? []).filter(({ name }) => !route.q || names.has(name)),
+    (usage.value.unobserved ?? []).filter(({ name }) => !route.q || names.has(name)),
     usage.time,
   );
 }
