@@ -127,6 +127,18 @@ fn events_name_unobserved_periods() {
 }
 
 #[test]
+fn failed_summary_is_explained() {
+    if is_browser_missing() {
+        return;
+    }
+    let daemon = FakeDaemon::with_hosts(vec![host_with_load("node1", 0.0, 8, 64)]);
+    let (server, browser) = open_page(&daemon, "#/events");
+    browser.wait_for_text("The history may have gaps: ");
+    browser.visit(server.port, "#/usage");
+    browser.wait_for_text("not now");
+}
+
+#[test]
 fn month_shows_retired_host() {
     if is_browser_missing() {
         return;
