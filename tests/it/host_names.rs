@@ -193,6 +193,17 @@ fn mpi_launchers_reach_hosts_with_unusual_names() {
     }
 }
 
+#[test]
+fn numeric_name_of_best_host_is_no_ssh_alias() {
+    for name in ["12345", "1.2", "0X7f000001"] {
+        let lab = vec![host_with_load(name, 0.0, 8, 8), host_with_load("nowhere", 6.0, 8, 8)];
+        let daemon = FakeDaemon::with_hosts(lab.clone());
+        let script = r#"ip link set lo up; "$PEERMON" mpigen -n 2 -s 1 --format mpich --socket "$SOCKET" -"#;
+        let Some(outcome) = run_in_namespaces(&Sandbox::new(), &daemon, script) else { return };
+        assert_eq!(outcome.stdout, format!("{}:1\n{}:1\n", lab[0].address, lab[1].address), "{outcome:?}");
+    }
+}
+
 /// Runs `mpigen` with a name server that never replies.
 const SILENT_DNS_SCRIPT: &str = r#"
 set -e

@@ -3,6 +3,7 @@
 //! Destinations to which the same lines apply share one run. ssh itself still interprets those lines.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::rc::Rc;
 
 use super::command::{LoginSettings, passthrough_args};
@@ -33,18 +34,29 @@ impl<'a> ConfigGroups<'a> {
 
     /// What the `ssh` in the PATH, which other programs run, does for `destination`.
     pub fn config_for(&mut self, destination: &str) -> Rc<GroupConfig> {
+        let is_numeric = is_numeric_name(destination);
         let key = match &self.files {
-            Some(files) => files.iter().map(|lines| applicable_lines(lines, destination)).collect(),
-            None => destination.to_owned(),
+            Some(files) if !is_numeric => files.iter().map(|lines| applicable_lines(lines, destination)).collect(),
+            Some(_) | None => destination.to_owned(),
         };
 
         let config = self.groups.entry(key).or_insert_with(|| {
             let options = passthrough_args(&self.login.options);
             let effective = EffectiveConfig::for_destination("ssh".as_ref(), &options, destination);
-            Rc::new(GroupConfig { is_mapped: effective.mapped_hostname(destination).is_some(), effective })
+            let is_mapped = !is_numeric && effective.mapped_hostname(destination).is_some();
+            Rc::new(GroupConfig { is_mapped, effective })
         });
         Rc::clone(config)
     }
+}
+
+/// ssh rewrites a name such as `12` or `0x7f.1` as an address, which `ssh -G` prints as if it were a `HostName`.
+fn is_numeric_name(destination: &str) -> bool {
+    let is_number = |part: &str| match part.strip_prefix("0x") {
+        Some(digits) => u32::from_str_radix(digits, 16).is_ok(),
+        None => part.parse::<u64>().is_ok(),
+    };
+    destination.parse::<IpAddr>().is_err() && destination.to_ascii_lowercase().split('.').all(is_number)
 }
 
 fn parse_line(line: &str) -> (String, String) {
