@@ -59,8 +59,8 @@ class Peermon(System):
 
     programs = ("perf",)
     probes_peers = True
-    # From 30 s after its start, a new daemon asks up to 32 peers for history, one every 5 s.
-    warmup = 190
+    # A new daemon asks 24 peers for history, one every 15 s at worst, before it slows down.
+    warmup = 420
 
     def __init__(self, name: str, binary: Path) -> None:
         self.name = name
