@@ -48,7 +48,7 @@ fn check_kill_at_every_syscall() {
 
     // List each system call, by name and occurrence number, from the first one that touches the file.
     let trace = fs::read_to_string(sandbox.home.path().join("trace")).unwrap();
-    let mut call_counts: BTreeMap<&str, u32> = BTreeMap::new();
+    let mut call_counts: BTreeMap<&str, usize> = BTreeMap::new();
     let mut steps = Vec::new();
     for line in trace.lines() {
         let Some((call, _)) = line.split_once('(') else { continue };
@@ -64,7 +64,12 @@ fn check_kill_at_every_syscall() {
     let mut old_file_count = 0;
     for (call, count) in steps {
         let killed = run_under_strace(&sandbox, &daemon, &["-e", &format!("inject={call}:signal=KILL:when={count}")]);
-        assert!(!killed.status.success() || call == "exit_group", "{call} {count}: {killed:?}");
+        // How often the program waits for the daemon or a thread differs between runs.
+        let trace = fs::read_to_string(sandbox.home.path().join("trace")).unwrap();
+        let is_reached = trace.lines().filter(|line| line.starts_with(&format!("{call}("))).count() >= count;
+        assert!(is_reached || !["fsync", "rename"].contains(&call), "{trace}");
+        assert!(!killed.status.success() || !is_reached || call == "exit_group", "{call} {count}: {killed:?}");
+
         let text = fs::read_to_string(&file).unwrap();
         assert!(text == OLD_CONTENTS || text == new_contents, "killed at {call} {count}: {text}");
         old_file_count += u32::from(text == OLD_CONTENTS);
