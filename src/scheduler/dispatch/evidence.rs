@@ -65,8 +65,11 @@ impl<F: Fn(&Placement) -> Progress> SimilarJobs<'_, F> {
         }
 
         let age = on_host().next().map_or(Duration::ZERO, |placement| now.since(placement.at));
-        let is_witness =
-            |placement: &Placement| placement.host != host && submitted_at.since(placement.at) < QUICK_FAILURE_TIME_MAX;
+        let is_witness = |placement: &Placement| {
+            // A job that has overtaken this one may be its correction.
+            let has_overtaken = since == Since::FailingJobs && placement.submitted_at > self.submitted_at;
+            placement.host != host && !has_overtaken && submitted_at.since(placement.at) < QUICK_FAILURE_TIME_MAX
+        };
         self.have_worked(now, is_witness, now.before(age.clamp(SHORT_PAUSE, DECLINE_MEMORY)))
     }
 
@@ -88,10 +91,12 @@ impl<F: Fn(&Placement) -> Progress> SimilarJobs<'_, F> {
                 Progress::Worked(until) => until >= from,
                 Progress::Failed => false,
                 // Its host has taken more jobs than a streak of failures would allow, and enough have ended to make one.
+                // Older jobs do not count, because a decline after them would be forgotten.
                 Progress::Unknown => {
                     starts.len() > STREAK_LENGTH_MIN
                         && *ended_count + 1 >= STREAK_LENGTH_MIN
                         && starts[0] >= from
+                        && now.since(placement.at) < DECLINE_MEMORY
                         && !self.declining_hosts.contains(&placement.host)
                 }
             };

@@ -164,6 +164,18 @@ fn broken_host_is_avoided_while_all_are_suspected() {
     assert_nights_pass(&[957]);
 }
 
+#[test]
+fn later_correction_is_no_evidence() {
+    let violations = Lab::run(&random_night_with_retries(114), 114).violations;
+    assert!(violations.is_empty(), "{violations:?}");
+}
+
+#[test]
+fn forgotten_streak_is_no_evidence() {
+    let violations = Lab::run(&random_night_with_retries(226), 226).violations;
+    assert!(violations.is_empty(), "{violations:?}");
+}
+
 #[track_caller]
 fn run_checked(scenario: &Scenario) -> Outcome {
     let outcome = Lab::run(scenario, 1);
