@@ -10,6 +10,9 @@ use crate::model::NodeId;
 /// Six changes for each day of a month.
 const RUNS_MAX: usize = 192;
 
+/// In a full list, a short run is added to the next if that is this many times longer. Otherwise both become unknown.
+const NEGLIGIBLE_RUN_RATIO: u64 = 50;
+
 /// The list grows by this many runs at a time.
 const RUNS_PER_BLOCK: usize = 8;
 
@@ -152,7 +155,12 @@ impl Presence {
             let (.., source) = self.0.remove(index);
             self.0[index].2 = self.0[index].2.or(source);
         } else if let Some(index) = older.find(|index| length(&self.run(*index).steps) < STEPS_PER_CELL) {
+            let is_negligible =
+                length(&self.run(index).steps) * NEGLIGIBLE_RUN_RATIO <= length(&self.run(index + 1).steps);
             self.0.remove(index);
+            if !is_negligible {
+                self.0[index] = (self.0[index].0, Status::Unknown, None);
+            }
         } else {
             self.0.remove(0);
             self.0[0] = (self.0[0].0, Status::Unknown, None);
@@ -167,5 +175,51 @@ impl Presence {
     /// Whether runs that were read from a file are usable.
     pub fn is_consistent(&self) -> bool {
         self.0.len() <= RUNS_MAX && (0..self.0.len()).all(|index| !self.run(index).steps.is_empty())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MINUTE: u64 = STEPS_PER_CELL / 5;
+
+    /// Appends `count` periods in which the host has `status` for `minutes` and is then up for `up_minutes`.
+    fn add_outages(presence: &mut Presence, count: usize, status: Status, minutes: u64, up_minutes: u64) -> Steps {
+        let start = presence.end();
+        for _ in 0..count {
+            presence.set(presence.end()..presence.end() + minutes * MINUTE, status, None);
+            presence.set(presence.end()..presence.end() + up_minutes * MINUTE, Status::Up, None);
+        }
+        assert!(presence.is_consistent());
+        start..presence.end()
+    }
+
+    #[test]
+    fn reboot_loop_invents_no_time_and_spares_earlier_days() {
+        for (status, minutes, up_minutes) in [(Status::Down, 4, 6), (Status::Down, 6, 1), (Status::Unknown, 2, 2)] {
+            let mut presence = Presence::default();
+            let days = add_outages(&mut presence, 10, Status::Down, 840, 600);
+            let reboots = add_outages(&mut presence, 300, status, minutes, up_minutes);
+
+            assert!(presence.count(reboots.clone(), Status::Up) <= 300 * up_minutes * MINUTE);
+            assert!(presence.count(reboots, Status::Down) <= 300 * minutes * MINUTE);
+            assert_eq!(presence.count(days, Status::Up), 6000 * MINUTE);
+        }
+    }
+
+    #[test]
+    fn brief_outages_leave_the_month_known() {
+        let mut presence = Presence::default();
+        let month = add_outages(&mut presence, 180, Status::Down, 1, 239);
+        assert_eq!(presence.count(month, Status::Unknown), 0);
+    }
+
+    #[test]
+    fn oldest_long_outages_become_unknown() {
+        let mut presence = Presence::default();
+        let old = add_outages(&mut presence, 50, Status::Down, 60, 60);
+        add_outages(&mut presence, RUNS_MAX / 2, Status::Down, 60, 60);
+        assert_eq!(presence.count(old.clone(), Status::Unknown), length(&old));
     }
 }
