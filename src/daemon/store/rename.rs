@@ -53,6 +53,8 @@ fn is_domain_qualified_form(short: &Path, long: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::history::{FileWrite, History, Recorder};
+    use crate::model::Timestamp;
 
     #[test]
     fn state_files_migrate_between_short_host_name_and_fqdn() {
@@ -68,6 +70,26 @@ mod tests {
             for file in files {
                 assert_eq!((new.join(file).exists(), old.join(file).exists()), (should_move, !should_move), "{new:?}");
             }
+        }
+    }
+
+    #[test]
+    fn namesake_in_shared_home_keeps_its_state() {
+        let own_id = fs::read_to_string("/etc/machine-id").ok();
+        for (machine_id, should_move) in [(own_id, true), (Some("another machine".to_owned()), false)] {
+            let mut recorder = Recorder::new(History::new(Timestamp::ZERO, 24, false), Timestamp::ZERO, 1_800_000_000);
+            recorder.machine_id = machine_id;
+            recorder.history.record_host_samples(Timestamp::ZERO, std::iter::empty());
+            let Some(FileWrite::Replace(_, bytes)) = recorder.final_writes().pop() else { panic!("no snapshot") };
+
+            let root = tempfile::tempdir().unwrap();
+            let old = root.path().join("n1");
+            fs::create_dir(&old).unwrap();
+            fs::write(old.join("9.history"), bytes).unwrap();
+            fs::write(old.join("9.drained"), "x").unwrap();
+
+            move_state_from_old_host_name(&root.path().join("n1.b.edu"), 9);
+            assert_eq!(fs::read_dir(old).unwrap().count(), if should_move { 0 } else { 2 });
         }
     }
 }

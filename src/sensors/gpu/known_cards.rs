@@ -88,8 +88,11 @@ fn merge_card(known: &[Gpu], current: Option<&[Gpu]>) -> GpusOnCard {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
     use crate::facts::GpuState::{self, Failed, Free};
+    use crate::sensors::SystemdSlice;
 
     fn card(index: u8, uuid: &str) -> Gpu {
         Gpu {
@@ -127,5 +130,28 @@ mod tests {
         known.merge_with_known_cards(vec![card(0, "a")]);
         let list = known.merge_with_known_cards(vec![mark_suspended(Gpu::default())]);
         assert_eq!((list[0].asleep, list[0].state(), list[0].memory_total_bytes), (true, Free, Some(40 << 30)));
+    }
+
+    #[test]
+    fn card_given_to_another_driver_has_not_failed() {
+        let proc = tempfile::tempdir().unwrap();
+        let machine = LocalMachine::new(proc.path(), SystemdSlice::Host);
+        let bind = |address: &str, driver: &str| {
+            let device = machine.sys.join("bus/pci/devices").join(address);
+            fs::create_dir_all(&device).unwrap();
+            fs::write(device.join("vendor"), "0x10de\n").unwrap();
+            fs::write(device.join("class"), "0x030200\n").unwrap();
+            fs::write(device.join("uevent"), format!("DRIVER={driver}\n")).unwrap();
+        };
+        let mut known = KnownCards::default();
+        let mut read = |list| states(&known.fill_in_missing_cards(&machine, Gpus { trouble: None, list }).list);
+
+        bind("0000:01:00.0", "nvidia");
+        bind("0000:02:00.0", "nvidia");
+        assert_eq!(read(vec![card(0, "a"), card(1, "b")]), [Free, Free]);
+        assert_eq!(read(vec![card(0, "b")]), [Failed, Free]);
+
+        bind("0000:01:00.0", "vfio-pci");
+        assert_eq!(read(vec![card(0, "b")]), [Free]);
     }
 }
