@@ -5,12 +5,14 @@ use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Once, OnceLock};
+use std::time::Duration;
 use std::{env, fs};
 
 use super::console::Console;
 use super::exit::{Exit, Failure};
 use super::settings::LoadedSettings;
 use crate::client::{DaemonLocation, DaemonSelector};
+use crate::os::net::peer::PeerConnection;
 use crate::os::process::privileges;
 
 /// The start of the name of a demo's temporary directory.
@@ -18,6 +20,9 @@ pub(crate) const DIRECTORY_PREFIX: &str = "peermon-demo-";
 
 /// An empty file in that directory, which marks its hosts as simulated.
 pub(crate) const MARKER_FILE: &str = "simulated-hosts";
+
+/// A demo that was killed leaves its sockets behind, so only a connection shows that it runs.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The replacement for ssh in that directory.
 pub(crate) const SSH_PROGRAM: &str = "peermon-demo-ssh";
@@ -119,7 +124,9 @@ pub(crate) fn find_running_demo_socket() -> Option<PathBuf> {
         .filter(|entry| entry.file_name().to_string_lossy().starts_with(DIRECTORY_PREFIX))
         .filter(|entry| entry.metadata().is_ok_and(|metadata| metadata.uid() == privileges::current_uid()))
         .map(|entry| entry.path().join("peermon/1.sock"))
-        .find(|socket| socket.exists() && directory_of_socket(socket).is_some())
+        .find(|socket| {
+            directory_of_socket(socket).is_some() && PeerConnection::connect_unix(socket, CONNECT_TIMEOUT).is_ok()
+        })
 }
 
 /// A command must not run a program from another user's directory.

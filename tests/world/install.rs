@@ -524,3 +524,24 @@ fn user_install_hides_no_other_hosts_system_daemon() {
     assert_eq!(machine.shell(query).code, Some(3), "the user's own choice applies everywhere");
     check_contains(&machine.install_with("", "--uninstall --user").stderr, &["may still run on ada"]);
 }
+
+#[test]
+fn hint_offers_only_demo_that_still_runs() {
+    let Some(machine) = Machine::new("ada") else { return };
+    machine.install("--user --no-start");
+    let query_beside = |socket_call: &str| {
+        machine.shell(&format!(
+            "mkdir -p /tmp/peermon-demo-1/peermon; cd /tmp/peermon-demo-1; touch simulated-hosts; rm -f peermon/1.sock
+            python3 -c 'import socket, subprocess, sys
+demo = socket.socket(socket.AF_UNIX)
+demo.bind(\"peermon/1.sock\")
+demo.{socket_call}()
+sys.exit(subprocess.call(sys.argv[1:]))' ~/.local/bin/peermon query"
+        ))
+    };
+
+    for (socket_call, is_offered) in [("listen", true), ("close", false)] {
+        let outcome = query_beside(socket_call);
+        assert_eq!((outcome.code, outcome.stderr.contains("running demo")), (Some(3), is_offered), "{outcome:?}");
+    }
+}
