@@ -30,6 +30,18 @@ impl DiskUsage {
             used_inodes_percent: percent(disk.files().saturating_sub(disk.files_free()), disk.files_available()),
         })
     }
+
+    /// Parses the output of `stat -f -c "%S %b %f %a %c %d"`.
+    pub(super) fn from_stat_output(text: &str) -> Option<Self> {
+        let numbers: Vec<u64> = text.split_whitespace().map(|word| word.parse().ok()).collect::<Option<_>>()?;
+        let [block_size, blocks, free_blocks, available_blocks, inodes, free_inodes] = numbers[..] else { return None };
+
+        Some(Self {
+            free_bytes: available_blocks.saturating_mul(block_size),
+            used_percent: percent(blocks.saturating_sub(free_blocks), available_blocks),
+            used_inodes_percent: percent(inodes.saturating_sub(free_inodes), free_inodes),
+        })
+    }
 }
 
 fn percent(used: u64, available: u64) -> u8 {

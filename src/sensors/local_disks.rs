@@ -21,6 +21,9 @@ const SYSTEM_DIRS: [&str; 5] = ["/dev", "/proc", "/run", "/sys", "/var/lib"];
 /// A file server can have thousands of datasets. Those nearest to the root are read.
 const DISKS_MAX: usize = 64;
 
+/// Below `/run`. `peermon-home.service` writes it for the system daemon, whose unit hides `/home`.
+const HOME_REPORT: &str = "peermon-home/usage";
+
 /// File systems by mount point.
 pub type LocalDiskUsage = Vec<(PathBuf, DiskUsage)>;
 
@@ -30,30 +33,61 @@ pub(super) struct LocalDisks {
     /// The directories whose file systems are read already.
     watched_dirs: Vec<PathBuf>,
     mount_points: Vec<PathBuf>,
+    is_home_hidden: bool,
+    home_report: PathBuf,
 }
 
 impl LocalDisks {
     pub fn new(machine: &LocalMachine, watched_dirs: Vec<PathBuf>) -> Self {
-        Self { mountinfo: Mountinfo::new(machine.proc.join("self/mountinfo")), watched_dirs, mount_points: Vec::new() }
+        Self {
+            mountinfo: Mountinfo::new(machine.proc.join("self/mountinfo")),
+            watched_dirs,
+            mount_points: Vec::new(),
+            is_home_hidden: false,
+            home_report: machine.run.join(HOME_REPORT),
+        }
     }
 
     pub fn read(&mut self, cx: &ReadContext<'_>) -> LocalDiskUsage {
         if let Some(mounts) = self.mountinfo.fold_if_changed(cx, add_mount) {
             // Containers also mount single files.
             self.mount_points = select(&mounts, &self.watched_dirs, Path::is_dir);
+            self.is_home_hidden = mounts.get(Path::new("/home")).is_some_and(|mount| mount.is_hidden);
         }
-        self.mount_points.iter().filter_map(|path| Some((path.clone(), DiskUsage::read(path, cx.mounts)?))).collect()
+
+        let mut disks: LocalDiskUsage = self
+            .mount_points
+            .iter()
+            .filter_map(|path| Some((path.clone(), DiskUsage::read(path, cx.mounts)?)))
+            .collect();
+        if self.is_home_hidden
+            && let Some(usage) = read_report(&self.home_report)
+        {
+            disks.push(("/home".into(), usage));
+        }
+        disks
     }
 }
 
-/// The local, writable file systems other than the root. None of them is touched.
+fn read_report(path: &Path) -> Option<DiskUsage> {
+    DiskUsage::from_stat_output(&read(path)?)
+}
+
+/// A local, writable file system that a daemon with `ProtectHome=yes` knows nothing about. None is touched.
 #[must_use]
-pub fn local_mount_points(machine: &LocalMachine) -> Vec<PathBuf> {
+pub fn unreported_home_disk(machine: &LocalMachine) -> Option<PathBuf> {
     let mut mounts = BTreeMap::new();
     for line in read(&machine.proc.join("self/mountinfo")).unwrap_or_default().lines() {
         add_mount(&mut mounts, line.as_bytes());
     }
-    select(&mounts, &["/".into()], |_| true)
+
+    let mut watched_dirs = vec!["/".into()];
+    if read_report(&machine.run.join(HOME_REPORT)).is_some() {
+        watched_dirs.push("/home".into());
+    }
+    select(&mounts, &watched_dirs, |_| true)
+        .into_iter()
+        .find(|path| path.starts_with("/home") || path.starts_with("/root"))
 }
 
 #[derive(Debug)]
@@ -62,19 +96,22 @@ struct Mount {
     /// Whether all mounts at this point are local. A look at an automounted disk would keep it mounted.
     is_local: bool,
     stores_data: bool,
+    /// Whether systemd has covered it with an empty directory.
+    is_hidden: bool,
 }
 
 fn add_mount(mounts: &mut BTreeMap<PathBuf, Mount>, line: &[u8]) {
     let fields: Vec<&[u8]> = line.trim_ascii_end().split(|byte| *byte == b' ').collect();
-    let [_, _, device, _, path, .., fs_type, _, options] = fields[..] else { return };
+    let [_, _, device, root, path, .., fs_type, _, options] = fields[..] else { return };
     let path = fuse::unescape_path(path);
 
     let is_local = LOCAL_TYPES.iter().any(|name| name.as_bytes() == fs_type)
         && mounts.get(&path).is_none_or(|covered| covered.is_local);
     let is_system_dir = path != Path::new("/dev/shm") && SYSTEM_DIRS.iter().any(|dir| path.starts_with(dir));
+    let is_hidden = root.ends_with(b"/inaccessible/dir");
     // These are the superblock's options, because `ProtectSystem` makes every mount's own flags read-only.
-    let stores_data = options.starts_with(b"rw") && !(is_system_dir && fs_type.ends_with(b"tmpfs"));
-    mounts.insert(path, Mount { device: device.to_vec(), is_local, stores_data });
+    let stores_data = options.starts_with(b"rw") && !is_hidden && !(is_system_dir && fs_type.ends_with(b"tmpfs"));
+    mounts.insert(path, Mount { device: device.to_vec(), is_local, stores_data, is_hidden });
 }
 
 /// One mount point for each file system that holds none of `watched_dirs`.

@@ -56,6 +56,17 @@ fn hidden_home_partition_is_reported() {
 }
 
 #[test]
+fn full_home_partition_warns_and_stays_hidden() {
+    let unit = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/systemd/peermon-home.service");
+    let container = Container { setup_script: "mkdir -p /home", files: &[&unit], ..Container::default() };
+    let Some(output) = container.run(include_str!("systemd_units/home.sh")) else { return };
+    for expected in ["no partition: inactive", "other type: inactive", "/home is full", "visible files: 0"] {
+        assert!(output.contains(expected), "missing {expected}: {output}");
+    }
+    assert!(!output.contains("/home is hidden"), "{output}");
+}
+
+#[test]
 fn sandboxed_daemon_reports_lxcfs_metrics() {
     // Like LXC, LXD and Proxmox, bind-mount other files over those in /proc before systemd starts.
     let mount_lxcfs = "echo 7.25 7.00 6.00 1/100 7 >/run/loadavg; mount --bind /run/loadavg /proc/loadavg\n\

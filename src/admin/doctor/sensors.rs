@@ -12,7 +12,7 @@ use crate::daemon::CHECKS_DIR;
 use crate::facts::{DriverFault, Gpus, has_program_helper};
 use crate::os::process::{processes, tool};
 use crate::sensors::programs::{self, FactProgram};
-use crate::sensors::{LocalMachine, SystemdSlice, gpu, local_mount_points};
+use crate::sensors::{LocalMachine, SystemdSlice, gpu, unreported_home_disk};
 
 /// nvidia-persistenced, as the kernel truncates its process name.
 const NVIDIA_PERSISTENCED_NAME: &str = "nvidia-persiste";
@@ -88,8 +88,7 @@ pub(crate) fn check_sensors(input: &DoctorInput) -> Finding {
 }
 
 fn find_hidden_disk(machine: &LocalMachine) -> Option<PathBuf> {
-    let disk =
-        local_mount_points(machine).into_iter().find(|path| path.starts_with("/home") || path.starts_with("/root"))?;
+    let disk = unreported_home_disk(machine)?;
     let arguments = ["show", "--property=ProtectHome", "--value", "peermon.service"];
     let protection = tool::capture_output("systemctl", &arguments, SYSTEMCTL_TIMEOUT)?;
     matches!(protection.trim(), "yes" | "tmpfs").then_some(disk)
@@ -163,10 +162,13 @@ fn evaluate_sensors(state: &SensorState) -> Finding {
         );
     }
     if let Some(disk) = &state.hidden_disk {
-        return check.warn(
-            format!("{} is hidden from the daemon, which cannot warn when it is full", disk.display()),
-            "run systemctl edit peermon, add ProtectHome=read-only under [Service], and restart the daemon",
-        );
+        let fix = if disk == Path::new("/home") {
+            "systemctl restart peermon-home; if it does not run, see journalctl -u peermon-home -n 20"
+        } else {
+            "run systemctl edit peermon, add ProtectHome=read-only under [Service], and restart the daemon"
+        };
+        return check
+            .warn(format!("{} is hidden from the daemon, which cannot warn when it is full", disk.display()), fix);
     }
 
     if lacks_gpu_report {

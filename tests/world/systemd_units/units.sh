@@ -53,6 +53,10 @@ printf '#!/bin/sh\necho licences=12\n' >/etc/peermon/facts.d/licences
 chmod 755 / /etc/peermon /etc/peermon/facts.d /etc/peermon/facts.d/licences
 touch /run/reboot-required
 
+# A separate home partition
+mkdir -p /home
+mount -t tmpfs -o size=8m tmpfs /home
+
 # Name server
 mkdir -p /etc/bind /var/lib/bind
 tsig-keygen -a hmac-sha256 peermon-key >/etc/bind/peermon.key
@@ -85,7 +89,7 @@ as_ada() {
 }
 
 systemctl daemon-reload
-# This must also start the sense and facts units.
+# This must also start the sense, facts and home units.
 systemctl restart peermon.service
 systemctl start peermon-serve.service peermon-dns.timer ada.service
 as_ada systemctl --user enable --now peermon.service
@@ -96,6 +100,7 @@ expect peermon-serve.service '^peermon_alive 1' curl -fsS http://127.0.0.1:9180/
 expect peermon-sense.service A100 peermon query --all --json
 expect peermon-sense.service '-c 255 -c 3 -f /proc/driver/nvidia/capabilities/mig/monitor' xargs -a /etc/nvidia/calls
 expect peermon-facts.service '"licences":12' peermon query --all --json
+expect peermon-home.service '^4096 2048 2048 2048 ' cat /run/peermon-home/usage
 expect peermon-dns.service '^10.9.8.7$' dig +short @127.0.0.1 peermon.cs.example.edu
 expect peermon-dns.timer 'OnCalendar=.* \*:\*:00 ; next_elapse=[A-Z]' systemctl show -p TimersCalendar peermon-dns.timer
 expect user/peermon.service '^private$' as_ada peermon query
