@@ -528,7 +528,6 @@ fn user_install_hides_no_other_hosts_system_daemon() {
 #[test]
 fn hint_offers_only_demo_that_still_runs() {
     let Some(machine) = Machine::new("ada") else { return };
-    machine.install("--user --no-start");
     let query_beside = |socket_call: &str| {
         machine.shell(&format!(
             "mkdir -p /tmp/peermon-demo-1/peermon; cd /tmp/peermon-demo-1; touch simulated-hosts; rm -f peermon/1.sock
@@ -536,7 +535,7 @@ fn hint_offers_only_demo_that_still_runs() {
 demo = socket.socket(socket.AF_UNIX)
 demo.bind(\"peermon/1.sock\")
 demo.{socket_call}()
-sys.exit(subprocess.call(sys.argv[1:]))' ~/.local/bin/peermon query"
+sys.exit(subprocess.call(sys.argv[1:]))' /mnt/peermon query"
         ))
     };
 

@@ -18,7 +18,11 @@ umount /home
 
 mount -t tmpfs -o size=9m tmpfs /home
 fallocate -l 9m /home/file
-systemctl restart peermon
+# A daemon that starts before the first report would take a minute longer.
+systemctl stop peermon
+systemctl start peermon-home
+timeout 30 sh -c 'until [ -e /run/peermon-home/usage ]; do sleep 0.2; done'
+systemctl start peermon
 for _ in $(seq 120); do
     peermon show | grep disk.home && break
     sleep 1
