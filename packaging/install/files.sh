@@ -96,7 +96,8 @@ begin_manifest() {
 # Other hosts that share the directory may still run the old executable, and NFS would take a deleted one from under them.
 keep_replaced_program() {
     [ -f "$peermon" ] && ! cmp -s "$stage$peermon" "$peermon" || return 0
-    find "$binaries/" -maxdepth 1 -name '.peermon.replaced.*' -ctime +30 -exec rm -f {} +
+    # find fails in a working directory that it cannot enter, such as an NFS home under root_squash.
+    (cd / && find "$binaries/" -maxdepth 1 -name '.peermon.replaced.*' -ctime +30 -exec rm -f {} +)
     ln -f "$peermon" "$binaries/.peermon.replaced.$(stat -c %i "$peermon")" ||
         say "cannot keep the old executable; jobs that use it on other hosts may end"
 }

@@ -281,3 +281,17 @@ fn unreachable_source_directory_is_explained() {
     let install = "cd /mnt/closed/source && setpriv --reuid 65534 --regid 65534 --clear-groups ./install.sh";
     check_command_fails(&machine, &setup, install, 1, "root_squash", "cp -a");
 }
+
+#[test]
+fn upgrade_works_from_directory_that_root_cannot_enter() {
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
+    machine.install("--no-start");
+    machine.stdout_of("echo newer >>/mnt/peermon; install -d -o 65534 -m 700 /mnt/closed");
+
+    // As under root_squash, permissions now apply to root.
+    let squashed = "setpriv --inh-caps -all --bounding-set -dac_override,-dac_read_search";
+    let outcome =
+        machine.install_with(&format!("cd /mnt/closed; PEERMON_BINARY=/mnt/peermon {squashed}"), "--no-start");
+    assert_eq!(outcome.code, Some(0), "{outcome:?}");
+    machine.stdout_of("cmp -n $(wc -c </mnt/peermon) /mnt/peermon /usr/local/bin/peermon");
+}
