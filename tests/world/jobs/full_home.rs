@@ -51,6 +51,22 @@ ends_with 3 $id
 "#);
 }
 
+#[test]
+fn job_with_unreadable_record_is_not_lost() {
+    run(r#"
+PRIVATE_HOMES=3
+start_ada_network 1
+id=$(submit --gpu 1 -- ./job 3)
+eventually has_started $id
+eventually on 3 test -e $RECORDS/$id/start.json
+on 3 chmod 0 $RECORDS/$id
+touch finish
+eventually has_state 2 $id failed
+on 3 chmod 700 $RECORDS/$id
+ends_with 3 $id
+"#);
+}
+
 /// NFS sends output to the server, and reports a full quota, only when the log is synced.
 #[test]
 fn failed_log_sync_is_reported() {

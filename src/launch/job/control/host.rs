@@ -113,8 +113,11 @@ impl LocalJobs<'_> {
             Ok(JobProgress::Ended(_, end)) if end.state != JobState::Lost || is_running != Some(true) => {
                 Outcome::Ended(end)
             }
+            // An owner that has lost access to the home, as with an expired ticket, still knows the result.
+            Ok(_) | Err(RecordError::Missing | RecordError::Io { .. }) if is_running == Some(true) => {
+                owner.unsaved_end().map_or(Outcome::Running, Outcome::Ended)
+            }
             Err(error) if !matches!(error, RecordError::Missing) => Outcome::Failed(error.to_string()),
-            _ if is_running == Some(true) => owner.unsaved_end().map_or(Outcome::Running, Outcome::Ended),
             _ if is_running.is_none() && owner.host != local_hostname() => {
                 Outcome::Failed(format!("the login reached {} instead of {}", local_hostname(), owner.host))
             }
