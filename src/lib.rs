@@ -25,6 +25,7 @@ mod dashboard;
 pub mod dns;
 #[doc(hidden)]
 pub mod facts;
+mod jobs;
 mod launch;
 pub mod model;
 #[doc(hidden)]

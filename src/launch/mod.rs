@@ -1,12 +1,11 @@
-//! Everything that starts work on a host.
+//! Finds a host for a login or a job, and a way to reach it.
 //!
-//! [`reserve`] obtains hosts and GPUs, [`launcher`] finds an [`ssh`] route to them, and [`job`] runs a command there.
+//! [`reserve`] obtains hosts and GPUs, and [`launcher`] finds an [`ssh`] route to them.
 //! Work on the [`local`] host needs no route.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks, threads and the environment")]
 
 mod burst;
 pub mod gpu_env;
-pub mod job;
 pub mod launcher;
 pub mod local;
 pub(crate) mod mpi;

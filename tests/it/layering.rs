@@ -14,8 +14,8 @@ type Layer = (&'static str, Kind, &'static [&'static str]);
 
 /// The layers, lowest first. Each may import only earlier ones, and every top-level module must be listed.
 ///
-/// A file or path belongs to the longest name that matches it, so permission to import `launch` does not cover
-/// `launch::job`.
+/// A file or path belongs to the longest name that matches it, so permission to import `cli` does not cover
+/// `cli::render`.
 const LAYERS: &[Layer] = &[
     ("model", Kind::Pure, &[]),
     ("model::parse", Kind::Pure, &[]),
@@ -108,7 +108,7 @@ const LAYERS: &[Layer] = &[
         ],
     ),
     (
-        "launch::job",
+        "jobs",
         Kind::Io,
         &[
             "model",
@@ -187,7 +187,7 @@ const LAYERS: &[Layer] = &[
             "cli::render",
             "cli",
             "launch",
-            "launch::job",
+            "jobs",
             "dashboard::tui",
             "dashboard::web",
             "admin::deploy",
@@ -197,7 +197,7 @@ const LAYERS: &[Layer] = &[
 ];
 
 /// The two sides of a job run on different hosts, and neither may import the other.
-const JOB_SIDES: [&str; 2] = ["launch::job::caller", "launch::job::execution"];
+const JOB_SIDES: [&str; 2] = ["jobs::caller", "jobs::execution"];
 
 /// The parts of `cluster::gossip`, lowest first. Each may import only earlier ones, which rules out cycles.
 const GOSSIP_LAYERS: &[&str] = &[
@@ -310,7 +310,7 @@ fn forbidden_import_is_detected() {
     check_planted("model/node.rs", "mod inner { use super::super::super::wire; }", "model -> wire");
     check_planted("daemon/mod.rs", "use crate::scheduler::placement::rank;", "daemon -> scheduler::placement::rank");
     check_planted("cli/render/mod.rs", "use super::console;", "cli::render -> cli::console");
-    check_planted("admin/doctor/mod.rs", "use crate::launch::job;", "admin::doctor -> launch::job");
+    check_planted("admin/doctor/mod.rs", "use crate::jobs;", "admin::doctor -> jobs");
     check_planted("os/mod.rs", "use crate as everything;", "os -> *");
     check_planted("os/mod.rs", "use crate::*;", "os -> *");
     check_planted("main.rs", "use peermon::daemon;", "main -> peermon::daemon");
@@ -335,11 +335,11 @@ fn paths_in_macros_and_attributes_are_detected() {
 #[test]
 fn imports_between_local_and_remote_job_code_are_detected() {
     check_planted(
-        "launch/job/caller/remote.rs",
-        "use crate::launch::job::execution::holder;",
-        "launch::job::caller -> launch::job::execution::holder",
+        "jobs/caller/remote.rs",
+        "use crate::jobs::execution::holder;",
+        "jobs::caller -> jobs::execution::holder",
     );
-    check_planted("launch/job/execution/mod.rs", "use super::caller;", "launch::job::execution -> launch::job::caller");
+    check_planted("jobs/execution/mod.rs", "use super::caller;", "jobs::execution -> jobs::caller");
 }
 
 #[test]

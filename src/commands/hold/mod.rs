@@ -8,12 +8,12 @@ use std::io::ErrorKind;
 use super::jobs::{deferred_cancel, retry_survey};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::launch::job::caller::bootstrap;
-use crate::launch::job::control;
-use crate::launch::job::detached::runner;
-use crate::launch::job::execution::{detach, holder, standby, supervisor, takeover, terminal};
-use crate::launch::job::kerberos::renewer;
-use crate::launch::job::records::JobStore;
+use crate::jobs::caller::bootstrap;
+use crate::jobs::control;
+use crate::jobs::detached::runner;
+use crate::jobs::execution::{detach, holder, standby, supervisor, takeover, terminal};
+use crate::jobs::kerberos::renewer;
+use crate::jobs::records::JobStore;
 use crate::launch::local::login;
 use args::{HoldArgs, HoldStep};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::watch::{JobWatcher, describe_job_end};
 use crate::cli::console::Console;
 use crate::cli::exit::Failure;
-use crate::launch::job::records::{EndRecord, JobProgress, JobRecord, JobStore, StoredJob};
+use crate::jobs::records::{EndRecord, JobProgress, JobRecord, JobStore, StoredJob};
 use crate::model::Timestamp;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::launch::job::control::administrator;
-use crate::launch::job::records::{JobProgress, JobRecord, JobStore, StoredJob};
+use crate::jobs::control::administrator;
+use crate::jobs::records::{JobProgress, JobRecord, JobStore, StoredJob};
 use crate::model::job::{JobId, JobState};
 
 /// Records without submission details belong to one loop if they are at most this far apart.
@@ -123,8 +123,8 @@ fn is_same_loop(earlier: &JobRecord, later: &JobRecord) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::launch::job::records::tests::sample_record;
-    use crate::launch::job::records::{EndRecord, SubmissionDetails};
+    use crate::jobs::records::tests::sample_record;
+    use crate::jobs::records::{EndRecord, SubmissionDetails};
 
     /// Job N is the Nth of `(submitted, ended, loop, original)`, without a store time. Returns those in earlier batches.
     fn earlier(jobs: &[(u64, Option<u64>, u64, Option<u64>)]) -> Vec<u64> {

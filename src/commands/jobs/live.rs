@@ -2,10 +2,10 @@
 
 use super::session::{JobSession, JobSnapshot};
 use super::survey::Job;
-use crate::launch::job::control::LiveDetails;
-use crate::launch::job::control::concurrency::ask_all;
-use crate::launch::job::control::remote::RemoteHost;
-use crate::launch::job::execution::usage::published::MemoryUse;
+use crate::jobs::control::LiveDetails;
+use crate::jobs::control::concurrency::ask_all;
+use crate::jobs::control::remote::RemoteHost;
+use crate::jobs::execution::usage::published::MemoryUse;
 
 /// The memory is known only if every host reports it.
 pub(super) fn fetch_details(session: &JobSession, snapshot: &JobSnapshot, job: &Job) -> LiveDetails {

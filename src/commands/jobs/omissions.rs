@@ -2,7 +2,7 @@
 
 use super::session::JobSession;
 use super::survey::Job;
-use crate::launch::job::records::RecordError;
+use crate::jobs::records::RecordError;
 use crate::model::job::JobId;
 use crate::os::shell;
 

@@ -8,9 +8,9 @@ use super::survey::host_status;
 use crate::cli::args::ClientArgs;
 use crate::cli::console::Console;
 use crate::cli::exit::Failure;
-use crate::launch::job::control::{Action, Outcome, TargetJob};
-use crate::launch::job::detached::SurveyReport;
-use crate::launch::job::records::{EndRecord, JobProgress, JobRecord, StartRecord, StoredJob};
+use crate::jobs::control::{Action, Outcome, TargetJob};
+use crate::jobs::detached::SurveyReport;
+use crate::jobs::records::{EndRecord, JobProgress, JobRecord, StartRecord, StoredJob};
 use crate::model::HostName;
 use crate::model::job::{JobId, JobState};
 

@@ -10,7 +10,7 @@ use super::survey::{Job, survey};
 use super::{batch, is_recent, omissions};
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::excerpt;
-use crate::launch::job::records::{JobProgress, JobStore, StoredJob};
+use crate::jobs::records::{JobProgress, JobStore, StoredJob};
 use crate::model::job::{JOB_LABEL_BYTES_MAX, JobId, JobState};
 use crate::os::fs::nfs;
 

@@ -10,12 +10,12 @@ use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::settings::{LoadedSettings, client_failure};
 use crate::client::{Client, DaemonSelector, HostTable};
-use crate::launch::job::control::concurrency::ask_all;
-use crate::launch::job::control::remote::{RemoteError, RemoteHost};
-use crate::launch::job::control::{Action, Outcome, TargetJob, host};
-use crate::launch::job::detached;
-use crate::launch::job::ignore_error;
-use crate::launch::job::records::{
+use crate::jobs::control::concurrency::ask_all;
+use crate::jobs::control::remote::{RemoteError, RemoteHost};
+use crate::jobs::control::{Action, Outcome, TargetJob, host};
+use crate::jobs::detached;
+use crate::jobs::ignore_error;
+use crate::jobs::records::{
     JobProgress, JobRecord, JobStore, RecordError, SshArgs, StartRecord, StoredJob, local_hostname,
 };
 use crate::model::job::{JobId, JobList, JobState};

@@ -1,7 +1,7 @@
 //! Derives the state of a detached job whose record has no end.
 
-use crate::launch::job::control::remote::RemoteError;
-use crate::launch::job::records::CancelRequest;
+use crate::jobs::control::remote::RemoteError;
+use crate::jobs::records::CancelRequest;
 use crate::model::job::JobState;
 
 /// Time for a new job to reach the daemon's queue.

@@ -4,7 +4,7 @@ use super::args::LogsArgs;
 use crate::client::Client;
 use crate::commands::jobs::select::Selection;
 use crate::commands::jobs::session::JobSession;
-use crate::launch::job::records::{JobProgress, StoredJob, local_hostname};
+use crate::jobs::records::{JobProgress, StoredJob, local_hostname};
 use crate::model::job::{JobId, JobState};
 
 /// Returns `None` if the selection needs other records or the daemon's list of jobs.

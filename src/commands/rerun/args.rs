@@ -9,7 +9,7 @@ use crate::commands::jobs::args::StateFilter;
 use crate::commands::run::args::{parse_cpus, parse_memory_mib};
 use crate::config::values::TimeLimit;
 use crate::facts::GpuRequest;
-use crate::launch::job::caller::environment::EnvVarArg;
+use crate::jobs::caller::environment::EnvVarArg;
 use crate::model::parse::hostlist::HostList;
 use crate::scheduler::placement::HostPattern;
 

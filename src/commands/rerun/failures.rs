@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::ExitStatus;
 
-use crate::launch::job::records::{JobRecord, SshArgs};
+use crate::jobs::records::{JobRecord, SshArgs};
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 
 /// After this many, the next similar submission would probably fail for the same reason.

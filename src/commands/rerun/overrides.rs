@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use super::args::RerunArgs;
 use crate::cli::exit::Failure;
 use crate::cli::render::escape_to_one_line;
-use crate::launch::job::records::JobRecord;
+use crate::jobs::records::JobRecord;
 use crate::model::job::Resources;
 use crate::os::shell;
 

@@ -10,7 +10,7 @@ use crate::cli::args::{ChooseArgs, ClientArgs};
 use crate::commands::help;
 use crate::config::export::Export;
 use crate::config::values::{Count, TimeLimit, WaitTime};
-use crate::launch::job::caller::environment::EnvVarArg;
+use crate::jobs::caller::environment::EnvVarArg;
 use crate::model::job::{JOB_LABEL_BYTES_MAX, is_valid_label};
 use crate::model::parse::size;
 

@@ -11,7 +11,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::unistd::getsid;
 
 use crate::cli::console::Console;
-use crate::launch::job::records::JobStore;
+use crate::jobs::records::JobStore;
 use crate::model::job::JobId;
 use crate::os::shell;
 

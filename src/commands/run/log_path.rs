@@ -5,9 +5,9 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
 use crate::cli::console::Console;
-use crate::launch::job::caller::advice;
-use crate::launch::job::caller::plan::JobPlan;
-use crate::launch::job::records::{JobProgress, JobStore};
+use crate::jobs::caller::advice;
+use crate::jobs::caller::plan::JobPlan;
+use crate::jobs::records::{JobProgress, JobStore};
 use crate::model::job::JobId;
 
 /// Returns the absolute path, with `%j`, `%x` and `%%` replaced. As in Slurm, the default name is the program's.

@@ -3,7 +3,7 @@
 use super::args::RunArgs;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::values::WaitTime;
-use crate::launch::job::records::Attempt;
+use crate::jobs::records::Attempt;
 use crate::launch::launcher::Launcher;
 
 /// Set in a job with `--retries` to the number of its attempt.

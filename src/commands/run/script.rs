@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use nix::unistd::{AccessFlags, access};
 
 use super::to_strings;
-use crate::launch::job::frames::JobSpec;
+use crate::jobs::frames::JobSpec;
 use crate::launch::script_position;
 use crate::model::parse::text::decode;
 use crate::os::fs::text_file::TEXT_FILE_BYTES_MAX;

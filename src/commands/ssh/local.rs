@@ -16,8 +16,8 @@ use signal_hook::iterator::Signals;
 use signal_hook::low_level::emulate_default_handler;
 
 use crate::client::DaemonSelector;
-use crate::launch::job::caller::signals::is_ignored;
-use crate::launch::job::frames;
+use crate::jobs::caller::signals::is_ignored;
+use crate::jobs::frames;
 use crate::launch::local::login;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 

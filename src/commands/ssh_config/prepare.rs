@@ -16,7 +16,7 @@ use crate::cli::host_query::HostQuery;
 use crate::cli::render::fold::fold_host_names;
 use crate::client::HostTable;
 use crate::commands::mpigen::names::share_host_keys;
-use crate::launch::job::detached;
+use crate::jobs::detached;
 use crate::launch::local::{LocalHost, Work};
 use crate::launch::ssh::command::{LoginSettings, SshCommand};
 use crate::launch::ssh::login_error::LoginError;

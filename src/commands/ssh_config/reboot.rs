@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind, IsTerminal};
 use super::prepare::confirm;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::launch::job::detached::Crontab;
+use crate::jobs::detached::Crontab;
 use crate::launch::ssh::handover::peermon_executable;
 use crate::os::kerberos::KerberosTicket;
 use crate::os::process::tool;

@@ -14,7 +14,7 @@ use super::jobs::watch::{JobWatcher, POLL_INTERVAL, require_record};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::values::WaitTime;
-use crate::launch::job::records::{EndRecord, JobProgress, JobRecord, StoredJob};
+use crate::jobs::records::{EndRecord, JobProgress, JobRecord, StoredJob};
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::model::Timestamp;
 use crate::model::job::{JobId, JobState};

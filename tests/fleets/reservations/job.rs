@@ -1,5 +1,5 @@
 //! One launch of a job, and its holders. It carries the real waiter's claims to the hosts that the real start policy allows, in
-//! the order of `launch::reserve` and `launch::job::execution`.
+//! the order of `launch::reserve` and `jobs::execution`.
 
 use std::time::Duration;
 

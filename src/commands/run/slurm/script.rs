@@ -8,8 +8,8 @@ use crate::cli::console::Console;
 use crate::commands::run::args::JobArgs;
 use crate::commands::run::script::Script;
 use crate::commands::run::to_strings;
-use crate::launch::job::caller::advice;
-use crate::launch::job::caller::plan::JobPlan;
+use crate::jobs::caller::advice;
+use crate::jobs::caller::plan::JobPlan;
 use crate::os::shell;
 
 const DIRECTIVES: [&str; 2] = ["#SBATCH", "#PBS"];

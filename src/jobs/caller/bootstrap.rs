@@ -1,0 +1,111 @@
+//! The remote commands that start a supervisor or a GPU session.
+
+use std::ffi::OsString;
+use std::fs;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+
+use crate::jobs::frames::JobSpec;
+use crate::jobs::ticket::ReservationTicket;
+use crate::launch::gpu_env::SelectedGpus;
+use crate::launch::ssh::handover::peermon_executable;
+use crate::launch::ssh::remote_shell;
+use crate::os::process::privileges;
+
+/// What `peermon hold protocol` prints. A later build that adds a version prints both.
+pub(crate) const RESERVATION_PROTOCOL_VERSION: &str = "peermon-hold-1.";
+
+/// Printed in addition by a build whose supervisor can keep a detached job. An older one would start it as an ordinary job.
+pub(crate) const DETACH_PROTOCOL_VERSION: &str = "peermon-hold-2.";
+
+/// The line printed in place of the supervisor's greeting if no suitable program was found.
+pub(super) const PEERMON_NOT_FOUND_MARKER: &str = "peermon-not-found";
+
+/// Leaves the shell function if `$peermon` belongs to `$owner`, who is neither this user nor root and so must not run code here.
+const SKIP_UNTRUSTED_EXECUTABLE_SCRIPT: &str = concat!(
+    r#"file=$(command -v "$peermon"); "#,
+    r#"[ -O "$file" ] || case $(stat -Lc %u:%U "$file" 2>&1) in (0:*) ;; (*:"$owner") return;; esac; "#,
+);
+
+/// Runs `command` in the user's shell, or a login shell if it is empty, with the reservation held.
+pub(crate) fn reserved_gpu_shell_command(
+    ticket: &ReservationTicket,
+    devices: &SelectedGpus,
+    command: &[OsString],
+) -> String {
+    let user_command = command.iter().map(|arg| arg.as_bytes()).collect::<Vec<_>>().join(&b' ');
+    let warning = "smarterSSH: warning: found no current peermon on $(uname -n); the GPUs are reserved only briefly";
+    build_remote_launch_script(
+        required_protocol_version(ticket.daemon.shared_network_owner()),
+        ticket.daemon.shared_network_owner(),
+        "",
+        r#"shell -- "$(printf %b "$1")" "$(printf %b "$2")" "$(printf %b "$3")""#,
+        &format!(r#"echo "{warning}" >&2; eval "$(printf %b "$3")""#),
+        &[ticket.to_json().as_bytes(), &user_command, devices.remote_command(command).as_bytes()],
+    )
+}
+
+/// Starts a supervisor, which reads the job from its standard input.
+pub(crate) fn supervisor_command(spec: &JobSpec) -> String {
+    let command_prefix = if spec.nice == 0 { String::new() } else { format!("nice -n {} ", spec.nice) };
+    let version = match spec.detachment {
+        Some(_) => DETACH_PROTOCOL_VERSION,
+        None => required_protocol_version(spec.shared_network_owner()),
+    };
+    let action = supervisor_step(spec);
+    let fallback_script = format!("echo {PEERMON_NOT_FOUND_MARKER}");
+    build_remote_launch_script(version, spec.shared_network_owner(), &command_prefix, action, &fallback_script, &[])
+}
+
+/// The step of `peermon hold` that runs the job.
+pub(super) fn supervisor_step(spec: &JobSpec) -> &'static str {
+    if spec.log().is_some() { "supervise-detached" } else { "supervise" }
+}
+
+/// Starts `peermon hold job`. It prints nothing if no suitable program is found.
+pub(crate) fn job_control_command(shared_network_owner: Option<&str>) -> String {
+    build_remote_launch_script(DETACH_PROTOCOL_VERSION, shared_network_owner, "", "job", "exit 0", &[])
+}
+
+/// Builds that cannot detach a job cannot reach the daemon of a shared network either.
+fn required_protocol_version(shared_network_owner: Option<&str>) -> &'static str {
+    if shared_network_owner.is_some() { DETACH_PROTOCOL_VERSION } else { RESERVATION_PROTOCOL_VERSION }
+}
+
+/// The `stat` format and the expected output that identify user `uid` on another host, where that id may be someone else's.
+fn stat_owner_check(uid: u32) -> (&'static str, String) {
+    let is_shell_safe =
+        |name: &String| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-@".contains(&byte));
+    privileges::name_of_user(uid).filter(is_shell_safe).map_or_else(|| ("%u", uid.to_string()), |name| ("%U", name))
+}
+
+/// The caller's own path is tried last, and only if the file has the same owner there: in `/tmp` anyone could create it.
+fn build_remote_launch_script(
+    version: &str,
+    shared_network_owner: Option<&str>,
+    command_prefix: &str,
+    action: &str,
+    fallback_script: &str,
+    arguments: &[&[u8]],
+) -> String {
+    let local_executable = peermon_executable().unwrap_or_default();
+    let (owner_format, owner) = stat_owner_check(fs::metadata(&local_executable).map_or(0, |metadata| metadata.uid()));
+
+    let exec_if_compatible_script = format!(
+        r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{version}*) exec {command_prefix}"$peermon" hold {action};; esac"#
+    );
+    let executable_search_script = remote_shell::script_trying_each_executable(r#"attempt "$@""#);
+    let (read_owner_script, skip) = if shared_network_owner.is_some() {
+        (r#"owner=$(printf %b "$1"); shift; "#, SKIP_UNTRUSTED_EXECUTABLE_SCRIPT)
+    } else {
+        ("", "")
+    };
+    let script = format!(
+        "{read_owner_script}attempt() {{ {skip}{exec_if_compatible_script}; }}; {executable_search_script}; \
+         peermon=$(printf %b \"$0\"); [ \"$(stat -Lc {owner_format} \"$peermon\" 2>&1)\" = {owner} ] && attempt \"$@\"; {fallback_script}"
+    );
+
+    let leading_arguments =
+        [local_executable.as_os_str().as_bytes()].into_iter().chain(shared_network_owner.map(str::as_bytes));
+    remote_shell::command_line(&script, leading_arguments.chain(arguments.iter().copied()))
+}

@@ -1,0 +1,275 @@
+//! The context that a job inherits from its caller: directory, environment variables, umask and resource limits.
+
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, fs, io};
+
+use nix::sys::resource::{Resource, getrlimit};
+use nix::sys::stat::{Mode, umask};
+
+use crate::cli::exit::{Exit, Failure};
+use crate::jobs::frames::ProcessSettings;
+use crate::launch::gpu_env::is_gpu_selector;
+use crate::os::process::background::{JOB_ID_VAR, JOB_MARKER_VAR};
+use crate::os::process::context::ProcessContext;
+
+// In these lists, a final `*` matches any ending.
+
+/// What every job gets.
+const ALWAYS_FORWARDED_VARS: &str = "PATH VIRTUAL_ENV VIRTUAL_ENV_PROMPT CONDA_*";
+
+/// Where programs look for libraries and modules.
+const SEARCH_PATH_VARS: &str = "LD_LIBRARY_PATH LIBRARY_PATH CPATH PKG_CONFIG_PATH PYTHONPATH PYTHONHOME PERL5LIB R_LIBS \
+    R_LIBS_USER JULIA_LOAD_PATH JULIA_DEPOT_PATH CLASSPATH NODE_PATH MATLABPATH MODULEPATH";
+
+/// Values that describe the caller's host, account or session.
+const LOGIN_SESSION_VARS: &str = "HOME USER LOGNAME SHELL MAIL PWD OLDPWD SHLVL _ HOST HOSTNAME HOSTTYPE MACHTYPE OSTYPE LINES \
+    COLUMNS SSH_* SUDO_* KRB5CCNAME GPG_TTY GPG_AGENT_INFO DISPLAY WAYLAND_DISPLAY XAUTHORITY SESSION_MANAGER WINDOWID \
+    DBUS_SESSION_BUS_ADDRESS XDG_RUNTIME_DIR XDG_SESSION_* XDG_SEAT* XDG_VTNR TMUX TMUX_PANE STY WINDOW VSCODE_* \
+    INVOCATION_ID JOURNAL_STREAM NOTIFY_SOCKET PEERMON_SOCKET";
+
+/// Values that describe a job in which the caller itself runs.
+const ENCLOSING_JOB_VARS: &str = "PEERMON_JOB* PEERMON_RESERVATION PEERMON_BACKGROUND PEERMON_GPUS PEERMON_CPUS \
+    PEERMON_RANK PEERMON_HOSTS PEERMON_WORKER* PEERMON_REASON SLURM_* SLURMD_* PBS_* LSB_* PMI_* PMIX_* OMPI_COMM_* OMPI_MCA_ess* \
+    OMPI_MCA_orte_* TORCHELASTIC_* RANK LOCAL_RANK GROUP_RANK WORLD_SIZE LOCAL_WORLD_SIZE \
+    APPTAINERENV_PEERMON_GPUS SINGULARITYENV_PEERMON_GPUS";
+
+/// Those of them that are the user's own settings, unless the caller is an MPI rank.
+const MPI_PARAMETER_VARS: &str = "PMIX_MCA_* OMPI_MCA_orte_*";
+
+/// Values that peermon assigns to ranks. A single job gets the caller's, unless an enclosing job has set them.
+const DISTRIBUTED_TRAINING_VARS: &str =
+    "MASTER_ADDR MASTER_PORT PET_MASTER_* PET_NNODES PET_NODE_RANK PET_LOCAL_ADDR PET_NPROC_PER_NODE";
+
+/// Set in a job to the value of `--cpus`.
+const CPUS_VAR: &str = "PEERMON_CPUS";
+
+/// The variables that size the thread pools of common libraries, and whether each library falls back on the first.
+const THREAD_COUNT_VARS: [(&str, bool); 7] = [
+    ("OMP_NUM_THREADS", false),
+    ("MKL_NUM_THREADS", true),
+    ("OPENBLAS_NUM_THREADS", true),
+    ("BLIS_NUM_THREADS", true),
+    ("NUMEXPR_NUM_THREADS", true),
+    ("NUMBA_NUM_THREADS", false),
+    ("RAYON_NUM_THREADS", false),
+];
+
+/// Prefix of the variables into which [`reexec_without_env_values`] moves values. With it they cannot affect peermon or ssh.
+const JOB_ENV_VAR_PREFIX: &str = "PEERMON_JOB_ENV_";
+
+/// The value of `--env`: `NAME` or `NAME=VALUE`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EnvVarArg {
+    name: String,
+    value: Option<OsString>,
+}
+
+impl EnvVarArg {
+    pub(crate) fn parse(text: &OsStr) -> Result<Self, &'static str> {
+        let mut parts = text.as_bytes().splitn(2, |byte| *byte == b'=');
+        let name = parts.next().unwrap_or_default();
+        let is_identifier = name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_');
+        if !is_identifier || name.first().is_none_or(u8::is_ascii_digit) {
+            return Err("expected NAME or NAME=VALUE; repeat --env for each variable");
+        }
+
+        let value = parts.next().map(|value| OsStr::from_bytes(value).to_owned());
+        Ok(Self { name: String::from_utf8_lossy(name).into_owned(), value })
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The variable in which a process finds the value of `--env NAME`.
+    pub(crate) fn carrier_name(&self) -> String {
+        format!("{JOB_ENV_VAR_PREFIX}{}", self.name)
+    }
+
+    /// The given value, or else the one in the environment.
+    pub(crate) fn value(&self) -> Result<OsString, Failure> {
+        let name = &self.name;
+        let value = self.value.clone().or_else(|| env::var_os(self.carrier_name())).or_else(|| env::var_os(name));
+        let hint = format!("export it, or use --env {name}=VALUE");
+        value.ok_or_else(|| Failure::new(Exit::Usage, format_args!("--env: {name} is not set"), hint))
+    }
+}
+
+/// If any `--env` has a value, executes this program again with the values moved into its environment, where `ps` does not
+/// show them to other users. The last `command_len` arguments are left alone.
+pub(crate) fn reexec_without_env_values(variables: &[EnvVarArg], command_len: usize) -> io::Result<()> {
+    let mut args: Vec<OsString> = env::args_os().collect();
+    let mut prefixed_vars = Vec::new();
+    for index in 1..args.len().saturating_sub(command_len) {
+        let prefix = if args[index - 1] == "--env" { "" } else { "--env=" };
+        let text = args[index].as_bytes().strip_prefix(prefix.as_bytes()).map(OsStr::from_bytes);
+        let variable =
+            text.and_then(|text| EnvVarArg::parse(text).ok()).filter(|variable| variables.contains(variable));
+        if let Some(EnvVarArg { name, value: Some(value) }) = variable {
+            args[index] = format!("{prefix}{name}").into();
+            prefixed_vars.push((format!("{JOB_ENV_VAR_PREFIX}{name}"), value));
+        }
+    }
+
+    if prefixed_vars.is_empty() {
+        return Ok(());
+    }
+    Err(Command::new(env::current_exe()?).arg0(&args[0]).args(&args[1..]).envs(prefixed_vars).exec())
+}
+
+/// How much of the caller's context a job gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum EnvInheritance {
+    Minimal,
+    /// Also the search paths of libraries and modules.
+    SearchPaths,
+    /// All variables that are valid on another host, the umask and some resource limits.
+    All,
+}
+
+/// The caller's environment and process settings.
+pub(crate) struct CallerEnvironment {
+    inherited_vars: Vec<(OsString, OsString)>,
+    /// The values of `--env`, which every job gets.
+    requested: Vec<(OsString, OsString)>,
+    pub process: ProcessSettings,
+    /// What a job also inherits if it starts without ssh.
+    pub local: Option<ProcessContext>,
+    /// The parts of that which the queue could not provide.
+    pub local_shortfall: Option<String>,
+}
+
+impl CallerEnvironment {
+    /// Reads the context of this process, which must not have started threads or changed its limits yet.
+    pub fn capture(requested: &[EnvVarArg], is_multi_host_job: bool) -> Result<Self, Failure> {
+        let overrides_training_vars = is_multi_host_job || env::var_os(JOB_MARKER_VAR).is_some();
+        let is_forwardable = |name: &OsStr| {
+            let is_host_specific = matches_variable_list(LOGIN_SESSION_VARS, name) || is_gpu_selector(name);
+            let is_mpi_setting = matches_variable_list(MPI_PARAMETER_VARS, name) && env::var_os("PMIX_RANK").is_none();
+            !(is_host_specific
+                || matches_variable_list(ENCLOSING_JOB_VARS, name) && !is_mpi_setting
+                || overrides_training_vars && matches_variable_list(DISTRIBUTED_TRAINING_VARS, name))
+        };
+        let enclosing_job_cpus = env::var_os(CPUS_VAR);
+        let is_set_by_enclosing_job = |name: &OsStr, value: &OsString| {
+            enclosing_job_cpus.as_ref() == Some(value) && THREAD_COUNT_VARS.iter().any(|(known, _)| name == *known)
+        };
+        let inherited_vars = env::vars_os()
+            .filter(|(name, value)| is_forwardable(name) && !is_set_by_enclosing_job(name, value))
+            .collect();
+
+        let mut values = Vec::new();
+        for variable in requested {
+            values.push((variable.name().into(), variable.value()?));
+        }
+
+        // The mask can be read only by changing it.
+        let mask = umask(Mode::all());
+        umask(mask);
+        let limit = |resource| getrlimit(resource).map_or(u64::MAX, |(soft, _)| soft);
+        let process = ProcessSettings {
+            umask: mask.bits(),
+            stack: limit(Resource::RLIMIT_STACK),
+            open_files: limit(Resource::RLIMIT_NOFILE),
+            core: limit(Resource::RLIMIT_CORE),
+        };
+        Ok(Self { inherited_vars, requested: values, process, local: ProcessContext::current(), local_shortfall: None })
+    }
+
+    /// The variables of a job with `cpus` reserved CPUs. A later entry overrides an earlier one.
+    pub fn variables(&self, inheritance: EnvInheritance, cpus: u16) -> Vec<(OsString, OsString)> {
+        let inherited_vars = self.inherited_vars.iter().filter(|(name, _)| match inheritance {
+            EnvInheritance::Minimal => matches_variable_list(ALWAYS_FORWARDED_VARS, name),
+            EnvInheritance::SearchPaths => {
+                matches_variable_list(ALWAYS_FORWARDED_VARS, name) || matches_variable_list(SEARCH_PATH_VARS, name)
+            }
+            EnvInheritance::All => true,
+        });
+
+        let mut variables = if cpus > 0 { self.thread_count_variables(cpus) } else { Vec::new() };
+        variables.extend(inherited_vars.chain(&self.requested).cloned());
+        variables
+    }
+
+    /// Limits each library to `cpus` threads, unless the user has chosen its number.
+    fn thread_count_variables(&self, cpus: u16) -> Vec<(OsString, OsString)> {
+        let caller_env_value = |name: &str| {
+            let mut variables = self.inherited_vars.iter().chain(&self.requested);
+            variables.rfind(|(key, _)| key == name).map(|(_, value)| value.clone())
+        };
+        let is_omp_num_threads_set = caller_env_value(THREAD_COUNT_VARS[0].0).is_some();
+
+        let counts = THREAD_COUNT_VARS.into_iter().filter_map(|(name, falls_back_to_openmp)| {
+            let follows_openmp = falls_back_to_openmp && is_omp_num_threads_set;
+            let default = || if follows_openmp { None } else { Some(cpus.to_string().into()) };
+            Some((name.into(), caller_env_value(name).or_else(default)?))
+        });
+        counts.chain([(CPUS_VAR.into(), cpus.to_string().into())]).collect()
+    }
+
+    /// Stops conda and mamba, which a shell's startup files initialise, from replacing the active environment with `base`.
+    pub fn keep_python_environment(&mut self) {
+        if env::var_os("VIRTUAL_ENV").is_none() && env::var_os("CONDA_DEFAULT_ENV").is_none_or(|name| name == "base") {
+            return;
+        }
+
+        // conda fails if both names of this setting are used.
+        self.inherited_vars.retain(|(name, _)| name != "CONDA_AUTO_ACTIVATE");
+        let names = ["CONDA_AUTO_ACTIVATE_BASE", "MAMBA_AUTO_ACTIVATE_BASE"];
+        self.requested.splice(..0, names.map(|name| (name.into(), "false".into())));
+    }
+
+    /// Gives the job a variable, as `--env` does.
+    pub fn set(&mut self, name: &str, value: String) {
+        self.requested.push((name.into(), value.into()));
+    }
+
+    /// Returns a warning if the user has selected GPUs with a variable that the job will not get.
+    pub fn dropped_selector_warning(&self) -> Option<String> {
+        // An enclosing job sets the selectors itself.
+        let is_in_job = [JOB_ID_VAR, "PEERMON_GPUS", "SLURM_JOB_ID"].iter().any(|name| env::var_os(name).is_some());
+        if is_in_job || self.selects_gpus() {
+            return None;
+        }
+
+        // Container images set these two values.
+        let (name, _) =
+            env::vars_os().find(|(name, value)| is_gpu_selector(name) && value != "all" && value != "void")?;
+        Some(format!(
+            "your {} is ignored: a job sees the GPUs that --gpu reserves for it, or else all unreserved ones",
+            name.display()
+        ))
+    }
+
+    /// Whether `--env` chooses the job's GPUs.
+    pub fn selects_gpus(&self) -> bool {
+        self.requested.iter().any(|(name, _)| is_gpu_selector(name))
+    }
+}
+
+pub(crate) fn matches_variable_list(list: &str, name: &OsStr) -> bool {
+    list.split_whitespace().any(|pattern| match pattern.strip_suffix('*') {
+        Some(prefix) => name.as_bytes().starts_with(prefix.as_bytes()),
+        None => name == pattern,
+    })
+}
+
+/// Returns the job's directory. `$PWD` is preferred, because the resolved path of a shared directory can differ by host.
+pub(crate) fn working_directory(chdir: Option<&Path>) -> io::Result<PathBuf> {
+    if let Some(absolute) = chdir.filter(|path| path.is_absolute()) {
+        return Ok(absolute.to_owned());
+    }
+
+    let device_and_inode = |path: &Path| fs::metadata(path).ok().map(|metadata| (metadata.dev(), metadata.ino()));
+    let is_current_dir =
+        |path: &PathBuf| path.is_absolute() && device_and_inode(path) == device_and_inode(Path::new("."));
+    let mut working_directory =
+        env::var_os("PWD").map(PathBuf::from).filter(is_current_dir).map_or_else(env::current_dir, Ok)?;
+    working_directory.extend(chdir);
+    Ok(working_directory)
+}

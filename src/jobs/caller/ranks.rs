@@ -1,0 +1,180 @@
+//! Runs one copy of a job on each of several hosts, all or none.
+//!
+//! Each supervisor first takes over its GPUs and enters the directory. No command starts until all have done so.
+
+use std::sync::Arc;
+use std::{io, thread};
+
+use crossbeam::channel::{self, Receiver, Sender};
+use nix::sys::signal::Signal;
+
+use super::foreground::{self, Attempt, LaunchObserver};
+use super::labelled::LabelledOutput;
+use super::liveness::HostMonitor;
+use super::plan::{JobPlan, PlacedJob};
+use super::remote::{JobHandle, JobOutcome};
+use super::signals::SignalRelay;
+use super::status::describe_signal;
+use super::streams::Streams;
+use crate::cli::console::Console;
+use crate::jobs::frames::{JobEnd, JobRole};
+use crate::jobs::records::HostProcess;
+use crate::jobs::rendezvous;
+use crate::launch::launcher::Connection;
+use crate::model::HostView;
+
+enum Event {
+    Ready(Option<u16>, Option<HostProcess>),
+    Finished(usize, JobOutcome),
+    Signal(Signal),
+}
+
+/// Waits for all copies. `gpus` is the number on each host.
+pub(super) fn run(
+    plan: &JobPlan,
+    connections: Vec<Connection>,
+    gpus: Option<usize>,
+    monitor: &Arc<HostMonitor>,
+    signals: &SignalRelay,
+    observer: &dyn LaunchObserver,
+) -> io::Result<Attempt> {
+    let hosts: Vec<HostView> = connections.iter().map(|connection| connection.host.clone()).collect();
+    let (sender, events) = channel::unbounded();
+    let mut jobs = Vec::new();
+    let signal_sender = sender.clone();
+    signals.forward_to(move |signal| signal_sender.send(Event::Signal(signal)).is_ok());
+
+    for (rank, connection) in connections.into_iter().enumerate() {
+        let mut placed =
+            plan.assign_to_host(connection, JobRole::Rank { address: hosts[rank].address, is_first: rank == 0 });
+        placed.spec.variables.splice(..0, rendezvous::variables(&hosts, rank, gpus));
+        jobs.push(start_rank(
+            rank,
+            placed,
+            hosts.len() > 1,
+            sender.clone(),
+            Arc::clone(monitor),
+            plan.console.clone(),
+        )?);
+    }
+
+    let (outcomes, is_committed) = supervise_ranks(&jobs, &hosts, &events, observer, &plan.console);
+    let outcomes = outcomes.into_iter().map(|(rank, outcome)| (hosts[rank].clone(), outcome)).collect();
+    Ok(Attempt { outcomes, is_committed })
+}
+
+fn start_rank(
+    rank: usize,
+    placed: PlacedJob,
+    should_label_output: bool,
+    events: Sender<Event>,
+    monitor: Arc<HostMonitor>,
+    console: Console,
+) -> io::Result<JobHandle> {
+    let output = LabelledOutput::new(&placed.host.name, false);
+    let job = placed.start(if should_label_output { output.streams(rank == 0) } else { Streams::inherited() })?;
+    let handle = job.handle();
+
+    thread::spawn(move || {
+        let outcome = foreground::wait_for_job(job, &placed, &monitor, &console, |port, owner| {
+            let _ = events.send(Event::Ready(port, owner));
+        });
+        let _ = events.send(Event::Finished(rank, output.finish().map_or_else(JobOutcome::StreamFailed, |()| outcome)));
+    });
+    Ok(handle)
+}
+
+/// Returns the ranks that failed, in order, or else rank 0, and whether the ranks were permitted to start.
+fn supervise_ranks(
+    jobs: &[JobHandle],
+    hosts: &[HostView],
+    events: &Receiver<Event>,
+    observer: &dyn LaunchObserver,
+    console: &Console,
+) -> (Vec<(usize, JobOutcome)>, bool) {
+    let stop_all_ranks = |signal| jobs.iter().for_each(|job| _ = job.stop(signal));
+    let mut unready_rank_count = jobs.len();
+    let mut running_rank_count = jobs.len();
+    let mut port = None;
+    let mut failures = Vec::new();
+    let mut has_started = false;
+    let mut is_stopping = false;
+
+    while running_rank_count > 0 {
+        match events.recv().expect("the caller has a sender") {
+            Event::Ready(offered_port, owner) => {
+                unready_rank_count -= 1;
+                port = port.or(offered_port);
+                if let Some(port) = port
+                    && unready_rank_count == 0
+                    && !is_stopping
+                {
+                    has_started = observer.try_authorize_start(hosts, owner);
+                    if has_started {
+                        jobs.iter().for_each(|job| job.start(port));
+                    } else {
+                        is_stopping = true;
+                        stop_all_ranks(Signal::SIGTERM);
+                    }
+                }
+            }
+            Event::Signal(signal) => {
+                is_stopping = true;
+                stop_all_ranks(signal);
+                if unready_rank_count > 0 {
+                    failures.insert(0, (0, JobOutcome::Cancelled(signal)));
+                }
+            }
+            Event::Finished(_, JobOutcome::Ended(JobEnd::Exited(0))) => running_rank_count -= 1,
+            Event::Finished(rank, outcome) => {
+                running_rank_count -= 1;
+                if !is_stopping && jobs.len() > 1 {
+                    stop_all_ranks(Signal::SIGTERM);
+                    report_failure(rank, hosts, &outcome, console);
+                }
+                is_stopping = true;
+
+                // This rank never started, but others may have.
+                let is_partly_started =
+                    has_started && matches!(outcome, JobOutcome::Interrupted | JobOutcome::StaleConnection);
+                failures.push((rank, if is_partly_started { JobOutcome::Disconnected } else { outcome }));
+            }
+        }
+    }
+
+    if failures.is_empty() {
+        return (vec![(0, JobOutcome::Ended(JobEnd::Exited(0)))], has_started);
+    }
+    (failures, has_started)
+}
+
+fn report_failure(rank: usize, hosts: &[HostView], outcome: &JobOutcome, console: &Console) {
+    let description = match outcome {
+        JobOutcome::Ended(JobEnd::Exited(code)) => format!("exited with status {code}"),
+        JobOutcome::Ended(JobEnd::Signalled(signal)) => format!("was killed by {}", describe_signal(*signal)),
+        _ => return,
+    };
+    console.info(format_args!("rank {rank} on {} {description}; ending the job", hosts[rank].name));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn interrupted_rank_is_retried_only_if_no_rank_started() {
+        let first_outcome = |last_ready: Option<Event>| {
+            let (sender, events) = channel::unbounded();
+            let finished = [Event::Finished(0, JobOutcome::Interrupted), Event::Finished(1, JobOutcome::Disconnected)];
+            for event in [Event::Ready(Some(29_500), None)].into_iter().chain(last_ready).chain(finished) {
+                assert!(sender.send(event).is_ok());
+            }
+            let jobs = [JobHandle::for_finished_job(), JobHandle::for_finished_job()];
+            let (mut failures, has_started) =
+                supervise_ranks(&jobs, &[], &events, &foreground::NoopLaunchObserver, &Console::new("test"));
+            (failures.remove(0).1, has_started)
+        };
+        assert!(matches!(first_outcome(None), (JobOutcome::Interrupted, false)));
+        assert!(matches!(first_outcome(Some(Event::Ready(None, None))), (JobOutcome::Disconnected, true)));
+    }
+}

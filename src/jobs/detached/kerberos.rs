@@ -1,0 +1,87 @@
+//! The Kerberos ticket with which waiting jobs log in. A new runner copies that of its parent, and later commands pass theirs.
+
+use std::io;
+use std::path::Path;
+
+use super::Submission;
+use super::logins::LoginHistory;
+use super::queue::Queue;
+use crate::cli::console::Console;
+use crate::cli::render::units::format_duration;
+use crate::jobs::kerberos::{self, TicketCopy};
+use crate::jobs::records::HostProcess;
+use crate::os::clock;
+use crate::os::kerberos::KerberosTicket;
+
+/// Gives this process's ticket to the runner, if both exist. Unless this process `adds_jobs`, it only updates an existing copy.
+pub(super) fn pass_ticket_to_runner(queue: &Queue, adds_jobs: bool, console: &Console) {
+    let pass = || -> io::Result<()> {
+        let Some(ticket) = KerberosTicket::try_current()?.filter(KerberosTicket::is_valid) else { return Ok(()) };
+        let Some(runner) = queue.runner().filter(|runner| runner.is_running() == Some(true)) else { return Ok(()) };
+        let old = TicketCopy::new(&runner, &ticket.principal).ticket();
+        if (adds_jobs || old.is_some())
+            && kerberos::keep_ticket(&ticket, &runner)?
+            && old.is_some_and(|old| !old.is_valid())
+        {
+            console.info("the Kerberos ticket of your waiting jobs had expired; they now use your current one");
+        }
+        Ok(())
+    };
+
+    if let Err(error) = pass()
+        && (adds_jobs || queue.has_runner())
+        && let Some(warning) = kerberos::describe_failure(&error)
+    {
+        warn_once(queue, console, &warning, &format!("{warning}; jobs that need it will stall when you log out"));
+    }
+}
+
+/// Warns if the job's ticket would expire before its time limit, even if it started now.
+pub(super) fn check_ticket_lifetime(submission: &Submission, queue: &Queue, console: &Console) {
+    let Some(ticket) = &submission.kerberos_ticket else { return };
+    let is_renewed = kerberos::is_copying_allowed().unwrap_or(false);
+    let end = if is_renewed { ticket.renewable_until } else { ticket.expires_at };
+    let remaining = end.saturating_sub(clock::wall_seconds());
+    let limit = submission.record.time_limit_seconds;
+
+    let warning = if !ticket.is_valid() {
+        "your Kerberos ticket has expired; if the job needs it, run 'kinit'".to_owned()
+    } else if limit.is_some_and(|limit| remaining < u64::from(limit)) {
+        let remaining = format_duration(remaining);
+        let option = if is_renewed { "-r" } else { "-l" };
+        format!(
+            "your Kerberos ticket can last only {remaining}, which is less than --time; \
+             if the job needs it, get a longer one with 'kinit {option} DURATION' and submit again"
+        )
+    } else {
+        return;
+    };
+    warn_once(queue, console, &format!("{:?}", (ticket, ticket.is_valid(), limit)), &warning);
+}
+
+/// The cache that the runner gives to a launch process in place of the submitter's.
+pub(super) fn cache_for_launch(submission: &Submission, history: &LoginHistory) -> Option<String> {
+    let latest = history.latest_kerberos_cache();
+    let Some(original) = submission.kerberos_ticket.clone().or_else(|| KerberosTicket::in_cache(latest.as_ref()?))
+    else {
+        // Without klist, only a file cache is known to be there.
+        return latest.filter(|cache| Path::new(cache.trim_start_matches("FILE:")).exists());
+    };
+
+    TicketCopy::new(&HostProcess::this_process().ok()?, &original.principal).cache().or_else(|| {
+        let is_usable = |cache: &String| {
+            KerberosTicket::in_cache(cache)
+                .is_some_and(|ticket| ticket.is_valid() && ticket.principal == original.principal)
+        };
+        latest.filter(|latest| !is_usable(&original.cache) && is_usable(latest)).or(Some(original.cache))
+    })
+}
+
+/// A loop of submissions gets one warning for each `topic`.
+fn warn_once(queue: &Queue, console: &Console, topic: &str, warning: &str) {
+    let history = LoginHistory::for_queue(queue);
+    if !history.has_check_passed_recently(&topic) {
+        history.record_passed_check(&topic);
+        console.warn(warning);
+    }
+}

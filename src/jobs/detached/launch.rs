@@ -1,0 +1,382 @@
+//! The launch process of a detached job: an ordinary caller that records the start before it permits it.
+//!
+//! It ends once the supervisor has taken the job over. For several hosts it stays as the coordinator, which writes the log and
+//! records the end. If no host can start the job, it prints a [`LaunchReport`] for the runner.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::fd::AsFd;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::{env, thread};
+
+use nix::sys::signal::{Signal, kill};
+use nix::sys::stat::{Mode, umask};
+use nix::unistd::{Pid, setsid};
+use signal_hook::iterator::Signals;
+
+use super::launch_process::LaunchReport;
+use super::logins::{LoginHistory, LoginKey, LoginLock};
+use super::queue::Queue;
+use super::runner_log::RunnerLog;
+use super::submission::{age, request_with_current_age};
+use super::{Cancellation, Submission};
+use super::{recheck, story};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::jobs::caller::foreground::LaunchObserver;
+use crate::jobs::caller::host_search::{GiveUp, HostSearch, SkippedHost};
+use crate::jobs::caller::plan::JobPlan;
+use crate::jobs::caller::reader::rank_usage;
+use crate::jobs::caller::status::JobStatus;
+use crate::jobs::caller::transport::can_prompt_user;
+use crate::jobs::control::administrator;
+use crate::jobs::control::log::last_line;
+use crate::jobs::execution::log;
+use crate::jobs::frames::{CANCEL_SIGNAL, Detachment, TIME_LIMIT_EXIT_CODE};
+use crate::jobs::kerberos;
+use crate::jobs::paths;
+use crate::jobs::records::{EndRecord, HostProcess, JobRecord, JobStore, StartRecord};
+use crate::launch::launcher::Connection;
+use crate::launch::ssh::command::EXIT_SSH_FAILED;
+use crate::launch::ssh::credentials::Credentials;
+use crate::model::job::JobState;
+use crate::model::{HostView, NodeId};
+use crate::os::clock;
+use crate::os::fs::nfs;
+use crate::os::process::background;
+use crate::scheduler::dispatch::delays::Obstacle;
+use crate::scheduler::dispatch::start_policy::StartMode;
+use crate::scheduler::reservation::waiter::WaitLimit;
+
+/// One attempt to launch a detached job.
+pub(crate) struct DetachedLaunch {
+    pub submission: Submission,
+    store: JobStore,
+    queue: Queue,
+    state: Mutex<State>,
+    /// A failure that repeats all night appears once in the job's story.
+    reported_causes: Mutex<BTreeSet<String>>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The start is recorded, so the job is never tried again.
+    has_started: bool,
+    /// The parent no longer wants the job to start.
+    is_launch_aborted: bool,
+    is_cancelled: bool,
+    /// Why the start could not be recorded.
+    failure: Option<Failure>,
+    /// Held during a login that is not known to work.
+    login_lock: Option<LoginLock>,
+}
+
+impl DetachedLaunch {
+    /// Reads the job from standard input, and adopts its submitter's directory and umask.
+    pub fn receive() -> io::Result<Arc<Self>> {
+        let mut parent = File::from(io::stdin().as_fd().try_clone_to_owned()?);
+        let submission = Submission::decode(&mut parent)?;
+        nix::unistd::dup2_stdin(File::open("/dev/null")?)?;
+
+        // Only a relative path to ssh or its configuration needs the directory, and ssh reports that.
+        let _ = submission.current_directory.as_ref().map(env::set_current_dir);
+        umask(Mode::from_bits_truncate(submission.process.umask));
+        // Any other launch may need the terminal for a password.
+        if submission.has_coordinator() {
+            setsid()?;
+        }
+
+        let store = submission.store();
+        let queue = Queue::of_host(&store, &submission.record.origin);
+        let launch =
+            Arc::new(Self { submission, store, queue, state: Mutex::default(), reported_causes: Mutex::default() });
+
+        let mut signals = Signals::new([CANCEL_SIGNAL as i32])?;
+        let shared = Arc::clone(&launch);
+        thread::spawn(move || signals.forever().for_each(|_| shared.cancel()));
+
+        let shared = Arc::clone(&launch);
+        thread::spawn(move || {
+            // An error also means that the parent is gone.
+            let _ = io::copy(&mut parent, &mut io::sink());
+            shared.abort_unless_started();
+        });
+        Ok(launch)
+    }
+
+    /// Makes the plan from the saved command line that of the submitted job.
+    pub fn apply_submission_to_plan(&self, plan: &mut JobPlan) {
+        let submission = &self.submission;
+        plan.request = request_with_current_age(&submission.request, submission.submitted);
+        plan.spec.directory.clone_from(&submission.job_directory);
+        plan.context.process = submission.process;
+        plan.has_concurrent_logins |= !submission.is_attended;
+        plan.needs_unbuffered_output = true;
+        plan.prints_host_name &= submission.is_attended && !submission.has_coordinator();
+        plan.spec.detachment = (!submission.has_coordinator()).then(|| Detachment::Job {
+            record: Box::new(submission.record.clone()),
+            store: self.store.path().into(),
+            host: None,
+        });
+    }
+
+    pub fn start_mode(&self) -> StartMode {
+        if self.submission.is_attended { StartMode::Foreground } else { StartMode::Queued }
+    }
+
+    /// Finds out whether the job could start now, without starting it.
+    pub fn check(&self, search: HostSearch<'_>) -> Result<JobStatus, GiveUp> {
+        self.queue.check_writable().map_err(self.queue.failure("write to"))?;
+        print_report(&recheck::run(&self.submission, search)?);
+        Ok(JobStatus::from(0))
+    }
+
+    /// What is left of `--wait`.
+    pub fn remaining_wait(&self, limit: WaitLimit) -> WaitLimit {
+        match limit {
+            WaitLimit::For(limit) if !self.submission.is_attended => {
+                WaitLimit::For(limit.saturating_sub(age(self.submission.submitted)))
+            }
+            limit => limit,
+        }
+    }
+
+    /// Records what has become of the job, and returns the status of this process. `signal` is the first that it received.
+    pub fn finish(&self, result: Result<JobStatus, GiveUp>, signal: Option<Signal>, console: &Console) -> JobStatus {
+        let mut state = self.state();
+        let id = self.submission.record.id;
+        let result = state.failure.take().map_or(result, |failure| Err(failure.into()));
+        let has_reported = self.submission.is_check && result.is_ok();
+        let has_login_failed = matches!(result, Err(GiveUp::LoginFailed(_)));
+        let status = result.unwrap_or_else(JobStatus::from);
+        let message = status.message();
+
+        if state.has_started && self.submission.has_coordinator() {
+            let end = match signal {
+                _ if state.is_cancelled => EndRecord::now(JobState::Cancelled, Some(status.code), None),
+                Some(signal) => {
+                    EndRecord::now(JobState::Lost, None, Some(format!("its coordinator received {signal}")))
+                }
+                None => multi_host_job_end(&status, message),
+            };
+            drop(state);
+
+            let mut end = EndRecord { last_line: last_line(&self.submission.record.log), ..end };
+            if let Some(report) = rank_usage() {
+                report.add_to(&mut end);
+            }
+            log::finish(&mut end);
+            if let Err(error) = self.store.end_persistently(id, &end) {
+                console.warn(format_args!("cannot record the end of the job: {error}"));
+            }
+        } else if !(state.has_started
+            || self.submission.is_attended
+            || state.is_launch_aborted
+            || signal.is_some()
+            || has_reported)
+        {
+            let has_wait_expired =
+                self.submission.wait_limit.is_some_and(|limit| age(self.submission.submitted) >= limit);
+            let end = EndRecord::now(JobState::Failed, Some(status.code), message.clone());
+            if has_wait_expired && self.store.end_before_start(id, &end).is_ok() {
+                self.queue.remove(id);
+            } else if has_login_failed && self.queue.check_writable().is_ok() {
+                self.stall(&message.unwrap_or_default());
+            } else {
+                // A refusal that cannot be stored ends up here too, so that no job logs in until there is space.
+                print_report(&LaunchReport::Blocked(Obstacle::from(&status)));
+            }
+        }
+        status
+    }
+
+    fn record_end_before_start(&self, end: &EndRecord) {
+        let id = self.submission.record.id;
+        match self.store.end_before_start(id, end) {
+            Ok(_) => self.queue.remove(id),
+            Err(error) => self.stall(&format!("cannot write its record: {error}")),
+        }
+    }
+
+    fn write_story(&self, text: &str) {
+        let id = self.submission.record.id;
+        // The user sees an attended launch, and the runner reports the result of a check.
+        if !self.submission.is_attended && !self.submission.is_check {
+            story::record(&self.store, id, text);
+            RunnerLog::of_queue(&self.queue).add(format_args!("{id} {text}"));
+        }
+    }
+
+    fn stall(&self, reason: &str) {
+        match self.queue.mark_job_stalled(self.submission.record.id, reason) {
+            Ok(()) => self.write_story(&format!("stalled: {reason}")),
+            Err(error) => {
+                print_report(&LaunchReport::Blocked(Obstacle::new(format!("{reason}; cannot set it aside: {error}"))));
+            }
+        }
+    }
+
+    fn cancel(&self) {
+        let mut state = self.state();
+        state.is_cancelled = true;
+        if !state.has_started && !self.submission.is_attended {
+            self.record_end_before_start(&administrator::cancelled_end(self.submission.record.id));
+        }
+        state.is_launch_aborted = true;
+        kill(Pid::this(), Signal::SIGTERM).expect("a process may signal itself");
+    }
+
+    fn abort_unless_started(&self) {
+        let mut state = self.state();
+        if !state.has_started {
+            state.is_launch_aborted = true;
+            kill(Pid::this(), Signal::SIGTERM).expect("a process may signal itself");
+        }
+    }
+
+    /// Returns false if the job was cancelled or another process has started it.
+    fn record_start(&self, hosts: &[HostView], supervisor: Option<HostProcess>) -> Result<bool, String> {
+        let record = &self.submission.record;
+        let record_start_error = |error: io::Error| format!("cannot record the job's start: {error}");
+        if Cancellation::announced(&self.store).iter().any(|cancellation| cancellation.contains(record.id)) {
+            return Ok(false);
+        }
+
+        let log = if supervisor.is_none() { Some(paths::open_log(&record.log)?) } else { None };
+        // The runner, and with it its copy of the ticket, may end as soon as the start is recorded.
+        let ticket_warning = if log.is_some() { kerberos::keep_own_ticket().err() } else { None };
+        let start = StartRecord {
+            at: clock::wall_seconds(),
+            hosts: hosts.iter().map(|host| host.name.clone()).collect(),
+            owner: supervisor.map_or_else(HostProcess::this_process, Ok).map_err(record_start_error)?,
+        };
+
+        // The log exists by now, but the check at submission has made this host cache that it does not.
+        nfs::revalidate_parent(&record.log);
+        if self.submission.is_attended {
+            self.store.create(record, Some(&start)).map_err(record_start_error)?;
+            // The submitter may have been killed.
+            let _ = writeln!(io::stdout(), "{}", record.id);
+        } else {
+            let is_first_to_start = self.store.start(record.id, &start).map_err(record_start_error)?;
+            self.queue.remove(record.id);
+            if !is_first_to_start {
+                return Ok(false);
+            }
+        }
+
+        if let Some(log) = log {
+            background::redirect_standard_streams(Some(&log), Some(&log)).map_err(record_start_error)?;
+            log::set(log);
+            if let Some(warning) = ticket_warning {
+                log::write_notice(&warning);
+            }
+        }
+        Ok(true)
+    }
+
+    /// `None` if ssh can ask for a password, so that one refusal says nothing about the next login.
+    fn login_key(&self) -> Option<LoginKey> {
+        let Submission { record, is_attended, .. } = &self.submission;
+        (!is_attended || !can_prompt_user())
+            .then(|| LoginKey::new(&record.ssh, &Credentials::current(true), *is_attended))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("a panic ends the process")
+    }
+}
+
+impl LaunchObserver for DetachedLaunch {
+    fn try_authorize_start(&self, hosts: &[HostView], supervisor: Option<HostProcess>) -> bool {
+        let mut state = self.state();
+        if let Some(_lock) = state.login_lock.take()
+            && let Some(key) = self.login_key()
+        {
+            hosts.iter().for_each(|host| LoginHistory::for_queue(&self.queue).record_passed_check(&(&key, host.id)));
+        }
+
+        if state.has_started || state.is_launch_aborted {
+            return false;
+        }
+
+        match self.record_start(hosts, supervisor) {
+            Ok(is_first_to_start) => {
+                state.has_started = is_first_to_start;
+                state.is_launch_aborted = !is_first_to_start;
+            }
+            Err(message) => state.failure = Some(Failure::new(Exit::Failed, message, "")),
+        }
+        self.queue.wake_runner();
+        state.has_started
+    }
+
+    fn refused_logins(&self) -> Vec<(NodeId, Failure)> {
+        let Some(key) = self.login_key() else { return Vec::new() };
+        let history = LoginHistory::for_queue(&self.queue);
+        if !self.submission.is_attended {
+            return history.refused_logins(&key);
+        }
+        let mut refusals = history.recently_refused_logins(&key);
+        for (_, failure) in &mut refusals {
+            failure.message += " recently, and is not repeated for ten minutes or until 'peermon ssh-config prepare'";
+        }
+        refusals
+    }
+
+    fn record_refused_login(&self, host: NodeId, failure: &Failure) {
+        if let Some(key) = self.login_key() {
+            LoginHistory::for_queue(&self.queue).record_refusal(&key, host, failure);
+        }
+    }
+
+    fn begin_logins(&self, connections: &[Connection]) {
+        let Some(key) = self.login_key() else { return };
+        let history = LoginHistory::for_queue(&self.queue);
+        let name = if let [only] = connections { only.host.id.as_u64().to_string() } else { "ranks".to_owned() };
+        let has_worked = |connection: &Connection| {
+            connection.ssh.is_none() || history.has_check_passed_recently(&(&key, connection.host.id))
+        };
+        let lock = history.lock(&name, || connections.iter().all(has_worked));
+        self.state().login_lock = lock;
+    }
+
+    fn end_logins(&self) {
+        self.state().login_lock = None;
+    }
+
+    fn record_skipped_hosts(&self, hosts: &[SkippedHost]) {
+        if let Err(error) = self.queue.set_skipped_hosts(self.submission.record.id, hosts) {
+            self.record_event("cannot publish the hosts that it avoids", &error.to_string());
+        }
+        for SkippedHost { name, cause, .. } in hosts {
+            self.record_event(&format!("avoided {name}"), cause);
+        }
+    }
+
+    fn record_event(&self, event: &str, cause: &str) {
+        if self.reported_causes.lock().expect("a panic ends the process").insert(cause.to_owned()) {
+            self.write_story(&format!("{event}: {cause}"));
+        }
+    }
+
+    fn job_record(&self) -> Option<&JobRecord> {
+        Some(&self.submission.record)
+    }
+}
+
+/// If this fails, the runner treats the launch as one that has crashed.
+fn print_report(report: &LaunchReport) {
+    let _ = serde_json::to_writer(io::stdout(), report).map(|()| io::stdout().flush());
+}
+
+/// The end of a job on several hosts. A status without a failure is the command's own.
+fn multi_host_job_end(status: &JobStatus, message: Option<String>) -> EndRecord {
+    match (status.code, &status.failure) {
+        (0, _) => EndRecord::now(JobState::Done, Some(0), None),
+        (EXIT_SSH_FAILED, Some(_)) => EndRecord::now(JobState::Lost, None, message),
+        (TIME_LIMIT_EXIT_CODE, Some(_)) => EndRecord::now(JobState::Timeout, Some(TIME_LIMIT_EXIT_CODE), message),
+        (code, _) => EndRecord::now(JobState::Failed, Some(code), message),
+    }
+}

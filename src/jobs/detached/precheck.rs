@@ -1,0 +1,221 @@
+//! Finds out at submission whether a job could start with nobody present, by asking one of its possible hosts.
+
+use std::env;
+use std::path::Path;
+
+use super::logins::{LoginHistory, LoginKey};
+use crate::cli::exit::{Exit, Failure};
+use crate::client::HostTable;
+use crate::jobs::caller::foreground::NoopLaunchObserver;
+use crate::jobs::caller::host_search::{CheckResult, FailedHost, GiveUp, HostSearch};
+use crate::jobs::caller::plan::JobPlan;
+use crate::jobs::caller::transport::can_prompt_user;
+use crate::jobs::frames::{Detachment, JobEnd, JobSpec};
+use crate::jobs::paths;
+use crate::jobs::records::JobRecord;
+use crate::launch::launcher::Launcher;
+use crate::launch::local::Access;
+use crate::launch::reserve::ReservationRequester;
+use crate::launch::ssh::credentials::Credentials;
+use crate::launch::ssh::unattended::{AGENT_VAR, SshAgentState};
+use crate::model::{HostView, NodeId};
+use crate::scheduler::dispatch::start_policy::{FAILED_LOGINS_MAX, NextStep, StartFailure, StartMode};
+
+pub(super) enum PrecheckOutcome {
+    /// The job can be queued.
+    Unattended,
+    /// This host refused a login without a password and without a forwarded agent.
+    NeedsInteractiveLogin(String),
+}
+
+/// Fails if the job has a mistake that would keep it from starting. `plan` is of no use afterwards.
+pub(super) fn check(
+    record: &JobRecord,
+    plan: &mut JobPlan,
+    launcher: Launcher<'_>,
+    requester: ReservationRequester,
+    table: &HostTable,
+    history: &LoginHistory,
+) -> Result<PrecheckOutcome, Failure> {
+    launcher.local.identify(table, &launcher.query, &launcher.login);
+    let local_access = launcher.local.access(table.own);
+    plan.spec.detachment = Some(Detachment::Check { log: (record.host_count == 1).then(|| record.log.clone().into()) });
+    let check_key = CheckKey::new(record, plan, &launcher, local_access);
+
+    let mut search = HostSearch::new(plan, launcher, requester, StartMode::Submission, &NoopLaunchObserver);
+    let mut hosts = search.possible_hosts(table);
+    if record.host_count > 1 {
+        // The job needs a login in any case, and this host would not show whether that works.
+        hosts.retain(|host| !search.launcher.is_direct(host.id));
+    }
+
+    let needs_login =
+        local_access == Some(Access::Direct) && may_want_interactive_login(&search.launcher, table, &hosts);
+    let is_conclusive = |host: &HostView| !needs_login || host.id != table.own;
+    let has_any_passed = || {
+        hosts.iter().any(|host| host.is_available() && is_conclusive(host) && check_key.has_recent_pass(history, host))
+    };
+    let _lock = history.lock("check", has_any_passed);
+    if has_any_passed() {
+        return Ok(PrecheckOutcome::Unattended);
+    }
+
+    let current_key = || LoginKey::new(&record.ssh, &Credentials::current(false), false);
+    let refusals = history.recently_refused_logins(&current_key());
+    let earlier_refusal = skip_refusing_hosts(&mut hosts, refusals, &search.launcher);
+    if hosts.is_empty() {
+        return Ok(earlier_refusal.unwrap_or(PrecheckOutcome::Unattended));
+    }
+
+    // If the best host fails, the busy ones are the most likely to work.
+    hosts[1..].reverse();
+    if hosts.len() > 1 && !is_conclusive(hosts[0]) {
+        hosts.swap(0, 1);
+    }
+    let host_count = hosts.len();
+    let CheckResult { accepting_host, failed_hosts } = match search.check_hosts(hosts) {
+        Err(GiveUp::Error(failure)) => return Err(failure),
+        result => result.unwrap_or_default(),
+    };
+
+    // ssh may have added a host key.
+    let key = current_key();
+    for FailedHost { host, status, .. } in failed_hosts.iter().filter(|failed| failed.kind == StartFailure::Refused) {
+        if let Some(failure) = &status.failure {
+            history.record_refusal(&key, host.id, failure);
+        }
+    }
+
+    let was_refused =
+        earlier_refusal.is_some() || failed_hosts.iter().any(|failed| failed.kind == StartFailure::Refused);
+    let Some(host) = accepting_host.filter(|host| is_conclusive(host) || !was_refused) else {
+        return earlier_refusal.map_or_else(|| judge_failures(&failed_hosts, host_count, plan), Ok);
+    };
+
+    let is_direct = search.launcher.is_direct(host.id);
+    warn_about_failed_hosts(&failed_hosts, is_direct, plan);
+    if !is_direct {
+        history.forget_refusal(&key, host.id);
+        history.record_passed_check(&(&key, host.id));
+        search.record_login(host.id, false);
+    }
+    check_key.record_pass(history, &host);
+    Ok(PrecheckOutcome::Unattended)
+}
+
+/// What must be equal for an earlier check to answer this one.
+struct CheckKey {
+    login: String,
+    paths: String,
+    /// The files are probably shared if they are here too.
+    are_paths_valid_locally: bool,
+}
+
+impl CheckKey {
+    fn new(record: &JobRecord, plan: &JobPlan, launcher: &Launcher<'_>, local_access: Option<Access>) -> Self {
+        let login = (&record.ssh, &launcher.login.program, env::var_os(AGENT_VAR), record.host_count > 1, local_access);
+
+        // The default name differs for every job, so only its directory counts.
+        let log = if record.log.exists() { Some(&*record.log) } else { record.log.parent() };
+        let paths = (&plan.spec.directory, &plan.spec.command[0], log, env::var_os("PATH"));
+
+        let local_spec = JobSpec { variables: env::vars_os().collect(), ..plan.spec.clone() };
+        let are_paths_valid_locally = paths::check(&local_spec, local_spec.log()).is_ok();
+
+        Self {
+            login: format!("{login:?}"),
+            paths: format!("{paths:?} {are_paths_valid_locally}"),
+            are_paths_valid_locally,
+        }
+    }
+
+    fn has_recent_pass(&self, history: &LoginHistory, host: &HostView) -> bool {
+        if self.are_paths_valid_locally && history.has_check_passed_recently(&(&self.login, host.id)) {
+            return true;
+        }
+        history.has_check_passed_recently(&(&self.login, host.id, &self.paths))
+    }
+
+    fn record_pass(&self, history: &LoginHistory, host: &HostView) {
+        history.record_passed_check(&(&self.login, host.id));
+        history.record_passed_check(&(&self.login, host.id, &self.paths));
+    }
+}
+
+/// Keeps the hosts that are worth a login. Returns the outcome that a recent refusal implies, if there was one.
+fn skip_refusing_hosts(
+    hosts: &mut Vec<&HostView>,
+    mut refusals: Vec<(NodeId, Failure)>,
+    launcher: &Launcher<'_>,
+) -> Option<PrecheckOutcome> {
+    refusals.retain(|(id, _)| !launcher.is_direct(*id));
+    let refusing_hosts: Vec<_> = hosts.extract_if(.., |host| refusals.iter().any(|(id, _)| *id == host.id)).collect();
+
+    hosts.retain(|host| host.is_available());
+    if refusing_hosts.len() >= FAILED_LOGINS_MAX {
+        hosts.truncate(1);
+        hosts.retain(|host| launcher.is_direct(host.id));
+    }
+
+    refusing_hosts.first().map(|host| PrecheckOutcome::NeedsInteractiveLogin(host.name.to_string()))
+}
+
+/// Reports the hosts that failed before one accepted the job. `is_direct` says that this one needed no login.
+fn warn_about_failed_hosts(failed_hosts: &[FailedHost], is_direct: bool, plan: &JobPlan) {
+    let unfit_hosts = failed_hosts.iter().filter(|failed| cannot_start_job(failed));
+    for failure in unfit_hosts.flat_map(|failed| &failed.status.failure) {
+        plan.warn_once(&failure.message);
+    }
+
+    if is_direct && let Some(failed) = failed_hosts.iter().find(|failed| failed.kind == StartFailure::Refused) {
+        let name = &failed.host.name;
+        plan.warn_once(format_args!(
+            "{name} refuses unattended logins, so the job will not run there; see 'peermon ssh-config prepare'"
+        ));
+    }
+}
+
+/// Whether the job may run on another host, to which the user could log in now but not later. A check of this host would
+/// then queue a job that could have started.
+fn may_want_interactive_login(launcher: &Launcher<'_>, table: &HostTable, hosts: &[&HostView]) -> bool {
+    let has_other_host = hosts.iter().any(|host| host.id != table.own && host.is_available());
+    let is_this_host_best = launcher.query.rank(table).best(1).iter().any(|host| host.id == table.own);
+    has_other_host && !is_this_host_best && (can_prompt_user() || SshAgentState::detect() == SshAgentState::Forwarded)
+}
+
+fn cannot_start_job(failed: &FailedHost) -> bool {
+    matches!(failed.step, NextStep::CheckOtherHosts(_))
+}
+
+/// Decides about a job that none of the hosts that were asked has accepted. `host_count` includes the others.
+fn judge_failures(failed_hosts: &[FailedHost], host_count: usize, plan: &JobPlan) -> Result<PrecheckOutcome, Failure> {
+    if let Some(failed) = failed_hosts.iter().find(|failed| failed.kind == StartFailure::Refused) {
+        return Ok(PrecheckOutcome::NeedsInteractiveLogin(failed.host.name.to_string()));
+    }
+
+    let (unusable, unreachable): (Vec<_>, Vec<_>) = failed_hosts.iter().partition(|failed| cannot_start_job(failed));
+    let first_failure = |hosts: &[&FailedHost]| hosts.first().and_then(|failed| failed.status.failure.clone());
+    // A host that was not asked, or did not answer, may have a suitable peermon.
+    let may_other_host_succeed =
+        unusable.len() < host_count && unusable.iter().all(|failed| failed.kind == StartFailure::NoPeermon);
+    match first_failure(&unusable) {
+        Some(failure) if !may_other_host_succeed => return Err(failure),
+        Some(failure) => plan.warn_once(format_args!("{}; the job will look for another host", failure.message)),
+        None => {}
+    }
+
+    if let Some(failure) = first_failure(&unreachable) {
+        plan.warn_once(format_args!("cannot check that unattended logins work: {}", failure.message));
+    }
+    Ok(PrecheckOutcome::Unattended)
+}
+
+/// Fails if the coordinator, which runs here, could not write `log`. The flag says that the path is at fault, not the disk.
+pub(super) fn check_coordinator_log(log: &Path) -> Result<(), (Failure, bool)> {
+    let to_failure = |message| Failure::new(Exit::Failed, message, "use --log FILE");
+    match paths::check_log(log) {
+        Err(JobEnd::NoLog { message, .. }) => Err((to_failure(message), true)),
+        Err(JobEnd::SetupFailed(message)) => Err((to_failure(message), false)),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,52 @@
+//! Finds out whether a delayed job could start now, by asking every host that could ever run it.
+
+use super::launch_process::LaunchReport;
+use super::{Submission, precheck};
+use crate::cli::render::fold::fold_host_names;
+use crate::jobs::caller::host_search::{CheckResult, GiveUp, HostSearch};
+use crate::jobs::caller::status::JobStatus;
+use crate::scheduler::dispatch::delays::Obstacle;
+use crate::scheduler::dispatch::start_policy::{NextStep, StartFailure};
+
+pub(super) fn run(submission: &Submission, mut search: HostSearch<'_>) -> Result<LaunchReport, GiveUp> {
+    let record = &submission.record;
+    if submission.has_coordinator()
+        && let Err((failure, is_rejected)) = precheck::check_coordinator_log(&record.log)
+    {
+        return Ok(LaunchReport::Blocked(Obstacle {
+            rejections: [(record.origin.clone(), is_rejected)].into(),
+            concerns_only_this_job: is_rejected && record.log.exists(),
+            ..Obstacle::from(&JobStatus::from(failure))
+        }));
+    }
+
+    let table = search.launcher.query.fetch_host_table()?.table;
+    let hosts = search.possible_hosts(&table);
+    // An ordinary launch reports refused logins, and waits for hosts that are down or unreachable.
+    let failed_hosts = match search.check_hosts(hosts.clone()) {
+        Ok(CheckResult { accepting_host: None, failed_hosts }) => failed_hosts,
+        Ok(_) | Err(GiveUp::LoginFailed(_)) => return Ok(LaunchReport::Ready),
+        Err(reason) => return Err(reason),
+    };
+
+    let unusable_hosts = failed_hosts.iter().filter(|failed| matches!(failed.step, NextStep::CheckOtherHosts(_)));
+    let Some(example) = unusable_hosts.min_by_key(|failed| (failed.kind != StartFailure::Rejected, &failed.host.name))
+    else {
+        return Ok(LaunchReport::Ready);
+    };
+
+    let has_rejected =
+        |id| failed_hosts.iter().any(|failed| failed.host.id == id && failed.kind == StartFailure::Rejected);
+    let mut obstacle = Obstacle {
+        rejections: hosts.iter().map(|host| (host.name.to_string(), has_rejected(host.id))).collect(),
+        concerns_only_this_job: failed_hosts.iter().any(|failed| failed.concerns_log_file),
+        ..Obstacle::from(&example.status)
+    };
+
+    let other_hosts =
+        fold_host_names(hosts.iter().filter(|host| !has_rejected(host.id)).map(|host| host.name.as_str()));
+    if example.kind == StartFailure::Rejected && !other_hosts.is_empty() {
+        obstacle.cause += &format!("; waiting for {other_hosts}");
+    }
+    Ok(LaunchReport::Blocked(obstacle))
+}

@@ -1,0 +1,315 @@
+//! The runner's part of `run --retries`: it watches the attempts that have left the queue, and queues the next ones.
+
+mod next_attempt;
+mod survey_process;
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+
+pub(crate) use survey_process::SurveyReport;
+
+use super::logins::LoginHistory;
+use super::queue::Queue;
+use super::runner_log::RunnerLog;
+use super::submission::SavedDaemonSelector;
+use super::{Submission, runner, story};
+use crate::cli::console::Console;
+use crate::jobs::control::Outcome;
+use crate::jobs::control::host::cancel_before_start;
+use crate::jobs::records::{
+    CancelRequest, JobProgress, JobRecord, JobStore, RecordError, StoredJob, local_hostname, rerun_id,
+};
+use crate::model::Timestamp;
+use crate::model::job::{JobId, JobState};
+use crate::os::clock;
+use crate::scheduler::dispatch::backoff::Backoff;
+use crate::scheduler::dispatch::retries::{self, AttemptStatus, RetryStep, next_step};
+use survey_process::SurveyProcess;
+
+/// Each scan reads the records of all running attempts, and may start a survey, which queries every host.
+const SCAN_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The pause between the surveys of an attempt is a tenth of its age, up to this.
+const SURVEY_INTERVAL_MAX: Duration = Duration::from_secs(60);
+
+/// Each retry costs several syncs, during which the runner launches nothing.
+const RETRIES_PER_SCAN_MAX: usize = 100;
+
+/// Whether this host needs a runner even if its queue is empty.
+pub(super) fn is_any_possible(store: &JobStore) -> io::Result<bool> {
+    let host = local_hostname();
+    let ids = store.retry_marks(&host)?;
+    if ids.is_empty() {
+        return Ok(false);
+    }
+    let stalled_ids = Queue::of_host(store, &host).list()?.stalled;
+    Ok(ids.difference(&stalled_ids).any(|id| store.dir(*id).exists()))
+}
+
+/// Starts a runner for attempts that have lost theirs, as after a reboot.
+pub(super) fn resume(store: &JobStore, queue: &Queue, console: &Console) {
+    // The command itself reports a store that cannot be read.
+    if queue.has_runner() || !is_any_possible(store).unwrap_or(false) {
+        return;
+    }
+    LoginHistory::for_queue(queue).offer_credentials();
+    if let Err(failure) = runner::wake_or_start_runner(store, queue) {
+        console.warn(format_args!("failed jobs will not be retried: {}", failure.message));
+    }
+}
+
+pub(super) struct Retries {
+    store: JobStore,
+    queue: Queue,
+    attempts: BTreeMap<JobId, WatchedAttempt>,
+    survey: Option<SurveyProcess>,
+    next_scan_at: Timestamp,
+    retries_in_scan: usize,
+}
+
+/// An attempt that may be running.
+struct WatchedAttempt {
+    daemon: SavedDaemonSelector,
+    watched_since: Timestamp,
+    next_survey_at: Timestamp,
+    inconclusive_count: u32,
+    /// When a survey showed that it has stopped.
+    stopped_at: Option<Timestamp>,
+}
+
+impl Retries {
+    pub fn new(store: &JobStore) -> Self {
+        Self {
+            store: store.clone(),
+            queue: Queue::of_host(store, &local_hostname()),
+            attempts: BTreeMap::new(),
+            survey: None,
+            next_scan_at: clock::now(),
+            retries_in_scan: 0,
+        }
+    }
+
+    /// Takes the steps that are due. An error for one job does not hold up the others.
+    pub fn update(&mut self, is_queued: impl Fn(JobId) -> bool, log: &mut RunnerLog) -> io::Result<()> {
+        let has_report = self.receive_report()?;
+        let is_due = clock::now() >= self.next_scan_at;
+        if !is_due && !has_report {
+            return Ok(());
+        }
+        self.next_scan_at = clock::now().after(SCAN_INTERVAL);
+        self.retries_in_scan = 0;
+
+        let mut ids = self.store.retry_marks(&local_hostname())?;
+        self.attempts.retain(|id, _| ids.contains(id));
+        ids.retain(|id| !is_queued(*id));
+        if ids.is_empty() {
+            return Ok(());
+        }
+
+        for &id in ids.difference(&self.queue.list()?.stalled) {
+            if let Err(error) = self.take_step(id, log) {
+                if error.kind() == ErrorKind::InvalidData && self.has_become_final(id) {
+                    continue;
+                }
+                log.add(format_args!("{id} cannot be retried: {error}"));
+                if error.kind() == ErrorKind::InvalidData {
+                    story::record(&self.store, id, format_args!("cannot be retried: {error}"));
+                    self.forget(id);
+                }
+            }
+        }
+
+        if is_due && self.survey.is_none() {
+            self.start_due_survey()?;
+        }
+        Ok(())
+    }
+
+    /// A job can succeed or be rerun at any moment, which removes its saved submission.
+    fn has_become_final(&self, id: JobId) -> bool {
+        let Ok(job) = self.store.load(id) else { return false };
+        self.status(&job).is_ok_and(|status| next_step(status) == RetryStep::Finish)
+    }
+
+    /// Fails with [`ErrorKind::InvalidData`] if the job can never be retried.
+    fn take_step(&mut self, id: JobId, log: &mut RunnerLog) -> io::Result<()> {
+        // A submission writes the queue file, the mark and the record, in that order.
+        let is_in_queue = self.queue.file(id, "").exists();
+        let job = match self.store.load(id) {
+            Ok(job) => job,
+            Err(_) if is_in_queue => return Ok(()),
+            Err(RecordError::Io { error, .. }) => return Err(error),
+            Err(error) => return Err(io::Error::new(ErrorKind::InvalidData, error)),
+        };
+
+        match next_step(self.status(&job)?) {
+            RetryStep::Wait => Ok(()),
+            RetryStep::AskHosts => self.watch(id),
+            RetryStep::Retry if self.retries_in_scan >= RETRIES_PER_SCAN_MAX || self.is_pausing(&job) => Ok(()),
+            RetryStep::Retry => self.retry(&job.record, log),
+            RetryStep::Finish => self.finish(&job.record),
+        }
+    }
+
+    fn is_pausing(&self, StoredJob { record, progress }: &StoredJob) -> bool {
+        let (JobProgress::Ended(Some(start), end), Some(attempt)) = (progress, record.attempt()) else { return false };
+        let pause = retries::pause(attempt.number, end.state, Duration::from_secs(end.at.saturating_sub(start.at)));
+        let stopped_at = self.attempts.get(&record.id).and_then(|attempt| attempt.stopped_at);
+        stopped_at.is_some_and(|time| clock::now().since(time) < pause)
+    }
+
+    fn status(&self, StoredJob { record, progress }: &StoredJob) -> io::Result<AttemptStatus> {
+        let mut status = AttemptStatus {
+            state: JobState::Waiting,
+            has_stopped: self.attempts.get(&record.id).is_some_and(|attempt| attempt.stopped_at.is_some()),
+            has_cancel_request: self.store.cancel_request(record.id).is_some(),
+            has_wait_expired: false,
+            has_been_rerun: self.store.read_rerun(record.id).is_some(),
+        };
+
+        match progress {
+            JobProgress::Waiting => {}
+            JobProgress::Started(_) => status.state = JobState::Running,
+            JobProgress::Ended(Some(_), end) => status.state = end.state,
+            JobProgress::Ended(None, end) => {
+                status.state = end.state;
+                status.has_stopped = true;
+                if end.state == JobState::Failed
+                    && !status.has_been_rerun
+                    && let Some(limit) = self.saved_submission(record.id)?.wait_limit
+                {
+                    status.has_wait_expired = end.at.saturating_sub(record.submitted_at) >= limit.as_secs();
+                }
+            }
+        }
+        Ok(status)
+    }
+
+    fn watch(&mut self, id: JobId) -> io::Result<()> {
+        if self.attempts.contains_key(&id) {
+            return Ok(());
+        }
+
+        let attempt = WatchedAttempt {
+            daemon: self.saved_submission(id)?.daemon,
+            watched_since: clock::now(),
+            next_survey_at: clock::now(),
+            inconclusive_count: 0,
+            stopped_at: None,
+        };
+        self.attempts.insert(id, attempt);
+        Ok(())
+    }
+
+    fn retry(&mut self, record: &JobRecord, log: &mut RunnerLog) -> io::Result<()> {
+        if next_attempt::enqueue(self.saved_submission(record.id)?, &self.store, &self.queue)? {
+            self.retries_in_scan += 1;
+            log.add(format_args!("{} is retried as {}", record.id, rerun_id(record.id)));
+            self.finish(record)?;
+        }
+        Ok(())
+    }
+
+    /// `cancel` writes its request and then looks for the next attempt. The order here is the opposite, so one sees the other.
+    fn finish(&mut self, record: &JobRecord) -> io::Result<()> {
+        if self.store.cancel_request(record.id).is_some()
+            && let Some(next) = self.store.next_attempt(record)
+            && !matches!(cancel_before_start(&self.store, &next), Outcome::Ended(_))
+        {
+            self.store.set_cancel_request(next.id, CancelRequest::Pending)?;
+        }
+        self.forget(record.id);
+        Ok(())
+    }
+
+    fn forget(&mut self, id: JobId) {
+        self.store.remove_retry_mark(&local_hostname(), id);
+        self.attempts.remove(&id);
+    }
+
+    fn saved_submission(&self, id: JobId) -> io::Result<Submission> {
+        let bytes = self.store.saved_submission(id)?.unwrap_or_default();
+        Submission::decode(&*bytes)
+            .map_err(|_| io::Error::new(ErrorKind::InvalidData, "its saved environment is missing or damaged"))
+    }
+
+    /// The attempt that is due first takes along the others of its daemon, except those that pause after an inconclusive login.
+    fn start_due_survey(&mut self) -> io::Result<()> {
+        let now = clock::now();
+        let due_attempts =
+            self.attempts.iter().filter(|(_, attempt)| attempt.stopped_at.is_none() && attempt.next_survey_at <= now);
+        let Some((&first_id, first)) = due_attempts.min_by_key(|(_, attempt)| attempt.next_survey_at) else {
+            return Ok(());
+        };
+
+        let daemon = first.daemon.clone();
+        let Ok(submission) = self.saved_submission(first_id) else {
+            // The job has probably just succeeded. Otherwise the next scan reports the error.
+            self.attempts.remove(&first_id);
+            return Ok(());
+        };
+
+        let mut ids = Vec::new();
+        for (id, attempt) in &mut self.attempts {
+            if attempt.daemon == daemon && (attempt.inconclusive_count == 0 || attempt.next_survey_at <= now) {
+                attempt.next_survey_at = now.after((now.since(attempt.watched_since) / 10).min(SURVEY_INTERVAL_MAX));
+                ids.push(*id);
+            }
+        }
+
+        self.survey = Some(SurveyProcess::spawn(submission, &ids, &self.queue)?);
+        Ok(())
+    }
+
+    /// Returns whether a survey has ended.
+    fn receive_report(&mut self) -> io::Result<bool> {
+        let Some(mut survey) = self.survey.take() else { return Ok(false) };
+        let Some(report) = survey.try_finish()? else {
+            self.survey = Some(survey);
+            return Ok(false);
+        };
+
+        for (id, attempt) in &mut self.attempts {
+            if report.stopped.contains(id) {
+                attempt.stopped_at.get_or_insert_with(clock::now);
+            }
+            if report.inconclusive.contains(id) {
+                // The survey itself waits longer after a host has denied the credentials.
+                attempt.inconclusive_count += 1;
+                attempt.next_survey_at = clock::now().after(Backoff::START.pause(attempt.inconclusive_count));
+            }
+        }
+        Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::jobs::records::EndRecord;
+    use crate::jobs::records::tests::sample_record;
+
+    #[test]
+    fn success_during_scan_is_no_error() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = JobStore::at(directory.path().to_owned());
+        let record = sample_record("aaaaaaaa");
+        store.create(&record, None).unwrap();
+
+        let mut retries = Retries::new(&store);
+        let attempt = WatchedAttempt {
+            daemon: SavedDaemonSelector::Port("1".to_owned()),
+            watched_since: clock::now(),
+            next_survey_at: clock::now(),
+            inconclusive_count: 0,
+            stopped_at: None,
+        };
+        retries.attempts.insert(record.id, attempt);
+        assert!(!retries.has_become_final(record.id));
+
+        store.end_before_start(record.id, &EndRecord::now(JobState::Done, Some(0), None)).unwrap();
+        retries.start_due_survey().unwrap();
+        assert!(retries.survey.is_none() && retries.has_become_final(record.id));
+    }
+}

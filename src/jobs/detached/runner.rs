@@ -1,0 +1,475 @@
+//! The runner: the one background process that offers a user's waiting jobs on this host. It exits when none is left.
+//!
+//! It turns what it finds in the queue into events for the [`Dispatcher`], and performs and logs the actions.
+//!
+//! There is no lock. The latest runner to register itself stays, and the job records keep two from starting the same job.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io::{self, ErrorKind, Read, Write};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, SystemTime};
+use std::{env, mem, thread};
+
+use crossbeam::channel::{Sender, unbounded};
+use nix::sys::signal::Signal;
+use nix::unistd::setsid;
+use signal_hook::iterator::Signals;
+
+use super::launch_process::LaunchProcess;
+use super::logins::LoginHistory;
+use super::queue::{DelayedJobs, Queue, RELAUNCH_SIGNAL, WAKE_SIGNAL};
+use super::registration::{self, DaemonRegistration};
+use super::retries::{self, Retries};
+use super::runner_log::RunnerLog;
+use super::submission::{SavedDaemonSelector, age, request_with_current_age};
+use super::{Cancellation, Submission, story};
+use crate::cli::exit::{Exit, Failure};
+use crate::config::Environment;
+use crate::jobs::caller::status::io_error_mapper;
+use crate::jobs::control::administrator;
+use crate::jobs::kerberos;
+use crate::jobs::records::{EndRecord, HostProcess, JobProgress, JobStore, RecordError, local_hostname};
+use crate::model::Timestamp;
+use crate::model::job::{JobId, JobRequest, JobState};
+use crate::os::process::background;
+use crate::os::{clock, logind};
+use crate::scheduler::dispatch::backoff::Backoff;
+use crate::scheduler::dispatch::delays::Obstacle;
+use crate::scheduler::dispatch::queue::{
+    Action, Decision, DelayedGroup, Dispatcher, Event, FailReason, LaunchResult, QueuedJob,
+};
+
+/// The longest sleep. Commands on other hosts cannot wake the runner.
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Collects the wake-ups of a burst, because each pass reads the whole queue.
+const SCAN_INTERVAL_MIN: Duration = Duration::from_millis(20);
+
+/// While jobs are being submitted, the interval grows with the queue, so that the passes take a constant share of a CPU.
+const SCAN_INTERVAL_PER_JOB: Duration = Duration::from_micros(50);
+
+/// What a new runner prints once it has registered itself.
+const READY_MESSAGE: &str = "ready";
+
+/// Makes the runner read the queue, and starts one if there is none.
+pub(super) fn wake_or_start_runner(store: &JobStore, queue: &Queue) -> Result<(), Failure> {
+    if queue.wake_runner() {
+        return Ok(());
+    }
+
+    let to_failure = io_error_mapper("start the process that launches waiting jobs");
+    LoginHistory::for_queue(queue).expire_refusals(false);
+
+    let mut command = command_surviving_logout(&env::current_exe().map_err(&to_failure)?)?;
+    let (mut reader, writer) = io::pipe().map_err(&to_failure)?;
+    command.args(["hold", "runner"]).arg(store.path()).current_dir("/");
+    command.stdin(Stdio::null()).stdout(writer.try_clone().map_err(&to_failure)?).stderr(writer);
+    background::set_background_process_env(&mut command).spawn().map_err(&to_failure)?;
+    drop(command);
+
+    let mut reply = String::new();
+    reader.read_to_string(&mut reply).map_err(&to_failure)?;
+    match reply.trim() {
+        reply if reply.ends_with(READY_MESSAGE) => Ok(()),
+        "" => Err(to_failure(io::Error::other("it was killed"))),
+        reply => Err(to_failure(io::Error::other(reply))),
+    }
+}
+
+/// A command that runs `program` on this host beyond the user's logout.
+pub(super) fn command_surviving_logout(program: &Path) -> Result<Command, Failure> {
+    logind::command_surviving_logout(program).ok_or_else(|| {
+        let message = "this host ends your processes at logout (KillUserProcesses), so the job cannot be detached";
+        Failure::new(Exit::Failed, message, "run 'loginctl enable-linger', then try again")
+    })
+}
+
+/// Runs until the queue is empty and no retry is possible, or another runner has taken it over.
+pub(crate) fn run(store: JobStore) -> io::Result<()> {
+    background::close_inherited_files();
+    setsid()?;
+    let (sender, events) = unbounded();
+    let mut signals = Signals::new([WAKE_SIGNAL as i32, RELAUNCH_SIGNAL as i32, Signal::SIGCHLD as i32])?;
+    let signal_sender = sender.clone();
+    let signal_to_event = |signal| if signal == RELAUNCH_SIGNAL as i32 { Notice::Relaunch } else { Notice::Wake };
+    thread::spawn(move || signals.forever().map(signal_to_event).try_for_each(|event| signal_sender.send(event)));
+
+    let queue = Queue::of_host(&store, &local_hostname());
+    let mut runner = Runner {
+        log: RunnerLog::of_queue(&queue),
+        retries: Retries::new(&store),
+        queue,
+        store,
+        process: HostProcess::this_process()?,
+        environment: Environment::of_process(),
+        jobs: BTreeMap::new(),
+        registrations: BTreeMap::new(),
+        launches: BTreeMap::new(),
+        dispatcher: Dispatcher::default(),
+        unwritten_ends: BTreeMap::new(),
+        next_refusal_check: clock::now().after(Backoff::REFUSED_LOGIN.pause(1)),
+        published_delays: None,
+        children_to_reap: Vec::new(),
+        sender,
+    };
+    runner.log.check("keep the Kerberos ticket", kerberos::keep_own_ticket());
+    if !runner.queue.has_runner() {
+        runner.queue.set_runner(&runner.process)?;
+    }
+    // The submitter may have been killed.
+    let _ = writeln!(io::stdout(), "{READY_MESSAGE}");
+    background::redirect_standard_streams(None, None)?;
+    runner.log.add(format_args!("runner {} started", runner.process.pid));
+
+    loop {
+        let known_job_count = runner.jobs.len();
+        let timeout = match runner.update() {
+            Ok(true) => {
+                runner.dispatcher.time_until_next_check(clock::now()).unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL)
+            }
+            Ok(false) => return Ok(()),
+            // The queue has been removed.
+            Err(error) if error.kind() == ErrorKind::NotFound => return Err(error),
+            // The home directory may be back later.
+            Err(error) => {
+                runner.log.add(format_args!("cannot use the queue: {error}"));
+                POLL_INTERVAL
+            }
+        };
+        runner.log.flush();
+
+        let is_growing = runner.jobs.len() > known_job_count;
+        let interval = if is_growing { SCAN_INTERVAL_PER_JOB * known_job_count as u32 } else { Duration::ZERO };
+        thread::sleep(interval.max(SCAN_INTERVAL_MIN));
+        for event in events.recv_timeout(timeout).into_iter().chain(events.try_iter()) {
+            match event {
+                Notice::Wake => {}
+                Notice::Relaunch => runner.handle(Event::CredentialsChanged),
+                Notice::Subscribed(daemon) => runner.registrations.entry(daemon).or_default().is_stale = true,
+            }
+        }
+    }
+}
+
+/// What wakes the runner.
+enum Notice {
+    Wake,
+    Relaunch,
+    /// The daemon may have restarted.
+    Subscribed(SavedDaemonSelector),
+}
+
+struct Runner {
+    store: JobStore,
+    queue: Queue,
+    process: HostProcess,
+    environment: Environment,
+    jobs: BTreeMap<JobId, WaitingJob>,
+    registrations: BTreeMap<SavedDaemonSelector, DaemonRegistration>,
+    launches: BTreeMap<JobId, LaunchProcess>,
+    dispatcher: Dispatcher,
+    retries: Retries,
+    /// The ends that could not be recorded. Their jobs stay in the queue, and each pass tries again.
+    unwritten_ends: BTreeMap<JobId, EndRecord>,
+    next_refusal_check: Timestamp,
+    log: RunnerLog,
+    published_delays: Option<Vec<DelayedGroup>>,
+    /// Launch processes that are ending, or that coordinate a running job.
+    children_to_reap: Vec<Child>,
+    sender: Sender<Notice>,
+}
+
+struct WaitingJob {
+    request: JobRequest,
+    submitted: SystemTime,
+    daemon: SavedDaemonSelector,
+}
+
+/// Why a job in the queue cannot be loaded.
+enum LoadError {
+    /// The file system may work again later.
+    Temporary(String),
+    /// The user or a newer peermon may be able to continue it.
+    Unusable(String),
+    Damaged(String),
+}
+
+impl Runner {
+    /// Makes one pass over the queue. Returns false if this runner is no longer needed.
+    fn update(&mut self) -> io::Result<bool> {
+        if !self.try_become_active_runner()? {
+            return Ok(false);
+        }
+        Cancellation::apply_announced(&self.store);
+        for id in administrator::cancelled_jobs() {
+            if self.jobs.contains_key(&id) {
+                self.log.add(format_args!("{id} cancelled by the administrator"));
+                self.end_waiting_job(id, &administrator::cancelled_end(id));
+            }
+        }
+        self.reap_launch_processes();
+        self.handle(Event::TimePassed);
+        self.expire_refusals();
+        let result = self.retries.update(|id| self.jobs.contains_key(&id), &mut self.log);
+        self.log.check("watch the jobs that have retries", result);
+
+        let is_empty = self.read_queue()? && !retries::is_any_possible(&self.store)?;
+        self.publish_delays();
+        if is_empty {
+            self.log.add("no job is waiting");
+            self.log.flush();
+            // A submitter that still saw this runner has saved its job by now.
+            self.queue.clear_runner();
+            if self.read_queue()? && !retries::is_any_possible(&self.store)? {
+                self.store.prune();
+                return Ok(false);
+            }
+            return self.update();
+        }
+        let runnable_jobs = self.register_jobs();
+        self.handle(Event::Turns(runnable_jobs));
+        Ok(true)
+    }
+
+    /// Returns false if another runner is registered, which is then woken.
+    fn try_become_active_runner(&self) -> io::Result<bool> {
+        match self.queue.runner() {
+            Some(runner) if runner == self.process => Ok(true),
+            Some(runner) if runner.signal(WAKE_SIGNAL) => Ok(false),
+            _ => self.queue.set_runner(&self.process).map(|()| true),
+        }
+    }
+
+    /// Passes an event to the dispatcher, and performs the actions.
+    fn handle(&mut self, event: Event) {
+        let mut events = VecDeque::from([event]);
+        while let Some(event) = events.pop_front() {
+            for action in self.dispatcher.handle_event(clock::now(), event) {
+                events.extend(self.perform(action));
+            }
+        }
+    }
+
+    /// Returns the event that follows if a launch cannot be started.
+    fn perform(&mut self, Action { job: id, decision }: Action) -> Option<Event> {
+        self.log.add(format_args!("{id} {decision}"));
+        match &decision {
+            Decision::Launch | Decision::Check => {
+                let result = self.start_launch_process(id, decision == Decision::Check);
+                return result.err().map(|result| Event::LaunchEnded(id, result));
+            }
+            Decision::Stop(_) => self.children_to_reap.extend(self.launches.remove(&id).map(LaunchProcess::stop)),
+            Decision::Delay { .. } | Decision::Release => story::record(&self.store, id, &decision),
+            Decision::Fail(reason) => self.fail_job(id, reason),
+        }
+        None
+    }
+
+    fn start_launch_process(&mut self, id: JobId, is_check: bool) -> Result<(), LaunchResult> {
+        let mut submission = self.queue.read(id).map_err(|error| {
+            let message = self.describe_unreadable_job(id, &error);
+            if is_damage(&error) {
+                return LaunchResult::Damaged(message);
+            }
+            // The job has just been cancelled, which the next pass notices.
+            if error.kind() == ErrorKind::NotFound {
+                return LaunchResult::Crashed(Obstacle::new(message));
+            }
+            LaunchResult::Blocked(Obstacle { concerns_only_this_job: true, ..Obstacle::new(message) })
+        })?;
+        submission.is_check = is_check;
+
+        // An earlier launch may have left them.
+        self.log.check("remove a list of avoided hosts", self.queue.set_skipped_hosts(id, &[]));
+        let launch = LaunchProcess::spawn(&self.store, &self.queue, submission)
+            .map_err(|error| LaunchResult::Blocked(Obstacle::new(format!("cannot launch it: {error}"))))?;
+        self.launches.insert(id, launch);
+        Ok(())
+    }
+
+    fn describe_unreadable_job(&self, id: JobId, error: &io::Error) -> String {
+        let problem = if is_damage(error) { " is damaged".to_owned() } else { format!(": {error}") };
+        format!("cannot read its saved command: {}{problem}", self.queue.file(id, "").display())
+    }
+
+    fn fail_job(&mut self, id: JobId, reason: &FailReason) {
+        let code = match reason {
+            FailReason::Rejected { code, .. } => *code,
+            FailReason::TimedOut { .. } | FailReason::Damaged(_) => Exit::WrapperFailed as i32,
+        };
+        self.end_waiting_job(id, &EndRecord::now(JobState::Failed, Some(code), Some(reason.to_string())));
+    }
+
+    fn end_waiting_job(&mut self, id: JobId, end: &EndRecord) {
+        if self.log.check("record the end of a job", self.store.end_before_start(id, end)).is_some() {
+            self.queue.remove(id);
+        } else {
+            self.unwritten_ends.insert(id, end.clone());
+        }
+        self.forget_job(id);
+    }
+
+    /// A host may refuse logins for a moment, as before it has mounted the home directories. It must not be lost for the night.
+    fn expire_refusals(&mut self) {
+        if clock::now() < self.next_refusal_check {
+            return;
+        }
+
+        let history = LoginHistory::for_queue(&self.queue);
+        let had_refusals = !history.all_refused_logins().is_empty();
+        let pause = history.expire_refusals(false);
+        self.next_refusal_check = clock::now().after(pause.unwrap_or(Backoff::REFUSED_LOGIN.pause(1)));
+        if had_refusals && pause.is_none() {
+            self.handle(Event::CredentialsChanged);
+        }
+    }
+
+    fn forget_job(&mut self, id: JobId) {
+        self.jobs.remove(&id);
+        self.handle(Event::Removed(id));
+    }
+
+    fn reap_launch_processes(&mut self) {
+        self.children_to_reap.retain_mut(|child| matches!(child.try_wait(), Ok(None)));
+        let results: Vec<(JobId, LaunchResult)> =
+            self.launches.iter_mut().filter_map(|(id, launch)| Some((*id, launch.try_finish()?))).collect();
+
+        for (id, result) in results {
+            self.launches.remove(&id);
+            if matches!(self.store.progress(id), Ok(JobProgress::Started(_) | JobProgress::Ended(..))) {
+                self.queue.remove(id);
+            }
+            if matches!(self.queue.file(id, "").try_exists(), Ok(false)) {
+                self.handle_removed_job(id);
+                continue;
+            }
+            if let LaunchResult::Crashed(obstacle) = &result {
+                self.log.add(format_args!("{id} {}", obstacle.cause));
+            }
+            self.handle(Event::LaunchEnded(id, result));
+        }
+    }
+
+    fn handle_removed_job(&mut self, id: JobId) {
+        if let Some(message) = self.queue.fail_if_deleted(&self.store, id) {
+            self.log.add(format_args!("{id} failed: {message}"));
+        }
+        self.forget_job(id);
+    }
+
+    /// Returns whether no job is left.
+    fn read_queue(&mut self) -> io::Result<bool> {
+        let waiting = self.queue.list()?.waiting;
+        let removed_ids: Vec<JobId> = self.jobs.keys().filter(|id| !waiting.contains(id)).copied().collect();
+        for id in removed_ids {
+            self.handle_removed_job(id);
+        }
+
+        let unwritten_ends = mem::take(&mut self.unwritten_ends);
+        let mut has_unreadable_jobs = false;
+        for id in waiting {
+            if let Some(end) = unwritten_ends.get(&id) {
+                self.end_waiting_job(id, end);
+                continue;
+            }
+            if self.jobs.contains_key(&id) {
+                continue;
+            }
+            match self.load(id) {
+                Ok(()) => {}
+                Err(LoadError::Temporary(message)) => {
+                    self.log.add(format_args!("{id} {message}"));
+                    has_unreadable_jobs = true;
+                }
+                Err(LoadError::Unusable(reason)) => {
+                    self.log.add(format_args!("{id} stalled: {reason}"));
+                    self.log.check("set a job aside", self.queue.mark_job_stalled(id, &reason));
+                }
+                Err(LoadError::Damaged(message)) => {
+                    self.perform(Action { job: id, decision: Decision::Fail(FailReason::Damaged(message)) });
+                }
+            }
+        }
+        Ok(self.jobs.is_empty() && self.unwritten_ends.is_empty() && !has_unreadable_jobs)
+    }
+
+    /// Adds the job, unless it is not waiting, or not yet.
+    fn load(&mut self, id: JobId) -> Result<(), LoadError> {
+        let is_waiting = self.queue.retain_if_waiting(&self.store, id).map_err(|error| match &error {
+            RecordError::Io { error: cause, .. } if cause.raw_os_error().is_some() => {
+                LoadError::Temporary(error.to_string())
+            }
+            _ => LoadError::Unusable(error.to_string()),
+        })?;
+        if !is_waiting {
+            return Ok(());
+        }
+
+        let submission = self.queue.read(id).map_err(|error| match self.describe_unreadable_job(id, &error) {
+            message if is_damage(&error) => LoadError::Damaged(message),
+            message if error.raw_os_error().is_some() => LoadError::Temporary(message),
+            message => LoadError::Unusable(message),
+        })?;
+        let group = submission.group();
+        let Submission { request, submitted, wait_limit, daemon, .. } = submission;
+        let submitted_at = clock::now().before(age(submitted));
+        self.handle(Event::Submitted(QueuedJob { id, shape: request.shape, group, submitted_at, wait_limit }));
+        self.jobs.insert(id, WaitingJob { request, submitted, daemon });
+        Ok(())
+    }
+
+    /// Lets `jobs` show the causes.
+    fn publish_delays(&mut self) {
+        let groups = self.dispatcher.delayed_groups();
+        if self.published_delays.as_ref() == Some(&groups) {
+            return;
+        }
+
+        let describe = |group: &DelayedGroup| DelayedJobs {
+            cause: group.cause.clone(),
+            next_check_at: group.next_check_at.map(|at| clock::wall_seconds() + at.since(clock::now()).as_secs()),
+            jobs: group.jobs.iter().copied().collect(),
+        };
+        let result = self.queue.set_delays(&groups.iter().map(describe).collect::<Vec<_>>());
+        self.published_delays = self.log.check("publish why jobs are delayed", result).map(|()| groups);
+    }
+
+    /// Tells the daemons which jobs wait, and returns those whose turn it is.
+    fn register_jobs(&mut self) -> BTreeSet<JobId> {
+        for job in self.jobs.values() {
+            if !self.registrations.contains_key(&job.daemon) {
+                self.registrations.insert(job.daemon.clone(), DaemonRegistration::default());
+                let daemon = job.daemon.clone();
+                let environment = self.environment.clone();
+                let sender = self.sender.clone();
+                thread::spawn(move || {
+                    registration::watch_queue(&daemon, &environment, |is_new_subscription| {
+                        // The runner may be exiting.
+                        let _ = sender.send(if is_new_subscription {
+                            Notice::Subscribed(daemon.clone())
+                        } else {
+                            Notice::Wake
+                        });
+                    });
+                });
+            }
+        }
+
+        let mut runnable_jobs = BTreeSet::new();
+        for (daemon, registration) in &mut self.registrations {
+            let mut jobs: Vec<&WaitingJob> = self.jobs.values().filter(|job| job.daemon == *daemon).collect();
+            jobs.sort_by_key(|job| job.submitted);
+            let shape = |job: &WaitingJob| self.dispatcher.delayed_shape(job.request.id).unwrap_or(job.request.shape);
+            let shapes: Vec<(JobId, u64)> = jobs.iter().map(|job| (job.request.id, shape(job))).collect();
+            let request = |id| request_with_current_age(&self.jobs[&id].request, self.jobs[&id].submitted);
+            runnable_jobs.extend(registration.update(daemon, &self.environment, &shapes, request, &mut self.log));
+        }
+        runnable_jobs
+    }
+}
+
+/// Whether a queue file is truncated or corrupt.
+fn is_damage(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::InvalidData)
+}

@@ -1,0 +1,237 @@
+//! Everything that is needed to launch a job later, as its submitter would have.
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io::{self, Read, Write};
+use std::path::{self, Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, SystemTime};
+use std::{env, fs};
+
+use serde::{Deserialize, Serialize};
+
+use crate::client::{DaemonLocation, DaemonSelector};
+use crate::jobs::caller::environment::matches_variable_list;
+use crate::jobs::caller::plan::JobPlan;
+use crate::jobs::frames::{self, ProcessSettings};
+use crate::jobs::records::{JobRecord, JobStore, rerun_id};
+use crate::launch::ssh::handover::peermon_executable;
+use crate::launch::ssh::unattended::{AGENT_VAR, SshAgentState};
+use crate::model::job::{JobId, JobRequest};
+use crate::os::kerberos::KerberosTicket;
+use crate::os::process::background::{BACKGROUND_MARKER_VAR, RESERVATION_VAR};
+use crate::os::process::context::ProcessContext;
+
+/// The first byte of an encoded submission.
+const FORMAT_VERSION: u8 = 1;
+
+/// The variables that lead to the user's ssh agent, Kerberos ticket and service manager. No job inherits them.
+const LOGIN_CREDENTIAL_VARS: &str = "SSH_* KRB5CCNAME XDG_RUNTIME_DIR DBUS_SESSION_BUS_ADDRESS";
+
+/// The variables that decide whether a job can start. The values of `--env` begin with `PEERMON_JOB_ENV_`.
+const LAUNCH_VARS: &str = "PATH PEERMON_JOB_ENV_PATH XDG_CONFIG_HOME PEERMON_CONFIG_DIR PEERMON_POLICY PEERMON_SSH \
+    PEERMON_SOCKET PEERMON_CLIENT_PORT";
+
+/// A job as it was submitted. It contains the environment, which may hold secrets.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Submission {
+    /// The command line of `peermon run`.
+    pub arguments: Vec<OsString>,
+    pub record: JobRecord,
+    pub(super) request: JobRequest,
+    pub(super) submitted: SystemTime,
+    /// `--wait`
+    pub(super) wait_limit: Option<Duration>,
+    /// Whether the submitter stays until the job has started. Such a job is not in the queue, and has no record until then.
+    pub(super) is_attended: bool,
+    /// Set for a launch process that only finds out whether the job could start now. It is never stored.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_check: bool,
+    /// Describes the submitter's ticket, and holds no secret.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) kerberos_ticket: Option<KerberosTicket>,
+    pub(super) daemon: SavedDaemonSelector,
+    pub(super) process: ProcessSettings,
+    /// Earlier releases did not save it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_context: Option<ProcessContext>,
+    pub(super) job_directory: OsString,
+    pub(super) current_directory: Option<OsString>,
+    store: OsString,
+    executable: OsString,
+    environment: Vec<(OsString, OsString)>,
+}
+
+/// A [`DaemonSelector`], in the syntax of its options.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum SavedDaemonSelector {
+    Port(String),
+    Address(String),
+}
+
+impl SavedDaemonSelector {
+    pub fn selector(&self) -> Option<DaemonSelector> {
+        match self {
+            Self::Port(port) => port.parse().ok().map(DaemonSelector::OfPort),
+            Self::Address(address) => address.parse().ok().map(DaemonSelector::At),
+        }
+    }
+}
+
+impl Submission {
+    /// Describes the job that this process was started to submit.
+    pub(super) fn capture(
+        arguments: Vec<OsString>,
+        record: JobRecord,
+        plan: &JobPlan,
+        wait_limit: Option<Duration>,
+        store: &JobStore,
+    ) -> Self {
+        Self {
+            arguments,
+            record,
+            request: plan.request.clone(),
+            submitted: SystemTime::now(),
+            wait_limit,
+            is_attended: true,
+            is_check: false,
+            kerberos_ticket: KerberosTicket::current(),
+            daemon: match &plan.daemon {
+                DaemonSelector::OfPort(port) => SavedDaemonSelector::Port(port.to_string()),
+                // The runner has another directory.
+                DaemonSelector::At(DaemonLocation::Socket(socket)) if plan.daemon.shared_network_owner().is_none() => {
+                    SavedDaemonSelector::Address(
+                        path::absolute(socket).as_ref().unwrap_or(socket).display().to_string(),
+                    )
+                }
+                DaemonSelector::At(location) => SavedDaemonSelector::Address(location.to_string()),
+            },
+            process: plan.context.process,
+            local_context: plan.context.local.clone(),
+            job_directory: plan.spec.directory.clone(),
+            current_directory: env::current_dir().ok().map(OsString::from),
+            store: store.path().into(),
+            executable: peermon_executable().unwrap_or_default().into(),
+            environment: env::vars_os().collect(),
+        }
+    }
+
+    /// Prepares the job for the queue. A forwarded agent is left out, so that no job works only until its user logs out.
+    pub(super) fn into_unattended(mut self) -> Self {
+        if SshAgentState::detect() == SshAgentState::Forwarded {
+            self.environment.retain(|(name, _)| name != AGENT_VAR);
+        }
+        Self { is_attended: false, ..self }
+    }
+
+    /// Uses `agent` if the submitter's own is gone, as after a reboot.
+    pub(super) fn replace_unreachable_ssh_agent(&mut self, agent: OsString) {
+        if !self.environment.iter().any(|(name, path)| name == AGENT_VAR && SshAgentState::is_listening(path)) {
+            self.environment.push((AGENT_VAR.into(), agent));
+        }
+    }
+
+    /// Submits the job again, from a new process that has its environment with the `variables` and today's credentials.
+    pub fn spawn_rerun_process(&self, variables: &[(String, OsString)]) -> io::Result<Child> {
+        let is_of_login = |name: &OsString| matches_variable_list(LOGIN_CREDENTIAL_VARS, name);
+        let original = self.environment.iter().filter(|(name, _)| !is_of_login(name)).cloned();
+        let mut command = Command::new(env::current_exe()?);
+        command.env_clear().envs(original).envs(env::vars_os().filter(|(name, _)| is_of_login(name)));
+        command.envs(variables.iter().cloned()).args(["hold", "rerun"]);
+
+        let bytes = self.encode()?;
+        let mut child = command.stdin(Stdio::piped()).spawn()?;
+        // If this fails, the child has ended, which its parent notices.
+        let _ = child.stdin.take().expect("stdin is piped").write_all(&bytes);
+        Ok(child)
+    }
+
+    /// Adopts the submitter's directory. Only a relative path to ssh or its configuration needs it, and ssh reports that.
+    pub fn enter_directory(&self) {
+        let _ = env::set_current_dir(self.current_directory.as_deref().unwrap_or("/".as_ref()))
+            .or_else(|_| env::set_current_dir("/"));
+    }
+
+    /// Gives `plan` the rerun's id, and this job's directory, limits and priority. Returns this job's id.
+    pub fn apply_to_rerun(&self, plan: &mut JobPlan) -> JobId {
+        plan.request.id = rerun_id(self.record.id);
+        plan.spec.directory.clone_from(&self.job_directory);
+        plan.context.process = self.process;
+        if let (Some(context), Some(original)) = (&mut plan.context.local, &self.local_context) {
+            context.copy_limits_and_priority(original);
+        }
+        self.record.id
+    }
+
+    pub(super) fn store(&self) -> JobStore {
+        JobStore::at(PathBuf::from(&self.store))
+    }
+
+    /// Whether the launch process stays to coordinate the job's hosts.
+    pub(super) fn has_coordinator(&self) -> bool {
+        self.request.hosts > 1
+    }
+
+    /// A number that is equal for jobs that the same trouble keeps from starting, as most jobs of a sweep are.
+    pub(super) fn group(&self) -> u64 {
+        let is_relevant = |name: &OsString| matches_variable_list(LAUNCH_VARS, name);
+        let variables: BTreeSet<_> = self.environment.iter().filter(|(name, _)| is_relevant(name)).collect();
+        let paths = (&self.job_directory, self.record.command.first(), self.record.log.parent(), &self.executable);
+        let mut hasher = DefaultHasher::new();
+        format!("{:?}", (paths, variables, &self.record.ssh, &self.daemon, self.request.shape)).hash(&mut hasher);
+        hasher.finish()
+    }
+
+    pub(super) fn encode(&self) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![FORMAT_VERSION];
+        frames::write(&mut bytes, self)?;
+        Ok(bytes)
+    }
+
+    pub fn decode(mut reader: impl Read) -> io::Result<Self> {
+        let mut version = [0];
+        reader.read_exact(&mut version)?;
+        match version[0] {
+            0 => Err(io::ErrorKind::InvalidData.into()),
+            FORMAT_VERSION => frames::read(reader),
+            version => Err(io::Error::other(format!("format {version} is damaged or from a newer peermon"))),
+        }
+    }
+
+    /// The submitter's program, which is sure to understand its arguments, or else the running one.
+    pub(super) fn program(&self) -> &Path {
+        Path::new(if fs::exists(&self.executable).unwrap_or(false) {
+            &*self.executable
+        } else {
+            "/proc/self/exe".as_ref()
+        })
+    }
+
+    /// A command that runs [`Submission::program`] with the submitter's environment.
+    pub(super) fn command(&self) -> Command {
+        let mut command = Command::new(self.program());
+        command.env_clear().envs(self.environment.iter().cloned());
+        command
+    }
+
+    /// Turns `peermon` into the job's launch process. Closing the child's input stops it, unless the job has started.
+    pub(super) fn spawn_launch_process(&self, peermon: &mut Command) -> io::Result<Child> {
+        let bytes = self.encode()?;
+        peermon.args(["hold", "launch", &self.record.id.to_string()]).stdin(Stdio::piped());
+        let mut child = peermon.env_remove(RESERVATION_VAR).env(BACKGROUND_MARKER_VAR, "1").spawn()?;
+        // If this fails, the child has ended, which its parent notices.
+        let _ = child.stdin.as_mut().expect("stdin is piped").write_all(&bytes);
+        Ok(child)
+    }
+}
+
+/// The time since `submitted`, or zero if the clock has been set back.
+pub(super) fn age(submitted: SystemTime) -> Duration {
+    submitted.elapsed().unwrap_or_default()
+}
+
+/// The request with its current age.
+pub(super) fn request_with_current_age(request: &JobRequest, submitted: SystemTime) -> JobRequest {
+    JobRequest { age_seconds: u32::try_from(age(submitted).as_secs()).unwrap_or(u32::MAX), ..request.clone() }
+}

@@ -1,0 +1,400 @@
+//! The holder: a detached process that renews a job's reservation until its last process has ended.
+//!
+//! It also ends the job at its time limit, or on `USR1` or `TERM`. If it is killed, its [`Standby`] takes over.
+
+use std::env;
+use std::fs::OpenOptions;
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::process::CommandExt;
+use std::process::{self, Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use nix::fcntl::OFlag;
+use nix::sys::signal::Signal;
+use serde::{Deserialize, Serialize};
+use signal_hook::consts::{SIGTERM, SIGUSR1};
+
+use super::ending::{self, IDLE_TIMEOUT_SIGNAL, TIME_LIMIT_SIGNAL};
+use super::gpu_locks::{self, LockOutcome};
+use super::hold::DaemonAddress;
+use super::job_pipe;
+use super::processes::JobProcesses;
+use super::standby::Standby;
+use super::wrong_gpu::WrongGpuCheck;
+use crate::cli::render::units::format_duration;
+use crate::client::Client;
+use crate::config::Environment;
+use crate::config::client::read_settings_files;
+use crate::jobs::control::administrator;
+use crate::jobs::report::Intervention;
+use crate::jobs::ticket::ReservationTicket;
+use crate::model::Timestamp;
+use crate::model::gpu_id::GpuId;
+use crate::model::reservation::HoldReservationAnswer;
+use crate::os::clock;
+use crate::os::gpu_lock::GpuLock;
+use crate::os::process::background::{self, RESERVATION_VAR};
+use crate::os::process::identity::ProcessIdentity;
+
+/// Well inside the grace period of a restarted daemon.
+pub(super) const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Carries the holder's instructions. Other users can read a command line, and must not learn the job's name.
+const CONFIG_VAR: &str = "PEERMON_HOLDER";
+
+/// The default of `[ssh] gpu_idle_timeout`.
+const DEFAULT_IDLE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+
+/// Decides whether a reservation can lapse while the job's first process is running.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum JobKind {
+    Command,
+    Login,
+}
+
+/// How a job is run and ended.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct JobTerminationConfig {
+    pub kind: JobKind,
+    /// Whether the job's first process is a supervisor, and not the user's shell.
+    pub is_supervised: bool,
+    pub has_terminal: bool,
+    /// Time from `TERM` to `KILL`.
+    pub grace: Duration,
+}
+
+/// The holder's instructions.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct ReservationHolderConfig {
+    ticket: ReservationTicket,
+    control: JobTerminationConfig,
+    /// The job's first process.
+    leader: ProcessIdentity,
+    /// The request number in the job's environment. That of the ticket changes when the GPUs lapse.
+    marker: u64,
+    /// `None` until the daemon has answered. Only a job that reserves nothing starts before that.
+    daemon: Option<DaemonAddress>,
+    gpu_ids: Vec<GpuId>,
+    idle_timeout: Duration,
+    /// When the job's first holder started, on the boot clock.
+    started_micros: i64,
+    /// Whether an earlier holder was killed.
+    is_replacement: bool,
+}
+
+impl ReservationHolderConfig {
+    pub fn from_environment() -> io::Result<Self> {
+        Ok(serde_json::from_str(
+            &env::var(CONFIG_VAR).map_err(|error| io::Error::other(format!("{CONFIG_VAR}: {error}")))?,
+        )?)
+    }
+
+    pub fn into_replacement(self) -> Self {
+        Self { is_replacement: true, ..self }
+    }
+
+    pub fn job_processes(&self) -> JobProcesses {
+        JobProcesses::new(self.leader, self.control.is_supervised, self.marker)
+    }
+
+    fn age_seconds(&self) -> u64 {
+        clock::now().since(Timestamp::from_micros(self.started_micros)).as_secs()
+    }
+
+    pub fn build_hold_subcommand(&self, name: &str) -> io::Result<Command> {
+        let mut command = Command::new("/proc/self/exe");
+        command.arg0("peermon").args(["hold", name, &self.ticket.job_id().to_string()]).current_dir("/");
+        command.env(CONFIG_VAR, serde_json::to_string(self)?);
+        background::set_background_process_env(&mut command);
+        Ok(command)
+    }
+}
+
+/// Starts a holder for this process and its descendants, and marks `command` as part of the job.
+pub(super) fn start_reservation_holder(
+    ticket: ReservationTicket,
+    control: JobTerminationConfig,
+    daemon: Option<DaemonAddress>,
+    gpu_ids: Vec<GpuId>,
+    command: &mut Command,
+    warn: impl Fn(&str),
+) -> io::Result<LockOutcome> {
+    command.env(RESERVATION_VAR, ticket.request.to_string());
+
+    let idle_timeout = if ticket.has_gpus() { read_idle_timeout(&warn) } else { None };
+    let config = ReservationHolderConfig {
+        marker: ticket.request,
+        ticket,
+        control,
+        leader: ProcessIdentity::from_pid(process::id()).ok_or_else(|| io::Error::other("/proc is not readable"))?,
+        daemon,
+        gpu_ids,
+        idle_timeout: idle_timeout.unwrap_or(DEFAULT_IDLE_TIMEOUT),
+        started_micros: clock::now().as_micros(),
+        is_replacement: false,
+    };
+
+    let (reader, writer) = io::pipe()?;
+    let mut intermediate_process =
+        config.build_hold_subcommand("watch")?.stdin(reader).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+    let mut output = intermediate_process.stdout.take().expect("stdout is piped");
+    let outcome = LockOutcome::receive(&mut output);
+    intermediate_process.wait()?;
+    let outcome = outcome.ok_or_else(|| io::Error::other("the reservation holder did not start"))?;
+
+    job_pipe::keep_open(&writer)?;
+    if config.ticket.has_gpus() && outcome != LockOutcome::Taken {
+        job_pipe::watch_gpu_holder(output);
+    }
+    Ok(outcome)
+}
+
+fn read_idle_timeout(warn: impl Fn(&str)) -> Option<Duration> {
+    match read_settings_files(&Environment::of_process()) {
+        Ok((settings, _)) => settings.ssh.gpu_idle_timeout.map(|timeout| timeout.0),
+        Err(error) => {
+            warn(&format!("ignoring the settings: {error}"));
+            None
+        }
+    }
+}
+
+/// Holds the reservation. Standard input is the pipe that the job inherits.
+pub(crate) fn renew_until_job_ends() -> io::Result<()> {
+    let config = ReservationHolderConfig::from_environment()?;
+    if !config.is_replacement {
+        leave_job()?;
+    }
+
+    // Otherwise `ps` and `top` would show the name "exe".
+    nix::sys::prctl::set_name(c"peermon-hold")?;
+    let received_signal = Arc::new(AtomicUsize::new(0));
+    for signal in [SIGUSR1, SIGTERM] {
+        signal_hook::flag::register_usize(signal, Arc::clone(&received_signal), signal as usize)?;
+    }
+
+    let mut job = config.job_processes();
+    let (outcome, gpu_locks) = gpu_locks::take_all(&config.gpu_ids);
+    let mut holder = ReservationHolder::new(config.clone(), gpu_locks);
+    if outcome == LockOutcome::Taken && !config.is_replacement {
+        holder.release();
+        return outcome.send(io::stdout());
+    }
+
+    if config.daemon.is_some() {
+        holder.renew();
+    }
+    outcome.send(io::stdout())?;
+    holder.keep_standby_running();
+
+    while job.is_running_after_wait(RENEWAL_INTERVAL) {
+        let signal = received_signal.swap(0, Ordering::Relaxed);
+        if holder.report_if_time_limit_reached() {
+            holder.end_job(&job, TIME_LIMIT_SIGNAL);
+        } else if signal == SIGTERM as usize && config.control.is_supervised {
+            // The host may be shutting down, which the supervisor must not record as a cancellation.
+            holder.end_job(&job, Signal::SIGTERM);
+        } else if signal != 0 {
+            let is_by_root = administrator::has_cancelled(config.ticket.job_id());
+            holder.write_to_job_stderr(if is_by_root {
+                Intervention::Administrator.message()
+            } else {
+                "the job was cancelled"
+            });
+            holder.end_job(&job, Signal::SIGUSR1);
+        } else if !holder.renew_and_check_gpus(&job) {
+            break;
+        }
+        holder.keep_standby_running();
+    }
+
+    if holder.config.daemon.is_none() {
+        // The grant must be held before it can be released. A leftover --mem-free grant delays the next job by a minute.
+        holder.renew();
+    }
+    holder.release();
+
+    // The supervisor waits for the output to close, and need not wait for the standby to end.
+    background::redirect_standard_streams(None, None)
+}
+
+/// The holder must be neither a child of the job nor in its session. This forks, so no thread may exist yet.
+fn leave_job() -> io::Result<()> {
+    const KEEP_DIRECTORY: bool = true;
+    const KEEP_STREAMS: bool = true;
+
+    background::close_reservation_pipes();
+    Ok(nix::unistd::daemon(KEEP_DIRECTORY, KEEP_STREAMS)?)
+}
+
+struct ReservationHolder {
+    config: ReservationHolderConfig,
+    gpu_locks: Vec<GpuLock>,
+    /// Has a copy of `config`, and is therefore dropped when that changes.
+    standby: Option<Standby>,
+    renewed_at: Timestamp,
+    command_last_alive_at: Timestamp,
+    has_reached_time_limit: bool,
+    wrong_gpu_check: WrongGpuCheck,
+}
+
+impl ReservationHolder {
+    fn new(config: ReservationHolderConfig, gpu_locks: Vec<GpuLock>) -> Self {
+        let now = clock::now();
+        Self {
+            wrong_gpu_check: WrongGpuCheck::new(now, config.ticket.devices),
+            config,
+            gpu_locks,
+            standby: None,
+            renewed_at: now,
+            command_last_alive_at: now,
+            has_reached_time_limit: false,
+        }
+    }
+
+    /// A failure is retried after the next renewal.
+    fn keep_standby_running(&mut self) {
+        if !self.standby.as_mut().is_some_and(Standby::is_running) {
+            self.standby = Standby::spawn(&self.config).ok();
+        }
+    }
+
+    fn connect(daemon: Option<&DaemonAddress>) -> Option<Client> {
+        daemon?.connect().ok()
+    }
+
+    /// Returns how long the GPUs have been idle, if the daemon holds them.
+    fn renew(&mut self) -> Option<Duration> {
+        self.renewed_at = clock::now();
+        self.gpu_locks.iter().for_each(GpuLock::discard_probes);
+        if self.gpu_locks.len() < self.config.gpu_ids.len() {
+            self.gpu_locks = gpu_locks::take_all(&self.config.gpu_ids).1;
+        }
+
+        let age_seconds = u32::try_from(self.config.age_seconds()).unwrap_or(u32::MAX);
+        let ReservationHolderConfig { ticket, control, leader, daemon, .. } = &mut self.config;
+        // Both the supervisor and the holder end the whole job when they are signalled.
+        let leader_pid = if control.is_supervised && leader.is_running() { leader.pid } else { process::id() };
+        let address =
+            daemon.clone().or_else(|| DaemonAddress::from_client(&ticket.daemon.find_and_connect().ok()?.0).ok())?;
+        let reply = address.hold(ticket.renewal_request(age_seconds), ticket.held_job(leader_pid)).ok()?;
+
+        // Only the first answer counts: a new limit does not apply to running jobs.
+        if daemon.replace(address).is_none() {
+            self.standby = None;
+            if let Some(notice) = reply.apply_max_job_time(ticket) {
+                self.write_to_job_stderr(&notice);
+            }
+        }
+
+        match reply.answer? {
+            HoldReservationAnswer::Held { idle_seconds, .. } => Some(Duration::from_secs(idle_seconds.into())),
+            HoldReservationAnswer::NotReady
+            | HoldReservationAnswer::Unavailable
+            | HoldReservationAnswer::WrongDaemon => None,
+        }
+    }
+
+    /// Returns false if the holder has nothing left to do.
+    fn renew_and_check_gpus(&mut self, job: &JobProcesses) -> bool {
+        let gpu_idle_time = self.renew();
+        if !self.config.ticket.has_gpus() {
+            return true;
+        }
+
+        let daemon = self.config.daemon.as_ref();
+        if let Some(warning) = self.wrong_gpu_check.run_if_due(job, || Self::connect(daemon)?.gpu_processes().ok()) {
+            self.write_to_job_stderr(&warning);
+        }
+
+        let now = clock::now();
+        let is_job_open = self.config.leader.is_running() && self.config.control.kind == JobKind::Command;
+        if is_job_open && !(self.config.control.is_supervised && job_pipe::has_command_ended()) {
+            self.command_last_alive_at = now;
+        } else if gpu_idle_time.is_some_and(|gpu_idle_time| {
+            gpu_idle_time.min(now.since(self.command_last_alive_at)) >= self.config.idle_timeout
+        }) {
+            return self.release_idle_gpus(is_job_open);
+        }
+        true
+    }
+
+    /// Lets the GPU reservation lapse. Returns false if there is nothing else to hold and no time limit to enforce.
+    fn release_idle_gpus(&mut self, is_job_open: bool) -> bool {
+        self.warn_reservation_lapsed();
+        let remainder = if is_job_open {
+            ending::signal(self.config.leader, IDLE_TIMEOUT_SIGNAL);
+            self.config.ticket.without_resources()
+        } else {
+            self.config.ticket.without_gpus()
+        };
+        if !remainder.has_cpus_or_memory() && remainder.time_limit_seconds().is_none() {
+            return false;
+        }
+
+        self.standby = None;
+        self.release();
+        self.config.ticket = remainder;
+        self.renew();
+        true
+    }
+
+    /// A daemon that misses this notices that the processes have ended.
+    fn release(&mut self) {
+        // The locks go first, because the daemon may grant the GPUs again at once.
+        self.gpu_locks.clear();
+        self.config.gpu_ids.clear();
+        if let Some(mut daemon) = Self::connect(self.config.daemon.as_ref()) {
+            let _ = daemon.release_reservation(self.config.ticket.request);
+        }
+    }
+
+    /// Returns true once, after telling the user.
+    fn report_if_time_limit_reached(&mut self) -> bool {
+        let age = self.config.age_seconds();
+        let Some(limit) = self.config.ticket.time_limit_seconds().map(u64::from) else { return false };
+        if age < limit || self.has_reached_time_limit {
+            return false;
+        }
+
+        self.has_reached_time_limit = true;
+        self.write_to_job_stderr(&format!("the time limit of {} has been reached", format_duration(limit)));
+        true
+    }
+
+    fn end_job(&mut self, job: &JobProcesses, supervisor_signal: Signal) {
+        ending::end_job(job, self.config.leader, self.config.control, supervisor_signal, || {
+            if clock::now().since(self.renewed_at) >= RENEWAL_INTERVAL {
+                self.renew();
+            }
+        });
+    }
+
+    fn warn_reservation_lapsed(&self) {
+        let idle = match self.config.idle_timeout.as_secs() {
+            seconds @ ..120 => format!("{seconds} seconds"),
+            seconds => format!("{} minutes", seconds / 60),
+        };
+        self.write_to_job_stderr(&format!(
+            "your GPU reservation has lapsed after {idle} without use. Other jobs may now get these GPUs."
+        ));
+    }
+
+    /// Writes a line to the error stream of the job's first process. After a logout there is none.
+    fn write_to_job_stderr(&self, message: &str) {
+        let leader = self.config.leader;
+        let flags = OFlag::O_NOCTTY | OFlag::O_NONBLOCK;
+        let stream =
+            OpenOptions::new().append(true).custom_flags(flags.bits()).open(format!("/proc/{}/fd/2", leader.pid));
+        if let Ok(mut stream) = stream
+            && leader.is_running()
+        {
+            // A terminal may be in raw mode and in the middle of a line.
+            let (start, end) = if self.config.control.has_terminal { ("\r\n", "\r\n") } else { ("", "\n") };
+            let _ = stream.write_all(format!("{start}peermon: {message}{end}").as_bytes());
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Writes the log of a detached job, and marks where output is missing.
+
+use std::fs::File;
+use std::io::{self, ErrorKind, Seek, Write};
+use std::sync::{Mutex, MutexGuard, OnceLock};
+use std::thread;
+use std::time::Duration;
+
+use crate::jobs::kerberos;
+use crate::jobs::records::{self, EndRecord};
+use crate::model::job::JobState;
+
+/// An NFS client would otherwise keep output from other hosts, and a full disk from this one, for half a minute.
+const SYNC_INTERVAL: Duration = Duration::from_secs(2);
+
+static LOG: OnceLock<File> = OnceLock::new();
+
+/// The first error in writing the log.
+static FIRST_ERROR: OnceLock<String> = OnceLock::new();
+
+/// Why output has been lost since the last successful write.
+static UNMARKED_GAP: Mutex<Option<String>> = Mutex::new(None);
+
+/// The log's offset at the last sync. Standard streams that lead to the log advance it too.
+static SYNCED_OFFSET: Mutex<u64> = Mutex::new(0);
+
+fn unmarked_gap() -> MutexGuard<'static, Option<String>> {
+    UNMARKED_GAP.lock().expect("a panic ends the process")
+}
+
+/// Copies all later warnings and output to `log`, and keeps it synced.
+pub(crate) fn set(log: File) {
+    let _ = LOG.set(log);
+    thread::spawn(|| {
+        loop {
+            thread::sleep(SYNC_INTERVAL);
+            let _ = sync();
+        }
+    });
+}
+
+/// The log of a job that is or will be detached.
+pub(super) fn file() -> Option<&'static File> {
+    LOG.get()
+}
+
+pub(crate) fn write_notice(text: &str) {
+    write(format!("peermon: {text}\n").as_bytes());
+}
+
+/// The job keeps running if this fails, because space may be freed.
+pub(super) fn write(bytes: &[u8]) {
+    let Some(mut log) = file() else { return };
+    if let Err(error) = mark_gap().and_then(|()| log.write_all(bytes)) {
+        record_gap(&error);
+    }
+}
+
+fn record_gap(error: &io::Error) {
+    let describe =
+        || kerberos::describe_expiry().map_or_else(|| error.to_string(), |expiry| format!("{error}; {expiry}"));
+    FIRST_ERROR.get_or_init(describe);
+    unmarked_gap().get_or_insert_with(describe);
+}
+
+/// Says in the log that output has been lost, unless it already does.
+pub(super) fn mark_gap() -> io::Result<()> {
+    let mut gap = unmarked_gap();
+    if let Some((mut log, cause)) = file().zip(gap.as_ref()) {
+        log.write_all(format!("\npeermon: the log is incomplete here: {cause}\n").as_bytes())?;
+        *gap = None;
+    }
+    Ok(())
+}
+
+/// Sends new output to the disk or file server. A failure is recorded as a gap.
+fn sync() -> io::Result<()> {
+    let mut synced_offset = SYNCED_OFFSET.lock().expect("a panic ends the process");
+    // A pipe or terminal has no offset, and that of /dev/null stays zero.
+    let Some((log, Ok(offset))) = file().map(|mut log| (log, log.stream_position())) else { return Ok(()) };
+    if offset != *synced_offset {
+        match log.sync_data() {
+            // The file system has no such operation.
+            Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => {}
+            Err(error) => {
+                record_gap(&error);
+                return Err(error);
+            }
+            Ok(()) => {}
+        }
+        *synced_offset = offset;
+    }
+    Ok(())
+}
+
+/// Syncs the log, and says in `end` why it is incomplete, or else whether a failed job had lost its Kerberos ticket.
+pub(crate) fn finish(end: &mut EndRecord) {
+    let _ = sync();
+
+    let remark = match FIRST_ERROR.get() {
+        Some(error) => Some(format!("the log is incomplete: {error}")),
+        None if end.state == JobState::Failed => kerberos::describe_expiry(),
+        None => None,
+    };
+    if let Some(remark) = remark {
+        let message_prefix = end.message.take().map_or_else(String::new, |message| message + "; ");
+        end.message = Some(message_prefix + &remark);
+    }
+}
+
+/// Waits until a gap at the end can be marked, unless the log is a device or has been removed on another host.
+pub(super) fn mark_gap_persistently() {
+    // Without a ticket, NFS can report a file that still exists as stale.
+    let is_removed =
+        |error: &io::Error| error.kind() == ErrorKind::StaleNetworkFileHandle && kerberos::describe_expiry().is_none();
+    let can_recover = |log: &File| log.metadata().map_or_else(|error| !is_removed(&error), |log| log.is_file());
+    let _ = records::retry_write(|| {
+        mark_gap()
+            .and_then(|()| sync())
+            .or_else(|error| if file().is_some_and(can_recover) { Err(error) } else { Ok(()) })
+    });
+}

@@ -1,0 +1,341 @@
+//! Everything that the supervisor does before the job's command is running.
+
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, File};
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+use std::{env, io};
+
+use crossbeam::channel::{Receiver, Sender};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::sys::signal::Signal;
+use nix::sys::stat::{Mode, umask};
+use nix::unistd::{Pid, alarm};
+
+use super::channel::{Event, send_to_caller, spawn_event_thread, warn};
+use super::ending::TIME_LIMIT_SIGNAL;
+use super::holder::{JobKind, JobTerminationConfig};
+use super::host_watch::WorkerStopMonitor;
+use super::priority::JobPriority;
+use super::takeover::{self, TakeoverError, take_over_reservation};
+use super::{containers, terminal};
+use crate::jobs::find_daemon::{DaemonLocator, FindDaemonError};
+use crate::jobs::frames::{JobEnd, JobRole, JobSpec, ProcessSettings, SupervisorMessage};
+use crate::jobs::sweep::{RecentJob, RecentJobs};
+use crate::jobs::ticket::ReservationTicket;
+use crate::jobs::{kerberos, paths, program_files, rendezvous};
+use crate::launch::gpu_env::{self, GPU_SELECTOR_VARS};
+use crate::launch::mpi::MpiSettings;
+use crate::os::kerberos::CACHE_VAR;
+use crate::os::process::background::{BACKGROUND_MARKER_VAR, JOB_MARKER_VAR};
+use crate::os::{clock, entropy};
+use crate::scheduler::dispatch::streak::SweepJob;
+
+/// The supervisor ends the job this long after its time limit if the holder has not, because it was killed.
+const TIME_LIMIT_FALLBACK_SECONDS: u32 = 3;
+
+/// A job whose command has started.
+pub(super) struct StartedJob {
+    pub pid: Pid,
+    /// The variables that the job has in addition to the supervisor's.
+    pub variables: Vec<(OsString, OsString)>,
+    pub streams: Streams,
+    pub recent_job: Option<RecentJob>,
+}
+
+/// The supervisor's ends of the job's standard streams. With a terminal, they are its master. `errors` is `None` if
+/// there is only one output.
+pub(super) struct Streams {
+    pub input: File,
+    pub output: File,
+    pub errors: Option<File>,
+    /// The job's ends of its output streams, as `/proc/PID/fd` shows them.
+    pub output_stream_paths: Vec<PathBuf>,
+}
+
+/// Prepares and starts the job. It does not start if the caller has stopped it in the meantime.
+pub(super) fn start(
+    spec: &JobSpec,
+    priority: &JobPriority,
+    sender: &Sender<Event>,
+    events: &Receiver<Event>,
+) -> Result<StartedJob, JobEnd> {
+    if spec.version >= 2 {
+        paths::check(spec, None)?;
+    }
+    let recent_job = admit(spec)?;
+
+    // Only a detached job outlasts the cache that sshd has created.
+    if !spec.forbids_kerberos_copy
+        && let Err(warning) = kerberos::keep_own_ticket()
+        && spec.detachment.is_some()
+    {
+        warn(&warning);
+    }
+
+    let mut command = build_command(spec)?;
+    acquire_job_reservation(spec, &mut command, events)?;
+    env::set_current_dir(&spec.directory).map_err(|error| JobEnd::NoDirectory(error.to_string()))?;
+    command.envs(MpiSettings::read(&spec.variables, &spec.command).shared_host_variables());
+
+    if let Err(error) = priority.apply_nice(spec.nice) {
+        warn(&format!("cannot lower the job's priority: {error}"));
+    }
+
+    let streams = connect_streams(spec, &mut command).map_err(setup_error_mapper("create the job's streams"))?;
+    wait_for_start_permission(spec, &mut command, sender, events)?;
+    if let Some(warning) = program_files::find_differences(spec) {
+        warn(&warning);
+    }
+
+    // The holder has left by now, so only the job's processes are adopted.
+    nix::sys::prctl::set_child_subreaper(true).map_err(setup_error_mapper("become a subreaper"))?;
+    if let Some(settings) = spec.process {
+        apply_process_settings(settings).map_err(setup_error_mapper("set the resource limits"))?;
+    }
+
+    let child = match priority.spawn(&mut command) {
+        Ok(child) => child,
+        Err(error) => {
+            let is_missing = error.kind() == io::ErrorKind::NotFound;
+            let end = if is_missing { JobEnd::NotFound } else { JobEnd::NotExecutable(error.to_string()) };
+            if let Some(job) = recent_job {
+                job.finish(&end);
+            }
+            return Err(end);
+        }
+    };
+
+    // The job's limit may be too low for the supervisor.
+    let _ = set_soft_limit(Resource::RLIMIT_NOFILE, u64::MAX);
+    let variables = command.get_envs().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned()))).collect();
+    Ok(StartedJob { pid: Pid::from_raw(child.id().cast_signed()), variables, streams, recent_job })
+}
+
+/// Declines the job if the user's jobs keep failing here, and otherwise adds it to the recent ones.
+fn admit(spec: &JobSpec) -> Result<Option<RecentJob>, JobEnd> {
+    let Some(ticket) = spec.ticket.as_ref().or(spec.ticket_without_gpus.as_ref()) else { return Ok(None) };
+    let jobs = RecentJobs::open(ticket.daemon.host());
+    if let (Ok(jobs), Some(job)) = (&jobs, spec.sweep) {
+        jobs.admit(job)?;
+    }
+
+    let program = spec.command.first().ok_or(JobEnd::NotFound)?.display().to_string();
+    let result = jobs.and_then(|jobs| jobs.add(program, spec.sweep));
+    if let (Err(error), Some(SweepJob { has_other_host: true, .. })) = (&result, spec.sweep) {
+        warn(&format!("your jobs will not avoid this host if they keep failing here: {error}"));
+    }
+    Ok(result.ok())
+}
+
+fn setup_error_mapper<E: std::fmt::Display>(action: &str) -> impl Fn(E) -> JobEnd {
+    move |error| JobEnd::SetupFailed(format!("cannot {action}: {error}"))
+}
+
+fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
+    let job_env_value = |name: &OsStr| spec.variables.iter().rfind(|(key, _)| key == name).map(|(_, value)| value);
+    let wrapper = paths::shell_wrapper(spec);
+    let mut words = wrapper.iter().map(OsStr::new).chain(spec.command.iter().map(OsString::as_os_str));
+    let mut command = if spec.terminal.is_some() {
+        terminal::new_session_command()
+    } else {
+        let mut command = Command::new(words.next().ok_or(JobEnd::NotFound)?);
+        command.process_group(0);
+        command
+    };
+
+    if spec.ticket.is_some() {
+        // A selector from the login shell's startup files would apply on top of the reservation.
+        for name in GPU_SELECTOR_VARS {
+            command.env_remove(name);
+        }
+    }
+    // A foreground job keeps a keyring or KCM cache, which can outlast our copy and serve its background processes.
+    if spec.detachment.is_some() || env::var(CACHE_VAR).is_ok_and(|cache| cache.starts_with("FILE:")) {
+        command.envs(kerberos::own_cache().map(|cache| (CACHE_VAR, cache)));
+    }
+    // A local supervisor has the marker, which would hide the job's processes.
+    command.env_remove(BACKGROUND_MARKER_VAR);
+
+    command.args(words).env("PWD", &spec.directory).envs(spec.variables.iter().cloned());
+    command.env(JOB_MARKER_VAR, entropy::random_u64().to_string());
+    if let Some(missing) =
+        job_env_value("TMPDIR".as_ref()).map(Path::new).filter(|path| path.is_absolute() && !path.is_dir())
+    {
+        warn(&format!("TMPDIR {} does not exist; using /tmp", missing.display()));
+        command.env("TMPDIR", "/tmp");
+    }
+    Ok(command)
+}
+
+/// Takes over the job's reservation, and hides those of other jobs if it has no GPUs.
+fn acquire_job_reservation(spec: &JobSpec, command: &mut Command, events: &Receiver<Event>) -> Result<(), JobEnd> {
+    if let Some(daemon) = &spec.hide_reserved_gpus
+        && let Err(error) = hide_reserved_gpus(daemon, command)
+    {
+        warn(&format!("cannot hide the GPUs that other jobs have reserved: {error}"));
+    }
+
+    let Some(ticket) = find_ticket(spec) else { return Ok(()) };
+    let kind = if spec.is_shell() { JobKind::Login } else { JobKind::Command };
+    let control =
+        JobTerminationConfig { kind, is_supervised: true, has_terminal: spec.terminal.is_some(), grace: spec.grace };
+    let mut interruption = None;
+    let result = take_over_reservation(ticket, control, command, warn, |delay| {
+        interruption = sleep_unless_interrupted(events, delay).err();
+        interruption.is_none()
+    });
+
+    let time_limit_seconds = result.map_err(|error| match interruption {
+        Some(end) => end,
+        None if spec.version >= 2 && matches!(error, TakeoverError::Expired | TakeoverError::TakenByOtherNetwork) => {
+            JobEnd::ResourcesTaken(error.to_string())
+        }
+        None if spec.version >= 2 && error.is_temporary() => JobEnd::NotReserved(error.to_string()),
+        None => JobEnd::SetupFailed(error.to_string()),
+    })?;
+
+    if let Some(seconds) = time_limit_seconds {
+        alarm::set(seconds.saturating_add(TIME_LIMIT_FALLBACK_SECONDS));
+    }
+    Ok(())
+}
+
+/// The job of an older caller is held too, so that it is listed and gets the host's time limit.
+fn find_ticket(spec: &JobSpec) -> Option<ReservationTicket> {
+    spec.ticket.clone().or_else(|| spec.ticket_without_gpus.clone()).or_else(|| {
+        let daemon = match &spec.role {
+            JobRole::Worker { daemon, .. } => daemon.clone(),
+            JobRole::Single | JobRole::Rank { .. } => takeover::default_daemon()?,
+        };
+        Some(ReservationTicket::default_for_older_caller(daemon))
+    })
+}
+
+fn hide_reserved_gpus(daemon: &DaemonLocator, command: &mut Command) -> Result<(), Box<dyn std::error::Error>> {
+    let (mut client, local_host) = daemon.find_and_connect()?;
+    let (variables, is_any_visible) = gpu_env::env_to_hide_reserved_gpus(&local_host, client.reserved_gpu_mask()?)?;
+    containers::select_gpus(command, &variables, warn);
+    if !is_any_visible {
+        warn("all GPUs are reserved by other jobs and hidden from this one; use --gpu to request one");
+    }
+    Ok(())
+}
+
+fn connect_streams(spec: &JobSpec, command: &mut Command) -> io::Result<Streams> {
+    let name = |stream: &OwnedFd| fs::read_link(format!("/proc/self/fd/{}", stream.as_raw_fd()));
+    if let Some(terminal) = spec.terminal {
+        let (master, slave) = terminal::open_pseudo_terminal(terminal)?;
+        let output_stream_paths = vec![name(&slave)?];
+        command.stdin(slave.try_clone()?).stdout(slave.try_clone()?).stderr(slave);
+        return Ok(Streams { input: master.try_clone()?, output: master, errors: None, output_stream_paths });
+    }
+
+    let create_pipe = || io::pipe().map(|(reader, writer)| (OwnedFd::from(reader), OwnedFd::from(writer)));
+    if spec.detachment.is_some() {
+        // One pipe keeps the order of the two streams in the log.
+        let (stdin, input) = create_pipe()?;
+        let (output, stdout) = create_pipe()?;
+        let output_stream_paths = vec![name(&stdout)?];
+        command.stdin(stdin).stdout(stdout.try_clone()?).stderr(stdout);
+        return Ok(Streams { input: input.into(), output: output.into(), errors: None, output_stream_paths });
+    }
+
+    let (stdin, input) = create_pipe()?;
+    let (output, stdout) = create_pipe()?;
+    let (errors, stderr) = create_pipe()?;
+    let output_stream_paths = vec![name(&stdout)?, name(&stderr)?];
+    command.stdin(stdin).stdout(stdout).stderr(stderr);
+    Ok(Streams { input: input.into(), output: output.into(), errors: Some(errors.into()), output_stream_paths })
+}
+
+/// Completes the preparations for the job's role, and waits for the caller's permission. Until it has given that, the
+/// caller knows that it can safely try again elsewhere.
+fn wait_for_start_permission(
+    spec: &JobSpec,
+    command: &mut Command,
+    sender: &Sender<Event>,
+    events: &Receiver<Event>,
+) -> Result<(), JobEnd> {
+    let request_permission = |port| {
+        let _ = send_to_caller(&SupervisorMessage::Ready(port));
+        loop {
+            let event = events.recv_timeout(spec.lost_after).unwrap_or(Event::Disconnected);
+            if let Event::Start(port) = event {
+                return Ok(port);
+            }
+            fail_if_interrupted(&event)?;
+        }
+    };
+    let ask_permission_if_supported = || if spec.version >= 2 { request_permission(None).map(drop) } else { Ok(()) };
+
+    match &spec.role {
+        JobRole::Single => {
+            if let Err(error) = rendezvous::set_default_master_port(command) {
+                warn(&format!("MASTER_PORT is not set, because no port is free: {error}"));
+            }
+            ask_permission_if_supported()?;
+        }
+        JobRole::Rank { address, is_first } => {
+            rendezvous::set_network_interface_env(command, *address, warn);
+            let reserved_port = if *is_first {
+                Some(rendezvous::reserve_port(*address).map_err(setup_error_mapper("find a free port"))?)
+            } else {
+                None
+            };
+            let port = request_permission(reserved_port.as_ref().map(|(_listener, port)| *port))?;
+            rendezvous::set_master_port_env(command, port);
+        }
+        JobRole::Worker { daemon, .. } => {
+            let stop_monitor = WorkerStopMonitor::new(daemon.clone()).map_err(|error| match error {
+                FindDaemonError::NoResponse if spec.version >= 2 => JobEnd::NotReserved(error.to_string()),
+                _ => JobEnd::SetupFailed(error.to_string()),
+            })?;
+            if let Some(reason) = stop_monitor.worker_stop_reason() {
+                return Err(JobEnd::Declined(reason));
+            }
+            ask_permission_if_supported()?;
+            spawn_event_thread(sender, move |_| Event::Withdraw(stop_monitor.wait_for_stop_reason()));
+        }
+    }
+
+    sleep_unless_interrupted(events, Duration::ZERO)
+}
+
+/// Sleeps, and fails if the job must not start any more.
+fn sleep_unless_interrupted(events: &Receiver<Event>, duration: Duration) -> Result<(), JobEnd> {
+    let deadline = clock::now().after(duration);
+    while let Ok(event) = events.recv_timeout(deadline.since(clock::now())) {
+        fail_if_interrupted(&event)?;
+    }
+    Ok(())
+}
+
+fn fail_if_interrupted(event: &Event) -> Result<(), JobEnd> {
+    match event {
+        Event::Stop(signal) => Err(JobEnd::Signalled(*signal as i32)),
+        Event::Signal(TIME_LIMIT_SIGNAL) => {
+            Err(JobEnd::SetupFailed("the time limit was reached before the job started".to_owned()))
+        }
+        Event::Signal(_) => Err(JobEnd::Signalled(Signal::SIGTERM as i32)),
+        Event::Withdraw(reason) => Err(JobEnd::Declined(*reason)),
+        Event::Disconnected => Err(JobEnd::SetupFailed("lost contact before the job started".to_owned())),
+        _ => Ok(()),
+    }
+}
+
+/// Changes this process, so that the job inherits the settings.
+fn apply_process_settings(settings: ProcessSettings) -> nix::Result<()> {
+    umask(Mode::from_bits_truncate(settings.umask));
+    set_soft_limit(Resource::RLIMIT_STACK, settings.stack)?;
+    set_soft_limit(Resource::RLIMIT_CORE, settings.core)?;
+    set_soft_limit(Resource::RLIMIT_NOFILE, settings.open_files)
+}
+
+fn set_soft_limit(resource: Resource, limit: u64) -> nix::Result<()> {
+    let (_, hard) = getrlimit(resource)?;
+    setrlimit(resource, limit.min(hard), hard)
+}

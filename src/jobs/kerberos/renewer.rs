@@ -1,0 +1,89 @@
+//! The process that renews a copied ticket, and destroys it however its owner ends.
+
+use std::os::unix::process::CommandExt;
+use std::process::{self, Command, Stdio};
+use std::time::Duration;
+use std::{env, io, thread};
+
+use nix::unistd::setsid;
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use signal_hook::iterator::Signals;
+
+use super::TicketCopy;
+use crate::jobs::records::HostProcess;
+use crate::os::kerberos::{CACHE_VAR, KerberosTicket};
+use crate::os::process::background;
+use crate::os::{clock, logind};
+
+/// How long a copy can outlast its owner.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Checks become more frequent as the expiry approaches, so that a KDC that was down gets many more attempts.
+const CHECKS_PER_REMAINING_LIFETIME: u64 = 8;
+const CHECK_INTERVAL_SECONDS_MAX: u64 = 300;
+
+/// Passes the owner and the principal, which the process list should not show.
+const TASK_VAR: &str = "PEERMON_RENEWAL";
+
+/// Starts the renewer of `copy`, unless it has one.
+pub(super) fn start(copy: &TicketCopy, owner: &HostProcess, original: &KerberosTicket) -> io::Result<()> {
+    if copy.try_lock()?.is_none() {
+        return Ok(());
+    }
+
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0("peermon");
+    if owner.pid.cast_unsigned() != process::id() {
+        command = logind::command_surviving_logout(&env::current_exe()?)
+            .ok_or_else(|| io::Error::other("this host ends your processes at logout"))?;
+    }
+
+    command.args(["hold", "renew"]).current_dir("/");
+    command.env(CACHE_VAR, &original.cache).env(TASK_VAR, serde_json::to_string(&(owner, &original.principal))?);
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    background::set_background_process_env(&mut command).spawn().map(drop)
+}
+
+/// Runs until the owner has ended.
+pub(crate) fn run() -> io::Result<()> {
+    background::close_inherited_files();
+    // In a supervisor's session, this process would count as part of the job and keep its reservation.
+    setsid()?;
+    // The owner gets these signals too, and needs its home directory to record that.
+    let _ignored_signals = Signals::new([SIGHUP, SIGINT, SIGTERM])?;
+
+    let (owner, principal): (HostProcess, String) =
+        serde_json::from_str(&env::var(TASK_VAR).map_err(io::Error::other)?)?;
+    let copy = TicketCopy::new(&owner, &principal);
+    let Some(_lock) = copy.try_lock()? else { return Ok(()) };
+
+    let mut next_check = 0;
+    let mut checked_version = None;
+    loop {
+        thread::sleep(POLL_INTERVAL);
+        if owner.is_running() != Some(true) {
+            copy.destroy();
+            return Ok(());
+        }
+
+        if next_check <= clock::wall_seconds() || checked_version != copy.version() {
+            checked_version = copy.version();
+            next_check = clock::wall_seconds() + refresh(&copy, &principal).clamp(1, CHECK_INTERVAL_SECONDS_MAX);
+        }
+    }
+}
+
+/// Renews the ticket after half of its lifetime. Returns the seconds until the next check, which repeats whatever has failed.
+fn refresh(copy: &TicketCopy, principal: &str) -> u64 {
+    // A screen locker or k5start may have put a new ticket into the original cache.
+    if let Some(original) = KerberosTicket::current().filter(|ticket| ticket.principal == principal) {
+        let _ = copy.update(&original);
+    }
+
+    let Some(ticket) = copy.ticket().filter(KerberosTicket::is_valid) else { return CHECK_INTERVAL_SECONDS_MAX };
+    let now = clock::wall_seconds();
+    if ticket.expires_at < ticket.renewable_until && ticket.starts_at.midpoint(ticket.expires_at) <= now {
+        let _ = copy.replace(|path| ticket.export(path)?.renew());
+    }
+    ticket.expires_at.saturating_sub(now) / CHECKS_PER_REMAINING_LIFETIME
+}

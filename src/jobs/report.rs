@@ -1,0 +1,108 @@
+//! What a supervisor knows about an ended job besides its exit status.
+
+use serde::{Deserialize, Serialize};
+
+use super::records::{EndRecord, ResourceUsage};
+use crate::model::job::JobState;
+
+pub(crate) const CONTAINER_WARNING: &str = "a container's client had to be killed, so the container may still be running; \
+    stop it yourself, and start containers with --init";
+
+/// Something that the host has done to a job. If there are several, the last in this order is reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Intervention {
+    /// The victim was in the job's control group, but is unknown.
+    PossibleOomKill,
+    OomKill,
+    Administrator,
+}
+
+impl Intervention {
+    pub fn message(self) -> &'static str {
+        match self {
+            Self::PossibleOomKill => "out of memory: the kernel killed a process, possibly of this job",
+            Self::OomKill => "out of memory: the kernel killed a process of this job",
+            Self::Administrator => "the job was cancelled by an administrator",
+        }
+    }
+
+    pub fn explain(self, is_host_out_of_memory: bool) -> String {
+        if is_host_out_of_memory && self != Self::Administrator {
+            return format!("{}, because the host ran out of memory", self.message());
+        }
+        self.message().to_owned()
+    }
+}
+
+/// An older caller reads this as a [`ResourceUsage`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct JobReport {
+    #[serde(flatten)]
+    pub usage: ResourceUsage,
+    #[serde(default)]
+    pub intervention: Option<Intervention>,
+    /// Whether a kill hit a job that had exceeded neither its reservation nor a limit.
+    #[serde(default)]
+    pub is_host_out_of_memory: bool,
+    #[serde(default)]
+    pub may_leave_container: bool,
+}
+
+impl JobReport {
+    /// Adds the report of another rank.
+    pub fn combine(self, other: Self) -> Self {
+        Self {
+            usage: self.usage.combine(other.usage),
+            intervention: self.intervention.max(other.intervention),
+            is_host_out_of_memory: self.is_host_out_of_memory || other.is_host_out_of_memory,
+            may_leave_container: self.may_leave_container || other.may_leave_container,
+        }
+    }
+
+    pub fn add_to(self, end: &mut EndRecord) {
+        end.usage = Some(self.usage);
+        if self.may_leave_container {
+            prepend_message(end, CONTAINER_WARNING);
+        }
+        let Some(intervention) = self.intervention else { return };
+
+        if intervention == Intervention::Administrator {
+            end.state = JobState::Cancelled;
+        }
+        prepend_message(end, &intervention.explain(self.is_host_out_of_memory));
+    }
+}
+
+fn prepend_message(end: &mut EndRecord, text: &str) {
+    let details = end.message.take().map_or_else(String::new, |message| format!("; {message}"));
+    end.message = Some(format!("{text}{details}"));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::jobs::frames;
+
+    fn transmit<T: serde::de::DeserializeOwned>(value: &impl Serialize) -> T {
+        let mut bytes = Vec::new();
+        frames::write(&mut bytes, value).unwrap();
+        frames::read(&bytes[..]).unwrap()
+    }
+
+    #[test]
+    fn report_is_compatible_with_plain_usage() {
+        let usage = ResourceUsage { cpu_millis: 7, peak_memory_bytes: 1 << 40, peak_total_memory_bytes: None };
+        let report = JobReport {
+            usage,
+            intervention: Some(Intervention::OomKill),
+            is_host_out_of_memory: true,
+            may_leave_container: true,
+        };
+
+        assert_eq!(transmit::<ResourceUsage>(&report), usage);
+        assert_eq!(
+            transmit::<JobReport>(&usage),
+            JobReport { usage, intervention: None, is_host_out_of_memory: false, may_leave_container: false }
+        );
+    }
+}

@@ -1,0 +1,125 @@
+//! Finds the host for the next worker. It has its own thread, because queueing for GPUs and probing block.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use crossbeam::channel::{Receiver, Sender};
+
+use super::Event;
+use crate::cli::exit::{Exit, Failure};
+use crate::facts::UserPresence;
+use crate::jobs::frames::CANCEL_SIGNAL;
+use crate::launch::launcher::{Connection, Launcher};
+use crate::launch::reserve::ReservationRequester;
+use crate::model::NodeId;
+use crate::os::clock;
+use crate::scheduler::dispatch::start_policy::StartPolicy;
+use crate::scheduler::dispatch::waves::Waves;
+use crate::scheduler::placement::{ExclusionReason, Ranking};
+
+/// The pool's needs. They can change during a search.
+#[derive(Default)]
+pub(super) struct WorkerDemand {
+    pub wanted_workers: usize,
+    /// Workers that are starting or running.
+    pub active_workers: usize,
+    /// Includes the hosts of workers that are leaving.
+    pub occupied_hosts: BTreeSet<NodeId>,
+    pub waves: Waves,
+    pub start_policy: StartPolicy,
+    /// The hosts that have refused the login, with the errors. They are not tried again.
+    pub login_refusals: BTreeMap<NodeId, Failure>,
+    /// Whether the command has started on any host.
+    pub has_any_worker_started: bool,
+}
+
+pub(super) enum SearchResult {
+    Host(Box<(Connection, ReservationRequester)>),
+    NotNeeded,
+    /// Every eligible host has refused the login.
+    Refused(Failure),
+    Failed(Failure),
+}
+
+/// Answers each request with one [`Event::SearchDone`]. `peermon cancel` ends a search, and the pool then starts another.
+pub(super) fn serve_host_searches(
+    mut launcher: Launcher<'_>,
+    mut requester: ReservationRequester,
+    demand: &Mutex<WorkerDemand>,
+    requests: &Receiver<()>,
+    events: &Sender<Event>,
+) {
+    let is_cancelled = Arc::new(AtomicBool::new(false));
+    signal_hook::flag::register(CANCEL_SIGNAL as i32, Arc::clone(&is_cancelled)).expect("the signal can be caught");
+
+    for () in requests {
+        let mut refusal = None;
+        let result = launcher.connect_with_ranking_filter(&mut requester, |ranking| {
+            if is_cancelled.swap(false, Ordering::Relaxed) {
+                return Err(Failure::new(Exit::Success, "the waiting worker was cancelled", ""));
+            }
+            demand.lock().expect("a panic ends the process").filter_ranking(ranking, &mut refusal)
+        });
+
+        let next_worker_requester = requester.next_requester();
+        let search_result = match result {
+            Ok(mut connections) => {
+                // `--min` applies only until the first worker starts.
+                launcher.query.min = None;
+                SearchResult::Host(Box::new((connections.remove(0), requester)))
+            }
+            Err(failure) if failure.exit == Exit::Success => SearchResult::NotNeeded,
+            Err(failure) => refusal.map_or(SearchResult::Failed(failure), SearchResult::Refused),
+        };
+        requester = next_worker_requester;
+
+        // The pool may have ended.
+        let _ = events.send(Event::SearchDone(search_result));
+    }
+}
+
+impl WorkerDemand {
+    /// Keeps the hosts that can take a worker now. Fails with [`Exit::Success`] to cancel the search, and sets
+    /// `refusal` if it fails because of refused logins.
+    fn filter_ranking(&self, ranking: &mut Ranking<'_>, refusal: &mut Option<Failure>) -> Result<(), Failure> {
+        let Self { wanted_workers, active_workers, occupied_hosts, login_refusals, has_any_worker_started, .. } = self;
+        let now = clock::now();
+        if active_workers >= wanted_workers {
+            return Err(Failure::new(Exit::Success, "no further worker is needed", ""));
+        }
+
+        ranking.exclude(&ExclusionReason::ConsoleInUse, |host| {
+            UserPresence::from_host(host).is_some_and(|presence| presence.console)
+        });
+        if ranking.eligible.is_empty() && occupied_hosts.is_empty() {
+            // The launcher explains why the hosts are excluded.
+            return Ok(());
+        }
+
+        let login_failure = ranking.eligible.iter().find_map(|ranked| login_refusals.get(&ranked.host.id));
+        ranking.eligible.retain(|ranked| !login_refusals.contains_key(&ranked.host.id));
+        if let Some(failure) = login_failure
+            && ranking.eligible.is_empty()
+            && !has_any_worker_started
+        {
+            return Err(refusal.insert(failure.clone()).clone());
+        }
+
+        ranking.eligible.retain(|ranked| !occupied_hosts.contains(&ranked.host.id));
+        let wait_reason =
+            if ranking.eligible.is_empty() { "no other host is eligible" } else { "retrying after a delay" };
+        ranking
+            .eligible
+            .retain(|ranked| self.waves.may_start(now) && !self.start_policy.is_excluded(now, ranked.host.id));
+        ranking.eligible.sort_by_key(|ranked| self.start_policy.worker_failure_count(now, ranked.host.id));
+        if ranking.eligible.is_empty() {
+            return Err(Failure::new(
+                Exit::NoEligibleHost,
+                format_args!("{active_workers} of {wanted_workers} workers; {wait_reason}"),
+                "",
+            ));
+        }
+        Ok(())
+    }
+}
