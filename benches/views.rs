@@ -26,7 +26,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::pty::{Winsize, openpty};
-use peermon::cluster::history::{History, STEP_DURATION};
+use peermon::history::{History, STEP_DURATION};
 use peermon::model::{HostState, HostView, Timestamp};
 use peermon::wire::client::{Reply, encode_reply};
 

@@ -25,6 +25,8 @@ mod dashboard;
 pub mod dns;
 #[doc(hidden)]
 pub mod facts;
+#[doc(hidden)]
+pub mod history;
 mod jobs;
 mod launch;
 pub mod model;

@@ -1,11 +1,10 @@
 //! The protocols between daemons, as state machines without I/O.
 //!
 //! [`membership`] combines [`gossip`] with an encrypted [`session`] per peer, and [`auth`] proves who wrote a record.
-//! [`history`] keeps recent metrics. [`sim`] runs many hosts in virtual time.
+//! [`sim`] runs many hosts in virtual time.
 
 pub mod auth;
 pub mod gossip;
-pub mod history;
 pub mod job_list;
 pub mod membership;
 mod rate_limit;

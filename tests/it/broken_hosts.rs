@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use peermon::cluster::history::{Contact, History, STEP_DURATION};
 use peermon::facts::{HealthCheckLevel, HealthCheckResult, HostFacts, Problem, mark_sshd_missing};
+use peermon::history::{Contact, History, STEP_DURATION};
 use peermon::model::{HistoryQuery, HostState, HostView, NetworkList, Timestamp};
 use peermon::scheduler::placement::dns_selection::{AddressFamilies, DnsSelection};
 use peermon::scheduler::placement::{Policy, SelectionCriteria, rank};

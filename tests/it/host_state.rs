@@ -148,7 +148,7 @@ fn failed_history_save_is_logged() {
 #[test]
 fn history_survives_clock_set_back() {
     let (mut host, start) = (new_host(), peermon::model::Timestamp::ZERO);
-    let mut history = peermon::cluster::history::History::new(start, 12, false);
+    let mut history = peermon::history::History::new(start, 12, false);
     history.record_host_samples(start, [crate::rows::host_with_load("old", 1.0, 4, 8)].into_iter());
     let file = ciborium::Value::Map(vec![
         ("wall_seconds".into(), (peermon::os::clock::wall_seconds() + 300).into()),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use peermon::cli::render::metrics;
-use peermon::cluster::history::{History, STEP_DURATION};
+use peermon::history::{History, STEP_DURATION};
 use peermon::model::{HistoryQuery, HostState, HostView, Timestamp};
 
 use crate::command::{check_failure, run_against};

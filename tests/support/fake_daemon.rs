@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-use peermon::cluster::history::History;
+use peermon::history::History;
 use peermon::model::job::JobList;
 use peermon::model::{DaemonStatus, HostView, StateCounts, Timestamp};
 use peermon::wire::client::{

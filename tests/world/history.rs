@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use peermon::cluster::history::History;
+use peermon::history::History;
 use peermon::model::{HostState, HostView, Timestamp};
 use serde_json::Value;
 

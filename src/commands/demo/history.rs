@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use super::fleet::{host_name, loopback_address};
 use super::simulated_host::DemoMachine;
-use crate::cluster::history::{History, STEP_DURATION};
 use crate::config::values::Port;
 use crate::facts::{Drain, Gpu, Gpus, HostFacts};
+use crate::history::{History, STEP_DURATION};
 use crate::model::{HostState, HostView, SeededRng, Timestamp};
 
 const MONTH_HOURS: u16 = 720;

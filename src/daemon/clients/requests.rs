@@ -10,7 +10,6 @@ use std::time::Duration;
 use super::job_lists::JobListingTasks;
 use super::row_cache::RowCache;
 use super::snapshot::{CoreThreadBusyError, NetworkDiagnostics, Snapshot, SnapshotReader};
-use crate::cluster::history::History;
 use crate::daemon::command::{CoreCommand, ReservationOperation};
 use crate::daemon::files::ConfigFilesInUse;
 use crate::daemon::net::seeds::ResolvedSeedEntry;
@@ -20,6 +19,7 @@ use crate::daemon::store::drain::{self, DrainRecord};
 use crate::daemon::store::history::HistoryStore;
 use crate::daemon::waker::WakingSender;
 use crate::facts::{self, FactSource, permitted_fact_kind};
+use crate::history::History;
 use crate::model::gpu_id::GpuId;
 use crate::model::reservation::{GpuProcess, QueueRequest, SubscriptionTopic};
 use crate::model::{

@@ -11,8 +11,8 @@ use crossbeam::channel::{self, Receiver, RecvTimeoutError};
 use tracing::warn;
 
 use super::history_feed::{HistorySample, ReceivedBackfill};
-use crate::cluster::history::{Contact, FileRole, FileWrite, History, HistoryFile, LivePeer, OomKillCount, Recorder};
 use crate::facts;
+use crate::history::{Contact, FileRole, FileWrite, History, HistoryFile, LivePeer, OomKillCount, Recorder};
 use crate::model::{BackfillMessage, HostState, NodeId, Timestamp};
 use crate::os::clock;
 use crate::os::fs::atomic_file;

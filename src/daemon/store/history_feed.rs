@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::history::STEP_DURATION;
 use crate::daemon::waker::WakingSender;
+use crate::history::STEP_DURATION;
 use crate::model::{BackfillMessage, NodeId, Row, Timestamp};
 
 /// How long a sample may wait for another event to wake the core.

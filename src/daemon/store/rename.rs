@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use tracing::{info, warn};
 
 use super::history;
-use crate::cluster::history::FileRole;
+use crate::history::FileRole;
 use crate::os::fs::atomic_file;
 
 /// If `dir` has no state for `client_port`, moves it there from the directory of this host's previous name.
@@ -53,7 +53,7 @@ fn is_domain_qualified_form(short: &Path, long: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::history::{FileWrite, History, Recorder};
+    use crate::history::{FileWrite, History, Recorder};
     use crate::model::Timestamp;
 
     #[test]

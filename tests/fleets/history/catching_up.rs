@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use peermon::cluster::history::{Contact, FileWrite, History, LivePeer, Recorder, STEP_DURATION};
 use peermon::cluster::sim::Fleet;
+use peermon::history::{Contact, FileWrite, History, LivePeer, Recorder, STEP_DURATION};
 use peermon::model::{HistoryPeriod, HostState, HostView, Timestamp};
 
 use super::lab::row;

@@ -1,6 +1,6 @@
 //! Single incidents, with a sample every five seconds as in a daemon.
 
-use peermon::cluster::history::{FileRole, HistoryFile};
+use peermon::history::{FileRole, HistoryFile};
 
 use super::lab::Lab;
 use super::truth::{Power, Truth};

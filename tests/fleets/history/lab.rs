@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use peermon::cluster::history::{Contact, FileRole, FileWrite, History, HistoryFile, LivePeer, Recorder};
 use peermon::facts::{Drain, Gpu, Gpus, HealthCheckLevel, HealthCheckResult, HostFacts};
+use peermon::history::{Contact, FileRole, FileWrite, History, HistoryFile, LivePeer, Recorder};
 use peermon::model::{HistoryPeriod, HistorySummary, HostState, HostView, NodeId, Timestamp};
 
 use super::truth::{GPUS, Moment, Power, Truth};

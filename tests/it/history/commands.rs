@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use peermon::cluster::history::History;
 use peermon::facts::{Gpu, GpuUnusableReason, Gpus, HostFacts, recent_load};
+use peermon::history::History;
 use peermon::model::HostView;
 use serde_json::Value;
 

@@ -7,8 +7,8 @@ use std::ops::Range;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use peermon::cluster::history::History;
 use peermon::facts::{Gpu, Gpus, HostFacts};
+use peermon::history::History;
 use peermon::model::{HostState, HostView, Timestamp};
 
 use crate::rows::host_with_load;

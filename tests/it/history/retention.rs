@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use peermon::cluster::history::{Contact, History};
 use peermon::facts::{HealthCheckLevel, HealthCheckResult, HostFacts};
+use peermon::history::{Contact, History};
 use peermon::model::{HistoryPeriod, HistoryQuery, HistoryReply, HostState, HostView, NodeId};
 
 use super::{CELL, DAY, HOUR, LAB, LAB_SECONDS, lab_hosts, record, time};

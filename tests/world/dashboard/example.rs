@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use peermon::cluster::history::History;
 use peermon::facts::{
     Consumer, Consumers, DiskSpace, Drain, Gpu, GpuPublisher, GpuReservation, Gpus, HealthCheckLevel,
     HealthCheckResult, HostFacts, HostFlags, TMP_DIR_NAME, Usage, UserPresence, add_custom_facts,
     add_fact_program_error,
 };
+use peermon::history::History;
 use peermon::model::job::{JobId, JobList, JobState, JobSummary, Resources, WaitReason};
 use peermon::model::{HostState, HostView, Timestamp};
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use peermon::cluster::history::{History, STEP_DURATION};
+use peermon::history::{History, STEP_DURATION};
 use peermon::model::{HostState, HostView, Timestamp};
 use serde_json::Value;
 

@@ -1,13 +1,13 @@
 //! Backfill with daemons up to 2.1.0, which exchange three metrics of the last day and no events.
 
 use super::{FIRST_ID, Fetch, PIECE_BYTES_MAX};
-use crate::cluster::history::cell::{Reading, Readings};
-use crate::cluster::history::event_list::Event;
-use crate::cluster::history::excerpt::{Excerpt, Segment};
-use crate::cluster::history::metric::MISSING_SAMPLE;
-use crate::cluster::history::presence::{Status, Steps, length, overlap};
-use crate::cluster::history::timeline::divide;
-use crate::cluster::history::{History, Metric, RecordedHostState, STEPS_PER_CELL};
+use crate::history::cell::{Reading, Readings};
+use crate::history::event_list::Event;
+use crate::history::excerpt::{Excerpt, Segment};
+use crate::history::metric::MISSING_SAMPLE;
+use crate::history::presence::{Status, Steps, length, overlap};
+use crate::history::timeline::divide;
+use crate::history::{History, Metric, RecordedHostState, STEPS_PER_CELL};
 use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::{HostCapacity, NodeId, Timestamp};
 

@@ -1,10 +1,10 @@
 //! Answers backfill requests. A reply counts in the requester's steps.
 
 use super::{BUSY, Cursor, END, EXCERPTS, PIECE_BYTES_MAX, PIECES_PER_REQUEST_MAX, REQUEST, read_cursor, write_cursor};
-use crate::cluster::history::excerpt::{Recipient, read_steps};
-use crate::cluster::history::presence::Steps;
-use crate::cluster::history::recorder::CORRECTION_PERIOD;
-use crate::cluster::history::{History, STEP_DURATION};
+use crate::history::excerpt::{Recipient, read_steps};
+use crate::history::presence::Steps;
+use crate::history::recorder::CORRECTION_PERIOD;
+use crate::history::{History, STEP_DURATION};
 use crate::model::Timestamp;
 use crate::model::cbor::{CborError, Reader, Writer};
 
