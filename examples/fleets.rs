@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use peermon::cluster::sim::Fleet;
+use peermon::sim::Fleet;
 
 /// The events applied to a fleet.
 type Scenario = fn(&mut Fleet);

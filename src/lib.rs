@@ -37,4 +37,6 @@ pub mod scheduler;
 #[doc(hidden)]
 pub mod sensors;
 #[doc(hidden)]
+pub mod sim;
+#[doc(hidden)]
 pub mod wire;

@@ -1,6 +1,6 @@
 //! Compares peermon with a model of the original PeerMon and with the theoretical minimum traffic.
 
-use peermon::cluster::sim::original::PeerSelection;
+use peermon::sim::original::PeerSelection;
 
 use crate::original_model;
 use crate::rows::{Effort, Report, seconds};

@@ -1,7 +1,7 @@
 //! Crashes, shutdowns, joins, cold starts and partitions.
 
-use peermon::cluster::sim::Fleet;
 use peermon::model::NodeId;
+use peermon::sim::Fleet;
 
 use crate::fleet_ext::FleetExt;
 use crate::rng::TestRng;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use peermon::cluster::gossip::ProtocolMechanism;
-use peermon::cluster::sim::{Fleet, HybridFleet};
+use peermon::sim::{Fleet, HybridFleet};
 
 use crate::events::crash_ten_percent;
 use crate::fleet_ext::FleetExt;

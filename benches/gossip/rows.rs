@@ -4,7 +4,7 @@ use std::env;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use peermon::cluster::sim::Fleet;
+use peermon::sim::Fleet;
 
 use crate::fleet_ext::FleetExt;
 

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use peermon::cluster::sim::{Fleet, HostTableStatistics, HybridFleet};
+use peermon::sim::{Fleet, HostTableStatistics, HybridFleet};
 
 use crate::fleet_ext::FleetExt;
 use crate::rows::{Effort, Report, converge, converged_fleet, seconds};

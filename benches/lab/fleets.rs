@@ -4,10 +4,10 @@ use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use peermon::cluster::sim::Fleet;
-use peermon::cluster::sim::plot::PlottedRun;
 use peermon::facts::{FACTS, FactKind, HostFacts, Load};
 use peermon::model::HostView;
+use peermon::sim::Fleet;
+use peermon::sim::plot::PlottedRun;
 
 use crate::harness::{Host, Lab};
 use crate::resident_mib;

@@ -31,7 +31,7 @@ use std::fs;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use peermon::cluster::sim::plot;
+use peermon::sim::plot;
 
 use fleets::FleetMetrics;
 use harness::{Host, Namespace};

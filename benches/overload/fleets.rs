@@ -3,8 +3,8 @@
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-use peermon::cluster::sim::Fleet;
 use peermon::model::NodeId;
+use peermon::sim::Fleet;
 use peermon::wire::datagram::decode as decode_datagram;
 
 use crate::fleet_ext::FleetExt;

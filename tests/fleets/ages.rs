@@ -1,7 +1,7 @@
 //! Every row shows the metrics of the host that it names, and never understates their age.
 
-use peermon::cluster::sim::Fleet;
 use peermon::model::Label;
+use peermon::sim::Fleet;
 
 use super::{converge, seconds};
 

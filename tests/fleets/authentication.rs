@@ -5,11 +5,11 @@ use std::cell::OnceCell;
 use std::time::Duration;
 
 use peermon::cluster::auth::{SessionKeys, sign_metadata};
-use peermon::cluster::sim::Fleet;
 use peermon::facts::Load;
 use peermon::model::{
     Age, Aged, Departure, HashLink, HostMetadata, Inquiry, Message, OriginProof, Record, Report, Version,
 };
+use peermon::sim::Fleet;
 
 use super::{POLL_INTERVAL, converged_fleet, seconds};
 use crate::fleet_ext::FleetExt;

@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 
 use peermon::cluster::session::{Keyring, RejectReason, Session};
-use peermon::cluster::sim::{Datagram, Fleet};
 use peermon::model::{
     Aged, Destination, Endpoint, Message, NetworkList, Record, SessionId, Timestamp, Urgency, Version,
 };
+use peermon::sim::{Datagram, Fleet};
 
 use super::{POLL_INTERVAL, converged_fleet, seconds, unsigned_fleet};
 use crate::fleet_ext::FleetExt;

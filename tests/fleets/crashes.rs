@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use peermon::cluster::sim::Fleet;
 use peermon::model::{HostState, Message, NodeId};
+use peermon::sim::Fleet;
 
 use super::{POLL_INTERVAL, converged_fleet, seconds};
 use crate::fleet_ext::FleetExt;

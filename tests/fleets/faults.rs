@@ -1,8 +1,8 @@
 //! Partitions, one-way links, suspension, snapshots, clones and clock jumps.
 
 use peermon::cluster::gossip::Event;
-use peermon::cluster::sim::Fleet;
 use peermon::model::{HostState, NetworkList};
+use peermon::sim::Fleet;
 
 use super::{POLL_INTERVAL, converge, converged_fleet, seconds};
 use crate::fleet_ext::FleetExt;

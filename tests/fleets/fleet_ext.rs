@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use peermon::cluster::sim::{Fleet, HostTableStatistics};
+use peermon::sim::{Fleet, HostTableStatistics};
 
 pub trait FleetExt {
     /// Advances time until `condition` holds, checking every `step`. Returns the time taken, or `None` after `limit`.

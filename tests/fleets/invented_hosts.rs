@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-use peermon::cluster::sim::{Fleet, HostTableStatistics};
 use peermon::model::Message;
+use peermon::sim::{Fleet, HostTableStatistics};
 
 use super::{POLL_INTERVAL, converged_fleet, seconds};
 use crate::fleet_ext::FleetExt;

@@ -1,8 +1,8 @@
 //! A host that sends but cannot receive gets no work, and no other fault is mistaken for that.
 
-use peermon::cluster::sim::Fleet;
 use peermon::facts;
 use peermon::scheduler::placement::{ExclusionReason, Policy, SelectionCriteria};
+use peermon::sim::Fleet;
 
 use super::{POLL_INTERVAL, converged_fleet, seconds, unsigned_fleet};
 use crate::fleet_ext::FleetExt;

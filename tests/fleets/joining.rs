@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use peermon::cluster::sim::Fleet;
+use peermon::sim::Fleet;
 
 use super::{POLL_INTERVAL, converged_fleet, seconds};
 use crate::fleet_ext::FleetExt;

@@ -39,7 +39,7 @@ mod trust;
 
 use std::time::Duration;
 
-use peermon::cluster::sim::Fleet;
+use peermon::sim::Fleet;
 
 use fleet_ext::FleetExt;
 

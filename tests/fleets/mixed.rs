@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::env;
 use std::time::Duration;
 
-use peermon::cluster::sim::Fleet;
 use peermon::model::NodeId;
+use peermon::sim::Fleet;
 
 use super::rng::TestRng;
 use super::trust::keyring;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use peermon::cluster::sim::original::PeerSelection;
+use peermon::sim::original::PeerSelection;
 
 use crate::original_model::run;
 

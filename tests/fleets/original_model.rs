@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use peermon::cluster::sim::original::{ENTRY_LIFETIME_ROUNDS, FANOUT, PeerSelection, ReportTimeTable};
-use peermon::cluster::sim::{DATAGRAM_BYTES_MAX, ENCRYPTION_OVERHEAD_BYTES, FRAMING_BYTES, REPORT_BYTES, SeededRng};
+use peermon::sim::original::{ENTRY_LIFETIME_ROUNDS, FANOUT, PeerSelection, ReportTimeTable};
+use peermon::sim::{DATAGRAM_BYTES_MAX, ENCRYPTION_OVERHEAD_BYTES, FRAMING_BYTES, REPORT_BYTES, SeededRng};
 
 /// Ages are counted in hundredths of T, up to the expiry age.
 const AGES_MAX: usize = 100 * ENTRY_LIFETIME_ROUNDS as usize;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use peermon::cluster::sim::Fleet;
 use peermon::facts::{Gpu, Gpus, HealthCheckLevel, HealthCheckResult, HostFacts, PlacedJobs, may_drain_local_host};
 use peermon::model::{Claim, ClaimAnswer};
+use peermon::sim::Fleet;
 
 use crate::fleet_ext::FleetExt;
 use crate::{converged_fleet, seconds};

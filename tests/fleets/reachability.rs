@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use peermon::cluster::sim::Fleet;
 use peermon::model::Timestamp;
+use peermon::sim::Fleet;
 
 use super::{converged_fleet, seconds};
 use crate::fleet_ext::FleetExt;

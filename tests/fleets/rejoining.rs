@@ -1,6 +1,6 @@
 //! Hosts that restart without a live seed in their machines.txt.
 
-use peermon::cluster::sim::Fleet;
+use peermon::sim::Fleet;
 
 use super::{POLL_INTERVAL, converged_fleet, seconds};
 use crate::fleet_ext::FleetExt;

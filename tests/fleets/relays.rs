@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use peermon::cluster::sim::{Fleet, HostTableStatistics, HybridFleet};
+use peermon::sim::{Fleet, HostTableStatistics, HybridFleet};
 
 use super::{converged_fleet, seconds};
 

@@ -1,7 +1,7 @@
 //! A network in its steady state: availability, ages, traffic, load balance and determinism.
 
-use peermon::cluster::sim::Fleet;
 use peermon::facts::drain_of;
+use peermon::sim::Fleet;
 
 use super::{converge, converged_fleet, seconds};
 use crate::fleet_ext::FleetExt;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use peermon::cluster::gossip::HOSTS_MAX;
 use peermon::cluster::session::{Keyring, RejectReason, Session, format_key_file};
-use peermon::cluster::sim::{Datagram, Fleet};
 use peermon::model::{Destination, Endpoint, KnownVersion, Message, NodeId, Timestamp, Version};
+use peermon::sim::{Datagram, Fleet};
 
 use super::rng::TestRng;
 use super::{POLL_INTERVAL, converge, converged_fleet, seconds, unsigned_fleet};

@@ -3,13 +3,13 @@
 use std::fs;
 use std::time::Duration;
 
-use peermon::cluster::sim::Fleet;
 use peermon::facts::{
     DiskSpace, Field, Gpu, Gpus, HostFacts, HostFlags, PlacedJobs, Pressure, TMP_DIR_NAME, UserPresence, Value,
     add_custom_facts, recent_load,
 };
 use peermon::model::{HostView, NodeId, OptionalFacts};
 use peermon::sensors::{SystemdSlice, sample};
+use peermon::sim::Fleet;
 
 #[test]
 fn peers_receive_pressure_metrics_users_and_host_flags() {

@@ -50,7 +50,7 @@ const LAYERS: &[Layer] = &[
     ),
     ("cluster::job_list", Kind::Pure, &["model", "model::parse", "wire", "cluster::rate_limit"]),
     (
-        "cluster::sim",
+        "sim",
         Kind::Pure,
         &["model", "facts", "cluster::auth", "cluster::gossip", "cluster::session", "cluster::membership"],
     ),
@@ -180,7 +180,7 @@ const LAYERS: &[Layer] = &[
             "cluster::gossip",
             "history",
             "cluster::session",
-            "cluster::sim",
+            "sim",
             "config",
             "client",
             "daemon",
@@ -359,11 +359,7 @@ fn io_in_pure_module_is_detected() {
         ("cluster/session/mod.rs", "use tracing::info;", "cluster::session uses tracing::info"),
         ("cli/render/csv.rs", "use std::fs;", "cli::render uses std::fs"),
         ("model/parse/mod.rs", "use std::env;", "model::parse uses std::env"),
-        (
-            "cluster/sim/mod.rs",
-            "#![allow(clippy::disallowed_methods)]",
-            "cluster::sim allows clippy::disallowed_methods",
-        ),
+        ("sim/mod.rs", "#![allow(clippy::disallowed_methods)]", "sim allows clippy::disallowed_methods"),
     ] {
         check_planted(file, code, expected);
     }

@@ -12,9 +12,9 @@ mod support;
 use std::path::Path;
 use std::time::Duration;
 
-use peermon::cluster::sim::Fleet;
 use peermon::facts::{FACTS, Value};
 use peermon::sensors::{SystemdSlice, sample};
+use peermon::sim::Fleet;
 
 use support::fake_daemon::FakeDaemon;
 use support::python::check_python;

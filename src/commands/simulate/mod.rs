@@ -8,11 +8,11 @@ use std::time::Duration;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cluster::gossip::HOSTS_MAX;
-use crate::cluster::sim::plot::{self, PlottedRun};
-use crate::cluster::sim::{FULL_SIMULATION_HOSTS_MAX, Partition, Scenario, SimulationResults, SystemModel};
 use crate::config::values::{Count, Percent};
 use crate::os::clock;
 use crate::os::fs::atomic_file;
+use crate::sim::plot::{self, PlottedRun};
+use crate::sim::{FULL_SIMULATION_HOSTS_MAX, Partition, Scenario, SimulationResults, SystemModel};
 use args::{Hours, SimulateArgs, SystemArg};
 
 /// A longer run would not finish in practice.

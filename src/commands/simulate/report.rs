@@ -1,7 +1,7 @@
 //! Simulation results as a table or JSON.
 
 use crate::cli::render::units;
-use crate::cluster::sim::SimulationResults;
+use crate::sim::SimulationResults;
 
 /// One row per metric and one column per run.
 #[must_use]

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use peermon::cluster::sim::Fleet;
 use peermon::history::{Contact, FileWrite, History, LivePeer, Recorder, STEP_DURATION};
 use peermon::model::{HistoryPeriod, HostState, HostView, Timestamp};
+use peermon::sim::Fleet;
 
 use super::lab::row;
 use super::truth::Moment;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use peermon::cluster::sim::Fleet;
 use peermon::facts::{
     DriverFault, Field, Gpu, GpuPublisher, GpuReservation, GpuUnusableReason, GpuVendor, Gpus, HostFacts, Value,
 };
 use peermon::model::{HostView, Timestamp};
+use peermon::sim::Fleet;
 use proptest::collection::vec;
 use proptest::prelude::*;
 

@@ -1,6 +1,6 @@
 //! SVG 1.1 charts of simulation results, legible on light and dark backgrounds.
 
-use crate::cluster::sim::SimulationResults;
+use crate::sim::SimulationResults;
 
 /// Size and margins of one chart.
 const CHART_WIDTH: f64 = 300.0;

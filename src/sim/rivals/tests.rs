@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use crate::cluster::sim::{Scenario, SimulationResults, SystemModel};
+use crate::sim::{Scenario, SimulationResults, SystemModel};
 
 /// A quiet lab with T = 5 s.
 fn run_fault_free_lab(system: SystemModel, hosts: usize, minutes: u32, seed: u64) -> SimulationResults {

@@ -30,7 +30,7 @@ struct ScuttlebuttEntry {
     mean_update_interval_seconds: f64,
 }
 
-pub(in crate::cluster::sim) enum ScuttlebuttMessage {
+pub(in crate::sim) enum ScuttlebuttMessage {
     /// A digest of the versions held, by host number. It requests a reply.
     Digest(Vec<u64>),
     /// Newer entries and, in a reply to a digest, what the responder lacks.
@@ -38,7 +38,7 @@ pub(in crate::cluster::sim) enum ScuttlebuttMessage {
 }
 
 /// One host.
-pub(in crate::cluster::sim) struct ScuttlebuttHost {
+pub(in crate::sim) struct ScuttlebuttHost {
     local_index: usize,
     interval: Duration,
     entries: Vec<ScuttlebuttEntry>,

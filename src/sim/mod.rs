@@ -6,7 +6,7 @@
 //!
 //! ```
 //! use std::time::Duration;
-//! use peermon::cluster::sim::Fleet;
+//! use peermon::sim::Fleet;
 //!
 //! let mut fleet = Fleet::new(7).interval(Duration::from_secs(5)).hosts(12).packet_loss_percent(10);
 //! fleet.run_rounds(4);

@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use super::{HostEventContext, Protocol, REPORT_BYTES};
-use crate::cluster::sim::original::{PeerSelection, ReportTimeTable};
 use crate::model::Timestamp;
+use crate::sim::original::{PeerSelection, ReportTimeTable};
 
 /// How a host chooses the recipients of its table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cluster::sim) enum PaperModelPeerSelection {
+pub(in crate::sim) enum PaperModelPeerSelection {
     /// As the paper describes.
     AsPublished(PeerSelection),
     /// As version 1.1 behaves on many hosts: all send to the same three, which have waited longest. A host thus
@@ -19,7 +19,7 @@ pub(in crate::cluster::sim) enum PaperModelPeerSelection {
 }
 
 /// One host.
-pub(in crate::cluster::sim) struct PaperModelHost {
+pub(in crate::sim) struct PaperModelHost {
     local_index: usize,
     interval: Duration,
     peers: PaperModelPeerSelection,

@@ -48,7 +48,7 @@ struct SwimEntry {
 
 /// An update about a host.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::cluster::sim) struct SwimUpdate {
+pub(in crate::sim) struct SwimUpdate {
     subject: usize,
     incarnation: u32,
     state: MemberState,
@@ -57,7 +57,7 @@ pub(in crate::cluster::sim) struct SwimUpdate {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cluster::sim) enum SwimMessageKind {
+pub(in crate::sim) enum SwimMessageKind {
     Ping(u64),
     /// A request for an indirect probe.
     PingRequest(usize, u64),
@@ -65,7 +65,7 @@ pub(in crate::cluster::sim) enum SwimMessageKind {
 }
 
 /// One host.
-pub(in crate::cluster::sim) struct SwimHost {
+pub(in crate::sim) struct SwimHost {
     local_index: usize,
     interval: Duration,
     entries: Vec<SwimEntry>,
