@@ -12,6 +12,7 @@ pub mod execution;
 pub mod find_daemon;
 pub mod frames;
 pub mod kerberos;
+pub mod lookup;
 mod paths;
 mod program_files;
 pub mod records;

@@ -6,7 +6,7 @@ use clap::Args;
 
 use crate::cli::args::ClientArgs;
 use crate::commands::help;
-use crate::commands::jobs::args::StateFilter;
+use crate::jobs::lookup::StateFilter;
 
 const EXAMPLES: &[(&str, &str)] = &[
     ("peermon cancel kq3vx7ab bert", "Cancel two jobs, one by id and one by name"),

@@ -5,7 +5,6 @@ pub mod args;
 use std::error::Error;
 use std::io::ErrorKind;
 
-use super::jobs::{deferred_cancel, retry_survey};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::jobs::caller::bootstrap;
@@ -13,6 +12,7 @@ use crate::jobs::control;
 use crate::jobs::detached::runner;
 use crate::jobs::execution::{detach, holder, standby, supervisor, takeover, terminal};
 use crate::jobs::kerberos::renewer;
+use crate::jobs::lookup::{deferred_cancel, retry_survey};
 use crate::jobs::records::JobStore;
 use crate::launch::local::login;
 use args::{HoldArgs, HoldStep};

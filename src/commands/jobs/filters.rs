@@ -1,9 +1,9 @@
 //! `peermon jobs --host` and `--user`. An empty list keeps all jobs.
 
-use super::survey::Job;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::unknown_host_hint;
 use crate::client::HostTable;
+use crate::jobs::lookup::survey::Job;
 use crate::model::HostName;
 use crate::scheduler::placement::HostPattern;
 

@@ -1,11 +1,11 @@
 //! Asks a running job's hosts for what only they know: its memory, and which processes keep it open.
 
-use super::session::{JobSession, JobSnapshot};
-use super::survey::Job;
 use crate::jobs::control::LiveDetails;
 use crate::jobs::control::concurrency::ask_all;
 use crate::jobs::control::remote::RemoteHost;
 use crate::jobs::execution::usage::published::MemoryUse;
+use crate::jobs::lookup::session::{JobSession, JobSnapshot};
+use crate::jobs::lookup::survey::Job;
 
 /// The memory is known only if every host reports it.
 pub(super) fn fetch_details(session: &JobSession, snapshot: &JobSnapshot, job: &Job) -> LiveDetails {

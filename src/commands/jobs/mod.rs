@@ -1,22 +1,8 @@
-//! `peermon jobs`, and the view of a user's jobs that `logs`, `cancel`, `wait` and `rerun` share with it.
-//!
-//! A [`session`] takes a snapshot of the daemon's list and the user's records, in which [`select`] finds the jobs that the
-//! user names. [`survey`] asks hosts about the jobs that they no longer list, and gives each job its `state`.
+//! `peermon jobs`: lists jobs, or shows some in full.
 
 pub mod args;
-pub(super) mod attempts;
-mod batch;
-pub(super) mod deferred_cancel;
 mod filters;
 mod live;
-pub(super) mod omissions;
-pub(super) mod other_users;
-pub(super) mod retry_survey;
-pub(super) mod select;
-pub(super) mod session;
-mod state;
-pub(super) mod survey;
-pub(super) mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,20 +13,15 @@ use crate::cli::render::jobs::{self, DetachedJobDetails, JobRow};
 use crate::cli::time::format_rfc3339;
 use crate::facts::QueueState;
 use crate::jobs::detached::story;
-use crate::jobs::records::{JobProgress, JobStore, StoredJob, rerun_id};
+use crate::jobs::lookup::select::{self, Scope, Selection};
+use crate::jobs::lookup::session::{JobSession, JobSnapshot};
+use crate::jobs::lookup::survey::Job;
+use crate::jobs::lookup::{NO_JOB_IN_STATE_MESSAGE, deferred_cancel, is_recent, omissions, other_users, watch};
+use crate::jobs::records::{JobProgress, JobStore, rerun_id};
 use crate::jobs::sweep::AvoidedHosts;
 use crate::model::job::{JobId, JobState};
 use crate::os::{clock, shell};
 use args::{CompletionKind, JobsArgs};
-use select::{Scope, Selection};
-use session::{JobSession, JobSnapshot};
-use survey::Job;
-
-/// How long a job stays in the list after its end.
-const ENDED_JOB_DISPLAY_SECONDS: u64 = 7 * 24 * 3600;
-
-/// Reports a filter that leaves nothing, which is no error.
-pub(super) const NO_JOB_IN_STATE_MESSAGE: &str = "no selected job is in that state";
 
 /// Lists jobs.
 pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
@@ -182,11 +163,6 @@ fn select_jobs(session: &JobSession, args: &JobsArgs) -> Result<Selection, Failu
         omissions::warn_of_unusable_record(session, *id, error);
     }
     Ok(Selection { snapshot, ..Selection::default() })
-}
-
-fn is_recent(store: &JobStore, job: &StoredJob) -> bool {
-    let JobProgress::Ended(_, end) = &job.progress else { return true };
-    !store.has_ended_for(job.record.id, end, ENDED_JOB_DISPLAY_SECONDS)
 }
 
 fn record_details(store: &JobStore, job: &Job, has_been_rerun: bool) -> Option<DetachedJobDetails> {

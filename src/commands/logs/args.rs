@@ -4,7 +4,7 @@ use clap::Args;
 
 use crate::cli::args::ClientArgs;
 use crate::commands::help;
-use crate::commands::jobs::args::StateFilter;
+use crate::jobs::lookup::StateFilter;
 
 const EXAMPLES: &[(&str, &str)] = &[
     ("peermon logs bert", "Print the output of the job named bert"),

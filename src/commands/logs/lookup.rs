@@ -2,8 +2,8 @@
 
 use super::args::LogsArgs;
 use crate::client::Client;
-use crate::commands::jobs::select::Selection;
-use crate::commands::jobs::session::JobSession;
+use crate::jobs::lookup::select::Selection;
+use crate::jobs::lookup::session::JobSession;
 use crate::jobs::records::{JobProgress, StoredJob, local_hostname};
 use crate::model::job::{JobId, JobState};
 

@@ -8,20 +8,20 @@ mod repeats;
 
 use std::{io, thread};
 
-use super::jobs::attempts::{AttemptWatcher, describe_retry};
-use super::jobs::select::{Scope, Selection, select};
-use super::jobs::session::{JobLocation, JobSession, JobSnapshot};
-use super::jobs::survey::{Job, survey};
-use super::jobs::watch::{
-    JobWatcher, POLL_INTERVAL, describe_job_end, describe_job_state, record_failure, require_record,
-};
-use super::jobs::{NO_JOB_IN_STATE_MESSAGE, deferred_cancel};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::{UNTRUSTED_LINE_CHARS_MAX, excerpt};
 use crate::jobs::control::log;
 use crate::jobs::control::remote::{RemoteError, RemoteHost};
 use crate::jobs::detached;
+use crate::jobs::lookup::attempts::{AttemptWatcher, describe_retry};
+use crate::jobs::lookup::select::{Scope, Selection, select};
+use crate::jobs::lookup::session::{JobLocation, JobSession, JobSnapshot};
+use crate::jobs::lookup::survey::{Job, survey};
+use crate::jobs::lookup::watch::{
+    JobWatcher, POLL_INTERVAL, describe_job_end, describe_job_state, record_failure, require_record,
+};
+use crate::jobs::lookup::{NO_JOB_IN_STATE_MESSAGE, deferred_cancel};
 use crate::jobs::records::{JobProgress, JobRecord, StartRecord};
 use crate::model::job::JobState;
 use crate::os::fs::nfs;

@@ -5,11 +5,11 @@ use clap::builder::{OsStringValueParser, TypedValueParser};
 
 use crate::cli::args::ClientArgs;
 use crate::commands::help;
-use crate::commands::jobs::args::StateFilter;
 use crate::commands::run::args::{parse_cpus, parse_memory_mib};
 use crate::config::values::TimeLimit;
 use crate::facts::GpuRequest;
 use crate::jobs::caller::environment::EnvVarArg;
+use crate::jobs::lookup::StateFilter;
 use crate::model::parse::hostlist::HostList;
 use crate::scheduler::placement::HostPattern;
 

@@ -4,8 +4,8 @@ use clap::Args;
 
 use crate::cli::args::ClientArgs;
 use crate::commands::help;
-use crate::commands::jobs::args::StateFilter;
 use crate::config::values::WaitTime;
+use crate::jobs::lookup::StateFilter;
 
 const EXAMPLES: &[(&str, &str)] = &[
     ("peermon wait bert && peermon run --detach -- python evaluate.py", "Submit a job once another has succeeded"),

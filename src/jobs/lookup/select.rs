@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::args::StateFilter;
 use super::attempts::awaits_retry;
 use super::session::{JobSession, JobSnapshot};
 use super::survey::{Job, survey};
-use super::{batch, is_recent, omissions};
+use super::{StateFilter, batch, is_recent, omissions};
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::excerpt;
 use crate::jobs::records::{JobProgress, JobStore, StoredJob};

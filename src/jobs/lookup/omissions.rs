@@ -23,7 +23,7 @@ pub(super) fn warn_of_earlier_failures(session: &JobSession, ids: &[JobId], word
     session.console.warn(format_args!("left out {} failed {remedy}", ids.len()));
 }
 
-pub(super) fn warn_of_unusable_record(session: &JobSession, id: JobId, error: &RecordError) {
+pub fn warn_of_unusable_record(session: &JobSession, id: JobId, error: &RecordError) {
     let remedy = match error {
         RecordError::Damaged { .. } => "; to forget the job, remove that directory",
         RecordError::NewerFormat { .. } => "; upgrade peermon on this host",
