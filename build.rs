@@ -1,5 +1,4 @@
-//! Sets `PEERMON_LONG_VERSION`, the text of `--version`: the version and, if it is known, the commit. Also gives the linker
-//! the code layout of release builds.
+//! Sets `PEERMON_LONG_VERSION`, the text of `--version`: the version and, if it is known, the commit.
 #![allow(clippy::disallowed_macros, clippy::disallowed_methods, reason = "Cargo's interface to build scripts")]
 
 use std::path::Path;
@@ -12,9 +11,6 @@ const SOURCES: [&str; 5] = ["src", "completions", "build.rs", "Cargo.toml", "Car
 /// `git archive` and `packaging/build tar` write the commit to this file.
 const ARCHIVE_COMMIT_FILE: &str = "packaging/COMMIT";
 
-/// Reduces the daemon's memory. The linkers gold and mold cannot read it.
-const LINKER_SCRIPT: &str = "packaging/text-layout.ld";
-
 /// The number of hexadecimal digits shown. Git's own abbreviation varies between clones.
 const COMMIT_LEN: usize = 7;
 
@@ -24,29 +20,6 @@ fn main() {
     let commit = if is_development_build() { None } else { find_commit() };
     let suffix = commit.map_or_else(String::new, |commit| format!(" ({commit})"));
     println!("cargo::rustc-env=PEERMON_LONG_VERSION={version}{suffix}");
-    if is_development_build() {
-        return;
-    }
-    let root = env::var("CARGO_MANIFEST_DIR").expect("Cargo sets the directory");
-    let argument = format!("-Wl,-T,{root}/{LINKER_SCRIPT}");
-    rerun_if_changed(LINKER_SCRIPT);
-    if is_profile("dist") || linker_accepts(&argument) {
-        println!("cargo::rustc-link-arg-bins={argument}");
-    } else {
-        println!("cargo::warning=the linker cannot use {LINKER_SCRIPT}, so the daemon will need more memory");
-    }
-}
-
-/// Links an empty program with this build's linker and flags.
-fn linker_accepts(argument: &str) -> bool {
-    let variable = |name| env::var(name).expect("Cargo sets it for build scripts");
-    let source = Path::new(&variable("OUT_DIR")).join("empty.rs");
-    let mut rustc = Command::new(variable("RUSTC"));
-    rustc.arg(&source).args(["--out-dir", &variable("OUT_DIR"), "--target", &variable("TARGET")]);
-    rustc.args(variable("CARGO_ENCODED_RUSTFLAGS").split_terminator('\x1f'));
-    rustc.args(env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")));
-    rustc.arg(format!("-Clink-arg={argument}"));
-    fs::write(&source, "fn main() {}").is_ok() && rustc.output().is_ok_and(|output| output.status.success())
 }
 
 /// The profiles `dev` and `optimised` omit the commit, because every commit would recompile the crate and its tests.
