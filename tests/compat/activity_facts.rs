@@ -11,7 +11,7 @@ use crate::support::daemon::{CLIENT_PORT, GOSSIP_PORT, Host};
 use crate::support::process::Process;
 use crate::support::wait::{ensure, eventually};
 
-fn print(table: Vec<u8>) -> String {
+pub fn print(table: Vec<u8>) -> String {
     run_against(&FakeDaemon::with_behavior(Behavior::Bytes(table)), "query --all --json").stdout
 }
 

@@ -7,11 +7,13 @@ use std::path::{Path, PathBuf};
 
 use ciborium::Value;
 
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat/fixtures");
+
 /// The releases recorded by the `record` script, oldest first.
-const RELEASES: &[&str] = &["11a464b", "3373d26", "9c0b05fd", "061e0e00", "3ec7c9e7"];
+const RELEASES: &[&str] = &["11a464b", "3373d26", "9c0b05fd", "061e0e00", "3ec7c9e7", "c744625e"];
 
 pub fn directory(release: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compat/fixtures").join(release)
+    Path::new(ROOT).join(release)
 }
 
 pub fn releases() -> impl Iterator<Item = PathBuf> {
@@ -38,6 +40,11 @@ pub fn releases_with_retries() -> impl Iterator<Item = PathBuf> {
     releases().skip(4)
 }
 
+/// The releases from c744625e on, which added the history's journal, CPU models and the summary of placements.
+pub fn releases_with_journal() -> impl Iterator<Item = PathBuf> {
+    releases().skip(5)
+}
+
 pub fn read(path: &Path) -> String {
     let text = fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     assert!(!text.is_empty(), "{} is empty", path.display());
@@ -48,9 +55,9 @@ pub fn write_lines(path: &Path, lines: impl IntoIterator<Item = String>) {
     fs::write(path, lines.into_iter().map(|line| line + "\n").collect::<String>()).unwrap();
 }
 
-/// Checks that `current` has every line of each release's fixture `name`.
+/// Checks that `current` has every line of the list `name`, which all releases share.
 pub fn check(name: &str, current: &BTreeSet<String>) -> Result<(), String> {
-    let recorded: String = releases().map(|release| read(&release.join(name))).collect();
+    let recorded = read(&Path::new(ROOT).join(name));
     // A JSON value that was null has no recorded type, so any type matches it.
     let untyped: BTreeSet<&str> = current.iter().filter_map(|line| Some(line.rsplit_once(" (")?.0)).collect();
     let missing: Vec<&str> =

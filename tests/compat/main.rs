@@ -1,5 +1,6 @@
 //! Checks this version against the interfaces of released versions. See README.md in this directory.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests start daemons and wait for them")]
+#![allow(unexpected_cfgs, reason = "the record script sets `recording`")]
 
 mod activity_facts;
 mod first_release;
@@ -12,6 +13,7 @@ mod host;
 mod job_records;
 mod jobs;
 mod outputs;
+mod placement_facts;
 mod retries;
 mod rust_api;
 mod sticky_hosts;
@@ -61,11 +63,11 @@ fn check_python_api(script: &str, fixture_name: &str, releases: impl Iterator<It
     }
 }
 
-/// Each test writes the fixtures of one module, from the program in `PEERMON_BINARY`.
+/// Each function writes fixtures from the program in `PEERMON_BINARY`. Only the `record` script builds them as tests.
 macro_rules! recorders {
     ($($name:ident: $record:path,)*) => {$(
-        #[test]
-        #[ignore = "writes fixtures; run tests/compat/record"]
+        #[cfg_attr(recording, test)]
+        #[allow(dead_code, reason = "always compiled, so that it still builds at the next release")]
         fn $name() {
             $record(&PathBuf::from(std::env::var_os("PEERMON_FIXTURES").expect("run tests/compat/record")));
         }
@@ -86,6 +88,8 @@ recorders! {
     record_month: stored_files::record_month,
     record_recent_logins: stored_files::record_recent_logins,
     record_activity_facts: activity_facts::record,
+    record_placement_facts: placement_facts::record,
+    record_journal: stored_files::record_journal,
     record_job_list: frames::record_job_list,
     record_sticky_hosts: sticky_hosts::record,
 }

@@ -68,6 +68,8 @@ const ROUTES: &[&str] = &[
     "/api/v1/hosts/node1/history",
     "/api/v1/hosts/missing",
     "/api/v1/jobs",
+    "/api/v1/gpus",
+    "/api/v1/events",
     "/metrics",
     "/metrics?all=1",
     "/sd?port=9100",

@@ -12,7 +12,7 @@ use crate::fixture;
 use crate::host;
 use crate::support::daemon::Host;
 use crate::support::process::Process;
-use crate::support::wait::eventually;
+use crate::support::wait::{ensure, eventually};
 
 /// A fixture's name, and where the release stores the file in the home directory.
 type StoredFile = (&'static str, &'static str);
@@ -82,13 +82,19 @@ fn key_and_drain_files_of_past_versions_load() {
     }
 }
 
+/// The snapshot in a history file, followed by the complete entries of its journal.
+fn history_records(mut file: &[u8]) -> Vec<ciborium::Value> {
+    std::iter::from_fn(|| ciborium::from_reader(&mut file).ok()).collect()
+}
+
 fn start_with_history(path: &Path) -> Host {
-    // History expires, so set its timestamp to now. The payload is unchanged.
-    let mut file: ciborium::Value = ciborium::from_reader(&*fs::read(path).unwrap()).unwrap();
-    let saved = file.as_map_mut().unwrap().iter_mut().find(|(key, _)| key.as_text() == Some("wall_seconds"));
-    saved.unwrap().1 = UNIX_EPOCH.elapsed().unwrap().as_secs().into();
+    // History expires, so set each record's timestamp to now. The payloads are unchanged.
     let mut bytes = Vec::new();
-    ciborium::into_writer(&file, &mut bytes).unwrap();
+    for mut record in history_records(&fs::read(path).unwrap()) {
+        fixture::replace(&mut record, "wall_seconds", &UNIX_EPOCH.elapsed().unwrap().as_secs().into());
+        ciborium::into_writer(&record, &mut bytes).unwrap();
+    }
+
     let mut host = host::stopped();
     host.write(&resolve(HISTORY.1), bytes);
     host.start("node1");
@@ -102,6 +108,20 @@ fn history_files_of_past_versions_load() {
 
         let old = history(&fixture::read(&release.join("history.json")), "recent");
         let new = history(&host.stdout("history recorded --json"), "recent");
+        assert!(fixture::json_extends(&new, &old), "{old} became {new}");
+    }
+}
+
+/// A journal has no single samples, so this asks for hourly means.
+const JOURNAL_COMMAND: &str = "history recorded --since 2d --json";
+
+#[test]
+fn released_journal_is_replayed() {
+    for release in fixture::releases_with_journal() {
+        let host = start_with_history(&release.join("journal.cbor"));
+
+        let old = history(&fixture::read(&release.join("journal.json")), "day");
+        let new = history(&host.stdout(JOURNAL_COMMAND), "day");
         assert!(fixture::json_extends(&new, &old), "{old} became {new}");
     }
 }
@@ -212,6 +232,25 @@ pub fn record(directory: &Path) {
     let socket = sockets.split_whitespace().find(|name| name.starts_with("@peermon/net/")).unwrap();
     host.stdout(&format!("settings set --user client.socket {socket}"));
     save(&host, JOINED);
+}
+
+/// Records the file that a crash would leave. Only its journal has the drain and the higher use of memory.
+pub fn record_journal(directory: &Path) {
+    let path = resolve(HISTORY.1);
+    let mut host = host::stopped();
+    host.start("recorded");
+    eventually(|| ensure(host.path(&path).exists(), "no snapshot"));
+
+    host.write("proc/meminfo", "MemTotal: 16777216 kB\nMemFree: 4194304 kB\nMemAvailable: 4194304 kB\n");
+    host.wait_for("history recorded --since 5m --csv", ",75,0,");
+    host.change_drain("drain maintenance");
+    eventually(|| ensure(host.read_text(&path).contains("maintenance"), "the drain is not stored"));
+    let file = host.read(&path);
+    assert!(history_records(&file).len() > 1, "the file has no journal");
+
+    let copy = directory.join("journal.cbor");
+    fs::write(&copy, file).unwrap();
+    fs::write(directory.join("journal.json"), start_with_history(&copy).stdout(JOURNAL_COMMAND)).unwrap();
 }
 
 /// Only the demo can write a month without running for one.

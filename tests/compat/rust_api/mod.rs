@@ -3,6 +3,7 @@
 mod release_11a464b;
 mod release_3373d26;
 mod release_9c0b05fd;
+mod release_c744625e;
 mod release_e0050a6;
 
 use crate::host::Host;
