@@ -101,6 +101,9 @@ impl Format2 {
             add_archived_presence(logs.get_mut(id)?, &host.presence, archive_end_hour);
         }
         self.add_day_presence(&mut logs, step);
+        for log in logs.values_mut() {
+            start_presence_at_join(log);
+        }
         let coverage = self.mark_sources(&mut logs, shift);
 
         let archive = self.archive.into_iter().map(|(id, host)| {
@@ -207,6 +210,14 @@ impl Format2 {
 
 fn log_of<'a>(logs: &'a mut Logs, id: [u8; 6], name: &str) -> Option<&'a mut HostLog> {
     Some(logs.entry(id).or_insert(HostLog::new(name.parse().ok()?)))
+}
+
+/// The archive counts a host's first cell in full. A host that seems to have been up before it joined would lose that event.
+fn start_presence_at_join(log: &mut HostLog) {
+    let Some(join) = log.stored_events.iter().find(|event| event.what == "joined") else { return };
+    if join.step < log.presence.start() + STEPS_PER_CELL {
+        log.presence.set(0..join.step, Status::Unknown, None);
+    }
 }
 
 fn has_sample(column: &[u8], cell: &Steps, latest_step: u64) -> bool {

@@ -112,6 +112,17 @@ fn history_files_of_past_versions_load() {
     }
 }
 
+/// The library of 3ec7c9e7 recorded these 30 hours. node2 joined in the second, which is archived, and node3 in the 28th.
+#[test]
+fn conversion_keeps_archived_joins() {
+    let host = start_with_history(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/history/joins.cbor"));
+
+    for name in ["node2", "node3"] {
+        let output: Value = serde_json::from_str(&host.stdout(&format!("history {name} --since 2d --json"))).unwrap();
+        assert_eq!(output["events"][0]["what"], "joined", "{name}");
+    }
+}
+
 /// A journal has no single samples, so this asks for hourly means.
 const JOURNAL_COMMAND: &str = "history recorded --since 2d --json";
 
