@@ -54,6 +54,13 @@ pub struct AddressChange {
     pub ttl: u32,
 }
 
+impl AddressChange {
+    /// The old and the new addresses. An update touches only their record types, because a key may be limited to those.
+    pub fn addresses(&self) -> impl Iterator<Item = &IpAddr> {
+        self.old_addresses.union(&self.new_addresses)
+    }
+}
+
 /// The record types that peermon manages.
 pub(super) const ADDRESS_TYPES: [Rtype; 2] = [Rtype::A, Rtype::AAAA];
 
@@ -148,7 +155,9 @@ pub(super) fn build_update(
         // Updates (RFC 2136, 2.5).
         let mut updates = prerequisites.authority();
         for rtype in ADDRESS_TYPES {
-            updates.push(empty_rrset_record(&name, Class::ANY, rtype))?;
+            if change.addresses().any(|address| record_type(*address) == rtype) {
+                updates.push(empty_rrset_record(&name, Class::ANY, rtype))?;
+            }
         }
         for address in &change.new_addresses {
             updates.push(address_record(&name, change.ttl, *address))?;

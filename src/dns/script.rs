@@ -24,7 +24,9 @@ pub fn nsupdate_script(change: &AddressChange, server: SocketAddr) -> String {
     }
 
     for (rtype, is_in_family) in RECORD_TYPES {
-        push_line(format!("update delete {owner}. {rtype}"));
+        if change.addresses().any(is_in_family) {
+            push_line(format!("update delete {owner}. {rtype}"));
+        }
         for address in addresses_in_family(new_addresses, is_in_family) {
             push_line(format!("update add {owner}. {ttl} {rtype} {address}"));
         }

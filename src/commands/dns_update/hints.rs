@@ -1,9 +1,11 @@
 //! Exit codes and hints for DNS errors.
 
+use std::net::IpAddr;
+
 use super::MAX_MESSAGE_LENGTH;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::excerpt;
-use crate::dns::{DnsError, OwnerName};
+use crate::dns::{AddressChange, DnsError, OwnerName};
 use crate::os::services;
 
 /// Like [`dns_failure`], for the query that precedes an update. Servers refuse queries for zones that they do not serve.
@@ -20,6 +22,18 @@ pub(super) fn lookup_failure(error: &DnsError, owner: &OwnerName) -> Failure {
         }
         _ => failure,
     }
+}
+
+/// Like [`dns_failure`], for an update. A key may be limited to one record type.
+pub(super) fn update_failure(error: &DnsError, change: &AddressChange) -> Failure {
+    let mut failure = dns_failure(error);
+    if matches!(error, DnsError::Refused { code: "REFUSED", .. }) && change.addresses().any(IpAddr::is_ipv6) {
+        failure.hint += "; the grant must include AAAA";
+        if !change.old_addresses.iter().any(IpAddr::is_ipv6) {
+            failure.hint += ", unless you pass --family 4";
+        }
+    }
+    failure
 }
 
 /// Maps a DNS error to an exit code and a hint.

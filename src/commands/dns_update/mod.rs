@@ -35,7 +35,7 @@ use crate::os::process::privileges;
 use crate::scheduler::placement::dns_selection::{AddressFamilies, DaemonHealth, DnsSelection, UnreliableTableReason};
 use crate::scheduler::placement::{ExclusionReason, Policy, Ranking};
 use args::{DnsUpdateArgs, FamilyArg};
-use hints::{dns_failure, lookup_failure};
+use hints::{dns_failure, lookup_failure, update_failure};
 
 /// The default label.
 const DEFAULT_DNS_LABEL: &str = "peermon";
@@ -243,7 +243,7 @@ fn update_dns_records(
         if let Err(DnsError::NotAuthoritative { .. } | DnsError::NotZone { .. } | DnsError::Unsigned { .. }) = result {
             check_zone(&options.owner, dns_client, console)?;
         }
-        if result.map_err(to_failure)? {
+        if result.map_err(|error| update_failure(&error, &change))? {
             console.info(change_summary(options, &current_records.addresses, &change.new_addresses, ranking));
             return Ok(Exit::Success);
         }

@@ -67,6 +67,32 @@ fn publishes_with_every_authorization_method() {
 }
 
 #[test]
+fn grant_for_one_record_type_suffices() {
+    let zone = r#"zone "key.test" { type primary; file "{D}/key.test.db"; update-policy {
+        grant peermon-key name peermon.key.test. A; grant peermon-key name six.key.test. AAAA; }; };"#;
+    let Some(server) = Server::bind(&(key_block("peermon-key", "hmac-sha256", SECRET) + zone), &["key.test"]) else {
+        return skip::because(NO_BIND);
+    };
+    let updater = Updater::with_hosts(lab_hosts());
+    let key = updater.write_key("peermon-key", "hmac-sha256", SECRET);
+    let key_args = format!("--key-file {}", key.display());
+    super::check_update_cycle(&server, &updater, "key.test", &key_args);
+
+    let mut host = lab_host(9, 0.0);
+    host.addresses.push("2001:db8::9".parse().unwrap());
+    updater.set_hosts(vec![host]);
+    updater.sandbox.write_valid_ips("10.0.0\n2001:db8::/32\n");
+    let arguments = format!("--zone key.test -n 1 --server {} {key_args}", server.address());
+    check_failure(&updater.run(&arguments), 6, "REFUSED", "--family 4");
+    check_changed(&updater.run(&format!("{arguments} --family 6 --name six")), "added 2001:db8::9");
+
+    let script = updater.run(&format!("{arguments} --family 4 --dry-run")).stdout;
+    let script = updater.write_private_file("script", &script);
+    assert!(Command::new("nsupdate").arg("-k").args([key, script]).status().unwrap().success());
+    assert_eq!(server.record_set("peermon.key.test A"), addresses(&[9]));
+}
+
+#[test]
 fn unauthorized_updates_leave_zone_unchanged() {
     let Some(server) = start_bind() else { return skip::because(NO_BIND) };
     let updater = Updater::with_hosts(lab_hosts());
