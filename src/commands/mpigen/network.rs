@@ -31,13 +31,9 @@ pub(super) fn print_options(hosts: &[&HostView], table: &HostTable, format: Host
 
     let is_unset = |keywords: &[&str]| !MpiSettings::read(&[], &[]).mentions(keywords);
     let interfaces = local_addresses();
-    let mut risk = if hosts.len() > 1 { describe_risk(hosts, own_address, &interfaces) } else { None };
+    let risk = if hosts.len() > 1 { describe_risk(hosts, own_address, &interfaces) } else { None };
 
     if format == HostfileFormat::OpenMpi {
-        // Hosts do not advertise an idle bridge, which Open MPI uses nevertheless.
-        if risk.is_none() && hosts.len() > 1 && console.is_stderr_terminal() {
-            risk = Some("Open MPI also uses bridges such as docker0".to_owned());
-        }
         if let Some(risk) = risk
             && is_unset(&["btl_tcp_if_"])
         {

@@ -14,17 +14,13 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::fold::fold_host_names;
 
-/// The settings without which a login can fail.
-const LOGIN_KEYWORDS: [&str; 8] = [
-    "user",
-    "port",
-    "identityfile",
-    "certificatefile",
-    "proxyjump",
-    "proxycommand",
-    "gssapiauthentication",
-    "stricthostkeychecking",
-];
+/// The settings that decide where a login leads.
+const ROUTE_KEYWORDS: [&str; 4] = ["user", "port", "proxyjump", "proxycommand"];
+
+/// The ways to authenticate. A destination may have more of them than the name.
+const CREDENTIAL_KEYWORDS: [&str; 3] = ["identityfile", "certificatefile", "gssapiauthentication"];
+
+const KEY_CHECK_KEYWORD: &str = "stricthostkeychecking";
 
 /// A host that the other program passes to ssh as something other than its name.
 pub(crate) struct Substitute<'a> {
@@ -35,13 +31,17 @@ pub(crate) struct Substitute<'a> {
 pub(crate) struct PlainLogins<'a> {
     configs: ConfigGroups<'a>,
     known_hosts: KnownHosts,
-    /// The hosts whose only trusted key is that of an authority.
-    certified_names: BTreeSet<String>,
+    /// The hosts that pass the check of their key only under their names.
+    unverifiable_hosts: BTreeSet<String>,
 }
 
 impl<'a> PlainLogins<'a> {
     pub fn new(login: &'a LoginSettings) -> Self {
-        Self { configs: ConfigGroups::new(login), known_hosts: KnownHosts::default(), certified_names: BTreeSet::new() }
+        Self {
+            configs: ConfigGroups::new(login),
+            known_hosts: KnownHosts::default(),
+            unverifiable_hosts: BTreeSet::new(),
+        }
     }
 
     /// Whether ssh's configuration supplies the address of `name`.
@@ -55,9 +55,16 @@ impl<'a> PlainLogins<'a> {
         for host in hosts {
             let config = self.configs.config_for(&host.destination);
             let missing_lines = self.missing_lines(host, &config.effective, console)?;
-            if let Some(file) = &config.effective.user_known_hosts_file
-                && !missing_lines.is_empty()
-            {
+            if missing_lines.is_empty() {
+                continue;
+            }
+
+            let file = config.effective.user_known_hosts_file.as_ref();
+            let Some(file) = file.filter(|file| *file != Path::new("/dev/null")) else {
+                self.unverifiable_hosts.insert(host.name.to_owned());
+                continue;
+            };
+            if file.starts_with(directory) || !accepts_unknown_keys(&config.effective) {
                 let (lines, names) = additions.entry(file.clone()).or_default();
                 lines.push_str(&missing_lines);
                 names.push(host.name);
@@ -90,19 +97,20 @@ impl<'a> PlainLogins<'a> {
         console: &Console,
     ) -> Result<String, Failure> {
         let by_name = self.configs.config_for(host.name);
-        if by_name.is_mapped || self.is_mapped(&host.destination) {
-            return Ok(String::new());
-        }
-        let trusted =
-            self.known_hosts.find(&known_hosts::lookup_names(host.name, &by_name.effective), &by_name.effective)?;
-        if trusted.is_empty() {
+        let trusted = if by_name.is_mapped || self.is_mapped(&host.destination) {
+            BTreeSet::new()
+        } else {
+            self.known_hosts.find(&known_hosts::lookup_names(host.name, &by_name.effective), &by_name.effective)?
+        };
+        if trusted.is_empty() && by_name.effective.values(KEY_CHECK_KEYWORD).eq(config.values(KEY_CHECK_KEYWORD)) {
             return Ok(String::new());
         }
 
         let names = known_hosts::lookup_names(&host.destination, config);
         let present = self.known_hosts.find(&names, config)?;
+        // Without a key to copy, the name relies on an authority or on its own StrictHostKeyChecking.
         if present.is_empty() && trusted.iter().all(|entry| entry.role == KeyRole::Authority) {
-            self.certified_names.insert(host.name.to_owned());
+            self.unverifiable_hosts.insert(host.name.to_owned());
         }
         // Hosts report their own addresses, so one must not get its key trusted for a machine that ssh knows already.
         if present.iter().any(|entry| entry.role == KeyRole::Host) {
@@ -135,7 +143,23 @@ impl<'a> PlainLogins<'a> {
     fn needs_name(&mut self, host: &Substitute<'_>) -> bool {
         let by_name = self.configs.config_for(host.name);
         let by_destination = self.configs.config_for(&host.destination);
-        let differs = |keyword| by_name.effective.values(keyword).ne(by_destination.effective.values(keyword));
-        LOGIN_KEYWORDS.into_iter().any(differs) || self.certified_names.contains(host.name)
+        if self.unverifiable_hosts.contains(host.name) && !accepts_unknown_keys(&by_destination.effective) {
+            return true;
+        }
+        loses_settings(&by_name.effective, &by_destination.effective)
     }
+}
+
+fn accepts_unknown_keys(config: &EffectiveConfig) -> bool {
+    config.values(KEY_CHECK_KEYWORD).any(|value| matches!(value, "false" | "no" | "accept-new"))
+}
+
+fn loses_settings(by_name: &EffectiveConfig, by_destination: &EffectiveConfig) -> bool {
+    if ROUTE_KEYWORDS.into_iter().any(|keyword| by_name.values(keyword).ne(by_destination.values(keyword))) {
+        return true;
+    }
+    CREDENTIAL_KEYWORDS.into_iter().any(|keyword| {
+        let kept: Vec<&str> = by_destination.values(keyword).collect();
+        by_name.values(keyword).any(|value| value != "no" && !kept.contains(&value))
+    })
 }

@@ -85,7 +85,7 @@ check_open_mpi() {
     check_yielding
     exits 0 'mpirun -np 1' peermon run --cpus 1 -- mpirun true
     same "$(advice)" ''
-    script -qec 'peermon mpigen -n 2 --no-pending hosts' /dev/null | grep -F -- "${options[*]}"
+    omits btl_tcp_if_include script -qec 'peermon mpigen -n 2 --no-pending hosts' /dev/null
     create_bridge 1 virbr0 192.168.122.1
     same "$(advice)" "${options[*]}"
     ip link del virbr0
@@ -140,6 +140,29 @@ check_new_account() {
     for host in 3 4; do as_ada smarterSSH --host node$host -o StrictHostKeyChecking=accept-new -- true </dev/null; done
     exits 0 'trusted keys of node[3-4]' "${write[@]}"
     all_reduce "$1" "${launch[@]}"
+
+    # Addresses whose keys ssh neither checks nor stores.
+    printf '%s\n' "Host $NET.*" 'UserKnownHostsFile /dev/null' 'StrictHostKeyChecking no' >/home/ada/.ssh/config
+    omits launcher "${write[@]}"
+    omits /dev/null as_ada peermon ssh-config prepare --yes
+    all_reduce "$1" "${launch[@]}"
+    sed -i /Strict/d /home/ada/.ssh/config
+    exits 0 'settings for node[3-4] will not apply' "${write[@]}"
+
+    # Further ways to authenticate do no harm, but a missing one may.
+    printf '%s\n' "Host $NET.*" 'IdentityFile ~/.ssh/extra' 'GSSAPIAuthentication yes' \
+        'Host *' 'IdentityFile ~/.ssh/id_ed25519' 'GSSAPIAuthentication no' >/home/ada/.ssh/config
+    omits launcher "${write[@]}"
+    sed -i '1c Host node3' /home/ada/.ssh/config
+    exits 0 'settings for node3 will not apply' "${write[@]}"
+
+    # A stricter check of addresses matters only for an unknown key.
+    printf '%s\n' 'Host node*' 'StrictHostKeyChecking accept-new' >/home/ada/.ssh/config
+    omits launcher "${write[@]}"
+    all_reduce "$1" "${launch[@]}"
+    echo $'Host *\nUserKnownHostsFile ~/.ssh/empty' >>/home/ada/.ssh/config
+    exits 0 'settings for node[3-4] will not apply' "${write[@]}"
+    rm /home/ada/.ssh/config
 
     # An address that ssh knows with another key keeps it.
     as_ada ssh-keygen -q -R "$NET.3"
