@@ -3,14 +3,10 @@
 /// A cooler card is not asked, because drivers have reported thermal events on healthy ones.
 const WARM_CELSIUS: u8 = 75;
 
-/// Desktop cards hold a target of up to 84 °C by design, and report that as a software slowdown.
-const ABOVE_TARGET_CELSIUS: u8 = 85;
-
-/// What a driver reports about heat.
+/// What a driver reports about heat. A software slowdown is omitted, because that is how a card holds its target temperature.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ThermalState {
     pub has_hardware_slowdown: bool,
-    pub has_software_slowdown: bool,
     /// The temperature at which the hardware protects itself.
     pub limit_celsius: Option<u64>,
 }
@@ -19,6 +15,5 @@ pub(super) fn is_overheating(celsius: Option<u8>, read_state: impl FnOnce() -> T
     let Some(celsius @ WARM_CELSIUS..) = celsius else { return false };
     let state = read_state();
     state.has_hardware_slowdown
-        || (state.has_software_slowdown && celsius >= ABOVE_TARGET_CELSIUS)
         || state.limit_celsius.is_some_and(|limit| (u64::from(WARM_CELSIUS)..=u64::from(celsius)).contains(&limit))
 }

@@ -103,7 +103,6 @@ fn read_thermal_state(device: &Device<'_>) -> ThermalState {
     let reasons = device.current_throttle_reasons().unwrap_or(ThrottleReasons::empty());
     ThermalState {
         has_hardware_slowdown: reasons.contains(ThrottleReasons::HW_THERMAL_SLOWDOWN),
-        has_software_slowdown: reasons.contains(ThrottleReasons::SW_THERMAL_SLOWDOWN),
         limit_celsius: device.temperature_threshold(TemperatureThreshold::Slowdown).ok().map(u64::from),
     }
 }

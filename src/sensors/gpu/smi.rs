@@ -206,14 +206,9 @@ fn parse_row(
 }
 
 fn read_thermal_state(uuid: &str) -> ThermalState {
-    let query = "--query-gpu=clocks_throttle_reasons.hw_thermal_slowdown,clocks_throttle_reasons.sw_thermal_slowdown";
+    let query = "--query-gpu=clocks_throttle_reasons.hw_thermal_slowdown";
     let (_, text) = run_nvidia_smi(&[query, CSV_FORMAT_ARG, "-i", uuid]);
-    let (hardware, software) = text.split_once(',').unwrap_or_default();
-    ThermalState {
-        has_hardware_slowdown: hardware.trim() == "Active",
-        has_software_slowdown: software.trim() == "Active",
-        limit_celsius: None,
-    }
+    ThermalState { has_hardware_slowdown: text.trim() == "Active", limit_celsius: None }
 }
 
 fn has_mig_instances(uuid: &str) -> bool {

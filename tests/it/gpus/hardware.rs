@@ -196,11 +196,11 @@ fn heat_is_judged_by_the_card() {
     let mut machine =
         Workstation::with_nvidia(&cards.map(|heat| format!("gpu V100 16384 0 0 0 0\nheat {heat}\n")).concat());
     let overheating = |gpus: Gpus| gpus.list.iter().map(|gpu| gpu.overheating).collect::<Vec<_>>();
-    assert_eq!(overheating(machine.read_gpus()), [true, true, true, false, false, false, false]);
+    assert_eq!(overheating(machine.read_gpus()), [true, false, true, false, false, false, false]);
 
     machine.with_library = false;
     machine.install_smi(
-        "case $* in *thermal*GPU-0) echo 'Active, Not Active';; *thermal*) echo 'Not Active, Not Active';;
+        "case $* in *thermal*GPU-0) echo Active;; *thermal*) echo 'Not Active';;
            --query-gpu=*) for i in 0 1; do echo \"GPU-$i, V100, 16384, 0, 0, Default, $i, 88\"; done;; esac",
     );
     assert_eq!(overheating(machine.read_gpus()), [true, false]);
