@@ -52,6 +52,7 @@ pub(crate) use hints::{file_error_hint, settings_error_hint};
 pub use net::address::{IdentityError, address_preference};
 pub use net::seeds::resolve_with_timeout;
 pub use sensors::helper::{CHECKS_DIR, EXIT_ON_STDIN_EOF_VAR};
+pub use sensors::warnings::Warnings;
 pub use startup::StartError;
 pub(crate) use store::history::write_history_file;
 

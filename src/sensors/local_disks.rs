@@ -24,15 +24,49 @@ const DISKS_MAX: usize = 64;
 /// Below `/run`. `peermon-home.service` writes it for the system daemon, whose unit hides `/home`.
 const HOME_REPORT: &str = "peermon-home/usage";
 
-/// File systems by mount point.
-pub type LocalDiskUsage = Vec<(PathBuf, DiskUsage)>;
+/// Datasets are read one after another while their pool may be written to, so their free space can differ by this much.
+const SHARED_SPACE_TOLERANCE_BYTES: u64 = 1 << 20;
+
+/// File systems, nearest to the root first.
+pub type LocalDiskUsage = Vec<LocalDisk>;
+
+/// One local file system.
+#[derive(Clone, Debug)]
+pub struct LocalDisk {
+    /// Where it is mounted.
+    pub path: PathBuf,
+    /// The pool of a ZFS dataset.
+    pub pool: Option<String>,
+    /// How full it is.
+    pub usage: DiskUsage,
+}
+
+impl LocalDisk {
+    /// The first of `disks` whose free space this one shares. A dataset at its own quota has less, and stands for itself.
+    #[must_use]
+    pub fn representative<'a>(&'a self, disks: &'a [Self]) -> &'a Self {
+        let mut datasets = disks.iter().filter(|disk| disk.pool == self.pool);
+        let is_limited_by_pool = self.pool.is_some() && !datasets.any(|disk| disk.has_more_space_than(self));
+
+        disks
+            .iter()
+            .filter(|disk| disk.pool == self.pool && (is_limited_by_pool || self.path.starts_with(&disk.path)))
+            .find(|disk| !disk.has_more_space_than(self) && !self.has_more_space_than(disk))
+            .unwrap_or(self)
+    }
+
+    fn has_more_space_than(&self, other: &Self) -> bool {
+        self.usage.free_bytes.saturating_sub(other.usage.free_bytes) >= SHARED_SPACE_TOLERANCE_BYTES
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct LocalDisks {
     mountinfo: Mountinfo,
     /// The directories whose file systems are read already.
     watched_dirs: Vec<PathBuf>,
-    mount_points: Vec<PathBuf>,
+    /// Each with its ZFS pool.
+    mount_points: Vec<(PathBuf, Option<String>)>,
     is_home_hidden: bool,
     home_report: PathBuf,
 }
@@ -51,19 +85,22 @@ impl LocalDisks {
     pub fn read(&mut self, cx: &ReadContext<'_>) -> LocalDiskUsage {
         if let Some(mounts) = self.mountinfo.fold_if_changed(cx, add_mount) {
             // Containers also mount single files.
-            self.mount_points = select(&mounts, &self.watched_dirs, Path::is_dir);
+            let paths = select(&mounts, &self.watched_dirs, Path::is_dir);
+            self.mount_points = paths.iter().map(|path| (path.clone(), mounts[path].pool.clone())).collect();
             self.is_home_hidden = mounts.get(Path::new("/home")).is_some_and(|mount| mount.is_hidden);
         }
 
         let mut disks: LocalDiskUsage = self
             .mount_points
             .iter()
-            .filter_map(|path| Some((path.clone(), DiskUsage::read(path, cx.mounts)?)))
+            .filter_map(|(path, pool)| {
+                Some(LocalDisk { path: path.clone(), pool: pool.clone(), usage: DiskUsage::read(path, cx.mounts)? })
+            })
             .collect();
         if self.is_home_hidden
             && let Some(usage) = read_report(&self.home_report)
         {
-            disks.push(("/home".into(), usage));
+            disks.push(LocalDisk { path: "/home".into(), pool: None, usage });
         }
         disks
     }
@@ -93,6 +130,7 @@ pub fn unreported_home_disk(machine: &LocalMachine) -> Option<PathBuf> {
 #[derive(Debug)]
 struct Mount {
     device: Vec<u8>,
+    pool: Option<String>,
     /// Whether all mounts at this point are local. A look at an automounted disk would keep it mounted.
     is_local: bool,
     stores_data: bool,
@@ -102,7 +140,7 @@ struct Mount {
 
 fn add_mount(mounts: &mut BTreeMap<PathBuf, Mount>, line: &[u8]) {
     let fields: Vec<&[u8]> = line.trim_ascii_end().split(|byte| *byte == b' ').collect();
-    let [_, _, device, root, path, .., fs_type, _, options] = fields[..] else { return };
+    let [_, _, device, root, path, .., fs_type, source, options] = fields[..] else { return };
     let path = fuse::unescape_path(path);
 
     let is_local = LOCAL_TYPES.iter().any(|name| name.as_bytes() == fs_type)
@@ -111,7 +149,10 @@ fn add_mount(mounts: &mut BTreeMap<PathBuf, Mount>, line: &[u8]) {
     let is_hidden = root.ends_with(b"/inaccessible/dir");
     // These are the superblock's options, because `ProtectSystem` makes every mount's own flags read-only.
     let stores_data = options.starts_with(b"rw") && !is_hidden && !(is_system_dir && fs_type.ends_with(b"tmpfs"));
-    mounts.insert(path, Mount { device: device.to_vec(), is_local, stores_data, is_hidden });
+
+    let pool =
+        if fs_type == b"zfs" { String::from_utf8_lossy(source).split('/').next().map(str::to_owned) } else { None };
+    mounts.insert(path, Mount { device: device.to_vec(), pool, is_local, stores_data, is_hidden });
 }
 
 /// One mount point for each file system that holds none of `watched_dirs`.
@@ -137,6 +178,16 @@ fn select(mounts: &BTreeMap<PathBuf, Mount>, watched_dirs: &[PathBuf], is_dir: f
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_zfs_datasets_have_a_pool() {
+        for (source, pool) in [("zfs tank", Some("tank")), ("zfs tank/home/ada", Some("tank")), ("xfs /dev/sda", None)]
+        {
+            let mut mounts = BTreeMap::new();
+            add_mount(&mut mounts, format!("9 1 0:5 / /srv rw - {source} rw\n").as_bytes());
+            assert_eq!(mounts[Path::new("/srv")].pool.as_deref(), pool);
+        }
+    }
 
     #[test]
     fn only_local_writable_disks_are_touched() {

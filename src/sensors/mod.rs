@@ -35,7 +35,7 @@ mod utmp;
 
 pub use container::Container;
 pub use disk_usage::DiskUsage;
-pub use local_disks::unreported_home_disk;
+pub use local_disks::{LocalDisk, unreported_home_disk};
 pub use machine::{LocalMachine, SystemdSlice};
 pub use metric::{Metric, MetricValue, ROOT_DIR_NAME};
 pub use probe::MetricProbe;

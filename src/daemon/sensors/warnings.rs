@@ -36,7 +36,7 @@ const LOW_MEMORY_MIB: u64 = 2048;
 const MEMORY_STALL_PERCENT: (u32, u32) = (10, 20);
 const IO_STALL_PERCENT: (u32, u32) = (25, 50);
 const LOAD_PER_CORE_HUNDREDTHS: (u32, u32) = (200, 400);
-const GPU_CELSIUS: (u32, u32) = (85, 90);
+const GPU_CELSIUS: (u32, u32) = (88, 90);
 
 /// The same for the second signs, which tell trouble from a healthy host that gives the same first reading.
 const BLOCKED_TASK_HUNDREDTHS: (u32, u32) = (10, 30);
@@ -82,14 +82,15 @@ struct Trouble {
     warning: Option<HealthCheckResult>,
 }
 
+/// The warnings of this host.
 #[derive(Debug, Default)]
-pub(crate) struct Warnings {
+pub struct Warnings {
     updated_at: Timestamp,
     troubles: BTreeMap<String, Trouble>,
 }
 
 impl Warnings {
-    pub fn is_update_due(&self, now: Timestamp) -> bool {
+    pub(crate) fn is_update_due(&self, now: Timestamp) -> bool {
         now.since(self.updated_at) >= UPDATE_PERIOD
     }
 
@@ -134,12 +135,19 @@ impl Warnings {
     /// Uses the names of the disk check, whose own results take precedence.
     fn observe_disks(&mut self, symptoms: &Symptoms, percent: u32) {
         let limits = (percent.saturating_sub(DISK_MARGIN_PERCENT), percent);
-        for (path, usage) in symptoms.local_disks.iter() {
-            let (level, state) = disk_level(Some(*usage), limits);
-            if level != Level::Good {
-                let (name, dir) = describe_mount_point(path);
-                self.observe(&name, level, SHORTAGE_DELAY, &format!("{dir} is {state}"));
+        for disk in symptoms.local_disks.iter() {
+            let (level, state) = disk_level(Some(disk.usage), limits);
+            if level == Level::Good {
+                continue;
             }
+
+            let lacks_space = Level::of(disk.usage.used_percent, limits) == level;
+            let reported_disk = if lacks_space { disk.representative(&symptoms.local_disks) } else { disk };
+            let (name, dir) = describe_mount_point(&reported_disk.path);
+            self.observe(&name, level, SHORTAGE_DELAY, &format!("{dir} is {state}"));
+
+            // A dataset that reached its quota before its pool filled up has not recovered.
+            self.prolong(&describe_mount_point(&disk.path).0);
         }
 
         // `/` comes last and so supplies the message, because `/tmp` is often a part of it.
@@ -162,11 +170,7 @@ impl Warnings {
         let now = self.updated_at;
         match level {
             Level::Good => {}
-            Level::Borderline => {
-                if let Some(trouble) = self.troubles.get_mut(name) {
-                    trouble.last_seen_at = now;
-                }
-            }
+            Level::Borderline => self.prolong(name),
             Level::Bad => {
                 let new = Trouble { began_at: now, last_seen_at: now, warning: None };
                 let trouble = self.troubles.entry(name.to_owned()).or_insert(new);
@@ -178,7 +182,14 @@ impl Warnings {
         }
     }
 
-    /// The warnings to publish. Named disks come last, so that the datasets of one full pool displace no other warning.
+    fn prolong(&mut self, name: &str) {
+        if let Some(trouble) = self.troubles.get_mut(name) {
+            trouble.last_seen_at = self.updated_at;
+        }
+    }
+
+    /// The warnings to publish. Named disks come last, so that many full ones displace no other warning.
+    #[must_use]
     pub fn current(&self) -> Vec<HealthCheckResult> {
         let mut warnings: Vec<_> = self.troubles.values().filter_map(|trouble| trouble.warning.clone()).collect();
         warnings.sort_by_key(|warning| warning.reason.starts_with("disk."));
@@ -252,6 +263,7 @@ fn disk_level(usage: Option<DiskUsage>, limits: (u32, u32)) -> (Level, &'static 
 mod tests {
     use super::*;
     use crate::facts::{Activity, Gpu, Load, Pressure, add_fact_program_error};
+    use crate::sensors::LocalDisk;
 
     fn with_available_mib(mib: u32) -> HostFacts {
         let load = Load { load1_hundredths: Some(0), memory_available_mib: Some(mib) };
@@ -314,6 +326,54 @@ mod tests {
         }
     }
 
+    /// Takes each file system's mount point, free GiB and used percentage.
+    fn with_disks(pool: Option<&str>, disks: &[(&str, u64, u8)]) -> Symptoms {
+        let disks = disks.iter().map(|&(path, free_gib, used_percent)| LocalDisk {
+            path: path.into(),
+            pool: pool.map(str::to_owned),
+            usage: DiskUsage { free_bytes: free_gib << 30, used_percent, used_inodes_percent: 0 },
+        });
+        Symptoms { local_disks: disks.collect::<Vec<_>>().into(), ..Symptoms::default() }
+    }
+
+    #[test]
+    fn shared_space_warns_once() {
+        let zfs = Some("tank");
+        let rows = [
+            ("full pool", zfs, [("/s", 0, 100), ("/s/a", 0, 100), ("/s/b", 0, 100)], "disk.s"),
+            ("nearly full pool", zfs, [("/s", 9, 0), ("/s/a", 9, 97), ("/s/b", 9, 99)], "disk.s"),
+            ("no mounted parent", zfs, [("/a", 0, 100), ("/b", 0, 100), ("/c", 0, 100)], "disk.a"),
+            ("parent's quota", zfs, [("/a", 900, 1), ("/s", 0, 100), ("/s/a", 0, 100)], "disk.s"),
+            ("two quotas", zfs, [("/s", 900, 0), ("/s/a", 0, 100), ("/s/b", 0, 100)], "disk.s_a disk.s_b"),
+            ("quota and pool", zfs, [("/s", 9, 96), ("/s/a", 0, 100), ("/s/b", 9, 99)], "disk.s disk.s_a"),
+            ("separate disks", None, [("/a", 0, 100), ("/b", 0, 100), ("/b/c", 9, 99)], "disk.a disk.b disk.b_c"),
+        ];
+        for (situation, pool, disks, expected) in rows {
+            let names = hold(&mut Warnings::default(), 600, &with_available_mib(9000), &with_disks(pool, &disks));
+            assert_eq!(names, expected, "{situation}");
+        }
+    }
+
+    #[test]
+    fn full_pool_ends_no_quota_warning() {
+        let mut warnings = Warnings::default();
+        for (free_gib, percent, expected) in [(900, 0, "disk.s_a"), (0, 100, "disk.s disk.s_a"), (900, 0, "disk.s_a")] {
+            let symptoms = with_disks(Some("tank"), &[("/s", free_gib, percent), ("/s/a", 0, 100)]);
+            assert_eq!(hold(&mut warnings, 600, &with_available_mib(9000), &symptoms), expected);
+        }
+    }
+
+    #[test]
+    fn gpu_recovers_at_its_target_temperature() {
+        let mut warnings = Warnings::default();
+        for (celsius, expected) in [(91, "heat.gpu"), (89, "heat.gpu"), (85, "")] {
+            let mut facts = with_available_mib(9000);
+            let gpu = Gpu { temperature_celsius: Some(celsius), ..Gpu::default() };
+            Gpus { trouble: None, list: vec![gpu] }.add_to_facts(&mut facts);
+            assert_eq!(hold(&mut warnings, 600, &facts, &Symptoms::default()), expected);
+        }
+    }
+
     #[test]
     fn each_symptom_warns_and_recovers() {
         let mut facts = with_available_mib(3000);
@@ -329,7 +389,8 @@ mod tests {
             is_throttled: true,
             last_oom_kill_at: Some(Timestamp::default()),
             disks: [("/".into(), disk(96, 1)), ("data".into(), disk(1, 100)), ("home".into(), disk(94, 94))].into(),
-            local_disks: vec![("/mnt/raw data".into(), disk(99, 1).unwrap())].into(),
+            local_disks: vec![LocalDisk { path: "/mnt/raw data".into(), pool: None, usage: disk(99, 1).unwrap() }]
+                .into(),
             ..Symptoms::default()
         };
 
