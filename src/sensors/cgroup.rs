@@ -12,8 +12,8 @@ use procfs::process::MountInfo;
 use procfs::{FromRead, ProcessCGroups};
 
 use super::container::Container;
-use super::cpus::CPU_DIRECTORY;
-use super::machine::{LocalMachine, SystemdSlice, read, to_ascii};
+use super::cpus::count_machine_cpus;
+use super::machine::{LocalMachine, SystemdSlice, to_ascii};
 use super::mounts::{MountTable, MountWatcher};
 use super::procfs::named_number;
 use super::source::{CachedFile, ReadContext};
@@ -124,10 +124,8 @@ impl Cgroups {
         let cpu_time = hierarchy_of("cpuacct")?;
         let dir_of = |name| hierarchy_of(name).unwrap_or(cpu_time).mount_point.clone();
 
-        // The list of lxcfs is already reduced to the limit.
-        let online_path = machine.sys.join(CPU_DIRECTORY).join("online");
-        let online_list = if cx.mounts.is_fuse(&online_path) { None } else { read(&online_path) };
-        let online = online_list.and_then(|list| count_processors(&list));
+        let (_, mounts) = &self.last_cgroup_and_mount_state;
+        let online = count_machine_cpus(machine, mounts);
 
         // A machine's own root also lists its effective CPUs, which exclude isolated ones.
         let has_fewer_cpus = limits.cores.is_some_and(|cores| cores < online.unwrap_or(u32::MAX));
@@ -144,6 +142,7 @@ impl Cgroups {
             memory_dir: dir_of("memory"),
             io_dir: dir_of("blkio"),
             cores: limits.cores.into_iter().chain(online).min().unwrap_or(0),
+            has_cpu_limit,
             memory_kib: limits.memory_kib,
         };
         container.read_cpu_ticks(cx.now)?;

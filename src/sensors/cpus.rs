@@ -6,11 +6,29 @@ use std::path::Path;
 use std::{fs, io};
 
 use super::cgroup::{count_processors, processor_ranges};
-use super::machine::{LocalMachine, try_read};
+use super::machine::{LocalMachine, read, try_read};
+use super::mounts::MountTable;
 use super::source::{CachedFile, FileBackingKind, FileVersion, ReadContext, SingleEntryCache};
 
 /// The CPU directory, relative to `/sys`.
 pub(super) const CPU_DIRECTORY: &str = "devices/system/cpu";
+
+/// The online CPUs of the whole machine, even inside a container.
+pub(super) fn count_machine_cpus(machine: &LocalMachine, mounts: &MountTable) -> Option<u32> {
+    let online_path = machine.sys.join(CPU_DIRECTORY).join("online");
+    if !mounts.is_fuse(&online_path) {
+        return count_processors(&read(&online_path)?);
+    }
+
+    // lxcfs reduces that list to the container's limit, but leaves those of the NUMA nodes alone.
+    if let Ok(nodes) = fs::read_dir(machine.sys.join("devices/system/node")) {
+        let counts = nodes.flatten().filter_map(|node| count_processors(&read(&node.path().join("cpulist"))?));
+        return counts.reduce(u32::saturating_add);
+    }
+
+    // A kernel without NUMA has only this list, which includes offline CPUs.
+    fs::read_dir(machine.sys.join("bus/cpu/devices")).ok()?.count().try_into().ok()
+}
 
 /// The files that list the online and the allowed CPUs, in the form `0-3,7`.
 #[derive(Debug)]

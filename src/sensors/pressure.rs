@@ -29,7 +29,10 @@ impl PressureFiles {
 
 /// The pressure file for `resource`.
 pub(super) fn path(proc: &Path, container: Option<&Container>, resource: &str) -> PathBuf {
-    container.map_or_else(|| proc.join("pressure").join(resource), |container| container.pressure_path(resource))
+    match container {
+        Some(container) if resource != "cpu" || container.has_cpu_limit => container.pressure_path(resource),
+        Some(_) | None => proc.join("pressure").join(resource),
+    }
 }
 
 /// Parses a line like `some avg10=0.12 avg60=…` into a percentage, rounded down.

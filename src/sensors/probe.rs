@@ -69,8 +69,10 @@ impl MetricReader {
         match metric {
             Metric::Mounts => Self::Mounts(MountWatcher::new(metric.path(machine))),
             Metric::Load => match container {
-                Some(container) => Self::ContainerLoad(Box::new(LoadEstimator::new(container))),
-                None => Self::Load(CachedFile::required(metric.path(machine))),
+                Some(container) if container.has_cpu_limit => {
+                    Self::ContainerLoad(Box::new(LoadEstimator::new(container)))
+                }
+                Some(_) | None => Self::Load(CachedFile::required(metric.path(machine))),
             },
             Metric::Memory => Self::Memory(Box::new(MemoryFiles::new(&machine.proc, container))),
             Metric::Cores => Self::Cores(Box::new(LogicalCpuCounter::new(machine))),

@@ -268,6 +268,7 @@ fn sample_busy_machine(limit: (&str, &str)) -> (HostFacts, Symptoms) {
     let mut readings = Readings::default();
     for second in [0, 10, 20, 30] {
         let micros = second * 1_000_000;
+        host.write("stat", &format!("cpu  {} 0 0 {} 0 0 0 0\n", 2000 * second, 4400 * second));
         host.write("vmstat", &format!("pgfault 1\noom_kill {second}\n"));
         host.write("cgroup/cpu.stat", &format!("usage_usec {}\nthrottled_usec {}\n", 2 * micros, 3 * micros));
         host.write("cgroup/io.stat", &format!("8:0 rbytes={micros} wbytes=0\n253:0 rbytes={micros} wbytes=0\n"));
@@ -283,9 +284,12 @@ fn sample_busy_machine(limit: (&str, &str)) -> (HostFacts, Symptoms) {
 
 #[test]
 fn limited_container_describes_itself() {
-    for (limit, cpu_percent) in [(("cgroup/cpu.max", "400000 100000"), 50), (("cgroup/memory.max", "1073741824"), 3)] {
+    for (limit, load, cpu_percent, cpu_pressure) in
+        [(("cgroup/cpu.max", "400000 100000"), 500, 50, 7), (("cgroup/memory.max", "1073741824"), 2000, 31, 90)]
+    {
         let (facts, symptoms) = sample_busy_machine(limit);
-        assert_eq!((facts.load.load1_hundredths, symptoms.activity.cpu_percent), (Some(500), Some(cpu_percent)));
+        assert_eq!((facts.load.load1_hundredths, symptoms.activity.cpu_percent), (Some(load), Some(cpu_percent)));
+        assert_eq!(symptoms.pressure.cpu, cpu_pressure);
         assert_eq!((symptoms.pressure.memory, symptoms.last_oom_kill_at), (7, None));
         assert_eq!(symptoms.activity.disk_read, Some(1_000_000));
     }

@@ -172,7 +172,8 @@ pub(crate) fn check_metrics(input: &DoctorInput) -> Finding {
     // Only the daemon has a container's load average. A single sample shows just the present moment.
     if !is_custom_proc_dir
         && let Some(load) = running_daemon.and_then(local_host_view).and_then(|host| host.load1_hundredths)
-        && sensors::Container::find(&sensors::LocalMachine::new(&proc_dir, systemd_slice)).is_some()
+        && sensors::Container::find(&sensors::LocalMachine::new(&proc_dir, systemd_slice))
+            .is_some_and(|container| container.has_cpu_limit)
     {
         sample.load.load1_hundredths = Some(load);
     }

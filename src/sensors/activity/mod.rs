@@ -26,17 +26,18 @@ pub struct Counters {
     oom_kills: Option<u64>,
 }
 
-/// Where the CPU time and the out-of-memory kills are counted.
+/// Where the CPU time is counted.
 #[derive(Debug)]
 enum Scope {
-    Machine { stat: CachedFile, vmstat: CachedFile },
-    Container { container: Box<Container>, cpu_time: Counter, oom_kills: Counter },
+    Machine { stat: CachedFile },
+    Container { container: Box<Container>, cpu_time: Counter },
 }
 
 /// The files that hold the counters.
 #[derive(Debug)]
 pub(super) struct CounterFiles {
     scope: Scope,
+    oom_kills: Counter,
     disks: DeviceTable,
     interfaces: DeviceTable,
     read_count: u8,
@@ -45,18 +46,18 @@ pub(super) struct CounterFiles {
 impl CounterFiles {
     pub fn new(machine: &LocalMachine, container: Option<&Container>) -> Self {
         let scope = match container {
-            Some(container) => Scope::Container {
-                container: Box::new(container.clone()),
-                cpu_time: container.cpu_nanoseconds(),
-                oom_kills: container.oom_kills(),
-            },
-            None => Scope::Machine {
-                stat: CachedFile::optional(machine.proc.join("stat")),
-                vmstat: CachedFile::optional(machine.proc.join("vmstat")),
-            },
+            Some(container) if container.has_cpu_limit => {
+                Scope::Container { container: Box::new(container.clone()), cpu_time: container.cpu_nanoseconds() }
+            }
+            Some(_) | None => Scope::Machine { stat: CachedFile::optional(machine.proc.join("stat")) },
         };
         Self {
             scope,
+            oom_kills: match container {
+                Some(container) => container.oom_kills(),
+                // Linux has this counter since 4.13.
+                None => Counter::new(machine.proc.join("vmstat"), "oom_kill ", 1),
+            },
             disks: match container {
                 Some(container) => DeviceTable::container_disks(machine, container),
                 None => DeviceTable::disks(machine),
@@ -68,7 +69,7 @@ impl CounterFiles {
 
     pub fn cpu_file(&self) -> &CachedFile {
         match &self.scope {
-            Scope::Machine { stat, .. } => stat,
+            Scope::Machine { stat } => stat,
             Scope::Container { cpu_time, .. } => &cpu_time.file,
         }
     }
@@ -80,23 +81,15 @@ impl CounterFiles {
 
     pub fn read(&mut self, cx: &ReadContext<'_>) -> Counters {
         self.read_count = self.read_count.saturating_add(1);
-        let (cpu, oom_kills) = match &mut self.scope {
-            Scope::Machine { stat, vmstat } => (
-                stat.read_text(cx).and_then(|text| CpuTicks::parse(&text)),
-                vmstat.read_text(cx).and_then(|text| parse_oom_kills(&text)),
-            ),
-            Scope::Container { container, cpu_time, oom_kills } => {
-                (cpu_time.read(cx).map(|busy| container.to_cpu_ticks(busy, cx.now)), oom_kills.read(cx))
+        let cpu = match &mut self.scope {
+            Scope::Machine { stat } => stat.read_text(cx).and_then(|text| CpuTicks::parse(&text)),
+            Scope::Container { container, cpu_time } => {
+                cpu_time.read(cx).map(|busy| container.to_cpu_ticks(busy, cx.now))
             }
         };
+        let oom_kills = self.oom_kills.read(cx);
         Counters { cpu, disks: self.disks.read(cx), interfaces: self.interfaces.read(cx), oom_kills }
     }
-}
-
-/// Linux has this counter since 4.13.
-fn parse_oom_kills(vmstat: &str) -> Option<u64> {
-    let (_, rest) = vmstat.split_once("\noom_kill ")?;
-    rest.lines().next()?.parse().ok()
 }
 
 /// What happened between the last two readings.

@@ -76,8 +76,8 @@ impl Scan {
         let memory = MemoryUse::parse(&meminfo).ok_or(io::ErrorKind::InvalidData)?;
         let container_memory = container.as_ref().and_then(|container| container.read_memory_use(memory.total_kib));
         let cpu = match &container {
-            Some(container) => container.read_cpu_ticks(taken_at),
-            None => CpuTicks::parse(&try_read(&machine.proc.join("stat"))?),
+            Some(container) if container.has_cpu_limit => container.read_cpu_ticks(taken_at),
+            Some(_) | None => CpuTicks::parse(&try_read(&machine.proc.join("stat"))?),
         };
 
         let mut processes = BTreeMap::new();

@@ -26,6 +26,8 @@ pub struct Container {
     pub(super) io_dir: PathBuf,
     /// Zero if it is unknown.
     pub(super) cores: u32,
+    /// Without one, it competes for all CPUs, so its load, utilisation and CPU pressure are the machine's.
+    pub(crate) has_cpu_limit: bool,
     pub(super) memory_kib: Option<u64>,
 }
 
@@ -124,7 +126,7 @@ impl Container {
     }
 }
 
-/// One number in a cgroup file.
+/// One number in a kernel file.
 #[derive(Debug)]
 pub(super) struct Counter {
     pub file: CachedFile,
@@ -134,7 +136,7 @@ pub(super) struct Counter {
 }
 
 impl Counter {
-    fn new(path: PathBuf, name: &'static str, factor: u64) -> Self {
+    pub fn new(path: PathBuf, name: &'static str, factor: u64) -> Self {
         Self { file: CachedFile::optional(path), name, factor }
     }
 
