@@ -22,6 +22,9 @@ const REASON_LEN_MAX: usize = 64;
 /// The result of the default sshd check. It is short enough never to be truncated among the remaining results.
 const SSHD_MISSING_REASON: &str = "sshd: is down";
 
+/// Ends a list of results that is incomplete. It is never truncated either.
+pub(super) const OMISSION_REASON: &str = "others: omitted";
+
 /// Checks may drain one in this many hosts, and always at least one.
 const HOSTS_PER_ALLOWED_DRAIN: usize = 5;
 
@@ -98,23 +101,32 @@ impl HealthCheckResult {
         let Some((worst, extra_results)) = results.split_first() else { return 0 };
         worst.add_to_facts(facts);
 
-        let reason_len_max = (EXTRA_RESULTS_BYTES_MAX / extra_results.len().clamp(1, EXTRA_RESULTS_MAX)) - 2;
-        let mut bytes = Vec::new();
-        let mut omitted_count = extra_results.len();
-        for result in extra_results.iter().take(EXTRA_RESULTS_MAX) {
-            let len = reason_len_max.max(result.name_and_message().0.len());
-            let reason = result.reason.get(..len).unwrap_or(&result.reason);
-            if bytes.len() + 2 + reason.len() <= EXTRA_RESULTS_BYTES_MAX {
-                bytes.extend([1 + reason.len() as u8, result.level as u8]);
-                bytes.extend(reason.bytes());
-                omitted_count -= 1;
-            }
+        let mut listed_count = extra_results.len();
+        let mut bytes = write_extra_results(extra_results);
+        while listed_count > 0 && bytes.is_none() {
+            listed_count -= 1;
+            bytes = write_extra_results(&[&extra_results[..listed_count], &[Self::omission()]].concat());
         }
 
-        if !bytes.is_empty() {
+        if let Some(bytes) = bytes
+            && !bytes.is_empty()
+        {
             facts.metadata_facts.put(EXTRA_CHECK_RESULTS_FACT_NUMBER, &bytes);
         }
-        omitted_count
+        extra_results.len() - listed_count
+    }
+
+    fn omission() -> Self {
+        Self { level: HealthCheckLevel::Warning, reason: OMISSION_REASON.to_owned() }
+    }
+
+    /// The name, and as many whole words of the message as fit in `len_max` bytes.
+    fn shortened_reason(&self, len_max: usize) -> &str {
+        let Some(start) = self.reason.get(..=len_max) else { return &self.reason };
+        match start.rsplit_once(' ') {
+            Some((words, _)) if words.contains(": ") => words,
+            Some(_) | None => self.name_and_message().0,
+        }
     }
 
     /// The name of the check, and its message, which may be empty.
@@ -163,9 +175,13 @@ pub fn add_warnings(mut warnings: Vec<HealthCheckResult>, facts: &mut HostFacts,
     let results = results_in_facts(facts);
     warnings.retain(|warning| results.iter().all(|result| result.name_and_message().0 != warning.name_and_message().0));
 
+    let mut omission = None;
     while !warnings.is_empty() {
         let mut extended = facts.clone();
-        HealthCheckResult::add_results_to_facts(&[results.as_slice(), warnings.as_slice()].concat(), &mut extended);
+        HealthCheckResult::add_results_to_facts(
+            &[results.as_slice(), warnings.as_slice(), omission.as_slice()].concat(),
+            &mut extended,
+        );
         if extended.trim_metadata(metadata_len_max) == 0 {
             *facts = extended;
             return;
@@ -173,8 +189,12 @@ pub fn add_warnings(mut warnings: Vec<HealthCheckResult>, facts: &mut HostFacts,
 
         if let Some(warning) = warnings.iter_mut().rfind(|warning| !warning.name_and_message().1.is_empty()) {
             warning.reason = warning.name_and_message().0.to_owned();
+        } else if warnings.len() == 1 && omission.is_some() {
+            // The last warning is worth more than the notice.
+            omission = None;
         } else {
             warnings.pop();
+            omission = Some(HealthCheckResult::omission());
         }
     }
 }
@@ -221,6 +241,22 @@ fn read(bytes: &[u8]) -> Option<HealthCheckResult> {
     let reason = str::from_utf8(reason).ok().filter(|reason| reason.len() <= REASON_LEN_MAX)?;
     let is_printable_ascii = reason.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic());
     is_printable_ascii.then(|| HealthCheckResult { level, reason: reason.to_owned() })
+}
+
+/// `None` if they do not fit.
+fn write_extra_results(results: &[HealthCheckResult]) -> Option<Vec<u8>> {
+    if results.len() > EXTRA_RESULTS_MAX {
+        return None;
+    }
+
+    let reason_len_max = EXTRA_RESULTS_BYTES_MAX / results.len().max(1) - 2;
+    let mut bytes = Vec::new();
+    for result in results {
+        let reason = result.shortened_reason(reason_len_max);
+        bytes.extend([1 + reason.len() as u8, result.level as u8]);
+        bytes.extend(reason.bytes());
+    }
+    (bytes.len() <= EXTRA_RESULTS_BYTES_MAX).then_some(bytes)
 }
 
 fn read_extra_results(mut bytes: &[u8]) -> Option<Vec<HealthCheckResult>> {
@@ -284,6 +320,24 @@ mod tests {
             HealthCheckResult::new(HealthCheckLevel::Warning, "x", &"y".repeat(99)).reason.len(),
             REASON_LEN_MAX
         );
+    }
+
+    #[test]
+    fn incomplete_list_says_so() {
+        // Too many results, too long names, and too little room in the metadata.
+        for (count, name, len_max) in
+            [(30, "disk.srv_u", 500), (7, "disk.srv_projects_2026", 500), (6, "disk.srv_u", 70)]
+        {
+            let warnings = (0..count).map(|index| {
+                HealthCheckResult::new(HealthCheckLevel::Warning, &format!("{name}{index}"), "/srv/projects is full")
+            });
+            let mut facts = HostFacts::default();
+            add_warnings(warnings.collect(), &mut facts, len_max);
+
+            let results = results_in_facts(&facts);
+            assert_eq!(results[1].reason, format!("{name}1"));
+            assert_eq!(results.last(), Some(&HealthCheckResult::omission()));
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::checks::{HealthCheckLevel, HealthCheckResult};
+use super::checks::{HealthCheckLevel, HealthCheckResult, OMISSION_REASON};
 use super::gpus::{DriverFault, GpuUnusableReason, Gpus};
 use super::space::{self, TMP_DIR_NAME};
 use super::{drain_of, is_isolated};
@@ -78,6 +78,12 @@ impl Problem {
         let mut problems = HealthCheckResult::all_reported_by_host(host).into_iter().map(to_problem).collect();
         sort_and_deduplicate(&mut problems);
         problems
+    }
+
+    /// Whether this stands for the check results and warnings that its host had no room to list.
+    #[must_use]
+    pub fn is_omission(&self) -> bool {
+        OMISSION_REASON.split_once(": ") == Some((&self.name, &self.message))
     }
 
     /// The built-in check repeats the GPU facts half a minute later. A program in `checks.d` may have the same name.

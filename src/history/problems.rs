@@ -36,7 +36,9 @@ pub(super) fn update(
     open_problems: &mut BTreeMap<String, OpenProblem>,
 ) -> Vec<(&'static str, String)> {
     let mut events = Vec::new();
+    let mut is_list_incomplete = false;
     for problem in problems {
+        is_list_incomplete |= problem.is_omission();
         let current = OpenProblem { severity: problem.severity, expiry_step: step + RECOVERY_STEPS };
         // A hostile host could otherwise fill the memory with new names.
         if open_problems.len() >= OPEN_PROBLEMS_MAX && !open_problems.contains_key(&problem.name) {
@@ -49,6 +51,10 @@ pub(super) fn update(
     }
 
     open_problems.retain(|name, problem| {
+        if is_list_incomplete && can_be_omitted(name) {
+            problem.expiry_step = problem.expiry_step.max(step + RECOVERY_STEPS);
+        }
+
         let has_ended = step >= problem.expiry_step;
         if has_ended {
             events.push(("recovered", name.clone()));
@@ -56,4 +62,9 @@ pub(super) fn update(
         !has_ended
     });
     events
+}
+
+/// Whether the problem is sent in a host's list of check results, which has limited room.
+fn can_be_omitted(name: &str) -> bool {
+    name != "isolated" && !name.starts_with("gpu.")
 }

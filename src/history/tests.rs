@@ -138,6 +138,20 @@ fn health_problem_start_escalation_and_recovery_are_logged() {
 }
 
 #[test]
+fn displaced_problem_has_not_recovered() {
+    let checks = ["a", "b", "c", "d", "e", "f", "g", "h", "disk"].map(|name| (HealthCheckLevel::Warning, name, "bad"));
+    let mut history = History::new(START, 24, false);
+    record_steps(&mut history, 0..=10, &host_with_checks(&checks[1..]));
+    let now = record_steps(&mut history, 11..=60, &host_with_checks(&checks));
+    assert!(!event_texts(&history, now).concat().contains("recovered"));
+
+    let now = record_steps(&mut history, 61..=70, &host_with_checks(&checks[..8]));
+    let mut events = event_texts(&history, now);
+    events.retain(|event| event.starts_with("recovered"));
+    assert_eq!(events, ["recovered disk", "recovered others"]);
+}
+
+#[test]
 fn ongoing_health_problem_is_logged_once_across_restarts() {
     let mut history = History::new(START, 24, false);
     let failing = host_with_checks(&[(HealthCheckLevel::Failing, "sshd", "refuses")]);
