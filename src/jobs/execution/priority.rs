@@ -10,8 +10,10 @@ use nix::unistd::{Pid, getsid, setsid};
 use rustix::process::{getpriority_process, setpriority_process};
 
 use super::channel::warn;
+use crate::config::sense::ConsoleSetting;
 use crate::config::values::Nice;
 use crate::config::{Environment, FileSettings, paths};
+use crate::facts::ConsolePolicy;
 use crate::jobs::frames::{JobRole, JobSpec};
 use crate::os::{clock, logind};
 use crate::sensors::{LocalMachine, SystemdSlice};
@@ -49,7 +51,7 @@ impl JobPriority {
 
         Self {
             min_nice: settings.host.min_job_nice.map_or(0, |Nice(nice)| nice),
-            oom_score: choose_oom_score(spec, settings.host.kill_jobs_first),
+            oom_score: choose_oom_score(spec, &settings),
         }
     }
 
@@ -94,13 +96,15 @@ impl JobPriority {
     }
 }
 
-fn choose_oom_score(spec: &JobSpec, kill_jobs_first: Option<bool>) -> Option<i16> {
+fn choose_oom_score(spec: &JobSpec, settings: &FileSettings) -> Option<i16> {
     let machine = LocalMachine::new(Path::new("/proc"), SystemdSlice::Host);
     let is_worker = matches!(spec.role, JobRole::Worker { .. });
-    match kill_jobs_first {
+    let protects_console = settings.host.console != Some(ConsoleSetting(ConsolePolicy::Ignore));
+
+    match settings.host.kill_jobs_first {
         Some(true) => Some(KILL_FIRST_OOM_SCORE),
         Some(false) => None,
-        None if is_worker || machine.has_other_console_user() => Some(KILL_FIRST_OOM_SCORE),
+        None if is_worker || (protects_console && machine.has_other_console_user()) => Some(KILL_FIRST_OOM_SCORE),
         None if shares_callers_unit(spec) => None,
         None => Some(DEFAULT_OOM_SCORE),
     }

@@ -32,6 +32,10 @@ jobs_are_killed_first() {
         printf 'USER=%s\nSEAT=seat0\nACTIVE=1\n' "${console%:*}" >"$LAB_DIR/3/run/systemd/sessions/1"
         same "$(ada 1 run -- cat /proc/self/oom_score_adj)" "${console#*:}"
     done
+    for console in ignore:201 avoid:800; do
+        peermon settings set --file /etc/peermon/peermon.toml host.console "${console%:*}"
+        same "$(ada 1 run -- cat /proc/self/oom_score_adj)" "${console#*:}"
+    done
     stand_up 3
     same "$(login ada 3 choom -n 800 -- peermon run -- cat /proc/self/oom_score_adj)" 201
 
