@@ -89,7 +89,7 @@ pub(crate) fn submit(
                     plan.warn_once(warning);
                 }
                 let JobRecord { command, resources, .. } = &submission.record;
-                if let Some(warning) = containers::check_submission(&command.join(" "), resources.gpus) {
+                if let Some(warning) = containers::check_submission(&command.join("\0"), resources.gpus) {
                     plan.warn_once(warning);
                 }
                 return announce(&submission, &console).map(|()| 0);

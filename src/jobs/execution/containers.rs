@@ -1,7 +1,7 @@
 //! Keeps a job's containers on its GPUs.
 //!
 //! Apptainer and Singularity take the selection from variables. Docker, Podman, nerdctl and Enroot pass no variable unless an
-//! option names it, so the user is told which option to add.
+//! option names it, so the user is told which option to add. The arguments in a command line are separated by NUL bytes.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -16,6 +16,10 @@ pub(super) const WARNED_VAR: &str = "PEERMON_JOB_CONTAINER_WARNED";
 
 const ENGINES: [&str; 6] = ["docker", "docker-compose", "nvidia-docker", "podman", "nerdctl", "enroot"];
 
+/// Common options of the engines that take no value. After an unlisted one, the options seem to end one word later.
+const LONG_SWITCHES: [&str; 8] = ["rm", "init", "interactive", "tty", "detach", "privileged", "read-only", "quiet"];
+const SHORT_SWITCHES: &str = "ditPq";
+
 /// Gives `command` and its containers the `variables` that select GPUs.
 pub(super) fn select_gpus(command: &mut Command, variables: &[(&str, String)], warn: impl Fn(&str)) {
     command.envs(variables.iter().cloned());
@@ -24,7 +28,7 @@ pub(super) fn select_gpus(command: &mut Command, variables: &[(&str, String)], w
         return;
     };
     let arguments = job_arguments(command);
-    let command_line = arguments.join(" ");
+    let command_line = arguments.join("\0");
 
     // The prefixed variables would override the share that a job gives each of its containers.
     let has_several_gpus = variables.iter().any(|(_, value)| value.contains(','));
@@ -38,9 +42,13 @@ pub(super) fn select_gpus(command: &mut Command, variables: &[(&str, String)], w
     if value_of("PEERMON_GPUS").is_some() {
         warn(&warning);
         command.env(WARNED_VAR, "1");
-    } else if ["--gpus", "/gpu=", "/dev/kfd"].iter().any(|option| command_line.contains(option)) {
+    } else if engine_options(&command_line).iter().any(|word| requests_gpus(word)) {
         warn("the container may use GPUs that other jobs have reserved; use --gpu to request your own");
     }
+}
+
+fn requests_gpus(word: &str) -> bool {
+    word.starts_with("--gpus") || word.contains("/gpu=") || word.contains("/dev/kfd")
 }
 
 /// The job's program and its arguments, without the step that sets up a terminal.
@@ -103,7 +111,9 @@ fn find_mistake(command_line: &str, selector: &str, gpus: &str) -> Option<(Strin
     let words: Vec<&str> = unquoted.split([' ', '\t', '\n', '\0', ';', '(']).filter(|word| !word.is_empty()).collect();
     let (position, (engine, subcommand)) =
         (0..words.len()).find_map(|position| Some((position, parse_container_start(&words[position..])?)))?;
-    if passes_selection(&words[position..], selector, gpus) {
+    if passes_selector(&words[position..], selector, gpus)
+        || names_reserved_devices(&engine_options(command_line), gpus)
+    {
         return None;
     }
 
@@ -119,7 +129,8 @@ fn find_mistake(command_line: &str, selector: &str, gpus: &str) -> Option<(Strin
 
 /// The engine and its subcommand, if `words` begin like `docker run`. Compose does not count, because its file may be right.
 fn parse_container_start<'a>(words: &[&'a str]) -> Option<(&'a str, &'a str)> {
-    let engine = words.first()?.rsplit('/').next().filter(|name| is_engine(name) && *name != "docker-compose")?;
+    let engine =
+        words.first()?.rsplit(['/', ';', '(']).next().filter(|name| is_engine(name) && *name != "docker-compose")?;
     let subcommands: &[&str] = if engine == "enroot" { &["start"] } else { &["run", "exec"] };
 
     for pair in words.windows(2) {
@@ -134,26 +145,75 @@ fn parse_container_start<'a>(words: &[&'a str]) -> Option<(&'a str, &'a str)> {
     None
 }
 
-/// Whether the options of a container pass the selector on, or name only devices among `gpus`.
-fn passes_selection(words: &[&str], selector: &str, gpus: &str) -> bool {
-    let is_reserved = |list: &str| {
-        let mut devices = list.split(',').take_while(|item| !item.contains('='));
-        // The holder checks the command again after the shell has expanded it.
-        list.contains('$') || devices.all(|device| gpus.split(',').any(|gpu| gpu == device))
-    };
+/// The options and values that the engines in `command_line` take themselves, without quotes.
+fn engine_options(command_line: &str) -> Vec<String> {
+    let words: Vec<&str> = command_line.split('\0').filter(|word| !word.is_empty()).collect();
+    let mut options = Vec::new();
 
+    for (position, word) in words.iter().enumerate() {
+        if let Some((_, subcommand)) = parse_container_start(&words[position..]) {
+            let arguments = words[position..].iter().copied().skip_while(|word| *word != subcommand).skip(1);
+            options.extend(words_before_image(arguments));
+        } else if word.contains(' ') {
+            // The argument can be the whole command of `sh -c`.
+            let script = shlex::split(word).unwrap_or_else(|| word.split_whitespace().map(str::to_owned).collect());
+            options.extend(engine_options(&script.join("\0")));
+        }
+    }
+    options
+}
+
+/// What follows the image belongs to the container's program.
+fn words_before_image<'a>(arguments: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let mut words: Vec<String> = Vec::new();
+    for argument in arguments {
+        let word = argument.replace(['"', '\'', '\\'], "");
+        match words.last_mut() {
+            Some(previous) if has_open_substitution(previous) => previous.push_str(&word),
+            Some(previous) if takes_value(previous) => words.push(word),
+            // The shell may expand a word to further options.
+            _ if word.starts_with(['-', '$', '`']) => words.push(word),
+            _ => break,
+        }
+    }
+    words
+}
+
+fn has_open_substitution(word: &str) -> bool {
+    word.matches("$(").count() > word.matches(')').count() || word.matches('`').count() % 2 == 1
+}
+
+fn takes_value(word: &str) -> bool {
+    if word.contains('=') {
+        return false;
+    }
+    if let Some(name) = word.strip_prefix("--") {
+        return !LONG_SWITCHES.contains(&name);
+    }
+    word.strip_prefix('-').is_some_and(|letters| !letters.chars().all(|letter| SHORT_SWITCHES.contains(letter)))
+}
+
+/// Whether an option or the container's own command passes the selector on.
+fn passes_selector(words: &[&str], selector: &str, gpus: &str) -> bool {
+    words.iter().map(|word| option_value(word)).any(|word| match word.split_once('=') {
+        Some((name, list)) => name == selector && is_reserved(list, gpus),
+        None => word == selector || word == "--env-host",
+    })
+}
+
+/// Whether an engine's `options` name devices, and only those among `gpus`.
+fn names_reserved_devices(options: &[String], gpus: &str) -> bool {
     // Docker's --gpus replaces the variable.
-    let has_gpus_option = words.iter().any(|word| *word == "--gpus" || word.starts_with("--gpus="));
-    let mut device_lists = Vec::new();
-    for (previous, word) in words.iter().zip(&words[1..]) {
-        // Any other `device=` is an argument of the container's program.
-        let is_gpus_value = *previous == "--gpus" || word.starts_with("--gpus=");
-        let word = ["--env=", "--gpus=", "-e"].iter().find_map(|option| word.strip_prefix(option)).unwrap_or(word);
-        device_lists.extend(word.rsplit_once("/gpu=").map(|(_, list)| list));
+    let has_gpus_option = options.iter().any(|word| word.starts_with("--gpus"));
 
-        match word.split_once('=') {
-            None if word == selector || word == "--env-host" => return true,
-            Some((name, list)) if name == selector && is_reserved(list) => return true,
+    let mut device_lists = Vec::new();
+    let mut previous = "";
+    for word in options {
+        let is_gpus_value = previous == "--gpus" || word.starts_with("--gpus=");
+        previous = word;
+
+        device_lists.extend(word.rsplit_once("/gpu=").map(|(_, list)| list));
+        match option_value(word).split_once('=') {
             Some(("device", list)) if is_gpus_value => device_lists.push(list),
             Some(("NVIDIA_VISIBLE_DEVICES" | "AMD_VISIBLE_DEVICES", list)) if !has_gpus_option => {
                 device_lists.push(list)
@@ -162,5 +222,15 @@ fn passes_selection(words: &[&str], selector: &str, gpus: &str) -> bool {
         }
     }
 
-    !device_lists.is_empty() && device_lists.into_iter().all(is_reserved)
+    !device_lists.is_empty() && device_lists.into_iter().all(|list| is_reserved(list, gpus))
+}
+
+fn option_value(word: &str) -> &str {
+    ["--env=", "--gpus=", "-e"].iter().find_map(|option| word.strip_prefix(option)).unwrap_or(word)
+}
+
+fn is_reserved(list: &str, gpus: &str) -> bool {
+    let mut devices = list.split(',').take_while(|item| !item.contains('='));
+    // The holder checks the command again after the shell has expanded it.
+    list.contains('$') || devices.all(|device| gpus.split(',').any(|gpu| gpu == device))
 }

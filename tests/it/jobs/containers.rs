@@ -46,6 +46,9 @@ fn right_options_get_no_warning() {
         "./podman run --device=nvidia.com/gpu=1 image",
         &format!("./docker run {DOCKER_OPTION} image yolo train device=3"),
         "./docker run --runtime nvidia -e NVIDIA_VISIBLE_DEVICES=$CUDA_VISIBLE_DEVICES image",
+        "./docker run --runtime nvidia -e NVIDIA_VISIBLE_DEVICES=$CUDA_VISIBLE_DEVICES image python train.py --gpus 1",
+        &format!("cd .;./docker run -u $(id -u):`id -g` -e 'NOTE=a b' $MORE \\\n  -itv a:b {DOCKER_OPTION} image"),
+        &format!("id=$(./docker run --rm {DOCKER_OPTION} image --gpus device=7)"),
         "./docker build .",
         "./docker build . && echo run",
         "./docker compose run train",
@@ -53,6 +56,31 @@ fn right_options_get_no_warning() {
         let outcome = cluster.run("run --gpu 2", script);
         assert!(outcome.code == Some(0) && !outcome.stderr.contains(WARNING), "{outcome:?}");
     }
+}
+
+#[test]
+fn programs_options_are_not_the_engines() {
+    let cluster = start_with_engines();
+    let mut gpu_job = cluster.spawn("run --gpu 1", "echo started; cat");
+    gpu_job.first_line();
+
+    for (script, should_warn) in [
+        ("./docker run image python train.py --gpus 1", false),
+        ("./docker run --rm image --gpus=1", false),
+        ("./docker run -v a:b -it image --gpus 1", false),
+        ("./podman run --replace image ls /dev/kfd", false),
+        ("echo --gpus 1; ./docker run image", false),
+        ("./docker run -e 'NOTE=a b' --rm --gpus 1 image", true),
+        ("./docker run image; ./podman run --device /dev/kfd image", true),
+    ] {
+        let mut direct = cluster.command("run");
+        direct.args(shlex::split(script).unwrap()).stdin(Stdio::null());
+        for outcome in [cluster.run("run", script), Caller::spawn(&mut direct).finish()] {
+            let has_warning = outcome.stderr.contains("use --gpu to request");
+            assert_eq!((outcome.code, has_warning), (Some(0), should_warn), "{script}: {outcome:?}");
+        }
+    }
+    assert_eq!(gpu_job.finish().code, Some(0));
 }
 
 #[test]
