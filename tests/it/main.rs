@@ -21,6 +21,7 @@ mod fact_scripts;
 mod fuzz;
 mod generated_files;
 mod gpus;
+mod healthy_hosts;
 mod history;
 mod host_facts;
 mod host_file;

@@ -16,7 +16,7 @@ use crate::support::nvml;
 use crate::support::scratch::executable_tempdir;
 
 /// A fake machine whose files a test creates.
-pub(super) struct Workstation {
+pub(crate) struct Workstation {
     root: TempDir,
     pub with_library: bool,
 }

@@ -1,7 +1,7 @@
 //! GPU support: reading drivers, the facts, requests and `peermon gpus`.
 
 mod client_api;
-mod drivers;
+pub(crate) mod drivers;
 mod encoding;
 mod hardware;
 mod listing;
@@ -43,7 +43,7 @@ fn gpu_facts(list: Vec<Gpu>) -> HostFacts {
 }
 
 /// A host as a peer sees it after `facts` have been encoded and decoded.
-fn peer_view(name: &str, facts: &HostFacts) -> HostView {
+pub(crate) fn peer_view(name: &str, facts: &HostFacts) -> HostView {
     let (received, unreadable) = HostFacts::decode(Some(&facts.encode_report()), &facts.encode_metadata());
     assert_eq!(unreadable, 0);
     let mut optional_facts = received.metadata_facts;
