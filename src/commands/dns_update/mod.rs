@@ -114,19 +114,18 @@ pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
     options.host_selection.exclude_unpublishable_hosts(&mut ranking);
     explain(&query, &ranking, console);
 
-    let mut caveats = Vec::new();
-    match daemon_health(&table).unreliable_table_reason(&ranking.eligible) {
-        Some(problem @ UnreliableTableReason::RecentlyStarted { .. }) if options.dry_run => {
-            caveats.push(format!("hosts may be missing: {problem}"));
-        }
-        Some(problem) if !is_lone_collector(&table) => return Err(unreliable_table_error(problem)),
-        Some(_) | None => {}
+    let health = daemon_health(&table);
+    if let Some(problem) = health.unreliable_table_reason(&ranking.eligible)
+        && !is_lone_collector(&table)
+    {
+        return Err(unreliable_table_error(problem));
     }
     check_enough_hosts(&options, &query, &ranking, &table, console)?;
 
     let is_server_configured = args.server.is_some() || settings.files.dns.server.is_some() || key.is_some();
     let mut dns_client = DnsClient::new(&options.server, key, options.timeout, entropy::random_u64())
         .map_err(|error| dns_failure(&error))?;
+    let mut caveat = None;
     let current_records = match dns_client.read_addresses(&options.owner) {
         Ok(records) => {
             if options.dry_run {
@@ -135,18 +134,29 @@ pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
             records
         }
         Err(error) if options.dry_run && is_name_server_missing(&error, is_server_configured) => {
-            caveats.push(format!("could not check the zone or its current records: {error}; see --server"));
+            caveat = Some(format!("could not check the zone or its current records: {error}; see --server"));
             AddressRecordSets::default()
         }
         Err(error) => return Err(lookup_failure(&error, &options.owner)),
     };
-    if caveats.is_empty() {
-        return update_dns_records(&options, query.policy(), &ranking, current_records, &mut dns_client, console);
+    if options.dry_run
+        && let Err(problem) = health.check_knows_published(&table.hosts, &current_records.addresses)
+    {
+        caveat = Some(format!("hosts may be missing: {problem}"));
     }
+    let Some(caveat) = caveat else {
+        return update_dns_records(
+            &options,
+            query.policy(),
+            &table,
+            &ranking,
+            current_records,
+            &mut dns_client,
+            console,
+        );
+    };
 
-    for caveat in caveats {
-        console.warn(caveat);
-    }
+    console.warn(caveat);
     let mut records = Vec::new();
     for ranked in options.host_selection.choose(query.policy(), &ranking.eligible, &current_records.addresses) {
         records.extend(options.host_selection.addresses(ranked.host).into_iter().map(|address| (ranked.host, address)));
@@ -201,6 +211,7 @@ fn check_zone(owner: &OwnerName, dns_client: &mut DnsClient, console: &Console) 
 fn update_dns_records(
     options: &DnsUpdateOptions,
     policy: &Policy,
+    table: &HostTable,
     ranking: &Ranking<'_>,
     mut current_records: AddressRecordSets,
     dns_client: &mut DnsClient,
@@ -211,6 +222,10 @@ fn update_dns_records(
     let mut previous_attempt_addresses = None;
     let mut attempts = 0;
     loop {
+        daemon_health(table)
+            .check_knows_published(&table.hosts, &current_records.addresses)
+            .map_err(unreliable_table_error)?;
+
         let hosts = options.host_selection.choose(policy, &ranking.eligible, &current_records.addresses);
         let after: BTreeSet<IpAddr> =
             hosts.iter().flat_map(|ranked| options.host_selection.addresses(ranked.host)).collect();

@@ -166,18 +166,35 @@ impl DaemonHealth {
     /// Why the table is too unreliable to publish `eligible`, or `None` if it is reliable.
     #[must_use]
     pub fn unreliable_table_reason(&self, eligible: &[RankedHost<'_>]) -> Option<UnreliableTableReason> {
-        let required_uptime = self.interval * 2;
         if self.is_isolated {
             return Some(UnreliableTableReason::Isolated);
-        }
-        if self.uptime < required_uptime {
-            return Some(UnreliableTableReason::RecentlyStarted { uptime: self.uptime, required_uptime });
         }
 
         // The daemon's own metrics are always fresh, so they do not show that it hears its peers.
         let mut others = eligible.iter().filter(|ranked| ranked.host.id != self.local_id).peekable();
         let are_all_peers_late = others.peek().is_some() && others.all(|ranked| ranked.host.state == HostState::Late);
         are_all_peers_late.then_some(UnreliableTableReason::AllStale)
+    }
+
+    /// Fails if the daemon is new and one of the `published` addresses may belong to a host that it has yet to hear from.
+    pub fn check_knows_published(
+        &self,
+        hosts: &[HostView],
+        published: &BTreeSet<IpAddr>,
+    ) -> Result<(), UnreliableTableReason> {
+        let required_uptime = self.interval * 2;
+        if self.uptime >= required_uptime {
+            return Ok(());
+        }
+
+        // A collector does not stand for a worker that shares its address.
+        let known_hosts = || hosts.iter().filter(|host| !host.collector && host.load1_hundredths.is_some());
+        let is_known =
+            |address: &IpAddr| known_hosts().any(|host| host.address == *address || host.addresses.contains(address));
+        if published.iter().all(is_known) {
+            return Ok(());
+        }
+        Err(UnreliableTableReason::RecentlyStarted { uptime: self.uptime, required_uptime })
     }
 }
 
@@ -329,10 +346,17 @@ mod tests {
             Some(UnreliableTableReason::Isolated)
         );
         let (uptime, required_uptime) = (Duration::from_secs(39), Duration::from_secs(40));
-        assert_eq!(
-            check_health(DaemonHealth { uptime, ..health }, &[host(1, 0.0)]),
-            Some(UnreliableTableReason::RecentlyStarted { uptime, required_uptime })
-        );
+        let new = DaemonHealth { uptime, ..health };
+        let published = BTreeSet::from([host(1, 0.0).address]);
+        assert_eq!(check_health(new, &[host(1, 0.0)]), None);
+        assert_eq!(new.check_knows_published(&[host(1, 0.0)], &published), Ok(()));
+        assert_eq!(health.check_knows_published(&[host(2, 0.0)], &published), Ok(()));
+        for other in [host(2, 0.0), HostView { load1_hundredths: None, ..host(1, 0.0) }] {
+            assert_eq!(
+                new.check_knows_published(&[other], &published),
+                Err(UnreliableTableReason::RecentlyStarted { uptime, required_uptime })
+            );
+        }
         assert_eq!(check_health(health, &[late(1), late(2)]), Some(UnreliableTableReason::AllStale));
         // The daemon's own metrics are always fresh.
         assert_eq!(check_health(health, &[late(1), host(9, 0.0)]), Some(UnreliableTableReason::AllStale));

@@ -234,7 +234,8 @@ fn nsupdate_rejects_preview_of_starting_daemon() {
     if !is_installed("nsupdate") {
         return skip::because("nsupdate is not installed");
     }
-    updater.set_table(peermon::client::HostTable { up_seconds: 1, ..super::table(lab_hosts()) });
+    check_changed(&updater.run(&zone_args(&server)), "10.0.0.2 (node2)");
+    updater.set_table(peermon::client::HostTable { up_seconds: 1, ..super::table(lab_hosts()[..1].to_vec()) });
     let before = server.records("open.test");
     let preview = updater.run(&format!("{} -n 1 --dry-run", zone_args(&server)));
     assert_eq!(preview.stdout, "peermon.open.test. 30 IN A 10.0.0.1 ; node1\n");

@@ -161,7 +161,7 @@ fn check_never_emptied(updater: &Updater, arguments: &str, assert_unchanged: imp
         (table_with_address("fe80::1"), "(excluded: 10 without an address to publish)", "--explain"),
         (HostTable { isolated: true, ..good_table.clone() }, "no contact with any peer", "records were not changed"),
         (
-            HostTable { up_seconds: 39, ..good_table.clone() },
+            HostTable { up_seconds: 39, ..table(lab_hosts().split_off(1)) },
             "the daemon started 39 s ago and needs 40 s",
             "records were not changed",
         ),

@@ -47,15 +47,6 @@ fn dns_records_track_live_hosts_but_never_become_empty() {
         };
         let addresses = |indices: [usize; 5]| indices.map(|index| format!("10.77.0.{}", index + 1)).to_vec();
 
-        // A new daemon publishes nothing for two intervals.
-        let early_output = run(&lab);
-        if early_output.status.code() != Some(0) {
-            assert!(
-                early_output.status.code() == Some(4) && stderr_text(&early_output).contains("the daemon started"),
-                "{}",
-                stderr_text(&early_output)
-            );
-        }
         lab.wait_until("published", SECOND * 4, started, |lab| {
             let output = run(lab);
             if sorted_records(lab) == addresses([0, 1, 2, 3, 4]) { Ok(()) } else { Err(stderr_text(&output)) }
@@ -135,7 +126,6 @@ fn nsupdate(lab: &Lab, server: &Server, commands: &str) {
 fn new_host_discovers_peers_through_published_dns_name() {
     in_exclusive_lab(|| {
         let Some((mut lab, server)) = lab_with_unseeded_host() else { return skip::because("named is not installed") };
-        // A new daemon publishes nothing for two intervals.
         lab.wait_until("the records are published", SECOND * 6, Instant::now(), |lab| {
             let output = lab[0].run(&["dns-update", "--zone", "lab.test", "--n", "2", "--server", &server.address()]);
             if output.status.success() { Ok(()) } else { Err(stderr_text(&output)) }
