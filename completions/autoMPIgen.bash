@@ -11,6 +11,7 @@ _autoMPIgen_command() {
 _autoMPIgen_values() {
     case $1 in
     'autoMPIgen --policy') values='balanced cpu mem random classic' ;;
+    'autoMPIgen -s' | 'autoMPIgen --slots') values='cores gpus' ;;
     'autoMPIgen --format') values='openmpi mpich intel slurm pbs hosts deepspeed torchrun ray dask parallel' ;;
     'autoMPIgen --exclude') values=$(_autoMPIgen_hosts "${daemon[@]}") at=, ;;
     'autoMPIgen --gpu') values=$(_autoMPIgen_run query --words gpu "${daemon[@]}") ;;

@@ -43,7 +43,8 @@ function __peermon_list
 end
 
 complete -c autoMPIgen -s n -l num -l n -d 'Choose up to N hosts, or with -x enough hosts for N slots [default: 1]' -r -f
-complete -c autoMPIgen -s s -l slots -d 'Give each host N slots, one per physical core, or one per free GPU' -r -f
+complete -c autoMPIgen -s s -l slots -d 'Give each host N slots, one per physical core, or one per free GPU' -r -f -a "cores\t''
+gpus\t''"
 complete -c autoMPIgen -l format -d 'Write the format of this launcher [default: openmpi]' -r -f -a "openmpi\t''
 mpich\t''
 intel\t''

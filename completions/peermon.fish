@@ -659,7 +659,8 @@ complete -c peermon -n "__fish_peermon_using_subcommand connect" -l explain -d '
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s n -l num -l n -d 'Choose up to N hosts, or with -x enough hosts for N slots [default: 1]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s s -l slots -d 'Give each host N slots, one per physical core, or one per free GPU' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s s -l slots -d 'Give each host N slots, one per physical core, or one per free GPU' -r -f -a "cores\t''
+gpus\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l format -d 'Write the format of this launcher [default: openmpi]' -r -f -a "openmpi\t''
 mpich\t''
 intel\t''

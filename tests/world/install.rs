@@ -299,10 +299,27 @@ fn invalid_settings_leave_daemon_running() {
 #[test]
 fn zsh_users_get_fpath_hint() {
     let Some(machine) = Machine::new("ada") else { return };
+    machine.stdout_of(r#"! zsh=$(command -v zsh) || mount --bind /dev/null "$zsh""#);
     assert!(!machine.install("--user").contains("fpath"));
     let outcome = machine.install_with("PEERMON_BINARY=/mnt/peermon SHELL=/usr/bin/zsh", "--user");
     check_contains(&outcome.stdout, &["\n    fpath=('/mnt/home of ada/.local/share/zsh/site-functions' $fpath)\n"]);
     assert!(machine.home_path(".local/share/zsh/site-functions/_peermon").is_file());
+
+    machine.install_stub("zsh", "");
+    assert!(machine.install("--user").contains("fpath"));
+}
+
+#[test]
+fn fish_hint_loads_completions() {
+    if crate::skip::unless_installed(&["/usr/bin/fish"]) {
+        return;
+    }
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
+    let output = machine.install("");
+    let line = output.lines().find(|line| line.contains("fish_complete_path")).expect(&output);
+
+    machine.stdout_of(&format!("echo '{line}' >>/etc/fish/config.fish"));
+    check_contains(&machine.stdout_of(r#"fish -c 'complete -C "peermon que"'"#), &["query"]);
 }
 
 #[test]

@@ -19,6 +19,7 @@ const CASES: &[(&str, &str)] = &[
     ("peermon query --policy c", "cpu classic"),
     ("peermon query --policy=c", "cpu classic"),
     ("autoMPIgen --policy=r", "random"),
+    ("autoMPIgen -s c", "cores"),
     ("autoMPIgen --format=o", "openmpi"),
     ("peermon query --output j", "json"),
     ("peermon dns-update --family=b", "both"),

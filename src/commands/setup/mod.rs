@@ -246,7 +246,8 @@ fn local_address(table: Option<&HostTable>) -> String {
 fn system_install_next_steps(settings: &DaemonSettings, address: &str) -> String {
     let port = settings.port;
     let port_option = if port == Port::GOSSIP { String::new() } else { format!(" --port {port}") };
-    let mut steps = zsh_completion_hint(&install_prefix().join("share"));
+    let data_dir = install_prefix().join("share");
+    let mut steps = zsh_completion_hint(&data_dir) + &fish_completion_hint(&data_dir);
     // sudo's secure_path does not always include /usr/local/bin.
     let executable = shell::quote_path(&install_prefix().join("bin/peermon"));
 
@@ -314,9 +315,25 @@ fn install_prefix() -> PathBuf {
 /// Instructions for zsh users, if the completions are outside the default fpath.
 fn zsh_completion_hint(data_dir: &Path) -> String {
     let is_in_default_fpath = ["/usr/share", "/usr/local/share"].iter().any(|dir| data_dir == Path::new(dir));
-    if is_in_default_fpath || !env::var("SHELL").is_ok_and(|shell| shell.ends_with("/zsh")) {
+    if is_in_default_fpath || !has_shell("zsh") {
         return String::new();
     }
     let dir = shell::quote_path(&data_dir.join("zsh/site-functions"));
     format!("\nTo enable zsh completions, add this to ~/.zshrc before compinit:\n    fpath=({dir} $fpath)\n")
+}
+
+/// Instructions for a system installation. Without XDG_DATA_DIRS, fish may search only /usr/share.
+fn fish_completion_hint(data_dir: &Path) -> String {
+    if data_dir == Path::new("/usr/share") || !has_shell("fish") {
+        return String::new();
+    }
+    let dir = shell::quote_path(&data_dir.join("fish/vendor_completions.d"));
+    format!("\nTo enable fish completions, add this to /etc/fish/config.fish:\n    set -a fish_complete_path {dir}\n")
+}
+
+/// Whether the shell is installed. SHELL alone would name root's under sudo, and miss one that is started by hand.
+fn has_shell(name: &str) -> bool {
+    let path = env::var_os("PATH").unwrap_or_default();
+    let is_login_shell = env::var_os("SHELL").is_some_and(|shell| Path::new(&shell).ends_with(name));
+    is_login_shell || env::split_paths(&path).any(|dir| dir.join(name).is_file())
 }
