@@ -124,7 +124,7 @@ install_machine() {
     put_files
     service enable
     if [ "$start" = no ]; then
-        say "peermon is installed and will start at boot; to start it now, run: service peermon restart"
+        say "peermon is installed and will start at boot; to start it now, run: ${SUDO_USER:+sudo }service peermon restart"
         return
     fi
     # Select the system daemon regardless of root's private settings.
@@ -139,7 +139,7 @@ uninstall_machine() {
     set_machine_folders
     said=$(cat "$folder_said" 2>/dev/null) || said=$sysconfdir
     [ "$said" = "$sysconfdir" ] ||
-        fail 2 "peermon was installed with --sysconfdir $said" "run ./install.sh --uninstall --sysconfdir $said, keeping your other options"
+        fail 2 "peermon was installed with --sysconfdir $said" "run ${SUDO_USER:+sudo }./install.sh --uninstall --sysconfdir $said, keeping your other options"
     if [ -f "$manifest" ]; then
         stop_daemon
         service disable || true

@@ -7,10 +7,17 @@ use procfs::process::Process;
 
 use crate::config::paths::{DaemonPaths, DaemonScope};
 use crate::config::values::Port;
-use crate::config::{Environment, FileSettings, system_install};
-use crate::os::process::privileges;
+use crate::config::{DaemonConfigSources, Environment, FileSettings, system_install};
+use crate::os::net::{listeners, udp};
 use crate::os::services::ServiceManager;
 use crate::os::shell;
+
+/// What to do about a daemon that waits for an address on a machine without a network.
+pub(crate) const LOOPBACK_ADVICE: &str =
+    "to connect daemons on a machine without a network, restart it with --advertise 127.0.0.1";
+
+/// The first gossip port that is suggested for a second daemon.
+const SECOND_GOSSIP_PORT: u16 = 1300;
 
 /// Whether the user has a systemd unit for the daemon, as `install.sh --user` creates.
 pub(crate) fn has_user_unit() -> bool {
@@ -22,8 +29,7 @@ pub(crate) fn has_user_unit() -> bool {
 pub(crate) fn service(scope: DaemonScope, action: &str) -> Option<String> {
     let manager = ServiceManager::for_service("peermon")?;
     match scope {
-        DaemonScope::System if privileges::current_uid() == 0 => Some(manager.command(action, "peermon")),
-        DaemonScope::System => Some(format!("sudo {}", manager.command(action, "peermon"))),
+        DaemonScope::System => Some(format!("{}{}", shell::sudo_prefix(), manager.command(action, "peermon"))),
         DaemonScope::User if manager == ServiceManager::Systemd && has_user_unit() => {
             Some(format!("systemctl --user {action} peermon"))
         }
@@ -54,6 +60,34 @@ pub(crate) fn start_private() -> String {
         DaemonScope::User => "peermon daemon --detach".to_owned(),
         DaemonScope::System => format!("peermon keygen {} && {START}", shell::quote_path(&paths.key)),
     }
+}
+
+/// Starts a daemon that accepts work beside the collector on `collector_port`. Returns `None` if the settings would
+/// make it a collector too.
+pub(crate) fn start_worker(collector_port: u16) -> Option<String> {
+    let environment = Environment::of_process();
+    let scope = system_install::default_scope(&environment);
+    let settings = DaemonConfigSources { flags: FileSettings::default(), scope, environment }.read().ok()?;
+    if settings.is_monitor_only {
+        return None;
+    }
+
+    let used_ports: Vec<u16> = udp::list_sockets().iter().map(|socket| socket.port).collect();
+    let port =
+        (SECOND_GOSSIP_PORT..u16::MAX).find(|port| !used_ports.contains(port) && !used_ports.contains(&(port + 1)))?;
+    let arguments = format!("daemon -p {port} -l {} -f seeds --detach", free_client_port());
+    let start = match scope {
+        DaemonScope::System => shell::peermon_as_root(&arguments),
+        DaemonScope::User => format!("peermon {arguments}"),
+    };
+    Some(format!("echo 127.0.0.1:{collector_port} >>seeds && {start}"))
+}
+
+/// An unused client port for a second daemon.
+pub(crate) fn free_client_port() -> u16 {
+    let used_ports = listeners::listening_ports();
+    let first = Port::CLIENT.get() + 1;
+    (first..u16::MAX).find(|port| !used_ports.contains(port)).unwrap_or(first)
 }
 
 /// Restarts the user's private daemon with the options of its process, which may name its key.

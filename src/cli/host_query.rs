@@ -15,6 +15,7 @@ use std::hash::{Hash, Hasher};
 use super::args::{ChooseArgs, ClientArgs};
 use super::console::Console;
 use super::criteria::{self, CriteriaError};
+use super::daemon_commands::{self, LOOPBACK_ADVICE};
 use super::exit::{Exit, Failure};
 use super::settings::LoadedSettings;
 use crate::cli::render::names::HostNamingMode;
@@ -439,21 +440,33 @@ pub(crate) fn no_eligible_host_error(message: impl fmt::Display, table: &HostTab
     let hint = if table.hosts.is_empty() && table.isolated {
         "this host has no address to advertise yet; run 'peermon status' for details".to_owned()
     } else if is_lone_collector(table) {
-        let peer_advice = if table.isolated && !is_loopback_only_host(table) {
-            "run 'peermon doctor' to see why no peer answers"
-        } else {
-            "add hosts with 'peermon invite'"
-        };
-        format!(
-            "this host is a collector, which accepts no work, and has found no peers yet; restart its daemon without -c \
-             (and with host.collector off), or {peer_advice}"
-        )
+        lone_collector_hint(table)
     } else if is_daemon_starting(table) {
         format!("the daemon started {} s ago and has not found any peers yet; try again in a moment", table.up_seconds)
     } else {
         EXPLAIN_HINT.to_owned()
     };
     Failure::new(Exit::NoEligibleHost, message, hint)
+}
+
+fn lone_collector_hint(table: &HostTable) -> String {
+    let peer_advice = if table.isolated && !is_loopback_only_host(table) {
+        "run 'peermon doctor' to see why no peer answers"
+    } else {
+        "add hosts with 'peermon invite'"
+    };
+    let hint = format!(
+        "this host is a collector, which accepts no work, and has found no peers yet; restart its daemon without -c \
+         (and with host.collector off), or {peer_advice}"
+    );
+
+    if table.isolated && is_loopback_only_host(table) {
+        return format!("{hint}\n    {LOOPBACK_ADVICE}");
+    }
+    match daemon_commands::start_worker(table.hosts[0].port) {
+        Some(command) => format!("{hint}\n    to add a worker on this machine: {command}"),
+        None => hint,
+    }
 }
 
 /// Whether the daemon knows only its own host, which is a collector.

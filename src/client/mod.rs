@@ -22,6 +22,7 @@ mod gpus;
 mod history;
 mod holding;
 mod job_list;
+pub(crate) mod local_daemons;
 pub(crate) mod notifications;
 mod queue;
 mod refusal;

@@ -33,6 +33,11 @@ pub(super) fn show_original_option(argument: Arg) -> Arg {
     if matches!(argument.get_short(), Some('r' | 'p')) { argument.hide_short_help(false) } else { argument }
 }
 
+/// Leaves to `--help` the selection options that are easily mistaken for `--cpus` and `--memory`.
+pub(super) fn hide_reservation_lookalike(argument: Arg) -> Arg {
+    if matches!(argument.get_long(), Some("cpu" | "mem" | "cores")) { argument.hide_short_help(true) } else { argument }
+}
+
 /// Replaces clap's flat list of subcommands with the grouped one.
 pub(super) fn with_grouped_help(command: Command) -> Command {
     let heading = command.get_styles().get_header();

@@ -42,6 +42,7 @@ use tracing::{error, info, warn};
 use crate::config::paths::{DaemonScope, RuntimeDirs};
 use crate::config::sharing::UserOrGroup;
 use crate::config::{DaemonConfigSources, DaemonSettings};
+use crate::os::net::addresses;
 use crate::os::process::privileges;
 use crate::os::process::restarts::FailedStartCounter;
 use crate::os::shell;
@@ -111,6 +112,9 @@ fn run_until_stopped(options: StartOptions, log: &Log, stalls: StallTracker) -> 
     let key = options.settings.key.path().to_owned();
     let name = resources.name.clone();
     let address_status = match resources.address_tracker.no_address_reason() {
+        Some(reason) if addresses::has_only_loopback() => {
+            format!("waiting for an address ({reason}; to meet daemons on this machine, use --advertise 127.0.0.1)")
+        }
         Some(reason) => format!("waiting for an address ({reason})"),
         None => format!("at {}", resources.address_tracker.identity().endpoint.socket()),
     };

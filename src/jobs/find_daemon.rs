@@ -1,17 +1,14 @@
 //! Finds, on the target host, the daemon that the caller chose. One machine can run the daemons of several networks.
 
-use std::ffi::OsStr;
-use std::path::{Path, PathBuf};
-use std::{fs, iter};
+use std::iter;
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use crate::client::{Client, ClientError, DaemonLocation, DaemonSelector, Port};
+use crate::client::{Client, ClientError, DaemonLocation, DaemonSelector, Port, local_daemons};
 use crate::config::Environment;
-use crate::config::paths::RuntimeDirs;
 use crate::model::{HostView, NodeId};
 use crate::os::net::shared_socket;
-use crate::os::process::privileges;
 
 /// Identifies a host's daemon.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,11 +62,9 @@ impl DaemonLocator {
             result => (result.ok(), FindDaemonError::NoResponse),
         };
 
-        let other_clients = candidate_sockets(self.socket.as_deref(), &environment)
-            .flat_map(|path| connect(DaemonSelector::At(DaemonLocation::Socket(path))));
+        let other_clients = local_daemons::connect_all(self.socket.as_deref(), &environment);
         let configured_client = iter::once_with(Client::find).flatten();
-        let mut clients =
-            port_client.into_iter().chain(configured_client).chain(other_clients.filter(Client::is_trusted));
+        let mut clients = port_client.into_iter().chain(configured_client).chain(other_clients);
         clients.find_map(|client| self.accept_if_target_daemon(client).ok().flatten()).ok_or(error)
     }
 
@@ -90,20 +85,4 @@ impl DaemonLocator {
         let local_host = table.hosts.into_iter().find(|host| host.id == table.own && host.id == self.host());
         Ok(local_host.map(|local_host| (client, local_host)))
     }
-}
-
-/// The client sockets in this user's runtime directories and in the directory of the caller's socket.
-fn candidate_sockets(caller_socket: Option<&str>, environment: &Environment) -> impl Iterator<Item = PathBuf> {
-    let uid = privileges::current_uid();
-    let RuntimeDirs { session_daemon_dir: session, detached_daemon_dirs: detached, system } =
-        RuntimeDirs::for_user(environment, uid);
-    // Without pam_systemd, an ssh session has no XDG_RUNTIME_DIR.
-    let session = session.unwrap_or_else(|| format!("/run/user/{uid}/peermon").into());
-    let caller_dir = caller_socket.and_then(|socket| Path::new(socket).parent()).map(Path::to_owned);
-    let directories = caller_dir.into_iter().chain([session, system]).chain(detached);
-
-    directories.flat_map(fs::read_dir).flatten().flatten().map(|entry| entry.path()).filter(|path| {
-        let port = path.file_name().and_then(OsStr::to_str).and_then(|name| name.strip_suffix(".sock"));
-        port.is_some_and(|port| port.parse::<u16>().is_ok())
-    })
 }

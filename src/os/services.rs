@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use super::shell;
+
 /// The service manager that runs here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServiceManager {
@@ -69,6 +71,12 @@ fn has_runit_sv_command(root: &Path) -> bool {
 #[must_use]
 pub fn service_command(action: &str, name: &str) -> String {
     service_command_in_root(Path::new("/"), action, name)
+}
+
+/// Like [`service_command`], with sudo if the user's shell needs it.
+#[must_use]
+pub fn root_service_command(action: &str, name: &str) -> String {
+    format!("{}{}", shell::sudo_prefix(), service_command(action, name))
 }
 
 fn service_command_in_root(root: &Path, action: &str, name: &str) -> String {

@@ -4,6 +4,8 @@ use std::env;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use super::process::privileges;
+
 /// Quotes `text` as one shell word.
 #[must_use]
 pub fn quote(text: &str) -> String {
@@ -25,6 +27,33 @@ pub fn join(words: &[String]) -> String {
 #[must_use]
 pub fn quote_path(path: &Path) -> String {
     quote(&path.to_string_lossy())
+}
+
+/// The prefix of a suggested command that needs root. It is empty only if the user's shell is root's.
+#[must_use]
+pub fn sudo_prefix() -> &'static str {
+    if privileges::current_uid() == 0 { same_user_prefix() } else { "sudo " }
+}
+
+/// The prefix that gives a suggested command the privileges of this process.
+#[must_use]
+pub fn same_user_prefix() -> &'static str {
+    if privileges::current_uid() == 0 && env::var_os("SUDO_USER").is_some() { "sudo " } else { "" }
+}
+
+/// The command that appends `word` to `file` with the privileges of this process.
+#[must_use]
+pub fn append_command(word: &str, file: &Path) -> String {
+    match same_user_prefix() {
+        "" => format!("echo {word} >> {}", quote_path(file)),
+        sudo => format!("echo {word} | {sudo}tee -a {}", quote_path(file)),
+    }
+}
+
+/// Like [`sudo_peermon`], but without sudo in root's own shell.
+#[must_use]
+pub fn peermon_as_root(arguments: &str) -> String {
+    if sudo_prefix().is_empty() { format!("peermon {arguments}") } else { sudo_peermon(arguments) }
 }
 
 /// The command line that runs peermon as root. It has the full path, because sudo does not search /usr/local/bin on RHEL.

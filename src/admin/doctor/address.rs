@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::check::DoctorCheck;
 use super::files::ConfigFiles;
 use super::input::DoctorInput;
+use crate::cli::daemon_commands::LOOPBACK_ADVICE;
 use crate::cli::demo;
 use crate::cli::render::doctor::Finding;
 use crate::config::DaemonSettings;
@@ -47,8 +48,10 @@ pub(crate) fn check_address(input: &DoctorInput, config_files: &ConfigFiles) -> 
     {
         return DoctorCheck::Address.fail(
             format!("no address is advertised yet: {reason}"),
-            "check that the network is up (ip address), or set advertise or interface under [host] in \
-             peermon.toml",
+            format!(
+                "check that the network is up (ip address), or set advertise or interface under [host] in \
+                 peermon.toml; {LOOPBACK_ADVICE}"
+            ),
         );
     }
 
@@ -62,6 +65,9 @@ pub(crate) fn check_address(input: &DoctorInput, config_files: &ConfigFiles) -> 
     };
     if demo::is_demo(&input.selected_daemon) {
         return DoctorCheck::Address.ok(format!("{address}, a loopback address of the demo"));
+    }
+    if address.is_loopback() && addresses::has_only_loopback() {
+        return DoctorCheck::Address.ok(format!("{address}; this machine has no network"));
     }
 
     let bound_address = match (&input.running_daemon, &input.settings) {
@@ -121,7 +127,7 @@ fn evaluate_address(
     }
     if address.is_loopback() {
         return DoctorCheck::Address.fail(
-            format!("advertises loopback address {address} because no other address was available at startup"),
+            format!("advertises loopback address {address} because its seeds or allowed addresses are all on loopback"),
             format!("set advertise = \"IP\" under [host] in peermon.toml (see ip address), then {restart_command}"),
         );
     }
@@ -133,12 +139,13 @@ fn evaluate_address(
         );
     };
     if allowed_networks.is_some_and(|list| !list.accepts(*address)) {
+        let append = shell::append_command(&address.to_string(), valid_ips_path);
         let valid_ips_path = shell::quote_path(valid_ips_path);
         return DoctorCheck::Address.fail(
             format!(
                 "this host's own address {address} is not in {valid_ips_path}, so peers with the same file reject it"
             ),
-            format!("echo {address} >> {valid_ips_path} && {reload_command}; repeat on the other hosts"),
+            format!("{append} && {reload_command}; repeat on the other hosts"),
         );
     }
 
@@ -219,7 +226,7 @@ mod tests {
             "on virbr0, a bridge for containers",
         );
         assert_finding("192.0.2.1", false, None, None, CheckVerdict::Fail, "no interface of this host has it");
-        assert_finding("127.0.0.1", false, Some("lo"), None, CheckVerdict::Fail, "no other address was available");
+        assert_finding("127.0.0.1", false, Some("lo"), None, CheckVerdict::Fail, "all on loopback");
         assert_finding("127.0.0.3", true, None, None, CheckVerdict::Warn, "configured to use loopback");
         assert_finding("0.0.0.0", false, None, None, CheckVerdict::Skip, "no address is advertised");
     }

@@ -169,9 +169,10 @@ fn diagnose_hang(input: &DoctorInput, error: &ClientError) -> Finding {
     };
 
     match read_pid_file(error).or_else(port_owner_pid) {
-        Some(pid) if processes::is_stopped(pid) => {
-            DoctorCheck::Daemon.fail(format!("{error}: its process {pid} is suspended"), format!("kill -CONT {pid}"))
-        }
+        Some(pid) if processes::is_stopped(pid) => DoctorCheck::Daemon.fail(
+            format!("{error}: its process {pid} is suspended"),
+            format!("{}kill -CONT {pid}", shell::same_user_prefix()),
+        ),
         Some(pid) => DoctorCheck::Daemon.fail(
             format!("{error}: its process {pid} is hung, or the host is out of memory"),
             format!("check free -h, then kill -9 {pid} and {}", input.restart_command()),
@@ -210,7 +211,9 @@ fn diagnose_missing_daemon(input: &DoctorInput, symptom: &str) -> Finding {
     match unit_state(input.daemon_scope) {
         SystemdUnitState::Unknown => {
             let start_command = match input.daemon_scope {
-                DaemonScope::System if Path::new(INIT_SCRIPT).exists() => services::service_command("start", "peermon"),
+                DaemonScope::System if Path::new(INIT_SCRIPT).exists() => {
+                    services::root_service_command("start", "peermon")
+                }
                 DaemonScope::System => shell::sudo_peermon("daemon --detach"),
                 DaemonScope::User => daemon_commands::start_private(),
             };
@@ -260,10 +263,7 @@ fn port_conflict_finding(symptom: &str, socket: &UdpSocket) -> Finding {
                 "{symptom}: UDP port {port} is in use by {} (process {}), owned by {user}",
                 process.name, process.pid
             ),
-            format!(
-                "kill {}, or change the port on every host (-p, or port under [gossip] in peermon.toml)",
-                process.pid
-            ),
+            format!("kill {}, or change the port (-p, or port under [gossip] in peermon.toml)", process.pid),
         ),
         None => DoctorCheck::Daemon.fail(
             format!("{symptom}: UDP port {port} is in use by a process owned by {user}"),
@@ -309,7 +309,7 @@ fn parse_unit_state(output: &str) -> SystemdUnitState {
 
 fn systemctl_command(scope: DaemonScope, args: &str) -> String {
     match scope {
-        DaemonScope::System => format!("systemctl {args}"),
+        DaemonScope::System => format!("{}systemctl {args}", shell::sudo_prefix()),
         DaemonScope::User => format!("systemctl --user {args}"),
     }
 }

@@ -168,11 +168,12 @@ fn diagnose_unreadable_file(path: &Path, is_key: bool, trusted_ids: TrustedOwner
     let inaccessible_dir =
         path.ancestors().skip(1).find(|dir| fs::metadata(dir).is_ok_and(|dir| lacks_permission(&dir, 1)));
 
+    let sudo = shell::same_user_prefix();
     let fix = match inaccessible_dir {
-        Some(dir) => format!("chmod o+x {}", shell::quote_path(dir)),
+        Some(dir) => format!("{sudo}chmod o+x {}", shell::quote_path(dir)),
         None if !lacks_permission(&file, 4) => return None,
-        None if is_key => format!("chown {} {}", trusted_ids.uid, shell::quote_path(path)),
-        None => format!("chmod o+r {}", shell::quote_path(path)),
+        None if is_key => format!("{sudo}chown {} {}", trusted_ids.uid, shell::quote_path(path)),
+        None => format!("{sudo}chmod o+r {}", shell::quote_path(path)),
     };
 
     let user = crate::os::process::processes::user_name(trusted_ids.uid);
@@ -301,6 +302,7 @@ fn summarize_config_files(input: &DoctorInput, config_files: &ConfigFiles) -> St
 fn diagnose_writable_by_others(path: &Path, uid: u32) -> Option<(String, String)> {
     let is_untrusted_owner = |owner: u32| owner != 0 && owner != uid && owner != privileges::current_uid();
     let display_path = path.display();
+    let sudo = shell::same_user_prefix();
 
     // World-writable devices such as /dev/null are harmless.
     let file = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
@@ -308,13 +310,13 @@ fn diagnose_writable_by_others(path: &Path, uid: u32) -> Option<(String, String)
         let owner = crate::os::process::processes::user_name(file.uid());
         return Some((
             format!("{display_path} is owned by {owner}, who can therefore control which hosts join"),
-            format!("chown root {}", shell::quote_path(path)),
+            format!("{sudo}chown root {}", shell::quote_path(path)),
         ));
     }
     if file.mode() & 0o002 != 0 {
         let mode = file.mode() & 0o7777;
         let problem = format!("{display_path} is world-writable (mode {mode:04o})");
-        return Some((problem, format!("chmod go-w {}", shell::quote_path(path))));
+        return Some((problem, format!("{sudo}chmod go-w {}", shell::quote_path(path))));
     }
 
     let dir = path.parent()?;
@@ -322,15 +324,19 @@ fn diagnose_writable_by_others(path: &Path, uid: u32) -> Option<(String, String)
     // The sticky bit protects files in a world-writable directory.
     if dir_metadata.mode() & 0o1002 == 0o002 {
         let problem = format!("any user can replace the files in {}", dir.display());
-        return Some((problem, format!("chmod go-w {}", shell::quote_path(dir))));
+        return Some((problem, format!("{sudo}chmod go-w {}", shell::quote_path(dir))));
     }
     None
 }
 
 pub(crate) fn check_key(input: &DoctorInput, config_files: &ConfigFiles) -> Finding {
     let key_path = shell::quote_path(input.files.key.path());
+    let keygen = match input.daemon_scope {
+        DaemonScope::System => shell::peermon_as_root("keygen"),
+        DaemonScope::User => "peermon keygen".to_owned(),
+    };
     let keygen_fix =
-        || format!("peermon keygen {key_path}; copy that file to every host; then {} on each", input.reload_command());
+        || format!("{keygen} {key_path}; copy that file to every host; then {} on each", input.reload_command());
 
     match (&input.running_daemon, &config_files.key) {
         (Ok(running_daemon), _) if running_daemon.status.keyed && running_daemon.status.lacking_first_key > 0 => {
@@ -401,7 +407,10 @@ mod tests {
             let finding = diagnose_writable_by_others(&file, own_uid);
             assert_eq!(finding.is_some(), expected_text.is_some(), "{finding:?}");
             if let (Some((problem, fix)), Some(expected_text)) = (finding, expected_text) {
-                assert!(problem.contains(expected_text) && fix.starts_with("chmod go-w "), "{problem}, {fix}");
+                assert!(
+                    problem.contains(expected_text) && fix.trim_start_matches("sudo ").starts_with("chmod go-w "),
+                    "{problem}, {fix}"
+                );
             }
         }
         assert_eq!(diagnose_writable_by_others(&dir.path().join("none"), own_uid), None);

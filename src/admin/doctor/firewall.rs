@@ -17,19 +17,22 @@ const IPTABLES_PROGRAMS: [&str; 2] = ["iptables", "iptables-legacy"];
 /// The command that opens `port` and `port + 1`.
 pub(crate) fn open_ports_command(port: u16, scope: DaemonScope) -> String {
     let second_port = port + 1;
+    let sudo = shell::sudo_prefix();
     if fs::read_to_string("/etc/ufw/ufw.conf").is_ok_and(|text| text.lines().any(|line| line.trim() == "ENABLED=yes")) {
-        return format!("ufw allow {port}:{second_port}/udp");
+        return format!("{sudo}ufw allow {port}:{second_port}/udp");
     }
     if Path::new("/usr/bin/firewall-cmd").exists()
         && tool::capture_output("firewall-cmd", &["--state"], FIREWALL_COMMAND_TIMEOUT).is_some()
     {
-        return format!("firewall-cmd --permanent --add-port={port}-{second_port}/udp && firewall-cmd --reload");
+        return format!(
+            "{sudo}firewall-cmd --permanent --add-port={port}-{second_port}/udp && {sudo}firewall-cmd --reload"
+        );
     }
 
     let accept_rule = format!("udp dport {port}-{second_port} accept");
     let rules = tool::capture_output("nft", &["list", "ruleset"], FIREWALL_COMMAND_TIMEOUT);
     if let Some(chain) = rules.as_deref().and_then(find_blocking_nft_chain) {
-        return format!("nft insert rule {chain} {accept_rule}");
+        return format!("{sudo}nft insert rule {chain} {accept_rule}");
     }
 
     // nft does not list legacy iptables rules. Only root can list either kind.
@@ -38,7 +41,7 @@ pub(crate) fn open_ports_command(port: u16, scope: DaemonScope) -> String {
         for program in IPTABLES_PROGRAMS {
             let Some(output) = tool::capture_output(program, &["-S"], FIREWALL_COMMAND_TIMEOUT) else { continue };
             if iptables_blocks_input(&output) {
-                return format!("{program} -I INPUT -p udp --dport {port}:{second_port} -j ACCEPT");
+                return format!("{sudo}{program} -I INPUT -p udp --dport {port}:{second_port} -j ACCEPT");
             }
             has_listed_rules = true;
         }
@@ -61,6 +64,23 @@ pub(crate) fn open_ports_command(port: u16, scope: DaemonScope) -> String {
             format!("ask an administrator to allow incoming UDP ports {port} and {second_port} on this host")
         }
     }
+}
+
+/// Whether the local rules drop incoming traffic and do not mention `port`. Returns `None` if they cannot be listed.
+pub(crate) fn is_port_closed(port: u16) -> Option<bool> {
+    let port = port.to_string();
+    let mentions_port = |rules: &str| rules.split(|char: char| !char.is_ascii_digit()).any(|number| number == port);
+
+    let mut verdicts = Vec::new();
+    if let Some(rules) = tool::capture_output("nft", &["--stateless", "list", "ruleset"], FIREWALL_COMMAND_TIMEOUT) {
+        verdicts.push(find_blocking_nft_chain(&rules).is_some() && !mentions_port(&rules));
+    }
+    for program in IPTABLES_PROGRAMS {
+        if let Some(rules) = tool::capture_output(program, &["-S"], FIREWALL_COMMAND_TIMEOUT) {
+            verdicts.push(iptables_blocks_input(&rules) && !mentions_port(&rules));
+        }
+    }
+    verdicts.into_iter().max()
 }
 
 /// An nftables or iptables chain.

@@ -78,7 +78,9 @@ fn evaluate_duplicate_hosts(has_duplicate: bool, hosts: &[HostView]) -> Finding 
     let mut hosts_by_address: BTreeMap<_, Vec<&HostView>> = BTreeMap::new();
     for host in &live_hosts {
         hosts_by_name.entry(host.name.as_str()).or_default().push(host);
-        hosts_by_address.entry(host.address).or_default().push(host);
+        if !host.collector {
+            hosts_by_address.entry(host.address).or_default().push(host);
+        }
     }
 
     if let Some((name, duplicates)) = hosts_by_name.iter().find(|(_, duplicates)| has_distinct_addresses(duplicates)) {

@@ -101,6 +101,11 @@ fn read_settings(
 }
 
 impl RunningDaemon {
+    /// Whether all known hosts have one address, as a collector and a worker on the same machine do.
+    pub fn is_single_machine(&self) -> bool {
+        self.table.hosts.windows(2).all(|pair| pair[0].address == pair[1].address)
+    }
+
     /// Describes the daemon's blocked reads at or below `path`, if any.
     pub fn describe_blocked_reads_under(&self, path: &Path) -> Option<String> {
         let is_under_path = |blocked_operation: &&BlockedOperation| {
@@ -298,12 +303,14 @@ impl DoctorInput {
     /// The command that reloads the daemon.
     pub fn reload_command(&self) -> String {
         match (self.daemon_scope, &self.running_daemon) {
-            (DaemonScope::System, _) if is_system_service_installed() => services::service_command("reload", "peermon"),
+            (DaemonScope::System, _) if is_system_service_installed() => {
+                services::root_service_command("reload", "peermon")
+            }
             (DaemonScope::System | DaemonScope::User, Ok(running_daemon)) if !running_daemon.is_trusted => {
                 ASK_OWNER_TO_RESTART_HINT.to_owned()
             }
             (DaemonScope::System | DaemonScope::User, Ok(running_daemon)) => {
-                format!("kill -HUP {}", running_daemon.status.pid)
+                format!("{}kill -HUP {}", shell::same_user_prefix(), running_daemon.status.pid)
             }
             (DaemonScope::System | DaemonScope::User, Err(_)) => "start the daemon".to_owned(),
         }
@@ -313,13 +320,13 @@ impl DoctorInput {
     pub fn restart_command(&self) -> String {
         match (self.daemon_scope, &self.running_daemon) {
             (DaemonScope::System, _) if is_system_service_installed() => {
-                services::service_command("restart", "peermon")
+                services::root_service_command("restart", "peermon")
             }
             (DaemonScope::System | DaemonScope::User, Ok(running_daemon)) if !running_daemon.is_trusted => {
                 ASK_OWNER_TO_RESTART_HINT.to_owned()
             }
             (DaemonScope::System | DaemonScope::User, Ok(running_daemon)) => {
-                format!("kill {} and start the daemon again", running_daemon.status.pid)
+                format!("{}kill {} and start the daemon again", shell::same_user_prefix(), running_daemon.status.pid)
             }
             (_, Err(_)) if self.deployment.is_some() => "peermon net up".to_owned(),
             (DaemonScope::System, Err(_)) => shell::sudo_peermon("daemon --detach"),

@@ -409,7 +409,7 @@ pub(crate) fn check_sshd(input: &DoctorInput, config_files: &ConfigFiles) -> Fin
     let Some(mut listener) = find_listener() else {
         return DoctorCheck::Sshd.skip("cannot read /proc/net/tcp");
     };
-    if listener.is_none() && running_daemon.is_some_and(|running_daemon| running_daemon.table.hosts.len() == 1) {
+    if listener.is_none() && running_daemon.is_some_and(RunningDaemon::is_single_machine) {
         return DoctorCheck::Sshd.ok("none is listening, and none is needed until there are other hosts");
     }
 
@@ -454,11 +454,11 @@ fn evaluate_sshd(address: SocketAddr, listener: Option<Listener>, listening_proc
 /// The service is named ssh on Debian and sshd elsewhere.
 fn suggest_sshd_fix() -> String {
     if !Path::new("/usr/sbin/sshd").exists() {
-        return "apt-get install openssh-server (dnf on Red Hat)".to_owned();
+        return format!("{}apt-get install openssh-server (dnf on Red Hat)", shell::sudo_prefix());
     }
     let is_debian =
         ["/usr/lib/systemd/system/ssh.service", "/etc/init.d/ssh"].iter().any(|file| Path::new(file).exists());
-    let start_command = services::service_command("start", if is_debian { "ssh" } else { "sshd" });
+    let start_command = services::root_service_command("start", if is_debian { "ssh" } else { "sshd" });
     format!("{start_command}; check its configuration with sshd -t")
 }
 

@@ -12,6 +12,7 @@ use crate::cli::render::units;
 use crate::cluster::session::RejectReason;
 use crate::config::paths::DaemonScope;
 use crate::model::{Checkup, DaemonStatus, PeerFinding, Reachability, RejectCount, SeedFinding, SeedState};
+use crate::os::net::addresses;
 use crate::os::{services, shell};
 
 /// A new daemon normally discovers its peers well within this time.
@@ -124,7 +125,7 @@ fn is_seed_with_closed_port(peer: &PeerFinding, seeds: &[SeedFinding]) -> bool {
 pub(crate) fn check_seeds(input: &DoctorInput) -> Finding {
     let Ok(running_daemon) = &input.running_daemon else { return DoctorCheck::Seeds.skip(NO_DAEMON_MESSAGE) };
     let Some(checkup) = &running_daemon.checkup else { return DoctorCheck::Seeds.skip(OLD_DAEMON_MESSAGE) };
-    if running_daemon.table.hosts.len() <= 1 && checkup.seeds.iter().all(|seed| seed.state == SeedState::Own) {
+    if running_daemon.is_single_machine() && checkup.seeds.iter().all(|seed| seed.state == SeedState::Own) {
         return DoctorCheck::Seeds
             .ok("none is needed on a single machine; peermon invite and peermon join connect hosts");
     }
@@ -136,6 +137,8 @@ pub(crate) fn check_seeds(input: &DoctorInput) -> Finding {
         doctor_command: &input.remote_doctor_command(),
         is_private_network: checkup.private,
         is_deployed_network: input.deployment.is_some(),
+        has_only_loopback: addresses::has_only_loopback(),
+        is_port_closed: firewall::is_port_closed,
     };
     evaluate_seeds(checkup, &running_daemon.status, &context, |port| {
         firewall::open_ports_command(port, input.daemon_scope)
@@ -156,12 +159,17 @@ struct SeedFixContext<'a> {
     is_deployed_network: bool,
     /// The command that runs doctor on a peer.
     doctor_command: &'a str,
+    /// This machine has no network.
+    has_only_loopback: bool,
+    /// Whether the local firewall blocks a port, if that is known.
+    is_port_closed: fn(u16) -> Option<bool>,
 }
 
 /// A `mkdir` prefix for the fix, if the file's directory is missing.
 fn mkdir_command_prefix(file: &Path) -> String {
     let missing_dir = file.parent().filter(|dir| !dir.as_os_str().is_empty() && !dir.exists());
-    missing_dir.map_or_else(String::new, |dir| format!("mkdir -p {} && ", shell::quote_path(dir)))
+    missing_dir
+        .map_or_else(String::new, |dir| format!("{}mkdir -p {} && ", shell::same_user_prefix(), shell::quote_path(dir)))
 }
 
 fn evaluate_seeds(
@@ -175,9 +183,10 @@ fn evaluate_seeds(
     let rejects = &status.rejects;
     let remote_seeds: Vec<&SeedFinding> = checkup.seeds.iter().filter(|seed| seed.state != SeedState::Own).collect();
     if remote_seeds.is_empty() {
+        let append = shell::append_command("HOST", context.file);
         return DoctorCheck::Seeds.warn(
             format!("{file} lists no other host: after a restart, this host is isolated until a peer contacts it"),
-            format!("{}echo HOST >> {file} && {reload_daemon_command}", mkdir_command_prefix(context.file)),
+            format!("{}{append} && {reload_daemon_command}", mkdir_command_prefix(context.file)),
         );
     }
 
@@ -205,11 +214,31 @@ fn evaluate_seeds(
         );
     }
 
+    let has_no_contact = are_all_seeds_silent && status.datagrams_in == 0;
+    if has_no_contact && context.has_only_loopback {
+        return DoctorCheck::Seeds.fail(
+            format!("{summary}: the daemon at {} may be waiting for a network", first.machine),
+            daemon_commands::LOOPBACK_ADVICE,
+        );
+    }
+
+    // If every host is closed, none gets the replies that would show it.
+    let is_port_closed = if has_no_contact { (context.is_port_closed)(status.port) } else { Some(false) };
+    if is_port_closed == Some(true) {
+        return DoctorCheck::Seeds.fail(
+            format!("{summary}, and the firewall has no rule for UDP port {}, which every host needs", status.port),
+            open_ports_command(status.port),
+        );
+    }
+
     let problems = abbreviated_list(
         failing_seeds.iter().map(|seed| format!("{} {}", seed.machine, describe_seed_problem(seed, rejects))).collect(),
     );
     let message = format!("{summary}: {problems}");
     let mut fix = suggest_seed_fix(first, context);
+    if is_port_closed.is_none() {
+        fix += &format!("; if the hosts have firewalls: {}", open_ports_command(status.port));
+    }
     if first.state == SeedState::Silent && status.keyed && !context.is_deployed_network {
         fix += &format!("; if its key differs, {}", suggest_sharing_key(first, checkup, status));
     }
@@ -351,6 +380,8 @@ mod tests {
             is_private_network: false,
             is_deployed_network: false,
             doctor_command: "peermon doctor",
+            has_only_loopback: false,
+            is_port_closed: |_| Some(false),
         }
     }
 
@@ -472,7 +503,7 @@ mod tests {
         let context = fix_context("x; touch pwned");
         let fix =
             |seeds| evaluate_seeds(&checkup(Vec::new(), seeds), &status(), &context, |_| String::new()).fix.unwrap();
-        assert_eq!(fix(&[]), "echo HOST >> 'x; touch pwned' && reload");
+        assert_eq!(fix(&[]).replace("| sudo tee -a", ">>"), "echo HOST >> 'x; touch pwned' && reload");
         assert_eq!(
             fix(&[("$(touch pwned):1", SeedState::Refuses)]),
             "ssh '$(touch pwned)' start it; or remove it from 'x; touch pwned' and reload"
@@ -512,7 +543,7 @@ mod tests {
             &[("b:1", Own)],
             CheckVerdict::Warn,
             "m.txt lists no other host",
-            "echo HOST >> m.txt && reload",
+            &format!("{} && reload", shell::append_command("HOST", Path::new("m.txt"))),
         );
         assert_seeds_finding(&[], CheckVerdict::Warn, "m.txt lists no other host", "echo");
         assert_seeds_finding(

@@ -11,6 +11,7 @@ use crate::config::paths::DaemonScope;
 use crate::daemon::CHECKS_DIR;
 use crate::facts::{DriverFault, Gpus, has_program_helper};
 use crate::os::process::{processes, tool};
+use crate::os::shell;
 use crate::sensors::programs::{self, FactProgram};
 use crate::sensors::{LocalMachine, SystemdSlice, gpu, unreported_home_disk};
 
@@ -96,6 +97,7 @@ fn find_hidden_disk(machine: &LocalMachine) -> Option<PathBuf> {
 
 fn evaluate_sensors(state: &SensorState) -> Finding {
     let check = DoctorCheck::Sensors;
+    let sudo = shell::sudo_prefix();
     let advertised_gpus = state.advertised_gpus.clone().unwrap_or_default();
     match advertised_gpus.trouble {
         Some(DriverFault::Stuck) => {
@@ -125,26 +127,28 @@ fn evaluate_sensors(state: &SensorState) -> Finding {
     let lacks_gpu_report = state.has_gpus && advertised_gpus.list.is_empty();
     if lacks_gpu_report && !state.may_helper_be_starting {
         let fix = if state.helpers_run_under_systemd {
-            "systemctl restart peermon-sense; if it fails, see journalctl -u peermon-sense -n 20"
+            format!("{sudo}systemctl restart peermon-sense; if it fails, see journalctl -u peermon-sense -n 20")
         } else if !state.is_user_daemon {
-            "/etc/init.d/peermon restart, which starts peermon sense; if it fails, see /run/peermon-sensors.log"
+            format!(
+                "{sudo}/etc/init.d/peermon restart, which starts peermon sense; if it fails, see /run/peermon-sensors.log"
+            )
         } else {
-            "check the permissions of /dev/nvidia* and /dev/dri and, for NVIDIA, that nvidia-smi works; then restart the daemon"
+            "check the permissions of /dev/nvidia* and /dev/dri and, for NVIDIA, that nvidia-smi works; then restart the daemon".to_owned()
         };
         return check.warn("this host has GPUs, but the daemon reports none", fix);
     }
 
     if let Some((path, reason)) = state.rejected_scripts.first() {
-        let fix = format!("check the owner and permissions: ls -ld {}", crate::os::shell::quote_path(path));
+        let fix = format!("check the owner and permissions: ls -ld {}", shell::quote_path(path));
         return check.warn(format!("a script in facts.d is not run: {reason}"), fix);
     }
     if state.lacks_program_helper {
         let fix = if state.helpers_run_under_systemd {
-            "systemctl restart peermon-facts; if it fails, see journalctl -u peermon-facts -n 20"
+            format!("{sudo}systemctl restart peermon-facts; if it fails, see journalctl -u peermon-facts -n 20")
         } else if state.is_user_daemon {
-            "restart the daemon, which then starts the helper"
+            "restart the daemon, which then starts the helper".to_owned()
         } else {
-            "/etc/init.d/peermon restart; if the helper fails, see /run/peermon-sensors.log"
+            format!("{sudo}/etc/init.d/peermon restart; if the helper fails, see /run/peermon-sensors.log")
         };
         return check.warn("health checks or custom metrics are configured, but their helper is not running", fix);
     }
@@ -158,14 +162,16 @@ fn evaluate_sensors(state: &SensorState) -> Finding {
     if state.lacks_nvidia_persistenced {
         return check.warn(
             "nvidia-persistenced is not running, so each sample reinitialises the driver, which takes seconds",
-            "systemctl enable --now nvidia-persistenced",
+            format!("{sudo}systemctl enable --now nvidia-persistenced"),
         );
     }
     if let Some(disk) = &state.hidden_disk {
         let fix = if disk == Path::new("/home") {
-            "systemctl restart peermon-home; if it does not run, see journalctl -u peermon-home -n 20"
+            format!("{sudo}systemctl restart peermon-home; if it does not run, see journalctl -u peermon-home -n 20")
         } else {
-            "run systemctl edit peermon, add ProtectHome=read-only under [Service], and restart the daemon"
+            format!(
+                "run {sudo}systemctl edit peermon, add ProtectHome=read-only under [Service], and restart the daemon"
+            )
         };
         return check
             .warn(format!("{} is hidden from the daemon, which cannot warn when it is full", disk.display()), fix);

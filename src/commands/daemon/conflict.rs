@@ -6,7 +6,8 @@ use crate::client::{Client, ClientError, DaemonSelector, Refusal, SkipReason};
 use crate::config::paths::{DaemonEndpoint, DaemonScope};
 use crate::config::values::Port;
 use crate::config::{DaemonSettings, Environment};
-use crate::os::process::{privileges, processes};
+use crate::os::process::processes;
+use crate::os::shell;
 
 const OTHER_PORTS_HINT: &str = "to run a second daemon, give it other ports and a key from 'peermon keygen FILE': --user -p PORT -l PORT --key-file FILE";
 
@@ -29,6 +30,12 @@ pub(super) fn find(settings: &DaemonSettings, environment: &Environment) -> Opti
     let RunningDaemon { pid, port, client_port, .. } = daemon;
     let name = if daemon.is_private { "your private daemon" } else { "the system daemon" };
     let message = format!("{name} is already running (process {pid}, port {port}, client port {client_port})");
+    if port.abs_diff(settings.port.get()) > 1 && client_port == settings.client_port {
+        let hint =
+            format!("a second daemon also needs its own client port: -l {}", daemon_commands::free_client_port());
+        return Some(Failure::new(Exit::Usage, message, hint));
+    }
+
     let hint = match (settings.is_monitor_only, daemon.is_collector) {
         (true, false) => format!("to make it a collector, {}", daemon.collector_commands(true)),
         (false, true) => format!("it is a collector; to make it accept work, {}", daemon.collector_commands(false)),
@@ -85,8 +92,8 @@ impl RunningDaemon {
             return self.private_commands(&format!("peermon settings set --user host.collector {is_collector}"));
         }
 
-        let sudo = if privileges::current_uid() == 0 { "" } else { "sudo " };
-        let set = format!("{sudo}peermon settings set host.collector {is_collector}");
+        let sudo = shell::sudo_prefix();
+        let set = shell::peermon_as_root(&format!("settings set host.collector {is_collector}"));
         match daemon_commands::service(DaemonScope::System, "restart") {
             Some(restart) => format!("run: {set} && {restart}"),
             None => format!("run this, then start it again: {set} && {sudo}kill {}", self.pid),

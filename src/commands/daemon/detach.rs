@@ -24,10 +24,10 @@ use crate::os::process::{background, privileges};
 const DETACHED_ENV_VAR: &str = "PEERMON_DETACHED";
 
 /// Startup takes under a second, but much longer on a host that is swapping.
-const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Poll interval during startup.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Whether this is the background process. If so, it detaches from the terminal.
 pub(crate) fn is_detached() -> bool {

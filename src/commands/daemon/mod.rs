@@ -3,6 +3,7 @@
 pub mod args;
 mod conflict;
 mod detach;
+mod local_seed;
 mod private;
 mod stop;
 
@@ -71,6 +72,7 @@ pub(super) fn run(args: &DaemonArgs, console: &Console) -> Result<Exit, Failure>
         if !detach::run(&source, settings.client_port)?.keyed {
             console.warn(daemon::open_network_warning(settings.key.path()));
         }
+        local_seed::wait_until_joined(&settings, &environment, console);
         return Ok(Exit::Success);
     }
 
@@ -176,7 +178,8 @@ pub(super) fn settings_failure(error: DaemonSettingsError) -> Failure {
 fn start_failure(error: StartError) -> Failure {
     let (exit, hint) = match &error {
         StartError::DaemonUserMissing => {
-            let adduser_command = format!("adduser --system --group {}", privileges::DAEMON_USER);
+            let adduser_command =
+                format!("{}adduser --system --group {}", shell::sudo_prefix(), privileges::DAEMON_USER);
             (Exit::Usage, format!("{adduser_command}; or, for a private network: {}", daemon_commands::start_private()))
         }
         StartError::NotRoot => {

@@ -258,7 +258,7 @@ impl LocalDaemonConfig {
         if command.is_none() && self.scope == DaemonScope::User {
             command = daemon_commands::restart_private(pid.as_raw(), self.settings.client_port);
         }
-        Some(command.unwrap_or_else(|| format!("kill {pid} and start it again")))
+        Some(command.unwrap_or_else(|| format!("{}kill {pid} and start it again", shell::same_user_prefix())))
     }
 
     /// Whether the daemon's settings have changed since they were read.

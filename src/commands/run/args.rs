@@ -39,6 +39,7 @@ const RETRIES_MAX: u32 = 100;
 #[command(after_long_help = help::format_examples(EXAMPLES))]
 #[command(mut_arg("command", |command| command.required(false).required_unless_present("terminal")))]
 #[command(mut_arg("gpu", |gpu| gpu.help_heading(None).display_order(0)))]
+#[command(mut_args(help::hide_reservation_lookalike))]
 pub struct RunArgs {
     /// Allocate a terminal; without COMMAND, run your shell
     #[arg(short = 't', long, conflicts_with = "num")]

@@ -104,7 +104,7 @@ impl FromStr for LoginTarget {
             .rsplit_once('@')
             .map(|(user, pool)| Self { user: string_if_non_empty(user), pool: string_if_non_empty(pool) })
         {
-            None => Err("expected USER@ or @POOL; the host is chosen for you, and a command goes after --"),
+            None => Err("expected USER@ or @POOL; use --host NAME for a particular host, and put a command after --"),
             Some(Self { user: None, pool: None }) => Err("expected a user name before the @ or a pool after it"),
             Some(target) => Ok(target),
         }

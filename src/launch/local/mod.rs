@@ -12,8 +12,8 @@ use super::ssh::command::{LoginSettings, SshCommand, passthrough_args};
 use super::ssh::config_cache::ConfigFile;
 use super::ssh::options::SshOptions;
 use crate::cli::host_query::HostQuery;
-use crate::client::{Client, HostTable};
-use crate::model::NodeId;
+use crate::client::{Client, HostTable, local_daemons};
+use crate::model::{HostView, NodeId};
 use crate::os::logind;
 use crate::os::process::privileges;
 
@@ -55,11 +55,33 @@ pub(crate) struct LocalHost {
 impl LocalHost {
     /// Learns from `table` which host is the daemon's. If the daemon does not answer now, the next table decides.
     pub fn identify(&self, table: &HostTable, query: &HostQuery, login: &LoginSettings) {
-        if self.access(table.own).is_none() {
-            let access = self.decide(table, query, login);
+        let id = self.find_worker_beside_collector(table, query).unwrap_or(table.own);
+        if self.access(id).is_none() {
+            let access = self.decide(id, table, query, login);
             tracing::debug!("access to this host: {access:?}");
-            self.decision.store(access.map(|access| (table.own, access)));
+            self.decision.store(access.map(|access| (id, access)));
         }
+    }
+
+    /// If the daemon is a collector, the host of another daemon on this machine, which takes its place for logins.
+    fn find_worker_beside_collector(&self, table: &HostTable, query: &HostQuery) -> Option<NodeId> {
+        let collector = table.hosts.iter().find(|host| host.id == table.own && host.collector)?;
+        let is_candidate = |host: &&HostView| !host.collector && collector.addresses.contains(&host.address);
+        let candidates: Vec<NodeId> = table.hosts.iter().filter(is_candidate).map(|host| host.id).collect();
+        if self.work != Work::Login || candidates.is_empty() {
+            return None;
+        }
+
+        // A container can share this machine's name and address, so its daemon is asked.
+        for mut client in local_daemons::connect_all(None, &query.settings.environment) {
+            if let Ok(HostTable { own, .. }) = client.hosts()
+                && candidates.contains(&own)
+                && matches!(client.is_on_this_machine(), Ok(true))
+            {
+                return Some(own);
+            }
+        }
+        None
     }
 
     /// Returns `None` for any other host.
@@ -83,12 +105,12 @@ impl LocalHost {
         }
     }
 
-    fn decide(&self, table: &HostTable, query: &HostQuery, login: &LoginSettings) -> Option<Access> {
+    fn decide(&self, id: NodeId, table: &HostTable, query: &HostQuery, login: &LoginSettings) -> Option<Access> {
         if let Some(reason) = self.explicit_ssh_request(query, login) {
             return Some(Access::Ssh(reason));
         }
 
-        let host = table.hosts.iter().find(|host| host.id == table.own && !host.collector)?;
+        let host = table.hosts.iter().find(|host| host.id == id && !host.collector)?;
         let mut client = Client::connect(&query.daemon, &query.settings.environment).ok()?;
         match client.is_on_this_machine() {
             Ok(true) => {}

@@ -8,6 +8,7 @@ use nix::net::if_::if_nametoindex;
 use super::links::{self, LinkState};
 use super::routes;
 pub use super::routes::{has_only_loopback, interface_subnets};
+use super::sockets::is_address_family_unsupported;
 use crate::model::{Family, NETWORK_ADDRESSES_MAX, NetworkList, is_advertisable};
 
 /// An address of an interface that is up.
@@ -116,7 +117,7 @@ pub fn local_addresses() -> Vec<LocalAddress> {
 pub fn is_local(address: IpAddr) -> bool {
     match UdpSocket::bind((address, 0)) {
         Ok(_) => !address.is_unspecified(),
-        Err(error) => !matches!(error.kind(), io::ErrorKind::AddrNotAvailable | io::ErrorKind::Unsupported),
+        Err(error) => error.kind() != io::ErrorKind::Unsupported && !is_address_family_unsupported(&error),
     }
 }
 

@@ -218,7 +218,7 @@ impl GossipSockets {
     }
 }
 
-fn is_address_family_unsupported(error: &io::Error) -> bool {
+pub(super) fn is_address_family_unsupported(error: &io::Error) -> bool {
     let error_codes = [libc::EAFNOSUPPORT, libc::EADDRNOTAVAIL, libc::EPFNOSUPPORT];
     error.raw_os_error().is_some_and(|number| error_codes.contains(&number))
 }

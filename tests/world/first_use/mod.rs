@@ -58,3 +58,42 @@ fn system_installation_prevents_private_default() {
 fn settings_default_to_private_file() {
     check_scenario("private_settings");
 }
+
+#[test]
+fn hints_lead_through_the_four_commands() {
+    if skip::unless_installed(&["/usr/sbin/named", "/usr/bin/dig"]) {
+        return;
+    }
+    check_scenario("four_commands A 10.9.8.7");
+    check_scenario(
+        "ip -4 address flush lan0; ip address add fd00:9::7/64 dev lan0 nodad; four_commands AAAA fd00:9::7",
+    );
+}
+
+#[test]
+fn hints_connect_daemons_without_a_network() {
+    check_scenario("ip link del lan0; loopback_pair");
+}
+
+#[test]
+fn container_with_same_name_needs_ssh() {
+    check_scenario("worker_in_container");
+}
+
+#[test]
+fn doctor_works_in_kernel_without_ipv6() {
+    check_scenario("kernel_without_ipv6");
+}
+
+#[test]
+fn doctor_opens_lab_of_closed_firewalls() {
+    if skip::unless_installed(&["/usr/sbin/nft"]) {
+        return;
+    }
+    check_scenario("closed_firewalls");
+}
+
+#[test]
+fn help_points_to_the_right_options() {
+    check_scenario("misleading_options");
+}

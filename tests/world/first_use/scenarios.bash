@@ -142,6 +142,11 @@ system_installation() {
     stderr_has 'the system daemon is already running'
     stderr_has 'peermon settings set host.collector true && .*/etc/init.d/peermon restart'
     [ ! -e "$config" ]
+
+    user=root exits 2 env SUDO_USER=ada peermon daemon -p 1288 -c
+    stderr_has 'sudo [^ ]*peermon settings set host.collector true && sudo /etc/init.d/peermon restart'
+    user=root exits 0 env SUDO_USER=ada peermon settings set gossip.interval 5
+    stderr_has 'sudo /etc/init.d/peermon restart'
 }
 
 private_settings() {
@@ -156,4 +161,162 @@ private_settings() {
     mkdir /etc/peermon
     exits 0 peermon settings list
     stdout_has 'host.share_users  *default'
+}
+
+start_name_server() {
+    printf '%s\n' '@ 30 SOA ns root 1 30 30 30 30' '@ 30 NS ns' 'ns 30 A 127.0.0.1' >/tmp/zone
+    echo 'options { directory "/tmp"; pid-file none; recursion no; dnssec-validation no; notify no; };
+        zone "cs.example.edu" { type primary; file "zone"; allow-update { 127.0.0.1; }; };' >/tmp/named.conf
+    named -g -n 1 -c /tmp/named.conf &>"$LAB_DIR/named.log" &
+    eventually grep -q ' running$' "$LAB_DIR/named.log"
+}
+
+# Runs the command that a lone collector suggests.
+add_worker() {
+    exits 125 smarterSSH -- hostname
+    stderr_has 'to add a worker'
+    exits 0 sh -c "$(sed -n 's/.*to add a worker on this machine: //p' "$LAB_DIR/stderr.log") $*"
+    omits warning cat "$LAB_DIR/stderr.log"
+}
+
+doctor_has_no_advice() {
+    exits 0 peermon doctor "$@"
+    omits fix: cat "$LAB_DIR/stdout.log"
+}
+
+# four_commands RECORD_TYPE ADDRESS: nothing here waits or retries once the name server runs.
+four_commands() {
+    start_name_server
+    create_proc idle
+
+    exits 0 peermon daemon -p 1288 -c --detach
+    exits 2 peermon daemon -p 1300
+    stderr_has '^hint: .* -l 1982$'
+    add_worker --proc-root "$LAB_DIR/idle"
+
+    exits 0 smarterSSH -- hostname
+    same "$(cat "$LAB_DIR"/std{out,err}.log)" box
+    exits 0 peermon mpigen -n 20 hosts
+    same "$(<"$LAB_DIR/stderr.log")" 'peermon mpigen: warning: only 1 of 20 hosts are available'
+    grep -qx -e box -e "$2" hosts
+    exits 0 "${dns_update[@]}"
+    omits warning cat "$LAB_DIR/stderr.log"
+    same "$(dig +short @127.0.0.1 peermon.cs.example.edu "$1")" "$2"
+
+    doctor_has_no_advice
+    doctor_has_no_advice -p 1982
+}
+
+loopback_pair() {
+    local advice='--advertise 127.0.0.1'
+    exits 0 peermon daemon -p 1288 -c --detach
+    eventually grep -q -e "$advice" .local/state/peermon/box/1981.log
+    echo 127.0.0.1:1288 | as_user tee seeds
+    exits 0 peermon daemon -p 1300 -l 1982 -f seeds --detach
+    stderr_has "$advice"
+    exits 125 smarterSSH -- hostname
+    stderr_has "$advice"
+    for port in 1982 1981; do
+        exits 1 peermon doctor -p $port
+        stdout_has "$advice"
+        omits firewall cat "$LAB_DIR/stdout.log"
+        exits 0 peermon daemon --stop -l $port
+    done
+
+    exits 0 peermon daemon -p 1288 -c --advertise 127.0.0.1 --detach
+    add_worker
+    exits 0 smarterSSH -- hostname
+    stdout_has '^box$'
+    doctor_has_no_advice
+    doctor_has_no_advice -p 1982
+}
+
+# The container shares the machine's name, network and files.
+worker_in_container() {
+    exits 0 peermon daemon -p 1288 -c --detach
+    echo 10.9.8.7:1288 >seeds
+    export -f as_user
+    user=$user unshare --pid --fork --mount-proc bash -c 'as_user peermon daemon -p 1300 -l 1982 -f seeds' &>"$LAB_DIR/worker.log" &
+    eventually exits 0 peermon query
+
+    exits 125 smarterSSH -- hostname
+    stderr_has 'does not accept ssh'
+}
+
+# Creates the host `peer`, at 10.9.8.8.
+create_peer() {
+    create_namespaces peer peer
+    ip link del lan0
+    create_bridge box lan 10.9.8.7
+    connect_host peer eth0 10.9.8.8 box lan
+    export -f as_user
+}
+start_peer() { run_on peer env "user=$user" bash -c 'as_user peermon daemon --detach'; }
+
+kernel_without_ipv6() {
+    cc -shared -fPIC -x c -o /tmp/no_ipv6.so - <<'END'
+#include <errno.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+int socket(int family, int type, int protocol) {
+    if (family == AF_INET6) {
+        errno = EAFNOSUPPORT;
+        return -1;
+    }
+    return syscall(SYS_socket, family, type, protocol);
+}
+END
+    set_etc_hosts '127.0.0.1 localhost' '10.9.8.8 peer' 'fd00:9::8 peer'
+    create_peer
+    start_peer
+    echo peer >seeds
+
+    export LD_PRELOAD=/tmp/no_ipv6.so
+    exits 0 peermon daemon -c -f seeds --detach
+    eventually exits 0 peermon query
+    doctor_has_no_advice
+    stdout_has '1 of 1 seed hosts respond'
+}
+
+closed_firewalls() {
+    create_peer
+    for host in box peer; do
+        run_on $host nft 'add table inet lab
+            add chain inet lab incoming { type filter hook input priority 0; policy drop; }
+            add rule inet lab incoming iif lo accept
+            add rule inet lab incoming tcp dport 22 accept
+            add rule inet lab incoming ct state established,related accept'
+    done
+    start_peer
+    echo 10.9.8.8 >seeds
+    exits 0 peermon daemon -c -f seeds --detach
+
+    exits 1 env SUDO_USER=ada peermon doctor
+    if [ "$user" != root ]; then
+        stdout_has 'allow incoming UDP ports 1288 and 1289'
+        return
+    fi
+    omits --replace cat "$LAB_DIR/stdout.log"
+    stdout_has 'fix: sudo nft insert'
+    local rule
+    rule=$(sed -n 's/.*fix: sudo //p' "$LAB_DIR/stdout.log")
+
+    sh -c "$rule"
+    exits 1 peermon doctor
+    stdout_has 'fix: ssh 10.9.8.8 '
+    run_on peer sh -c "$rule"
+    eventually exits 0 peermon query
+}
+
+misleading_options() {
+    exits 125 peermon ssh node2
+    stderr_has '--host NAME'
+
+    exits 0 peermon run --help
+    for option in '-c, --cpu' '-m, --mem' --cores; do
+        stdout_has "$option"
+        omits "$option" peermon run -h
+    done
 }
