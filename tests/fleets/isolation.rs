@@ -147,6 +147,31 @@ fn last_running_host_stays_available() {
     }
 }
 
+#[test]
+fn departure_of_all_peers_is_not_isolation() {
+    let is_isolated = |fleet: &Fleet| fleet.membership_summary(0).unwrap().isolated;
+    // With 24 hosts, a departure needs a relay that is still running.
+    for (hosts, pause) in [(2, 0.0), (3, 0.0), (8, 0.0), (8, 2.0), (24, 2.0)] {
+        let mut fleet = converged_fleet(85, hosts, DEFAULT_INTERVAL, 0);
+        for host in 1..hosts {
+            fleet.leave(host).run(seconds(pause));
+        }
+        assert_holds_for(&mut fleet, 1_500.0, "all peers left", |fleet| !is_isolated(fleet));
+
+        fleet.start(1);
+        assert_converges_within(&mut fleet, 5.0);
+        fleet.partition(1).run(seconds(12.0));
+        assert!(is_isolated(&fleet), "{hosts} hosts");
+    }
+}
+
+#[test]
+fn one_departure_does_not_hide_isolation() {
+    let mut fleet = converged_fleet(86, 3, DEFAULT_INTERVAL, 0);
+    fleet.crash(2).leave(1).run(seconds(12.0));
+    assert!(fleet.membership_summary(0).unwrap().isolated);
+}
+
 /// A converged cluster of 100 hosts in which all but the first `survivors` have just crashed.
 fn fleet_after_mass_failure(survivors: usize) -> Fleet {
     let mut fleet = converged_fleet(83, 100, DEFAULT_INTERVAL, 0);

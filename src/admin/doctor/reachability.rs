@@ -203,6 +203,13 @@ fn evaluate_seeds(
     };
     let Some(first) = failing_seeds.first() else { return DoctorCheck::Seeds.ok(summary) };
 
+    let hosts = status.hosts;
+    let is_alone = hosts.fresh + hosts.late + hosts.suspect + hosts.dead == 1;
+    let have_peers_left = is_alone && status.last_heard_hundredths.is_some() && !status.isolated;
+    if have_peers_left && failing_seeds.iter().all(|seed| seed.state != SeedState::Unresolved) {
+        return DoctorCheck::Seeds.skip("the last peer has shut down, so the seed hosts cannot be tested");
+    }
+
     let are_all_seeds_silent =
         responding_count == 0 && failing_seeds.iter().all(|seed| seed.state == SeedState::Silent);
     if are_all_seeds_silent && checkup.peers.iter().any(|peer| peer.reach == Reachability::Reaches) {

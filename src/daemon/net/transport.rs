@@ -187,7 +187,7 @@ impl Transport {
         self.address_changed_at = clock::now();
     }
 
-    /// Whether this host is isolated or has had no contact since its last address change.
+    /// Whether this host hears no peer, or has had no contact since its last address change.
     pub fn has_no_peer_contact(&self) -> bool {
         self.membership.node().has_heard_no_member_since(self.address_changed_at)
     }

@@ -37,6 +37,8 @@ pub(crate) struct Discovery {
     /// When a member was last heard, or the start time if none was.
     last_heard: Timestamp,
     has_heard_from_member: bool,
+    /// Whether the last live peer has announced its departure, which explains the silence since.
+    pub is_last_host: bool,
     isolated: bool,
 }
 
@@ -50,6 +52,7 @@ impl Discovery {
             partition_heal_round: 0,
             last_heard: now,
             has_heard_from_member: false,
+            is_last_host: false,
             isolated: false,
         }
     }
@@ -125,7 +128,7 @@ impl Discovery {
     /// Updates the isolation state. Returns whether isolation has just begun.
     pub fn detect_isolation(&mut self, cx: &GossipContext, out: &mut Effects) -> bool {
         let has_known_addresses = !self.seeds.addresses().is_empty() || cx.roster.len() > 1;
-        let isolated = has_known_addresses && cx.now.since(self.last_heard) >= ISOLATION_TIMEOUT;
+        let isolated = has_known_addresses && !self.is_last_host && cx.now.since(self.last_heard) >= ISOLATION_TIMEOUT;
         let has_become_isolated = isolated && !self.isolated;
 
         if has_become_isolated {

@@ -54,6 +54,16 @@ impl Node {
         }
     }
 
+    /// Whether `member` has left, and no other peer is alive.
+    pub(super) fn was_last_to_leave(&self, now: Timestamp, member: NodeId) -> bool {
+        if !self.roster.get(member).is_some_and(|host| host.has_left()) {
+            return false;
+        }
+        let cx = self.context(now);
+        let mut peers = self.roster.iter().filter(|(id, host)| *id != cx.local_id && host.is_verified());
+        !peers.any(|(id, host)| cx.state_of(id, host).is_available())
+    }
+
     /// Compares a peer's bucket hashes and requests the metadata records that differ.
     pub(super) fn handle_bucket_hashes(&mut self, now: Timestamp, sender: &Sender, hashes: &[u32]) {
         let differing_bucket_indices = differing_buckets(&self.context(now), hashes);

@@ -87,7 +87,10 @@ impl Node {
                 self.with_components(now, |components, cx, out| components.local_host.handle_sample(cx, sample, out));
             }
             NodeInput::Received { sender, queue_delay, message } => {
-                self.handle_message(now, &sender, queue_delay, message)
+                self.handle_message(now, &sender, queue_delay, message);
+                if let Some(member) = sender.member {
+                    self.components.discovery.is_last_host = self.was_last_to_leave(now, member);
+                }
             }
             NodeInput::WelcomeReceived { address, session } => {
                 self.components.diagnostics.handle_hello_reply(address);

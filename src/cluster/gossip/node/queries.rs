@@ -119,10 +119,11 @@ impl Node {
         self.components.local_host.advertises_isolation()
     }
 
-    /// Whether the node is isolated or has heard no member since `since`.
+    /// Whether the node is isolated, is the last one running, or has heard no member since `since`.
     #[must_use]
     pub fn has_heard_no_member_since(&self, since: Timestamp) -> bool {
         self.components.discovery.is_isolated()
+            || self.components.discovery.is_last_host
             || self.components.discovery.last_heard().is_none_or(|last_heard| last_heard < since)
     }
 
