@@ -22,6 +22,7 @@ mod reservations {
 
 #[path = "fleets/history"]
 mod history {
+    mod alarms;
     mod incidents;
     mod lab;
     mod truth;

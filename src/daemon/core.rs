@@ -345,7 +345,7 @@ impl CoreThread {
             let summary = self.transport.membership.node().summary(now);
             feed.send(HistorySample {
                 silence: summary.last_heard.unwrap_or_default(),
-                is_isolated: summary.isolated,
+                is_isolated: summary.isolated || self.address_tracker.no_address_reason().is_some(),
                 oom_kills: feed.oom_kills.count,
                 taken_at: now,
                 local_id: self.transport.membership.node().id(),

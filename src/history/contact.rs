@@ -30,7 +30,7 @@ pub(super) struct ContactTracker {
     /// The peers that were alive before this step.
     pub peer_count: usize,
     /// No failure is recorded before this step.
-    trusted_from_step: u64,
+    pub trusted_from_step: u64,
 }
 
 impl ContactTracker {
@@ -54,6 +54,11 @@ impl ContactTracker {
         if self.peer_count > 1 { self.latest } else { None }
     }
 
+    /// Whether this host's isolation is reported instead of its peers' failures.
+    pub fn blames_own_network(&self) -> bool {
+        self.contact_with_several_peers().is_some_and(|contact| contact.is_isolated)
+    }
+
     /// Whether a host that is down at `step` has failed. `was_down` tells whether it was down at the previous step too.
     pub fn confirms_failure(&self, step: u64, was_down: bool) -> bool {
         step >= self.trusted_from_step
@@ -62,8 +67,7 @@ impl ContactTracker {
 
     /// The problem that replaces the failures of all peers, if `host` is this host and is isolated.
     pub fn problem_of(&self, host: NodeId) -> Option<Problem> {
-        let contact = self.contact_with_several_peers()?;
-        if !contact.is_isolated || contact.local_id != host {
+        if !self.blames_own_network() || self.local_id() != Some(host) {
             return None;
         }
 

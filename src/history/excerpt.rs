@@ -172,6 +172,7 @@ impl History {
     /// anything was new.
     pub(super) fn merge_excerpt(&mut self, excerpt: Excerpt<'_>, wanted: &Steps, source: Option<NodeId>) -> bool {
         let Excerpt { id, name, capacity, segments } = excerpt;
+        let id = self.stored_id(id, &name);
         if source.is_some() && self.logs.len() >= FETCHED_HOSTS_MAX && !self.logs.contains_key(&id) {
             return false;
         }
@@ -199,8 +200,6 @@ impl History {
 
     fn merge_presence(&mut self, id: NodeId, segment: &Segment<'_>, wanted: &Steps, source: Option<NodeId>) -> bool {
         let status = if segment.slots.is_empty() { Status::Down } else { Status::Up };
-        // Silence may have been a partition, which the silent host knows best. Peers know best when this host crashed.
-        let knows_better = status == Status::Up && (source == Some(id) || self.contact.local_id() == Some(id));
         let log = &self.logs[&id];
         let explains_outage = source == Some(id) && segment.events.iter().any(|event| log.lacks_departure(*event));
         let presence = &log.presence;
@@ -208,6 +207,12 @@ impl History {
             Status::Unknown => true,
             Status::Up => false,
             Status::Down => {
+                // Silence may have been a partition, which the silent host knows best. Peers know best when a host stopped.
+                let is_own_account = run.source == Some(id) || self.contact.local_id() == Some(id);
+                // An older daemon has a log for each address, in which the host is down while it uses another.
+                let is_other_address =
+                    run.source == source && presence.at(run.steps.start).steps.start <= segment.steps.start;
+                let knows_better = status == Status::Up && (source == Some(id) || is_own_account || is_other_address);
                 let is_continued = presence.at(run.steps.start.saturating_sub(1)).source == source;
                 // At the ends of a real outage, two observers differ by a few steps.
                 let is_inside = segment.steps.start < run.steps.start

@@ -54,7 +54,8 @@ impl HostLog {
 
     /// Each event once, oldest first.
     pub fn events(&self) -> Vec<Event<'_>> {
-        let mut accounts: Vec<Event<'_>> = self.stored_events.iter().map(|event| self.corrected(event)).collect();
+        let credible = self.stored_events.iter().filter(|event| !self.is_refuted_crash(*event));
+        let mut accounts: Vec<Event<'_>> = credible.map(|event| self.corrected(event)).collect();
         accounts.sort_by_key(|event| event.step);
 
         let mut events = Vec::new();
@@ -100,6 +101,24 @@ impl HostLog {
         }
     }
 
+    /// A file that could not be written ends as if its daemon had crashed. Peers then saw the host run on, or shut down.
+    fn is_refuted_crash(&self, event: Event<'_>) -> bool {
+        if event.reason != UNCLEAN_STOP {
+            return false;
+        }
+        let Some(end) = self.seen_by_peers_until(event.step) else { return false };
+
+        let mut until_end = self.stored_events.since(event.step).take_while(|later| later.step <= end + 1);
+        end > event.step + STEPS_PER_CELL + STARTUP_STEPS || until_end.any(|later| later.what == "left")
+    }
+
+    /// The end of the time from `step` in which one peer or another saw the host up.
+    fn seen_by_peers_until(&self, step: u64) -> Option<u64> {
+        let runs = self.presence.runs(step..self.presence.end());
+        let seen = runs.take_while(|run| run.status == Status::Up && run.source.is_some());
+        seen.last().map(|run| run.steps.end)
+    }
+
     /// Corrects a departure after which the host turns out to have been running.
     fn corrected<'a>(&self, event: Event<'a>) -> Event<'a> {
         let run = self.presence.at(event.step);
@@ -108,14 +127,18 @@ impl HostLog {
         }
 
         let is_own_account = event.what == "left" || matches!(event.reason, UNCLEAN_STOP | SUSPENDED);
-        let next = self.presence.at(run.steps.end);
+        let end = match self.seen_by_peers_until(run.steps.end) {
+            Some(end) if is_own_account => end,
+            _ => run.steps.end,
+        };
+        let next = self.presence.at(end);
         let is_early = if is_own_account {
-            run.steps.end <= event.step + STEPS_PER_CELL + STARTUP_STEPS
+            end <= event.step + STEPS_PER_CELL + STARTUP_STEPS
         } else {
-            run.steps.end <= event.step + STARTUP_STEPS && next.status != Status::Up
+            end <= event.step + STARTUP_STEPS && next.status != Status::Up
         };
         if is_early && run.source.or(next.source).is_some() {
-            return Event { step: run.steps.end, ..event };
+            return Event { step: end, ..event };
         }
         if is_own_account || run.source.is_none() {
             return event;

@@ -13,9 +13,11 @@ mod contact;
 mod event_list;
 mod excerpt;
 mod file;
+mod identity;
 mod log;
 mod metric;
 mod migration;
+mod missing;
 mod persistence;
 mod presence;
 mod problems;
@@ -169,8 +171,6 @@ pub struct History {
     table_complete_step: Option<u64>,
     /// The start and the cause of this daemon's absence, until it is logged.
     absence: Option<(u64, Stop)>,
-    /// After an unclean stop, the step by which the other hosts should have returned.
-    boot_deadline: Option<u64>,
     /// The step of the oldest observed event that has not been written.
     oldest_unsaved_event: Option<u64>,
     /// When the daemon started, by the boot clock and in Unix time. Only the wall clock dates what came before.
@@ -200,7 +200,6 @@ impl History {
             startup_end_step: FIRST_STEP + STARTUP_STEPS,
             table_complete_step: None,
             absence: None,
-            boot_deadline: None,
             oldest_unsaved_event: None,
             start_times: None,
             contact: ContactTracker::default(),
@@ -279,11 +278,12 @@ impl History {
     /// Removes the ring buffers of the hosts that have not been up for a day.
     fn expire_day(&mut self) {
         let day_start = self.step.saturating_sub(self.aggregate_count as u64 * STEPS_PER_CELL);
-        // Short-lived hosts may be fake, so they expire early.
+        // Short-lived hosts may be fake, so they expire early if room is short.
+        let has_room = self.hosts.len() <= excerpt::FETCHED_HOSTS_MAX;
         let recent_start = self.step.saturating_sub(RECENT_SAMPLE_COUNT as u64);
         self.hosts.retain(|id, ring| {
             let has_cells = ring.has_enough_history_to_aggregate() || ring.has_cells();
-            let is_kept = ring.last_step >= if has_cells { day_start } else { recent_start };
+            let is_kept = ring.last_step >= if has_cells || has_room { day_start } else { recent_start };
             if !is_kept && self.logs.len() > excerpt::FETCHED_HOSTS_MAX && !self.archive.hosts.contains_key(id) {
                 self.logs.remove(id);
             }

@@ -138,6 +138,13 @@ impl Presence {
         }
     }
 
+    /// Follows a peer to its new id.
+    pub fn replace_source(&mut self, old: NodeId, new: NodeId) {
+        for (.., source) in self.0.iter_mut().filter(|(.., source)| *source == Some(*old.as_bytes())) {
+            *source = Some(*new.as_bytes());
+        }
+    }
+
     fn join_equal_runs(&mut self) {
         self.0.dedup_by(|later, earlier| {
             let is_equal = (later.1, later.2) == (earlier.1, earlier.2);

@@ -148,7 +148,10 @@ impl History {
     }
 
     fn latest_state(&self, ring: &HostRingBuffers) -> &'static str {
-        if ring.state.is_alive() && ring.last_step + 1 < self.sampled_end { "unknown" } else { ring.state.as_str() }
+        if !ring.state.is_alive() || ring.last_step + 1 >= self.sampled_end {
+            return ring.state.as_str();
+        }
+        if ring.is_missing { "suspected" } else { "unknown" }
     }
 
     fn hourly_history(&self, now: Timestamp, timeline: &Timeline<'_>, period: HistoryPeriod) -> HostHistory {
@@ -174,11 +177,15 @@ impl History {
 
     /// All hosts known at `step`, which is within the last day.
     fn snapshot_at(&self, step: u64, ended_seconds: u64) -> Vec<HostHistory> {
+        let latest_ids = self.latest_ids();
         let mut hosts = Vec::new();
         for (id, ring) in &self.hosts {
             let Some(log) = self.logs.get(id).filter(|log| log.presence.start() <= step) else { continue };
             let state = if step < self.step {
                 state_at(log, &log.presence, Some(ring), step)
+            } else if ring.last_step + 1 < self.sampled_end && latest_ids.get(&log.name) != Some(id) {
+                // The host has had another address since.
+                continue;
             } else if log.was_seen() {
                 self.latest_state(ring)
             } else {

@@ -188,6 +188,7 @@ impl Recorder {
         let new_start = past.step_at(self.started_at);
         past.start_times = self.history.start_times;
         let Some(local_id) = self.history.contact.local_id() else { return Ok(past) };
+        let local_id = self.history.logs.get(&local_id).map_or(local_id, |log| past.stored_id(local_id, &log.name));
 
         past.record_own_absence(local_id, new_start);
         let steps = start..self.history.sampled_end;

@@ -42,8 +42,10 @@ pub(super) struct HostRingBuffers {
     pub is_down_in_table: bool,
     /// The value of its seat label.
     pub seat: Option<String>,
-    /// Whether it has been seen alive since this daemon's last absence.
+    /// Whether it has been seen alive or found dead since this daemon's last absence or isolation.
     pub is_tracked: bool,
+    /// Whether it should have been heard during an isolation, and its fate is still open.
+    pub is_missing: bool,
     /// By name.
     pub problems: BTreeMap<String, OpenProblem>,
     /// In the order of [`Metric::ALL`]; `None` for metrics that the host never reported.
@@ -63,6 +65,7 @@ impl HostRingBuffers {
             is_down_in_table: false,
             seat: None,
             is_tracked: false,
+            is_missing: false,
             problems: BTreeMap::new(),
             columns: Default::default(),
         }

@@ -2,7 +2,7 @@
 
 use super::event_list::Event;
 use super::log::{HostLog, SUSPENDED, UNCLEAN_STOP};
-use super::metric::{self, Values};
+use super::metric;
 use super::presence::Status;
 use super::problems::{self, OpenProblem};
 use super::ring::HostRingBuffers;
@@ -12,9 +12,6 @@ use crate::model::{HostCapacity, HostView, NodeId, Timestamp};
 
 /// A busy machine may skip this many samples without having been absent.
 const SKIPPED_STEPS_MAX: u64 = 2;
-
-/// The time that hosts get to boot after a power cut: ten minutes.
-const BOOT_STEPS: u64 = 120;
 
 /// Why this daemon stopped sampling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,21 +28,32 @@ impl History {
         self.bridge_to_sample();
         self.unrecorded_host_count = 0;
 
-        let live_hosts = self.hosts.iter().filter(|(_, ring)| ring.is_tracked && ring.state.is_alive());
+        if self.contact.latest.is_some_and(|contact| contact.is_isolated) {
+            self.mark_missing_hosts();
+        }
+        let live_hosts =
+            self.hosts.iter().filter(|(_, ring)| (ring.is_tracked || ring.is_missing) && ring.state.is_alive());
         self.contact.start_step(self.step, live_hosts.map(|(id, _)| *id));
+
         let mut observer = self.contact.local_id();
         let mut no_gpu_in_lab: Option<f64> = None;
+        let mut newcomers = Vec::new();
         for host in hosts {
-            let state = RecordedHostState::from_host(&host);
-            if !state.is_alive() {
-                self.record_down_host(host.id, state);
+            if !host.state.is_available() {
+                self.record_down_host(&host);
                 continue;
             }
 
-            let values = metric::current_values(&host);
-            self.record_live_host(&host, state, &values);
             observer.get_or_insert(host.id);
-            no_gpu_in_lab = no_gpu_in_lab.into_iter().chain(values[Metric::NoGpu as usize]).reduce(f64::min);
+            if self.is_stored_under(host.id, &host.name) {
+                self.record_live_host(&host, &mut no_gpu_in_lab);
+            } else {
+                newcomers.push(host);
+            }
+        }
+        self.follow_address_changes(&newcomers);
+        for host in &newcomers {
+            self.record_live_host(host, &mut no_gpu_in_lab);
         }
 
         if self.contact.confirms_failure(self.step, true) {
@@ -77,7 +85,6 @@ impl History {
         self.absence.get_or_insert((due_step, Stop::Suspend));
         self.startup_end_step = self.step + STARTUP_STEPS;
         self.table_complete_step = None;
-        self.boot_deadline = None;
         self.contact.peer_count = 0;
         self.backfill = Default::default();
         for ring in self.hosts.values_mut() {
@@ -98,31 +105,42 @@ impl History {
             Stop::Clean => ("left", ""),
             Stop::Suspend => ("dead", SUSPENDED),
         };
-        if stop == Stop::Unclean {
-            self.boot_deadline = Some(end + BOOT_STEPS);
-        }
         self.log_event(id, Event { step: start.min(end), what, reason });
         if let Some(ring) = self.hosts.get_mut(&id) {
             ring.state = RecordedHostState::Dead;
         }
     }
 
-    fn record_down_host(&mut self, id: NodeId, state: RecordedHostState) {
+    fn record_down_host(&mut self, host: &HostView) {
         // A host that was never seen alive has no history.
-        let Some(ring) = self.hosts.get_mut(&id) else { return };
+        let Some(log) = self.logs.get_mut(&host.id).filter(|log| log.name == host.name) else { return };
+        let Some(ring) = self.hosts.get_mut(&host.id) else { return };
+        let state = RecordedHostState::from_host(host);
         let is_silent = state != RecordedHostState::Left;
         let was_silent = std::mem::replace(&mut ring.is_down_in_table, is_silent);
+
+        if !is_silent && ring.state != state {
+            // Events are saved and passed on only with an observed period.
+            log.presence.set(self.step..self.step + 1, Status::Down, None);
+        }
+        if self.contact.blames_own_network() {
+            ring.is_tracked = false;
+        }
 
         // After an absence, the table shows every host as dead until it is heard again.
         let has_failed = ring.is_tracked
             && ring.state != RecordedHostState::Left
             && self.contact.confirms_failure(self.step, was_silent);
         if has_failed || !is_silent {
-            self.change_state(id, state);
+            self.change_state(host.id, state);
         }
     }
 
-    fn record_live_host(&mut self, host: &HostView, state: RecordedHostState, values: &Values) {
+    fn record_live_host(&mut self, host: &HostView, no_gpu_in_lab: &mut Option<f64>) {
+        let values = metric::current_values(host);
+        *no_gpu_in_lab = no_gpu_in_lab.iter().copied().chain(values[Metric::NoGpu as usize]).reduce(f64::min);
+
+        let state = RecordedHostState::from_host(host);
         let step = self.step;
         if !self.hosts.contains_key(&host.id) && !self.add_host(host, &state) {
             self.unrecorded_host_count += 1;
@@ -156,6 +174,7 @@ impl History {
             }
         }
         ring.is_tracked = true;
+        ring.is_missing = false;
         ring.is_down_in_table = false;
         ring.last_step = step;
         for metric in Metric::ALL {
@@ -188,7 +207,7 @@ impl History {
         true
     }
 
-    fn change_state(&mut self, id: NodeId, state: RecordedHostState) {
+    pub(super) fn change_state(&mut self, id: NodeId, state: RecordedHostState) {
         let Some(ring) = self.hosts.get_mut(&id).filter(|ring| ring.state != state) else { return };
         let (what, reason) = state.event(Some(&ring.state), ring.seat.as_deref());
         ring.state = state;
@@ -206,13 +225,13 @@ impl History {
             self.coverage.set(step..step + 1, Status::Up, None);
         }
 
-        // Nobody else may have seen a power cut, so a host that has not returned from it counts as dead.
-        let is_boot_over = is_table_complete && self.boot_deadline.take_if(|deadline| step >= *deadline).is_some();
+        self.record_overdue_hosts();
+
         let mut vanished = Vec::new();
         for (id, log) in self.logs.iter_mut().filter(|(_, log)| log.presence.end() <= step) {
             let ring = self.hosts.get(id);
             let is_tracked = ring.is_some_and(|ring| ring.is_tracked);
-            if let Some(ring) = ring.filter(|ring| ring.state.is_alive() && (is_tracked || is_boot_over)) {
+            if let Some(ring) = ring.filter(|ring| ring.state.is_alive() && is_tracked) {
                 if step <= ring.last_step + STARTUP_STEPS {
                     continue;
                 }

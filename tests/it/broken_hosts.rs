@@ -107,3 +107,34 @@ fn expired_host_keeps_its_seat() {
     let listing = run_against(&daemon, "query --all --fields name,labels --output csv").stdout;
     assert!(listing.contains("node7,seat=B12-07"), "{listing}");
 }
+
+/// The Nagios line of node1, whose table has forgotten the peers of these samples.
+fn nagios_after(samples: &[&[HostView]]) -> String {
+    let mut history = History::new(START, 24, false);
+    let mut now = START;
+    for peers in samples {
+        now = now.after(STEP_DURATION);
+        history.record_host_samples(now, peers.iter().cloned().chain([host("node1")]));
+    }
+    let daemon = FakeDaemon::with_behavior(Behavior::WithHistory(Arc::new((table(vec![host("node1")]), history, now))));
+    run_against(&daemon, "query --output nagios").stdout
+}
+
+#[test]
+fn expired_suspect_stays_down() {
+    let line = nagios_after(&[&[host("node2")], &[HostView { state: HostState::Suspect, ..host("node2") }]]);
+    assert!(line.contains("down: node2"), "{line}");
+}
+
+#[test]
+fn former_address_raises_no_alarm() {
+    let old = |state| HostView { state, ..host("node2") };
+    let new = |state| HostView { id: host("node3").id, ..old(state) };
+    let line = nagios_after(&[
+        &[old(HostState::Fresh)],
+        &[old(HostState::Fresh), new(HostState::Fresh)],
+        &[old(HostState::Dead), new(HostState::Fresh)],
+        &[new(HostState::Left)],
+    ]);
+    assert!(line.contains("OK - 1 of 1"), "{line}");
+}

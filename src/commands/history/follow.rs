@@ -49,8 +49,8 @@ pub(super) fn run(
                 let fetched = if filter.is_some() { history.heard_from } else { Vec::new() };
                 let filter =
                     filter.get_or_insert_with(|| NewEventFilter::new(start, requested_at, since, &history.events));
-                for event in filter.extract_new_events(requested_at, history.events) {
-                    if !is_fetched(&event, &fetched) {
+                for event in filter.extract_new_events(requested_at, history.events.clone()) {
+                    if !is_fetched(&event, &fetched) || is_still_dead(&event, &history.events) {
                         console.print(&format_line(&event, is_json))?;
                     }
                 }
@@ -68,9 +68,15 @@ pub(super) fn run(
     }
 }
 
-/// An event that a peer has supplied must not raise an alert. Observed ones are printed before backfill reaches their time.
+/// An event that a peer has supplied is old news. Observed ones are printed before backfill reaches their time.
 fn is_fetched(event: &LabEvent, periods: &[BackfilledPeriod]) -> bool {
     periods.iter().any(|period| (period.until_seconds..=period.from_seconds).contains(&event.ago_seconds))
+}
+
+/// Whether `event` is a death from which the host has not returned.
+fn is_still_dead(event: &LabEvent, log: &[LabEvent]) -> bool {
+    event.what == "dead"
+        && log.iter().rfind(|other| other.name == event.name && problem_name(other).is_none()) == Some(event)
 }
 
 fn format_line(event: &LabEvent, is_json: bool) -> String {
@@ -215,6 +221,15 @@ mod tests {
         let night = [BackfilledPeriod { name: "b".parse().unwrap(), from_seconds: 900, until_seconds: 60 }];
         let events = log(&[(600, "dead"), (60, "back"), (2, "dead")]);
         assert_eq!(events.iter().map(|event| is_fetched(event, &night)).collect::<Vec<_>>(), [true, true, false]);
+    }
+
+    #[test]
+    fn only_lasting_death_is_current() {
+        let events = log(&[(600, "dead"), (500, "back"), (400, "dead"), (390, "recovered oom")]);
+        assert_eq!(
+            events.iter().map(|event| is_still_dead(event, &events)).collect::<Vec<_>>(),
+            [false, false, true, false]
+        );
     }
 
     #[test]

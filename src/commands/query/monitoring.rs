@@ -7,6 +7,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::monitoring::{HostCountCheck, MonitoringFormat, MonitoringState, format_status_line};
+use crate::client::HostTable;
 use crate::config::values::Count;
 use crate::facts::{Problem, Severity};
 use crate::model::parse::hostlist::natural_order;
@@ -50,27 +51,18 @@ fn evaluate_cluster_health(
 
     let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     let table = query.fetch_host_table()?.table;
-    if table.isolated {
+    let remembered = query.fetch_history(&HistoryQuery::Then(0)).map(|history| history.hosts).unwrap_or_default();
+    let down_host_names = down_host_names(&table, &remembered);
+
+    // The first desktop of the morning hears no peer, but misses none either.
+    let is_first_on_network = matches!(&table.hosts[..], [own] if !own.address.is_unspecified());
+    let misses_no_peer = is_first_on_network && remembered.len() > 1 && down_host_names.is_empty();
+    if table.isolated && !misses_no_peer {
         let state = MonitoringState::Critical;
         return Ok((state, format_status_line(format, state, "this host has lost contact with all peers", None)));
     }
 
     let alive_count = table.hosts.iter().filter(|host| host.state.is_available()).count();
-    let mut down_host_names: BTreeSet<String> = table
-        .hosts
-        .iter()
-        .filter(|host| matches!(host.state, HostState::Suspect | HostState::Dead))
-        .map(|host| host.name.to_string())
-        .collect();
-
-    // Dead hosts expire from the table within an hour, which must not clear an alert.
-    let history_hosts = query.fetch_history(&HistoryQuery::Then(0)).map(|history| history.hosts).unwrap_or_default();
-    let is_dead = |host: &&HostHistory| {
-        host.state == "dead" && !table.hosts.iter().any(|row| row.name == host.name && row.state.is_available())
-    };
-    down_host_names.extend(history_hosts.iter().filter(is_dead).map(|host| host.name.to_string()));
-    let down_host_names: Vec<&str> = down_host_names.iter().map(String::as_str).collect();
-
     let known_count = alive_count + down_host_names.len();
     let required = args.choose.min.or(args.num);
     let hosts = if query.has_constraints() || required.is_some() {
@@ -101,4 +93,21 @@ fn evaluate_cluster_health(
         state = problem_states.fold(state, MonitoringState::max);
     }
     Ok((state, hosts.format_line(format, state, &down_host_names, &problems)))
+}
+
+/// Dead hosts expire from the table within an hour, which must not clear an alert. A host that has changed its address
+/// can have several rows.
+fn down_host_names<'a>(table: &'a HostTable, remembered: &'a [HostHistory]) -> Vec<&'a str> {
+    let down = remembered.iter().filter(|host| matches!(&*host.state, "suspected" | "dead"));
+    let mut names: BTreeSet<&str> = down.map(|host| host.name.as_str()).collect();
+    for host in table.hosts.iter().filter(|host| host.state == HostState::Left) {
+        names.remove(host.name.as_str());
+    }
+
+    let silent = table.hosts.iter().filter(|host| matches!(host.state, HostState::Suspect | HostState::Dead));
+    names.extend(silent.map(|host| host.name.as_str()));
+    for host in table.hosts.iter().filter(|host| host.state.is_available()) {
+        names.remove(host.name.as_str());
+    }
+    names.into_iter().collect()
 }

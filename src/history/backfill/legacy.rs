@@ -151,6 +151,7 @@ impl History {
         reader.expect_array(7)?;
         let id = reader.id()?;
         let name = reader.name()?;
+        let id = self.stored_id(id, &name);
         let departure = match reader.uint::<u8>()? {
             0 => None,
             1 => Some("left"),

@@ -70,6 +70,8 @@ pub(super) struct Backfill {
     /// If there was nothing to ask, the step of the next search.
     next_search_step: u64,
     fruitless_fetches: u32,
+    /// Whether no peer is left to ask about the gaps in the coverage.
+    pub has_asked_all_peers: bool,
     /// For each peer that did not answer, the step from which it is asked again and the length of that pause.
     retries: BTreeMap<NodeId, (u64, u64)>,
     /// Older daemons have supplied the readings up to this step.
@@ -80,6 +82,13 @@ impl Backfill {
     /// Notes that there may be a new gap, or a new peer to ask.
     pub fn review(&mut self) {
         self.next_search_step = 0;
+        self.has_asked_all_peers = false;
+    }
+
+    /// Stops asking a peer that no longer has this id.
+    pub fn forget_peer(&mut self, id: NodeId) {
+        self.fetch.take_if(|fetch| fetch.peer == id);
+        self.retries.remove(&id);
     }
 }
 
@@ -117,6 +126,7 @@ impl History {
         self.abandon_stalled_fetch();
         if self.backfill.fetch.is_none() && self.step >= self.backfill.next_search_step {
             self.backfill.fetch = self.choose_fetch(local_id, &live_peers());
+            self.backfill.has_asked_all_peers = self.backfill.fetch.as_ref().is_none_or(|fetch| !fetch.is_about_lab);
             if self.backfill.fetch.is_none() {
                 self.backfill.next_search_step = self.step + STEPS_PER_CELL;
                 self.backfill.fruitless_fetches = 0;
@@ -276,7 +286,7 @@ impl History {
                 let next = read_cursor(reader)?;
                 while !reader.is_empty() {
                     let excerpt = read_excerpt(reader)?;
-                    if fetch.is_about_lab || excerpt.id == fetch.peer {
+                    if fetch.is_about_lab || self.stored_id(excerpt.id, &excerpt.name) == fetch.peer {
                         fetch.has_new_data |= self.merge_excerpt(excerpt, &fetch.steps, Some(fetch.peer));
                     }
                 }

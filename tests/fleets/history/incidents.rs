@@ -5,10 +5,10 @@ use peermon::history::{FileRole, HistoryFile};
 use super::lab::Lab;
 use super::truth::{Power, Truth};
 
-const MINUTE: usize = 12;
-const HOUR: usize = 60 * MINUTE;
+pub const MINUTE: usize = 12;
+pub const HOUR: usize = 60 * MINUTE;
 
-fn play(truth: Truth) -> Lab {
+pub fn play(truth: Truth) -> Lab {
     let end = truth.0[0].len();
     let mut lab = Lab::new(truth, 5);
     lab.run_until(end);
@@ -16,7 +16,7 @@ fn play(truth: Truth) -> Lab {
 }
 
 /// The events of `subject` according to `host`, each with the nearest minute.
-fn story(lab: &mut Lab, host: usize, subject: usize) -> String {
+pub fn story(lab: &mut Lab, host: usize, subject: usize) -> String {
     let events = lab.events(host, subject).into_iter();
     events.map(|(tick, what)| format!("{} {what}", (tick + MINUTE / 2) / MINUTE)).collect::<Vec<_>>().join(", ")
 }
@@ -77,7 +77,7 @@ fn host_lost_in_power_cut_is_dead() {
     }
     let mut lab = play(truth);
     assert_eq!(story(&mut lab, 0, 1), "10 dead, 22 back");
-    assert_eq!(story(&mut lab, 0, 2), "30 dead");
+    assert_eq!(story(&mut lab, 0, 2), "21 dead");
 }
 
 #[test]

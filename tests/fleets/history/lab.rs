@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use peermon::facts::{Drain, Gpu, Gpus, HealthCheckLevel, HealthCheckResult, HostFacts};
 use peermon::history::{Contact, FileRole, FileWrite, History, HistoryFile, LivePeer, Recorder};
-use peermon::model::{HistoryPeriod, HistorySummary, HostState, HostView, NodeId, Timestamp};
+use peermon::model::{HistoryPeriod, HistoryQuery, HistorySummary, HostState, HostView, NodeId, Timestamp};
 
 use super::truth::{GPUS, Moment, Power, Truth};
 use crate::rng::TestRng;
@@ -20,12 +20,20 @@ pub struct Machine {
     boot_tick: usize,
     /// The tick at which each peer was last heard.
     heard: BTreeMap<usize, usize>,
+    /// The tick at which it last heard a peer, booted or woke.
+    silence_start: usize,
+    is_isolated: bool,
+    is_disk_full: bool,
 }
 
 impl Machine {
     fn write(&mut self, writes: fn(&mut Recorder) -> Vec<FileWrite>) {
         let Some(daemon) = &mut self.daemon else { return };
-        for write in writes(daemon) {
+        let writes = writes(daemon);
+        if self.is_disk_full && !writes.is_empty() {
+            return daemon.finish_writes(false);
+        }
+        for write in writes {
             match write {
                 FileWrite::Replace(role, bytes) => *self.disk.entry(role).or_default() = bytes,
                 FileWrite::Append(bytes) => self.disk.get_mut(&FileRole::Current).unwrap().extend(bytes),
@@ -40,6 +48,8 @@ pub struct Lab {
     pub machines: Vec<Machine>,
     /// The next tick.
     pub tick: usize,
+    /// The first hosts are the seeds.
+    pub seed_count: usize,
     tick_seconds: u64,
     rows: Vec<HostView>,
     rng: TestRng,
@@ -49,7 +59,7 @@ impl Lab {
     pub fn new(truth: Truth, tick_seconds: u64) -> Self {
         let machines = truth.0.iter().map(|_| Machine::default()).collect();
         let rows = truth.0.iter().enumerate().map(|(host, moments)| row(host, &moments[0])).collect();
-        Self { truth, machines, tick: 0, tick_seconds, rows, rng: TestRng::new(1) }
+        Self { truth, machines, tick: 0, seed_count: 1, tick_seconds, rows, rng: TestRng::new(1) }
     }
 
     pub fn run_until(&mut self, end: usize) {
@@ -73,16 +83,14 @@ impl Lab {
         Timestamp::ZERO.after(Duration::from_secs(self.seconds(tick - self.machines[host].boot_tick)))
     }
 
-    /// A host hears nothing in the tick in which it boots or wakes.
     fn hears(&self, host: usize, peer: usize) -> bool {
-        let [own, other] = [&self.truth.0[host][self.tick], &self.truth.0[peer][self.tick]];
-        let is_ready = own.is_on() && self.truth.0[host][self.tick.saturating_sub(1)].is_on();
-        host != peer && is_ready && other.is_on() && own.side == other.side
+        self.truth.hears(host, peer, self.tick)
     }
 
     fn sample(&mut self, host: usize) {
         let moment = self.truth.0[host][self.tick];
         let wall_seconds = (1_800_000_000 + self.seconds(self.tick)).saturating_add_signed(moment.clock_error_seconds);
+        self.machines[host].is_disk_full = moment.is_disk_full;
         match moment.power {
             Power::On if self.machines[host].daemon.is_none() => self.boot(host, wall_seconds),
             Power::On => {}
@@ -97,9 +105,8 @@ impl Lab {
         }
 
         let now = self.boot_clock(host, self.tick);
-        let table = self.table(host);
-        let silence = self.machines[host].heard.values().max().map_or(0, |tick| self.seconds(self.tick - tick));
-        let contact = Contact { local_id: id(host), silence: Duration::from_secs(silence), is_isolated: silence >= 10 };
+        let contact = self.listen(host);
+        let table = self.table(host, self.tick);
 
         let Machine { daemon: Some(daemon), disk, .. } = &mut self.machines[host] else { unreachable!() };
         daemon.follow_clock(now, wall_seconds, |role| HistoryFile::parse(disk.get(&role)?).ok()).unwrap();
@@ -120,20 +127,44 @@ impl Lab {
         machine.daemon = Some(daemon);
         machine.boot_tick = self.tick;
         machine.heard.clear();
+        machine.is_isolated = false;
     }
 
-    fn table(&mut self, host: usize) -> Vec<HostView> {
+    /// Notes which peers `host` hears in this tick.
+    fn listen(&mut self, host: usize) -> Contact {
+        let peers = self.truth.peers(host, self.tick);
+        let machine = &mut self.machines[host];
+        if !peers.is_empty() || !self.truth.0[host][self.tick.saturating_sub(1)].is_on() {
+            machine.silence_start = self.tick;
+        }
+        machine.heard.extend(peers.iter().map(|peer| (*peer, self.tick)));
+
+        let silence = self.seconds(self.tick - self.machines[host].silence_start);
+        let is_isolated = silence >= 10 && self.expects_peers(host);
+        self.machines[host].is_isolated = is_isolated;
+        Contact { local_id: self.rows[host].id, silence: Duration::from_secs(silence), is_isolated }
+    }
+
+    fn expects_peers(&self, host: usize) -> bool {
+        let heard = &self.machines[host].heard;
+        let Some(last) = heard.values().max() else { return host > 0 || self.seed_count > 1 };
+        heard.iter().any(|(peer, tick)| tick == last && self.truth.0[*peer][tick + 1].power != Power::Off)
+    }
+
+    fn table(&self, host: usize, tick: usize) -> Vec<HostView> {
+        let machine = &self.machines[host];
         let mut table = vec![self.rows[host].clone()];
-        for peer in 0..self.machines.len() {
-            if self.hears(host, peer) {
-                self.machines[host].heard.insert(peer, self.tick);
+        for (&peer, &heard) in &machine.heard {
+            if heard == tick {
                 table.push(self.rows[peer].clone());
-            } else if let Some(&heard) = self.machines[host].heard.get(&peer)
-                && self.seconds(self.tick - heard) < TOMBSTONE_SECONDS
-            {
+                continue;
+            }
+
+            let is_kept = machine.is_isolated && heard == machine.silence_start;
+            if is_kept || self.seconds(tick - heard) < TOMBSTONE_SECONDS {
                 let has_left = self.truth.0[peer][heard + 1].power == Power::Off;
                 let state = if has_left { HostState::Left } else { HostState::Dead };
-                table.push(HostView { state, ..self.rows[peer].clone() });
+                table.push(HostView { state, ..row(peer, &self.truth.0[peer][heard]) });
             }
         }
         table
@@ -147,19 +178,19 @@ impl Lab {
         let peers = (0..self.machines.len()).filter(|peer| self.hears(host, *peer));
         let peers: Vec<_> = peers
             .map(|peer| LivePeer {
-                id: id(peer),
+                id: self.rows[peer].id,
                 uptime_seconds: self.seconds(self.tick - self.machines[peer].boot_tick),
             })
             .collect();
         let now = self.boot_clock(host, self.tick);
-        let Some((to, request)) = self.history(host).next_backfill_request(now, id(host), || peers) else { return };
-        let peer = usize::from(to.as_bytes()[0]) - 1;
-        if !self.hears(host, peer) {
+        let own_id = self.rows[host].id;
+        let Some((to, request)) = self.history(host).next_backfill_request(now, own_id, || peers) else { return };
+        let Some(peer) = self.truth.hosts().find(|peer| self.rows[*peer].id == to && self.hears(host, *peer)) else {
             return;
-        }
+        };
 
         let peer_now = self.boot_clock(peer, self.tick);
-        for piece in self.history(peer).handle_backfill_message(peer_now, id(host), &request, &mut 0) {
+        for piece in self.history(peer).handle_backfill_message(peer_now, own_id, &request, &mut 0) {
             assert!(piece.as_bytes().len() <= 950);
             if self.rng.number_below(20) > 0 {
                 self.history(host).handle_backfill_message(now, to, &piece, &mut 0);
@@ -179,20 +210,39 @@ impl Lab {
         self.history(host).summarise(now, HistoryPeriod { since_seconds, until_seconds })
     }
 
-    /// The events of `subject` according to `host`, with their ticks. Those that describe the network are omitted.
+    /// The hosts that `host` reports as down. Like the commands, this asks the history about those that the table lacks.
+    pub fn down_hosts(&mut self, host: usize) -> Vec<usize> {
+        let now = self.boot_clock(host, self.tick - 1);
+        let table = self.table(host, self.tick - 1);
+        let mut remembered = self.history(host).query(now, &HistoryQuery::Then(0)).hosts;
+        remembered.retain(|row| matches!(&*row.state, "dead" | "suspected"));
+
+        let down = self.truth.hosts().filter(|peer| {
+            let name = &self.rows[*peer].name;
+            match table.iter().find(|row| row.name == *name) {
+                Some(row) => row.state == HostState::Dead,
+                None => remembered.iter().any(|row| row.name == *name),
+            }
+        });
+        down.collect()
+    }
+
+    /// The events of `subject` according to `host`, with their ticks.
     pub fn events(&mut self, host: usize, subject: usize) -> Vec<(usize, String)> {
         let now = self.boot_clock(host, self.tick - 1);
         let name = self.rows[subject].name.clone();
         let mut events = self.history(host).query_period(now, None, HistoryPeriod::last(30 * 86_400)).events;
-        events
-            .retain(|event| event.name == name && event.what != "unreachable" && !event.reason.starts_with("isolated"));
+        events.retain(|event| event.name == name);
+        for event in events.iter_mut().filter(|event| event.reason.starts_with("isolated")) {
+            event.what += " isolated";
+        }
         let tick = |ago_seconds: u64| (self.tick - 1).saturating_sub((ago_seconds / self.tick_seconds) as usize);
         events.into_iter().map(|event| (tick(event.ago_seconds), event.what)).collect()
     }
 }
 
-fn id(host: usize) -> NodeId {
-    NodeId::from_bytes([(host + 1) as u8; 6])
+fn id(address: usize) -> NodeId {
+    NodeId::from_bytes([(address + 1) as u8; 6])
 }
 
 pub fn row(host: usize, moment: &Moment) -> HostView {
@@ -217,7 +267,7 @@ pub fn row(host: usize, moment: &Moment) -> HostView {
     facts.report_facts.iter().for_each(|(number, bytes)| further.put(number, bytes));
 
     HostView {
-        id: id(host),
+        id: id(moment.address.unwrap_or(host)),
         name: format!("node{host}").parse().unwrap(),
         address: [10, 0, 0, 1].into(),
         addresses: Vec::new(),

@@ -1,7 +1,10 @@
-//! The history of whole labs. `tests/nights.rs` runs all but `catching_up` in plain `cargo test`.
+//! The history of whole labs. `tests/nights.rs` runs `incidents` and `weeks` in plain `cargo test`.
 
+mod absences;
+mod alarms;
 mod catching_up;
 mod incidents;
 mod lab;
+mod month;
 mod truth;
 mod weeks;

@@ -29,6 +29,9 @@ pub struct Moment {
     /// Hosts hear each other if they are on the same side of a partition.
     pub side: usize,
     pub clock_error_seconds: i64,
+    /// The number of its address, if that is not the host's own number.
+    pub address: Option<usize>,
+    pub is_disk_full: bool,
 }
 
 impl Moment {
@@ -51,6 +54,22 @@ impl Truth {
 
     pub fn set(&mut self, host: usize, ticks: Range<usize>, change: impl Fn(&mut Moment)) {
         self.0[host].iter_mut().take(ticks.end).skip(ticks.start).for_each(change);
+    }
+
+    pub fn hosts(&self) -> Range<usize> {
+        0..self.0.len()
+    }
+
+    /// A host hears nothing in the tick in which it boots or wakes.
+    pub fn hears(&self, host: usize, peer: usize, tick: usize) -> bool {
+        let [own, other] = [&self.0[host][tick], &self.0[peer][tick]];
+        let is_ready = own.is_on() && self.0[host][tick.saturating_sub(1)].is_on();
+        host != peer && is_ready && other.is_on() && own.side == other.side
+    }
+
+    /// The hosts that `host` hears.
+    pub fn peers(&self, host: usize, tick: usize) -> Vec<usize> {
+        self.hosts().filter(|peer| self.hears(host, *peer, tick)).collect()
     }
 
     /// The values of a host in those of `ticks` in which it is on.

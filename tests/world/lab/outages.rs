@@ -1,11 +1,17 @@
-//! What the lab reports when a host loses its sshd, and when the watching host loses its network.
+//! What the lab reports when a host loses its sshd, when the watching host loses its network, and after a power cut.
 
 use std::net::TcpListener;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, thread};
 
-use super::harness::{Host, Lab};
+use nix::sys::signal::Signal;
+
+use super::harness::{Host, Lab, binary};
 use super::in_lab;
+use crate::dns::server::Server;
+use crate::serve::prometheus::Prometheus;
+use crate::skip;
+use crate::support::process::Process;
 use crate::support::wait::{ensure, eventually_within};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -28,6 +34,72 @@ fn wait_for_event(host: &Host, text: &str) {
         let events = events(host);
         ensure(events.iter().any(|event| event.contains(text)), format_args!("{text}: {events:?}"))
     });
+}
+
+/// Starts hosts that report every `interval` seconds, and waits until all are in the first one's history.
+fn recorded_lab(count: usize, seeds: usize, interval: &str) -> Lab {
+    let mut lab = Lab::seeded(count, seeds);
+    for host in lab.hosts_mut() {
+        host.remove_option("-n");
+        host.add_args(&["-n", interval]);
+    }
+    let started = lab.start();
+    lab.wait_until("the history knows all hosts", TIMEOUT, started, |lab| {
+        ensure(stdout(&lab[0], "query --at 0s").matches(" up ").count() == count, "too few")
+    });
+    lab
+}
+
+fn shut_down(host: &mut Host) {
+    host.daemon().signal(Signal::SIGTERM);
+    assert!(host.daemon().wait_timeout(TIMEOUT).unwrap().success());
+    host.kill();
+}
+
+/// Waits until Nagios reports `line`, `query --all` lists exactly these hosts as down, and exactly these alerts are raised.
+#[track_caller]
+fn wait_for_reports(host: &Host, line: &str, down: &[&str], alerts: &[&str]) {
+    eventually_within(TIMEOUT, || {
+        let nagios = stdout(host, "query --output nagios");
+        let listing = stdout(host, "query --all --sort name --fields name,state --output csv");
+        let listed: Vec<&str> = listing.lines().filter_map(|row| row.strip_suffix(",dead")).collect();
+        ensure(nagios.contains(line) && listed == down, format_args!("{nagios}{listing}"))
+    });
+    if skip::unless_installed(&["/usr/bin/prometheus"]) {
+        return;
+    }
+
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("alerts.yml"), include_str!("../../../packaging/prometheus/alerts.yml")).unwrap();
+    let config = "rule_files: [alerts.yml]\n\
+        scrape_configs: [{ job_name: peermon, honor_labels: true, params: { all: ['1'] }, \
+        static_configs: [{ targets: ['127.0.0.1:9180'] }] }]";
+    host.network.within(|| {
+        let _server = Process(host.program(&binary()).arg("serve").spawn().unwrap());
+        let prometheus = Prometheus::start(dir.path(), config);
+        eventually_within(TIMEOUT, || {
+            ensure(!prometheus.query("count_over_time(peermon_isolated[1m]) > 3").is_empty(), "too few scrapes")?;
+            let raised = prometheus.query("ALERTS{alertname=~'PeermonHostDown|PeermonIsolated'}");
+            let mut raised: Vec<String> = raised
+                .iter()
+                .map(|alert| ["alertname", "instance"].map(|label| alert["metric"][label].as_str().unwrap()).join(" "))
+                .collect();
+            raised.sort_unstable();
+            ensure(raised == alerts, format_args!("{raised:?}"))
+        });
+    });
+}
+
+/// Four hosts at the default interval, of which the first has outlasted the others, shut down and booted again.
+fn lab_after_power_cut(seeds: usize) -> Lab {
+    let mut lab = recorded_lab(4, seeds, "20");
+    lab.partition(&[&[0]]);
+    lab.hosts_mut()[1..].iter_mut().for_each(Host::kill);
+    wait_for_event(&lab[0], "warning isolated");
+    shut_down(&mut lab[0]);
+    lab.heal_partition(1);
+    lab[0].start();
+    lab
 }
 
 fn listen(host: &Host, address: &str) -> TcpListener {
@@ -76,20 +148,101 @@ fn lost_sshd_is_reported() {
 #[test]
 fn unplugged_watcher_blames_only_itself() {
     in_lab(|| {
-        let mut lab = Lab::converged(4, 2);
-        lab.wait_until("the history knows all hosts", TIMEOUT, Instant::now(), |lab| {
-            ensure(stdout(&lab[0], "query --at 0s").matches(" up ").count() == 4, "too few")
-        });
+        let mut lab = recorded_lab(4, 2, "1");
         let (watcher, victim) = (lab[0].name.clone(), lab[3].name.clone());
+        let output = tempfile::NamedTempFile::new().unwrap();
+        let mut follow = lab[0].program(&binary());
+        follow.args(["events", "--follow"]).stdout(output.reopen().unwrap());
+        let _follower = Process(lab[0].network.within(|| follow.spawn()).unwrap());
+
         lab[0].network.ip("link set eth0 down\n");
         wait_for_event(&lab[0], "warning isolated");
         lab[3].kill();
         lab[0].network.ip("link set eth0 up\n");
         wait_for_event(&lab[0], "recovered isolated");
-        wait_for_event(&lab[0], " dead");
+        eventually_within(TIMEOUT, || {
+            let followed = fs::read_to_string(output.path()).unwrap();
+            ensure(followed.contains(&format!("{victim}  dead")), followed)
+        });
         let mut logged: Vec<String> =
             events(&lab[0]).iter().map(|event| event.split(' ').take(2).collect::<Vec<_>>().join(" ")).collect();
+        // The peer that reports the death may have sampled the suspicion before it.
+        logged.retain(|event| *event != format!("{victim} suspected"));
         logged.sort_unstable();
         assert_eq!(logged, [format!("{watcher} recovered"), format!("{watcher} warning"), format!("{victim} dead")]);
+    });
+}
+
+#[test]
+fn host_lost_in_power_cut_is_reported() {
+    in_lab(|| {
+        let mut lab = lab_after_power_cut(1);
+        lab.hosts_mut()[1..3].iter_mut().for_each(Host::start);
+
+        let line = "WARNING - 3 of 4 hosts fresh; down: host-4";
+        wait_for_reports(&lab[0], line, &["host-4"], &["PeermonHostDown host-4"]);
+        wait_for_event(&lab[0], "host-4 dead");
+
+        lab[3].start();
+        wait_for_reports(&lab[0], "OK - 4 of 4", &[], &[]);
+        wait_for_event(&lab[0], "host-4 back");
+    });
+}
+
+#[test]
+fn only_seed_reports_all_lost_hosts() {
+    in_lab(|| {
+        let lab = lab_after_power_cut(1);
+        let down = ["host-2", "host-3", "host-4"];
+        let alerts = ["PeermonHostDown host-2", "PeermonHostDown host-3", "PeermonHostDown host-4"];
+        wait_for_reports(&lab[0], "CRITICAL - 1 of 4", &down, &alerts);
+        for name in down {
+            wait_for_event(&lab[0], &format!("{name} dead"));
+        }
+    });
+}
+
+#[test]
+fn survivor_with_silent_seed_stays_isolated() {
+    in_lab(|| {
+        let lab = lab_after_power_cut(2);
+        wait_for_reports(&lab[0], "CRITICAL", &["host-2", "host-3", "host-4"], &["PeermonIsolated 127.0.0.1:9180"]);
+        let logged = events(&lab[0]);
+        assert!(logged.iter().rfind(|event| event.contains("isolated")).unwrap().contains("warning"), "{logged:?}");
+    });
+}
+
+#[test]
+fn shutdown_of_only_peer_raises_no_alarm() {
+    in_lab(|| {
+        let mut lab = recorded_lab(2, 2, "1");
+        let zone = "zone \"open.test\" { type primary; file \"{D}/open.test.db\"; allow-update { 127.0.0.1; }; };";
+        let Some(server) = lab[0].network.within(|| Server::bind(zone, &["open.test"])) else {
+            return skip::because("named is not installed");
+        };
+        let publish = |host: &Host| {
+            host.run(&["dns-update", "--zone", "open.test", "--server", &server.address()]);
+            host.network.within(|| server.dig("peermon.open.test A"))
+        };
+        eventually_within(TIMEOUT, || ensure(publish(&lab[0]).len() == 2, "both hosts are published"));
+
+        shut_down(&mut lab[1]);
+        eventually_within(TIMEOUT, || lab[0].check_status(|status| status.last_heard_hundredths > Some(1_500)));
+        assert_eq!(publish(&lab[0]), [lab[0].address.to_string()]);
+        let doctor = stdout(&lab[0], "doctor");
+        assert!(doctor.contains("has shut down") && !doctor.contains("isolated"), "{doctor}");
+        wait_for_reports(&lab[0], "OK - 1 of 1", &[], &[]);
+        assert_eq!(events(&lab[0]), ["host-2 left "]);
+
+        // After a restart, only the history knows why the seed is silent.
+        shut_down(&mut lab[0]);
+        lab[0].start();
+        eventually_within(TIMEOUT, || lab[0].check_status(|status| status.up_seconds > 15));
+        wait_for_reports(&lab[0], "OK - 1 of 1", &[], &[]);
+
+        lab[1].start();
+        wait_for_event(&lab[0], "host-2 back");
+        lab.partition(&[&[0]]);
+        wait_for_reports(&lab[0], "CRITICAL", &["host-2"], &["PeermonIsolated 127.0.0.1:9180"]);
     });
 }

@@ -2,7 +2,7 @@
 
 mod alerts;
 mod http;
-mod prometheus;
+pub mod prometheus;
 pub mod server;
 
 use std::collections::BTreeMap;

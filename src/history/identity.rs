@@ -1,0 +1,80 @@
+//! Keeps a host's past with its name.
+//!
+//! The past is stored under the host's id, which is derived from its address. When a known name appears with another id,
+//! its past moves there. An unknown name with a known id is a renamed host.
+
+use std::collections::BTreeMap;
+
+use super::History;
+use crate::model::{HostName, HostView, NodeId};
+
+impl History {
+    pub(super) fn is_stored_under(&self, id: NodeId, name: &HostName) -> bool {
+        self.logs.get(&id).is_some_and(|log| log.name == *name)
+    }
+
+    /// Where the past of a host belongs that a peer or a file knows by `id` and `name`.
+    pub(super) fn stored_id(&self, id: NodeId, name: &HostName) -> NodeId {
+        if self.is_stored_under(id, name) {
+            return id;
+        }
+        let namesakes = self.logs.iter().filter(|(_, log)| log.name == *name).map(|(id, _)| *id);
+        namesakes.max_by_key(|id| self.last_step_of(*id)).unwrap_or(id)
+    }
+
+    fn last_step_of(&self, id: NodeId) -> Option<u64> {
+        self.hosts.get(&id).map(|ring| ring.last_step)
+    }
+
+    /// For each name, the id under which it was last up.
+    pub(super) fn latest_ids(&self) -> BTreeMap<HostName, NodeId> {
+        let mut logs: Vec<_> = self.logs.iter().collect();
+        logs.sort_by_cached_key(|(id, _)| self.last_step_of(**id));
+        logs.into_iter().map(|(id, log)| (log.name.clone(), *id)).collect()
+    }
+
+    /// Moves the past of each of `newcomers` to its id. All other live hosts must have been recorded in this step.
+    pub(super) fn follow_address_changes(&mut self, newcomers: &[HostView]) {
+        if newcomers.is_empty() {
+            return;
+        }
+
+        let mut ids = self.latest_ids();
+        // A namesake that is running keeps its past.
+        ids.retain(|_, id| !self.hosts.get(id).is_some_and(|ring| ring.is_tracked && ring.last_step == self.step));
+        for host in newcomers {
+            let Some(old_id) = ids.remove(&host.name) else { continue };
+            if let Some(former_owner) = self.logs.get(&host.id) {
+                let spare_id = self.unused_id_after(host.id);
+                if let Some(id) = ids.get_mut(&former_owner.name).filter(|id| **id == host.id) {
+                    *id = spare_id;
+                }
+                self.move_host(host.id, spare_id);
+            }
+            self.move_host(old_id, host.id);
+        }
+    }
+
+    fn unused_id_after(&self, mut id: NodeId) -> NodeId {
+        while self.logs.contains_key(&id) {
+            id = NodeId::from_u64(id.as_u64().wrapping_add(1));
+        }
+        id
+    }
+
+    fn move_host(&mut self, from: NodeId, to: NodeId) {
+        move_entry(&mut self.logs, from, to);
+        move_entry(&mut self.hosts, from, to);
+        move_entry(&mut self.archive.hosts, from, to);
+        for presence in self.logs.values_mut().map(|log| &mut log.presence).chain([&mut self.coverage]) {
+            presence.replace_source(from, to);
+        }
+        self.backfill.forget_peer(from);
+    }
+}
+
+fn move_entry<T>(map: &mut BTreeMap<NodeId, T>, from: NodeId, to: NodeId) {
+    if let Some(value) = map.remove(&from) {
+        map.insert(to, value);
+    }
+}

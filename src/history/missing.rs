@@ -1,0 +1,111 @@
+//! Decides about the hosts that have not been heard since this daemon was stopped, suspended or isolated.
+//!
+//! Such a host is dead, unless it probably shut down while no peer was listening, as the last desktop does each night.
+//! The decision rests on the logs, so a further restart does not change it.
+
+use super::log::{HostLog, UNCLEAN_STOP};
+use super::presence::{Status, length};
+use super::{DAY_HOURS, History, RecordedHostState, STARTUP_STEPS, STEPS_PER_CELL, STEPS_PER_HOUR};
+use crate::model::NodeId;
+
+/// The time that a reboot may take: ten minutes.
+const BOOT_STEPS: u64 = 120;
+
+const DAY_STEPS: u64 = DAY_HOURS as u64 * STEPS_PER_HOUR;
+
+/// More downtime than a week's maintenance, and less than one night.
+const ALWAYS_ON_DOWN_STEPS_MAX: u64 = 4 * STEPS_PER_HOUR;
+
+impl History {
+    /// The hosts that have neither been heard since the last absence, nor are known to be dead or shut down.
+    fn unheard_hosts(&self) -> Vec<NodeId> {
+        let unheard = self.hosts.iter().filter(|(id, ring)| {
+            let is_gone = matches!(ring.state, RecordedHostState::Left | RecordedHostState::Dead);
+            !ring.is_tracked && !is_gone && self.contact.local_id() != Some(**id)
+        });
+        unheard.map(|(id, _)| *id).collect()
+    }
+
+    /// Marks the hosts that an isolated daemon should hear. They are listed as suspected, without events.
+    pub(super) fn mark_missing_hosts(&mut self) {
+        for id in self.unheard_hosts() {
+            if self.steps_to_return(id).is_some()
+                && let Some(ring) = self.hosts.get_mut(&id)
+            {
+                ring.is_missing = true;
+            }
+        }
+    }
+
+    /// Records the hosts that should have returned as dead.
+    pub(super) fn record_overdue_hosts(&mut self) {
+        let Some(waited) = self.step.checked_sub(self.startup_end_step.max(self.contact.trusted_from_step)) else {
+            return;
+        };
+        // A peer may have heard a goodbye.
+        if self.table_complete_step.is_some() && !self.backfill.has_asked_all_peers && waited < BOOT_STEPS {
+            return;
+        }
+
+        for id in self.unheard_hosts() {
+            let allowed = self.steps_to_return(id);
+            let Some(ring) = self.hosts.get_mut(&id) else { continue };
+            match allowed {
+                None => ring.is_missing = false,
+                Some(steps) if waited < steps => {}
+                Some(_) => {
+                    ring.is_tracked = true;
+                    self.change_state(id, RecordedHostState::Dead);
+                }
+            }
+        }
+    }
+
+    /// How long an unheard host may take to appear. `None` if it is not expected.
+    fn steps_to_return(&self, id: NodeId) -> Option<u64> {
+        let ring = self.hosts.get(&id)?;
+        let log = self.logs.get(&id).filter(|log| log.was_seen())?;
+        if ring.state == RecordedHostState::Suspected {
+            return Some(0);
+        }
+
+        let last_run = log.presence.at(ring.last_step);
+        let end = last_run.steps.end;
+        let witness = match last_run.source {
+            // The rest of an unfinished account may contain the goodbye.
+            Some(peer) => self.logs.get(&peer).filter(|peer| peer.asked_about_lab >= end),
+            None => self.contact.local_id().and_then(|id| self.logs.get(&id)),
+        };
+        if witness.is_some_and(|witness| saw_failure(witness, end)) {
+            return Some(0);
+        }
+
+        let was_only_rebooting =
+            witness.is_some_and(|witness| witness.presence.count(end + 1..end + BOOT_STEPS, Status::Up) > 0);
+        (was_only_rebooting || was_always_on(log, end)).then_some(BOOT_STEPS)
+    }
+}
+
+/// Whether the daemon that saw a host until `end` outlasted it, was isolated then, or may have lost power with it.
+fn saw_failure(witness: &HostLog, end: u64) -> bool {
+    if witness.presence.count(end..end + 2, Status::Up) == 2 {
+        return true;
+    }
+
+    // An isolated daemon suspects no peer, so its table shows them as alive for several more intervals.
+    let earlier = witness.stored_events.since(end.saturating_sub(STEPS_PER_HOUR)).take_while(|event| event.step <= end);
+    let last_isolation = earlier.filter(|event| event.problem_name() == "isolated").last();
+    if last_isolation.is_some_and(|event| event.what == "warning") {
+        return true;
+    }
+
+    let later = witness.stored_events.since(end.saturating_sub(STARTUP_STEPS));
+    later.take_while(|event| event.step <= end + STEPS_PER_CELL).any(|event| event.reason == UNCLEAN_STOP)
+}
+
+/// Whether a host ran day and night in the week before `end`.
+fn was_always_on(log: &HostLog, end: u64) -> bool {
+    let week = log.presence.start().max(end.saturating_sub(7 * DAY_STEPS))..end;
+    let up = log.presence.count(week.clone(), Status::Up);
+    up >= DAY_STEPS && length(&week) - up <= ALWAYS_ON_DOWN_STEPS_MAX
+}
