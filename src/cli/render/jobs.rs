@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::fold::fold_host_names;
 use super::table::{Alignment, Cell, Emphasis, format_nonempty_columns};
-use super::{ColourStyle, UNTRUSTED_LINE_CHARS_MAX, escape_to_one_line, excerpt, units};
+use super::{ColourStyle, UNTRUSTED_LINE_CHARS_MAX, escape_to_one_line, excerpt, sweeps, units};
 use crate::model::HostName;
 use crate::model::job::{JobId, JobList, JobState, JobSummary, Resources, WaitReason};
 
@@ -39,7 +39,7 @@ const COMMAND_CHARS_MAX: usize = 40;
 /// A longer list does not fit a small terminal.
 const UNFOLDED_ROWS_MAX: usize = 20;
 
-/// The waiting and stalled jobs that a folded list keeps, to show their reasons.
+/// A folded list keeps this many of the first waiting and stalled jobs, and of the latest successes.
 const FOLDED_ROWS_PER_STATE: usize = 3;
 
 /// What only the record of a detached job knows.
@@ -174,11 +174,17 @@ impl JobRow<'_> {
     }
 
     /// The text under each of [`HEADINGS`], which is empty if there is nothing to show.
-    fn cells(self, show_user: bool, shows_command_as_name: bool) -> [String; HEADINGS.len()] {
+    ///
+    /// With `differences`, which are for terminals, COMMAND shows those and NAME the command of an unnamed job.
+    fn cells(self, show_user: bool, differences: Option<&BTreeMap<JobId, String>>) -> [String; HEADINGS.len()] {
         let job = self.summary;
         let mut command =
             if job.label.is_none() { self.record.map(|record| shorten_command(&record.command_text)) } else { None };
-        let name = if shows_command_as_name { command.take() } else { None };
+        let mut name = None;
+        if let Some(differences) = differences {
+            name = command;
+            command = differences.get(&job.id).cloned();
+        }
 
         [
             job.id.to_string(),
@@ -236,12 +242,16 @@ pub(super) fn format_resources(Resources { gpus, cpus, memory_mib }: Resources) 
 /// An aligned table without the columns that are empty in every row. Empty if there are no rows.
 #[must_use]
 pub fn format_table(rows: &[JobRow<'_>], show_user: bool, style: ColourStyle) -> String {
-    format_rows(rows, show_user, false, style)
+    format_rows(rows, show_user, None, style)
 }
 
-/// Like [`format_table`], but narrower, and with totals. If `may_fold`, a long list keeps only what needs attention.
+/// Like [`format_table`], but narrower, and with totals. If `may_fold`, a long list keeps only what is new or needs attention.
 #[must_use]
 pub fn format_for_terminal(rows: &[JobRow<'_>], show_user: bool, may_fold: bool, style: ColourStyle) -> String {
+    let mut successes: Vec<_> = rows.iter().rev().filter(|row| row.summary.state == JobState::Done).collect();
+    successes.sort_by_key(|row| Reverse(row.record.and_then(|record| record.ended_at)));
+    successes.truncate(FOLDED_ROWS_PER_STATE);
+
     let mut shown_rows = Vec::new();
     let mut counts = BTreeMap::<JobState, usize>::new();
     let mut rerun_count = 0;
@@ -254,12 +264,17 @@ pub fn format_for_terminal(rows: &[JobRow<'_>], show_user: bool, may_fold: bool,
         let is_first_to_wait =
             matches!(state, JobState::Waiting | JobState::Stalled) && *count <= FOLDED_ROWS_PER_STATE;
         let needs_attention = state == JobState::Running || row.is_open_failure() || is_first_to_wait;
-        if needs_attention || !may_fold || rows.len() <= UNFOLDED_ROWS_MAX {
+        let is_latest_success = successes.iter().any(|success| success.summary.id == row.summary.id);
+        if needs_attention || is_latest_success || !may_fold || rows.len() <= UNFOLDED_ROWS_MAX {
             shown_rows.push(*row);
         }
     }
 
-    let mut text = format_rows(&shown_rows, show_user, true, style);
+    let differences = sweeps::differences(rows.iter().filter_map(|row| {
+        let command = &row.record?.command_text;
+        Some((row.summary.id, row.summary.label.clone().unwrap_or_else(|| shorten_command(command)), command.clone()))
+    }));
+    let mut text = format_rows(&shown_rows, show_user, Some(&differences), style);
     if shown_rows.len() < rows.len() {
         let hidden_count = rows.len() - shown_rows.len();
         text += &format!("({hidden_count} not shown; to list them, use --state or a pipe)\n");
@@ -276,9 +291,14 @@ pub fn format_for_terminal(rows: &[JobRow<'_>], show_user: bool, may_fold: bool,
     text
 }
 
-fn format_rows(rows: &[JobRow<'_>], show_user: bool, shows_command_as_name: bool, style: ColourStyle) -> String {
+fn format_rows(
+    rows: &[JobRow<'_>],
+    show_user: bool,
+    differences: Option<&BTreeMap<JobId, String>>,
+    style: ColourStyle,
+) -> String {
     let styled_cells = |row: &JobRow<'_>| {
-        let mut cells = row.cells(show_user, shows_command_as_name).map(Cell::from);
+        let mut cells = row.cells(show_user, differences).map(Cell::from);
         for (cell, heading) in cells.iter_mut().zip(HEADINGS) {
             if heading == "STATE" {
                 cell.emphasis = state_emphasis(row.summary.state);

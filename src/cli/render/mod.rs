@@ -25,6 +25,7 @@ pub mod monitoring;
 pub mod names;
 pub mod net;
 pub mod status;
+pub(crate) mod sweeps;
 pub mod table;
 pub mod units;
 pub mod versions;

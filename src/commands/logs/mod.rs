@@ -6,11 +6,12 @@ mod output;
 mod progress_bars;
 mod repeats;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::{io, thread};
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::render::{UNTRUSTED_LINE_CHARS_MAX, excerpt};
+use crate::cli::render::{UNTRUSTED_LINE_CHARS_MAX, excerpt, sweeps};
 use crate::jobs::control::log;
 use crate::jobs::control::remote::{RemoteError, RemoteHost};
 use crate::jobs::detached;
@@ -23,7 +24,7 @@ use crate::jobs::lookup::watch::{
 };
 use crate::jobs::lookup::{NO_JOB_IN_STATE_MESSAGE, deferred_cancel};
 use crate::jobs::records::{JobProgress, JobRecord, StartRecord};
-use crate::model::job::JobState;
+use crate::model::job::{JobId, JobState};
 use crate::os::fs::nfs;
 use crate::os::shell;
 use args::LogsArgs;
@@ -49,13 +50,14 @@ pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
     let has_waiting_job = snapshot.stored.iter().any(|job| job.progress == JobProgress::Waiting);
     let surveyed_jobs = if has_waiting_job { survey(&session, &snapshot, false) } else { Vec::new() };
 
+    let differences = if console.is_terminal() { command_differences(&snapshot, &ids) } else { BTreeMap::new() };
     let mut exit = if is_incomplete { Exit::Failed } else { Exit::Success };
     for (index, &id) in ids.iter().enumerate() {
         let result = require_record(&snapshot, id, "output").and_then(|record| {
             if ids.len() > 1 {
-                let title = if record.name.is_empty() { shell::join(&record.command) } else { record.name.clone() };
+                let difference = differences.get(&id).map(|part| format!(": {part}")).unwrap_or_default();
                 let separator = if index == 0 { "" } else { "\n" };
-                console.print(&format!("{separator}==> {id} {} <==\n", excerpt(&title, UNTRUSTED_LINE_CHARS_MAX)))?;
+                console.print(&format!("{separator}==> {id} {}{difference} <==\n", title(record)))?;
             }
             let surveyed = surveyed_jobs.iter().find(|job| job.summary.id == id);
             print_attempts(&session, &snapshot, record, surveyed, args, LogOutput::new(args))
@@ -72,6 +74,17 @@ pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
         }
     }
     Ok(exit)
+}
+
+fn title(record: &JobRecord) -> String {
+    let title = if record.name.is_empty() { shell::join(&record.command) } else { record.name.clone() };
+    excerpt(&title, UNTRUSTED_LINE_CHARS_MAX)
+}
+
+fn command_differences(snapshot: &JobSnapshot, ids: &[JobId]) -> BTreeMap<JobId, String> {
+    let ids = BTreeSet::from_iter(ids);
+    let records = snapshot.stored.iter().map(|job| &job.record).filter(|record| ids.contains(&record.id));
+    sweeps::differences(records.map(|record| (record.id, title(record), shell::join(&record.command))))
 }
 
 /// Prints the log of a job, and those of the attempts that follow it. Returns false if the reader has closed the output.

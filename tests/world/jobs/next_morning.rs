@@ -33,7 +33,7 @@ exits 3 'failed with exit code 3' pm wait --timeout 200 'seed*'
 same "$(pm jobs 'seed*' --failed | awk 'NR > 1 { print $2, $3, $(NF - 1), $NF }' | sort | xargs)" \
     'seed10 failed KeyError: 10 seed20 failed KeyError: 20 seed30 failed KeyError: 30'
 same "$(pm jobs | wc -l)" 31
-same "$(on_terminal jobs | tail -n +5)" $'(27 not shown; to list them, use --state or a pipe)\n30 jobs: 3 failed, 27 done'
+same "$(on_terminal jobs | tail -n +8)" $'(24 not shown; to list them, use --state or a pipe)\n30 jobs: 3 failed, 27 done'
 same "$(on_terminal jobs --state done | wc -l)" 29
 same "$(pm logs -n 1 'seed[12]0' | sed 's/^==> [a-z2-7]*//; s/\x1b\[[0-9]*m//g' | grep -c 'seed.0 <==$\|^KeyError\|^loading')" 4
 same "$(ls $RECORDS/saved | grep -vc next-scan) $(stat -c %a $RECORDS/saved/* | sort -u)" '3 600'
@@ -252,5 +252,22 @@ eventually grep -qs 'queue position 2 on node3' login.log
 touch finish
 wait $piped
 same "$(uniq /tmp/order | xargs)" 'run login sweep piped'
+"#);
+}
+
+#[test]
+fn jobs_of_one_name_are_told_apart() {
+    run(r#"
+start_ada_network 2 2
+for seed in {1..21}; do submit --name fit -- true --seed $seed --data all; done >ids
+pm wait --timeout 200 fit
+same "$(on_terminal jobs --state done | grep -o ' --seed [0-9]*$' | sort -u | wc -l)" 21
+same "$(on_terminal logs $(head -2 ids) | grep -c '^==> .* fit: --seed [12] <==$')" 2
+same "$(pm logs $(head -2 ids) | grep -c '^==> .* fit <==$')" 2
+same "$(pm jobs | grep -vc -e --seed)" 22
+
+latest=$(submit --name latest -- sleep 1)
+pm wait --timeout 200 $latest
+same "$(on_terminal jobs | grep -c "^$latest .* done ")" 1
 "#);
 }
