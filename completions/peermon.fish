@@ -139,7 +139,7 @@ json\t''
 csv\t''
 nagios\t''
 checkmk\t''"
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l fields -d 'Select columns, such as name,load; \'help\' lists them' -r -f -a "(__peermon_list printf '%s\\n' name address addresses port state age_seconds load1 pending cores load_per_core memory_available_bytes memory_total_bytes uptime_seconds collector labels version recent_load pressure_cpu_percent pressure_memory_percent pressure_io_percent users console gpus gpus_free gpu_memory_free_bytes gpu_model gpu_trouble gpu_list facts reboot_required throttled swap_used_bytes tmp_free_bytes free user_names drained drain_reason drained_by drained_seconds check failing physical_cores drained_until facts_text facts_error cpu_used_percent io_waiting_percent disk_read_bytes disk_write_bytes net_receive_bytes net_send_bytes consumers other_cpus other_memory_bytes processes_hidden cpu_model cpu_arch cpu_max_mhz help)"
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l fields -d 'Select columns, such as name,load; \'help\' lists them' -r -f -a "(__peermon_list printf '%s\\n' name address addresses port state age_seconds load1 pending cores load_per_core memory_available_bytes memory_total_bytes uptime_seconds collector labels version recent_load pressure_cpu_percent pressure_memory_percent pressure_io_percent users console gpus gpus_free gpu_memory_free_bytes gpu_model gpu_trouble gpu_list facts reboot_required throttled swap_used_bytes tmp_free_bytes free user_names drained drain_reason drained_by drained_seconds check failing physical_cores drained_until facts_text facts_error cpu_used_percent io_waiting_percent disk_read_bytes disk_write_bytes net_receive_bytes net_send_bytes consumers other_cpus other_memory_bytes processes_hidden cpu_model cpu_arch cpu_max_mhz disk_used_percent help)"
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l sort -d 'Sort by fields, such as name or -mem,load' -r -f -a "(__peermon_list __peermon_output query --words where)"
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l at -l ago -d 'Show all hosts as they were at TIME, such as 03:10 or 2h (ago); --json is the only other output option' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l watch -d 'Repeat every INTERVAL [default: 2s]; with --json, print one object per line' -r -f
@@ -206,7 +206,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand top" -s p -l port -d 'Us
 complete -c peermon -n "__fish_peermon_using_subcommand top" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand top" -l once -d 'Print one snapshot and exit'
 complete -c peermon -n "__fish_peermon_using_subcommand top" -l readonly -d 'Disable the drain and undrain keys'
-complete -c peermon -n "__fish_peermon_using_subcommand top" -l ascii -d 'Draw bars with ASCII characters only'
+complete -c peermon -n "__fish_peermon_using_subcommand top" -l ascii -d 'Draw with ASCII characters only'
 complete -c peermon -n "__fish_peermon_using_subcommand top" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand top" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand status" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f

@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use super::FACTS;
 use super::activity::ACTIVITY_FACT;
 use super::custom::ORIGINAL_TEXT_FACT;
+use super::disk_used::DISK_USED_FACT;
 use super::fact::{Encoding, FactKind};
 use super::processor::PROCESSOR_FACT;
 use crate::model::cbor::limits::REPORT_LEN_MAX;
@@ -110,7 +111,7 @@ impl HostFacts {
     }
 
     /// Drops optional metadata facts, last first, until they fit in `max_len` bytes. Returns the number dropped.
-    /// The description of the CPU goes first and is not counted, so that it never keeps a warning from being added.
+    /// The CPU and the disk percentage go first and are not counted, so that they never keep a warning from being added.
     pub fn trim_metadata(&mut self, max_len: usize) -> usize {
         let mut dropped_fact_count = 0;
         loop {
@@ -121,8 +122,11 @@ impl HostFacts {
                 last = Some(number);
             }
 
-            if len > max_len && self.metadata_facts.get(PROCESSOR_FACT.number).is_some() {
-                self.metadata_facts.remove(PROCESSOR_FACT.number);
+            let mut expendable = [PROCESSOR_FACT.number, DISK_USED_FACT.number].into_iter();
+            if len > max_len
+                && let Some(number) = expendable.find(|number| self.metadata_facts.get(*number).is_some())
+            {
+                self.metadata_facts.remove(number);
                 continue;
             }
             match last {

@@ -21,7 +21,7 @@ pub(super) const LOAD_FACT: Fact = Fact {
         Field::new("pending", "PENDING", "recently placed jobs that the load does not show yet", Unit::Jobs, |host| {
             Value::Number(host.pending_hundredths.into())
         })
-        .with_detail_row(HostDetailSection::Cpu, "Expected load")
+        .with_detail_row(HostDetailSection::Cpu, "Pending load")
         .default_column(),
     ],
     encoding: Encoding::Item {

@@ -12,6 +12,7 @@ mod consumers;
 mod contact;
 mod cores;
 mod custom;
+pub mod disk_used;
 mod drain;
 mod fact;
 mod fields;
@@ -122,6 +123,7 @@ pub const FACTS: &[Fact] = &[
     consumers::CONSUMERS_FACT,
     processor::PROCESSOR_FACT,
     placement_summary::PLACEMENT_SUMMARY_FACT,
+    disk_used::DISK_USED_FACT,
     #[cfg(feature = "test-fact")]
     memory_used::MEMORY_USED_FACT,
 ];

@@ -67,6 +67,8 @@ pub(super) struct LocalDisks {
     watched_dirs: Vec<PathBuf>,
     /// Each with its ZFS pool.
     mount_points: Vec<(PathBuf, Option<String>)>,
+    /// The local ones among the file systems of `watched_dirs`.
+    watched_mount_points: Vec<PathBuf>,
     is_home_hidden: bool,
     home_report: PathBuf,
 }
@@ -77,16 +79,20 @@ impl LocalDisks {
             mountinfo: Mountinfo::new(machine.proc.join("self/mountinfo")),
             watched_dirs,
             mount_points: Vec::new(),
+            watched_mount_points: Vec::new(),
             is_home_hidden: false,
             home_report: machine.run.join(HOME_REPORT),
         }
     }
 
-    pub fn read(&mut self, cx: &ReadContext<'_>) -> LocalDiskUsage {
+    /// The file systems without a watched directory, and the used percentage of the fullest of all local ones.
+    pub fn read(&mut self, cx: &ReadContext<'_>) -> (LocalDiskUsage, Option<u8>) {
         if let Some(mounts) = self.mountinfo.fold_if_changed(cx, add_mount) {
             // Containers also mount single files.
             let paths = select(&mounts, &self.watched_dirs, Path::is_dir);
             self.mount_points = paths.iter().map(|path| (path.clone(), mounts[path].pool.clone())).collect();
+            self.watched_mount_points = select_all(&mounts, Path::is_dir);
+            self.watched_mount_points.retain(|path| !paths.contains(path));
             self.is_home_hidden = mounts.get(Path::new("/home")).is_some_and(|mount| mount.is_hidden);
         }
 
@@ -102,7 +108,10 @@ impl LocalDisks {
         {
             disks.push(LocalDisk { path: "/home".into(), pool: None, usage });
         }
-        disks
+
+        let watched = self.watched_mount_points.iter().filter_map(|path| DiskUsage::read(path, cx.mounts));
+        let fullest = disks.iter().map(|disk| disk.usage).chain(watched).map(|usage| usage.used_percent).max();
+        (disks, fullest)
     }
 }
 
@@ -134,6 +143,7 @@ struct Mount {
     /// Whether all mounts at this point are local. A look at an automounted disk would keep it mounted.
     is_local: bool,
     stores_data: bool,
+    is_overlay: bool,
     /// Whether systemd has covered it with an empty directory.
     is_hidden: bool,
 }
@@ -152,7 +162,15 @@ fn add_mount(mounts: &mut BTreeMap<PathBuf, Mount>, line: &[u8]) {
 
     let pool =
         if fs_type == b"zfs" { String::from_utf8_lossy(source).split('/').next().map(str::to_owned) } else { None };
-    mounts.insert(path, Mount { device: device.to_vec(), pool, is_local, stores_data, is_hidden });
+    let is_overlay = fs_type == b"overlay";
+    mounts.insert(path, Mount { device: device.to_vec(), pool, is_local, stores_data, is_overlay, is_hidden });
+}
+
+/// One mount point for each local file system. A container's root stands for the disk that stores its changes.
+fn select_all(mounts: &BTreeMap<PathBuf, Mount>, is_dir: fn(&Path) -> bool) -> Vec<PathBuf> {
+    let mut paths = select(mounts, &[], is_dir);
+    paths.retain(|path| mounts[path].is_local || mounts[path].is_overlay);
+    paths
 }
 
 /// One mount point for each file system that holds none of `watched_dirs`.
@@ -219,5 +237,9 @@ mod tests {
             true
         });
         assert_eq!(selected, ["/home", "/dev/shm", "/mnt/raw data"].map(PathBuf::from));
+        assert_eq!(
+            select_all(&mounts, |_| true),
+            ["/", "/home", "/scratch", "/dev/shm", "/mnt/raw data"].map(PathBuf::from)
+        );
     }
 }

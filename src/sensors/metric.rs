@@ -88,8 +88,8 @@ pub enum MetricValue {
     Sshd(SshdReading),
     /// A directory's name and the state of its file system.
     FreeSpace(Arc<str>, Option<DiskUsage>),
-    /// The state of the other local file systems.
-    LocalDisks(LocalDiskUsage),
+    /// The state of the other local file systems, and the used percentage of the fullest of all local ones.
+    LocalDisks(LocalDiskUsage, Option<u8>),
 }
 
 impl Metric {

@@ -167,7 +167,10 @@ impl MetricProbe {
                 let (average, recent) = load.read(cx).unzip();
                 MetricValue::Load(average, recent)
             }
-            MetricReader::LocalDisks(disks) => MetricValue::LocalDisks(disks.read(cx)),
+            MetricReader::LocalDisks(disks) => {
+                let (usage, fullest_percent) = disks.read(cx);
+                MetricValue::LocalDisks(usage, fullest_percent)
+            }
             MetricReader::Memory(files) => MetricValue::Memory(files.read(cx)),
             MetricReader::Cores(cpus) => MetricValue::Cores(cpus.read(cx)),
             MetricReader::Topology(cores, processor) => {

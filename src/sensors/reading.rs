@@ -21,7 +21,8 @@ use super::source::{OpenFileLimit, ReadContext};
 use super::sshd::SshdReading;
 use super::users::LoggedInUsers;
 use crate::facts::{
-    Activity, DiskSpace, HostFacts, HostFlags, Load, Pressure, Processor, UserPresence, physical_cores, recent_load,
+    Activity, DiskSpace, HostFacts, HostFlags, Load, Pressure, Processor, UserPresence, disk_used, physical_cores,
+    recent_load,
 };
 use crate::model::Timestamp;
 use crate::os::clock;
@@ -50,6 +51,7 @@ pub struct Readings {
     has_gpus: Option<bool>,
     free_space: BTreeMap<Arc<str>, Option<DiskUsage>>,
     local_disks: Arc<LocalDiskUsage>,
+    fullest_disk_percent: Option<u8>,
 }
 
 /// The readings that can announce trouble.
@@ -144,7 +146,10 @@ impl Readings {
                 self.needs_reboot = needs_reboot;
                 self.throttle_tracker.record(now, throttle_count, throttle_millis);
             }
-            MetricValue::LocalDisks(disks) => self.local_disks = Arc::new(disks),
+            MetricValue::LocalDisks(disks, fullest_percent) => {
+                self.local_disks = Arc::new(disks);
+                self.fullest_disk_percent = fullest_percent;
+            }
             MetricValue::FreeSpace(name, usage) => {
                 self.free_space.insert(name, usage);
             }
@@ -170,7 +175,8 @@ impl Readings {
             Metric::Activity => self.activity.clear_rates(),
             Metric::Users => self.users = None,
             // A drained host stays drained while its disk hangs, and the last known mounts remain in use.
-            Metric::DrainFile | Metric::Mounts | Metric::Sshd | Metric::LocalDisks(_) => {}
+            Metric::DrainFile | Metric::Mounts | Metric::Sshd => {}
+            Metric::LocalDisks(_) => self.fullest_disk_percent = None,
             Metric::Condition => {
                 self.needs_reboot = None;
                 self.throttle_tracker = ThermalThrottleTracker::default();
@@ -233,6 +239,9 @@ impl Readings {
             drain_file.to_drain(uptime).add_to_facts(&mut facts);
         }
 
+        if let Some(percent) = self.fullest_disk_percent {
+            disk_used::add_to_facts(&mut facts, percent);
+        }
         let swap_used = self.memory.swap_used_kib.map(|kib| kib << 10);
         let published_dirs = self.free_space.iter().filter(|(name, _)| name.as_ref() != ROOT_DIR_NAME);
         DiskSpace {

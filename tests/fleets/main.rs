@@ -13,6 +13,7 @@ mod amplification;
 mod authentication;
 mod bounds;
 mod crashes;
+mod disk_space;
 mod faults;
 mod fleet_ext;
 mod forged;

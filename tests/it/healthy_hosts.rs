@@ -303,7 +303,7 @@ impl Host {
             let open_file_limit = &OpenFileLimit::default();
             let cx = ReadContext { now, mounts: readings.mounts(), open_file_limit, may_block: true };
             let mut value = probe.read(machine, &cx);
-            if let MetricValue::LocalDisks(disks) = &mut value {
+            if let MetricValue::LocalDisks(disks, _) = &mut value {
                 for disk in disks {
                     disk.usage = self.disks[&disk.path];
                 }

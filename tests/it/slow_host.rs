@@ -7,7 +7,7 @@ use peermon::model::{HostView, Timestamp};
 
 use crate::command::run_against;
 use crate::fake_daemon::FakeDaemon;
-use crate::rows::host;
+use crate::rows::{host, with_all_facts};
 
 const BUSY: Activity = Activity {
     cpu_percent: Some(97),
@@ -82,7 +82,22 @@ fn new_fields_are_filtered_and_printed() {
     assert!(csv.contains("\n2097152,\"bob:a,\"\"b??_c:1.50:1073741824 bob:"), "{csv}");
 
     let details = run_against(&daemon, "show slow").stdout;
-    for text in ["300 MiB/s", "97%", "Some tasks wait  31%", "Expected load", "a,\"b?? c  1.50  1.0 GiB"] {
+    for text in ["300 MiB/s", "97%", "Some tasks wait  31%", "Pending load", "a,\"b?? c  1.50  1.0 GiB"] {
         assert!(details.contains(text), "{text}: {details}");
+    }
+}
+
+#[test]
+fn show_keeps_related_rows_together() {
+    let daemon = FakeDaemon::with_hosts(vec![with_all_facts(host("node1"))]);
+    let text = run_against(&daemon, "show node1").stdout;
+    let labels: Vec<&str> = text.lines().filter_map(|line| line.trim().split("  ").next()).collect();
+    for pair in [
+        ["Load (1 min)", "Load (10 s)"],
+        ["Logical CPUs", "Physical cores"],
+        ["Total", "Swap used"],
+        ["Some tasks wait", "All tasks wait"],
+    ] {
+        assert!(labels.windows(2).any(|window| window == pair), "{pair:?}: {text}");
     }
 }

@@ -94,6 +94,7 @@ pub fn with_all_facts(host: HostView) -> HostView {
     Drain { until: Some(4_000_000_000), ..Drain::default() }.add_to_facts(&mut facts);
     peermon::facts::physical_cores::add_to_facts(&mut facts, host.cores.unwrap_or(1));
     Processor { max_mhz: Some(3_000), architecture: "x86_64".into(), model: "Xeon".into() }.add_to_facts(&mut facts);
+    peermon::facts::disk_used::add_to_facts(&mut facts, 42);
     let rate = Some(1 << 20);
     Activity {
         cpu_percent: Some(50),

@@ -145,6 +145,7 @@ class Node(Mapping[str, Any]):
     cpu_model: Optional[str]
     cpu_arch: Optional[str]
     cpu_max_mhz: Optional[int]
+    disk_used_percent: Optional[int]
 
     def __init__(self, row: Mapping[str, Any], interval_seconds: float = 20.0, score: int = 0) -> None:
         self._row = dict(row)

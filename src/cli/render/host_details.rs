@@ -26,6 +26,28 @@ const SECTIONS: [(HostDetailSection, &str); 9] = [
     (HostDetailSection::System, "System"),
 ];
 
+/// The labels of related rows, in their order within a section. Other rows follow in the order of their fields.
+const ROW_ORDER: [&str; 18] = [
+    "Available",
+    "Total",
+    "Swap used",
+    "Load (1 min)",
+    "Load (10 s)",
+    "Pending load",
+    "Utilisation",
+    "Pressure",
+    "Logical CPUs",
+    "Physical cores",
+    "Fullest disk",
+    "Free in /tmp",
+    "Free space",
+    "Reading",
+    "Writing",
+    "Some tasks wait",
+    "Logged in",
+    "Names",
+];
+
 /// The jobs of `list` that run on any of `hosts`.
 #[must_use]
 pub fn running_jobs<'a>(list: &'a JobList, hosts: &[&HostView]) -> Vec<JobRow<'a>> {
@@ -69,12 +91,14 @@ pub fn host(
     let row = |label: &str, value: Cell| {
         format_rows(&[vec![format!("{label:<15}").into(), value]], &[Alignment::Left; 2], style)
     };
+    let mut ordered_fields = FIELDS;
+    ordered_fields.sort_by_key(row_position);
     let fields = |target_section: HostDetailSection| -> String {
         let line = |field: &Field| {
             let (_, label) = field.detail_row.filter(|(section, _)| *section == target_section)?;
             Some(row(label, value_cell(host, field, format_date)?))
         };
-        FIELDS.iter().filter_map(line).collect()
+        ordered_fields.iter().filter_map(line).collect()
     };
 
     let mut summary = row("State", state_cell(host))
@@ -101,11 +125,11 @@ pub fn host(
         format_section("Problems", problems),
         format_section("Heaviest consumers", consumers.unwrap_or_default()),
         format_section("Running jobs", jobs.unwrap_or_default()),
-        format_section("GPUs", gpus::format_host_table(width.saturating_sub(INDENT.len()), &gpus::rows(host), style)),
         format_section(
             "Jobs",
             scheduling_rows(host).into_iter().map(|(label, text)| row(label, text.into())).collect(),
         ),
+        format_section("GPUs", gpus::format_host_table(width.saturating_sub(INDENT.len()), &gpus::rows(host), style)),
     ];
     // A host without an address comes from the history, which has none of these fields.
     if !host.address.is_unspecified() {
@@ -148,6 +172,11 @@ fn state_cell(host: &HostView) -> Cell {
         "late" => Cell { text: "up, but its latest report is late".to_owned(), ..cell },
         _ => cell,
     }
+}
+
+fn row_position(field: &Field) -> usize {
+    let position = field.detail_row.and_then(|(_, label)| ROW_ORDER.iter().position(|other| *other == label));
+    position.unwrap_or(ROW_ORDER.len())
 }
 
 fn value_cell(host: &HostView, field: &Field, format_date: fn(u64) -> String) -> Option<Cell> {

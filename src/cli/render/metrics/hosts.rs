@@ -3,7 +3,7 @@
 use super::{HOST_STATES, Metric, Sample, info_sample, labels};
 use crate::facts::{
     Activity, CustomValue, Gpus, HostFlags, Pressure, Problem, UserPresence, custom_error_of, custom_facts_of,
-    disk_space_of, drain_of, physical_cores, recent_load,
+    disk_space_of, disk_used, drain_of, physical_cores, recent_load,
 };
 
 pub(super) const METRICS: &[Metric] = &[
@@ -237,6 +237,11 @@ pub(super) const METRICS: &[Metric] = &[
         name: "peermon_net_send_bytes_per_second",
         help: "Outgoing traffic over 20 seconds; 0 if below 64 KiB/s",
         samples: |host| single_sample(Activity::from_host(host).net_send.map(|rate| rate as f64)),
+    },
+    Metric {
+        name: "peermon_disk_used_ratio",
+        help: "Used fraction of the fullest local file system",
+        samples: |host| single_sample(disk_used::from_host(host).map(|percent| f64::from(percent) / 100.0)),
     },
 ];
 
