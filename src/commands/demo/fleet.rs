@@ -37,6 +37,9 @@ pub(super) const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The polling interval while they exit.
 pub(super) const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
+/// How often the counters advance during the first, short measurement of consumers. Larger steps would distort it.
+pub(super) const COUNTER_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The number of port pairs to try.
 const MAX_PORT_ATTEMPTS: usize = 64;
 
@@ -94,6 +97,7 @@ pub struct DemoDaemon {
     log: PathBuf,
     daemon: Child,
     is_alive: bool,
+    counters_advanced_at: Instant,
 }
 
 impl DemoFleet {
@@ -111,6 +115,7 @@ impl DemoFleet {
             fleet.write_state(index, &machine, &history).map_err(|error| fleet.dir.to_create_dir_error(error))?;
             let member = fleet.start_daemon(index, machine, port, count)?;
             fleet.members.push(member);
+            fleet.advance_counters()?;
         }
         Ok(fleet)
     }
@@ -189,7 +194,16 @@ impl DemoFleet {
             .map_err(FleetError::Spawn)?;
 
         let socket = daemon_socket(&self.dir.path, index);
-        Ok(DemoDaemon { name, socket, machine, proc_root, log, daemon, is_alive: true })
+        Ok(DemoDaemon {
+            name,
+            socket,
+            machine,
+            proc_root,
+            log,
+            daemon,
+            is_alive: true,
+            counters_advanced_at: Instant::now(),
+        })
     }
 
     /// All daemons that were started.
@@ -212,6 +226,18 @@ impl DemoFleet {
         Some(self.first_running_daemon()?.connect().and_then(|mut client| client.hosts()))
     }
 
+    /// Brings the CPU times and the other counters up to date.
+    pub fn advance_counters(&mut self) -> Result<(), FleetError> {
+        for member in &mut self.members {
+            if member.counters_advanced_at.elapsed() >= COUNTER_INTERVAL {
+                member.advance_counters();
+                write_files(&member.proc_root, member.machine.counter_files())
+                    .map_err(|error| self.dir.to_create_dir_error(error))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Advances the simulation and detects daemons that have exited.
     pub fn advance_simulation(&mut self, hosts: &[HostView], elapsed: Duration) -> Result<(), FleetError> {
         for member in &mut self.members {
@@ -221,7 +247,7 @@ impl DemoFleet {
             if let Some(host) = hosts.iter().find(|host| host.name.as_str() == member.name) {
                 member.machine.observe_jobs(host, elapsed);
             }
-            member.machine.advance_counters(elapsed);
+            member.advance_counters();
             member.machine.advance(elapsed, &mut self.rng);
             write_files(&member.proc_root, member.machine.dynamic_proc_files())
                 .map_err(|error| self.dir.to_create_dir_error(error))?;
@@ -280,6 +306,13 @@ impl DemoDaemon {
     /// The process id of its daemon.
     pub fn pid(&self) -> u32 {
         self.daemon.id()
+    }
+
+    /// The daemon divides the counters by real time, so they must follow it.
+    fn advance_counters(&mut self) {
+        let elapsed = self.counters_advanced_at.elapsed();
+        self.counters_advanced_at += elapsed;
+        self.machine.advance_counters(elapsed);
     }
 
     fn connect(&self) -> Result<Client, ClientError> {

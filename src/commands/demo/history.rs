@@ -79,6 +79,9 @@ pub(super) fn simulate_month(machines: &mut [DemoMachine], port: Port, rng: &mut
         history.record_host_samples(time_ago(age), hosts.iter().cloned());
     }
 
+    for machine in machines.iter_mut() {
+        machine.go_live(rng);
+    }
     machines[crashed].uptime = Duration::from_secs(OUTAGE.start.into());
     history
 }

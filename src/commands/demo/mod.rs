@@ -31,7 +31,7 @@ use crate::facts::Gpus;
 use crate::model::HostView;
 use crate::scheduler::placement::{Policy, Ranking, SelectionCriteria, rank};
 use args::DemoArgs;
-use fleet::{DemoFleet, FleetError};
+use fleet::{COUNTER_INTERVAL, DemoFleet, FleetError};
 
 /// The simulation and refresh interval.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
@@ -64,6 +64,7 @@ pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
             return Ok(Exit::Success);
         }
         fleet.check_all_running().map_err(to_failure)?;
+        fleet.advance_counters().map_err(to_failure)?;
     }
 
     let mut view = DemoView { screen: WatchScreen::new(console), refresh_count: 0 };
@@ -76,7 +77,7 @@ pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
         let hosts = reply.map(|table| table.hosts).unwrap_or_default();
         view.refresh(&fleet, &hosts, console)?;
 
-        if shutdown.wait_for_signal(REFRESH_INTERVAL) {
+        if wait_for_refresh(&mut fleet, &shutdown, started).map_err(to_failure)? {
             if console.is_terminal() {
                 // The terminal has written ^C where the next prompt belongs.
                 console.print("\n")?;
@@ -85,6 +86,23 @@ pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
         }
         fleet.advance_simulation(&hosts, REFRESH_INTERVAL).map_err(to_failure)?;
     }
+}
+
+/// Returns true if a signal ends the wait.
+fn wait_for_refresh(fleet: &mut DemoFleet, shutdown: &ShutdownSignal, started: Instant) -> Result<bool, FleetError> {
+    // Every daemon has started and made its first measurement by then.
+    if started.elapsed() > CONVERGENCE_TIMEOUT {
+        return Ok(shutdown.wait_for_signal(REFRESH_INTERVAL));
+    }
+
+    let deadline = Instant::now() + REFRESH_INTERVAL;
+    while Instant::now() < deadline {
+        fleet.advance_counters()?;
+        if shutdown.wait_for_signal(COUNTER_INTERVAL) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Runs one of the demo's helper programs, if this process was started under its name in a demo's directory.

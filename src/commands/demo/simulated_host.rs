@@ -56,6 +56,13 @@ const LOAD_TIME_CONSTANT: Duration = Duration::from_secs(8);
 const MIN_JOB_DURATION: Duration = Duration::from_secs(10);
 const MAX_JOB_DURATION: Duration = Duration::from_secs(40);
 
+/// Once the daemons run, jobs last this many times longer. Consumers are measured twice a minute, and would otherwise
+/// always lag behind the load.
+const LIVE_JOB_DURATION_FACTOR: u32 = 20;
+
+/// How full the disks are. Hosts take turns through this list.
+const DISK_USED_PERCENT: [u32; 10] = [31, 48, 72, 23, 57, 84, 39, 18, 66, 44];
+
 /// Warm-up steps of [`LOAD_TIME_CONSTANT`], so that loads do not start at zero.
 const WARM_UP_STEPS: u32 = 8;
 
@@ -70,6 +77,7 @@ pub struct DemoMachine {
     job_time_left: Duration,
     load: f64,
     stays_overloaded: bool,
+    job_duration_factor: u32,
     /// The time since it booted.
     pub uptime: Duration,
     /// How long jobs have been waiting for its GPUs.
@@ -91,6 +99,7 @@ impl DemoMachine {
             job_time_left: Duration::ZERO,
             load: 0.0,
             stays_overloaded: false,
+            job_duration_factor: 1,
             uptime,
             gpu_wait: Duration::ZERO,
             reserved_gpu_mask: 0,
@@ -138,7 +147,27 @@ impl DemoMachine {
         }
 
         let decay = 1.0 / (1.0 + elapsed.as_secs_f64() / LOAD_TIME_CONSTANT.as_secs_f64());
-        self.load = self.load * decay + f64::from(self.runnable_processes) * (1.0 - decay);
+        // The load fluctuates by up to 5%, and even an idle system does a little.
+        let activity = 0.95 + rng.number_below(11) as f64 / 100.0;
+        let running = f64::from(self.runnable_processes) * activity + rng.number_below(10) as f64 / 100.0;
+        self.load = self.load * decay + running * (1.0 - decay);
+    }
+
+    /// Ends the example history. The current load continues, and jobs last longer from now on.
+    pub fn go_live(&mut self, rng: &mut SeededRng) {
+        self.runnable_processes = self.load.round() as u32;
+        self.load = self.runnable_processes.into();
+        self.job_duration_factor = LIVE_JOB_DURATION_FACTOR;
+        self.job_time_left = self.job_duration(rng);
+    }
+
+    fn job_duration(&self, rng: &mut SeededRng) -> Duration {
+        (MIN_JOB_DURATION + rng.duration_below(MAX_JOB_DURATION - MIN_JOB_DURATION)) * self.job_duration_factor
+    }
+
+    /// Each room has a workstation with little load and no console user.
+    fn is_free_seat(&self) -> bool {
+        self.model.is_workstation && self.index % 4 == 3
     }
 
     /// From now on, it has more runnable processes than cores.
@@ -149,7 +178,7 @@ impl DemoMachine {
 
     /// Advances the kernel's counters, which start with the demo and not with its example history.
     pub fn advance_counters(&mut self, elapsed: Duration) {
-        self.workload.advance(elapsed, self.runnable_processes.min(self.model.cores));
+        self.workload.advance(elapsed, self.load.min(self.model.cores.into()));
     }
 
     /// Lets the simulation react to the reservations and the queue that its daemon reports.
@@ -197,17 +226,18 @@ impl DemoMachine {
         gpu < (gpus * self.runnable_processes).div_ceil(cores).max(gpus.saturating_sub(jobs::FREE_GPUS_MAX))
     }
 
-    /// Of five hosts, two are idle, two are up to half busy and one is overloaded.
+    /// Of five hosts, two are idle, two are up to half busy and one is fully loaded.
     fn start_jobs(&mut self, rng: &mut SeededRng) {
         let cores = self.model.cores as usize;
         let runnable_processes = match rng.number_below(5) {
             _ if self.stays_overloaded => cores + cores / 4 + rng.number_below(cores / 4),
+            _ if self.is_free_seat() => rng.number_below(2),
             0 | 1 => 0,
             2 | 3 => 1 + rng.number_below(cores / 2),
-            _ => cores + rng.number_below(cores / 4 + 1),
+            _ => cores,
         };
         self.runnable_processes = u32::try_from(runnable_processes).expect("a machine has few cores");
-        self.job_time_left = MIN_JOB_DURATION + rng.duration_below(MAX_JOB_DURATION - MIN_JOB_DURATION);
+        self.job_time_left = self.job_duration(rng);
     }
 
     /// The static files, by path relative to the machine's `/proc`.
@@ -223,6 +253,11 @@ impl DemoMachine {
             let path = format!("sysfs/devices/system/cpu/cpu{core}/topology/thread_siblings_list");
             files.push((path, format!("{core}\n")));
         }
+
+        // A hidden /home is the only file system whose size a daemon reads from a file.
+        let free = 100 - DISK_USED_PERCENT[self.index % DISK_USED_PERCENT.len()];
+        files.push(("self/mountinfo".to_owned(), "2 1 0:2 /inaccessible/dir /home ro - tmpfs tmpfs rw\n".to_owned()));
+        files.push(("run/peermon-home/usage".to_owned(), format!("{} 100 {free} {free} 0 0\n", 10_u64 << 30)));
 
         files.extend(Workload::static_proc_files(self.index));
         if self.model.gpus > 0 {
@@ -244,6 +279,12 @@ impl DemoMachine {
         files
     }
 
+    /// The files that [`Self::advance_counters`] changes.
+    pub fn counter_files(&self) -> Vec<(String, String)> {
+        let used_kib = f64::from(self.model.memory_gib << 20) * self.used_memory_fraction(self.load_per_core());
+        self.workload.dynamic_proc_files(self.index, self.model.cores, used_kib)
+    }
+
     /// The changing files, by path relative to the machine's `/proc`.
     pub fn dynamic_proc_files(&self) -> Vec<(String, String)> {
         let Self {
@@ -260,7 +301,7 @@ impl DemoMachine {
             ("meminfo".to_owned(), format!("MemTotal: {total_kib:.0} kB\nMemAvailable: {available_kib:.0} kB\n")),
             ("uptime".to_owned(), format!("{:.2} 0.00\n", uptime.as_secs_f64())),
         ];
-        files.extend(self.workload.dynamic_proc_files(self.index, self.model.cores, total_kib - available_kib));
+        files.extend(self.counter_files());
 
         for gpu in 0..gpus {
             let is_busy_with_job = jobs::is_gpu_busy(self.index, gpu);
@@ -284,7 +325,8 @@ impl DemoMachine {
             files.push(("run/systemd/sessions/1".to_owned(), session.to_owned()));
         } else if is_workstation {
             // A busy workstation has a console user.
-            let state = if runnable_processes > 0 { "ACTIVE=1\nSTATE=active" } else { "STATE=closing" };
+            let is_in_use = runnable_processes > 0 && !self.is_free_seat();
+            let state = if is_in_use { "ACTIVE=1\nSTATE=active" } else { "STATE=closing" };
             let session = format!("UID=1000\nUSER=ada\nCLASS=user\nSEAT=seat0\n{state}\n");
             files.push(("run/systemd/sessions/1".to_owned(), session));
         }
@@ -328,10 +370,24 @@ mod tests {
                 let HostFacts { load, cores, memory_total_mib, uptime_seconds, .. } = sample_facts(&root, &machine);
                 let cores = cores.unwrap();
                 assert_eq!(cores, machine.model.cores);
-                assert!(load.load1_hundredths.unwrap() <= 125 * cores, "{machine:?}");
+                assert!(load.load1_hundredths.unwrap() <= 110 * cores, "{machine:?}");
                 assert!((1..memory_total_mib.unwrap()).contains(&load.memory_available_mib.unwrap()), "{machine:?}");
                 assert!(uptime_seconds.unwrap() >= 86_400, "{machine:?}");
                 machine.advance(Duration::from_secs(3), rng);
+            }
+        }
+    }
+
+    #[test]
+    fn each_room_keeps_a_free_seat() {
+        let rng = &mut SeededRng::new(9);
+        for (index, room) in [(7, "lab1"), (3, "lab2")] {
+            let mut machine = DemoMachine::generate(index, rng);
+            assert_eq!(machine.room(), room);
+            for _ in 0..100 {
+                machine.advance(MAX_JOB_DURATION, rng);
+                assert!(machine.load_per_core() < 0.5);
+                assert!(machine.dynamic_proc_files().iter().all(|(_, text)| !text.contains("STATE=active")));
             }
         }
     }

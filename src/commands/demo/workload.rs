@@ -25,9 +25,9 @@ pub(super) struct Workload {
 }
 
 impl Workload {
-    pub fn advance(&mut self, elapsed: Duration, busy_cpus: u32) {
+    pub fn advance(&mut self, elapsed: Duration, busy_cpus: f64) {
         self.elapsed_seconds += elapsed.as_secs_f64();
-        self.cpu_seconds += elapsed.as_secs_f64() * f64::from(busy_cpus);
+        self.cpu_seconds += elapsed.as_secs_f64() * busy_cpus;
     }
 
     /// The files of machine `index` that never change, by path relative to its `/proc`.

@@ -181,7 +181,6 @@ fn simulated_loads_change_and_propagate() {
     let loads = || demo.query(&["--all", "--output", "csv", "--fields", "name,load1"]);
     let lines = |text: &str| text.lines().map(str::to_owned).collect::<BTreeSet<_>>();
     let (before, mut changed_hosts) = (lines(&loads()), BTreeSet::new());
-    // A host can stay idle for minutes, because two in five of its random phases have no load.
     wait_until("all four loads have changed", Duration::from_secs(100), || {
         changed_hosts
             .extend(lines(&loads()).difference(&before).map(|line| line.split(',').next().unwrap().to_owned()));
@@ -255,6 +254,23 @@ fn demo_has_jobs_of_several_users() {
     assert!(has("show node5", "resnet-ddp carol running") && has("show node5 --json", r#""name":"resnet-ddp""#));
     assert!(!has("show node4", "resnet-ddp"));
     wait_until("consumers are named", Duration::from_secs(60), || has("show node4", "ada blender"));
+    demo.stop();
+}
+
+#[test]
+fn consumers_add_up_to_the_load() {
+    let demo = Demo::start(4);
+    let adds_up = |host: &serde_json::Value| {
+        let Some(consumers) = host["consumers"].as_array() else { return false };
+        let cpus: f64 = consumers.iter().map(|consumer| consumer["cpus"].as_f64().unwrap()).sum();
+        let load = host["load1"].as_f64().unwrap();
+        // A daemon does not publish smaller changes.
+        (cpus + host["other_cpus"].as_f64().unwrap() - load).abs() <= 0.25 * load + 0.25
+    };
+    wait_until("the consumers match the load", Duration::from_secs(30), || {
+        let reply: serde_json::Value = serde_json::from_str(&demo.query(&["--all", "--json"])).unwrap();
+        reply["nodes"].as_array().unwrap().iter().all(adds_up)
+    });
     demo.stop();
 }
 
