@@ -11,7 +11,7 @@ use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::host_details::note;
 use crate::cli::search::{self, state_label};
 use crate::client::HostTable;
-use crate::facts::{Problem, QueueState, UserPresence};
+use crate::facts::{Problem, QueueState, SchedulingPolicy, UserPresence, disk_used};
 use crate::model::{HostView, NodeId};
 use crate::scheduler::placement::Ranking;
 
@@ -22,6 +22,7 @@ struct Overview<'a> {
     isolated: bool,
     /// Whether the hosts are those of `peermon demo`.
     simulated: bool,
+    lists_jobs: bool,
     filter_error: Option<&'a String>,
     rooms: &'a [Room],
     hosts: Vec<HostSummary<'a>>,
@@ -40,6 +41,7 @@ struct HostSummary<'a> {
     cores: Option<u32>,
     memory_free: Option<u64>,
     memory_total: Option<u64>,
+    disk_used_percent: Option<u8>,
     /// What is neither in use, reserved nor set aside.
     cores_unclaimed: f64,
     memory_unclaimed: u64,
@@ -94,6 +96,7 @@ pub(super) fn overview_json(
             cores_unclaimed: QueueState::unclaimed_core_hundredths(host).unwrap_or(0) as f64 / 100.0,
             memory_unclaimed: QueueState::unclaimed_memory_mib(host).map_or(0, mib_to_bytes),
             memory_total: host.memory_total_mib.map(mib_to_bytes),
+            disk_used_percent: if is_up { disk_used::from_host(host) } else { None },
             users: presence.as_ref().map(|presence| presence.users.into()),
             console: presence.is_some_and(|presence| presence.console),
             severity: problems.first().map(|problem| problem.severity.as_str()),
@@ -107,6 +110,7 @@ pub(super) fn overview_json(
         assets: &assets::ASSETS_HASH,
         isolated: table.isolated && !is_loopback_only_host(table),
         simulated,
+        lists_jobs: table.hosts.iter().any(SchedulingPolicy::can_list_jobs),
         filter_error: search_matches.as_ref().err(),
         rooms,
         hosts: hosts.collect(),

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use peermon::facts::{
     Consumer, Consumers, DiskSpace, Drain, Gpu, GpuPublisher, GpuReservation, Gpus, HealthCheckLevel,
-    HealthCheckResult, HostFacts, HostFlags, TMP_DIR_NAME, Usage, UserPresence, add_custom_facts,
-    add_fact_program_error,
+    HealthCheckResult, HostFacts, HostFlags, SchedulingPolicy, TMP_DIR_NAME, Usage, UserPresence, add_custom_facts,
+    add_fact_program_error, disk_used,
 };
 use peermon::history::History;
 use peermon::model::job::{JobId, JobList, JobState, JobSummary, Resources, WaitReason};
@@ -58,6 +58,7 @@ fn host(number: u32) -> HostView {
         .add_to_facts(&mut facts, std::slice::from_ref(&user));
     DiskSpace { swap_used: Some(0), free: vec![(TMP_DIR_NAME, Some(1 << 35)), ("scratch", Some(1 << 40))] }
         .add_to_facts(&mut facts);
+    disk_used::add_to_facts(&mut facts, [35, 57, 94, 41, 18, 26, 63][number as usize % 7]);
     add_custom_facts(&["os=22.04".parse().unwrap()], &mut facts);
     let mut host = rows::host_with_load(&format!("node{number}"), 0.0, 16, 64);
     if let Some(&(model, gib, count)) = [("A100", 80, 8), ("RTX 4090", 24, 4), ("L40S", 48, 4)].get(seat as usize - 1) {
@@ -187,5 +188,7 @@ pub fn lab_with_jobs() -> FakeDaemon {
         vec![job(0, Some("<i>user"), Some("<i>label".to_owned()), &["gpu1", "gpu2"]), job(1, None, None, &["gpu3"])];
     jobs.extend((1..=60).map(|number| job(1 + number, Some("ada"), Some(format!("sweep-{number}")), &[])));
     let list = JobList { jobs, silent_hosts: vec!["node4".parse().unwrap()], hides_names: true, ..JobList::default() };
-    FakeDaemon::with_behavior(Behavior::WithJobs(Arc::new((table((1..=4).map(host).collect()), list))))
+    let hosts =
+        (1..=4).map(|number| rows::with_facts(host(number), |facts| SchedulingPolicy::default().add_to_facts(facts)));
+    FakeDaemon::with_behavior(Behavior::WithJobs(Arc::new((table(hosts.collect()), list))))
 }

@@ -76,7 +76,7 @@ fn overview_shows_totals() {
     let daemon = example::lab(12);
     let (_server, browser) = open_page(&daemon, "");
     browser.wait_until(&count_script(".sparkline"), &json!(11));
-    for text in ["10 of 12", "1 down", "1 drained", "7 of 16", "Last seen 3 h"] {
+    for text in ["10 of 12", "1 down", "1 drained", "7 of 16", "Last seen 3 h", "94%"] {
         browser.wait_for_text(text);
     }
     if env::var_os("PEERMON_BLESS").is_some() {
@@ -95,6 +95,28 @@ fn overview_shows_totals() {
     browser.interact("nav a[href*=rooms]", None);
     browser.wait_for_text("8\nfree\n9\ndown\n10");
     browser.check_log();
+}
+
+#[test]
+fn host_page_starts_with_charts() {
+    if is_browser_missing() {
+        return;
+    }
+    let daemon = example::lab(12);
+    let (_server, browser) = open_page(&daemon, "#/host/gpu1");
+    browser.wait_until("document.querySelector('.plot')?.getBoundingClientRect().top < 300", &json!(true));
+    assert_eq!(browser.evaluate(&count_script(".line.warn")), 0, "working GPUs are no warning");
+    browser.wait_for_text("57% used");
+}
+
+#[test]
+fn gpu_view_counts_all_waiting_jobs() {
+    if is_browser_missing() {
+        return;
+    }
+    let daemon = example::lab_with_jobs();
+    let (_server, browser) = open_page(&daemon, "#/gpus");
+    browser.wait_for_text("60 jobs, 60 for GPUs");
 }
 
 #[test]

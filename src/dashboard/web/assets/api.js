@@ -5,6 +5,7 @@
  * @property {string} assets
  * @property {boolean} isolated
  * @property {boolean} simulated
+ * @property {boolean} lists_jobs
  * @property {string | null} filter_error
  * @property {{name: string, rows: (string | null)[][]}[]} rooms
  * @property {Host[]} hosts
@@ -24,6 +25,7 @@
  * @property {number} cores_unclaimed Neither in use, reserved nor set aside.
  * @property {number} memory_unclaimed
  * @property {number | null} memory_total
+ * @property {number | null} disk_used_percent
  * @property {number | null} users
  * @property {boolean} console
  * @property {"warning" | "failing" | null} severity

@@ -6,7 +6,7 @@ import { capacityCard, freeGpus, gpuState, labelGroups, sum } from "./summary.js
 import { table } from "./table.js";
 import { badge, card, hostLink, meter, placeholder } from "./widgets.js";
 
-/** @import { Gpu, Host } from "./api.js" */
+/** @import { Gpu, Host, Jobs, Resource } from "./api.js" */
 /** @import { Column } from "./table.js" */
 
 /** The sort order of the states. */
@@ -23,13 +23,13 @@ const COLUMNS = [
     title: "Memory used",
     value: (gpu) => gpu.memory_used_bytes,
     cell: ({ memory_used_bytes: used, memory_total_bytes: total }) =>
-      meter(ratio(used, total), bytes(used), bytes(total)),
+      meter(ratio(used, total), bytes(used), bytes(total), "info"),
   },
   {
     id: "utilisation",
     title: "Utilisation",
     value: (gpu) => gpu.utilization_percent,
-    cell: (gpu) => meter(ratio(gpu.utilization_percent, 100), percent(gpu.utilization_percent)),
+    cell: (gpu) => meter(ratio(gpu.utilization_percent, 100), percent(gpu.utilization_percent), "", "info"),
   },
   {
     id: "temperature",
@@ -68,13 +68,24 @@ const COLUMNS = [
 /** @param {Gpu} gpu */
 const key = (gpu) => `${gpu.host} ${gpu.vendor} ${gpu.index}`;
 
-/** @param {Host[]} hosts */
-export function gpuCards(hosts) {
+/**
+ * A job can queue at several hosts or at none, so only the job list has their number.
+ * @param {Resource<Jobs>} jobs
+ */
+function waitingCard({ value, error }) {
+  if (error || !value) return card("Waiting", UNKNOWN, error ? "cannot list jobs" : "jobs");
+  const waiting = value.jobs.filter((job) => job.state === "waiting");
+  return card("Waiting", count(waiting.length), `jobs, ${count(waiting.filter((job) => job.gpus).length)} for GPUs`);
+}
+
+/**
+ * @param {Host[]} hosts
+ * @param {Resource<Jobs>} jobs
+ */
+export function gpuCards(hosts, jobs) {
   const gpus = hosts.flatMap((host) => host.gpus);
   /** @param {string} state */
   const tally = (state) => count(gpus.filter((gpu) => gpuState(gpu) === state).length);
-  // A request can wait at several hosts at once, so the queues cannot be added up.
-  const queues = hosts.map((host) => host.gpus[0]?.host_waiting ?? 0);
   return h(
     "div",
     { class: "cards" },
@@ -83,7 +94,7 @@ export function gpuCards(hosts) {
     gpus.some((gpu) => gpu.set_aside) && card("Set aside", tally("set aside"), "for a waiting job"),
     card("Busy", tally("busy"), "not reserved"),
     card("Failed", tally("failed"), ""),
-    card("Requests waiting", count(Math.max(0, ...queues)), "in the longest queue"),
+    waitingCard(jobs),
   );
 }
 

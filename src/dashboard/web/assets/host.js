@@ -63,7 +63,7 @@ function lastReadings(host, { load1, memory_available_bytes, users }) {
 
 /** @param {Host} host */
 function liveCards(host) {
-  const { load, cores, memory_free, memory_total, gpus, users } = host;
+  const { load, cores, memory_free, memory_total, disk_used_percent: disk, gpus, users } = host;
   const taken = gpus.filter(({ state }) => state === "reserved" || state === "busy").length;
   return h(
     "div",
@@ -79,8 +79,9 @@ function liveCards(host) {
         `of ${bytes(memory_total)}`,
         bar(ratio(memory_total - memory_free, memory_total)),
       ),
+    disk !== null && card("Fullest disk", percent(disk), "used", bar(disk / 100)),
     gpus.some(({ state }) => state !== "unknown") &&
-      card("GPUs taken", taken, `of ${gpus.length}, ${freeGpus(host)} free`, bar(taken / gpus.length)),
+      card("GPUs taken", taken, `of ${gpus.length}, ${freeGpus(host)} free`, bar(taken / gpus.length, "info")),
     users !== null && card("Users", users, host.console ? "console in use" : "logged in"),
   );
 }
@@ -194,12 +195,12 @@ export function hostPage(host, details, fetched, jobs) {
     ),
     host.status !== "drained" && note(host) && h("p", { class: `notice ${isDown ? "bad" : "warn"}` }, note(host)),
     details?.fields?.drained && drainNotice(details.fields),
+    rangeButtons(hostRange(host)),
+    charts(hostRange(host), details, fetched),
     !isDown && liveCards(host),
     ...(isDown && details?.fields ? lastReadings(host, details.fields) : []),
     ...(details ? consumerSection(details) : []),
     ...(details?.lists_jobs ? hostJobSection(host.name, jobs) : []),
-    rangeButtons(hostRange(host)),
-    charts(hostRange(host), details, fetched),
     host.gpus.length > 0 && hostGpuTable(host),
     details?.fields && propertyPanels(host, details.fields),
     events.length > 0 && eventTable(events, fetched),

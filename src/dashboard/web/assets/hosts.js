@@ -2,7 +2,7 @@
 
 import { sparkline } from "./chart.js";
 import { h } from "./dom.js";
-import { UNKNOWN, bytes, duration, ratio } from "./format.js";
+import { UNKNOWN, bytes, duration, percent, ratio } from "./format.js";
 import { freeGpus, gpuState, labelGroups } from "./summary.js";
 import { table } from "./table.js";
 import { badge, hostLink, meter } from "./widgets.js";
@@ -70,6 +70,14 @@ export function hostTable(hosts, trends) {
       title: "Memory used",
       value: memoryShare,
       cell: (host) => meter(memoryShare(host), bytes(memoryUsed(host)), bytes(host.memory_total)),
+    },
+    {
+      id: "disk",
+      title: "Fullest disk",
+      largestFirst: true,
+      shownIf: (host) => host.disk_used_percent !== null,
+      value: (host) => host.disk_used_percent,
+      cell: (host) => meter(ratio(host.disk_used_percent, 100), percent(host.disk_used_percent)),
     },
     {
       id: "gpus",

@@ -76,7 +76,7 @@ function periodQuery() {
 async function refresh() {
   await overview.refresh(String(new URLSearchParams({ q: route.q })));
   if (route.view === "hosts") await trends.refresh();
-  else if (route.view === "jobs") await jobs.refresh();
+  else if (route.view === "jobs" || (route.view === "gpus" && overview.value?.lists_jobs)) await jobs.refresh();
   else if (route.view === "events") await Promise.all([events.refresh(periodQuery()), usage.refresh(periodQuery())]);
   else if (route.view === "usage") await usage.refresh(periodQuery());
   else if (route.view === "host") await details.refresh(detailsQuery());
@@ -259,7 +259,7 @@ function content(title) {
   const hosts = data.hosts.filter((host) => host.matches);
   return [
     heading,
-    route.view === "gpus" ? gpuCards(hosts) : summaryCards(hosts),
+    route.view === "gpus" ? gpuCards(hosts, jobs) : summaryCards(hosts),
     toolbar(data, hosts.length),
     ...listing(data, hosts),
   ];

@@ -42,11 +42,11 @@ export function bar(share, tone = usageTone(share)) {
  * @param {number | null} share
  * @param {string} value
  */
-export function meter(share, value, total = "") {
+export function meter(share, value, total = "", tone = usageTone(share)) {
   return h(
     "span",
     { class: "meter" },
-    share !== null && bar(share),
+    share !== null && bar(share, tone),
     h("span", {}, value, share !== null && total && h("small", {}, ` / ${total}`)),
   );
 }
