@@ -40,6 +40,13 @@ impl Console {
         }
     }
 
+    /// The locale that determines the character set, or an empty string.
+    #[must_use]
+    pub fn locale(&self) -> String {
+        let mut values = ["LC_ALL", "LC_CTYPE", "LANG"].into_iter().filter_map(|name| env::var(name).ok());
+        values.find(|value| !value.is_empty()).unwrap_or_default()
+    }
+
     /// Writes to stdout. Exits quietly with status 0 if the reader has closed the pipe.
     pub fn print(&self, data: &str) -> Result<(), Failure> {
         let mut stdout = io::stdout().lock();

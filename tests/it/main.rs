@@ -14,6 +14,7 @@ mod command_line;
 mod completion_files;
 mod cpu_speed;
 mod deepspeed;
+mod disk_space;
 mod doctor;
 mod end_to_end;
 mod exports;

@@ -1,11 +1,10 @@
-//! docs/picture.svg, the README's recorded session. docs/picture/make draws it, and it must match current output.
+//! docs/picture.svg, the recorded screen of `peermon top`. docs/picture/make draws it, and it must match current output.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::command::{Outcome, binary};
-use crate::demo::Demo;
 use crate::skip;
 
 fn docs_path(name: &str) -> PathBuf {
@@ -32,9 +31,10 @@ fn strip_colours(text: &str) -> String {
     parts.fold(first, |text, part| text + part.split_once('m').expect("only colours are recorded").1)
 }
 
-/// Returns the column headings of every table in `text`.
-fn headings(text: &str) -> Vec<Vec<&str>> {
-    text.lines().filter(|line| line.starts_with("NAME ")).map(|line| line.split_whitespace().collect()).collect()
+/// The column headings of the table of hosts, up to those that depend on the width of the notes.
+fn headings(text: &str) -> Vec<&str> {
+    let line = text.lines().find(|line| line.contains(" NAME ")).expect("a table of hosts");
+    line.split_whitespace().take_while(|word| *word != "AGE").collect()
 }
 
 #[test]
@@ -50,10 +50,10 @@ for element in root.iter():
 ";
     let Some(outcome) = run_python(&["-c", code, docs_path("picture.svg").to_str().unwrap()]) else { return };
     let recorded = strip_colours(&read_doc("picture/session.txt"));
-    assert_eq!(
-        (outcome.stdout, outcome.stderr),
-        (format!("{{http://www.w3.org/2000/svg}}svg\n{recorded}"), String::new())
-    );
+    // The other characters are drawn as shapes.
+    let letters = |text: &str| text.chars().filter(char::is_ascii_graphic).collect::<String>();
+    assert_eq!(outcome.stderr, "");
+    assert_eq!(letters(&outcome.stdout), format!("{{http://www.w3.org/2000/svg}}svg{}", letters(&recorded)));
     let svg = read_doc("picture.svg");
     assert_eq!(svg.matches("://").count(), 1, "the only URL is the SVG namespace");
     for external_reference in ["<script", "<image", "href", "@import", "@font-face", "url("] {
@@ -64,26 +64,9 @@ for element in root.iter():
 
 #[test]
 fn readme_screenshot_matches_current_output() {
-    let recorded = strip_colours(&read_doc("picture/session.txt"));
-    let demo = Demo::start(12);
-    let current_output = demo.query(&["--output", "table"]);
-    let recorded_headings = headings(&recorded);
-    assert_eq!((recorded_headings.len(), headings(&current_output).len()), (1, 1), "{current_output}");
-    assert!(
-        recorded_headings.iter().all(|heading| heading == &headings(&current_output)[0]),
-        "{recorded_headings:?}, but the current output is:\n{current_output}"
-    );
-    demo.stop();
-    let commands: Vec<&str> = recorded.lines().filter_map(|line| line.strip_prefix("$ ")).collect();
-    assert!(
-        commands[0] == "peermon top --once" && commands.iter().any(|line| line.starts_with("kill -9 ")),
-        "{commands:?}"
-    );
-    assert!(recorded.lines().any(|line| line.starts_with("node1 ") && line.contains(" dead ")), "{recorded}");
-}
-
-#[test]
-fn readme_screenshot_script_generates_svg() {
+    if skip::unless_installed(&["/usr/bin/tmux"]) {
+        return;
+    }
     // Record in a temporary directory, so that the committed files stay unchanged.
     let dir = tempfile::tempdir().unwrap();
     let script_dir = dir.path().join("docs/picture");
@@ -95,6 +78,7 @@ fn readme_screenshot_script_generates_svg() {
     let svg_path = dir.path().join("docs/picture.svg");
     assert_eq!((stdout.trim(), stderr.as_str(), code), (svg_path.to_str().unwrap(), "", Some(0)));
     let recorded = strip_colours(&fs::read_to_string(script_dir.join("session.txt")).unwrap());
-    assert_eq!(headings(&recorded).len(), 1, "{recorded}");
+    assert_eq!(headings(&recorded), headings(&strip_colours(&read_doc("picture/session.txt"))));
+    assert!(recorded.lines().any(|line| line.contains(" node1 ") && line.contains(" dead ")), "{recorded}");
     assert!(fs::read_to_string(svg_path).unwrap().contains("</svg>"));
 }

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use crate::command::binary;
 use crate::dashboard::example;
-use crate::fake_daemon::FakeDaemon;
+use crate::fake_daemon::{Behavior, FakeDaemon};
 use crate::rows::{host_with_load, with_all_facts};
 use crate::skip;
 use crate::support::daemon::Host;
@@ -73,8 +73,9 @@ impl Pane {
         String::from_utf8(output.stdout).unwrap()
     }
 
+    /// The sides of frames appear as spaces.
     fn screen_lines(&self) -> Vec<String> {
-        self.tmux(&["capture-pane", "-p"]).lines().map(str::to_owned).collect()
+        self.tmux(&["capture-pane", "-p"]).lines().map(|line| line.replace('│', " ")).collect()
     }
 
     /// Sends these bytes as terminal input.
@@ -120,18 +121,18 @@ fn sorts_and_filters_500_hosts_on_small_terminal() {
     let daemon = lab(500);
     let Some(pane) = Pane::open(80, 24, &daemon.socket(), "--sort name") else { return };
     let lines = pane.wait_for_screen("a table", |lines| screen_contains(lines, "node001"));
-    assert!(lines[0].starts_with("500 hosts") && lines[0].contains("free: 1596 cores"), "{lines:?}");
-    assert!(lines[1].contains("NAME") && lines[1].contains("LOAD") && lines[1].contains("GPUS FREE"), "{lines:?}");
+    assert!(lines[0].contains("500 hosts") && lines[0].contains("free: 1596 cores"), "{lines:?}");
+    assert!(lines[4].contains("NAME") && lines[4].contains("LOAD") && lines[4].contains("GPUS FREE"), "{lines:?}");
     assert!(lines[23].contains("/ filter") && lines[23].contains("q quit"), "{lines:?}");
-    assert!(screen_contains(&lines, "node021") && !screen_contains(&lines, "node022"), "21 hosts fit");
+    assert!(screen_contains(&lines, "node017") && !screen_contains(&lines, "node018"), "17 hosts fit");
     pane.press(&["End"]);
     pane.wait_for_screen("the last host", |lines| {
-        screen_contains(lines, "node500") && !screen_contains(lines, "node479")
+        screen_contains(lines, "node500") && !screen_contains(lines, "node483")
     });
     pane.press(&["Home", "C"]);
-    pane.wait_for_screen("the busiest first", |lines| lines[2].contains("node500") && lines[2].contains("10.0/8"));
+    pane.wait_for_screen("the busiest first", |lines| lines[5].contains("node500") && lines[5].contains("10.0/8"));
     pane.press(&["C"]);
-    pane.wait_for_screen("the idlest first", |lines| lines[2].contains("node001"));
+    pane.wait_for_screen("the idlest first", |lines| lines[5].contains("node001"));
     pane.press(&["/", "g", "p", "u", "s", "_", "f", "r", "e", "e", ">", "0"]);
     pane.wait_for_screen("the filter applies while typing", |lines| {
         screen_contains(lines, "node010")
@@ -147,9 +148,8 @@ fn sorts_and_filters_500_hosts_on_small_terminal() {
     });
     pane.press(&["Enter"]);
     pane.tmux(&["resize-window", "-x", "60", "-y", "10"]);
-    let lines =
-        pane.wait_for_screen("the narrow layout", |lines| lines.len() == 10 && screen_contains(lines, "node420"));
-    assert!(lines.iter().all(|line| line.chars().count() <= 60) && lines[1].contains("AGE"), "{lines:?}");
+    let lines = pane.wait_for_screen("the narrow layout", |lines| lines.len() == 10 && lines[3].contains("node420"));
+    assert!(lines.iter().all(|line| line.chars().count() <= 60) && lines[2].contains("AGE"), "{lines:?}");
     pane.press(&["q"]);
     eventually(|| ensure(pane.screen_lines().is_empty(), "top must exit"));
 }
@@ -161,7 +161,7 @@ fn keyboard_shortcuts_open_ssh_and_save_tagged_hosts() {
     pane.wait_for_screen("a table", |lines| screen_contains(lines, "node001"));
     pane.press(&["j", "j", "Enter"]);
     pane.wait_for_screen("the ssh session", |lines| screen_contains(lines, "on the other side"));
-    let lines = pane.wait_for_screen("the table after ssh", |lines| screen_contains(lines, "node020"));
+    let lines = pane.wait_for_screen("the table after ssh", |lines| screen_contains(lines, "node017"));
     assert!(!screen_contains(&lines, "d drain"), "{lines:?}");
     assert!(fs::read_to_string(pane.home.path().join("went")).unwrap().trim().ends_with("node003"));
     pane.press(&["Space", "Space", "w", "Enter"]);
@@ -180,9 +180,9 @@ fn mouse_sorts_columns_and_selects_host() {
     let lines = pane.wait_for_screen("a table", |lines| screen_contains(lines, "node001"));
     // xterm's SGR mouse report: button, then the 1-based column and row.
     let click = |column: usize, row: usize| pane.send(&format!("\u{1b}[<0;{column};{row}M\u{1b}[<0;{column};{row}m"));
-    click(lines[1].find("LOAD").unwrap() + 1, 2);
-    pane.wait_for_screen("the busiest first", |lines| lines[2].contains("node020"));
-    click(3, 5);
+    click(lines[4].find("LOAD").unwrap() + 1, 5);
+    pane.wait_for_screen("the busiest first", |lines| lines[5].contains("node020"));
+    click(3, 8);
     pane.press(&["s"]);
     pane.wait_for_screen("the details of the third host", |lines| {
         screen_contains(lines, "node018") && screen_contains(lines, "q back")
@@ -241,8 +241,57 @@ fn lone_host_fills_the_screen() {
     let daemon = lab(1);
     let Some(pane) = Pane::open(80, 24, &daemon.socket(), "") else { return };
     pane.wait_for_screen("details", |lines| {
-        ["LOAD/CORES", "Logical CPUs", "Available"].iter().all(|text| screen_contains(lines, text))
+        ["LOAD/CORES", "node001 load", "node001 memory", "Heaviest consumers"]
+            .iter()
+            .all(|text| screen_contains(lines, text))
     });
+}
+
+#[test]
+fn spare_room_follows_the_selection() {
+    let daemon = example::lab(12);
+    let Some(pane) = Pane::open(140, 40, &daemon.socket(), "--sort name") else { return };
+    for texts in [["gpu1 load", "A100", "user1", "⣿"], ["gpu2 memory", "RTX 4090", "user2", "down (node9)"]] {
+        pane.wait_for_screen("the selected host", |lines| texts.iter().all(|text| screen_contains(lines, text)));
+        pane.press(&["Down"]);
+    }
+
+    pane.tmux(&["resize-window", "-x", "140", "-y", "19"]);
+    pane.wait_for_screen("only the table", |lines| {
+        screen_contains(lines, "node12") && screen_contains(lines, "gpu1") && !screen_contains(lines, " load ")
+    });
+}
+
+#[test]
+fn selection_inverts_only_the_name() {
+    let daemon = lab(3);
+    let Some(pane) = Pane::open(80, 24, &daemon.socket(), "--sort name") else { return };
+    pane.wait_for_screen("a table", |lines| screen_contains(lines, "q quit"));
+    let screen = pane.tmux(&["capture-pane", "-p", "-e"]);
+    assert!(screen.contains("> node001 \x1b[0m"), "{screen:?}");
+    assert_eq!(screen.matches("7m").count(), 1, "{screen:?}");
+}
+
+#[test]
+fn other_locales_get_ascii() {
+    let daemon = example::lab(12);
+    let command = |home: &str| format!("LC_ALL=C {}", Pane::top_command(home, &daemon.socket()));
+    let Some(pane) = Pane::with_command(140, 40, command) else { return };
+    pane.wait_for_screen("charts", |lines| screen_contains(lines, "::::"));
+    let screen = pane.tmux(&["capture-pane", "-p"]);
+    assert!(screen.is_ascii(), "{screen}");
+}
+
+#[test]
+fn keys_do_not_wait_for_the_daemon() {
+    let daemon = lab(3);
+    let Some(pane) = Pane::open(80, 60, &daemon.socket(), "--sort name") else { return };
+    pane.wait_for_screen("a reply", |lines| screen_contains(lines, "No history"));
+    daemon.set_behavior(Behavior::NoReply);
+    pane.press(&["Down", "s"]);
+    pane.wait_for_screen("details without history", |lines| screen_contains(lines, "loading..."));
+    pane.press(&["q", "Down"]);
+    pane.wait_for_screen("the next host", |lines| screen_contains(lines, "node003 load"));
 }
 
 #[test]
@@ -373,9 +422,13 @@ fn top_applies_and_validates_filter_options() {
 fn gpu_view_shows_utilization_bars_and_supports_filtering() {
     let daemon = example::lab(12);
     let Some(pane) = Pane::open(160, 30, &daemon.socket(), "--view gpus") else { return };
-    let count = |lines: &[String], text: &str| lines.iter().filter(|line| line.contains(text)).count();
+    // The pane below the table repeats the GPUs of the selected host.
+    let count = |lines: &[String], text: &str| {
+        let table = lines.iter().skip(4).take_while(|line| !line.starts_with('╰'));
+        table.filter(|line| line.contains(text)).count()
+    };
     pane.wait_for_screen("bars", |lines| {
-        screen_contains(lines, "87% █████████░") || screen_contains(lines, "87% #########.")
+        screen_contains(lines, "87% ■■■■■■■■■·") || screen_contains(lines, "87% #########.")
     });
     pane.send("/free\r");
     pane.wait_for_screen("only free GPUs", |lines| count(lines, " GiB ") >= 7 && count(lines, "87%") == 0);

@@ -167,8 +167,8 @@ pub fn format_table_within(width: usize, rows: &[GpuRow]) -> String {
 }
 
 /// The table of one host, without as many minor columns as it takes to fit within `width`.
-pub(super) fn format_host_table(width: usize, rows: &[GpuRow], style: ColourStyle) -> String {
-    const MINOR_COLUMNS: [&str; 5] = ["HOST", "WAITING", "FOR", "TEMP", "MODEL"];
+pub(crate) fn format_host_table(width: usize, rows: &[GpuRow], style: ColourStyle) -> String {
+    const MINOR_COLUMNS: [&str; 6] = ["HOST", "WAITING", "FOR", "TEMP", "MODEL", "MEMORY"];
     let fits = |count: &usize| {
         format_table_without(&MINOR_COLUMNS[..*count], rows, ColourStyle::Plain).lines().all(|line| line.len() <= width)
     };
@@ -199,8 +199,8 @@ fn format_table_without(omitted_headings: &[&str], rows: &[GpuRow], style: Colou
 
 fn state_emphasis(state: GpuState) -> Emphasis {
     match state {
-        GpuState::Free => Emphasis::Plain,
-        GpuState::Reserved | GpuState::Busy => Emphasis::Warning,
+        GpuState::Free => Emphasis::Heading,
+        GpuState::Reserved | GpuState::Busy => Emphasis::Plain,
         GpuState::Failed => Emphasis::Error,
         GpuState::Unavailable | GpuState::Unknown => Emphasis::Dim,
     }

@@ -303,8 +303,11 @@ pub fn incomplete_history_warning(history: &HistoryReply, seconds: u64) -> Optio
 /// Whether output must be limited to ASCII.
 #[must_use]
 pub fn is_ascii(style: ColourStyle, locale: &str) -> bool {
-    let is_utf8 = locale.to_ascii_lowercase().replace('-', "").contains("utf8");
-    style == ColourStyle::Plain && !is_utf8
+    style == ColourStyle::Plain && !is_utf8(locale)
+}
+
+pub(crate) fn is_utf8(locale: &str) -> bool {
+    locale.to_ascii_lowercase().replace('-', "").contains("utf8")
 }
 
 #[cfg(test)]

@@ -5,8 +5,6 @@ mod follow;
 mod gaps;
 mod hosts;
 
-use std::env;
-
 use super::query::args::QueryArgs;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
@@ -210,9 +208,7 @@ fn no_history_error(history: &HistoryReply, seconds_ago: u64) -> Failure {
 
 /// Whether output must be limited to ASCII.
 pub(super) fn is_ascii_only(console: &Console) -> bool {
-    let locale =
-        ["LC_ALL", "LC_CTYPE", "LANG"].iter().find_map(|name| env::var(name).ok().filter(|value| !value.is_empty()));
-    history::is_ascii(console.colour_style(), &locale.unwrap_or_default())
+    history::is_ascii(console.colour_style(), &console.locale())
 }
 
 impl HistoryField {

@@ -47,7 +47,7 @@ pub struct TopArgs {
     /// Disable the drain and undrain keys
     #[arg(long)]
     pub readonly: bool,
-    /// Draw bars with ASCII characters only
+    /// Draw with ASCII characters only
     #[arg(long)]
     pub ascii: bool,
     /// The daemon to query.

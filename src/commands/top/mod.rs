@@ -8,13 +8,14 @@ use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::job_list::{JobListCache, OwnGpuCache};
-use crate::cli::render::ColourStyle;
+use crate::cli::render::{ColourStyle, history};
 use crate::cli::trends::TrendCache;
 use crate::dashboard::tui::app;
 use crate::dashboard::tui::jobs::JobsView;
 use crate::dashboard::tui::listing::{Listing, View};
 use crate::dashboard::tui::screen::Screen;
-use crate::dashboard::tui::table::{self, Theme};
+use crate::dashboard::tui::table;
+use crate::dashboard::tui::theme::Theme;
 use crate::model::job_list::JobScope;
 use crate::os::clock;
 use crate::scheduler::placement::Policy;
@@ -40,7 +41,8 @@ pub fn run(args: &TopArgs, console: &Console) -> Result<Exit, Failure> {
         listing.group_by(label).map_err(|error| Failure::new(Exit::Usage, error, ""))?;
     }
 
-    let theme = Theme { has_colours: console.colour_style() == ColourStyle::Colour, ascii: args.ascii };
+    let ascii = args.ascii || !history::is_utf8(&console.locale());
+    let theme = Theme { has_colours: console.colour_style() == ColourStyle::Colour, ascii };
     let should_print_once = args.once || !console.is_terminal();
     if should_print_once && args.view == View::Jobs {
         let mut jobs = JobsView::default();

@@ -11,7 +11,9 @@ use crossbeam::channel::{self, Receiver, Sender};
 use nix::sys::signal::{Signal, raise};
 use ratatui::crossterm::event::{Event, KeyEventKind, poll, read};
 
-use super::listing::{Listing, View};
+use super::charts::HistoryResult;
+use super::host_pane::HostExtras;
+use super::listing::View;
 use super::screen::{EventLoopAction, Screen};
 use super::terminal::RawTerminal;
 use crate::cli::args::ClientArgs;
@@ -23,14 +25,18 @@ use crate::cli::render::{ColourStyle, consumers, history, host_details};
 use crate::cli::trends::{LoadTrendByHost, TrendCache};
 use crate::cli::{down_hosts, time};
 use crate::client::HostTable;
+use crate::facts::Gpus;
 use crate::model::job::JobList;
 use crate::model::job_list::JobScope;
-use crate::model::{HistoryQuery, HostName};
+use crate::model::{HistoryQuery, HostName, HostView};
 use crate::os::clock;
 use crate::os::fs::atomic_file;
 
 /// The redraw interval, and the shortest refresh interval.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(250);
+
+/// While the charts of a newly selected host are missing, their arrival is checked this often per redraw interval.
+const CHECKS_WHILE_LOADING: u32 = 16;
 
 /// The result of one poll.
 struct Update {
@@ -38,28 +44,26 @@ struct Update {
     trends: LoadTrendByHost,
     /// `None` unless they are needed.
     jobs: Option<Result<Arc<JobList>, Failure>>,
-    /// What follows the details of this machine: the user's own processes, or why they cannot be read.
-    local_text: String,
+    extras: Option<HostExtras>,
 }
 
 type PollResult = Result<Update, Failure>;
 
 /// The data that the screen needs besides the host table.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 struct Needs {
     own_gpus: bool,
     jobs: bool,
-    local_consumers: bool,
+    focused_host: Option<HostName>,
 }
 
 impl Needs {
     fn of(screen: &Screen) -> Self {
-        let Listing { view, table, .. } = &screen.listing;
-        let details = screen.host_shown_in_details();
+        let view = screen.listing.view;
         Self {
-            own_gpus: *view == View::Gpus || details.is_some(),
-            jobs: *view == View::Jobs || details.is_some(),
-            local_consumers: table.hosts.iter().any(|host| host.id == table.own && Some(&host.name) == details),
+            own_gpus: view == View::Gpus && screen.host_shown_in_details().is_none(),
+            jobs: view == View::Jobs || screen.host_shown_in_details().is_some(),
+            focused_host: screen.focused_host().cloned(),
         }
     }
 }
@@ -67,22 +71,22 @@ impl Needs {
 /// Runs until the user quits.
 pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interval: Duration) -> io::Result<()> {
     let mut needs = Needs::of(&screen);
-    let (updates, refresh_sender) = start_polling(query.clone(), needs, interval.max(REDRAW_INTERVAL))?;
-    let mut app = App {
-        screen,
-        query,
-        client,
-        terminal: RawTerminal::open()?,
-        host_history_text: String::new(),
-        local_text: String::new(),
-    };
+    let (updates, refresh_sender) = start_polling(query.clone(), needs.clone(), interval.max(REDRAW_INTERVAL))?;
+    let mut app = App { screen, query, client, terminal: RawTerminal::open()? };
 
+    let mut should_refresh = false;
     loop {
         updates.try_iter().for_each(|update| app.update(update));
         app.terminal.0.draw(|frame| app.screen.draw(clock::now(), frame.area(), frame.buffer_mut()))?;
 
-        let event = if poll(REDRAW_INTERVAL)? { Some(read()?) } else { None };
-        let action = match event {
+        // Drawing decides whether the selected host has a pane.
+        if should_refresh || Needs::of(&app.screen) != needs {
+            needs = Needs::of(&app.screen);
+            let _ = refresh_sender.send(needs.clone());
+        }
+
+        let is_loading = needs.focused_host.is_some() && app.screen.focused_extras().is_none();
+        let action = match next_event(&updates, is_loading)? {
             Some(Event::Key(key)) if key.kind != KeyEventKind::Release => app.screen.handle_key(key),
             Some(Event::Mouse(mouse)) => {
                 app.screen.handle_mouse(mouse);
@@ -92,12 +96,12 @@ pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interv
             _ => EventLoopAction::None,
         };
 
+        should_refresh = !matches!(action, EventLoopAction::None);
         match action {
-            EventLoopAction::None if Needs::of(&app.screen) == needs => continue,
             EventLoopAction::Quit => return Ok(()),
             EventLoopAction::None | EventLoopAction::Refresh => {}
             EventLoopAction::Suspend => app.terminal.run_with_terminal_restored(|| raise(Signal::SIGTSTP))??,
-            EventLoopAction::ShowDetails(name) => app.load_host_details(name),
+            EventLoopAction::ShowDetails => app.render_host_details(),
             EventLoopAction::Login(name) => app.run_subcommand("ssh", &[format!("--host={name}")])?,
             EventLoopAction::Drain(names, reason) => {
                 app.run_subcommand("drain", &[names, vec![format!("--reason={reason}")]].concat())?
@@ -110,10 +114,21 @@ pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interv
                 };
             }
         }
-
-        needs = Needs::of(&app.screen);
-        let _ = refresh_sender.send(needs);
     }
+}
+
+/// Waits for input. Returns `None` when it is time to redraw.
+fn next_event(updates: &Receiver<PollResult>, is_loading: bool) -> io::Result<Option<Event>> {
+    let check_count = if is_loading { CHECKS_WHILE_LOADING } else { 1 };
+    for _ in 0..check_count {
+        if poll(REDRAW_INTERVAL / check_count)? {
+            return read().map(Some);
+        }
+        if !updates.is_empty() {
+            break;
+        }
+    }
+    Ok(None)
 }
 
 /// Returns the updates, and a channel that requests one immediately. Other hosts are asked only if the view needs it.
@@ -129,40 +144,46 @@ fn start_polling(
     let mut own_gpus = OwnGpuCache::new();
     let mut jobs = JobListCache::new(JobScope::All);
     let mut local_consumers = LocalConsumers::default();
-    let mut fetch = move |needs: Needs| -> PollResult {
+    let mut fetch = move |needs: &Needs| -> PollResult {
         let mut reply = query.fetch_host_table()?;
         let mut table = reply.table;
-        let mut local_text = String::new();
-        if needs.local_consumers
-            && let Some(host) = table.hosts.iter_mut().find(|host| host.id == table.own)
-        {
+        let is_focused = |host: &HostView| Some(&host.name) == needs.focused_host.as_ref();
+        let mut notes = String::new();
+        if let Some(host) = table.hosts.iter_mut().find(|host| host.id == table.own && is_focused(host)) {
             match local_consumers.replace_published(host, &mut reply.client) {
                 Ok(None) => {}
-                Ok(Some(own)) => local_text = consumers::format_own(&own, ColourStyle::Plain) + "\n",
-                Err(message) => local_text = format!("Note: {message}\n\n"),
+                Ok(Some(own)) => notes = consumers::format_own(&own, ColourStyle::Plain) + "\n",
+                Err(message) => notes = format!("Note: {message}\n\n"),
             }
         }
 
         if needs.own_gpus {
-            let result = own_gpus.annotate_own_gpus(&query, &mut table);
-            // The details report by themselves that jobs cannot be listed.
-            if !needs.jobs {
-                result?;
-            }
+            own_gpus.annotate_own_gpus(&query, &mut table)?;
+        } else if table.hosts.iter().any(|host| is_focused(host) && Gpus::has_unidentified_user(host))
+            && let Err(failure) = own_gpus.annotate_own_gpus(&query, &mut table)
+        {
+            notes += &format!("Cannot find out which GPUs are yours: {}\n\n", failure.message);
         }
         down_hosts::append_expired_hosts(&query, &mut table);
 
         let trends = trends.fetch(&query).unwrap_or_default();
         let jobs = if needs.jobs { Some(jobs.fetch(&query)) } else { None };
-        Ok(Update { table, trends, jobs, local_text })
+        let extras =
+            needs.focused_host.clone().map(|name| HostExtras { history: fetch_history(&query, &name), name, notes });
+        Ok(Update { table, trends, jobs, extras })
     };
 
     thread::Builder::new().name("poll".to_owned()).spawn(move || {
-        while sender.send(fetch(needs)).is_ok() {
+        while sender.send(fetch(&needs)).is_ok() {
             needs = requests.recv_timeout(interval).into_iter().chain(requests.try_iter()).last().unwrap_or(needs);
         }
     })?;
     Ok((updates, refresh_sender))
+}
+
+fn fetch_history(query: &HostQuery, name: &HostName) -> HistoryResult {
+    let reply = query.fetch_history(&HistoryQuery::Host(name.clone())).map_err(|failure| failure.message)?;
+    reply.hosts.into_iter().next().ok_or_else(|| "nothing is recorded for this host".to_owned())
 }
 
 struct App<'a> {
@@ -170,33 +191,19 @@ struct App<'a> {
     query: &'a HostQuery,
     client: &'a ClientArgs,
     terminal: RawTerminal,
-    /// The history section of the open details.
-    host_history_text: String,
-    local_text: String,
 }
 
 impl App<'_> {
     fn update(&mut self, update: PollResult) {
         self.screen.error = update.as_ref().err().map(|failure| format!("Stale data: {}", failure.message));
-        if let Ok(Update { table, trends, jobs, local_text }) = update {
-            self.local_text = local_text;
+        if let Ok(Update { table, trends, jobs, extras }) = update {
+            self.screen.extras = extras;
             if let Some(jobs) = jobs {
                 self.screen.jobs.update(jobs.map_err(|failure| failure.message));
             }
             self.screen.listing.update(clock::now(), table, trends);
             self.render_host_details();
         }
-    }
-
-    fn load_host_details(&mut self, name: HostName) {
-        let row = self.screen.listing.table.hosts.iter().find(|host| host.name == name);
-        let cores = row.and_then(|host| host.cores).map(u64::from);
-        let charts = match self.query.fetch_history(&HistoryQuery::Host(name)) {
-            Ok(reply) => reply.hosts.first().map(|host| history::sparklines(&host.day, cores, self.screen.theme.ascii)),
-            Err(failure) => Some(format!("  unavailable: {}", failure.message)),
-        };
-        self.host_history_text = charts.map(|charts| format!("History (up to 24 h)\n{charts}")).unwrap_or_default();
-        self.render_host_details();
     }
 
     fn render_host_details(&mut self) {
@@ -219,10 +226,16 @@ impl App<'_> {
         if let Some(Err(message)) = jobs {
             text = format!("{text}Cannot list jobs: {message}\n\n");
         }
-        if Needs::of(&self.screen).local_consumers {
-            text += &self.local_text;
-        }
-        self.screen.set_details(text, &self.host_history_text);
+
+        let extras = self.screen.focused_extras();
+        let cores = table.hosts.iter().find(|host| host.name == *name).and_then(|host| host.cores).map(u64::from);
+        let charts = match extras.map(|extras| &extras.history) {
+            Some(Ok(host)) => history::sparklines(&host.day, cores, self.screen.theme.ascii),
+            Some(Err(message)) => format!("  unavailable: {message}"),
+            None => "  loading...".to_owned(),
+        };
+        let notes = extras.map_or("", |extras| &extras.notes);
+        self.screen.set_details(format!("{text}{notes}History (up to 24 h)\n{charts}"));
     }
 
     /// Runs another peermon command on the terminal.

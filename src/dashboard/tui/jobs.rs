@@ -10,7 +10,8 @@ use ratatui::style::{Color, Modifier, Style};
 
 use super::listing::Listing;
 use super::pager::{line_break_offset, scroll_delta, wrap_text};
-use super::table::{Theme, draw_text};
+use super::table::draw_text;
+use super::theme::Theme;
 use crate::cli::render::ColourStyle;
 use crate::cli::render::jobs::{self, JobRow};
 use crate::model::HostName;

@@ -1,10 +1,13 @@
 //! Filters, sorts and groups the rows, and tracks the selection.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::ValueEnum;
 
+use super::header::Header;
+use super::table::ColumnContents;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::search;
 use crate::cli::trends::LoadTrendByHost;
@@ -94,6 +97,9 @@ pub(crate) struct Listing {
     /// Its host and the offset among that host's rows, which the cursor follows when rows move.
     selection_anchor: Option<(NodeId, usize)>,
     pub tagged_hosts: BTreeSet<NodeId>,
+    /// These two depend on every host, so they are not computed again for each key.
+    header: OnceCell<Header>,
+    column_contents: OnceCell<ColumnContents>,
 }
 
 impl Listing {
@@ -118,6 +124,8 @@ impl Listing {
             cursor: 0,
             selection_anchor: None,
             tagged_hosts: BTreeSet::new(),
+            header: OnceCell::new(),
+            column_contents: OnceCell::new(),
         };
 
         listing.sort_indices_by_name();
@@ -130,8 +138,18 @@ impl Listing {
         self.table = table;
         self.trends = trends;
         self.fetched_at = now;
+        self.header.take();
+        self.column_contents.take();
         self.sort_indices_by_name();
         self.refresh_rows_and_cursor();
+    }
+
+    pub(super) fn header(&self) -> &Header {
+        self.header.get_or_init(|| Header::new(self))
+    }
+
+    pub(super) fn column_contents(&self) -> &ColumnContents {
+        self.column_contents.get_or_init(|| ColumnContents::new(&self.table.hosts))
     }
 
     pub fn set_gpu_table_width(&mut self, width: usize) {
@@ -151,6 +169,7 @@ impl Listing {
 
     pub fn set_search(&mut self, text: String) {
         self.search = text;
+        self.header.take();
         self.refresh_rows_and_cursor();
     }
 
@@ -160,6 +179,7 @@ impl Listing {
             self.search.clear();
         }
         self.view = view;
+        self.header.take();
         self.refresh_rows_and_cursor();
     }
 
@@ -251,6 +271,8 @@ impl Listing {
         if self.view == View::Jobs {
             self.rows.clear();
             self.search_error = None;
+            self.matching_host_indices =
+                (0..self.table.hosts.len()).filter(|index| self.passes_filters(*index)).collect();
             return;
         }
 
@@ -258,6 +280,10 @@ impl Listing {
         self.build_rows();
         let row = self.selection_anchor.and_then(|(id, offset)| self.row_indices_of_host(id).take(offset + 1).last());
         self.select(row.unwrap_or(0));
+    }
+
+    fn passes_filters(&self, index: usize) -> bool {
+        self.filters.iter().all(|filter| filter.evaluate(&self.table.hosts[index]) == Some(true))
     }
 
     fn filter_and_sort(&mut self) {
@@ -279,8 +305,7 @@ impl Listing {
         let host_match_flags = host_match_flags.unwrap_or_else(|_| vec![true; hosts.len()]);
 
         let is_match = |index: &usize| {
-            (host_match_flags[*index] || has_matching_gpu(&hosts[*index]))
-                && self.filters.iter().all(|filter| filter.evaluate(&hosts[*index]) == Some(true))
+            (host_match_flags[*index] || has_matching_gpu(&hosts[*index])) && self.passes_filters(*index)
         };
         self.matching_host_indices = self.host_indices_by_name.iter().copied().filter(is_match).collect();
         self.host_match_flags = host_match_flags;

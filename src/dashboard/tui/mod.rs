@@ -2,7 +2,10 @@
 
 #[allow(clippy::disallowed_methods, reason = "I/O layer: uses threads and processes")]
 pub mod app;
+mod charts;
 mod gpu_bars;
+mod header;
+mod host_pane;
 pub mod jobs;
 pub mod listing;
 mod pager;
@@ -10,3 +13,4 @@ pub mod screen;
 pub mod table;
 #[allow(clippy::disallowed_methods, reason = "I/O layer: uses threads and signals")]
 mod terminal;
+pub mod theme;

@@ -3,12 +3,8 @@
 use ratatui::buffer::Buffer;
 use ratatui::crossterm::event::KeyCode;
 use ratatui::layout::Rect;
-use ratatui::style::{Modifier, Style};
+use ratatui::style::Style;
 use ratatui::text::Span;
-
-/// Two columns fill a standard terminal.
-const COLUMN_WIDTH: u16 = 40;
-const COLUMN_GAP: u16 = 1;
 
 /// Text and its scroll position.
 #[derive(Debug, Default)]
@@ -16,6 +12,8 @@ pub(super) struct Pager {
     pub text: String,
     first_line: usize,
     height: usize,
+    /// After the End key, the end stays in view while more text arrives.
+    follows_end: bool,
 }
 
 impl Pager {
@@ -24,6 +22,7 @@ impl Pager {
     }
 
     pub fn scroll(&mut self, key: KeyCode) {
+        self.follows_end = key == KeyCode::End;
         let key = if key == KeyCode::Char(' ') { KeyCode::PageDown } else { key };
         self.first_line = self.first_line.saturating_add_signed(scroll_delta(key, self.height).unwrap_or(0));
     }
@@ -32,38 +31,14 @@ impl Pager {
     pub fn draw(&mut self, area: Rect, buffer: &mut Buffer) -> String {
         let lines = wrap_text(&self.text, area.width.into());
         self.height = area.height.into();
-        self.first_line = self.first_line.min(lines.len().saturating_sub(self.height));
+        let last_page = lines.len().saturating_sub(self.height);
+        self.first_line = if self.follows_end { last_page } else { self.first_line.min(last_page) };
 
         for (y, line) in (area.y..area.bottom()).zip(&lines[self.first_line..]) {
             buffer.set_stringn(area.x, y, line, area.width.into(), Style::new());
         }
         let last_line = lines.len().min(self.first_line + self.height);
         format!("Lines {}-{last_line} of {}  Up/Down/PgUp/PgDn scroll  q back", self.first_line + 1, lines.len())
-    }
-}
-
-/// Draws each section of `text` at the highest place where it fits, so that short ones appear side by side.
-pub(super) fn draw_in_columns(text: &str, area: Rect, buffer: &mut Buffer) {
-    let mut drawn: Vec<Rect> = Vec::new();
-    for section in text.split("\n\n") {
-        let lines = wrap_text(section, area.width.into());
-        let width = lines.iter().map(|line| Span::raw(*line).width()).max().unwrap_or(0) as u16;
-        let height = lines.len().min(area.height.into()) as u16;
-        // Rounding keeps the sections in place while their numbers change.
-        let size = Rect::new(0, 0, (width + COLUMN_GAP).next_multiple_of(COLUMN_WIDTH), height + 1);
-
-        let lefts = (area.x..=area.right().saturating_sub(width)).step_by(COLUMN_WIDTH.into());
-        let mut places = (area.y..area.bottom()).flat_map(|y| lefts.clone().map(move |x| Rect { x, y, ..size }));
-        let Some(place) = places.find(|place| !drawn.iter().any(|other| other.intersects(*place))) else { continue };
-        if place.y + 1 == area.bottom() {
-            continue;
-        }
-
-        for (y, line) in (place.y..area.bottom()).zip(lines) {
-            let modifier = if y == place.y { Modifier::BOLD } else { Modifier::empty() };
-            buffer.set_stringn(place.x, y, line, width.into(), Style::new().add_modifier(modifier));
-        }
-        drawn.push(place);
     }
 }
 

@@ -1,14 +1,18 @@
-//! Turns keys and clicks into [`EventLoopAction`]s, and draws the frame around the table.
+//! Turns keys and clicks into [`EventLoopAction`]s, and divides the window among its parts.
 
 use ratatui::buffer::Buffer;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers, MouseButton, MouseEvent, MouseEventKind};
 use ratatui::layout::Rect;
 use ratatui::style::{Modifier, Style};
+use ratatui::text::{Line, Span};
+use ratatui::widgets::Widget;
 
+use super::host_pane::{self, HostExtras};
 use super::jobs::JobsView;
 use super::listing::{Listing, SortKey, View};
-use super::pager::{Pager, draw_in_columns, scroll_delta, wrap_text};
-use super::table::{self, Theme};
+use super::pager::{Pager, scroll_delta, wrap_text};
+use super::table;
+use super::theme::{BOLD, FAINT, FRAME_SIZE, Theme, frame, title};
 use crate::cli::render::fold::fold_host_names;
 use crate::facts::Problem;
 use crate::model::{HostName, Timestamp};
@@ -16,9 +20,6 @@ use crate::scheduler::placement::Filter;
 
 /// At most one in this many hosts can be drained at once, which limits the damage of a mistake.
 const HOSTS_PER_ALLOWED_DRAIN: usize = 5;
-
-/// The totals and the column headings.
-const HEADER_HEIGHT: u16 = 2;
 
 /// The keys, for the help screen and the manual.
 pub const KEY_HELP: &[(&str, &str)] = &[
@@ -43,7 +44,8 @@ pub const KEY_HELP: &[(&str, &str)] = &[
     ("q", "Quit"),
 ];
 
-const LEGEND: &str = "\nBars show what is in use. @ under USERS means that the console is in use.";
+const LEGEND: &str = "\nBars show what is in use. DISK is the fullest local file system.\n\
+    @ under USERS means that the console is in use.";
 
 /// A request to the event loop.
 #[derive(Debug)]
@@ -53,7 +55,7 @@ pub(super) enum EventLoopAction {
     Suspend,
     Refresh,
     Login(HostName),
-    ShowDetails(HostName),
+    ShowDetails,
     /// A file name and the hosts to write.
     Write(String, Vec<String>),
     /// The hosts and the reason.
@@ -86,8 +88,11 @@ pub(crate) struct Screen {
     pub status_message: String,
     is_readonly: bool,
     mode: InputMode,
-    /// The details that fill the screen if there is only one host.
-    lone_host_details: String,
+    /// These may still be those of a host that was selected earlier.
+    pub(super) extras: Option<HostExtras>,
+    /// Whether the table last left room for the selected host.
+    has_host_pane: bool,
+    window_width: u16,
     /// The first visible row.
     first_row: usize,
     /// Where the rows were last drawn.
@@ -104,33 +109,41 @@ impl Screen {
             status_message: String::new(),
             is_readonly,
             mode: InputMode::Table,
-            lone_host_details: String::new(),
+            extras: None,
+            has_host_pane: false,
+            window_width: 0,
             first_row: 0,
             area: Rect::ZERO,
         }
     }
 
     pub fn width(&self) -> usize {
-        self.area.width.into()
+        self.window_width.into()
     }
 
-    /// The host whose details are open, or else the only host.
+    /// The host whose details are open.
     pub fn host_shown_in_details(&self) -> Option<&HostName> {
+        if let InputMode::Pager(_, name) = &self.mode { name.as_ref() } else { None }
+    }
+
+    /// The host in the details or in the pane below the table.
+    pub(super) fn focused_host(&self) -> Option<&HostName> {
         match &self.mode {
             InputMode::Pager(_, name) => name.as_ref(),
-            _ if self.listing.view == View::Hosts && self.listing.table.hosts.len() == 1 => {
-                self.listing.selected_host().map(|host| &host.name)
-            }
+            _ if self.has_host_pane => self.listing.selected_host().map(|host| &host.name),
             _ => None,
         }
     }
 
-    /// Replaces the text of the details, keeping the scroll position. Only the pager shows `history`.
-    pub fn set_details(&mut self, text: String, history: &str) {
-        match &mut self.mode {
-            InputMode::Pager(pager, _) => pager.text = text + history,
-            // The table already has what the first section says.
-            _ => text.split_once("\n\n").unwrap_or_default().1.clone_into(&mut self.lone_host_details),
+    /// What has been fetched for that host.
+    pub(super) fn focused_extras(&self) -> Option<&HostExtras> {
+        self.extras.as_ref().filter(|extras| Some(&extras.name) == self.focused_host())
+    }
+
+    /// Replaces the text of the details, keeping the scroll position.
+    pub fn set_details(&mut self, text: String) {
+        if let InputMode::Pager(pager, _) = &mut self.mode {
+            pager.text = text;
         }
     }
 
@@ -212,8 +225,8 @@ impl Screen {
             KeyCode::Enter => return selected_host.map_or(EventLoopAction::None, EventLoopAction::Login),
             KeyCode::Char('s') => {
                 if let Some(name) = selected_host {
-                    self.mode = InputMode::Pager(Pager::default(), Some(name.clone()));
-                    return EventLoopAction::ShowDetails(name);
+                    self.mode = InputMode::Pager(Pager::default(), Some(name));
+                    return EventLoopAction::ShowDetails;
                 }
             }
             KeyCode::Char('d' | 'u') if self.is_readonly => self.status_message = "disabled by --readonly".to_owned(),
@@ -275,10 +288,10 @@ impl Screen {
             {
                 if (self.area.y..self.area.bottom()).contains(&mouse.row) {
                     self.listing.select(self.first_row + usize::from(mouse.row - self.area.y));
-                } else if mouse.row == HEADER_HEIGHT - 1 && self.listing.view == View::Hosts {
+                } else if self.area.y.checked_sub(1) == Some(mouse.row) && self.listing.view == View::Hosts {
                     let columns = table::columns(&self.listing, self.area.width.into());
-                    if let Some(key) = table::column_at(&columns, mouse.column.into()).and_then(table::Column::sort_key)
-                    {
+                    let x = mouse.column.saturating_sub(self.area.x);
+                    if let Some(key) = table::column_at(&columns, x.into()).and_then(table::Column::sort_key) {
                         self.listing.sort_by(key);
                     }
                 }
@@ -288,11 +301,20 @@ impl Screen {
     }
 
     pub fn draw(&mut self, now: Timestamp, area: Rect, buffer: &mut Buffer) {
-        self.area.width = area.width;
+        if area.is_empty() {
+            return;
+        }
+        self.window_width = area.width;
         let width = self.width();
-        self.listing.set_gpu_table_width(width.saturating_sub(table::TAG_MARKER_WIDTH));
         let draw_line = |buffer: &mut Buffer, y: u16, text: &str, modifier: Modifier| {
-            table::draw_text(buffer, area.x, y, &format!("{text:width$}"), width, Style::new().add_modifier(modifier));
+            table::draw_text(
+                buffer,
+                area.x,
+                y,
+                &format!("{text:width$}"),
+                width,
+                Style::reset().add_modifier(modifier),
+            );
         };
 
         if let InputMode::Pager(pager, _) = &mut self.mode {
@@ -305,31 +327,8 @@ impl Screen {
             let footer = pager.draw(body, buffer);
             draw_line(buffer, body.bottom(), &footer, Modifier::REVERSED);
         } else {
-            let footer = self.selected_problem_text() + &self.filter_status_text() + &self.prompt_text();
-            let footer = wrap_text(&footer, width);
-            let height = usize::from(area.height.saturating_sub(HEADER_HEIGHT)).saturating_sub(footer.len());
-            self.area = Rect { y: area.y + HEADER_HEIGHT, height: height as u16, ..area };
-            let body = Rect { y: area.y + 1, height: self.area.height + 1, ..area };
-
-            if self.listing.view == View::Jobs {
-                self.jobs.draw(&self.listing, Rect { height: body.height + 1, ..area }, self.theme, buffer);
-            } else {
-                // The row above the cursor stays visible, because it may be a group heading.
-                let cursor = self.listing.cursor;
-                self.first_row = self.first_row.min(cursor.saturating_sub(1)).max((cursor + 1).saturating_sub(height));
-                self.first_row = self.first_row.min(self.listing.rows.len().saturating_sub(height));
-                let totals = table::format_totals(&self.listing, &self.listing.matching_host_indices);
-                draw_line(buffer, area.y, &totals, Modifier::empty());
-                table::draw(&self.listing, now, self.first_row, body, self.theme, buffer);
-            }
-
-            if self.host_shown_in_details().is_some() {
-                let below_table = Rect { y: self.area.y + self.listing.rows.len() as u16 + 1, ..self.area };
-                draw_in_columns(&self.lone_host_details, below_table.intersection(self.area), buffer);
-            }
-            for (y, text) in (body.bottom()..area.bottom()).zip(footer) {
-                draw_line(buffer, y, text, Modifier::BOLD);
-            }
+            self.draw_overview(now, area, buffer);
+            self.theme.replace_unsupported_symbols(buffer);
         }
 
         if let Some(error) = &self.error {
@@ -337,9 +336,75 @@ impl Screen {
         }
     }
 
+    /// The table gets the rows that it needs, and the selected host gets the rest.
+    fn draw_overview(&mut self, now: Timestamp, window: Rect, buffer: &mut Buffer) {
+        let header_height = self.listing.header().draw(window, self.theme, buffer);
+        let height = usize::from(window.height - header_height);
+        let table_height = self.listing.rows.len() + 1 + usize::from(FRAME_SIZE);
+
+        let footer = self.filter_status_text() + &self.prompt_text();
+        let spare_height = height.saturating_sub(table_height + wrap_text(&footer, self.width()).len());
+        self.has_host_pane = spare_height >= host_pane::HEIGHT_MIN.into() && self.listing.selected_host().is_some();
+        let footer = self.selected_problem_text() + &footer;
+        let footer = wrap_text(&footer, self.width());
+
+        let body = Rect { y: window.y + header_height, height: height.saturating_sub(footer.len()) as u16, ..window };
+        let table_area = if self.has_host_pane { Rect { height: table_height as u16, ..body } } else { body };
+        self.draw_table(now, table_area, buffer);
+        if self.has_host_pane
+            && let Some(host) = self.listing.selected_host()
+        {
+            let pane = Rect { y: table_area.bottom(), height: spare_height as u16, ..body };
+            host_pane::draw(host, self.focused_extras(), pane, self.theme, buffer);
+        }
+
+        let lists_keys = matches!(self.mode, InputMode::Table) && self.status_message.is_empty();
+        let keys = if lists_keys { self.prompt_text() } else { String::new() };
+        for (y, text) in (body.bottom()..window.bottom()).zip(footer) {
+            let line = if text == keys { highlight_keys(text) } else { Line::styled(text, BOLD) };
+            line.render(Rect { y, height: 1, ..window }, buffer);
+        }
+    }
+
+    fn draw_table(&mut self, now: Timestamp, area: Rect, buffer: &mut Buffer) {
+        // In a tiny window, the frame would leave no room for the rows.
+        let has_frame = area.height >= FRAME_SIZE + 2;
+        let inner = if has_frame { frame().inner(area) } else { area };
+        self.area = Rect { y: inner.y + 1, height: inner.height.saturating_sub(1), ..inner };
+        let height = usize::from(self.area.height);
+        let cursor = self.listing.cursor;
+        let row_count = self.listing.rows.len();
+
+        if has_frame {
+            let mut block = frame();
+            for (view, name) in [(View::Hosts, "Hosts"), (View::Gpus, "GPUs"), (View::Jobs, "Jobs")] {
+                block = block.title(title(name, if view == self.listing.view { BOLD } else { FAINT }));
+            }
+            if row_count > height {
+                block = block.title_bottom(title(&format!("row {}/{row_count}", cursor + 1), FAINT).right_aligned());
+            }
+            block.render(area, buffer);
+        }
+        if self.listing.view == View::Jobs {
+            return self.jobs.draw(&self.listing, inner, self.theme, buffer);
+        }
+
+        // The row above the cursor stays visible, because it may be a group heading.
+        self.first_row = self.first_row.min(cursor.saturating_sub(1)).max((cursor + 1).saturating_sub(height));
+        self.first_row = self.first_row.min(row_count.saturating_sub(height));
+        self.listing.set_gpu_table_width(usize::from(inner.width).saturating_sub(table::TAG_MARKER_WIDTH));
+        table::draw(&self.listing, now, self.first_row, inner, self.theme, buffer);
+
+        if let Some(host) = self.listing.selected_host()
+            && let Some(row) = self.area.rows().nth(cursor.saturating_sub(self.first_row))
+        {
+            table::draw_cursor(host, row, buffer);
+        }
+    }
+
     /// The worst problem of the selected host, for which a narrow table has no room.
     fn selected_problem_text(&self) -> String {
-        if self.listing.view != View::Hosts || self.host_shown_in_details().is_some() {
+        if self.listing.view != View::Hosts || self.has_host_pane {
             return String::new();
         }
         let Some(host) = self.listing.selected_host() else { return String::new() };
@@ -389,6 +454,12 @@ impl Screen {
     }
 }
 
+/// `text` has pairs of a key and its action, separated by two spaces.
+fn highlight_keys(text: &str) -> Line<'_> {
+    let pairs = text.split("  ").filter_map(|pair| pair.split_once(' '));
+    pairs.flat_map(|(key, action)| [Span::styled(key, BOLD), Span::raw(format!(" {action}  "))]).collect()
+}
+
 /// Applies `key` to a line of input.
 fn apply_key_to_input(mut text: String, key: KeyCode) -> String {
     match key {
@@ -399,4 +470,66 @@ fn apply_key_to_input(mut text: String, key: KeyCode) -> String {
         _ => {}
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::HostTable;
+    use crate::facts::{Consumers, Drain, Gpu, Gpus, HostFacts};
+    use crate::model::{HistorySpan, HostHistory, HostState, HostView, MetricSeries};
+
+    /// One host that has something to show in every panel.
+    fn screen(view: View) -> Screen {
+        let mut facts = HostFacts::default();
+        Gpus { trouble: None, list: vec![Gpu { model: "T4".to_owned(), ..Gpu::default() }] }.add_to_facts(&mut facts);
+        Drain::new("ada", "fan", 0, None).add_to_facts(&mut facts);
+        Consumers::default().add_to_facts(&mut facts, usize::MAX);
+
+        let name: HostName = "node1".parse().unwrap();
+        let mut host = HostView::without_metrics(name.clone(), [10, 0, 0, 1].into(), 1);
+        host.state = HostState::Fresh;
+        host.cores = Some(4);
+        host.load1_hundredths = Some(900);
+        host.further = facts.metadata_facts;
+        facts.report_facts.iter().for_each(|(number, bytes)| host.further.put(number, bytes));
+
+        let series = MetricSeries {
+            figure: "load1_tenths".to_owned(),
+            mean: vec![Some(0), None, Some(u16::MAX)],
+            max: Vec::new(),
+        };
+        let recent = HistorySpan { step_seconds: 5, ended_seconds: 0, figures: vec![series] };
+        let history = HostHistory { name: name.clone(), state: "up".to_owned(), recent, day: HistorySpan::default() };
+
+        let table = HostTable {
+            own: host.id,
+            interval_hundredths: 500,
+            isolated: false,
+            up_seconds: 0,
+            hanging: Vec::new(),
+            hosts: vec![host],
+        };
+        let listing = Listing::new(Timestamp::ZERO, table, SortKey::Name, view, Vec::new());
+        let extras = Some(HostExtras { name, history: Ok(history), notes: String::new() });
+        Screen { extras, ..Screen::new(listing, Theme { has_colours: true, ascii: false }, false) }
+    }
+
+    #[test]
+    fn any_window_size_can_be_drawn() {
+        for view in [View::Hosts, View::Gpus, View::Jobs] {
+            let mut screen = screen(view);
+            for width in (0..20).chain([40, 80, 180]) {
+                for height in (0..32).chain([60, 120]) {
+                    let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
+                    screen.draw(Timestamp::ZERO, buffer.area, &mut buffer);
+
+                    let text: String = buffer.content.iter().map(|cell| cell.symbol()).collect();
+                    if view != View::Jobs && width >= 80 && height >= 4 {
+                        assert!(text.contains("> node1"), "{width}x{height}: {text}");
+                    }
+                }
+            }
+        }
+    }
 }

@@ -1,46 +1,21 @@
 //! Lays out and draws the table.
 
+use std::ops::Range;
+
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Modifier, Style};
-use ratatui::text::Span;
+use ratatui::text::{Line, Span};
+use ratatui::widgets::Widget;
 
 use super::gpu_bars::GpuBars;
 use super::listing::{Listing, Row, SortKey, View};
+use super::theme::{BOLD, FAINT, LOAD_COLOUR, Theme, usage_colour};
 use crate::cli::render::{host_details, units};
 use crate::cli::search;
 use crate::cli::trends::TREND_POINTS;
-use crate::facts::{Gpus, Problem, QueueState, Severity, UserPresence, drain_of};
+use crate::facts::{Gpus, Problem, QueueState, Severity, UserPresence, disk_used, drain_of};
 use crate::model::{HostState, HostView, Timestamp};
-
-/// The terminal's capabilities.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Theme {
-    pub has_colours: bool,
-    /// Bars of # and .
-    pub ascii: bool,
-}
-
-impl Theme {
-    pub(super) fn foreground(self, colour: Color) -> Style {
-        if self.has_colours { Style::new().fg(colour) } else { Style::new() }
-    }
-
-    fn sparkline_char(self, percent: Option<u16>) -> char {
-        let bar_glyphs = if self.ascii {
-            ['_', '.', ':', '-', '=', '+', '*', '#']
-        } else {
-            ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█']
-        };
-        percent.map_or(' ', |percent| bar_glyphs[usize::from(percent.min(100)) * (bar_glyphs.len() - 1) / 100])
-    }
-
-    pub(super) fn usage_bar(self, fraction: f64, width: usize) -> String {
-        let (full, empty) = if self.ascii { ("#", ".") } else { ("█", "░") };
-        let filled_width = ((fraction * width as f64).round() as usize).min(width);
-        full.repeat(filled_width) + &empty.repeat(width - filled_width)
-    }
-}
 
 /// The columns of the host view, from left to right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,6 +25,7 @@ pub(crate) enum Column {
     Load,
     LoadTrend,
     Memory,
+    Disk,
     Gpus,
     Users,
     Age,
@@ -68,6 +44,7 @@ impl Column {
             Self::LoadTrend => "LOAD, LAST 10 MIN",
             Self::Note => "NOTE",
             Self::Memory => "MEM USED",
+            Self::Disk => "DISK",
             Self::Gpus => "GPUS FREE",
             Self::Users => "USERS",
             Self::Age => "AGE",
@@ -86,7 +63,13 @@ impl Column {
             Self::Gpus => Some(SortKey::Gpus),
             Self::Users => Some(SortKey::Users),
             Self::Age => Some(SortKey::Age),
-            Self::State | Self::PendingJobs | Self::Uptime | Self::Labels | Self::LoadTrend | Self::Note => None,
+            Self::State
+            | Self::Disk
+            | Self::PendingJobs
+            | Self::Uptime
+            | Self::Labels
+            | Self::LoadTrend
+            | Self::Note => None,
         }
     }
 }
@@ -96,7 +79,7 @@ pub(super) const BAR_WIDTH: usize = 10;
 pub(super) const NARROW_BAR_WIDTH: usize = 5;
 
 /// The width that the main columns need with full bars, excluding the name.
-const MAIN_COLUMNS_WIDTH: usize = 72;
+const MAIN_COLUMNS_WIDTH: usize = 77;
 
 /// The width from which sparklines and drain reasons are shown.
 pub(crate) const WIDE_LAYOUT_WIDTH_MIN: usize = 120;
@@ -111,26 +94,52 @@ const NOTE_WIDTH_MIN: usize = 6;
 const NAME_WIDTH_MAX: usize = 24;
 const NAME_WIDTH_MIN: usize = 8;
 
-/// The margin for the tag mark.
+/// The margin for the cursor and the tag mark.
 pub(super) const TAG_MARKER_WIDTH: usize = 2;
 
-/// The columns that fit `width`, with their widths. Empty columns are omitted.
-pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, usize)> {
-    let hosts = &listing.table.hosts;
-    let longest_name_len = hosts.iter().map(|host| host.name.as_str().len()).max().unwrap_or(0);
-    let max_text_width =
-        |text: fn(&HostView) -> String| hosts.iter().map(|host| Span::raw(text(host)).width()).max().unwrap_or(0);
-    let note_width = max_text_width(note).max(Column::Note.heading().len()).min(width / 4);
-    let has_problems = hosts.iter().any(|host| Severity::worst_on_host(host).is_some());
-    let has_drains = hosts.iter().any(|host| drain_of(host).is_some());
-    let labels = max_text_width(labels);
+/// Wider gaps make a row hard to follow.
+const COLUMN_GAP_MAX: usize = 3;
+
+/// What the hosts have to show in the columns that vary.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ColumnContents {
+    longest_name_len: usize,
+    note_width: usize,
+    labels_width: usize,
+    has_problems: bool,
+    has_drains: bool,
+    has_disks: bool,
+    has_gpus: bool,
+    has_users: bool,
+}
+
+impl ColumnContents {
+    pub fn new(hosts: &[HostView]) -> Self {
+        let max_text_width =
+            |text: fn(&HostView) -> String| hosts.iter().map(|host| Span::raw(text(host)).width()).max().unwrap_or(0);
+        Self {
+            longest_name_len: hosts.iter().map(|host| host.name.as_str().len()).max().unwrap_or(0),
+            note_width: max_text_width(note),
+            labels_width: max_text_width(labels),
+            has_problems: hosts.iter().any(|host| Severity::worst_on_host(host).is_some()),
+            has_drains: hosts.iter().any(|host| drain_of(host).is_some()),
+            has_disks: hosts.iter().any(|host| disk_used::from_host(host).is_some()),
+            has_gpus: hosts.iter().filter_map(Gpus::from_host).any(|gpus| !gpus.list.is_empty()),
+            has_users: hosts.iter().filter_map(UserPresence::from_host).any(|presence| presence.users > 0),
+        }
+    }
+}
+
+/// The columns that fit `width`, with their positions. Empty columns are omitted.
+pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, Range<usize>)> {
+    let contents = listing.column_contents();
+    let ColumnContents { longest_name_len, labels_width, has_problems, has_drains, .. } = *contents;
+    let note_width = contents.note_width.max(Column::Note.heading().len()).min(width / 4);
     let bar_width = if width < MAIN_COLUMNS_WIDTH + longest_name_len.clamp(NAME_WIDTH_MIN, NAME_WIDTH_MAX) {
         NARROW_BAR_WIDTH
     } else {
         BAR_WIDTH
     };
-    let has_gpus = hosts.iter().any(|host| Gpus::from_host(host).is_some_and(|gpus| !gpus.list.is_empty()));
-    let has_users = hosts.iter().any(|host| UserPresence::from_host(host).is_some_and(|presence| presence.users > 0));
 
     // Most important first.
     let candidates = [
@@ -139,13 +148,14 @@ pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, usize)> {
         (Column::Load, bar_width + 11, true),
         (Column::Age, 4, true),
         (Column::Memory, bar_width + 5, true),
-        (Column::Gpus, 9, has_gpus),
-        (Column::Users, 5, has_users),
+        (Column::Gpus, 9, contents.has_gpus),
+        (Column::Users, 5, contents.has_users),
+        (Column::Disk, 4, contents.has_disks),
         (Column::Note, note_width, has_problems || (has_drains && width >= WIDE_LAYOUT_WIDTH_MIN)),
         (Column::LoadTrend, TREND_POINTS, width >= WIDE_LAYOUT_WIDTH_MIN && !listing.trends.is_empty()),
         (Column::PendingJobs, 7, true),
         (Column::Uptime, 13, true),
-        (Column::Labels, labels.clamp(Column::Labels.heading().len(), LABELS_WIDTH_MAX), labels > 0),
+        (Column::Labels, labels_width.clamp(Column::Labels.heading().len(), LABELS_WIDTH_MAX), labels_width > 0),
     ];
 
     let mut remaining = width.saturating_sub(TAG_MARKER_WIDTH);
@@ -159,19 +169,26 @@ pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, usize)> {
     }
 
     shown_columns.sort_unstable();
-    shown_columns
+    spread_columns(&shown_columns, if width >= WIDE_LAYOUT_WIDTH_MIN { remaining } else { 0 })
+}
+
+/// Shares `spare_width` among the gaps, starting with the narrow columns on the right.
+fn spread_columns(columns: &[(Column, usize)], spare_width: usize) -> Vec<(Column, Range<usize>)> {
+    let mut start = TAG_MARKER_WIDTH;
+    let mut placed = Vec::new();
+    for (index, &(column, width)) in columns.iter().enumerate() {
+        if index > 0 {
+            start += (1 + (spare_width + index) / columns.len()).min(COLUMN_GAP_MAX);
+        }
+        placed.push((column, start..start + width));
+        start += width;
+    }
+    placed
 }
 
 /// The column at position `x`.
-pub(crate) fn column_at(columns: &[(Column, usize)], x: usize) -> Option<Column> {
-    let mut end = TAG_MARKER_WIDTH;
-    for (column, width) in columns {
-        end += width + 1;
-        if x < end {
-            return Some(*column);
-        }
-    }
-    None
+pub(crate) fn column_at(columns: &[(Column, Range<usize>)], x: usize) -> Option<Column> {
+    columns.iter().find(|(_, place)| x <= place.end).map(|(column, _)| *column)
 }
 
 /// `1 host` or `2 hosts`.
@@ -209,58 +226,67 @@ pub(super) fn format_totals(listing: &Listing, indices: &[usize]) -> String {
 
 /// Draws the headings, and below them the rows from `first_row` on.
 pub(super) fn draw(listing: &Listing, now: Timestamp, first_row: usize, area: Rect, theme: Theme, buffer: &mut Buffer) {
-    let left = area.x + TAG_MARKER_WIDTH as u16;
+    let margin = TAG_MARKER_WIDTH as u16;
+    let text_area = |y: u16| Rect { x: area.x + margin, y, height: 1, ..area }.intersection(area);
     let width = usize::from(area.width);
-    let bold = Style::new().add_modifier(Modifier::BOLD);
     let columns = columns(listing, width);
-    let gpu_bars = GpuBars::new(listing, width.saturating_sub(TAG_MARKER_WIDTH));
-    let draw_cells = |buffer: &mut Buffer, y: u16, cell: &dyn Fn(Column, usize) -> (String, Style)| {
-        let mut x = left;
-        for &(column, width) in &columns {
-            let (text, style) = cell(column, width);
-            draw_text(buffer, x, y, &align_cell_text(column, &text, width), width, style);
-            x += width as u16 + 1;
-        }
-    };
+    let gpu_texts = listing.rows.iter().map(|row| if let Row::Gpu { text, .. } = row { text.as_str() } else { "" });
+    let gpu_bars = GpuBars::new(&listing.gpu_heading, gpu_texts, width.saturating_sub(TAG_MARKER_WIDTH));
 
+    let heading_area = text_area(area.y);
     match (listing.view, listing.rows.is_empty()) {
-        (View::Hosts, true) => draw_text(buffer, left, area.y, "No matching hosts", width, bold),
+        (View::Hosts, true) => Span::styled("No matching hosts", BOLD).render(heading_area, buffer),
         (View::Jobs, _) => {}
-        (View::Gpus, true) => draw_text(buffer, left, area.y, "No matching GPUs", width, bold),
-        (View::Gpus, false) => {
-            draw_text(buffer, left, area.y, &gpu_bars.heading(), width, bold);
-        }
-        (View::Hosts, false) => draw_cells(buffer, area.y, &|column, _| {
+        (View::Gpus, true) => Span::styled("No matching GPUs", BOLD).render(heading_area, buffer),
+        (View::Gpus, false) => Span::styled(gpu_bars.heading(), BOLD).render(heading_area, buffer),
+        (View::Hosts, false) => draw_cells(&columns, heading_area, buffer, |column, _| {
             let is_sort_column = column.sort_key() == Some(listing.sort);
-            (column.heading().to_owned(), if is_sort_column { bold.add_modifier(Modifier::UNDERLINED) } else { bold })
+            Span::styled(column.heading(), if is_sort_column { BOLD.underlined() } else { BOLD }).into()
         }),
     }
 
     for (y, (index, row)) in (area.y + 1..area.bottom()).zip(listing.rows.iter().enumerate().skip(first_row)) {
         match row {
             Row::Group { title, hosts } => {
-                draw_text(buffer, area.x, y, &format!("{title}: {}", format_totals(listing, hosts)), width, bold)
+                draw_text(buffer, area.x, y, &format!("{title}: {}", format_totals(listing, hosts)), width, BOLD)
             }
-            Row::Gpu { text, gpu, .. } => {
-                buffer.set_line(
-                    left,
-                    y,
-                    &gpu_bars.row(text, gpu, theme),
-                    area.width.saturating_sub(TAG_MARKER_WIDTH as u16),
-                );
-            }
-            Row::Host(host) => draw_cells(buffer, y, &|column, width| {
+            Row::Gpu { text, gpu, .. } => gpu_bars.row(text, gpu, theme).render(text_area(y), buffer),
+            Row::Host(host) => draw_cells(&columns, text_area(y), buffer, |column, width| {
                 cell(column, &listing.table.hosts[*host], listing, now, width, theme)
             }),
         }
 
         if listing.host(index).is_some_and(|host| listing.tagged_hosts.contains(&host.id)) {
-            draw_text(buffer, area.x, y, "*", 1, Style::new());
-        }
-        if index == listing.cursor {
-            buffer.set_style(Rect { y, height: 1, ..area }, Style::new().add_modifier(Modifier::REVERSED));
+            draw_text(buffer, area.x + 1, y, "*", 1, BOLD);
         }
     }
+}
+
+/// Numbers are aligned to the right.
+fn draw_cells(
+    columns: &[(Column, Range<usize>)],
+    row: Rect,
+    buffer: &mut Buffer,
+    cell: impl Fn(Column, usize) -> Line<'static>,
+) {
+    for (column, place) in columns {
+        let mut line = cell(*column, place.len());
+        if matches!(
+            column,
+            Column::Disk | Column::Gpus | Column::Users | Column::Age | Column::PendingJobs | Column::Uptime
+        ) {
+            line = line.right_aligned();
+        }
+        let x = row.x + (place.start - TAG_MARKER_WIDTH) as u16;
+        line.render(Rect { x, width: place.len() as u16, ..row }.intersection(row), buffer);
+    }
+}
+
+/// Marks the selected `row`. Only the name is inverted, because an inverted bar would show the opposite.
+pub(super) fn draw_cursor(host: &HostView, row: Rect, buffer: &mut Buffer) {
+    let width = TAG_MARKER_WIDTH + host.name.as_str().len().min(NAME_WIDTH_MAX) + 1;
+    Span::raw(">").render(row, buffer);
+    buffer.set_style(Rect { width: width as u16, ..row }.intersection(row), BOLD.reversed());
 }
 
 /// The totals and all rows as text.
@@ -285,12 +311,14 @@ fn line_to_text(buffer: &Buffer, y: u16, theme: Theme) -> String {
             (Color::Green, _) => "32",
             (Color::Yellow, _) => "33",
             (Color::Red, _) => "31",
-            (Color::DarkGray, _) => "2",
+            (Color::Blue, _) => "34",
+            (Color::Cyan, _) => "36",
+            _ if cell.modifier.contains(Modifier::DIM) => "2",
             (_, true) => "1",
             (_, false) => "",
         };
         if code != last_ansi_code {
-            text += &if code.is_empty() { "\x1b[0m".to_owned() } else { format!("\x1b[{code}m") };
+            text += &if code.is_empty() { "\x1b[0m".to_owned() } else { format!("\x1b[0;{code}m") };
             last_ansi_code = code;
         }
         text += cell.symbol();
@@ -306,14 +334,6 @@ pub(super) fn draw_text(buffer: &mut Buffer, x: u16, y: u16, text: &str, width: 
     }
 }
 
-/// Aligns numbers to the right.
-fn align_cell_text(column: Column, text: &str, width: usize) -> String {
-    match column {
-        Column::Gpus | Column::Users | Column::Age | Column::PendingJobs | Column::Uptime => format!("{text:>width$}"),
-        _ => format!("{text:width$}"),
-    }
-}
-
 fn cell(
     column: Column,
     host: &HostView,
@@ -321,66 +341,71 @@ fn cell(
     now: Timestamp,
     width: usize,
     theme: Theme,
-) -> (String, Style) {
+) -> Line<'static> {
     let is_down = !host.state.is_available();
-    let unstyled_cell = |text: String| (text, Style::new());
     match column {
-        Column::Name => unstyled_cell(host.name.to_string()),
+        Column::Name => Line::raw(host.name.to_string()),
         Column::State => state_cell(host, theme),
         Column::LoadTrend => {
             let loads = listing.trends.get(host.name.as_str()).into_iter().flatten();
-            unstyled_cell(loads.map(|load| theme.sparkline_char(*load)).collect())
+            let sparkline: String = loads.map(|load| theme.sparkline_char(*load)).collect();
+            Line::styled(sparkline, theme.foreground(LOAD_COLOUR))
         }
-        Column::Note => unstyled_cell(note(host)),
+        Column::Note => Line::raw(note(host)),
         Column::Load if is_down => {
-            unstyled_cell(format!("seen {} ago", format_short_duration(listing.age_seconds(now, host))))
+            Line::raw(format!("seen {} ago", format_short_duration(listing.age_seconds(now, host))))
         }
-        Column::Memory | Column::Gpus | Column::Users | Column::PendingJobs | Column::Uptime if is_down => {
-            unstyled_cell(String::new())
+        Column::Memory | Column::Disk | Column::Gpus | Column::Users | Column::PendingJobs | Column::Uptime
+            if is_down =>
+        {
+            Line::default()
         }
         Column::Load => {
             let Some((load, cores)) = host.load1_hundredths.zip(host.cores) else {
-                return unstyled_cell("?".to_owned());
+                return Line::raw("?");
             };
             let fraction = f64::from(load) / 100.0 / f64::from(cores.max(1));
-            (
-                format!("{} {:.1}/{cores}", theme.usage_bar(fraction, width - 11), f64::from(load) / 100.0),
-                usage_colour_style(fraction, theme),
-            )
+            let text = format!(" {:.1}/{cores}", f64::from(load) / 100.0);
+            theme.bar(Some(fraction), width - 11, usage_colour(fraction)) + Span::raw(text)
         }
         Column::Memory => {
             let Some((free, total)) = host.memory_available_mib.zip(host.memory_total_mib) else {
-                return unstyled_cell("?".to_owned());
+                return Line::raw("?");
             };
             let fraction = 1.0 - f64::from(free) / f64::from(total.max(1));
-            (
-                format!("{} {:3.0}%", theme.usage_bar(fraction, width - 5), fraction * 100.0),
-                usage_colour_style(fraction, theme),
-            )
+            let text = format!(" {:3.0}%", fraction * 100.0);
+            theme.bar(Some(fraction), width - 5, usage_colour(fraction)) + Span::raw(text)
         }
+        Column::Disk => match disk_used::from_host(host) {
+            None => Line::raw("?"),
+            Some(percent @ disk_used::NEARLY_FULL_PERCENT..) => {
+                Line::styled(format!("{percent}%"), theme.foreground(Color::Red).bold())
+            }
+            Some(percent) => Line::raw(format!("{percent}%")),
+        },
         Column::Gpus => match Gpus::from_host(host) {
-            None => unstyled_cell("?".to_owned()),
-            Some(gpus) if gpus.list.is_empty() && Gpus::failure_message(host).is_none() => unstyled_cell(String::new()),
+            None => Line::raw("?"),
+            Some(gpus) if gpus.list.is_empty() && Gpus::failure_message(host).is_none() => Line::default(),
             Some(gpus) if gpus.trouble.is_some() || gpus.list.is_empty() => {
-                ("failed".to_owned(), theme.foreground(Color::Red))
+                Line::styled("failed", theme.foreground(Color::Red))
             }
             Some(gpus) => {
                 let free = gpus.free_count().map_or("?".to_owned(), |free| free.to_string());
-                unstyled_cell(format!("{free}/{}", gpus.list.len()))
+                Line::raw(format!("{free}/{}", gpus.list.len()))
             }
         },
-        Column::Users => unstyled_cell(UserPresence::from_host(host).map_or("?".to_owned(), |presence| {
+        Column::Users => Line::raw(UserPresence::from_host(host).map_or("?".to_owned(), |presence| {
             let console = if presence.console { "@" } else { "" };
             format!("{console}{}", presence.users)
         })),
-        Column::Age => unstyled_cell(format_short_duration(listing.age_seconds(now, host))),
-        Column::PendingJobs => unstyled_cell(units::format_hundredths(host.pending_hundredths.into())),
-        Column::Uptime => unstyled_cell(host.uptime_seconds.map_or("?".to_owned(), units::format_duration)),
-        Column::Labels => unstyled_cell(labels(host)),
+        Column::Age => Line::raw(format_short_duration(listing.age_seconds(now, host))),
+        Column::PendingJobs => Line::raw(units::format_hundredths(host.pending_hundredths.into())),
+        Column::Uptime => Line::raw(host.uptime_seconds.map_or("?".to_owned(), units::format_duration)),
+        Column::Labels => Line::raw(labels(host)),
     }
 }
 
-fn labels(host: &HostView) -> String {
+pub(super) fn labels(host: &HostView) -> String {
     host.labels.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }
 
@@ -388,7 +413,7 @@ fn note(host: &HostView) -> String {
     host_details::note(host, &Problem::list(host)).unwrap_or_default()
 }
 
-fn state_cell(host: &HostView, theme: Theme) -> (String, Style) {
+fn state_cell(host: &HostView, theme: Theme) -> Line<'static> {
     let severity = Severity::worst_on_host(host);
     let (text, colour) = match host.state {
         HostState::Fresh | HostState::Late if host.collector && severity.is_none() => ("collector", None),
@@ -398,17 +423,9 @@ fn state_cell(host: &HostView, theme: Theme) -> (String, Style) {
         HostState::Fresh => ("up", Some(Color::Green)),
         HostState::Late => ("late", Some(Color::Yellow)),
         HostState::Suspect => ("suspect", Some(Color::Red)),
-        HostState::Left | HostState::Dead => (host.state.as_str(), Some(Color::DarkGray)),
+        HostState::Left | HostState::Dead => return Line::styled(host.state.as_str(), FAINT),
     };
-    (text.to_owned(), colour.map_or(Style::new(), |colour| theme.foreground(colour)))
-}
-
-pub(super) fn usage_colour_style(fraction: f64, theme: Theme) -> Style {
-    theme.foreground(match fraction {
-        fraction if fraction < 0.5 => Color::Green,
-        fraction if fraction < 0.9 => Color::Yellow,
-        _ => Color::Red,
-    })
+    Line::styled(text, colour.map_or(Style::new(), |colour| theme.foreground(colour)))
 }
 
 /// `7s`, `3m`, `2h`, `9d`: whole units, so that little changes from second to second.
