@@ -21,7 +21,7 @@ const FIGURES = {
   load1_percent: { title: "Load per core", unit: "%", tone: "info" },
   load_percent: { title: "Running tasks per core", unit: "%", tone: "info" },
   memory_used_percent: { title: "Memory used", unit: "%", tone: "info" },
-  gpus_busy_percent: { title: "GPUs taken", unit: "%", tone: "neutral" },
+  gpus_busy_percent: { title: "GPUs taken", unit: "%", tone: "gpu" },
   gpu_utilization_percent: { title: "GPU utilisation", unit: "%", tone: "good" },
   users: { title: "Users", unit: "", tone: "info" },
 };
