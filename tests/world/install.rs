@@ -66,7 +66,7 @@ fn user_install_starts_daemon_and_prints_next_steps() {
 /// Returns the commands that install.sh suggests for this machine.
 fn suggested_commands(install_output: &str) -> Vec<&str> {
     let commands = install_output.lines().filter_map(|line| line.strip_prefix("    "));
-    commands.filter(|line| !line.starts_with("./install.sh")).collect()
+    commands.filter(|line| !line.starts_with("./install.sh") && !line.starts_with("fpath=")).collect()
 }
 
 #[test]
