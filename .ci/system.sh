@@ -1,6 +1,9 @@
 # shellcheck shell=bash disable=SC2154 # stages.sh sets $target, $stages and $filters
 # The stages that tests/run and .ci/run share.
 
+# The options of all unoptimised builds. They must agree, or the library is compiled twice.
+dev_options=()
+
 # One optimised library serves both the simulated fleets and the program that the system tests run.
 optimised_tests() {
     cargo test --locked --profile optimised --test fleets "$@"
@@ -8,7 +11,7 @@ optimised_tests() {
 
 stage_build() {
     optimised_tests --no-run
-    cargo test --locked --no-run --test world
+    cargo test --locked --no-run --test world "${dev_options[@]}"
 }
 
 stage_fleets() {
@@ -39,12 +42,12 @@ stage_system() {
     install_openssh || echo "cannot install a current OpenSSH; its tests cannot run" >&2
     install_jupyter || echo "cannot install Jupyter; its test cannot run" >&2
     use_program
-    nextest system --test world
+    nextest system --test world "${dev_options[@]}"
 }
 
 stage_timing() {
     use_program
-    nextest timing --test world
+    nextest timing --test world "${dev_options[@]}"
 }
 
 # Runs $stages in order. Fleets only compute and system tests mostly wait, so those two overlap.

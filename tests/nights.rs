@@ -1,4 +1,4 @@
-//! Runs a few of the queue's virtual nights and of the history's weeks in plain `cargo test`, which skips the rest of `tests/fleets`.
+//! Runs a few of the queue's virtual nights and of the history's incidents in plain `cargo test`, which skips the rest of `tests/fleets`.
 
 #![allow(
     clippy::unwrap_used,
@@ -22,11 +22,9 @@ mod reservations {
 
 #[path = "fleets/history"]
 mod history {
-    mod alarms;
     mod incidents;
     mod lab;
     mod truth;
-    mod weeks;
 }
 
 #[path = "fleets/rng.rs"]

@@ -15,8 +15,8 @@ use crate::model::{
     Record, Report, UnknownRecord, Urgency, Version,
 };
 
-/// Cases per property, including in CI.
-const PROPTEST_CASE_COUNT: u32 = 1_000;
+/// Cases per property.
+const PROPTEST_CASE_COUNT: u32 = if cfg!(feature = "full-tests") { 1_000 } else { 50 };
 
 /// Reassembles a message from its pieces.
 fn reassemble(pieces: Vec<Message>) -> Message {

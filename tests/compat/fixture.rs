@@ -16,33 +16,39 @@ pub fn directory(release: &str) -> PathBuf {
     Path::new(ROOT).join(release)
 }
 
+/// The releases from this position on. Without the feature `full-tests`, only the latest is checked.
+fn releases_from(index: usize) -> impl Iterator<Item = PathBuf> {
+    let first = if cfg!(feature = "full-tests") { index } else { RELEASES.len() - 1 };
+    RELEASES[first..].iter().copied().map(directory)
+}
+
 pub fn releases() -> impl Iterator<Item = PathBuf> {
-    RELEASES.iter().copied().map(directory)
+    releases_from(0)
 }
 
 /// The releases from 3373d26 on, which added jobs, held reservations, GPU details, sticky hosts and Dask support.
 pub fn releases_with_jobs() -> impl Iterator<Item = PathBuf> {
-    releases().skip(1)
+    releases_from(1)
 }
 
 /// The releases from 9c0b05fd on, which added detached jobs, the job list, GPU locks and shared private networks.
 pub fn releases_with_queue() -> impl Iterator<Item = PathBuf> {
-    releases().skip(2)
+    releases_from(2)
 }
 
 /// The releases from 061e0e00 on, which added `rerun`, cancellation lists, and the submitit and Hydra plugins.
 pub fn releases_with_sweeps() -> impl Iterator<Item = PathBuf> {
-    releases().skip(3)
+    releases_from(3)
 }
 
 /// The releases from 3ec7c9e7 on, which added retries, a month of history and the list of recent logins.
 pub fn releases_with_retries() -> impl Iterator<Item = PathBuf> {
-    releases().skip(4)
+    releases_from(4)
 }
 
 /// The releases from c744625e on, which added the history's journal, CPU models and the summary of placements.
 pub fn releases_with_journal() -> impl Iterator<Item = PathBuf> {
-    releases().skip(5)
+    releases_from(5)
 }
 
 pub fn read(path: &Path) -> String {

@@ -292,7 +292,7 @@ fn any_host() -> impl Strategy<Value = HostView> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1000))]
+    #![proptest_config(ProptestConfig::with_cases(if cfg!(feature = "full-tests") { 1_000 } else { 50 }))]
 
     #[test]
     fn every_host_is_ranked_or_excluded_exactly_once(

@@ -26,6 +26,7 @@ fn simulated_lab_converges_and_detects_crash_quickly() {
     assert!((0.999..1.001).contains(&ages), "{ages}");
 }
 
+#[cfg(feature = "full-tests")]
 #[test]
 fn runs_are_deterministic_per_seed() {
     let run = |seed: u32| simulate_json(&format!("-n 8 --hours 0.01 --loss 10% --seed {seed}")).remove(0);

@@ -1,4 +1,4 @@
-//! The history of whole labs. `tests/nights.rs` runs `incidents` and `weeks` in plain `cargo test`.
+//! The history of whole labs. `tests/nights.rs` runs `incidents` in plain `cargo test`.
 
 mod absences;
 mod alarms;

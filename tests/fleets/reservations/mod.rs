@@ -5,6 +5,7 @@ mod checks;
 mod job;
 mod lab;
 mod login;
+mod long_nights;
 mod nights;
 mod runner;
 mod scenario;

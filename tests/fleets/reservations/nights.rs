@@ -9,7 +9,7 @@ use super::lab::Lab;
 use super::scenario::{Arrivals, Correction, DAY, HOUR, Length, MINUTE, Outcome, Policy, Scenario, Stream};
 use crate::rng::TestRng;
 
-const SECOND: Duration = Duration::from_secs(1);
+pub const SECOND: Duration = Duration::from_secs(1);
 
 const PROGRAMS: [&str; 2] = ["train", "evaluate"];
 
@@ -24,7 +24,7 @@ const COMMANDS: [&[&str]; 7] = [
 ];
 
 /// Ends when all jobs have ended, which takes far less than its duration.
-fn night(gpu_hosts: usize, gpus_per_host: u8, streams: Vec<Stream>) -> Scenario {
+pub fn night(gpu_hosts: usize, gpus_per_host: u8, streams: Vec<Stream>) -> Scenario {
     Scenario {
         streams,
         loss_percent: 0,
@@ -45,7 +45,7 @@ fn night(gpu_hosts: usize, gpus_per_host: u8, streams: Vec<Stream>) -> Scenario 
     }
 }
 
-fn sweep(user: u32, at: Duration, count: usize, length: Duration) -> Stream {
+pub fn sweep(user: u32, at: Duration, count: usize, length: Duration) -> Stream {
     Stream { length: Length::Between(length / 2, length), ..Stream::new(user, Arrivals::Sweep(at, count)) }
 }
 
@@ -82,7 +82,7 @@ fn random_night(seed: u64) -> Scenario {
     Scenario { command: COMMANDS[rng.number_below(COMMANDS.len())], ..scenario }
 }
 
-fn random_night_with_retries(seed: u64) -> Scenario {
+pub fn random_night_with_retries(seed: u64) -> Scenario {
     let mut scenario = random_night(seed);
     for stream in scenario.streams.iter_mut().filter(|stream| !stream.has_typo) {
         stream.retries = (seed % 4) as u32;
@@ -113,22 +113,17 @@ fn random_corrections(seed: u64) -> Scenario {
 }
 
 #[test]
-fn random_nights_pass_all_checks() {
-    assert_seeds_pass(random_night_with_retries);
-}
-
-#[test]
 fn random_corrections_pass_all_checks() {
     assert_seeds_pass(random_corrections);
 }
 
-fn seeds(default: &str) -> Vec<u64> {
+pub fn seeds(default: &str) -> Vec<u64> {
     let range = env::var("PEERMON_SEEDS").unwrap_or(default.to_owned());
     let (first, last) = range.split_once("..").unwrap_or((&range, &range));
     (first.parse().unwrap()..=last.parse().unwrap()).collect()
 }
 
-fn assert_seeds_pass(scenario: fn(u64) -> Scenario) {
+pub fn assert_seeds_pass(scenario: fn(u64) -> Scenario) {
     let seeds = seeds("1..4");
     let run = |seeds: &[u64]| {
         let results = seeds.iter().map(|seed| (seed, Lab::run(&scenario(*seed), *seed).violations));
@@ -142,7 +137,7 @@ fn assert_seeds_pass(scenario: fn(u64) -> Scenario) {
     });
 }
 
-fn assert_nights_pass(seeds: &[u64]) {
+pub fn assert_nights_pass(seeds: &[u64]) {
     for &seed in seeds {
         let violations = Lab::run(&random_night(seed), seed).violations;
         assert!(violations.is_empty(), "seed {seed}: {violations:?}");
@@ -150,24 +145,8 @@ fn assert_nights_pass(seeds: &[u64]) {
 }
 
 #[test]
-fn refused_user_leaves_no_grant_behind() {
-    assert_nights_pass(&[122, 214, 535, 956]);
-}
-
-#[test]
-fn unfinished_streak_is_no_evidence() {
-    assert_nights_pass(&[434, 962]);
-}
-
-#[test]
 fn broken_host_is_avoided_while_all_are_suspected() {
     assert_nights_pass(&[957]);
-}
-
-#[test]
-fn later_correction_is_no_evidence() {
-    let violations = Lab::run(&random_night_with_retries(114), 114).violations;
-    assert!(violations.is_empty(), "{violations:?}");
 }
 
 #[test]
@@ -177,7 +156,7 @@ fn forgotten_streak_is_no_evidence() {
 }
 
 #[track_caller]
-fn run_checked(scenario: &Scenario) -> Outcome {
+pub fn run_checked(scenario: &Scenario) -> Outcome {
     let outcome = Lab::run(scenario, 1);
     assert!(outcome.violations.is_empty(), "{:?}: {:?}", scenario.command, outcome.violations);
     outcome
@@ -237,34 +216,9 @@ fn other_program_is_no_evidence() {
     }
 }
 
-#[test]
-fn host_that_breaks_later_fails_few_jobs() {
-    let scenario = night(3, 1, vec![Stream { retries: 3, ..sweep(1, MINUTE, 30, HOUR) }]);
-    let scenario = Scenario { broken_host: Some((0, SECOND)), broken_since: 2 * HOUR, ..scenario };
-    assert_eq!(run_checked(&scenario).streams[0].successes, 30);
-}
-
-/// Prints the figures in docs/internals/dispatch.md.
-#[test]
-fn fed_sweep_loses_bounded_number_of_jobs() {
-    // Without evidence, twelve jobs fail and then one every 75 s, until a job starts elsewhere. Six trials follow.
-    for (slots, broken_since, failures_max) in [(3, Duration::ZERO, 10), (3, 2 * HOUR, 12 + 56 + 6), (8, 2 * HOUR, 10)]
-    {
-        let length = Length::Between(50 * MINUTE, 70 * MINUTE);
-        let stream = Stream { fed_jobs: 1000, length, ..sweep(1, MINUTE, slots, HOUR) };
-        let scenario =
-            Scenario { broken_host: Some((0, SECOND)), broken_since, duration: 12 * HOUR, ..night(3, 1, vec![stream]) };
-
-        let failures: Vec<_> =
-            seeds("1").into_iter().map(|seed| Lab::run(&scenario, seed).streams[0].failures).collect();
-        println!("-j{slots}, broken after {broken_since:?}: {failures:?} failures");
-        assert!(failures.iter().all(|count| *count <= failures_max));
-    }
-}
-
 /// The night passes all checks as it is, and fails `checks` with the planted `fault`.
 #[track_caller]
-fn assert_caught(scenario: Scenario, fault: Policy, checks: &[Check]) {
+pub fn assert_caught(scenario: Scenario, fault: Policy, checks: &[Check]) {
     let violations = Lab::run(&scenario, 1).violations;
     assert!(violations.is_empty(), "{violations:?}");
 
@@ -282,12 +236,6 @@ fn blame_for_typos_is_caught() {
     let typos = Stream { has_typo: true, ..sweep(1, 2 * MINUTE, 6, SECOND) };
     let scenario = night(2, 1, vec![colleague, typos, sweep(1, 3 * MINUTE, 1, MINUTE)]);
     assert_caught(scenario, Policy::FalseEvidence, &[Check::NoIdleGpu]);
-}
-
-#[test]
-fn ignored_evidence_is_caught() {
-    let scenario = Scenario { broken_host: Some((0, SECOND)), ..night(3, 1, vec![sweep(1, MINUTE, 40, HOUR)]) };
-    assert_caught(scenario, Policy::NoEvidence, &[Check::FewFailures]);
 }
 
 #[test]

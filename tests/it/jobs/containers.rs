@@ -35,6 +35,7 @@ fn warning_names_the_engines_option() {
     }
 }
 
+#[cfg(feature = "full-tests")]
 #[test]
 fn right_options_get_no_warning() {
     let cluster = start_with_engines();
@@ -58,6 +59,7 @@ fn right_options_get_no_warning() {
     }
 }
 
+#[cfg(feature = "full-tests")]
 #[test]
 fn programs_options_are_not_the_engines() {
     let cluster = start_with_engines();

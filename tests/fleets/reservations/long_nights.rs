@@ -1,0 +1,63 @@
+//! The nights that take seconds each without optimisation, which `tests/nights.rs` omits.
+
+use std::time::Duration;
+
+use super::checks::Check;
+use super::lab::Lab;
+use super::nights::{
+    SECOND, assert_caught, assert_nights_pass, assert_seeds_pass, night, random_night_with_retries, run_checked, seeds,
+    sweep,
+};
+use super::scenario::{HOUR, Length, MINUTE, Policy, Scenario, Stream};
+
+#[test]
+fn random_nights_pass_all_checks() {
+    assert_seeds_pass(random_night_with_retries);
+}
+
+#[test]
+fn refused_user_leaves_no_grant_behind() {
+    assert_nights_pass(&[122, 214, 535, 956]);
+}
+
+#[test]
+fn unfinished_streak_is_no_evidence() {
+    assert_nights_pass(&[434, 962]);
+}
+
+#[test]
+fn later_correction_is_no_evidence() {
+    let violations = Lab::run(&random_night_with_retries(114), 114).violations;
+    assert!(violations.is_empty(), "{violations:?}");
+}
+
+#[test]
+fn host_that_breaks_later_fails_few_jobs() {
+    let scenario = night(3, 1, vec![Stream { retries: 3, ..sweep(1, MINUTE, 30, HOUR) }]);
+    let scenario = Scenario { broken_host: Some((0, SECOND)), broken_since: 2 * HOUR, ..scenario };
+    assert_eq!(run_checked(&scenario).streams[0].successes, 30);
+}
+
+/// Prints the figures in docs/internals/dispatch.md.
+#[test]
+fn fed_sweep_loses_bounded_number_of_jobs() {
+    // Without evidence, twelve jobs fail and then one every 75 s, until a job starts elsewhere. Six trials follow.
+    for (slots, broken_since, failures_max) in [(3, Duration::ZERO, 10), (3, 2 * HOUR, 12 + 56 + 6), (8, 2 * HOUR, 10)]
+    {
+        let length = Length::Between(50 * MINUTE, 70 * MINUTE);
+        let stream = Stream { fed_jobs: 1000, length, ..sweep(1, MINUTE, slots, HOUR) };
+        let scenario =
+            Scenario { broken_host: Some((0, SECOND)), broken_since, duration: 12 * HOUR, ..night(3, 1, vec![stream]) };
+
+        let failures: Vec<_> =
+            seeds("1").into_iter().map(|seed| Lab::run(&scenario, seed).streams[0].failures).collect();
+        println!("-j{slots}, broken after {broken_since:?}: {failures:?} failures");
+        assert!(failures.iter().all(|count| *count <= failures_max));
+    }
+}
+
+#[test]
+fn ignored_evidence_is_caught() {
+    let scenario = Scenario { broken_host: Some((0, SECOND)), ..night(3, 1, vec![sweep(1, MINUTE, 40, HOUR)]) };
+    assert_caught(scenario, Policy::NoEvidence, &[Check::FewFailures]);
+}
