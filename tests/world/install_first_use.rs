@@ -15,6 +15,9 @@ const HOST: &str = "lonely";
 /// The installer must quote this path in the commands that it prints.
 const HOME: &str = "/mnt/ben's home";
 
+/// The README shows the first two. The third is true while other tests keep the machine busy; `first_use` checks an idle one.
+const EXPECTED_WARNINGS: [&str; 3] = ["only 1 of 20 hosts", "could not check the zone", "exceed the idle CPUs"];
+
 /// An ordinary account with an empty home directory.
 struct NewUser {
     machine: Machine,
@@ -45,7 +48,9 @@ impl NewUser {
         let _idle_keyboard = child.stdin.take();
         let outcome = Outcome::from(child.wait_with_output().unwrap());
         assert_eq!(outcome.code, Some(0), "{line}: {outcome:?}");
-        assert!(!outcome.stdout.contains("warning"), "{line}: {outcome:?}");
+        for warning in outcome.stdout.lines().filter(|line| line.contains("warning")) {
+            assert!(EXPECTED_WARNINGS.iter().any(|text| warning.contains(text)), "{line}: {outcome:?}");
+        }
         outcome.stdout.replace('\r', "")
     }
 
