@@ -24,7 +24,6 @@ use super::net::job_list::{JobListService, LocalUserContext};
 use super::net::seeds::ResolverRequest;
 use super::net::transport::Transport;
 use super::notify;
-use super::placements::RecentPlacements;
 use super::reload::ReloadState;
 use super::reservations::{self, ReservationService};
 use super::sensors::Sensors;
@@ -46,6 +45,7 @@ use crate::model::{Destination, Message, NodeId, OptionalFacts, Row, Timestamp};
 use crate::os::clock::{self, ClockJumpDetector};
 use crate::os::net::sockets::ReceiveBuffer;
 use crate::os::poller::Poller;
+use crate::scheduler::placement::advertised::RecentPlacements;
 
 /// Longest poll. Kernel timers stop during suspend, so this bounds the delay of the first report after a resume.
 const POLL_TIMEOUT_MAX: Duration = Duration::from_secs(1);

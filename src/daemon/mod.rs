@@ -19,7 +19,6 @@ mod last_rows;
 mod log;
 mod net;
 mod notify;
-mod placements;
 mod reload;
 mod reservations;
 mod sensors;

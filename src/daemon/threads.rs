@@ -19,7 +19,6 @@ use super::last_rows::LastRows;
 use super::log::Log;
 use super::net::transport::Transport;
 use super::net::{address, seeds};
-use super::placements::RecentPlacements;
 use super::sensors::Sensors;
 use super::sensors::consumers::ConsumerTracker;
 use super::sensors::external::ExternalFacts;
@@ -40,6 +39,7 @@ use crate::cluster::gossip::{HOSTS_MAX, Settings};
 use crate::cluster::membership::{Membership, StartParams};
 use crate::config::paths::{DaemonScope, state_dir};
 use crate::config::{DaemonConfigSources, DaemonSettings};
+use crate::scheduler::placement::advertised::RecentPlacements;
 
 use crate::os::clock;
 use crate::os::entropy;

@@ -69,6 +69,7 @@ const LAYERS: &[Layer] = &[
             "model::reservation",
             "facts",
             "wire",
+            "scheduler::placement::advertised",
             "scheduler::placement::pending",
             "scheduler::reservation",
             "os",

@@ -2,15 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
-use crate::facts::{self, PlacedJobs, PlacementSummary};
+use crate::facts;
 use crate::model::{Age, NodeId, Row, Timestamp};
-use crate::scheduler::placement::pending;
+use crate::scheduler::placement::advertised::{self, PeerPlacements};
 use crate::wire::client::{EncodedRow, TimeAdjustedRow};
-
-/// Each summary of placements costs a pass over the table. This many serve a class that starts its jobs together.
-const SUMMARIES_MAX: usize = 64;
 
 /// All rows of the last snapshot.
 #[derive(Debug, Default)]
@@ -25,9 +21,7 @@ struct CachedRow {
     uptime_seconds: Option<u64>,
     encoded: EncodedRow,
     /// Recent placements by this host's clients.
-    recently_placed_jobs: Vec<PlacedJobs>,
-    /// Replaces that list if it is incomplete.
-    placement_summary: Option<Box<PlacementSummary>>,
+    placements: Option<Box<PeerPlacements>>,
 }
 
 impl CachedRow {
@@ -35,19 +29,8 @@ impl CachedRow {
         let host = facts::host_view_from_row(row, row.introduced);
         let cores = host.cores;
         let uptime_seconds = host.uptime_seconds;
-        let recently_placed_jobs = row.quick.as_ref().map(PlacedJobs::from_report).unwrap_or_default();
-        let placement_summary = match &row.quick {
-            Some(report) if !recently_placed_jobs.is_empty() => PlacementSummary::from_report(report).map(Box::new),
-            Some(_) | None => None,
-        };
-        Self {
-            row: Arc::clone(row),
-            cores,
-            uptime_seconds,
-            encoded: EncodedRow::new(&host),
-            recently_placed_jobs,
-            placement_summary,
-        }
+        let placements = row.quick.as_ref().and_then(PeerPlacements::from_report).map(Box::new);
+        Self { row: Arc::clone(row), cores, uptime_seconds, encoded: EncodedRow::new(&host), placements }
     }
 }
 
@@ -73,28 +56,9 @@ impl RowCache {
 
     /// Pending jobs per host, as advertised by hosts other than `local_id`.
     pub fn remote_pending_jobs(&self, now: Timestamp, local_id: NodeId) -> BTreeMap<NodeId, f64> {
-        let mut jobs_by_host = BTreeMap::new();
-        let mut summary_count = 0;
-        for host in self.0.iter().filter(|host| !host.recently_placed_jobs.is_empty() && host.row.card.id != local_id) {
-            if let Some(summary) = &host.placement_summary
-                && summary_count < SUMMARIES_MAX
-            {
-                summary_count += 1;
-                for target in self.0.iter().map(|target| target.row.card.id) {
-                    if let Some(jobs) = summary.jobs_on(target) {
-                        *jobs_by_host.entry(target).or_default() +=
-                            pending::decay(jobs.into(), now.since(host.row.measured));
-                    }
-                }
-                continue;
-            }
-
-            for placement in &host.recently_placed_jobs {
-                let age = now.since(host.row.measured) + Duration::from_secs(placement.age_seconds.into());
-                *jobs_by_host.entry(placement.target).or_default() += pending::decay(placement.jobs.into(), age);
-            }
-        }
-        jobs_by_host
+        let peers = self.0.iter().filter(|host| host.row.card.id != local_id);
+        let reports = peers.filter_map(|host| Some((host.placements.as_deref()?, now.since(host.row.measured))));
+        advertised::remote_pending_jobs(reports, self.0.iter().map(|host| host.row.card.id))
     }
 
     /// All rows at `now`. `pending` computes a host's pending load from its id and CPU count.
@@ -119,6 +83,8 @@ impl RowCache {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::facts::{HostFacts, Load};
     use crate::model::{Body, Endpoint, HostMetadata, HostState, SessionId, Version};

@@ -4,6 +4,7 @@
 //! [`Policy`] defines a host's cost and [`SelectionCriteria`] its eligibility. [`pending`] tracks recently placed jobs, and
 //! [`dns_selection`] selects the hosts for a DNS name. [`fit_slots`] chooses those of a parallel job.
 
+pub mod advertised;
 mod criteria;
 pub mod dns_selection;
 mod filter;

@@ -1,11 +1,11 @@
-//! Recent job placements by local clients, advertised so that peers count them as pending load.
+//! Advertises the placements of local clients in this host's reports, and reads those of peers as pending load.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use super::pending::decay;
 use crate::facts::{HostFacts, PLACED_JOBS_MAX, PLACEMENT_TARGETS_MAX, PlacedJobs, PlacementSummary};
-use crate::model::{NodeId, Timestamp};
-use crate::scheduler::placement::pending::decay;
+use crate::model::{Body, NodeId, Timestamp};
 
 /// After this long, the target's own load average shows the job.
 const PLACEMENT_ADVERTISE_DURATION: Duration = Duration::from_secs(60);
@@ -17,9 +17,12 @@ const TOKEN_REFILL_INTERVAL: Duration = Duration::from_secs(2);
 /// Enough for several jobs on all hosts of a large lab.
 const ENTRIES_MAX: usize = 1_024;
 
+/// Each summary of placements costs a pass over the table. This many serve a class that starts its jobs together.
+const SUMMARIES_MAX: usize = 64;
+
 /// The most recent placements.
 #[derive(Debug, Default)]
-pub(super) struct RecentPlacements {
+pub struct RecentPlacements {
     entries: VecDeque<(Timestamp, NodeId, u16)>,
     /// Tokens in use; `last_refill_time` is the time of the last refill.
     rate_limit_tokens_used: u32,
@@ -83,6 +86,54 @@ impl RecentPlacements {
             PlacementSummary::add_to_facts(&rounded.filter(|(_, jobs)| *jobs > 0).collect(), facts);
         }
     }
+}
+
+/// The placements in one report of a peer.
+#[derive(Debug)]
+pub struct PeerPlacements {
+    listed: Vec<PlacedJobs>,
+    /// Replaces that list if it is incomplete.
+    summary: Option<PlacementSummary>,
+}
+
+impl PeerPlacements {
+    /// `None` if the report has no placements.
+    #[must_use]
+    pub fn from_report(report: &Body) -> Option<Self> {
+        let listed = PlacedJobs::from_report(report);
+        if listed.is_empty() {
+            return None;
+        }
+        Some(Self { listed, summary: PlacementSummary::from_report(report) })
+    }
+}
+
+/// The jobs that are pending on `hosts`, according to reports of the given ages.
+pub fn remote_pending_jobs<'a>(
+    reports: impl Iterator<Item = (&'a PeerPlacements, Duration)>,
+    hosts: impl Iterator<Item = NodeId> + Clone,
+) -> BTreeMap<NodeId, f64> {
+    let mut jobs_by_host = BTreeMap::new();
+    let mut summary_count = 0;
+    for (placements, report_age) in reports {
+        if let Some(summary) = &placements.summary
+            && summary_count < SUMMARIES_MAX
+        {
+            summary_count += 1;
+            for target in hosts.clone() {
+                if let Some(jobs) = summary.jobs_on(target) {
+                    *jobs_by_host.entry(target).or_default() += decay(jobs.into(), report_age);
+                }
+            }
+            continue;
+        }
+
+        for placement in &placements.listed {
+            let age = report_age + Duration::from_secs(placement.age_seconds.into());
+            *jobs_by_host.entry(placement.target).or_default() += decay(placement.jobs.into(), age);
+        }
+    }
+    jobs_by_host
 }
 
 #[cfg(test)]
