@@ -207,6 +207,10 @@ fn results_in_facts(facts: &HostFacts) -> Vec<HealthCheckResult> {
 /// Whether `host` reports that its sshd no longer listens.
 #[must_use]
 pub fn lacks_sshd(host: &HostView) -> bool {
+    // Ranking asks this of every host, and most have no results.
+    if host.further.get(FACT_NUMBER).is_none() {
+        return false;
+    }
     HealthCheckResult::all_reported_by_host(host).iter().any(|result| result.reason == SSHD_MISSING_REASON)
 }
 

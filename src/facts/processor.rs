@@ -58,7 +58,11 @@ impl Processor {
     /// The clock that `host` reports.
     #[must_use]
     pub fn max_mhz_of(host: &HostView) -> Option<u32> {
-        Reader::new(host.further.get(FACT_NUMBER)?).optional_uint().ok()?
+        match host.further.get(FACT_NUMBER)? {
+            // Every real clock is a two-byte CBOR integer. The general decoder would take a tenth of the time of a ranking.
+            [0x19, high @ 1..=255, low, ..] => Some(u16::from_be_bytes([*high, *low]).into()),
+            bytes => Reader::new(bytes).optional_uint().ok()?,
+        }
     }
 
     /// Adds the CPU to this host's facts.

@@ -19,7 +19,8 @@ impl OptionalFacts {
     #[must_use]
     pub fn get(&self, number: u32) -> Option<&[u8]> {
         // A host has so few that a binary search is slower.
-        self.0.iter().find(|(stored, _)| *stored == number).map(|(_, bytes)| &**bytes)
+        let (stored, bytes) = self.0.iter().find(|(stored, _)| *stored >= number)?;
+        (*stored == number).then_some(bytes)
     }
 
     /// Inserts or replaces a metric.
