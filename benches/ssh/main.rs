@@ -1,9 +1,9 @@
 //! Measures how evenly users spread over hosts, and how long smarterSSH, autoMPIgen and `ssh lab` take.
 //!
 //!     cargo bench --bench ssh                          every part
-//!     cargo bench --bench ssh -- --rows rush,speed     selected parts
+//!     cargo bench --bench ssh -- --rows real,speed     selected parts
 //!
-//! - `rush`: fifty simulated users choose among a hundred hosts, compared with a central scheduler and simpler rules.
+//! - `rank`: ranking 2,000 hosts.
 //! - `filter`: `--where` on the largest possible table.
 //! - `real`: fifty smarterSSH processes choose among sixteen real daemons.
 //! - `speed`: command times, including process start. Needs root.
@@ -12,8 +12,6 @@
 //! `PEERMON_BINARY` selects the executable. Exits 1 if a limit is exceeded.
 #![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a benchmark")]
 
-#[path = "../../tests/world/rush/fleet.rs"]
-mod fleet;
 #[allow(dead_code, reason = "shared with the tests")]
 #[path = "../../tests/world/machine.rs"]
 mod machine;
@@ -34,30 +32,16 @@ mod synthetic_hosts;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use fleet::{Outcome, Strategy, simulate};
 use peermon::model::HostView;
-use peermon::scheduler::placement::Filter;
+use peermon::scheduler::placement::{Filter, Policy, SelectionCriteria, rank};
 use support::{command, fake_daemon, rows, skip};
-
-const SEEDS: std::ops::RangeInclusive<u64> = 1..=20;
-
-const RULES: [(Strategy, &str); 8] = [
-    (Strategy::Greedy, "central scheduler"),
-    (Strategy::OneDaemon, "one daemon"),
-    (Strategy::WithDishonestUser, "  with false jobs"),
-    (Strategy::GossipingDaemons, "fifty daemons"),
-    (Strategy::WithDishonestPeer, "  with false jobs"),
-    (Strategy::IsolatedDaemons, "  pending not gossiped"),
-    (Strategy::Classic, "PeerMon 1.1's rule"),
-    (Strategy::Uniform, "random"),
-];
 
 /// A name, and a measurement that returns whether its limits were met.
 type Part = (&'static str, fn() -> bool);
 
 fn main() -> ExitCode {
     let parts: [Part; 5] = [
-        ("rush", concurrent_logins),
+        ("rank", time_ranking),
         ("filter", time_filter),
         ("real", real::measure_login_spread),
         ("speed", speed::time_commands),
@@ -72,69 +56,41 @@ fn main() -> ExitCode {
     if limits_met { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Times a `--where` filter on the largest possible table.
-fn time_filter() -> bool {
-    const HOSTS: usize = 16_384;
-    let sample_hosts: Vec<HostView> = (1..=20).flat_map(fleet::random_fleet).map(rows::with_all_facts).collect();
-    let hosts: Vec<HostView> = sample_hosts.iter().cycle().take(HOSTS).cloned().collect();
-    let filter: Filter = "gpus_free >= 1 && (load < 3 || room == B12) && mem > 8G".parse().unwrap();
-    let mut times: Vec<f64> = (0..50)
-        .map(|_| {
-            let start = Instant::now();
-            assert!(hosts.iter().filter(|host| filter.evaluate(host) == Some(true)).count() > 0);
-            start.elapsed().as_secs_f64() * 1e3
-        })
-        .collect();
+/// Hosts with 2 to 64 cores, a load per core of 0 to 1.5, and 4 to 256 GiB.
+fn varied_hosts(count: u32) -> Vec<HostView> {
+    let hosts = (0..count).map(|number| {
+        let cores = 2 << (number % 6);
+        let load = f64::from(cores * (number % 151)) / 100.0;
+        rows::host_with_load(&format!("node{number}"), load, cores, 4 + number % 253)
+    });
+    hosts.map(rows::with_all_facts).collect()
+}
+
+fn median_milliseconds(work: impl Fn()) -> f64 {
+    let mut times = Vec::new();
+    for _ in 0..50 {
+        let start = Instant::now();
+        work();
+        times.push(start.elapsed().as_secs_f64() * 1e3);
+    }
     times.sort_by(f64::total_cmp);
-    println!("filter with four conditions, {HOSTS} hosts: median {:.2} ms   goal 5\n", times[times.len() / 2]);
+    times[times.len() / 2]
+}
+
+fn time_ranking() -> bool {
+    let hosts = varied_hosts(2_000);
+    let criteria = SelectionCriteria::unfiltered(Policy::Balanced { tie_tolerance: Policy::DEFAULT_CPU_TIE_TOLERANCE });
+    let time = median_milliseconds(|| assert_eq!(rank(&hosts, &criteria, 1).eligible.len(), hosts.len()));
+    println!("ranking {} hosts: median {time:.2} ms\n", hosts.len());
     true
 }
 
-/// Compares each placement rule with the central scheduler over all seeds.
-fn concurrent_logins() -> bool {
-    println!("50 users, 100 hosts, 20 fleets: cost relative to a central scheduler, and users on the busiest host");
-    println!("{:<22} {:>10} {:>10} {:>10} {:>10}   limits", "", "mean cost", "worst cost", "max users", "relative");
-    let greedy: Vec<Outcome> = SEEDS.map(|seed| simulate(Strategy::Greedy, seed)).collect();
-    let mut limits_met = true;
-    for (rule, name) in RULES {
-        let outcomes: Vec<Outcome> = SEEDS.map(|seed| simulate(rule, seed)).collect();
-        let ratios: Vec<f64> =
-            outcomes.iter().zip(&greedy).map(|(outcome, best)| outcome.mean_cost / best.mean_cost).collect();
-        let peak_ratios = outcomes
-            .iter()
-            .zip(&greedy)
-            .map(|(outcome, best)| f64::from(outcome.max_users_per_host) / f64::from(best.max_users_per_host));
-        let (mean, worst) =
-            (ratios.iter().sum::<f64>() / ratios.len() as f64, ratios.iter().copied().fold(0.0, f64::max));
-        let (max_users, worst_peak_ratio) =
-            (outcomes.iter().map(|outcome| outcome.max_users_per_host).max().unwrap(), peak_ratios.fold(0.0, f64::max));
-        let verdict = match rule {
-            Strategy::OneDaemon => {
-                let is_met = worst <= 1.15 && worst_peak_ratio <= 2.0;
-                limits_met &= is_met;
-                if is_met { "1.15, 2: met" } else { "1.15, 2: MISSED" }
-            }
-            Strategy::WithDishonestUser => "1.20, 2 in a test",
-            Strategy::GossipingDaemons => {
-                let is_met = mean <= 1.20 && worst_peak_ratio <= 1.3;
-                limits_met &= is_met;
-                if is_met { "1.20, 1.3: met" } else { "1.20, 1.3: MISSED" }
-            }
-            Strategy::WithDishonestPeer
-            | Strategy::IsolatedDaemons
-            | Strategy::Greedy
-            | Strategy::Classic
-            | Strategy::Uniform => "",
-        };
-        println!("{name:<22} {mean:>10.3} {worst:>10.3} {max_users:>10} {worst_peak_ratio:>10.2}   {verdict}");
-    }
-
-    println!("\nIn a mixed lab: the jobs' time relative to ignoring the clocks (mean, worst)");
-    for (rule, name) in RULES {
-        let ratios: Vec<f64> = SEEDS.map(|seed| fleet::mixed_lab_time_ratio(rule, seed)).collect();
-        let mean = ratios.iter().sum::<f64>() / ratios.len() as f64;
-        println!("{name:<22} {mean:>10.3} {:>10.3}", ratios.iter().copied().fold(0.0, f64::max));
-    }
-    println!();
-    limits_met
+/// Times a `--where` filter on the largest possible table.
+fn time_filter() -> bool {
+    let hosts = varied_hosts(16_384);
+    let filter: Filter = "gpus_free >= 1 && (load < 3 || room == B12) && mem > 8G".parse().unwrap();
+    let time =
+        median_milliseconds(|| assert!(hosts.iter().filter(|host| filter.evaluate(host) == Some(true)).count() > 0));
+    println!("filter with four conditions, {} hosts: median {time:.2} ms   goal 5\n", hosts.len());
+    true
 }

@@ -64,6 +64,7 @@ pub(crate) fn build_criteria(
     let exclude =
         if flags.exclude.is_empty() { files.exclude.clone() } else { Some(HostList::flatten(&flags.exclude)) };
     Ok(SelectionCriteria {
+        prefers_faster_hosts: flags.gpu.is_none(),
         filters: build_filters(flags),
         exclude: exclude.unwrap_or_default(),
         max_age: flags.max_age.or(files.max_age).map(|Seconds(duration)| duration),
@@ -191,6 +192,7 @@ mod tests {
             from_file,
             SelectionCriteria {
                 policy: Policy::Balanced { tie_tolerance: 0.5 },
+                prefers_faster_hosts: true,
                 exclude: vec!["file".parse().unwrap()],
                 exclude_self: None,
                 max_age: Some(Duration::from_secs(60)),

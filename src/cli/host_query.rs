@@ -23,7 +23,7 @@ use crate::cli::render::{self, ColourStyle};
 use crate::client::{Client, DaemonSelector, HostTable, Placement};
 use crate::config::closest_match;
 use crate::config::values::{Count, RandomSeed};
-use crate::facts::{FIELDS, Processor};
+use crate::facts::FIELDS;
 use crate::model::{
     HistoryPeriod, HistoryQuery, HistoryReply, HistorySummary, HostName, HostView, NodeId, UnobservedPeriod,
 };
@@ -43,8 +43,6 @@ pub(crate) struct HostQuery {
     pub daemon: DaemonSelector,
     /// `--min`
     pub min: Option<Count>,
-    /// Whether the CPU's clock breaks ties.
-    pub prefers_faster_hosts: bool,
     flags: ChooseArgs,
     /// Lacks `--exclude-self`, which needs this host's id from the daemon.
     criteria: SelectionCriteria,
@@ -104,7 +102,6 @@ impl HostQuery {
             daemon,
             settings,
             min: flags.min,
-            prefers_faster_hosts: flags.gpu.is_none(),
             seed: flags.seed.map_or_else(entropy::random_u64, |RandomSeed(seed)| seed),
             flags: flags.clone(),
             criteria,
@@ -200,9 +197,6 @@ impl HostQuery {
     /// Ranks the hosts of `table`.
     pub fn rank<'a>(&self, table: &'a HostTable) -> Ranking<'a> {
         let mut ranking = rank(&table.hosts, &self.criteria_for_table(table), self.seed);
-        if self.prefers_faster_hosts {
-            ranking.prefer_faster_hosts(self.policy());
-        }
         if let Some(reserved_hosts) = &self.reserved_hosts {
             ranking.exclude(&ExclusionReason::QueuedBehindOthers, |host| !reserved_hosts.contains(&host.id));
         }
@@ -233,6 +227,11 @@ impl HostQuery {
         self.criteria.filters.push(expression.parse().expect("built-in expressions are valid"));
     }
 
+    /// Ranks without regard to the CPU's clock, as for work on GPUs.
+    pub fn ignore_clocks(&mut self) {
+        self.criteria.prefers_faster_hosts = false;
+    }
+
     /// Removes and returns the filters, for a caller that applies them itself.
     pub fn take_filters(&mut self) -> Vec<Filter> {
         std::mem::take(&mut self.criteria.filters)
@@ -249,12 +248,7 @@ impl HostQuery {
             return String::new();
         }
 
-        let mut text = render::explain::ranking(ranking, self.policy(), self.seed, naming, ColourStyle::Plain);
-        let has_clocks = ranking.eligible.iter().any(|ranked| Processor::max_mhz_of(ranked.host).is_some());
-        if has_clocks && self.prefers_faster_hosts && self.policy().weighs_expected_load() {
-            text += "Among tied hosts, those with a clearly higher maximum clock come first.\n";
-        }
-        text
+        render::explain::ranking(ranking, self.policy(), self.seed, naming, ColourStyle::Plain)
     }
 
     /// A continuation line for each filter condition that excludes available hosts.

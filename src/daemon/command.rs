@@ -12,6 +12,7 @@ use crate::config::seeds::HostAddress;
 use crate::facts::FactSource;
 use crate::model::reservation::{HoldReservationRequest, QueueRequest, SubscriptionTopic};
 use crate::model::{BackfillMessage, Claim, NetworkList, NodeId, OptionalFacts};
+use crate::scheduler::placement::pending::AdvertisedJobs;
 use crate::scheduler::placement::pending::ClientProcess;
 use crate::wire::client::Reply;
 
@@ -29,7 +30,7 @@ pub(super) enum CoreCommand {
     /// The host was drained or undrained.
     DrainChanged(Option<DrainRecord>),
     /// Local clients placed this many jobs on these hosts.
-    Placed(Vec<(NodeId, u16)>),
+    Placed(AdvertisedJobs),
     /// History backfill messages to send.
     Backfill(Vec<(NodeId, BackfillMessage)>),
     /// The lines of machines.txt, resolved.

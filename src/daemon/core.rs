@@ -41,11 +41,12 @@ use crate::cluster::gossip::NodeInput;
 use crate::config::{DaemonConfigSources, DaemonSettings};
 use crate::facts::{self, FactSource, HostFacts, UserPresence};
 use crate::model::gpu_id::GpuId;
-use crate::model::{Destination, Message, NodeId, OptionalFacts, Row, Timestamp};
+use crate::model::{Destination, Message, OptionalFacts, Row, Timestamp};
 use crate::os::clock::{self, ClockJumpDetector};
 use crate::os::net::sockets::ReceiveBuffer;
 use crate::os::poller::Poller;
 use crate::scheduler::placement::advertised::RecentPlacements;
+use crate::scheduler::placement::pending::AdvertisedJobs;
 
 /// Longest poll. Kernel timers stop during suspend, so this bounds the delay of the first report after a resume.
 const POLL_TIMEOUT_MAX: Duration = Duration::from_secs(1);
@@ -165,6 +166,9 @@ impl CoreThread {
             self.update_gpu_locks();
             let (transport, mut users) = self.transport_and_user_context();
             job_lists.run(transport, &mut users);
+            if self.recent_placements.expire(clock::now()) {
+                self.transport.handle_input(NodeInput::LocalStateChanged);
+            }
             self.poll_sensors();
 
             while is_woken && let Ok(request) = self.snapshot_requests.try_recv() {
@@ -173,7 +177,7 @@ impl CoreThread {
         }
     }
 
-    fn record_placements(&mut self, placements: Vec<(NodeId, u16)>) {
+    fn record_placements(&mut self, placements: AdvertisedJobs) {
         if self.recent_placements.record(clock::now(), &placements) {
             self.transport.handle_input(NodeInput::LocalStateChanged);
         }

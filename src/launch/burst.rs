@@ -1,4 +1,4 @@
-//! Spreads jobs that are started at the same moment.
+//! Spreads logins and jobs that are started at the same moment.
 //!
 //! Simultaneous commands all rank the same table, which shows none of their placements yet. Each therefore lets the
 //! daemon, which handles one request at a time, make the final choice among its best hosts.

@@ -305,7 +305,7 @@ impl<'a> Launcher<'a> {
     }
 
     /// A login cannot see ssh's result and try again, so it relies on the refusals that jobs have recorded.
-    fn demote_refusing_hosts(&self, ranking: &mut Ranking<'_>, should_explain: bool) {
+    fn demote_refusing_hosts(&mut self, ranking: &mut Ranking<'_>, should_explain: bool) {
         let is_chosen_by_rank = matches!(self.selection, HostSelectionMode::Best | HostSelectionMode::Sticky);
         if self.local.work != Work::Login || !is_chosen_by_rank {
             return;
@@ -313,6 +313,8 @@ impl<'a> Launcher<'a> {
 
         let mut hosts = refusals::refusing_hosts(&self.query.settings.environment);
         hosts.retain(|host| !self.is_direct(*host));
+        // The daemon compares only costs, and would undo the demotion.
+        self.should_use_daemon_placement &= hosts.is_empty();
         refusals::demote_refusing_hosts(&hosts, ranking, should_explain.then_some(self.console));
     }
 

@@ -12,6 +12,7 @@ mod ages;
 mod amplification;
 mod authentication;
 mod bounds;
+mod classes;
 mod crashes;
 mod disk_space;
 mod faults;
@@ -33,6 +34,9 @@ mod rejoining;
 mod relays;
 mod reservations;
 mod rng;
+#[allow(dead_code, reason = "shared with the other harnesses")]
+#[path = "../support/rows.rs"]
+mod rows;
 mod sealing;
 mod steady_state;
 mod stress;

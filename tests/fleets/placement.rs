@@ -10,7 +10,7 @@ use peermon::sim::Fleet;
 use crate::fleet_ext::FleetExt;
 use crate::{converged_fleet, seconds};
 
-/// The delay that the `rush` tests assume when fifty users of fifty daemons choose within a second.
+/// The delay that the `classes` tests assume for an early report.
 const PROPAGATION_DELAY: Duration = Duration::from_millis(250);
 
 #[test]

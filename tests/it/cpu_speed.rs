@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use peermon::facts::{UserPresence, physical_cores};
 use peermon::model::HostView;
 
 use crate::command::run_against;
 use crate::fake_daemon::FakeDaemon;
-use crate::rows::{host_with_load, with_clock};
+use crate::rows::{host_with_load, with_clock, with_facts};
 use crate::support::daemon::Host;
 
 fn desktop(name: &str, load: f64, mhz: u32) -> HostView {
@@ -46,8 +47,26 @@ fn faster_hosts_win_ties() {
 }
 
 #[test]
-fn speed_never_outweighs_load() {
+fn speed_outweighs_load_only_on_idle_cores() {
     assert_eq!(choices(&[desktop("fast", 1.0, 5_000), desktop("slow", 0.0, 1_500)], "ssh -i"), ["slow"]);
+
+    for (load, expected) in [(3.0, "fast"), (4.0, "slow")] {
+        let fast = with_facts(desktop("fast", load, 5_000), |facts| physical_cores::add_to_facts(facts, 4));
+        assert_eq!(choices(&[fast, desktop("slow", 0.0, 1_500)], "ssh -i"), [expected]);
+    }
+}
+
+#[test]
+fn users_outweigh_speed_but_not_load() {
+    let with_users = |host, users| {
+        with_facts(host, |facts| UserPresence { users, ..UserPresence::default() }.add_to_facts(facts, &[]))
+    };
+    let hosts = [with_users(desktop("fast", 0.0, 4_900), 6), with_users(desktop("slow", 0.0, 4_000), 1)];
+    assert_eq!(choices(&hosts, "ssh -i"), ["slow"]);
+    assert_eq!(choices(&hosts, "ssh -i -c"), ["fast"]);
+
+    let hosts = [with_users(desktop("idle", 0.0, 4_000), 40), with_users(desktop("busy", 2.0, 4_000), 1)];
+    assert_eq!(choices(&hosts, "ssh -i"), ["idle"]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use peermon::facts::{Pressure, QueueState, UserPresence, physical_cores};
+use peermon::facts::{Pressure, QueueState, UserPresence, physical_cores, recent_load};
 use peermon::model::HostView;
 use peermon::scheduler::placement::{Policy, SelectionCriteria, SlotRequest, SlotsPerHost, fit_slots, rank};
 use rand::seq::IndexedRandom;
@@ -11,7 +11,7 @@ use rand_pcg::Pcg64;
 
 use crate::command::{Sandbox, run_against};
 use crate::fake_daemon::FakeDaemon;
-use crate::rows::{host_with_load, with_facts};
+use crate::rows::{host_with_load, with_clock, with_facts};
 
 /// A generated host, in the terms in which the tests judge a file.
 #[derive(Clone, Copy, Debug)]
@@ -21,16 +21,17 @@ struct Machine {
     load: f64,
     pending: u32,
     reserved: u32,
+    memory_gib: u32,
 }
 
 impl Machine {
-    fn generate(rng: &mut Pcg64) -> Self {
+    fn generate(index: usize, rng: &mut Pcg64) -> Self {
         let cores: u32 = *[4, 4, 6, 8, 16, 24].choose(rng).unwrap();
         let threads: u32 = cores * *[1, 2].choose(rng).unwrap();
         let load_limit = *[40, 40, 300, threads as usize * 130].choose(rng).unwrap();
         let load = rng.random_range(0..load_limit) as f64 / 100.0;
         let [pending, reserved] = [(); 2].map(|()| *[0, 0, 0, 0, 0, 0, 1, cores].choose(rng).unwrap());
-        Self { threads, cores, load, pending, reserved }
+        Self { threads, cores, load, pending, reserved, memory_gib: 4 << (index % 5) }
     }
 
     fn busy(self) -> u32 {
@@ -45,14 +46,20 @@ impl Machine {
         }
     }
 
-    /// 0 if each rank gets an idle core, 1 if it gets an idle thread, and 2 if the host is oversubscribed.
+    /// 0 if each rank gets an idle core, 1 if it gets an idle thread, 2 if it lacks half a GiB, and 3 if the host is oversubscribed.
     fn grade(self, ranks: u32, slots: SlotsPerHost) -> u32 {
         let cores = if slots == SlotsPerHost::PerCpu { self.threads } else { self.cores };
-        u32::from(self.busy() + ranks > cores) + u32::from(self.busy() + ranks > self.threads)
+        if self.busy() + ranks > self.threads {
+            3
+        } else if ranks > 2 * self.memory_gib {
+            2
+        } else {
+            u32::from(self.busy() + ranks > cores)
+        }
     }
 
     fn to_host(self, index: usize) -> HostView {
-        let host = host_with_load(&format!("n{index}"), self.load, self.threads, 4 << (index % 5));
+        let host = host_with_load(&format!("n{index}"), self.load, self.threads, self.memory_gib);
         with_facts(HostView { pending_hundredths: self.pending * 100, ..host }, |facts| {
             physical_cores::add_to_facts(facts, self.cores);
             QueueState { reserved_cpus: self.reserved, ..QueueState::default() }.add_to_facts(facts);
@@ -95,7 +102,7 @@ fn best_possible_grade(lab: &[Machine], request: SlotRequest, slots: SlotsPerHos
 
 fn check_against_search(seed: u64, host_count: usize, total_max: usize) {
     let mut rng = Pcg64::seed_from_u64(seed);
-    let lab: Vec<Machine> = (0..host_count).map(|_| Machine::generate(&mut rng)).collect();
+    let lab: Vec<Machine> = (0..host_count).map(|index| Machine::generate(index, &mut rng)).collect();
     let hosts: Vec<HostView> = lab.iter().enumerate().map(|(index, machine)| machine.to_host(index)).collect();
     let ranking = rank(&hosts, &SelectionCriteria::unfiltered(Policy::Balanced { tie_tolerance: 0.1 }), seed);
 
@@ -190,6 +197,61 @@ fn tiny_host_does_not_shrink_job() {
     let hosts = lab(&[(0.0, 2), (1.0, 16)]);
     assert_eq!(choices(&hosts, "-s cores"), ["b"]);
     assert_eq!(choices(&lab(&[(0.0, 2), (14.0, 16)]), "-s cores"), ["a"]);
+}
+
+#[test]
+fn old_dual_core_is_left_out() {
+    let with_threads = |host: HostView| {
+        let cores = host.cores.unwrap() / 2;
+        with_facts(host, |facts| physical_cores::add_to_facts(facts, cores))
+    };
+    let hosts: Vec<HostView> = lab(&[(0.0, 4), (0.6, 32), (0.6, 32)]).into_iter().map(with_threads).collect();
+    assert_eq!(choices(&hosts, "-n 24 -s cores -x"), ["bc"]);
+    assert_eq!(choices(&hosts, "-s cores"), ["b", "c"]);
+}
+
+#[test]
+fn ranks_need_memory() {
+    let mut hosts = lab(&[(0.0, 16), (0.6, 16), (0.6, 16)]);
+    hosts[0].memory_available_mib = Some(2_150);
+    assert_eq!(choices(&hosts, "-n 24 -s cores -x"), ["bc"]);
+}
+
+#[test]
+fn one_server_beats_six_faster_desktops() {
+    let mut hosts: Vec<HostView> = lab(&[(0.0, 4); 6]).into_iter().map(|host| with_clock(host, 4_600)).collect();
+    hosts.push(with_clock(host_with_load("server", 0.0, 32, 64), 3_700));
+    assert_eq!(choices(&hosts, "-n 24 -s cores -x"), ["server"]);
+    assert!(!choices(&hosts, "-n 4 -s cores -x").contains(&"server".to_owned()));
+
+    hosts[6] = with_clock(hosts[6].clone(), 2_000);
+    assert_eq!(choices(&hosts, "-n 24 -s cores -x"), ["abcdef"]);
+}
+
+#[test]
+fn excess_ranks_are_spread_evenly() {
+    let file = run_against(&FakeDaemon::with_hosts(lab(&[(12.0, 16); 4])), "mpigen -i -I -n 28 -s cores -x").stdout;
+    assert_eq!(file.matches(" slots=7\n").count(), 4, "{file}");
+}
+
+#[test]
+fn run_queue_shows_starts_and_ends() {
+    let host = |name, load, running: u32| {
+        with_facts(host_with_load(name, load, 8, 64), |facts| recent_load::add_to_facts(facts, running * 100))
+    };
+    assert_eq!(choices(&[host("started", 1.0, 8), host("ended", 7.0, 0)], "-s cores"), ["ended"]);
+    assert_eq!(choices(&[host("idle", 0.0, 0), host("blocked", 7.0, 0)], "-s cores"), ["idle"]);
+}
+
+#[test]
+fn idle_lab_causes_no_warning() {
+    assert_eq!(warnings(&lab(&[(0.9, 64); 3]), "-n 3"), "");
+
+    let mut hosts = lab(&[(0.0, 8); 3]);
+    hosts.iter_mut().for_each(|host| host.pending_hundredths = 1_600);
+    for arguments in ["-n 3", "-n 3 -c", "-n 3 -s 4"] {
+        assert_eq!(warnings(&hosts, arguments), "", "{arguments}");
+    }
 }
 
 #[test]

@@ -56,7 +56,7 @@ fn order_matches_documented_ranking_example() {
     orders.sort();
     orders.dedup();
     assert_eq!(orders, ["cdab", "dcab"]);
-    // With 6 pending on d: c first, then {d, a} in random order, then b.
+    // With 6 pending on d: c first, then a, which is tied with d and has less pending, then b.
     let mut hosts = lab();
     hosts[3].pending_hundredths = 600;
     daemon.set_behavior(Behavior::Table(Box::new(table(hosts))));
@@ -64,7 +64,7 @@ fn order_matches_documented_ranking_example() {
         (0..12).map(|seed| run_against(&daemon, &format!("query --seed {seed}")).stdout.replace('\n', "")).collect();
     orders.sort();
     orders.dedup();
-    assert_eq!(orders, ["cadb", "cdab"]);
+    assert_eq!(orders, ["cadb"]);
 }
 
 #[test]
@@ -296,7 +296,9 @@ excluded  watcher         collector: does not accept work
 excluded  shaky           suspect: not responding
 excluded  gone            dead: stopped reporting
 
-balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within 0 are tied and ordered at random.
+balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within 0 are tied.
+Tied hosts with the fewest users and pending jobs per CPU come first, and equal ones at random.
+Each clock step of 15% below the fastest host counts as one user per 4 CPUs. Hosts with a user for each core come last.
 --seed 1 reproduces this order.
 "
     );
@@ -327,7 +329,7 @@ fn explain_option_shows_when_core_count_is_capped() {
     let explanation = run_against(&FakeDaemon::with_hosts(hosts), "query --explain").stderr;
     for line in [
         "crowding 0.016 = (0.00 * 64/65536 + 0.00 + 1) / 64; memory 0.016 = 1 / 64.00; 65536 cores capped at 64 (8 times the median)\n",
-        "\nAmong equally idle hosts, a large host's chance of coming first is limited to its share of their cores.\n",
+        "\nSo are hosts that cost more only for their size,",
     ] {
         assert!(explanation.contains(line), "{explanation}");
     }

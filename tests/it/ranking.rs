@@ -57,10 +57,10 @@ fn balanced_policy_cost_includes_the_new_job() {
 
 #[test]
 fn pending_jobs_increase_balanced_cost() {
-    // With 6 pending on d: 12/32 + 1/128 = 0.3828. c is first; d and a (0.425) are equal; then b.
+    // With 6 pending on d: 12/32 + 1/128 = 0.3828. c is first; d and a (0.425) are tied, and a has less pending; then b.
     let mut hosts = lab();
     hosts[3].pending_hundredths = 600;
-    check_orders(&hosts, BALANCED, &["cdab", "cadb"]);
+    check_orders(&hosts, BALANCED, &["cadb"]);
 }
 
 #[test]
@@ -325,13 +325,18 @@ proptest! {
         hosts in prop::collection::vec(any_host(), 0..40), policy in any_policy(), seed: u64,
     ) {
         let ranking = rank(&hosts, &SelectionCriteria::unfiltered(policy), seed);
+        let mut highest_best_load = 0.0_f64;
         for (position, current) in ranking.eligible.iter().enumerate() {
             let remaining = &ranking.eligible[position..];
             let best = remaining.iter().min_by(|a, b| a.cost.total().total_cmp(&b.cost.total())).unwrap();
-            let load = |ranked: &RankedHost<'_>| CPU.cost(ranked.host).total();
-            let is_smaller = current.cores < best.cores || current.host.memory_available_mib < best.host.memory_available_mib;
-            let is_as_idle = load(current) <= load(best) + policy.tie_tolerance() + 1e-9;
-            let is_only_smaller = matches!(policy, Policy::Balanced { .. }) && is_smaller && is_as_idle;
+            // Memory below 4 GiB counts like load. A host that was once tied stays so.
+            let load = |ranked: &RankedHost<'_>| {
+                let scarcity = ranked.host.memory_available_mib.map_or(1.0, |mib| 1024.0 / f64::from(mib.min(4096)));
+                CPU.cost(ranked.host).total() + scarcity
+            };
+            highest_best_load = highest_best_load.max(load(best));
+            let is_as_idle = load(current) <= highest_best_load + policy.tie_tolerance() + 1e-9;
+            let is_only_smaller = matches!(policy, Policy::Balanced { .. }) && is_as_idle;
             let best = best.cost.total();
             prop_assert!(current.cost.total() <= best + policy.tie_tolerance() || is_only_smaller);
             let is_fresh_and_tied = |other: &RankedHost<'_>| {

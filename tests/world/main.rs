@@ -41,7 +41,6 @@ mod real_ssh;
 mod recipes;
 mod release;
 mod restart_backoff;
-mod rush;
 mod sensors;
 mod serve;
 mod service;

@@ -5,6 +5,7 @@ use super::table::{Alignment, Cell, Emphasis, format_rows};
 use super::{ColourStyle, units};
 use crate::facts::{UserPresence, lacks_sshd, recent_load};
 use crate::model::parse::hostlist::natural_order;
+use crate::scheduler::placement::pending::unseen_load_hundredths;
 use crate::scheduler::placement::{ClassicPolicySortKey, Cost, Policy, RankedHost, Ranking};
 
 /// Lists the eligible hosts best first, then the excluded ones, then the formula and the seed that reproduces the
@@ -30,7 +31,7 @@ pub fn ranking(
             (index + 1).to_string().into(),
             naming.format_host(ranked.host).into(),
             format_cost(&ranked.cost).into(),
-            (format_cost_terms(ranked, policy) + &notes).into(),
+            (format_cost_terms(ranked, policy) + &format_tie_breaks(ranked) + &notes).into(),
         ]);
     }
 
@@ -58,11 +59,11 @@ fn format_cost(cost: &Cost) -> String {
 
 /// The formula with the host's values filled in.
 pub(super) fn format_cost_terms(ranked: &RankedHost<'_>, policy: &Policy) -> String {
-    let RankedHost { host, cost, cores } = ranked;
+    let RankedHost { host, cost, cores, .. } = ranked;
     let load = host.load1_hundredths.map_or("?".to_owned(), |load| units::format_hundredths(load.into()));
     let load = reported_cores_if_capped(ranked)
         .map_or(load.clone(), |reported_cores| format!("{load} * {cores}/{reported_cores}"));
-    let pending_load = units::format_hundredths(host.pending_hundredths.into());
+    let pending_load = units::format_hundredths(unseen_load_hundredths(host).into());
     let console_penalty = if UserPresence::has_console_user_penalty(host) { " + 1 (console in use)" } else { "" };
     let memory = host.memory_available_mib;
 
@@ -92,24 +93,44 @@ pub(super) fn format_cost_terms(ranked: &RankedHost<'_>, policy: &Policy) -> Str
     }
 }
 
+/// What ranks a host behind others with which it is tied.
+fn format_tie_breaks(ranked: &RankedHost<'_>) -> String {
+    let mut text = String::new();
+    let users = UserPresence::from_host(ranked.host).map_or(0, |presence| presence.users);
+    if users > 0 && matches!(ranked.cost, Cost::Balanced { .. }) {
+        text += &format!("; users {users}");
+    }
+    if ranked.speed_class > 0 {
+        text += &format!("; clock step {}", ranked.speed_class);
+    }
+    text
+}
+
 /// The core count that a host reports, if it was capped.
 fn reported_cores_if_capped(ranked: &RankedHost<'_>) -> Option<u32> {
     ranked.host.cores.filter(|reported_cores| *reported_cores > ranked.cores)
 }
 
-/// One line with the formula and, if it applies, a second about the limit on large hosts.
+/// The formula, and the order of tied hosts.
 fn describe_policy(policy: &Policy) -> String {
     let tie_breaking_note = "are tied and ordered at random";
     match *policy {
         Policy::Balanced { tie_tolerance: delta } => {
-            let host_size_weighting_note = "\nAmong equally idle hosts, a large host's chance of coming first is limited to its share of their cores.";
-            let host_size_weighting_note = if delta > 0.0 { host_size_weighting_note } else { "" };
+            let size_note = if delta > 0.0 {
+                "\nSo are hosts that cost more only for their size, except the smallest, and much faster ones with an idle core."
+            } else {
+                ""
+            };
             format!(
-                "balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within {delta} {tie_breaking_note}.{host_size_weighting_note}"
+                "balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within {delta} are tied.{size_note}\n\
+                 Tied hosts with the fewest users and pending jobs per CPU come first, and equal ones at random.\n\
+                 Each clock step of 15% below the fastest host counts as one user per 4 CPUs. Hosts with a user for each core come last."
             )
         }
         Policy::Cpu { tie_tolerance: delta } => {
-            format!("cpu: (load + pending) / cores; lower is better; costs within {delta} {tie_breaking_note}.")
+            format!(
+                "cpu: (load + pending) / cores; lower is better; costs within {delta} {tie_breaking_note}, faster clocks first."
+            )
         }
         Policy::Memory { tie_tolerance_bytes: delta_bytes } => {
             let delta = units::format_bytes(delta_bytes);

@@ -71,7 +71,10 @@ struct DnsUpdateOptions {
 /// Ranks the hosts and updates the name.
 pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
     let mut query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
-    query.prefers_faster_hosts = false;
+    if !matches!(query.policy(), Policy::Balanced { .. }) {
+        // Without the user counts, the fastest hosts would never leave the name.
+        query.ignore_clocks();
+    }
     let settings = &query.settings;
     let mut options = DnsUpdateOptions::from_args(&args, settings)?;
     if !options.dry_run && demo::is_demo(&query.daemon) {

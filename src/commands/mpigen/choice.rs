@@ -92,7 +92,7 @@ pub(super) fn warn_if_logins_fail(hosts: &[&HostView], query: &HostQuery, table:
     }
 }
 
-/// Names the hosts that will have more tasks than CPUs.
+/// Names the hosts on which the requested slots exceed the idle CPUs. Pending work may never start, so it does not count.
 pub(super) fn warn_if_crowded(
     job: &Job,
     chosen: &[HostSlots<'_>],
@@ -101,15 +101,15 @@ pub(super) fn warn_if_crowded(
     console: &Console,
 ) {
     let crowded = crowded_hosts(chosen);
-    if !job.has_cpu_slots() || crowded.is_empty() {
+    if job.slots == SlotsPerHost::Unspecified || !job.has_cpu_slots() || crowded.is_empty() {
         return;
     }
 
     let advice = if table.hosts.iter().any(|host| host.pending_hundredths > 0)
         && count_crowded_without_pending(job, query, table) < crowded.len()
     {
-        "the cause is pending work, such as a recent host file; it fades within minutes, and a file written with \
-         --no-pending adds none"
+        "the cause is pending work, such as a recent host file; try again in 15 seconds (a file written with \
+         --no-pending adds none)"
     } else if job.may_split_hosts() {
         "request fewer slots"
     } else {
@@ -122,8 +122,9 @@ pub(super) fn warn_if_crowded(
 }
 
 fn crowded_hosts<'a>(chosen: &[HostSlots<'a>]) -> Vec<&'a HostView> {
-    let crowded =
-        chosen.iter().filter(|slots| Some(busy_cpus(slots.host).saturating_add(slots.rank_count())) > slots.host.cores);
+    let crowded = chosen
+        .iter()
+        .filter(|slots| Some(busy_cpus(slots.host, 0).saturating_add(slots.rank_count())) > slots.host.cores);
     crowded.map(|slots| slots.host).collect()
 }
 

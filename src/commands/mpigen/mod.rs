@@ -54,7 +54,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
 
     if slots == SlotsPerHost::PerFreeGpu {
         query.add_filter("gpus_free >= 1");
-        query.prefers_faster_hosts = false;
+        query.ignore_clocks();
     }
     let job = Job { request, slots, format };
 
@@ -79,7 +79,9 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     let naming = if args.ip { HostNamingMode::Addresses } else { HostNamingMode::Names };
     console.print_stderr(&query.explanation(&ranking, naming));
     if args.choose.explain && job.is_fitted(&query) {
-        console.print_stderr("Hosts on which the slots fit on idle cores were chosen first, whatever their cost.\n");
+        console.print_stderr(
+            "Hosts on which the slots fit on idle cores were chosen first, and of those few and fast ones.\n",
+        );
     }
 
     let requested_hosts = match request {

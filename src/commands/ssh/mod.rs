@@ -120,6 +120,10 @@ fn build_launcher<'a>(args: &SshArgs, query: HostQuery, console: &'a Console) ->
     launcher.max_candidates = args.num;
     launcher.should_probe &= !args.no_probe;
     launcher.should_add_pending_load = !args.no_pending;
+    launcher.should_use_daemon_placement = launcher.selection == HostSelectionMode::Best
+        && !args.no_pending
+        && args.choose.gpu.is_none()
+        && args.wait.is_none();
     launcher.verbose = args.verbose;
     launcher
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use super::pending::decay;
+use super::pending::{AdvertisedJobs, PARALLEL_START_TIME, TRACE_JOB_COUNT, decay};
 use crate::facts::{HostFacts, PLACED_JOBS_MAX, PLACEMENT_TARGETS_MAX, PlacedJobs, PlacementSummary};
 use crate::model::{Body, NodeId, Timestamp};
 
@@ -20,10 +20,19 @@ const ENTRIES_MAX: usize = 1_024;
 /// Each summary of placements costs a pass over the table. This many serve a class that starts its jobs together.
 const SUMMARIES_MAX: usize = 64;
 
+#[derive(Clone, Copy, Debug)]
+struct Entry {
+    placed_at: Timestamp,
+    target: NodeId,
+    /// Zero once a parallel job has had its time to start.
+    jobs: u16,
+    is_parallel: bool,
+}
+
 /// The most recent placements.
 #[derive(Debug, Default)]
 pub struct RecentPlacements {
-    entries: VecDeque<(Timestamp, NodeId, u16)>,
+    entries: VecDeque<Entry>,
     /// Tokens in use; `last_refill_time` is the time of the last refill.
     rate_limit_tokens_used: u32,
     last_refill_time: Timestamp,
@@ -31,24 +40,36 @@ pub struct RecentPlacements {
 
 impl RecentPlacements {
     /// Records the placements of one request. Returns whether to send a report immediately.
-    pub fn record(&mut self, now: Timestamp, placements: &[(NodeId, u16)]) -> bool {
-        self.entries.retain(|(placed_at, ..)| now.since(*placed_at) < PLACEMENT_ADVERTISE_DURATION);
-        for &(target, jobs) in placements {
-            match self
-                .entries
-                .iter_mut()
-                .find(|(placed_at, id, _)| *id == target && now.since(*placed_at) < TOKEN_REFILL_INTERVAL)
-            {
-                Some((_, _, total_jobs)) => *total_jobs = total_jobs.saturating_add(jobs),
-                None => self.entries.push_back((now, target, jobs)),
+    pub fn record(&mut self, now: Timestamp, placements: &AdvertisedJobs) -> bool {
+        let is_parallel = placements.is_parallel;
+        for &(target, jobs) in &placements.jobs {
+            let mut latest = self.entries.iter_mut().filter(|entry| now.since(entry.placed_at) < TOKEN_REFILL_INTERVAL);
+            match latest.find(|entry| entry.target == target && entry.is_parallel == is_parallel) {
+                Some(entry) => entry.jobs = entry.jobs.saturating_add(jobs),
+                None => self.entries.push_back(Entry { placed_at: now, target, jobs, is_parallel }),
             }
         }
         self.entries.drain(..self.entries.len().saturating_sub(ENTRIES_MAX));
 
-        !placements.is_empty() && self.take_report_token(now)
+        !placements.jobs.is_empty() && self.take_report_token(now, IMMEDIATE_REPORT_BURST_MAX)
     }
 
-    fn take_report_token(&mut self, now: Timestamp) -> bool {
+    /// Forgets old placements, and withdraws the slots of parallel jobs. Returns whether to send a report immediately.
+    pub fn expire(&mut self, now: Timestamp) -> bool {
+        self.entries.retain(|entry| now.since(entry.placed_at) < PLACEMENT_ADVERTISE_DURATION);
+
+        let mut has_withdrawn = false;
+        for entry in &mut self.entries {
+            if entry.is_parallel && entry.jobs > 0 && now.since(entry.placed_at) >= PARALLEL_START_TIME {
+                entry.jobs = 0;
+                has_withdrawn = true;
+            }
+        }
+        // Half of the tokens stay for new placements, which are more urgent.
+        has_withdrawn && self.take_report_token(now, IMMEDIATE_REPORT_BURST_MAX / 2)
+    }
+
+    fn take_report_token(&mut self, now: Timestamp, burst_max: u32) -> bool {
         let refilled_tokens =
             u32::try_from(now.since(self.last_refill_time).as_micros() / TOKEN_REFILL_INTERVAL.as_micros())
                 .unwrap_or(u32::MAX);
@@ -57,20 +78,18 @@ impl RecentPlacements {
             self.last_refill_time = now;
         }
 
-        let can_report_immediately = self.rate_limit_tokens_used < IMMEDIATE_REPORT_BURST_MAX;
+        let can_report_immediately = self.rate_limit_tokens_used < burst_max;
         self.rate_limit_tokens_used += u32::from(can_report_immediately);
         can_report_immediately
     }
 
     /// Adds the recent placements to this host's facts.
     pub fn add_to_facts(&self, now: Timestamp, facts: &mut HostFacts) {
-        let recent = self.entries.iter().filter(|(placed_at, ..)| now.since(*placed_at) < PLACEMENT_ADVERTISE_DURATION);
-
         // Earlier versions read only this list.
         let mut listed = Vec::new();
         let mut job_count = 0;
         let mut jobs_by_host: BTreeMap<NodeId, f64> = BTreeMap::new();
-        for &(placed_at, target, jobs) in recent.clone().rev() {
+        for &Entry { placed_at, target, jobs, .. } in self.entries.iter().rev() {
             let age = now.since(placed_at);
             if job_count < PLACED_JOBS_MAX {
                 let jobs = u8::try_from(jobs).unwrap_or(u8::MAX);
@@ -81,9 +100,9 @@ impl RecentPlacements {
         }
         PlacedJobs::add_to_facts(&listed, facts);
 
-        if job_count > PLACED_JOBS_MAX || recent.count() > PLACEMENT_TARGETS_MAX {
+        if job_count > PLACED_JOBS_MAX || self.entries.len() > PLACEMENT_TARGETS_MAX {
             let rounded = jobs_by_host.into_iter().map(|(host, jobs)| (host, jobs.round() as u16));
-            PlacementSummary::add_to_facts(&rounded.filter(|(_, jobs)| *jobs > 0).collect(), facts);
+            PlacementSummary::add_to_facts(&rounded.collect(), facts);
         }
     }
 }
@@ -122,7 +141,7 @@ pub fn remote_pending_jobs<'a>(
             summary_count += 1;
             for target in hosts.clone() {
                 if let Some(jobs) = summary.jobs_on(target) {
-                    *jobs_by_host.entry(target).or_default() += decay(jobs.into(), report_age);
+                    *jobs_by_host.entry(target).or_default() += decay(f64::from(jobs).max(TRACE_JOB_COUNT), report_age);
                 }
             }
             continue;
@@ -130,7 +149,8 @@ pub fn remote_pending_jobs<'a>(
 
         for placement in &placements.listed {
             let age = report_age + Duration::from_secs(placement.age_seconds.into());
-            *jobs_by_host.entry(placement.target).or_default() += decay(placement.jobs.into(), age);
+            *jobs_by_host.entry(placement.target).or_default() +=
+                decay(f64::from(placement.jobs).max(TRACE_JOB_COUNT), age);
         }
     }
     jobs_by_host
@@ -145,7 +165,8 @@ mod tests {
         let mut placements = RecentPlacements::default();
         let at = |millis: u64| Timestamp::from_micros(1).after(Duration::from_millis(millis));
         let host = |number: u64| NodeId::from_bytes([number as u8 % 5; 6]);
-        let reports = (0..1_000).filter(|number| placements.record(at(number * 20), &[(host(*number), 1)])).count();
+        let login = |number| AdvertisedJobs { jobs: vec![(host(number), 1)], is_parallel: false };
+        let reports = (0..1_000).filter(|number| placements.record(at(number * 20), &login(*number))).count();
         assert!((16..=19).contains(&reports), "{reports}");
         let mut facts = HostFacts::default();
         placements.add_to_facts(at(20_000), &mut facts);
@@ -154,6 +175,7 @@ mod tests {
             decoded.iter().map(|placement| u32::from(placement.jobs)).sum::<u32>() == 16
                 && decoded.len() <= PLACEMENT_TARGETS_MAX
         );
+        assert!(!placements.expire(at(90_000)));
         let mut later = HostFacts::default();
         placements.add_to_facts(at(90_000), &mut later);
         assert_eq!(later, HostFacts::default());

@@ -94,6 +94,8 @@ impl fmt::Display for HostPattern {
 pub struct SelectionCriteria {
     /// The ranking policy.
     pub policy: Policy,
+    /// Whether the CPU's clock matters, which it does not for work on GPUs.
+    pub prefers_faster_hosts: bool,
     /// Hosts to exclude.
     pub exclude: Vec<HostPattern>,
     /// This host, if it is excluded.
@@ -108,7 +110,14 @@ impl SelectionCriteria {
     /// Ranks all available hosts by `policy`.
     #[must_use]
     pub fn unfiltered(policy: Policy) -> Self {
-        Self { policy, exclude: Vec::new(), exclude_self: None, max_age: None, filters: Vec::new() }
+        Self {
+            policy,
+            prefers_faster_hosts: true,
+            exclude: Vec::new(),
+            exclude_self: None,
+            max_age: None,
+            filters: Vec::new(),
+        }
     }
 
     /// Why `host` is not eligible, or `None` if it is.

@@ -5,10 +5,16 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use super::criteria::ExclusionReason;
+use super::occupancy;
 use super::policy::Policy;
-use super::rank::{RankedHost, Ranking};
+use super::rank::{RankedHost, Ranking, compare_by_cost};
+use super::ties::{MUCH_FASTER_CLASSES, is_tied, order_ties};
 use crate::facts::lacks_sshd;
-use crate::model::{HostState, HostView, NetworkList, NodeId, is_advertisable};
+use crate::model::{HostState, HostView, NetworkList, NodeId, SeededRng, is_advertisable};
+
+/// An idle host of this size has room for its share of a class, however many sessions were forgotten on it. Such hosts get up to
+/// half of the addresses before users are compared.
+const SERVER_CPUS_MIN: u32 = 32;
 
 /// The address families to publish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -94,25 +100,51 @@ impl DnsSelection {
         let is_published = |ranked: &RankedHost<'_>| {
             ranked.host.addresses.iter().chain([&ranked.host.address]).any(|address| published.contains(address))
         };
+        if let Policy::Balanced { tie_tolerance } = *policy {
+            deduplicated_hosts = self.order_for_name(deduplicated_hosts, tie_tolerance, is_published);
+        }
+
         let (best, rest) = deduplicated_hosts.split_at(self.count.min(deduplicated_hosts.len()));
         let (mut chosen, mut additions): (Vec<_>, Vec<_>) = best.iter().copied().partition(is_published);
         let mut published_hosts_to_remove: Vec<RankedHost<'a>> = rest.iter().copied().filter(is_published).collect();
 
-        let compare_by_cost = |a: &RankedHost<'_>, b: &RankedHost<'_>| a.cost.total().total_cmp(&b.cost.total());
         additions.sort_by(compare_by_cost);
         published_hosts_to_remove.sort_by(compare_by_cost);
         for removal in published_hosts_to_remove {
-            match additions.last() {
-                Some(worst) if self.should_keep_published_host(policy, removal.cost.total(), worst.cost.total()) => {
-                    additions.pop();
-                    chosen.push(removal);
-                }
-                Some(_) | None => break,
+            if let Some(worst) = additions.last()
+                && removal.occupancy() <= worst.occupancy()
+                && self.should_keep_published_host(policy, removal.cost.total(), worst.cost.total())
+            {
+                additions.pop();
+                chosen.push(removal);
             }
         }
 
         chosen.extend(additions);
         chosen
+    }
+
+    /// Orders tied hosts by their users, and then prefers the published ones.
+    fn order_for_name<'a>(
+        &self,
+        mut hosts: Vec<RankedHost<'a>>,
+        tie_tolerance: f64,
+        is_published: impl Fn(&RankedHost<'a>) -> bool,
+    ) -> Vec<RankedHost<'a>> {
+        hosts.sort_by(compare_by_cost);
+        let Some(cheapest) = hosts.first() else { return hosts };
+        let mut others = order_ties(&hosts, tie_tolerance, &mut SeededRng::new(0), |ranked, _| {
+            (occupancy::after_publication(ranked), !is_published(ranked), ranked.host.state == HostState::Late)
+        });
+
+        let servers = others.extract_if(.., |ranked| {
+            ranked.cores >= SERVER_CPUS_MIN
+                && ranked.speed_class < MUCH_FASTER_CLASSES
+                && is_tied(ranked, cheapest, tie_tolerance)
+        });
+        let mut order: Vec<_> = servers.take(self.count / 2).collect();
+        order.append(&mut others);
+        order
     }
 
     /// Whether a published host with `cost` is still good enough compared with its replacement.

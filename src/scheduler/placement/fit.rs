@@ -3,28 +3,29 @@
 //! Such a job runs at the pace of its slowest rank. One rank without a CPU of its own makes it two to three times slower,
 //! whereas ranks that only share a core's hardware threads lose little.
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
 use super::rank::RankedHost;
 use super::slots::{HostSlots, SlotAssignment, SlotRequest, SlotsPerHost, physical_core_count};
-use crate::facts::{Pressure, QueueState, UserPresence, lacks_sshd};
+use crate::facts::{QueueState, UserPresence, lacks_sshd, recent_load};
 use crate::model::{HostView, NodeId};
 
 /// [`Fit::contention`] if every task has a CPU.
 const UNCONTENDED: u64 = 1_000;
 
-/// If the size of a host decides its slots, one with this few CPUs would shrink the job by more than a stray process
+/// If the size of a host decides its slots, one with this few cores would shrink the job by more than a stray process
 /// slows it. It therefore comes after a host with eight CPUs or more that has one task too many.
-const TINY_HOST_CPUS_MAX: u32 = 2;
+const TINY_HOST_CORES_MAX: u32 = 2;
 const TINY_HOST_CONTENTION: u64 = UNCONTENDED * 9 / 8 + 1;
 
-/// Memory is scarce below the first amount, and full below the second.
-const SCARCE_MEMORY_MIB: u32 = 2_048;
-const FULL_MEMORY_MIB: u32 = 512;
+/// Memory is scarce if each rank gets less than this.
+const RANK_MEMORY_MIB: u32 = 512;
 
-/// Scarce memory is also full if it is less than this share of the total.
+/// Memory is full if less than this share is available, within the given limits.
 const FULL_MEMORY_PERCENT: u64 = 3;
-
-/// A host is thrashing if all tasks wait for memory for this share of the time.
-const THRASHING_PERCENT: u8 = 20;
+const FULL_MEMORY_MIB_MIN: u64 = 512;
+const FULL_MEMORY_MIB_MAX: u64 = 2_048;
 
 /// How well a number of ranks fits on a host. Lower is better, and earlier fields decide first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,10 +34,15 @@ struct Fit {
     /// Thousandths of a task per CPU, from [`UNCONTENDED`] up. A console user and a lack of memory count as more tasks.
     contention: u64,
     has_scarce_memory: bool,
-    /// The percentage of the ranks that get no idle core.
-    sharing_percent: u64,
-    /// Whether some of the host's slots are left out. A wholly idle host is likelier to stay so.
-    is_partial: bool,
+    /// Whether some rank gets no idle core.
+    shares_cores: bool,
+    /// The contention if [`Room::usually_busy`] comes true.
+    usual_contention: u64,
+    has_pending_work: bool,
+    /// One for each step down in the clock, and for each doubling of the hosts that the job needs at this many ranks each.
+    slowness: u32,
+    /// The host that was in a file least recently is least likely to get a job that starts late.
+    pending_hundredths: u32,
 }
 
 /// A number of slots that one host could take.
@@ -56,14 +62,18 @@ struct Room<'a> {
     /// The cores, which are hardware threads if the job counts those.
     cores: u32,
     busy: u32,
+    /// Also counts a high load average, whose tasks may only be pausing or blocked.
+    usually_busy: u32,
+    speed_class: u32,
+    /// The ranks of the whole job, or 1 if it asks for a number of hosts.
+    job_ranks: u32,
     refuses_logins: bool,
 }
 
 impl Room<'_> {
     fn fit(&self, ranks: u32) -> Fit {
         let host = self.whole.host;
-        let tasks = u64::from(self.busy) + u64::from(ranks);
-        let mut contention = (tasks * UNCONTENDED).div_ceil(self.cpus.max(1).into()).max(UNCONTENDED);
+        let mut contention = self.contention(self.busy, ranks);
         if UserPresence::has_console_user_penalty(host) {
             contention += UNCONTENDED;
         }
@@ -71,22 +81,34 @@ impl Room<'_> {
             contention += 2 * UNCONTENDED;
         }
 
-        let sharing_ranks = ranks.saturating_sub(self.idle_cores());
+        let hosts_needed = self.job_ranks.div_ceil(ranks.max(1));
         Fit {
             refuses_logins: self.refuses_logins,
             contention,
-            has_scarce_memory: host.memory_available_mib.is_none_or(|mib| mib < SCARCE_MEMORY_MIB),
-            sharing_percent: (u64::from(sharing_ranks) * 100).div_ceil(ranks.max(1).into()),
-            is_partial: ranks < self.whole.rank_count(),
+            has_scarce_memory: ranks > self.ranks_with_memory(),
+            shares_cores: ranks > self.cores.saturating_sub(self.busy),
+            usual_contention: self.contention(self.usually_busy, ranks),
+            has_pending_work: whole_tasks(host.pending_hundredths) > 0,
+            slowness: self.speed_class + hosts_needed.ilog2(),
+            pending_hundredths: host.pending_hundredths,
         }
     }
 
-    fn idle_cores(&self) -> u32 {
-        self.cores.saturating_sub(self.busy)
+    fn contention(&self, busy: u32, ranks: u32) -> u64 {
+        let tasks = u64::from(busy) + u64::from(ranks);
+        (tasks * UNCONTENDED).div_ceil(self.cpus.max(1).into()).max(UNCONTENDED)
     }
 
-    fn idle_cpus(&self) -> u32 {
-        self.cpus.saturating_sub(self.busy)
+    fn ranks_with_memory(&self) -> u32 {
+        self.whole.host.memory_available_mib.unwrap_or(0) / RANK_MEMORY_MIB
+    }
+
+    /// A host that may be split offers slots up to the next point at which the fit worsens. Once no CPU is idle, that is every slot.
+    fn next_slot_count(&self, taken: u32) -> u32 {
+        let idle_cores = self.cores.saturating_sub(self.busy);
+        let idle_cpus = self.cpus.saturating_sub(self.usually_busy);
+        let limits = [idle_cores, self.ranks_with_memory(), idle_cpus.max(taken + 1)];
+        limits.into_iter().filter(|limit| *limit > taken).fold(self.whole.rank_count(), u32::min)
     }
 
     fn offer(&self, index: usize, slots: u32) -> Offer {
@@ -94,18 +116,25 @@ impl Room<'_> {
     }
 }
 
-/// The CPUs of `host` that are in use, about to be used or reserved.
+/// The CPUs of `host` that are in use or reserved, or will be with `pending_hundredths` of a task more.
+/// The run queue decides, because the load average shows short jobs long after their end.
 #[must_use]
-pub fn busy_cpus(host: &HostView) -> u32 {
-    let expected_load = host.load1_hundredths.unwrap_or(0).saturating_add(host.pending_hundredths);
-    (expected_load.saturating_add(50) / 100).max(QueueState::from_host(host).reserved_cpus)
+pub fn busy_cpus(host: &HostView, pending_hundredths: u32) -> u32 {
+    let load = host.load1_hundredths.unwrap_or(0);
+    let running = recent_load::from_host(host).unwrap_or(load);
+    // What the run queue has beyond the load average may be the pending work.
+    let expected = running.max(load.min(running).saturating_add(pending_hundredths));
+    whole_tasks(expected).max(QueueState::from_host(host).reserved_cpus)
+}
+
+fn whole_tasks(hundredths: u32) -> u32 {
+    hundredths.saturating_add(50) / 100
 }
 
 fn is_out_of_memory(host: &HostView) -> bool {
     let small_share = u64::from(host.memory_total_mib.unwrap_or(0)) * FULL_MEMORY_PERCENT / 100;
-    let limit = small_share.clamp(FULL_MEMORY_MIB.into(), SCARCE_MEMORY_MIB.into());
+    let limit = small_share.clamp(FULL_MEMORY_MIB_MIN, FULL_MEMORY_MIB_MAX);
     host.memory_available_mib.is_some_and(|mib| u64::from(mib) < limit)
-        || Pressure::from_host(host).is_some_and(|pressure| pressure.memory >= THRASHING_PERCENT)
 }
 
 /// Meets `request` with the hosts on which the slots fit best. Hosts that fit equally well keep the order of `ranked`.
@@ -117,14 +146,23 @@ pub fn fit_slots<'a>(
     slots: SlotsPerHost,
     refusing: &[NodeId],
 ) -> SlotAssignment<'a> {
+    let job_ranks = match request {
+        SlotRequest::Hosts(_) => 1,
+        SlotRequest::Cpus(total) | SlotRequest::CpusExactly(total) => total.max(1),
+    };
     let to_room = |ranked: &RankedHost<'a>| {
         let host = ranked.host;
         let cpus = host.cores.unwrap_or(0);
+        let busy = busy_cpus(host, host.pending_hundredths);
+        let load = whole_tasks(host.load1_hundredths.unwrap_or(0));
         Room {
             whole: HostSlots::new(ranked, slots),
             cpus,
             cores: if slots == SlotsPerHost::PerCpu { cpus } else { physical_core_count(host, cpus) },
-            busy: busy_cpus(host),
+            busy,
+            usually_busy: if load > cpus / 2 { busy.max(load) } else { busy },
+            speed_class: ranked.speed_class,
+            job_ranks,
             refuses_logins: lacks_sshd(host) || refusing.contains(&host.id),
         }
     };
@@ -142,7 +180,7 @@ fn choose_hosts<'a>(rooms: &[Room<'a>], count: usize, slots: SlotsPerHost) -> Sl
     let mut offers = Vec::with_capacity(rooms.len());
     for (index, room) in rooms.iter().enumerate() {
         let mut offer = room.offer(index, room.whole.rank_count());
-        if room.cpus <= TINY_HOST_CPUS_MAX && !matches!(slots, SlotsPerHost::Fixed(_)) {
+        if room.cores <= TINY_HOST_CORES_MAX && !matches!(slots, SlotsPerHost::Fixed(_)) {
             offer.fit.contention = offer.fit.contention.max(TINY_HOST_CONTENTION);
         }
         offers.push(offer);
@@ -156,16 +194,20 @@ fn choose_slots<'a>(rooms: &[Room<'a>], total: u32, may_split_hosts: bool, is_ex
     let mut assigned = vec![0; rooms.len()];
     let mut order = Vec::new();
     let mut shortfall = total;
-    for mut offer in sorted_offers(rooms, may_split_hosts) {
-        if shortfall == 0 {
-            break;
+    let mut offers = first_offers(rooms, may_split_hosts);
+    while shortfall > 0
+        && let Some(Reverse(mut offer)) = offers.pop()
+    {
+        let room = &rooms[offer.index];
+        if offer.slots < room.whole.rank_count() {
+            offers.push(Reverse(room.offer(offer.index, room.next_slot_count(offer.slots))));
         }
-        if is_exact && !may_split_hosts && offer.fit.contention > UNCONTENDED {
+        if is_exact && !may_split_hosts && (offer.fit.contention > UNCONTENDED || offer.fit.has_scarce_memory) {
             offer = offer_for_remainder(rooms, &assigned, shortfall).map_or(offer, |other| other.min(offer));
         }
 
         let mut added = offer.slots.saturating_sub(assigned[offer.index]);
-        if is_exact || may_split_hosts && offer.fit.sharing_percent > 0 {
+        if is_exact || may_split_hosts && offer.fit.shares_cores {
             added = added.min(shortfall);
         }
         if assigned[offer.index] == 0 {
@@ -179,20 +221,14 @@ fn choose_slots<'a>(rooms: &[Room<'a>], total: u32, may_split_hosts: bool, is_ex
     SlotAssignment { hosts: hosts.collect(), shortfall }
 }
 
-/// A host that may be split offers its idle cores, then as many slots as it has idle CPUs, and then all its slots.
-fn sorted_offers(rooms: &[Room<'_>], may_split_hosts: bool) -> Vec<Offer> {
-    let mut offers = Vec::new();
+fn first_offers(rooms: &[Room<'_>], may_split_hosts: bool) -> BinaryHeap<Reverse<Offer>> {
+    let mut offers = BinaryHeap::new();
     for (index, room) in rooms.iter().enumerate() {
-        let all_slots = room.whole.rank_count();
-        offers.push(room.offer(index, all_slots));
-        if may_split_hosts {
-            let parts = [room.idle_cores(), room.idle_cpus()].into_iter().filter(|slots| *slots < all_slots);
-            offers.extend(parts.map(|slots| room.offer(index, slots)));
+        let slots = if may_split_hosts { room.next_slot_count(0) } else { room.whole.rank_count() };
+        if slots > 0 {
+            offers.push(Reverse(room.offer(index, slots)));
         }
     }
-
-    offers.retain(|offer| offer.slots > 0);
-    offers.sort_unstable();
     offers
 }
 

@@ -9,11 +9,11 @@ mod criteria;
 pub mod dns_selection;
 mod filter;
 mod fit;
+mod occupancy;
 pub mod pending;
 mod policy;
 mod rank;
 mod slots;
-mod speed;
 mod ties;
 
 pub use criteria::{ExclusionReason, HostPattern, SelectionCriteria, find_hosts_by_name};

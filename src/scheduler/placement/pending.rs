@@ -3,17 +3,28 @@
 //! After t seconds a placement counts as e^(-t/60). This mirrors the rise of the kernel's 1-minute load average, so
 //! load + pending stays constant while the job starts.
 //!
+//! A host file may be used for seconds or never, so its slots count only for [`PARALLEL_START_TIME`]. After that, the run
+//! queue shows the job if it runs.
+//!
 //! Users can report jobs that they never start, so the effect of one user's placements on other users is capped.
 //! docs/security.md lists the limits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::model::{NodeId, PlacementCandidate, Timestamp};
+use crate::facts::recent_load;
+use crate::model::{HostView, NodeId, PlacementCandidate, Timestamp};
 
 /// The decay of a job per hundredth of a second: e^(-0.01 s / 60 s), using the time constant of the kernel's 1-minute
 /// load average. Integer powers avoid linking libm, which would add a sixteenth to the daemon's resident memory.
 const DECAY_PER_CENTISECOND: f64 = 0.999_833_347_221_450_7;
+
+/// The time for a launcher to log in, and for the run queue's average to show its ranks.
+pub const PARALLEL_START_TIME: Duration = Duration::from_secs(12);
+
+/// What a parallel job counts as after that time. It occupies no CPU, but sends the next one to an equally good host, in case
+/// the job starts late.
+pub(super) const TRACE_JOB_COUNT: f64 = 0.1;
 
 /// Cap on pending jobs per core as seen by the user who placed them, so that a mistake does not keep that user off a
 /// host for long.
@@ -92,11 +103,21 @@ pub struct PlacedJobs {
     pub cores: Option<u32>,
 }
 
+/// The part of one request that peers count.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AdvertisedJobs {
+    /// The number of jobs on each host.
+    pub jobs: Vec<(NodeId, u16)>,
+    /// Whether they are the slots of a parallel job.
+    pub is_parallel: bool,
+}
+
 /// A job count that decays as the jobs show in the load.
 #[derive(Clone, Copy, Debug, Default)]
 struct DecayingCount {
     amount: f64,
     updated_at: Timestamp,
+    is_parallel: bool,
 }
 
 /// Applies the decay for the elapsed time.
@@ -106,23 +127,44 @@ pub fn decay(jobs: f64, elapsed: Duration) -> f64 {
     jobs * DECAY_PER_CENTISECOND.powi(hundredths)
 }
 
+/// The placed work that the load of `host` does not show yet. The run queue can show more of it than is still pending.
+#[must_use]
+pub fn unseen_load_hundredths(host: &HostView) -> u32 {
+    if host.pending_hundredths == 0 {
+        return 0;
+    }
+    let running = recent_load::from_host(host).unwrap_or(0);
+    running.saturating_sub(host.load1_hundredths.unwrap_or(0)).max(host.pending_hundredths)
+}
+
 impl DecayingCount {
     fn remaining(self, now: Timestamp) -> f64 {
-        decay(self.amount, now.since(self.updated_at))
+        let age = now.since(self.updated_at);
+        if self.is_parallel && age >= PARALLEL_START_TIME {
+            return decay(self.amount.min(TRACE_JOB_COUNT), age);
+        }
+        decay(self.amount, age)
     }
 
     fn add(&mut self, now: Timestamp, jobs: f64, cap: f64) {
-        *self = Self { amount: (self.remaining(now) + jobs).min(cap), updated_at: now };
+        *self = Self { amount: (self.remaining(now) + jobs).min(cap), updated_at: now, ..*self };
     }
 }
 
-/// One user's jobs on one host.
-#[derive(Clone, Copy, Debug, Default)]
+/// One user's single or parallel jobs on one host.
+#[derive(Clone, Copy, Debug)]
 struct UserJobs {
     /// As seen by that user.
     count_seen_by_owner: DecayingCount,
     /// As seen by other users.
     count_seen_by_other_users: DecayingCount,
+}
+
+impl UserJobs {
+    fn new(is_parallel: bool) -> Self {
+        let none = DecayingCount { is_parallel, ..DecayingCount::default() };
+        Self { count_seen_by_owner: none, count_seen_by_other_users: none }
+    }
 }
 
 /// One user.
@@ -168,7 +210,8 @@ impl UserState {
 /// The pending jobs of each host. Callers pass only hosts from the table, which bounds its size.
 #[derive(Clone, Debug, Default)]
 pub struct PendingJobs {
-    jobs: BTreeMap<NodeId, BTreeMap<UserId, UserJobs>>,
+    /// By host, and then by user and whether the jobs are parallel.
+    jobs: BTreeMap<NodeId, BTreeMap<(UserId, bool), UserJobs>>,
     users: BTreeMap<UserId, UserState>,
 }
 
@@ -179,7 +222,7 @@ impl PendingJobs {
         now: Timestamp,
         client: ClientProcess,
         placements: impl IntoIterator<Item = PlacedJobs>,
-    ) -> Result<Vec<(NodeId, u16)>, RateLimited> {
+    ) -> Result<AdvertisedJobs, RateLimited> {
         let ClientProcess { user, process } = client;
         self.enforce_user_limit(user);
         let user_state = self.users.entry(user).or_insert_with(|| UserState::new(now));
@@ -200,8 +243,14 @@ impl PendingJobs {
         }
 
         self.prune_negligible_job_counts(now);
+        let is_parallel = placements.iter().any(|placed| placed.count > 1);
         for placed in &placements {
-            let jobs = self.jobs.entry(placed.id).or_default().entry(user).or_default();
+            let jobs = self
+                .jobs
+                .entry(placed.id)
+                .or_default()
+                .entry((user, is_parallel))
+                .or_insert(UserJobs::new(is_parallel));
             jobs.count_seen_by_owner.add(now, f64::from(placed.count), job_cap_for_owner(placed.cores));
             jobs.count_seen_by_other_users.add(
                 now,
@@ -213,7 +262,8 @@ impl PendingJobs {
 
         let advertised_job_count =
             |placed: &PlacedJobs| (placed.id, (capped_count(placed) * allowed_fraction).round() as u16);
-        Ok(placements.iter().map(advertised_job_count).filter(|(_, jobs)| *jobs > 0).collect())
+        let jobs = placements.iter().map(advertised_job_count).filter(|(_, jobs)| *jobs > 0).collect();
+        Ok(AdvertisedJobs { jobs, is_parallel })
     }
 
     /// The pending load that `user` sees on host `id`, in hundredths of a job. `remote_jobs` is the load that other
@@ -227,14 +277,18 @@ impl PendingJobs {
         cores: Option<u32>,
         remote_jobs: f64,
     ) -> u32 {
-        let jobs = self.jobs.get(&id);
-        let own_jobs =
-            jobs.and_then(|jobs| jobs.get(&user)).map_or(0.0, |jobs| jobs.count_seen_by_owner.remaining(now));
-        let other_users = jobs.into_iter().flatten().filter(|(other, _)| **other != user);
-        let others: f64 =
-            other_users.map(|(_, jobs)| jobs.count_seen_by_other_users.remaining(now)).sum::<f64>() + remote_jobs;
+        let mut own_jobs = 0.0;
+        let mut others = remote_jobs;
+        for ((owner, _), jobs) in self.jobs.get(&id).into_iter().flatten() {
+            if *owner == user {
+                own_jobs += jobs.count_seen_by_owner.remaining(now);
+            } else {
+                others += jobs.count_seen_by_other_users.remaining(now);
+            }
+        }
+
         // At most 5 x 2^32 jobs; the cast saturates.
-        ((own_jobs + others.min(job_cap_for_other_users(cores))) * 100.0).round() as u32
+        ((own_jobs.min(job_cap_for_owner(cores)) + others.min(job_cap_for_other_users(cores))) * 100.0).round() as u32
     }
 
     /// Whether no job is pending, in which case all users see the same table.
@@ -266,13 +320,13 @@ impl PendingJobs {
     fn enforce_entry_limit(&mut self) {
         while self.jobs.values().map(BTreeMap::len).sum::<usize>() > USER_HOST_PAIRS_MAX {
             let mut entries: BTreeMap<UserId, usize> = BTreeMap::new();
-            for user in self.jobs.values().flat_map(BTreeMap::keys) {
+            for (user, _) in self.jobs.values().flat_map(BTreeMap::keys) {
                 *entries.entry(*user).or_default() += 1;
             }
 
             let Some((largest_user, _)) = entries.into_iter().max_by_key(|(_, count)| *count) else { return };
             self.jobs.retain(|_, users| {
-                users.remove(&largest_user);
+                users.retain(|(user, _), _| *user != largest_user);
                 !users.is_empty()
             });
         }
@@ -339,13 +393,27 @@ mod tests {
     #[test]
     fn pending_job_load_decays_like_kernel_load_average() {
         let mut pending = PendingJobs::default();
-        pending.record_placements(START, CLIENT, placed(2, 4)).unwrap();
+        for process in 0..2 {
+            pending.record_placements(START, ClientProcess { process, ..CLIENT }, placed(1, 4)).unwrap();
+        }
         // 2 e^0 = 2; 2 e^-1 = 0.7358; 2 e^-2 = 0.2707; 2 e^-10 = 0.00009
         for (elapsed_seconds, hundredths) in [(0, 200), (60, 74), (120, 27), (600, 0)] {
             assert_pending_load(&pending, at_second(elapsed_seconds), ADA, 4, hundredths);
             assert_pending_load(&pending, at_second(elapsed_seconds), BOB, 4, hundredths);
         }
         assert_eq!(pending.pending_load_hundredths(START, ADA, host(2), Some(4), 0.0), 0);
+    }
+
+    #[test]
+    fn slots_expire_but_logins_stay() {
+        let mut pending = PendingJobs::default();
+        pending.record_placements(START, CLIENT, placed(4, 8)).unwrap();
+        pending.record_placements(START, ClientProcess { process: 2, ..CLIENT }, placed(1, 8)).unwrap();
+        // 5 e^(-11/60) = 4.16; 1.1 e^(-12/60) = 0.90
+        for user in [ADA, BOB] {
+            assert_pending_load(&pending, at_second(11), user, 8, 416);
+            assert_pending_load(&pending, at_second(12), user, 8, 90);
+        }
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The ranking policies and their cost functions. A lower cost is better.
 
+use super::pending;
 use crate::facts::UserPresence;
 use crate::model::HostView;
 
@@ -124,7 +125,7 @@ impl Policy {
         let load = from_hundredths(host.load1_hundredths.unwrap_or(0)) * if cores > 0 { core_count_ratio } else { 1.0 };
         // A console user counts as one more job on each core.
         let console_penalty = if UserPresence::has_console_user_penalty(host) { f64::from(cores) } else { 0.0 };
-        let expected_load = load + from_hundredths(host.pending_hundredths) + console_penalty;
+        let expected_load = load + from_hundredths(pending::unseen_load_hundredths(host)) + console_penalty;
 
         match *self {
             Self::Balanced { .. } => Cost::Balanced {

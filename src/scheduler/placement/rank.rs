@@ -1,16 +1,16 @@
 //! Orders the eligible hosts by cost.
 
+use std::cmp::Ordering;
 use std::net::IpAddr;
 
 use super::criteria::{ExclusionReason, SelectionCriteria};
 use super::policy::{Cost, Policy};
-use super::ties::{TieThresholds, capped_cores, load_per_core, median_cores, pick_among_tied_hosts};
+use super::{occupancy, ties};
 use crate::facts::lacks_sshd;
 use crate::model::{HostState, HostView, SeededRng, is_advertisable};
 
-/// The number of top ranks in which hosts that lead only by size share with smaller ones. This exceeds typical requests
-/// in a large network, and each further rank costs a search.
-const CORE_WEIGHTED_RANKS_MAX: usize = 100;
+/// Hosts report their own size and may lie, so core counts are capped at this multiple of the median.
+const CORES_TO_MEDIAN_RATIO_MAX: u32 = 8;
 
 /// The extra cost that a sticky choice tolerates: half a job per core.
 const STICKY_HOST_EXTRA_COST_MAX: f64 = 0.5;
@@ -25,6 +25,14 @@ pub struct RankedHost<'a> {
     /// The core count, capped at 8 times the median of the eligible hosts in case it is false. `classic` applies no
     /// cap.
     pub cores: u32,
+    /// A second cost by which the host can be tied. It ignores advantages of mere size. Only `balanced` sets it.
+    pub tie_cost: Option<f64>,
+    /// 0 if the clock is similar to the highest or does not matter, and one more for each step down.
+    pub speed_class: u32,
+    /// Thousandths of a user per CPU. Only `balanced` sets it.
+    pub users_per_cpu: u32,
+    /// Whether each physical core has a user or a pending job. Only `balanced` sets it.
+    pub is_full: bool,
 }
 
 /// The result of ranking all hosts.
@@ -55,12 +63,9 @@ impl<'a> Ranking<'a> {
     /// The number of hosts tied for best under `policy`, including the best one.
     #[must_use]
     pub fn count_tied_for_best(&self, policy: &Policy) -> usize {
-        let median_core_count = median_cores(self.eligible.iter().map(|ranked| ranked.cores));
-        let best = self.preferred().iter().min_by(|a, b| a.cost.total().total_cmp(&b.cost.total()));
-        best.map_or(0, |best| {
-            let thresholds = TieThresholds::new(best, policy.tie_tolerance(), median_core_count);
-            self.preferred().iter().filter(|ranked| thresholds.is_tied(ranked)).count()
-        })
+        let best = self.preferred().iter().min_by(|a, b| compare_by_cost(a, b));
+        let Some(best) = best else { return 0 };
+        self.preferred().iter().filter(|ranked| ties::is_tied(ranked, best, policy.tie_tolerance())).count()
     }
 
     /// Moves the usual host of `user` to the front, choosing among the hosts that cost little more than the best.
@@ -91,9 +96,8 @@ impl<'a> Ranking<'a> {
     }
 }
 
-/// Ranks `hosts`. Each step picks at random among the hosts within the policy's delta of the lowest remaining cost.
-/// Late hosts follow the others of the same tie. A host that leads only by size shares its rank with smaller ones. The
-/// same seed gives the same order. Hosts whose sshd is down come last: they have no load, but nobody can log in.
+/// Ranks `hosts` by cost, and tied hosts by `preference`. The same seed gives the same order. Hosts whose sshd is down come
+/// last: they have no load, but nobody can log in.
 #[must_use]
 pub fn rank<'a>(hosts: &'a [HostView], criteria: &SelectionCriteria, seed: u64) -> Ranking<'a> {
     let mut eligible = Vec::with_capacity(hosts.len());
@@ -107,28 +111,72 @@ pub fn rank<'a>(hosts: &'a [HostView], criteria: &SelectionCriteria, seed: u64) 
         }
     }
 
-    let median_core_count = median_cores(eligible.iter().filter_map(|host| host.cores));
-    let to_ranked_host = |host: &'a HostView| {
-        let reported_cores = host.cores.unwrap_or(0);
-        let cores = if criteria.policy.is_classic_policy() {
-            reported_cores
-        } else {
-            capped_cores(reported_cores, median_core_count)
-        };
-        RankedHost { host, cost: criteria.policy.cost_with_cores(host, cores), cores }
-    };
-    let mut sorted_hosts: Vec<RankedHost<'a>> = eligible.into_iter().map(to_ranked_host).collect();
-
-    // The id breaks ties, so that the result does not depend on the input order.
-    sorted_hosts.sort_by(|a, b| a.cost.total().total_cmp(&b.cost.total()).then(a.host.id.cmp(&b.host.id)));
     excluded
         .sort_by(|(a, _), (b, _)| (a.state, &a.name, a.address, a.port).cmp(&(b.state, &b.name, b.address, b.port)));
 
-    let without_sshd: Vec<_> = sorted_hosts.extract_if(.., |ranked| lacks_sshd(ranked.host)).collect();
-    let mut eligible =
-        shuffle_ties(&sorted_hosts, criteria.policy.tie_tolerance(), median_core_count, &mut SeededRng::new(seed));
+    let policy = &criteria.policy;
+    let median_cores = median_cores(eligible.iter().filter_map(|host| host.cores));
+    let mut hosts: Vec<RankedHost<'a>> = eligible.into_iter().map(|host| assess(host, policy, median_cores)).collect();
+    let mut without_sshd: Vec<_> = hosts.extract_if(.., |ranked| lacks_sshd(ranked.host)).collect();
+
+    if criteria.prefers_faster_hosts && policy.weighs_expected_load() {
+        occupancy::set_speed_classes(&mut hosts);
+    }
+    if let Policy::Balanced { .. } = policy {
+        occupancy::set_users(&mut hosts);
+    }
+
+    sort_by_cost(&mut hosts);
+    sort_by_cost(&mut without_sshd);
+    // A tolerance of zero requests the exact order.
+    if policy.tie_tolerance() > 0.0 {
+        ties::set_tie_costs(&mut hosts);
+    }
+
+    let mut eligible = ties::order_ties(&hosts, policy.tie_tolerance(), &mut SeededRng::new(seed), preference);
     eligible.extend(without_sshd);
     Ranking { eligible, excluded }
+}
+
+/// The median core count of the hosts that have any. With an even number of hosts it is the lower value, which a single
+/// misreporting host cannot raise.
+fn median_cores(cores: impl Iterator<Item = u32>) -> u32 {
+    let mut cores: Vec<u32> = cores.filter(|cores| *cores > 0).collect();
+    cores.sort_unstable();
+    cores.get(cores.len().saturating_sub(1) / 2).copied().unwrap_or(0)
+}
+
+fn assess<'a>(host: &'a HostView, policy: &Policy, median_cores: u32) -> RankedHost<'a> {
+    let mut cores = host.cores.unwrap_or(0);
+    if !policy.is_classic_policy() {
+        cores = cores.min(median_cores.saturating_mul(CORES_TO_MEDIAN_RATIO_MAX));
+    }
+
+    let cost = policy.cost_with_cores(host, cores);
+    RankedHost { host, cost, cores, tie_cost: None, speed_class: 0, users_per_cpu: 0, is_full: false }
+}
+
+/// The id breaks ties, so that the result does not depend on the input order.
+fn sort_by_cost(hosts: &mut [RankedHost<'_>]) {
+    // Cached keys are much faster to sort than the hosts. These have the order of `f64::total_cmp`.
+    hosts.sort_by_cached_key(|ranked| {
+        let cost = ranked.cost.total();
+        let bits = if cost.is_sign_negative() { !cost.to_bits() } else { cost.to_bits() | 1 << 63 };
+        u128::from(bits) << 64 | u128::from(ranked.host.id.as_u64())
+    });
+}
+
+pub(super) fn compare_by_cost(a: &RankedHost<'_>, b: &RankedHost<'_>) -> Ordering {
+    a.cost.total().total_cmp(&b.cost.total())
+}
+
+/// The order of tied hosts, lowest first. Late hosts follow all others. One number compares faster than a pair.
+fn preference(ranked: &RankedHost<'_>, rng: &mut SeededRng) -> u64 {
+    let order = match ranked.cost {
+        Cost::Balanced { .. } => occupancy::after_login(ranked, rng),
+        Cost::Cpu { .. } | Cost::Memory { .. } | Cost::Random | Cost::Classic { .. } => ranked.speed_class,
+    };
+    u64::from(ranked.host.state == HostState::Late) << u32::BITS | u64::from(order)
 }
 
 /// FNV-1a over both values, followed by the SplitMix64 finaliser.
@@ -160,78 +208,16 @@ pub fn pick_best_hosts<'a>(
     rank(hosts, criteria, seed).best(count)
 }
 
-/// The hosts that would be tied except for their size.
-#[derive(Debug, Default)]
-struct SmallerHostCache {
-    /// The best host of the tie, the tie's end in cost order, and whether all its hosts are late.
-    cache_key: Option<(usize, usize, bool)>,
-    indices: Vec<usize>,
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Picks from ties at random. `sorted_hosts` is in cost order, and the tie is a sliding window whose ends only move forward.
-fn shuffle_ties<'a>(
-    sorted_hosts: &[RankedHost<'a>],
-    tie_tolerance: f64,
-    median_core_count: u32,
-    rng: &mut SeededRng,
-) -> Vec<RankedHost<'a>> {
-    let is_late = |index: usize| sorted_hosts[index].host.state == HostState::Late;
-    let mut picked_flags = vec![false; sorted_hosts.len()];
-    let mut best = 0;
-    let mut tied_range_end = 0;
-    let mut fresh = Vec::new();
-    let mut late = Vec::new();
-    let mut order = Vec::with_capacity(sorted_hosts.len());
-
-    // The hosts that may be as good as a tie that leads only by size.
-    let mut indices_by_load: Vec<usize> =
-        (0..sorted_hosts.len()).filter(|index| load_per_core(&sorted_hosts[*index]).is_finite()).collect();
-    indices_by_load.sort_by(|a, b| load_per_core(&sorted_hosts[*a]).total_cmp(&load_per_core(&sorted_hosts[*b])));
-    let mut indices_by_load = &indices_by_load[..];
-    let mut smaller_hosts = SmallerHostCache::default();
-
-    while order.len() < sorted_hosts.len() {
-        if order.len() == CORE_WEIGHTED_RANKS_MAX {
-            indices_by_load = &[];
-            smaller_hosts = SmallerHostCache::default();
-        }
-
-        while picked_flags[best] {
-            best += 1;
-        }
-        let thresholds = TieThresholds::new(&sorted_hosts[best], tie_tolerance, median_core_count);
-        while tied_range_end < sorted_hosts.len()
-            && (tied_range_end <= best || thresholds.is_tied_by_cost(&sorted_hosts[tied_range_end]))
+    #[test]
+    fn median_core_count_ignores_single_outlier() {
+        for (cores, median_core_count) in
+            [(&[8, 8, 65_536][..], 8), (&[8, 65_536], 8), (&[0, 0, 0, 4], 4), (&[2, 4, 16, 32], 4), (&[0], 0), (&[], 0)]
         {
-            if !picked_flags[tied_range_end] {
-                if is_late(tied_range_end) { late.push(tied_range_end) } else { fresh.push(tied_range_end) }
-            }
-            tied_range_end += 1;
+            assert_eq!(median_cores(cores.iter().copied()), median_core_count, "{cores:?}");
         }
-        let (tied_indices, are_tied_hosts_late) =
-            if fresh.is_empty() { (&mut late, true) } else { (&mut fresh, false) };
-
-        indices_by_load =
-            &indices_by_load[indices_by_load.iter().take_while(|index| **index < tied_range_end).count()..];
-        // While the best host is unchanged, the set only loses the hosts that were picked.
-        if smaller_hosts.cache_key != Some((best, tied_range_end, are_tied_hosts_late)) {
-            let equally_idle_indices =
-                indices_by_load.iter().copied().take_while(|index| thresholds.is_equally_idle(&sorted_hosts[*index]));
-            let is_candidate =
-                |index: usize| index >= tied_range_end && !picked_flags[index] && is_late(index) == are_tied_hosts_late;
-            smaller_hosts.cache_key = Some((best, tied_range_end, are_tied_hosts_late));
-            smaller_hosts.indices = equally_idle_indices
-                .filter(|index| is_candidate(*index) && thresholds.is_tied_except_for_size(&sorted_hosts[*index]))
-                .collect();
-            smaller_hosts.indices.sort_unstable();
-        }
-
-        let next = pick_among_tied_hosts(sorted_hosts, tied_indices, &smaller_hosts.indices, rng);
-        if let Ok(index) = smaller_hosts.indices.binary_search(&next) {
-            smaller_hosts.indices.remove(index);
-        }
-        picked_flags[next] = true;
-        order.push(sorted_hosts[next]);
     }
-    order
 }

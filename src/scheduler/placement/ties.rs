@@ -1,144 +1,128 @@
-//! Breaks ties among the best hosts.
-//!
-//! Hosts report their own size and may lie. Core counts far above the median are therefore capped, and a host that
-//! leads only by size is chosen at most in proportion to its share of the cores of equally idle hosts.
+//! Decides which hosts are tied with the cheapest, and takes them in the caller's order of preference.
 
+use std::collections::BTreeMap;
+
+use super::pending::unseen_load_hundredths;
 use super::policy::Cost;
 use super::rank::RankedHost;
+use crate::facts::physical_cores;
 use crate::model::SeededRng;
 
-/// Core counts are capped at this multiple of the median.
-const CORES_TO_MEDIAN_RATIO_MAX: u32 = 8;
+/// The smallest hosts, up to this share of the idle CPUs, are not needed to spread a class. Their size still counts against them.
+const SMALL_HOSTS_CPU_PERCENT: u64 = 20;
 
-/// 4 GiB, expressed as 1 / GiB. Most jobs fit in it, so more memory is no reason to always prefer one host.
-const MEMORY_COST_AT_4_GIB_FREE: f64 = 0.25;
+/// Most work fits in 4 GiB, so more is no reason to send everyone to one host.
+const SUFFICIENT_MEMORY_COST: f64 = 1.0 / 4.0;
 
-/// An order is acceptable if it gives no host more than this many quarters of its share. The best of a few very
-/// different hosts therefore stays first.
-const OVERSELECTION_QUARTERS_MAX: u64 = 5;
+/// An idle core of a host that is this many speed classes faster is as good as a wholly idle host.
+pub(super) const MUCH_FASTER_CLASSES: u32 = 2;
 
-/// The median core count of the hosts that have any. With an even number of hosts it is the lower value, which a single
-/// misreporting host cannot raise.
-pub(super) fn median_cores(cores: impl Iterator<Item = u32>) -> u32 {
-    let mut cores: Vec<u32> = cores.filter(|cores| *cores > 0).collect();
-    cores.sort_unstable();
-    cores.get(cores.len().saturating_sub(1) / 2).copied().unwrap_or(0)
+pub(super) fn is_tied(ranked: &RankedHost<'_>, cheapest: &RankedHost<'_>, tolerance: f64) -> bool {
+    ranked.cost.total() <= cheapest.cost.total() + tolerance
+        || ranked.tie_cost.zip(cheapest.tie_cost).is_some_and(|(cost, lowest)| cost <= lowest + tolerance)
 }
 
-/// Applies the cap to a host's `cores`.
-pub(super) fn capped_cores(cores: u32, median_core_count: u32) -> u32 {
-    cores.min(median_core_count.saturating_mul(CORES_TO_MEDIAN_RATIO_MAX))
-}
-
-/// The thresholds within which a host is tied with the best.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct TieThresholds {
-    /// The maximum cost.
-    max_cost: f64,
-    /// A host that costs more only because it is smaller needs at least this many cores.
-    median_core_count: u32,
-    /// The maximum load per core of such a host.
-    max_load_per_core: f64,
-    /// The maximum memory scarcity of such a host.
-    max_memory_cost: f64,
-}
-
-impl TieThresholds {
-    /// The thresholds for `best`. A delta of zero requests the exact order.
-    pub fn new(best: &RankedHost<'_>, tie_tolerance: f64, median_core_count: u32) -> Self {
-        let (max_load_per_core, max_memory_cost) = match best.cost {
-            Cost::Balanced { memory_cost, .. } if tie_tolerance > 0.0 => {
-                (load_per_core(best) + tie_tolerance, memory_cost.max(MEMORY_COST_AT_4_GIB_FREE))
-            }
-            Cost::Balanced { .. } | Cost::Cpu { .. } | Cost::Memory { .. } | Cost::Random | Cost::Classic { .. } => {
-                (f64::NEG_INFINITY, 0.0)
-            }
-        };
-        Self { max_cost: best.cost.total() + tie_tolerance, median_core_count, max_load_per_core, max_memory_cost }
-    }
-
-    /// Whether the host may come before the best.
-    pub fn is_tied(&self, host: &RankedHost<'_>) -> bool {
-        self.is_tied_by_cost(host) || self.is_tied_except_for_size(host)
-    }
-
-    /// Whether the host is tied by cost alone.
-    pub fn is_tied_by_cost(&self, host: &RankedHost<'_>) -> bool {
-        host.cost.total() <= self.max_cost
-    }
-
-    /// Whether the host is equally idle.
-    pub fn is_equally_idle(&self, host: &RankedHost<'_>) -> bool {
-        load_per_core(host) <= self.max_load_per_core
-    }
-
-    /// Whether the host ranks lower only because of its size.
-    pub fn is_tied_except_for_size(&self, host: &RankedHost<'_>) -> bool {
-        let Cost::Balanced { memory_cost, .. } = host.cost else { return false };
-        host.cores >= self.median_core_count && self.is_equally_idle(host) && memory_cost <= self.max_memory_cost
-    }
-}
-
-/// The load per core before the job starts. It is infinite under policies that ignore host size.
-pub(super) fn load_per_core(host: &RankedHost<'_>) -> f64 {
-    match host.cost {
-        Cost::Balanced { load_cost: projected_load_per_core, .. } => {
-            projected_load_per_core - 1.0 / f64::from(host.cores)
+/// Sets [`RankedHost::tie_cost`] for hosts in cost order.
+pub(super) fn set_tie_costs(hosts: &mut [RankedHost<'_>]) {
+    let Some(cheapest) = hosts.first().copied() else { return };
+    let cores_min = smallest_needed_size(hosts);
+    for ranked in hosts.iter_mut().filter(|ranked| ranked.cores > 0) {
+        let Cost::Balanced { load_cost, memory_cost } = ranked.cost else { return };
+        if ranked.cores < cores_min && ranked.speed_class >= cheapest.speed_class {
+            continue;
         }
-        Cost::Cpu { .. } | Cost::Memory { .. } | Cost::Random | Cost::Classic { .. } => f64::INFINITY,
+
+        let mut load_per_cpu = load_cost - 1.0 / f64::from(ranked.cores);
+        if ranked.speed_class + MUCH_FASTER_CLASSES <= cheapest.speed_class {
+            load_per_cpu -= harmless_load_per_cpu(ranked, &cheapest);
+        }
+        ranked.tie_cost = Some(load_per_cpu + memory_cost.max(SUFFICIENT_MEMORY_COST));
     }
 }
 
-/// Picks one of `tied_indices` uniformly at random. If that would give those hosts too large a share, picks from them
-/// and `smaller_host_indices`, weighted by cores. All values are indices into `sorted`.
-pub(super) fn pick_among_tied_hosts(
-    sorted: &[RankedHost<'_>],
-    tied_indices: &mut Vec<usize>,
-    smaller_host_indices: &[usize],
+fn smallest_needed_size(hosts: &[RankedHost<'_>]) -> u32 {
+    let mut idle_cpus_by_size: BTreeMap<u32, u64> = BTreeMap::new();
+    for ranked in hosts {
+        let idle_cpus = ranked.cores.saturating_sub(ranked.host.load1_hundredths.unwrap_or(0) / 100);
+        *idle_cpus_by_size.entry(ranked.cores).or_default() += u64::from(idle_cpus);
+    }
+
+    let total: u64 = idle_cpus_by_size.values().sum();
+    let mut sum = 0;
+    for (size, idle_cpus) in idle_cpus_by_size {
+        sum += idle_cpus;
+        if sum * 100 > total * SMALL_HOSTS_CPU_PERCENT {
+            return size;
+        }
+    }
+    0
+}
+
+/// The load that does not count against a much faster host, because it still has an idle core.
+fn harmless_load_per_cpu(ranked: &RankedHost<'_>, cheapest: &RankedHost<'_>) -> f64 {
+    let host = ranked.host;
+    let load = f64::from(host.load1_hundredths.unwrap_or(0)) / 100.0;
+    let pending = f64::from(unseen_load_hundredths(host)) / 100.0;
+    if load + pending + 0.5 >= f64::from(physical_cores::from_host(host).unwrap_or(0).min(ranked.cores)) {
+        return 0.0;
+    }
+
+    // Pending work is all that moves a shared account on, so it counts unless a larger, slow host would take a whole rush.
+    let tasks = if cheapest.cores > ranked.cores { load + pending } else { load };
+    tasks / f64::from(host.cores.unwrap_or(1))
+}
+
+/// Reorders hosts that are in cost order. Each step takes, of those tied with the cheapest remaining host, the one with the
+/// lowest `preference`. Equal ones are taken at random.
+pub(super) fn order_ties<'a, K: Ord>(
+    hosts: &[RankedHost<'a>],
+    tolerance: f64,
     rng: &mut SeededRng,
-) -> usize {
-    let cores = |index: &usize| u64::from(sorted[*index].cores);
-    let mut largest_core_count = 0;
-    let mut total_cores = 0;
-    // Without smaller hosts the totals are not needed, and computing them would make ranking quadratic.
-    if !smaller_host_indices.is_empty() {
-        for index in tied_indices.iter() {
-            largest_core_count = largest_core_count.max(cores(index));
-            total_cores += cores(index);
+    preference: impl Fn(&RankedHost<'a>, &mut SeededRng) -> K,
+) -> Vec<RankedHost<'a>> {
+    let mut by_cost = hosts.iter().map(|ranked| ranked.cost.total()).zip(0..).peekable();
+    // Hosts whose cost ties them from the start, as in an idle lab, need no second order.
+    let first_untied = hosts.partition_point(|ranked| ranked.cost.total() <= hosts[0].cost.total() + tolerance);
+    let mut by_tie_cost: Vec<(f64, usize)> =
+        (first_untied..hosts.len()).filter_map(|index| Some((hosts[index].tie_cost?, index))).collect();
+    by_tie_cost.sort_by(|a, b| a.0.total_cmp(&b.0));
+    let mut by_tie_cost = by_tie_cost.into_iter().peekable();
+
+    let mut tied: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+    let mut is_tied = vec![false; hosts.len()];
+    let mut is_taken = vec![false; hosts.len()];
+    let mut order = Vec::with_capacity(hosts.len());
+    for cheapest in 0..hosts.len() {
+        if is_taken[cheapest] {
+            continue;
         }
-        total_cores += smaller_host_indices.iter().map(cores).sum::<u64>();
-    }
 
-    if smaller_host_indices.is_empty()
-        || total_cores * 4 <= largest_core_count * tied_indices.len() as u64 * OVERSELECTION_QUARTERS_MAX
-    {
-        return tied_indices.swap_remove(rng.number_below(tied_indices.len()));
-    }
-
-    let mut random_core_index = rng.number_below(usize::try_from(total_cores).unwrap_or(usize::MAX)) as u64;
-    let is_selected_host = |index: &usize| {
-        let is_selected_host = random_core_index < cores(index);
-        random_core_index = random_core_index.saturating_sub(cores(index));
-        is_selected_host
-    };
-    match tied_indices.iter().chain(smaller_host_indices).position(is_selected_host) {
-        Some(index) if index < tied_indices.len() => tied_indices.swap_remove(index),
-        Some(index) => smaller_host_indices[index - tied_indices.len()],
-        None => tied_indices.swap_remove(0),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn median_core_count_ignores_single_outlier() {
-        for (cores, median_core_count) in
-            [(&[8, 8, 65_536][..], 8), (&[8, 65_536], 8), (&[0, 0, 0, 4], 4), (&[2, 4, 16, 32], 4), (&[0], 0), (&[], 0)]
+        // Both lists are sorted, so each is read only once.
+        let cost_limit = hosts[cheapest].cost.total() + tolerance;
+        let tie_cost_limit = hosts[cheapest].tie_cost.unwrap_or(f64::NEG_INFINITY) + tolerance;
+        while let Some((_, index)) = by_cost
+            .next_if(|(cost, _)| *cost <= cost_limit)
+            .or_else(|| by_tie_cost.next_if(|(cost, _)| *cost <= tie_cost_limit))
         {
-            assert_eq!(median_cores(cores.iter().copied()), median_core_count, "{cores:?}");
+            if !is_tied[index] {
+                is_tied[index] = true;
+                tied.entry(preference(&hosts[index], rng)).or_default().push(index);
+            }
         }
-        assert_eq!([7, 64, 65_536].map(|cores| capped_cores(cores, 8)), [7, 64, 64]);
+
+        while !is_taken[cheapest]
+            && let Some(mut preferred) = tied.first_entry()
+        {
+            let equals = preferred.get_mut();
+            while !is_taken[cheapest] && !equals.is_empty() {
+                let index = equals.swap_remove(rng.number_below(equals.len()));
+                is_taken[index] = true;
+                order.push(hosts[index]);
+            }
+            if equals.is_empty() {
+                preferred.remove();
+            }
+        }
     }
+    order
 }

@@ -105,7 +105,14 @@ fn key_generator_output_is_accepted_as_key_file() {
 #[test]
 fn one_address_defeats_client_sorting() {
     if !skip::unless_installed(&["/usr/sbin/named"]) {
-        run_on_network(include_str!("address_sorting.bash"));
+        run_on_network(concat!(include_str!("named.bash"), include_str!("address_sorting.bash")));
+    }
+}
+
+#[test]
+fn class_spreads_over_real_hosts() {
+    if !skip::unless_installed(&["/usr/sbin/named"]) {
+        run_on_network(concat!(include_str!("named.bash"), include_str!("class.bash")));
     }
 }
 

@@ -84,7 +84,7 @@ fn simulate_day(seed: u64, retention: Option<Policy>) -> DayStats {
         let ranking = rank(&hosts, &SelectionCriteria::unfiltered(POLICY), run);
         let chosen = match &retention {
             Some(policy) => rules.choose(policy, &ranking.eligible, &published),
-            None => rules.choose(&POLICY, &ranking.eligible, &BTreeSet::new()),
+            None => ranking.eligible[..rules.count].to_vec(),
         };
         stats.cost += chosen.iter().map(|ranked| ranked.cost.total()).sum::<f64>() / chosen.len() as f64 / RUNS as f64;
         let current: BTreeSet<IpAddr> = chosen.iter().map(|ranked| ranked.host.address).collect();

@@ -3,6 +3,7 @@
 # Hosts 1 and 2 are login hosts. Hosts 3 and up each have an sshd and stand-in AMD GPUs.
 export PEERMON_CLIENT_PORT=1
 NET=127.0.0
+DAEMON_OPTIONS=()
 
 # create_host HOST: network.bash replaces it.
 create_host() { :; }
@@ -63,7 +64,7 @@ start_daemon() {
     local role=()
     [ "$1" -gt 2 ] || role=(--collector)
     spawn_daemon "$1" "${2:-peermon}" --no-tcp --port $((2000 + 2 * $1)) --client-port "$1" --advertise "$NET.$1" \
-        --name "node$1" "${role[@]}"
+        --name "node$1" "${role[@]}" "${DAEMON_OPTIONS[@]}"
 }
 
 # restart_daemon HOST [PROGRAM]
@@ -92,7 +93,7 @@ start_lab() {
     set_up_root
     link_commands peermon smarterSSH
     write_seeds ~ "$NET.0/24" "$NET.1:2002" "$NET.2:2004"
-    set_etc_hosts "$(seq 3 10 | sed "s/.*/$NET.& node&/")"
+    set_etc_hosts "$(seq 3 12 | sed "s/.*/$NET.& node&/")"
     mkdir -p '/tmp/my project'
     add_host 1 0
     add_host 2 0

@@ -1,0 +1,105 @@
+//! Estimates which of equally loaded hosts will be fastest once their users compute.
+//!
+//! Users who only edit add no load, so the load alone would send a whole class to the same few hosts.
+
+use std::ops::RangeInclusive;
+
+use super::rank::RankedHost;
+use super::slots::physical_core_count;
+use crate::facts::{Processor, UserPresence};
+use crate::model::{HostView, SeededRng};
+
+/// Firmware and hypervisors sometimes report clocks that no CPU in a lab has.
+const PLAUSIBLE_MHZ: RangeInclusive<u32> = 800..=6_500;
+
+/// The maximum clock is a rough measure, so one of at least this share of another counts as equally fast.
+const SIMILAR_CLOCK_PERCENT: u32 = 85;
+
+/// Occupancy counts thousandths of a user per CPU.
+const USER: u32 = 1_000;
+
+/// A faster host is preferred until it has one more user for every four CPUs.
+const OCCUPANCY_PER_SPEED_CLASS: u32 = USER / 4;
+
+/// Puts a host with a user or pending job for each core behind all others.
+const FULL: u32 = 100 * USER;
+
+/// Pending work is likelier to compute than a session, and it is the only sign of a class that shares an account.
+const USERS_PER_PENDING_JOB: u32 = 2;
+
+/// The users that a published host can expect until the next update.
+const USERS_PER_DNS_UPDATE: u32 = 3;
+
+impl RankedHost<'_> {
+    /// The users per CPU, to which a lower clock adds.
+    pub(super) fn occupancy(&self) -> u32 {
+        self.users_per_cpu + self.speed_class * OCCUPANCY_PER_SPEED_CLASS
+    }
+}
+
+/// Sets [`RankedHost::speed_class`]. An unknown clock counts as the highest.
+pub(super) fn set_speed_classes(hosts: &mut [RankedHost<'_>]) {
+    let clocks: Vec<Option<u32>> = hosts.iter().map(|ranked| plausible_clock(ranked.host)).collect();
+    let Some(&fastest) = clocks.iter().flatten().max() else { return };
+    for (ranked, mhz) in hosts.iter_mut().zip(clocks) {
+        ranked.speed_class = speed_class(mhz.unwrap_or(fastest), fastest);
+    }
+}
+
+/// Sets [`RankedHost::users_per_cpu`] and [`RankedHost::is_full`]. A host that cannot count its users is taken to be average.
+pub(super) fn set_users(hosts: &mut [RankedHost<'_>]) {
+    let known: Vec<Option<u32>> = hosts.iter().map(users_per_cpu).collect();
+    let sum: u32 = known.iter().flatten().sum();
+    let mean = sum / known.iter().flatten().count().max(1) as u32;
+    for (ranked, users) in hosts.iter_mut().zip(known) {
+        ranked.users_per_cpu = users.unwrap_or(mean);
+
+        let users = ranked.users_per_cpu.saturating_mul(ranked.cores).saturating_add(pending_jobs(ranked));
+        ranked.is_full = users.saturating_add(USER / 2) / USER >= physical_core_count(ranked.host, ranked.cores);
+    }
+}
+
+/// The occupancy with pending work and one more login.
+pub(super) fn after_login(ranked: &RankedHost<'_>, rng: &mut SeededRng) -> u32 {
+    let cpus = ranked.cores.max(1);
+    let users = ranked.users_per_cpu.saturating_mul(cpus);
+
+    // Very many sessions on an idle host are mostly forgotten ones. Counting them all would keep a class off the servers until
+    // the desktops are overfull.
+    let present =
+        if ranked.is_full { FULL + (users.saturating_mul(USER).isqrt() + USER / 2) / cpus } else { ranked.occupancy() };
+
+    // The new user counts as a random fraction, so that simultaneous users choose different hosts. It is roughly exponentially
+    // distributed, which gives each host a chance in proportion to its CPUs.
+    let uniform = rng.number_below(USER as usize) as u32;
+    let new_user = uniform * USER / (3 * USER - 2 * uniform);
+    let arriving = pending_jobs(ranked).saturating_mul(USERS_PER_PENDING_JOB).saturating_add(new_user);
+    present.saturating_add(arriving / cpus)
+}
+
+/// The occupancy after a turn in a DNS name.
+pub(super) fn after_publication(ranked: &RankedHost<'_>) -> u32 {
+    ranked.occupancy() + USERS_PER_DNS_UPDATE * USER / ranked.cores.max(1)
+}
+
+fn pending_jobs(ranked: &RankedHost<'_>) -> u32 {
+    ranked.host.pending_hundredths.saturating_mul(USER / 100)
+}
+
+fn users_per_cpu(ranked: &RankedHost<'_>) -> Option<u32> {
+    (UserPresence::from_host(ranked.host)?.users * USER).checked_div(ranked.cores)
+}
+
+fn plausible_clock(host: &HostView) -> Option<u32> {
+    Processor::max_mhz_of(host).filter(|mhz| PLAUSIBLE_MHZ.contains(mhz))
+}
+
+fn speed_class(mhz: u32, fastest: u32) -> u32 {
+    let mut class = 0;
+    let mut lowest_of_class = fastest * SIMILAR_CLOCK_PERCENT / 100;
+    while mhz < lowest_of_class {
+        class += 1;
+        lowest_of_class = lowest_of_class * SIMILAR_CLOCK_PERCENT / 100;
+    }
+    class
+}

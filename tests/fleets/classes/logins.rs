@@ -1,0 +1,297 @@
+//! A class logs in, through smarterSSH or a DNS name, and later everyone computes at once.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use peermon::scheduler::placement::Policy;
+use peermon::scheduler::placement::dns_selection::{AddressFamilies, DnsSelection};
+use rand::RngExt;
+use rand::seq::IndexedRandom;
+
+use super::lab::{Lab, index_of};
+use super::machines::{DESKTOP, EQUAL, Machine, PARTLY_BUSY, SITES, Site};
+use super::{BALANCED, Results, classic, limit, mean};
+
+const SEEDS: u64 = 20;
+const CRON_SECONDS: f64 = 60.0;
+const TTL_SECONDS: f64 = 30.0;
+
+const CLASSIC: Policy = classic(Policy::CLASSIC_MEMORY_STEP_KIB);
+
+#[derive(Clone, Copy, Debug)]
+struct Class {
+    name: &'static str,
+    students: u32,
+    arrival_seconds: f64,
+    computes_at_once: bool,
+    shares_account: bool,
+}
+
+const EDITING: Class =
+    Class { name: "editing", students: 60, arrival_seconds: 600.0, computes_at_once: false, shares_account: false };
+const COMPUTING: Class = Class { name: "computing", computes_at_once: true, ..EDITING };
+const RUSH: Class = Class { name: "in two minutes", arrival_seconds: 120.0, ..EDITING };
+const SIMULTANEOUS: Class = Class { name: "in one second", arrival_seconds: 1.0, ..COMPUTING };
+const TRICKLE: Class = Class { name: "in an hour", arrival_seconds: 3_600.0, ..EDITING };
+const LONE: Class = Class { name: "lone user", students: 1, ..RUSH };
+const SHARED: Class = Class { name: "one account", shares_account: true, ..EDITING };
+
+#[derive(Clone, Copy, Debug)]
+enum Tool {
+    SmarterSsh(Policy),
+    /// Before each login, another user reports unlimited jobs on this many of the best hosts.
+    SmarterSshBesideLiar(usize),
+    /// `dns-update --n`
+    DnsUpdate(usize),
+    /// PeerMon 1.1's script, which publishes the first five hosts of its order.
+    ClassicScript,
+    /// A name with all hosts, which the resolver shuffles.
+    StaticName,
+}
+
+/// A name as cron publishes it, and as a resolver caches it.
+#[derive(Default)]
+struct Name {
+    published: Vec<usize>,
+    next_run_at: f64,
+    cached: Vec<usize>,
+    cached_until: f64,
+}
+
+impl Name {
+    fn resolve(&mut self, lab: &mut Lab, tool: Tool, now: f64) -> usize {
+        while self.next_run_at <= now {
+            lab.run_until(self.next_run_at);
+            self.update(lab, tool);
+            self.next_run_at += CRON_SECONDS;
+        }
+        lab.run_until(now);
+
+        if now >= self.cached_until {
+            self.cached.clone_from(&self.published);
+            self.cached_until = now + TTL_SECONDS;
+        }
+        *self.cached.choose(&mut lab.rng).unwrap()
+    }
+
+    fn update(&mut self, lab: &mut Lab, tool: Tool) {
+        let table = lab.table(0, 0);
+        let Tool::DnsUpdate(count) = tool else {
+            self.published = lab.rank(&table, CLASSIC).best(5).into_iter().map(index_of).collect();
+            return;
+        };
+
+        let selection = DnsSelection {
+            count,
+            hysteresis: DnsSelection::DEFAULT_HYSTERESIS,
+            families: AddressFamilies::Both,
+            networks: Default::default(),
+        };
+        let addresses: BTreeSet<IpAddr> = self.published.iter().map(|index| table[*index].address).collect();
+        let ranking = lab.rank(&table, BALANCED);
+        let chosen = selection.choose(&BALANCED, &ranking.eligible, &addresses);
+        self.published = chosen.iter().map(|ranked| index_of(ranked.host)).collect();
+        self.published.sort_unstable();
+    }
+}
+
+fn smarter_ssh(lab: &mut Lab, policy: Policy, origin: usize, user: u32) -> usize {
+    let table = lab.table(origin, user);
+    let host = index_of(lab.rank(&table, policy).eligible[0].host);
+    lab.place(origin, user, &[(host, 1)]);
+    host
+}
+
+fn report_false_jobs(lab: &mut Lab, host_count: usize) {
+    const LIAR: u32 = 1_000;
+    let table = lab.table(0, 0);
+    let best = lab.rank(&table, BALANCED).best(host_count);
+    let jobs: Vec<_> = best.into_iter().map(|host| (index_of(host), u32::MAX)).collect();
+    lab.place(0, LIAR, &jobs);
+}
+
+/// The number of students on each host once all have logged in.
+fn log_in(machines: &[Machine], class: Class, tool: Tool, seed: u64) -> Vec<u32> {
+    let mut lab = Lab::new(machines, seed);
+    let start = lab.rng.random_range(CRON_SECONDS..2.0 * CRON_SECONDS);
+    let mut arrivals: Vec<f64> =
+        (0..class.students).map(|_| start + lab.rng.random_range(0.0..class.arrival_seconds)).collect();
+    arrivals.sort_by(f64::total_cmp);
+
+    let mut name = Name::default();
+    for (student, now) in (0..).zip(arrivals) {
+        let user = if class.shares_account { 0 } else { student };
+        let origin = lab.origin_of(student, seed);
+        let index = match tool {
+            Tool::SmarterSsh(policy) => {
+                lab.run_until(now);
+                smarter_ssh(&mut lab, policy, origin, user)
+            }
+            Tool::SmarterSshBesideLiar(host_count) => {
+                lab.run_until(now);
+                report_false_jobs(&mut lab, host_count);
+                smarter_ssh(&mut lab, BALANCED, origin, user)
+            }
+            Tool::DnsUpdate(_) | Tool::ClassicScript => name.resolve(&mut lab, tool, now),
+            Tool::StaticName => lab.rng.random_range(0..machines.len()),
+        };
+
+        let host = &mut lab.hosts[index];
+        host.accounts = if class.shares_account { 1 } else { host.accounts + 1 };
+        if class.computes_at_once {
+            host.tasks += 1;
+        } else {
+            host.editors += 1;
+        }
+    }
+    lab.hosts.iter().map(|host| host.tasks + host.editors).collect()
+}
+
+fn total_time(machine: &Machine, students: u32) -> f64 {
+    f64::from(students) / machine.task_speed(students)
+}
+
+/// The least total time of any distribution that leaves console users alone, by dynamic programming.
+fn best_total_time(machines: &[Machine], students: usize) -> f64 {
+    let mut best = vec![f64::INFINITY; students + 1];
+    best[0] = 0.0;
+    for machine in machines.iter().filter(|machine| !machine.has_console_user) {
+        for placed in (1..=students).rev() {
+            let times = (0..=placed).map(|here| best[placed - here] + total_time(machine, here as u32));
+            best[placed] = times.fold(f64::INFINITY, f64::min);
+        }
+    }
+    best[students]
+}
+
+/// The mean run time, as a multiple of the best possible.
+fn score(site: Site, class: Class, tool: Tool) -> f64 {
+    let machines = site.machines();
+    let time = mean((0..SEEDS).map(|seed| {
+        let students = log_in(&machines, class, tool, seed);
+        machines.iter().zip(students).map(|(machine, students)| total_time(machine, students)).sum()
+    }));
+    time / best_total_time(&machines, class.students as usize)
+}
+
+#[test]
+fn logins_are_nearly_optimal() {
+    let mut results = Results::new("smarterSSH, static name, PeerMon 1.1");
+    for site in SITES {
+        for class in [LONE, EDITING, COMPUTING, RUSH, SIMULTANEOUS, TRICKLE] {
+            let tools = [Tool::SmarterSsh(BALANCED), Tool::StaticName, Tool::SmarterSsh(CLASSIC)];
+            let scores = tools.map(|tool| score(site, class, tool));
+            // Within one second, a quarter of the class chooses before gossip can report the first choice.
+            let goal = if class.name == SIMULTANEOUS.name { 1.3 } else { 1.15 };
+            results.add(site, class.name, &scores, scores[0] <= goal);
+        }
+    }
+    results.check();
+}
+
+#[test]
+fn name_spreads_a_class() {
+    // A host stays in the name until its new users are reported, whereas the script changes it at random.
+    let known_losses = [
+        ("after another class", RUSH.name, 1.7),
+        ("some count no users", RUSH.name, 1.65),
+        ("small virtual hosts", RUSH.name, 4.4),
+    ];
+
+    let mut results = Results::new("dns-update --n 5, static name, PeerMon 1.1");
+    for site in SITES {
+        for class in [EDITING, COMPUTING, RUSH] {
+            let scores =
+                [Tool::DnsUpdate(5), Tool::StaticName, Tool::ClassicScript].map(|tool| score(site, class, tool));
+            let [ours, static_name, script] = scores;
+            let goal = if class.name == RUSH.name {
+                1.1 * script
+            } else if site.name == PARTLY_BUSY.name {
+                0.85 * static_name
+            } else {
+                1.1 * static_name
+            };
+            results.add(site, class.name, &scores, ours <= limit(goal, site, class.name, &known_losses));
+        }
+    }
+    results.check();
+}
+
+#[test]
+fn more_addresses_absorb_a_rush() {
+    let mut results = Results::new("dns-update --n 1, 5, 10, 15");
+    for site in [EQUAL, PARTLY_BUSY] {
+        for class in [EDITING, RUSH] {
+            let scores = [1, 5, 10, 15].map(|count| score(site, class, Tool::DnsUpdate(count)));
+            results.add(site, class.name, &scores, scores[0] > 1.3 * scores[1] && scores[3] <= 1.15);
+        }
+    }
+    results.check();
+}
+
+#[test]
+fn name_is_stable_in_a_quiet_lab() {
+    for (seed, site) in (0..).zip(SITES) {
+        let mut lab = Lab::new(&site.machines(), seed);
+        let mut name = Name::default();
+        name.resolve(&mut lab, Tool::DnsUpdate(5), 0.0);
+
+        let first = name.published.clone();
+        for minute in 1..180 {
+            name.resolve(&mut lab, Tool::DnsUpdate(5), f64::from(minute) * CRON_SECONDS);
+            assert_eq!(name.published, first, "{}, minute {minute}", site.name);
+        }
+    }
+}
+
+#[test]
+fn shared_account_spreads() {
+    // The class counts as one user on each host, so it keeps avoiding hosts with several other users.
+    let known_losses = [("small, forgotten", SHARED.name, 1.55), ("after another class", SHARED.name, 1.18)];
+    // The scores of version 2.2.0 in this simulation, whose noise is about 3%.
+    const RELEASED_SSH: [f64; SITES.len()] =
+        [1.02, 1.03, 1.74, 1.04, 1.06, 1.03, 1.19, 1.00, 1.03, 1.02, 1.02, 1.17, 1.41, 2.55, 1.07, 1.50, 1.65];
+    const RELEASED_DNS: [f64; SITES.len()] =
+        [2.54, 2.59, 1.90, 1.43, 2.52, 2.59, 1.65, 1.59, 1.61, 2.54, 2.54, 1.46, 1.56, 2.45, 1.76, 2.37, 1.72];
+
+    let mut results = Results::new("smarterSSH, dns-update --n 5, static name, PeerMon 1.1's smarterSSH and script");
+    for (index, site) in SITES.into_iter().enumerate() {
+        let tools = [
+            Tool::SmarterSsh(BALANCED),
+            Tool::DnsUpdate(5),
+            Tool::StaticName,
+            Tool::SmarterSsh(CLASSIC),
+            Tool::ClassicScript,
+        ];
+        let scores = tools.map(|tool| score(site, SHARED, tool));
+        let ssh_limit = limit(1.03 * RELEASED_SSH[index], site, SHARED.name, &known_losses);
+        let is_no_worse = scores[0] <= ssh_limit && scores[1] <= 1.03 * RELEASED_DNS[index];
+        results.add(site, SHARED.name, &scores, is_no_worse);
+    }
+    results.check();
+}
+
+#[test]
+fn false_placements_have_little_effect() {
+    let honest = SITES.map(|site| score(site, SIMULTANEOUS, Tool::SmarterSsh(BALANCED)));
+    for host_count in [1, 6] {
+        let misled = SITES.map(|site| score(site, SIMULTANEOUS, Tool::SmarterSshBesideLiar(host_count)));
+        let ratios: Vec<f64> = misled.iter().zip(honest).map(|(misled, honest)| misled / honest).collect();
+        assert!(ratios.iter().all(|ratio| *ratio <= 1.2) && mean(ratios.clone()) <= 1.1, "{ratios:.2?}");
+    }
+}
+
+#[test]
+fn overstated_host_gets_a_bounded_share() {
+    // Its capped share is 64 of 304 CPUs, or 8.4 of 40 logins. With an odd seed, no daemon learns of another's choice in time.
+    let class = Class { students: 40, arrival_seconds: 0.1, ..COMPUTING };
+    for (threads, free_mib) in [(65_536, DESKTOP.free_mib), (u32::MAX, 1 << 30)] {
+        let mut machines = EQUAL.machines();
+        machines.push(Machine { cores: threads, threads, free_mib, ..DESKTOP });
+        for parity in 0..2 {
+            let runs = (0..200).map(|run| log_in(&machines, class, Tool::SmarterSsh(BALANCED), 2 * run + parity));
+            let logins = mean(runs.map(|students| students[30].into()));
+            assert!(logins <= 9.0, "{threads} CPUs: {logins}");
+        }
+    }
+}
