@@ -81,7 +81,9 @@ pub(crate) fn find_host_if_up<'a>(
     description: &str,
     table: &'a HostTable,
 ) -> Result<&'a HostView, Failure> {
-    let Some(host) = find_hosts_by_name(&table.hosts, name).into_iter().next() else {
+    // A machine may run a collector beside its worker.
+    let namesakes = find_hosts_by_name(&table.hosts, name);
+    let Some(host) = namesakes.into_iter().min_by_key(|host| (!host.state.is_available(), host.collector)) else {
         let hint = unknown_host_hint(name, table);
         return Err(Failure::new(Exit::NoEligibleHost, format_args!("unknown host '{name}'"), hint));
     };

@@ -202,6 +202,7 @@ four_commands() {
     exits 0 "${dns_update[@]}"
     omits warning cat "$LAB_DIR/stderr.log"
     same "$(dig +short @127.0.0.1 peermon.cs.example.edu "$1")" "$2"
+    exits 0 smarterSSH --host box -- true
 
     doctor_has_no_advice
     doctor_has_no_advice -p 1982
