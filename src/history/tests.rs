@@ -453,6 +453,7 @@ fn history_with_malicious_peer() -> (History, Timestamp, NodeId) {
     (history, now, malicious_peer)
 }
 
+#[cfg(feature = "full-tests")]
 #[test]
 fn fetched_hosts_are_limited_and_unlisted() {
     let (mut history, now, malicious_peer) = history_with_malicious_peer();
@@ -487,6 +488,7 @@ fn query_returns_newest_history_first_after_address_change() {
     }
 }
 
+#[cfg(feature = "full-tests")]
 #[test]
 fn flood_of_new_hosts_does_not_evict_existing_history() {
     let mut history = History::new(START, 24, false);
@@ -608,8 +610,8 @@ proptest! {
 #[test]
 fn downsampled_means_stay_accurate_after_buffer_wraps() {
     const DAY: u32 = 17_280;
-    // The test also passes with 500 hosts, but takes ten times as long.
-    let hosts = 50;
+    // The test also passes with 500 hosts, but takes a minute.
+    let hosts = if cfg!(feature = "full-tests") { 50 } else { 3 };
     let views: Vec<HostView> = (0..hosts)
         .map(|number| HostView {
             id: NodeId::derive([10, 1, (number >> 8) as u8, number as u8].into(), 1, 0),

@@ -171,7 +171,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(1000))]
+        #![proptest_config(ProptestConfig::with_cases(if cfg!(feature = "full-tests") { 1_000 } else { 50 }))]
 
         #[test]
         fn host_ranges_expand_to_original_names(

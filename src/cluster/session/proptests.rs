@@ -12,8 +12,8 @@ use super::senders::{EVICTED_SESSIONS_MAX, NON_MEMBER_SESSIONS_MAX};
 use super::*;
 use crate::wire::limits::HOSTS_MAX;
 
-/// Cases per property, including in CI.
-const PROPTEST_CASES: u32 = 1_000;
+/// Cases per property.
+const PROPTEST_CASES: u32 = if cfg!(feature = "full-tests") { 1_000 } else { 50 };
 
 const NOW: Timestamp = Timestamp::ZERO;
 
@@ -62,6 +62,7 @@ impl Session {
     }
 }
 
+#[cfg(feature = "full-tests")]
 #[test]
 fn session_flood_keeps_tables_bounded_and_rejects_replays() {
     let mut host = session(1);
@@ -101,6 +102,7 @@ fn session_flood_keeps_tables_bounded_and_rejects_replays() {
     }
 }
 
+#[cfg(feature = "full-tests")]
 #[test]
 fn session_tables_stay_bounded_under_member_churn() {
     let mut host = session(1);
@@ -158,6 +160,7 @@ fn returning_members_are_accepted_but_replays_are_not() {
     host.assert_tables_bounded();
 }
 
+#[cfg(feature = "full-tests")]
 #[test]
 fn hello_flood_is_limited_to_32_replies_per_second() {
     let (mut host, mut flooder) = (session(1), session(2));

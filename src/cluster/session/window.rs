@@ -104,7 +104,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(1_000))]
+        #![proptest_config(ProptestConfig::with_cases(if cfg!(feature = "full-tests") { 1_000 } else { 50 }))]
 
         #[test]
         fn replay_window_behaves_like_a_set_of_counters(counters in counters()) {

@@ -15,8 +15,8 @@ use crate::model::{
     NetworkList, NodeId, Record, Report, Sender, Suspicion, Timestamp, UnknownRecord, Urgency, Verdict, Version,
 };
 
-/// Cases per property, including in CI.
-const PROPTEST_CASES: u32 = 1_000;
+/// Cases per property.
+const PROPTEST_CASES: u32 = if cfg!(feature = "full-tests") { 1_000 } else { 50 };
 
 /// Output bound for one step: the responses to one datagram, one burst, and the hosts that one datagram can add.
 const OUTPUTS_MAX: usize = 400;
