@@ -15,8 +15,8 @@ const HOST: &str = "lonely";
 /// The installer must quote this path in the commands that it prints.
 const HOME: &str = "/mnt/ben's home";
 
-/// The README shows the first two. The third is true while other tests keep the machine busy; `first_use` checks an idle one.
-const EXPECTED_WARNINGS: [&str; 3] = ["only 1 of 20 hosts", "could not check the zone", "exceed the idle CPUs"];
+/// The README mentions these.
+const EXPECTED_WARNINGS: [&str; 2] = ["only 1 of 20 hosts", "could not check the zone"];
 
 /// An ordinary account with an empty home directory.
 struct NewUser {

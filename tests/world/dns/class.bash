@@ -35,6 +35,7 @@ check_spread 10 4
 for update in 0 1 2 3; do
     eventually peermon dns-update --zone lab.test --n 5 --strict
     for student in {1..15}; do
+        # shellcheck disable=SC2029 # the command is built here
         ssh "$(dig +short peermon.lab.test | head -n 1)" "$(session $((15 * update + student)))"
     done
     eventually has_users $((15 * update + 15))

@@ -21,7 +21,7 @@ same "$(peermon run -- module 'a b')" 'loaded a b'
 exits 0 'using /tmp' env TMPDIR=/missing peermon run -- mktemp
 # A nested job gets its own rendezvous.
 same "$(MASTER_PORT=7 peermon run -- printenv MASTER_PORT)" 7
-[ "$(PEERMON_JOB=1 MASTER_PORT=7 peermon run -- printenv MASTER_PORT)" != 7 ]
+[ "$(PEERMON_JOB=1 MASTER_PORT=7 peermon run -- printenv MASTER_PORT)" -ge 1024 ]
 worker_sees() { peermon workers -n 1 --nice 0 "$@" -- bash -c "while sleep 0.1; do $show; done" | head -n 1 | cut -d' ' -f2,3; }
 same "$(worker_sees)" '/opt/kit '
 same "$(worker_sees --export all)" '/opt/kit secret1'

@@ -70,6 +70,10 @@ fn rejected_datagrams_are_summarized_once_a_minute() {
         lab[0].start();
         let started = Instant::now();
         lab.wait_until("the daemon responds", SECOND, started, |lab| lab.all_see_available(&[0]));
+        // The last line of the start-up is the warning about the open network.
+        lab.wait_until("the start is logged", SECOND * 30, started, |lab| {
+            logs_in_order(lab, 0, &["started:", " WARN "])
+        });
         let initial_lines = lab[0].log().lines().count();
         let sender = lab[1].network.within(|| UdpSocket::bind(("0.0.0.0", 0))).unwrap();
         let mut sent = 0;
