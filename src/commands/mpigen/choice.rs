@@ -108,7 +108,7 @@ pub(super) fn warn_if_crowded(
     let advice = if table.hosts.iter().any(|host| host.pending_hundredths > 0)
         && count_crowded_without_pending(job, query, table) < crowded.len()
     {
-        "the cause is pending work, such as a recent host file; try again in 15 seconds (a file written with \
+        "the cause is pending work, such as a recent host file; try again shortly (a file written with \
          --no-pending adds none)"
     } else if job.may_split_hosts() {
         "request fewer slots"

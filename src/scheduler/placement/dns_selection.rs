@@ -133,6 +133,7 @@ impl DnsSelection {
     ) -> Vec<RankedHost<'a>> {
         hosts.sort_by(compare_by_cost);
         let Some(cheapest) = hosts.first() else { return hosts };
+        // The seed is fixed, because different draws could keep changing the name in a quiet lab.
         let mut others = order_ties(&hosts, tie_tolerance, &mut SeededRng::new(0), |ranked, _| {
             (occupancy::after_publication(ranked), !is_published(ranked), ranked.host.state == HostState::Late)
         });

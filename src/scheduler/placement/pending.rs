@@ -58,6 +58,9 @@ const TRACKED_USERS_MAX: usize = 256;
 /// the most entries is evicted.
 const USER_HOST_PAIRS_MAX: usize = 32_768;
 
+/// The default tolerance for ties. Within it, the client's order of its candidates knows better than their costs.
+const TIED_COST_THOUSANDTHS: u64 = 100;
+
 /// Values below half a hundredth are neither shown nor kept.
 const NEGLIGIBLE_JOB_COUNT: f64 = 0.005;
 
@@ -345,8 +348,16 @@ pub fn choose_candidate(
         let added_cost = u64::from(added_load_hundredths(candidate)) * 10 / u64::from(candidate.cores.max(1));
         u64::from(candidate.cost_thousandths) + added_cost
     };
-    let unchanged_first_candidate = candidates.first().filter(|first| added_load_hundredths(first) == 0);
-    unchanged_first_candidate.or_else(|| candidates.iter().min_by_key(cost)).map(|candidate| candidate.id)
+
+    let first = candidates.first()?;
+    if added_load_hundredths(first) == 0 {
+        return Some(first.id);
+    }
+
+    let cheapest = candidates.iter().min_by_key(cost)?;
+    let mut unchanged = candidates.iter().filter(|candidate| added_load_hundredths(candidate) == 0);
+    let tied = unchanged.find(|candidate| cost(candidate) <= cost(&cheapest) + TIED_COST_THOUSANDTHS);
+    Some(tied.unwrap_or(cheapest).id)
 }
 
 fn job_cap_for_owner(cores: Option<u32>) -> f64 {
@@ -499,6 +510,18 @@ mod tests {
     #[test]
     fn single_job_goes_to_first_choice_host() {
         assert_eq!(place_burst([4, 8, 2], 1), [1, 0, 0]);
+    }
+
+    #[test]
+    fn collision_keeps_the_order_of_ties() {
+        let candidates = [(0, 206), (1, 206), (2, 200)].map(|(number, cost_thousandths)| PlacementCandidate {
+            id: host(number),
+            cost_thousandths,
+            pending_hundredths: 0,
+            cores: 8,
+        });
+        let pending = |candidate: &PlacementCandidate| if candidate.id == host(0) { 100 } else { 0 };
+        assert_eq!(choose_candidate(&candidates, pending), Some(host(1)));
     }
 
     #[test]
