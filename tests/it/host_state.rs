@@ -211,6 +211,8 @@ fn custom_facts_over_limit_are_dropped_and_logged() {
 #[test]
 fn mpigen_counts_physical_cores_or_warns_about_hyperthreads() {
     let mut host = new_host();
+    // The default fixture has a running task, which would take one of the cores.
+    host.write("proc/loadavg", "0.00 0.00 0.00 1/100 4242\n");
     restart(&mut host);
     for (options, slots, warns) in [
         ("-s cores", "slots=2", false),

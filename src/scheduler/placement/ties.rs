@@ -8,7 +8,8 @@ use super::rank::RankedHost;
 use crate::facts::physical_cores;
 use crate::model::SeededRng;
 
-/// The smallest hosts, up to this share of the idle CPUs, are not needed to spread a class. Their size still counts against them.
+/// The smallest hosts, up to this share of the CPUs of mostly idle hosts, are not needed to spread a class.
+/// Their size still counts against them.
 const SMALL_HOSTS_CPU_PERCENT: u64 = 20;
 
 /// Most work fits in 4 GiB, so more is no reason to send everyone to one host.
@@ -41,16 +42,18 @@ pub(super) fn set_tie_costs(hosts: &mut [RankedHost<'_>]) {
 }
 
 fn smallest_needed_size(hosts: &[RankedHost<'_>]) -> u32 {
-    let mut idle_cpus_by_size: BTreeMap<u32, u64> = BTreeMap::new();
+    let mut cpus_by_size: BTreeMap<u32, u64> = BTreeMap::new();
     for ranked in hosts {
-        let idle_cpus = ranked.cores.saturating_sub(ranked.host.load1_hundredths.unwrap_or(0) / 100);
-        *idle_cpus_by_size.entry(ranked.cores).or_default() += u64::from(idle_cpus);
+        let is_mostly_idle = ranked.host.load1_hundredths.unwrap_or(0) / 50 < ranked.host.cores.unwrap_or(0);
+        if is_mostly_idle {
+            *cpus_by_size.entry(ranked.cores).or_default() += u64::from(ranked.cores);
+        }
     }
 
-    let total: u64 = idle_cpus_by_size.values().sum();
+    let total: u64 = cpus_by_size.values().sum();
     let mut sum = 0;
-    for (size, idle_cpus) in idle_cpus_by_size {
-        sum += idle_cpus;
+    for (size, cpus) in cpus_by_size {
+        sum += cpus;
         if sum * 100 > total * SMALL_HOSTS_CPU_PERCENT {
             return size;
         }
