@@ -35,11 +35,7 @@ pub(super) const USER_PRESENCE_FACT: Fact = Fact::optional(
         .may_be_unknown(),
     ],
     |bytes| matches!(bytes, [byte] if *byte != 0),
-    // A user who logs in at the console needs the machine immediately.
-    |published, current| {
-        published.report_facts.get(FACT_NUMBER).is_some_and(is_console_in_use)
-            != current.report_facts.get(FACT_NUMBER).is_some_and(is_console_in_use)
-    },
+    is_urgent_change,
 );
 
 pub(super) const USER_NAMES_FACT: Fact = Fact::optional(
@@ -54,6 +50,14 @@ pub(super) const USER_NAMES_FACT: Fact = Fact::optional(
         published.metadata_facts.get(USER_NAMES_FACT_NUMBER) != current.metadata_facts.get(USER_NAMES_FACT_NUMBER)
     },
 );
+
+/// A user at the console needs the machine immediately. A first login moves a DNS name on, before a whole class follows it.
+fn is_urgent_change(published: &HostFacts, current: &HostFacts) -> bool {
+    let before = published.report_facts.get(FACT_NUMBER);
+    let after = current.report_facts.get(FACT_NUMBER);
+    let is_first_login = before.is_none() && after.is_some();
+    is_first_login || before.is_some_and(is_console_in_use) != after.is_some_and(is_console_in_use)
+}
 
 fn is_console_in_use(bytes: &[u8]) -> bool {
     bytes.first().is_some_and(|byte| byte & CONSOLE_IN_USE_BIT != 0)

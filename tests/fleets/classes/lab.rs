@@ -84,6 +84,10 @@ impl Host {
         self.machine.busy + self.tasks + editors + u32::from(rng.random_bool(0.01))
     }
 
+    fn users(&self) -> u32 {
+        self.sampled_accounts + self.machine.idle_users + u32::from(self.machine.has_console_user)
+    }
+
     fn recent_load(&self) -> u32 {
         self.run_queue.iter().sum::<u32>() * 100 / RUN_QUEUE_SAMPLES as u32
     }
@@ -97,9 +101,8 @@ impl Host {
 
         if machine.counts_users {
             let console = machine.has_console_user;
-            let users = self.sampled_accounts + machine.idle_users + u32::from(console);
             HostFlags { reports_users: true, ..HostFlags::default() }.add_to_facts(&mut facts);
-            UserPresence { users, console, should_avoid_host: true }.add_to_facts(&mut facts, &[]);
+            UserPresence { users: self.users(), console, should_avoid_host: true }.add_to_facts(&mut facts, &[]);
         }
         self.advertised.add_to_facts(timestamp(now), &mut facts);
         facts
@@ -152,7 +155,9 @@ impl Host {
 
     fn has_urgent_change(&self, now: f64) -> bool {
         // Most samples equal the last report, and encoding them would dominate the run time.
-        recent_load::from_host(&self.reports.back().unwrap().view) != Some(self.recent_load())
+        let reported = &self.reports.back().unwrap().view;
+        let has_other_users = UserPresence::from_host(reported).is_some_and(|presence| presence.users != self.users());
+        (has_other_users || recent_load::from_host(reported) != Some(self.recent_load()))
             && self.sample(now).to_sample(&self.published).is_urgent
     }
 }

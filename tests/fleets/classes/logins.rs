@@ -191,12 +191,8 @@ fn logins_are_nearly_optimal() {
 
 #[test]
 fn name_spreads_a_class() {
-    // A host stays in the name until its new users are reported, whereas the script changes it at random.
-    let known_losses = [
-        ("after another class", RUSH.name, 1.7),
-        ("some count no users", RUSH.name, 1.65),
-        ("small virtual hosts", RUSH.name, 4.4),
-    ];
+    // Only a host's first login is reported early, so one that has users can stay in the name for a second minute.
+    let known_losses = [("after another class", RUSH.name, 1.7)];
 
     let mut results = Results::new("dns-update --n 5, static name, PeerMon 1.1");
     for site in SITES {
