@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::criteria::ExclusionReason;
 use super::occupancy;
 use super::policy::Policy;
-use super::rank::{RankedHost, Ranking, compare_by_cost};
+use super::rank::{RankedHost, Ranking, compare_by_cost, sort_by_cost};
 use super::ties::{MUCH_FASTER_CLASSES, is_tied, order_ties};
 use crate::facts::lacks_sshd;
 use crate::model::{HostState, HostView, NetworkList, NodeId, SeededRng, is_advertisable};
@@ -101,7 +101,7 @@ impl DnsSelection {
             ranked.host.addresses.iter().chain([&ranked.host.address]).any(|address| published.contains(address))
         };
         if let Policy::Balanced { tie_tolerance } = *policy {
-            deduplicated_hosts = self.order_for_name(deduplicated_hosts, tie_tolerance, is_published);
+            deduplicated_hosts = self.order_for_name(deduplicated_hosts, tie_tolerance);
         }
 
         let (best, rest) = deduplicated_hosts.split_at(self.count.min(deduplicated_hosts.len()));
@@ -111,8 +111,9 @@ impl DnsSelection {
         additions.sort_by(compare_by_cost);
         published_hosts_to_remove.sort_by(compare_by_cost);
         for removal in published_hosts_to_remove {
+            // A server may have many users, so the next host in line is compared too.
             if let Some(worst) = additions.last()
-                && removal.occupancy() <= worst.occupancy()
+                && removal.occupancy() <= worst.occupancy().min(rest[0].occupancy())
                 && self.should_keep_published_host(policy, removal.cost.total(), worst.cost.total())
             {
                 additions.pop();
@@ -124,18 +125,12 @@ impl DnsSelection {
         chosen
     }
 
-    /// Orders tied hosts by their users, and then prefers the published ones.
-    fn order_for_name<'a>(
-        &self,
-        mut hosts: Vec<RankedHost<'a>>,
-        tie_tolerance: f64,
-        is_published: impl Fn(&RankedHost<'a>) -> bool,
-    ) -> Vec<RankedHost<'a>> {
-        hosts.sort_by(compare_by_cost);
+    /// Orders tied hosts by their users. Neither chance nor the current records affect this order, so a quiet lab keeps its name.
+    fn order_for_name<'a>(&self, mut hosts: Vec<RankedHost<'a>>, tie_tolerance: f64) -> Vec<RankedHost<'a>> {
+        sort_by_cost(&mut hosts);
         let Some(cheapest) = hosts.first() else { return hosts };
-        // The seed is fixed, because different draws could keep changing the name in a quiet lab.
         let mut others = order_ties(&hosts, tie_tolerance, &mut SeededRng::new(0), |ranked, _| {
-            (occupancy::after_publication(ranked), !is_published(ranked), ranked.host.state == HostState::Late)
+            (occupancy::after_publication(ranked), ranked.host.state == HostState::Late, ranked.host.id)
         });
 
         let servers = others.extract_if(.., |ranked| {

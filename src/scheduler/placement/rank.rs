@@ -157,7 +157,7 @@ fn assess<'a>(host: &'a HostView, policy: &Policy, median_cores: u32) -> RankedH
 }
 
 /// The id breaks ties, so that the result does not depend on the input order.
-fn sort_by_cost(hosts: &mut [RankedHost<'_>]) {
+pub(super) fn sort_by_cost(hosts: &mut [RankedHost<'_>]) {
     // Cached keys are much faster to sort than the hosts. These have the order of `f64::total_cmp`.
     hosts.sort_by_cached_key(|ranked| {
         let cost = ranked.cost.total();

@@ -69,7 +69,10 @@ fn explain_option_prints_ranking_and_still_updates_dns() {
     let updater = Updater::with_hosts(hosts);
     let outcome = updater.run(&format!("--zone lab.test --explain --seed 1 --server {}", server.address));
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
-    assert!(outcome.stderr.contains("  1  10.0.0.1 "), "{outcome:?}");
+    // The two idle hosts are tied.
+    for row in ["  10.0.0.1   0.261 ", "  10.0.0.2   0.833 ", "  3  10.0.0.3 "] {
+        assert!(outcome.stderr.contains(row), "{outcome:?}");
+    }
     assert!(outcome.stderr.contains("none of its addresses can be published"), "{outcome:?}");
     assert_ne!(server.request_counts(), (0, 0));
 }
