@@ -75,6 +75,7 @@ fn signal_until_jobs_end(
         let (mut client, host) = daemon.find_and_connect().map_err(|error| error.to_string())?;
         let list = client.jobs(owners == JobOwners::ThisUser).map_err(|error| error.to_string())?;
 
+        let is_last_round = clock::now() >= deadline;
         let mut remaining = BTreeSet::new();
         let mut signalled = Vec::new();
         let mut has_new_process = false;
@@ -94,6 +95,8 @@ fn signal_until_jobs_end(
                 remaining.insert(job.id);
                 match known_processes.entry((job.id, *pid)) {
                     Entry::Vacant(entry) => has_new_process |= entry.insert(HostProcess::from_pid(*pid).ok()).is_some(),
+                    // The daemon looks up a new user's name in the background, and lists it from the holder's next renewal.
+                    Entry::Occupied(_) if !job.is_own && job.user.is_none() && !is_last_round => {}
                     Entry::Occupied(mut entry) => {
                         stopped_ids.insert(job.id);
                         let Some(process) = entry.get_mut().take() else { continue };
@@ -120,7 +123,7 @@ fn signal_until_jobs_end(
         if has_new_process {
             continue;
         }
-        if remaining.is_empty() || clock::now() >= deadline {
+        if remaining.is_empty() || is_last_round {
             // Only a running job has a grace period. A waiting one would start later.
             for job in list.jobs.iter().filter(|job| job.state == JobState::Waiting) {
                 if let Some(outcome @ Outcome::Running) = outcomes.get_mut(&job.id) {
