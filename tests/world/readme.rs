@@ -180,8 +180,8 @@ fn run_examples(examples: impl IntoIterator<Item = Block>) {
     runner.run_examples(examples);
 }
 
-/// Upper bound on the resident memory of the shipped daemon in a small network.
-const RESIDENT_MIB_MAX: f64 = 8.8;
+/// Upper bound on the private memory of the shipped daemon in a small network. Its resident code varies with the page cache.
+const PRIVATE_MIB_MAX: f64 = 1.2;
 
 #[test]
 fn daemon_memory_is_bounded() {
@@ -196,9 +196,9 @@ fn daemon_memory_is_bounded() {
     let status = runner.run("peermon query --status --json");
     let pid = status.split("\"pid\":").nth(1).and_then(|rest| rest.split([',', '}']).next()).unwrap();
     let memory =
-        runner.machine.stdout_of(&format!("sed -n 's/^VmRSS:[[:space:]]*\\([0-9]*\\) kB/\\1/p' /proc/{pid}/status"));
+        runner.machine.stdout_of(&format!("sed -n 's/^RssAnon:[[:space:]]*\\([0-9]*\\) kB/\\1/p' /proc/{pid}/status"));
     let memory = memory.trim().parse::<f64>().unwrap() / 1024.0;
-    assert!(memory <= RESIDENT_MIB_MAX, "{memory} MiB");
+    assert!(memory <= PRIVATE_MIB_MAX, "{memory} MiB");
 }
 
 /// Returns every `peermon`, `smarterSSH` or `autoMPIgen` command line in inline code or in a code block.
