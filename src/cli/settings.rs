@@ -1,9 +1,10 @@
 //! Loads a client's settings, connects to its daemon, and turns connection errors into messages.
 
 use std::sync::Once;
-use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
+
+use crossbeam::channel::{self, RecvTimeoutError};
 
 use super::args::ClientArgs;
 use super::console::Console;
@@ -90,7 +91,7 @@ impl LoadedSettings {
 fn with_file_server_notice<T>(environment: &Environment, console: &Console, read: fn(&Environment) -> T) -> T {
     let Some(directory) = &environment.config_folder else { return read(environment) };
 
-    let (finished, receiver) = mpsc::channel::<()>();
+    let (finished, receiver) = channel::unbounded::<()>();
     let notice = format!("waiting for the file system of {}; its server may be down", directory.display());
     let console = console.clone();
     let timer = thread::Builder::new().spawn(move || {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{Client, ClientError, DaemonSelector};
 use crate::config::Environment;
 use crate::model::reservation::SubscriptionTopic;
-use crate::os::clock;
+use crate::os::{clock, threads};
 use crate::wire::client::{Reply, Request, encode_reply};
 
 /// Longer than the daemon keeps a silent connection, so that only a hung daemon reaches it.
@@ -21,7 +21,7 @@ pub(crate) fn spawn_sample_request_listener(
     environment: Environment,
     mut wake: impl FnMut() + Send + 'static,
 ) {
-    thread::spawn(move || {
+    threads::spawn(move || {
         loop {
             let next_attempt = clock::now().after(RECONNECT_INTERVAL);
             if let Ok(mut subscription) = Subscription::open(&daemon, &environment, SubscriptionTopic::Sample) {

@@ -1,5 +1,5 @@
 //! The interface to the operating system: [`fs`] for files, [`net`] for addresses and sockets, and [`process`] for
-//! processes. The other modules cover clocks, entropy, polling, the shell and system services.
+//! processes. The other modules cover clocks, entropy, polling, threads, the shell and system services.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: clocks, entropy and system calls")]
 
 pub mod clock;
@@ -16,6 +16,7 @@ pub(crate) mod services;
 pub(crate) mod shell;
 pub(crate) mod stdout;
 pub(crate) mod sysconf;
+pub(crate) mod threads;
 
 use std::io;
 

@@ -21,6 +21,7 @@ use nix::unistd::Pid;
 
 use crate::facts::{CustomFact, CustomFactError};
 use crate::model::parse::duration;
+use crate::os::threads;
 
 /// A program that takes longer is killed with all its children.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -194,7 +195,7 @@ fn read_with_timeout(child: &mut Child, timeout: Duration, mut now: impl FnMut()
     let deadline = now() + timeout;
     let output = child.stdout.take()?;
     let (sender, receiver) = channel::unbounded();
-    thread::spawn(move || {
+    threads::spawn(move || {
         let mut bytes = Vec::new();
         let _ = output.take(OUTPUT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes);
         let _ = sender.send(bytes);

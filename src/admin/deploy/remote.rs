@@ -8,7 +8,6 @@ use std::ffi::OsString;
 use std::fmt;
 use std::io::Write;
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
 
 use super::error::HostError;
@@ -16,6 +15,7 @@ use super::protocol::{AgentReply, AgentRequest};
 use crate::config::ssh_hosts::SshHost;
 use crate::launch::ssh::command::{EXIT_SSH_FAILED, SshCommand};
 use crate::launch::ssh::deadline::{self, SshOutput, SshRunError};
+use crate::os::threads;
 
 /// The script that runs on the remote host.
 const BOOTSTRAP_SCRIPT: &str = include_str!("bootstrap.sh");
@@ -187,7 +187,7 @@ impl SshTransport {
         let executable = Arc::clone(&request.executable);
         let result = deadline::run(ssh, Some(request.timeout), |mut stdin, stdout| {
             // Ignore write errors: the remote side reports why it stopped reading.
-            thread::spawn(move || stdin.write_all(script.as_bytes()).and_then(|()| stdin.write_all(&executable)));
+            threads::spawn(move || stdin.write_all(script.as_bytes()).and_then(|()| stdin.write_all(&executable)));
             deadline::read_limited(stdout, STDOUT_BYTES_MAX)
         });
         let SshOutput { reply: stdout, status, messages } = result.map_err(|error| match error {

@@ -1,16 +1,13 @@
 //! A timeout for reads that can block indefinitely, for example on NFS.
 
-use std::thread;
 use std::time::Duration;
 
-use crossbeam::channel;
+use crate::os::threads;
 
 /// A healthy file system responds within milliseconds.
 const READ_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Runs `read` on a thread. On timeout, returns `None` and abandons the thread.
 pub(crate) fn with_timeout<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> Option<T> {
-    let (sender, receiver) = channel::unbounded();
-    thread::Builder::new().spawn(move || sender.send(read())).ok()?;
-    receiver.recv_timeout(READ_TIMEOUT).ok()
+    threads::run_with_timeout(READ_TIMEOUT, read)
 }

@@ -19,6 +19,7 @@ use crate::config::values::Port;
 use crate::daemon;
 use crate::model::DaemonStatus;
 use crate::os::process::{background, privileges};
+use crate::os::threads;
 
 /// Set in the environment of the background process.
 const DETACHED_ENV_VAR: &str = "PEERMON_DETACHED";
@@ -62,7 +63,7 @@ pub(crate) fn run(source: &DaemonConfigSources, client_port: Port) -> Result<Dae
         .spawn()
         .map_err(to_failure)?;
     let stderr = daemon.stderr.take();
-    let stderr_forwarder = thread::spawn(move || stderr.map(forward_stderr));
+    let stderr_forwarder = threads::spawn(move || stderr.map(forward_stderr));
 
     let runtime_dirs = daemon::runtime_dirs(source, true);
     let tcp_address = HostAddress::Address(([127, 0, 0, 1], client_port.get()).into());

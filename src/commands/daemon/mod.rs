@@ -10,7 +10,6 @@ mod stop;
 use std::env;
 use std::io;
 use std::path::PathBuf;
-use std::thread;
 
 use nix::sys::signal::{Signal, raise};
 
@@ -29,7 +28,7 @@ use crate::daemon::{
 use crate::os::fs::runtime::SocketSetupError;
 use crate::os::process::privileges;
 use crate::os::process::restarts::FailedStartCounter;
-use crate::os::{journal, shell};
+use crate::os::{journal, shell, threads};
 use args::DaemonArgs;
 
 /// Runs until TERM or INT.
@@ -125,7 +124,7 @@ pub(super) fn failed_start_counter(command: &Command) -> Option<FailedStartCount
 
 /// Raises SIGTERM when stdin closes.
 pub(super) fn exit_on_stdin_close() {
-    thread::spawn(|| {
+    threads::spawn(|| {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
         let _ = raise(Signal::SIGTERM);
     });

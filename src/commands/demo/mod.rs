@@ -13,7 +13,6 @@ use std::borrow::Cow;
 use std::env;
 use std::path::{Path, PathBuf};
 use std::process;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use crossbeam::channel::{self, Receiver, RecvTimeoutError, Sender};
@@ -28,7 +27,8 @@ use crate::cli::render::{ColourStyle, table};
 use crate::cli::watch::WatchScreen;
 use crate::client::HostTable;
 use crate::facts::Gpus;
-use crate::model::HostView;
+use crate::model::{HostView, OrderBy};
+use crate::os::threads;
 use crate::scheduler::placement::{Policy, Ranking, SelectionCriteria, rank};
 use args::DemoArgs;
 use fleet::{COUNTER_INTERVAL, DemoFleet, FleetError};
@@ -161,7 +161,7 @@ impl ShutdownSignal {
         let (signal_sender, signal_receiver) = channel::unbounded();
         let (ack_sender, ack_receiver) = channel::unbounded();
 
-        thread::Builder::new().name("signals".to_owned()).spawn(move || {
+        threads::spawn_named("signals", move || {
             for _ in signals.forever() {
                 let _ = signal_sender.send(());
                 if ack_receiver.recv_timeout(BLOCKED_OUTPUT_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
@@ -225,7 +225,7 @@ fn title(fleet: &DemoFleet) -> String {
 /// In the order of their addresses, so that each host keeps its line.
 fn render_table(hosts: &[HostView], style: ColourStyle) -> String {
     let mut rows: Vec<&HostView> = hosts.iter().collect();
-    rows.sort_by_key(|host| (host.address, host.port));
+    rows.order_by_key(|host| (host.address, host.port));
     table::hosts(&rows, &table::columns_to_show(&[], HostNamingMode::Names, hosts), style)
 }
 

@@ -17,8 +17,9 @@ use crate::jobs::lookup::select::{self, Scope, Selection};
 use crate::jobs::lookup::session::{JobSession, JobSnapshot};
 use crate::jobs::lookup::survey::Job;
 use crate::jobs::lookup::{NO_JOB_IN_STATE_MESSAGE, deferred_cancel, is_recent, omissions, other_users, watch};
-use crate::jobs::records::{JobProgress, JobStore, rerun_id};
+use crate::jobs::records::{JobStore, rerun_id};
 use crate::jobs::sweep::AvoidedHosts;
+use crate::model::CollectTree;
 use crate::model::job::{JobId, JobState};
 use crate::os::{clock, shell};
 use args::{CompletionKind, JobsArgs};
@@ -154,8 +155,7 @@ fn select_jobs(session: &JobSession, args: &JobsArgs) -> Result<Selection, Failu
 
     let mut snapshot = session.snapshot(!args.all)?;
     snapshot.stored.retain(|job| !session.store.remove_if_expired(job));
-    let known: BTreeMap<JobId, &JobProgress> =
-        snapshot.stored.iter().map(|job| (job.record.id, &job.progress)).collect();
+    let known = snapshot.stored.iter().map(|job| (job.record.id, &job.progress)).collect_map();
     let progress = |id| known.get(&id).map_or_else(|| session.store.progress(id), |progress| Ok((*progress).clone()));
     session.store.expire_saved_submissions(progress);
 

@@ -6,7 +6,7 @@ mod output;
 mod progress_bars;
 mod repeats;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::{io, thread};
 
 use crate::cli::console::Console;
@@ -24,6 +24,7 @@ use crate::jobs::lookup::watch::{
 };
 use crate::jobs::lookup::{NO_JOB_IN_STATE_MESSAGE, deferred_cancel};
 use crate::jobs::records::{JobProgress, JobRecord, StartRecord};
+use crate::model::CollectTree;
 use crate::model::job::{JobId, JobState};
 use crate::os::fs::nfs;
 use crate::os::shell;
@@ -82,7 +83,7 @@ fn title(record: &JobRecord) -> String {
 }
 
 fn command_differences(snapshot: &JobSnapshot, ids: &[JobId]) -> BTreeMap<JobId, String> {
-    let ids = BTreeSet::from_iter(ids);
+    let ids = ids.iter().collect_set();
     let records = snapshot.stored.iter().map(|job| &job.record).filter(|record| ids.contains(&record.id));
     sweeps::differences(records.map(|record| (record.id, title(record), shell::join(&record.command))))
 }

@@ -24,7 +24,7 @@ use crate::daemon::EXIT_ON_STDIN_EOF_VAR;
 use crate::facts::{DriverFault, GpuState, Gpus, HostFacts};
 use crate::model::Timestamp;
 use crate::model::gpu_id::GpuId;
-use crate::os::clock;
+use crate::os::{clock, threads};
 use crate::sensors::LocalMachine;
 use crate::sensors::gpu::{self, FreeGpuThresholds, GpuReader, KnownCards};
 
@@ -68,7 +68,7 @@ pub(super) fn run_reader_loop(
     // `sender` stays alive here, so that the end of stdin does not cut the waits short.
     let (sender, requests) = channel::unbounded();
     let request_sender = sender.clone();
-    thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|_| request_sender.send(())));
+    threads::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|_| request_sender.send(())));
 
     let mut idle_timer = IdleTimer { last_active: (!exit_if_idle).then(clock::now) };
     let mut is_reading_requested = false;
@@ -230,7 +230,7 @@ impl GpuReaderSupervisor<'_> {
 
         let output = reader.stdout.take().map(BufReader::new).expect("stdout is piped");
         let sender = self.sender.clone();
-        thread::spawn(move || {
+        threads::spawn(move || {
             let readings = output.lines().map_while(Result::ok).filter_map(|line| serde_json::from_str(&line).ok());
             readings
                 .map(SupervisorEvent::Reading)

@@ -1,11 +1,11 @@
 //! The event loop. A separate thread polls the daemon, so that a slow reply does not delay the keys.
 
+use std::env;
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{env, thread};
 
 use crossbeam::channel::{self, Receiver, Sender};
 use nix::sys::signal::{Signal, raise};
@@ -29,8 +29,8 @@ use crate::facts::Gpus;
 use crate::model::job::JobList;
 use crate::model::job_list::JobScope;
 use crate::model::{HistoryQuery, HostName, HostView};
-use crate::os::clock;
 use crate::os::fs::atomic_file;
+use crate::os::{clock, threads};
 
 /// The redraw interval, and the shortest refresh interval.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(250);
@@ -173,7 +173,7 @@ fn start_polling(
         Ok(Update { table, trends, jobs, extras })
     };
 
-    thread::Builder::new().name("poll".to_owned()).spawn(move || {
+    threads::spawn_named("poll", move || {
         while sender.send(fetch(&needs)).is_ok() {
             needs = requests.recv_timeout(interval).into_iter().chain(requests.try_iter()).last().unwrap_or(needs);
         }

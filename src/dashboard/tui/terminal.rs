@@ -2,7 +2,7 @@
 
 use std::io::{self, Stdout};
 use std::os::fd::AsFd;
-use std::{panic, process, thread};
+use std::{panic, process};
 
 use nix::poll::{PollFd, PollFlags, poll};
 use ratatui::Terminal;
@@ -12,6 +12,8 @@ use ratatui::crossterm::execute;
 use ratatui::crossterm::terminal::{EnterAlternateScreen, LeaveAlternateScreen, disable_raw_mode, enable_raw_mode};
 use signal_hook::consts::{SIGHUP, SIGTERM};
 use signal_hook::iterator::Signals;
+
+use crate::os::threads;
 
 /// The longest time until a hangup is noticed.
 const HANGUP_POLL_INTERVAL_MS: u16 = 500;
@@ -63,14 +65,14 @@ impl Drop for RawTerminal {
 /// never returns from reading a terminal that has been closed.
 fn exit_on_hangup_or_signal() -> io::Result<()> {
     let mut signals = Signals::new([SIGTERM, SIGHUP])?;
-    thread::Builder::new().name("signals".to_owned()).spawn(move || {
+    threads::spawn_named("signals", move || {
         if signals.forever().next().is_some() {
             restore_terminal();
             process::exit(0);
         }
     })?;
 
-    thread::Builder::new().name("hangup".to_owned()).spawn(|| {
+    threads::spawn_named("hangup", || {
         // With no events requested, poll reports only hangups and errors.
         while poll(&mut [PollFd::new(io::stdout().as_fd(), PollFlags::empty())], HANGUP_POLL_INTERVAL_MS) != Ok(1) {}
         process::exit(0);

@@ -1,7 +1,6 @@
 //! The public view of the job list. It is fetched on its own thread, because other hosts may be slow to answer.
 
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
 
 use crossbeam::channel::{self, Receiver, Sender};
@@ -12,6 +11,7 @@ use crate::cli::job_list::JobListCache;
 use crate::cli::render::jobs::{self, JobJson, JobRow, UserTotals};
 use crate::model::job::JobList;
 use crate::model::job_list::JobScope;
+use crate::os::threads;
 
 /// How long a request for jobs may delay the server's other requests. It is enough to find that a host is silent.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -33,7 +33,7 @@ impl JobSource {
         let (requests, request_receiver) = channel::bounded(1);
         let (result_sender, results) = channel::bounded(1);
         let mut cache = JobListCache::new(JobScope::Public);
-        thread::Builder::new().name("jobs".to_owned()).spawn(move || {
+        threads::spawn_named("jobs", move || {
             for () in request_receiver {
                 let list = cache.fetch(&query).map_err(|failure| failure.message);
                 let _ = result_sender.send(if show_users { list } else { list.map(anonymize_jobs) });

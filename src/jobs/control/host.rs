@@ -2,7 +2,6 @@
 
 use std::io::{self, Write};
 use std::path::Path;
-use std::thread;
 
 use super::stop::JobOwners;
 use super::{Action, LiveDetails, Outcome, Outcomes, REPLY_BANNER, Request, TargetJob, log, stop};
@@ -19,8 +18,8 @@ use crate::jobs::records::{
 };
 use crate::model::NodeId;
 use crate::model::job::{JobId, JobState};
-use crate::os::clock;
 use crate::os::fs::nfs;
+use crate::os::{clock, threads};
 
 /// `peermon hold job`: answers the request on standard input.
 pub(crate) fn serve() -> io::Result<()> {
@@ -52,7 +51,7 @@ pub(crate) fn serve() -> io::Result<()> {
 
 fn serve_log(path: &Path, last_lines: Option<u64>, writer: Option<&HostProcess>) -> io::Result<()> {
     // The caller keeps its end open. An idle log would not reveal that it has gone.
-    let stdin_eof_watcher = thread::spawn(|| io::copy(&mut io::stdin(), &mut io::sink()));
+    let stdin_eof_watcher = threads::spawn(|| io::copy(&mut io::stdin(), &mut io::sink()));
     let should_keep_following =
         || !stdin_eof_watcher.is_finished() && writer.is_some_and(|writer| writer.is_running() == Some(true));
     log::copy_and_follow(path, last_lines, &mut io::stdout().lock(), should_keep_following)

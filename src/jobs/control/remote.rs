@@ -4,7 +4,6 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{ChildStdin, ChildStdout};
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
 
 use crossbeam::atomic::AtomicCell;
@@ -25,6 +24,7 @@ use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::route::Route;
 use crate::model::job::JobId;
 use crate::model::{HostView, NodeId};
+use crate::os::threads;
 
 /// A host that gossip has given up on may only have lost its daemon, so it gets a short attempt.
 const CONNECT_TIMEOUT_SECONDS: u32 = 10;
@@ -187,7 +187,7 @@ impl RemoteHost {
 
             let (_reply_guard, reply_end) = bounded(0);
             // If a write fails, ssh has exited, and its status says why.
-            thread::spawn(move || write_request(stdin, &line, &reply_end));
+            threads::spawn(move || write_request(stdin, &line, &reply_end));
             match skip_past(REPLY_BANNER, stdout).map(read_reply) {
                 Some(Err(error)) if error.kind() == io::ErrorKind::BrokenPipe => Err(error),
                 reply => Ok(reply),

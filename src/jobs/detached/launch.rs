@@ -4,11 +4,11 @@
 //! records the end. If no host can start the job, it prints a [`LaunchReport`] for the runner.
 
 use std::collections::BTreeSet;
+use std::env;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::{env, thread};
 
 use nix::sys::signal::{Signal, kill};
 use nix::sys::stat::{Mode, umask};
@@ -42,9 +42,9 @@ use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::launch::ssh::credentials::Credentials;
 use crate::model::job::JobState;
 use crate::model::{HostView, NodeId};
-use crate::os::clock;
 use crate::os::fs::nfs;
 use crate::os::process::background;
+use crate::os::{clock, threads};
 use crate::scheduler::dispatch::delays::Obstacle;
 use crate::scheduler::dispatch::start_policy::StartMode;
 use crate::scheduler::reservation::waiter::WaitLimit;
@@ -94,10 +94,10 @@ impl DetachedLaunch {
 
         let mut signals = Signals::new([CANCEL_SIGNAL as i32])?;
         let shared = Arc::clone(&launch);
-        thread::spawn(move || signals.forever().for_each(|_| shared.cancel()));
+        threads::spawn(move || signals.forever().for_each(|_| shared.cancel()));
 
         let shared = Arc::clone(&launch);
-        thread::spawn(move || {
+        threads::spawn(move || {
             // An error also means that the parent is gone.
             let _ = io::copy(&mut parent, &mut io::sink());
             shared.abort_unless_started();

@@ -30,10 +30,10 @@ use crate::jobs::caller::status::io_error_mapper;
 use crate::jobs::control::administrator;
 use crate::jobs::kerberos;
 use crate::jobs::records::{EndRecord, HostProcess, JobProgress, JobStore, RecordError, local_hostname};
-use crate::model::Timestamp;
 use crate::model::job::{JobId, JobRequest, JobState};
+use crate::model::{OrderBy, Timestamp};
 use crate::os::process::background;
-use crate::os::{clock, logind};
+use crate::os::{clock, logind, threads};
 use crate::scheduler::dispatch::backoff::Backoff;
 use crate::scheduler::dispatch::delays::Obstacle;
 use crate::scheduler::dispatch::queue::{
@@ -93,7 +93,7 @@ pub(crate) fn run(store: JobStore) -> io::Result<()> {
     let mut signals = Signals::new([WAKE_SIGNAL as i32, RELAUNCH_SIGNAL as i32, Signal::SIGCHLD as i32])?;
     let signal_sender = sender.clone();
     let signal_to_event = |signal| if signal == RELAUNCH_SIGNAL as i32 { Notice::Relaunch } else { Notice::Wake };
-    thread::spawn(move || signals.forever().map(signal_to_event).try_for_each(|event| signal_sender.send(event)));
+    threads::spawn(move || signals.forever().map(signal_to_event).try_for_each(|event| signal_sender.send(event)));
 
     let queue = Queue::of_host(&store, &local_hostname());
     let mut runner = Runner {
@@ -443,7 +443,7 @@ impl Runner {
                 let daemon = job.daemon.clone();
                 let environment = self.environment.clone();
                 let sender = self.sender.clone();
-                thread::spawn(move || {
+                threads::spawn(move || {
                     registration::watch_queue(&daemon, &environment, |is_new_subscription| {
                         // The runner may be exiting.
                         let _ = sender.send(if is_new_subscription {
@@ -459,7 +459,7 @@ impl Runner {
         let mut runnable_jobs = BTreeSet::new();
         for (daemon, registration) in &mut self.registrations {
             let mut jobs: Vec<&WaitingJob> = self.jobs.values().filter(|job| job.daemon == *daemon).collect();
-            jobs.sort_by_key(|job| job.submitted);
+            jobs.order_by_key(|job| job.submitted);
             let shape = |job: &WaitingJob| self.dispatcher.delayed_shape(job.request.id).unwrap_or(job.request.shape);
             let shapes: Vec<(JobId, u64)> = jobs.iter().map(|job| (job.request.id, shape(job))).collect();
             let request = |id| request_with_current_age(&self.jobs[&id].request, self.jobs[&id].submitted);

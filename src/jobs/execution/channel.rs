@@ -19,6 +19,7 @@ use crate::jobs::frames::{
 };
 use crate::os::process::background;
 use crate::os::stdout::UnbufferedStdout;
+use crate::os::threads;
 
 /// The number of threads that are waiting for the caller to accept output.
 static BLOCKED_OUTPUT_THREAD_COUNT: AtomicUsize = AtomicUsize::new(0);
@@ -50,7 +51,7 @@ pub(super) enum Event {
 /// Runs `task` on a thread and delivers its result.
 pub(super) fn spawn_event_thread(events: &Sender<Event>, task: impl FnOnce(&Sender<Event>) -> Event + Send + 'static) {
     let events = events.clone();
-    thread::spawn(move || events.send(task(&events)));
+    threads::spawn(move || events.send(task(&events)));
 }
 
 pub(super) fn send_to_caller(report: &SupervisorMessage) -> io::Result<()> {

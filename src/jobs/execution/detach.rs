@@ -21,7 +21,7 @@ use crate::jobs::report::JobReport;
 use crate::model::HostName;
 use crate::model::job::JobState;
 use crate::os::fs::nfs;
-use crate::os::{clock, logind};
+use crate::os::{clock, logind, threads};
 
 /// The job's resources are released if recording its end takes longer than this.
 const RECORD_END_TIMEOUT: Duration = Duration::from_secs(1);
@@ -139,7 +139,7 @@ impl DetachedJob {
 
     /// Blocks for as long as the record or the log cannot be written.
     fn write_end(mut self, mut end: EndRecord) {
-        thread::spawn(|| {
+        threads::spawn(|| {
             thread::sleep(RECORD_END_TIMEOUT);
             job_pipe::close();
         });

@@ -9,6 +9,7 @@ use std::time::Duration;
 use crate::jobs::kerberos;
 use crate::jobs::records::{self, EndRecord};
 use crate::model::job::JobState;
+use crate::os::threads;
 
 /// An NFS client would otherwise keep output from other hosts, and a full disk from this one, for half a minute.
 const SYNC_INTERVAL: Duration = Duration::from_secs(2);
@@ -31,7 +32,7 @@ fn unmarked_gap() -> MutexGuard<'static, Option<String>> {
 /// Copies all later warnings and output to `log`, and keeps it synced.
 pub(crate) fn set(log: File) {
     let _ = LOG.set(log);
-    thread::spawn(|| {
+    threads::spawn(|| {
         loop {
             thread::sleep(SYNC_INTERVAL);
             let _ = sync();

@@ -40,8 +40,8 @@ use crate::jobs::sweep::RecentJob;
 use crate::jobs::{paths, program_files};
 use crate::model::Timestamp;
 use crate::model::job::JobId;
-use crate::os::clock;
 use crate::os::process::background;
+use crate::os::{clock, threads};
 
 /// How often a job that is being stopped is checked.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -76,7 +76,7 @@ pub(crate) fn supervise() -> io::Result<()> {
     }
 
     background::preallocate_fd_table();
-    thread::spawn(channel::send_heartbeats);
+    threads::spawn(channel::send_heartbeats);
     let signals = catch_signals(&spec)?;
     let (sender, events) = unbounded();
     let (chunk_sender, chunks) = unbounded();
@@ -149,7 +149,7 @@ pub(crate) fn supervise() -> io::Result<()> {
         job.detach_from_caller();
         supervisor.store = job.store();
     } else {
-        thread::spawn(move || channel::write_input(input, &chunks));
+        threads::spawn(move || channel::write_input(input, &chunks));
     }
 
     let output_copies: Vec<File> = errors.iter().chain([&output]).flat_map(File::try_clone).collect();
@@ -629,7 +629,7 @@ impl Supervisor {
 
     fn spawn_child_reaper(&self) {
         let child_exit_sender = self.sender.clone();
-        thread::spawn(move || {
+        threads::spawn(move || {
             std::iter::from_fn(reap_child)
                 .try_for_each(|(pid, end)| child_exit_sender.send(Event::ChildEnded(pid, end)))
         });
@@ -648,7 +648,7 @@ impl Supervisor {
     /// Runs `write` after the earlier ones, without blocking.
     fn write_in_order(&mut self, write: impl FnOnce() + Send + 'static) {
         let previous = self.last_send_thread.take();
-        self.last_send_thread = Some(thread::spawn(move || {
+        self.last_send_thread = Some(threads::spawn(move || {
             let _ = previous.map(JoinHandle::join);
             write();
         }));

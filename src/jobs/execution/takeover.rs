@@ -7,8 +7,6 @@ use std::process::{self, Command};
 use std::time::Duration;
 use std::{env, io, thread};
 
-use crossbeam::channel;
-
 use super::gpu_locks::{self, LockOutcome};
 use super::hold::{DaemonAddress, HoldReply};
 use super::holder::{self, JobKind, JobTerminationConfig};
@@ -19,8 +17,8 @@ use crate::jobs::ticket::ReservationTicket;
 use crate::launch::gpu_env::SelectedGpus;
 use crate::model::gpu_id::GpuId;
 use crate::model::reservation::HoldReservationAnswer;
-use crate::os::clock;
 use crate::os::process::background::JOB_ID_VAR;
+use crate::os::{clock, threads};
 
 /// Covers a restart of the daemon, its grace period and a slow first sample.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(25);
@@ -142,9 +140,7 @@ pub(super) fn default_daemon() -> Option<DaemonLocator> {
 }
 
 fn run_with_timeout<T: Send + 'static>(task: impl FnOnce() -> Option<T> + Send + 'static) -> Option<T> {
-    let (sender, result) = channel::bounded(1);
-    thread::spawn(move || sender.send(task()).is_ok());
-    result.recv_timeout(BEST_EFFORT_HOLD_TIMEOUT).ok()?
+    threads::run_with_timeout(BEST_EFFORT_HOLD_TIMEOUT, task)?
 }
 
 fn select_gpus(devices: &SelectedGpus, kind: JobKind, command: &mut Command, warn: impl Fn(&str)) -> io::Result<()> {

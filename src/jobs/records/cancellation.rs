@@ -16,6 +16,7 @@ use crate::jobs::frames::CANCEL_SIGNAL;
 use crate::model::job::{JobId, JobState};
 use crate::os::fs::lock::{self, Lock};
 use crate::os::fs::nfs;
+use crate::os::threads;
 
 const REQUEST_FILE: &str = "cancel";
 const REFUSAL_FILE: &str = "cancel.refused";
@@ -95,7 +96,7 @@ impl JobStore {
 
     /// Signals this process, the job's owner, once the job has a request. In a shared home, that needs no login.
     pub fn watch_cancel_request(self, id: JobId) {
-        thread::spawn(move || {
+        threads::spawn(move || {
             while self.cancel_request(id).is_none() {
                 thread::sleep(REQUEST_POLL_INTERVAL);
             }

@@ -9,8 +9,8 @@ mod search;
 
 use std::ffi::OsString;
 use std::io::{self, BufRead};
+use std::mem;
 use std::sync::{Arc, Mutex};
-use std::{mem, thread};
 
 use crossbeam::channel::{self, Sender};
 use nix::sys::signal::Signal;
@@ -22,6 +22,7 @@ use super::caller::status::JobStatus;
 use crate::cli::console::Console;
 use crate::launch::launcher::Launcher;
 use crate::launch::reserve::ReservationRequester;
+use crate::os::threads;
 use pool::Pool;
 use search::{SearchResult, WorkerDemand};
 
@@ -67,13 +68,13 @@ pub(crate) fn run(
     });
     if config.should_read_stdin_commands {
         let sender = sender.clone();
-        thread::spawn(move || read_commands(&sender, console));
+        threads::spawn(move || read_commands(&sender, console));
     }
 
     let mut pool = Pool::new(config, launcher.query.clone(), sender.clone(), console);
     let demand = Arc::new(Mutex::new(WorkerDemand::default()));
     let shared_demand = Arc::clone(&demand);
-    thread::spawn(move || search::serve_host_searches(launcher, requester, &shared_demand, &requests, &sender));
+    threads::spawn(move || search::serve_host_searches(launcher, requester, &shared_demand, &requests, &sender));
 
     let mut is_searching = false;
     loop {

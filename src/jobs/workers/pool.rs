@@ -1,8 +1,8 @@
 //! The set of workers: starts them, withdraws them and decides what each ending means.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::time::Duration;
-use std::{io, thread};
 
 use crossbeam::channel::Sender;
 use nix::sys::signal::Signal;
@@ -23,8 +23,8 @@ use crate::jobs::frames::{JobEnd, JobRole, WorkerStopReason};
 use crate::launch::launcher::Connection;
 use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
-use crate::model::{HostView, NodeId, Timestamp};
-use crate::os::clock;
+use crate::model::{HostView, NodeId, OrderBy, Timestamp};
+use crate::os::{clock, threads};
 use crate::scheduler::dispatch::start_policy::{NextStep, StartFailure, StartMode, StartPolicy};
 use crate::scheduler::dispatch::waves::{FAILED_ROUNDS_MAX, STABLE_WORKER_RUNTIME_MIN, Waves};
 
@@ -175,7 +175,7 @@ impl<'a> Pool<'a> {
         };
         self.workers.insert(worker_number, worker);
 
-        thread::spawn(move || {
+        threads::spawn(move || {
             let outcome = job.wait(|notice| {
                 let _ = events.send(Event::Notice(worker_number, notice));
             });
@@ -312,7 +312,7 @@ impl<'a> Pool<'a> {
     fn set_worker_count(&mut self, count: usize) {
         self.config.worker_count = count;
         let mut active_workers = self.active_workers();
-        active_workers.sort_by_key(|worker_number| self.workers[worker_number].joined_at.is_none());
+        active_workers.order_by_key(|worker_number| self.workers[worker_number].joined_at.is_none());
         for worker_number in active_workers.into_iter().skip(count) {
             let worker = &self.workers[&worker_number];
             if worker.joined_at.is_some() {

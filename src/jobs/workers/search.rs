@@ -12,7 +12,7 @@ use crate::facts::UserPresence;
 use crate::jobs::frames::CANCEL_SIGNAL;
 use crate::launch::launcher::{Connection, Launcher};
 use crate::launch::reserve::ReservationRequester;
-use crate::model::NodeId;
+use crate::model::{NodeId, OrderBy};
 use crate::os::clock;
 use crate::scheduler::dispatch::start_policy::StartPolicy;
 use crate::scheduler::dispatch::waves::Waves;
@@ -112,7 +112,7 @@ impl WorkerDemand {
         ranking
             .eligible
             .retain(|ranked| self.waves.may_start(now) && !self.start_policy.is_excluded(now, ranked.host.id));
-        ranking.eligible.sort_by_key(|ranked| self.start_policy.worker_failure_count(now, ranked.host.id));
+        ranking.eligible.order_by_key(|ranked| self.start_policy.worker_failure_count(now, ranked.host.id));
         if ranking.eligible.is_empty() {
             return Err(Failure::new(
                 Exit::NoEligibleHost,

@@ -19,6 +19,7 @@ use socket2::{Domain, SockAddr, Socket, Type};
 
 use super::lock::{self, Lock};
 use crate::os::process::privileges::{Account, current_uid};
+use crate::os::threads;
 
 /// The listen backlog: enough for a thousand simultaneous clients, and below the kernel's usual limit.
 pub(crate) const LISTEN_BACKLOG: i32 = 1024;
@@ -200,7 +201,7 @@ const FILE_TOUCH_INTERVAL: Duration = Duration::from_secs(3600);
 /// Periodically touches the files next to `socket`, on a separate thread because the file system may hang.
 pub fn spawn_timestamp_refresh_thread(socket: &Path) {
     let socket = socket.to_owned();
-    thread::spawn(move || {
+    threads::spawn(move || {
         loop {
             thread::sleep(FILE_TOUCH_INTERVAL);
             touch_runtime_files(&socket);

@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use crossbeam::channel::{self, Receiver};
+
+use crate::model::CollectTree;
+use crate::os::threads;
 
 /// The number of lookup threads. At 5 ms per lookup, a thousand names take 0.2 s.
 const RESOLVER_THREADS_MAX: usize = 32;
@@ -31,7 +33,7 @@ impl PendingNameLookups {
         for _ in 0..pending.len().min(RESOLVER_THREADS_MAX) {
             let pending = pending.clone();
             let sender = sender.clone();
-            thread::spawn(move || {
+            threads::spawn(move || {
                 pending.try_iter().try_for_each(|name| {
                     let addresses = (name.as_str(), 0).to_socket_addrs().map(Vec::from_iter);
                     sender.send((name, addresses))
@@ -61,7 +63,7 @@ pub fn resolve_all(names: BTreeSet<String>, timeout: Duration) -> BTreeMap<Strin
     PendingNameLookups::start(names)
         .wait_for_answers(timeout)
         .map(|(name, result)| (name, canonical_ips(result)))
-        .collect()
+        .collect_map()
 }
 
 fn canonical_ips(result: io::Result<Vec<SocketAddr>>) -> Vec<IpAddr> {

@@ -15,7 +15,7 @@ use set_aside::SetAsideHostSelector;
 
 use crate::model::job::{AnswerDetails, ClaimIntent, WaitReason};
 use crate::model::reservation::{RETRY_SOON_BIT, RequestId, WAITERS_AHEAD_MASK};
-use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
+use crate::model::{Claim, ClaimAnswer, NodeId, OrderBy, Timestamp};
 
 /// Number of hosts at which a request queues.
 pub const QUEUED_HOSTS_MAX: usize = 16;
@@ -148,7 +148,7 @@ impl Waiter {
     /// changes in the ranking.
     #[must_use]
     pub fn choose_hosts_to_queue_at(&self, mut ranked: Vec<NodeId>) -> Vec<NodeId> {
-        ranked.sort_by_key(|host| (!self.set_aside.is_chosen(*host), !self.open_claims.contains_key(host)));
+        ranked.order_by_key(|host| (!self.set_aside.is_chosen(*host), !self.open_claims.contains_key(host)));
         ranked.truncate(QUEUED_HOSTS_MAX.max(self.host_count));
         ranked
     }
@@ -221,7 +221,7 @@ impl Waiter {
         for host in self.open_claims.keys().filter(|host| is_selected(**host)) {
             self.set_aside.withdraw(*host);
         }
-        self.close_claims(keep_position, is_selected)
+        self.close_claims(keep_position, &is_selected)
     }
 
     /// Returns the cancellations of this round's grants, which were too few. Their hosts keep the resources set aside.
@@ -238,7 +238,7 @@ impl Waiter {
             self.is_probing = self.set_aside.has_answers();
         }
 
-        self.close_claims(self.wait_limit != WaitLimit::None, |host| hosts.contains(&host))
+        self.close_claims(self.wait_limit != WaitLimit::None, &|host| hosts.contains(&host))
     }
 
     /// Whether this round only asks which hosts are ready. It must then reach every candidate.
@@ -268,7 +268,7 @@ impl Waiter {
         })
     }
 
-    fn close_claims(&mut self, keep_position: bool, is_selected: impl Fn(NodeId) -> bool) -> Vec<(NodeId, Claim)> {
+    fn close_claims(&mut self, keep_position: bool, is_selected: &dyn Fn(NodeId) -> bool) -> Vec<(NodeId, Claim)> {
         let mut cancelled = Vec::new();
         self.open_claims.retain(|host, claim| {
             if is_selected(*host) {

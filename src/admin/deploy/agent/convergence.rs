@@ -1,6 +1,5 @@
 //! Waits until the local daemon sees all members of the network.
 
-use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -10,7 +9,7 @@ use super::host_dirs::HostDirs;
 use crate::admin::deploy::protocol::{AgentReply, NamedHost};
 use crate::client::{Client, DaemonSelector, HostTable, Port};
 use crate::config::Environment;
-use crate::model::HostState;
+use crate::model::{CollectTree, HostState};
 
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -61,8 +60,9 @@ fn poll_until_no_member_missing<E: Display>(
 /// The members that are not alive in `table`.
 fn missing_members(members: &[NamedHost], table: &HostTable) -> Vec<NamedHost> {
     let live_hosts = table.hosts.iter().filter(|host| matches!(host.state, HostState::Fresh | HostState::Late));
-    let visible_members: BTreeSet<NamedHost> =
-        live_hosts.map(|host| NamedHost { name: host.name.to_string(), address: host.address.to_string() }).collect();
+    let visible_members = live_hosts
+        .map(|host| NamedHost { name: host.name.to_string(), address: host.address.to_string() })
+        .collect_set();
     members.iter().filter(|member| !visible_members.contains(member)).cloned().collect()
 }
 

@@ -21,7 +21,7 @@ use super::descendants::{ProcessTree, reaped_usage};
 use crate::jobs::records::ResourceUsage;
 use crate::jobs::ticket::ReservationTicket;
 use crate::model::job::Resources;
-use crate::os::clock;
+use crate::os::{clock, threads};
 use excess::ExcessCheck;
 use pace::{Pace, STEADY_PAUSE};
 use published::{MemoryFile, MemoryUse};
@@ -51,7 +51,7 @@ impl UsageMonitor {
         let reserved = ticket.as_ref().map(ReservationTicket::resources).unwrap_or_default();
         let monitor = Self { tree, reserved, findings: Arc::default() };
         let shared = monitor.clone();
-        thread::spawn(move || shared.keep_sampling(ticket.as_ref()));
+        threads::spawn(move || shared.keep_sampling(ticket.as_ref()));
         monitor
     }
 
