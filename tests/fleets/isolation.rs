@@ -60,6 +60,24 @@ fn isolated_host_is_excluded_promptly_at_any_report_interval() {
     }
 }
 
+/// A host can learn of all its peers from messages that arrive before it knows their senders.
+#[test]
+fn host_blocked_just_after_joining_is_excluded() {
+    for seed in 0..60 {
+        let hosts = 2 + seed as usize % 2;
+        let mut fleet = Fleet::new(seed).interval(seconds(5.0)).start_time_spread(seconds(0.001)).hosts(hosts);
+        let has_joined = |fleet: &Fleet| fleet.live_hosts().count() == hosts && fleet.is_converged();
+        fleet.run_until(seconds(10.0), seconds(0.000_1), has_joined).unwrap();
+
+        for blocked in 0..hosts {
+            let mut fleet = fleet.clone();
+            fleet.drop_inbound(blocked).run(seconds(15.0));
+            let peer = (blocked + 1) % hosts;
+            assert!(!fleet.lists_as_available(peer, fleet.id(blocked)), "seed {seed}, host {blocked}");
+        }
+    }
+}
+
 #[test]
 fn isolated_host_is_excluded_with_signing_disabled() {
     check_exclusion(unsigned_fleet(73, 5, DEFAULT_INTERVAL), 29.0, 150.0);

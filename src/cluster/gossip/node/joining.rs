@@ -15,6 +15,13 @@ use crate::cluster::gossip::{Event, NodeOutput};
 
 impl Node {
     pub(super) fn tick_cluster_join(&mut self, now: Timestamp) {
+        // A whole join can consist of datagrams that arrived before their senders were members.
+        if self.components.discovery.last_heard().is_none()
+            && let Some(peer) = self.live_set.live_ids.iter().copied().find(|id| *id != self.id())
+        {
+            self.record_datagram_from_member(now, peer);
+        }
+
         self.with_components(now, |components, cx, out| {
             let has_become_isolated = components.discovery.detect_isolation(cx, out);
             // No peer lists a host that has never joined, so the mark would only delay its first join.
