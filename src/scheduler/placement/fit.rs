@@ -8,6 +8,7 @@ use std::collections::BinaryHeap;
 
 use super::rank::RankedHost;
 use super::slots::{HostSlots, SlotAssignment, SlotRequest, SlotsPerHost, physical_core_count};
+use super::ties::MUCH_FASTER_CLASSES;
 use crate::facts::{QueueState, UserPresence, lacks_sshd, recent_load};
 use crate::model::{HostView, NodeId};
 
@@ -34,6 +35,8 @@ struct Fit {
     /// Thousandths of a task per CPU, from [`UNCONTENDED`] up. A console user and a lack of memory count as more tasks.
     contention: u64,
     has_scarce_memory: bool,
+    /// A tiny, slow host holds a job back more than the second threads of other hosts do.
+    is_tiny_and_slow: bool,
     /// Whether some rank gets no idle core.
     shares_cores: bool,
     /// The contention if [`Room::usually_busy`] comes true.
@@ -86,6 +89,7 @@ impl Room<'_> {
             refuses_logins: self.refuses_logins,
             contention,
             has_scarce_memory: ranks > self.ranks_with_memory(),
+            is_tiny_and_slow: self.cores <= TINY_HOST_CORES_MAX && self.speed_class >= MUCH_FASTER_CLASSES,
             shares_cores: ranks > self.cores.saturating_sub(self.busy),
             usual_contention: self.contention(self.usually_busy, ranks),
             has_pending_work: whole_tasks(host.pending_hundredths) > 0,

@@ -196,8 +196,8 @@ fn course_gets_idle_cores() {
 
 #[test]
 fn default_order_keeps_up_with_the_others() {
-    // Files that are never used push others to the oldest hosts, which PeerMon 1.1 avoids for their small memory.
-    let known_losses = [("three generations", "half never", 1.36), ("three generations", "mixed delays", 1.44)];
+    // The newest hosts hold only one job. A second user gets others, even if the first file is never used.
+    let known_losses = [("three generations", "mixed delays", 1.35)];
 
     let mut results = Results::new("autoMPIgen, random, PeerMon 1.1");
     for site in SITES {
