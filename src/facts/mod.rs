@@ -124,6 +124,7 @@ pub const FACTS: &[Fact] = &[
     processor::PROCESSOR_FACT,
     placement_summary::PLACEMENT_SUMMARY_FACT,
     disk_used::DISK_USED_FACT,
+    users::SHARED_ACCOUNT_FACT,
     #[cfg(feature = "test-fact")]
     memory_used::MEMORY_USED_FACT,
 ];

@@ -9,10 +9,12 @@ use crate::model::HostView;
 
 const FACT_NUMBER: u32 = 18;
 const USER_NAMES_FACT_NUMBER: u32 = 24;
+const SHARED_ACCOUNT_FACT_NUMBER: u32 = 55;
 
 /// Flag bits of the byte. The lower bits hold the number of users.
 const CONSOLE_IN_USE_BIT: u8 = 0x80;
 const DEPRIORITIZE_HOST_BIT: u8 = 0x40;
+const USERS_MAX: u8 = 0x3f;
 
 /// Limits on the number of names in the host metadata and on their total length, including separators.
 const USER_NAMES_MAX: usize = 8;
@@ -51,16 +53,20 @@ pub(super) const USER_NAMES_FACT: Fact = Fact::optional(
     },
 );
 
-/// A user at the console needs the machine immediately. A first login moves a DNS name on, before a whole class follows it.
+/// The most remote logins that one account has, if that exceeds the number of users. A class may share an account.
+pub(super) const SHARED_ACCOUNT_FACT: Fact =
+    Fact::optional(SHARED_ACCOUNT_FACT_NUMBER, FactKind::Report, &[], |bytes| bytes.len() == 1, |_, _| false);
+
+/// A user at the console needs the machine immediately. Twice the users move a DNS name on, before a whole class follows it.
 fn is_urgent_change(published: &HostFacts, current: &HostFacts) -> bool {
-    let before = published.report_facts.get(FACT_NUMBER);
-    let after = current.report_facts.get(FACT_NUMBER);
-    let is_first_login = before.is_none() && after.is_some();
-    is_first_login || before.is_some_and(is_console_in_use) != after.is_some_and(is_console_in_use)
+    let before = presence_byte(published);
+    let after = presence_byte(current);
+    let have_users_doubled = after & USERS_MAX >= (2 * (before & USERS_MAX)).max(1);
+    have_users_doubled || before & CONSOLE_IN_USE_BIT != after & CONSOLE_IN_USE_BIT
 }
 
-fn is_console_in_use(bytes: &[u8]) -> bool {
-    bytes.first().is_some_and(|byte| byte & CONSOLE_IN_USE_BIT != 0)
+fn presence_byte(facts: &HostFacts) -> u8 {
+    facts.report_facts.get(FACT_NUMBER).and_then(|bytes| bytes.first()).copied().unwrap_or(0)
 }
 
 /// Names that are safe on a terminal.
@@ -106,12 +112,24 @@ impl UserPresence {
     pub fn from_host(host: &HostView) -> Option<Self> {
         match host.further.get(FACT_NUMBER) {
             Some([byte]) => Some(Self {
-                users: u32::from(byte & (DEPRIORITIZE_HOST_BIT - 1)),
+                users: u32::from(byte & USERS_MAX),
                 console: byte & CONSOLE_IN_USE_BIT != 0,
                 should_avoid_host: byte & DEPRIORITIZE_HOST_BIT != 0,
             }),
             Some(_) | None => HostFlags::from_host(host).reports_users.then(Self::default),
         }
+    }
+
+    /// The likely number of people on `host`: its users, or the logins of a shared account.
+    #[must_use]
+    pub fn people(host: &HostView) -> Option<u32> {
+        let users = Self::from_host(host)?.users;
+        if users > 0
+            && let Some([logins]) = host.further.get(SHARED_ACCOUNT_FACT_NUMBER)
+        {
+            return Some(u32::from(*logins));
+        }
+        Some(users)
     }
 
     /// Whether ranking adds one job per core for a console user.
@@ -128,7 +146,7 @@ impl UserPresence {
 
     /// Adds the value to this host's facts if any user is present.
     pub fn add_to_facts(self, facts: &mut HostFacts, user_names: &[String]) {
-        let users = u8::try_from(self.users).unwrap_or(u8::MAX).min(DEPRIORITIZE_HOST_BIT - 1);
+        let users = u8::try_from(self.users).unwrap_or(u8::MAX).min(USERS_MAX);
         let console_flags = if self.console {
             CONSOLE_IN_USE_BIT | if self.should_avoid_host { DEPRIORITIZE_HOST_BIT } else { 0 }
         } else {
@@ -152,6 +170,14 @@ impl UserPresence {
         }
     }
 
+    /// Adds the most remote `logins` that one account has.
+    pub fn add_shared_account_to_facts(self, facts: &mut HostFacts, logins: u32) {
+        let logins = logins.min(USERS_MAX.into());
+        if logins > self.users {
+            facts.report_facts.put(SHARED_ACCOUNT_FACT_NUMBER, &[logins as u8]);
+        }
+    }
+
     /// Applies the privacy settings: `share_presence` publishes user presence, and `share_names` also the names.
     pub fn apply_privacy_settings(
         facts: &mut HostFacts,
@@ -159,7 +185,7 @@ impl UserPresence {
         share_names: bool,
         policy: ConsolePolicy,
     ) {
-        let byte = facts.report_facts.get(FACT_NUMBER).and_then(|bytes| bytes.first()).copied().unwrap_or(0);
+        let byte = presence_byte(facts);
         if policy == ConsolePolicy::Exclude && byte & CONSOLE_IN_USE_BIT != 0 {
             facts.refuses_new_jobs = true;
         }
@@ -169,6 +195,7 @@ impl UserPresence {
 
         if !share_presence {
             facts.report_facts.remove(FACT_NUMBER);
+            facts.report_facts.remove(SHARED_ACCOUNT_FACT_NUMBER);
             HostFlags::clear_reports_users_flag(facts);
         }
         if !(share_presence && share_names) {
@@ -183,8 +210,9 @@ mod tests {
 
     fn published_facts(share_presence: bool, share_names: bool, policy: ConsolePolicy) -> HostFacts {
         let mut facts = HostFacts::default();
-        UserPresence { users: 2, console: true, should_avoid_host: true }
-            .add_to_facts(&mut facts, &["ada".to_owned(), "b\u{1b}b".to_owned()]);
+        let presence = UserPresence { users: 2, console: true, should_avoid_host: true };
+        presence.add_shared_account_to_facts(&mut facts, 5);
+        presence.add_to_facts(&mut facts, &["ada".to_owned(), "b\u{1b}b".to_owned()]);
         HostFlags { reports_users: true, ..HostFlags::default() }.add_to_facts(&mut facts);
         UserPresence::apply_privacy_settings(&mut facts, share_presence, share_names, policy);
         facts
@@ -197,6 +225,7 @@ mod tests {
             (facts.report_facts.get(FACT_NUMBER), facts.metadata_facts.get(USER_NAMES_FACT_NUMBER)),
             (Some(&[CONSOLE_IN_USE_BIT | DEPRIORITIZE_HOST_BIT | 2][..]), None)
         );
+        assert_eq!(facts.report_facts.get(SHARED_ACCOUNT_FACT_NUMBER), Some(&[5][..]));
         assert!(!facts.refuses_new_jobs);
         let facts = published_facts(true, true, ConsolePolicy::Ignore);
         assert_eq!(facts.report_facts.get(FACT_NUMBER), Some(&[CONSOLE_IN_USE_BIT | 2][..]));

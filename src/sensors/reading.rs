@@ -223,8 +223,10 @@ impl Readings {
         }
         if let Some(users) = &self.users {
             let user_count = u32::try_from(users.names.len()).unwrap_or(u32::MAX);
-            UserPresence { users: user_count, console: users.is_console_in_use, should_avoid_host: true }
-                .add_to_facts(&mut facts, &users.names);
+            let presence =
+                UserPresence { users: user_count, console: users.is_console_in_use, should_avoid_host: true };
+            presence.add_to_facts(&mut facts, &users.names);
+            presence.add_shared_account_to_facts(&mut facts, users.remote_logins_per_user_max);
         }
 
         let flags = HostFlags {

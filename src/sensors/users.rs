@@ -22,6 +22,7 @@ pub struct LoggedInUsers {
     pub(super) names: Vec<String>,
     /// Whether a user has the active session on a local seat.
     pub(super) is_console_in_use: bool,
+    pub(super) remote_logins_per_user_max: u32,
 }
 
 /// One login.
@@ -31,6 +32,7 @@ pub(super) struct Login {
     pub user: String,
     pub name: String,
     pub is_at_console: bool,
+    pub is_remote: bool,
 }
 
 /// Reads the sessions again only after a change, because a login host has hundreds.
@@ -73,11 +75,17 @@ impl LoggedInUsers {
         // A user's last login gives the name, so those that have only an id come first.
         logins.sort_by_key(|login| login.name != login.user);
 
+        let mut remote_logins: BTreeMap<&str, u32> = BTreeMap::new();
+        for login in logins.iter().filter(|login| login.is_remote) {
+            *remote_logins.entry(&login.user).or_default() += 1;
+        }
+        let remote_logins_per_user_max = remote_logins.into_values().max().unwrap_or(0);
+
         let is_console_in_use = logins.iter().any(|login| login.is_at_console);
         let users: BTreeMap<String, String> = logins.into_iter().map(|login| (login.user, login.name)).collect();
         let mut names: Vec<String> = users.into_values().collect();
         names.sort_unstable();
-        Self { names, is_console_in_use }
+        Self { names, is_console_in_use, remote_logins_per_user_max }
     }
 }
 
@@ -110,12 +118,14 @@ fn parse_session(text: &str) -> Option<Login> {
     }
 
     let user = value("UID").or_else(|| value("USER"))?;
-    let is_local = value("REMOTE") != Some("1") && value("SEAT").is_some_and(|seat| !seat.is_empty());
+    let is_remote = value("REMOTE") == Some("1");
+    let is_local = !is_remote && value("SEAT").is_some_and(|seat| !seat.is_empty());
     let is_active = value("ACTIVE") == Some("1") || value("ACTIVE").is_none() && value("STATE") == Some("active");
     Some(Login {
         user: user.to_owned(),
         name: value("USER").unwrap_or(user).to_owned(),
         is_at_console: is_local && is_active,
+        is_remote,
     })
 }
 
@@ -160,6 +170,14 @@ mod tests {
         assert_logged_in_users(&[DESKTOP_SESSION, SSH_SESSION, USER_MANAGER_SESSION], &["ada", "bob"], true);
         assert_logged_in_users(&[SSH_SESSION, SSH_SESSION, USER_MANAGER_SESSION, CLOSING_SESSION], &["bob"], false);
         assert_logged_in_users(&[LOCK_SCREEN, LOCKED_DESKTOP], &["ada"], false);
+    }
+
+    #[test]
+    fn counts_remote_logins_of_one_account() {
+        let sessions =
+            [[SSH_SESSION; 2].as_slice(), &[LOCKED_DESKTOP; 3], &[CLOSING_SESSION; 3], &["UID=7\nREMOTE=1\n"]];
+        let logins = sessions.concat().into_iter().filter_map(parse_session).collect();
+        assert_eq!(LoggedInUsers::from_logins(logins).remote_logins_per_user_max, 2);
     }
 
     #[test]

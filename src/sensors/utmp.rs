@@ -34,7 +34,11 @@ fn parse_login(entry: &[u8]) -> Option<Login> {
     let is_x11_display = |location: &str| location.starts_with(':');
     let is_at_console =
         is_x11_display(&line) || line.starts_with("tty") && (remote_host.is_empty() || is_x11_display(&remote_host));
-    Some(Login { user: name.clone(), name, is_at_console })
+
+    // tmux and screen record each of their windows.
+    let is_window = is_x11_display(&remote_host) || remote_host.starts_with("tmux(") || remote_host.contains(":S.");
+    let is_remote = !remote_host.is_empty() && !is_window;
+    Some(Login { user: name.clone(), name, is_at_console, is_remote })
 }
 
 fn parse_c_string(bytes: &[u8]) -> String {
@@ -53,6 +57,13 @@ mod tests {
             entry[start..start + text.len()].copy_from_slice(text.as_bytes());
         }
         entry
+    }
+
+    #[test]
+    fn windows_are_not_remote_logins() {
+        let is_remote = |host| parse_login(&entry(UT_TYPE_USER_PROCESS, "pts/0", "bob", host)).unwrap().is_remote;
+        assert_eq!(["192.0.2.7", "2001:db8::7", "gateway"].map(is_remote), [true; 3]);
+        assert_eq!(["", ":0", "tmux(812).%3", "gateway:S.1"].map(is_remote), [false; 4]);
     }
 
     #[test]

@@ -97,7 +97,7 @@ pub(super) fn format_cost_terms(ranked: &RankedHost<'_>, policy: &Policy) -> Str
 /// What ranks a host behind others with which it is tied.
 fn format_tie_breaks(ranked: &RankedHost<'_>) -> String {
     let mut text = String::new();
-    let users = UserPresence::from_host(ranked.host).map_or(0, |presence| presence.users);
+    let users = UserPresence::people(ranked.host).unwrap_or(0);
     if users > 0 && matches!(ranked.cost, Cost::Balanced { .. }) {
         text += &format!("; users {users}");
     }

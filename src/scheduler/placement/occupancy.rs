@@ -24,8 +24,9 @@ const OCCUPANCY_PER_SPEED_CLASS: u32 = USER / 4;
 /// Puts a host with a user or pending job for each core behind all others.
 const FULL: u32 = 100 * USER;
 
-/// Pending work is likelier to compute than a session, and it is the only sign of a class that shares an account.
-const USERS_PER_PENDING_JOB: u32 = 2;
+/// Further sessions on a full but idle host are mostly forgotten ones. Counting them would keep a class off the servers until
+/// the desktops are overfull.
+const COUNTED_USERS_MAX: u32 = 12 * USER;
 
 /// The users that a published host can expect until the next update.
 const USERS_PER_DNS_UPDATE: u32 = 3;
@@ -63,17 +64,13 @@ pub(super) fn set_users(hosts: &mut [RankedHost<'_>]) {
 pub(super) fn after_login(ranked: &RankedHost<'_>, rng: &mut SeededRng) -> u32 {
     let cpus = ranked.cores.max(1);
     let users = ranked.users_per_cpu.saturating_mul(cpus);
-
-    // Very many sessions on an idle host are mostly forgotten ones. Counting them all would keep a class off the servers until
-    // the desktops are overfull.
-    let present =
-        if ranked.is_full { FULL + (users.saturating_mul(USER).isqrt() + USER / 2) / cpus } else { ranked.occupancy() };
+    let present = if ranked.is_full { FULL + users.min(COUNTED_USERS_MAX) / cpus } else { ranked.occupancy() };
 
     // The new user counts as a random fraction, so that simultaneous users choose different hosts. It is roughly exponentially
     // distributed, which gives each host a chance in proportion to its CPUs.
     let uniform = rng.number_below(USER as usize) as u32;
     let new_user = uniform * USER / (3 * USER - 2 * uniform);
-    let arriving = pending_jobs(ranked).saturating_mul(USERS_PER_PENDING_JOB).saturating_add(new_user);
+    let arriving = pending_jobs(ranked).saturating_add(new_user);
     present.saturating_add(arriving / cpus)
 }
 
@@ -87,7 +84,7 @@ fn pending_jobs(ranked: &RankedHost<'_>) -> u32 {
 }
 
 fn users_per_cpu(ranked: &RankedHost<'_>) -> Option<u32> {
-    (UserPresence::from_host(ranked.host)?.users * USER).checked_div(ranked.cores)
+    (UserPresence::people(ranked.host)? * USER).checked_div(ranked.cores)
 }
 
 fn plausible_clock(host: &HostView) -> Option<u32> {

@@ -35,7 +35,7 @@ pub(super) fn set_tie_costs(hosts: &mut [RankedHost<'_>]) {
 
         let mut load_per_cpu = load_cost - 1.0 / f64::from(ranked.cores);
         if ranked.speed_class + MUCH_FASTER_CLASSES <= cheapest.speed_class {
-            load_per_cpu -= harmless_load_per_cpu(ranked, &cheapest);
+            load_per_cpu -= harmless_load_per_cpu(ranked);
         }
         ranked.tie_cost = Some(load_per_cpu + memory_cost.max(SUFFICIENT_MEMORY_COST));
     }
@@ -62,17 +62,14 @@ fn smallest_needed_size(hosts: &[RankedHost<'_>]) -> u32 {
 }
 
 /// The load that does not count against a much faster host, because it still has an idle core.
-fn harmless_load_per_cpu(ranked: &RankedHost<'_>, cheapest: &RankedHost<'_>) -> f64 {
+fn harmless_load_per_cpu(ranked: &RankedHost<'_>) -> f64 {
     let host = ranked.host;
     let load = f64::from(host.load1_hundredths.unwrap_or(0)) / 100.0;
     let pending = f64::from(unseen_load_hundredths(host)) / 100.0;
     if load + pending + 0.5 >= f64::from(physical_cores::from_host(host).unwrap_or(0).min(ranked.cores)) {
         return 0.0;
     }
-
-    // Pending work is all that moves a shared account on, so it counts unless a larger, slow host would take a whole rush.
-    let tasks = if cheapest.cores > ranked.cores { load + pending } else { load };
-    tasks / f64::from(host.cores.unwrap_or(1))
+    (load + pending) / f64::from(host.cores.unwrap_or(1))
 }
 
 /// Reorders hosts that are in cost order. Each step takes, of those tied with the cheapest remaining host, the one with the

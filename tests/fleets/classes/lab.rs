@@ -43,8 +43,11 @@ pub struct Host {
     pub accounts: u32,
     pub editors: u32,
     pub tasks: u32,
+    /// The most logins that one of those accounts has.
+    pub account_logins: u32,
     load1: f64,
     sampled_accounts: u32,
+    sampled_account_logins: u32,
     run_queue: VecDeque<u32>,
     pending: PendingJobs,
     advertised: RecentPlacements,
@@ -63,7 +66,9 @@ impl Host {
             accounts: 0,
             editors: 0,
             tasks: 0,
+            account_logins: 0,
             sampled_accounts: 0,
+            sampled_account_logins: 0,
             load1: machine.busy.into(),
             run_queue: [machine.busy; RUN_QUEUE_SAMPLES].into(),
             pending: PendingJobs::default(),
@@ -102,7 +107,9 @@ impl Host {
         if machine.counts_users {
             let console = machine.has_console_user;
             HostFlags { reports_users: true, ..HostFlags::default() }.add_to_facts(&mut facts);
-            UserPresence { users: self.users(), console, should_avoid_host: true }.add_to_facts(&mut facts, &[]);
+            let presence = UserPresence { users: self.users(), console, should_avoid_host: true };
+            presence.add_to_facts(&mut facts, &[]);
+            presence.add_shared_account_to_facts(&mut facts, self.sampled_account_logins);
         }
         self.advertised.add_to_facts(timestamp(now), &mut facts);
         facts
@@ -129,6 +136,7 @@ impl Host {
     fn tick(&mut self, now: f64, local_second: u32, rng: &mut Pcg64) {
         if local_second.is_multiple_of(LOAD_AVERAGE_SECONDS) {
             self.sampled_accounts = self.accounts;
+            self.sampled_account_logins = self.account_logins;
             let kept = (-f64::from(LOAD_AVERAGE_SECONDS) / 60.0).exp();
             self.load1 = self.load1 * kept + f64::from(self.runnable_tasks(rng)) * (1.0 - kept);
         }

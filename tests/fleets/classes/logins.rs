@@ -25,15 +25,24 @@ struct Class {
     arrival_seconds: f64,
     computes_at_once: bool,
     shares_account: bool,
+    /// Each student opens up to this many terminals on their host.
+    terminals_max: u32,
 }
 
-const EDITING: Class =
-    Class { name: "editing", students: 60, arrival_seconds: 600.0, computes_at_once: false, shares_account: false };
+const EDITING: Class = Class {
+    name: "editing",
+    students: 60,
+    arrival_seconds: 600.0,
+    computes_at_once: false,
+    shares_account: false,
+    terminals_max: 1,
+};
 const COMPUTING: Class = Class { name: "computing", computes_at_once: true, ..EDITING };
 const RUSH: Class = Class { name: "in two minutes", arrival_seconds: 120.0, ..EDITING };
 const SIMULTANEOUS: Class = Class { name: "in one second", arrival_seconds: 1.0, ..COMPUTING };
 const TRICKLE: Class = Class { name: "in an hour", arrival_seconds: 3_600.0, ..EDITING };
 const LONE: Class = Class { name: "lone user", students: 1, ..RUSH };
+const TERMINALS: Class = Class { name: "several terminals", terminals_max: 4, ..EDITING };
 const SHARED: Class = Class { name: "one account", shares_account: true, ..EDITING };
 
 #[derive(Clone, Copy, Debug)]
@@ -137,7 +146,15 @@ fn log_in(machines: &[Machine], class: Class, tool: Tool, seed: u64) -> Vec<u32>
         };
 
         let host = &mut lab.hosts[index];
-        host.accounts = if class.shares_account { 1 } else { host.accounts + 1 };
+        let terminals = 1 + student % class.terminals_max;
+        if class.shares_account {
+            host.accounts = 1;
+            host.account_logins += terminals;
+        } else {
+            host.accounts += 1;
+            host.account_logins = host.account_logins.max(terminals);
+        }
+
         if class.computes_at_once {
             host.tasks += 1;
         } else {
@@ -176,14 +193,17 @@ fn score(site: Site, class: Class, tool: Tool) -> f64 {
 
 #[test]
 fn logins_are_nearly_optimal() {
+    // One student with three terminals looks like three with one account, and this lab has hardly a core to spare.
+    let known_losses = [("small virtual hosts", TERMINALS.name, 1.2)];
+
     let mut results = Results::new("smarterSSH, static name, PeerMon 1.1");
     for site in SITES {
-        for class in [LONE, EDITING, COMPUTING, RUSH, SIMULTANEOUS, TRICKLE] {
+        for class in [LONE, EDITING, COMPUTING, RUSH, SIMULTANEOUS, TRICKLE, TERMINALS] {
             let tools = [Tool::SmarterSsh(BALANCED), Tool::StaticName, Tool::SmarterSsh(CLASSIC)];
             let scores = tools.map(|tool| score(site, class, tool));
             // Within one second, a quarter of the class chooses before gossip can report the first choice.
             let goal = if class.name == SIMULTANEOUS.name { 1.3 } else { 1.15 };
-            results.add(site, class.name, &scores, scores[0] <= goal);
+            results.add(site, class.name, &scores, scores[0] <= limit(goal, site, class.name, &known_losses));
         }
     }
     results.check();
@@ -191,12 +211,9 @@ fn logins_are_nearly_optimal() {
 
 #[test]
 fn name_spreads_a_class() {
-    // Only a host's first login is reported early, so one that has users can stay in the name for a second minute.
-    let known_losses = [("after another class", RUSH.name, 1.7)];
-
     let mut results = Results::new("dns-update --n 5, static name, PeerMon 1.1");
     for site in SITES {
-        for class in [EDITING, COMPUTING, RUSH] {
+        for class in [EDITING, COMPUTING, RUSH, TERMINALS] {
             let scores =
                 [Tool::DnsUpdate(5), Tool::StaticName, Tool::ClassicScript].map(|tool| score(site, class, tool));
             let [ours, static_name, script] = scores;
@@ -207,7 +224,7 @@ fn name_spreads_a_class() {
             } else {
                 1.1 * static_name
             };
-            results.add(site, class.name, &scores, ours <= limit(goal, site, class.name, &known_losses));
+            results.add(site, class.name, &scores, ours <= goal);
         }
     }
     results.check();
@@ -242,8 +259,6 @@ fn name_is_stable_in_a_quiet_lab() {
 
 #[test]
 fn shared_account_spreads() {
-    // The class counts as one user on each host, so it keeps avoiding hosts with several other users.
-    let known_losses = [("small, forgotten", SHARED.name, 1.55), ("after another class", SHARED.name, 1.18)];
     // The scores of version 2.2.0 in this simulation, whose noise is about 3%.
     const RELEASED_SSH: [f64; SITES.len()] =
         [1.02, 1.03, 1.74, 1.04, 1.06, 1.03, 1.19, 1.00, 1.03, 1.02, 1.02, 1.17, 1.41, 2.55, 1.07, 1.50, 1.65];
@@ -260,9 +275,8 @@ fn shared_account_spreads() {
             Tool::ClassicScript,
         ];
         let scores = tools.map(|tool| score(site, SHARED, tool));
-        let ssh_limit = limit(1.03 * RELEASED_SSH[index], site, SHARED.name, &known_losses);
-        let is_no_worse = scores[0] <= ssh_limit && scores[1] <= 1.03 * RELEASED_DNS[index];
-        results.add(site, SHARED.name, &scores, is_no_worse);
+        let is_no_worse = scores[0] <= 1.03 * RELEASED_SSH[index] && scores[1] <= 1.03 * RELEASED_DNS[index];
+        results.add(site, SHARED.name, &scores, is_no_worse && scores[0] <= 1.15);
     }
     results.check();
 }
