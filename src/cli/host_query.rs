@@ -499,3 +499,17 @@ fn summarize_exclusions(ranking: &Ranking<'_>) -> String {
     let counts: Vec<String> = groups.map(|group| format!("{} {}", group.len(), group[0].short_label())).collect();
     format!("excluded: {}", counts.join(", "))
 }
+
+#[cfg(test)]
+impl HostQuery {
+    /// The default criteria, independent of this machine's settings and daemons.
+    pub fn without_daemon(files: crate::config::FileSettings, console: &Console) -> Self {
+        let settings = LoadedSettings::without_environment(files, console);
+        let flags = ChooseArgs::default();
+        let step_kib = Policy::CLASSIC_MEMORY_STEP_KIB;
+        let criteria = criteria::build_criteria(&flags, &settings.environment, &settings.files.choose, step_kib);
+        let criteria = criteria.expect("the defaults are valid");
+        let daemon = DaemonSelector::At(crate::client::DaemonLocation::Socket("".into()));
+        Self { settings, daemon, min: None, flags, criteria, seed: 0, reserved_hosts: None }
+    }
+}

@@ -294,3 +294,10 @@ fn start_hint(daemon: &DaemonSelector) -> String {
         }
     }
 }
+
+#[cfg(test)]
+impl LoadedSettings {
+    pub(super) fn without_environment(files: FileSettings, console: &Console) -> Self {
+        Self { environment: Environment::default(), files, console: console.clone() }
+    }
+}

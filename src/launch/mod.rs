@@ -1,6 +1,6 @@
 //! Finds a host for a login or a job, and a way to reach it.
 //!
-//! [`reserve`] obtains hosts and GPUs, and [`launcher`] finds an [`ssh`] route to them.
+//! [`launcher`] chooses a host and finds an [`ssh`] route to it. [`reserve`] adds waiting and reservations.
 //! Work on the [`local`] host needs no route.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks, threads and the environment")]
 

@@ -509,3 +509,25 @@ fn too_few_hosts_fails_only_with_strict() {
     assert_eq!(run_against(&daemon, "ssh -i -n 9").code, Some(0));
     check_failure(&run_against(&daemon, "ssh -i -n 9 --strict"), 5, "3 hosts, fewer than -n 9", "--strict");
 }
+
+#[test]
+fn repeated_login_suggests_another_host() {
+    for (arguments, expects_hint) in [
+        (&[][..], true),
+        (&["--where", "load1 < 1"], true),
+        (&["--exclude", "node2,node3"], false),
+        (&["--host", "node1"], false),
+    ] {
+        let daemon = FakeDaemon::with_hosts(lab());
+        let sandbox = Sandbox::new();
+        let mut command = smarter_ssh_command(&sandbox);
+        command.arg("--socket").arg(daemon.socket()).args(["-v", "--no-probe", "--no-pending"]).args(arguments);
+        command.env("PEERMON_SSH", ssh_stub(&sandbox, 22));
+
+        for expected in [false, expects_hint] {
+            let outcome: Outcome = command.output().unwrap().into();
+            assert_eq!(outcome.code, Some(0), "{arguments:?}: {outcome:?}");
+            assert_eq!(outcome.stderr.contains("add --exclude node1"), expected, "{arguments:?}: {outcome:?}");
+        }
+    }
+}

@@ -23,6 +23,11 @@ pub(super) struct Job {
 }
 
 impl Job {
+    /// `None` if the job asks for a number of CPUs.
+    pub fn host_count(&self) -> Option<usize> {
+        if let SlotRequest::Hosts(count) = self.request { Some(count) } else { None }
+    }
+
     /// False if the launcher starts one process for each GPU.
     fn has_cpu_slots(&self) -> bool {
         match self.slots {

@@ -2,6 +2,7 @@
 
 pub mod args;
 mod choice;
+mod gpus;
 pub(super) mod names;
 mod network;
 
@@ -12,14 +13,14 @@ use std::time::Duration;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::{HostQuery, HostTableReply, report_job_placements};
-use crate::cli::render::deepspeed::{self, GpuSelection};
 use crate::cli::render::hostfile::{self, HostfileFormat};
 use crate::cli::render::names::HostNamingMode;
 use crate::cli::render::{self, table};
 use crate::cli::settings::LoadedSettings;
+use crate::client::HostTable;
 use crate::config::values::Count;
 use crate::facts::physical_cores;
-use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
+use crate::launch::reserve::listing::{GrantedGpus, wait_for_hosts};
 use crate::launch::ssh::command::LoginSettings;
 use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::plain_logins::PlainLogins;
@@ -41,13 +42,64 @@ const MAX_NAMES_IN_MESSAGE: usize = 8;
 /// Runs the command.
 pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     let mut query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MPI_MEMORY_STEP_KIB, console)?;
+    let job = describe_job(args, &mut query)?;
+    let format = job.format;
+
+    // Fetch.
+    let (HostTableReply { mut client, table, .. }, granted_gpus) = match args.wait {
+        None => (query.fetch_and_print_warnings(console)?, GrantedGpus::new()),
+        Some(limit) => wait_for_hosts(
+            &mut query,
+            args.choose.gpu.as_ref(),
+            limit,
+            job.host_count().unwrap_or(1),
+            |query, round| job.choose(query, round.table, &mut round.ranking, None).hosts.len(),
+            |hosts| assign_slots(hosts, job.request, job.slots).shortfall,
+            console,
+        )?,
+    };
+
+    // Choose.
+    let chosen = choose_hosts(&job, &query, &table, args, console)?;
+    let hosts: Vec<&HostView> = chosen.iter().map(|slots| slots.host).collect();
+    if args.verbose && args.info {
+        return Ok(Exit::Success);
+    }
+
+    // Name.
+    let login = LoginSettings::new(&query.settings, SshOptions::default());
+    let mut logins = PlainLogins::new(&login);
+    let entries = names::hostfile_entries(&hosts, &table, format, host_naming(args), args, &mut logins, console)?;
+
+    // Write.
+    warn_if_slots_are_hyperthreads(&chosen, job.slots, format, console);
+    if format == HostfileFormat::DeepSpeed {
+        gpus::write_deepspeed_hostfile(chosen.clone(), &entries, &granted_gpus, args, console)?;
+    } else {
+        write_hostfile(&hostfile::format_hostfile(&chosen, &entries, format), args, console)?;
+    }
+    if args.info {
+        return Ok(Exit::Success);
+    }
+
+    // Report.
+    if !args.no_pending {
+        report_job_placements(&mut client, chosen.iter().map(|slots| (slots.host, slots.rank_count())));
+    }
+    if format.needs_logins() && hosts.iter().any(|host| host.id != table.own) {
+        names::prepare_logins(&hosts, &entries, format, &mut logins, console);
+        network::print_ssh_option(&hosts, &login, format, console);
+    }
+    network::print_options(&hosts, &table, format, console);
+    Ok(Exit::Success)
+}
+
+/// Checks the options, and adapts `query` to a job on GPUs.
+fn describe_job(args: &MpigenArgs, query: &mut HostQuery) -> Result<Job, Failure> {
     let format = resolve_format(args, &query.settings)?;
     let slots = resolve_slots(args)?;
     let request = slot_request_from_args(args)?;
-
-    let path = args.hostfile.as_deref().unwrap_or(Path::new("-"));
-    let writes_to_stdout = args.info || path == Path::new("-") || atomic_file::is_stdout(path);
-    if args.print_include && (writes_to_stdout || format != HostfileFormat::DeepSpeed) {
+    if args.print_include && (output_path(args).is_none() || format != HostfileFormat::DeepSpeed) {
         let message = "--print-include requires --format deepspeed and a HOSTFILE other than stdout";
         return Err(Failure::new(Exit::Usage, message, ""));
     }
@@ -56,40 +108,29 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
         query.add_filter("gpus_free >= 1");
         query.ignore_clocks();
     }
-    let job = Job { request, slots, format };
+    Ok(Job { request, slots, format })
+}
 
-    let mut gpu_requester =
-        ReservationRequester::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), ReservationPurpose::Listing);
-    let HostTableReply { mut client, table: host_table, .. } = if args.wait.is_some() {
-        let count = if let SlotRequest::Hosts(count) = request { count } else { 1 };
-        gpu_requester.wait_for_hosts(
-            &mut query,
-            count,
-            |query, round| job.choose(query, round.table, &mut round.ranking, None).hosts.len(),
-            |hosts| assign_slots(hosts, request, slots).shortfall,
-            console,
-        )?
-    } else {
-        query.fetch_and_print_warnings(console)?
-    };
-
-    let mut ranking = query.rank(&host_table);
+/// Makes the final choice, explains it, and fails or warns if it falls short.
+fn choose_hosts<'a>(
+    job: &Job,
+    query: &HostQuery,
+    host_table: &'a HostTable,
+    args: &MpigenArgs,
+    console: &Console,
+) -> Result<Vec<HostSlots<'a>>, Failure> {
+    let mut ranking = query.rank(host_table);
     let SlotAssignment { hosts: slots_by_host, shortfall: missing_count } =
-        job.choose(&query, &host_table, &mut ranking, Some(console));
-    let naming = if args.ip { HostNamingMode::Addresses } else { HostNamingMode::Names };
-    console.print_stderr(&query.explanation(&ranking, naming));
-    if args.choose.explain && job.is_fitted(&query) {
+        job.choose(query, host_table, &mut ranking, Some(console));
+    console.print_stderr(&query.explanation(&ranking, host_naming(args)));
+    if args.choose.explain && job.is_fitted(query) {
         console.print_stderr(
             "Hosts on which the slots fit on idle cores were chosen first, and of those few and fast ones.\n",
         );
     }
 
-    let requested_hosts = match request {
-        SlotRequest::Hosts(count) => Some(count),
-        SlotRequest::Cpus(_) | SlotRequest::CpusExactly(_) => None,
-    };
-    query.check_enough_hosts(&ranking, &host_table, requested_hosts)?;
-    if let Some(failure) = shortfall_error(&slots_by_host, missing_count, request) {
+    query.check_enough_hosts(&ranking, host_table, job.host_count())?;
+    if let Some(failure) = shortfall_error(&slots_by_host, missing_count, job.request) {
         if query.is_strict() {
             return Err(failure);
         }
@@ -97,103 +138,38 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     }
 
     let rows: Vec<&HostView> = slots_by_host.iter().map(|host_slots| host_slots.host).collect();
-    choice::warn_if_logins_fail(&rows, &query, &host_table, console);
+    choice::warn_if_logins_fail(&rows, query, host_table, console);
 
     if args.verbose {
-        let fields = table::columns_to_show(&[], naming, &host_table.hosts);
+        let fields = table::columns_to_show(&[], host_naming(args), &host_table.hosts);
         if args.info {
             console.print(&table::hosts(&rows, &fields, console.colour_style()))?;
         } else {
             console.print_stderr(&table::hosts(&rows, &fields, render::ColourStyle::Plain));
         }
     }
-    choice::warn_if_crowded(&job, &slots_by_host, &query, &host_table, console);
-    if args.verbose && args.info {
-        return Ok(Exit::Success);
-    }
-
-    let login = LoginSettings::new(&query.settings, SshOptions::default());
-    let mut logins = PlainLogins::new(&login);
-    let host_entries = names::hostfile_entries(&rows, &host_table, format, naming, args, &mut logins, console)?;
-    warn_if_slots_are_hyperthreads(&slots_by_host, slots, format, console);
-    let mut output_slots = slots_by_host.clone();
-    let deepspeed_include_arg = if format == HostfileFormat::DeepSpeed {
-        select_gpus(&mut output_slots, &host_entries, &gpu_requester, args, console)?
-    } else {
-        None
-    };
-
-    let text = hostfile::format_hostfile(&output_slots, &host_entries, format);
-    if writes_to_stdout {
-        console.print(&text)?;
-    } else {
-        write_hostfile(path, &text, args, console)?;
-    }
-
-    match deepspeed_include_arg {
-        Some(deepspeed_include_arg) if args.print_include => console.print(&format!("{deepspeed_include_arg}\n"))?,
-        Some(deepspeed_include_arg) => console.warn(format_args!(
-            "the slots also cover GPUs that are busy or do not match; run deepspeed with --include {deepspeed_include_arg} \
-             (scripts can use --print-include)"
-        )),
-        None => {}
-    }
-
-    if args.info {
-        return Ok(Exit::Success);
-    }
-    if !args.no_pending {
-        report_job_placements(
-            &mut client,
-            slots_by_host.iter().map(|host_slots| (host_slots.host, host_slots.rank_count())),
-        );
-    }
-    if format.needs_logins() && rows.iter().any(|host| host.id != host_table.own) {
-        names::prepare_logins(&rows, &host_entries, format, &mut logins, console);
-        network::print_ssh_option(&rows, &login, format, console);
-    }
-    network::print_options(&rows, &host_table, format, console);
-    Ok(Exit::Success)
+    choice::warn_if_crowded(job, &slots_by_host, query, host_table, console);
+    Ok(slots_by_host)
 }
 
-fn write_hostfile(path: &Path, text: &str, args: &MpigenArgs, console: &Console) -> Result<(), Failure> {
+fn host_naming(args: &MpigenArgs) -> HostNamingMode {
+    if args.ip { HostNamingMode::Addresses } else { HostNamingMode::Names }
+}
+
+/// `None` for stdout.
+fn output_path(args: &MpigenArgs) -> Option<&Path> {
+    let path = args.hostfile.as_deref()?;
+    if args.info || path == Path::new("-") || atomic_file::is_stdout(path) { None } else { Some(path) }
+}
+
+fn write_hostfile(text: &str, args: &MpigenArgs, console: &Console) -> Result<(), Failure> {
+    let Some(path) = output_path(args) else { return console.print(text) };
     atomic_file::replace(path, text).map_err(|error| failure_from_write_error(path, &error))?;
     if let (None, Ok(count)) = (args.num, path.to_string_lossy().parse::<u32>()) {
         let name = path.display();
         console.warn(format_args!("wrote one host to a file named '{name}'; did you mean -n {count} HOSTFILE?"));
     }
     Ok(())
-}
-
-/// Sets the slot counts for DeepSpeed. Returns the value of its `--include` if that is needed or was requested.
-fn select_gpus(
-    slots_by_host: &mut [HostSlots<'_>],
-    names: &[String],
-    gpu_requester: &ReservationRequester,
-    args: &MpigenArgs,
-    console: &Console,
-) -> Result<Option<String>, Failure> {
-    let request = args.choose.gpu.as_ref();
-    let mut gpu_selections = Vec::new();
-    for host_slots in slots_by_host {
-        let count = host_slots.slots.map_or(request.map_or(1, |request| request.count), |slots| slots as usize);
-        let count = (args.slots != Some(SlotsArg::Gpus)).then_some(count);
-        let selection =
-            GpuSelection::new(host_slots.host, request, count, gpu_requester.granted_gpus(host_slots.host.id));
-        if let Some(caveat) = selection.selection_warning {
-            console.warn(format_args!("DeepSpeed may use the wrong GPUs on {}: {caveat}", host_slots.host.name));
-        }
-        host_slots.slots = Some(selection.slot_count());
-        gpu_selections.push(selection);
-    }
-
-    if !args.print_include && !gpu_selections.iter().any(GpuSelection::needs_include_argument) {
-        return Ok(None);
-    }
-    deepspeed::include_argument(names, &gpu_selections).map(Some).map_err(|address| {
-        let message = format!("deepspeed --include cannot hold the IPv6 address {address}");
-        Failure::new(Exit::Usage, message, "omit -I, and add the host's name to DNS or /etc/hosts")
-    })
 }
 
 /// Warns if the slots count hardware threads although the launcher or the user expects cores.

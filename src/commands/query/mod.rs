@@ -24,7 +24,7 @@ use crate::cli::watch::{self, RenderedOutput};
 use crate::client::HostTable;
 use crate::config::values::{Count, Seconds};
 use crate::facts::{self, FIELDS, Field};
-use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
+use crate::launch::reserve::listing::wait_for_hosts;
 use crate::model::{BlockedOperation, HostView};
 use crate::scheduler::placement::{Filter, Policy, Ranking, SortKey};
 use args::{CompletionKind, FieldArg, OutputFormat, QueryArgs};
@@ -99,20 +99,11 @@ pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
     } else {
         let mut printer = HostListPrinter::new(&args, console)?;
         let prefetched_reply = Cell::new(None);
-        if args.wait.is_some() {
-            let mut gpu_requester = ReservationRequester::new(
-                args.choose.gpu.as_ref(),
-                to_wait_limit(args.wait),
-                ReservationPurpose::Listing,
-            );
-            let host_count = printer.count.unwrap_or(1);
-            prefetched_reply.set(Some(gpu_requester.wait_for_hosts(
-                &mut printer.query,
-                host_count,
-                |_, _| host_count,
-                |_| 0,
-                console,
-            )?));
+        if let Some(limit) = args.wait {
+            let gpus = args.choose.gpu.as_ref();
+            let count = printer.count.unwrap_or(1);
+            let (reply, _) = wait_for_hosts(&mut printer.query, gpus, limit, count, |_, _| count, |_| 0, console)?;
+            prefetched_reply.set(Some(reply));
         }
 
         // Reminders are only for interactive use.

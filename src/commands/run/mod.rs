@@ -48,7 +48,7 @@ pub fn run(args: &RunArgs, console: &Console) -> Result<Exit, Failure> {
 fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     reject_time_as_command(args)?;
     let (mut plan, launcher) = prepare_run(args, console)?;
-    ssh_checks::check_options(&launcher.login, &args.forwards).map_err(slurm::add_hint)?;
+    ssh_checks::check_options(launcher.login(), &args.forwards).map_err(slurm::add_hint)?;
     plan.held_ports = ssh_checks::bind_forwarded_ports(&args.forwards)?.into();
 
     let script = Script::find(&plan.spec);
@@ -120,7 +120,7 @@ fn submit_detached(
 ) -> Result<i32, Failure> {
     let requester = build_requester(args, &plan, wait_limit(args));
     let store =
-        JobStore::open(&launcher.query.settings.environment).map_err(io_error_mapper("find the job records"))?;
+        JobStore::open(&launcher.query().settings.environment).map_err(io_error_mapper("find the job records"))?;
     let id = plan.request.id;
     let console = plan.console.clone();
 

@@ -19,7 +19,7 @@ use crate::jobs::caller::plan::JobPlan;
 use crate::jobs::caller::status::io_error_mapper;
 use crate::jobs::frames::{self, JobRole, JobSpec};
 use crate::jobs::sweep;
-use crate::launch::launcher::Launcher;
+use crate::launch::launcher::{LaunchOptions, Launcher};
 use crate::launch::local::Work;
 use crate::launch::reserve::request_constraints_hash;
 use crate::launch::ssh::command::LoginSettings;
@@ -51,18 +51,12 @@ pub(crate) enum JobLaunchMode {
 /// [`prepare_job`] for `run`.
 pub(crate) fn prepare_run<'a>(args: &RunArgs, console: &'a Console) -> Result<(JobPlan, Launcher<'a>), Failure> {
     let launch_mode = args.num.map_or(JobLaunchMode::Single, |Count(count)| JobLaunchMode::Ranks(count as usize));
-    let (mut plan, mut launcher) = prepare_job(&args.job, args.lost_after, launch_mode, console)?;
-
-    // Reservations spread the jobs that ask for GPUs or CPUs.
-    let Resources { gpus, cpus, .. } = plan.request.resources;
-    launcher.should_use_daemon_placement = plan.request.hosts == 1 && gpus == 0 && cpus == 0;
-    if !args.forwards.is_empty() {
-        // A forwarded port would outlive the job.
-        launcher.reuse = None;
-        launcher.local.work = Work::JobWithForwardedPorts;
-    } else if args.detach && plan.request.hosts == 1 {
-        launcher.local.work = Work::DetachedJob;
-    }
+    let work = match launch_mode {
+        _ if !args.forwards.is_empty() => Work::JobWithForwardedPorts,
+        JobLaunchMode::Single | JobLaunchMode::Ranks(1) if args.detach => Work::DetachedJob,
+        _ => Work::Job,
+    };
+    let (mut plan, launcher) = prepare_job(&args.job, args.lost_after, launch_mode, work, console)?;
 
     plan.spec.nice = args.nice;
     let may_wait = !args.no_wait && args.wait.flatten().is_none_or(|WaitTime(limit)| !limit.is_zero());
@@ -87,6 +81,7 @@ pub(crate) fn prepare_job<'a>(
     args: &JobArgs,
     WaitTime(lost_after): WaitTime,
     launch_mode: JobLaunchMode,
+    work: Work,
     console: &'a Console,
 ) -> Result<(JobPlan, Launcher<'a>), Failure> {
     environment::reexec_without_env_values(&args.env, args.command.len())
@@ -150,16 +145,24 @@ pub(crate) fn prepare_job<'a>(
     };
 
     let JobArgs { login, options, config, .. } = args.clone();
-    let login = LoginSettings::new(&query.settings, SshOptions { login, options, config, ..SshOptions::default() });
-    let mut launcher = Launcher::new(query, login, console);
-    launcher.verbose = args.verbose;
-    launcher.local.work = Work::Job;
-    launcher.reuse = ConnectionReuse::new(&launcher.query.settings);
-    if launcher.reuse.is_some() {
-        launcher.login.config_cache = sweep::local_directory().ok().map(|path| ConfigCache(path.join("ssh-config")));
+    let mut login = LoginSettings::new(&query.settings, SshOptions { login, options, config, ..SshOptions::default() });
+    let reuse = ConnectionReuse::new(&query.settings);
+    if reuse.is_some() {
+        login.config_cache = sweep::local_directory().ok().map(|path| ConfigCache(path.join("ssh-config")));
     }
-    launcher.should_probe &= !args.no_probe;
-    Ok((plan, launcher))
+
+    let Resources { gpus, cpus, .. } = plan.request.resources;
+    let options = LaunchOptions {
+        work,
+        no_probe: args.no_probe,
+        // Reservations spread the jobs that ask for GPUs or CPUs.
+        may_use_daemon_placement: !uses_concurrent_logins && gpus == 0 && cpus == 0,
+        verbose: args.verbose,
+        // A forwarded port would outlive the job.
+        reuse: if work == Work::JobWithForwardedPorts { None } else { reuse },
+        ..LaunchOptions::default()
+    };
+    Ok((plan, Launcher::new(query, login, options, console)))
 }
 
 /// Each login needs three descriptors. If this fails, starting ssh reports the limit.

@@ -12,7 +12,7 @@ pub(super) const ATTEMPT_VAR: &str = "PEERMON_JOB_ATTEMPT";
 /// Returns `None` without `--retries`, and fails if no retry could work.
 pub(super) fn first_attempt(args: &RunArgs, launcher: &Launcher<'_>) -> Result<Option<Attempt>, Failure> {
     let Some(retries) = args.retries else { return Ok(None) };
-    if retries > 0 && launcher.query.settings.files.ssh.keep_environment == Some(false) {
+    if retries > 0 && launcher.query().settings.files.ssh.keep_environment == Some(false) {
         let message = "--retries needs a saved copy of the job's environment, but ssh.keep_environment is false";
         return Err(Failure::new(Exit::Usage, message, "change that setting, or omit --retries"));
     }

@@ -1,28 +1,25 @@
 //! `peermon ssh` and `smarterSSH`: choose the best host and execute ssh.
 
 pub mod args;
+mod gpus;
 pub(super) mod local;
+mod reserved;
 
-use std::ffi::OsString;
 use std::io::{self, IsTerminal};
 use std::os::unix::process::CommandExt;
 
 use crate::cli::console::Console;
 use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::HostQuery;
+use crate::cli::host_query::{HostQuery, HostTableReply};
 use crate::cli::render::names::HostNamingMode;
 use crate::cli::render::units::format_duration;
 use crate::cli::render::{self, table};
 use crate::config::Environment;
 use crate::config::values::Count;
-use crate::jobs::caller::bootstrap;
 use crate::jobs::caller::status::io_error_mapper;
-use crate::jobs::find_daemon::DaemonLocator;
-use crate::jobs::ticket::{ReservationTicket, default_held_job};
 use crate::launch::gpu_env::SelectedGpus;
-use crate::launch::launcher::{Connection, HostSelectionMode, Launcher, add_port_hint};
-use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
+use crate::launch::launcher::{Destination, HostSelectionMode, LaunchOptions, Launcher, add_port_hint};
 use crate::launch::ssh::candidates::exclude_untrusted_host_names;
 use crate::launch::ssh::command::{LoginSettings, SshCommand};
 use crate::launch::ssh::last_host::{self, SessionKind};
@@ -30,6 +27,7 @@ use crate::launch::ssh::recent_logins;
 use crate::os::{clock, logind};
 use crate::scheduler::placement::Policy;
 use args::SshArgs;
+use gpus::SessionGpus;
 
 /// Lists hosts, prints the ssh command, or executes it. In the last case it returns only on failure.
 pub fn run(args: &SshArgs, console: &Console) -> Result<Exit, Failure> {
@@ -42,11 +40,75 @@ pub fn run(args: &SshArgs, console: &Console) -> Result<Exit, Failure> {
     let result = query.and_then(|query| match (args.info, args.print) {
         (true, _) => list_best_hosts(args, &query, console),
         (false, true) => print_ssh_command(args, &build_launcher(args, query, console), console),
-        (false, false) => connect(args, build_launcher(args, query, console), console),
+        (false, false) => log_in(args, &build_launcher(args, query, console), console),
     });
 
     let result = result.map_err(|failure| add_port_hint(failure, &args.client));
     if args.info || args.print { result } else { result.map_err(Failure::with_wrapper_exit_code) }
+}
+
+fn log_in(args: &SshArgs, launcher: &Launcher<'_>, console: &Console) -> Result<Exit, Failure> {
+    demo::reject_unusable_demo(&launcher.query().daemon)?;
+    if needs_reservation(args) {
+        return reserved::log_in(args, launcher, console);
+    }
+
+    // Fetch.
+    let HostTableReply { client, mut table, .. } = launcher.query().fetch_and_print_warnings(console)?;
+    launcher.prepare_table(&mut table);
+
+    // Rank.
+    let mut ranking = launcher.query().rank(&table);
+    launcher.adjust_ranking(&mut ranking, true, |_| {});
+    launcher.demote_refusing_hosts(&mut ranking, true);
+    let counted_host = launcher.spread_burst(&mut ranking);
+    let has_other_host = ranking.eligible.len() > 1 || !launcher.busy_hosts(&table, &ranking).is_empty();
+
+    // Probe, report and execute.
+    let destination = launcher.probe(&launcher.shortlist(&table, &ranking)?, false)?;
+    launcher.report(client, &[&destination.host], counted_host);
+    Err(execute(args, launcher, destination, has_other_host, None))
+}
+
+/// Executes ssh, or the shell if the destination is this machine. Returns only on failure.
+fn execute(
+    args: &SshArgs,
+    launcher: &Launcher<'_>,
+    Destination { host, ssh }: Destination,
+    has_other_host: bool,
+    gpus: Option<SessionGpus>,
+) -> Failure {
+    let console = launcher.console();
+    let environment = &launcher.query().settings.environment;
+    let Some(ssh) = ssh else {
+        if args.verbose || console.is_stderr_terminal() {
+            let note = if logind::is_in_unit("self") {
+                "; background processes end with this desktop session or service"
+            } else {
+                ""
+            };
+            console.info(format_args!("using {}, which is this host{note}", host.name));
+        }
+        last_host::save_last_host(environment, &host, session_kind(args));
+
+        let command_line = match gpus {
+            Some(gpus) => gpus.wrap(&args.command).into(),
+            None => args.command.join(" ".as_ref()),
+        };
+        let Err(error) = local::run(&command_line, gets_terminal(args), &launcher.query().daemon);
+        return io_error_mapper("run the shell")(error);
+    };
+
+    if args.verbose || console.is_stderr_terminal() {
+        if launcher.chooses_by_rank() && has_other_host && last_host::is_repeated(environment, &host) {
+            console.info(format_args!("if {0} refuses your login, add --exclude {0}", host.name));
+        }
+        console.info(format_args!("connecting to {}", host.name));
+    }
+    last_host::save_last_host(environment, &host, session_kind(args));
+
+    let error = append_remote_command(ssh.command, args, gpus, console).into_std_command().exec();
+    exec_failure(&launcher.login().program.to_string_lossy(), &error)
 }
 
 /// The error for `alice@node5`, if `node5` is a host and not a pool.
@@ -110,90 +172,39 @@ fn build_launcher<'a>(args: &SshArgs, query: HostQuery, console: &'a Console) ->
     let login =
         LoginSettings { user, host_naming: host_naming(args), ..LoginSettings::new(&query.settings, args.ssh.clone()) };
 
-    let mut launcher = Launcher::new(query, login, console);
-    launcher.selection = match &args.host {
+    let selection = match &args.host {
         Some(name) => HostSelectionMode::Named(name.clone()),
         None if args.back => HostSelectionMode::Last(session_kind(args)),
-        None if args.sticky || launcher.query.settings.files.ssh.sticky == Some(true) => HostSelectionMode::Sticky,
+        None if args.sticky || query.settings.files.ssh.sticky == Some(true) => HostSelectionMode::Sticky,
         None => HostSelectionMode::Best,
     };
-    launcher.max_candidates = args.num;
-    launcher.should_probe &= !args.no_probe;
-    launcher.should_add_pending_load = !args.no_pending;
-    launcher.should_use_daemon_placement = launcher.selection == HostSelectionMode::Best
-        && !args.no_pending
-        && args.choose.gpu.is_none()
-        && args.wait.is_none();
-    launcher.verbose = args.verbose;
-    launcher
+    let options = LaunchOptions {
+        selection,
+        max_candidates: args.num,
+        no_probe: args.no_probe,
+        no_pending: args.no_pending,
+        may_use_daemon_placement: !needs_reservation(args),
+        verbose: args.verbose,
+        ..LaunchOptions::default()
+    };
+    Launcher::new(query, login, options, console)
 }
 
 fn print_ssh_command(args: &SshArgs, launcher: &Launcher<'_>, console: &Console) -> Result<Exit, Failure> {
-    let (host, ssh) = launcher.plan_connection()?;
-    let devices = args.choose.gpu.as_ref().and_then(|request| SelectedGpus::from_first_free_gpus(&host, request));
-    let gpu_command_wrapper = devices.map(|devices| move |command: &[OsString]| devices.remote_command(command));
-    let command = append_remote_command(ssh, args, gpu_command_wrapper, console);
+    let table = launcher.query().fetch_and_print_warnings(console)?.table;
+    let mut ranking = launcher.query().rank(&table);
+    launcher.adjust_ranking(&mut ranking, true, |_| {});
+    let host = launcher.shortlist(&table, &ranking)?[0];
+
+    let devices = args.choose.gpu.as_ref().and_then(|request| SelectedGpus::from_first_free_gpus(host, request));
+    let gpus = devices.map(|devices| SessionGpus { devices, ticket: None });
+    let command = append_remote_command(launcher.plan_command(host), args, gpus, console);
     console.print(&format!("{command}\n"))?;
     Ok(Exit::Success)
 }
 
-fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Result<Exit, Failure> {
-    demo::reject_unusable_demo(&launcher.query.daemon)?;
-    if args.choose.gpu.is_some() && !starts_command_or_shell(args) {
-        console.warn("without a remote command or shell, the GPUs are reserved for only 30 seconds");
-    }
-
-    let purpose = if starts_command_or_shell(args) { ReservationPurpose::Session } else { ReservationPurpose::Listing };
-    let mut gpu_requester = ReservationRequester::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), purpose);
-    if args.command.is_empty() || io::stdin().is_terminal() {
-        gpu_requester.mark_interactive();
-    }
-
-    let environment = launcher.query.settings.environment.clone();
-    let is_chosen_by_rank = matches!(launcher.selection, HostSelectionMode::Best | HostSelectionMode::Sticky);
-    let mut connections = launcher.connect_to_best_hosts(&mut gpu_requester)?;
-    let Connection { host, grant, ssh, sweep, .. } = connections.remove(0);
-
-    let gpu_command_wrapper = grant.and_then(|grant| {
-        let devices = SelectedGpus::new(&host, grant.gpu_mask, args.gpu_uuid)?;
-        let daemon = DaemonLocator::new(host.id, &launcher.query.daemon);
-        let ticket =
-            ReservationTicket::new(daemon, default_held_job(gpu_requester.job_id()), Some(grant), args.gpu_uuid);
-        console.info(format_args!("{}: {devices}", host.name));
-        Some(move |command: &[OsString]| bootstrap::reserved_gpu_shell_command(&ticket, &devices, command))
-    });
-
-    let Some(ssh) = ssh else {
-        if args.verbose || console.is_stderr_terminal() {
-            let note = if logind::is_in_unit("self") {
-                "; background processes end with this desktop session or service"
-            } else {
-                ""
-            };
-            console.info(format_args!("using {}, which is this host{note}", host.name));
-        }
-        last_host::save_last_host(&environment, &host, session_kind(args));
-
-        let command_line = match gpu_command_wrapper {
-            Some(wrap) => wrap(&args.command).into(),
-            None => args.command.join(" ".as_ref()),
-        };
-        let Err(error) = local::run(&command_line, gets_terminal(args), &launcher.query.daemon);
-        launcher.cancel_reservations(&mut gpu_requester);
-        return Err(io_error_mapper("run the shell")(error));
-    };
-
-    if args.verbose || console.is_stderr_terminal() {
-        if is_chosen_by_rank && sweep.has_other_host && last_host::is_repeated(&environment, &host) {
-            console.info(format_args!("if {0} refuses your login, add --exclude {0}", host.name));
-        }
-        console.info(format_args!("connecting to {}", host.name));
-    }
-    last_host::save_last_host(&environment, &host, session_kind(args));
-
-    let error = append_remote_command(ssh.command, args, gpu_command_wrapper, console).into_std_command().exec();
-    launcher.cancel_reservations(&mut gpu_requester);
-    Err(exec_failure(&launcher.login.program.to_string_lossy(), &error))
+fn needs_reservation(args: &SshArgs) -> bool {
+    args.choose.gpu.is_some() || args.wait.is_some()
 }
 
 fn session_kind(args: &SshArgs) -> SessionKind {
@@ -214,35 +225,11 @@ fn starts_command_or_shell(args: &SshArgs) -> bool {
     !(args.ssh.no_command || args.ssh.background && args.command.is_empty())
 }
 
-/// Appends the user's command. With GPUs, `wrap` turns it, or else a configured `RemoteCommand`, into one that uses them.
-fn append_remote_command(
-    mut ssh: SshCommand,
-    args: &SshArgs,
-    gpu_command_wrapper: Option<impl FnOnce(&[OsString]) -> String>,
-    console: &Console,
-) -> SshCommand {
-    let gpu_command_wrapper = match gpu_command_wrapper {
-        Some(wrapper) if starts_command_or_shell(args) => wrapper,
-        Some(_) | None => return ssh.with_remote_command(&args.command),
-    };
-
-    let mut command = args.command.clone();
-    if let Some(configured) = ssh.effective_config().remote_command {
-        // ssh refuses to take a command from both places.
-        ssh = ssh.with_options(&[("RemoteCommand", "none".to_owned())]);
-        if command.is_empty() {
-            command.push(configured.into());
-        } else {
-            console.info("running your command instead of the RemoteCommand in the ssh configuration");
-        }
+fn append_remote_command(ssh: SshCommand, args: &SshArgs, gpus: Option<SessionGpus>, console: &Console) -> SshCommand {
+    match gpus {
+        Some(gpus) if starts_command_or_shell(args) => gpus.append_command(ssh, args, console),
+        Some(_) | None => ssh.with_remote_command(&args.command),
     }
-
-    // ssh allocates a terminal by default only if it is given no command.
-    let needs_terminal = command.is_empty() && args.ssh.terminal == 0 && !args.ssh.no_terminal;
-    if needs_terminal {
-        ssh = ssh.with_flag("-t");
-    }
-    ssh.with_remote_command(&[gpu_command_wrapper(&command).into()])
 }
 
 fn exec_failure(program: &str, error: &io::Error) -> Failure {

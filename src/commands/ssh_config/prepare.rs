@@ -86,8 +86,7 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
     detached::forget_refused_logins(&query.settings.environment, console);
 
     // This host is tested too, because hosts that share the home directory need its key.
-    let mut local = LocalHost::default();
-    local.work = Work::Job;
+    let local = LocalHost::new(Work::Job);
     local.identify(&table, &query, &login);
     let is_optional_failure = |(host, result): &mut (&HostView, LoginCheckResult)| {
         local.id_if_ssh_is_optional() == Some(host.id) && matches!(result, LoginCheckResult::OtherFailure { .. })

@@ -11,6 +11,7 @@ use crate::jobs::caller::signals::SignalRelay;
 use crate::jobs::caller::status::io_error_mapper;
 use crate::jobs::workers::{self, PoolConfig};
 use crate::launch::launcher::add_port_hint;
+use crate::launch::local::Work;
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
 use args::WorkersArgs;
 
@@ -33,8 +34,8 @@ fn run_pool(args: &WorkersArgs, console: &'static Console) -> Result<i32, Failur
         return Err(Failure::new(Exit::Usage, "--strict does not apply to workers", hint));
     }
 
-    let (mut plan, launcher) = prepare_job(&job, lost_after, JobLaunchMode::Workers, console)?;
-    super::run::ssh_checks::check_options(&launcher.login, &[])?;
+    let (mut plan, launcher) = prepare_job(&job, lost_after, JobLaunchMode::Workers, Work::Job, console)?;
+    super::run::ssh_checks::check_options(launcher.login(), &[])?;
     if let Some(warning) = plan.context.dropped_selector_warning() {
         console.warn(warning);
     }
@@ -46,7 +47,7 @@ fn run_pool(args: &WorkersArgs, console: &'static Console) -> Result<i32, Failur
         ReservationRequester::new(job.choose.gpu.as_ref(), to_wait_limit(Some(None)), ReservationPurpose::Worker)
             .with_job(plan.request.clone());
     // Reports a missing daemon or a mistyped filter now, even with `-n 0`.
-    gpu_requester.await_daemon(&launcher.query, console)?;
+    gpu_requester.await_daemon(launcher.query(), console)?;
 
     let signals =
         SignalRelay::install(exit_timeout_after_signal(&plan), console).map_err(io_error_mapper("handle signals"))?;

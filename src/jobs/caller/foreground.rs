@@ -20,7 +20,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::fold::fold_host_names;
 use crate::jobs::frames::{JobEnd, JobRole};
 use crate::jobs::records::{HostProcess, JobRecord};
-use crate::launch::launcher::Connection;
+use crate::launch::reserve::attempts::Connection;
 use crate::model::{HostView, NodeId};
 use crate::os::clock;
 use crate::scheduler::dispatch::start_policy::StartFailure;
@@ -91,7 +91,7 @@ pub(crate) fn run(
     signals: &SignalRelay,
 ) -> Result<JobStatus, GiveUp> {
     let claims = search.requester.open_claims();
-    let query = search.launcher.query.clone();
+    let query = search.launcher.query().clone();
     // If the daemon does not answer, the grants expire.
     signals.set_cleanup(move || _ = claims.withdraw_before_exit(&query));
 
@@ -106,7 +106,7 @@ pub(crate) fn run(
     // An older supervisor never takes over a grant without GPUs. Detached jobs always have a newer one.
     let may_have_unheld_grant = plan.request.resources.gpus == 0 && plan.spec.detachment.is_none();
     if plan.request.hosts > 1 || !has_command_run || may_have_unheld_grant || is_signalled {
-        search.launcher.cancel_reservations(&mut search.requester);
+        search.requester.release(search.launcher.query(), |_| true);
     }
 
     let (host, outcome) = result?;
@@ -129,7 +129,7 @@ fn try_until_started(
     rank_mode: JobRankMode,
     signals: &SignalRelay,
 ) -> Result<(HostView, JobOutcome), GiveUp> {
-    let monitor = Arc::new(HostMonitor::new(search.launcher.query.clone()));
+    let monitor = Arc::new(HostMonitor::new(search.launcher.query().clone()));
     loop {
         let connections = search.connect()?;
         let Attempt { mut outcomes, is_committed } =

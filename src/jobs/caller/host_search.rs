@@ -1,4 +1,4 @@
-//! Finds the hosts for each attempt to start a job, and carries out the steps of the [`StartPolicy`] in between.
+//! Finds the hosts for each attempt to start a job, and carries out the steps of the start policy in between.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,9 +17,10 @@ use crate::client::HostTable;
 use crate::jobs::frames::JobEnd;
 use crate::jobs::records::{JobProgress, JobRecord, JobStore};
 use crate::jobs::sweep::{AvoidedHosts, Placements, Stage, wall_clock};
-use crate::launch::launcher::{Connection, Launcher};
+use crate::launch::launcher::Launcher;
 use crate::launch::local::Access;
 use crate::launch::reserve::ReservationRequester;
+use crate::launch::reserve::attempts::{Attempts, Connection};
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::launch::ssh::refusals;
 use crate::model::job::JobState;
@@ -27,7 +28,7 @@ use crate::model::{HostView, NodeId};
 use crate::os::clock;
 use crate::scheduler::dispatch::checks::{self, CheckRound};
 use crate::scheduler::dispatch::offer::{Offer, Rerun};
-use crate::scheduler::dispatch::start_policy::{NextStep, StartFailure, StartMode, StartPolicy};
+use crate::scheduler::dispatch::start_policy::{NextStep, StartFailure, StartMode};
 use crate::scheduler::dispatch::streak::Blame;
 
 /// Why a job is not tried again.
@@ -86,6 +87,7 @@ pub(crate) struct HostSearch<'a> {
     pub launcher: Launcher<'a>,
     pub requester: ReservationRequester,
     pub observer: &'a dyn LaunchObserver,
+    attempts: Attempts,
     avoided_hosts: AvoidedHosts,
     /// Until when the first host of the current attempt had been avoided, as known before the login.
     avoided_until_at_login: Option<u64>,
@@ -99,29 +101,31 @@ pub(crate) struct HostSearch<'a> {
 impl<'a> HostSearch<'a> {
     pub fn new(
         plan: &'a JobPlan,
-        mut launcher: Launcher<'a>,
+        launcher: Launcher<'a>,
         mut requester: ReservationRequester,
         mode: StartMode,
         observer: &'a dyn LaunchObserver,
     ) -> Self {
-        launcher.policy = StartPolicy::new(mode);
-        let avoided_hosts = AvoidedHosts::open(&launcher.query.settings.environment);
+        let mut attempts = Attempts::new(mode);
+        let avoided_hosts = AvoidedHosts::open(&launcher.query().settings.environment);
         for (host, step, cause) in avoided_hosts.current() {
             if plan.is_sweep_job {
-                launcher.take_step(host, step, Failure::new(Exit::Failed, cause, ""));
+                attempts.take_step(host, step, Failure::new(Exit::Failed, cause, ""));
             } else {
                 // The user's earlier jobs are waiting for other hosts.
                 requester.use_separate_queue();
             }
         }
 
-        let placements = Placements::of_similar_jobs(plan, observer.job_record(), &launcher.query.settings.environment);
+        let placements =
+            Placements::of_similar_jobs(plan, observer.job_record(), &launcher.query().settings.environment);
         let exit_codes = BTreeMap::new();
         Self {
             plan,
             launcher,
             requester,
             observer,
+            attempts,
             avoided_hosts,
             avoided_until_at_login: None,
             placements,
@@ -136,7 +140,7 @@ impl<'a> HostSearch<'a> {
         self.avoid_previous_hosts();
         loop {
             self.report_skipped_hosts();
-            let result = self.launcher.connect_to_best_hosts(&mut self.requester);
+            let result = self.attempts.connect(&self.launcher, &mut self.requester, |_| Ok(()));
             let mut connections = result.map_err(|failure| self.explain(failure))?;
             for connection in &mut connections {
                 if self.skip_refused_local_login(connection.host.id) {
@@ -157,7 +161,7 @@ impl<'a> HostSearch<'a> {
                 return Ok(connections);
             }
             self.observer.end_logins();
-            self.launcher.release_reservations(&mut self.requester);
+            self.requester.release(self.launcher.query(), |_| false);
         }
     }
 
@@ -180,18 +184,18 @@ impl<'a> HostSearch<'a> {
 
         let offer = Offer {
             host: host.id,
-            possible_hosts: &self.launcher.possible_hosts,
+            possible_hosts: &self.attempts.possible_hosts(),
             host_count: self.requester.host_count(),
             rerun: self.rerun(),
             avoidance: self.avoided_hosts.get(host.id),
             wall_time: wall_clock(),
         };
-        let has_evidence = |since| self.placements.do_better_elsewhere(host.id, since, &self.launcher.query);
-        *sweep = offer.describe(clock::now(), &mut self.launcher.policy, has_evidence);
+        let has_evidence = |since| self.placements.do_better_elsewhere(host.id, since, self.launcher.query());
+        *sweep = offer.describe(clock::now(), &mut self.attempts.policy, has_evidence);
     }
 
     fn mode(&self) -> StartMode {
-        self.launcher.policy.mode()
+        self.attempts.policy.mode()
     }
 
     fn rerun(&self) -> Option<Rerun> {
@@ -204,42 +208,42 @@ impl<'a> HostSearch<'a> {
     fn avoid_previous_hosts(&mut self) {
         let Some(rerun) = self.rerun() else { return };
         let Some(previous) = self.observer.job_record().and_then(JobRecord::rerun_of) else { return };
-        let Ok(store) = JobStore::open(&self.launcher.query.settings.environment) else { return };
+        let Ok(store) = JobStore::open(&self.launcher.query().settings.environment) else { return };
         let Ok(JobProgress::Ended(Some(start), end)) = store.progress(previous) else { return };
         if !matches!(end.state, JobState::Failed | JobState::Lost) {
             return;
         }
 
-        let Ok(reply) = self.launcher.query.fetch_host_table() else { return };
+        let Ok(reply) = self.launcher.query().fetch_host_table() else { return };
         for host in reply.table.hosts.iter().filter(|host| start.hosts.contains(&host.name)) {
-            if self.launcher.policy.has_failed_previous_attempt(host.id) {
+            if self.attempts.policy.has_failed_previous_attempt(host.id) {
                 continue;
             }
-            self.launcher.policy.record_previous_attempt(host.id);
+            self.attempts.policy.record_previous_attempt(host.id);
 
             // With several hosts, any of them may have caused the failure.
             if end.state == JobState::Failed && self.plan.is_sweep_job && start.hosts.len() == 1 {
                 let message = format!("its previous attempt failed on {}", host.name);
-                self.launcher.take_step(host.id, rerun.step(), Failure::new(Exit::Failed, message, ""));
+                self.attempts.take_step(host.id, rerun.step(), Failure::new(Exit::Failed, message, ""));
             }
         }
     }
 
     fn report_skipped_hosts(&self) {
-        if self.mode() != StartMode::Queued || self.launcher.failures.is_empty() {
+        if self.mode() != StartMode::Queued || self.attempts.failures().is_empty() {
             return;
         }
-        let Ok(reply) = self.launcher.query.fetch_host_table() else { return };
+        let Ok(reply) = self.launcher.query().fetch_host_table() else { return };
         let hosts = self.possible_hosts(&reply.table).into_iter().filter(|host| host.is_available());
         let names: BTreeMap<NodeId, String> = hosts.map(|host| (host.id, host.name.to_string())).collect();
         let ids: Vec<NodeId> = names.keys().copied().collect();
 
         let describe = |(id, pause): (NodeId, Option<Duration>)| SkippedHost {
             name: names[&id].clone(),
-            cause: self.launcher.failures[&id].message.clone(),
+            cause: self.attempts.failures()[&id].message.clone(),
             until: pause.map(|pause| clock::wall_seconds() + pause.as_secs() + 1),
         };
-        let skipped = self.launcher.policy.skipped_hosts(clock::now(), &ids, self.requester.host_count());
+        let skipped = self.attempts.policy.skipped_hosts(clock::now(), &ids, self.requester.host_count());
         self.observer.record_skipped_hosts(&skipped.into_iter().map(describe).collect::<Vec<_>>());
     }
 
@@ -253,7 +257,8 @@ impl<'a> HostSearch<'a> {
         // A place in the queue of a host that the job will not use would hold up other users.
         let unused_hosts =
             failed_hosts.iter().filter(|failed| !matches!(failed.step, NextStep::Retry | NextStep::Wait));
-        self.launcher.leave_hosts(&mut self.requester, &unused_hosts.map(|failed| failed.host.id).collect::<Vec<_>>());
+        let unused_hosts: Vec<NodeId> = unused_hosts.map(|failed| failed.host.id).collect();
+        self.requester.release(self.launcher.query(), |host| unused_hosts.contains(&host));
 
         if let Some(failed) = failed_hosts.iter().find(|failed| matches!(failed.step, NextStep::CheckOtherHosts(_))) {
             self.require_other_host(failed)?;
@@ -264,7 +269,7 @@ impl<'a> HostSearch<'a> {
     /// Fails unless another host could start the job, now or when it has room.
     fn require_other_host(&mut self, failed: &FailedHost) -> Result<(), GiveUp> {
         let give_up = || GiveUp::NoHost(failed.status.clone());
-        let table = self.launcher.query.fetch_host_table().map_err(|_| give_up())?.table;
+        let table = self.launcher.query().fetch_host_table().map_err(|_| give_up())?.table;
         // Hosts that cannot start jobs are idle, so the busy ones are the most likely to work.
         let hosts: Vec<&HostView> = self.possible_hosts(&table).into_iter().rev().collect();
         let remaining_count = hosts.iter().filter(|host| self.should_check(host)).count();
@@ -272,12 +277,12 @@ impl<'a> HostSearch<'a> {
             return Err(give_up());
         }
 
-        let has_accepted = |host: &&HostView| self.launcher.preferred_host == Some(host.id) && self.should_check(host);
+        let has_accepted = |host: &&HostView| self.attempts.preferred_host == Some(host.id) && self.should_check(host);
         let CheckResult { accepting_host, failed_hosts } = match hosts.iter().copied().find(has_accepted) {
             Some(host) => CheckResult { accepting_host: Some(host.clone()), failed_hosts: Vec::new() },
             None => self.check_hosts(hosts)?,
         };
-        self.launcher.preferred_host = Some(accepting_host.ok_or_else(give_up)?.id);
+        self.attempts.preferred_host = Some(accepting_host.ok_or_else(give_up)?.id);
 
         if let (StartMode::Queued, Some(failure)) = (self.mode(), &failed.status.failure) {
             self.avoided_hosts.add(&failed.host, &failure.message, Duration::ZERO, Blame::Suspected);
@@ -290,9 +295,9 @@ impl<'a> HostSearch<'a> {
 
     /// The hosts that could ever run the job: the eligible ones, best first, and then those that are busy, drained or down.
     pub fn possible_hosts<'t>(&self, table: &'t HostTable) -> Vec<&'t HostView> {
-        self.launcher.local.identify(table, &self.launcher.query, &self.launcher.login);
+        self.launcher.identify_local_host(table);
 
-        let query = self.launcher.query.clone().including_busy_gpus();
+        let query = self.launcher.query().clone().including_busy_gpus();
         let ranking = query.rank(table);
         let mut hosts = ranking.best(usize::MAX);
         hosts.extend(ranking.excluded.iter().map(|(host, _)| *host));
@@ -324,7 +329,7 @@ impl<'a> HostSearch<'a> {
             let failed = self.record_failure(host.clone(), outcome);
             let cause = failed.as_ref().map(|failed| (failed.kind, failed.status.code));
             result.failed_hosts.extend(failed);
-            if !round.continues_after(&self.launcher.policy, host.id, cause) {
+            if !round.continues_after(&self.attempts.policy, host.id, cause) {
                 break;
             }
         }
@@ -333,15 +338,15 @@ impl<'a> HostSearch<'a> {
 
     fn should_check(&self, host: &HostView) -> bool {
         host.is_available()
-            && self.launcher.policy.should_check(host.id)
+            && self.attempts.policy.should_check(host.id)
             && self.only_host.is_none_or(|only| only == host.id)
     }
 
     /// Gives up an optional login to this host if it was refused recently. Returns whether it did.
     fn skip_refused_local_login(&self, host: NodeId) -> bool {
-        let should_skip = self.launcher.local.access(host) == Some(Access::SshIfPossible)
+        let should_skip = self.launcher.local().access(host) == Some(Access::SshIfPossible)
             && (self.mode() == StartMode::Queued || !can_prompt_user())
-            && refusals::refusing_hosts(&self.launcher.query.settings.environment).contains(&host);
+            && refusals::refusing_hosts(&self.launcher.query().settings.environment).contains(&host);
         if should_skip {
             self.give_up_local_login();
         }
@@ -350,7 +355,7 @@ impl<'a> HostSearch<'a> {
 
     /// Gives up an optional login to this host if `outcome` shows that it cannot work. Returns whether it did.
     fn recover_from_local_login(&self, host: NodeId, outcome: &JobOutcome) -> bool {
-        if self.launcher.local.access(host) != Some(Access::SshIfPossible) {
+        if self.launcher.local().access(host) != Some(Access::SshIfPossible) {
             return false;
         }
         if !matches!(outcome, JobOutcome::NotConnected { .. } | JobOutcome::LoginTimedOut) {
@@ -358,7 +363,7 @@ impl<'a> HostSearch<'a> {
         }
 
         let failure = StartFailure::of(outcome);
-        if failure.is_some_and(|failure| !self.launcher.policy.gives_up_local_login(failure, can_prompt_user())) {
+        if failure.is_some_and(|failure| !self.attempts.policy.gives_up_local_login(failure, can_prompt_user())) {
             return false;
         }
         if failure == Some(StartFailure::Refused) {
@@ -369,7 +374,7 @@ impl<'a> HostSearch<'a> {
     }
 
     fn give_up_local_login(&self) {
-        self.launcher.local.give_up_ssh();
+        self.launcher.local().give_up_ssh();
         self.plan.console.warn(
             "on this host, detached jobs will end with the desktop session or service that submits them, because ssh to \
              this host fails; to prevent that, run 'loginctl enable-linger'",
@@ -378,7 +383,7 @@ impl<'a> HostSearch<'a> {
 
     /// After too many failed logins, leaves the job only this host. Returns false if it cannot run here.
     fn limit_to_local_host(&mut self) -> bool {
-        let Some(id) = self.launcher.local.id_if_ssh_is_optional() else { return false };
+        let Some(id) = self.launcher.local().id_if_ssh_is_optional() else { return false };
         if self.only_host.is_some() {
             return true;
         }
@@ -386,11 +391,11 @@ impl<'a> HostSearch<'a> {
             return false;
         }
 
-        let Ok(reply) = self.launcher.query.fetch_host_table() else { return false };
+        let Ok(reply) = self.launcher.query().fetch_host_table() else { return false };
         if !self.possible_hosts(&reply.table).iter().any(|host| host.id == id) {
             return false;
         }
-        self.launcher.query.limit_to_hosts(vec![id]);
+        self.launcher.limit_to_host(id);
         self.only_host = Some(id);
         true
     }
@@ -398,12 +403,12 @@ impl<'a> HostSearch<'a> {
     fn check_host(&self, host: &HostView) -> Result<JobOutcome, Failure> {
         tracing::debug!("checking whether {} could start the job", host.name);
         let is_unattended = self.mode() != StartMode::Foreground;
-        let connection = self.launcher.connection_for_check(host, is_unattended);
+        let connection = self.launcher.connection_for_check(host, is_unattended).into();
         let check = self.plan.assign_check_to_host(connection, is_unattended);
         let job = check.start(Streams::discarded()).map_err(io_error_mapper("start the check"))?;
 
         let handle = job.handle();
-        let monitor = HostMonitor::new(self.launcher.query.clone());
+        let monitor = HostMonitor::new(self.launcher.query().clone());
         let started_at = clock::now();
         Ok(job.wait(|notice| {
             if let (JobNotice::Warning(text), StartMode::Submission) = (&notice, self.mode()) {
@@ -421,7 +426,7 @@ impl<'a> HostSearch<'a> {
     fn record_failure(&mut self, host: HostView, outcome: JobOutcome) -> Option<FailedHost> {
         let kind = StartFailure::of(&outcome)?;
         let concerns_log_file = matches!(outcome, JobOutcome::Ended(JobEnd::NoLog { exists: true, .. }));
-        let step = self.launcher.policy.next_step(host.id, kind, self.requester.may_wait());
+        let step = self.attempts.policy.next_step(host.id, kind, self.requester.may_wait());
         let status = JobStatus::from_outcome(outcome, &host.name, &self.plan.spec);
         if let Some(failure) = &status.failure {
             tracing::debug!("{} cannot start the job: {}", host.name, failure.message);
@@ -442,8 +447,8 @@ impl<'a> HostSearch<'a> {
 
     /// Tells the user's interactive logins, unless the job uses another account or no login.
     pub fn record_login(&self, host: NodeId, was_refused: bool) {
-        if self.launcher.login.options.login.is_none() && !self.launcher.is_direct(host) {
-            refusals::record_login(&self.launcher.query.settings.environment, host, was_refused);
+        if self.launcher.login().options.login.is_none() && !self.launcher.is_direct(host) {
+            refusals::record_login(&self.launcher.query().settings.environment, host, was_refused);
         }
     }
 
@@ -453,14 +458,12 @@ impl<'a> HostSearch<'a> {
             self.avoided_hosts.add(&host, &failure.message, pause, blame);
         }
 
-        let is_login_optional = self.launcher.local.access(host.id) == Some(Access::SshIfPossible);
+        let is_login_optional = self.launcher.local().access(host.id) == Some(Access::SshIfPossible);
         match step {
             NextStep::Exclude | NextStep::Fail if is_login_optional && kind == StartFailure::Disconnected => {
                 self.give_up_local_login()
             }
-            NextStep::Retry => {
-                self.launcher.reuse.iter_mut().for_each(|reuse| reuse.should_reuse_idle_connections = false);
-            }
+            NextStep::Retry => self.launcher.stop_reusing_idle_connections(),
             NextStep::Wait | NextStep::Avoid(..) => self.leave_host(host.id, step, failure),
             NextStep::CheckOtherHosts(_) if self.requester.may_wait() => self.leave_host(host.id, step, failure),
             NextStep::CheckOtherHosts(_) | NextStep::Exclude => self.exclude_host(host.id, failure, status.code),
@@ -477,30 +480,30 @@ impl<'a> HostSearch<'a> {
 
     /// Reports a host's first failure, and the one that excludes it for good.
     fn leave_host(&mut self, host: NodeId, step: NextStep, failure: Failure) {
-        if step == NextStep::Exclude || !self.launcher.failures.contains_key(&host) {
+        if step == NextStep::Exclude || !self.attempts.failures().contains_key(&host) {
             let next = if step == NextStep::Wait { "trying again" } else { "looking for another host" };
             self.plan.console.warn(format_args!("{}; {next}", failure.message));
         }
-        self.launcher.take_step(host, step, failure);
+        self.attempts.take_step(host, step, failure);
     }
 
     /// Excludes the hosts that have refused other launches. Returns whether any of them was new.
     fn adopt_refused_logins(&mut self) -> Result<bool, GiveUp> {
         let mut refusals = self.observer.refused_logins();
-        refusals.retain(|(host, _)| !self.launcher.policy.has_login_failed(*host));
+        refusals.retain(|(host, _)| !self.attempts.policy.has_login_failed(*host));
         if !refusals.is_empty()
-            && let Ok(reply) = self.launcher.query.fetch_host_table()
+            && let Ok(reply) = self.launcher.query().fetch_host_table()
         {
-            self.launcher.local.identify(&reply.table, &self.launcher.query, &self.launcher.login);
-            refusals.retain(|(id, _)| self.launcher.local.id_if_ssh_is_optional() != Some(*id));
+            self.launcher.identify_local_host(&reply.table);
+            refusals.retain(|(id, _)| self.launcher.local().id_if_ssh_is_optional() != Some(*id));
 
             // Other jobs may have asked for a pool to which the user has no access.
             let is_irrelevant =
-                |host: &HostView| !self.requester.could_ever_use(&self.launcher.query, &reply.table, host);
+                |host: &HostView| !self.requester.could_ever_use(self.launcher.query(), &reply.table, host);
             refusals.retain(|(id, _)| !reply.table.hosts.iter().any(|host| host.id == *id && is_irrelevant(host)));
         }
         for (host, failure) in &refusals {
-            if self.launcher.policy.next_step(*host, StartFailure::Refused, true) == NextStep::Fail
+            if self.attempts.policy.next_step(*host, StartFailure::Refused, true) == NextStep::Fail
                 && !self.limit_to_local_host()
             {
                 return Err(GiveUp::LoginFailed(JobStatus { code: EXIT_SSH_FAILED, failure: Some(failure.clone()) }));
@@ -512,8 +515,8 @@ impl<'a> HostSearch<'a> {
 
     /// If the launcher has failed because it may use no host, that host's failure is the job's.
     fn explain(&self, failure: Failure) -> GiveUp {
-        let Some(host) = self.launcher.last_excluded_host() else { return GiveUp::Error(failure) };
-        let status = JobStatus { code: self.exit_codes[&host], failure: self.launcher.failures.get(&host).cloned() };
-        if self.launcher.policy.has_login_failed(host) { GiveUp::LoginFailed(status) } else { GiveUp::NoHost(status) }
+        let Some(host) = self.attempts.last_excluded_host() else { return GiveUp::Error(failure) };
+        let status = JobStatus { code: self.exit_codes[&host], failure: self.attempts.failures().get(&host).cloned() };
+        if self.attempts.policy.has_login_failed(host) { GiveUp::LoginFailed(status) } else { GiveUp::NoHost(status) }
     }
 }

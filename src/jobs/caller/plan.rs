@@ -21,7 +21,7 @@ use crate::jobs::frames::{Detachment, JobRole, JobSpec};
 use crate::jobs::program_files;
 use crate::jobs::ticket::{ReservationTicket, held_job_from_request};
 use crate::launch::gpu_env::SelectedGpus;
-use crate::launch::launcher::Connection;
+use crate::launch::reserve::attempts::Connection;
 use crate::model::HostView;
 use crate::model::job::{HeldJob, JobId, JobRequest};
 use crate::os::process::privileges;

@@ -20,7 +20,7 @@ use crate::cli::console::Console;
 use crate::jobs::frames::{JobEnd, JobRole};
 use crate::jobs::records::HostProcess;
 use crate::jobs::rendezvous;
-use crate::launch::launcher::Connection;
+use crate::launch::reserve::attempts::Connection;
 use crate::model::HostView;
 
 enum Event {

@@ -37,7 +37,7 @@ use crate::jobs::frames::{CANCEL_SIGNAL, Detachment, TIME_LIMIT_EXIT_CODE};
 use crate::jobs::kerberos;
 use crate::jobs::paths;
 use crate::jobs::records::{EndRecord, HostProcess, JobRecord, JobStore, StartRecord};
-use crate::launch::launcher::Connection;
+use crate::launch::reserve::attempts::Connection;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::launch::ssh::credentials::Credentials;
 use crate::model::job::JobState;

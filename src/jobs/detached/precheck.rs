@@ -37,8 +37,8 @@ pub(super) fn check(
     table: &HostTable,
     history: &LoginHistory,
 ) -> Result<PrecheckOutcome, Failure> {
-    launcher.local.identify(table, &launcher.query, &launcher.login);
-    let local_access = launcher.local.access(table.own);
+    launcher.identify_local_host(table);
+    let local_access = launcher.local().access(table.own);
     plan.spec.detachment = Some(Detachment::Check { log: (record.host_count == 1).then(|| record.log.clone().into()) });
     let check_key = CheckKey::new(record, plan, &launcher, local_access);
 
@@ -113,7 +113,8 @@ struct CheckKey {
 
 impl CheckKey {
     fn new(record: &JobRecord, plan: &JobPlan, launcher: &Launcher<'_>, local_access: Option<Access>) -> Self {
-        let login = (&record.ssh, &launcher.login.program, env::var_os(AGENT_VAR), record.host_count > 1, local_access);
+        let login =
+            (&record.ssh, &launcher.login().program, env::var_os(AGENT_VAR), record.host_count > 1, local_access);
 
         // The default name differs for every job, so only its directory counts.
         let log = if record.log.exists() { Some(&*record.log) } else { record.log.parent() };
@@ -179,7 +180,7 @@ fn warn_about_failed_hosts(failed_hosts: &[FailedHost], is_direct: bool, plan: &
 /// then queue a job that could have started.
 fn may_want_interactive_login(launcher: &Launcher<'_>, table: &HostTable, hosts: &[&HostView]) -> bool {
     let has_other_host = hosts.iter().any(|host| host.id != table.own && host.is_available());
-    let is_this_host_best = launcher.query.rank(table).best(1).iter().any(|host| host.id == table.own);
+    let is_this_host_best = launcher.query().rank(table).best(1).iter().any(|host| host.id == table.own);
     has_other_host && !is_this_host_best && (can_prompt_user() || SshAgentState::detect() == SshAgentState::Forwarded)
 }
 

@@ -21,7 +21,7 @@ pub(super) fn run(submission: &Submission, mut search: HostSearch<'_>) -> Result
         }));
     }
 
-    let table = search.launcher.query.fetch_host_table()?.table;
+    let table = search.launcher.query().fetch_host_table()?.table;
     let hosts = search.possible_hosts(&table);
     // An ordinary launch reports refused logins, and waits for hosts that are down or unreachable.
     let failed_hosts = match search.check_hosts(hosts.clone()) {

@@ -52,12 +52,12 @@ pub(crate) fn submit(
 ) -> Result<i32, Failure> {
     let console = plan.console.clone();
     let store =
-        JobStore::open(&launcher.query.settings.environment).map_err(io_error_mapper("find the job records"))?;
-    let record = build_record(&plan, &launcher.login.options, &command_line, &store);
-    let keeps_environment = launcher.query.settings.files.ssh.keep_environment.unwrap_or(true);
+        JobStore::open(&launcher.query().settings.environment).map_err(io_error_mapper("find the job records"))?;
+    let record = build_record(&plan, &launcher.login().options, &command_line, &store);
+    let keeps_environment = launcher.query().settings.files.ssh.keep_environment.unwrap_or(true);
     let queue = Queue::of_host(&store, &record.origin);
 
-    let table = requester.check_request(&launcher.query, &console)?.table;
+    let table = requester.check_request(launcher.query(), &console)?.table;
     let limit = if let WaitLimit::For(limit) = wait_limit { Some(limit) } else { None };
     let submission = Submission::capture(command_line.arguments, record, &plan, limit, &store);
     check_ticket_lifetime(&submission, &queue, &console);
@@ -67,8 +67,8 @@ pub(crate) fn submit(
 
     // A job that may not wait would expire in the queue before its first attempt.
     if wait_limit != WaitLimit::None && limit.is_none_or(|limit| !limit.is_zero()) {
-        launcher.local.runner_pid = runner_pid(&queue);
-        let local = launcher.local.clone();
+        launcher.set_runner_pid(runner_pid(&queue));
+        let local = launcher.local().clone();
         match precheck::check(
             &submission.record,
             &mut plan,

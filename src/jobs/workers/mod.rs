@@ -71,7 +71,7 @@ pub(crate) fn run(
         threads::spawn(move || read_commands(&sender, console));
     }
 
-    let mut pool = Pool::new(config, launcher.query.clone(), sender.clone(), console);
+    let mut pool = Pool::new(config, launcher.query().clone(), sender.clone(), console);
     let demand = Arc::new(Mutex::new(WorkerDemand::default()));
     let shared_demand = Arc::clone(&demand);
     threads::spawn(move || search::serve_host_searches(launcher, requester, &shared_demand, &requests, &sender));

@@ -13,15 +13,14 @@ use super::{Event, PoolConfig};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
-use crate::client::Client;
 use crate::jobs::caller::labelled::LabelledOutput;
 use crate::jobs::caller::liveness::{HostMonitor, Liveness};
 use crate::jobs::caller::remote::{JobHandle, JobNotice, JobOutcome};
 use crate::jobs::caller::status::{JobStatus, io_error_mapper, print_notice};
 use crate::jobs::find_daemon::DaemonLocator;
 use crate::jobs::frames::{JobEnd, JobRole, WorkerStopReason};
-use crate::launch::launcher::Connection;
 use crate::launch::reserve::ReservationRequester;
+use crate::launch::reserve::attempts::Connection;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::model::{HostView, NodeId, OrderBy, Timestamp};
 use crate::os::{clock, threads};
@@ -110,7 +109,7 @@ impl<'a> Pool<'a> {
                     || self.start_policy.is_excluded(clock::now(), connection.host.id)
                     || self.login_refusals.contains_key(&connection.host.id)
                 {
-                    release_reservation(&self.query, &mut requester);
+                    requester.release(&self.query, |_| true);
                 } else if let Err(error) = self.start_worker(connection, requester) {
                     self.shut_down(io_error_mapper("start ssh")(error).into());
                 }
@@ -180,7 +179,7 @@ impl<'a> Pool<'a> {
                 let _ = events.send(Event::Notice(worker_number, notice));
             });
             let outcome = output.finish().map_or_else(JobOutcome::StreamFailed, |()| outcome);
-            release_reservation(&query, &mut requester);
+            requester.release(&query, |_| true);
             // The pool may have ended.
             let _ = events.send(Event::Finished(worker_number, outcome, output.last_stderr_lines()));
         });
@@ -358,16 +357,5 @@ impl<'a> Pool<'a> {
         } else if let Err(failure) = change.print_json(&worker.id, &worker.host, self.console) {
             self.shut_down(failure.into());
         }
-    }
-}
-
-fn connect_to_daemon(query: &HostQuery) -> Option<Client> {
-    Client::connect(&query.daemon, &query.settings.environment).ok()
-}
-
-/// Has no effect on a grant that a holder took over. If the daemon is down, the grant expires instead.
-fn release_reservation(query: &HostQuery, requester: &mut ReservationRequester) {
-    if let Some(mut client) = connect_to_daemon(query) {
-        requester.cancel_claims(&mut client, |_| true);
     }
 }

@@ -10,8 +10,9 @@ use super::Event;
 use crate::cli::exit::{Exit, Failure};
 use crate::facts::UserPresence;
 use crate::jobs::frames::CANCEL_SIGNAL;
-use crate::launch::launcher::{Connection, Launcher};
+use crate::launch::launcher::Launcher;
 use crate::launch::reserve::ReservationRequester;
+use crate::launch::reserve::attempts::{Attempts, Connection};
 use crate::model::{NodeId, OrderBy};
 use crate::os::clock;
 use crate::scheduler::dispatch::start_policy::StartPolicy;
@@ -53,9 +54,10 @@ pub(super) fn serve_host_searches(
     let is_cancelled = Arc::new(AtomicBool::new(false));
     signal_hook::flag::register(CANCEL_SIGNAL as i32, Arc::clone(&is_cancelled)).expect("the signal can be caught");
 
+    let mut attempts = Attempts::default();
     for () in requests {
         let mut refusal = None;
-        let result = launcher.connect_with_ranking_filter(&mut requester, |ranking| {
+        let result = attempts.connect(&launcher, &mut requester, |ranking| {
             if is_cancelled.swap(false, Ordering::Relaxed) {
                 return Err(Failure::new(Exit::Success, "the waiting worker was cancelled", ""));
             }
@@ -66,7 +68,7 @@ pub(super) fn serve_host_searches(
         let search_result = match result {
             Ok(mut connections) => {
                 // `--min` applies only until the first worker starts.
-                launcher.query.min = None;
+                launcher.ignore_min_hosts();
                 SearchResult::Host(Box::new((connections.remove(0), requester)))
             }
             Err(failure) if failure.exit == Exit::Success => SearchResult::NotNeeded,

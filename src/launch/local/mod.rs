@@ -45,7 +45,7 @@ pub(crate) enum Access {
 /// The daemon's own host, and how this command reaches it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LocalHost {
-    pub work: Work,
+    work: Work,
     /// The process that will start a queued job, if it is running already.
     pub runner_pid: Option<i32>,
     /// `None` until the daemon has answered. Clones share it.
@@ -53,6 +53,10 @@ pub(crate) struct LocalHost {
 }
 
 impl LocalHost {
+    pub fn new(work: Work) -> Self {
+        Self { work, ..Self::default() }
+    }
+
     /// Learns from `table` which host is the daemon's. If the daemon does not answer now, the next table decides.
     pub fn identify(&self, table: &HostTable, query: &HostQuery, login: &LoginSettings) {
         let id = self.find_worker_beside_collector(table, query).unwrap_or(table.own);

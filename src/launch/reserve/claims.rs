@@ -7,6 +7,7 @@ use super::suitability::runs_older_version;
 use super::{GrantedReservation, HostSelectionRound, ReservationRequester};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::HostQuery;
 use crate::cli::render::fold::fold_host_names;
 use crate::cli::render::units::format_mib;
 use crate::client::{Client, HostTable};
@@ -27,7 +28,7 @@ const MEMORY_REPORT_STEPS: u32 = 10;
 
 impl ReservationRequester {
     /// Orders the eligible hosts for asking: all that seem to have room, then a shortlist of the busy ones.
-    pub fn order_candidates<'a>(&self, ranked: Vec<&'a HostView>) -> Vec<&'a HostView> {
+    pub(super) fn order_candidates<'a>(&self, ranked: Vec<&'a HostView>) -> Vec<&'a HostView> {
         let appears_to_have_capacity = |host: &&HostView| {
             let reserved = QueueState::from_host(host);
             let wanted = self.job.resources;
@@ -45,13 +46,8 @@ impl ReservationRequester {
         hosts
     }
 
-    /// The number of hosts that have been asked in any round.
-    pub fn asked_host_count(&self) -> usize {
-        self.waiter.asked_host_count()
-    }
-
     /// Asks `host` for a grant.
-    pub fn request_reservation(
+    pub(super) fn request_reservation(
         &mut self,
         client: &mut Client,
         host: &HostView,
@@ -83,27 +79,36 @@ impl ReservationRequester {
         }
     }
 
+    /// Returns the grants that no job took over, and leaves the queues of the selected hosts. If the daemon is down, the
+    /// grants expire instead.
+    pub fn release(&mut self, query: &HostQuery, should_leave_queue: impl Fn(NodeId) -> bool) {
+        if let Ok(mut client) = Client::connect(&query.daemon, &query.settings.environment) {
+            self.cancel_claims(&mut client, should_leave_queue);
+            self.release_keeping_queue_position(&mut client, |_| true);
+        }
+    }
+
     /// Returns grants and leaves the queues at the selected hosts.
-    pub fn cancel_claims(&mut self, client: &mut Client, is_selected: impl Fn(NodeId) -> bool) {
+    pub(super) fn cancel_claims(&mut self, client: &mut Client, is_selected: impl Fn(NodeId) -> bool) {
         for (host, claim) in self.waiter.cancel_claims(false, is_selected) {
             self.send_claim(client, host, claim);
         }
     }
 
     /// Returns the grants of the selected hosts, but keeps the request's positions in their queues.
-    pub fn release_keeping_queue_position(&mut self, client: &mut Client, is_selected: impl Fn(NodeId) -> bool) {
+    pub(super) fn release_keeping_queue_position(&mut self, client: &mut Client, is_selected: impl Fn(NodeId) -> bool) {
         for (host, claim) in self.waiter.cancel_claims(self.wait_limit != WaitLimit::None, is_selected) {
             self.send_claim(client, host, claim);
         }
     }
 
     /// Whether a host asked in this round may grant the request later.
-    pub fn may_get_grant_later(&self) -> bool {
+    pub(super) fn may_get_grant_later(&self) -> bool {
         self.waiter.most_promising_host().is_some()
     }
 
     /// Explains why this round brought no grant.
-    pub fn refusal_error(&self, table: &HostTable) -> Failure {
+    pub(super) fn refusal_error(&self, table: &HostTable) -> Failure {
         if let Some(error) = &self.connection_error {
             return Failure::new(Exit::NoEligibleHost, format_args!("cannot reserve: {error}"), "try again");
         }
@@ -165,7 +170,7 @@ impl ReservationRequester {
     ///
     /// They could still take a part each in every round. Under contention they therefore ask in the same order, and stop
     /// as soon as the remaining hosts are too few. A round of probes reaches every host.
-    pub fn reserve_enough_hosts_or_none(
+    pub(super) fn reserve_enough_hosts_or_none(
         &mut self,
         HostSelectionRound { client, table, ranking, .. }: &mut HostSelectionRound<'_>,
         has_enough_hosts: impl Fn(&[RankedHost<'_>]) -> bool,

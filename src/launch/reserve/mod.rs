@@ -1,11 +1,13 @@
-//! The reservation loop of `run`, `workers`, `smarterSSH` and `--wait`.
+//! The reservation loop of `run`, `workers`, `smarterSSH --gpu` and `--wait`. [`attempts`] and [`listing`] use it.
 //!
 //! [`ReservationRequester::retry_until_hosts_acquired`] repeats a [`HostSelectionRound`] until it succeeds: it fetches and
 //! ranks the hosts, lets the caller claim some, reports progress and sleeps. `turns` waits in the local queue, `claims` talks
 //! to the hosts, `suitability` applies their limits, and `feasibility` rejects a request that can never succeed.
 
+pub mod attempts;
 mod claims;
 mod feasibility;
+pub mod listing;
 mod open_claims;
 mod suitability;
 mod turns;
@@ -31,7 +33,7 @@ use crate::model::job::{JobId, JobRequest, Resources, WaitReason};
 use crate::model::reservation::{RequestId, SubscriptionTopic};
 use crate::model::{Claim, HostView, NodeId, Timestamp};
 use crate::os::{clock, entropy};
-use crate::scheduler::placement::{ExclusionReason, RankedHost, Ranking};
+use crate::scheduler::placement::{ExclusionReason, Ranking};
 pub(crate) use crate::scheduler::reservation::waiter::WaitLimit;
 use crate::scheduler::reservation::waiter::{BlockReason, Waiter};
 
@@ -139,8 +141,6 @@ pub(crate) struct ReservationRequester {
     subscription: Option<Subscription>,
     last_progress_message: Option<(Timestamp, String)>,
     reported_memory_mib: Cell<u32>,
-    /// The grants that `wait_for_hosts` obtained.
-    grants: Vec<(NodeId, GrantedReservation)>,
 }
 
 impl ReservationRequester {
@@ -197,7 +197,6 @@ impl ReservationRequester {
             subscription: None,
             last_progress_message: None,
             reported_memory_mib: Cell::new(0),
-            grants: Vec::new(),
         }
     }
 
@@ -251,7 +250,7 @@ impl ReservationRequester {
     }
 
     /// Whether a host has to agree before the work starts.
-    pub fn needs_reservation(&self) -> bool {
+    fn needs_reservation(&self) -> bool {
         let should_queue = match self.purpose {
             ReservationPurpose::Listing | ReservationPurpose::Session => true,
             ReservationPurpose::Job => self.has_seen_host_shortage,
@@ -274,14 +273,9 @@ impl ReservationRequester {
         }
     }
 
-    /// Whether this is the first round.
-    pub fn is_first_round(&self) -> bool {
-        self.is_first_round
-    }
-
     /// Calls `attempt` with a new ranking until it succeeds, fails permanently or the wait limit is reached. Also returns the
     /// last round's table, which predates its grants.
-    pub fn retry_until_hosts_acquired<T>(
+    fn retry_until_hosts_acquired<T>(
         &mut self,
         query: &HostQuery,
         console: &Console,
@@ -484,57 +478,6 @@ impl ReservationRequester {
                 self.send_claim(client, host.id, claim);
             }
         }
-    }
-
-    /// Waits until at least `host_count` hosts have agreed and `count_missing_cpus` returns zero, and limits `query` to them.
-    /// The returned table predates the grants, so it does not show them as taken.
-    ///
-    /// `choose_hosts` may change the ranking of each round, and returns how many of its first hosts it wants.
-    pub fn wait_for_hosts(
-        &mut self,
-        query: &mut HostQuery,
-        host_count: usize,
-        choose_hosts: impl Fn(&HostQuery, &mut HostSelectionRound<'_>) -> usize,
-        count_missing_cpus: impl Fn(&[RankedHost<'_>]) -> u32,
-        console: &Console,
-    ) -> Result<HostTableReply, Failure> {
-        let min_hosts = query.min.map_or(1, |min| min.0 as usize).max(host_count);
-        self.job.hosts = u16::try_from(min_hosts).unwrap_or(u16::MAX);
-        self.waiter = self.waiter.clone().with_job(self.job.hosts, false);
-        if count_missing_cpus(&[]) > 0 {
-            self.use_separate_queue();
-        }
-
-        let (grants, reply) = self.retry_until_hosts_acquired(
-            query,
-            console,
-            |_| {},
-            |requester, round| {
-                let min_hosts = min_hosts.max(choose_hosts(query, round));
-                let has_enough_hosts =
-                    |hosts: &[RankedHost<'_>]| hosts.len() >= min_hosts && count_missing_cpus(hosts) == 0;
-
-                query.require_requested_host_count(&round.ranking, round.table, host_count)?;
-                if let shortfall @ 1.. = count_missing_cpus(&round.ranking.eligible) {
-                    let requested = count_missing_cpus(&[]);
-                    let message = format!("{} of {requested} CPUs are eligible", requested.saturating_sub(shortfall));
-                    let hint = "run with --explain and without --wait to see why";
-                    return Err(Failure::new(Exit::NoEligibleHost, message, hint));
-                }
-                requester.reserve_enough_hosts_or_none(round, has_enough_hosts, console)
-            },
-        )?;
-
-        *query = query.clone().including_busy_gpus();
-        query.limit_to_hosts(grants.iter().map(|(host, _)| *host).collect());
-        self.grants = grants;
-        Ok(reply)
-    }
-
-    /// The slot mask of the GPUs that [`Self::wait_for_hosts`] reserved on `host`.
-    pub fn granted_gpus(&self, host: NodeId) -> u32 {
-        let grant = self.grants.iter().find(|(id, _)| *id == host && self.gpus.is_some());
-        grant.map_or(0, |(_, grant)| grant.gpu_mask)
     }
 
     /// Sleeps until the next round or a wake-up, or returns `failure` if the time is up.

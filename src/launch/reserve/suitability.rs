@@ -104,7 +104,7 @@ impl ReservationRequester {
     }
 
     /// Warns if the job is about to start on a host that will ignore some of its options.
-    pub fn warn_if_older_version(&self, host: &HostView, console: &Console) {
+    pub(super) fn warn_if_older_version(&self, host: &HostView, console: &Console) {
         if let Some(options) = self.options_unknown_to_older_hosts()
             && runs_older_version(host)
         {

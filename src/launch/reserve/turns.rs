@@ -31,7 +31,7 @@ const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(16);
 
 impl ReservationRequester {
     /// Notes that the request avoids a host that an equal request might be able to use.
-    pub fn record_avoided_host(&mut self) {
+    pub(super) fn record_avoided_host(&mut self) {
         self.avoiding_hosts_since.get_or_insert_with(clock::now);
     }
 

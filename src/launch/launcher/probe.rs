@@ -1,0 +1,197 @@
+//! Finds the first candidate whose sshd answers, and builds the ssh command for it.
+
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
+use std::net::TcpStream;
+
+use super::Launcher;
+use crate::cli::exit::Failure;
+use crate::launch::local::{self, Access};
+use crate::launch::ssh::candidates::{ProbeResults, is_probing_enabled, report_retry};
+use crate::launch::ssh::command::{LoginSettings, SshCommand};
+use crate::launch::ssh::effective::EffectiveConfig;
+use crate::launch::ssh::forwarding::report_disabled_forwardings;
+use crate::launch::ssh::handover::SshSocketPasser;
+use crate::launch::ssh::reuse::PooledConnection;
+use crate::launch::ssh::route::Route;
+use crate::model::HostView;
+use crate::os::net::probe;
+
+/// For a check of unattended logins. A shared connection would hide a login that needs the user.
+const UNATTENDED_CHECK_OPTIONS: [&str; 2] = ["BatchMode=yes", "ControlPath=none"];
+const CHECK_TIMEOUT_OPTION: &str = "ConnectTimeout=15";
+
+/// A chosen host.
+#[derive(Debug)]
+pub(crate) struct Destination {
+    pub host: HostView,
+    /// `None` if the work starts on this machine without ssh.
+    pub ssh: Option<SshConnection>,
+}
+
+/// How ssh logs in to a chosen host.
+#[derive(Debug)]
+pub(crate) struct SshConnection {
+    /// The ssh command up to the destination. The remote command follows.
+    pub command: SshCommand,
+    /// False if only the host itself vouches for its name. It then gets neither the user's agent nor the whole environment.
+    pub is_name_trusted: bool,
+    /// ssh's configuration for the host, if it is known.
+    pub config: Option<EffectiveConfig>,
+    pub pooled: Option<PooledConnection>,
+    /// A second descriptor of the connection that ssh will take over from the probe.
+    pub probed_socket: Option<TcpStream>,
+}
+
+impl Launcher<'_> {
+    /// Probes the hosts in order and hands the first successful connection to ssh.
+    /// If all of them `have_failed_before` and fail again, they are not listed again.
+    pub fn probe(&self, candidates: &[&HostView], have_failed_before: bool) -> Result<Destination, Failure> {
+        if self.is_direct(candidates[0].id) {
+            return Ok(Destination { host: candidates[0].clone(), ssh: None });
+        }
+        if !self.should_probe() {
+            let mut route = Route::without_probing(&self.login, candidates[0]);
+            let pooled = self.take_pooled_connection(candidates[0], &mut route);
+            let ssh = SshConnection { pooled, ..self.build_ssh_connection(&self.login, candidates[0], route) };
+            return Ok(Destination { host: candidates[0].clone(), ssh: Some(ssh) });
+        }
+
+        let socket_passer = OnceCell::new();
+        let console = self.console;
+        let mut routes: Vec<Option<Route>> = vec![None; candidates.len()];
+        let mut pooled = BTreeMap::new();
+        let target = |index: usize| {
+            if self.is_direct(candidates[index].id) {
+                return probe::ProbeTarget::SkipProbe;
+            }
+
+            let mut route = Route::resolve(&self.login, candidates[index]);
+            if self.local.access(candidates[index].id) == Some(Access::SshIfPossible) {
+                route.probe_addresses = Err("the job can start on this host even if its sshd is down".to_owned());
+            }
+            if let Some(connection) = self.take_pooled_connection(candidates[index], &mut route) {
+                if connection.master.is_some() {
+                    route.probe_addresses = Err("an earlier job's connection is reused".to_owned());
+                }
+                pooled.insert(index, connection);
+            }
+            if route.probe_addresses.is_ok()
+                && let Err(reason) = socket_passer.get_or_init(SshSocketPasser::start_if_supported)
+            {
+                route.probe_addresses = Err(reason.clone());
+            }
+            if self.options.verbose
+                && let Err(reason) = &route.probe_addresses
+            {
+                console.info(format_args!("no probe: {reason}"));
+            }
+            routes[index].insert(route).probe_target()
+        };
+
+        let outcome = probe::find_first_responsive(candidates.len(), target, |probe_results| {
+            report_retry(candidates, probe_results, console);
+        });
+
+        let ports = routes.iter().map(|route| route.as_ref().map_or(0, |route| route.port)).collect();
+        let results = ProbeResults { candidates, ports, results: &outcome.results };
+        if have_failed_before && !outcome.results.contains(&probe::ProbeResult::Chosen) {
+            return Err(self.explain_local_login(results.no_host_answered_error(), candidates));
+        }
+        let chosen = results.chosen_index(console).map_err(|failure| self.explain_local_login(failure, candidates))?;
+        if self.is_direct(candidates[chosen].id) {
+            return Ok(Destination { host: candidates[chosen].clone(), ssh: None });
+        }
+
+        let route = routes[chosen].take().expect("the chosen host was probed");
+        // If the handover fails, ssh opens its own connection.
+        let socket_passer = outcome.connection.zip(socket_passer.into_inner().and_then(Result::ok));
+        let (options, probed_socket) = socket_passer
+            .and_then(|(socket, passer)| Some((passer.send_connection(&socket, route.keep_alive).ok()?, socket)))
+            .unzip();
+
+        let mut ssh = self.build_ssh_connection(&self.login, candidates[chosen], route);
+        ssh.command = ssh.command.with_options(options.as_ref().map_or(&[], |options| &options[..]));
+        ssh.pooled = pooled.remove(&chosen);
+        ssh.probed_socket = probed_socket;
+        Ok(Destination { host: candidates[chosen].clone(), ssh: Some(ssh) })
+    }
+
+    /// Returns the ssh command for `host` without contacting it.
+    pub fn plan_command(&self, host: &HostView) -> SshCommand {
+        let route = self.route(&self.login, host);
+        if self.should_probe() && self.options.verbose {
+            let reason = route.probe_addresses.as_ref().err().map_or("--print does not connect", String::as_str);
+            self.console.info(format_args!("no probe: {reason}"));
+        }
+        self.build_ssh_connection(&self.login, host, route).command
+    }
+
+    /// Returns a new connection to `host`, for a login that reserves and starts nothing.
+    pub fn connection_for_check(&self, host: &HostView, is_unattended: bool) -> Destination {
+        if self.is_direct(host.id) {
+            return Destination { host: host.clone(), ssh: None };
+        }
+
+        let mut login = self.login.clone();
+        if is_unattended {
+            login.options.options.extend(UNATTENDED_CHECK_OPTIONS.map(Into::into));
+        }
+        login.options.options.push(CHECK_TIMEOUT_OPTION.into());
+
+        let route = self.route(&login, host);
+        Destination { host: host.clone(), ssh: Some(self.build_ssh_connection(&login, host, route)) }
+    }
+
+    fn should_probe(&self) -> bool {
+        is_probing_enabled(&self.query.settings) && !self.options.no_probe
+    }
+
+    fn route(&self, login: &LoginSettings, host: &HostView) -> Route {
+        if self.should_probe() { Route::resolve(login, host) } else { Route::without_probing(login, host) }
+    }
+
+    /// If the daemon's own host was the only candidate, adds why it needed a login at all.
+    fn explain_local_login(&self, mut failure: Failure, candidates: &[&HostView]) -> Failure {
+        if let [host] = candidates
+            && let Some(Access::Ssh(reason)) = self.local.access(host.id)
+        {
+            failure.message += &format!("; ssh is needed because {reason}");
+        }
+        failure
+    }
+
+    fn take_pooled_connection(&self, host: &HostView, route: &mut Route) -> Option<PooledConnection> {
+        let result = self.options.reuse.as_ref()?.take_connection(&self.login, host, route, self.console);
+        if self.options.verbose
+            && let Err(reason) = &result
+        {
+            self.console.info(format_args!("no connection reuse: {reason}"));
+        }
+        result.ok()
+    }
+
+    /// Disables configured agent and X11 forwarding if only the host itself vouches for its name.
+    fn build_ssh_connection(&self, login: &LoginSettings, host: &HostView, mut route: Route) -> SshConnection {
+        // A machine's own name often resolves only to a loopback address. Another client than ssh may connect anywhere.
+        let is_this_machine = || {
+            login.program == "ssh"
+                && self.local.access(host.id).is_some()
+                && local::is_daemon_on_this_machine(&self.query)
+        };
+        let is_name_trusted =
+            route.is_name_verified || self.query.settings.files.ssh.names.is_some() || is_this_machine();
+        if !is_name_trusted && !route.forwardings_to_unverified_host.is_empty() {
+            report_disabled_forwardings(&route.forwardings_to_unverified_host, login, host, self.console);
+            route.options.extend(
+                route
+                    .forwardings_to_unverified_host
+                    .iter()
+                    .flat_map(|keyword| ["-o".into(), format!("{keyword}=no").into()]),
+            );
+        }
+
+        let command = SshCommand::for_route(login, &route);
+        SshConnection { command, is_name_trusted, config: route.config, pooled: None, probed_socket: None }
+    }
+}

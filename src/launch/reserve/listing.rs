@@ -1,0 +1,62 @@
+//! `--wait` for the commands that only list hosts.
+
+use std::collections::BTreeMap;
+
+use super::{HostSelectionRound, ReservationPurpose, ReservationRequester, to_wait_limit};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::{HostQuery, HostTableReply};
+use crate::config::values::WaitTime;
+use crate::facts::GpuRequest;
+use crate::model::NodeId;
+use crate::scheduler::placement::RankedHost;
+
+/// The slot mask of the reserved GPUs on each host.
+pub(crate) type GrantedGpus = BTreeMap<NodeId, u32>;
+
+/// Waits until at least `host_count` hosts have agreed and `count_missing_cpus` returns zero, and limits `query` to them.
+/// The returned table predates the grants, so it does not show them as taken.
+///
+/// `choose_hosts` may change the ranking of each round, and returns how many of its first hosts it wants.
+pub(crate) fn wait_for_hosts(
+    query: &mut HostQuery,
+    gpus: Option<&GpuRequest>,
+    limit: Option<WaitTime>,
+    host_count: usize,
+    choose_hosts: impl Fn(&HostQuery, &mut HostSelectionRound<'_>) -> usize,
+    count_missing_cpus: impl Fn(&[RankedHost<'_>]) -> u32,
+    console: &Console,
+) -> Result<(HostTableReply, GrantedGpus), Failure> {
+    let mut requester = ReservationRequester::new(gpus, to_wait_limit(Some(limit)), ReservationPurpose::Listing);
+    let min_hosts = query.min.map_or(1, |min| min.0 as usize).max(host_count);
+    requester.job.hosts = u16::try_from(min_hosts).unwrap_or(u16::MAX);
+    requester.waiter = requester.waiter.clone().with_job(requester.job.hosts, false);
+    if count_missing_cpus(&[]) > 0 {
+        requester.use_separate_queue();
+    }
+
+    let (grants, reply) = requester.retry_until_hosts_acquired(
+        query,
+        console,
+        |_| {},
+        |requester, round| {
+            let min_hosts = min_hosts.max(choose_hosts(query, round));
+            let has_enough_hosts =
+                |hosts: &[RankedHost<'_>]| hosts.len() >= min_hosts && count_missing_cpus(hosts) == 0;
+
+            query.require_requested_host_count(&round.ranking, round.table, host_count)?;
+            if let shortfall @ 1.. = count_missing_cpus(&round.ranking.eligible) {
+                let requested = count_missing_cpus(&[]);
+                let message = format!("{} of {requested} CPUs are eligible", requested.saturating_sub(shortfall));
+                let hint = "run with --explain and without --wait to see why";
+                return Err(Failure::new(Exit::NoEligibleHost, message, hint));
+            }
+            requester.reserve_enough_hosts_or_none(round, has_enough_hosts, console)
+        },
+    )?;
+
+    *query = query.clone().including_busy_gpus();
+    query.limit_to_hosts(grants.iter().map(|(host, _)| *host).collect());
+    let masks = grants.into_iter().map(|(host, grant)| (host, grant.gpu_mask));
+    Ok((reply, if gpus.is_some() { masks.collect() } else { GrantedGpus::new() }))
+}
