@@ -1,6 +1,6 @@
 //! Combines the gossip state machine ([`Node`]) with the secure transport ([`Session`]). This module does no I/O.
 //!
-//! Like quinn-proto's `ReservationEndpoint`, it takes datagrams and timer events and returns actions. The daemon and each
+//! Like quinn-proto's `Endpoint`, it takes datagrams and timer events and returns actions. The daemon and each
 //! simulated host drive it from an event loop:
 //!
 //! ```text
