@@ -54,18 +54,18 @@ fn is_alarm_due(truth: &Truth, observer: usize, host: usize, now: usize) -> Opti
 
     let was_absent = !truth.0[observer][last_seen].is_on();
     let can_know = witnesses.any(|witness| {
-        let has_told = was_absent && (now - SETTLING_TICKS..=now).all(|tick| truth.hears(observer, witness, tick));
-        witness == observer || has_told
+        let has_synced = was_absent && (now - SETTLING_TICKS..=now).all(|tick| truth.hears(observer, witness, tick));
+        witness == observer || has_synced
     });
     can_know.then_some(!has_left)
 }
 
 /// Compares the `unreachable` and `isolated` events of `host` in `ticks`.
 pub fn check_network_events(lab: &mut Lab, observer: usize, host: usize, ticks: Range<usize>) -> Vec<String> {
-    let said = lab.events(observer, host);
+    let reported = lab.events(observer, host);
     let truth = &lab.truth;
     let mut errors = Vec::new();
-    for (tick, what) in said.iter().filter(|(tick, _)| ticks.contains(tick)) {
+    for (tick, what) in reported.iter().filter(|(tick, _)| ticks.contains(tick)) {
         let mut nearby = tick.saturating_sub(EVENT_TOLERANCE)..(tick + EVENT_TOLERANCE).min(ticks.end);
         let is_true = match what.as_str() {
             "unreachable" => nearby.any(|tick| is_cut_off(truth, host, tick)),
@@ -77,14 +77,14 @@ pub fn check_network_events(lab: &mut Lab, observer: usize, host: usize, ticks: 
         }
     }
 
-    let last_isolation = said.iter().rfind(|(_, what)| what.ends_with("isolated"));
+    let last_isolation = reported.iter().rfind(|(_, what)| what.ends_with("isolated"));
     if last_isolation.is_some_and(|(_, what)| what == "warning isolated") && truth.0[host][ticks.end - 1].is_on() {
         errors.push(format!("node{host}: never recovered from {last_isolation:?}"));
     }
 
     for tick in ticks.start + 1..ticks.end - EVENT_TOLERANCE {
         if let Some(what) = due_network_event(truth, observer, host, tick)
-            && !said.iter().any(|event| event.1 == what && event.0.abs_diff(tick) <= EVENT_TOLERANCE)
+            && !reported.iter().any(|event| event.1 == what && event.0.abs_diff(tick) <= EVENT_TOLERANCE)
         {
             errors.push(format!("node{host}: missed {what} at {tick}"));
         }

@@ -14,6 +14,6 @@ fn crash_is_dated_by_its_last_witness() {
 }
 
 #[test]
-fn further_weeks_are_told_truly() {
+fn history_is_accurate_for_more_seeds() {
     check_weeks(3..=12, 1);
 }
