@@ -41,7 +41,7 @@ fn host_without_sshd_ranks_last() {
 #[test]
 fn host_file_uses_host_without_sshd_last() {
     let (daemon, broken) = (FakeDaemon::with_hosts(lab()), lab()[0].address.to_string());
-    let enough = run_against(&daemon, "mpigen -I -n 1 -");
+    let enough = run_against(&daemon, "mpigen -I -n 1 -").expect_success();
     assert!(!enough.stdout.contains(&broken) && !enough.stderr.contains("sshd"), "{enough:?}");
     let too_few = run_against(&daemon, "mpigen -I -n 2 -");
     assert!(too_few.stdout.contains(&broken) && too_few.stderr.contains("sshd is down on node1"), "{too_few:?}");

@@ -424,6 +424,9 @@ fn panic_prints_two_lines_and_exits_1() {
         .env(PANIC_PROBE_VAR, "1")
         .output()
         .unwrap();
-    let outcome = Outcome { stdout: String::new(), ..output.into() };
+    assert!(std::panic::catch_unwind(|| Outcome::from(output.clone())).is_err(), "other tests must notice a panic");
+
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    let outcome = Outcome { stdout: String::new(), stderr, code: output.status.code() };
     check_failure(&outcome, 1, "peermon: internal error: the reason\\nof it (", "report this line");
 }

@@ -116,7 +116,7 @@ impl Invitation {
         let (mut stdout, mut stderr) = (String::new(), String::new());
         self.stdout.read_to_string(&mut stdout).unwrap();
         self.child.stderr.take().unwrap().read_to_string(&mut stderr).unwrap();
-        Outcome { stdout, stderr, code: self.child.wait().unwrap().code() }
+        Outcome::new(stdout, stderr, self.child.wait().unwrap().code())
     }
 
     fn is_waiting(&mut self) -> bool {
@@ -352,7 +352,8 @@ fn man_in_the_middle_cannot_read_or_alter_key() {
         let mut reply = Vec::new();
         let _ = stream.read_to_end(&mut reply);
         assert_eq!(reply.len(), 48, "only the key exchange message, without the ticket");
-        assert_eq!(invitation.wait_for_exit().stdout, "");
+        let outcome = invitation.wait_for_exit();
+        assert!(outcome.stdout.is_empty() && matches!(outcome.code, Some(1..)), "{outcome:?}");
         captured.map(|bytes| bytes.len())
     };
     let [to_inviter, to_joiner] = lengths;

@@ -240,13 +240,13 @@ fn ineffective_options_cause_warning() {
         assert!(outcome.stderr.contains(warning) && outcome.code == Some(0), "{arguments}: {outcome:?}");
     }
     for arguments in ["query --exclude node1.lab.test.,NODE2", "query -m --mem-delta 2G"] {
-        assert_eq!(run_against(&FakeDaemon::with_hosts(lab()), arguments).stderr, "", "{arguments}");
+        assert_eq!(run_against(&FakeDaemon::with_hosts(lab()), arguments).expect_success().stderr, "", "{arguments}");
     }
     // Hosts excluded in the settings may be absent without causing a warning.
     let sandbox = Sandbox::new().with_settings("[choose]\nexclude = [\"away\"]\n");
     let daemon = FakeDaemon::with_hosts(lab());
     let outcome: Outcome = sandbox.peermon("query --socket").arg(daemon.socket()).output().unwrap().into();
-    assert_eq!(outcome.stderr, "");
+    assert_eq!(outcome.expect_success().stderr, "");
 }
 
 #[test]

@@ -71,10 +71,13 @@ fn order_matches_documented_ranking_example() {
 fn same_random_seed_gives_same_host_order() {
     let hosts: Vec<HostView> = (0..20).map(|number| host(&format!("n{number}"))).collect();
     let daemon = FakeDaemon::with_hosts(hosts);
-    let first = run_against(&daemon, "query -r --seed 7").stdout;
-    assert_eq!(run_against(&daemon, "query -r --seed 7").stdout, first);
-    assert_ne!(run_against(&daemon, "query -r --seed 8").stdout, first);
-    assert_ne!(run_against(&daemon, "query -r").stdout, run_against(&daemon, "query -r").stdout);
+    let first = run_against(&daemon, "query -r --seed 7").expect_success().stdout;
+    assert_eq!(run_against(&daemon, "query -r --seed 7").expect_success().stdout, first);
+    assert_ne!(run_against(&daemon, "query -r --seed 8").expect_success().stdout, first);
+    assert_ne!(
+        run_against(&daemon, "query -r").expect_success().stdout,
+        run_against(&daemon, "query -r").expect_success().stdout
+    );
 }
 
 #[test]

@@ -29,7 +29,7 @@ fn keyless_network_warning_is_shown_once_per_day() {
         |daemon: &FakeDaemon| run_on_terminal(&sandbox, daemon, "query").contains("warning: this network is open: ");
     // There is no warning in a pipe or on a keyed network.
     let piped: Outcome = sandbox.peermon("query --socket").arg(open_daemon.socket()).output().unwrap().into();
-    assert_eq!(piped.stderr, "");
+    assert_eq!(piped.expect_success().stderr, "");
     assert_eq!([&keyed_daemon, &open_daemon, &open_daemon, &open_daemon].map(is_warned), [false, true, false, false]);
     let stamp_file = sandbox.home.path().join(".local/state/peermon/told-open");
     let yesterday = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap() - Duration::from_secs(86_401);

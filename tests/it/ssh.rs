@@ -205,7 +205,7 @@ fn host_with_closed_ssh_port_is_reported_and_skipped() {
 #[test]
 fn connecting_message_is_hidden_without_terminal() {
     let outcome = run_smarter_ssh(&FakeDaemon::with_hosts(lab()), 22, &["--no-probe"]);
-    assert_eq!(outcome.stderr, "");
+    assert_eq!(outcome.expect_success().stderr, "");
 }
 
 #[test]
@@ -318,9 +318,9 @@ fn forwarding_is_disabled_for_unverified_host_name() {
     assert!(outcome.stdout.starts_with("-A\n") && outcome.stdout.ends_with(forwarding_disabled), "{outcome:?}");
     assert!(outcome.stderr.contains("disabled ForwardX11 because"), "{outcome:?}");
     let outcome = run_with_untrusted_host("", ssh_config, &["--no-probe", "-Y", "-o", "forwardagent=yes"]);
-    assert_eq!(outcome.stderr, "");
+    assert_eq!(outcome.expect_success().stderr, "");
     // Forwarding also stays enabled for names listed in peermon's or ssh's settings.
-    let outcome = run_with_untrusted_host("[ssh]\nnames = [\"vm-*\"]\n", ssh_config, &["--no-probe"]);
+    let outcome = run_with_untrusted_host("[ssh]\nnames = [\"vm-*\"]\n", ssh_config, &["--no-probe"]).expect_success();
     assert!(!outcome.stdout.contains("Forward") && outcome.stderr.is_empty(), "{outcome:?}");
     let outcome = run_with_untrusted_host("", &format!("hostname 127.0.0.1\\n{ssh_config}"), &["--no-probe"]);
     assert_eq!((&*outcome.stdout, &*outcome.stderr), ("--\nvm-7\n", ""), "{outcome:?}");
@@ -365,8 +365,8 @@ fn host_without_ssh_banner_is_skipped_quickly() {
         let outcome: Outcome = command.arg(daemon.socket()).env("PEERMON_SSH", ssh).output().unwrap().into();
         assert!(outcome.stdout.ends_with("--\nnode2\n"), "{outcome:?}");
         assert!(outcome.stderr.contains(&format!("skipped node1: {reason} on port {port}")), "{outcome:?}");
-        // The probe takes at most 750 ms; the rest is slack for a busy machine.
-        assert!(start.elapsed().as_secs() < 5, "{:?}", start.elapsed());
+        // Waiting for the banner would never end, and retrying the host would take 20 s.
+        assert!(start.elapsed().as_secs() < 15, "{:?}", start.elapsed());
     }
 }
 

@@ -209,6 +209,6 @@ fn huge_input_files_produce_concise_errors() {
 #[test]
 fn mpigen_warns_about_numeric_file_name() {
     assert!(run_peermon("mpigen -I 3").stderr.contains("did you mean -n 3"));
-    assert_eq!(run_peermon("mpigen -I ./3").stderr, "");
-    assert!(!run_peermon("mpigen -x hosts").stderr.contains("autoMPIgen"));
+    assert_eq!(run_peermon("mpigen -I ./3").expect_success().stderr, "");
+    assert!(!run_peermon("mpigen -x hosts").expect_success().stderr.contains("autoMPIgen"));
 }

@@ -3,9 +3,11 @@
 use std::env;
 use std::ffi::OsStr;
 use std::fs;
+use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
+use nix::libc::{SIGABRT, SIGBUS, SIGILL, SIGSEGV};
 use tempfile::TempDir;
 
 use super::scratch::executable_tempdir;
@@ -44,13 +46,35 @@ pub struct Outcome {
     pub code: Option<i32>,
 }
 
+/// How peermon reports a panic. Its exit code is then 1, as for an ordinary failure.
+const PANIC_MESSAGE: &str = "internal error: ";
+
+impl Outcome {
+    /// Panics if peermon did, because a check for a failure or for absent text would otherwise pass.
+    #[track_caller]
+    pub fn new(stdout: String, stderr: String, code: Option<i32>) -> Self {
+        let has_panicked = stdout.contains(PANIC_MESSAGE) || stderr.contains(PANIC_MESSAGE);
+        assert!(!has_panicked, "the command crashed: {stdout}{stderr}");
+        Self { stdout, stderr, code }
+    }
+
+    /// Asserts that the command exited with 0.
+    #[track_caller]
+    pub fn expect_success(self) -> Self {
+        assert_eq!(self.code, Some(0), "{self:?}");
+        self
+    }
+}
+
 impl From<Output> for Outcome {
     fn from(output: Output) -> Self {
-        Self {
-            stdout: String::from_utf8(output.stdout).expect("stdout is UTF-8"),
-            stderr: String::from_utf8(output.stderr).expect("stderr is UTF-8"),
-            code: output.status.code(),
-        }
+        let has_crashed = matches!(output.status.signal(), Some(SIGABRT | SIGBUS | SIGILL | SIGSEGV));
+        assert!(!has_crashed, "the command crashed: {output:?}");
+        Self::new(
+            String::from_utf8(output.stdout).expect("stdout is UTF-8"),
+            String::from_utf8(output.stderr).expect("stderr is UTF-8"),
+            output.status.code(),
+        )
     }
 }
 

@@ -43,6 +43,9 @@ omits() {
     fi
 }
 
+# has_no_panic [FILE...]: peermon exits with 1 after a panic, so only its output distinguishes that from an expected failure.
+has_no_panic() { ! grep -a 'internal error:\s' "$@" >&2; }
+
 ended() { ! grep -qs '^State:.[^Z]' "/proc/$1/status"; }
 
 # create_namespaces HOST HOSTNAME [--pid]: gives the host its own network, mounts and name, and optionally processes.

@@ -373,5 +373,5 @@ fn logins_never_trigger_sshd_penalties() {
     for line in ["smarterSSH --exclude node2,node3 -- true", "ssh lab true"] {
         assert_eq!(run_fifty_concurrently(&lab, line), "50\n", "{line}: {}", lab.stdout_of("cat /tmp/stderr"));
     }
-    lab.stdout_of("grep -h -e 'onnection .*preauth' -e penalty /tmp/lab/sshd-*.log && exit 1 || true");
+    lab.stdout_of("grep -h -e 'onnection .*preauth' -e penalty /tmp/lab/sshd-*.log; [ $? = 1 ]");
 }

@@ -377,7 +377,8 @@ fn expired_hosts_stay_listed() {
         let (code, text) = run(&daemon, args);
         assert!(code == 0 && text.contains(expected), "{args}: {text}");
     }
-    assert!(!run(&daemon, "query").1.contains("node9"));
+    let (code, text) = run(&daemon, "query");
+    assert!(code == 0 && !text.contains("node9"), "{text}");
     assert_eq!(run(&daemon, "query --all -I").1.lines().count(), 11);
 }
 

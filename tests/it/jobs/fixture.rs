@@ -121,7 +121,7 @@ impl Caller {
     pub fn finish(&mut self) -> Outcome {
         self.process.0.stdin = None;
         let code = self.process.wait();
-        Outcome { stdout: self.text("stdout"), stderr: self.text("stderr"), code }
+        Outcome::new(self.text("stdout"), self.text("stderr"), code)
     }
 }
 

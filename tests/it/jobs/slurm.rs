@@ -82,7 +82,7 @@ fn input_of_detached_job_is_reported() {
 /// Writes `job.sh`, which is not executable, and returns what `peermon run ARGUMENTS` says about it.
 fn advice(cluster: &Cluster, script: &str, arguments: &str) -> Outcome {
     fs::write(cluster.directory.path().join("job.sh"), script).unwrap();
-    bash(cluster, &format!("peermon run --no-probe {arguments} || true"))
+    bash(cluster, &format!("peermon run --no-probe {arguments} || [ $? -lt 128 ]"))
 }
 
 #[track_caller]

@@ -234,7 +234,7 @@ fn node4_stays_overloaded() {
 #[test]
 fn rerun_mentions_demo_once() {
     let terminal = Terminal::start(2);
-    terminal.stdout("peermon run --detach --name fit -- false && ! peermon wait fit");
+    terminal.check("peermon run --detach --name fit -- false && ! peermon wait fit 2>&1", "failed");
     let screen = terminal.stdout("script -qec 'peermon rerun fit' /dev/null");
     assert_eq!(screen.matches("demo with simulated hosts").count(), 1, "{screen}");
     terminal.stop();

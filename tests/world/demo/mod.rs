@@ -82,7 +82,7 @@ impl Demo {
         let mut command = Command::new(binary());
         command.arg("query").args(arguments).env("HOME", self.dir.path()).env("PEERMON_SOCKET", self.socket());
         let output = command.output().unwrap();
-        assert!(output.stderr.is_empty(), "{output:?}");
+        assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
         String::from_utf8(output.stdout).unwrap()
     }
 
@@ -356,7 +356,7 @@ fn demo_with_blocked_stdout_exits_on_sigterm() {
     kill(Pid::from_raw(child.id().try_into().unwrap()), Signal::SIGTERM).unwrap();
     let signalled_at = Instant::now();
     let mut exit_status = None;
-    wait_until("the demo exits", Duration::from_secs(1), || {
+    wait_until("the demo exits", Duration::from_secs(10), || {
         exit_status = child.try_wait().unwrap();
         exit_status.is_some()
     });

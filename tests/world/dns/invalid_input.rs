@@ -13,7 +13,7 @@ use crate::command::{Sandbox, check_failure};
 #[track_caller]
 fn check_rejected(updater: &Updater, arguments: &str, code: i32, message: &str, hint: &str) {
     let server = FakeServer::start(Behavior::correct());
-    let outcome = updater.run(&format!("--server {} --timeout 0.5 {arguments}", server.address));
+    let outcome = updater.run(&format!("--server {} --timeout 10 {arguments}", server.address));
     check_failure(&outcome, code, message, hint);
     assert_eq!(server.request_counts().1, 0, "{arguments}");
 }

@@ -1,5 +1,6 @@
 //! Error responses and timeouts: each has its own message, hint and exit code, and changes no records.
 
+use std::thread;
 use std::time::Instant;
 
 use domain::base::iana::Rcode;
@@ -16,7 +17,7 @@ fn run(behavior: Behavior, arguments: &str) -> (Outcome, FakeServer) {
     let server = FakeServer::start(behavior);
     let updater = Updater::with_hosts(lab_hosts());
     let key = updater.write_key("k", "hmac-sha256", SECRET);
-    let timeout_option = if arguments.contains("--timeout") { "" } else { "--timeout 0.4" };
+    let timeout_option = if arguments.contains("--timeout") { "" } else { "--timeout 10" };
     let outcome = updater.run(&format!(
         "--zone lab.test --server {} --key-file {} {timeout_option} {arguments}",
         server.address,
@@ -87,7 +88,7 @@ fn distinguishes_bad_key_bad_secret_and_clock_skew() {
 
 #[test]
 fn unverifiable_responses_are_rejected() {
-    for (action, message) in [
+    let cases = [
         (Action::Unsigned, "the NOERROR response is not signed"),
         (Action::ForgedSignature, "invalid signature"),
         (Action::ExpiredSignature, "time is out of range"),
@@ -95,10 +96,16 @@ fn unverifiable_responses_are_rejected() {
         (Action::WrongQuestion, "question does not match"),
         (Action::NotAResponse, "not a response"),
         (Action::TooShort, "it is not a DNS message"),
-    ] {
-        check_fails(on_queries(action), 7, message, "--server is the primary itself");
-        check_fails(on_updates(action), 7, "cannot verify the reply from 127.0.0.1", "it has the key");
-    }
+    ];
+    // Each run waits for a valid response until its timeout.
+    thread::scope(|scope| {
+        for (action, message) in cases {
+            scope.spawn(move || check_fails(on_queries(action), 7, message, "--server is the primary itself"));
+            scope.spawn(move || {
+                check_fails(on_updates(action), 7, "cannot verify the reply from 127.0.0.1", "it has the key")
+            });
+        }
+    });
 }
 
 #[test]
@@ -142,7 +149,7 @@ fn large_update_fails_when_tcp_is_refused() {
     let server = FakeServer::start(Behavior::correct());
     let hosts = (0..100).map(|number| super::lab_host(number, 0.0)).collect();
     let updater = Updater::with_hosts(hosts);
-    let outcome = updater.run(&format!("--zone lab.test --server {} -n 100 --timeout 3", server.address));
+    let outcome = updater.run(&format!("--zone lab.test --server {} -n 100 --timeout 10", server.address));
     check_failure(&outcome, 7, "cannot send a message of ", "allow TCP connections");
     assert!(outcome.stderr.contains(" over TCP ("), "{outcome:?}");
 }
@@ -172,7 +179,7 @@ fn truncated_response_is_retried_over_tcp() {
 }
 
 #[test]
-fn retries_with_backoff_until_timeout() {
+fn timing_retries_with_backoff_until_timeout() {
     let start = Instant::now();
     let (outcome, server) = run(on_queries(Action::NoResponse), "--timeout 1.8s");
     check_failure(&outcome, 7, "no answer from 127.0.0.1", "primary server");
@@ -180,9 +187,13 @@ fn retries_with_backoff_until_timeout() {
     // Sent immediately, after 0.5 s, and 1 s after that.
     assert_eq!(server.request_counts(), (3, 0));
     assert!((1.8..18.0).contains(&elapsed), "{elapsed} s");
+}
+
+#[test]
+fn unanswered_requests_are_repeated() {
     let silent_once = vec![Action::NoResponse, Action::Correct];
     let behavior = Behavior { query_actions: silent_once.clone(), update_actions: silent_once, ..Behavior::correct() };
-    check_changed(&run(behavior, "-n 1 --timeout 10").0, "added 10.0.0.1 (node1)");
+    check_changed(&run(behavior, "-n 1").0, "added 10.0.0.1 (node1)");
     check_fails(on_updates(Action::NoResponse), 7, "no answer from 127.0.0.1", "");
 }
 

@@ -104,13 +104,15 @@ fn hosts_outside_known_subnets_are_excluded_by_default() {
 fn honors_timeout_option() {
     let updater = Updater::with_hosts(hosts());
     let silent = Behavior { query_actions: vec![super::fake_server::Action::NoResponse], ..Behavior::correct() };
-    let server = FakeServer::start(silent);
-    for (timeout, seconds) in [("0.2", 0.2), ("1s", 1.0)] {
+    // A query is repeated after 0.5 s and 1.5 s, so the number of queries shows when the command gave up.
+    for (timeout, seconds, queries_max) in [("0.2", 0.2, 1), ("1s", 1.0, 2)] {
+        let server = FakeServer::start(silent.clone());
         let start = Instant::now();
         let outcome = updater.run(&format!("--zone lab.test --server {} --timeout {timeout}", server.address));
         let elapsed = start.elapsed().as_secs_f64();
         check_failure(&outcome, 7, "timed out", "");
-        assert!((seconds..seconds * 10.0).contains(&elapsed), "{elapsed} s");
+        assert!((seconds..20.0).contains(&elapsed), "{elapsed} s");
+        assert!(server.request_counts().0 <= queries_max, "{timeout}: {:?}", server.request_counts());
     }
 }
 

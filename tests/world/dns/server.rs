@@ -161,7 +161,7 @@ impl Server {
     /// The lines that `dig +short` prints. Empty if the server does not respond.
     pub fn dig(&self, query: &str) -> Vec<String> {
         let output = Command::new("dig")
-            .args(["@127.0.0.1", "-p", &self.port.to_string(), "+short", "+time=2", "+tries=1"])
+            .args(["@127.0.0.1", "-p", &self.port.to_string(), "+short", "+time=10", "+tries=1"])
             .args(query.split_whitespace())
             .output()
             .unwrap();
@@ -179,8 +179,9 @@ impl Server {
     /// All records of a zone, sorted, with normalized white space.
     pub fn records(&self, zone: &str) -> BTreeSet<String> {
         let port = self.port.to_string();
-        let arguments = ["@127.0.0.1", "-p", &port, zone, "AXFR", "+noall", "+answer", "+time=2"];
+        let arguments = ["@127.0.0.1", "-p", &port, zone, "AXFR", "+noall", "+answer", "+time=10"];
         let output = Command::new("dig").args(arguments).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
         let text = String::from_utf8(output.stdout).unwrap();
         text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect()
     }

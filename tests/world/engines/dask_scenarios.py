@@ -126,7 +126,7 @@ def lifecycle() -> None:
 
 
 async def supervisor_dies() -> None:
-    async with LabCluster(0, asynchronous=True) as cluster, Client(cluster, asynchronous=True, timeout=5) as client:
+    async with LabCluster(0, asynchronous=True) as cluster, Client(cluster, asynchronous=True, timeout=15) as client:
         future = client.submit(abs, -1)
         cluster._process.kill()
         with raises(PeermonError, "exited"):

@@ -21,7 +21,7 @@ exits() {
     local status=0
     echo "${*:2}" >>"$LAB_DIR/commands.log"
     as_user "${@:2}" >"$LAB_DIR/stdout.log" 2>"$LAB_DIR/stderr.log" || status=$?
-    [ $status = "$1" ]
+    [ $status = "$1" ] && has_no_panic "$LAB_DIR/stderr.log"
 }
 stdout_has() { grep -q -e "$1" "$LAB_DIR/stdout.log"; }
 stderr_has() { grep -q -e "$1" "$LAB_DIR/stderr.log"; }

@@ -26,7 +26,7 @@ enter() {
 exits() {
     local status=0
     enter "$2" &>"$screen" || status=$?
-    [ $status = "$1" ]
+    [ $status = "$1" ] && has_no_panic "$screen"
 }
 shows() { grep -q -e "$1" "$screen"; }
 lacks() { ! grep -e "$1" "$screen"; }

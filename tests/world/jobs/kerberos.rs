@@ -198,7 +198,7 @@ eventually has_no_copies
 
 id=$(submit --exclude node4 -- ./job)
 eventually has_started $id
-eventually not on 2 sh -c 'ls /dev/shm | grep -q krb5cc'
+eventually omits krb5cc on 2 ls /dev/shm
 kill -KILL $(pids_of 'hold renew') $(pids_of 'hold supervise') || true
 has_valid_copy 3
 on 2 peermon run --exclude node4 -- true

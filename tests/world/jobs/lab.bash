@@ -15,6 +15,7 @@ on() { PEERMON_CLIENT_PORT=$1 run_on "$@"; }
 exits() {
     local code=0
     "${@:3}" 2>/tmp/lab/stderr.log || code=$?
+    has_no_panic /tmp/lab/stderr.log || return 1
     [[ $code == "$1" && $(</tmp/lab/stderr.log) == *"$2"* ]] || { echo "exit $code from ${*:3}" >&2 && return 1; }
 }
 

@@ -20,7 +20,7 @@ pub fn run(script: &str) -> Option<String> {
     assert_eq!(status, Some(0), "{}", machine.stdout_of("cat /tmp/stdout /tmp/stderr"));
 
     // A pipeline hides the status of all but its last command.
-    let panics = machine.stdout_of("grep -a -A 2 ' panicked at ' /tmp/stderr || true");
+    let panics = machine.stdout_of("grep -a -A 2 -e 'internal error: ' -e ' panicked at ' /tmp/stderr || true");
     assert_eq!(panics, "");
     Some(machine.stdout_of("cat /tmp/stdout"))
 }

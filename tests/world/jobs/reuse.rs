@@ -58,7 +58,9 @@ fn connection_reuse_can_be_disabled_in_settings() {
     run(r#"
 start_lab 1
 printf '[ssh]\nreuse = false\n' >~/.config/peermon/peermon.toml
-[ "$(connection)" != "$(connection)" ]
+first=$(connection)
+second=$(connection)
+[ "$first" != "$second" ]
 [ ! -e $POOL ]
 "#);
 }

@@ -78,7 +78,7 @@ fn advertises_no_address_until_network_is_up() {
             let status_text = String::from_utf8(lab[2].run(&["query", "--status"]).stdout).unwrap();
             assert!(status_text.contains("NO ADDRESS") && status_text.contains("none yet"), "{status_text}");
             lab[2].network.ip(fix_commands);
-            lab.wait_until("the host is known", SECOND, Instant::now(), |lab| lab.all_see_available(&[0, 1, 2]));
+            lab.wait_for("the host is known", |lab| lab.all_see_available(&[0, 1, 2]));
             let late_addresses = observed_addresses(&lab, "host-3", SECOND);
             assert!(
                 late_addresses.contains(&lab[2].address) && !late_addresses.iter().any(IpAddr::is_loopback),
@@ -143,9 +143,7 @@ fn never_advertises_bridge_address_after_losing_lease() {
             let address = lab[index].address;
             lab[index].network.ip(&format!("address add {address}/16 dev eth0\n"));
         }
-        lab.wait_until("all hosts are available again", SECOND, Instant::now(), |lab| {
-            lab.all_see_available(&[0, 1, 2, 3])
-        });
+        lab.wait_for("all hosts are available again", |lab| lab.all_see_available(&[0, 1, 2, 3]));
     });
 }
 
@@ -218,12 +216,12 @@ fn advertises_address_only_after_finding_seed_or_peer() {
 }
 
 #[test]
-fn renumbered_hosts_find_each_other_by_name() {
+fn timing_renumbered_hosts_find_each_other_by_name() {
     in_lab(|| check_renumbering(Duration::ZERO, Duration::ZERO));
 }
 
 #[test]
-fn renumbered_hosts_reconnect_after_delayed_dns_update() {
+fn timing_renumbered_hosts_reconnect_after_delayed_dns_update() {
     // By then the resolver has stopped retrying, and its first lookup after the move finds the old addresses.
     in_lab(|| check_renumbering(12 * SECOND, 3 * SECOND));
 }
@@ -267,7 +265,7 @@ fn isolated_host_resolves_seed_names_again() {
         thread::sleep(SECOND);
         let first_address = lab[0].address;
         fs::write(lab[1].dir.join("etc/hosts"), format!("{first_address} first.lab.test\n")).unwrap();
-        lab.wait_until("the seed is found", SECOND, Instant::now(), |lab| lab.all_see_available(&[0, 1]));
+        lab.wait_for("the seed is found", |lab| lab.all_see_available(&[0, 1]));
     });
 }
 
@@ -394,18 +392,18 @@ fn warns_when_local_address_is_outside_valid_ips() {
     in_lab(|| {
         let mut lab = Lab::new(2);
         lab[0].write_config("valid_ips.txt", "10.99\n");
-        let started = lab.start();
+        lab.start();
         let check_warnings = |lab: &Lab, index: usize, count: usize| {
             let logged = lab[index].log().matches("own address 10.77.0.").count();
             if logged == count { Ok(()) } else { Err(format!("{logged} times: {}", lab[index].log())) }
         };
-        lab.wait_until("the first host warns", SECOND, started, |lab| check_warnings(lab, 0, 1));
+        lab.wait_for("the first host warns", |lab| check_warnings(lab, 0, 1));
         assert!(lab[0].log().contains("this host's own address 10.77.0.1 is not in "), "{}", lab[0].log());
-        lab.wait_until("the second host runs", SECOND, started, |lab| advertised_address(&lab[1]).map(|_| ()));
+        lab.wait_for("the second host runs", |lab| advertised_address(&lab[1]).map(|_| ()));
         check_warnings(&lab, 1, 0).unwrap();
         lab[1].write_config("valid_ips.txt", "10.99\n");
         lab[1].daemon().signal(nix::sys::signal::Signal::SIGHUP);
-        lab.wait_until("the second host warns", SECOND, Instant::now(), |lab| check_warnings(lab, 1, 1));
+        lab.wait_for("the second host warns", |lab| check_warnings(lab, 1, 1));
     });
 }
 
@@ -442,8 +440,8 @@ fn doctor_reports_advertised_or_missing_address() {
             assert!(report.starts_with(expected), "{settings:?} {seeds:?}: {report}");
         }
         lab[0].write_config("machines.txt", "10.99.0.9\n");
-        let started = lab.start();
-        lab.wait_until("the daemon waits for an address", SECOND, started, |lab| match advertised_address(&lab[0]) {
+        lab.start();
+        lab.wait_for("the daemon waits for an address", |lab| match advertised_address(&lab[0]) {
             Err(reason) if reason.contains("such as 10.99.0.9:1288") => Ok(()),
             other => Err(format!("{other:?}")),
         });

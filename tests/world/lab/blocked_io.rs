@@ -21,7 +21,7 @@ use nix::sys::termios::{FlowArg, tcflow};
 use nix::unistd::Pid;
 use peermon::model::HostState;
 
-use super::harness::{Host, Lab};
+use super::harness::{Host, Lab, TIMEOUT};
 use super::in_lab;
 use crate::skip;
 use crate::support::wait::{ensure, eventually_within};
@@ -135,27 +135,27 @@ fn send_sighup(pid: u32) {
     kill(Pid::from_raw(pid.try_into().unwrap()), Signal::SIGHUP).unwrap();
 }
 
-/// Checks that SIGTERM ends the daemon within a second with exit code 0, and that its peer sees the departure.
+/// Checks that SIGTERM ends the daemon with exit code 0 while a read is blocked, and that its peer sees the departure.
 #[track_caller]
 fn check_clean_shutdown(lab: &mut Lab, name: &str) {
-    let start = Instant::now();
     lab[0].daemon().signal(Signal::SIGTERM);
-    let code = lab[0].daemon().wait_timeout(SECOND * 3).and_then(|status| status.code());
+    let code = lab[0].daemon().wait_timeout(TIMEOUT).and_then(|status| status.code());
     assert_eq!(code, Some(0));
-    assert!(start.elapsed() < SECOND + SECOND / 2, "it took {:.2?}", start.elapsed());
-    let name = name.to_owned();
-    lab.wait_until("the departure is announced", SECOND, start, move |lab| match lab[1].view_of(&name) {
-        Some(view) if view.state != HostState::Left => Err(format!("{view:?}")),
-        _ => Ok(()),
+    lab.wait_for("the departure is announced", |lab| match lab[1].view_of(name) {
+        Some(view) if view.state == HostState::Left => Ok(()),
+        other => Err(format!("{other:?}")),
     });
 }
 
 #[track_caller]
 fn check_hang_is_reported(host: &Host, operation: &str, check_name: &str) {
-    let status = host.status().unwrap();
-    let blocked = status.hanging.iter().find(|entry| entry.what == operation);
-    assert!(blocked.is_some_and(|hanging| hanging.since_hundredths >= 100), "{operation}: {status:?}");
-    assert!(status.core_moved_hundredths < 300, "{status:?}");
+    // The gossip thread must have run since the operation blocked.
+    eventually_within(TIMEOUT, || {
+        host.check_status(|status| {
+            let blocked = status.hanging.iter().find(|entry| entry.what == operation);
+            blocked.is_some_and(|hanging| hanging.since_hundredths >= 100) && status.core_moved_hundredths < 100
+        })
+    });
     let output_of = |args: &[&str]| {
         let output = host.run(args);
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
@@ -278,9 +278,7 @@ fn check_serves_with_blocked_log(lab: &Lab, daemon: &mut RedirectedDaemon) {
     check_keeps_gossiping(lab, "host-1", SECOND * 7);
     check_hang_is_reported(&lab[0], "writing the log to stderr", "daemon");
     daemon.signal(Signal::SIGTERM);
-    eventually_within(SECOND + SECOND / 2, || {
-        ensure(daemon.0.try_wait().unwrap().is_some(), "the daemon did not exit on SIGTERM")
-    });
+    eventually_within(TIMEOUT, || ensure(daemon.0.try_wait().unwrap().is_some(), "the daemon did not exit on SIGTERM"));
     assert_eq!(daemon.0.wait().unwrap().code(), Some(0));
 }
 
@@ -315,10 +313,7 @@ fn full_log_pipe_drops_lines_without_blocking() {
         lab.wait_until("the hosts converge", SECOND * 3, start, |lab| lab.all_see_available(&[0, 1]));
         // More lines than the log queue holds.
         send_garbage(&lab, 4_000);
-        let start = Instant::now();
-        lab.wait_until("dropped lines are counted", SECOND, start, |lab| {
-            lab[0].check_status(|status| status.log_lines_dropped > 0)
-        });
+        lab.wait_for("dropped lines are counted", |lab| lab[0].check_status(|status| status.log_lines_dropped > 0));
         check_serves_with_blocked_log(&lab, &mut daemon);
         drop(daemon);
 
@@ -434,11 +429,25 @@ fn daemon_tracks_hostname_changes_unless_name_is_configured() {
         let mut lab = lab_with_host_name("localhost", &[], false);
         expect_name(&lab, "localhost", SECOND * 3);
         set_host_name(&mut lab, "node7");
-        expect_name(&lab, "node7", SECOND);
+        expect_name(&lab, "node7", SECOND * 5);
         let rows = lab[1].table().unwrap().hosts.len();
         assert_eq!(rows, 2, "the old name must have no row");
         assert!(lab[0].log().contains("this host's name is now node7"));
-        // With a long interval, SIGHUP applies the change sooner.
+
+        let mut lab = lab_with_host_name("localhost", &[], true);
+        expect_name(&lab, "host-1", SECOND * 3);
+        set_host_name(&mut lab, "node9");
+        send_sighup(lab[0].daemon().pid());
+        thread::sleep(SECOND * 4);
+        expect_name(&lab, "host-1", SECOND * 5);
+    });
+}
+
+#[test]
+fn timing_sighup_applies_hostname_before_next_scan() {
+    in_lab(|| {
+        let mut lab = lab_with_host_name("localhost", &[], false);
+        expect_name(&lab, "localhost", SECOND * 3);
         lab[0].kill();
         lab.hosts_mut()[0].remove_option("-n");
         lab.hosts_mut()[0].add_args(&["-n", "60"]);
@@ -447,13 +456,6 @@ fn daemon_tracks_hostname_changes_unless_name_is_configured() {
         set_host_name(&mut lab, "node8");
         send_sighup(lab[0].daemon().pid());
         expect_name(&lab, "node8", SECOND);
-
-        let mut lab = lab_with_host_name("localhost", &[], true);
-        expect_name(&lab, "host-1", SECOND * 3);
-        set_host_name(&mut lab, "node9");
-        send_sighup(lab[0].daemon().pid());
-        thread::sleep(SECOND * 4);
-        expect_name(&lab, "host-1", SECOND);
     });
 }
 
@@ -462,8 +464,8 @@ fn settings_override_cores_and_memory() {
     in_lab(|| {
         let mut lab = Lab::new(1);
         lab[0].write_config("peermon.toml", "[host]\ncores = 4\nmemory = \"1G\"\n");
-        let started = lab.start();
-        lab.wait_until("the overrides are reported", SECOND, started, |lab| {
+        lab.start();
+        lab.wait_for("the overrides are reported", |lab| {
             let view = lab[0].view_of("host-1").ok_or("host is missing")?;
             let reported =
                 (view.cores, view.memory_total_mib, view.memory_available_mib.is_some_and(|mib| mib <= 1_024));

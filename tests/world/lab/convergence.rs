@@ -27,7 +27,8 @@ fn converged_lab(count: usize, interval: &str) -> Lab {
         host.remove_option("-n");
         host.add_args(&["-n", interval]);
     }
-    lab.converge();
+    let started = lab.start();
+    lab.wait_until("the hosts converge", SECOND, started, |lab| lab.all_see_available(&all_indices(lab)));
     lab
 }
 

@@ -594,7 +594,7 @@ fn detects_sshd_not_accepting_connections() {
         let (lab, sshd) = running_lab(|_| {});
         let address = sshd.0;
         drop(sshd);
-        lab.wait_until("sshd has stopped", SECOND, Instant::now(), |lab| {
+        lab.wait_for("sshd has stopped", |lab| {
             let connect = || std::net::TcpStream::connect_timeout(&address, SECOND);
             lab[0].network.within(connect).map_or(Ok(()), |_| Err("still listening".to_owned()))
         });
@@ -614,7 +614,7 @@ fn doctor_does_not_connect_to_sshd() {
     in_lab(|| {
         let (lab, sshd) = running_lab(|_| {});
         drop(sshd);
-        lab.wait_until("port 22 is free", SECOND, Instant::now(), |lab| {
+        lab.wait_for("port 22 is free", |lab| {
             lab[0].network.within(|| TcpListener::bind("0.0.0.0:22")).map(drop).map_err(|error| error.to_string())
         });
         let listener = lab[0].network.within(|| TcpListener::bind("0.0.0.0:22")).unwrap();

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 
-use super::harness::{Lab, Packet, Spoofer, Wiretap, key_file_text};
+use super::harness::{Lab, Packet, Spoofer, TIMEOUT, Wiretap, key_file_text};
 use super::in_lab;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -85,7 +85,7 @@ fn replayed_datagrams_are_rejected_across_restarts() {
         // One host departs and one is killed. Replaying their packets must not bring them back.
         lab[2].daemon().signal(Signal::SIGTERM);
         lab[3].kill();
-        lab[2].daemon().wait_timeout(SECOND * 3).expect("the daemon did not exit");
+        lab[2].daemon().wait_timeout(TIMEOUT).expect("the daemon did not exit");
         lab[2].kill();
         lab.wait_until("both hosts are excluded", SECOND * 6, Instant::now(), |lab| lab.all_see_available(&[0, 1]));
         let replay = |lab: &Lab, label: &str| {
@@ -104,7 +104,7 @@ fn replayed_datagrams_are_rejected_across_restarts() {
             let packets_to_first_host =
                 captured.iter().filter(|packet| IpAddr::from(packet.target()) == lab[0].address).count();
             let expected = (REPLAY_ROUNDS * packets_to_first_host) as u64;
-            lab.wait_until(&format!("{label}: the replays are rejected"), SECOND, Instant::now(), |lab| {
+            lab.wait_for(&format!("{label}: the replays are rejected"), |lab| {
                 let status = lab[0].status().unwrap();
                 let rejected: u64 = status.rejects.iter().map(|reject| reject.count).sum();
                 let most_are_counted = rejected + status.kernel_drops >= expected * 9 / 10;

@@ -120,7 +120,7 @@ fn host_connected_to_both_partitions_lists_all_peers() {
 }
 
 #[test]
-fn restarted_sole_seed_rejoins_within_two_seconds() {
+fn timing_restarted_sole_seed_rejoins_within_two_seconds() {
     in_lab(|| {
         let mut lab = Lab::seeded(4, 1);
         for host in lab.hosts_mut() {

@@ -2,12 +2,9 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
-use std::time::{Duration, Instant};
 
 use super::harness::{Host, Lab, key_file_text};
 use super::in_lab;
-
-const SECOND: Duration = Duration::from_secs(1);
 
 /// Checks that a daemon set up by `prepare` exits with this code and stderr, and prints nothing on stdout. `FOLDER`
 /// stands for its config directory.
@@ -35,8 +32,8 @@ fn check_starts(prepare: impl FnOnce(&mut Host), expected: &[&str]) -> Lab {
     let mut lab = Lab::new(1);
     lab[0].write_config("machines.txt", "");
     prepare(&mut lab[0]);
-    let started = lab.start();
-    lab.wait_until("the daemon responds", SECOND, started, |lab| {
+    lab.start();
+    lab.wait_for("the daemon responds", |lab| {
         if lab[0].run(&["query"]).status.success() { Ok(()) } else { Err("no response".to_owned()) }
     });
     let dir = lab[0].config_path("").display().to_string();
@@ -84,8 +81,7 @@ fn invalid_seed_lines_are_skipped_with_warning() {
             "256.256.256.256:1288\n# fine\n-oProxyCommand=x\n10.77.0.2:1288\n10.77.0.2:99999\n",
         );
         lab[0].start();
-        let started = Instant::now();
-        lab.wait_until("the valid line is used", SECOND, started, |lab| lab.all_see_available(&[0, 1]));
+        lab.wait_for("the valid line is used", |lab| lab.all_see_available(&[0, 1]));
         let log = lab[0].log();
         let file = lab[0].config_path("machines.txt").display().to_string();
         for expected in [
@@ -235,9 +231,8 @@ fn clients_use_tcp_if_runtime_dir_is_unwritable() {
         let dir = lab[0].dir.join("run/peermon").display().to_string();
         // Avoid the default port: /tmp is the real machine's, and may hold the socket of the user's own daemon.
         lab[0].add_args(&["-l", "1990"]);
-        let start = Instant::now();
         lab[0].start();
-        lab.wait_until("clients connect over TCP", SECOND, start, |lab| {
+        lab.wait_for("clients connect over TCP", |lab| {
             let output = lab[0].run(&["query", "-p", "1990"]);
             if output.stdout == b"host-1\n" {
                 Ok(())
@@ -298,8 +293,8 @@ fn missing_interface_in_settings_causes_warning() {
         let mut lab = Lab::new(1);
         lab[0].write_config("machines.txt", "");
         lab[0].write_config("peermon.toml", settings);
-        let started = lab.start();
-        lab.wait_until("the warning is logged", SECOND, started, |lab| lab[0].has_logged(expected));
+        lab.start();
+        lab.wait_for("the warning is logged", |lab| lab[0].has_logged(expected));
         let check_output = lab[0].run(&["daemon", "-u", "--check"]);
         assert_eq!(
             (check_output.status.code(), String::from_utf8(check_output.stderr).unwrap().trim()),

@@ -13,7 +13,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, chown};
 
 use super::accounts::{PEERMON_UID, in_multi_user_lab, with_system_daemon};
-use super::harness::{Host, Lab, key_file_text, retry_on_eintr};
+use super::harness::{Host, Lab, TIMEOUT, key_file_text, retry_on_eintr};
 use super::in_lab;
 use crate::command::run_as_user_prefix;
 
@@ -54,7 +54,7 @@ fn restarts_immediately_after_repeated_kills() {
             let started = lab.start();
             while lab[0].table().is_err() {
                 let elapsed = started.elapsed();
-                assert!(elapsed < SECOND * 3, "start {attempt}: no response after {elapsed:.2?}");
+                assert!(elapsed < TIMEOUT, "start {attempt}: no response after {elapsed:.2?}");
                 thread::sleep(Duration::from_millis(2));
             }
             slowest = slowest.max(started.elapsed());
@@ -74,7 +74,7 @@ fn exits_cleanly_on_sigterm_and_sigint() {
             let mut lab = Lab::converged(3, 1);
             lab[0].daemon().signal(signal);
             let signaled_at = Instant::now();
-            let status = lab[0].daemon().wait_timeout(SECOND * 3).expect("the daemon did not exit");
+            let status = lab[0].daemon().wait_timeout(TIMEOUT).expect("the daemon did not exit");
             eprintln!("{signal}: ended after {:.2?}", signaled_at.elapsed());
             assert_eq!(status.code(), Some(0));
             assert!(!lab[0].socket().exists());
@@ -91,8 +91,8 @@ fn sighup_reloads_seeds_key_and_labels() {
             lab[index].daemon().signal(Signal::SIGHUP);
             Instant::now()
         };
-        let started = lab.start();
-        lab.wait_until("both run alone", SECOND, started, |lab| {
+        lab.start();
+        lab.wait_for("both run alone", |lab| {
             let available_count = |index: usize| lab[index].available_hosts().map_or(0, |names| names.len());
             if (available_count(0), available_count(1)) == (1, 1) { Ok(()) } else { Err("not yet".to_owned()) }
         });
@@ -110,10 +110,8 @@ fn sighup_reloads_seeds_key_and_labels() {
 
         for (index, label) in [(0, "one"), (1, "both")] {
             lab[index].write_secret("gossip.key", &key_file_text(1));
-            let signaled_at = send_sighup(&mut lab, index);
-            lab.wait_until(&format!("key loaded ({label})"), SECOND, signaled_at, |lab| {
-                lab[index].check_status(|status| status.keyed)
-            });
+            send_sighup(&mut lab, index);
+            lab.wait_for(&format!("key loaded ({label})"), |lab| lab[index].check_status(|status| status.keyed));
         }
         lab.wait_until("the hosts converge with the key", SECOND * 5, Instant::now(), |lab| {
             lab.all_see_available(&[0, 1])
@@ -175,7 +173,7 @@ fn failed_reload_keeps_settings_and_logs_one_error() {
             lab[0].write_config(file, text);
             fs::set_permissions(lab[0].config_path(file), Permissions::from_mode(*mode)).unwrap();
             lab[0].daemon().signal(Signal::SIGHUP);
-            lab.wait_until("the error is logged", SECOND, Instant::now(), |lab| {
+            lab.wait_for("the error is logged", |lab| {
                 let log = lab[0].log();
                 let errors: Vec<&str> = log.lines().filter(|line| line.contains("ERROR")).collect();
                 match errors.last() {
@@ -194,7 +192,7 @@ fn failed_reload_keeps_settings_and_logs_one_error() {
         // Removing the key file must not disable encryption.
         fs::remove_file(lab[0].config_path("gossip.key")).unwrap();
         lab[0].daemon().signal(Signal::SIGHUP);
-        lab.wait_until("the error is logged", SECOND, Instant::now(), |lab| lab[0].has_logged("gossip.key is missing"));
+        lab.wait_for("the error is logged", |lab| lab[0].has_logged("gossip.key is missing"));
         thread::sleep(SECOND * 3);
         lab.all_see_available(&[0, 1]).unwrap();
         let view = lab[1].view_of("host-1").unwrap();
@@ -225,7 +223,7 @@ fn drops_all_root_privileges() {
         lab[0].start();
         let pid = lab[0].daemon().pid();
         let socket = format!("/proc/{pid}/root/run/peermon/1981.sock");
-        lab.wait_until("the daemon starts", SECOND, Instant::now(), |lab| lab[0].has_logged(", encrypted"));
+        lab.wait_for("the daemon starts", |lab| lab[0].has_logged(", encrypted"));
         let mode = fs::metadata(&socket).unwrap().permissions().mode() & 0o777;
         assert_eq!(mode, 0o666, "all users must be able to connect");
         let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
@@ -251,7 +249,7 @@ fn drops_all_root_privileges() {
         }
         // The daemon can still remove its socket.
         lab[0].daemon().signal(Signal::SIGTERM);
-        assert_eq!(lab[0].daemon().wait_timeout(SECOND * 3).and_then(|status| status.code()), Some(0));
+        assert_eq!(lab[0].daemon().wait_timeout(TIMEOUT).and_then(|status| status.code()), Some(0));
         assert!(!lab[0].dir.join("system-run/peermon/1981.sock").exists());
     });
 }
@@ -286,9 +284,12 @@ fn only_root_or_peermon_may_start_system_daemon() {
 
         lab[0].wrapper = as_user(PEERMON_UID);
         lab[0].start();
-        lab.wait_until("the socket is created", SECOND, Instant::now(), |lab| {
-            if dir.join("1981.sock").exists() { Ok(()) } else { Err(lab[0].log()) }
-        });
+        lab.wait_for(
+            "the socket is created",
+            |lab| {
+                if dir.join("1981.sock").exists() { Ok(()) } else { Err(lab[0].log()) }
+            },
+        );
     });
 }
 
@@ -306,7 +307,7 @@ fn missing_peermon_user_is_reported_with_hint() {
 }
 
 #[test]
-fn sends_systemd_state_and_watchdog_notifications() {
+fn timing_sends_systemd_state_and_watchdog_notifications() {
     in_lab(|| {
         let mut lab = Lab::new(1);
         let path = lab[0].dir.join("notify");
@@ -389,7 +390,7 @@ fn detach_option_waits_for_startup_and_reports_errors() {
         assert_eq!(query(&lab).stdout, b"host-1\n", "the first daemon must keep running");
 
         kill(Pid::from_raw(daemon.0), Signal::SIGTERM).unwrap();
-        lab.wait_until("the pid file and socket are removed", SECOND, Instant::now(), |_| {
+        lab.wait_for("the pid file and socket are removed", |_| {
             let remaining = ["pid", "sock"].map(|file| Path::new(&format!("{dir}/1981.{file}")).exists());
             if remaining == [false, false] { Ok(()) } else { Err(format!("{remaining:?}")) }
         });

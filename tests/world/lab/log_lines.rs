@@ -27,9 +27,9 @@ fn logs_in_order(lab: &Lab, index: usize, parts: &[&str]) -> Result<(), String> 
 fn logs_membership_changes_isolation_and_shutdown() {
     in_lab(|| {
         let mut lab = Lab::seeded(4, 1);
-        let started = lab.converge();
+        lab.converge();
         let mut lines = vec![" INFO started: host-1 at 10.77.0.1:1288, network default, interval 1 s, open"];
-        lab.wait_until("joined", SECOND, started, |lab| {
+        lab.wait_for("joined", |lab| {
             ["host-2 (10.77.0.2:1288)", "host-3 (10.77.0.3:1288)", "host-4 (10.77.0.4:1288)"]
                 .iter()
                 .try_for_each(|peer| logs_in_order(lab, 0, &[lines[0], &format!(" INFO joined: {peer}")]))
@@ -56,7 +56,7 @@ fn logs_membership_changes_isolation_and_shutdown() {
 
         lab[0].daemon().signal(Signal::SIGTERM);
         lines.push(" INFO stopping");
-        lab.wait_until("stopping", SECOND, Instant::now(), |lab| logs_in_order(lab, 0, &lines));
+        lab.wait_for("stopping", |lab| logs_in_order(lab, 0, &lines));
         assert!(lab[0].log().lines().count() < 25, "the log is too long");
         assert_eq!(lab[0].stdout(), "");
     });
@@ -69,7 +69,7 @@ fn rejected_datagrams_are_summarized_once_a_minute() {
         lab[0].write_config("machines.txt", "");
         lab[0].start();
         let started = Instant::now();
-        lab.wait_until("the daemon responds", SECOND, started, |lab| lab.all_see_available(&[0]));
+        lab.wait_for("the daemon responds", |lab| lab.all_see_available(&[0]));
         // The last line of the start-up is the warning about the open network.
         lab.wait_until("the start is logged", SECOND * 30, started, |lab| {
             logs_in_order(lab, 0, &["started:", " WARN "])

@@ -68,16 +68,16 @@ fn load_change_reaches_peers_promptly() {
         fs::write(&loadavg, "05.00 0.00 0.00 1/100 1\n").unwrap();
         lab[0].remove_option("--proc-root");
         lab[0].mount(&loadavg, "/proc/loadavg");
-        let started = lab.start();
+        lab.start();
         let peer_sees_load = |lab: &Lab, hundredths| {
             let load = lab[1].view_of("host-1").and_then(|view| view.load1_hundredths);
             if load == Some(hundredths) { Ok(()) } else { Err(format!("{load:?}")) }
         };
-        lab.wait_until("the load is known", SECOND, started, |lab| peer_sees_load(lab, 500));
+        lab.wait_for("the load is known", |lab| peer_sees_load(lab, 500));
         // Overwrite in place, because the mount refers to the inode. The length is unchanged, so no read is partial.
         let mut file = OpenOptions::new().write(true).open(&loadavg).unwrap();
         file.write_all(b"62.00").unwrap();
-        lab.wait_until("the new load is known", SECOND * 3 / 2, Instant::now(), |lab| peer_sees_load(lab, 6200));
+        lab.wait_for("the new load is known", |lab| peer_sees_load(lab, 6200));
     });
 }
 
@@ -89,9 +89,9 @@ fn host_is_excluded_while_metrics_are_unreadable() {
         for file in ["loadavg", "meminfo", "cpuinfo", "uptime"] {
             fs::remove_file(root.join(file)).unwrap();
         }
-        let started = lab.start();
-        lab.wait_until("only the second host is available", SECOND, started, |lab| lab.all_see_available(&[1]));
-        lab.wait_until("the first host is known", SECOND, started, |lab| {
+        lab.start();
+        lab.wait_for("only the second host is available", |lab| lab.all_see_available(&[1]));
+        lab.wait_for("the first host is known", |lab| {
             lab[1].view_of("host-1").map(|_| ()).ok_or("is not known".to_owned())
         });
         let output = lab[1].run(&["query", "--json", "--all"]);
@@ -102,9 +102,7 @@ fn host_is_excluded_while_metrics_are_unreadable() {
         }
         let metrics = lab[0].metrics;
         lab[0].set_metrics(metrics);
-        lab.wait_until("the first host is available", SECOND * 3 / 2, Instant::now(), |lab| {
-            lab.all_see_available(&[0, 1])
-        });
+        lab.wait_for("the first host is available", |lab| lab.all_see_available(&[0, 1]));
     });
 }
 

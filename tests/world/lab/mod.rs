@@ -1,7 +1,7 @@
 //! Real daemons, each in its own network namespace.
 //!
-//! `harness` drives the hosts. It needs root or unprivileged user namespaces. Timeouts are three times the target
-//! times. Measured times are printed, and appear when a test fails or with `--nocapture`.
+//! `harness` drives the hosts. It needs root or unprivileged user namespaces. Where a target time is under test, the
+//! timeout is three times as long. Measured times are printed, and appear on failure or with `--nocapture`.
 
 mod accounts;
 mod addresses;

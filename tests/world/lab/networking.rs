@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 
-use super::harness::{AddressFamily, Lab};
+use super::harness::{AddressFamily, Lab, TIMEOUT};
 use super::options::send_hello;
 use super::{in_lab, in_lab_with_nft};
 
@@ -36,7 +36,7 @@ fn multihomed_host_replies_from_contacted_address() {
         addresses.sort_unstable();
         assert_eq!(addresses, ["10.77.0.1", "10.78.0.1"].map(|address| address.parse::<std::net::IpAddr>().unwrap()));
         let socket = lab[1].network.within(|| UdpSocket::bind(("0.0.0.0", 4000))).unwrap();
-        socket.set_read_timeout(Some(SECOND * 3)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         for target in ["10.77.0.1:1288", "10.78.0.1:1288"] {
             assert_eq!(send_hello(&socket, target).to_string(), target);
         }
@@ -58,7 +58,7 @@ fn small_max_datagram_avoids_fragmentation() {
 }
 
 #[test]
-fn unresolved_seeds_are_retried_without_blocking() {
+fn unresolved_seeds_are_retried() {
     in_lab(|| {
         let mut lab = Lab::new(3);
         // No host has the name server's address, so every lookup hangs until it times out.
@@ -71,8 +71,8 @@ fn unresolved_seeds_are_retried_without_blocking() {
         lab[0].mount_etc(&etc);
         let second_address = lab[1].address;
         lab[0].write_config("machines.txt", &format!("late-host.lab.test\n{second_address}\n"));
-        let started = lab.start();
-        lab.wait_until("the numeric seed is used immediately", SECOND, started, |lab| {
+        lab.start();
+        lab.wait_for("the numeric seed is used", |lab| {
             let available = lab[0].available_hosts().map_err(|error| error.to_string())?;
             if available.len() == 2 { Ok(()) } else { Err(format!("{available:?}")) }
         });
@@ -86,16 +86,19 @@ fn unresolved_seeds_are_retried_without_blocking() {
 }
 
 #[test]
-fn hung_resolver_does_not_delay_shutdown() {
+fn hung_resolver_delays_neither_joining_nor_shutdown() {
     in_lab(|| {
-        let mut lab = Lab::new(1);
-        let dead_resolver = "nameserver 10.77.99.99\noptions timeout:30 attempts:5\n";
-        lab[0].mount_etc(&[("nsswitch.conf", "hosts: dns\n"), ("resolv.conf", dead_resolver)]);
-        lab[0].write_config("machines.txt", "some-host.lab.test\n");
+        let mut lab = Lab::new(2);
+        let peer = lab[1].address;
+        // This name server never replies, so a lookup takes 150 s.
+        let _name_server = lab[1].network.within(|| UdpSocket::bind((peer, 53))).unwrap();
+        let resolver = format!("nameserver {peer}\noptions timeout:30 attempts:5\n");
+        lab[0].mount_etc(&[("nsswitch.conf", "hosts: dns\n"), ("resolv.conf", &resolver)]);
+        lab[0].write_config("machines.txt", &format!("some-host.lab.test\n{peer}\n"));
         lab.converge();
         lab[0].daemon().signal(Signal::SIGTERM);
         let signaled_at = Instant::now();
-        let status = lab[0].daemon().wait_timeout(SECOND * 3).expect("the daemon did not exit");
+        let status = lab[0].daemon().wait_timeout(TIMEOUT).expect("the daemon did not exit");
         eprintln!("ended after {:.2?}", signaled_at.elapsed());
         assert!(status.success(), "{status}");
     });

@@ -7,15 +7,12 @@ use std::io::Read;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::os::unix::fs::PermissionsExt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
 
 use peermon::cluster::session::{DATAGRAM_LEN_DEFAULT, DecryptedDatagram, Keyring, Session};
 use peermon::model::{NetworkList, SessionId, Timestamp};
 
-use super::harness::{Host, Lab, key_file_text, retry_on_eintr};
+use super::harness::{Host, Lab, TIMEOUT, key_file_text, retry_on_eintr};
 use super::{in_lab, in_lab_with_nft};
-
-const SECOND: Duration = Duration::from_secs(1);
 
 /// Starts two hosts, of which the first is the second's seed. Checks that `condition` holds only if the first host
 /// has `flags` on its command line or `settings` in its peermon.toml.
@@ -42,9 +39,7 @@ fn check_option_with_setup(
     };
     let responds = |lab: &Lab| lab[0].run(&["query", "--status"]).status.success();
     let wait = |lab: &Lab, description: &str, predicate: &dyn Fn(&Lab) -> bool| {
-        lab.wait_until(description, SECOND, Instant::now(), |lab| {
-            if predicate(lab) { Ok(()) } else { Err("the condition is false".to_owned()) }
-        });
+        lab.wait_for(description, |lab| if predicate(lab) { Ok(()) } else { Err("the condition is false".to_owned()) });
     };
     let with_flags = lab_with(flags, "");
     wait(&with_flags, &format!("with {flags:?}"), &condition);
@@ -84,7 +79,7 @@ fn option_port_sets_listening_and_source_ports() {
 
         // The daemon replies to a hello from the contacted port, and sends its own hellos from the next port.
         let socket = lab[1].network.within(|| UdpSocket::bind((second_address, 4000))).unwrap();
-        socket.set_read_timeout(Some(SECOND * 3)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         let reply_source = send_hello(&socket, &format!("{first_address}:1300"));
         assert_eq!(reply_source.port(), 1300);
         lab[0].write_config("machines.txt", &format!("{second_address}:4000\n"));
@@ -181,7 +176,7 @@ fn option_no_tcp_serves_only_unix_socket() {
 /// Reads the PeerMon 1.1 table dump: an address and six 32-bit words per host.
 fn read_legacy_dump(host: &Host, port: u16) -> Option<Vec<(Ipv4Addr, [u32; 6])>> {
     let mut stream = host.network.within(|| TcpStream::connect(("127.0.0.1", port))).ok()?;
-    stream.set_read_timeout(Some(3 * SECOND)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut bytes = Vec::new();
     stream.read_to_end(&mut bytes).unwrap();
     let parse_u32 = |bytes: &[u8]| u32::from_ne_bytes(bytes.try_into().unwrap());
@@ -205,8 +200,8 @@ fn option_legacy_clients_serves_old_host_table_format() {
         let mut lab = Lab::seeded(3, 1);
         lab[0].add_args(&["--legacy-clients", "1990"]);
         lab[1].add_args(&["-c"]);
-        let started = lab.start();
-        lab.wait_until("the dump lists all hosts", SECOND, started, |lab| match read_legacy_dump(&lab[0], 1990) {
+        lab.start();
+        lab.wait_for("the dump lists all hosts", |lab| match read_legacy_dump(&lab[0], 1990) {
             Some(rows) if rows.len() == 3 => Ok(()),
             other => Err(format!("{other:?}")),
         });
@@ -269,7 +264,7 @@ fn option_check_validates_files_without_starting() {
             true => Ok(()),
             false => Err("no response".to_owned()),
         };
-        lab.wait_until("the daemon responds", SECOND, Instant::now(), responds);
+        lab.wait_for("the daemon responds", responds);
         // `--check` works alongside a running daemon, because it binds no port or socket.
         lab[0].add_args(&["--check"]);
         let output = lab[0].run_daemon();
@@ -356,9 +351,9 @@ fn options_without_subcommand_start_daemon() {
             host.subcommand = None;
         }
         lab[1].add_args(&["-c"]);
-        let started = lab.start();
-        lab.wait_until("the hosts converge", SECOND, started, |lab| lab.all_see_available(&[0]));
-        lab.wait_until("the collector is known", SECOND, started, |lab| {
+        lab.start();
+        lab.wait_for("the hosts converge", |lab| lab.all_see_available(&[0]));
+        lab.wait_for("the collector is known", |lab| {
             lab[0].view_of("host-2").filter(|view| view.collector).map(|_| ()).ok_or("is not known".to_owned())
         });
     });
@@ -399,9 +394,9 @@ fn option_name_overrides_host_name() {
         // The default is the machine's host name.
         let mut lab = Lab::new(1);
         lab[0].remove_option("--name");
-        let started = lab.start();
+        lab.start();
         let name = nix::unistd::gethostname().unwrap().into_string().unwrap();
-        lab.wait_until("the host name is used", SECOND, started, |lab| {
+        lab.wait_for("the host name is used", |lab| {
             lab[0].view_of(&name).map(|_| ()).ok_or(format!("no host is named {name}"))
         });
     });
@@ -466,8 +461,8 @@ fn option_proc_root_sets_metrics_directory() {
     in_lab(|| {
         let mut lab = Lab::new(1);
         lab[0].set_load(123.45);
-        let started = lab.start();
-        lab.wait_until("the load from that directory is reported", SECOND, started, |lab| {
+        lab.start();
+        lab.wait_for("the load from that directory is reported", |lab| {
             let load = lab[0].view_of("host-1").and_then(|view| view.load1_hundredths);
             if load == Some(12_345) { Ok(()) } else { Err(format!("{load:?}")) }
         });
@@ -481,9 +476,9 @@ fn log_level_is_set_by_option_or_environment() {
         check_option(&["--log", "error"], "log = \"error\"\n", is_quiet);
         let mut lab = Lab::new(1);
         lab[0].env_vars.push(("PEERMON_LOG".to_owned(), "warn".to_owned()));
-        let started = lab.converge();
+        lab.converge();
         // The warning is logged after the threads start, so a client may get its reply first.
-        lab.wait_until("the warning is logged", SECOND, started, |lab| lab[0].has_logged("this network is open"));
+        lab.wait_for("the warning is logged", |lab| lab[0].has_logged("this network is open"));
         assert!(is_quiet(&lab), "{}", lab[0].log());
     });
 }

@@ -110,7 +110,7 @@ fn simultaneous_crashes_exclude_only_dead_hosts() {
 }
 
 #[test]
-fn resumed_daemon_rejoins_without_serving_stale_data() {
+fn timing_resumed_daemon_rejoins_without_serving_stale_data() {
     in_lab(|| {
         let mut lab = Lab::converged(5, 2);
         lab[3].daemon().signal(Signal::SIGSTOP);

@@ -12,7 +12,7 @@ use nix::unistd::chown;
 use super::accounts::{
     PEERMON_UID, in_multi_user_lab, make_system_daemon, make_world_accessible, with_system_daemon, write_group_file,
 };
-use super::harness::{Lab, binary, key_file_text};
+use super::harness::{Lab, TIMEOUT, binary, key_file_text};
 use super::in_lab;
 use super::other_users::copy_executable_for_all_users;
 use crate::command::run_as_user_prefix;
@@ -189,7 +189,7 @@ fn draining_requires_root_or_admin_group() {
         assert_eq!(peermon(admin_gid, &["drain", "new disk"]), (Some(0), String::new()));
         let start = Instant::now();
         while !peermon(user_id, &["drain"]).1.contains("new disk") {
-            assert!(start.elapsed() < SECOND * 5, "{:?}", peermon(user_id, &["drain"]));
+            assert!(start.elapsed() < TIMEOUT, "{:?}", peermon(user_id, &["drain"]));
         }
         assert_eq!(peermon(admin_gid, &["undrain"]).0, Some(0));
     });

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 
-use super::harness::{Host, Lab};
+use super::harness::{Host, Lab, TIMEOUT};
 use super::{in_exclusive_lab, in_lab};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -34,7 +34,7 @@ fn check_stays_available(lab: &Lab, duration: Duration, label: &str) {
 fn check_exits_on_sigterm(host: &mut Host, label: &str) {
     host.daemon().signal(Signal::SIGTERM);
     let signaled_at = Instant::now();
-    let status = host.daemon().wait_timeout(SECOND * 3);
+    let status = host.daemon().wait_timeout(TIMEOUT);
     eprintln!("{label}: ended after {:.2?}", signaled_at.elapsed());
     assert_eq!(status.and_then(|status| status.code()), Some(0), "{label}");
 }
@@ -175,7 +175,9 @@ fn timing_signal_storm_does_not_block_daemon() {
         let reloads = log.lines().filter(|line| line.contains("reloaded")).count();
         assert!((1..=6).contains(&reloads), "reloaded {reloads} times, expected at most once a second:\n{log}");
         assert!(!log.contains("ERROR"), "{log}");
+        let signaled_at = Instant::now();
         check_exits_on_sigterm(&mut lab[0], "signals");
+        assert!(signaled_at.elapsed() < SECOND * 3, "{:.2?}", signaled_at.elapsed());
     });
 }
 

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use super::harness::{AddressFamily, Lab, Packet, Spoofer, retry_on_eintr};
+use super::harness::{AddressFamily, Lab, Packet, Spoofer, TIMEOUT, retry_on_eintr};
 use super::{in_lab, in_lab_with_nft};
 
 /// A socket on each host, and its address.
@@ -86,7 +86,7 @@ fn spoofed_packet_is_delivered_and_captured() {
         };
         let mut tap = lab.wiretap();
         let socket = lab[1].network.within(|| UdpSocket::bind(("0.0.0.0", 4_002))).unwrap();
-        socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         let forged = Packet::forged((address(2), 99), (address(1), 4_002), b"who am I?");
         Spoofer::new(&lab[0].network).send(&forged);
         let mut bytes = [0; 100];

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -41,8 +41,8 @@ fn host_outside_valid_ips_is_ignored_in_relayed_gossip() {
         let mut lab = Lab::seeded(3, 3);
         lab[0].write_config("valid_ips.txt", "10.77.0.1\n10.77.0.2/32\n");
         let started = lab.start();
-        lab.wait_until("the two valid hosts converge", SECOND, started, |lab| knows_exactly(lab, 0, &[0, 1]));
-        lab.wait_until("the relay knows all hosts", SECOND, started, |lab| knows_exactly(lab, 1, &[0, 1, 2]));
+        lab.wait_for("the two valid hosts converge", |lab| knows_exactly(lab, 0, &[0, 1]));
+        lab.wait_for("the relay knows all hosts", |lab| knows_exactly(lab, 1, &[0, 1, 2]));
         lab.wait_until("the third host is rejected", SECOND * 2, started, |lab| has_rejected(lab, 0, &["address"], 2));
         lab.assert_holds_for(SECOND * 3, |lab| knows_exactly(lab, 0, &[0, 1]));
         assert!(lab[1].view_of("host-3").is_some_and(|view| view.state.is_available()), "the relay lacks host-3");
@@ -55,7 +55,11 @@ fn narrowing_valid_ips_removes_host_on_reload() {
         let mut lab = Lab::converged(4, 2);
         lab[0].write_config("valid_ips.txt", "10.77.0.1\n10.77.0.2\n10.77.0.3\n");
         lab[0].daemon().signal(Signal::SIGHUP);
-        lab.wait_until("the fourth host is removed", SECOND, Instant::now(), |lab| knows_exactly(lab, 0, &[0, 1, 2]));
+        lab.wait_for("the fourth host is removed", |lab| {
+            let view = lab[0].view_of("host-4");
+            assert!(view.as_ref().is_none_or(|view| view.is_available()), "it timed out instead: {view:?}");
+            knows_exactly(lab, 0, &[0, 1, 2])
+        });
         lab.assert_holds_for(SECOND * 3, |lab| knows_exactly(lab, 0, &[0, 1, 2]));
         has_rejected(&lab, 0, &["address"], 3).unwrap();
     });
@@ -66,7 +70,7 @@ fn check_separated(configure: impl Fn(&mut [Host]), reasons: &[&str]) {
     let mut lab = Lab::seeded(3, 3);
     configure(lab.hosts_mut());
     let started = lab.start();
-    lab.wait_until("the first two hosts converge", SECOND, started, |lab| {
+    lab.wait_for("the first two hosts converge", |lab| {
         knows_exactly(lab, 0, &[0, 1])?;
         knows_exactly(lab, 1, &[0, 1])
     });

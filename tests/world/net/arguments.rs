@@ -141,7 +141,7 @@ fn shows_progress_only_on_terminal() {
     for step in ["checking: 1 of 2", "starting: 2 of 2", "waiting for peers: 2 of 2"] {
         assert!(terminal_output.contains(step), "{step}: {terminal_output:?}");
     }
-    let up = lab.run_as("ada", "peermon net up");
+    let up = lab.run_as("ada", "peermon net up").expect_success();
     assert!(!up.stderr.contains(" of 2") && !up.stdout.contains('\r'), "{up:?}");
 }
 

@@ -100,7 +100,8 @@ fn doctor_warns_about_unusable_state_directory() {
         let (doctor, drain) = (run("doctor --json"), run("drain --reason fan"));
         assert!(doctor.stdout.contains(problem) && drain.stderr.contains(remedy), "{doctor:?} {drain:?}");
     };
-    assert!(!run("doctor --json").stdout.contains("state directory"));
+    let healthy = run("doctor --json");
+    assert!(healthy.stdout.contains(r#""checks""#) && !healthy.stdout.contains("state directory"), "{healthy:?}");
     lab.stdout_on(1, &format!("! cat /dev/zero >{state}/filler"));
     check("is full", "free some disk space");
     lab.stdout_on(1, &format!("rm {state}/filler && chmod u-w {state}/peermon/node1"));

@@ -129,7 +129,7 @@ exits 3 'no daemon' as bob peermon query
 fn colleagues_find_the_network_and_see_names() {
     run(r#"
 sees_ada() { as bob peermon jobs --all 2>&1 | grep -qw ada; }
-hides_ada() { ! sees_ada; }
+hides_ada() { as bob peermon jobs --all &>$LAB_DIR/jobs.log && ! grep -qw ada $LAB_DIR/jobs.log; }
 as ada peermon net up node1 node2 --share bob
 exits 3 'peermon net join ada' as bob peermon query
 as bob peermon net join ada

@@ -130,7 +130,15 @@ fn serves_host_table_and_rejects_bad_requests() {
         let (head, _) = server.request(request);
         assert!(head.starts_with(&format!("HTTP/1.1 {status} ")), "{request}: {head}");
     }
-    // A thousand idle connections and a stalled request do not delay other clients.
+    let public_listen = Command::new(binary()).args(["serve", "--listen", "0.0.0.0:0"]).output().unwrap();
+    assert_eq!(public_listen.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&public_listen.stderr).contains("--allow"), "{public_listen:?}");
+    server.stop();
+}
+
+#[test]
+fn timing_idle_connections_delay_no_client() {
+    let server = DemoServer::start();
     let idle_connections: Vec<TcpStream> =
         (0..1_000).map_while(|_| TcpStream::connect(("127.0.0.1", server.port)).ok()).collect();
     let mut stalled_connection = TcpStream::connect(("127.0.0.1", server.port)).unwrap();
@@ -144,9 +152,6 @@ fn serves_host_table_and_rejects_bad_requests() {
         idle_connections.len()
     );
     drop(idle_connections);
-    let public_listen = Command::new(binary()).args(["serve", "--listen", "0.0.0.0:0"]).output().unwrap();
-    assert_eq!(public_listen.status.code(), Some(2));
-    assert!(String::from_utf8_lossy(&public_listen.stderr).contains("--allow"), "{public_listen:?}");
     server.stop();
 }
 

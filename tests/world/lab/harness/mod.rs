@@ -26,8 +26,8 @@ pub use host::{Host, Metrics, binary};
 pub use namespace::Namespace;
 pub use wire::{Packet, Spoofer, Wiretap, flood};
 
-/// The target time for hosts with a common seed to converge.
-const CONVERGENCE_TIME: Duration = Duration::from_secs(1);
+/// The timeout if speed is not under test. It is shorter than the daemon's slow retries, which could hide a fault.
+pub const TIMEOUT: Duration = Duration::from_secs(21);
 
 /// The polling interval of [`Lab::wait_until`].
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -180,7 +180,7 @@ impl Lab {
     pub fn converge_first(&mut self, count: usize) -> Instant {
         self.hosts[..count].iter_mut().for_each(Host::start);
         let (started, all_hosts) = (Instant::now(), (0..count).collect::<Vec<_>>());
-        self.wait_until("the hosts converge", CONVERGENCE_TIME, started, |lab| lab.all_see_available(&all_hosts));
+        self.wait_for("the hosts converge", |lab| lab.all_see_available(&all_hosts));
         started
     }
 
@@ -246,6 +246,12 @@ impl Lab {
             Some(TrafficCounters { bytes: counters.next()?, packets: counters.next()? })
         };
         (0..self.hosts.len()).map(|index| received(index).expect("each host has a port")).collect()
+    }
+
+    /// Waits until `condition` holds, for at most [`TIMEOUT`].
+    #[track_caller]
+    pub fn wait_for(&self, description: &str, condition: impl FnMut(&Self) -> Result<(), String>) {
+        self.wait_until(description, TIMEOUT / TIMEOUT_FACTOR, Instant::now(), condition);
     }
 
     /// Waits until `condition` holds, and returns the time elapsed since `since`.
