@@ -450,15 +450,15 @@ fn lone_collector_hint(table: &HostTable) -> String {
         "add hosts with 'peermon invite'"
     };
     let hint = format!(
-        "this host is a collector, which accepts no work, and has found no peers yet; restart its daemon without -c \
-         (and with host.collector off), or {peer_advice}"
+        "this host is a collector, which accepts no work, and has found no peers yet (try again if a worker has just \
+         started); restart its daemon without -c (and with host.collector off), or {peer_advice}"
     );
 
     if table.isolated && is_loopback_only_host(table) {
-        return format!("{hint}\n    {LOOPBACK_ADVICE}");
+        return format!("{hint}; {LOOPBACK_ADVICE}");
     }
     match daemon_commands::start_worker(table.hosts[0].port) {
-        Some(command) => format!("{hint}\n    to add a worker on this machine: {command}"),
+        Some(command) => format!("{hint}; to add a worker on this machine: {command}"),
         None => hint,
     }
 }
