@@ -49,6 +49,7 @@ use crate::scheduler::placement::advertised::RecentPlacements;
 use crate::scheduler::placement::pending::AdvertisedJobs;
 
 /// Longest poll. Kernel timers stop during suspend, so this bounds the delay of the first report after a resume.
+/// It also bounds the delay of a history sample.
 const POLL_TIMEOUT_MAX: Duration = Duration::from_secs(1);
 
 /// Bounds on the time between address checks. There are two per gossip interval, because two scans must agree.
@@ -207,7 +208,6 @@ impl CoreThread {
             self.reservations.deadline(&self.transport),
             self.gpu_locks.deadline(&self.transport),
             job_lists.deadline(),
-            self.history.as_ref().map(HistorySampleSender::deadline),
             is_reload_requested.then_some(housekeeping.next_reload_time),
             // An overdue notification is waiting for the client thread.
             Some(housekeeping.next_watchdog_time).filter(|due| *due > now),

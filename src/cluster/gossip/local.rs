@@ -194,16 +194,15 @@ impl LocalHost {
         }
     }
 
-    /// Schedules the next sample. It may be up to a quarter early, unless that adds a sample before the next report.
+    /// Schedules the next sample. It may be up to a quarter early, unless the next report takes it in time.
     fn schedule_sample(&mut self, cx: &GossipContext) {
         let sample_interval = (cx.settings.interval * SAMPLE_TO_REPORT_INTERVAL_PERCENT / 100).min(SAMPLE_INTERVAL_MAX);
-        let micros_until_report = self.next_report_at.since(cx.now).as_micros();
-        let time_until_aligned_sample = micros_until_report.saturating_sub(1) % sample_interval.as_micros().max(1) + 1;
-        let time_until_aligned_sample =
-            u64::try_from(time_until_aligned_sample).map_or(sample_interval, Duration::from_micros);
-
-        self.sample_window_start = cx.now.after(time_until_aligned_sample.max(sample_interval - sample_interval / 4));
         self.sample_window_end = cx.now.after(sample_interval);
+        self.sample_window_start = if self.next_report_at <= self.sample_window_end {
+            self.sample_window_end
+        } else {
+            self.sample_window_end.before(sample_interval / 4)
+        };
     }
 
     /// Samples and broadcasts immediately because the local state changed.
@@ -604,3 +603,6 @@ impl LocalHost {
         suspicion
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -8,9 +8,6 @@ use crate::daemon::waker::WakingSender;
 use crate::history::STEP_DURATION;
 use crate::model::{BackfillMessage, NodeId, Row, Timestamp};
 
-/// How long a sample may wait for another event to wake the core.
-const SAMPLE_DELAY_TOLERANCE: Duration = Duration::from_millis(500);
-
 /// A backfill message, with the time of its arrival and its sender.
 pub(crate) type ReceivedBackfill = (Timestamp, NodeId, BackfillMessage);
 
@@ -59,11 +56,6 @@ impl OomKills {
 }
 
 impl HistorySampleSender {
-    /// When the core must wake for the next sample.
-    pub fn deadline(&self) -> Timestamp {
-        self.next_sample_time.after(SAMPLE_DELAY_TOLERANCE)
-    }
-
     /// Never blocks. If the client thread has stalled, the history gets a gap.
     pub fn send(&mut self, sample: HistorySample) {
         let missed_intervals = sample.taken_at.since(self.next_sample_time).as_secs() / STEP_DURATION.as_secs();

@@ -93,6 +93,7 @@ impl NodeComponents {
         self.local_host
             .tick_window_start()
             .min(self.report_repair.tick_window_start())
+            .min(self.digest_sync.tick_window_start())
             .min(self.discovery.tick_window_start())
     }
 

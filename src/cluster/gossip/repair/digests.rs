@@ -22,6 +22,9 @@ const SYNCS_PER_INTERVAL: u32 = 4;
 /// Minimum period. Metadata records rarely diverge, however short T is.
 const SYNC_INTERVAL_MIN: Duration = Duration::from_secs(5);
 
+/// How long a routine comparison waits for another event to wake the process.
+const SYNC_TIMER_SLACK: Duration = Duration::from_secs(1);
+
 /// After a membership change, whose broadcast may be lost, comparisons run ten times as often for this long.
 const FAST_SYNC_DURATION: Duration = Duration::from_secs(10);
 const FAST_SYNC_SPEEDUP: u32 = 10;
@@ -85,7 +88,7 @@ impl ResponseSize {
 #[derive(Clone, Debug)]
 pub(crate) struct DigestSync {
     peer_order: PeerOrder,
-    deadline: Timestamp,
+    next_sync_at: Timestamp,
     fast_sync_until: Timestamp,
     full_response_rate_limit: TokenBucket,
     small_response_rate_limit: TokenBucket,
@@ -228,7 +231,7 @@ impl DigestSync {
     pub fn new(now: Timestamp) -> Self {
         Self {
             peer_order: PeerOrder::default(),
-            deadline: now,
+            next_sync_at: now,
             fast_sync_until: now,
             full_response_rate_limit: TokenBucket::new(now, FULL_RESPONSE_BURST_MAX, FULL_RESPONSE_REFILL_INTERVAL),
             small_response_rate_limit: TokenBucket::new(now, SMALL_RESPONSE_BURST_MAX, SMALL_RESPONSE_REFILL_INTERVAL),
@@ -242,15 +245,23 @@ impl DigestSync {
         }
     }
 
+    /// From this time, any tick starts a comparison.
+    pub fn tick_window_start(&self) -> Timestamp {
+        self.next_sync_at
+    }
+
     pub fn deadline(&self) -> Timestamp {
-        self.deadline
+        if self.next_sync_at <= self.fast_sync_until {
+            return self.next_sync_at;
+        }
+        self.next_sync_at.after(SYNC_TIMER_SLACK)
     }
 
     /// Speeds up comparisons after a membership or metadata change.
     pub fn start_fast_sync(&mut self, now: Timestamp) {
         if self.fast_sync_until <= now {
             // Scale the remaining delay so that hosts stay desynchronised.
-            self.deadline = now.after(self.deadline.since(now) / FAST_SYNC_SPEEDUP);
+            self.next_sync_at = now.after(self.next_sync_at.since(now) / FAST_SYNC_SPEEDUP);
         }
         self.fast_sync_until = now.after(FAST_SYNC_DURATION);
     }
@@ -285,13 +296,13 @@ impl DigestSync {
         wants_digest_match_reply: bool,
         out: &mut Effects,
     ) {
-        if self.deadline > cx.now {
+        if self.next_sync_at > cx.now {
             return;
         }
 
         let delay = (cx.settings.interval / SYNCS_PER_INTERVAL).max(SYNC_INTERVAL_MIN);
         let delay = if cx.now < self.fast_sync_until { delay / FAST_SYNC_SPEEDUP } else { delay };
-        self.deadline = cx.now.after(rng.jitter(delay, 5));
+        self.next_sync_at = cx.now.after(rng.jitter(delay, 5));
         self.rejected_hosts.retain(|_, until| *until > cx.now);
 
         if cx.is_joining || cx.settings.is_disabled(ProtocolMechanism::PeriodicDigestSync) {

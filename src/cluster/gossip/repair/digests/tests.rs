@@ -31,7 +31,7 @@ fn delay_after_tick(fixture: &Fixture, interval: Duration) -> Duration {
         false,
         &mut Effects::new(),
     );
-    digest_sync.deadline().since(fixture.now)
+    digest_sync.tick_window_start().since(fixture.now)
 }
 
 #[test]
@@ -41,6 +41,20 @@ fn sync_period_scales_with_report_interval_above_minimum() {
         let delay = delay_after_tick(&fixture, Duration::from_secs(interval)).as_millis();
         assert!(delay.abs_diff(millis) <= millis / 20, "{delay} with T = {interval} s");
     }
+}
+
+#[test]
+fn routine_sync_waits_for_another_event() {
+    let mut fixture = Fixture::new(2);
+    let mut digest_sync = DigestSync::new(fixture.now);
+    let mut rng = SeededRng::new(1);
+    let peers = PeerFixture::all_responsive();
+    digest_sync.tick(&fixture.context(), &mut rng, &peers.selector(), false, &mut Effects::new());
+
+    fixture.now = digest_sync.deadline().before(Duration::from_secs(1));
+    let mut out = Effects::new();
+    digest_sync.tick(&fixture.context(), &mut rng, &peers.selector(), false, &mut out);
+    assert!(matches!(out[..], [Effect::Send(_, Message::CardHash { .. })]), "{out:?}");
 }
 
 #[test]
