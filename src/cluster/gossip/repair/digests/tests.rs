@@ -65,9 +65,11 @@ fn membership_change_speeds_up_sync_for_ten_seconds() {
     digest_sync.tick(&fixture.context(), &mut rng, &peer_fixture.selector(), false, &mut Effects::new());
     digest_sync.start_fast_sync(fixture.now);
     let mut delays = Vec::new();
+    let fast_until = fixture.now.after(Duration::from_secs(10));
     for _ in 0..24 {
-        delays.push(digest_sync.deadline().since(fixture.now).as_millis());
-        fixture.now = digest_sync.deadline();
+        delays.push(digest_sync.tick_window_start().since(fixture.now).as_millis());
+        fixture.now = digest_sync.tick_window_start();
+        assert_eq!(digest_sync.deadline() == fixture.now, fixture.now <= fast_until);
         digest_sync.tick(&fixture.context(), &mut rng, &peer_fixture.selector(), false, &mut Effects::new());
     }
     let is_short = |delay: &u128| *delay <= 525;
