@@ -24,6 +24,9 @@ const OCCUPANCY_PER_SPEED_CLASS: u32 = USER / 4;
 /// Puts a host with a user or pending job for each core behind all others.
 const FULL: u32 = 100 * USER;
 
+/// Pending work is likelier to compute than a session.
+const USERS_PER_PENDING_JOB: u32 = 2;
+
 /// Further sessions on a full but idle host are mostly forgotten ones. Counting them would keep a class off the servers until
 /// the desktops are overfull.
 const COUNTED_USERS_MAX: u32 = 12 * USER;
@@ -64,13 +67,14 @@ pub(super) fn set_users(hosts: &mut [RankedHost<'_>]) {
 pub(super) fn after_login(ranked: &RankedHost<'_>, rng: &mut SeededRng) -> u32 {
     let cpus = ranked.cores.max(1);
     let users = ranked.users_per_cpu.saturating_mul(cpus);
-    let present = if ranked.is_full { FULL + users.min(COUNTED_USERS_MAX) / cpus } else { ranked.occupancy() };
+    let present =
+        if ranked.is_full { FULL + (users.min(COUNTED_USERS_MAX) + USER / 2) / cpus } else { ranked.occupancy() };
 
     // The new user counts as a random fraction, so that simultaneous users choose different hosts. It is roughly exponentially
     // distributed, which gives each host a chance in proportion to its CPUs.
     let uniform = rng.number_below(USER as usize) as u32;
     let new_user = uniform * USER / (3 * USER - 2 * uniform);
-    let arriving = pending_jobs(ranked).saturating_add(new_user);
+    let arriving = pending_jobs(ranked).saturating_mul(USERS_PER_PENDING_JOB).saturating_add(new_user);
     present.saturating_add(arriving / cpus)
 }
 
