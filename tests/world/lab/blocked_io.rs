@@ -432,7 +432,7 @@ fn daemon_tracks_hostname_changes_unless_name_is_configured() {
         expect_name(&lab, "node7", SECOND * 5);
         let rows = lab[1].table().unwrap().hosts.len();
         assert_eq!(rows, 2, "the old name must have no row");
-        assert!(lab[0].log().contains("this host's name is now node7"));
+        lab.wait_for_log(0, "this host's name is now node7");
 
         let mut lab = lab_with_host_name("localhost", &[], true);
         expect_name(&lab, "host-1", SECOND * 3);

@@ -78,7 +78,7 @@ fn daemon_polls_addresses_if_netlink_is_denied() {
         let position = calls.split(" bind(").position(|call| call.contains("AF_NETLINK")).unwrap();
         let lab = start_traced_lab(&["-e", "trace=bind", "-e", &format!("inject=bind:error=EPERM:when={position}")]);
         check_follows_address(&lab);
-        let log = lab[0].log();
+        let log = lab.wait_for_log(0, POLLING_MESSAGE);
         assert!(log.matches(POLLING_MESSAGE).count() == 1 && log.contains("AF_NETLINK"), "{log}");
     });
 }
@@ -90,6 +90,6 @@ fn daemon_falls_back_to_polling_at_low_fd_limit() {
         lab[0].wrapper = ["prlimit", "--nofile=32"].map(str::to_owned).to_vec();
         start_and_converge(&mut lab);
         check_follows_address(&lab);
-        lab[0].has_logged("limit of 32 open files").unwrap();
+        lab.wait_for_log(0, "limit of 32 open files");
     });
 }

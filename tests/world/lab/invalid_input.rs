@@ -37,7 +37,7 @@ fn check_starts(prepare: impl FnOnce(&mut Host), expected: &[&str]) -> Lab {
         if lab[0].run(&["query"]).status.success() { Ok(()) } else { Err("no response".to_owned()) }
     });
     let dir = lab[0].config_path("").display().to_string();
-    let log = strip_timestamps(&lab[0].log().replace(dir.trim_end_matches('/'), "FOLDER"));
+    let log = strip_timestamps(&lab.wait_for_log(0, "started: ").replace(dir.trim_end_matches('/'), "FOLDER"));
     let is_problem =
         |line: &&str| line.starts_with("WARN ") && !line.contains("this network is open") || line.starts_with("ERROR ");
     let problems: Vec<&str> = log.lines().filter(is_problem).collect();
@@ -82,7 +82,7 @@ fn invalid_seed_lines_are_skipped_with_warning() {
         );
         lab[0].start();
         lab.wait_for("the valid line is used", |lab| lab.all_see_available(&[0, 1]));
-        let log = lab[0].log();
+        let log = lab.wait_for_log(0, "started: ");
         let file = lab[0].config_path("machines.txt").display().to_string();
         for expected in [
             ":1: '256.256.256.256:1288' is neither an address nor a host name; line ignored",
@@ -243,7 +243,7 @@ fn clients_use_tcp_if_runtime_dir_is_unwritable() {
         let expected = format!(
             "WARN no client socket (cannot create {dir}: Permission denied (os error 13)): clients use 127.0.0.1:1990\n"
         );
-        assert!(strip_timestamps(&lab[0].log()).contains(&expected), "{}", lab[0].log());
+        lab.wait_for_log(0, &expected);
         lab[0].kill();
         lab[0].add_args(&["--no-tcp"]);
         let output = lab[0].run_daemon();

@@ -380,7 +380,10 @@ fn detach_option_waits_for_startup_and_reports_errors() {
         let query = |lab: &Lab| lab[0].run(&["query", "--socket", &socket]);
         assert_eq!(query(&lab).stdout, b"host-1\n");
         assert_eq!(fs::read_link(format!("/proc/{}/cwd", daemon.0)).unwrap(), Path::new("/"));
-        assert!(fs::read_to_string(format!("{dir}/1981.log")).unwrap().contains("started: host-1"));
+        lab.wait_for("the start is logged", |_| {
+            let log = fs::read_to_string(format!("{dir}/1981.log")).unwrap();
+            if log.contains("started: host-1") { Ok(()) } else { Err(log) }
+        });
 
         // A second start relays the exit code and error of the daemon that fails.
         let output = lab[0].run_daemon();

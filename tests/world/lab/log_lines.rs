@@ -83,7 +83,7 @@ fn rejected_datagrams_are_summarized_once_a_minute() {
             sent += 1;
             thread::sleep(Duration::from_millis(5));
         }
-        let log = lab[0].log();
+        let log = lab.wait_for_log(0, "rejected datagrams");
         let lines: Vec<&str> = log.lines().skip(initial_lines).collect();
         assert_eq!(lines.len(), 1, "{sent} datagrams: {lines:?}");
         let [line] = lines[..] else { unreachable!() };

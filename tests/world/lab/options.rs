@@ -47,7 +47,7 @@ fn check_option_with_setup(
     wait(&with_settings, settings, &condition);
     let with_defaults = lab_with(&[], "");
     wait(&with_defaults, "the daemon responds", &responds);
-    with_defaults.wait_for("the start is logged", |lab| lab[0].has_logged("started: "));
+    with_defaults.wait_for_log(0, "started: ");
     assert!(!condition(&with_defaults), "the condition also holds without {flags:?}");
 }
 

@@ -117,7 +117,7 @@ fn serves_over_tcp_when_disk_is_full() {
         });
         let output = lab[0].run(&["query", "--socket", "127.0.0.1:1981"]);
         assert_eq!(String::from_utf8_lossy(&output.stdout).lines().count(), 3, "{output:?}");
-        let log = lab[0].log();
+        let log = lab.wait_for_log(0, "No space left on device");
         assert_eq!(log.lines().filter(|line| line.contains("No space left on device")).count(), 1, "one line:\n{log}");
         check_exits_on_sigterm(&mut lab[0], "a full disk");
     });
@@ -134,7 +134,7 @@ fn daemon_tolerates_setsockopt_failures() {
             lab[0].wrapper = strace.map(str::to_owned).to_vec();
             let started = lab.start();
             lab.wait_until("the hosts converge", SECOND * 5, started, |lab| lab.all_see_available(&[0, 1, 2]));
-            let log = lab[0].log();
+            let log = lab.wait_for_log(0, "started: ");
             assert_eq!(log.lines().filter(|line| line.contains("this kernel does not support ")).count(), 1, "{log}");
             check_exits_on_sigterm(&mut lab[0], errno);
         }
@@ -171,7 +171,7 @@ fn timing_signal_storm_does_not_block_daemon() {
             let sent = storm.join().unwrap();
             assert!(sent >= 15_000, "{sent}");
         });
-        let log = lab[0].log();
+        let log = lab.wait_for_log(0, "reloaded");
         let reloads = log.lines().filter(|line| line.contains("reloaded")).count();
         assert!((1..=6).contains(&reloads), "reloaded {reloads} times, expected at most once a second:\n{log}");
         assert!(!log.contains("ERROR"), "{log}");

@@ -254,6 +254,13 @@ impl Lab {
         self.wait_until(description, TIMEOUT / TIMEOUT_FACTOR, Instant::now(), condition);
     }
 
+    /// Waits until host `index` has logged `text`, and returns its log. A daemon can answer before it has written a line.
+    #[track_caller]
+    pub fn wait_for_log(&self, index: usize, text: &str) -> String {
+        self.wait_for("the line is logged", |lab| lab[index].has_logged(text));
+        self[index].log()
+    }
+
     /// Waits until `condition` holds, and returns the time elapsed since `since`.
     ///
     /// # Panics
