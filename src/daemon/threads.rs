@@ -198,6 +198,29 @@ impl Threads {
             core.snapshot(SnapshotRequest::Refresh),
         );
 
+        {
+            let commands = commands.clone();
+            let local = seeds::LocalEndpoint { listen: address::listen_address(&settings), port: settings.port.get() };
+            let shared = Arc::clone(&shared);
+            spawn("seeds", move || {
+                let store_seed_entries = |lines| *shared.seeds() = lines;
+                seeds::resolver_loop(
+                    &resolver_requests,
+                    &commands,
+                    local,
+                    is_discovery_enabled,
+                    || shared.has_no_peer_contact(),
+                    store_seed_entries,
+                );
+            })?;
+        }
+
+        // The resolver answers before any lookup. Until then, a client would be told that there are no seeds.
+        let _ = resolver.send(seeds::ResolverRequest::SetSeeds(seed_hosts));
+        let mut first_seeds = channel::Select::new();
+        first_seeds.recv(&core.commands);
+        first_seeds.ready();
+
         let stop = Arc::new(AtomicBool::new(false));
         let client_thread_waker = Arc::clone(&reservation_handle.waker);
         let client_exit_receiver = {
@@ -239,30 +262,11 @@ impl Threads {
             client_exit_receiver
         };
 
-        {
-            let commands = commands.clone();
-            let local = seeds::LocalEndpoint { listen: address::listen_address(&settings), port: settings.port.get() };
-            let shared = Arc::clone(&shared);
-            spawn("seeds", move || {
-                let store_seed_entries = |lines| *shared.seeds() = lines;
-                seeds::resolver_loop(
-                    &resolver_requests,
-                    &commands,
-                    local,
-                    is_discovery_enabled,
-                    || shared.has_no_peer_contact(),
-                    store_seed_entries,
-                );
-            })?;
-        }
-
         if let Some(socket) = helper_socket {
             let facts_dir = paths.map(|paths| paths.settings.with_file_name(FACTS_DIR));
             start_helpers(&socket, &machine, &proc_root, facts_dir, &settings)?;
         }
 
-        // Answered by the resolver with the first seeds.
-        let _ = resolver.send(seeds::ResolverRequest::SetSeeds(seed_hosts));
         let (exit_guard, core_exit_receiver) = channel::bounded::<()>(0);
         spawn("core", move || {
             core.run(file_limit);
