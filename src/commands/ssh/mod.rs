@@ -49,6 +49,7 @@ pub fn run(args: &SshArgs, console: &Console) -> Result<Exit, Failure> {
 
 fn log_in(args: &SshArgs, launcher: &Launcher<'_>, console: &Console) -> Result<Exit, Failure> {
     demo::reject_unusable_demo(&launcher.query().daemon)?;
+    demo::register_caller(&launcher.query().daemon);
     if needs_reservation(args) {
         return reserved::log_in(args, launcher, console);
     }
