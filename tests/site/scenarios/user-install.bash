@@ -12,7 +12,8 @@ as "$ada" gpu1 'loginctl enable-linger; /opt/peermon/install.sh --user'
 wait_for_logout "$ada" gpu1
 expect 0 as "$ada" gpu1 'systemctl --user is-active peermon; peermon query --all --count'
 printed '^1$'
-on gpu2 "systemctl stop user@\$(id -u $ada)"
+# For up to a minute, gpu2 would remember that the unit's directory was missing.
+on gpu2 "systemctl stop user@\$(id -u $ada); echo 2 >/proc/sys/vm/drop_caches"
 expect 0 as "$ada" gpu2 'systemctl --user show -p ActiveState -p UnitFileState peermon; peermon query --all --count; peermon gpus'
 printed UnitFileState=enabled
 printed ActiveState=inactive
