@@ -16,6 +16,9 @@ const CONSOLE_IN_USE_BIT: u8 = 0x80;
 const DEPRIORITIZE_HOST_BIT: u8 = 0x40;
 const USERS_MAX: u8 = 0x3f;
 
+/// Up to this many logins of an account are probably those of one person.
+const TERMINALS_PER_PERSON: u32 = 3;
+
 /// Limits on the number of names in the host metadata and on their total length, including separators.
 const USER_NAMES_MAX: usize = 8;
 const USER_NAMES_BYTES_MAX: usize = 64;
@@ -53,7 +56,7 @@ pub(super) const USER_NAMES_FACT: Fact = Fact::optional(
     },
 );
 
-/// The most remote logins that one account has, if that exceeds the number of users. A class may share an account.
+/// The most remote logins that one account has, if they suggest more people than users. A class may share an account.
 pub(super) const SHARED_ACCOUNT_FACT: Fact =
     Fact::optional(SHARED_ACCOUNT_FACT_NUMBER, FactKind::Report, &[], |bytes| bytes.len() == 1, |_, _| false);
 
@@ -173,7 +176,7 @@ impl UserPresence {
     /// Adds the most remote `logins` that one account has.
     pub fn add_shared_account_to_facts(self, facts: &mut HostFacts, logins: u32) {
         let logins = logins.min(USERS_MAX.into());
-        if logins > self.users {
+        if logins > self.users.max(TERMINALS_PER_PERSON) {
             facts.report_facts.put(SHARED_ACCOUNT_FACT_NUMBER, &[logins as u8]);
         }
     }
