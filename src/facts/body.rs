@@ -11,6 +11,7 @@ use super::custom::ORIGINAL_TEXT_FACT;
 use super::disk_used::DISK_USED_FACT;
 use super::fact::{Encoding, FactKind};
 use super::processor::PROCESSOR_FACT;
+use super::recent_load::PEAK_FACT;
 use crate::model::cbor::limits::REPORT_LEN_MAX;
 use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::{Body, Label, LocalSample, OptionalFacts};
@@ -75,7 +76,7 @@ impl HostFacts {
         let mut facts = Cow::Borrowed(&self.report_facts);
         let mut body = self.write(FactKind::Report, &facts);
         // An oversized report would not be sent at all.
-        for expendable in [ACTIVITY_FACT.number, ORIGINAL_TEXT_FACT.number] {
+        for expendable in [PEAK_FACT.number, ACTIVITY_FACT.number, ORIGINAL_TEXT_FACT.number] {
             if REPORT_HEADER_BYTES_MAX + body.0.len() > REPORT_LEN_MAX {
                 facts.to_mut().remove(expendable);
                 body = self.write(FactKind::Report, &facts);

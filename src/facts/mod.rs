@@ -125,6 +125,7 @@ pub const FACTS: &[Fact] = &[
     placement_summary::PLACEMENT_SUMMARY_FACT,
     disk_used::DISK_USED_FACT,
     users::SHARED_ACCOUNT_FACT,
+    recent_load::PEAK_FACT,
     #[cfg(feature = "test-fact")]
     memory_used::MEMORY_USED_FACT,
 ];

@@ -11,9 +11,17 @@ use super::varint;
 use crate::model::HostView;
 
 const FACT_NUMBER: u32 = 16;
+const PEAK_FACT_NUMBER: u32 = 56;
+
+/// A smaller difference from the mean is noise, and would lengthen the reports of idle hosts.
+const ENDED_HUNDREDTHS_MIN: u32 = 50;
 
 pub(super) const RECENT_LOAD_FACT: Fact =
     Fact::optional(FACT_NUMBER, FactKind::Report, FIELDS, |bytes| varint::read(bytes).is_some(), is_urgent_change);
+
+/// The longest run queue of the last 5 s. It is present only while the mean still includes tasks that have ended.
+pub(super) const PEAK_FACT: Fact =
+    Fact::optional(PEAK_FACT_NUMBER, FactKind::Report, &[], |bytes| varint::read(bytes).is_some(), |_, _| false);
 
 const FIELDS: &[Field] =
     &[Field::new("recent_load", "RECENT", "runnable tasks, averaged over the last 10 s", Unit::Jobs, |host| {
@@ -28,6 +36,12 @@ pub fn from_host(host: &HostView) -> Option<u32> {
     host.further.get(FACT_NUMBER).and_then(varint::read)
 }
 
+/// The value without the tasks that have just ended.
+#[must_use]
+pub fn still_running(host: &HostView) -> Option<u32> {
+    host.further.get(PEAK_FACT_NUMBER).and_then(varint::read).or_else(|| from_host(host))
+}
+
 /// Explains a load average that running tasks do not account for. Linux also counts tasks in uninterruptible sleep.
 #[must_use]
 pub fn high_load_explanation(host: &HostView) -> Option<&'static str> {
@@ -40,6 +54,13 @@ pub fn high_load_explanation(host: &HostView) -> Option<&'static str> {
 /// Adds the value to this host's facts.
 pub fn add_to_facts(facts: &mut HostFacts, hundredths: u32) {
     varint::write(hundredths, |bytes| facts.report_facts.put(FACT_NUMBER, bytes));
+}
+
+/// Adds the latest peak, if it is clearly below the mean in `facts`.
+pub fn add_peak_to_facts(facts: &mut HostFacts, hundredths: u32) {
+    if from_facts(facts).is_some_and(|mean| mean.saturating_sub(hundredths) >= ENDED_HUNDREDTHS_MIN) {
+        varint::write(hundredths, |bytes| facts.report_facts.put(PEAK_FACT_NUMBER, bytes));
+    }
 }
 
 pub(super) fn from_facts(facts: &HostFacts) -> Option<u32> {

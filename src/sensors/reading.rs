@@ -209,6 +209,9 @@ impl Readings {
         if let Some(hundredths) = self.run_queue.mean(now) {
             recent_load::add_to_facts(&mut facts, hundredths);
         }
+        if let Some(hundredths) = self.run_queue.latest_peak(now) {
+            recent_load::add_peak_to_facts(&mut facts, hundredths);
+        }
         if let Some(cores) = self.physical_cores {
             physical_cores::add_to_facts(&mut facts, cores);
         }

@@ -9,6 +9,9 @@ use crate::model::Timestamp;
 /// The averaging window, so that a task that runs only briefly does not count as load.
 const AVERAGING_WINDOW: Duration = Duration::from_secs(10);
 
+/// Tasks that have not run for this long have probably ended.
+const PEAK_WINDOW: Duration = Duration::from_secs(5);
+
 /// The recent samples, in hundredths of a task.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RunQueueSamples(VecDeque<(Timestamp, u32)>);
@@ -23,13 +26,17 @@ impl RunQueueSamples {
 
     /// The mean in hundredths, or `None` without recent samples.
     pub fn mean(&self, now: Timestamp) -> Option<u32> {
-        let recent = self
-            .0
-            .iter()
-            .filter(|(sampled_at, _)| now.since(*sampled_at) <= AVERAGING_WINDOW)
-            .map(|(_, tasks)| u64::from(*tasks));
+        let recent = self.within(AVERAGING_WINDOW, now).map(u64::from);
         let (count, sum) = recent.fold((0, 0), |(count, sum), tasks| (count + 1, sum + tasks));
         (sum + count / 2).checked_div(count).and_then(|mean| u32::try_from(mean).ok())
+    }
+
+    pub fn latest_peak(&self, now: Timestamp) -> Option<u32> {
+        self.within(PEAK_WINDOW, now).max()
+    }
+
+    fn within(&self, window: Duration, now: Timestamp) -> impl Iterator<Item = u32> {
+        self.0.iter().filter(move |(sampled_at, _)| now.since(*sampled_at) <= window).map(|(_, tasks)| *tasks)
     }
 }
 
@@ -54,6 +61,16 @@ mod tests {
         // Ten seconds hold eleven samples, counting both ends.
         assert_eq!(queue.mean(now), Some(182));
         assert_eq!(queue.mean(now.after(Duration::from_secs(11))), None);
+    }
+
+    #[test]
+    fn peak_outlasts_a_short_pause() {
+        let mut queue = RunQueueSamples::default();
+        for (second, tasks, peak) in [(0, 800, 800), (2, 0, 800), (4, 100, 800), (6, 0, 100)] {
+            let now = Timestamp::ZERO.after(Duration::from_secs(second));
+            queue.push(now, tasks);
+            assert_eq!(queue.latest_peak(now), Some(peak));
+        }
     }
 
     #[test]

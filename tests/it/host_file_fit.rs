@@ -244,6 +244,20 @@ fn run_queue_shows_starts_and_ends() {
 }
 
 #[test]
+fn ended_job_frees_its_host_before_the_mean_does() {
+    let host = |name, load, mean: u32, peak: u32| {
+        with_facts(host_with_load(name, load, 8, 64), |facts| {
+            recent_load::add_to_facts(facts, mean * 100);
+            recent_load::add_peak_to_facts(facts, peak * 100);
+        })
+    };
+    assert_eq!(choices(&[host("running", 1.0, 1, 1), host("ended", 1.0, 4, 0)], "-s cores"), ["ended"]);
+    for load in [2.0, 7.0] {
+        assert_eq!(choices(&[host("idle", 0.0, 0, 0), host("pausing", load, 4, 0)], "-s cores"), ["idle"]);
+    }
+}
+
+#[test]
 fn idle_lab_causes_no_warning() {
     assert_eq!(warnings(&lab(&[(0.9, 64); 3]), "-n 3"), "");
 

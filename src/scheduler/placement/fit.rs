@@ -125,7 +125,7 @@ impl Room<'_> {
 #[must_use]
 pub fn busy_cpus(host: &HostView, pending_hundredths: u32) -> u32 {
     let load = host.load1_hundredths.unwrap_or(0);
-    let running = recent_load::from_host(host).unwrap_or(load);
+    let running = recent_load::still_running(host).unwrap_or(load);
     // What the run queue has beyond the load average may be the pending work.
     let expected = running.max(load.min(running).saturating_add(pending_hundredths));
     whole_tasks(expected).max(QueueState::from_host(host).reserved_cpus)
