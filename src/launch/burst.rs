@@ -5,8 +5,8 @@
 
 use crate::cli::host_query::HostQuery;
 use crate::client::Client;
-use crate::model::{NodeId, PLACEMENT_CANDIDATES_MAX, PlacementCandidate};
-use crate::scheduler::placement::{RankedHost, Ranking};
+use crate::model::NodeId;
+use crate::scheduler::placement::Ranking;
 
 /// Records a job on the host that is best now, and moves that host to the front. Returns `None` if no job was recorded,
 /// because the policy ignores pending jobs or the daemon is too old. The ranking is then still valid.
@@ -15,7 +15,7 @@ pub(super) fn place_on_best_host(query: &HostQuery, ranking: &mut Ranking<'_>) -
         return None;
     }
 
-    let candidates = ranking.preferred().iter().take(PLACEMENT_CANDIDATES_MAX).map(to_candidate).collect();
+    let candidates = ranking.candidates();
     // A separate connection, because an older daemon hangs up after a request that it does not know.
     let chosen_host_id =
         Client::connect(&query.daemon, &query.settings.environment).ok()?.place_on_best_candidate(candidates).ok()?;
@@ -23,13 +23,4 @@ pub(super) fn place_on_best_host(query: &HostQuery, ranking: &mut Ranking<'_>) -
     let index = ranking.eligible.iter().position(|ranked| ranked.host.id == chosen_host_id)?;
     ranking.eligible[..=index].rotate_right(1);
     Some(chosen_host_id)
-}
-
-fn to_candidate(ranked: &RankedHost<'_>) -> PlacementCandidate {
-    PlacementCandidate {
-        id: ranked.host.id,
-        cost_thousandths: (ranked.cost.total() * 1000.0).round() as u32,
-        pending_hundredths: ranked.host.pending_hundredths,
-        cores: ranked.cores,
-    }
 }

@@ -70,6 +70,7 @@ const LAYERS: &[Layer] = &[
             "facts",
             "wire",
             "scheduler::placement::advertised",
+            "scheduler::placement::burst",
             "scheduler::placement::pending",
             "scheduler::reservation",
             "os",

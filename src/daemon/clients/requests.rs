@@ -28,7 +28,8 @@ use crate::model::{
 };
 use crate::os::clock;
 use crate::os::process::identity::machine_identity;
-use crate::scheduler::placement::pending::{ClientProcess, PendingJobs, PlacedJobs, UserId, choose_candidate};
+use crate::scheduler::placement::pending::{ClientProcess, PendingJobs, PlacedJobs, UserId};
+use crate::scheduler::placement::{advertised, burst};
 use crate::wire::client::{
     DRAIN_NOT_SAVED_MESSAGE, DrainOrder, FrameError, HostTable, Placement, Reply, Request, decode_request,
     encode_reply, encode_table,
@@ -324,7 +325,11 @@ impl RequestHandler {
                 remote_pending_job_count,
             )
         };
-        let Some(id) = choose_candidate(candidates, pending) else { return Reply::Refused("no candidates".to_owned()) };
+        let active_peers = advertised::count_active_peers(self.rows.peer_placements(now, snapshot.local_id));
+        let seed = snapshot.local_id.as_u64() ^ now.as_micros().unsigned_abs();
+        let Some(id) = burst::choose(candidates, pending, active_peers, seed) else {
+            return Reply::Refused("no candidates".to_owned());
+        };
 
         // This has a rate limit of its own, so that the client can still report that it had to use another host.
         let client = ClientProcess { process: !client.process, ..client };

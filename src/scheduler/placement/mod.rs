@@ -5,6 +5,7 @@
 //! [`dns_selection`] selects the hosts for a DNS name. [`fit_slots`] chooses those of a parallel job.
 
 pub mod advertised;
+pub mod burst;
 mod criteria;
 pub mod dns_selection;
 mod filter;

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::facts::recent_load;
-use crate::model::{HostView, NodeId, PlacementCandidate, Timestamp};
+use crate::model::{HostView, NodeId, Timestamp};
 
 /// The decay of a job per hundredth of a second: e^(-0.01 s / 60 s), using the time constant of the kernel's 1-minute
 /// load average. Integer powers avoid linking libm, which would add a sixteenth to the daemon's resident memory.
@@ -57,9 +57,6 @@ const TRACKED_USERS_MAX: usize = 256;
 /// Maximum (user, host) pairs remembered, enough for two users to cover the largest table. Beyond this, the user with
 /// the most entries is evicted.
 const USER_HOST_PAIRS_MAX: usize = 32_768;
-
-/// The default tolerance for ties. Within it, the client's order of its candidates knows better than their costs.
-const TIED_COST_THOUSANDTHS: u64 = 100;
 
 /// Values below half a hundredth are neither shown nor kept.
 const NEGLIGIBLE_JOB_COUNT: f64 = 0.005;
@@ -336,30 +333,6 @@ impl PendingJobs {
     }
 }
 
-/// Chooses among hosts that a client ranked, best first. Their pending load may have risen since. The client's own
-/// choice, which includes its tie-breaking, is kept unless other jobs have been placed on that host.
-pub fn choose_candidate(
-    candidates: &[PlacementCandidate],
-    pending_hundredths: impl Fn(&PlacementCandidate) -> u32,
-) -> Option<NodeId> {
-    let added_load_hundredths =
-        |candidate: &PlacementCandidate| pending_hundredths(candidate).saturating_sub(candidate.pending_hundredths);
-    let cost = |candidate: &&PlacementCandidate| {
-        let added_cost = u64::from(added_load_hundredths(candidate)) * 10 / u64::from(candidate.cores.max(1));
-        u64::from(candidate.cost_thousandths) + added_cost
-    };
-
-    let first = candidates.first()?;
-    if added_load_hundredths(first) == 0 {
-        return Some(first.id);
-    }
-
-    let cheapest = candidates.iter().min_by_key(cost)?;
-    let mut unchanged = candidates.iter().filter(|candidate| added_load_hundredths(candidate) == 0);
-    let tied = unchanged.find(|candidate| cost(candidate) <= cost(&cheapest) + TIED_COST_THOUSANDTHS);
-    Some(tied.unwrap_or(cheapest).id)
-}
-
 fn job_cap_for_owner(cores: Option<u32>) -> f64 {
     OWN_JOBS_PER_CORE_MAX * f64::from(cores.unwrap_or(1))
 }
@@ -480,48 +453,6 @@ mod tests {
                 total_pending(&pending, at_second(second))
             );
         }
-    }
-
-    /// Places `jobs` that all ranked the same idle hosts, and returns the number on each host.
-    fn place_burst(cores: [u32; 3], jobs: u64) -> [u32; 3] {
-        let candidates = [0, 1, 2].map(|index: u16| {
-            let cores = cores[usize::from(index)];
-            PlacementCandidate { id: host(index), cost_thousandths: 1000 / cores, pending_hundredths: 0, cores }
-        });
-        let load = |pending: &PendingJobs, candidate: &PlacementCandidate| {
-            pending.pending_load_hundredths(START, ADA, candidate.id, Some(candidate.cores), 0.0)
-        };
-        let mut pending = PendingJobs::default();
-        for process in 0..jobs {
-            let id = choose_candidate(&candidates, |candidate| load(&pending, candidate)).unwrap();
-            let placed = PlacedJobs { id, count: 1, cores: Some(8) };
-            pending.record_placements(START, ClientProcess { process, ..CLIENT }, [placed]).unwrap();
-        }
-        candidates.map(|candidate| load(&pending, &candidate) / 100)
-    }
-
-    #[test]
-    fn simultaneous_jobs_spread_in_proportion_to_cores() {
-        assert_eq!(place_burst([8, 4, 2], 14), [8, 4, 2]);
-        assert_eq!(place_burst([8, 4, 2], 24), [14, 7, 3]);
-        assert_eq!(place_burst([4, 4, 4], 12), [4, 4, 4]);
-    }
-
-    #[test]
-    fn single_job_goes_to_first_choice_host() {
-        assert_eq!(place_burst([4, 8, 2], 1), [1, 0, 0]);
-    }
-
-    #[test]
-    fn collision_keeps_the_order_of_ties() {
-        let candidates = [(0, 206), (1, 206), (2, 200)].map(|(number, cost_thousandths)| PlacementCandidate {
-            id: host(number),
-            cost_thousandths,
-            pending_hundredths: 0,
-            cores: 8,
-        });
-        let pending = |candidate: &PlacementCandidate| if candidate.id == host(0) { 100 } else { 0 };
-        assert_eq!(choose_candidate(&candidates, pending), Some(host(1)));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use super::criteria::{ExclusionReason, SelectionCriteria};
 use super::policy::{Cost, Policy};
 use super::{occupancy, ties};
 use crate::facts::lacks_sshd;
-use crate::model::{HostState, HostView, SeededRng, is_advertisable};
+use crate::model::{HostState, HostView, PLACEMENT_CANDIDATES_MAX, PlacementCandidate, SeededRng, is_advertisable};
 
 /// Hosts report their own size and may lie, so core counts are capped at this multiple of the median.
 const CORES_TO_MEDIAN_RATIO_MAX: u32 = 8;
@@ -58,6 +58,18 @@ impl<'a> Ranking<'a> {
             Some(last) => &self.eligible[..=last],
             None => &self.eligible,
         }
+    }
+
+    /// The hosts that a client offers to the daemon, best first.
+    #[must_use]
+    pub fn candidates(&self) -> Vec<PlacementCandidate> {
+        let to_candidate = |ranked: &RankedHost<'_>| PlacementCandidate {
+            id: ranked.host.id,
+            cost_thousandths: (ranked.cost.total() * 1000.0).round() as u32,
+            pending_hundredths: ranked.host.pending_hundredths,
+            cores: ranked.cores,
+        };
+        self.preferred().iter().take(PLACEMENT_CANDIDATES_MAX).map(to_candidate).collect()
     }
 
     /// The number of hosts tied for best under `policy`, including the best one.

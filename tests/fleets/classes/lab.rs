@@ -4,10 +4,12 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use peermon::facts::{HostFacts, HostFlags, Processor, UserPresence, physical_cores, recent_load};
-use peermon::model::{HostView, Timestamp};
-use peermon::scheduler::placement::advertised::{PeerPlacements, RecentPlacements, remote_pending_jobs};
+use peermon::model::{HostView, PlacementCandidate, Timestamp};
+use peermon::scheduler::placement::advertised::{
+    PeerPlacements, RecentPlacements, count_active_peers, remote_pending_jobs,
+};
 use peermon::scheduler::placement::pending::{ClientProcess, PendingJobs, PlacedJobs, UserId};
-use peermon::scheduler::placement::{Policy, Ranking, SelectionCriteria, rank};
+use peermon::scheduler::placement::{Policy, Ranking, SelectionCriteria, burst, rank};
 use rand::{Rng, RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 
@@ -18,6 +20,7 @@ use crate::rows;
 const REPORT_SECONDS: f64 = 20.0;
 const SAMPLE_SECONDS: u32 = 2;
 const RUN_QUEUE_SAMPLES: usize = 6;
+const PEAK_SAMPLES: usize = 3;
 const EARLY_REPORTS_MAX: f64 = 3.0;
 
 /// The seconds until peers have a report. The tests in `ages` and `placement` measure them with real gossip.
@@ -103,6 +106,8 @@ impl Host {
         physical_cores::add_to_facts(&mut facts, machine.cores);
         Processor { max_mhz: Some(machine.mhz), ..Processor::default() }.add_to_facts(&mut facts);
         recent_load::add_to_facts(&mut facts, self.recent_load());
+        let peak = self.run_queue.iter().rev().take(PEAK_SAMPLES).max().unwrap();
+        recent_load::add_peak_to_facts(&mut facts, peak * 100);
 
         if machine.counts_users {
             let console = machine.has_console_user;
@@ -199,14 +204,19 @@ impl Lab {
         }
     }
 
+    /// The placements that `origin` has received, with the ages of their reports.
+    fn peer_placements(&self, origin: usize) -> impl Iterator<Item = (&PeerPlacements, Duration)> {
+        let peers = self.hosts.iter().enumerate().filter(move |(index, _)| *index != origin);
+        peers.filter_map(|(_, host)| {
+            let report = &host.reports[0];
+            Some((report.placements.as_ref()?, Duration::from_secs_f64(self.now - report.made_at)))
+        })
+    }
+
     /// The table that the daemon of host `origin` gives to `user`.
     pub fn table(&self, origin: usize, user: u32) -> Vec<HostView> {
         let reports = self.hosts.iter().map(|host| &host.reports[0]);
-        let peers = reports.clone().enumerate().filter(|(index, _)| *index != origin);
-        let placements = peers.filter_map(|(_, report)| {
-            Some((report.placements.as_ref()?, Duration::from_secs_f64(self.now - report.made_at)))
-        });
-        let remote = remote_pending_jobs(placements, reports.clone().map(|report| report.view.id));
+        let remote = remote_pending_jobs(self.peer_placements(origin), reports.clone().map(|report| report.view.id));
 
         let mut table: Vec<HostView> = reports.map(|report| report.view.clone()).collect();
         for host in &mut table {
@@ -220,6 +230,14 @@ impl Lab {
 
     pub fn rank<'a>(&mut self, table: &'a [HostView], policy: Policy) -> Ranking<'a> {
         rank(table, &SelectionCriteria::unfiltered(policy), self.rng.next_u64())
+    }
+
+    /// The final choice of the daemon of `origin`.
+    pub fn choose(&self, origin: usize, ranking: &Ranking<'_>) -> usize {
+        let active_peers = count_active_peers(self.peer_placements(origin));
+        let pending = |candidate: &PlacementCandidate| candidate.pending_hundredths;
+        let id = burst::choose(&ranking.candidates(), pending, active_peers, self.now.to_bits()).unwrap();
+        self.hosts.iter().position(|host| host.identity.id == id).unwrap()
     }
 
     /// Reports a number of jobs for each host to the daemon of `origin`.

@@ -10,7 +10,7 @@ use rand::seq::IndexedRandom;
 
 use super::lab::{Lab, index_of};
 use super::machines::{DESKTOP, EQUAL, Machine, PARTLY_BUSY, SITES, Site};
-use super::{BALANCED, Results, classic, limit, mean};
+use super::{BALANCED, Results, classic, mean};
 
 const SEEDS: u64 = 20;
 const CRON_SECONDS: f64 = 60.0;
@@ -106,7 +106,9 @@ impl Name {
 
 fn smarter_ssh(lab: &mut Lab, policy: Policy, origin: usize, user: u32) -> usize {
     let table = lab.table(origin, user);
-    let host = index_of(lab.rank(&table, policy).eligible[0].host);
+    let ranking = lab.rank(&table, policy);
+    let host =
+        if policy.weighs_expected_load() { lab.choose(origin, &ranking) } else { index_of(ranking.eligible[0].host) };
     lab.place(origin, user, &[(host, 1)]);
     host
 }
@@ -193,17 +195,12 @@ fn score(site: Site, class: Class, tool: Tool) -> f64 {
 
 #[test]
 fn logins_are_nearly_optimal() {
-    // One student with three terminals looks like three with one account, and this lab has hardly a core to spare.
-    let known_losses = [("small virtual hosts", TERMINALS.name, 1.2)];
-
     let mut results = Results::new("smarterSSH, static name, PeerMon 1.1");
     for site in SITES {
         for class in [LONE, EDITING, COMPUTING, RUSH, SIMULTANEOUS, TRICKLE, TERMINALS] {
             let tools = [Tool::SmarterSsh(BALANCED), Tool::StaticName, Tool::SmarterSsh(CLASSIC)];
             let scores = tools.map(|tool| score(site, class, tool));
-            // Within one second, a quarter of the class chooses before gossip can report the first choice.
-            let goal = if class.name == SIMULTANEOUS.name { 1.3 } else { 1.15 };
-            results.add(site, class.name, &scores, scores[0] <= limit(goal, site, class.name, &known_losses));
+            results.add(site, class.name, &scores, scores[0] <= 1.15);
         }
     }
     results.check();

@@ -20,12 +20,6 @@ fn mean(values: impl IntoIterator<Item = f64>) -> f64 {
     values.iter().sum::<f64>() / values.len() as f64
 }
 
-/// The limit of a row. `known_losses` lists those that miss the `goal`, each with a score that it must not exceed.
-fn limit(goal: f64, site: Site, users: &str, known_losses: &[(&str, &str, f64)]) -> f64 {
-    let loss = known_losses.iter().find(|loss| loss.0 == site.name && loss.1 == users);
-    loss.map_or(goal, |loss| loss.2)
-}
-
 /// A table of scores, which is printed whole before any row fails the test.
 struct Results {
     text: String,

@@ -5,7 +5,7 @@ use rand::RngExt;
 
 use super::lab::{Host, Lab, index_of};
 use super::machines::{EIGHT_CORES, MPI_COURSE, Machine, SITES, Site};
-use super::{BALANCED, Results, classic, limit, mean};
+use super::{BALANCED, Results, classic, mean};
 
 const SEEDS: u64 = 4;
 const COURSE_SECONDS: u32 = 3_600;
@@ -196,16 +196,13 @@ fn course_gets_idle_cores() {
 
 #[test]
 fn default_order_keeps_up_with_the_others() {
-    // The newest hosts hold only one job. A second user gets others, even if the first file is never used.
-    let known_losses = [("three generations", "mixed delays", 1.35)];
-
     let mut results = Results::new("autoMPIgen, random, PeerMon 1.1");
     for site in SITES {
         for course in COURSES {
             let best = mean(play(site, course, None).run_times);
             let scores = ORDERS.map(|policy| mean(play(site, course, Some(policy)).run_times) / best);
             let goal = 1.05 * scores[1].min(scores[2]);
-            results.add(site, course.name, &scores, scores[0] <= limit(goal, site, course.name, &known_losses));
+            results.add(site, course.name, &scores, scores[0] <= goal);
         }
     }
     results.check();
