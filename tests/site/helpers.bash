@@ -116,7 +116,7 @@ copy_release() { in_parallel "${HOSTS[*]}" copy_to "$state/release" /opt/peermon
 remove_system_network() {
     rm -f "$state/installed"
     on_hosts '[ ! -e /usr/local/lib/systemd/system/peermon.service ] || systemctl --quiet disable --now peermon
-        rm -rf /usr/local/*/* /etc/peermon /var/lib/peermon'
+        rm -rf /usr/local/*/* /etc/peermon /var/lib/peermon /etc/init.d/peermon /etc/rc?.d/???peermon'
 }
 
 # Gives the hosts system daemons of the release under test. Staging it outside the guests takes a fraction of install.sh's time.
