@@ -91,6 +91,14 @@ fn purge_hosts(hosts: &[SshHost], transport: &SshTransport, console: &Console) -
     let request = RemoteRequest::new(&AgentRequest::Purge, REQUEST_TIMEOUT);
     let outcomes = send_to_all_hosts(hosts, &request, transport, "removing files", console)?;
 
+    // In an NFS home, the first host to delete the executable crashes it on the others. They then find nothing left to do.
+    let unfinished: Vec<SshHost> =
+        failed_hosts_with_errors(&outcomes).into_iter().map(|(host, _)| host.clone()).collect();
+    if unfinished.is_empty() {
+        return Ok(());
+    }
+    let outcomes = send_to_all_hosts(&unfinished, &request, transport, "removing files", console)?;
+
     let failed_hosts = failed_hosts_with_errors(&outcomes);
     let hint = "try again to remove the remaining files; the daemons are down";
     if let Some(failure) = summarise_failures(&failed_hosts, hosts.len(), hint) {

@@ -34,6 +34,28 @@ fn hosts_with_shared_home_share_executable_and_key() {
     assert_eq!(lab.workstation.stdout_of(&format!("ls -A {NET_DIR}")), "lock\n");
 }
 
+/// Stands in for a program that NFS takes away from node2 while both hosts purge.
+const VANISHING_PROGRAM: &str = r#"#!/bin/sh
+[ "$1" = net ] || exec /mnt/peermon "$@"
+request=$(cat)
+case $(uname -n)$request in
+node1*[Pp]urge*) until [ -e ~/crashed ]; do sleep 0.1; done ;;
+node2*[Pp]urge*) touch ~/crashed; kill -BUS $$ ;;
+esac
+echo "$request" | /mnt/peermon "$@"
+"#;
+
+#[test]
+fn purge_survives_losing_the_shared_executable() {
+    let Some(lab) = SshLab::new(2, Homes::Shared) else { return };
+    lab.stdout_as("ada", "peermon net up node1 node2 && peermon net down");
+    std::fs::write(lab.workstation.path("/mnt/lab/vanishing"), VANISHING_PROGRAM).unwrap();
+    lab.stdout_on(1, &format!("install -o ada /mnt/lab/vanishing {NET_DIR}/bin/peermon"));
+
+    lab.stdout_as("ada", "peermon net down --purge && test -e ~/crashed");
+    assert_eq!(lab.workstation.stdout_of(&format!("ls -A {NET_DIR}")), "lock\n");
+}
+
 #[test]
 fn concurrent_up_commands_start_one_daemon_per_host() {
     let Some(lab) = SshLab::new(2, Homes::Shared) else { return };
