@@ -509,6 +509,8 @@ fn flood_of_new_hosts_does_not_evict_existing_history() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(if cfg!(feature = "full-tests") { 256 } else { 32 }))]
+
     #[test]
     fn metric_encoding_error_is_bounded(value in 0.0_f64..1_500.0) {
         let round_trip = |metric: Metric, value| metric.decode(metric.encode(value)).unwrap();

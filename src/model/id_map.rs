@@ -131,6 +131,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(if cfg!(feature = "full-tests") { 256 } else { 32 }))]
+
         #[test]
         fn id_map_behaves_like_btree_map_and_reuses_slots(
             changes in prop::collection::vec((id(), any::<Option<u8>>(), id()), 0..300),

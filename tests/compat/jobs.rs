@@ -248,7 +248,8 @@ fn spawn<'scope, T: Send + 'scope>(
 }
 
 fn check_each(check: fn(&Scenario, &Recording, &str)) {
-    for batch in recordings().chunks(5) {
+    let step = if cfg!(feature = "full-tests") { 1 } else { 4 };
+    for batch in recordings().chunks(5).step_by(step) {
         thread::scope(|scope| {
             for (scenario, recording, protocol) in batch {
                 spawn(scope, scenario, move || check(scenario, recording, protocol));

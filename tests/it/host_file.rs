@@ -61,6 +61,10 @@ fn check_kill_at_every_syscall() {
     let names: Vec<&str> = steps.iter().map(|(call, _)| *call).collect();
     assert!(["write", "fsync", "rename"].iter().all(|call| names.contains(call)), "{names:?}");
 
+    if !cfg!(feature = "full-tests") {
+        steps.retain(|(call, _)| ["write", "fsync", "rename"].contains(call));
+    }
+
     let mut old_file_count = 0;
     for (call, count) in steps {
         let killed = run_under_strace(&sandbox, &daemon, &["-e", &format!("inject={call}:signal=KILL:when={count}")]);

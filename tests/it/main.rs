@@ -36,6 +36,7 @@ mod ipv6;
 mod jobs;
 mod keygen;
 mod large_jobs;
+#[cfg(feature = "full-tests")]
 mod layering;
 mod legacy_python_call;
 mod man_pages;

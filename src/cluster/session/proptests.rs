@@ -184,6 +184,7 @@ fn hello_flood_is_limited_to_32_replies_per_second() {
     assert!(host.decrypt_incoming(NOW, address(3), &other_hello).is_ok(), "other addresses are not affected");
 }
 
+#[cfg(feature = "full-tests")]
 #[test]
 fn session_tables_stay_bounded_under_spoofed_hellos() {
     let (mut host, mut flooder) = (session(1), session(2));
@@ -195,6 +196,7 @@ fn session_tables_stay_bounded_under_spoofed_hellos() {
     flooder.assert_tables_bounded();
 }
 
+#[cfg(feature = "full-tests")]
 #[test]
 fn member_is_limited_to_256_datagrams_per_second() {
     let (mut host, mut faulty) = (session(1), session(2));

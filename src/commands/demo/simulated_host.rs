@@ -361,12 +361,13 @@ mod tests {
 
     #[test]
     fn simulated_metrics_are_always_readable() {
+        let samples = if cfg!(feature = "full-tests") { 100 } else { 10 };
         let rng = &mut SeededRng::new(7);
         for index in 0..HARDWARE_MODELS.len() {
             let mut machine = DemoMachine::generate(index, rng);
             let root = tempfile::tempdir().unwrap();
             write_files(&root, machine.static_proc_files());
-            for _ in 0..100 {
+            for _ in 0..samples {
                 let HostFacts { load, cores, memory_total_mib, uptime_seconds, .. } = sample_facts(&root, &machine);
                 let cores = cores.unwrap();
                 assert_eq!(cores, machine.model.cores);

@@ -517,10 +517,11 @@ mod tests {
 
     #[test]
     fn any_window_size_can_be_drawn() {
+        let step = if cfg!(feature = "full-tests") { 1 } else { 4 };
         for view in [View::Hosts, View::Gpus, View::Jobs] {
             let mut screen = screen(view);
-            for width in (0..20).chain([40, 80, 180]) {
-                for height in (0..32).chain([60, 120]) {
+            for width in (0..20).step_by(step).chain([40, 80, 180]) {
+                for height in (0..32).step_by(step).chain([60, 120]) {
                     let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
                     screen.draw(Timestamp::ZERO, buffer.area, &mut buffer);
 

@@ -222,4 +222,5 @@ impl<P: Protocol> SimulatedCluster for BaselineSimulator<P> {
 }
 
 #[cfg(test)]
+#[cfg(feature = "full-tests")]
 mod tests;

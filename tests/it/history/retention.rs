@@ -134,7 +134,8 @@ fn damaged_archive_is_rejected_or_usable() {
     let open = |bytes: &[u8]| History::new(now, 30, false).restore_from_bytes(now, bytes, Duration::ZERO);
     assert_eq!(open(&bytes).unwrap().query_period(now, None, MONTH).events.len(), 1);
 
-    for position in 0..bytes.len() {
+    let step = if cfg!(feature = "full-tests") { 1 } else { 7 };
+    for position in (0..bytes.len()).step_by(step) {
         assert!(open(&bytes[..position]).is_err(), "cut at {position}");
         for mask in [0x01, 0x10, 0x80, 0xff] {
             let mut damaged = bytes.clone();
