@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::job_lists::JobListingTasks;
 use super::row_cache::RowCache;
 use super::snapshot::{CoreThreadBusyError, NetworkDiagnostics, Snapshot, SnapshotReader};
+use crate::cluster::gossip::DIRECT_MODE_HOSTS_MAX;
 use crate::daemon::command::{CoreCommand, ReservationOperation};
 use crate::daemon::files::ConfigFilesInUse;
 use crate::daemon::net::seeds::ResolvedSeedEntry;
@@ -325,7 +326,13 @@ impl RequestHandler {
                 remote_pending_job_count,
             )
         };
-        let active_peers = advertised::count_active_peers(self.rows.peer_placements(now, snapshot.local_id));
+
+        // Without relays, the choices of peers arrive at once, and guessing them would only spread the work less evenly.
+        let active_peers = if snapshot.rows.len() > DIRECT_MODE_HOSTS_MAX {
+            advertised::count_active_peers(self.rows.peer_placements(now, snapshot.local_id))
+        } else {
+            0
+        };
         let seed = snapshot.local_id.as_u64() ^ now.as_micros().unsigned_abs();
         let Some(id) = burst::choose(candidates, pending, active_peers, seed) else {
             return Reply::Refused("no candidates".to_owned());

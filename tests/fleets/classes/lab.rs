@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use peermon::cluster::gossip::DIRECT_MODE_HOSTS_MAX;
 use peermon::facts::{HostFacts, HostFlags, Processor, UserPresence, physical_cores, recent_load};
 use peermon::model::{HostView, PlacementCandidate, Timestamp};
 use peermon::scheduler::placement::advertised::{
@@ -234,7 +235,8 @@ impl Lab {
 
     /// The final choice of the daemon of `origin`.
     pub fn choose(&self, origin: usize, ranking: &Ranking<'_>) -> usize {
-        let active_peers = count_active_peers(self.peer_placements(origin));
+        let has_relays = self.hosts.len() > DIRECT_MODE_HOSTS_MAX;
+        let active_peers = if has_relays { count_active_peers(self.peer_placements(origin)) } else { 0 };
         let pending = |candidate: &PlacementCandidate| candidate.pending_hundredths;
         let id = burst::choose(&ranking.candidates(), pending, active_peers, self.now.to_bits()).unwrap();
         self.hosts.iter().position(|host| host.identity.id == id).unwrap()

@@ -8,7 +8,7 @@ use crate::model::NodeId;
 pub(crate) const DIRECT_MODE_PREFIX_BITS: u8 = 48;
 
 /// Up to this many hosts, direct mode uses fewer bytes than two hops.
-const DIRECT_MODE_HOSTS_MAX: usize = 20;
+pub const DIRECT_MODE_HOSTS_MAX: usize = 20;
 
 /// Minimum group size, so that a failing relay can be replaced.
 const GROUP_SIZE_MIN: usize = 3;
