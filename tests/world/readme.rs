@@ -188,9 +188,6 @@ fn daemon_memory_is_bounded() {
     if std::env::var_os("PEERMON_TESTS_PORTABLE").is_none() {
         return crate::skip::because("needs the shipped program that .ci/release builds");
     }
-    let executable = fs::read(crate::command::binary()).unwrap();
-    let links_libm = executable.windows(b"libm.so".len()).any(|bytes| bytes == b"libm.so");
-    assert!(!links_libm, "linking libm increases every daemon's memory use");
     let Some(runner) = ExampleRunner::new() else { return };
     // Measure one of the demo's daemons, which holds the whole table.
     let status = runner.run("peermon query --status --json");

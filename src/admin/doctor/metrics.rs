@@ -378,15 +378,14 @@ fn find_metric_mismatch(
     None
 }
 
-/// Per-second decay of the load average, e^(-1/60). Integer powers avoid linking libm, which would add about a
-/// sixteenth to the daemon's resident memory.
-const LOAD_DECAY_PER_SECOND: f64 = 0.983_471_453_821_617_4;
+/// The time constant of the 1-minute load average.
+const LOAD_TIME_CONSTANT_SECONDS: f64 = 60.0;
 
 /// The lowest value, in hundredths, to which the load average can decay in the given time. The margin covers the
 /// kernel's 5 s sampling period.
 fn min_load_after_decay(advertised_hundredths: u32, age_hundredths: u64) -> f64 {
-    let seconds = i32::try_from(age_hundredths / 100 + 10).unwrap_or(i32::MAX);
-    f64::from(advertised_hundredths) * LOAD_DECAY_PER_SECOND.powi(seconds) * 0.8 - 50.0
+    let seconds = (age_hundredths / 100 + 10) as f64;
+    f64::from(advertised_hundredths) * (-seconds / LOAD_TIME_CONSTANT_SECONDS).exp() * 0.8 - 50.0
 }
 
 /// Looks for a listener on the advertised address and ssh's port for this host. It does not connect, because sshd

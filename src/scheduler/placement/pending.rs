@@ -15,9 +15,8 @@ use std::time::Duration;
 use crate::facts::recent_load;
 use crate::model::{HostView, NodeId, Timestamp};
 
-/// The decay of a job per hundredth of a second: e^(-0.01 s / 60 s), using the time constant of the kernel's 1-minute
-/// load average. Integer powers avoid linking libm, which would add a sixteenth to the daemon's resident memory.
-const DECAY_PER_CENTISECOND: f64 = 0.999_833_347_221_450_7;
+/// A pending job decays with the time constant of the kernel's 1-minute load average.
+const DECAY_TIME_CONSTANT: Duration = Duration::from_secs(60);
 
 /// The time for a launcher to log in, and for the run queue's average to show its ranks.
 pub const PARALLEL_START_TIME: Duration = Duration::from_secs(12);
@@ -123,8 +122,7 @@ struct DecayingCount {
 /// Applies the decay for the elapsed time.
 #[must_use]
 pub fn decay(jobs: f64, elapsed: Duration) -> f64 {
-    let hundredths = i32::try_from(elapsed.as_millis() / 10).unwrap_or(i32::MAX);
-    jobs * DECAY_PER_CENTISECOND.powi(hundredths)
+    jobs * (-elapsed.div_duration_f64(DECAY_TIME_CONSTANT)).exp()
 }
 
 /// The placed work that the load of `host` does not show yet. The run queue can show more of it than is still pending.

@@ -5,7 +5,6 @@
 
 mod claims;
 mod credit;
-mod decay;
 mod grant;
 mod holds;
 mod measurements;

@@ -108,7 +108,7 @@ impl SwimHost {
     }
 
     fn retransmit_limit(&self) -> u32 {
-        RETRANSMIT_MULTIPLIER * approx_log10(self.entries.len() + 1).ceil() as u32
+        RETRANSMIT_MULTIPLIER * (self.entries.len() as f64 + 1.0).log10().ceil() as u32
     }
 
     fn scaled_timeout(&self, base: Duration) -> Duration {
@@ -117,7 +117,7 @@ impl SwimHost {
 
     /// The timeout of a suspicion with this many confirmations.
     fn suspicion_timeout(&self, confirmations: u32) -> Duration {
-        let min_periods = SUSPICION_MULTIPLIER * approx_log10(self.entries.len()).max(1.0);
+        let min_periods = SUSPICION_MULTIPLIER * (self.entries.len() as f64).log10().max(1.0);
         let extra_timeout_fraction = [1.0, 0.369, 0.0][confirmations.min(SUSPICION_CONFIRMATIONS_MAX) as usize];
         PROTOCOL_PERIOD
             .mul_f64(min_periods + extra_timeout_fraction * min_periods * (SUSPICION_TIMEOUT_MULTIPLIER_MAX - 1.0))
@@ -243,17 +243,6 @@ impl SwimHost {
         }
         self.probe_order.pop()
     }
-}
-
-fn approx_log10(hosts: usize) -> f64 {
-    // Linear interpolation between powers avoids libm and is accurate enough for a number of periods.
-    let mut power = 0.0;
-    let mut rest = hosts as f64;
-    while rest >= 10.0 {
-        power += 1.0;
-        rest /= 10.0;
-    }
-    power + (rest - 1.0) / 9.0
 }
 
 impl Protocol for SwimHost {

@@ -56,7 +56,7 @@ pub(super) struct Measurements {
 
 impl Measurements {
     pub fn advance(&mut self, elapsed: Duration, reserved_cpus: u32) {
-        let weight = super::decay::moving_average_weight(elapsed.div_duration_f64(LOAD_TIME_CONSTANT));
+        let weight = 1.0 - (-elapsed.div_duration_f64(LOAD_TIME_CONSTANT)).exp();
         self.reserved_load += (f64::from(reserved_cpus) - self.reserved_load) * weight;
     }
 

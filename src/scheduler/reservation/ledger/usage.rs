@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::f64::consts::LN_2;
 use std::time::Duration;
 
-use super::decay::moving_average_weight;
 use super::request::User;
 
 const USAGE_HALF_LIFE: Duration = Duration::from_secs(24 * 3_600);
@@ -38,7 +37,7 @@ pub(super) struct UsageAccounts(BTreeMap<User, Account>);
 impl UsageAccounts {
     /// Lets time pass at the current shares.
     pub fn advance(&mut self, elapsed: Duration) {
-        let weight = moving_average_weight(elapsed.div_duration_f64(USAGE_HALF_LIFE) * LN_2);
+        let weight = 1.0 - (-elapsed.div_duration_f64(USAGE_HALF_LIFE) * LN_2).exp();
         self.0.retain(|_, account| {
             account.past_share += (account.current_share - account.past_share) * weight;
             account.current_share > 0.0 || account.past_share >= PAST_SHARE_MIN
