@@ -45,7 +45,6 @@ const PARTS: &[Part] = &[
     ("thousands", steady_state::ten_thousand_hosts),
     ("cost", steady_state::cpu_cost),
     ("wires", network_load::arp_and_conntrack),
-    ("ablation", network_load::ablation),
 ];
 
 fn main() -> ExitCode {

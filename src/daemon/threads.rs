@@ -107,7 +107,6 @@ impl Threads {
             allowed_networks,
             hosts_max: HOSTS_MAX,
             max_datagram_bytes: max_datagram,
-            disabled_mechanism: None,
         };
         let identity = address_tracker.identity().clone();
         let is_discovery_enabled = settings.discovery && keyring.has_secret_key();

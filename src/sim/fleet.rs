@@ -3,7 +3,6 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use crate::cluster::gossip::ProtocolMechanism;
 use crate::model::Timestamp;
 
 use super::host::{HostConfig, SimHost};
@@ -83,13 +82,6 @@ impl Fleet {
     #[must_use]
     pub fn without_record_signing(mut self) -> Self {
         self.new_host_config.signs_records = false;
-        self
-    }
-
-    /// Disables this mechanism on new hosts.
-    #[must_use]
-    pub fn without_protocol_mechanism(mut self, mechanism: ProtocolMechanism) -> Self {
-        self.new_host_config.disabled_mechanism = Some(mechanism);
         self
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::cluster::gossip::{HOSTS_MAX, Identity, NodeInput, ProtocolMechanism, Settings};
+use crate::cluster::gossip::{HOSTS_MAX, Identity, NodeInput, Settings};
 use crate::cluster::membership::{
     IoAction, Membership, ReceiveOutcome, StartParams, Transmission, TransmitContent, TransmitSource,
 };
@@ -55,7 +55,6 @@ pub(super) struct HostConfig {
     /// The cluster keys, or `None` for an open network.
     pub keys: Option<Keyring>,
     pub max_datagram: usize,
-    pub disabled_mechanism: Option<ProtocolMechanism>,
     /// Whether it signs its records.
     pub signs_records: bool,
     pub relay_behaviour: RelayBehaviour,
@@ -188,7 +187,6 @@ impl SimHost {
             is_monitor_only: self.config.is_monitor_only,
             allowed_networks: self.config.allowed_networks.clone(),
             hosts_max: HOSTS_MAX,
-            disabled_mechanism: self.config.disabled_mechanism,
             max_datagram_bytes: self.config.max_datagram,
         };
         let identity = self.identity(&keys);
@@ -524,7 +522,6 @@ impl HostConfig {
             network: "peermon".to_owned(),
             keys: None,
             max_datagram: DATAGRAM_LEN_DEFAULT,
-            disabled_mechanism: None,
             signs_records: true,
             relay_behaviour: RelayBehaviour::Honest,
         }

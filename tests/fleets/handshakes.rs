@@ -65,7 +65,6 @@ impl Lab {
             is_monitor_only: false,
             allowed_networks: NetworkList::default(),
             hosts_max: HOSTS_MAX,
-            disabled_mechanism: None,
             max_datagram_bytes: self.max_datagram,
         };
         let wall_seconds = 1_790_000_000 + self.now.as_micros().unsigned_abs() / 1_000_000;

@@ -49,5 +49,5 @@ mod validate;
 pub use diagnostics::CONNECTIVITY_TEST_COOLDOWN;
 pub use interface::{Event, MembershipSummary, NodeInput, NodeOutput};
 pub use node::Node;
-pub use settings::{HOSTS_MAX, Identity, ProtocolMechanism, Settings};
+pub use settings::{HOSTS_MAX, Identity, Settings};
 pub use state::groups::{DIRECT_MODE_HOSTS_MAX, prefix_bits_for_host_count};

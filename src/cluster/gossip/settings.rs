@@ -36,31 +36,4 @@ pub struct Settings {
     pub hosts_max: usize,
     /// Maximum UDP payload in bytes.
     pub max_datagram_bytes: usize,
-    /// A mechanism disabled for benchmarking. Always `None` in a daemon.
-    pub disabled_mechanism: Option<ProtocolMechanism>,
-}
-
-/// A mechanism that the ablation benchmark can disable.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProtocolMechanism {
-    /// Send directly to every host, without relays.
-    RelayGroups,
-    /// Relay without batching.
-    RelayBatching,
-    /// Choose new relays and repair peers every time.
-    StableRelays,
-    /// Do not request overdue reports.
-    OverdueReportRequests,
-    /// Compare digests only during the initial sync.
-    PeriodicDigestSync,
-    /// Disable the failure detector.
-    FailureDetection,
-    /// Use five watchers instead of three.
-    ReducedWatcherCount,
-}
-
-impl Settings {
-    pub(super) fn is_disabled(&self, mechanism: ProtocolMechanism) -> bool {
-        self.disabled_mechanism == Some(mechanism)
-    }
 }

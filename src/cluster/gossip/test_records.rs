@@ -52,6 +52,5 @@ pub(crate) fn settings(hosts_max: usize) -> Settings {
         allowed_networks: NetworkList::default(),
         hosts_max,
         max_datagram_bytes: 1200,
-        disabled_mechanism: None,
     }
 }

@@ -46,7 +46,6 @@ impl HostPair {
                 is_monitor_only: false,
                 allowed_networks: NetworkList::default(),
                 hosts_max: HOSTS_MAX,
-                disabled_mechanism: None,
                 max_datagram_bytes: DATAGRAM_LEN_DEFAULT,
             };
             let seed = host as u64 + 1;

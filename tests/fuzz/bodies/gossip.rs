@@ -89,7 +89,6 @@ impl FuzzedHost {
             is_monitor_only: false,
             allowed_networks: NetworkList::default(),
             hosts_max: HOSTS_MAX,
-            disabled_mechanism: None,
             max_datagram_bytes: DATAGRAM_LEN_DEFAULT,
         };
         let (session, now) = (lab::session(lab::LOCAL_HOST), lab::START_TIME);

@@ -12,7 +12,6 @@ use crate::model::{
 
 use super::outbox::Outbox;
 use super::relay_selector::RelaySelector;
-use crate::cluster::gossip::ProtocolMechanism;
 use crate::cluster::gossip::context::GossipContext;
 use crate::cluster::gossip::failure::reachability::Reachability;
 use crate::cluster::gossip::state::groups;
@@ -242,7 +241,7 @@ impl Relay {
             self.enqueue_routine_report(
                 cx.local_id,
                 cx.live_set.prefix_bits,
-                cx.now.after(batch_delay(cx, cx.settings.interval)),
+                cx.now.after(batch_delay(cx.settings.interval)),
             );
         }
     }
@@ -380,7 +379,7 @@ impl Relay {
                 }
                 Urgency::Routine => {
                     let interval = cx.expiry_thresholds_of(record_ref.id).interval;
-                    self.enqueue_routine_report(record_ref.id, prefix_bits, cx.now.after(batch_delay(cx, interval)));
+                    self.enqueue_routine_report(record_ref.id, prefix_bits, cx.now.after(batch_delay(interval)));
                 }
             }
         }
@@ -596,12 +595,8 @@ impl BroadcastContext<'_> {
 }
 
 /// Batching delay for the routine reports of a host with this interval.
-fn batch_delay(cx: &GossipContext, interval: Duration) -> Duration {
-    if cx.settings.is_disabled(ProtocolMechanism::RelayBatching) {
-        Duration::ZERO
-    } else {
-        interval / ROUTINE_BATCHES_PER_INTERVAL
-    }
+fn batch_delay(interval: Duration) -> Duration {
+    interval / ROUTINE_BATCHES_PER_INTERVAL
 }
 
 /// Resolves `record_ref` to the latest stored records.

@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use crate::model::{NodeId, SeededRng, Timestamp};
 
-use crate::cluster::gossip::ProtocolMechanism;
 use crate::cluster::gossip::context::GossipContext;
 use crate::cluster::gossip::failure::reachability::Reachability;
 use crate::cluster::gossip::state::groups;
@@ -59,9 +58,7 @@ impl RelaySelector {
 
     /// The best relay among `members`. A demoted peer is the last resort.
     pub fn best_relay(&self, cx: &GossipContext, members: impl Iterator<Item = NodeId>) -> Option<NodeId> {
-        let rank_lifetime =
-            if cx.settings.is_disabled(ProtocolMechanism::StableRelays) { Duration::ZERO } else { RELAY_RANK_LIFETIME };
-        members.min_by_key(|id| (self.demotion_reason(cx.now, *id), self.rank(cx.now, *id, rank_lifetime)))
+        members.min_by_key(|id| (self.demotion_reason(cx.now, *id), self.rank(cx.now, *id)))
     }
 
     /// Drops the state of a host that was removed from the table.
@@ -74,8 +71,8 @@ impl RelaySelector {
         self.demoted_relays.get(&id).filter(|(demoted_until, _)| *demoted_until > now).map(|(_, reason)| *reason)
     }
 
-    fn rank(&self, now: Timestamp, id: NodeId, rank_lifetime: Duration) -> u64 {
-        let lifetime_micros = (rank_lifetime.as_micros() as u64).max(1);
+    fn rank(&self, now: Timestamp, id: NodeId) -> u64 {
+        let lifetime_micros = RELAY_RANK_LIFETIME.as_micros() as u64;
         let staggered_now_micros = now.as_micros() as u64 + self.hash(id, 0) % lifetime_micros;
         self.hash(id, 1 + staggered_now_micros / lifetime_micros)
     }
@@ -137,8 +134,7 @@ impl PeerSelector<'_> {
 
     /// Usually one of our relays. `None` means that the caller should pick any member.
     pub fn preferred_peer(&self, cx: &GossipContext, rng: &mut SeededRng) -> Option<NodeId> {
-        let use_random_peer =
-            cx.settings.is_disabled(ProtocolMechanism::StableRelays) || rng.number_below(RANDOM_PEER_ONE_IN_N) == 0;
+        let use_random_peer = rng.number_below(RANDOM_PEER_ONE_IN_N) == 0;
         if cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS || use_random_peer {
             return None;
         }

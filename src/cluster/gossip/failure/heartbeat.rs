@@ -8,16 +8,12 @@ use std::time::Duration;
 
 use crate::model::{Age, Destination, Inquiry, Message, NodeId, SeededRng, Timestamp, Verdict};
 
-use crate::cluster::gossip::ProtocolMechanism;
 use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
 use crate::cluster::gossip::state::groups;
 use crate::cluster::gossip::state::roster::Host;
 
 /// Watchers per host. If a tenth of all hosts crash, one in 1,000 loses all its watchers.
 pub(crate) const WATCHERS_PER_HOST: usize = 3;
-
-/// The alternative in the ablation benchmark.
-const ABLATION_WATCHERS_PER_HOST: usize = 5;
 
 /// The heartbeat period is T clamped to this range, which bounds both traffic and detection time.
 const HEARTBEAT_PERIOD_MIN: Duration = Duration::from_millis(500);
@@ -121,25 +117,17 @@ fn heartbeat_period(interval: Duration) -> Duration {
     interval.clamp(HEARTBEAT_PERIOD_MIN, HEARTBEAT_PERIOD_MAX)
 }
 
-fn watcher_count(cx: &GossipContext) -> usize {
-    if cx.settings.is_disabled(ProtocolMechanism::ReducedWatcherCount) {
-        ABLATION_WATCHERS_PER_HOST
-    } else {
-        WATCHERS_PER_HOST
-    }
-}
-
 /// Spacing of rotating heartbeats. One watcher expects a heartbeat every 0.8 s regardless of other traffic, so a host
 /// that restarts with an empty table is soon missed and sent a hello.
-fn round_robin_heartbeat_interval(cx: &GossipContext) -> Duration {
-    HEARTBEAT_PERIOD_MAX / watcher_count(cx) as u32
+fn round_robin_heartbeat_interval() -> Duration {
+    HEARTBEAT_PERIOD_MAX / WATCHERS_PER_HOST as u32
 }
 
 /// Whether a host with this interval rotates its heartbeats.
 fn uses_round_robin_heartbeats(cx: &GossipContext, interval: Duration) -> bool {
     let receives_frequent_reports =
         cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS && interval <= FREQUENT_REPORT_INTERVAL_MAX;
-    heartbeat_period(interval) > round_robin_heartbeat_interval(cx) && !receives_frequent_reports
+    heartbeat_period(interval) > round_robin_heartbeat_interval() && !receives_frequent_reports
 }
 
 impl Probe {
@@ -170,9 +158,9 @@ impl WatchedHost {
 
     /// When the next rotating heartbeat becomes overdue.
     fn heartbeat_overdue_at(&self, cx: &GossipContext) -> Option<Timestamp> {
-        let active_watchers = cx.live_set.live_ids.len().saturating_sub(1).clamp(1, watcher_count(cx));
+        let active_watchers = cx.live_set.live_ids.len().saturating_sub(1).clamp(1, WATCHERS_PER_HOST);
         let round_robin_period =
-            round_robin_heartbeat_interval(cx) * u32::try_from(active_watchers).unwrap_or(1) + HEARTBEAT_LATENESS_MAX;
+            round_robin_heartbeat_interval() * u32::try_from(active_watchers).unwrap_or(1) + HEARTBEAT_LATENESS_MAX;
         self.last_heartbeat.map(|received_at| received_at.after(round_robin_period))
     }
 }
@@ -204,15 +192,11 @@ impl FailureDetector {
 
     /// Recomputes watchers and watched hosts from the ring. Each newly watched host is checked for reachability.
     pub fn update_watch_assignments(&mut self, cx: &GossipContext, out: &mut Effects) {
-        if cx.settings.is_disabled(ProtocolMechanism::FailureDetection) {
-            return;
-        }
-
         let sorted_host_ids = &cx.live_set.responsive_ids;
         let index = sorted_host_ids.partition_point(|id| *id < cx.local_id);
         let peer_count =
             sorted_host_ids.len().saturating_sub(usize::from(sorted_host_ids.get(index) == Some(&cx.local_id)));
-        let count = peer_count.min(watcher_count(cx));
+        let count = peer_count.min(WATCHERS_PER_HOST);
         let successor = |steps: usize| sorted_host_ids[(index + steps) % sorted_host_ids.len()];
         self.watchers = (1..=count).map(successor).map(|id| Watcher { id, last_sent: self.last_sent(id) }).collect();
 
@@ -358,12 +342,9 @@ impl FailureDetector {
 
     /// Sends a heartbeat to the next watcher in turn, and schedules the following one.
     fn send_round_robin_heartbeat(&mut self, cx: &GossipContext, out: &mut Effects) {
-        let next_heartbeat_at = self.next_round_robin_heartbeat_at.after(round_robin_heartbeat_interval(cx));
-        self.next_round_robin_heartbeat_at = if next_heartbeat_at > cx.now {
-            next_heartbeat_at
-        } else {
-            cx.now.after(round_robin_heartbeat_interval(cx))
-        };
+        let next_heartbeat_at = self.next_round_robin_heartbeat_at.after(round_robin_heartbeat_interval());
+        self.next_round_robin_heartbeat_at =
+            if next_heartbeat_at > cx.now { next_heartbeat_at } else { cx.now.after(round_robin_heartbeat_interval()) };
 
         self.next_watcher_index += 1;
         let watcher_index = self.next_watcher_index.checked_rem(self.watchers.len());

@@ -17,14 +17,8 @@ impl Node {
     pub(super) fn refresh_live_set(&mut self, now: Timestamp) {
         let is_isolated = self.components.discovery.is_isolated();
         let is_unreachable = |id| self.components.reachability.is_unreachable(id);
-        let (live_set, changes) = self.live_set.compute_next_live_set(
-            now,
-            self.id(),
-            &self.roster,
-            &self.settings,
-            is_isolated,
-            is_unreachable,
-        );
+        let (live_set, changes) =
+            self.live_set.compute_next_live_set(now, self.id(), &self.roster, is_isolated, is_unreachable);
         let previous = std::mem::replace(&mut self.live_set, live_set);
 
         for id in changes.expired_hosts {

@@ -393,7 +393,6 @@ fn metadata_with_unusable_address_is_rejected() {
             is_monitor_only: false,
             allowed_networks: NetworkList::default(),
             hosts_max: HOSTS_MAX,
-            disabled_mechanism: None,
             max_datagram_bytes: 1200,
         };
         let now = Timestamp::default();

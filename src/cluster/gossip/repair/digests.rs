@@ -9,7 +9,6 @@ use crate::model::{
 };
 
 use super::peer_order::PeerOrder;
-use crate::cluster::gossip::ProtocolMechanism;
 use crate::cluster::gossip::broadcast::relay_selector::PeerSelector;
 use crate::cluster::gossip::contacts;
 use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
@@ -305,7 +304,7 @@ impl DigestSync {
         self.next_sync_at = cx.now.after(rng.jitter(delay, 5));
         self.rejected_hosts.retain(|_, until| *until > cx.now);
 
-        if cx.is_joining || cx.settings.is_disabled(ProtocolMechanism::PeriodicDigestSync) {
+        if cx.is_joining {
             return;
         }
         for _ in 0..SKIPPED_PEERS_MAX {

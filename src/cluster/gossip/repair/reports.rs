@@ -9,7 +9,6 @@ use crate::model::{
 };
 
 use super::peer_order::PeerOrder;
-use crate::cluster::gossip::ProtocolMechanism;
 use crate::cluster::gossip::broadcast::relay_selector::PeerSelector;
 use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
 use crate::cluster::gossip::state::groups;
@@ -146,11 +145,7 @@ impl ReportRepair {
             return;
         }
 
-        let mut overdue_versions = if cx.settings.is_disabled(ProtocolMechanism::OverdueReportRequests) {
-            Vec::new()
-        } else {
-            overdue_reports(cx, rng)
-        };
+        let mut overdue_versions = overdue_reports(cx, rng);
         let missing_metadata = self.hosts_without_metadata(cx);
         if overdue_versions.is_empty() && missing_metadata.is_empty() {
             return;

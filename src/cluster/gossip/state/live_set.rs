@@ -8,7 +8,7 @@ use crate::model::{HostMetadata, HostState, NodeId, StateCounts, Timestamp};
 use super::expiry::ExpiryThresholds;
 use super::groups;
 use super::roster::{Host, Roster};
-use crate::cluster::gossip::{Event, ProtocolMechanism, Settings};
+use crate::cluster::gossip::Event;
 
 /// Hosts age without any input, so the set refreshes every fifth of the median T, clamped to this range.
 const REFRESHES_PER_INTERVAL: u32 = 5;
@@ -110,7 +110,6 @@ impl LiveSet {
         now: Timestamp,
         local_id: NodeId,
         roster: &Roster,
-        settings: &Settings,
         is_isolated: bool,
         is_unreachable: impl Fn(NodeId) -> bool,
     ) -> (Self, MembershipChanges) {
@@ -178,11 +177,8 @@ impl LiveSet {
         }
 
         let is_unchanged = live_set.live_ids == self.live_ids;
-        live_set.prefix_bits = match settings.disabled_mechanism {
-            Some(ProtocolMechanism::RelayGroups) => groups::DIRECT_MODE_PREFIX_BITS,
-            _ if is_unchanged => self.prefix_bits,
-            _ => groups::choose_prefix_bits(&live_set.live_ids),
-        };
+        live_set.prefix_bits =
+            if is_unchanged { self.prefix_bits } else { groups::choose_prefix_bits(&live_set.live_ids) };
 
         let refresh_interval =
             (live_set.median_interval / REFRESHES_PER_INTERVAL).clamp(REFRESH_INTERVAL_MIN, REFRESH_INTERVAL_MAX);
