@@ -14,7 +14,6 @@ use tracing::{debug, error, info, warn};
 
 use super::clients::snapshot::{NetworkDiagnostics, Snapshot, SnapshotRequest};
 use super::command::{CoreCommand, ReloadedConfig, ResolvedSeeds};
-use super::file_limit::LOW_FILE_LIMIT_THRESHOLD;
 use super::files::ConfigFilesInUse;
 use super::gpu_locks::GpuLocks;
 use super::last_rows::LastRows;
@@ -109,22 +108,26 @@ pub(super) struct CoreThread {
 }
 
 impl CoreThread {
-    /// Runs until [`CoreCommand::Stop`]. `file_limit` is the limit on open files.
-    pub fn run(mut self, file_limit: u64) {
+    /// Watches the gossip sockets, followed by the waker.
+    pub fn create_poller(&self) -> std::io::Result<Poller> {
+        let descriptors: Vec<BorrowedFd<'_>> =
+            self.transport.sockets.descriptors().chain([self.waker.as_fd()]).collect();
+        Poller::new(&descriptors)
+    }
+
+    /// Runs until [`CoreCommand::Stop`].
+    pub fn run(mut self, mut poller: Poller) {
         let mut buffer = ReceiveBuffer::default();
         let mut housekeeping = HousekeepingSchedule::new(clock::now(), self.settings.interval.get());
-        let sockets = Arc::clone(&self.transport.sockets);
-        let waker = Arc::clone(&self.waker);
-        let descriptors: Vec<BorrowedFd<'_>> = sockets.descriptors().chain([waker.as_fd()]).collect();
+        let waker_index = self.transport.sockets.descriptors().count();
         let mut job_lists = JobListService::new(clock::now());
-        let mut poller = create_poller(&descriptors, file_limit);
 
         loop {
             let ready = poller.wait(self.poll_timeout(&housekeeping, &job_lists));
-            let is_woken = ready.has_input(descriptors.len() - 1);
+            let is_woken = ready.has_input(waker_index);
             let has_errors = ready.has_errors;
             if is_woken {
-                waker.clear();
+                self.waker.clear();
             }
             self.shared.record_core_loop_iteration(self.cannot_reach_peers());
 
@@ -566,19 +569,6 @@ impl CoreThread {
         self.update_host_name();
         Ok(())
     }
-}
-
-/// Uses epoll if a descriptor can be spared for it.
-fn create_poller<'a>(descriptors: &[BorrowedFd<'a>], file_limit: u64) -> Poller<'a> {
-    let epoll = if file_limit < LOW_FILE_LIMIT_THRESHOLD {
-        Err(format!("the limit of {file_limit} open files leaves none for epoll"))
-    } else {
-        Poller::epoll(descriptors).map_err(|error| format!("cannot use epoll: {error}"))
-    };
-    epoll.unwrap_or_else(|error| {
-        info!("waiting with poll, which uses more CPU: {error}");
-        Poller::poll(descriptors)
-    })
 }
 
 /// Deadlines and state of the housekeeping tasks.

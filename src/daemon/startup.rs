@@ -10,7 +10,7 @@ use nix::unistd::gethostname;
 use tracing::{info, warn};
 
 use super::clients::colleagues::SharedSocketListener;
-use super::file_limit::FILE_LIMIT_TARGET;
+use super::file_limit::{FILE_LIMIT_MIN, FILE_LIMIT_TARGET};
 use super::files::{ConfigFileError, read_keyring, read_seeds, read_valid_ips};
 use super::log::Log;
 use super::net::address::{self, AddressTracker, IdentityError};
@@ -80,6 +80,9 @@ pub enum StartError {
     /// A file cannot be used.
     #[error(transparent)]
     Files(#[from] ConfigFileError),
+    /// The hard limit on open files is too low to run.
+    #[error("the limit of {0} open files is too low")]
+    FileLimit(u64),
     /// A basic system call failed.
     #[error("cannot {action}: {error}")]
     System {
@@ -121,6 +124,10 @@ impl StartupResources {
     pub fn acquire(options: &StartOptions, log: &Log) -> Result<Self, StartError> {
         let settings = &options.settings;
         let file_limit = raise_file_limit();
+        if file_limit < FILE_LIMIT_MIN {
+            return Err(StartError::FileLimit(file_limit));
+        }
+
         let target_account = account_to_switch_to(settings.scope)?;
         let name = host_name(settings)?;
 

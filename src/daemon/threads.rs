@@ -191,6 +191,7 @@ impl Threads {
             command_sender: commands.clone(),
             client_thread_heartbeat: Arc::clone(&client_heartbeat),
         };
+        let poller = core.create_poller().map_err(to_start_error("create an epoll instance"))?;
         let snapshots = SnapshotReader::new(
             WakingSender { sender: request_sender, waker },
             reply_receiver,
@@ -268,7 +269,7 @@ impl Threads {
 
         let (exit_guard, core_exit_receiver) = channel::bounded::<()>(0);
         spawn("core", move || {
-            core.run(file_limit);
+            core.run(poller);
             drop(exit_guard);
         })?;
         Ok(Self { commands, reload_requested, core_exit_receiver, client_exit_receiver, stop, client_thread_waker })

@@ -214,6 +214,9 @@ fn start_failure(error: StartError) -> Failure {
             Exit::Failed,
             "grant CAP_SETUID and CAP_SETGID (see capabilities(7)), or start the daemon as user peermon".to_owned(),
         ),
+        StartError::FileLimit(_) => {
+            (Exit::Failed, "raise the hard limit with ulimit -n 4096, or with LimitNOFILE in a unit".to_owned())
+        }
         StartError::System { .. } => (Exit::Failed, "check the resource limits with ulimit -a".to_owned()),
     };
     Failure::new(exit, error, hint)

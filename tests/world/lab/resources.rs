@@ -87,9 +87,24 @@ fn check_limit(limit: &str, clients: usize, should_serve: bool) {
 #[test]
 fn survives_low_file_descriptor_limit() {
     in_lab(|| {
-        // Sixteen leaves one descriptor beyond those that are always open, which the daemon needs to read metrics.
-        check_limit("--nofile=16", 0, false);
+        // Seventeen leaves one descriptor beyond those that are always open, which the daemon needs to read metrics.
+        check_limit("--nofile=17", 0, false);
         check_limit("--nofile=24", 40, true);
+    });
+}
+
+#[test]
+fn insufficient_descriptor_limit_is_explained() {
+    in_lab(|| {
+        let mut lab = Lab::seeded(1, 1);
+        lab[0].wrapper = ["prlimit", "--nofile=16"].map(str::to_owned).to_vec();
+        let output = lab[0].run_daemon();
+
+        assert_eq!(output.status.code(), Some(1));
+        assert!(
+            String::from_utf8_lossy(&output.stderr).contains("the limit of 16 open files is too low"),
+            "{output:?}"
+        );
     });
 }
 
