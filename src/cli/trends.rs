@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use super::exit::Failure;
 use super::host_query::HostQuery;
-use crate::model::{CollectTree, HistoryQuery, HostHistory, HostName};
+use crate::model::{HistoryQuery, HostHistory, HostName};
 
 /// A sparkline covers ten minutes.
 pub(crate) const TREND_POINTS: usize = 20;
@@ -42,7 +42,7 @@ impl TrendCache {
             let history = query.fetch_history(&HistoryQuery::Then(seconds_ago as u32))?;
             let hosts = if seconds_ago <= history.since_seconds { history.hosts } else { Vec::new() };
             let loads = hosts.iter().filter_map(|host| Some((host.name.clone(), load_percent(host)?)));
-            self.loads.insert(step, loads.collect_map());
+            self.loads.insert(step, loads.collect());
         }
 
         let mut trends = BTreeMap::new();

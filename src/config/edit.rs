@@ -9,7 +9,6 @@ use toml_edit::{Array, DocumentMut, Item, Table, TableLike, Value};
 use super::closest_match;
 use super::file::FileSettings;
 use super::lines::{FileWarning, toml_error};
-use crate::model::OrderBy;
 use crate::model::parse::excerpt;
 use crate::sensors::checks::BuiltInCheck;
 
@@ -107,7 +106,7 @@ pub fn names(path: &Path, text: &str) -> Result<Vec<SettingName>, FileWarning> {
         pools.into_iter().flat_map(|table| table.iter()).map(|(pool, _)| SettingName::new(&["pool", pool], "where")),
     );
 
-    names.order_by_key(ToString::to_string);
+    names.sort_by_key(ToString::to_string);
     Ok(names)
 }
 

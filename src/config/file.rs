@@ -21,7 +21,7 @@ use super::values::{
     deserialize_parsed_list,
 };
 use crate::model::parse::{excerpt, size};
-use crate::model::{HostName, Label, OrderBy};
+use crate::model::{HostName, Label};
 use crate::os::net::shared_socket;
 use crate::scheduler::placement::{Filter, HostPattern};
 
@@ -426,7 +426,7 @@ fn unknown_keys(root: &DeTable<'_>) -> Vec<(usize, String)> {
         }
     }
 
-    unknown.order_by_key(|(offset, _)| *offset);
+    unknown.sort_by_key(|(offset, _)| *offset);
     unknown
 }
 

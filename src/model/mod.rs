@@ -13,7 +13,6 @@ mod aliases;
 pub mod cbor;
 mod checkup;
 mod claim;
-mod compact;
 #[doc(hidden)]
 pub mod gpu_id;
 mod history;
@@ -46,7 +45,6 @@ pub use checkup::{
     SeedState,
 };
 pub use claim::{Claim, ClaimAnswer};
-pub(crate) use compact::{CollectTree, OrderBy};
 pub use history::{
     BackfillMessage, BackfilledPeriod, HistoryPeriod, HistoryQuery, HistoryReply, HistorySpan, HostHistory, LabEvent,
     MetricSeries,

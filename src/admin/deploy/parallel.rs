@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use crate::cli::console::Console;
-use crate::model::OrderBy;
 
 /// Maps `map_item` over `items`, `jobs` at a time, preserving order. `label` names the progress line.
 pub(crate) fn map<T: Sync, R: Send>(
@@ -37,7 +36,7 @@ pub(crate) fn map<T: Sync, R: Send>(
     progress.clear();
 
     let mut results = results.into_inner().unwrap_or_else(PoisonError::into_inner);
-    results.order_by_key(|(index, _)| *index);
+    results.sort_by_key(|(index, _)| *index);
     results.into_iter().map(|(_, result)| result).collect()
 }
 

@@ -25,7 +25,6 @@ use crate::config::Environment;
 use crate::config::seeds::HostAddress;
 use crate::config::sharing::UserOrGroup;
 use crate::config::ssh_hosts::{SSH_HOSTS_MAX, SshHost};
-use crate::model::CollectTree;
 use crate::os::shell;
 
 /// Timeout for a session that may copy the executable: about a minute at 1 Mbit/s, plus the daemon's startup.
@@ -122,7 +121,7 @@ fn bring_up_network(
     }
     network.shows_users = sharing.shows_users.or(network.shows_users);
     if let Some(shared_accounts) = sharing.accounts {
-        network.shared_accounts = shared_accounts.iter().cloned().collect_set().into_iter().collect();
+        network.shared_accounts = shared_accounts.iter().cloned().collect::<BTreeSet<_>>().into_iter().collect();
     }
     let mut failed: Vec<(SshHost, HostError)> = Vec::new();
 

@@ -4,7 +4,7 @@
 //! `--include` on DeepSpeed's command line.
 
 use crate::facts::{Gpu, GpuRequest, GpuVendor, Gpus};
-use crate::model::{HostView, OrderBy};
+use crate::model::HostView;
 
 /// The devices that a job uses on one host.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ impl GpuSelection {
         };
 
         let mut usable_gpus: Vec<&Gpu> = gpus.iter().filter(is_usable).collect();
-        usable_gpus.order_by_key(|gpu| (!is_gpu_in_mask(granted_gpu_mask, gpu), gpu.vendor as u8));
+        usable_gpus.sort_by_key(|gpu| (!is_gpu_in_mask(granted_gpu_mask, gpu), gpu.vendor as u8));
         // Each vendor numbers its devices separately.
         let vendor = usable_gpus.first().map(|gpu| gpu.vendor);
         usable_gpus.retain(|gpu| Some(gpu.vendor) == vendor);

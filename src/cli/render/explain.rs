@@ -4,7 +4,6 @@ use super::names::HostNamingMode;
 use super::table::{Alignment, Cell, Emphasis, format_rows};
 use super::{ColourStyle, units};
 use crate::facts::{UserPresence, lacks_sshd, recent_load};
-use crate::model::OrderBy;
 use crate::model::parse::hostlist::natural_order;
 use crate::scheduler::placement::pending::unseen_load_hundredths;
 use crate::scheduler::placement::{ClassicPolicySortKey, Cost, Policy, RankedHost, Ranking};
@@ -38,7 +37,7 @@ pub fn ranking(
 
     let mut excluded: Vec<_> = ranking.excluded.iter().collect();
     excluded
-        .order_by(|(a, _), (b, _)| a.state.cmp(&b.state).then_with(|| natural_order(a.name.as_str(), b.name.as_str())));
+        .sort_by(|(a, _), (b, _)| a.state.cmp(&b.state).then_with(|| natural_order(a.name.as_str(), b.name.as_str())));
     for (host, reason) in excluded {
         let rank = Cell { text: "excluded".to_owned(), emphasis: Emphasis::Dim };
         rows.push(vec![rank, naming.format_host(host).into(), String::new().into(), reason.to_string().into()]);

@@ -4,7 +4,7 @@ use super::ColourStyle;
 use super::table::format_plain;
 use super::units;
 use crate::model::parse::hostlist::natural_order;
-use crate::model::{HistoryPeriod, HistoryReply, HistorySpan, HostHistory, HostName, LabEvent, MetricSeries, OrderBy};
+use crate::model::{HistoryPeriod, HistoryReply, HistorySpan, HostHistory, HostName, LabEvent, MetricSeries};
 
 /// The sparkline characters. The lowest is still visible.
 const SPARKLINE_CHARS: [&str; 8] = ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
@@ -237,7 +237,7 @@ pub fn format_past_snapshot(hosts: &[HostHistory], cores: impl Fn(&HostName) -> 
     rows[0].extend(metrics.iter().map(|metric| heading_and_unit(metric).0.to_owned()));
 
     let mut hosts: Vec<&HostHistory> = hosts.iter().collect();
-    hosts.order_by(|a, b| natural_order(a.name.as_str(), b.name.as_str()));
+    hosts.sort_by(|a, b| natural_order(a.name.as_str(), b.name.as_str()));
     for host in hosts {
         let mut row = vec![host.name.to_string(), host.state.clone()];
         row.extend(metrics.iter().map(|metric| {

@@ -7,8 +7,8 @@ use crate::facts::{
     Consumers, DRAINED_UNTIL_FIELD, FIELDS, Field, HostDetailSection, Problem, QueueState, SchedulingPolicy, Value,
     drain_of,
 };
+use crate::model::HostView;
 use crate::model::job::{JobList, JobState};
-use crate::model::{HostView, OrderBy};
 use crate::scheduler::placement::Ranking;
 
 const INDENT: &str = "  ";
@@ -92,7 +92,7 @@ pub fn host(
         format_rows(&[vec![format!("{label:<15}").into(), value]], &[Alignment::Left; 2], style)
     };
     let mut ordered_fields = FIELDS;
-    ordered_fields.order_by_key(row_position);
+    ordered_fields.sort_by_key(row_position);
     let fields = |target_section: HostDetailSection| -> String {
         let line = |field: &Field| {
             let (_, label) = field.detail_row.filter(|(section, _)| *section == target_section)?;

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::json::host_json_object;
 use crate::facts::{Gpus, drain_of};
-use crate::model::{HostView, OrderBy};
+use crate::model::HostView;
 
 /// The prefix of variable names, which avoids collisions.
 const VARIABLE_PREFIX: &str = "peermon_";
@@ -34,7 +34,7 @@ pub fn has_ansible_reserved_keys(host: &HostView) -> bool {
 pub fn format_inventory_json(hosts: &[HostView]) -> String {
     let mut groups: BTreeMap<String, Vec<&str>> = FIXED_GROUPS.map(|name| (name.to_owned(), Vec::new())).into();
     let mut sorted_hosts: Vec<&HostView> = hosts.iter().collect();
-    sorted_hosts.order_by_key(|host| &host.name);
+    sorted_hosts.sort_by_key(|host| &host.name);
     for host in sorted_hosts {
         for group in groups_of(host) {
             groups.entry(group).or_default().push(host.name.as_str());

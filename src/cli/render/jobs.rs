@@ -8,8 +8,8 @@ use serde::Serialize;
 use super::fold::fold_host_names;
 use super::table::{Alignment, Cell, Emphasis, format_nonempty_columns};
 use super::{ColourStyle, UNTRUSTED_LINE_CHARS_MAX, escape_to_one_line, excerpt, sweeps, units};
+use crate::model::HostName;
 use crate::model::job::{JobId, JobList, JobState, JobSummary, Resources, WaitReason};
-use crate::model::{HostName, OrderBy};
 
 /// Raised when a name or a meaning in the JSON changes.
 const JSON_SCHEMA_VERSION: u32 = 1;
@@ -249,7 +249,7 @@ pub fn format_table(rows: &[JobRow<'_>], show_user: bool, style: ColourStyle) ->
 #[must_use]
 pub fn format_for_terminal(rows: &[JobRow<'_>], show_user: bool, may_fold: bool, style: ColourStyle) -> String {
     let mut successes: Vec<_> = rows.iter().rev().filter(|row| row.summary.state == JobState::Done).collect();
-    successes.order_by_key(|row| Reverse(row.record.and_then(|record| record.ended_at)));
+    successes.sort_by_key(|row| Reverse(row.record.and_then(|record| record.ended_at)));
     successes.truncate(FOLDED_ROWS_PER_STATE);
 
     let mut shown_rows = Vec::new();
@@ -360,7 +360,7 @@ pub fn totals_by_user<'a>(rows: &[JobRow<'a>]) -> Vec<UserTotals<'a>> {
     }
 
     let mut totals: Vec<UserTotals<'a>> = totals_per_user.into_values().collect();
-    totals.order_by_key(|totals| (totals.user.is_none(), Reverse((totals.gpus, totals.cpus, totals.running))));
+    totals.sort_by_key(|totals| (totals.user.is_none(), Reverse((totals.gpus, totals.cpus, totals.running))));
     totals
 }
 

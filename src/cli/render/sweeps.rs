@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{escape_to_one_line, excerpt};
-use crate::model::CollectTree;
 use crate::model::job::JobId;
 
 /// Longer differences are shortened, unless that would make some of them equal.
@@ -23,7 +22,7 @@ pub(crate) fn differences(jobs: impl Iterator<Item = (JobId, String, String)>) -
 
     let parts =
         sweeps.into_values().flat_map(|(ids, commands)| ids.into_iter().zip(shorten(differing_words(&commands))));
-    parts.filter(|(_, part)| !part.is_empty()).collect_map()
+    parts.filter(|(_, part)| !part.is_empty()).collect()
 }
 
 /// A value keeps the option that precedes it.

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use super::fold::fold_host_names;
 use super::table::format_plain;
-use crate::model::{HostView, OrderBy};
+use crate::model::HostView;
 
 /// A version and the hosts that run it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub fn group_by_version(hosts: &[&HostView]) -> Vec<VersionGroup> {
     }
 
     versions.iter_mut().for_each(|version| version.hosts.sort());
-    versions.order_by_key(|version| Reverse(version_sort_key(&version.software)));
+    versions.sort_by_key(|version| Reverse(version_sort_key(&version.software)));
     versions
 }
 

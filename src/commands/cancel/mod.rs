@@ -19,8 +19,8 @@ use crate::jobs::lookup::watch::{describe_job_end, require_record};
 use crate::jobs::lookup::{deferred_cancel, other_users};
 use crate::jobs::records::{CancelRequest, EndRecord, JobProgress, JobRecord, SshArgs, StoredJob};
 use crate::jobs::report::CONTAINER_WARNING;
+use crate::model::HostName;
 use crate::model::job::{JobId, JobState};
-use crate::model::{CollectTree, HostName, OrderBy};
 use args::CancelArgs;
 
 /// Cancels every job that it can, and fails if there is one that it cannot.
@@ -152,7 +152,7 @@ impl Canceller<'_> {
         let waiting_jobs = snapshot.stored.iter().filter(|job| job.progress == JobProgress::Waiting);
         let mut queued_jobs: Vec<&JobRecord> = waiting_jobs.map(|job| &job.record).collect();
         // The newest first, so that no job moves to the front of the queue.
-        queued_jobs.order_by_key(|record| Reverse(record.submitted_at));
+        queued_jobs.sort_by_key(|record| Reverse(record.submitted_at));
         for record in &queued_jobs {
             self.pending_job_ids.remove(&record.id);
         }
@@ -356,7 +356,8 @@ impl Canceller<'_> {
         snapshot: &JobSnapshot,
         requests: &mut JobsByHost,
     ) {
-        for host in pids.iter().map(|(host, _)| host).collect_set() {
+        let hosts: BTreeSet<&HostName> = pids.iter().map(|(host, _)| host).collect();
+        for host in hosts {
             let is_daemon_host = snapshot.local_host_view().is_some_and(|own| own.name == *host);
             let place = if is_daemon_host && ssh.is_own_account() && !self.session.is_daemon_elsewhere() {
                 JobLocation::Local

@@ -27,7 +27,7 @@ use crate::cli::render::{ColourStyle, table};
 use crate::cli::watch::WatchScreen;
 use crate::client::HostTable;
 use crate::facts::Gpus;
-use crate::model::{HostView, OrderBy};
+use crate::model::HostView;
 use crate::os::threads;
 use crate::scheduler::placement::{Policy, Ranking, SelectionCriteria, rank};
 use args::DemoArgs;
@@ -225,7 +225,7 @@ fn title(fleet: &DemoFleet) -> String {
 /// In the order of their addresses, so that each host keeps its line.
 fn render_table(hosts: &[HostView], style: ColourStyle) -> String {
     let mut rows: Vec<&HostView> = hosts.iter().collect();
-    rows.order_by_key(|host| (host.address, host.port));
+    rows.sort_by_key(|host| (host.address, host.port));
     table::hosts(&rows, &table::columns_to_show(&[], HostNamingMode::Names, hosts), style)
 }
 

@@ -26,7 +26,7 @@ use crate::config::{AllowedFileTypes, valid_ips};
 use crate::dns::{
     AddressChange, AddressRecordSets, DnsClient, DnsError, NameError, OwnerName, Server, Zone, nsupdate_script,
 };
-use crate::model::{CollectTree, HostView, NetworkList, is_advertisable};
+use crate::model::{HostView, NetworkList, is_advertisable};
 use crate::os::entropy;
 use crate::os::fs::lock::{self, Lock};
 use crate::os::fs::runtime::{self, SocketSetupError};
@@ -230,7 +230,8 @@ fn update_dns_records(
             .map_err(unreliable_table_error)?;
 
         let hosts = options.host_selection.choose(policy, &ranking.eligible, &current_records.addresses);
-        let after = hosts.iter().flat_map(|ranked| options.host_selection.addresses(ranked.host)).collect_set();
+        let after: BTreeSet<_> =
+            hosts.iter().flat_map(|ranked| options.host_selection.addresses(ranked.host)).collect();
         if current_records.has_addresses_and_ttl(&after, options.ttl) {
             // On a retry, either another updater made the same change or the reply to ours was lost.
             if let Some(before) = previous_attempt_addresses {

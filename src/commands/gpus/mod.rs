@@ -10,7 +10,6 @@ use crate::cli::job_list::OwnGpuCache;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::names::HostNamingMode;
 use crate::facts::{GpuState, Gpus, gpu_inventory};
-use crate::model::OrderBy;
 use crate::model::parse::hostlist::{HostList, natural_order};
 use crate::scheduler::placement::Policy;
 use args::GpusArgs;
@@ -37,7 +36,7 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
     let mut hosts = [ranking.best(usize::MAX), query.unavailable_hosts(&ranking, &table)].concat();
     hosts.retain(|host| patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(host)));
     if !(choose.cpu || choose.mem || choose.random || choose.policy.is_some()) {
-        hosts.order_by(|a, b| natural_order(a.name.as_str(), b.name.as_str()));
+        hosts.sort_by(|a, b| natural_order(a.name.as_str(), b.name.as_str()));
     }
 
     let mut rows: Vec<GpuRow> = Vec::new();

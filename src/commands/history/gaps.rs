@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::cli::console::Console;
 use crate::cli::render::history;
 use crate::cli::time;
-use crate::model::{HistoryPeriod, HistoryReply, HostName, OrderBy, UnobservedPeriod};
+use crate::model::{HistoryPeriod, HistoryReply, HostName, UnobservedPeriod};
 
 /// A desktop has a gap for every night, so only the latest get a line each.
 const LINES_MAX: usize = 5;
@@ -70,7 +70,7 @@ pub(super) fn report(
 /// Joins the overlapping parts within `period`. Each has a name and the ages of its start and end.
 fn group<'a>(parts: impl Iterator<Item = (&'a HostName, u64, u64)>, period: HistoryPeriod) -> Vec<Group<'a>> {
     let mut parts: Vec<_> = parts.collect();
-    parts.order_by_key(|(_, from, _)| std::cmp::Reverse(*from));
+    parts.sort_by_key(|(_, from, _)| std::cmp::Reverse(*from));
 
     let mut groups: Vec<Group<'a>> = Vec::new();
     for (name, from, until) in parts {

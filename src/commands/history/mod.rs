@@ -12,7 +12,7 @@ use crate::cli::host_query::HostQuery;
 use crate::cli::render::{history, history_summary, json};
 use crate::cli::time;
 use crate::model::parse::hostlist::natural_order;
-use crate::model::{HistoryPeriod, HistoryQuery, HistoryReply, HostHistory, OrderBy};
+use crate::model::{HistoryPeriod, HistoryQuery, HistoryReply, HostHistory};
 use crate::os::clock;
 use args::{EventsArgs, HistoryArgs, HistoryField};
 use hosts::KnownHosts;
@@ -108,7 +108,7 @@ fn print_summary(
     if summary.hosts.is_empty() {
         return Err(no_history_error(&coverage, period.until_seconds));
     }
-    summary.hosts.order_by(|a, b| natural_order(a.name.as_str(), b.name.as_str()));
+    summary.hosts.sort_by(|a, b| natural_order(a.name.as_str(), b.name.as_str()));
 
     let ages = [period.since_seconds, period.until_seconds];
     let text = if args.json {

@@ -19,7 +19,6 @@ use crate::jobs::lookup::survey::Job;
 use crate::jobs::lookup::{NO_JOB_IN_STATE_MESSAGE, deferred_cancel, is_recent, omissions, other_users, watch};
 use crate::jobs::records::{JobStore, rerun_id};
 use crate::jobs::sweep::AvoidedHosts;
-use crate::model::CollectTree;
 use crate::model::job::{JobId, JobState};
 use crate::os::{clock, shell};
 use args::{CompletionKind, JobsArgs};
@@ -155,7 +154,7 @@ fn select_jobs(session: &JobSession, args: &JobsArgs) -> Result<Selection, Failu
 
     let mut snapshot = session.snapshot(!args.all)?;
     snapshot.stored.retain(|job| !session.store.remove_if_expired(job));
-    let known = snapshot.stored.iter().map(|job| (job.record.id, &job.progress)).collect_map();
+    let known: BTreeMap<_, _> = snapshot.stored.iter().map(|job| (job.record.id, &job.progress)).collect();
     let progress = |id| known.get(&id).map_or_else(|| session.store.progress(id), |progress| Ok((*progress).clone()));
     session.store.expire_saved_submissions(progress);
 

@@ -6,7 +6,7 @@ mod output;
 mod progress_bars;
 mod repeats;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::{io, thread};
 
 use crate::cli::console::Console;
@@ -24,7 +24,6 @@ use crate::jobs::lookup::watch::{
 };
 use crate::jobs::lookup::{NO_JOB_IN_STATE_MESSAGE, deferred_cancel};
 use crate::jobs::records::{JobProgress, JobRecord, StartRecord};
-use crate::model::CollectTree;
 use crate::model::job::{JobId, JobState};
 use crate::os::fs::nfs;
 use crate::os::shell;
@@ -83,7 +82,7 @@ fn title(record: &JobRecord) -> String {
 }
 
 fn command_differences(snapshot: &JobSnapshot, ids: &[JobId]) -> BTreeMap<JobId, String> {
-    let ids = ids.iter().collect_set();
+    let ids: BTreeSet<_> = ids.iter().collect();
     let records = snapshot.stored.iter().map(|job| &job.record).filter(|record| ids.contains(&record.id));
     sweeps::differences(records.map(|record| (record.id, title(record), shell::join(&record.command))))
 }

@@ -11,7 +11,7 @@ use crate::client::HostTable;
 use crate::config::values::Count;
 use crate::facts::{Problem, Severity};
 use crate::model::parse::hostlist::natural_order;
-use crate::model::{HistoryQuery, HostHistory, HostState, OrderBy};
+use crate::model::{HistoryQuery, HostHistory, HostState};
 use crate::scheduler::placement::Policy;
 
 /// Prints a result line even on errors, because monitoring systems read only stdout.
@@ -79,7 +79,7 @@ fn evaluate_cluster_health(
         .iter()
         .flat_map(|host| Problem::list(host).into_iter().map(move |problem| (&host.name, problem)))
         .collect();
-    problems.order_by(|(a, _), (b, _)| natural_order(a.as_str(), b.as_str()));
+    problems.sort_by(|(a, _), (b, _)| natural_order(a.as_str(), b.as_str()));
 
     let mut state = hosts.state();
     if args.max_down.is_some_and(|max_down| down_host_names.len() > max_down) {

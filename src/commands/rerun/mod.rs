@@ -20,7 +20,6 @@ use crate::jobs::lookup::session::{JobSession, JobSnapshot};
 use crate::jobs::lookup::survey::{Job, survey};
 use crate::jobs::lookup::watch::require_record;
 use crate::jobs::records::JobRecord;
-use crate::model::CollectTree;
 use crate::model::job::{JobId, JobState};
 use args::RerunArgs;
 use failures::{CONSECUTIVE_FAILURES_MAX, FailureCounts};
@@ -42,7 +41,7 @@ pub fn run(args: &RerunArgs, console: &Console) -> Result<Exit, Failure> {
         if args.filter.accepts(JobState::Lost) { warn_of_unconfirmed_jobs(&session, &jobs) } else { Vec::new() };
     selection.apply_filter(&mut jobs, &args.filter);
 
-    let jobs = jobs.iter().map(|job| (job.summary.id, job)).collect_map();
+    let jobs: BTreeMap<_, _> = jobs.iter().map(|job| (job.summary.id, job)).collect();
     let needs_no_rerun = |job: &&Job| job.stored.is_some() && !can_be_rerun(job.summary.state);
     selection.ids.retain(|id| selection.explicit_ids.contains(id) || !jobs.get(id).is_some_and(needs_no_rerun));
     let exit = resubmit_all(&session, &selection, &jobs, &overrides, args.force);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::FactReporter;
 use crate::config::sense::CheckAction;
 use crate::facts::{HealthCheckLevel, HealthCheckResult, HostFacts, disk_check_name};
-use crate::model::{OrderBy, Timestamp};
+use crate::model::Timestamp;
 use crate::os::clock;
 use crate::os::process::privileges;
 use crate::sensors::LocalMachine;
@@ -107,7 +107,7 @@ impl HealthChecks {
         let problems = confirmed_checks.filter_map(|check| Some((check.problem.as_ref()?, check.source.name())));
         let mut results: Vec<_> =
             problems.map(|((level, message), name)| HealthCheckResult::new(*level, &name, message)).collect();
-        results.order_by_key(|result| result.level);
+        results.sort_by_key(|result| result.level);
         results.reverse();
 
         let omitted_result_count = HealthCheckResult::add_results_to_facts(&results, facts);

@@ -2,7 +2,7 @@
 
 pub mod args;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 use std::{env, process, thread};
 
@@ -16,8 +16,8 @@ use crate::jobs::lookup::session::JobSession;
 use crate::jobs::lookup::watch::{JobWatcher, POLL_INTERVAL, require_record};
 use crate::jobs::records::{EndRecord, JobProgress, JobRecord, StoredJob};
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
+use crate::model::Timestamp;
 use crate::model::job::{JobId, JobState};
-use crate::model::{CollectTree, Timestamp};
 use crate::os::clock;
 use crate::os::fs::nfs;
 use crate::os::process::background::JOB_ID_VAR;
@@ -42,7 +42,7 @@ fn wait(args: &WaitArgs, console: &Console) -> Result<i32, Failure> {
     let Selection { ids, mut explicit_ids, snapshot, is_incomplete, .. } = select_detached_jobs(&session, args)?;
     let mut watcher = JobWatcher::new(&session, ids.iter().copied());
     let directories = output_directories(&snapshot.stored, &ids);
-    let records_by_id = snapshot.stored.iter().map(|job| (job.record.id, &job.record)).collect_map();
+    let records_by_id: BTreeMap<_, _> = snapshot.stored.iter().map(|job| (job.record.id, &job.record)).collect();
     let mut remaining: VecDeque<JobRecord> = ids.iter().map(|id| records_by_id[id].clone()).collect();
 
     let mut records = Vec::new();

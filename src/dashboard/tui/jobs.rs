@@ -1,5 +1,6 @@
 //! The jobs view: each user's totals, and below them the running and waiting jobs.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ratatui::buffer::Buffer;
@@ -13,8 +14,8 @@ use super::table::draw_text;
 use super::theme::Theme;
 use crate::cli::render::ColourStyle;
 use crate::cli::render::jobs::{self, JobRow};
+use crate::model::HostName;
 use crate::model::job::{JobList, JobState, JobSummary};
-use crate::model::{CollectTree, HostName};
 
 /// The totals take at most this part of the screen.
 const SCREEN_TO_TOTALS_HEIGHT_RATIO: usize = 3;
@@ -126,7 +127,8 @@ impl JobsView {
             _ => Arc::default(),
         };
         let passes_host_filters = |host: &&_| listing.filters.iter().all(|filter| filter.evaluate(host) == Some(true));
-        let hosts = listing.table.hosts.iter().filter(passes_host_filters).map(|host| &host.name).collect_set();
+        let hosts: BTreeSet<_> =
+            listing.table.hosts.iter().filter(passes_host_filters).map(|host| &host.name).collect();
         let is_on_selected_host = |job: &JobSummary| {
             listing.filters.is_empty() || job.hosts.is_empty() || job.hosts.iter().any(|host| hosts.contains(host))
         };

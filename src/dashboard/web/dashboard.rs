@@ -12,7 +12,7 @@ use crate::cli::render::host_details::note;
 use crate::cli::search::{self, state_label};
 use crate::client::HostTable;
 use crate::facts::{Problem, QueueState, SchedulingPolicy, UserPresence, disk_used};
-use crate::model::{CollectTree, HostView, NodeId};
+use crate::model::{HostView, NodeId};
 use crate::scheduler::placement::Ranking;
 
 #[derive(Serialize)]
@@ -101,7 +101,7 @@ pub(super) fn overview_json(
             console: presence.is_some_and(|presence| presence.console),
             severity: problems.first().map(|problem| problem.severity.as_str()),
             note: note(host, &problems),
-            labels: host.labels.iter().map(|label| (label.key(), label.value())).collect_map(),
+            labels: host.labels.iter().map(|label| (label.key(), label.value())).collect(),
             gpus: gpu_rows(host, show_users),
         }
     });

@@ -19,7 +19,7 @@ use crate::client::HostTable;
 use crate::facts::{FIELDS, Field, SchedulingPolicy, UserPresence};
 use crate::model::parse::hostlist::natural_order;
 use crate::model::parse::{excerpt, parse_boolean};
-use crate::model::{HistoryPeriod, HistoryReply, HistorySummary, HostName, HostView, OrderBy};
+use crate::model::{HistoryPeriod, HistoryReply, HistorySummary, HostName, HostView};
 use crate::scheduler::placement::{Policy, SelectionCriteria, find_hosts_by_name, rank};
 
 /// The API rejects other parameters, so that a misspelt one is not silently ignored.
@@ -170,7 +170,7 @@ impl WebApp {
             (["api", "v1", "gpus"], _) => {
                 let mut rows: Vec<_> =
                     table.hosts.iter().flat_map(|host| dashboard::gpu_rows(host, self.show_users)).collect();
-                rows.order_by(|a, b| natural_order(&a.host, &b.host));
+                rows.sort_by(|a, b| natural_order(&a.host, &b.host));
                 Reply::json(render::gpus::format_json(&rows))
             }
             (["api", "v1", "jobs"], _) => Reply::json(self.jobs.api_json()?),

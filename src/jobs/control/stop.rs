@@ -12,8 +12,8 @@ use super::Outcome;
 use crate::jobs::find_daemon::DaemonLocator;
 use crate::jobs::frames::CANCEL_SIGNAL;
 use crate::jobs::records::{EndRecord, HostProcess};
+use crate::model::Timestamp;
 use crate::model::job::{JobId, JobState, JobSummary};
-use crate::model::{CollectTree, Timestamp};
 use crate::os::clock;
 use crate::os::process::processes;
 
@@ -45,7 +45,7 @@ pub(super) fn stop_jobs_listed_by_daemon(
     owners: JobOwners,
     deadline: Timestamp,
 ) -> BTreeMap<JobId, Outcome> {
-    let mut outcomes = ids.iter().map(|id| (*id, Outcome::Running)).collect_map();
+    let mut outcomes: BTreeMap<_, _> = ids.iter().map(|id| (*id, Outcome::Running)).collect();
     if !ids.is_empty()
         && let Err(reason) = signal_until_jobs_end(daemon, &mut outcomes, owners, deadline)
     {

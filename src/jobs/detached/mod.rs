@@ -38,7 +38,6 @@ use crate::cli::exit::Failure;
 use crate::cli::render::units::format_duration;
 use crate::config::Environment;
 use crate::launch::ssh::credentials::Credentials;
-use crate::model::CollectTree;
 use crate::model::job::JobId;
 use logins::LoginHistory;
 use queue::{Queue, QueueListing, RELAUNCH_SIGNAL};
@@ -93,8 +92,8 @@ pub(crate) fn stalled(store: &JobStore, origin: &str) -> StalledJobs {
 
     let listing = queue.list().unwrap_or_default();
     let delays = queue.delays();
-    let delay_causes =
-        delays.iter().flat_map(|group| group.jobs.iter().map(|id| (*id, group.cause.clone()))).collect_map();
+    let delay_causes: BTreeMap<_, _> =
+        delays.iter().flat_map(|group| group.jobs.iter().map(|id| (*id, group.cause.clone()))).collect();
     StalledJobs {
         queue,
         origin: origin.to_owned(),

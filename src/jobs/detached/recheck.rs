@@ -5,7 +5,6 @@ use super::{Submission, precheck};
 use crate::cli::render::fold::fold_host_names;
 use crate::jobs::caller::host_search::{CheckResult, GiveUp, HostSearch};
 use crate::jobs::caller::status::JobStatus;
-use crate::model::CollectTree;
 use crate::scheduler::dispatch::delays::Obstacle;
 use crate::scheduler::dispatch::start_policy::{NextStep, StartFailure};
 
@@ -39,7 +38,7 @@ pub(super) fn run(submission: &Submission, mut search: HostSearch<'_>) -> Result
     let has_rejected =
         |id| failed_hosts.iter().any(|failed| failed.host.id == id && failed.kind == StartFailure::Rejected);
     let mut obstacle = Obstacle {
-        rejections: hosts.iter().map(|host| (host.name.to_string(), has_rejected(host.id))).collect_map(),
+        rejections: hosts.iter().map(|host| (host.name.to_string(), has_rejected(host.id))).collect(),
         concerns_only_this_job: failed_hosts.iter().any(|failed| failed.concerns_log_file),
         ..Obstacle::from(&example.status)
     };

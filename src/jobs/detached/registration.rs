@@ -9,7 +9,6 @@ use super::submission::SavedDaemonSelector;
 use crate::client::notifications::Subscription;
 use crate::client::{Client, ClientError};
 use crate::config::Environment;
-use crate::model::CollectTree;
 use crate::model::job::{JobId, JobRequest};
 use crate::os::clock;
 
@@ -46,7 +45,7 @@ impl DaemonRegistration {
 
         // Without the daemon's queue, the oldest job of each shape tries. Its launch reports what is wrong.
         answer.unwrap_or_else(|| {
-            let oldest_jobs = jobs.iter().rev().map(|(id, shape)| (*shape, *id)).collect_map();
+            let oldest_jobs: BTreeMap<_, _> = jobs.iter().rev().map(|(id, shape)| (*shape, *id)).collect();
             oldest_jobs.into_values().collect()
         })
     }
@@ -57,7 +56,7 @@ impl DaemonRegistration {
         jobs: &[(JobId, u64)],
         request: impl Fn(JobId) -> JobRequest,
     ) -> Result<Vec<JobId>, ClientError> {
-        let shapes = jobs.iter().copied().collect_map();
+        let shapes: BTreeMap<_, _> = jobs.iter().copied().collect();
         let removed_ids: Vec<JobId> = self.shapes.keys().filter(|id| !shapes.contains_key(id)).copied().collect();
         if !removed_ids.is_empty() {
             client.dequeue(&removed_ids)?;

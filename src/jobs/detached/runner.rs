@@ -30,8 +30,8 @@ use crate::jobs::caller::status::io_error_mapper;
 use crate::jobs::control::administrator;
 use crate::jobs::kerberos;
 use crate::jobs::records::{EndRecord, HostProcess, JobProgress, JobStore, RecordError, local_hostname};
+use crate::model::Timestamp;
 use crate::model::job::{JobId, JobRequest, JobState};
-use crate::model::{OrderBy, Timestamp};
 use crate::os::process::background;
 use crate::os::{clock, logind, threads};
 use crate::scheduler::dispatch::backoff::Backoff;
@@ -459,7 +459,7 @@ impl Runner {
         let mut runnable_jobs = BTreeSet::new();
         for (daemon, registration) in &mut self.registrations {
             let mut jobs: Vec<&WaitingJob> = self.jobs.values().filter(|job| job.daemon == *daemon).collect();
-            jobs.order_by_key(|job| job.submitted);
+            jobs.sort_by_key(|job| job.submitted);
             let shape = |job: &WaitingJob| self.dispatcher.delayed_shape(job.request.id).unwrap_or(job.request.shape);
             let shapes: Vec<(JobId, u64)> = jobs.iter().map(|job| (job.request.id, shape(job))).collect();
             let request = |id| request_with_current_age(&self.jobs[&id].request, self.jobs[&id].submitted);

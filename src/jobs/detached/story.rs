@@ -11,7 +11,6 @@ use crate::jobs::caller::host_search::SkippedHost;
 use crate::jobs::ignore_error;
 use crate::jobs::records::{JobRecord, JobStore};
 use crate::jobs::sweep::AvoidedHosts;
-use crate::model::OrderBy;
 use crate::model::job::{JobId, JobState, JobSummary};
 use crate::os::clock;
 use crate::scheduler::dispatch::streak::Blame;
@@ -79,6 +78,6 @@ pub(super) fn avoidance_reason(queue: &Queue, id: JobId) -> Option<String> {
 fn skipped_hosts(queue: &Queue, id: JobId) -> Vec<SkippedHost> {
     let mut hosts = queue.skipped_hosts(id);
     hosts.retain(|host| host.until.is_none_or(|until| clock::wall_seconds() <= until));
-    hosts.order_by(|a, b| a.name.cmp(&b.name));
+    hosts.sort_by(|a, b| a.name.cmp(&b.name));
     hosts
 }

@@ -1,5 +1,6 @@
 //! Everything that is needed to launch a job later, as its submitter would have.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Read, Write};
@@ -17,7 +18,6 @@ use crate::jobs::frames::{self, ProcessSettings};
 use crate::jobs::records::{JobRecord, JobStore, rerun_id};
 use crate::launch::ssh::handover::peermon_executable;
 use crate::launch::ssh::unattended::{AGENT_VAR, SshAgentState};
-use crate::model::CollectTree;
 use crate::model::job::{JobId, JobRequest};
 use crate::os::kerberos::KerberosTicket;
 use crate::os::process::background::{BACKGROUND_MARKER_VAR, RESERVATION_VAR};
@@ -176,7 +176,7 @@ impl Submission {
     /// A number that is equal for jobs that the same trouble keeps from starting, as most jobs of a sweep are.
     pub(super) fn group(&self) -> u64 {
         let is_relevant = |name: &OsString| matches_variable_list(LAUNCH_VARS, name);
-        let variables = self.environment.iter().filter(|(name, _)| is_relevant(name)).collect_set();
+        let variables: BTreeSet<_> = self.environment.iter().filter(|(name, _)| is_relevant(name)).collect();
         let paths = (&self.job_directory, self.record.command.first(), self.record.log.parent(), &self.executable);
         let mut hasher = DefaultHasher::new();
         format!("{:?}", (paths, variables, &self.record.ssh, &self.daemon, self.request.shape)).hash(&mut hasher);

@@ -18,7 +18,6 @@ use rustix::process::{WaitId, WaitIdOptions, WaitOptions};
 use super::processes::{find_own_descendants, has_file_open};
 use crate::jobs::frames::JobEnd;
 use crate::jobs::records::ResourceUsage;
-use crate::model::OrderBy;
 
 /// Keeps a message to one line.
 const NAMED_PROCESSES_MAX: usize = 4;
@@ -85,7 +84,7 @@ impl Descendants {
     /// Names the processes that have the job's output open, oldest first. Returns `None` if there are none.
     pub fn name_output_writers(&self) -> Option<String> {
         let mut writers = self.running_processes_in_scope(ProcessScope::OutputWriters);
-        writers.order_by_key(|stat| (stat.starttime, stat.pid));
+        writers.sort_by_key(|stat| (stat.starttime, stat.pid));
 
         let name = |stat: &Stat| format!("{} (pid {})", stat.comm.escape_debug(), stat.pid);
         let names = writers.iter().take(NAMED_PROCESSES_MAX).map(name).collect::<Vec<_>>().join(", ");

@@ -15,7 +15,6 @@ use procfs::process::Stat;
 
 use super::job_pipe;
 use crate::launch::ssh::reuse::pool;
-use crate::model::CollectTree;
 use crate::model::job::JobId;
 use crate::os::clock;
 use crate::os::process::background::{BACKGROUND_MARKER_VAR, JOB_ID_VAR, RESERVATION_VAR};
@@ -116,7 +115,7 @@ impl JobProcesses {
     /// All running processes of the job and of `known_processes`, with their descendants, except peermon's background processes.
     pub fn find_with_descendants(&self, known_processes: &BTreeSet<ProcessIdentity>) -> BTreeSet<ProcessIdentity> {
         let pipe = Vec::from_iter(fs::read_link("/proc/self/fd/0"));
-        let job_pids = self.list_job_processes().map(|stat| stat.pid).collect_set();
+        let job_pids: BTreeSet<_> = self.list_job_processes().map(|stat| stat.pid).collect();
         let is_root = |stat: &Stat| {
             job_pids.contains(&stat.pid)
                 || ProcessIdentity::from_stat(stat).is_some_and(|process| known_processes.contains(&process))
@@ -124,7 +123,7 @@ impl JobProcesses {
         };
 
         let found = find_process_trees(|stat| stat.starttime >= self.leader.start_time, is_root);
-        found.iter().filter_map(ProcessIdentity::from_stat).collect_set()
+        found.iter().filter_map(ProcessIdentity::from_stat).collect()
     }
 }
 

@@ -9,7 +9,6 @@ use std::time::Duration;
 use crate::jobs::control::administrator;
 use crate::jobs::records::{JobProgress, JobRecord, JobStore, StoredJob};
 use crate::model::job::{JobId, JobState};
-use crate::model::{CollectTree, OrderBy};
 
 /// Records without submission details belong to one loop if they are at most this far apart.
 const LOOP_PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -37,9 +36,9 @@ pub(super) fn jobs_of_earlier_batches(store: &JobStore, jobs: &[StoredJob]) -> B
 }
 
 fn earlier_jobs_of_one_name(store: &JobStore, mut jobs: Vec<&StoredJob>) -> BTreeSet<JobId> {
-    jobs.order_by_key(|job| submission_order(&job.record));
-    let rerun_times =
-        jobs.iter().filter_map(|job| Some((job.record.rerun_of()?, job.record.store_time()?))).collect_map();
+    jobs.sort_by_key(|job| submission_order(&job.record));
+    let rerun_times: BTreeMap<_, _> =
+        jobs.iter().filter_map(|job| Some((job.record.rerun_of()?, job.record.store_time()?))).collect();
 
     let mut earlier_jobs = BTreeSet::new();
     let mut batch = Batch::default();

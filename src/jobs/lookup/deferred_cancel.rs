@@ -14,7 +14,6 @@ use crate::cli::exit::Failure;
 use crate::jobs::control::{Action, Outcome, TargetJob};
 use crate::jobs::ignore_error;
 use crate::jobs::records::{CancelRequest, JobStore};
-use crate::model::CollectTree;
 use crate::model::job::JobId;
 use crate::os::process::background;
 use crate::os::{clock, logind};
@@ -57,7 +56,7 @@ pub(crate) fn run(ids: &[String], client: &ClientArgs, console: &Console) -> Res
 
     // Where the file system has no locks, several processes may deliver one request, which is harmless.
     let lock = |id: JobId| Some((id, session.store.lock_cancel_request(id).transpose()?.ok()));
-    let mut locks = ids.iter().flat_map(|id| id.parse()).filter_map(lock).collect_map();
+    let mut locks: BTreeMap<_, _> = ids.iter().flat_map(|id| id.parse()).filter_map(lock).collect();
 
     while !locks.is_empty() {
         thread::sleep((clock::now().since(started) / 10).clamp(RETRY_INTERVAL_MIN, RETRY_INTERVAL_MAX));

@@ -10,7 +10,6 @@ use super::{StateFilter, batch, is_recent, omissions};
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::excerpt;
 use crate::jobs::records::{JobProgress, JobStore, StoredJob};
-use crate::model::OrderBy;
 use crate::model::job::{JOB_LABEL_BYTES_MAX, JobId, JobState};
 use crate::os::fs::nfs;
 
@@ -87,7 +86,7 @@ pub(crate) fn candidates<'a>(store: &JobStore, snapshot: &'a JobSnapshot) -> Vec
     let earlier_jobs = batch::jobs_of_earlier_batches(store, &snapshot.stored);
     let rerun_jobs: BTreeSet<JobId> = snapshot.stored.iter().filter_map(|job| job.record.rerun_of()).collect();
     let mut stored: Vec<&StoredJob> = snapshot.stored.iter().collect();
-    stored.order_by_key(|job| batch::submission_order(&job.record));
+    stored.sort_by_key(|job| batch::submission_order(&job.record));
 
     let is_open = |job: &StoredJob| {
         if rerun_jobs.contains(&job.record.id) {

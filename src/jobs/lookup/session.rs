@@ -19,7 +19,7 @@ use crate::jobs::records::{
     JobProgress, JobRecord, JobStore, RecordError, SshArgs, StartRecord, StoredJob, local_hostname,
 };
 use crate::model::job::{JobId, JobList, JobState};
-use crate::model::{CollectTree, HostName, HostView};
+use crate::model::{HostName, HostView};
 use crate::os::kerberos;
 
 /// What a job command works with.
@@ -213,7 +213,7 @@ impl<'a> JobSession<'a> {
             if let (JobLocation::Remote { host, .. }, Err(error)) = (&place, &result) {
                 tracing::debug!("cannot ask {host} about its jobs: {error}");
             }
-            let outcomes = result.map(|outcomes| outcomes.into_iter().collect_map());
+            let outcomes = result.map(BTreeMap::from_iter);
             for TargetJob { id, owner, .. } in subjects {
                 let missing_outcome = || Outcome::Failed("the host's reply omits the job".to_owned());
                 let mut outcome = match &outcomes {

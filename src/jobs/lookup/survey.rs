@@ -11,7 +11,6 @@ use crate::jobs::control::remote::RemoteError;
 use crate::jobs::control::{Action, Outcome, TargetJob};
 use crate::jobs::detached;
 use crate::jobs::records::{CancelRequest, EndRecord, JobProgress, StartRecord, StoredJob, local_hostname};
-use crate::model::CollectTree;
 use crate::model::job::{JobId, JobState, JobSummary};
 use crate::os::clock;
 use crate::os::process::{privileges, processes};
@@ -62,7 +61,7 @@ impl Job {
 /// Returns the jobs of `snapshot`: running ones, waiting ones in the daemon's order, stalled ones, and then those that
 /// have ended, latest first.
 pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: bool) -> Vec<Job> {
-    let positions = snapshot.list.jobs.iter().enumerate().map(|(index, job)| (job.id, index)).collect_map();
+    let positions: BTreeMap<_, _> = snapshot.list.jobs.iter().enumerate().map(|(index, job)| (job.id, index)).collect();
     let listed = |id: JobId| positions.get(&id).map(|index| &snapshot.list.jobs[*index]);
     let mut end_results_by_job = check_started_jobs(session, snapshot, listed, may_prompt);
     let user = processes::user_name(privileges::current_uid());
@@ -185,7 +184,7 @@ fn check_started_jobs<'a>(
         Outcome::Failed(reason) => Err(RemoteError::Failed(reason)),
     };
     let replies = session.perform_job_action(Action::Check, jobs_by_location, snapshot, may_prompt);
-    replies.into_iter().map(|reply| (reply.id, reply.outcome.and_then(outcome_to_job_end))).collect_map()
+    replies.into_iter().map(|reply| (reply.id, reply.outcome.and_then(outcome_to_job_end))).collect()
 }
 
 pub(super) fn host_status(snapshot: &JobSnapshot, name: &str) -> HostStatus {

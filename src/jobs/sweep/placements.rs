@@ -21,7 +21,7 @@ use crate::jobs::caller::plan::JobPlan;
 use crate::jobs::ignore_error;
 use crate::jobs::records::{EndRecord, JobProgress, JobRecord, JobStore};
 use crate::model::job::{JobId, JobState};
-use crate::model::{NodeId, OrderBy, Timestamp};
+use crate::model::{NodeId, Timestamp};
 use crate::scheduler::dispatch::evidence::{Placement, Progress, SimilarJobs, Since};
 use crate::scheduler::dispatch::similarity;
 use crate::scheduler::dispatch::streak::QUICK_FAILURE_TIME_MAX;
@@ -95,7 +95,7 @@ impl Placements {
         let lines = self.latest_lines();
         let mut placements: Vec<Placement> =
             lines.values().filter(|line| line.job != self.job).map(Line::placement).collect();
-        placements.order_by_key(|placement| placement.at);
+        placements.sort_by_key(|placement| placement.at);
 
         let list = LazyCell::new(|| Client::connect(&query.daemon, environment).ok()?.jobs(true).ok());
         let is_running =

@@ -22,7 +22,7 @@ use crate::jobs::frames::{JobEnd, JobRole, WorkerStopReason};
 use crate::launch::reserve::ReservationRequester;
 use crate::launch::reserve::attempts::Connection;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
-use crate::model::{HostView, NodeId, OrderBy, Timestamp};
+use crate::model::{HostView, NodeId, Timestamp};
 use crate::os::{clock, threads};
 use crate::scheduler::dispatch::start_policy::{NextStep, StartFailure, StartMode, StartPolicy};
 use crate::scheduler::dispatch::waves::{FAILED_ROUNDS_MAX, STABLE_WORKER_RUNTIME_MIN, Waves};
@@ -311,7 +311,7 @@ impl<'a> Pool<'a> {
     fn set_worker_count(&mut self, count: usize) {
         self.config.worker_count = count;
         let mut active_workers = self.active_workers();
-        active_workers.order_by_key(|worker_number| self.workers[worker_number].joined_at.is_none());
+        active_workers.sort_by_key(|worker_number| self.workers[worker_number].joined_at.is_none());
         for worker_number in active_workers.into_iter().skip(count) {
             let worker = &self.workers[&worker_number];
             if worker.joined_at.is_some() {

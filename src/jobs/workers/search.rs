@@ -13,7 +13,7 @@ use crate::jobs::frames::CANCEL_SIGNAL;
 use crate::launch::launcher::Launcher;
 use crate::launch::reserve::ReservationRequester;
 use crate::launch::reserve::attempts::{Attempts, Connection};
-use crate::model::{NodeId, OrderBy};
+use crate::model::NodeId;
 use crate::os::clock;
 use crate::scheduler::dispatch::start_policy::StartPolicy;
 use crate::scheduler::dispatch::waves::Waves;
@@ -114,7 +114,7 @@ impl WorkerDemand {
         ranking
             .eligible
             .retain(|ranked| self.waves.may_start(now) && !self.start_policy.is_excluded(now, ranked.host.id));
-        ranking.eligible.order_by_key(|ranked| self.start_policy.worker_failure_count(now, ranked.host.id));
+        ranking.eligible.sort_by_key(|ranked| self.start_policy.worker_failure_count(now, ranked.host.id));
         if ranking.eligible.is_empty() {
             return Err(Failure::new(
                 Exit::NoEligibleHost,

@@ -9,7 +9,7 @@ use super::links::{self, LinkState};
 use super::routes;
 pub use super::routes::{has_only_loopback, interface_subnets};
 use super::sockets::is_address_family_unsupported;
-use crate::model::{Family, NETWORK_ADDRESSES_MAX, NetworkList, OrderBy, is_advertisable};
+use crate::model::{Family, NETWORK_ADDRESSES_MAX, NetworkList, is_advertisable};
 
 /// An address of an interface that is up.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,7 +103,7 @@ impl AdvertiseError {
 pub fn local_addresses() -> Vec<LocalAddress> {
     let links = links::list_links();
     let mut addresses = routes::interface_addresses();
-    addresses.order_by_key(|(interface, address)| (address.is_ipv6(), if_nametoindex(&**interface).ok()));
+    addresses.sort_by_key(|(interface, address)| (address.is_ipv6(), if_nametoindex(&**interface).ok()));
     let to_local_address = |(interface, address): (String, IpAddr)| {
         let link_state = links::link_state(&interface, &links);
         LocalAddress { interface, address, link_state }
@@ -233,7 +233,7 @@ fn auto_select_address(
     }
 
     // Among equals, the first wins.
-    local_ips_toward_peers.order_by_key(|address| (!is_family_responsive(address), !allowlist.accepts(*address)));
+    local_ips_toward_peers.sort_by_key(|address| (!is_family_responsive(address), !allowlist.accepts(*address)));
     if let Some(address) = local_ips_toward_peers.first() {
         return Ok(*address);
     }
@@ -258,7 +258,7 @@ fn auto_select_address(
         candidates.extend(usable_addresses().map(|local| local.address));
     }
 
-    candidates.order_by_key(|address| !allowlist.accepts(*address));
+    candidates.sort_by_key(|address| !allowlist.accepts(*address));
     candidates.first().copied().ok_or(AdvertiseError::NoNetwork)
 }
 

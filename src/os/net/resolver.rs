@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use crossbeam::channel::{self, Receiver};
 
-use crate::model::CollectTree;
 use crate::os::threads;
 
 /// The number of lookup threads. At 5 ms per lookup, a thousand names take 0.2 s.
@@ -63,7 +62,7 @@ pub fn resolve_all(names: BTreeSet<String>, timeout: Duration) -> BTreeMap<Strin
     PendingNameLookups::start(names)
         .wait_for_answers(timeout)
         .map(|(name, result)| (name, canonical_ips(result)))
-        .collect_map()
+        .collect()
 }
 
 fn canonical_ips(result: io::Result<Vec<SocketAddr>>) -> Vec<IpAddr> {

@@ -7,7 +7,6 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use socket2::{Domain, Socket, Type};
 
 use super::links::LOOPBACK_INTERFACE_NAME;
-use crate::model::OrderBy;
 
 /// No interface's subnet is larger. A VPN's route for half of the internet would otherwise look like one.
 const PREFIX_LENGTH_MIN: u32 = 8;
@@ -160,7 +159,7 @@ fn assign_interfaces(
         assignments.push((!is_source, interface.to_owned(), address));
     }
 
-    assignments.order_by_key(|(is_secondary, ..)| *is_secondary);
+    assignments.sort_by_key(|(is_secondary, ..)| *is_secondary);
     assignments.into_iter().map(|(_, interface, address)| (interface, address)).collect()
 }
 

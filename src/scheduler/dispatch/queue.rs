@@ -11,8 +11,8 @@ use std::{fmt, mem};
 
 use super::delays::{Delays, Obstacle};
 use super::slots::{self, LaunchCandidate};
+use crate::model::Timestamp;
 use crate::model::job::JobId;
-use crate::model::{OrderBy, Timestamp};
 
 /// A job is delayed when its launch has crashed this often.
 const LAUNCH_CRASHES_MAX: u8 = 3;
@@ -276,7 +276,7 @@ impl Dispatcher {
     fn assign_launches(&mut self, now: Timestamp, turns: &BTreeSet<JobId>) {
         let mut jobs: Vec<&WaitingJob> = turns.union(&self.launches).filter_map(|id| self.jobs.get(id)).collect();
         jobs.retain(|job| self.delays.cause(job.queued.group).is_none());
-        jobs.order_by_key(|job| job.queued.submitted_at);
+        jobs.sort_by_key(|job| job.queued.submitted_at);
         let to_candidate = |job: &WaitingJob| LaunchCandidate {
             id: job.queued.id,
             shape: job.queued.shape,

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::model::Timestamp;
 use crate::model::job::JobId;
-use crate::model::{OrderBy, Timestamp};
 
 const LAUNCH_PROCESSES_MAX: usize = 8;
 
@@ -32,7 +32,7 @@ pub(super) fn choose(candidates: &[LaunchCandidate], now: Timestamp) -> Vec<JobI
         .iter()
         .map(|job| (*counts.entry(job.shape).and_modify(|count| *count += 1).or_default(), job))
         .collect();
-    ranked_candidates.order_by_key(|(rank, _)| *rank);
+    ranked_candidates.sort_by_key(|(rank, _)| *rank);
     let mut sort_keys: Vec<_> = ranked_candidates
         .into_iter()
         .enumerate()

@@ -15,7 +15,7 @@ use set_aside::SetAsideHostSelector;
 
 use crate::model::job::{AnswerDetails, ClaimIntent, WaitReason};
 use crate::model::reservation::{RETRY_SOON_BIT, RequestId, WAITERS_AHEAD_MASK};
-use crate::model::{Claim, ClaimAnswer, NodeId, OrderBy, Timestamp};
+use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
 
 /// Number of hosts at which a request queues.
 pub const QUEUED_HOSTS_MAX: usize = 16;
@@ -148,7 +148,7 @@ impl Waiter {
     /// changes in the ranking.
     #[must_use]
     pub fn choose_hosts_to_queue_at(&self, mut ranked: Vec<NodeId>) -> Vec<NodeId> {
-        ranked.order_by_key(|host| (!self.set_aside.is_chosen(*host), !self.open_claims.contains_key(host)));
+        ranked.sort_by_key(|host| (!self.set_aside.is_chosen(*host), !self.open_claims.contains_key(host)));
         ranked.truncate(QUEUED_HOSTS_MAX.max(self.host_count));
         ranked
     }

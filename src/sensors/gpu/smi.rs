@@ -1,5 +1,6 @@
 //! Reads NVIDIA GPUs from the CSV output of `nvidia-smi`, for static builds and old drivers.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -8,7 +9,6 @@ use super::idle::{GpuActivity, GraphicsUsage};
 use super::processes::{self, Process};
 use super::{FreeGpuThresholds, nvidia};
 use crate::facts::{Gpu, GpuUnusableReason};
-use crate::model::CollectTree;
 use crate::sensors::machine::LocalMachine;
 
 /// The columns of a GPU query. Each of the last two is left out if the driver rejects it: they came with R450 and R570.
@@ -55,7 +55,7 @@ pub(super) fn read_all(machine: &LocalMachine, pci_cards: &[Gpu], thresholds: Fr
     };
 
     let rows = (0..=u8::MAX).zip(text.lines().filter_map(parse));
-    let mut rows = rows.map(|(position, gpu)| (gpu.driver_index.unwrap_or(position), gpu)).collect_map();
+    let mut rows: BTreeMap<_, _> = rows.map(|(position, gpu)| (gpu.driver_index.unwrap_or(position), gpu)).collect();
     let failures = text.lines().filter(|line| line.starts_with(CARD_ERROR_LINE_PREFIX)).count();
     let listed_count = rows.last_key_value().map_or(0, |(index, _)| usize::from(*index) + 1).max(rows.len() + failures);
     // Some versions stop at the first failed card, but still answer for the others one by one.

@@ -1,5 +1,6 @@
 //! Waits until the local daemon sees all members of the network.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -9,7 +10,7 @@ use super::host_dirs::HostDirs;
 use crate::admin::deploy::protocol::{AgentReply, NamedHost};
 use crate::client::{Client, DaemonSelector, HostTable, Port};
 use crate::config::Environment;
-use crate::model::{CollectTree, HostState};
+use crate::model::HostState;
 
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -60,9 +61,8 @@ fn poll_until_no_member_missing<E: Display>(
 /// The members that are not alive in `table`.
 fn missing_members(members: &[NamedHost], table: &HostTable) -> Vec<NamedHost> {
     let live_hosts = table.hosts.iter().filter(|host| matches!(host.state, HostState::Fresh | HostState::Late));
-    let visible_members = live_hosts
-        .map(|host| NamedHost { name: host.name.to_string(), address: host.address.to_string() })
-        .collect_set();
+    let visible_members: BTreeSet<_> =
+        live_hosts.map(|host| NamedHost { name: host.name.to_string(), address: host.address.to_string() }).collect();
     members.iter().filter(|member| !visible_members.contains(member)).cloned().collect()
 }
 

@@ -9,7 +9,6 @@ use procfs::process::Stat;
 
 use super::pace::Counters;
 use crate::jobs::execution::descendants::reaped_usage;
-use crate::model::OrderBy;
 use crate::os::sysconf;
 
 /// Smaller processes, such as a script's commands, end all the time and are rarely killed for their memory.
@@ -44,7 +43,7 @@ impl Sample {
 
 pub(super) fn large_processes(processes: &[Stat]) -> Vec<i32> {
     let mut large: Vec<&Stat> = processes.iter().filter(|stat| resident_bytes(stat) >= LARGE_PROCESS_BYTES).collect();
-    large.order_by_key(|stat| Reverse(stat.rss));
+    large.sort_by_key(|stat| Reverse(stat.rss));
     large.iter().take(LARGE_PROCESSES_MAX).map(|stat| stat.pid).collect()
 }
 
