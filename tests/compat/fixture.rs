@@ -10,7 +10,7 @@ use ciborium::Value;
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat/fixtures");
 
 /// The releases recorded by the `record` script, oldest first.
-const RELEASES: &[&str] = &["11a464b", "3373d26", "9c0b05fd", "061e0e00", "3ec7c9e7", "c744625e"];
+const RELEASES: &[&str] = &["11a464b", "3373d26", "9c0b05fd", "061e0e00", "3ec7c9e7", "c744625e", "c542d0c5"];
 
 pub fn directory(release: &str) -> PathBuf {
     Path::new(ROOT).join(release)
@@ -49,6 +49,11 @@ pub fn releases_with_retries() -> impl Iterator<Item = PathBuf> {
 /// The releases from c744625e on, which added the history's journal, CPU models and the summary of placements.
 pub fn releases_with_journal() -> impl Iterator<Item = PathBuf> {
     releases_from(5)
+}
+
+/// The releases from c542d0c5 on, which added disk use, shared accounts and the run queue's peak.
+pub fn releases_with_occupancy() -> impl Iterator<Item = PathBuf> {
+    releases_from(6)
 }
 
 pub fn read(path: &Path) -> String {

@@ -12,6 +12,7 @@ mod gpu_locks;
 mod host;
 mod job_records;
 mod jobs;
+mod occupancy_facts;
 mod outputs;
 mod placement_facts;
 mod retries;
@@ -89,6 +90,7 @@ recorders! {
     record_recent_logins: stored_files::record_recent_logins,
     record_activity_facts: activity_facts::record,
     record_placement_facts: placement_facts::record,
+    record_occupancy_facts: occupancy_facts::record,
     record_journal: stored_files::record_journal,
     record_job_list: frames::record_job_list,
     record_sticky_hosts: sticky_hosts::record,
