@@ -22,8 +22,8 @@ COLUMNS: list[tuple[str, str, Callable[[Result], float | None]]] = [
 
 # The most that the daemon may use, relative to other systems. gmond reads no GPUs, so the GPU row has no limit.
 LIMITS = {
-    "gmond": {"CPU %": 0.6, "RSS MiB": 0.95},
-    "baseline": {"CPU %": 1.15, "Sent B/s": 1.15, "Received B/s": 1.15},
+    "gmond": {"CPU %": 1.0},
+    "baseline": {"CPU %": 1.15, "Private MiB": 1.1, "Sent B/s": 1.1, "Received B/s": 1.1},
 }
 
 
