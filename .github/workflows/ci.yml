@@ -33,5 +33,35 @@ jobs:
       - uses: ./.github/actions/setup
       - run: .ci/run
       - run: PATH=$PWD/target/tools/crates/bin:$PATH cargo deny --locked check advisories
+  release-checks:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    container:
+      image: debian:bookworm
+      options: --privileged --init
+    timeout-minutes: 180
+    steps:
+      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git zstd
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - uses: ./.github/actions/setup
+      # The programs of earlier releases never change.
+      - uses: actions/cache@v4
+        with:
+          path: |
+            target/compat/*/peermon
+            target/compat/*/source
+          key: releases-${{ hashFiles('tests/compat/last-release') }}
+          restore-keys: releases-
+      - id: compiler
+        run: echo "version=$(rustc --version | cut -d ' ' -f 2)" >>"$GITHUB_OUTPUT"
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cargo/registry
+            target/debug
+            target/oldest-rust
+            target/**/dist
+          key: release-builds-${{ steps.compiler.outputs.version }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
       - run: .ci/release
-        if: github.event_name == 'schedule'
