@@ -4,7 +4,7 @@
 use std::cell::OnceCell;
 use std::time::Duration;
 
-use peermon::cluster::auth::{SessionKeys, sign_metadata};
+use peermon::cluster::auth::{SessionKeys, report_mac, sign_metadata};
 use peermon::facts::Load;
 use peermon::model::{
     Age, Aged, Departure, HashLink, HostMetadata, Inquiry, Message, OriginProof, Record, Report, Version,
@@ -278,4 +278,37 @@ fn tampering_relay_is_detected_at_next_report() {
             .all(|observer| fleet.table(observer).iter().all(|view| view.load1_hundredths != Some(0)))
     };
     assert!(fleet.run_until(seconds(2.0 * 5.0), POLL_INTERVAL, tables_are_correct).is_some());
+}
+
+/// A limit that docs/internals/cryptography.md describes.
+#[test]
+fn only_relay_can_alter_delayed_reports() {
+    const OBSERVER: usize = 0;
+    let mut fleet = converged_fleet(405, 8, 1.0, 0);
+    fleet.set_load(VICTIM, 321).run_rounds(2);
+    let id = fleet.id(VICTIM);
+
+    // The owner goes on in a copy of the fleet, so only the attacker delivers its reports here.
+    let mut owner_side = fleet.clone();
+    fleet.crash(VICTIM);
+    let mut withheld = next_report(&mut owner_side);
+    for _ in 0..5 {
+        let next = next_report(&mut owner_side);
+        withheld.quick = Load { load1_hundredths: Some(0), memory_available_mib: Some(1024) }.into();
+        let mac = report_mac(&next.link.unwrap().link, &withheld);
+        withheld.link.as_mut().unwrap().mac = mac;
+
+        fleet.broadcast_raw(ATTACKER, &Message::Bundle { records: vec![fresh_record(Record::Report(withheld))] });
+        fleet.run_rounds(1);
+        assert_eq!(fleet.host_as_seen_by(OBSERVER, id).unwrap().load1_hundredths, Some(0));
+        withheld = next;
+    }
+    assert_eq!(fleet.forged_record_stats(OBSERVER), None);
+}
+
+/// Runs until the victim has issued another report.
+fn next_report(fleet: &mut Fleet) -> Report {
+    let version = victim_records(fleet).1.version;
+    fleet.run_until(seconds(10.0), seconds(0.01), |fleet| victim_records(fleet).1.version > version).unwrap();
+    victim_records(fleet).1
 }

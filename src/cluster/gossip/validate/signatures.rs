@@ -3,7 +3,7 @@
 //!
 //! A metadata record is signed with the session key, which `address` and `corroboration` bind to the host. Each report
 //! reveals the next link of a hash chain anchored in the metadata. Its content is verified by the following report, so
-//! tampering by a relay is detected one report later.
+//! tampering by a relay is detected one report later, unless the relay already has that report and no other copy arrives.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
