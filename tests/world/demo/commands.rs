@@ -146,6 +146,22 @@ fn jobs_end_with_demo() {
     }
 }
 
+#[test]
+fn unfinished_login_ends_with_demo() {
+    if crate::skip::unless_installed(&["/usr/bin/strace"]) {
+        return;
+    }
+    let terminal = Terminal::start(3);
+    terminal.stdout("touch trace");
+    let stop_at_request = "strace -o trace -e trace=sendto -e inject=sendto:signal=STOP";
+    let mut login = terminal.command(&format!("{stop_at_request} peermon ssh -- true")).spawn().unwrap();
+    terminal.wait_for("cat trace", "stopped by SIGSTOP");
+
+    terminal.demo.signal(Signal::SIGINT);
+    wait_until("the login ends", JOB_TIME, || login.try_wait().unwrap().is_some());
+    terminal.demo.check_cleaned_up();
+}
+
 fn has_process_in(dir: &Path) -> bool {
     let mut processes = fs::read_dir("/proc").unwrap().flatten();
     processes.any(|process| fs::read_link(process.path().join("cwd")).is_ok_and(|cwd| cwd == dir))

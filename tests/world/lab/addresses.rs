@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -87,6 +88,31 @@ fn advertises_no_address_until_network_is_up() {
             assert_eq!(advertised_address(&lab[2]), Ok(lab[2].address));
         });
     }
+}
+
+/// Delays the thread that resolves the seeds. A thread sets its own name when it starts.
+const SLOW_RESOLVER: &str = r#"
+#include <string.h>
+#include <unistd.h>
+int pthread_setname_np(unsigned long thread, const char *name) { return strstr(name, "seeds") ? sleep(5) : 0; }
+"#;
+
+#[test]
+fn first_checkup_lists_seeds() {
+    in_lab(|| {
+        let mut lab = Lab::seeded(2, 1);
+        let dir = lab[1].dir.clone();
+        fs::write(dir.join("slow.c"), SLOW_RESOLVER).unwrap();
+        let compiler =
+            Command::new("cc").args(["-shared", "-fPIC", "-o", "slow.so", "slow.c"]).current_dir(&dir).status();
+        assert!(compiler.unwrap().success());
+        lab[1].wrapper = vec!["env".to_owned(), format!("LD_PRELOAD={}/slow.so", dir.display())];
+
+        lab[1].start();
+        let checkup =
+            eventually(|| lab[1].client().and_then(|mut client| client.checkup()).map_err(|error| error.to_string()));
+        assert_eq!(checkup.seeds.len(), 1);
+    });
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! What protects a host's other users from jobs. The scripts are the functions of `scenarios.bash`.
 
+mod new_user;
+
 #[track_caller]
 fn run(scenario: &str) {
     let create_program = format!("cat >/tmp/allocate.py <<'END'\n{}END", include_str!("allocate.py"));

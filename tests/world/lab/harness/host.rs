@@ -234,7 +234,8 @@ impl Host {
         files.map(|file| fs::read_to_string(file).unwrap_or_default()).collect()
     }
 
-    fn client(&self) -> Result<Client, ClientError> {
+    /// A connection to the daemon.
+    pub fn client(&self) -> Result<Client, ClientError> {
         Client::connect(&DaemonSelector::At(DaemonLocation::Socket(self.socket())), &Environment::default())
     }
 
