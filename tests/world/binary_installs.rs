@@ -138,6 +138,7 @@ fn check_role(file: &Path) {
     machine.stdout_of("cd /usr/sbin && rm -f policy-rc.d runlevel && printf '#!/bin/sh\\necho N 2\\n' >runlevel && chmod 755 runlevel");
     let play = format!(
         "- hosts: all\n  roles:\n    - role: peermon\n      peermon_file: /mnt/{name}\n      peermon_machines: [first.lab, second.lab]\n      \
+         peermon_settings: {{host.labels: [rack=7, room=b]}}\n      \
          peermon_key: \"{{{{ lookup('file', '/mnt/key', rstrip=false) }}}}\"\n"
     );
     fs::write(machine.path("/mnt/play.yml"), play).unwrap();
@@ -153,6 +154,7 @@ fn check_role(file: &Path) {
     assert_eq!(machine.stdout_of("stat -c %U:%G:%a /etc/peermon/gossip.key"), "root:peermon:640\n");
     assert_eq!(machine.stdout_of("cat /etc/peermon/machines.txt"), "first.lab\nsecond.lab\n");
     assert_eq!(machine.stdout_of("peermon -v"), format!("peermon {VERSION}\n"));
+    assert_eq!(machine.stdout_of("peermon settings get host.labels"), "rack=7\nroom=b\n");
     let second_run = run_playbook();
     assert!(
         second_run.contains("changed=0") && second_run.contains("failed=0") && !second_run.contains(reload_handler),

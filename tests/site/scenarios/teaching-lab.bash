@@ -6,11 +6,14 @@ new_user ada
 new_user bob
 add_job_script "$ada"
 
-# recipe WORD: runs the guide's code block that contains WORD, on gpu2.
-recipe() {
-    local block
-    block=$(awk -v RS='```' "/^sh/ && /$1/" docs/teaching-lab.md | tail -n +2)
-    on gpu2 "${block:?no recipe contains $1}"
+# block WORD: prints the guide's code block that contains WORD.
+block() { awk -v RS='```' "NR % 2 == 0 && /$1/" docs/teaching-lab.md | tail -n +2 | grep .; }
+
+# install_drop_in FILE: copies the guide's file to gpu2, as its playbook does. These hosts have no Ansible.
+install_drop_in() {
+    local directory
+    directory=$(block '# lab.yml' | sed -n "s/.*src: $1, dest: \([^,]*\),.*/\1/p")
+    block "# $1" | on gpu2 "install -D -m 644 /dev/stdin ${directory:?}$1 && systemctl daemon-reload"
 }
 
 submit() { as "$ada" gpu1 "peermon run --detach --exclude gpu1 $*"; }
@@ -47,7 +50,7 @@ not_printed 'out of memory'
 
 step "capping each user's memory"
 at_exit on gpu2 'rm -r /etc/systemd/system/user-.slice.d; systemctl daemon-reload'
-recipe MemoryMax
+install_drop_in memory.conf
 ran_out_of_memory "$(submit -- tail /dev/zero)" failed
 not_printed 'host ran out'
 on gpu2 "dmesg | grep 'oom_memcg=/user.slice/user-$(on gpu2 "id -u $ada").slice'"
@@ -57,13 +60,13 @@ can_suspend() { on gpu2 'busctl call org.freedesktop.login1 /org/freedesktop/log
 expect 0 can_suspend
 printed yes
 at_exit on gpu2 'rm -r /etc/systemd/sleep.conf.d'
-recipe AllowSuspend
+install_drop_in awake.conf
 expect 0 can_suspend
 printed '"n[ao]"'
 
 step "a minimum nice value"
 at_exit on gpu2 'peermon settings set host.min_job_nice 0; sed -i /^kill_jobs_first/d /etc/peermon/peermon.toml'
-recipe min_job_nice
+on gpu2 "$(block '# inventory.yml' | sed -En 's/^ *(host.kill_jobs_first|host.min_job_nice):/peermon settings set \1/p')"
 job=$(submit "-- sh -c 'echo nice=\$(nice); exec ./job'")
 eventually has_started "$ada" "$job"
 
@@ -71,7 +74,7 @@ step "clearing a room"
 expect 6 on gpu1 "peermon cancel $job"
 at_exit on gpu2 'peermon undrain'
 on gpu2 'peermon drain --reason exam'
-expect 0 recipe 'peermon cancel'
+expect 0 on gpu2 "$(block 'peermon cancel' | cut -d "'" -f 2)"
 printed 'cancelled 1 job'
 ends_as "$ada" "$job" cancelled
 expect 0 as "$ada" gpu1 "peermon jobs $job; peermon logs $job"

@@ -5,3 +5,5 @@ peermon_machines: []
 # The cluster key, as printed by `peermon keygen`; keep it in Ansible Vault. If empty, each host generates its own key
 # and cannot communicate with the others.
 peermon_key: ""
+# Settings for peermon.toml, such as {host.collector: true, host.labels: [rack=7]}. Other settings keep their values.
+peermon_settings: {}
