@@ -179,8 +179,10 @@ fn build_launcher<'a>(args: &SshArgs, query: HostQuery, console: &'a Console) ->
         None if args.sticky || query.settings.files.ssh.sticky == Some(true) => HostSelectionMode::Sticky,
         None => HostSelectionMode::Best,
     };
+    let may_be_retry = selection == HostSelectionMode::Best && session_kind(args) == SessionKind::Interactive;
     let options = LaunchOptions {
         selection,
+        just_tried_host: if may_be_retry { last_host::just_tried(&query.settings.environment) } else { None },
         max_candidates: args.num,
         no_probe: args.no_probe,
         no_pending: args.no_pending,

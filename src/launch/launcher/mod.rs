@@ -44,6 +44,8 @@ pub(crate) enum HostSelectionMode {
 pub(crate) struct LaunchOptions {
     pub work: Work,
     pub selection: HostSelectionMode,
+    /// The name of a host that may just have refused this login.
+    pub just_tried_host: Option<String>,
     /// The number of hosts to try.
     pub max_candidates: Option<Count>,
     pub no_probe: bool,
@@ -94,7 +96,8 @@ impl<'a> Launcher<'a> {
         }
     }
 
-    /// A login cannot see ssh's result and try again, so it relies on the refusals that jobs have recorded.
+    /// A login cannot see ssh's result and try again, so it relies on the refusals that jobs have recorded, and
+    /// takes a repeated login for a sign of one.
     pub fn demote_refusing_hosts(&self, ranking: &mut Ranking<'_>, should_explain: bool) {
         if self.options.work != Work::Login || !self.chooses_by_rank() {
             return;
@@ -106,7 +109,27 @@ impl<'a> Launcher<'a> {
             // The daemon compares only costs, and would undo the demotion.
             self.should_use_daemon_placement.set(false);
         }
+        self.demote_just_tried_host(ranking, &hosts, should_explain);
         refusals::demote_refusing_hosts(&hosts, ranking, should_explain.then_some(self.console));
+    }
+
+    /// Moves the host behind the others of its tie. If it did not refuse, a second terminal merely opens on another good host.
+    fn demote_just_tried_host(&self, ranking: &mut Ranking<'_>, refusing: &[NodeId], should_explain: bool) {
+        let Some(name) = &self.options.just_tried_host else { return };
+        let tied_count = ranking.count_tied_for_best(self.query.policy());
+        let tied = &mut ranking.eligible[..tied_count];
+        let Some(index) = tied.iter().position(|ranked| ranked.host.name.as_str() == name) else { return };
+
+        let id = tied[index].host.id;
+        let has_alternative = tied[index + 1..].iter().any(|ranked| !refusing.contains(&ranked.host.id));
+        if self.is_direct(id) || refusing.contains(&id) || !has_alternative {
+            return;
+        }
+
+        tied[index..].rotate_left(1);
+        if index == 0 && should_explain && (self.options.verbose || self.console.is_stderr_terminal()) {
+            self.console.info(format_args!("skipping {name}, which you have just tried; --host {name} returns there"));
+        }
     }
 
     /// Lets the daemon choose the first host, at most once. Returns the host on which it has counted the work.

@@ -11,6 +11,7 @@ use crate::client::HostTable;
 use crate::config::Environment;
 use crate::facts::drain_of;
 use crate::model::HostView;
+use crate::os::clock;
 use crate::os::fs::atomic_file;
 use crate::scheduler::placement::find_hosts_by_name;
 
@@ -41,12 +42,25 @@ pub(crate) fn save_last_host(environment: &Environment, host: &HostView, kind: S
     }
 }
 
-/// Whether the user has just been sent to `host`.
+/// The name of the host to which the user has just been sent.
+pub(crate) fn just_tried(environment: &Environment) -> Option<String> {
+    let file = state_file(environment)?;
+    let saved_at = fs::metadata(&file).ok()?.modified().ok()?;
+    if saved_at.elapsed().unwrap_or_default() >= RETRY_INTERVAL_MAX {
+        return None;
+    }
+    fs::read_to_string(file).ok()
+}
+
+/// Whether one of the user's last two attempts went to `host`. Logins can alternate between two hosts that both refuse.
 pub(crate) fn is_repeated(environment: &Environment, host: &HostView) -> bool {
-    let Some(file) = state_file(environment) else { return false };
-    let saved_at = fs::metadata(&file).and_then(|metadata| metadata.modified());
-    saved_at.is_ok_and(|time| time.elapsed().unwrap_or_default() < RETRY_INTERVAL_MAX)
-        && fs::read_to_string(file).is_ok_and(|name| name == host.name.as_str())
+    if just_tried(environment).is_some_and(|name| name == host.name.as_str()) {
+        return true;
+    }
+
+    let logins = recent_logins::load(environment).unwrap_or_default();
+    let Some(earlier) = logins.get(1) else { return false };
+    earlier.host == host.name && clock::wall_seconds().abs_diff(earlier.unix_seconds) < RETRY_INTERVAL_MAX.as_secs()
 }
 
 /// Returns the last host if it is up, however busy it is.
