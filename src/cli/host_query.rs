@@ -413,7 +413,7 @@ fn unknown_pool_error<'a>(name: &str, pools: impl Iterator<Item = &'a String>) -
 pub(crate) fn report_job_placements<'a>(client: &mut Client, jobs: impl IntoIterator<Item = (&'a HostView, u32)>) {
     let placements: Vec<Placement> = jobs.into_iter().map(|(host, count)| Placement { id: host.id, count }).collect();
     // The daemon may refuse because of its rate limit. The choice is still valid.
-    let _ = client.place(&placements);
+    super::ignore_error("report the pending work", client.place(&placements));
 }
 
 /// The numbers of hosts found and requested.

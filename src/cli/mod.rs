@@ -25,3 +25,10 @@ pub(crate) mod time;
 pub(crate) mod trends;
 pub(crate) mod usage;
 pub(crate) mod watch;
+
+/// Discards the result of an action that a command can do without. `PEERMON_LOG=debug` shows the error.
+pub(crate) fn ignore_error<T>(action: &str, result: Result<T, impl std::fmt::Display>) {
+    if let Err(error) = result {
+        tracing::debug!("ignored: cannot {action}: {error}");
+    }
+}

@@ -76,6 +76,7 @@ impl LoadedSettings {
     ) -> Result<(Client, T, Vec<String>), Failure> {
         let to_failure = |error: ClientError| client_failure(&error, daemon);
         let mut client = Client::connect(daemon, &self.environment).map_err(to_failure)?;
+        tracing::debug!("asking the daemon at {}", client.daemon());
         let reply = send_request(&mut client).map_err(to_failure)?;
 
         let warnings = client

@@ -94,15 +94,16 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Applies `PEERMON_LOG=debug` to job commands. The daemon has its own log.
+/// Applies `PEERMON_LOG=debug` to job commands, `ssh`, `mpigen` and `dns-update`. The daemon has its own log.
 fn enable_debug_log(command: &Command) {
-    let is_job_command = match command {
+    let has_debug_log = match command {
+        Command::Ssh(_) | Command::Mpigen(_) | Command::DnsUpdate(_) => true,
         Command::Run(_) | Command::Workers(_) | Command::Rerun(_) => true,
         Command::Jobs(_) | Command::Logs(_) | Command::Cancel(_) | Command::Wait(_) => true,
         Command::Hold(args) => matches!(args.step, HoldStep::Launch { .. } | HoldStep::Rerun),
         _ => false,
     };
-    if is_job_command && env::var_os("PEERMON_LOG").is_some_and(|level| level.eq_ignore_ascii_case("debug")) {
+    if has_debug_log && env::var_os("PEERMON_LOG").is_some_and(|level| level.eq_ignore_ascii_case("debug")) {
         let subscriber = tracing_subscriber::fmt().with_max_level(tracing::Level::DEBUG).with_writer(io::stderr);
         subscriber.with_target(false).with_ansi(false).log_internal_errors(false).init();
     }

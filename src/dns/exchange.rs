@@ -13,6 +13,7 @@ use super::message::{
     self, ADDRESS_TYPES, AddressChange, AddressRecordSets, DATAGRAM_BYTES_MAX, DnsReply, DnsRequest, EdnsMode,
 };
 use super::name::{OwnerName, Zone};
+use super::script::nsupdate_script;
 use crate::model::SeededRng;
 use crate::os::net::resolver::PendingNameLookups;
 
@@ -98,11 +99,13 @@ impl DnsClient {
             let id = client.next_message_id();
             let now = unix_seconds();
             let request = message::build_query(id, (owner, rtype), client.edns, client.key.as_ref(), now)?;
+            tracing::debug!("asking {} for {owner} {rtype}", client.server());
             client.send(&request)
         };
 
         let response = send_query(self);
         if self.edns == EdnsMode::Enabled && message::is_edns_unsupported(&response) {
+            tracing::debug!("asking again without EDNS");
             self.edns = EdnsMode::Disabled;
             return send_query(self);
         }
@@ -112,7 +115,9 @@ impl DnsClient {
     /// Applies `change`. Returns `false`, with nothing changed, if the records differ from the prerequisites.
     pub fn apply_address_change(&mut self, change: &AddressChange) -> Result<bool, DnsError> {
         let request = message::build_update(self.next_message_id(), change, self.key.as_ref(), unix_seconds())?;
+        tracing::debug!("sending this update:\n{}", nsupdate_script(change, self.server()).trim_end());
         let response = self.send(&request)?;
+        tracing::debug!("{} answered {}", self.server(), response.header().rcode());
         message::is_update_applied(&response, change.owner.zone(), self.server())
     }
 
@@ -162,6 +167,7 @@ impl DnsClient {
                     error.to_string()
                 }
             };
+            tracing::debug!("no valid answer from {}: {reason}", self.server());
 
             // If the port is closed, one retry is enough for a server that is restarting.
             let should_give_up = Instant::now() >= self.deadline || consecutive_socket_errors > self.addresses.len();

@@ -22,9 +22,4 @@ pub mod sweep;
 pub mod ticket;
 pub mod workers;
 
-/// Discards the result of an action that jobs can do without. `PEERMON_LOG=debug` shows the error.
-pub(crate) fn ignore_error<T>(action: &str, result: Result<T, impl std::fmt::Display>) {
-    if let Err(error) = result {
-        tracing::debug!("ignored: cannot {action}: {error}");
-    }
-}
+pub(crate) use crate::cli::ignore_error;

@@ -4,6 +4,7 @@
 //! daemon, which handles one request at a time, make the final choice among its best hosts.
 
 use crate::cli::host_query::HostQuery;
+use crate::cli::ignore_error;
 use crate::client::Client;
 use crate::model::NodeId;
 use crate::scheduler::placement::Ranking;
@@ -17,8 +18,10 @@ pub(super) fn place_on_best_host(query: &HostQuery, ranking: &mut Ranking<'_>) -
 
     let candidates = ranking.candidates();
     // A separate connection, because an older daemon hangs up after a request that it does not know.
-    let chosen_host_id =
-        Client::connect(&query.daemon, &query.settings.environment).ok()?.place_on_best_candidate(candidates).ok()?;
+    let client = Client::connect(&query.daemon, &query.settings.environment);
+    let choice = client.and_then(|mut client| client.place_on_best_candidate(candidates));
+    ignore_error("let the daemon choose", choice.as_ref());
+    let chosen_host_id = choice.ok()?;
 
     let index = ranking.eligible.iter().position(|ranked| ranked.host.id == chosen_host_id)?;
     ranking.eligible[..=index].rotate_right(1);

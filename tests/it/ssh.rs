@@ -549,3 +549,22 @@ fn repeated_login_moves_within_its_tie() {
         assert!(third.stderr.contains("add --exclude"), "{arguments}: {third:?}");
     }
 }
+
+#[test]
+fn debug_log_shows_each_step() {
+    let daemon = FakeDaemon::with_hosts(lab());
+    let sandbox = Sandbox::new();
+    let ssh = ssh_stub(&sandbox, start_fake_sshd(2));
+    let login_steps = ["probing node1", "node1: Refused", "probing node2", "cannot save the last host", "-- node2"];
+
+    for (arguments, steps) in [("ssh -o SetEnv=A=secret", &login_steps[..]), ("mpigen -", &["chose node1"])] {
+        let mut command = sandbox.peermon(arguments);
+        command.env("PEERMON_LOG", "debug").env("PEERMON_SOCKET", daemon.socket()).env("PEERMON_SSH", &ssh);
+        command.env("XDG_STATE_HOME", ssh.join("not-a-directory"));
+        let outcome = Outcome::from(command.output().unwrap()).expect_success();
+
+        assert!(outcome.stderr.contains(daemon.socket().to_str().unwrap()), "{outcome:?}");
+        assert!(steps.iter().all(|step| outcome.stderr.contains(step)), "{outcome:?}");
+        assert!(!outcome.stderr.contains("secret") && !outcome.stdout.contains("DEBUG"), "{outcome:?}");
+    }
+}

@@ -39,7 +39,9 @@ pub(super) fn hostfile_entries(
     let mut unsupported_hosts = Vec::new();
     let mut hosts_by_entry: BTreeMap<&str, Vec<&HostView>> = BTreeMap::new();
     for (host, entry) in hosts.iter().zip(&entries) {
+        tracing::debug!("chose {} at {}", host.name, host.address);
         if let Some(problem) = entry.problem {
+            tracing::debug!("{}: {problem}", host.name);
             hosts_by_problem.entry(problem).or_default().push(host);
         }
         match &entry.text {

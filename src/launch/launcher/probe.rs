@@ -6,6 +6,7 @@ use std::net::TcpStream;
 
 use super::Launcher;
 use crate::cli::exit::Failure;
+use crate::cli::ignore_error;
 use crate::launch::local::{self, Access};
 use crate::launch::ssh::candidates::{ProbeResults, is_probing_enabled, report_retry};
 use crate::launch::ssh::command::{LoginSettings, SshCommand};
@@ -86,12 +87,23 @@ impl Launcher<'_> {
             {
                 console.info(format_args!("no probe: {reason}"));
             }
+            match &route.probe_addresses {
+                Ok(addresses) => {
+                    tracing::debug!("probing {} at {addresses:?}, port {}", candidates[index].name, route.port)
+                }
+                Err(reason) => tracing::debug!("not probing {}: {reason}", candidates[index].name),
+            }
             routes[index].insert(route).probe_target()
         };
 
         let outcome = probe::find_first_responsive(candidates.len(), target, |probe_results| {
             report_retry(candidates, probe_results, console);
         });
+        for (host, result) in candidates.iter().zip(&outcome.results) {
+            if *result != probe::ProbeResult::NotTried {
+                tracing::debug!("result for {}: {result:?}", host.name);
+            }
+        }
 
         let ports = routes.iter().map(|route| route.as_ref().map_or(0, |route| route.port)).collect();
         let results = ProbeResults { candidates, ports, results: &outcome.results };
@@ -107,7 +119,11 @@ impl Launcher<'_> {
         // If the handover fails, ssh opens its own connection.
         let socket_passer = outcome.connection.zip(socket_passer.into_inner().and_then(Result::ok));
         let (options, probed_socket) = socket_passer
-            .and_then(|(socket, passer)| Some((passer.send_connection(&socket, route.keep_alive).ok()?, socket)))
+            .and_then(|(socket, passer)| {
+                let options = passer.send_connection(&socket, route.keep_alive);
+                ignore_error("hand the connection to ssh", options.as_ref());
+                Some((options.ok()?, socket))
+            })
             .unzip();
 
         let mut ssh = self.build_ssh_connection(&self.login, candidates[chosen], route);

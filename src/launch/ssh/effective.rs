@@ -88,7 +88,13 @@ impl EffectiveConfig {
         match tool::run_with_input(command, input, tool::DEFAULT_TIMEOUT) {
             Ok(output) if output.status.success() => Self::parse(&String::from_utf8_lossy(&output.stdout)),
             // The real ssh invocation will report the error.
-            Ok(_) | Err(_) => Self { skip_probe_reason: Some("ssh -G failed".to_owned()), ..Self::parse("") },
+            failure => {
+                match failure {
+                    Ok(output) => tracing::debug!("ignored: ssh -G ended with {}", output.status),
+                    Err(error) => tracing::debug!("ignored: cannot run ssh -G: {error}"),
+                }
+                Self { skip_probe_reason: Some("ssh -G failed".to_owned()), ..Self::parse("") }
+            }
         }
     }
 

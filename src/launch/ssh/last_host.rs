@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::recent_logins;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::unknown_host_hint;
+use crate::cli::ignore_error;
 use crate::client::HostTable;
 use crate::config::Environment;
 use crate::facts::drain_of;
@@ -31,14 +32,15 @@ fn state_file(environment: &Environment) -> Option<PathBuf> {
     Some(environment.state_folder.as_ref()?.join("peermon/last-host"))
 }
 
-/// A failure to write affects only `--back` and `--recent`, so it does not stop the login.
+/// A failure to write affects only later logins, so it does not stop this one.
 pub(crate) fn save_last_host(environment: &Environment, host: &HostView, kind: SessionKind) {
     if kind == SessionKind::Interactive {
-        let _ = recent_logins::record(environment, &host.name);
+        ignore_error("record the login", recent_logins::record(environment, &host.name));
     }
     if let Some(file) = state_file(environment) {
-        let _ = atomic_file::create_parent_dirs(&file)
+        let result = atomic_file::create_parent_dirs(&file)
             .and_then(|()| atomic_file::write_unsynced(&file, host.name.as_str()));
+        ignore_error("save the last host", result);
     }
 }
 

@@ -12,7 +12,7 @@ use peermon::model::HostView;
 
 use super::server::{Server, is_installed};
 use super::{SECRET, Updater, addresses, check_changed, check_quiet, key_block, lab_host, lab_hosts};
-use crate::command::check_failure;
+use crate::command::{Outcome, check_failure};
 use crate::skip;
 
 const NO_BIND: &str = "named is not installed";
@@ -402,4 +402,19 @@ fn subdomain_is_not_taken_for_zone() {
 
     // The name now has records, so the answers to address queries may not name the zone.
     check_failure(&run("--zone gpu.open.test --dry-run"), 6, "in the zone open.test", advice);
+}
+
+#[test]
+fn debug_log_shows_update_without_key() {
+    let Some(server) = start_bind() else { return skip::because(NO_BIND) };
+    let updater = Updater::with_hosts(lab_hosts());
+    let mut command = updater.sandbox.peermon(&format!("dns-update --zone key.test --server {}", server.address()));
+    command.arg("--key-file").arg(updater.write_key("peermon-key", "hmac-sha256", SECRET));
+    command.env("PEERMON_LOG", "debug").env("PEERMON_SOCKET", updater.daemon.socket());
+    let log = Outcome::from(command.output().unwrap()).expect_success().stderr;
+
+    for step in ["asking the daemon", "key.test AAAA", "update add peermon.key.test. 30 A 10.0.0.1", "NOERROR"] {
+        assert!(log.contains(step), "{step}: {log}");
+    }
+    assert!(!log.contains(SECRET) && !log.contains("secret"), "{log}");
 }
