@@ -44,7 +44,7 @@ pub fn ranking(
     }
 
     let table = format_rows(&rows, &[Alignment::Right, Alignment::Left, Alignment::Right, Alignment::Left], style);
-    format!("{table}\n{}\n--seed {seed} reproduces this order.\n", describe_policy(policy))
+    format!("{table}\n{}\n--seed {seed} reproduces this order.\n", describe_policy(policy, ranking))
 }
 
 /// The total cost in a readable unit.
@@ -112,7 +112,7 @@ fn reported_cores_if_capped(ranked: &RankedHost<'_>) -> Option<u32> {
 }
 
 /// The formula, and the order of tied hosts.
-fn describe_policy(policy: &Policy) -> String {
+fn describe_policy(policy: &Policy, ranking: &Ranking<'_>) -> String {
     let tie_breaking_note = "are tied and ordered at random";
     match *policy {
         Policy::Balanced { tie_tolerance: delta } => {
@@ -128,8 +128,10 @@ fn describe_policy(policy: &Policy) -> String {
             )
         }
         Policy::Cpu { tie_tolerance: delta } => {
+            let has_clock_steps = ranking.eligible.iter().any(|ranked| ranked.speed_class > 0);
+            let clock_note = if has_clock_steps { ", faster clocks first" } else { "" };
             format!(
-                "cpu: (load + pending) / cores; lower is better; costs within {delta} {tie_breaking_note}, faster clocks first."
+                "cpu: (load + pending) / cores; lower is better; costs within {delta} {tie_breaking_note}{clock_note}."
             )
         }
         Policy::Memory { tie_tolerance_bytes: delta_bytes } => {

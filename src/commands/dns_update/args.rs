@@ -26,8 +26,8 @@ const EXAMPLES: &[(&str, &str)] = &[
     ),
     ("peermon dns-update --zone cs.example.edu --dry-run --explain", "Preview the update and explain the ranking"),
     (
-        "* * * * * /usr/local/bin/peermon dns-update --zone cs.example.edu --n 5",
-        "Run every minute from a crontab; cron needs the full path",
+        "* * * * * /usr/local/bin/peermon dns-update --zone cs.example.edu --n 5 2>&1 | logger -t peermon-dns",
+        "Run every minute from a crontab, and log to syslog; cron needs the full path",
     ),
 ];
 

@@ -8,6 +8,9 @@ use crate::cli::render::excerpt;
 use crate::dns::{AddressChange, DnsError, OwnerName};
 use crate::os::services;
 
+/// The default of `max-records-per-type`, since BIND 9.18.28.
+const BIND_RECORDS_PER_TYPE_MAX: usize = 100;
+
 /// Like [`dns_failure`], for the query that precedes an update. Servers refuse queries for zones that they do not serve.
 pub(super) fn lookup_failure(error: &DnsError, owner: &OwnerName) -> Failure {
     let failure = dns_failure(error);
@@ -24,7 +27,7 @@ pub(super) fn lookup_failure(error: &DnsError, owner: &OwnerName) -> Failure {
     }
 }
 
-/// Like [`dns_failure`], for an update. A key may be limited to one record type.
+/// Like [`dns_failure`], for an update. A key may be limited to one record type, and a name to a number of records.
 pub(super) fn update_failure(error: &DnsError, change: &AddressChange) -> Failure {
     let mut failure = dns_failure(error);
     if matches!(error, DnsError::Refused { code: "REFUSED", .. }) && change.addresses().any(IpAddr::is_ipv6) {
@@ -32,6 +35,14 @@ pub(super) fn update_failure(error: &DnsError, change: &AddressChange) -> Failur
         if !change.old_addresses.iter().any(IpAddr::is_ipv6) {
             failure.hint += ", unless you pass --family 4";
         }
+    }
+
+    let ipv4_count = change.new_addresses.iter().filter(|address| address.is_ipv4()).count();
+    let ipv6_count = change.new_addresses.len() - ipv4_count;
+    if matches!(error, DnsError::ServerFailed { .. }) && ipv4_count.max(ipv6_count) > BIND_RECORDS_PER_TYPE_MAX {
+        failure.hint = format!(
+            "publish at most {BIND_RECORDS_PER_TYPE_MAX} hosts (--n), or raise BIND's max-records-per-type; with another server, check its log"
+        );
     }
     failure
 }

@@ -418,3 +418,21 @@ fn debug_log_shows_update_without_key() {
     }
     assert!(!log.contains(SECRET) && !log.contains("secret"), "{log}");
 }
+
+#[test]
+fn hint_names_the_record_limit() {
+    let hosts = (1..=101).map(|number| lab_host(number, 0.0)).collect();
+    let Some((server, updater)) = start_open_zone(hosts) else { return skip::because(NO_BIND) };
+
+    check_failure(&updater.run(&format!("{} --n 101", zone_args(&server))), 7, "SERVFAIL", "at most 100 hosts");
+    check_changed(&updater.run(&format!("{} --n 100", zone_args(&server))), "added");
+}
+
+#[test]
+fn only_default_policy_explains_clocks() {
+    let Some((server, updater)) = start_open_zone(lab_hosts()) else { return skip::because(NO_BIND) };
+    for (policy, weighs_clocks) in [("balanced", true), ("cpu", false)] {
+        let outcome = updater.run(&format!("{} --explain --policy {policy}", zone_args(&server))).expect_success();
+        assert_eq!(outcome.stderr.contains("clock"), weighs_clocks, "{outcome:?}");
+    }
+}

@@ -60,6 +60,8 @@ fn documented_dns_setup_commands_work() {
     check_changed(&summary, "peermon.cs.example.edu: added 10.0.0.1 (node1)");
     assert_eq!(server.record_set("peermon.cs.example.edu A"), addresses(&[1, 2, 3, 4, 5]));
 
+    check_crontab_mails_only_failures(&updater, &path);
+
     // A different secret gives the error that the page shows.
     let key_path = updater.write_key("peermon-key", "hmac-sha256", SECRET);
     let outcome = updater.run(&format!("--zone cs.example.edu --key-file {}", key_path.display()));
@@ -67,6 +69,25 @@ fn documented_dns_setup_commands_work() {
     let documented = code_blocks("text").concat();
     let normalized = outcome.stderr.replace(&server.port.to_string(), "53");
     assert!(documented.contains(&normalized), "{normalized} in {documented}");
+}
+
+/// cron mails whatever the line prints.
+fn check_crontab_mails_only_failures(updater: &Updater, path: &str) {
+    let line = code_blocks("crontab").concat().replace("/usr/local/bin/", "");
+    updater.sandbox.write_script("logger", r#"echo "$@" >>"$HOME/log""#);
+    let mut cron = updater.sandbox.program("sh", "-c");
+    cron.arg(line.trim_start_matches("* ")).env("PATH", path);
+
+    updater.set_hosts(Vec::new());
+    let mail = Outcome::from(cron.output().unwrap()).stdout;
+    assert!(mail.contains("no host is eligible"), "{mail}");
+
+    updater.set_hosts(lab_hosts().split_off(5));
+    for _ in 0..2 {
+        super::check_quiet(&cron.output().unwrap().into());
+    }
+    let log = fs::read_to_string(updater.sandbox.home.path().join("log")).unwrap();
+    assert!(log.lines().last().unwrap().contains("added 10.0.0.6"), "{log}");
 }
 
 #[test]

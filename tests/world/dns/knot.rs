@@ -24,6 +24,7 @@ fn packaged_config_allows_only_authorized_updates() {
     let key = updater.write_private_file("line", &format!("hmac-sha256:peermon-key:{SECRET}"));
     let key_args = format!("--key-file {}", key.display());
     super::check_update_cycle(&server, &updater, "cs.example.edu", &key_args);
+    super::check_order_varies(&server, "cs.example.edu");
 
     let wrong_key =
         updater.write_private_file("wrong", &key_block("peermon-key", "hmac-sha256", &SECRET.replace('c', "d")));

@@ -134,6 +134,14 @@ fn check_update_cycle(server: &server::Server, updater: &Updater, zone: &str, ar
     assert!(before.iter().any(|line| line.contains(" TXT ")) && before.iter().any(|line| line.contains(" SSHFP ")));
 }
 
+/// Checks that the server does not start every answer with the same address.
+#[track_caller]
+fn check_order_varies(server: &server::Server, zone: &str) {
+    let query = format!("+nocookie peermon.{zone} A");
+    let first = server.dig(&query).remove(0);
+    assert!((0..30).any(|_| server.dig(&query)[0] != first), "{first} always comes first");
+}
+
 /// Checks that no kind of unusable host table changes any record. `assert_unchanged` inspects the zone.
 fn check_never_emptied(updater: &Updater, arguments: &str, assert_unchanged: impl Fn()) {
     let state = |state| move |host: HostView| HostView { state, ..host };

@@ -16,6 +16,7 @@ fn powerdns_updates_succeed_and_rejections_fail_quickly() {
     // The format that `pdnsutil list-tsig-keys` prints.
     let key = updater.write_private_file("line", &format!("peermon-key. hmac-sha256. {SECRET}\n"));
     check_update_cycle(&server, &updater, "lab.test", &format!("--key-file {}", key.display()));
+    super::check_order_varies(&server, "lab.test");
 
     let wrong_key =
         updater.write_private_file("wrong", &key_block("peermon-key", "hmac-sha256", &SECRET.replace('c', "d")));

@@ -100,7 +100,7 @@ impl Server {
         }
         let configuration = "launch=gsqlite3\ngsqlite3-database={D}/db\ndnsupdate=yes\nallow-dnsupdate-from=\n\
             local-address=127.0.0.1\nlocal-port={P}\nsocket-dir={D}\ndaemon=no\nguardian=no\ndisable-syslog=yes\n\
-            security-poll-suffix=\ndname-processing=yes\n";
+            security-poll-suffix=\ndname-processing=yes\ncache-ttl=0\n";
         let mut setup_script =
             format!("run() {{ pdnsutil --config-dir=. \"$@\"; }}\nrun import-tsig-key {key} hmac-sha256 {secret}\n");
         for zone in zones {
