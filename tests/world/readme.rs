@@ -207,6 +207,7 @@ fn mentioned_commands(text: &str) -> Vec<String> {
         is_peermon_command && !line.contains(['"', '|', '\n', '>', '&', '…'])
     };
     let without_comment = |line: String| line.split(" #").next().unwrap_or_default().trim().to_owned();
+    let in_blocks = in_blocks.map(|line| line.trim_end_matches(" &&").to_owned());
     in_text.chain(in_blocks).filter(is_command).map(without_comment).collect()
 }
 
