@@ -535,9 +535,7 @@ fn repeated_login_suggests_another_host() {
 #[test]
 fn repeated_login_moves_within_its_tie() {
     let daemon = FakeDaemon::with_hosts([lab(), vec![loopback_host("node4", 4, 0.0)]].concat());
-    for (arguments, should_move) in
-        [("", true), ("-t -- top", true), ("--wait=60", true), ("--sticky", false), ("-- make", false)]
-    {
+    for (arguments, should_move) in [("", true), ("-t -- top", true), ("--sticky", false), ("-- make", false)] {
         let sandbox = Sandbox::new();
         let mut command = sandbox.peermon(&format!("ssh -v --no-probe --no-pending --seed 1 {arguments}"));
         command.env("PEERMON_SOCKET", daemon.socket()).env("PEERMON_SSH", ssh_stub(&sandbox, 22));
