@@ -6,11 +6,13 @@ use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use peermon::config::FileSettings;
+use peermon::model::HostView;
 
 use super::server::{Server, is_installed};
 use super::{SECRET, Updater, addresses, check_changed, key_block, lab_hosts};
 use crate::command::{Outcome, binary, check_failure};
 use crate::jobs::lab::run_on_network;
+use crate::machine::SOURCE;
 use crate::skip;
 use crate::support::ports::free_port;
 use crate::support::wait::{ensure, eventually};
@@ -78,7 +80,7 @@ fn check_crontab_mails_only_failures(updater: &Updater, path: &str) {
     let mut cron = updater.sandbox.program("sh", "-c");
     cron.arg(line.trim_start_matches("* ")).env("PATH", path);
 
-    updater.set_hosts(Vec::new());
+    updater.set_hosts(vec![HostView { collector: true, ..super::lab_host(1, 0.0) }]);
     let mail = Outcome::from(cron.output().unwrap()).stdout;
     assert!(mail.contains("no host is eligible"), "{mail}");
 
@@ -134,6 +136,14 @@ fn one_address_defeats_client_sorting() {
 fn class_spreads_over_real_hosts() {
     if !skip::unless_installed(&["/usr/sbin/named"]) {
         run_on_network(concat!(include_str!("named.bash"), include_str!("class.bash")));
+    }
+}
+
+#[test]
+fn class_works_beside_refusing_host() {
+    if !skip::unless_installed(&["/usr/sbin/named", "/usr/sbin/knotd", "/usr/bin/mpirun.openmpi"]) {
+        let script = concat!(include_str!("named.bash"), include_str!("refusing_host.bash"));
+        run_on_network(&format!("SOURCE='{SOURCE}'\n{script}"));
     }
 }
 
