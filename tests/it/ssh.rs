@@ -534,7 +534,8 @@ fn repeated_login_suggests_another_host() {
 
 #[test]
 fn repeated_login_moves_within_its_tie() {
-    let daemon = FakeDaemon::with_hosts([lab(), vec![loopback_host("node4", 4, 0.0)]].concat());
+    let hosts = vec![loopback_host("node1", 1, 0.0), loopback_host("node3", 3, 16.0), loopback_host("node4", 4, 0.0)];
+    let daemon = FakeDaemon::with_hosts(hosts);
     for (arguments, should_move) in [("", true), ("-t -- top", true), ("--sticky", false), ("-- make", false)] {
         let sandbox = Sandbox::new();
         let mut command = sandbox.peermon(&format!("ssh -v --no-probe --no-pending --seed 1 {arguments}"));
