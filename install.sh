@@ -49,7 +49,7 @@ if [ ! -d "$source_folder/packaging/install" ]; then
     printf 'install.sh: cannot find packaging/install in %s\nhint: run the script from a complete source tree or release archive\n' "$source_folder" >&2
     exit 1
 fi
-for part in common build files user accounts service machine; do
+for part in common build files others user accounts service machine; do
     # shellcheck source=/dev/null
     . "$source_folder/packaging/install/$part.sh"
 done

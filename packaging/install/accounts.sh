@@ -28,7 +28,7 @@ make_account() {
         fi || cannot_make "user $1"
     elif [ "$(id -gn "$1")" != "$1" ] && has usermod; then
         # PeerMon 1.1's instructions (adduser --system peermon) put the user in nogroup.
-        usermod --gid "$1" "$1"
+        usermod --gid "$1" "$1" || say "make $1 the primary group of user $1 in your directory service"
     fi
 }
 

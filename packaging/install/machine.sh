@@ -21,10 +21,6 @@ set_machine_folders() {
     export PEERMON_CONFIG_DIR="$destdir$settings"
 }
 
-is_packaged() {
-    dpkg -s peermon 2>/dev/null | grep -q '^Status: .* installed$' || rpm -q peermon >/dev/null 2>&1
-}
-
 # require_room DIRECTORY KIB: checks free space and write access in the nearest existing ancestor.
 require_room() {
     folder=$1
@@ -66,6 +62,8 @@ install_settings() {
         name=${file##*/}
         if [ ! -e "$destdir$settings/$name" ]; then
             adapted "$file" >"$work/default"
+            # No installer runs when an image boots, so a missing key must stop its daemon. --open reverts this.
+            [ -z "$destdir" ] || sed -i 's/^# require_key = false$/require_key = true/' "$work/default"
             put "$work/default" "$destdir$settings/$name"
         fi
     done
@@ -73,6 +71,23 @@ install_settings() {
     set_setting gossip.port "$wanted_port"
     set_setting client.port "$wanted_client_port"
     set_setting host.collector "$collector"
+}
+
+# A host that gets a key also requires it, so that losing the file does not open the host.
+settle_machine_network() {
+    had_key=no
+    [ ! -e "$key" ] || had_key=yes
+    settle_network --mark "$unfinished"
+    if [ $had_key = yes ] || [ ! -e "$key" ]; then
+        return
+    fi
+
+    set_setting gossip.require_key true
+    if [ -z "$ways$joins" ] && grep -qs '^[[:space:]]*[^#[:space:]]' "$settings/machines.txt"; then
+        say "generated a new key; the hosts in $settings/machines.txt cannot meet this one until they share it"
+        say "hint: if this is the first host, install the others with --join; otherwise run ${SUDO_USER:+sudo }$peermon join --replace HOST"
+        say "hint: to use no key, like PeerMon 1.1, remove $key and install every host with --open"
+    fi
 }
 
 # Stages the files for an image or package.
@@ -85,7 +100,11 @@ lay_out_image() {
     [ -z "$ways$joins" ] || settle_network --image
     say "staged peermon in $destdir; nothing was started and no accounts were created"
     say "in the image, run systemd-sysusers (or adduser --system --group peermon), then systemctl enable peermon"
-    [ ! -f "$key" ] || say "also run: chgrp peermon $settings/gossip.key && chmod 640 $settings/gossip.key"
+    if [ -f "$key" ]; then
+        say "also run: chown root:peermon $settings/gossip.key && chmod 640 $settings/gossip.key"
+    elif grep -q '^require_key = true' "$settings_file"; then
+        say "the daemon will not start without $settings/gossip.key; supply it later, or pass --key-file or --open"
+    fi
 }
 
 install_machine() {
@@ -98,6 +117,7 @@ install_machine() {
     fi
     ! is_packaged ||
         fail 1 "peermon is installed here as a package" "upgrade the package (apt install ./peermon_*.deb), or remove it first; the settings and key are kept"
+    [ -f "$manifest" ] || refuse_other_prefix
     build
     "$built" --version >/dev/null ||
         fail 1 "cannot run the executable (tried $built --version)" "check its architecture, or unset PEERMON_BINARY to build on this host"
@@ -110,6 +130,7 @@ install_machine() {
     if [ "$start" = yes ] && [ ! -f "$manifest" ]; then
         program setup ports "${wanted_port:-$(setting gossip.port 1288)}" "$client_port"
     fi
+    take_over_removed_deb
     lay_out_machine
     mkdir -p "$stage$sysconfdir"
     printf '%s\n' "$sysconfdir" >"$stage$folder_said"
@@ -117,7 +138,7 @@ install_machine() {
 
     each_account make_account
     install_settings
-    settle_network --mark "$unfinished"
+    settle_machine_network
     begin_manifest
     require_settings
     keep_replaced_program
@@ -140,6 +161,7 @@ uninstall_machine() {
     said=$(cat "$folder_said" 2>/dev/null) || said=$sysconfdir
     [ "$said" = "$sysconfdir" ] ||
         fail 2 "peermon was installed with --sysconfdir $said" "run ${SUDO_USER:+sudo }./install.sh --uninstall --sysconfdir $said, keeping your other options"
+    [ "$purge" = no ] || refuse_shared_purge
     if [ -f "$manifest" ]; then
         stop_daemon
         service disable || true

@@ -68,17 +68,29 @@ stop_daemon() {
     if systemd_runs; then systemctl stop peermon.service; elif [ -x "$init_script" ]; then "$init_script" stop; fi || true
 }
 
+# Moves a running dashboard to the new program. After a removal, also starts the units that are still enabled.
+refresh_optional_units() {
+    for optional in peermon-serve.service peermon-dns.timer; do
+        if systemctl is-active --quiet $optional || { [ "$was_running" = no ] && systemctl is-enabled --quiet $optional; }; then
+            systemctl restart $optional || say "cannot restart $optional; check journalctl -u $optional -n 20"
+        fi
+    done
+}
+
 # Restarts the daemon only if something changed or it is not running. The files are already in place, so the outage is
 # short.
 bring_up() {
     if [ ! -f "$unfinished" ] && answers 1; then
         return
     fi
+    was_running=no
+    if systemd_runs && systemctl is-active --quiet peermon.service; then was_running=yes; fi
     stop_daemon
     run="$init_script start" hint="run $peermon daemon in the foreground to see the error, then run ./install.sh again"
     ! systemd_runs || run="systemctl restart peermon.service" hint="check journalctl -u peermon -n 20, then run ./install.sh again"
     if ! $run || ! answers 15; then
         fail 1 "the daemon does not answer (tried $peermon query --status)" "$hint"
     fi
+    ! systemd_runs || refresh_optional_units
     rm -f "$unfinished"
 }

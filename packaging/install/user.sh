@@ -55,8 +55,7 @@ for_detached() {
 }
 
 has_pid() {
-    running=$1
-    [ -f "$running.pid" ]
+    [ -f "$1.pid" ]
 }
 
 # Removes a detached daemon's runtime files.
@@ -72,15 +71,12 @@ clear_detached() {
 stop_user_daemon() {
     [ ! -f "$unit" ] || ! user_systemd_runs || systemctl --user stop peermon.service 2>/dev/null || true
     for_detached has_pid || return 0
-    process=$(cat "$running.pid")
-    # NFS renames a deleted file that is in use.
-    case $(readlink "/proc/$process/exe") in */peermon | */peermon' (deleted)' | */.nfs*) kill "$process" ;; esac
-    # Wait for the process to exit completely: its ports are released after /proc/PID/exe disappears.
-    for _ in $(seq 100); do
-        grep -qs '^State:[[:space:]][^ZX]' "/proc/$process/status" || return 0
-        sleep 0.1
-    done
-    fail 1 "the running daemon (process $process) did not exit after SIGTERM" "kill -9 $process, then run ./install.sh again"
+    # Hide the settings, so that an error in them does not prevent uninstalling.
+    client_port=$(setting client.port 1981)
+    if ! output=$(XDG_CONFIG_HOME=/nonexistent "$peermon" daemon --user --stop --client-port "$client_port" 2>&1); then
+        say "$output"
+        fail 1 "cannot stop the daemon (see above)" "end it (ps -C peermon -o pid,user,args), then run ./install.sh again"
+    fi
 }
 
 start_user_daemon() {
@@ -98,14 +94,6 @@ start_user_daemon() {
         "$peermon" daemon --user --detach || exit $?
     fi
     answers 15 || fail 1 "the daemon does not answer (tried $peermon query --status)" "run $peermon daemon --user in the foreground to see the error"
-}
-
-# /etc/peermon proves nothing, because uninstalling keeps it.
-has_system_daemon() {
-    for file in /run/peermon/*.sock /etc/init.d/peermon /etc/systemd/system/multi-user.target.wants/peermon.service; do
-        [ ! -e "$file" ] || return 0
-    done
-    return 1
 }
 
 confirm_second_network() {

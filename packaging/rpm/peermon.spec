@@ -27,23 +27,32 @@ make_user() {
     getent group "$1" >/dev/null || groupadd --system "$1"
     getent passwd "$1" >/dev/null || useradd --system --gid "$1" --no-create-home --home-dir /nonexistent \
         --shell /sbin/nologin --comment "$2" "$1"
+    # A user from PeerMon 1.1 may have another group.
+    [ "$(id -gn "$1")" = "$1" ] || usermod --gid "$1" "$1" ||
+        echo "make $1 the primary group of user $1 in your directory service" >&2
 }
 make_user peermon "peermon daemon"
 make_user peermon-dns "peermon dns-update"
 make_user peermon-facts "peermon facts"
 
 %post
+# Let the daemon read a key that root created before the group existed.
+key=/etc/peermon/gossip.key
+if [ -f $key ] && [ "$(stat -c %%U:%%a $key)" = root:600 ]; then
+    chgrp peermon $key
+    chmod 640 $key
+fi
 systemctl daemon-reload >/dev/null 2>&1 || :
 if [ $1 -eq 1 ]; then
     # Generate a key only on first installation, so that an upgrade does not split an open network.
-    [ -e /etc/peermon/gossip.key ] || /usr/bin/peermon keygen /etc/peermon/gossip.key || :
+    [ -e $key ] || /usr/bin/peermon keygen $key || :
     # 80-peermon.preset enables the service unless a local preset overrides it.
     systemctl preset peermon.service >/dev/null 2>&1 || :
     if systemctl --quiet is-enabled peermon.service >/dev/null 2>&1; then
         systemctl enable --now peermon.service >/dev/null 2>&1 || :
     fi
 elif /usr/bin/peermon daemon --check; then
-    systemctl try-restart peermon.service >/dev/null 2>&1 || :
+    systemctl try-restart peermon.service peermon-serve.service >/dev/null 2>&1 || :
 fi
 
 # Links the library into site-packages whenever Python is installed or upgraded. A file trigger works on all

@@ -119,6 +119,7 @@ fn install_without_network_succeeds_with_warning() {
 fn commented_default_settings_are_valid() {
     let Some(machine) = fresh_machine() else { return };
     install(&machine, "--no-start");
+    machine.stdout_of(&format!("cp '{SOURCE}/packaging/etc/peermon.toml' /etc/peermon"));
     machine.stdout_of(
         r#"sed -i 's/^# \([a-z_]* = .*\)/\1/; /^interface/d; /^advertise/d; /^name/d' /etc/peermon/peermon.toml"#,
     );
@@ -160,6 +161,7 @@ fn upgrade_keeps_open_network_and_warns() {
     let Some(machine) = fresh_machine() else { return };
     install(&machine, "");
     // Simulate an older installation that has no key.
+    machine.stdout_of("sed -i /^require_key/d /etc/peermon/peermon.toml");
     machine.stdout_of("rm /etc/peermon/gossip.key && echo newer >>/mnt/peermon");
     let outcome = install(&machine, "");
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
@@ -262,6 +264,7 @@ fn install_options_are_saved_and_applied() {
 #[test]
 fn installer_edits_settings_regardless_of_toml_layout() {
     let Some(machine) = fresh_machine() else { return };
+    machine.install("--no-start");
     for (original, expected) in [
         ("gossip.interval = 5 # slow\n", "gossip.interval = 7 # slow\ngossip.port = 2288\n"),
         ("gossip.network = 'x'\n", "gossip.port = 2288\ngossip.interval = 7\ngossip.network = 'x'\n"),
@@ -271,7 +274,6 @@ fn installer_edits_settings_regardless_of_toml_layout() {
             "log = 'warn'\n[host]\nname = 'b'\n\n[gossip]\nport = 2288\ninterval = 7\n",
         ),
     ] {
-        machine.stdout_of("mkdir -p /etc/peermon");
         fs::write(machine.path("/etc/peermon/peermon.toml"), original).unwrap();
         let outcome = install(&machine, "--port 2288 --interval 7");
         assert_eq!(outcome.code, Some(0), "{original}: {outcome:?}");
@@ -295,7 +297,7 @@ fn existing_config_files_are_kept() {
         assert_eq!(install(&machine, "--no-start").code, Some(0));
         assert_eq!(
             machine.stdout_of("cat /etc/peermon/peermon.toml /etc/peermon/machines.txt"),
-            "[gossip]\n10.9.0.7\n"
+            "[gossip]\nrequire_key = true\n10.9.0.7\n"
         );
         machine.stdout_of(&format!("echo '# more' >>'{SOURCE}/packaging/etc/peermon.toml'"));
     }
@@ -488,14 +490,6 @@ fn uninstall_keeps_config_and_purge_removes_it() {
     machine.stdout_of("id peermon");
 }
 
-#[test]
-fn existing_peermon_user_gets_peermon_group() {
-    let Some(machine) = fresh_machine() else { return };
-    machine.stdout_of("useradd --system --gid nogroup peermon");
-    assert_eq!(install(&machine, "--new-key").code, Some(0));
-    assert_eq!(machine.stdout_of("id -gn peermon"), "peermon\n");
-}
-
 /// Replaces the user management tools with stubs that accept only busybox's options.
 const BUSYBOX_USER_TOOLS: &str = r#"
 set -e
@@ -558,7 +552,7 @@ fn destdir_install_stays_in_destdir_and_needs_no_root() {
     };
     let outcome = install_to_destdir("--prefix /usr --cron --key-file /mnt/k --port 2288");
     assert_eq!((outcome.code, outcome.stdout.as_str()), (Some(0), ""), "{outcome:?}");
-    check_contains(&outcome.stderr, &["nothing was started", "chgrp peermon /etc/peermon/gossip.key"]);
+    check_contains(&outcome.stderr, &["nothing was started", "chown root:peermon /etc/peermon/gossip.key"]);
     let files = machine.list_files("/mnt/build/my image");
     for file in [
         "usr/bin/peermon",
@@ -612,6 +606,7 @@ stop() {
     rm -f /mnt/pid
 }
 case $1 in
+is-active | is-enabled) exit 1 ;;
 stop | disable) stop ;;
 restart)
     stop
@@ -631,7 +626,7 @@ fn unit_is_enabled_and_started_under_systemd() {
     let outcome = install(&machine, "--cron");
     assert_eq!((outcome.code, outcome.stderr.as_str()), (Some(0), ""), "{outcome:?}");
     assert_eq!(
-        machine.stdout_of("cat /mnt/calls"),
+        machine.stdout_of("grep -v ^is- /mnt/calls"),
         "daemon-reload\nenable --quiet peermon.service\nstop peermon.service\nrestart peermon.service\n"
     );
     assert!(!machine.path("/etc/init.d/peermon").exists(), "no init script is needed under systemd");

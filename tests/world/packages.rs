@@ -306,24 +306,6 @@ fn deb_installs_upgrades_and_purges_cleanly() {
 }
 
 #[test]
-fn deb_and_install_sh_refuse_to_coexist() {
-    let Some(deb) = shared_deb() else { return };
-    let Some(machine) = Machine::new_for_admin("ada") else { return };
-    fs::copy(deb, machine.path("/mnt/peermon.deb")).unwrap();
-    machine.install("--no-start");
-    let outcome = machine.shell("dpkg --no-triggers --install /mnt/peermon.deb");
-    assert_ne!(outcome.code, Some(0));
-    check_contains(
-        &outcome.stderr,
-        &["peermon is already installed in /usr/local by install.sh", "hint: run ./install.sh --uninstall"],
-    );
-    machine.install("--uninstall");
-    machine.stdout_of("dpkg --no-triggers --install /mnt/peermon.deb");
-    let outcome = machine.install_with("PEERMON_BINARY=/mnt/peermon", "");
-    check_contains(&outcome.stderr, &["peermon is installed here as a package", "apt install ./peermon_*.deb"]);
-}
-
-#[test]
 fn deb_builds_for_another_architecture() {
     let Some((_dir, deb)) = build_for(Path::new(PROJECT_DIR), "deb", "aarch64-unknown-linux-gnu") else { return };
     assert!(deb.to_str().unwrap().ends_with("_arm64.deb"), "{}", deb.display());
@@ -404,6 +386,19 @@ fn rpm_installs_python_library_and_removes_cleanly() {
     assert_eq!(machine.stdout_of("ls /etc/peermon"), "gossip.key\n");
     machine.stdout_of("rm -r /etc/peermon");
     assert_eq!(files(), before, "only the users may remain");
+}
+
+#[test]
+fn rpm_adopts_existing_key_and_user() {
+    let Some((_dir, rpm)) = build(Path::new(PROJECT_DIR), "rpm") else { return };
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
+    fs::copy(rpm, machine.path("/mnt/peermon.rpm")).unwrap();
+    machine.stdout_of("/mnt/peermon keygen /mnt/key && install -D -m 600 /mnt/key /etc/peermon/gossip.key");
+    machine.stdout_of("useradd --system --gid nogroup peermon");
+
+    machine.stdout_of("mkdir /mnt/db && rpm --dbpath /mnt/db --force-debian --nodeps --install /mnt/peermon.rpm");
+    assert_eq!(machine.stdout_of("stat -c %U:%G:%a /etc/peermon/gossip.key"), "root:peermon:640\n");
+    machine.stdout_of("cmp /mnt/key /etc/peermon/gossip.key && peermon daemon --check");
 }
 
 #[test]

@@ -52,3 +52,23 @@ fn crontab_line_resumes_local_queue() {
 fn loopback_recipe_forms_network() {
     check_scenario("loopback_recipe_forms_network");
 }
+
+#[test]
+fn image_requires_key() {
+    check_scenario("image_requires_key");
+}
+
+#[test]
+fn lost_key_stops_daemon() {
+    check_scenario("lost_key_stops_daemon");
+}
+
+#[test]
+fn legacy_seeds_get_key_advice() {
+    check_scenario("legacy_seeds_get_key_advice");
+}
+
+#[test]
+fn reused_pid_is_ignored() {
+    check_scenario("reused_pid_is_ignored");
+}

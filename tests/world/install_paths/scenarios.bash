@@ -246,3 +246,73 @@ loopback_recipe_forms_network() {
     exits 0 "$(grep -o 'for n in.*--stop.*done' docs/quickstart.md)"
     exits 3 'peermon query -p 3003'
 }
+
+# boot_image STATUS OPTION...: copies a new image over this machine and starts its service.
+boot_image() {
+    rm -rf /mnt/image /etc/peermon
+    exits 0 "sudo ./install.sh --destdir /mnt/image --prefix /usr ${*:2}"
+    cp -R --remove-destination /mnt/image/. /
+    systemd-sysusers /usr/lib/sysusers.d/peermon*.conf
+    if shows 'also run: '; then user=root follow 'also run: '; fi
+    exits "$1" 'sudo /etc/init.d/peermon start'
+}
+is_keyed() { exits 0 'peermon status --json' && shows "\"keyed\":$1"; }
+
+image_requires_key() {
+    boot_image 2
+    shows require_key
+
+    boot_image 0 --open
+    is_keyed false
+    /etc/init.d/peermon stop
+
+    /mnt/peermon keygen /mnt/key
+    boot_image 0 --key-file /mnt/key
+    is_keyed true
+}
+
+lost_key_stops_daemon() {
+    exits 0 'sudo ./install.sh'
+    /etc/init.d/peermon stop
+    rm /etc/peermon/gossip.key
+    exits 2 'sudo /etc/init.d/peermon start'
+    shows require_key
+    exits 2 'sudo ./install.sh'
+}
+
+legacy_seeds_get_key_advice() {
+    local join code
+    add_second_host
+    host=far exits 0 './install.sh --user'
+    mkdir /etc/peermon
+    echo 10.9.0.2:1288 >/etc/peermon/machines.txt
+
+    exits 0 'sudo ./install.sh'
+    shows 'install the others with --join'
+    shows 'remove /etc/peermon/gossip.key .* --open'
+    join=$(printed 'otherwise run ')
+
+    host=far enter 'peermon invite' &>"$LAB_DIR/invite.log" &
+    code=$(eventually grep -Eom1 '[0-9]{3}-[0-9]{3}-[0-9]{3}' "$LAB_DIR/invite.log")
+    exits 0 "sudo ${join/HOST/10.9.0.2} <<<$code"
+    user=bob eventually has_hosts 2
+
+    rm /etc/peermon/gossip.key
+    exits 0 'sudo ./install.sh --open'
+    user=bob is_keyed false
+}
+
+reused_pid_is_ignored() {
+    local pid_file=/home/ada/.local/state/peermon/box/1981.pid
+    exits 0 './install.sh --user'
+    kill -KILL "$(<$pid_file)"
+    eventually ended "$(<$pid_file)"
+    exits 0 "sleep 600 & echo \$! | tee $pid_file >/tmp/bystander"
+
+    exits 0 './install.sh --user'
+    if ended "$(</tmp/bystander)"; then return 1; fi
+
+    echo 'prot = 1' >>~ada/.config/peermon/peermon.toml
+    exits 0 './install.sh --uninstall --user'
+    eventually ended "$(pgrep --full '^[^ ]*peermon daemon' || echo none)"
+}
