@@ -24,6 +24,7 @@ mod install;
 mod install_errors;
 mod install_first_use;
 mod install_paths;
+mod install_sequences;
 mod install_system;
 mod jobs;
 mod lab;
