@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use peermon::facts::{Drain, HostFacts};
-use peermon::model::{HostState, HostView};
+use peermon::model::{HostState, HostView, NodeId};
 
 use crate::command::{Outcome, Sandbox, binary, check_failure};
 use crate::fake_daemon::{Behavior, FakeDaemon, status, table};
@@ -99,7 +99,8 @@ fn drain_command_rejects_ambiguous_or_invalid_arguments() {
         ("node2 --until tomorrow 08:00 exam", "looks like a time", "--until 'tomorrow 08:00'"),
         ("list", "command", "--list"),
         ("nod2 'new disk'", "unknown host 'nod2'", "did you mean 'node2'?"),
-        ("'node[4-6]' --reason fan", "unknown host 'node6'", "--all"),
+        ("node2 new disk", "unknown host 'new'", "--all"),
+        ("'node[6-7]' --reason fan", "unknown host 'node6'", "--all"),
         ("'' --reason fan", "empty", ""),
         ("fan --until '2020-01-01 08:00'", "in the past", ""),
     ] {
@@ -124,6 +125,33 @@ fn remote_drain_uses_sudo_on_every_listed_host() {
         run_shell(&sandbox, "PATH=$HOME:$PATH; peermon drain -p 9 node2 fan").stdout,
         "node2 drain --stdin -p 9\n"
     );
+}
+
+#[test]
+fn drain_continues_past_absent_hosts() {
+    let in_state = |name, state| HostView { state, ..host(name) };
+    let daemon = FakeDaemon::with_hosts(vec![
+        host("login"),
+        // Its row from before a change of address.
+        HostView { id: NodeId::from_u64(1), ..in_state("node1", HostState::Left) },
+        host("node1"),
+        in_state("node2", HostState::Left),
+        in_state("node4", HostState::Dead),
+    ]);
+    let sandbox = Sandbox::new();
+    sandbox.write_script("ssh", r#"cat >/dev/null; echo "$@" | grep -o '^.*node[0-9]'"#);
+    let path = format!("{}:/usr/bin:/bin", sandbox.home.path().display());
+
+    for arguments in ["drain node[1-4] exam", "drain node1 node2 node3 node4 exam", "undrain node[1-4]"] {
+        let mut command = sandbox.program(binary(), arguments);
+        let outcome: Outcome =
+            command.env("PATH", &path).env("PEERMON_SOCKET", daemon.socket()).output().unwrap().into();
+
+        assert_eq!(outcome.stdout, "-- node1\n-oConnectTimeout=5 -- node4\n", "{outcome:?}");
+        assert!(outcome.stderr.contains("node[1,4]"), "{outcome:?}");
+        assert!(outcome.stderr.contains("node2 (shut down); node3 (unknown host)"), "{outcome:?}");
+        assert_eq!(outcome.code, Some(1));
+    }
 }
 
 #[test]

@@ -188,7 +188,7 @@ exec /mnt/peermon "$@"
         "{stderr}"
     );
     for (command_line, message) in [
-        ("drain node1 node9 gone", "unknown host 'node9'"),
+        ("drain node1 new disk", "unknown host 'new'"),
         ("drain node1 node2", "reason is required to drain 'node2'"),
         ("drain node22", "unknown host 'node22'"),
         ("drain 'node2 is hot'", "peermon drain node2 \"is hot\""),

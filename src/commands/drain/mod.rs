@@ -62,7 +62,7 @@ pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
         targets::reject_implausible_reason(raw_reason, &hosts, table.as_ref())?;
     }
     if let Some(table) = &table {
-        targets::check_hosts_known(&hosts, table, args.reason.is_none().then_some(&args.words[..]))?;
+        targets::check_any_host_known(&hosts, table, args.reason.is_none().then_some(&args.words[..]))?;
     }
 
     if reason != raw_reason.trim() {
@@ -78,7 +78,7 @@ pub fn run_undrain(args: &UndrainArgs, console: &Console) -> Result<Exit, Failur
     let local_daemon = LocalDaemon::new(&args.client, console)?;
     let table = local_daemon.fetch_full_table().ok();
     if let Some(table) = &table {
-        targets::check_hosts_known(&hosts, table, None)?;
+        targets::check_any_host_known(&hosts, table, None)?;
     }
     apply_drain_change(&hosts, None, table.as_ref(), &local_daemon, console)
 }
@@ -129,7 +129,7 @@ fn apply_drain_change(
     }
 
     let (updated_remote_hosts, result) =
-        remote.map_or((Vec::new(), Ok(())), |remote| remote.send_drain_requests(&remote_hosts, drain_request));
+        remote.map_or((Vec::new(), Ok(())), |remote| remote.send_drain_requests(&remote_hosts, drain_request, table));
     updated_hosts.extend(updated_remote_hosts);
 
     let (names, changed_ids): (String, Vec<NodeId>) = if hosts.is_empty() {

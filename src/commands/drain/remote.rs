@@ -1,23 +1,30 @@
 //! Drains other hosts over ssh. Gossip cannot do this: all hosts share the cluster key, so it does not identify an administrator.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::process::{ExitStatus, Stdio};
 
+use super::targets::find_host;
 use crate::admin::deploy::store::{DataDir, SavedNetwork};
 use crate::cli::args::ClientArgs;
 use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::unknown_host_hint;
 use crate::cli::render::fold::fold_host_names;
 use crate::cli::settings::LoadedSettings;
-use crate::client::{Client, DaemonLocation, DaemonSelector, DrainOrder, Port};
+use crate::client::{Client, DaemonLocation, DaemonSelector, DrainOrder, HostTable, Port};
 use crate::config::deployment;
 use crate::config::ssh_hosts::SshHost;
 use crate::launch::ssh::command::{EXIT_SSH_FAILED, SshCommand};
 use crate::launch::ssh::remote_shell;
+use crate::model::HostState;
 
 /// The exit code of a shell that cannot find a program.
 const EXIT_NOT_FOUND: i32 = 127;
+
+/// A dead host is probably off, but is tried briefly, because a firewall may block only its gossip.
+const DEAD_HOST_SSH_OPTION: &str = "-oConnectTimeout=5";
 
 /// How to reach the selected network's daemons on other hosts.
 pub(super) struct SshDrainClient {
@@ -98,30 +105,54 @@ impl SshDrainClient {
         &self,
         hosts: &[&'a SshHost],
         drain_request: Option<&DrainOrder>,
+        table: Option<&HostTable>,
     ) -> (Vec<&'a SshHost>, Result<(), Failure>) {
         let mut succeeded = Vec::new();
-        let mut failed = Vec::new();
+        let mut failed_by_cause: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         let mut hint = None;
         for host in hosts {
-            match self.run(host, drain_request) {
-                Ok(status) if status.success() => succeeded.push(*host),
-                result => {
-                    hint.get_or_insert_with(|| self.failure_hint(host, result));
-                    failed.push(host.to_string());
-                }
-            }
+            let state = table.and_then(|table| find_host(&host.host(), table)).map(|row| row.state);
+            let (cause, host_hint) = match (table, state) {
+                (Some(table), None) => (" (unknown host)", unknown_host_hint(&host.host(), table)),
+                (_, Some(HostState::Left)) => (
+                    " (shut down)",
+                    format!("{} will return unchanged; repeat the command when its daemon runs", host.host()),
+                ),
+                _ => match self.run(host, drain_request, state) {
+                    Ok(status) if status.success() => {
+                        succeeded.push(*host);
+                        continue;
+                    }
+                    result => ("", self.failure_hint(host, result)),
+                },
+            };
+            hint.get_or_insert(host_hint);
+            failed_by_cause.entry(cause).or_default().push(host.to_string());
         }
 
         let verb = if drain_request.is_some() { "drain" } else { "undrain" };
-        let message = format!("failed to {verb} {}", fold_host_names(failed.iter().map(String::as_str)));
+        let groups: Vec<String> = failed_by_cause
+            .iter()
+            .map(|(cause, names)| fold_host_names(names.iter().map(String::as_str)) + *cause)
+            .collect();
+        let message = format!("failed to {verb} {}", groups.join("; "));
         (succeeded, hint.map_or(Ok(()), |hint| Err(Failure::new(Exit::Failed, message, hint))))
     }
 
-    fn run(&self, host: &SshHost, drain_request: Option<&DrainOrder>) -> io::Result<ExitStatus> {
+    fn run(
+        &self,
+        host: &SshHost,
+        drain_request: Option<&DrainOrder>,
+        state: Option<HostState>,
+    ) -> io::Result<ExitStatus> {
         let text = drain_request.map(serde_json::to_string).transpose()?.unwrap_or_default();
         let command = self.remote_command(if drain_request.is_some() { "drain --stdin" } else { "undrain" });
         let destination = self.saved_network.resolve_saved_host(host).to_string();
-        let ssh = SshCommand::new(&self.ssh, self.saved_network.ssh_args.iter().map(OsString::from), &destination);
+        let mut ssh_args: Vec<OsString> = self.saved_network.ssh_args.iter().map(OsString::from).collect();
+        if state == Some(HostState::Dead) {
+            ssh_args.push(DEAD_HOST_SSH_OPTION.into());
+        }
+        let ssh = SshCommand::new(&self.ssh, ssh_args, &destination);
 
         let mut ssh = ssh.with_remote_command(&[command.into()]).into_std_command();
         if self.should_relay_stderr {
@@ -185,6 +216,6 @@ mod tests {
             should_relay_stderr: true,
         };
 
-        assert!(client.run(&"node3".parse().unwrap(), None).unwrap().success());
+        assert!(client.run(&"node3".parse().unwrap(), None, None).unwrap().success());
     }
 }

@@ -11,9 +11,9 @@ use crate::cli::time;
 use crate::client::HostTable;
 use crate::config::closest_match;
 use crate::config::ssh_hosts::SshHost;
-use crate::model::HostView;
 use crate::model::parse::excerpt;
 use crate::model::parse::hostlist::{self, HostList};
+use crate::model::{HostState, HostView};
 use crate::scheduler::placement::HostPattern;
 
 /// Words that were meant as subcommands, and the commands that do those jobs.
@@ -48,10 +48,29 @@ pub(super) fn reject_unquoted_time(until: Option<&str>, args: &[String]) -> Resu
     Err(Failure::new(Exit::Usage, format_args!("'{rest}' looks like a time, not a host or a reason"), hint))
 }
 
-/// The row of `[USER@]HOST`.
+/// The row of `[USER@]HOST`. A host that changed its address also has an outdated row for a while.
 pub(super) fn find_host<'a>(target: &str, table: &'a HostTable) -> Option<&'a HostView> {
     let pattern = target.rsplit('@').next()?.parse::<HostPattern>().ok()?;
-    table.hosts.iter().find(|host| pattern.matches(host))
+    let rows = table.hosts.iter().filter(|host| pattern.matches(host));
+    rows.min_by_key(|host| (!host.state.is_available(), host.state == HostState::Left))
+}
+
+/// Like [`check_hosts_known`], but accepts unknown hosts beside known ones, unless they may be words of the reason.
+pub(super) fn check_any_host_known(
+    hosts: &[SshHost],
+    table: &HostTable,
+    args: Option<&[String]>,
+) -> Result<(), Failure> {
+    let names = short_names(table);
+    let unknown: Vec<String> =
+        hosts.iter().map(SshHost::host).filter(|host| find_host(host, table).is_none()).collect();
+    let words = args.unwrap_or_default();
+    let has_stray_word = unknown.iter().any(|host| words.contains(host) && !resembles_host(host, &names));
+
+    if has_stray_word || unknown.len() == hosts.len() {
+        return check_hosts_known(hosts, table, args);
+    }
+    Ok(())
 }
 
 /// Fails if a host is not in the table. `args` is the whole command line if it might be one unquoted reason.
