@@ -226,10 +226,13 @@ impl LocalQueue {
         });
     }
 
-    /// Fills in the names of users that have none yet.
+    /// Fills in the names of users that have none yet, or only a number such as `user 1000`.
     pub fn resolve_user_names(&mut self, mut name_of: impl FnMut(u32) -> Option<String>) {
-        for (uid, user) in self.users.iter_mut().filter(|(_, user)| user.name.is_empty()) {
-            user.name = name_of(*uid).unwrap_or_default();
+        for (uid, user) in &mut self.users {
+            let lacks_name = user.name.is_empty() || user.name.starts_with("user ");
+            if lacks_name && let Some(name) = name_of(*uid) {
+                user.name = name;
+            }
         }
     }
 

@@ -45,3 +45,32 @@ eventually gpu_users ada 'ada bob'
 "#;
     super::lab::run(&format!("{}\n{script}", include_str!("amounts.bash")));
 }
+
+#[test]
+fn owner_is_named_after_name_service_recovers() {
+    let script = r#"
+use_system_daemons
+start_lab 0
+# root_sees HOST USER STATE
+root_sees() { on "$1" peermon jobs --all 2>/dev/null | grep " $2 .* $3 " >/tmp/lab/listed.log; }
+submit_job() { as ada peermon run --cpus 4 -- sleep 600 &>>/tmp/lab/jobs.log </dev/null & }
+
+submit_job
+eventually root_sees 3 ada running
+submit_job
+eventually root_sees 1 ada waiting
+
+cp /etc/passwd /tmp/passwd
+grep -v ^ada: /tmp/passwd >"$LAB_DIR/passwd"
+restart_daemon 3
+restart_daemon 1
+eventually root_sees 3 'user 61002' running
+eventually root_sees 1 'user 61002' waiting
+
+cat /tmp/passwd >"$LAB_DIR/passwd"
+eventually root_sees 1 ada waiting
+eventually root_sees 3 ada running
+on 3 peermon cancel "$(cut -d ' ' -f 1 /tmp/lab/listed.log)"
+"#;
+    super::lab::run(&format!("{}\n{script}", include_str!("amounts.bash")));
+}
