@@ -13,7 +13,7 @@ readonly TOOLS="ip:iproute2 nft:nftables unshare:util-linux nsenter:util-linux s
     named:bind9 rndc:bind9 tsig-keygen:bind9 knotd:knot pdns_server:pdns-backend-sqlite3 dig:bind9-dnsutils nsupdate:bind9-dnsutils
     cc:gcc python3:python3 systemd-analyze:systemd systemd-nspawn:systemd-container dbus-daemon:dbus lintian:lintian rpmbuild:rpm
     haproxy:haproxy nginx:nginx-light prometheus:prometheus chromium:chromium chromedriver:chromium-driver ansible:ansible-core
-    kinit:krb5-user krb5kdc:krb5-kdc kadmin.local:krb5-admin-server keyctl:keyutils
+    kinit:krb5-user krb5kdc:krb5-kdc kadmin.local:krb5-admin-server keyctl:keyutils openssl:openssl sudo:sudo
     git:git curl:curl jq:jq pgrep:procps node:nodejs npm:npm update-rc.d:init-system-helpers adduser:adduser
     debootstrap:debootstrap busybox:busybox-static qemu-aarch64-static:qemu-user-static"
 

@@ -13,7 +13,8 @@ use crate::config::valid_ips::{self, ValidIpsError};
 use crate::config::values::Port;
 use crate::config::{AllowedFileTypes, DaemonConfigSources, DaemonSettings, DefaultOrExplicitPath, FileWarning};
 use crate::model::{ConfiguredProperties, FileInUse, NetworkList};
-use crate::os::fs::secret::{self, SecretError, TrustedOwners};
+use crate::os::fs::key_access::TrustedOwners;
+use crate::os::fs::secret::{self, SecretError};
 use crate::os::net::addresses;
 use crate::os::process::privileges;
 
@@ -36,7 +37,7 @@ pub enum ConfigFileError {
     KeyFileAccess(#[from] SecretError),
     /// The configured key file does not exist.
     #[error("there is no key file {}", .0.display())]
-    NoKeyFile(PathBuf),
+    NoKeyFile(PathBuf, TrustedOwners),
     /// The key file holds no key.
     #[error("{}: {error}", .path.display())]
     Key {
@@ -47,7 +48,7 @@ pub enum ConfigFileError {
     },
     /// `require_key` is set.
     #[error("require_key is set, but {} does not exist", .0.display())]
-    KeyRequired(PathBuf),
+    KeyRequired(PathBuf, TrustedOwners),
 }
 
 /// The paths of the configuration files in use.
@@ -121,23 +122,21 @@ pub(super) fn read_valid_ips(settings: &DaemonSettings) -> Result<NetworkList, C
 
 /// Reads the keys. Without a key file, returns the keyring of an open network.
 pub(super) fn read_keyring(settings: &DaemonSettings) -> Result<Keyring, ConfigFileError> {
-    let keyring = load_keyring(&settings.key, trusted_owners(settings.scope, privileges::current_uid()))?;
-    match keyring {
+    let trusted = trusted_owners(settings.scope, privileges::current_uid());
+    match load_keyring(&settings.key, trusted)? {
         Some(keyring) => Ok(keyring),
-        None if settings.require_key => Err(ConfigFileError::KeyRequired(settings.key.path().into())),
+        None if settings.require_key => Err(ConfigFileError::KeyRequired(settings.key.path().into(), trusted)),
         None => Ok(Keyring::for_open_network(settings.network.as_str())),
     }
 }
 
-/// The owner and group that a daemon running as `uid` accepts for its key file.
+/// The owner and group that a daemon accepts for its key file. `uid` is the user of a private daemon.
 #[must_use]
 pub fn trusted_owners(daemon_scope: DaemonScope, uid: u32) -> TrustedOwners {
-    let gid = match daemon_scope {
-        DaemonScope::System => privileges::daemon_gid(),
-        // A private key is never shared with a group, and a group lookup would load the name service.
-        DaemonScope::User => None,
-    };
-    TrustedOwners { uid, gid }
+    match daemon_scope {
+        DaemonScope::System => TrustedOwners::system(),
+        DaemonScope::User => TrustedOwners::private(uid),
+    }
 }
 
 /// The seed hosts in `file` (`None` if the default file is absent), and warnings about invalid lines.
@@ -182,7 +181,7 @@ pub fn load_keyring(file: &DefaultOrExplicitPath, trusted: TrustedOwners) -> Res
             let keyring = Keyring::parse(&text).map_err(|error| ConfigFileError::Key { path: path.into(), error })?;
             Ok(Some(keyring))
         }
-        (None, DefaultOrExplicitPath::Explicit(path)) => Err(ConfigFileError::NoKeyFile(path.clone())),
+        (None, DefaultOrExplicitPath::Explicit(path)) => Err(ConfigFileError::NoKeyFile(path.clone(), trusted)),
         (None, DefaultOrExplicitPath::Default(_)) => Ok(None),
     }
 }

@@ -1,10 +1,12 @@
 //! Hints for configuration errors, shared by `peermon daemon` and `peermon doctor`.
 
 use std::io::ErrorKind;
+use std::path::Path;
 
 use super::ConfigFileError;
 use crate::config::daemon::DaemonSettingsError;
 use crate::config::file::SettingsFileError;
+use crate::os::fs::key_access::{KeyKind, TrustedOwners};
 use crate::os::shell;
 
 /// The next step for invalid settings.
@@ -37,9 +39,28 @@ pub(crate) fn file_error_hint(error: &ConfigFileError) -> String {
         ConfigFileError::KeyFileAccess(secret) => {
             secret.hint().unwrap_or_else(|| "choose another file with --key-file FILE".to_owned())
         }
-        ConfigFileError::NoKeyFile(path) | ConfigFileError::KeyRequired(path) => {
-            format!("peermon keygen {}", shell::quote_path(path))
-        }
+        // `join` would not write to a file that only an option names.
+        ConfigFileError::NoKeyFile(path, trusted) => copy_key_hint(path, *trusted),
+        ConfigFileError::KeyRequired(path, trusted) => missing_key_hint(path, *trusted),
         ConfigFileError::Key { error, .. } => error.hint().to_owned(),
     }
+}
+
+/// The ways to get the configured key.
+pub(crate) fn missing_key_hint(path: &Path, trusted: TrustedOwners) -> String {
+    let join = match trusted.kind {
+        KeyKind::System => shell::peermon_as_root("join"),
+        KeyKind::Private | KeyKind::DnsTimer => "peermon join --user".to_owned(),
+    };
+    format!("run {join} HOST, or {}", copy_key_hint(path, trusted))
+}
+
+/// A new key comes last, because it separates a member from its network.
+fn copy_key_hint(path: &Path, trusted: TrustedOwners) -> String {
+    let keygen = match trusted.kind {
+        KeyKind::System => shell::peermon_as_root("keygen"),
+        KeyKind::Private | KeyKind::DnsTimer => "peermon keygen".to_owned(),
+    };
+    let install = trusted.install_command(path);
+    format!("copy another host's key: {install}; only for a new network: {keygen} {}", shell::quote_path(path))
 }

@@ -48,7 +48,7 @@ use crate::os::shell;
 
 pub use demo_users::{DEMO_USERS_VAR, FIRST_DEMO_UID};
 pub use files::{ConfigFileError, load_keyring, load_seeds, load_valid_ips, trusted_owners};
-pub(crate) use hints::{file_error_hint, settings_error_hint};
+pub(crate) use hints::{file_error_hint, missing_key_hint, settings_error_hint};
 pub use net::address::{IdentityError, address_preference};
 pub use net::seeds::resolve_with_timeout;
 pub use sensors::helper::{CHECKS_DIR, EXIT_ON_STDIN_EOF_VAR};
@@ -166,7 +166,8 @@ pub(crate) fn open_network_warning(key: &Path) -> String {
     let key = shell::quote_path(key);
     format!(
         "this network is open: anyone who can reach its UDP port can join and send false data. \
-         To secure it, run peermon keygen {key}, copy that file to every host, and reload each daemon"
+         To secure it, run peermon keygen {key}, copy that file to every host, and reload each daemon. \
+         If other hosts already have a key, copy theirs instead"
     )
 }
 

@@ -10,6 +10,7 @@ use tracing::warn;
 
 use super::command::{CoreCommand, ReloadedConfig};
 use super::files::{read_keyring, read_seeds, read_valid_ips};
+use super::hints::file_error_hint;
 use super::stalls::StallTracker;
 use super::waker::WakingSender;
 use crate::config::paths::DaemonPaths;
@@ -128,7 +129,7 @@ fn read_config(
     };
     let keyring = {
         let _stall_guard = track_file_read(settings.key.path());
-        read_keyring(&settings).map_err(|error| error.to_string())?
+        read_keyring(&settings).map_err(|error| format!("{error} (hint: {})", file_error_hint(&error)))?
     };
     Ok(ReloadedConfig { settings, seeds, allowed_networks, keyring })
 }

@@ -41,10 +41,10 @@ pub fn same_user_prefix() -> &'static str {
     if privileges::current_uid() == 0 && env::var_os("SUDO_USER").is_some() { "sudo " } else { "" }
 }
 
-/// The command that appends `word` to `file` with the privileges of this process.
+/// The command that appends `word` to `file`. `sudo` is the prefix that writing to it needs.
 #[must_use]
-pub fn append_command(word: &str, file: &Path) -> String {
-    match same_user_prefix() {
+pub fn append_command(word: &str, file: &Path, sudo: &str) -> String {
+    match sudo {
         "" => format!("echo {word} >> {}", quote_path(file)),
         sudo => format!("echo {word} | {sudo}tee -a {}", quote_path(file)),
     }

@@ -100,3 +100,23 @@ fn check_option_validates_key_files() {
     check_failure(&sandbox.run("keygen --check /etc/passwd"), 1, "/etc/passwd is not a key file", "64 hex digits");
     assert_eq!(fs::read_dir(sandbox.home.path()).unwrap().count(), 3, "--check must not create files");
 }
+
+#[test]
+fn colliding_key_ids_fail_both_checks() {
+    let sandbox = Sandbox::new();
+    let path = sandbox.home.path().join("both");
+    let keys = [
+        "12cc06cc8e29ddebcb8281790ec8e89221c02b9cc4234ab5113c71511d244158",
+        "2433a123263ffda0b430af8261a13c70b2827974e12f4d6496bf432cb0f3c7c8",
+    ];
+    fs::write(&path, keys.join("\n")).unwrap();
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
+
+    check_failure(&sandbox.run("keygen --check both"), 1, "same id", "replace the new key");
+    check_failure(
+        &sandbox.run("daemon --user --check -f /dev/null --key-file both"),
+        2,
+        "same id",
+        "replace the new key",
+    );
+}

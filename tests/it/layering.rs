@@ -153,6 +153,7 @@ const LAYERS: &[Layer] = &[
             "facts",
             "os",
             "sensors",
+            "dns",
             "cluster::gossip",
             "cluster::session",
             "config",

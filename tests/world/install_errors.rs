@@ -256,15 +256,15 @@ fn insecure_key_file_is_refused_with_chmod_hint() {
     assert_eq!(outcome.code, Some(1));
     check_contains(
         &outcome.stderr,
-        &["/etc/peermon/gossip.key is accessible to other users (mode 0644)\nhint: chmod 640 "],
+        &["/etc/peermon/gossip.key is accessible to other users (mode 0644)\nhint: chown root:peermon "],
     );
     machine.stdout_of("chgrp nogroup /etc/peermon/gossip.key && chmod 640 /etc/peermon/gossip.key");
     let outcome = machine.install_with("PEERMON_BINARY=/mnt/peermon", "");
     check_contains(
         &outcome.stderr,
-        &["/etc/peermon/gossip.key is accessible to other users (mode 0640)\nhint: chmod 600 "],
+        &["/etc/peermon/gossip.key is accessible to other users (mode 0640)\nhint: chown root:peermon "],
     );
-    // Following the hint fixes the problem.
+    // The installer repairs a key that only root can read.
     machine.stdout_of("chmod 600 /etc/peermon/gossip.key");
     machine.install("");
     assert_eq!(machine.stdout_of("stat -c %U:%G:%a /etc/peermon/gossip.key"), "root:peermon:640\n");

@@ -27,6 +27,7 @@ mod install_paths;
 mod install_sequences;
 mod install_system;
 mod jobs;
+mod key_advice;
 mod lab;
 mod laptop;
 mod launchers;

@@ -17,6 +17,7 @@ use crate::config::sharing::UserOrGroup;
 use crate::config::ssh_hosts::SshHost;
 use crate::config::values::Port;
 use crate::os::entropy;
+use crate::os::fs::key_access::TrustedOwners;
 use crate::os::fs::lock::{self, Lock};
 use crate::os::fs::{atomic_file, nfs, secret};
 use crate::os::process::privileges;
@@ -140,7 +141,7 @@ impl DataDir {
     /// Reads the key file, creating it if necessary. Concurrent callers get the same key.
     pub fn load_or_create_key(&self) -> Result<String, Failure> {
         let path = self.key_file();
-        let trusted_owners = secret::TrustedOwners { uid: privileges::current_uid(), gid: None };
+        let trusted_owners = TrustedOwners::private(privileges::current_uid());
 
         for _ in 0..KEY_READ_ATTEMPTS {
             let contents =
@@ -332,7 +333,7 @@ mod tests {
         let path = data_dir.key_file();
         data_dir.load_or_create_key().unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
-        assert!(data_dir.load_or_create_key().unwrap_err().hint.starts_with("chmod 600 "));
+        assert!(data_dir.load_or_create_key().unwrap_err().hint.contains("chmod 600 "));
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
         fs::write(&path, "0123").unwrap();
         assert_eq!(data_dir.load_or_create_key().unwrap_err().exit, Exit::Usage);

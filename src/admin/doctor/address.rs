@@ -85,7 +85,13 @@ pub(crate) fn check_address(input: &DoctorInput, config_files: &ConfigFiles) -> 
         interface,
         allowed_networks,
     };
-    evaluate_address(&address_info, input.files.valid_ips.path(), &input.reload_command(), &input.restart_command())
+    evaluate_address(
+        &address_info,
+        input.files.valid_ips.path(),
+        input.sudo_prefix(),
+        &input.reload_command(),
+        &input.restart_command(),
+    )
 }
 
 /// The address that a daemon would choose if it started now.
@@ -112,6 +118,7 @@ fn predict_advertised_address(settings: &DaemonSettings, config_files: &ConfigFi
 fn evaluate_address(
     address_info: &AdvertisedAddressInfo<'_>,
     valid_ips_path: &Path,
+    sudo: &str,
     reload_command: &str,
     restart_command: &str,
 ) -> Finding {
@@ -139,7 +146,7 @@ fn evaluate_address(
         );
     };
     if allowed_networks.is_some_and(|list| !list.accepts(*address)) {
-        let append = shell::append_command(&address.to_string(), valid_ips_path);
+        let append = shell::append_command(&address.to_string(), valid_ips_path, sudo);
         let valid_ips_path = shell::quote_path(valid_ips_path);
         return DoctorCheck::Address.fail(
             format!(
@@ -199,7 +206,7 @@ mod tests {
             }),
             allowed_networks: Some(&list),
         };
-        let finding = evaluate_address(&address_info, Path::new("v; x"), "reload", "restart");
+        let finding = evaluate_address(&address_info, Path::new("v; x"), "", "reload", "restart");
         assert_eq!(finding.verdict, verdict, "{finding:?}");
         assert!(finding.message.contains(expected_text), "{finding:?}");
     }

@@ -171,11 +171,11 @@ fn diagnose_hang(input: &DoctorInput, error: &ClientError) -> Finding {
     match read_pid_file(error).or_else(port_owner_pid) {
         Some(pid) if processes::is_stopped(pid) => DoctorCheck::Daemon.fail(
             format!("{error}: its process {pid} is suspended"),
-            format!("{}kill -CONT {pid}", shell::same_user_prefix()),
+            format!("{}kill -CONT {pid}", input.sudo_prefix()),
         ),
         Some(pid) => DoctorCheck::Daemon.fail(
             format!("{error}: its process {pid} is hung, or the host is out of memory"),
-            format!("check free -h, then kill -9 {pid} and {}", input.restart_command()),
+            format!("check free -h, then {}kill -9 {pid} and {}", input.sudo_prefix(), input.restart_command()),
         ),
         None => DoctorCheck::Daemon.fail(
             format!("{error}: it may be suspended, or the host may be out of memory"),

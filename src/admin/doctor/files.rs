@@ -13,16 +13,22 @@ use crate::config::paths::DaemonScope;
 use crate::config::seeds::HostAddress;
 use crate::config::valid_ips::ValidIpsError;
 use crate::config::values::Port;
-use crate::config::{AllowedFileTypes, DefaultOrExplicitPath, FileWarning, NotRegularFile};
-use crate::daemon::{self, ConfigFileError, file_error_hint, settings_error_hint};
+use crate::config::{AllowedFileTypes, DefaultOrExplicitPath, FileSettings, FileWarning, NotRegularFile};
+use crate::daemon::{self, ConfigFileError, file_error_hint, missing_key_hint, settings_error_hint};
+use crate::dns::TsigKey;
 use crate::model::NetworkList;
 use crate::os::fs::fuse;
-use crate::os::fs::secret::{SecretError, TrustedOwners};
+use crate::os::fs::key_access::{KeyKind, TrustedOwners};
+use crate::os::fs::secret::{self, SecretError};
 use crate::os::process::privileges;
 use crate::os::shell;
 
 /// Paths that resolve differently in each process.
 const PER_PROCESS_PATHS: [&str; 4] = ["/dev/fd", "/dev/stdin", "/proc/self", "/proc/thread-self"];
+
+/// One of these exists if this host updates DNS as user `peermon-dns`.
+const DNS_TIMER_FILES: [&str; 2] =
+    ["/etc/systemd/system/timers.target.wants/peermon-dns.timer", "/etc/cron.d/peermon-dns"];
 
 /// The configuration files, parsed by the daemon's own readers.
 #[derive(Debug)]
@@ -30,6 +36,8 @@ pub(crate) struct ConfigFiles {
     pub seeds: Result<(Option<Vec<HostAddress>>, Vec<FileWarning>), ConfigFileError>,
     pub valid_ips: Result<(NetworkList, Vec<FileWarning>), ConfigFileError>,
     pub key: Result<KeyStatus, ConfigFileError>,
+    /// Why the DNS timer cannot use its key, and the fix.
+    pub dns_key_problem: Option<(String, String)>,
     /// A pipe or device that was skipped.
     pub skipped_path: Option<PathBuf>,
     /// Describes the blocked read, if reading timed out.
@@ -71,6 +79,7 @@ pub(crate) fn read(input: &DoctorInput) -> ConfigFiles {
             seeds: Ok((None, Vec::new())),
             valid_ips: Ok(Default::default()),
             key: Ok(KeyStatus::Unreadable),
+            dns_key_problem: None,
             skipped_path: None,
             blocked_read_description: blocked_read_description
                 .or_else(|| Some(format!("reading files in {dir} timed out"))),
@@ -100,7 +109,37 @@ fn read_config_files(files: &FilePaths, scope: DaemonScope, uid: u32) -> ConfigF
         daemon::load_valid_ips(valid_ips, allowed_file_types)
     });
 
-    ConfigFiles { seeds: seeds_result, valid_ips: valid_ips_result, key, skipped_path, blocked_read_description: None }
+    let dns_key_problem = if scope == DaemonScope::System { diagnose_dns_key(&files.settings) } else { None };
+    ConfigFiles {
+        seeds: seeds_result,
+        valid_ips: valid_ips_result,
+        key,
+        dns_key_problem,
+        skipped_path,
+        blocked_read_description: None,
+    }
+}
+
+/// The problem and its fix, if the DNS timer is enabled but cannot read its key. Only root can find out.
+fn diagnose_dns_key(settings: &Path) -> Option<(String, String)> {
+    if privileges::current_uid() != 0 || !DNS_TIMER_FILES.iter().any(|file| Path::new(file).exists()) {
+        return None;
+    }
+    let (settings, _) = FileSettings::read(settings).ok()?;
+    let path = settings.dns.key_file?;
+    let trusted = TrustedOwners::dns_timer()?;
+
+    match secret::read(&path, trusted, |text| TsigKey::parse(text).is_ok()) {
+        Ok(Some(_)) => diagnose_unreadable_file(&path, true, trusted),
+        Err(
+            error @ (SecretError::WrongOwner { fix: Some(_), .. } | SecretError::TooPermissive { fix: Some(_), .. }),
+        ) => Some((error.to_string(), error.hint()?)),
+        Err(error) => Some((error.to_string(), "correct key_file under [dns] in peermon.toml".to_owned())),
+        Ok(None) => Some((
+            format!("the DNS timer's key {} does not exist", path.display()),
+            format!("copy the name server's key: {}", trusted.install_command(&path)),
+        )),
+    }
 }
 
 /// Reads a regular file. A pipe or device is recorded in `skipped_path`, because reading it could block or consume the
@@ -138,9 +177,9 @@ fn underlying_io_error(error: &ConfigFileError) -> Option<&io::Error> {
         | ConfigFileError::ValidIps(ValidIpsError::Unreadable { error, .. }) => Some(error),
         ConfigFileError::KeyFileAccess(_)
         | ConfigFileError::ValidIps(_)
-        | ConfigFileError::NoKeyFile(_)
+        | ConfigFileError::NoKeyFile(..)
         | ConfigFileError::Key { .. }
-        | ConfigFileError::KeyRequired(_) => None,
+        | ConfigFileError::KeyRequired(..) => None,
     }
 }
 
@@ -172,12 +211,13 @@ fn diagnose_unreadable_file(path: &Path, is_key: bool, trusted_ids: TrustedOwner
     let fix = match inaccessible_dir {
         Some(dir) => format!("{sudo}chmod o+x {}", shell::quote_path(dir)),
         None if !lacks_permission(&file, 4) => return None,
-        None if is_key => format!("{sudo}chown {} {}", trusted_ids.uid, shell::quote_path(path)),
+        None if is_key => trusted_ids.repair_command(path, file.uid()),
         None => format!("{sudo}chmod o+r {}", shell::quote_path(path)),
     };
 
     let user = crate::os::process::processes::user_name(trusted_ids.uid);
-    Some((format!("{} cannot be read by {user}, the daemon's user", path.display()), fix))
+    let service = if trusted_ids.kind == KeyKind::DnsTimer { "DNS timer" } else { "daemon" };
+    Some((format!("{} cannot be read by {user}, the {service}'s user", path.display()), fix))
 }
 
 pub(crate) fn check_files(input: &DoctorInput, config_files: &ConfigFiles) -> Finding {
@@ -226,16 +266,20 @@ pub(crate) fn check_files(input: &DoctorInput, config_files: &ConfigFiles) -> Fi
     if let (Ok(KeyStatus::None), Ok(settings)) = (&config_files.key, &input.settings)
         && settings.require_key
     {
-        let error = ConfigFileError::KeyRequired(input.files.key.path().into());
+        let error = ConfigFileError::KeyRequired(input.files.key.path().into(), trusted_ids);
         return DoctorCheck::Files.fail(error.to_string(), file_error_hint(&error));
     }
 
     let files = &input.files;
     let protected_paths = [&files.settings, files.seed_file.path(), files.valid_ips.path()];
     if let Some((problem, fix)) =
-        protected_paths.into_iter().find_map(|path| diagnose_writable_by_others(path, input.uid))
+        protected_paths.into_iter().find_map(|path| diagnose_writable_by_others(path, input.uid, input.sudo_prefix()))
     {
         return DoctorCheck::Files.fail(problem, fix);
+    }
+
+    if let Some((problem, fix)) = &config_files.dns_key_problem {
+        return DoctorCheck::Files.warn(problem.clone(), fix.clone());
     }
 
     let first_warning = |warnings: Option<&Vec<FileWarning>>| warnings.and_then(|list| list.first()).cloned();
@@ -299,10 +343,9 @@ fn summarize_config_files(input: &DoctorInput, config_files: &ConfigFiles) -> St
 }
 
 /// The problem and its fix, if other users can modify or replace the file.
-fn diagnose_writable_by_others(path: &Path, uid: u32) -> Option<(String, String)> {
+fn diagnose_writable_by_others(path: &Path, uid: u32, sudo: &str) -> Option<(String, String)> {
     let is_untrusted_owner = |owner: u32| owner != 0 && owner != uid && owner != privileges::current_uid();
     let display_path = path.display();
-    let sudo = shell::same_user_prefix();
 
     // World-writable devices such as /dev/null are harmless.
     let file = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
@@ -335,8 +378,15 @@ pub(crate) fn check_key(input: &DoctorInput, config_files: &ConfigFiles) -> Find
         DaemonScope::System => shell::peermon_as_root("keygen"),
         DaemonScope::User => "peermon keygen".to_owned(),
     };
-    let keygen_fix =
-        || format!("{keygen} {key_path}; copy that file to every host; then {} on each", input.reload_command());
+    let keygen_fix = || {
+        let reload = input.reload_command();
+        let has_peers = input.running_daemon.as_ref().is_ok_and(|daemon| daemon.table.hosts.len() > 1);
+        if has_peers {
+            return format!("{keygen} {key_path}; copy that file to every host; then {reload} on each");
+        }
+        let trusted = daemon::trusted_owners(input.daemon_scope, input.uid);
+        format!("{}; then {reload}", missing_key_hint(input.files.key.path(), trusted))
+    };
 
     match (&input.running_daemon, &config_files.key) {
         (Ok(running_daemon), _) if running_daemon.status.keyed && running_daemon.status.lacking_first_key > 0 => {
@@ -373,6 +423,9 @@ pub(crate) fn check_key(input: &DoctorInput, config_files: &ConfigFiles) -> Find
         (Err(_), Ok(KeyStatus::None)) if input.daemon_scope == DaemonScope::User && !input.files.settings.exists() => {
             DoctorCheck::Key.skip("no cluster key exists yet (see daemon)")
         }
+        (Err(_), Ok(KeyStatus::None)) if input.settings.as_ref().is_ok_and(|settings| settings.require_key) => {
+            DoctorCheck::Key.skip("the key file is missing (see files)")
+        }
         (Err(_), Ok(KeyStatus::None)) => DoctorCheck::Key.warn(
             "no cluster key is configured: the network will be open to any host that can reach it".to_owned(),
             keygen_fix(),
@@ -404,16 +457,13 @@ mod tests {
         ] {
             set_mode(&file, file_mode);
             set_mode(dir.path(), dir_mode);
-            let finding = diagnose_writable_by_others(&file, own_uid);
+            let finding = diagnose_writable_by_others(&file, own_uid, "");
             assert_eq!(finding.is_some(), expected_text.is_some(), "{finding:?}");
             if let (Some((problem, fix)), Some(expected_text)) = (finding, expected_text) {
-                assert!(
-                    problem.contains(expected_text) && fix.trim_start_matches("sudo ").starts_with("chmod go-w "),
-                    "{problem}, {fix}"
-                );
+                assert!(problem.contains(expected_text) && fix.starts_with("chmod go-w "), "{problem}, {fix}");
             }
         }
-        assert_eq!(diagnose_writable_by_others(&dir.path().join("none"), own_uid), None);
+        assert_eq!(diagnose_writable_by_others(&dir.path().join("none"), own_uid, ""), None);
     }
 
     #[test]

@@ -66,23 +66,6 @@ pub(crate) fn open_ports_command(port: u16, scope: DaemonScope) -> String {
     }
 }
 
-/// Whether the local rules drop incoming traffic and do not mention `port`. Returns `None` if they cannot be listed.
-pub(crate) fn is_port_closed(port: u16) -> Option<bool> {
-    let port = port.to_string();
-    let mentions_port = |rules: &str| rules.split(|char: char| !char.is_ascii_digit()).any(|number| number == port);
-
-    let mut verdicts = Vec::new();
-    if let Some(rules) = tool::capture_output("nft", &["--stateless", "list", "ruleset"], FIREWALL_COMMAND_TIMEOUT) {
-        verdicts.push(find_blocking_nft_chain(&rules).is_some() && !mentions_port(&rules));
-    }
-    for program in IPTABLES_PROGRAMS {
-        if let Some(rules) = tool::capture_output(program, &["-S"], FIREWALL_COMMAND_TIMEOUT) {
-            verdicts.push(iptables_blocks_input(&rules) && !mentions_port(&rules));
-        }
-    }
-    verdicts.into_iter().max()
-}
-
 /// An nftables or iptables chain.
 #[derive(Debug, Default)]
 struct FirewallChain<'a> {

@@ -300,6 +300,14 @@ impl DoctorInput {
         }
     }
 
+    /// The prefix of a suggested command that signals the daemon or changes its files.
+    pub fn sudo_prefix(&self) -> &'static str {
+        match self.daemon_scope {
+            DaemonScope::System => shell::sudo_prefix(),
+            DaemonScope::User => shell::same_user_prefix(),
+        }
+    }
+
     /// The command that reloads the daemon.
     pub fn reload_command(&self) -> String {
         match (self.daemon_scope, &self.running_daemon) {
@@ -310,7 +318,7 @@ impl DoctorInput {
                 ASK_OWNER_TO_RESTART_HINT.to_owned()
             }
             (DaemonScope::System | DaemonScope::User, Ok(running_daemon)) => {
-                format!("{}kill -HUP {}", shell::same_user_prefix(), running_daemon.status.pid)
+                format!("{}kill -HUP {}", self.sudo_prefix(), running_daemon.status.pid)
             }
             (DaemonScope::System | DaemonScope::User, Err(_)) => "start the daemon".to_owned(),
         }
@@ -326,7 +334,7 @@ impl DoctorInput {
                 ASK_OWNER_TO_RESTART_HINT.to_owned()
             }
             (DaemonScope::System | DaemonScope::User, Ok(running_daemon)) => {
-                format!("{}kill {} and start the daemon again", shell::same_user_prefix(), running_daemon.status.pid)
+                format!("{}kill {} and start the daemon again", self.sudo_prefix(), running_daemon.status.pid)
             }
             (_, Err(_)) if self.deployment.is_some() => "peermon net up".to_owned(),
             (DaemonScope::System, Err(_)) => shell::sudo_peermon("daemon --detach"),

@@ -138,7 +138,7 @@ pub(crate) fn check_seeds(input: &DoctorInput) -> Finding {
         is_private_network: checkup.private,
         is_deployed_network: input.deployment.is_some(),
         has_only_loopback: addresses::has_only_loopback(),
-        is_port_closed: firewall::is_port_closed,
+        sudo: input.sudo_prefix(),
     };
     evaluate_seeds(checkup, &running_daemon.status, &context, |port| {
         firewall::open_ports_command(port, input.daemon_scope)
@@ -161,15 +161,14 @@ struct SeedFixContext<'a> {
     doctor_command: &'a str,
     /// This machine has no network.
     has_only_loopback: bool,
-    /// Whether the local firewall blocks a port, if that is known.
-    is_port_closed: fn(u16) -> Option<bool>,
+    /// The prefix of a command that changes the seed list.
+    sudo: &'a str,
 }
 
 /// A `mkdir` prefix for the fix, if the file's directory is missing.
-fn mkdir_command_prefix(file: &Path) -> String {
+fn mkdir_command_prefix(file: &Path, sudo: &str) -> String {
     let missing_dir = file.parent().filter(|dir| !dir.as_os_str().is_empty() && !dir.exists());
-    missing_dir
-        .map_or_else(String::new, |dir| format!("{}mkdir -p {} && ", shell::same_user_prefix(), shell::quote_path(dir)))
+    missing_dir.map_or_else(String::new, |dir| format!("{sudo}mkdir -p {} && ", shell::quote_path(dir)))
 }
 
 fn evaluate_seeds(
@@ -183,10 +182,10 @@ fn evaluate_seeds(
     let rejects = &status.rejects;
     let remote_seeds: Vec<&SeedFinding> = checkup.seeds.iter().filter(|seed| seed.state != SeedState::Own).collect();
     if remote_seeds.is_empty() {
-        let append = shell::append_command("HOST", context.file);
+        let append = shell::append_command("HOST", context.file, context.sudo);
         return DoctorCheck::Seeds.warn(
             format!("{file} lists no other host: after a restart, this host is isolated until a peer contacts it"),
-            format!("{}{append} && {reload_daemon_command}", mkdir_command_prefix(context.file)),
+            format!("{}{append} && {reload_daemon_command}", mkdir_command_prefix(context.file, context.sudo)),
         );
     }
 
@@ -229,22 +228,14 @@ fn evaluate_seeds(
         );
     }
 
-    // If every host is closed, none gets the replies that would show it.
-    let is_port_closed = if has_no_contact { (context.is_port_closed)(status.port) } else { Some(false) };
-    if is_port_closed == Some(true) {
-        return DoctorCheck::Seeds.fail(
-            format!("{summary}, and the firewall has no rule for UDP port {}, which every host needs", status.port),
-            open_ports_command(status.port),
-        );
-    }
-
     let problems = abbreviated_list(
         failing_seeds.iter().map(|seed| format!("{} {}", seed.machine, describe_seed_problem(seed, rejects))).collect(),
     );
     let message = format!("{summary}: {problems}");
     let mut fix = suggest_seed_fix(first, context);
-    if is_port_closed.is_none() {
-        fix += &format!("; if the hosts have firewalls: {}", open_ports_command(status.port));
+    // If every host is closed, none gets the replies that would show it.
+    if has_no_contact {
+        fix += &format!("; only if no firewall rule admits the other hosts: {}", open_ports_command(status.port));
     }
     if first.state == SeedState::Silent && status.keyed && !context.is_deployed_network {
         fix += &format!("; if its key differs, {}", suggest_sharing_key(first, checkup, status));
@@ -388,7 +379,7 @@ mod tests {
             is_deployed_network: false,
             doctor_command: "peermon doctor",
             has_only_loopback: false,
-            is_port_closed: |_| Some(false),
+            sudo: "",
         }
     }
 
@@ -510,7 +501,7 @@ mod tests {
         let context = fix_context("x; touch pwned");
         let fix =
             |seeds| evaluate_seeds(&checkup(Vec::new(), seeds), &status(), &context, |_| String::new()).fix.unwrap();
-        assert_eq!(fix(&[]).replace("| sudo tee -a", ">>"), "echo HOST >> 'x; touch pwned' && reload");
+        assert_eq!(fix(&[]), "echo HOST >> 'x; touch pwned' && reload");
         assert_eq!(
             fix(&[("$(touch pwned):1", SeedState::Refuses)]),
             "ssh '$(touch pwned)' start it; or remove it from 'x; touch pwned' and reload"
@@ -550,7 +541,7 @@ mod tests {
             &[("b:1", Own)],
             CheckVerdict::Warn,
             "m.txt lists no other host",
-            &format!("{} && reload", shell::append_command("HOST", Path::new("m.txt"))),
+            "echo HOST >> m.txt && reload",
         );
         assert_seeds_finding(&[], CheckVerdict::Warn, "m.txt lists no other host", "echo");
         assert_seeds_finding(

@@ -161,9 +161,9 @@ impl KeyError {
     pub const fn hint(&self) -> &'static str {
         match self {
             Self::Empty | Self::WrongLength { .. } | Self::InvalidDigit { .. } | Self::Guessable { .. } => {
-                "generate a key with peermon keygen FILE and copy the file to every host"
+                "copy another host's key; only for a new network: peermon keygen FILE"
             }
-            Self::SameId { .. } => "generate another key with peermon keygen (ids collide once in 256 keys)",
+            Self::SameId { .. } => "replace the new key with another from peermon keygen; one pair in 256 collides",
             Self::DuplicateKey { .. } | Self::TooMany { .. } => "remove the keys that are no longer used",
         }
     }

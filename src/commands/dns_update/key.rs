@@ -7,30 +7,34 @@ use std::path::Path;
 use super::args::DnsUpdateArgs;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::settings::LoadedSettings;
+use crate::config::FileSettings;
+use crate::config::paths::{DaemonPaths, DaemonScope};
 use crate::dns::{TsigKey, TsigKeyError};
-use crate::os::fs::secret::{self, SecretError, TrustedOwners};
+use crate::os::fs::key_access::{KeyKind, TrustedOwners};
+use crate::os::fs::secret::{self, SecretError};
 use crate::os::process::privileges;
 
 /// Loads the TSIG key, if one is configured.
 pub(super) fn load_tsig_key(args: &DnsUpdateArgs, settings: &LoadedSettings) -> Result<Option<TsigKey>, Failure> {
     let current_uid = privileges::current_uid();
-    let (path, uid) = match (&args.local_key, args.key_file.as_ref().or(settings.files.dns.key_file.as_ref())) {
+    let (path, trusted) = match (&args.local_key, args.key_file.as_ref().or(settings.files.dns.key_file.as_ref())) {
         // Root may use the session key although BIND's user owns it.
-        (Some(path), _) if current_uid == 0 => {
-            (path, fs::symlink_metadata(path).map_or(current_uid, |metadata| metadata.uid()))
+        (Some(path), _) if current_uid == 0 => (path, TrustedOwners::private(owner_of(path).unwrap_or(current_uid))),
+        (Some(path), _) | (None, Some(path)) => {
+            (path, timer_key_owners(path, settings).unwrap_or(TrustedOwners::private(current_uid)))
         }
-        (Some(path), _) | (None, Some(path)) => (path, current_uid),
         (None, None) => return Ok(None),
     };
     reject_inline_key(path)?;
 
     let is_valid_tsig_key = |text: &str| TsigKey::parse(text).is_ok();
-    let text = secret::read(path, TrustedOwners { uid, gid: None }, is_valid_tsig_key)
-        .map_err(|error| read_failure(&error))?;
+    let text = secret::read(path, trusted, is_valid_tsig_key).map_err(|error| read_failure(&error))?;
     let Some(text) = text else {
         let message = format!("key file {} does not exist", path.display());
         let hint = if args.local_key.is_some() {
             "set `update-policy local` for the zone, or pass BIND's session-keyfile with --local-key=FILE"
+        } else if trusted.kind == KeyKind::DnsTimer {
+            &format!("copy the name server's key: {}", trusted.install_command(path))
         } else {
             "check the path, or create a key with tsig-keygen -a hmac-sha256 peermon-key"
         };
@@ -55,6 +59,26 @@ pub(super) fn load_tsig_key(args: &DnsUpdateArgs, settings: &LoadedSettings) -> 
     })
 }
 
+fn owner_of(path: &Path) -> Option<u32> {
+    Some(fs::symlink_metadata(path).ok()?.uid())
+}
+
+/// The timer's account, if `path` is the timer's key. No hint may give that key to another user.
+fn timer_key_owners(path: &Path, settings: &LoadedSettings) -> Option<TrustedOwners> {
+    let timer = TrustedOwners::dns_timer()?;
+    if owner_of(path) == Some(timer.uid) {
+        return Some(timer);
+    }
+    // A personal crontab can use the system's settings too.
+    if privileges::current_uid() != 0 && privileges::is_owned_by_current_user(path) {
+        return None;
+    }
+
+    let system_paths = DaemonPaths::for_scope(DaemonScope::System, &settings.environment)?;
+    let (system_settings, _) = FileSettings::read(&system_paths.settings).ok()?;
+    (system_settings.dns.key_file? == std::path::absolute(path).ok()?).then_some(timer)
+}
+
 /// Rejects a key that was passed instead of a path, without echoing it.
 fn reject_inline_key(path: &Path) -> Result<(), Failure> {
     let looks_like_a_key = path.to_string_lossy().to_ascii_lowercase().starts_with("hmac-");
@@ -68,9 +92,6 @@ fn reject_inline_key(path: &Path) -> Result<(), Failure> {
 
 fn read_failure(error: &SecretError) -> Failure {
     let hint = match error {
-        SecretError::Unreadable { path, user, owner: Some(owner), .. } if owner != user => {
-            Some(format!("make it readable by user {user}: chown {user} {}", path.display()))
-        }
         SecretError::TooPermissive { .. }
         | SecretError::WrongOwner { .. }
         | SecretError::Symlink(_)

@@ -94,7 +94,7 @@ fn read_keys(status: &DaemonStatus, diagnostics: &Checkup) -> Result<Vec<String>
     let allowed_key_owners = daemon::trusted_owners(scope, privileges::current_uid());
     let text = match secret::read(path, allowed_key_owners, |text| Keyring::parse(text).is_ok()) {
         Ok(Some(text)) => text,
-        Ok(None) => return Err(key_file_failure(&ConfigFileError::NoKeyFile(path.to_owned()))),
+        Ok(None) => return Err(key_file_failure(&ConfigFileError::NoKeyFile(path.to_owned(), allowed_key_owners))),
         Err(error @ SecretError::Unreadable { .. }) => {
             return Err(Failure::new(
                 Exit::Refused,

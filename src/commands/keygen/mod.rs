@@ -8,12 +8,13 @@ use std::path::{Path, PathBuf};
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cluster::session::{Keyring, format_key_file};
+use crate::cluster::session::{KeyError, Keyring, format_key_file};
 use crate::config::paths::DaemonScope;
 use crate::config::{DaemonConfigSources, DefaultOrExplicitPath, Environment, FileSettings};
 use crate::daemon::{self, ConfigFileError, file_error_hint};
 use crate::os::entropy;
 use crate::os::fs::atomic_file;
+use crate::os::fs::key_access::TrustedOwners;
 use crate::os::fs::secret::SecretError;
 use crate::os::process::privileges;
 use args::KeygenArgs;
@@ -40,10 +41,9 @@ pub fn run(args: &KeygenArgs, console: &Console) -> Result<Exit, Failure> {
 
 /// Checks that a daemon would accept each file and that each shares a key with the first.
 fn check_key_files(paths: &[PathBuf]) -> Result<Exit, Failure> {
-    let key_owners = daemon::trusted_owners(DaemonScope::System, privileges::current_uid());
     let mut first_keyring: Option<Keyring> = None;
     for path in paths {
-        let keyring = daemon::load_keyring(&DefaultOrExplicitPath::Explicit(path.clone()), key_owners)
+        let keyring = daemon::load_keyring(&DefaultOrExplicitPath::Explicit(path.clone()), key_owners(path))
             .map_err(|error| unusable_key_failure(path, &error))?;
         let Some(keyring) = keyring else { continue };
         if first_keyring.as_ref().is_some_and(|first_keyring| !first_keyring.shares_key_with(&keyring)) {
@@ -56,13 +56,25 @@ fn check_key_files(paths: &[PathBuf]) -> Result<Exit, Failure> {
     Ok(Exit::Success)
 }
 
+fn key_owners(path: &Path) -> TrustedOwners {
+    let uid = privileges::current_uid();
+    // An ordinary user can stage the system's files for an image.
+    let is_users_file = uid != 0 && privileges::is_owned_by_current_user(path);
+    if !is_users_file && is_system_key_path(path) {
+        return TrustedOwners::system();
+    }
+
+    // A copy of the system's key may have kept its group.
+    TrustedOwners { gid: privileges::daemon_gid(), ..TrustedOwners::private(uid) }
+}
+
 /// Explains an unusable key file. Never suggests chmod for a file that holds no key, such as /etc/passwd.
 fn unusable_key_failure(path: &Path, error: &ConfigFileError) -> Failure {
     let invalid_key_detail = match error {
+        ConfigFileError::Key { error: KeyError::SameId { .. }, .. } => None,
         ConfigFileError::Key { error, .. } => Some(format!(" ({error})")),
         ConfigFileError::KeyFileAccess(
-            SecretError::TooPermissive { contains_key: false, .. }
-            | SecretError::WrongOwner { contains_key: false, .. },
+            SecretError::TooPermissive { fix: None, .. } | SecretError::WrongOwner { fix: None, .. },
         ) => Some(String::new()),
         _ => None,
     };

@@ -2,6 +2,7 @@
 
 pub mod atomic_file;
 pub mod fuse;
+pub mod key_access;
 pub mod lock;
 pub mod nfs;
 pub mod runtime;

@@ -8,20 +8,13 @@ use std::path::{Path, PathBuf};
 use nix::fcntl::OFlag;
 use zeroize::Zeroizing;
 
+use super::key_access::TrustedOwners;
 use super::nfs;
+use crate::os::process::privileges;
 use crate::os::shell;
 
 /// Largest key file: four keys and their comments.
 const SECRET_FILE_BYTES_MAX: u64 = 64 << 10;
-
-/// The trusted owners of key files, besides root.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TrustedOwners {
-    /// The user of the key.
-    pub uid: u32,
-    /// The group that may read the key (group `peermon`), if it exists.
-    pub gid: Option<u32>,
-}
 
 /// Why a key file is rejected.
 #[derive(Debug, thiserror::Error)]
@@ -33,10 +26,8 @@ pub enum SecretError {
         path: PathBuf,
         /// The I/O error.
         error: io::Error,
-        /// The user who needs to read it.
-        user: u32,
-        /// The file's owner, if that is the cause and is visible.
-        owner: Option<u32>,
+        /// The fix, if the file's owner or mode is the cause.
+        fix: Option<String>,
     },
     /// It is a directory, device or pipe.
     #[error("{} is not a regular file", .0.display())]
@@ -53,8 +44,8 @@ pub enum SecretError {
         owner: u32,
         /// The expected owner.
         user: u32,
-        /// Whether it contains a key.
-        contains_key: bool,
+        /// The command that repairs it, if it contains a key.
+        fix: Option<String>,
     },
     /// Others can read or change it.
     #[error("{} is accessible to other users (mode {mode:04o})", .path.display())]
@@ -63,12 +54,8 @@ pub enum SecretError {
         path: PathBuf,
         /// Its permissions.
         mode: u32,
-        /// The correct permissions, which keep read access for a trusted group.
-        required_mode: u32,
-        /// The user who must then own it in order to read it.
-        new_owner: Option<u32>,
-        /// Whether it contains a key.
-        contains_key: bool,
+        /// The command that repairs it, if it contains a key.
+        fix: Option<String>,
     },
     /// It is too large to be a key file.
     #[error("{} is larger than {SECRET_FILE_BYTES_MAX} bytes", .0.display())]
@@ -83,27 +70,13 @@ impl SecretError {
     #[must_use]
     pub fn hint(&self) -> Option<String> {
         match self {
-            Self::TooPermissive { contains_key: false, .. } | Self::WrongOwner { contains_key: false, .. } => None,
-            Self::TooPermissive { path, required_mode, new_owner: None, .. } => {
-                Some(format!("chmod {required_mode:o} {}", shell::quote_path(path)))
-            }
-            Self::TooPermissive { path, required_mode, new_owner: Some(user), .. } => {
-                Some(format!("chmod {required_mode:o} {0} && chown {user} {0}", shell::quote_path(path)))
-            }
-            Self::WrongOwner { path, user, contains_key: true, .. } => {
-                Some(format!("chown {user} {}", shell::quote_path(path)))
+            Self::TooPermissive { fix, .. } | Self::WrongOwner { fix, .. } | Self::Unreadable { fix, .. } => {
+                fix.clone()
             }
             Self::Symlink(path) => Some(format!("specify the link's target instead of {}", shell::quote_path(path))),
             Self::NotAFile(_) | Self::TooLarge(_) | Self::NotText(_) => {
                 Some("create a key file with peermon keygen FILE".to_owned())
             }
-            Self::Unreadable { path, user, owner: Some(owner), .. } if owner == user => {
-                Some(format!("chmod 600 {}", shell::quote_path(path)))
-            }
-            Self::Unreadable { path, user, owner: Some(_), .. } => {
-                Some(format!("make it readable by the daemon's user: chown {user} {}", shell::quote_path(path)))
-            }
-            Self::Unreadable { .. } => None,
         }
     }
 }
@@ -118,8 +91,14 @@ pub fn read(
     let to_unreadable_error = |error: io::Error| {
         let is_permission_denied = error.kind() == io::ErrorKind::PermissionDenied;
         let file = fs::symlink_metadata(path).ok().filter(|metadata| is_permission_denied && metadata.is_file());
-        let owner = file.map(|metadata| metadata.uid());
-        SecretError::Unreadable { path: path.into(), error, user: trusted.uid, owner }
+        let fix = file.map(|metadata| {
+            if privileges::current_uid() == trusted.uid {
+                trusted.repair_command(path, metadata.uid())
+            } else {
+                "this key belongs to a service; run the command with sudo".to_owned()
+            }
+        });
+        SecretError::Unreadable { path: path.into(), error, fix }
     };
 
     // Opening a device can have side effects. Only root could put one there after this check.
@@ -140,27 +119,19 @@ pub fn read(
         return Err(SecretError::NotAFile(path.into()));
     }
 
-    let file_contains_key = || read_content(path, &file).is_ok_and(|text| contains_key(&text));
-    if metadata.uid() != 0 && metadata.uid() != trusted.uid {
-        let owner = metadata.uid();
-        let user = trusted.uid;
-        let contains_key = file_contains_key();
-        return Err(SecretError::WrongOwner { path: path.into(), owner, user, contains_key });
+    let owner = metadata.uid();
+    let fix = || {
+        let text = read_content(path, &file).ok()?;
+        contains_key(&text).then(|| trusted.repair_command(path, owner))
+    };
+    if owner != 0 && owner != trusted.uid {
+        return Err(SecretError::WrongOwner { path: path.into(), owner, user: trusted.uid, fix: fix() });
     }
 
     let mode = metadata.mode() & 0o7777;
     let allowed_group_read_bit = if trusted.gid == Some(metadata.gid()) { 0o040 } else { 0 };
     if mode & 0o077 & !allowed_group_read_bit != 0 {
-        let required_mode = 0o600 | mode & allowed_group_read_bit;
-        // Once restricted, a file owned by root is unreadable for an unprivileged daemon.
-        let new_owner = (metadata.uid() != trusted.uid && required_mode & 0o040 == 0).then_some(trusted.uid);
-        return Err(SecretError::TooPermissive {
-            path: path.into(),
-            mode,
-            required_mode,
-            new_owner,
-            contains_key: file_contains_key(),
-        });
+        return Err(SecretError::TooPermissive { path: path.into(), mode, fix: fix() });
     }
 
     match read_content(path, &file) {
@@ -202,6 +173,7 @@ mod tests {
     use nix::unistd::getuid;
 
     use super::*;
+    use crate::os::fs::key_access::KeyKind;
 
     fn contains_key(text: &str) -> bool {
         text == "secret"
@@ -220,7 +192,7 @@ mod tests {
     }
 
     fn current_user() -> TrustedOwners {
-        TrustedOwners { uid: getuid().as_raw(), gid: None }
+        TrustedOwners::private(getuid().as_raw())
     }
 
     #[test]
@@ -234,17 +206,18 @@ mod tests {
         for mode in [0o644, 0o604, 0o602, 0o660, 0o640, 0o610] {
             let error = read_with_mode(mode, current_user()).expect_err("too open");
             assert!(matches!(error, SecretError::TooPermissive { .. }), "{mode:o}: {error}");
-            assert!(error.hint().unwrap().starts_with("chmod 600 "));
+            assert!(error.hint().unwrap().contains("chmod 600 "));
         }
-        let with_group = TrustedOwners { gid: Some(nix::unistd::getgid().as_raw()), ..current_user() };
+        let with_group =
+            TrustedOwners { kind: KeyKind::System, gid: Some(nix::unistd::getgid().as_raw()), ..current_user() };
         assert_eq!(read_with_mode(0o640, with_group).unwrap(), Some("secret".to_owned()));
         for mode in [0o660, 0o644] {
             let error = read_with_mode(mode, with_group).expect_err("too open");
-            assert!(error.hint().unwrap().starts_with("chmod 640 "), "{mode:o}: {error}");
+            assert!(error.hint().unwrap().contains("chmod 640 "), "{mode:o}: {error}");
         }
         if getuid().is_root() {
-            let error = read_with_mode(0o644, TrustedOwners { uid: 950, gid: None }).expect_err("too open");
-            assert!(error.hint().unwrap().contains(" && chown 950 "), "{error}");
+            let error = read_with_mode(0o644, TrustedOwners::private(950)).expect_err("too open");
+            assert!(error.hint().unwrap().contains("chown 950 "), "{error}");
         }
     }
 
@@ -252,7 +225,7 @@ mod tests {
     fn chmod_hint_is_omitted_if_file_contains_no_key() {
         let error =
             read_text_with_mode("root:x:0:0:root:/root:/bin/bash", 0o644, current_user()).expect_err("too open");
-        assert!(matches!(error, SecretError::TooPermissive { contains_key: false, .. }), "{error}");
+        assert!(matches!(error, SecretError::TooPermissive { fix: None, .. }), "{error}");
         assert_eq!(error.hint(), None);
         let passwd = read(Path::new("/etc/passwd"), current_user(), contains_key).expect_err("no key");
         assert_eq!(passwd.hint(), None, "{passwd}");
@@ -283,9 +256,9 @@ mod tests {
         fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
         let owner = if getuid().is_root() { 12345 } else { getuid().as_raw() };
         chown(&path, Some(owner), None).unwrap();
-        let error = read(&path, TrustedOwners { uid: owner + 1, gid: None }, contains_key)
-            .expect_err("the file has another owner");
+        let error =
+            read(&path, TrustedOwners::private(owner + 1), contains_key).expect_err("the file has another owner");
         assert!(matches!(error, SecretError::WrongOwner { .. }), "{error}");
-        assert!(read(&path, TrustedOwners { uid: owner, gid: None }, contains_key).is_ok());
+        assert!(read(&path, TrustedOwners::private(owner), contains_key).is_ok());
     }
 }

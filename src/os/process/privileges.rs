@@ -15,6 +15,9 @@ use nix::unistd::{
 /// The user that the system daemon runs as.
 pub const DAEMON_USER: &str = "peermon";
 
+/// The user that the DNS timer runs as.
+pub const DNS_USER: &str = "peermon-dns";
+
 /// A user that exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Account {
@@ -125,7 +128,9 @@ pub fn drop_privileges_to(account: Account) -> Result<(), PrivilegeDropError> {
 
     // Keep the administrators' group, for which the daemon creates a socket.
     let admin_group = admin_gid().map(Gid::from_raw);
-    let groups: Vec<Gid> = std::iter::once(gid).chain(admin_group).collect();
+    // An account that was made for PeerMon 1.1 has another primary group than the key.
+    let key_group = daemon_gid().map(Gid::from_raw).filter(|group| *group != gid);
+    let groups: Vec<Gid> = std::iter::once(gid).chain(key_group).chain(admin_group).collect();
 
     setgroups(&groups).map_err(error_for_step("setgroups"))?;
     setresgid(gid, gid, gid).map_err(error_for_step("setresgid"))?;

@@ -299,10 +299,11 @@ closed_firewalls() {
         stdout_has 'allow incoming UDP ports 1288 and 1289'
         return
     fi
-    omits --replace cat "$LAB_DIR/stdout.log"
-    stdout_has 'fix: sudo nft insert'
+    stdout_has 'firewall, host down, or a different key'
+    stdout_has 'join .*--replace'
+    stdout_has 'admits the other hosts: sudo nft insert'
     local rule
-    rule=$(sed -n 's/.*fix: sudo //p' "$LAB_DIR/stdout.log")
+    rule=$(grep -o 'nft insert[^;]*' "$LAB_DIR/stdout.log")
 
     sh -c "$rule"
     exits 1 peermon doctor

@@ -145,7 +145,7 @@ fn unusable_key_file_is_rejected_with_hint() {
         check_rejected(
             |host| write(host, "0123456789abcdef\n", 0o600),
             "peermon daemon: FOLDER/gossip.key: line 1: expected 64 hex digits, found 16 characters\n\
-             hint: generate a key with peermon keygen FILE and copy the file to every host\n",
+             hint: copy another host's key; only for a new network: peermon keygen FILE\n",
         );
         check_rejected(
             |host| fs::create_dir(host.config_path("gossip.key")).unwrap(),
@@ -153,12 +153,15 @@ fn unusable_key_file_is_rejected_with_hint() {
         );
         check_rejected(
             |host| host.add_args(&["--key-file", "config/peermon/none.key"]),
-            "peermon daemon: there is no key file FOLDER/none.key\nhint: peermon keygen FOLDER/none.key\n",
+            "peermon daemon: there is no key file FOLDER/none.key\n\
+             hint: copy another host's key: install -m 600 FILE FOLDER/none.key; \
+             only for a new network: peermon keygen FOLDER/none.key\n",
         );
         check_rejected(
             |host| host.write_config("peermon.toml", "[gossip]\nrequire_key = true\n"),
             "peermon daemon: require_key is set, but FOLDER/gossip.key does not exist\n\
-             hint: peermon keygen FOLDER/gossip.key\n",
+             hint: run peermon join --user HOST, or copy another host's key: install -m 600 FILE FOLDER/gossip.key; \
+             only for a new network: peermon keygen FOLDER/gossip.key\n",
         );
     });
 }

@@ -260,11 +260,9 @@ fn system_daemon_rejects_root_only_key_file() {
         let key_file = lab[0].dir.join("etc/peermon/gossip.key");
         fs::write(&key_file, key_file_text(1)).unwrap();
         fs::set_permissions(&key_file, Permissions::from_mode(0o600)).unwrap();
-        let expected_stderr = format!(
-            "peermon daemon: cannot read /etc/peermon/gossip.key: Permission denied (os error 13)\n\
-             hint: make it readable by the daemon's user: chown {PEERMON_UID} /etc/peermon/gossip.key\n"
-        );
-        check_refused_start(&lab[0], &expected_stderr);
+        let expected_stderr = "peermon daemon: cannot read /etc/peermon/gossip.key: Permission denied (os error 13)\n\
+             hint: sudo chown root:peermon /etc/peermon/gossip.key && sudo chmod 640 /etc/peermon/gossip.key\n";
+        check_refused_start(&lab[0], expected_stderr);
     });
 }
 

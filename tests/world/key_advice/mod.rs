@@ -1,0 +1,49 @@
+//! Damages an installation's keys, runs the commands that peermon suggests, and checks that everything works again.
+
+use crate::machine::Machine;
+use crate::skip;
+
+#[track_caller]
+fn check_scenario(command: &str) {
+    if skip::unless_installed(&["/usr/sbin/named", "/usr/bin/dig", "/usr/bin/nsupdate", "/usr/bin/sudo"]) {
+        return;
+    }
+    let Some(machine) = Machine::new_for_admin("box") else { return };
+    machine.run_hosts_script(&format!("{}\n{command}", include_str!("scenarios.bash")));
+}
+
+#[test]
+fn missing_keys_are_restored() {
+    check_scenario("missing_keys");
+}
+
+#[test]
+fn unreadable_keys_are_repaired() {
+    check_scenario("unreadable_keys");
+}
+
+#[test]
+fn wrongly_owned_keys_are_repaired() {
+    check_scenario("insecure_keys ada 600");
+}
+
+#[test]
+fn world_readable_keys_are_repaired() {
+    check_scenario("insecure_keys root 644");
+}
+
+/// Earlier releases advised this owner.
+#[test]
+fn key_owned_by_daemon_works() {
+    check_scenario("damage $KEY peermon 600; everything_works");
+}
+
+#[test]
+fn daemon_with_other_primary_group_reads_key() {
+    check_scenario("usermod -g nogroup peermon; peermon daemon --check");
+}
+
+#[test]
+fn ordinary_user_gets_working_advice() {
+    check_scenario("ordinary_user");
+}

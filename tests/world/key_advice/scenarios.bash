@@ -1,0 +1,123 @@
+# shellcheck shell=bash
+# A system installation that updates DNS from cron. Its administrator, ada, uses sudo.
+KEY=/etc/peermon/gossip.key
+DNS_KEY=/etc/peermon/dns.key
+OUTPUT=$LAB_DIR/output.log
+INSTALL="sudo env PEERMON_BINARY=/mnt/peermon sh '/mnt/the source/install.sh'"
+TIMER='sudo -u peermon-dns peermon dns-update'
+
+as_ada() { HOME=/nonexistent setpriv --reuid ada --regid ada --clear-groups sh -c "$1" &>"$OUTPUT"; }
+
+# damage FILE OWNER MODE
+damage() { chown "$2:root" "$1" && chmod "$3" "$1"; }
+
+# obey COMMAND PROGRAM [FILE]: runs the line that COMMAND suggests, from `sudo PROGRAM` up to the next alternative.
+obey() {
+    local advice
+    as_ada "$1" || true
+    advice=$(grep -o -m 1 "sudo $2 [^;]*" "$OUTPUT")
+    as_ada "${advice/FILE/${3:-}}"
+}
+
+keys_are_as_installed() {
+    same "$(stat -c %U:%G:%a $KEY) $(stat -c %U:%a $DNS_KEY)" 'root:peermon:640 peermon-dns:600'
+    cmp $KEY /tmp/gossip.key
+}
+
+everything_works() {
+    as_ada 'sudo service peermon restart'
+    eventually as_ada 'peermon query'
+    peermon status --json | grep -q '"keyed":true'
+
+    printf '%s\n' 'server 127.0.0.1' 'zone lab.test' 'update delete peermon.lab.test' send | nsupdate -k /tmp/dns.key
+    as_ada 'sudo peermon dns-update --dry-run'
+    as_ada "$TIMER"
+    same "$(dig +short @127.0.0.1 peermon.lab.test)" 10.9.8.7
+
+    peermon invite >/tmp/code 2>"$LAB_DIR/invite.log" &
+    eventually test -s /tmp/code
+    kill $!
+
+    as_ada "$INSTALL"
+    as_ada 'sudo peermon doctor' || true
+    grep -q '^ *ok  *files' "$OUTPUT"
+}
+
+missing_keys() {
+    for command in 'daemon --check' doctor invite; do
+        rm $KEY
+        obey "sudo peermon $command" install /tmp/gossip.key
+        keys_are_as_installed
+    done
+    for command in "$TIMER" 'sudo peermon dns-update' 'sudo peermon doctor'; do
+        rm $DNS_KEY
+        obey "$command" install /tmp/dns.key
+        keys_are_as_installed
+    done
+    everything_works
+}
+
+# check_repairs FILE OWNER MODE COMMAND...: each command's advice undoes the damage.
+check_repairs() {
+    for command in "${@:4}"; do
+        damage "$1" "$2" "$3"
+        obey "$command" chown
+        keys_are_as_installed
+    done
+}
+
+unreadable_keys() {
+    check_repairs $KEY root 600 'sudo peermon '{'daemon --check',doctor}
+    check_repairs $DNS_KEY root 600 "$TIMER" 'sudo peermon doctor'
+    everything_works
+}
+
+# insecure_keys OWNER MODE
+insecure_keys() {
+    check_repairs $KEY "$@" 'sudo peermon '{'daemon --check',doctor,invite} "$INSTALL"
+    check_repairs $DNS_KEY "$@" "$TIMER" 'sudo peermon '{dns-update,doctor}
+    everything_works
+}
+
+ordinary_user() {
+    eventually as_ada 'peermon query'
+    for command in 'peermon dns-update --dry-run' "peermon keygen --check $KEY"; do
+        if as_ada "$command"; then return 1; fi
+        grep -q 'with sudo' "$OUTPUT"
+        as_ada "sudo $command"
+    done
+
+    # With a peer, the empty seed list is a problem.
+    create_namespaces peer peer
+    ip link del lan0
+    create_bridge box lan 10.9.8.7
+    connect_host peer eth0 10.9.8.8 box lan
+    echo 10.9.8.7 >/tmp/seeds
+    run_on peer peermon daemon -l 1982 -f /tmp/seeds &>"$LAB_DIR/peer.log" &
+    eventually as_ada 'peermon doctor | grep -o "echo HOST.*"'
+    as_ada "$(sed s/HOST/10.9.8.8/ "$OUTPUT")"
+    grep -qx 10.9.8.8 /etc/peermon/machines.txt
+}
+
+mkdir -p "$LAB_DIR" /etc/cron.d
+cd /tmp || exit
+set_etc_hosts '127.0.0.1 localhost box'
+useradd --user-group ada
+echo 'ada ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/ada
+as_ada "$INSTALL --new-key --interval 1"
+cp $KEY /tmp/gossip.key
+
+tsig-keygen -a hmac-sha256 peermon-key >/tmp/dns.key
+printf '%s\n' '@ 30 SOA ns root 1 60 60 60 1' '@ 30 NS ns' 'ns 30 A 127.0.0.1' >/tmp/zone
+cat /tmp/dns.key - >/tmp/named.conf <<'END'
+options { directory "/tmp"; pid-file none; session-keyfile none; recursion no; dnssec-validation no; notify no; };
+controls { };
+zone "lab.test" { type primary; file "zone"; allow-update { key peermon-key; }; };
+END
+named -g -n 1 -c /tmp/named.conf &>"$LAB_DIR/named.log" &
+eventually grep -q 'running$' "$LAB_DIR/named.log"
+
+peermon settings set dns.zone lab.test
+peermon settings set dns.key_file $DNS_KEY
+install -o peermon-dns -m 600 /tmp/dns.key $DNS_KEY
+cp /usr/local/share/peermon/examples/peermon-dns /etc/cron.d
