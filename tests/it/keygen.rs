@@ -76,10 +76,13 @@ fn full_disk_leaves_no_partial_key() {
 fn check_option_validates_key_files() {
     let sandbox = Sandbox::new();
     let path_of = |name: &str| sandbox.home.path().join(name);
-    for name in ["old", "new"] {
-        assert_eq!(sandbox.run(&format!("keygen {name}")).code, Some(0));
+    // The ids of two random keys could collide.
+    let old_key = "5d1c08e7b3a9426f90d47be21a6c3f85c47e19b0d26a83f5e0917c4b38ad62f1\n".to_owned();
+    let new_key = "a83f51c69e07d24b7c15e9a0438bf62d19e4b07a5c83d6f2604e9b1d7a35c8f0\n".to_owned();
+    for (name, key) in [("old", &old_key), ("new", &new_key)] {
+        fs::write(path_of(name), key).unwrap();
+        fs::set_permissions(path_of(name), fs::Permissions::from_mode(0o600)).unwrap();
     }
-    let [old_key, new_key] = ["old", "new"].map(|name| fs::read_to_string(path_of(name)).unwrap());
     fs::write(path_of("both"), old_key + &new_key).unwrap();
     for file_names in ["old", "both old", "old both", "new both"] {
         let chmod_result = fs::set_permissions(path_of("both"), fs::Permissions::from_mode(0o600));
