@@ -56,7 +56,7 @@ pub(super) const USER_NAMES_FACT: Fact = Fact::optional(
     },
 );
 
-/// The most remote logins that one account has, if they suggest more people than users. A class may share an account.
+/// The likely number of people, if one account has so many remote logins that a class may share it.
 pub(super) const SHARED_ACCOUNT_FACT: Fact =
     Fact::optional(SHARED_ACCOUNT_FACT_NUMBER, FactKind::Report, &[], |bytes| bytes.len() == 1, |_, _| false);
 
@@ -123,14 +123,14 @@ impl UserPresence {
         }
     }
 
-    /// The likely number of people on `host`: its users, or the logins of a shared account.
+    /// The likely number of people on `host`: its users, and the further logins of a shared account.
     #[must_use]
     pub fn people(host: &HostView) -> Option<u32> {
         let users = Self::from_host(host)?.users;
         if users > 0
-            && let Some([logins]) = host.further.get(SHARED_ACCOUNT_FACT_NUMBER)
+            && let Some([people]) = host.further.get(SHARED_ACCOUNT_FACT_NUMBER)
         {
-            return Some(u32::from(*logins));
+            return Some(u32::from(*people));
         }
         Some(users)
     }
@@ -173,11 +173,11 @@ impl UserPresence {
         }
     }
 
-    /// Adds the most remote `logins` that one account has.
+    /// Adds the likely number of people, given the most remote `logins` that one account has.
     pub fn add_shared_account_to_facts(self, facts: &mut HostFacts, logins: u32) {
-        let logins = logins.min(USERS_MAX.into());
-        if logins > self.users.max(TERMINALS_PER_PERSON) {
-            facts.report_facts.put(SHARED_ACCOUNT_FACT_NUMBER, &[logins as u8]);
+        if logins > TERMINALS_PER_PERSON {
+            let people = self.users.saturating_add(logins - 1).min(USERS_MAX.into());
+            facts.report_facts.put(SHARED_ACCOUNT_FACT_NUMBER, &[people as u8]);
         }
     }
 
@@ -228,7 +228,7 @@ mod tests {
             (facts.report_facts.get(FACT_NUMBER), facts.metadata_facts.get(USER_NAMES_FACT_NUMBER)),
             (Some(&[CONSOLE_IN_USE_BIT | DEPRIORITIZE_HOST_BIT | 2][..]), None)
         );
-        assert_eq!(facts.report_facts.get(SHARED_ACCOUNT_FACT_NUMBER), Some(&[5][..]));
+        assert_eq!(facts.report_facts.get(SHARED_ACCOUNT_FACT_NUMBER), Some(&[6][..]));
         assert!(!facts.refuses_new_jobs);
         let facts = published_facts(true, true, ConsolePolicy::Ignore);
         assert_eq!(facts.report_facts.get(FACT_NUMBER), Some(&[CONSOLE_IN_USE_BIT | 2][..]));

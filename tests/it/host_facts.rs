@@ -16,14 +16,14 @@ fn peers_count_the_logins_of_a_shared_account() {
     let root = tempfile::tempdir().unwrap();
     let sessions = root.path().join("run/systemd/sessions");
     fs::create_dir_all(&sessions).unwrap();
-    for (number, user) in [1000, 1000, 1000, 1000, 1001].iter().enumerate() {
+    for (number, user) in [1000, 1000, 1000, 1000, 1001, 1002, 1003, 1004].iter().enumerate() {
         fs::write(sessions.join(number.to_string()), format!("UID={user}\nREMOTE=1\n")).unwrap();
     }
 
     let mut fleet = Fleet::new(1).interval(Duration::from_secs(1)).hosts(2);
     fleet.set_facts(0, sample(root.path(), SystemdSlice::Host)).run_rounds(5);
     let view = fleet.host_as_seen_by(1, fleet.id(0)).unwrap();
-    assert_eq!((UserPresence::from_host(&view).unwrap().users, UserPresence::people(&view)), (2, Some(4)));
+    assert_eq!((UserPresence::from_host(&view).unwrap().users, UserPresence::people(&view)), (5, Some(8)));
 }
 
 #[test]
