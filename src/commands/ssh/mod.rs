@@ -62,7 +62,7 @@ fn log_in(args: &SshArgs, launcher: &Launcher<'_>, console: &Console) -> Result<
     let mut ranking = launcher.query().rank(&table);
     launcher.adjust_ranking(&mut ranking, true, |_| {});
     launcher.demote_refusing_hosts(&mut ranking, true);
-    let counted_host = launcher.spread_burst(&mut ranking);
+    let counted_host = launcher.spread_burst(&table, &mut ranking);
     let has_other_host = ranking.eligible.len() > 1 || !launcher.busy_hosts(&table, &ranking).is_empty();
 
     // Probe, report and execute.

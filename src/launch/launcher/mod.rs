@@ -133,8 +133,12 @@ impl<'a> Launcher<'a> {
     }
 
     /// Lets the daemon choose the first host, at most once. Returns the host on which it has counted the work.
-    pub fn spread_burst(&self, ranking: &mut Ranking<'_>) -> Option<NodeId> {
-        if self.should_use_daemon_placement.take() { burst::place_on_best_host(&self.query, ranking) } else { None }
+    pub fn spread_burst(&self, table: &HostTable, ranking: &mut Ranking<'_>) -> Option<NodeId> {
+        // Work that is about to fail for lack of hosts must not stay pending.
+        if !self.should_use_daemon_placement.take() || self.candidates(table, ranking).is_err() {
+            return None;
+        }
+        burst::place_on_best_host(&self.query, ranking)
     }
 
     /// Returns the hosts to probe in a single attempt, best first.

@@ -117,7 +117,8 @@ fn daemon_places_a_free_choice_once() {
 
     let launcher = launcher("", selecting(HostSelectionMode::Best));
     assert!(launcher.should_use_daemon_placement.get());
-    launcher.spread_burst(&mut launcher.query.rank(&hosts(1)));
+    let table = hosts(1);
+    launcher.spread_burst(&table, &mut launcher.query.rank(&table));
     assert!(!launcher.should_use_daemon_placement.get());
 }
 

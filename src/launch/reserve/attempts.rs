@@ -72,7 +72,7 @@ impl Attempts {
                 attempt.adjust_ranking();
                 filter_ranking(&mut attempt.round.ranking)?;
                 attempt.remove_avoided_hosts();
-                counted_host = launcher.spread_burst(&mut attempt.round.ranking);
+                counted_host = launcher.spread_burst(attempt.round.table, &mut attempt.round.ranking);
 
                 match attempt.requester.host_count() {
                     1 => attempt.connect_to_one_host().map(|connection| vec![connection]),

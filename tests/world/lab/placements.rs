@@ -45,6 +45,10 @@ fn pending_jobs_are_counted_separately_from_load() {
         ] {
             run(&lab, read_only_command);
         }
+        for command in ["ssh --min 3", "ssh -n 3 --strict", "run --min 3 -- true"] {
+            let output = lab[0].run(&command.split(' ').collect::<Vec<_>>());
+            assert!(String::from_utf8_lossy(&output.stderr).contains("fewer than"), "{command}: {output:?}");
+        }
         assert_eq!((pending(&lab, 0, LOCAL_HOST).0, pending(&lab, 0, REMOTE_HOST)), (0, (0, load)));
 
         let start = Instant::now();
