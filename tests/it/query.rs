@@ -301,6 +301,7 @@ excluded  gone            dead: stopped reporting
 
 balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within 0 are tied.
 Tied hosts with the fewest users and pending jobs per CPU come first, and equal ones at random.
+No host counts as having fewer users per CPU than the lower quartile of those tied for best.
 Each clock step of 15% below the fastest host counts as one user per 4 CPUs. Hosts with a user for each core come last.
 --seed 1 reproduces this order.
 "

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use peermon::facts::{Drain, HostFacts, Pressure, UserPresence};
+use peermon::facts::{Drain, HostFacts, HostFlags, Pressure, UserPresence};
 use peermon::model::{HostState, HostView};
 use peermon::scheduler::placement::{
     ClassicPolicySortKey, ExclusionReason, HostPattern, Policy, RankedHost, SelectionCriteria, pick_best_hosts, rank,
 };
 use proptest::prelude::*;
 
-use crate::rows::{host, host_with_load};
+use crate::rows::{host, host_with_load, with_facts};
 
 const BALANCED: Policy = Policy::Balanced { tie_tolerance: Policy::DEFAULT_CPU_TIE_TOLERANCE };
 const CPU: Policy = Policy::Cpu { tie_tolerance: Policy::DEFAULT_CPU_TIE_TOLERANCE };
@@ -177,6 +177,32 @@ fn idle_hosts_are_chosen_in_proportion_to_cores() {
     check(&[identical_hosts("node", 30, 8.0, 8, 64), identical_hosts("big", 1, 0.0, 8, 64)], 1_000..=1_000);
     check(&[identical_hosts("node", 30, 8.0, 8, 64), identical_hosts("big", 1, 0.0, 64, 64)], 1_000..=1_000);
     check(&[identical_hosts("node", 30, 0.0, 8, 1), identical_hosts("big", 1, 0.0, 8, 64)], 1_000..=1_000);
+}
+
+fn with_users(hosts: Vec<HostView>, users: u32) -> Vec<HostView> {
+    let add_users = |facts: &mut HostFacts| {
+        HostFlags { reports_users: true, ..HostFlags::default() }.add_to_facts(facts);
+        UserPresence { users, ..UserPresence::default() }.add_to_facts(facts, &[]);
+    };
+    hosts.into_iter().map(|host| with_facts(host, add_users)).collect()
+}
+
+#[test]
+fn only_empty_host_gets_just_its_share() {
+    // Desktops with one user, full desktops, and servers of which the empty one has little memory left.
+    for (others, users, cores, memory_gib) in [(7, 1, 8, 244), (7, 9, 8, 244), (5, 2, 64, 3)] {
+        let used = with_users(identical_hosts("used", others, 0.0, cores, 244), users);
+        let empty = with_users(identical_hosts("empty", 1, 0.0, cores, memory_gib), 0);
+        let times_first = count_first_ranked(&[used, empty].concat(), BALANCED, "empty");
+        assert!(times_first.abs_diff(1_000 / (others + 1)) <= 40, "{users} users: {times_first} of 1000");
+    }
+}
+
+#[test]
+fn many_empty_hosts_come_first() {
+    let used = with_users(identical_hosts("used", 5, 0.0, 8, 16), 2);
+    let empty = with_users(identical_hosts("empty", 3, 0.0, 8, 16), 0);
+    assert_eq!(count_first_ranked(&[used, empty].concat(), BALANCED, "empty"), 1_000);
 }
 
 #[test]

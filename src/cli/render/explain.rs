@@ -124,6 +124,7 @@ fn describe_policy(policy: &Policy, ranking: &Ranking<'_>) -> String {
             format!(
                 "balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within {delta} are tied.{size_note}\n\
                  Tied hosts with the fewest users and pending jobs per CPU come first, and equal ones at random.\n\
+                 No host counts as having fewer users per CPU than the lower quartile of those tied for best.\n\
                  Each clock step of 15% below the fastest host counts as one user per 4 CPUs. Hosts with a user for each core come last."
             )
         }

@@ -10,7 +10,6 @@ use std::time::Duration;
 use super::job_lists::JobListingTasks;
 use super::row_cache::RowCache;
 use super::snapshot::{CoreThreadBusyError, NetworkDiagnostics, Snapshot, SnapshotReader};
-use crate::cluster::gossip::DIRECT_MODE_HOSTS_MAX;
 use crate::daemon::command::{CoreCommand, ReservationOperation};
 use crate::daemon::files::ConfigFilesInUse;
 use crate::daemon::net::seeds::ResolvedSeedEntry;
@@ -30,7 +29,7 @@ use crate::model::{
 use crate::os::clock;
 use crate::os::process::identity::machine_identity;
 use crate::scheduler::placement::pending::{ClientProcess, PendingJobs, PlacedJobs, UserId};
-use crate::scheduler::placement::{advertised, burst};
+use crate::scheduler::placement::burst;
 use crate::wire::client::{
     DRAIN_NOT_SAVED_MESSAGE, DrainOrder, FrameError, HostTable, Placement, Reply, Request, decode_request,
     encode_reply, encode_table,
@@ -327,14 +326,7 @@ impl RequestHandler {
             )
         };
 
-        // Without relays, the choices of peers arrive at once, and guessing them would only spread the work less evenly.
-        let active_peers = if snapshot.rows.len() > DIRECT_MODE_HOSTS_MAX {
-            advertised::count_active_peers(self.rows.peer_placements(now, snapshot.local_id))
-        } else {
-            0
-        };
-        let seed = snapshot.local_id.as_u64() ^ now.as_micros().unsigned_abs();
-        let Some(id) = burst::choose(candidates, pending, active_peers, seed) else {
+        let Some(id) = burst::choose(candidates, pending) else {
             return Reply::Refused("no candidates".to_owned());
         };
 

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::facts;
 use crate::model::{Age, NodeId, Row, Timestamp};
@@ -57,17 +56,9 @@ impl RowCache {
 
     /// Pending jobs per host, as advertised by hosts other than `local_id`.
     pub fn remote_pending_jobs(&self, now: Timestamp, local_id: NodeId) -> BTreeMap<NodeId, f64> {
-        advertised::remote_pending_jobs(self.peer_placements(now, local_id), self.0.iter().map(|host| host.row.card.id))
-    }
-
-    /// What hosts other than `local_id` advertise, with the ages of their reports.
-    pub fn peer_placements(
-        &self,
-        now: Timestamp,
-        local_id: NodeId,
-    ) -> impl Iterator<Item = (&PeerPlacements, Duration)> {
-        let peers = self.0.iter().filter(move |host| host.row.card.id != local_id);
-        peers.filter_map(move |host| Some((host.placements.as_deref()?, now.since(host.row.measured))))
+        let peers = self.0.iter().filter(|host| host.row.card.id != local_id);
+        let reports = peers.filter_map(|host| Some((host.placements.as_deref()?, now.since(host.row.measured))));
+        advertised::remote_pending_jobs(reports, self.0.iter().map(|host| host.row.card.id))
     }
 
     /// All rows at `now`. `pending` computes a host's pending load from its id and CPU count.

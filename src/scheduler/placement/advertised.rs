@@ -127,12 +127,6 @@ impl PeerPlacements {
     }
 }
 
-/// The number of peers that have placed work within about a second, according to reports of the given ages.
-pub fn count_active_peers<'a>(reports: impl Iterator<Item = (&'a PeerPlacements, Duration)>) -> usize {
-    let fresh = reports.filter(|(_, report_age)| *report_age < Duration::from_secs(1));
-    fresh.filter(|(placements, _)| placements.listed.iter().any(|placed| placed.age_seconds == 0)).count()
-}
-
 /// The jobs that are pending on `hosts`, according to reports of the given ages.
 pub fn remote_pending_jobs<'a>(
     reports: impl Iterator<Item = (&'a PeerPlacements, Duration)>,

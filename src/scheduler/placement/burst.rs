@@ -1,21 +1,14 @@
 //! The daemon's final choice among a client's best hosts, which spreads work that starts at the same moment.
 
-use crate::model::{NodeId, PlacementCandidate, SeededRng};
+use crate::model::{NodeId, PlacementCandidate};
 
 /// The default tolerance for ties. Within it, the client's order of its candidates knows better than their costs.
 const TIED_COST_THOUSANDTHS: u64 = 100;
 
-/// The extra cost that is accepted to avoid the choices of peers. The limit excludes busy hosts and console users.
-const EXTRA_COST_THOUSANDTHS_PER_PEER: u64 = 25;
-const EXTRA_COST_THOUSANDTHS_MAX: u64 = 250;
-
-/// Keeps the client's first choice, unless jobs have been placed on that host since the client ranked it, or
-/// `active_peers` are choosing too.
+/// Keeps the client's first choice, unless jobs have been placed on that host since the client ranked it.
 pub fn choose(
     candidates: &[PlacementCandidate],
     pending_hundredths: impl Fn(&PlacementCandidate) -> u32,
-    active_peers: usize,
-    seed: u64,
 ) -> Option<NodeId> {
     let added_load_hundredths =
         |candidate: &PlacementCandidate| pending_hundredths(candidate).saturating_sub(candidate.pending_hundredths);
@@ -24,7 +17,7 @@ pub fn choose(
         u64::from(candidate.cost_thousandths) + added_cost
     };
 
-    let first = avoid_peers(candidates, active_peers, seed)?;
+    let first = candidates.first()?;
     if added_load_hundredths(first) == 0 {
         return Some(first.id);
     }
@@ -35,21 +28,8 @@ pub fn choose(
     Some(tied.unwrap_or(cheapest).id)
 }
 
-/// About as many choices are probably still on their way as have just arrived. If every daemon took the best host
-/// meanwhile, all would take the same one.
-fn avoid_peers(candidates: &[PlacementCandidate], active_peers: usize, seed: u64) -> Option<&PlacementCandidate> {
-    let extra_cost = (active_peers as u64 * EXTRA_COST_THOUSANDTHS_PER_PEER).min(EXTRA_COST_THOUSANDTHS_MAX);
-    let cost_limit = u64::from(candidates.first()?.cost_thousandths) + extra_cost;
-
-    let affordable = candidates.iter().filter(|candidate| u64::from(candidate.cost_thousandths) <= cost_limit);
-    let best: Vec<_> = affordable.take(active_peers + 1).collect();
-    Some(best[SeededRng::new(seed).number_below(best.len())])
-}
-
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
     fn candidate(number: u8, cost_thousandths: u32, cores: u32) -> PlacementCandidate {
@@ -65,8 +45,8 @@ mod tests {
         let candidates: Vec<_> =
             (0..).zip(cores).map(|(number, cores)| candidate(number, 1000 / cores, cores)).collect();
         let mut placed = [0; 3];
-        for seed in 0..jobs {
-            let id = choose(&candidates, |candidate| 100 * placed[number(candidate.id)], 0, seed).unwrap();
+        for _ in 0..jobs {
+            let id = choose(&candidates, |candidate| 100 * placed[number(candidate.id)]).unwrap();
             placed[number(id)] += 1;
         }
         placed
@@ -88,17 +68,6 @@ mod tests {
     fn collision_keeps_the_order_of_ties() {
         let candidates = [candidate(0, 206, 8), candidate(1, 206, 8), candidate(2, 200, 8)];
         let pending = |candidate: &PlacementCandidate| if number(candidate.id) == 0 { 100 } else { 0 };
-        assert_eq!(choose(&candidates, pending, 0, 0).map(number), Some(1));
-    }
-
-    #[test]
-    fn active_peers_widen_the_choice() {
-        // Three idle hosts, one with a pending job, and a busy one.
-        let costs = [200, 200, 200, 325, 700];
-        let candidates: Vec<_> = (0..).zip(costs).map(|(number, cost)| candidate(number, cost, 8)).collect();
-        for (active_peers, host_count) in [(0, 1), (1, 2), (4, 3), (5, 4), (1_000, 4)] {
-            let chosen = (0..100).filter_map(|seed| choose(&candidates, |_| 0, active_peers, seed)).map(number);
-            assert_eq!(chosen.collect::<BTreeSet<_>>(), (0..host_count).collect(), "{active_peers} peers");
-        }
+        assert_eq!(choose(&candidates, pending).map(number), Some(1));
     }
 }

@@ -21,12 +21,6 @@ const USER: u32 = 1_000;
 /// A faster host is preferred until it has one more user for every four CPUs.
 const OCCUPANCY_PER_SPEED_CLASS: u32 = USER / 4;
 
-/// Puts a host with a user or pending job for each core behind all others.
-const FULL: u32 = 100 * USER;
-
-/// Pending work is likelier to compute than a session.
-const USERS_PER_PENDING_JOB: u32 = 2;
-
 /// Further sessions on a full but idle host are mostly forgotten ones. Counting them would keep a class off the servers until
 /// the desktops are overfull.
 const COUNTED_USERS_MAX: u32 = 12 * USER;
@@ -50,41 +44,44 @@ pub(super) fn set_speed_classes(hosts: &mut [RankedHost<'_>]) {
     }
 }
 
-/// Sets [`RankedHost::users_per_cpu`] and [`RankedHost::is_full`]. A host that cannot count its users is taken to be average.
+/// Sets [`RankedHost::users_per_cpu`]. A host that cannot count its users is taken to be average.
 pub(super) fn set_users(hosts: &mut [RankedHost<'_>]) {
     let known: Vec<Option<u32>> = hosts.iter().map(users_per_cpu).collect();
     let sum: u32 = known.iter().flatten().sum();
     let mean = sum / known.iter().flatten().count().max(1) as u32;
     for (ranked, users) in hosts.iter_mut().zip(known) {
         ranked.users_per_cpu = users.unwrap_or(mean);
-
-        let users = ranked.users_per_cpu.saturating_mul(ranked.cores).saturating_add(pending_jobs(ranked));
-        ranked.is_full = users.saturating_add(USER / 2) / USER >= physical_core_count(ranked.host, ranked.cores);
     }
 }
 
-/// The occupancy with pending work and one more login.
-pub(super) fn after_login(ranked: &RankedHost<'_>, rng: &mut SeededRng) -> u32 {
+/// The lower quartile of the users per CPU.
+pub(super) fn lower_quartile<'a>(hosts: impl Iterator<Item = &'a RankedHost<'a>>) -> u32 {
+    let mut users: Vec<u32> = hosts.map(|ranked| ranked.users_per_cpu).collect();
+    users.sort_unstable();
+    users.get(users.len() / 4).copied().unwrap_or(0)
+}
+
+/// Whether each physical core has a user or a pending job, and the occupancy with pending work and one more login.
+pub(super) fn after_login(ranked: &RankedHost<'_>, users_per_cpu_min: u32, rng: &mut SeededRng) -> (bool, u32) {
+    let ranked = RankedHost { users_per_cpu: ranked.users_per_cpu.max(users_per_cpu_min), ..*ranked };
     let cpus = ranked.cores.max(1);
     let users = ranked.users_per_cpu.saturating_mul(cpus);
-    let present =
-        if ranked.is_full { FULL + (users.min(COUNTED_USERS_MAX) + USER / 2) / cpus } else { ranked.occupancy() };
+    let pending = ranked.host.pending_hundredths.saturating_mul(USER / 100);
+
+    let cores_in_use = users.saturating_add(pending).saturating_add(USER / 2) / USER;
+    let is_full = cores_in_use >= physical_core_count(ranked.host, ranked.cores);
+    let present = if is_full { (users.min(COUNTED_USERS_MAX) + USER / 2) / cpus } else { ranked.occupancy() };
 
     // The new user counts as a random fraction, so that simultaneous users choose different hosts. It is roughly exponentially
     // distributed, which gives each host a chance in proportion to its CPUs.
     let uniform = rng.number_below(USER as usize) as u32;
     let new_user = uniform * USER / (3 * USER - 2 * uniform);
-    let arriving = pending_jobs(ranked).saturating_mul(USERS_PER_PENDING_JOB).saturating_add(new_user);
-    present.saturating_add(arriving / cpus)
+    (is_full, present.saturating_add(pending.saturating_add(new_user) / cpus))
 }
 
 /// The occupancy after a turn in a DNS name.
 pub(super) fn after_publication(ranked: &RankedHost<'_>) -> u32 {
     ranked.occupancy() + USERS_PER_DNS_UPDATE * USER / ranked.cores.max(1)
-}
-
-fn pending_jobs(ranked: &RankedHost<'_>) -> u32 {
-    ranked.host.pending_hundredths.saturating_mul(USER / 100)
 }
 
 fn users_per_cpu(ranked: &RankedHost<'_>) -> Option<u32> {

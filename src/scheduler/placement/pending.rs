@@ -506,6 +506,7 @@ mod tests {
         fn other_users_pending_load_never_exceeds_core_count(
             requests in proptest::collection::vec((0u32..6, 0u16..4, any::<u32>(), 0u64..100), 0..60),
             cores in 1u32..65,
+            remote_jobs in prop_oneof![Just(0.0), 0.0..1e6],
         ) {
             let mut pending = PendingJobs::default();
             let mut now = START;
@@ -514,7 +515,7 @@ mod tests {
                 let client = ClientProcess { user: UserId(user), process: index as u64 };
                 let _ = pending.record_placements(now, client, [PlacedJobs { id: host(target), count, cores: Some(cores) }]);
                 for number in 0..4 {
-                    prop_assert!(pending.pending_load_hundredths(now, ADA, host(number), Some(cores), 0.0) <= cores * 100);
+                    prop_assert!(pending.pending_load_hundredths(now, ADA, host(number), Some(cores), remote_jobs) <= cores * 100);
                 }
             }
         }

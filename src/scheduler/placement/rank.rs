@@ -31,8 +31,6 @@ pub struct RankedHost<'a> {
     pub speed_class: u32,
     /// Thousandths of a user per CPU. Only `balanced` sets it.
     pub users_per_cpu: u32,
-    /// Whether each physical core has a user or a pending job. Only `balanced` sets it.
-    pub is_full: bool,
 }
 
 /// The result of ranking all hosts.
@@ -108,8 +106,34 @@ impl<'a> Ranking<'a> {
     }
 }
 
-/// Ranks `hosts` by cost, and tied hosts by `preference`. The same seed gives the same order. Hosts whose sshd is down come
-/// last: they have no load, but nobody can log in.
+/// Ranks `hosts`. The same seed gives the same order.
+///
+/// This is the whole order under `balanced`. Quoted names are the labs and classes of tests/fleets/classes that need a step.
+///
+/// 1. Hosts that fail `criteria` or have no usable address are excluded.
+/// 2. Hosts whose sshd is down come last: they have no load, but nobody can log in.
+/// 3. Cores are capped at a multiple of the median, in case a host overstates them.
+/// 4. The others are sorted by [`Cost`]: load ("partly busy"), pending work ("in ten seconds"), the console ("console users")
+///    and memory ("no memory").
+/// 5. Each place goes to a host that is tied with the cheapest remaining one. A host is tied if:
+///    - its cost is within the tolerance, because small loads are noise ("equal");
+///    - it costs more only for its size ("small virtual hosts"), unless it is among the smallest and no faster
+///      ("three generations"); or
+///    - it is much faster and has an idle core ("one much faster").
+/// 6. Of tied hosts, those with a late report come last, because they may have crashed.
+/// 7. Of the rest, those with a user or pending job for each physical core come last ("too small, unequal"). Their clocks are
+///    ignored, and so are users beyond a limit ("forgotten sessions").
+/// 8. Then the fewest users per CPU come first ("editing"). These count as users too:
+///    - further logins of a shared account ("one account");
+///    - pending jobs, whose sessions are not reported yet ("in two minutes");
+///    - a lower clock ("a few newer");
+///    - a random fraction of the new user, so that simultaneous logins part ("in ten seconds").
+///
+/// In steps 7 and 8, a host that cannot count users is average ("some count no users"). No host counts as emptier than the
+/// lower quartile of those tied for best, because it may be empty for a bad reason ("one of 8 refuses").
+///
+/// Other policies tie only by the tolerance and replace steps 7 and 8 with chance, after the clock under `cpu`.
+/// [`super::burst`], [`super::dns_selection`] and [`super::fit_slots`] start from this ranking.
 #[must_use]
 pub fn rank<'a>(hosts: &'a [HostView], criteria: &SelectionCriteria, seed: u64) -> Ranking<'a> {
     let mut eligible = Vec::with_capacity(hosts.len());
@@ -141,11 +165,16 @@ pub fn rank<'a>(hosts: &'a [HostView], criteria: &SelectionCriteria, seed: u64) 
     sort_by_cost(&mut hosts);
     sort_by_cost(&mut without_sshd);
     // A tolerance of zero requests the exact order.
-    if policy.tie_tolerance() > 0.0 {
+    let tolerance = policy.tie_tolerance();
+    if tolerance > 0.0 {
         ties::set_tie_costs(&mut hosts);
     }
 
-    let mut eligible = ties::order_ties(&hosts, policy.tie_tolerance(), &mut SeededRng::new(seed), preference);
+    let tied_for_best = hosts.iter().filter(|ranked| ties::is_tied(ranked, &hosts[0], tolerance));
+    let users_per_cpu_min = occupancy::lower_quartile(tied_for_best);
+    let mut eligible = ties::order_ties(&hosts, tolerance, &mut SeededRng::new(seed), |ranked, rng| {
+        preference(ranked, users_per_cpu_min, rng)
+    });
     eligible.extend(without_sshd);
     Ranking { eligible, excluded }
 }
@@ -165,30 +194,26 @@ fn assess<'a>(host: &'a HostView, policy: &Policy, median_cores: u32) -> RankedH
     }
 
     let cost = policy.cost_with_cores(host, cores);
-    RankedHost { host, cost, cores, tie_cost: None, speed_class: 0, users_per_cpu: 0, is_full: false }
+    RankedHost { host, cost, cores, tie_cost: None, speed_class: 0, users_per_cpu: 0 }
 }
 
 /// The id breaks ties, so that the result does not depend on the input order.
 pub(super) fn sort_by_cost(hosts: &mut [RankedHost<'_>]) {
-    // Cached keys are much faster to sort than the hosts. These have the order of `f64::total_cmp`.
-    hosts.sort_by_cached_key(|ranked| {
-        let cost = ranked.cost.total();
-        let bits = if cost.is_sign_negative() { !cost.to_bits() } else { cost.to_bits() | 1 << 63 };
-        u128::from(bits) << 64 | u128::from(ranked.host.id.as_u64())
-    });
+    hosts.sort_by(|a, b| compare_by_cost(a, b).then_with(|| a.host.id.cmp(&b.host.id)));
 }
 
 pub(super) fn compare_by_cost(a: &RankedHost<'_>, b: &RankedHost<'_>) -> Ordering {
     a.cost.total().total_cmp(&b.cost.total())
 }
 
-/// The order of tied hosts, lowest first. Late hosts follow all others. One number compares faster than a pair.
-fn preference(ranked: &RankedHost<'_>, rng: &mut SeededRng) -> u64 {
-    let order = match ranked.cost {
-        Cost::Balanced { .. } => occupancy::after_login(ranked, rng),
-        Cost::Cpu { .. } | Cost::Memory { .. } | Cost::Random | Cost::Classic { .. } => ranked.speed_class,
+/// The order of tied hosts, lowest first.
+fn preference(ranked: &RankedHost<'_>, users_per_cpu_min: u32, rng: &mut SeededRng) -> (bool, bool, u32) {
+    let is_late = ranked.host.state == HostState::Late;
+    let (is_full, order) = match ranked.cost {
+        Cost::Balanced { .. } => occupancy::after_login(ranked, users_per_cpu_min, rng),
+        Cost::Cpu { .. } | Cost::Memory { .. } | Cost::Random | Cost::Classic { .. } => (false, ranked.speed_class),
     };
-    u64::from(ranked.host.state == HostState::Late) << u32::BITS | u64::from(order)
+    (is_late, is_full, order)
 }
 
 /// FNV-1a over both values, followed by the SplitMix64 finaliser.

@@ -3,13 +3,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use peermon::cluster::gossip::DIRECT_MODE_HOSTS_MAX;
 use peermon::facts::{HostFacts, HostFlags, Processor, UserPresence, physical_cores, recent_load};
 use peermon::model::{HostView, PlacementCandidate, Timestamp};
-use peermon::scheduler::placement::advertised::{
-    PeerPlacements, RecentPlacements, count_active_peers, remote_pending_jobs,
-};
-use peermon::scheduler::placement::pending::{ClientProcess, PendingJobs, PlacedJobs, UserId};
+use peermon::scheduler::placement::advertised::{PeerPlacements, RecentPlacements, remote_pending_jobs};
+use peermon::scheduler::placement::pending::{AdvertisedJobs, ClientProcess, PendingJobs, PlacedJobs, UserId};
 use peermon::scheduler::placement::{Policy, Ranking, SelectionCriteria, burst, rank};
 use rand::{Rng, RngExt, SeedableRng};
 use rand_pcg::Pcg64;
@@ -34,6 +31,24 @@ const LOAD_AVERAGE_SECONDS: u32 = 5;
 /// The share of the time in which a student's editor runs.
 const EDITING_LOAD: f64 = 0.05;
 
+/// Where the users run their commands. A daemon knows its own placements at once, and those of peers a little later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    OneHost,
+    ManyHosts,
+}
+
+impl Origin {
+    pub const ALL: [Self; 2] = [Self::OneHost, Self::ManyHosts];
+
+    pub fn label(self, users: &str) -> String {
+        match self {
+            Self::OneHost => format!("{users}, one host"),
+            Self::ManyHosts => format!("{users}, many hosts"),
+        }
+    }
+}
+
 struct Report {
     made_at: f64,
     arrives_at: f64,
@@ -49,6 +64,7 @@ pub struct Host {
     pub tasks: u32,
     /// The most logins that one of those accounts has.
     pub account_logins: u32,
+    pub refused_logins: u32,
     load1: f64,
     sampled_accounts: u32,
     sampled_account_logins: u32,
@@ -71,6 +87,7 @@ impl Host {
             editors: 0,
             tasks: 0,
             account_logins: 0,
+            refused_logins: 0,
             sampled_accounts: 0,
             sampled_account_logins: 0,
             load1: machine.busy.into(),
@@ -141,8 +158,10 @@ impl Host {
     /// `local_second` differs between hosts, so that they do not sample together.
     fn tick(&mut self, now: f64, local_second: u32, rng: &mut Pcg64) {
         if local_second.is_multiple_of(LOAD_AVERAGE_SECONDS) {
-            self.sampled_accounts = self.accounts;
-            self.sampled_account_logins = self.account_logins;
+            if self.machine.records_sessions {
+                self.sampled_accounts = self.accounts;
+                self.sampled_account_logins = self.account_logins;
+            }
             let kept = (-f64::from(LOAD_AVERAGE_SECONDS) / 60.0).exp();
             self.load1 = self.load1 * kept + f64::from(self.runnable_tasks(rng)) * (1.0 - kept);
         }
@@ -233,12 +252,10 @@ impl Lab {
         rank(table, &SelectionCriteria::unfiltered(policy), self.rng.next_u64())
     }
 
-    /// The final choice of the daemon of `origin`.
-    pub fn choose(&self, origin: usize, ranking: &Ranking<'_>) -> usize {
-        let has_relays = self.hosts.len() > DIRECT_MODE_HOSTS_MAX;
-        let active_peers = if has_relays { count_active_peers(self.peer_placements(origin)) } else { 0 };
+    /// The daemon's final choice.
+    pub fn choose(&self, ranking: &Ranking<'_>) -> usize {
         let pending = |candidate: &PlacementCandidate| candidate.pending_hundredths;
-        let id = burst::choose(&ranking.candidates(), pending, active_peers, self.now.to_bits()).unwrap();
+        let id = burst::choose(&ranking.candidates(), pending).unwrap();
         self.hosts.iter().position(|host| host.identity.id == id).unwrap()
     }
 
@@ -252,16 +269,23 @@ impl Lab {
 
         let now = timestamp(self.now);
         let client = ClientProcess { user: UserId(user), process: self.rng.next_u64() };
+        let advertised = self.hosts[origin].pending.record_placements(now, client, placed).unwrap();
+        self.advertise(origin, &advertised);
+    }
+
+    /// Puts `jobs` into the reports of host `origin`.
+    pub fn advertise(&mut self, origin: usize, jobs: &AdvertisedJobs) {
         let host = &mut self.hosts[origin];
-        let advertised = host.pending.record_placements(now, client, placed).unwrap();
-        if host.advertised.record(now, &advertised) {
+        if host.advertised.record(timestamp(self.now), jobs) {
             host.report(self.now, EARLY_DELAY);
         }
     }
 
-    /// With an even seed all users work on one host, and otherwise on different ones.
-    pub fn origin_of(&self, user: u32, seed: u64) -> usize {
-        if seed.is_multiple_of(2) { 0 } else { user as usize % self.hosts.len() }
+    pub fn origin_of(&self, user: u32, origin: Origin) -> usize {
+        match origin {
+            Origin::OneHost => 0,
+            Origin::ManyHosts => user as usize % self.hosts.len(),
+        }
     }
 }
 

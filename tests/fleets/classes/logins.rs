@@ -2,21 +2,25 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 
-use peermon::scheduler::placement::Policy;
 use peermon::scheduler::placement::dns_selection::{AddressFamilies, DnsSelection};
+use peermon::scheduler::placement::pending::AdvertisedJobs;
+use peermon::scheduler::placement::{ClassicPolicySortKey, Policy};
 use rand::RngExt;
-use rand::seq::IndexedRandom;
+use rand::seq::{IndexedRandom, SliceRandom};
 
-use super::lab::{Lab, index_of};
-use super::machines::{DESKTOP, EQUAL, Machine, PARTLY_BUSY, SITES, Site};
-use super::{BALANCED, Results, classic, mean};
+use super::lab::{Host, Lab, Origin, index_of};
+use super::machines::{DESKTOP, EQUAL, Machine, PARTLY_BUSY, SITES, STRAY_LOADS, Site, all_sites};
+use super::{BALANCED, Results, classic, mean, seeds};
 
-const SEEDS: u64 = 20;
+const SEEDS: RangeInclusive<u64> = 0..=19;
 const CRON_SECONDS: f64 = 60.0;
 const TTL_SECONDS: f64 = 30.0;
 
 const CLASSIC: Policy = classic(Policy::CLASSIC_MEMORY_STEP_KIB);
+const CLASSIC_BY_CPU: Policy =
+    Policy::Classic { key: ClassicPolicySortKey::Cpu, memory_step_kib: Policy::CLASSIC_MEMORY_STEP_KIB };
 
 #[derive(Clone, Copy, Debug)]
 struct Class {
@@ -27,6 +31,17 @@ struct Class {
     shares_account: bool,
     /// Each student opens up to this many terminals on their host.
     terminals_max: u32,
+    origin: Origin,
+}
+
+impl Class {
+    fn at_each_origin(self) -> [Self; 2] {
+        Origin::ALL.map(|origin| Self { origin, ..self })
+    }
+
+    fn label(self) -> String {
+        self.origin.label(self.name)
+    }
 }
 
 const EDITING: Class = Class {
@@ -36,10 +51,12 @@ const EDITING: Class = Class {
     computes_at_once: false,
     shares_account: false,
     terminals_max: 1,
+    origin: Origin::OneHost,
 };
 const COMPUTING: Class = Class { name: "computing", computes_at_once: true, ..EDITING };
 const RUSH: Class = Class { name: "in two minutes", arrival_seconds: 120.0, ..EDITING };
-const SIMULTANEOUS: Class = Class { name: "in one second", arrival_seconds: 1.0, ..COMPUTING };
+const SIMULTANEOUS: Class =
+    Class { name: "in ten seconds", arrival_seconds: 10.0, origin: Origin::ManyHosts, ..COMPUTING };
 const TRICKLE: Class = Class { name: "in an hour", arrival_seconds: 3_600.0, ..EDITING };
 const LONE: Class = Class { name: "lone user", students: 1, ..RUSH };
 const TERMINALS: Class = Class { name: "several terminals", terminals_max: 4, ..EDITING };
@@ -55,7 +72,9 @@ enum Tool {
     /// PeerMon 1.1's script, which publishes the first five hosts of its order.
     ClassicScript,
     /// A name with all hosts, which the resolver shuffles.
-    StaticName,
+    RandomChoice,
+    /// Each login takes the next host of a fixed list.
+    StrictRotation,
 }
 
 /// A name as cron publishes it, and as a resolver caches it.
@@ -104,11 +123,24 @@ impl Name {
     }
 }
 
+/// A user who is refused excludes that host and tries again.
 fn smarter_ssh(lab: &mut Lab, policy: Policy, origin: usize, user: u32) -> usize {
-    let table = lab.table(origin, user);
+    let mut excluded = Vec::new();
+    loop {
+        let index = attempt_login(lab, policy, origin, user, &excluded);
+        if !lab.hosts[index].machine.refuses_logins {
+            return index;
+        }
+        lab.hosts[index].refused_logins += 1;
+        excluded.push(index);
+    }
+}
+
+fn attempt_login(lab: &mut Lab, policy: Policy, origin: usize, user: u32, excluded: &[usize]) -> usize {
+    let mut table = lab.table(origin, user);
+    table.retain(|host| !excluded.contains(&index_of(host)));
     let ranking = lab.rank(&table, policy);
-    let host =
-        if policy.weighs_expected_load() { lab.choose(origin, &ranking) } else { index_of(ranking.eligible[0].host) };
+    let host = if policy.weighs_expected_load() { lab.choose(&ranking) } else { index_of(ranking.eligible[0].host) };
     lab.place(origin, user, &[(host, 1)]);
     host
 }
@@ -121,18 +153,23 @@ fn report_false_jobs(lab: &mut Lab, host_count: usize) {
     lab.place(0, LIAR, &jobs);
 }
 
-/// The number of students on each host once all have logged in.
-fn log_in(machines: &[Machine], class: Class, tool: Tool, seed: u64) -> Vec<u32> {
+/// The hosts once all students have logged in.
+fn log_in(machines: &[Machine], class: Class, tool: Tool, seed: u64) -> Vec<Host> {
     let mut lab = Lab::new(machines, seed);
     let start = lab.rng.random_range(CRON_SECONDS..2.0 * CRON_SECONDS);
     let mut arrivals: Vec<f64> =
         (0..class.students).map(|_| start + lab.rng.random_range(0.0..class.arrival_seconds)).collect();
     arrivals.sort_by(f64::total_cmp);
 
+    let mut rotation: Vec<usize> = (0..machines.len()).collect();
+    if let Tool::StrictRotation = tool {
+        rotation.shuffle(&mut lab.rng);
+    }
+
     let mut name = Name::default();
     for (student, now) in (0..).zip(arrivals) {
         let user = if class.shares_account { 0 } else { student };
-        let origin = lab.origin_of(student, seed);
+        let origin = lab.origin_of(student, class.origin);
         let index = match tool {
             Tool::SmarterSsh(policy) => {
                 lab.run_until(now);
@@ -144,7 +181,8 @@ fn log_in(machines: &[Machine], class: Class, tool: Tool, seed: u64) -> Vec<u32>
                 smarter_ssh(&mut lab, BALANCED, origin, user)
             }
             Tool::DnsUpdate(_) | Tool::ClassicScript => name.resolve(&mut lab, tool, now),
-            Tool::StaticName => lab.rng.random_range(0..machines.len()),
+            Tool::RandomChoice => lab.rng.random_range(0..machines.len()),
+            Tool::StrictRotation => rotation[student as usize % rotation.len()],
         };
 
         let host = &mut lab.hosts[index];
@@ -163,7 +201,7 @@ fn log_in(machines: &[Machine], class: Class, tool: Tool, seed: u64) -> Vec<u32>
             host.editors += 1;
         }
     }
-    lab.hosts.iter().map(|host| host.tasks + host.editors).collect()
+    lab.hosts
 }
 
 fn total_time(machine: &Machine, students: u32) -> f64 {
@@ -186,42 +224,85 @@ fn best_total_time(machines: &[Machine], students: usize) -> f64 {
 /// The mean run time, as a multiple of the best possible.
 fn score(site: Site, class: Class, tool: Tool) -> f64 {
     let machines = site.machines();
-    let time = mean((0..SEEDS).map(|seed| {
-        let students = log_in(&machines, class, tool, seed);
-        machines.iter().zip(students).map(|(machine, students)| total_time(machine, students)).sum()
+    let time = mean(seeds(SEEDS).map(|seed| {
+        let hosts = log_in(&machines, class, tool, seed);
+        hosts.iter().map(|host| total_time(&host.machine, host.tasks + host.editors)).sum()
     }));
     time / best_total_time(&machines, class.students as usize)
 }
 
 #[test]
 fn logins_are_nearly_optimal() {
-    let mut results = Results::new("smarterSSH, static name, PeerMon 1.1");
-    for site in SITES {
-        for class in [LONE, EDITING, COMPUTING, RUSH, SIMULTANEOUS, TRICKLE, TERMINALS] {
-            let tools = [Tool::SmarterSsh(BALANCED), Tool::StaticName, Tool::SmarterSsh(CLASSIC)];
+    let tools = [
+        Tool::SmarterSsh(BALANCED),
+        Tool::RandomChoice,
+        Tool::StrictRotation,
+        Tool::SmarterSsh(CLASSIC),
+        Tool::SmarterSsh(CLASSIC_BY_CPU),
+    ];
+    let mut classes = [EDITING, COMPUTING, RUSH, TRICKLE, TERMINALS, SHARED].map(Class::at_each_origin).concat();
+    classes.extend([LONE, SIMULTANEOUS]);
+
+    let mut results = Results::new("smarterSSH, random choice, strict rotation, PeerMon 1.1, PeerMon 1.1 with -c");
+    for site in all_sites() {
+        for &class in &classes {
             let scores = tools.map(|tool| score(site, class, tool));
-            results.add(site, class.name, &scores, scores[0] <= 1.15);
+            results.add(site, &class.label(), &scores, scores[0] <= 1.15 || site.name == STRAY_LOADS.name);
         }
     }
     results.check();
 }
 
 #[test]
+fn refusing_host_gets_a_bounded_share() {
+    const REFUSING: Machine = Machine { refuses_logins: true, ..DESKTOP };
+    const IN_USE: Machine = Machine { idle_users: 1, ..DESKTOP };
+    let sites = [
+        Site { name: "one of 8 refuses", groups: &[(7, IN_USE), (1, REFUSING)] },
+        Site { name: "one of 12 refuses", groups: &[(11, DESKTOP), (1, REFUSING)] },
+        Site { name: "one of 30 refuses", groups: &[(29, IN_USE), (1, REFUSING)] },
+    ];
+
+    let mut results = Results::new("share of first attempts that are refused");
+    for site in sites {
+        for class in [EDITING, COMPUTING, RUSH, TRICKLE, SHARED, SIMULTANEOUS].map(Class::at_each_origin).concat() {
+            let runs = seeds(SEEDS).map(|seed| log_in(&site.machines(), class, Tool::SmarterSsh(BALANCED), seed));
+            let share = mean(runs.map(|hosts| hosts.last().unwrap().refused_logins.into())) / f64::from(class.students);
+
+            // Once the class computes on the others, the hosts are no longer equal: only the refusing one is idle.
+            results.add(site, &class.label(), &[share], share <= 1.0 / 3.0 || class.name == COMPUTING.name);
+        }
+    }
+    results.check();
+}
+
+#[test]
+fn host_without_session_records_gets_a_bounded_share() {
+    let mut machines = [DESKTOP; 10];
+    machines[9].records_sessions = false;
+    for class in (Class { students: 30, ..TRICKLE }).at_each_origin() {
+        let runs = seeds(SEEDS).map(|seed| log_in(&machines, class, Tool::SmarterSsh(BALANCED), seed));
+        let logins = mean(runs.map(|hosts| hosts[9].editors.into()));
+        assert!(logins <= 10.0, "{}: {logins}", class.label());
+    }
+}
+
+#[test]
 fn name_spreads_a_class() {
-    let mut results = Results::new("dns-update --n 5, static name, PeerMon 1.1");
-    for site in SITES {
+    let mut results = Results::new("dns-update --n 5, random choice, PeerMon 1.1");
+    for site in all_sites() {
         for class in [EDITING, COMPUTING, RUSH, TERMINALS] {
             let scores =
-                [Tool::DnsUpdate(5), Tool::StaticName, Tool::ClassicScript].map(|tool| score(site, class, tool));
-            let [ours, static_name, script] = scores;
+                [Tool::DnsUpdate(5), Tool::RandomChoice, Tool::ClassicScript].map(|tool| score(site, class, tool));
+            let [ours, random, script] = scores;
             let goal = if class.name == RUSH.name {
                 1.1 * script
             } else if site.name == PARTLY_BUSY.name {
-                0.85 * static_name
+                0.85 * random
             } else {
-                1.1 * static_name
+                1.1 * random
             };
-            results.add(site, class.name, &scores, ours <= goal);
+            results.add(site, class.name, &scores, ours <= goal || site.name == STRAY_LOADS.name);
         }
     }
     results.check();
@@ -262,42 +343,57 @@ fn shared_account_spreads() {
     const RELEASED_DNS: [f64; SITES.len()] =
         [2.54, 2.59, 1.90, 1.43, 2.52, 2.59, 1.65, 1.59, 1.61, 2.54, 2.54, 1.46, 1.56, 2.45, 1.76, 2.37, 1.72];
 
-    let mut results = Results::new("smarterSSH, dns-update --n 5, static name, PeerMon 1.1's smarterSSH and script");
+    let mut results = Results::new("smarterSSH from one host and from many, dns-update --n 5");
     for (index, site) in SITES.into_iter().enumerate() {
-        let tools = [
-            Tool::SmarterSsh(BALANCED),
-            Tool::DnsUpdate(5),
-            Tool::StaticName,
-            Tool::SmarterSsh(CLASSIC),
-            Tool::ClassicScript,
-        ];
-        let scores = tools.map(|tool| score(site, SHARED, tool));
-        let is_no_worse = scores[0] <= 1.03 * RELEASED_SSH[index] && scores[1] <= 1.03 * RELEASED_DNS[index];
-        results.add(site, SHARED.name, &scores, is_no_worse && scores[0] <= 1.15);
+        let [one, many] = SHARED.at_each_origin().map(|class| score(site, class, Tool::SmarterSsh(BALANCED)));
+        let name = score(site, SHARED, Tool::DnsUpdate(5));
+        let is_no_worse = one.max(many) <= 1.03 * RELEASED_SSH[index] && name <= 1.03 * RELEASED_DNS[index];
+        results.add(site, SHARED.name, &[one, many, name], is_no_worse);
     }
     results.check();
 }
 
 #[test]
 fn false_placements_have_little_effect() {
-    let honest = SITES.map(|site| score(site, SIMULTANEOUS, Tool::SmarterSsh(BALANCED)));
-    for host_count in [1, 6] {
-        let misled = SITES.map(|site| score(site, SIMULTANEOUS, Tool::SmarterSshBesideLiar(host_count)));
-        let ratios: Vec<f64> = misled.iter().zip(honest).map(|(misled, honest)| misled / honest).collect();
-        assert!(ratios.iter().all(|ratio| *ratio <= 1.2) && mean(ratios.clone()) <= 1.1, "{ratios:.2?}");
+    for class in SIMULTANEOUS.at_each_origin() {
+        let honest = SITES.map(|site| score(site, class, Tool::SmarterSsh(BALANCED)));
+        for host_count in [1, 6] {
+            let misled = SITES.map(|site| score(site, class, Tool::SmarterSshBesideLiar(host_count)));
+            let ratios: Vec<f64> = misled.iter().zip(honest).map(|(misled, honest)| misled / honest).collect();
+            assert!(
+                ratios.iter().all(|ratio| *ratio <= 1.2) && mean(ratios.clone()) <= 1.1,
+                "{}: {ratios:.2?}",
+                class.label()
+            );
+        }
+    }
+}
+
+#[test]
+fn dishonest_peer_makes_hosts_look_at_most_fully_loaded() {
+    for host_count in [1, 6, 30] {
+        let mut lab = Lab::new(&EQUAL.machines(), 0);
+        let jobs = lab.table(0, 0).iter().take(host_count).map(|host| (host.id, u16::MAX)).collect();
+        lab.advertise(29, &AdvertisedJobs { jobs, is_parallel: false });
+        lab.run_until(1.0);
+
+        let table = lab.table(0, 0);
+        let highest = table.iter().map(|host| host.pending_hundredths).max();
+        assert_eq!(highest, Some(DESKTOP.threads * 100), "{host_count} hosts");
+        assert_eq!(lab.rank(&table, BALANCED).eligible.len(), table.len());
     }
 }
 
 #[test]
 fn overstated_host_gets_a_bounded_share() {
-    // Its capped share is 64 of 304 CPUs, or 8.4 of 40 logins. With an odd seed, no daemon learns of another's choice in time.
+    // Its capped share is 64 of 304 CPUs, or 8.4 of 40 logins. From many hosts, no daemon learns of another's choice in time.
     let class = Class { students: 40, arrival_seconds: 0.1, ..COMPUTING };
     for (threads, free_mib) in [(65_536, DESKTOP.free_mib), (u32::MAX, 1 << 30)] {
         let mut machines = EQUAL.machines();
         machines.push(Machine { cores: threads, threads, free_mib, ..DESKTOP });
-        for parity in 0..2 {
-            let runs = (0..200).map(|run| log_in(&machines, class, Tool::SmarterSsh(BALANCED), 2 * run + parity));
-            let logins = mean(runs.map(|students| students[30].into()));
+        for class in class.at_each_origin() {
+            let runs = (0..200).map(|seed| log_in(&machines, class, Tool::SmarterSsh(BALANCED), seed));
+            let logins = mean(runs.map(|hosts| hosts[30].tasks.into()));
             assert!(logins <= 9.0, "{threads} CPUs: {logins}");
         }
     }

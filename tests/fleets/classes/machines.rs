@@ -20,6 +20,10 @@ pub struct Machine {
     pub idle_users: u32,
     pub has_console_user: bool,
     pub counts_users: bool,
+    /// If not, the host counts none of the class, as with an sshd that does not use PAM.
+    pub records_sessions: bool,
+    /// Its sshd answers probes, but lets nobody in.
+    pub refuses_logins: bool,
 }
 
 pub const DESKTOP: Machine = Machine {
@@ -31,6 +35,8 @@ pub const DESKTOP: Machine = Machine {
     idle_users: 0,
     has_console_user: false,
     counts_users: true,
+    records_sessions: true,
+    refuses_logins: false,
 };
 const NEWER: Machine = Machine { cores: 8, threads: 16, mhz: 4_900, free_mib: 30_000, ..DESKTOP };
 const SERVER: Machine = Machine { cores: 32, threads: 64, mhz: 3_300, free_mib: 250_000, ..DESKTOP };
@@ -84,6 +90,32 @@ pub const MPI_COURSE: Site = Site {
         (8, Machine { has_console_user: true, ..EIGHT_CORES }),
     ],
 };
+
+const fn desktop_in_use(busy: u32, idle_users: u32) -> Machine {
+    Machine { busy, idle_users, ..DESKTOP }
+}
+
+/// A teaching lab during term. Its scores are published, but the limits of the other labs do not apply.
+pub const STRAY_LOADS: Site = Site {
+    name: "stray loads",
+    groups: &[
+        (3, desktop_in_use(0, 1)),
+        (4, desktop_in_use(0, 3)),
+        (3, desktop_in_use(0, 6)),
+        (1, desktop_in_use(0, 18)),
+        (4, desktop_in_use(1, 2)),
+        (3, desktop_in_use(1, 5)),
+        (1, desktop_in_use(1, 12)),
+        (4, desktop_in_use(2, 3)),
+        (2, desktop_in_use(2, 8)),
+        (3, desktop_in_use(3, 2)),
+        (2, desktop_in_use(3, 6)),
+    ],
+};
+
+pub fn all_sites() -> impl Iterator<Item = Site> {
+    SITES.into_iter().chain([STRAY_LOADS])
+}
 
 pub const SITES: [Site; 17] = [
     EQUAL,
