@@ -176,7 +176,8 @@ impl UserPresence {
     /// Adds the likely number of people, given the most remote `logins` that one account has.
     pub fn add_shared_account_to_facts(self, facts: &mut HostFacts, logins: u32) {
         if logins > TERMINALS_PER_PERSON {
-            let people = self.users.saturating_add(logins - 1).min(USERS_MAX.into());
+            // Adding every login would make a host look full because of one person's terminals.
+            let people = self.users.saturating_add(logins - TERMINALS_PER_PERSON).max(logins).min(USERS_MAX.into());
             facts.report_facts.put(SHARED_ACCOUNT_FACT_NUMBER, &[people as u8]);
         }
     }
@@ -228,7 +229,7 @@ mod tests {
             (facts.report_facts.get(FACT_NUMBER), facts.metadata_facts.get(USER_NAMES_FACT_NUMBER)),
             (Some(&[CONSOLE_IN_USE_BIT | DEPRIORITIZE_HOST_BIT | 2][..]), None)
         );
-        assert_eq!(facts.report_facts.get(SHARED_ACCOUNT_FACT_NUMBER), Some(&[6][..]));
+        assert_eq!(facts.report_facts.get(SHARED_ACCOUNT_FACT_NUMBER), Some(&[5][..]));
         assert!(!facts.refuses_new_jobs);
         let facts = published_facts(true, true, ConsolePolicy::Ignore);
         assert_eq!(facts.report_facts.get(FACT_NUMBER), Some(&[CONSOLE_IN_USE_BIT | 2][..]));

@@ -23,7 +23,7 @@ fn peers_count_the_logins_of_a_shared_account() {
     let mut fleet = Fleet::new(1).interval(Duration::from_secs(1)).hosts(2);
     fleet.set_facts(0, sample(root.path(), SystemdSlice::Host)).run_rounds(5);
     let view = fleet.host_as_seen_by(1, fleet.id(0)).unwrap();
-    assert_eq!((UserPresence::from_host(&view).unwrap().users, UserPresence::people(&view)), (5, Some(8)));
+    assert_eq!((UserPresence::from_host(&view).unwrap().users, UserPresence::people(&view)), (5, Some(6)));
 }
 
 #[test]
