@@ -28,8 +28,8 @@ use crate::model::{
 };
 use crate::os::clock;
 use crate::os::process::identity::machine_identity;
-use crate::scheduler::placement::pending::{ClientProcess, PendingJobs, PlacedJobs, UserId};
 use crate::scheduler::placement::burst;
+use crate::scheduler::placement::pending::{ClientProcess, PendingJobs, PlacedJobs, UserId};
 use crate::wire::client::{
     DRAIN_NOT_SAVED_MESSAGE, DrainOrder, FrameError, HostTable, Placement, Reply, Request, decode_request,
     encode_reply, encode_table,

@@ -188,7 +188,7 @@ fn play_once(site: Site, course: Course, policy: Option<Policy>, seed: u64, outc
 
 fn play(site: Site, course: Course, policy: Option<Policy>) -> Outcome {
     let mut outcome = Outcome::default();
-    for seed in seeds(0..=1) {
+    for seed in seeds(0..=3) {
         play_once(site, course, policy, seed, &mut outcome);
     }
     outcome
