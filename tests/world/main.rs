@@ -51,6 +51,7 @@ mod simulate;
 mod slow_host;
 mod ssh_placement;
 mod systemd_units;
+mod teaching_lab;
 mod top;
 mod transcripts;
 
