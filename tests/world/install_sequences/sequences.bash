@@ -89,7 +89,7 @@ inside() { nsenter --target "$leader" --all env HOME=/root bash -c "$(declare -f
 boot() {
     local command=(sleep infinity)
     [ "$init" = sysv ] || command=(/usr/lib/systemd/systemd systemd.unit=multi-user.target)
-    # The container uses the isolated machine's network.
+    # The container uses the isolated machine's network. It shares its control group too, so only one systemd may run at a time.
     systemd-nspawn -q -D $root --register=no --keep-unit --console=pipe --resolv-conf=off --link-journal=no --bind-ro=/mnt \
         "${command[@]}" </dev/null &
     container=$!
