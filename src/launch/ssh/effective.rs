@@ -180,7 +180,7 @@ impl EffectiveConfig {
 }
 
 /// Splits a list of files. ssh prints them unquoted, so a space separates two only before `/` or `~`.
-fn split_paths(list: &str) -> Vec<PathBuf> {
+pub(crate) fn split_paths(list: &str) -> Vec<PathBuf> {
     let expand_tilde = |path: &str| match path.strip_prefix("~/").zip(dirs::home_dir()) {
         Some((rest, home)) => home.join(rest),
         None => PathBuf::from(path),

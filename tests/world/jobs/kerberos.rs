@@ -224,3 +224,14 @@ test -e /tmp/klist_ran
 fn unusable_klist_is_reported() {
     run(include_str!("unusable_klist.bash"));
 }
+
+#[test]
+fn alias_logs_in_with_ticket() {
+    run(r#"
+start_kerberos_network 0
+log_in
+printf '%s\n' 'BatchMode yes' 'Host node*' 'GSSAPIAuthentication yes' 'GSSAPIDelegateCredentials yes' >$ADA/.ssh/config
+on 2 peermon ssh-config install
+for host in 2 3; do on $host as_ada ssh lab klist -s; done
+"#);
+}

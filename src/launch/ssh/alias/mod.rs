@@ -4,7 +4,9 @@
 //! configuration fragment that the drop-in then includes. A pick matches only the ssh process it was written for.
 //! Without a pick, ssh treats the alias as an ordinary host name.
 
+mod caller;
 mod directory;
+mod host_settings;
 pub mod options;
 pub mod pick;
 
@@ -105,7 +107,7 @@ fn drop_in_text(directory: &SshDirectory, args: &AliasOptions) -> Result<String,
     let host_choices_path = ssh_safe_path(&host_choices_path)?;
     Ok(format!(
         "# Written by peermon ssh-config install. Undo with peermon ssh-config remove.\n\
-         # The command writes the address and host key alias of the best host to the included file.\n\
+         # The command writes the name and login settings of the best host to the included file.\n\
          Match originalhost {name} exec \"exec {}\"\n    Include \"{host_choices_path}/{name}:*\"\n",
         command.join(" ")
     ))

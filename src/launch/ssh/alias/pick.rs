@@ -3,13 +3,14 @@
 use std::env;
 use std::ffi::{OsStr, OsString};
 use std::fs;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
+use super::caller::{CallingSsh, OPTIONS_WITH_VALUE, RECURSION_GUARD_VAR};
 use super::directory::{SshDirectory, USED_HOST_CHOICES_DIR, ssh_safe_path};
 use super::failure_from_write_error;
+use super::host_settings::HostSettings;
 use super::options::AliasOptions;
 use crate::cli::console::Console;
 use crate::cli::demo;
@@ -17,9 +18,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::launch::ssh::banner;
 use crate::launch::ssh::candidates::{ProbeResults, is_probing_enabled, report_retry};
-use crate::launch::ssh::effective::EffectiveConfig;
 use crate::launch::ssh::handover::SshSocketPasser;
-use crate::launch::ssh::route::address_in_family;
 use crate::launch::ssh::sticky::{HostChooser, lease};
 use crate::model::HostView;
 use crate::os::fs::atomic_file;
@@ -28,18 +27,12 @@ use crate::os::process::identity::{ProcessIdentity, pid_namespace_id};
 use crate::os::process::parent::ParentProcess;
 use crate::scheduler::placement::Policy;
 
-/// Set while we run `ssh -G`, to stop the recursion.
-const RECURSION_GUARD_VAR: &str = "PEERMON_SSH_CONFIG_INNER";
-
 /// Another machine's picks are removed at this age. A pick is normally read within milliseconds, and each leftover
 /// slows every ssh.
 const REMOTE_CHOICE_FILE_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// Local picks get longer, because those of dead processes are removed anyway and a busy host can be slow.
 const LOCAL_CHOICE_FILE_AGE_MAX: Duration = Duration::from_secs(60);
-
-/// The options of ssh(1) that take a value.
-const OPTIONS_WITH_VALUE: &[u8] = b"BbcDEeFIiJLlmOoPpQRSWw";
 
 /// Writes the pick for the calling ssh. On failure, ssh treats the alias as a host name.
 pub(crate) fn run(args: &AliasOptions, directory: &Path, console: &Console) -> Result<Exit, Failure> {
@@ -58,7 +51,7 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
             let message = format!("cannot identify the calling ssh ({error})");
             Failure::new(Exit::Failed, message, "use 'smarterSSH --print' to see the chosen host")
         })?;
-    let Some(ssh) = parent_ssh_path(&parent) else {
+    let Some(program) = parent_ssh_path(&parent) else {
         // Other programs that read ssh_config get no pick.
         return Ok(Exit::Failed);
     };
@@ -80,20 +73,15 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
     };
     chooser.should_add_pending_load = !args.no_pending;
 
+    let ssh = CallingSsh { program, arguments: &parent.arguments, alias: args.name.as_str() };
     let will_connect = !opens_no_connection(&parent.arguments);
     let destination = chooser.choose(args.num, |candidates| {
         if will_connect && is_probing_enabled(&query.settings) && !args.no_probe && !sets_proxy(&parent.arguments) {
-            return probe_candidates(&ssh, &parent, candidates, args.sticky, console);
+            return probe_candidates(&ssh, candidates, args.sticky, console);
         }
         let host = candidates[0].clone();
-        let uses_control_master = will_connect && effective_config(&ssh, &parent, Some(&host)).has_control_master;
-        Ok(Destination {
-            address: host.address,
-            host,
-            socket_passing_options: Vec::new(),
-            uses_control_master,
-            socket_inode: None,
-        })
+        let settings = HostSettings::resolve(&ssh, &host);
+        Ok(Destination { host, settings, socket_passing_options: Vec::new(), socket_inode: None })
     })?;
 
     directory.create_host_choice_dirs()?;
@@ -103,7 +91,7 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
 
     // If the ControlPath does not depend on the host, ssh ignores the pick and stays on the master's host.
     let will_ssh_ignore_choice =
-        destination.uses_control_master && effective_config(&ssh, &parent, None).has_control_master;
+        destination.settings.config.has_control_master && ssh.config_for(ssh.alias, &[]).has_control_master;
     if will_connect
         && !will_ssh_ignore_choice
         && let Some(lease) = chooser.record_chosen_host(&destination.host)
@@ -117,35 +105,33 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
 /// The chosen destination.
 struct Destination {
     host: HostView,
-    address: IpAddr,
+    settings: HostSettings,
     /// The ssh options that hand over the probed connection.
     socket_passing_options: Vec<(&'static str, String)>,
-    /// Whether ssh will use a running ControlMaster.
-    uses_control_master: bool,
     /// Identifies the probed connection.
     socket_inode: Option<u64>,
 }
 
 /// Returns the best host whose sshd answers, or simply the best if probing is not possible.
 fn probe_candidates(
-    ssh: &Path,
-    parent: &ParentProcess,
+    ssh: &CallingSsh<'_>,
     candidates: &[&HostView],
     is_sticky: bool,
     console: &Console,
 ) -> Result<Destination, Failure> {
     let socket_passer = SshSocketPasser::start_if_supported();
-    let mut routes: Vec<Option<(IpAddr, EffectiveConfig)>> = vec![None; candidates.len()];
+    let mut routes: Vec<Option<HostSettings>> = vec![None; candidates.len()];
     let target = |index: usize| {
-        let host = candidates[index];
-        let ssh_config = effective_config(ssh, parent, Some(host));
-        let address = address_in_family(host, ssh_config.family);
-        let target = match address {
-            _ if ssh_config.skip_probe_reason.is_some() || socket_passer.is_err() => ProbeTarget::SkipProbe,
-            None => ProbeTarget::Unreachable,
-            Some(address) => ProbeTarget::Addresses(vec![SocketAddr::new(address, ssh_config.port)]),
+        let settings = HostSettings::resolve(ssh, candidates[index]);
+        let target = if settings.config.skip_probe_reason.is_some() || socket_passer.is_err() {
+            ProbeTarget::SkipProbe
+        } else if settings.addresses.is_empty() {
+            ProbeTarget::Unreachable
+        } else {
+            let port = settings.config.port;
+            ProbeTarget::Addresses(settings.addresses.iter().map(|address| SocketAddr::new(*address, port)).collect())
         };
-        routes[index] = Some((address.unwrap_or(host.address), ssh_config));
+        routes[index] = Some(settings);
         target
     };
 
@@ -155,34 +141,18 @@ fn probe_candidates(
         probe::find_first_responsive(candidates.len(), target, |results| report_retry(candidates, results, console))
     };
 
-    let ports = routes.iter().map(|route| route.as_ref().map_or(0, |(_, ssh_config)| ssh_config.port)).collect();
+    let ports = routes.iter().map(|route| route.as_ref().map_or(0, |settings| settings.config.port)).collect();
     let chosen = ProbeResults { candidates, ports, results: &outcome.results }.chosen_index(console)?;
-    let (address, ssh_config) = routes[chosen].take().expect("the chosen host was probed");
+    let settings = routes[chosen].take().expect("the chosen host was probed");
 
     let socket_inode = outcome.connection.as_ref().and_then(lease::socket_inode);
     let socket_passing_options = outcome.connection.zip(socket_passer.ok()).and_then(|(connection, socket_passer)| {
         // If the handover fails, ssh opens its own connection.
-        socket_passer.send_connection(&connection, ssh_config.keep_alive).ok()
+        socket_passer.send_connection(&connection, settings.config.keep_alive).ok()
     });
     let socket_passing_options = socket_passing_options.into_iter().flatten().collect();
 
-    Ok(Destination {
-        host: candidates[chosen].clone(),
-        address,
-        socket_passing_options,
-        uses_control_master: ssh_config.has_control_master,
-        socket_inode,
-    })
-}
-
-/// The configuration that the calling ssh would use for `host`, or without a pick.
-fn effective_config(ssh: &Path, parent: &ParentProcess, host: Option<&HostView>) -> EffectiveConfig {
-    let options = host
-        .into_iter()
-        .flat_map(|host| [format!("-oHostName={}", host.address), format!("-oHostKeyAlias={}", host.name)]);
-    EffectiveConfig::from_command(
-        Command::new(ssh).arg("-G").args(options).args(&parent.arguments).env(RECURSION_GUARD_VAR, "1"),
-    )
+    Ok(Destination { host: candidates[chosen].clone(), settings, socket_passing_options, socket_inode })
 }
 
 /// Returns the parent's executable if it is ssh; running anything else with `-G` would be unsafe. The process name
@@ -251,11 +221,14 @@ fn host_choice_file_text(
     let mark_used_script = format!("IFS=; cd $0 && mv {name} {USED_HOST_CHOICES_DIR}; true");
 
     let mut text = format!(
-        "Match originalhost {} exec \"exec sh -c '{owner_check_script}; {mark_used_script}' '{directory}'\"\n    HostName {}\n    HostKeyAlias {}\n",
-        args.name, destination.address, destination.host.name
+        "Match originalhost {} exec \"exec sh -c '{owner_check_script}; {mark_used_script}' '{directory}'\"\n",
+        args.name
     );
     for (keyword, value) in &destination.socket_passing_options {
         text += &format!("    {keyword} {value}\n");
+    }
+    for line in &destination.settings.lines {
+        text += &format!("    {line}\n");
     }
     Ok(text)
 }

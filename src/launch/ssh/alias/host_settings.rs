@@ -1,0 +1,181 @@
+//! The settings with which an alias logs in as `ssh HOST` would. ssh matches `Host` blocks against the alias, so the
+//! pick has to repeat those of the host.
+
+use std::net::IpAddr;
+
+use super::caller::CallingSsh;
+use crate::launch::ssh::effective::{EffectiveConfig, split_paths};
+use crate::launch::ssh::known_hosts::{KeyRole, KnownHosts, lookup_names};
+use crate::launch::ssh::route::{LOOKUP_TIMEOUT, address_in_family};
+use crate::model::HostView;
+use crate::os::net::addresses::is_local;
+use crate::os::net::resolver::PendingNameLookups;
+
+/// The settings that a login may need.
+const LOGIN_KEYWORDS: [&str; 22] = [
+    "user",
+    "port",
+    "addressfamily",
+    "bindaddress",
+    "bindinterface",
+    "proxyjump",
+    "proxycommand",
+    "proxyusefdpass",
+    "identityfile",
+    "identitiesonly",
+    "identityagent",
+    "certificatefile",
+    "pkcs11provider",
+    "preferredauthentications",
+    "gssapiauthentication",
+    "hostbasedauthentication",
+    "userknownhostsfile",
+    "globalknownhostsfile",
+    "knownhostscommand",
+    "hostkeyalgorithms",
+    "kexalgorithms",
+    "pubkeyacceptedalgorithms",
+];
+
+/// The settings that extend trust. A host chooses its own name, so they require a verified one.
+const TRUST_KEYWORDS: [&str; 5] =
+    ["stricthostkeychecking", "verifyhostkeydns", "gssapidelegatecredentials", "gssapikeyexchange", "gssapitrustdns"];
+
+/// A destination that matches no `Host` block but `*`.
+const UNCONFIGURED_NAME: &str = "0-unconfigured";
+
+/// How the calling ssh reaches one host.
+#[derive(Clone)]
+pub(super) struct HostSettings {
+    /// The pick's lines, in the syntax of ssh_config.
+    pub lines: Vec<String>,
+    /// The addresses to probe.
+    pub addresses: Vec<IpAddr>,
+    /// The configuration that results.
+    pub config: EffectiveConfig,
+}
+
+impl HostSettings {
+    pub fn resolve(ssh: &CallingSsh<'_>, host: &HostView) -> Self {
+        let name = host.name.as_str();
+        let by_name = ssh.config_for(name, &[]);
+        let advertised = address_in_family(host, by_name.family);
+        let verified = verify_name(host, &by_name);
+        let is_verified = verified.is_some();
+        let (hostname, mut addresses) =
+            verified.unwrap_or_else(|| (advertised.unwrap_or(host.address).to_string(), Vec::new()));
+
+        let mut lines = vec![format!("HostName {}", hostname.replace('%', "%%"))];
+        let key_alias = if is_verified || by_name.host_key_alias.is_some() {
+            key_alias(name, &hostname, &by_name)
+        } else {
+            Some(name.to_owned())
+        };
+        lines.extend(key_alias.map(|alias| format!("HostKeyAlias {alias}")));
+
+        let mut config = ssh.config_for(ssh.alias, &lines);
+        let mut keywords = LOGIN_KEYWORDS.to_vec();
+        if is_verified {
+            keywords.extend(TRUST_KEYWORDS);
+        }
+        keywords.retain(|keyword| by_name.values(keyword).ne(config.values(keyword)));
+        if !keywords.is_empty() && !by_name.text.is_empty() {
+            // What the user has set for the alias itself takes precedence.
+            let defaults = ssh.config_for(UNCONFIGURED_NAME, &lines);
+            keywords.retain(|keyword| defaults.values(keyword).eq(config.values(keyword)));
+            if proxy(&config) != proxy(&defaults) || is_reached_through(ssh.alias, &by_name) {
+                keywords.retain(|keyword| !keyword.starts_with("proxy"));
+            }
+            lines.extend(keywords.into_iter().flat_map(|keyword| copy_setting(keyword, name, &by_name, &config)));
+            config = ssh.config_for(ssh.alias, &lines);
+        }
+
+        addresses.retain(|address| config.family.contains(address));
+        if addresses.is_empty() {
+            addresses.extend(address_in_family(host, config.family));
+        }
+        if !is_verified && let Some(address) = addresses.first() {
+            // The alias may have its own AddressFamily.
+            lines[0] = format!("HostName {address}");
+        }
+        Self { lines, addresses, config }
+    }
+}
+
+/// The name for `HostName` and its addresses, if ssh's configuration maps the host's name or it resolves to the host.
+fn verify_name(host: &HostView, by_name: &EffectiveConfig) -> Option<(String, Vec<IpAddr>)> {
+    let mapped = by_name.mapped_hostname(host.name.as_str());
+    let hostname = mapped.unwrap_or(host.name.as_str());
+    let mut addresses = PendingNameLookups::start([hostname]).addresses(LOOKUP_TIMEOUT);
+    if mapped.is_some() {
+        return Some((hostname.to_owned(), addresses));
+    }
+
+    // Debian resolves a host's own name to 127.0.1.1.
+    let is_own_name =
+        addresses.iter().any(IpAddr::is_loopback) && !host.address.is_loopback() && is_local(host.address);
+    addresses.retain(|address| host.addresses.contains(address));
+    if addresses.is_empty() && !is_own_name {
+        return None;
+    }
+    Some((hostname.to_owned(), addresses))
+}
+
+/// The name under which `ssh HOST` finds the key, unless the key is recorded under the plain `name`, as aliases of
+/// earlier releases did. `None` lets ssh search with and without the port.
+fn key_alias(name: &str, hostname: &str, by_name: &EffectiveConfig) -> Option<String> {
+    let names = lookup_names(hostname, by_name);
+    if names == [name] {
+        return Some(name.to_owned());
+    }
+
+    // ssh also ignores a file that it cannot read.
+    let mut known_hosts = KnownHosts::default();
+    let plain_entries = known_hosts.find(&[name.to_owned()], by_name).unwrap_or_default();
+    let usual_entries = known_hosts.find(&names, by_name).unwrap_or_default();
+    if plain_entries.iter().any(|entry| entry.role == KeyRole::Host || usual_entries.is_empty()) {
+        return Some(name.to_owned());
+    }
+
+    match &names[..] {
+        [only] => Some(only.clone()),
+        _ => None,
+    }
+}
+
+fn proxy(config: &EffectiveConfig) -> Option<&str> {
+    config.values("proxyjump").chain(config.values("proxycommand")).next()
+}
+
+/// Whether the proxy is the alias itself, which would then call itself without end.
+fn is_reached_through(alias: &str, config: &EffectiveConfig) -> bool {
+    proxy(config).is_some_and(|proxy| proxy.split([' ', ',', '@', ':', '/', '"', '\'']).any(|word| word == alias))
+}
+
+/// The lines that give `keyword` the value that it has for the host `name`. `ssh -G` prints values without quotes.
+fn copy_setting(
+    keyword: &'static str,
+    name: &str,
+    by_name: &EffectiveConfig,
+    by_alias: &EffectiveConfig,
+) -> Vec<String> {
+    if matches!(keyword, "proxyjump" | "proxycommand") && proxy(by_name).is_none() {
+        return vec![format!("{keyword} none")];
+    }
+
+    let mut values: Vec<&str> = by_name.values(keyword).collect();
+    if keyword == "identityfile" {
+        // Naming a key turns off the default ones.
+        values.extend(by_alias.values(keyword).filter(|file| split_paths(file).iter().all(|path| path.exists())));
+    }
+
+    let lines = values.into_iter().map(|value| match keyword {
+        "proxyjump" | "proxycommand" | "knownhostscommand" => format!("{keyword} {}", value.replace("%n", name)),
+        "userknownhostsfile" | "globalknownhostsfile" => {
+            let paths: Vec<_> = split_paths(value).iter().map(|path| format!("\"{}\"", path.display())).collect();
+            format!("{keyword} {}", paths.join(" "))
+        }
+        _ => format!("{keyword} \"{}\"", value.replace("%n", name)),
+    });
+    lines.collect()
+}
