@@ -19,12 +19,14 @@ use crate::commands::mpigen::names::share_host_keys;
 use crate::jobs::detached;
 use crate::launch::local::{LocalHost, Work};
 use crate::launch::ssh::command::{LoginSettings, SshCommand};
+use crate::launch::ssh::effective::split_paths;
 use crate::launch::ssh::login_error::LoginError;
 use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::refusals;
 use crate::launch::ssh::route::Route;
-use crate::launch::ssh::unattended::{HostKey, SshAgentState, try_login};
+use crate::launch::ssh::unattended::{COMMAND_IGNORED, HostKey, SshAgentState, try_login};
 use crate::model::HostView;
+use crate::os::shell;
 use crate::scheduler::placement::Policy;
 
 /// Stays below the ten unauthenticated connections that a jump host's sshd accepts by default (MaxStartups).
@@ -33,7 +35,7 @@ const CONCURRENT_LOGINS_MAX: usize = 8;
 /// The result for one host.
 enum LoginCheckResult {
     Succeeded,
-    NeedsForwardedAgent,
+    NeedsForwardedAgent { fix: String },
     UnknownKey(HostKey),
     OtherFailure { cause: String, fix: String },
 }
@@ -69,9 +71,9 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
         results.extend(retry_results);
     }
 
-    let verified = results
-        .iter()
-        .filter(|(_, result)| matches!(result, LoginCheckResult::Succeeded | LoginCheckResult::NeedsForwardedAgent));
+    let verified = results.iter().filter(|(_, result)| {
+        matches!(result, LoginCheckResult::Succeeded | LoginCheckResult::NeedsForwardedAgent { .. })
+    });
     if let Err(failure) = share_host_keys(&verified.map(|(host, _)| *host).collect::<Vec<_>>(), &table, &login, console)
     {
         console.warn(format_args!("mpirun's logins may fail: {}", failure.message));
@@ -142,7 +144,9 @@ fn check_login(login: &LoginSettings, host: &HostView, agent: SshAgentState) -> 
     let is_agent_forwarded = agent == SshAgentState::Forwarded;
     let Some(mut messages) = try_login(&ssh, !is_agent_forwarded)? else { return Ok(LoginCheckResult::Succeeded) };
     if is_agent_forwarded && LoginError::from_messages(&messages) == LoginError::Denied {
-        let Some(with_agent) = try_login(&ssh, true)? else { return Ok(LoginCheckResult::NeedsForwardedAgent) };
+        let Some(with_agent) = try_login(&ssh, true)? else {
+            return Ok(LoginCheckResult::NeedsForwardedAgent { fix: key_advice(&ssh, host) });
+        };
         messages = with_agent;
     }
 
@@ -159,12 +163,11 @@ fn check_login(login: &LoginSettings, host: &HostView, agent: SshAgentState) -> 
             ),
         },
         LoginError::ChangedHostKey => ("its host key has changed or is revoked".to_owned(), hint),
-        LoginError::Denied if agent != SshAgentState::NotListening => {
-            let user = ssh.effective_config().user.map_or_else(String::new, |user| format!("{user}@"));
-            let fix = format!(
-                "create a key with ssh-keygen and run 'ssh-copy-id {user}{name}'; load a key that has a passphrase with ssh-add"
-            );
-            (last_line, fix)
+        LoginError::Denied if agent != SshAgentState::NotListening => (last_line, key_advice(&ssh, host)),
+        LoginError::Other if messages == COMMAND_IGNORED => {
+            let fix = "if ~/.bashrc starts another shell, do that only in interactive sessions, as in \
+                       'case $- in *i*) exec zsh -l; esac'; otherwise check sshd's ForceCommand";
+            (last_line, fix.to_owned())
         }
         LoginError::Network(line) => (line, hint),
         LoginError::Denied | LoginError::Closed | LoginError::ClosedBehindProxy | LoginError::Other => {
@@ -172,6 +175,22 @@ fn check_login(login: &LoginSettings, host: &HostView, agent: SshAgentState) -> 
         }
     };
     Ok(LoginCheckResult::OtherFailure { cause, fix })
+}
+
+/// How to install a key of this machine on `host`. Without `-i`, ssh-copy-id would copy the agent's keys.
+fn key_advice(ssh: &SshCommand, host: &HostView) -> String {
+    let config = ssh.effective_config();
+    let user = config.user.as_ref().map_or_else(String::new, |user| format!("{user}@"));
+    let destination = shell::quote(&format!("{user}{}", host.name));
+
+    let existing_key = config.values("identityfile").flat_map(split_paths).find(|path| path.exists());
+    match existing_key {
+        Some(key) => format!(
+            "run 'ssh-copy-id -i {} {destination}'; if that key has a passphrase, load it into an agent on this host",
+            shell::quote_path(&key)
+        ),
+        None => format!("run 'ssh-keygen -t ed25519 && ssh-copy-id -i ~/.ssh/id_ed25519 {destination}'"),
+    }
 }
 
 /// Shows the unknown keys, and returns whether it recorded them.
@@ -229,9 +248,9 @@ fn report_login_results(results: &[(&HostView, LoginCheckResult)], console: &Con
         let name = host.name.as_str();
         match outcome {
             LoginCheckResult::Succeeded => working_hosts.push(name),
-            LoginCheckResult::NeedsForwardedAgent => {
+            LoginCheckResult::NeedsForwardedAgent { fix } => {
                 working_hosts.push(name);
-                hosts_needing_agent.push(name);
+                hosts_needing_agent.push((name, fix));
             }
             LoginCheckResult::UnknownKey(_) => unknown_key_hosts.push(name),
             LoginCheckResult::OtherFailure { cause, fix } => {
@@ -244,11 +263,10 @@ fn report_login_results(results: &[(&HostView, LoginCheckResult)], console: &Con
         let message = format!("{}: the host key is not recorded", fold_host_names(unknown_key_hosts));
         console.print_failure(&Failure::new(Exit::Failed, message, "confirm the keys on a terminal, or add --yes"));
     }
-    if !hosts_needing_agent.is_empty() {
+    if let Some((_, fix)) = hosts_needing_agent.first() {
         console.warn(format_args!(
-            "logins to {} need your forwarded ssh agent, so jobs that start after you disconnect will fail; \
-             create a key on this host with ssh-keygen and install it with ssh-copy-id",
-            fold_host_names(hosts_needing_agent)
+            "logins to {} need your forwarded ssh agent, so jobs that start after you disconnect will fail; {fix}",
+            fold_host_names(hosts_needing_agent.iter().map(|(name, _)| *name))
         ));
     }
 

@@ -111,7 +111,11 @@ impl JobStatus {
             JobOutcome::Interrupted | JobOutcome::StaleConnection => {
                 connection_failure_status(format!("the connection to {host} broke before the job started"))
             }
-            JobOutcome::LoginTimedOut => connection_failure_status(format!("the login to {host} timed out")),
+            JobOutcome::LoginTimedOut => {
+                let hint = "run 'peermon ssh-config prepare' to find the cause";
+                let failure = Failure::new(Exit::Network, format_args!("the login to {host} timed out"), hint);
+                Self { code: EXIT_SSH_FAILED, failure: Some(failure) }
+            }
             JobOutcome::NotConnected { code: Some(code), .. } => {
                 let message = format!("ssh exited with status {code} before the job started on {host}");
                 fail(Exit::Failed, message, &format!("check that 'ssh {host} peermon --version' works"))

@@ -23,6 +23,12 @@ use crate::os::process::tool;
 /// Bounds a login that hangs after it has connected, for example on a home directory.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The test command's exit code. A shell that ignores the command exits with 0.
+const TEST_EXIT_CODE: i32 = 42;
+
+/// The result of [`try_login`] in that case.
+pub(crate) const COMMAND_IGNORED: &str = "the login works, but does not run its command";
+
 pub(crate) const AGENT_VAR: &str = "SSH_AUTH_SOCK";
 
 /// The starts of the process names of OpenSSH, Dropbear and Tailscale SSH.
@@ -74,13 +80,14 @@ fn has_relay_address(socket: &UnixStream) -> bool {
     directory.is_some_and(|name| name.as_encoded_bytes().starts_with(b"auth-agent"))
 }
 
-/// Runs `true` on the host. Returns what ssh printed if that fails, and `None` if it succeeds.
+/// Runs a test command on the host. Returns what ssh printed if that fails, and `None` if it succeeds.
 pub(crate) fn try_login(ssh: &SshCommand, use_agent: bool) -> io::Result<Option<String>> {
     let ssh = ssh.clone().without_configured_command();
     // A shared connection would hide a login that fails.
     let ssh =
         ssh.for_internal_command().with_options(&[("BatchMode", "yes".to_owned()), ("ControlPath", "none".to_owned())]);
-    let mut command = ssh.with_flag("-oConnectTimeout=15").with_remote_command(&["true".into()]).into_std_command();
+    let test = format!("exit {TEST_EXIT_CODE}");
+    let mut command = ssh.with_flag("-oConnectTimeout=15").with_remote_command(&[test.into()]).into_std_command();
     if !use_agent {
         command.env_remove(AGENT_VAR);
     }
@@ -89,7 +96,8 @@ pub(crate) fn try_login(ssh: &SshCommand, use_agent: bool) -> io::Result<Option<
     // The end of the output is not awaited, because a wrapper's background process can keep it open.
     let discard_output = |_, stdout| Ok(thread::spawn(|| deadline::read_limited(stdout, 0)));
     match deadline::run(command, Some(LOGIN_TIMEOUT), discard_output) {
-        Ok(output) if output.status.success() => Ok(None),
+        Ok(output) if output.status.code() == Some(TEST_EXIT_CODE) => Ok(None),
+        Ok(output) if output.status.success() => Ok(Some(COMMAND_IGNORED.to_owned())),
         Ok(SshOutput { status, messages, .. }) => Ok(Some(match messages.read().trim() {
             "" => format!("ssh failed ({status})"),
             messages => messages.to_owned(),

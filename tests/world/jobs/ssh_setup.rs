@@ -40,7 +40,7 @@ start_sshd 5 -o PubkeyAuthentication=no
 stop_sshd 6
 exits 5 'fail on 3 of 4 hosts' peermon ssh-config prepare --yes >output
 grep -q 'logins work: node3$' output
-for text in 'node4: its host key has changed' 'node5: .*Permission denied' 'ssh-copy-id root@node5' 'node6: .*Connection refused'; do
+for text in 'node4: its host key has changed' 'node5: .*Permission denied' 'ssh-copy-id -i .*/id_ed25519 root@node5' 'node6: .*Connection refused'; do
     grep -q "$text" "$LAB_DIR/stderr.log"
 done
 cmp before ~/.ssh/known_hosts
@@ -135,4 +135,36 @@ on 2 peermon ssh-config prepare
 same "$(on 2 peermon logs $id)" started
 "#,
     );
+}
+
+#[test]
+fn advice_ends_dependence_on_forwarded_agent() {
+    run(r#"
+start_lab 0
+eval "$(ssh-agent)"
+ssh-add -q
+mv ~/.ssh/id_ed25519.pub ~/.ssh/authorized_keys
+rm ~/.ssh/id_ed25519
+start_sshd 3 -o AuthorizedKeysFile=.ssh/authorized_keys
+exits 0 'need your forwarded' ssh -A node3 /mnt/peermon ssh-config prepare --port 1
+yes '' | ssh -A node3 "$(cut -d"'" -f2 "$LAB_DIR/stderr.log")"
+omits forwarded ssh -A node3 /mnt/peermon ssh-config prepare --port 1
+"#);
+}
+
+#[test]
+fn startup_file_that_replaces_the_shell_is_named() {
+    run(r#"
+start_lab 0
+echo 'exec sh -l' >~/.bashrc
+exits 1 'does not run its command' peermon ssh-config prepare
+grep -o 'case .* esac' "$LAB_DIR/stderr.log" >~/.bashrc
+peermon ssh-config prepare
+peermon run -- true
+"#);
+}
+
+#[test]
+fn alias_works_wherever_smarter_ssh_does() {
+    run(include_str!("alias_sites.bash"));
 }
