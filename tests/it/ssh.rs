@@ -203,9 +203,12 @@ fn host_with_closed_ssh_port_is_reported_and_skipped() {
 }
 
 #[test]
-fn connecting_message_is_hidden_without_terminal() {
-    let outcome = run_smarter_ssh(&FakeDaemon::with_hosts(lab()), 22, &["--no-probe"]);
+fn without_terminal_only_shells_name_their_host() {
+    let daemon = FakeDaemon::with_hosts(lab());
+    let outcome = run_smarter_ssh(&daemon, 22, &["--no-probe", "--", "true"]);
     assert_eq!(outcome.expect_success().stderr, "");
+    let outcome = run_smarter_ssh(&daemon, 22, &["--no-probe"]);
+    assert_eq!(outcome.expect_success().stderr, "smarterSSH: connecting to node1\n");
 }
 
 #[test]
@@ -297,7 +300,10 @@ fn host_not_in_ssh_allowlist_is_reported_and_skipped() {
     let allowed_names = "[ssh]\nnames = [\"node*\", \"*.lab.test\"]\n";
     let outcome = run_with_untrusted_host(allowed_names, "port 22", &["--no-probe"]);
     assert!(outcome.stdout.ends_with("--\nnode2\n"), "{outcome:?}");
-    assert_eq!(outcome.stderr, "smarterSSH: skipped vm-7: not listed in [ssh] names\n");
+    assert_eq!(
+        outcome.stderr,
+        "smarterSSH: skipped vm-7: not listed in [ssh] names\nsmarterSSH: connecting to node2\n"
+    );
     assert_eq!(run_with_untrusted_host(allowed_names, "port 22", &["-i"]).stdout, "node2\n");
     let explained = run_with_untrusted_host(allowed_names, "port 22", &["-i", "--explain"]).stderr;
     assert!(explained.contains("its name does not match [ssh] names"), "{explained}");
@@ -318,12 +324,13 @@ fn forwarding_is_disabled_for_unverified_host_name() {
     assert!(outcome.stdout.starts_with("-A\n") && outcome.stdout.ends_with(forwarding_disabled), "{outcome:?}");
     assert!(outcome.stderr.contains("disabled ForwardX11 because"), "{outcome:?}");
     let outcome = run_with_untrusted_host("", ssh_config, &["--no-probe", "-Y", "-o", "forwardagent=yes"]);
-    assert_eq!(outcome.expect_success().stderr, "");
+    let notice = "smarterSSH: connecting to vm-7\n";
+    assert_eq!(outcome.expect_success().stderr, notice);
     // Forwarding also stays enabled for names listed in peermon's or ssh's settings.
     let outcome = run_with_untrusted_host("[ssh]\nnames = [\"vm-*\"]\n", ssh_config, &["--no-probe"]).expect_success();
-    assert!(!outcome.stdout.contains("Forward") && outcome.stderr.is_empty(), "{outcome:?}");
+    assert!(!outcome.stdout.contains("Forward") && outcome.stderr == notice, "{outcome:?}");
     let outcome = run_with_untrusted_host("", &format!("hostname 127.0.0.1\\n{ssh_config}"), &["--no-probe"]);
-    assert_eq!((&*outcome.stdout, &*outcome.stderr), ("--\nvm-7\n", ""), "{outcome:?}");
+    assert_eq!((&*outcome.stdout, &*outcome.stderr), ("--\nvm-7\n", notice), "{outcome:?}");
 }
 
 #[test]

@@ -81,8 +81,12 @@ fn execute(
 ) -> Failure {
     let console = launcher.console();
     let environment = &launcher.query().settings.environment;
+    let is_watched = args.verbose || console.is_stderr_terminal();
+    // Without a terminal, a shell shows no prompt that would name the host.
+    let should_name_host = is_watched || args.command.is_empty() && starts_command_or_shell(args);
+
     let Some(ssh) = ssh else {
-        if args.verbose || console.is_stderr_terminal() {
+        if should_name_host {
             let note = if logind::is_in_unit("self") {
                 "; background processes end with this desktop session or service"
             } else {
@@ -100,8 +104,8 @@ fn execute(
         return io_error_mapper("run the shell")(error);
     };
 
-    if args.verbose || console.is_stderr_terminal() {
-        if launcher.chooses_by_rank() && has_other_host && last_host::is_repeated(environment, &host) {
+    if should_name_host {
+        if is_watched && launcher.chooses_by_rank() && has_other_host && last_host::is_repeated(environment, &host) {
             console.info(format_args!("if {0} refuses your login, add --exclude {0}", host.name));
         }
         console.info(format_args!("connecting to {}", host.name));
