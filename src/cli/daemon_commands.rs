@@ -72,15 +72,19 @@ pub(crate) fn start_worker(collector_port: u16) -> Option<String> {
         return None;
     }
 
-    let used_ports: Vec<u16> = udp::list_sockets().iter().map(|socket| socket.port).collect();
-    let port =
-        (SECOND_GOSSIP_PORT..u16::MAX).find(|port| !used_ports.contains(port) && !used_ports.contains(&(port + 1)))?;
+    let port = free_gossip_port(SECOND_GOSSIP_PORT);
     let arguments = format!("daemon -p {port} -l {} -f seeds --detach", free_client_port());
     let start = match scope {
         DaemonScope::System => shell::peermon_as_root(&arguments),
         DaemonScope::User => format!("peermon {arguments}"),
     };
     Some(format!("echo 127.0.0.1:{collector_port} >>seeds && {start}"))
+}
+
+/// The lowest gossip port from `first` on that is unused, as is the one after it.
+pub(crate) fn free_gossip_port(first: u16) -> u16 {
+    let used_ports: Vec<u16> = udp::list_sockets().iter().map(|socket| socket.port).collect();
+    (first..u16::MAX).find(|port| !used_ports.contains(port) && !used_ports.contains(&(port + 1))).unwrap_or(first)
 }
 
 /// An unused client port for a second daemon.

@@ -41,6 +41,7 @@ use tracing::{error, info, warn};
 use crate::config::paths::{DaemonScope, RuntimeDirs};
 use crate::config::sharing::UserOrGroup;
 use crate::config::{DaemonConfigSources, DaemonSettings};
+use crate::model::DaemonStatus;
 use crate::os::net::addresses;
 use crate::os::process::privileges;
 use crate::os::process::restarts::FailedStartCounter;
@@ -76,6 +77,8 @@ pub struct StartOptions {
     pub detached: bool,
     /// Whether its stderr is systemd's journal, which adds the time to each line and takes a priority.
     pub logs_to_journal: bool,
+    /// A running daemon of this machine that is listed as a loopback seed.
+    pub local_seed: Option<DaemonStatus>,
 }
 
 /// Candidate directories for the client socket, in order of preference.

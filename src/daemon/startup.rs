@@ -22,7 +22,7 @@ use crate::config::paths::DaemonScope;
 use crate::config::seeds::HostAddress;
 use crate::config::sharing::UserOrGroup;
 use crate::config::values::Port;
-use crate::model::{HostName, HostNameError, NetworkList};
+use crate::model::{DaemonStatus, HostName, HostNameError, NetworkList};
 use crate::os::clock;
 use crate::os::fs::runtime::{self, ClientListenSocket, PidFile, SocketAccess, SocketSetupError};
 use crate::os::net::shared_socket;
@@ -152,7 +152,7 @@ impl StartupResources {
         drop_privileges(settings.scope, target_account)?;
 
         let InitialConfig { seed_hosts, allowed_networks, keyring, address_tracker } =
-            InitialConfig::read(settings, name.clone())?;
+            InitialConfig::read(settings, name.clone(), options.local_seed.as_ref())?;
         let socket_result = match create_dir_result {
             Some(create_dir_result) => {
                 create_dir_result.and_then(|sole_runtime_dir| create_client_socket(settings, sole_runtime_dir))
@@ -173,13 +173,29 @@ struct InitialConfig {
 }
 
 impl InitialConfig {
-    fn read(settings: &DaemonSettings, name: HostName) -> Result<Self, StartError> {
+    fn read(settings: &DaemonSettings, name: HostName, local_seed: Option<&DaemonStatus>) -> Result<Self, StartError> {
         let seed_hosts = read_seeds(settings)?;
         let allowed_networks = read_valid_ips(settings)?;
         let keyring = read_keyring(settings)?;
         let seeds = seeds::ip_literal_seeds(&seed_hosts);
-        let address_tracker =
-            AddressTracker::new(clock::now(), settings, seeds, allowed_networks.clone(), name, keyring.key_ids())?;
+
+        // Daemons on loopback and on the network reject each other's addresses, so follow the seed. Without a key, a
+        // daemon is never the first to advertise a network address.
+        let may_leave_loopback = match local_seed {
+            Some(seed) if seed.waits_for.is_none() => {
+                !seed.address.is_loopback() && (keyring.has_secret_key() || !seed.keyed)
+            }
+            Some(_) | None => keyring.has_secret_key(),
+        };
+        let address_tracker = AddressTracker::new(
+            clock::now(),
+            settings,
+            seeds,
+            allowed_networks.clone(),
+            name,
+            keyring.key_ids(),
+            may_leave_loopback,
+        )?;
         Ok(Self { seed_hosts, allowed_networks, keyring, address_tracker })
     }
 }
@@ -189,7 +205,7 @@ pub(super) fn check_config(settings: &DaemonSettings) -> Result<(), StartError> 
     let target_account = account_to_switch_to(settings.scope)?;
     let name = host_name(settings)?;
     drop_privileges(settings.scope, target_account)?;
-    InitialConfig::read(settings, name).map(|files| files.address_tracker.warn_if_no_address())
+    InitialConfig::read(settings, name, None).map(|files| files.address_tracker.warn_if_no_address())
 }
 
 impl Listeners {

@@ -5,14 +5,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::check::DoctorCheck;
-use super::files::ConfigFiles;
+use super::files::{ConfigFiles, KeyStatus};
 use super::input::DoctorInput;
 use crate::cli::daemon_commands::LOOPBACK_ADVICE;
 use crate::cli::demo;
 use crate::cli::render::doctor::Finding;
 use crate::config::DaemonSettings;
 use crate::daemon;
-use crate::model::NetworkList;
+use crate::model::{NetworkList, SeedState};
 use crate::os::net::addresses::{self, AddressRequirements, LocalAddress};
 use crate::os::net::links::LinkState;
 use crate::os::shell;
@@ -46,6 +46,11 @@ pub(crate) fn check_address(input: &DoctorInput, config_files: &ConfigFiles) -> 
     if let Ok(running_daemon) = &input.running_daemon
         && let Some(reason) = &running_daemon.status.waits_for
     {
+        let mut seeds = running_daemon.checkup.iter().flat_map(|checkup| &checkup.seeds);
+        if addresses::has_only_loopback() && seeds.all(|seed| seed.state == SeedState::Own) {
+            return DoctorCheck::Address
+                .ok(format!("this machine has no network, so the daemon serves only this host; {LOOPBACK_ADVICE}"));
+        }
         return DoctorCheck::Address.fail(
             format!("no address is advertised yet: {reason}"),
             format!(
@@ -103,6 +108,7 @@ fn predict_advertised_address(settings: &DaemonSettings, config_files: &ConfigFi
         peers: &peers,
         has_unresolved_seeds: is_unresolved,
         allowlist: allowed_networks,
+        may_leave_loopback: matches!(config_files.key, Ok(KeyStatus::Keys(_))),
         ..AddressRequirements::default()
     };
 
@@ -133,9 +139,9 @@ fn evaluate_address(
         );
     }
     if address.is_loopback() {
-        return DoctorCheck::Address.fail(
+        return DoctorCheck::Address.warn(
             format!("advertises loopback address {address} because its seeds or allowed addresses are all on loopback"),
-            format!("set advertise = \"IP\" under [host] in peermon.toml (see ip address), then {restart_command}"),
+            format!("to reach other hosts, use a key and set advertise = \"IP\" under [host] in peermon.toml, then {restart_command}"),
         );
     }
 
@@ -233,7 +239,7 @@ mod tests {
             "on virbr0, a bridge for containers",
         );
         assert_finding("192.0.2.1", false, None, None, CheckVerdict::Fail, "no interface of this host has it");
-        assert_finding("127.0.0.1", false, Some("lo"), None, CheckVerdict::Fail, "all on loopback");
+        assert_finding("127.0.0.1", false, Some("lo"), None, CheckVerdict::Warn, "all on loopback");
         assert_finding("127.0.0.3", true, None, None, CheckVerdict::Warn, "configured to use loopback");
         assert_finding("0.0.0.0", false, None, None, CheckVerdict::Skip, "no address is advertised");
     }

@@ -9,7 +9,8 @@ use crate::config::{DaemonSettings, Environment};
 use crate::os::process::processes;
 use crate::os::shell;
 
-const OTHER_PORTS_HINT: &str = "to run a second daemon, give it other ports and a key from 'peermon keygen FILE': --user -p PORT -l PORT --key-file FILE";
+/// For a user who cannot read the running daemon's key.
+const OWN_NETWORK_HINT: &str = "to start a separate network, use other ports and a key from 'peermon keygen FILE': --user -p PORT -l PORT --key-file FILE";
 
 /// The error to report if a running daemon has one of the ports in `settings`.
 pub(super) fn find(settings: &DaemonSettings, environment: &Environment) -> Option<Failure> {
@@ -30,17 +31,16 @@ pub(super) fn find(settings: &DaemonSettings, environment: &Environment) -> Opti
     let RunningDaemon { pid, port, client_port, .. } = daemon;
     let name = if daemon.is_private { "your private daemon" } else { "the system daemon" };
     let message = format!("{name} is already running (process {pid}, port {port}, client port {client_port})");
-    if port.abs_diff(settings.port.get()) > 1 && client_port == settings.client_port {
-        let hint =
-            format!("a second daemon also needs its own client port: -l {}", daemon_commands::free_client_port());
-        return Some(Failure::new(Exit::Usage, message, hint));
+    if port != settings.port.get() || client_port != settings.client_port {
+        return Some(Failure::new(Exit::Usage, message, daemon.other_ports_hint(settings)));
     }
 
+    let alternative = if daemon.is_private { daemon.other_ports_hint(settings) } else { OWN_NETWORK_HINT.to_owned() };
     let hint = match (settings.is_monitor_only, daemon.is_collector) {
         (true, false) => format!("to make it a collector, {}", daemon.collector_commands(true)),
         (false, true) => format!("it is a collector; to make it accept work, {}", daemon.collector_commands(false)),
-        (true, true) => format!("it is a collector already; {OTHER_PORTS_HINT}"),
-        (false, false) => format!("inspect it with 'peermon status'; {OTHER_PORTS_HINT}"),
+        (true, true) => format!("it is a collector already; {alternative}"),
+        (false, false) => format!("inspect it with 'peermon status'; {alternative}"),
     };
     Some(Failure::new(Exit::Usage, message, hint))
 }
@@ -61,7 +61,7 @@ fn other_user_failure(error: &ClientError, client_port: Port) -> Option<Failure>
 
     let owner = processes::user_name(uid);
     let message = format!("user {owner} is using client port {client_port}, probably for a private daemon");
-    Some(Failure::new(Exit::Usage, message, OTHER_PORTS_HINT))
+    Some(Failure::new(Exit::Usage, message, OWN_NETWORK_HINT))
 }
 
 struct RunningDaemon {
@@ -84,6 +84,22 @@ impl RunningDaemon {
             is_private: client.checkup()?.private,
             is_collector: table.hosts.iter().any(|host| host.id == table.own && host.collector),
         })
+    }
+
+    /// Suggests free ports in place of those in `settings` that this daemon has.
+    fn other_ports_hint(&self, settings: &DaemonSettings) -> String {
+        let client_option = format!("-l {}", daemon_commands::free_client_port());
+        if self.port.abs_diff(settings.port.get()) > 1 {
+            return format!("a second daemon also needs its own client port: {client_option}");
+        }
+
+        let hint = format!(
+            "each daemon uses two ports, this one {} and {}; for a second daemon, try -p {}",
+            self.port,
+            self.port.saturating_add(1),
+            daemon_commands::free_gossip_port(self.port)
+        );
+        if self.client_port == settings.client_port { format!("{hint} {client_option}") } else { hint }
     }
 
     /// The instruction to set `host.collector` and restart this daemon.

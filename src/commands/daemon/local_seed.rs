@@ -1,4 +1,4 @@
-//! Lets `--detach` wait for a seed on the same machine, so that the next command finds the new daemon there.
+//! Finds a seed on the same machine. A new daemon follows its choice of address, and `--detach` waits until they meet.
 
 use std::thread;
 use std::time::Instant;
@@ -11,6 +11,14 @@ use crate::config::seeds::{self, HostAddress};
 use crate::config::{AllowedFileTypes, DaemonSettings, Environment};
 use crate::model::{DaemonStatus, HostView};
 
+/// The status of a daemon that is listed as a loopback seed, if the new daemon has to choose an address.
+pub(super) fn status(settings: &DaemonSettings, environment: &Environment) -> Option<DaemonStatus> {
+    if settings.advertise.is_some() || settings.interface.is_some() {
+        return None;
+    }
+    find_local_seed(settings, environment).map(|(_, status)| status)
+}
+
 /// Waits until a daemon that is listed as a loopback seed knows the daemon with these `settings`.
 pub(super) fn wait_until_joined(settings: &DaemonSettings, environment: &Environment, console: &Console) {
     let Some((mut client, seed)) = find_local_seed(settings, environment) else { return };
@@ -18,12 +26,9 @@ pub(super) fn wait_until_joined(settings: &DaemonSettings, environment: &Environ
         return console.warn(format_args!("the daemon on port {} has no address; {LOOPBACK_ADVICE}", seed.port));
     }
 
-    // The new daemon advertises loopback until it has learned the seed's address.
-    let has_fixed_address = settings.advertise.is_some() || settings.interface.is_some();
     let is_new_daemon = |host: &HostView| {
-        let has_final_address = has_fixed_address || host.address.is_loopback() == seed.address.is_loopback();
         let has_metrics = host.state.is_available() && host.load1_hundredths.is_some() && host.cores.is_some();
-        host.port == settings.port.get() && has_final_address && has_metrics
+        host.port == settings.port.get() && has_metrics
     };
 
     let start_time = Instant::now();
@@ -40,7 +45,7 @@ pub(super) fn wait_until_joined(settings: &DaemonSettings, environment: &Environ
 }
 
 fn find_local_seed(settings: &DaemonSettings, environment: &Environment) -> Option<(Client, DaemonStatus)> {
-    // A pipe can be read only once, and the daemon has done that.
+    // A pipe can be read only once, and the daemon needs it.
     let path = settings.seeds.path();
     if !path.is_file() {
         return None;

@@ -81,6 +81,7 @@ pub(super) fn run(args: &DaemonArgs, console: &Console) -> Result<Exit, Failure>
         proc_root: args.proc_root.clone(),
         shared_accounts: args.share.clone(),
         detached,
+        local_seed: local_seed::status(&settings, &environment),
         logs_to_journal: journal::is_stderr_journal_stream(env::var_os("JOURNAL_STREAM").as_deref()),
     };
     if env::var_os(EXIT_ON_STDIN_EOF_VAR).is_some() {

@@ -61,6 +61,7 @@ pub(crate) struct AddressTracker {
     interval: Duration,
     allowed_networks: NetworkList,
     seeds: ResolvedSeeds,
+    may_leave_loopback: bool,
     identity: Identity,
     state: AdvertisingState,
     unresponsive_ip_family: Option<Family>,
@@ -111,6 +112,7 @@ impl AddressTracker {
         allowed_networks: NetworkList,
         name: HostName,
         key_ids: Vec<u8>,
+        may_leave_loopback: bool,
     ) -> Result<Self, IdentityError> {
         let preference = address_preference(settings);
         let port = settings.port.get();
@@ -129,6 +131,7 @@ impl AddressTracker {
             interval,
             allowed_networks,
             seeds,
+            may_leave_loopback,
             identity,
             state,
             unresponsive_ip_family: None,
@@ -375,6 +378,7 @@ impl AddressTracker {
             allowlist: self.allowed_networks.clone(),
             current_address: advertised_address,
             unresponsive_family: self.unresponsive_ip_family,
+            may_leave_loopback: self.may_leave_loopback,
         };
         addresses::choose_advertised_addresses(&self.preference, &requirements, self.identity.endpoint.port)
     }

@@ -14,7 +14,7 @@ use crate::daemon::sensors::external::ExternalFacts;
 use crate::facts::{Gpus, HostFacts, SchedulingPolicy, host_view_from_row};
 use crate::model::job::{JobId, Resources};
 use crate::model::job_list::{HostJobs, JobGroupAttributes, JobListMessage, JobScope, Viewer};
-use crate::model::{Destination, HostName, HostView, Message, NodeId, Timestamp};
+use crate::model::{Destination, HostName, HostState, HostView, Message, NodeId, Timestamp};
 use crate::os::{clock, entropy};
 use crate::scheduler::reservation::ledger::RunningJob;
 use crate::scheduler::reservation::local_queue::WaitingJob;
@@ -107,7 +107,8 @@ impl JobListService {
                 }
             } else if host.state.is_available() {
                 queried_hosts.push((host.id, host.name));
-            } else {
+            } else if !host.collector || host.state != HostState::Left {
+                // Jobs outlive a worker's daemon, but none runs on a collector.
                 collected_jobs.peers.push((host.name, None));
             }
         }

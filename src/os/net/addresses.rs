@@ -53,6 +53,8 @@ pub struct AddressRequirements<'a> {
     pub current_address: Option<IpAddr>,
     /// An address family that gets no replies while the other one does.
     pub unresponsive_family: Option<Family>,
+    /// Whether to advertise the machine's network address even if all peers are on loopback.
+    pub may_leave_loopback: bool,
 }
 
 /// The addresses to advertise.
@@ -206,13 +208,19 @@ fn auto_select_address(
     requirements: &AddressRequirements<'_>,
     source: impl Fn(SocketAddr) -> Option<IpAddr>,
 ) -> Result<IpAddr, AdvertiseError> {
-    let AddressRequirements { peers, has_unresolved_seeds, allowlist, current_address, unresponsive_family } =
+    let AddressRequirements { peers, has_unresolved_seeds, allowlist, current_address, unresponsive_family, .. } =
         requirements;
     let is_loopback_only_cluster = allowlist.is_loopback_only()
         || !has_unresolved_seeds
             && !peers.is_empty()
             && peers.iter().all(|peer| peer.ip().to_canonical().is_loopback());
     if is_loopback_only_cluster {
+        if requirements.may_leave_loopback
+            && let Some(address) = default_address(interface_ips, requirements, &source)
+            && allowlist.accepts(address)
+        {
+            return Ok(address);
+        }
         return Ok(peers.iter().find_map(|peer| source(*peer)).unwrap_or(Ipv4Addr::LOCALHOST.into()));
     }
 
@@ -238,28 +246,36 @@ fn auto_select_address(
         return Ok(*address);
     }
 
-    let usable_addresses = || interface_ips.iter().filter(|local| local.is_usable());
+    let has_network = interface_ips.iter().any(LocalAddress::is_usable);
     match (has_unresolved_seeds, peers.first()) {
-        (true, _) if usable_addresses().next().is_some() => return Err(AdvertiseError::Unresolved),
-        (false, Some(peer)) if usable_addresses().next().is_some() => return Err(AdvertiseError::NoRoute(*peer)),
-        (true, _) | (false, Some(_)) => return Err(AdvertiseError::NoNetwork),
-        (false, None) => {}
+        (true, _) if has_network => Err(AdvertiseError::Unresolved),
+        (false, Some(peer)) if has_network => Err(AdvertiseError::NoRoute(*peer)),
+        (true, _) | (false, Some(_)) => Err(AdvertiseError::NoNetwork),
+        (false, None) => default_address(interface_ips, requirements, &source).ok_or(AdvertiseError::NoNetwork),
     }
+}
 
-    let local_ips_on_default_route =
-        DEFAULT_ROUTE_PROBE_ADDRESSES.iter().filter_map(|text| source(text.parse().ok()?)).filter(is_suitable);
-    let external_ips_on_default_route =
-        local_ips_on_default_route.filter(|address| link_state_of(*address) == Some(LinkState::External));
-    let external_addresses =
-        usable_addresses().filter(|local| local.link_state == LinkState::External).map(|local| local.address);
-    let mut candidates: Vec<IpAddr> = external_ips_on_default_route.chain(external_addresses).collect();
+/// The address of the default route, or else the first usable one.
+fn default_address(
+    interface_ips: &[LocalAddress],
+    requirements: &AddressRequirements<'_>,
+    source: &impl Fn(SocketAddr) -> Option<IpAddr>,
+) -> Option<IpAddr> {
+    let usable = interface_ips.iter().filter(|local| local.is_usable());
+    let external: Vec<IpAddr> =
+        usable.clone().filter(|local| local.link_state == LinkState::External).map(|local| local.address).collect();
+    let on_default_route = DEFAULT_ROUTE_PROBE_ADDRESSES.iter().filter_map(|text| source(text.parse().ok()?));
+
+    let mut candidates: Vec<IpAddr> = on_default_route.filter(|address| external.contains(address)).collect();
+    candidates.extend(external);
     // A host that had a better address waits for it, since a lost lease usually returns.
-    if current_address.is_none() {
-        candidates.extend(usable_addresses().map(|local| local.address));
-    }
+    let usable_addresses = usable.map(|local| local.address);
+    candidates.extend(
+        usable_addresses.filter(|address| requirements.current_address.is_none_or(|current| current == *address)),
+    );
 
-    candidates.sort_by_key(|address| !allowlist.accepts(*address));
-    candidates.first().copied().ok_or(AdvertiseError::NoNetwork)
+    candidates.sort_by_key(|address| !requirements.allowlist.accepts(*address));
+    candidates.first().copied()
 }
 
 fn secondary_addresses(interface_ips: &[LocalAddress], advertised: IpAddr) -> Vec<IpAddr> {

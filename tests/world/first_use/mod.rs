@@ -76,6 +76,25 @@ fn hints_connect_daemons_without_a_network() {
 }
 
 #[test]
+fn local_daemons_are_listed_once() {
+    check_scenario("workers_with_collector");
+}
+
+#[test]
+fn workers_with_loopback_seeds_are_published() {
+    if skip::unless_installed(&["/usr/sbin/named", "/usr/bin/dig"]) {
+        return;
+    }
+    check_scenario("workers_without_collector");
+}
+
+#[test]
+fn trials_stay_on_loopback() {
+    check_scenario("keyless_workers");
+    check_scenario("collector_on_loopback");
+}
+
+#[test]
 fn container_with_same_name_needs_ssh() {
     check_scenario("worker_in_container");
 }

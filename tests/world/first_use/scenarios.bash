@@ -45,8 +45,8 @@ lone_host() {
     [ ! -s "$LAB_DIR/stderr.log" ]
     exits 0 smarterSSH -- id -un
     stdout_has "^$user$"
-    exits 0 sh -c 'peermon doctor | grep sshd'
-    stdout_has 'none is needed'
+    doctor_has_no_advice
+    stdout_has 'sshd.*none is needed'
     exits 0 peermon show
     stdout_has box
     eventually exits 0 peermon history
@@ -218,7 +218,8 @@ loopback_pair() {
     exits 125 smarterSSH -- hostname
     stderr_has "$advice"
     for port in 1982 1981; do
-        exits 1 peermon doctor -p $port
+        # Only the second daemon has a seed to miss.
+        exits $((port == 1982)) peermon doctor -p $port
         stdout_has "$advice"
         omits firewall cat "$LAB_DIR/stdout.log"
         exits 0 peermon daemon --stop -l $port
@@ -230,6 +231,66 @@ loopback_pair() {
     stdout_has '^box$'
     doctor_has_no_advice
     doctor_has_no_advice -p 1982
+}
+
+# start_workers OPTION...: three at once, each seeded with the one before it.
+start_workers() {
+    local n
+    for n in 1 2 3; do
+        echo "127.0.0.1:$((1286 + 2 * n))" >seeds$n
+        as_user peermon daemon -p $((1288 + 2 * n)) -l $((1981 + n)) -f seeds$n --name worker$n "$@" &>"$LAB_DIR/worker$n.log" &
+    done
+}
+
+has_three_workers() { exits 0 peermon query --count -p "$1" && stdout_has '^3$'; }
+
+# workers_list ROWS ADDRESS
+workers_list() {
+    local n
+    for n in 1 2 3; do
+        eventually has_three_workers $((1981 + n))
+        grep -q "started: worker$n at $2:" "$LAB_DIR/worker$n.log"
+        exits 0 peermon query --all --fields address --output csv -p $((1981 + n))
+        same "$(tail -n +2 "$LAB_DIR/stdout.log" | uniq -c | xargs)" "$1 $2"
+    done
+}
+
+workers_with_collector() {
+    exits 0 peermon daemon -p 1288 -c --detach
+    exits 2 peermon daemon -p 1289 -l 1982
+    stderr_has '^hint: .*1289.* -p 1290$'
+    omits key cat "$LAB_DIR/stderr.log"
+
+    start_workers
+    eventually has_three_workers 1981
+    for port in 1982 1983 1984; do eventually exits 0 peermon show box -p $port; done
+    workers_list 4 10.9.8.7
+
+    exits 0 peermon daemon --stop
+    eventually exits 0 sh -c 'peermon query --all --output csv -p 1982 | grep -w left'
+    omits 'did not answer' as_user peermon jobs -p 1982
+}
+
+workers_without_collector() {
+    start_name_server
+    start_workers
+    workers_list 3 10.9.8.7
+    eventually exits 0 "${dns_update[@]}" --port 1983
+    same "$(dig +short @127.0.0.1 peermon.cs.example.edu)" 10.9.8.7
+    exits 0 peermon doctor -p 1983
+}
+
+keyless_workers() {
+    start_workers --user
+    workers_list 3 127.0.0.1
+    exits 0 peermon doctor -p 1983
+}
+
+collector_on_loopback() {
+    exits 0 peermon daemon -p 1288 -c --advertise 127.0.0.1 --detach
+    add_worker
+    exits 0 peermon query --fields address --output csv
+    stdout_has 127.0.0.1
 }
 
 # The container shares the machine's name, network and files.
