@@ -489,7 +489,7 @@ fn unrunnable_ssh_client_exits_126_or_127() {
     let daemon = FakeDaemon::with_hosts(lab());
     let run = |ssh: &str| -> Outcome {
         let mut command = sandbox.peermon("ssh --no-probe --socket");
-        command.arg(daemon.socket()).env("PEERMON_SSH", ssh).output().unwrap().into()
+        command.arg(daemon.socket()).args(["--", "true"]).env("PEERMON_SSH", ssh).output().unwrap().into()
     };
     check_failure(&run("/no/such/ssh"), 127, "ssh client not found (tried /no/such/ssh)", "openssh-client");
     check_failure(&run("/etc/passwd"), 126, "cannot run /etc/passwd", "PEERMON_SSH");

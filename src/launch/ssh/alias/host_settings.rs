@@ -149,7 +149,7 @@ fn proxy(config: &EffectiveConfig) -> Option<&str> {
 
 /// Whether the proxy is the alias itself, which would then call itself without end.
 fn is_reached_through(alias: &str, config: &EffectiveConfig) -> bool {
-    proxy(config).is_some_and(|proxy| proxy.split([' ', ',', '@', ':', '/', '"', '\'']).any(|word| word == alias))
+    proxy(config).is_some_and(|proxy| proxy.split([' ', ',', '@', ':', '"', '\'']).any(|word| word == alias))
 }
 
 /// The lines that give `keyword` the value that it has for the host `name`. `ssh -G` prints values without quotes.
