@@ -10,7 +10,9 @@ use super::mounts::MountTable;
 pub struct DiskUsage {
     /// The space available to unprivileged users.
     pub free_bytes: u64,
-    /// The share of their space that is used, rounded down.
+    /// The space in use. For a ZFS dataset, it excludes children and snapshots.
+    pub used_bytes: u64,
+    /// The share of the usable space that is used, rounded down.
     pub used_percent: u8,
     /// The same for inodes, or 0 if the file system has no limit.
     pub used_inodes_percent: u8,
@@ -21,11 +23,12 @@ impl DiskUsage {
         let disk = stat_file_system(path).ok()?;
         // An image such as squashfs has no free space by design.
         if disk.blocks_available() == 0 && path == Path::new("/") && mounts.is_root_read_only() {
-            return Some(Self { free_bytes: 0, used_percent: 0, used_inodes_percent: 0 });
+            return Some(Self { free_bytes: 0, used_bytes: 0, used_percent: 0, used_inodes_percent: 0 });
         }
 
         Some(Self {
             free_bytes: disk.blocks_available().saturating_mul(disk.fragment_size()),
+            used_bytes: disk.blocks().saturating_sub(disk.blocks_free()).saturating_mul(disk.fragment_size()),
             used_percent: percent(disk.blocks().saturating_sub(disk.blocks_free()), disk.blocks_available()),
             used_inodes_percent: percent(disk.files().saturating_sub(disk.files_free()), disk.files_available()),
         })
@@ -38,13 +41,14 @@ impl DiskUsage {
 
         Some(Self {
             free_bytes: available_blocks.saturating_mul(block_size),
+            used_bytes: blocks.saturating_sub(free_blocks).saturating_mul(block_size),
             used_percent: percent(blocks.saturating_sub(free_blocks), available_blocks),
             used_inodes_percent: percent(inodes.saturating_sub(free_inodes), free_inodes),
         })
     }
 }
 
-fn percent(used: u64, available: u64) -> u8 {
+pub(super) fn percent(used: u64, available: u64) -> u8 {
     let total = u128::from(used) + u128::from(available);
     (100 * u128::from(used)).checked_div(total).unwrap_or(0) as u8
 }

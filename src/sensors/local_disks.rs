@@ -7,6 +7,7 @@ use super::disk_usage::DiskUsage;
 use super::machine::{LocalMachine, read};
 use super::mounts::Mountinfo;
 use super::source::ReadContext;
+use super::volumes::Volume;
 use crate::os::fs::fuse;
 
 /// Any other type may wait for a server, or is full by design, like squashfs and efivarfs.
@@ -24,9 +25,6 @@ const DISKS_MAX: usize = 64;
 /// Below `/run`. `peermon-home.service` writes it for the system daemon, whose unit hides `/home`.
 const HOME_REPORT: &str = "peermon-home/usage";
 
-/// Datasets are read one after another while their pool may be written to, so their free space can differ by this much.
-const SHARED_SPACE_TOLERANCE_BYTES: u64 = 1 << 20;
-
 /// File systems, nearest to the root first.
 pub type LocalDiskUsage = Vec<LocalDisk>;
 
@@ -37,27 +35,10 @@ pub struct LocalDisk {
     pub path: PathBuf,
     /// The pool of a ZFS dataset.
     pub pool: Option<String>,
+    /// Whether it holds a watched directory, which has its own warning.
+    pub is_watched: bool,
     /// How full it is.
     pub usage: DiskUsage,
-}
-
-impl LocalDisk {
-    /// The first of `disks` whose free space this one shares. A dataset at its own quota has less, and stands for itself.
-    #[must_use]
-    pub fn representative<'a>(&'a self, disks: &'a [Self]) -> &'a Self {
-        let mut datasets = disks.iter().filter(|disk| disk.pool == self.pool);
-        let is_limited_by_pool = self.pool.is_some() && !datasets.any(|disk| disk.has_more_space_than(self));
-
-        disks
-            .iter()
-            .filter(|disk| disk.pool == self.pool && (is_limited_by_pool || self.path.starts_with(&disk.path)))
-            .find(|disk| !disk.has_more_space_than(self) && !self.has_more_space_than(disk))
-            .unwrap_or(self)
-    }
-
-    fn has_more_space_than(&self, other: &Self) -> bool {
-        self.usage.free_bytes.saturating_sub(other.usage.free_bytes) >= SHARED_SPACE_TOLERANCE_BYTES
-    }
 }
 
 #[derive(Debug)]
@@ -85,14 +66,17 @@ impl LocalDisks {
         }
     }
 
-    /// The file systems without a watched directory, and the used percentage of the fullest of all local ones.
+    /// The file systems, and the used percentage of the fullest volume.
     pub fn read(&mut self, cx: &ReadContext<'_>) -> (LocalDiskUsage, Option<u8>) {
         if let Some(mounts) = self.mountinfo.fold_if_changed(cx, add_mount) {
             // Containers also mount single files.
-            let paths = select(&mounts, &self.watched_dirs, Path::is_dir);
-            self.mount_points = paths.iter().map(|path| (path.clone(), mounts[path].pool.clone())).collect();
+            let mut paths = select(&mounts, &self.watched_dirs, Path::is_dir);
             self.watched_mount_points = select_all(&mounts, Path::is_dir);
             self.watched_mount_points.retain(|path| !paths.contains(path));
+
+            paths.extend_from_slice(&self.watched_mount_points);
+            paths.sort_by_key(|path| path.components().count());
+            self.mount_points = paths.iter().map(|path| (path.clone(), mounts[path].pool.clone())).collect();
             self.is_home_hidden = mounts.get(Path::new("/home")).is_some_and(|mount| mount.is_hidden);
         }
 
@@ -100,17 +84,18 @@ impl LocalDisks {
             .mount_points
             .iter()
             .filter_map(|(path, pool)| {
-                Some(LocalDisk { path: path.clone(), pool: pool.clone(), usage: DiskUsage::read(path, cx.mounts)? })
+                let usage = DiskUsage::read(path, cx.mounts)?;
+                let is_watched = self.watched_mount_points.contains(path);
+                Some(LocalDisk { path: path.clone(), pool: pool.clone(), is_watched, usage })
             })
             .collect();
         if self.is_home_hidden
             && let Some(usage) = read_report(&self.home_report)
         {
-            disks.push(LocalDisk { path: "/home".into(), pool: None, usage });
+            disks.push(LocalDisk { path: "/home".into(), pool: None, is_watched: false, usage });
         }
 
-        let watched = self.watched_mount_points.iter().filter_map(|path| DiskUsage::read(path, cx.mounts));
-        let fullest = disks.iter().map(|disk| disk.usage).chain(watched).map(|usage| usage.used_percent).max();
+        let fullest = Volume::list(&disks).iter().map(|volume| volume.usage.used_percent).max();
         (disks, fullest)
     }
 }

@@ -53,7 +53,7 @@ pub enum Metric {
     Sshd,
     /// Free space in a directory, and the name under which it is reported.
     FreeSpace(Arc<str>, PathBuf),
-    /// Free space on the local file systems that hold none of these directories.
+    /// Free space on the local file systems. These directories have their own warnings.
     LocalDisks(Vec<PathBuf>),
 }
 
@@ -88,7 +88,7 @@ pub enum MetricValue {
     Sshd(SshdReading),
     /// A directory's name and the state of its file system.
     FreeSpace(Arc<str>, Option<DiskUsage>),
-    /// The state of the other local file systems, and the used percentage of the fullest of all local ones.
+    /// The state of the local file systems, and the used percentage of the fullest.
     LocalDisks(LocalDiskUsage, Option<u8>),
 }
 

@@ -32,6 +32,7 @@ mod sshd;
 mod tests;
 mod users;
 mod utmp;
+mod volumes;
 
 pub use container::Container;
 pub use disk_usage::DiskUsage;
@@ -42,3 +43,4 @@ pub use probe::MetricProbe;
 pub use reading::{Readings, Symptoms, sample};
 pub use source::{OpenFileLimit, ReadContext};
 pub use sshd::SshdReading;
+pub(crate) use volumes::Volume;

@@ -52,7 +52,7 @@ const AMD_CARDS: [(&str, u64, u32, u32); 4] =
 /// The mount point; the type, source and options; the free MiB; and the used percentage.
 type Disk = (&'static str, &'static str, u64, u8);
 
-const DISK_LAYOUTS: [(&str, &[Disk]); 5] = [
+const DISK_LAYOUTS: [(&str, &[Disk]); 6] = [
     (
         "desktop with snaps and a DVD",
         &[
@@ -74,6 +74,14 @@ const DISK_LAYOUTS: [(&str, &[Disk]); 5] = [
             ("srv/ada", "zfs tank/ada rw", 800_000, 85),
             ("srv/bob", "zfs tank/bob rw", 1000, 90),
             ("srv/bob/.zfs/snapshot/daily", "zfs tank/bob@daily ro", 0, 100),
+        ],
+    ),
+    (
+        "ZFS homes that all have quotas",
+        &[
+            ("ada", "zfs tank/ada rw", 1200, 88),
+            ("bob", "zfs tank/bob rw", 1100, 89),
+            ("eve", "zfs tank/eve rw", 1000, 90),
         ],
     ),
     (
@@ -212,7 +220,9 @@ impl Host {
         let mut host = Self::new(name);
         for &(dir, description, free_mib, used_percent) in disks {
             host.mount(dir, description);
-            let usage = DiskUsage { free_bytes: free_mib << 20, used_percent, used_inodes_percent: 10 };
+            let free_bytes = free_mib << 20;
+            let used_bytes = free_bytes * u64::from(used_percent) / u64::from(100 - used_percent).max(1);
+            let usage = DiskUsage { free_bytes, used_bytes, used_percent, used_inodes_percent: 10 };
             host.disks.insert(host.files.path(dir), usage);
         }
         host

@@ -11,7 +11,7 @@ use crate::facts::{
     Gpus, HealthCheckLevel, HealthCheckResult, HostFacts, TMP_DIR_NAME, disk_check_name, has_fact_program_error,
 };
 use crate::model::Timestamp;
-use crate::sensors::{DiskUsage, ROOT_DIR_NAME, Symptoms};
+use crate::sensors::{DiskUsage, ROOT_DIR_NAME, Symptoms, Volume};
 
 /// Most of the readings are not renewed more often.
 const UPDATE_PERIOD: Duration = Duration::from_secs(5);
@@ -135,19 +135,19 @@ impl Warnings {
     /// Uses the names of the disk check, whose own results take precedence.
     fn observe_disks(&mut self, symptoms: &Symptoms, percent: u32) {
         let limits = (percent.saturating_sub(DISK_MARGIN_PERCENT), percent);
-        for disk in symptoms.local_disks.iter() {
-            let (level, state) = disk_level(Some(disk.usage), limits);
+        for volume in Volume::list(&symptoms.local_disks) {
+            let (level, state) = disk_level(Some(volume.usage), limits);
             if level == Level::Good {
                 continue;
             }
 
-            let lacks_space = Level::of(disk.usage.used_percent, limits) == level;
-            let reported_disk = if lacks_space { disk.representative(&symptoms.local_disks) } else { disk };
-            let (name, dir) = describe_mount_point(&reported_disk.path);
-            self.observe(&name, level, SHORTAGE_DELAY, &format!("{dir} is {state}"));
+            let Some((name, subject)) = describe_volume(&volume) else { continue };
+            self.observe(&name, level, SHORTAGE_DELAY, &format!("{subject} is {state}"));
 
             // A dataset that reached its quota before its pool filled up has not recovered.
-            self.prolong(&describe_mount_point(&disk.path).0);
+            for disk in volume.members {
+                self.prolong(&describe_mount_point(&disk.path).0);
+            }
         }
 
         // `/` comes last and so supplies the message, because `/tmp` is often a part of it.
@@ -195,6 +195,15 @@ impl Warnings {
         warnings.sort_by_key(|warning| warning.reason.starts_with("disk."));
         warnings
     }
+}
+
+/// The warning's name and the subject of its message. `None` if a watched directory warns instead.
+fn describe_volume(volume: &Volume<'_>) -> Option<(String, String)> {
+    if let Some(pool) = volume.pool {
+        return Some((describe_mount_point(Path::new(pool)).0, format!("pool {pool}")));
+    }
+    let disk = volume.members.iter().find(|disk| !disk.is_watched)?;
+    Some(describe_mount_point(&disk.path))
 }
 
 /// The warning's name and the path for its message, such as `disk.mnt_data` and `/mnt/data`.
@@ -326,12 +335,18 @@ mod tests {
         }
     }
 
-    /// Takes each file system's mount point, free GiB and used percentage.
-    fn with_disks(pool: Option<&str>, disks: &[(&str, u64, u8)]) -> Symptoms {
-        let disks = disks.iter().map(|&(path, free_gib, used_percent)| LocalDisk {
+    /// Takes each file system's mount point, and its free and used GiB.
+    fn with_disks(pool: Option<&str>, disks: &[(&str, u64, u64)]) -> Symptoms {
+        let disks = disks.iter().map(|&(path, free_gib, used_gib)| LocalDisk {
             path: path.into(),
             pool: pool.map(str::to_owned),
-            usage: DiskUsage { free_bytes: free_gib << 30, used_percent, used_inodes_percent: 0 },
+            is_watched: path == "/",
+            usage: DiskUsage {
+                free_bytes: free_gib << 30,
+                used_bytes: used_gib << 30,
+                used_percent: (100 * used_gib / (used_gib + free_gib)) as u8,
+                used_inodes_percent: 0,
+            },
         });
         Symptoms { local_disks: disks.collect::<Vec<_>>().into(), ..Symptoms::default() }
     }
@@ -340,13 +355,18 @@ mod tests {
     fn shared_space_warns_once() {
         let zfs = Some("tank");
         let rows = [
-            ("full pool", zfs, [("/s", 0, 100), ("/s/a", 0, 100), ("/s/b", 0, 100)], "disk.s"),
-            ("nearly full pool", zfs, [("/s", 9, 0), ("/s/a", 9, 97), ("/s/b", 9, 99)], "disk.s"),
-            ("no mounted parent", zfs, [("/a", 0, 100), ("/b", 0, 100), ("/c", 0, 100)], "disk.a"),
+            ("full pool", zfs, [("/s", 0, 100), ("/s/a", 0, 100), ("/s/b", 0, 100)], "disk.tank"),
+            ("nearly full pool", zfs, [("/s", 9, 0), ("/s/a", 9, 97), ("/s/b", 9, 99)], "disk.tank"),
+            ("no mounted parent", zfs, [("/a", 0, 100), ("/b", 0, 100), ("/c", 0, 100)], "disk.tank"),
             ("parent's quota", zfs, [("/a", 900, 1), ("/s", 0, 100), ("/s/a", 0, 100)], "disk.s"),
             ("two quotas", zfs, [("/s", 900, 0), ("/s/a", 0, 100), ("/s/b", 0, 100)], "disk.s_a disk.s_b"),
-            ("quota and pool", zfs, [("/s", 9, 96), ("/s/a", 0, 100), ("/s/b", 9, 99)], "disk.s disk.s_a"),
-            ("separate disks", None, [("/a", 0, 100), ("/b", 0, 100), ("/b/c", 9, 99)], "disk.a disk.b disk.b_c"),
+            ("quota and pool", zfs, [("/s", 9, 96), ("/s/a", 0, 100), ("/s/b", 9, 99)], "disk.s_a disk.tank"),
+            ("separate disks", None, [("/a", 0, 100), ("/b", 0, 100), ("/b/c", 1, 99)], "disk.a disk.b disk.b_c"),
+            ("nested disks", None, [("/", 0, 100), ("/b", 0, 100), ("/b/c", 0, 100)], "disk.b disk.b_c"),
+            ("root in the pool", zfs, [("/", 9, 90), ("/a", 9, 50), ("/b", 9, 50)], "disk.tank"),
+            ("quotas fill the pool", zfs, [("/s", 9, 0), ("/s/a", 8, 99), ("/s/b", 7, 99)], "disk.tank"),
+            ("only quotas", zfs, [("/a", 10, 90), ("/b", 9, 91), ("/c", 8, 92)], ""),
+            ("small root quota", zfs, [("/s", 1, 1), ("/s/a", 900, 900), ("/s/b", 900, 900)], ""),
         ];
         for (situation, pool, disks, expected) in rows {
             let names = hold(&mut Warnings::default(), 600, &with_available_mib(9000), &with_disks(pool, &disks));
@@ -355,10 +375,24 @@ mod tests {
     }
 
     #[test]
+    fn equal_homes_add_up() {
+        let paths: Vec<String> = (0..30).map(|number| format!("/home/user{number}")).collect();
+        let homes: Vec<_> = paths.iter().map(|path| (path.as_str(), 90, 97)).collect();
+        let symptoms = with_disks(Some("tank"), &homes);
+        assert_eq!(Volume::list(&symptoms.local_disks)[0].usage.used_percent, 97);
+
+        let mut warnings = Warnings::default();
+        assert_eq!(hold(&mut warnings, 600, &with_available_mib(9000), &symptoms), "disk.tank");
+        assert_eq!(warnings.current()[0].name_and_message().1, "pool tank is nearly full");
+    }
+
+    #[test]
     fn full_pool_ends_no_quota_warning() {
         let mut warnings = Warnings::default();
-        for (free_gib, percent, expected) in [(900, 0, "disk.s_a"), (0, 100, "disk.s disk.s_a"), (900, 0, "disk.s_a")] {
-            let symptoms = with_disks(Some("tank"), &[("/s", free_gib, percent), ("/s/a", 0, 100)]);
+        for (free_gib, used_gib, expected) in
+            [(900, 0, "disk.s_a"), (0, 100, "disk.s_a disk.tank"), (900, 0, "disk.s_a")]
+        {
+            let symptoms = with_disks(Some("tank"), &[("/s", free_gib, used_gib), ("/s/a", 0, 100)]);
             assert_eq!(hold(&mut warnings, 600, &with_available_mib(9000), &symptoms), expected);
         }
     }
@@ -382,15 +416,20 @@ mod tests {
         facts.load.load1_hundredths = Some(900);
         add_fact_program_error("licences: timed out", &mut facts);
         let disk = |used_percent, used_inodes_percent| {
-            Some(DiskUsage { free_bytes: 1 << 30, used_percent, used_inodes_percent })
+            Some(DiskUsage { free_bytes: 1 << 30, used_bytes: 0, used_percent, used_inodes_percent })
         };
         let symptoms = Symptoms {
             pressure: Pressure { cpu: 0, memory: 30, io: 60 },
             is_throttled: true,
             last_oom_kill_at: Some(Timestamp::default()),
             disks: [("/".into(), disk(96, 1)), ("data".into(), disk(1, 100)), ("home".into(), disk(94, 94))].into(),
-            local_disks: vec![LocalDisk { path: "/mnt/raw data".into(), pool: None, usage: disk(99, 1).unwrap() }]
-                .into(),
+            local_disks: vec![LocalDisk {
+                path: "/mnt/raw data".into(),
+                pool: None,
+                is_watched: false,
+                usage: disk(99, 1).unwrap(),
+            }]
+            .into(),
             ..Symptoms::default()
         };
 
