@@ -161,7 +161,11 @@ impl CoreThread {
                         self.transport.run_membership_actions();
                     }
                     CoreCommand::Seeds(seeds) => self.set_seeds(seeds),
-                    CoreCommand::Stop => return self.transport.handle_input(NodeInput::Leave),
+                    CoreCommand::Stop => {
+                        // A peer that has left since the previous sample would otherwise count as dead later.
+                        self.send_history_sample(clock::now());
+                        return self.transport.handle_input(NodeInput::Leave);
+                    }
                 }
             }
 
@@ -348,17 +352,8 @@ impl CoreThread {
             housekeeping.next_address_scan_time = now.after(interval);
         }
 
-        if let Some(mut feed) = self.history.take_if(|feed| feed.next_sample_time <= now) {
-            let summary = self.transport.membership.node().summary(now);
-            feed.send(HistorySample {
-                silence: summary.last_heard.unwrap_or_default(),
-                is_isolated: summary.isolated || self.address_tracker.no_address_reason().is_some(),
-                oom_kills: feed.oom_kills.count,
-                taken_at: now,
-                local_id: self.transport.membership.node().id(),
-                rows: self.current_rows(now),
-            });
-            self.history = Some(feed);
+        if self.history.as_ref().is_some_and(|feed| feed.next_sample_time <= now) {
+            self.send_history_sample(now);
         }
 
         if housekeeping.next_rejection_log_time <= now {
@@ -376,6 +371,20 @@ impl CoreThread {
             housekeeping.next_watchdog_time = now.after(interval);
             notify::ping_watchdog();
         }
+    }
+
+    fn send_history_sample(&mut self, now: Timestamp) {
+        let Some(mut feed) = self.history.take() else { return };
+        let summary = self.transport.membership.node().summary(now);
+        feed.send(HistorySample {
+            silence: summary.last_heard.unwrap_or_default(),
+            is_isolated: summary.isolated || self.address_tracker.no_address_reason().is_some(),
+            oom_kills: feed.oom_kills.count,
+            taken_at: now,
+            local_id: self.transport.membership.node().id(),
+            rows: self.current_rows(now),
+        });
+        self.history = Some(feed);
     }
 
     /// Whether the seed names should be resolved frequently, because this host cannot reach its peers.

@@ -129,7 +129,7 @@ impl HostRingBuffers {
         column
     }
 
-    /// The last ten minutes and the last day up to `step`.
+    /// The last ten minutes and the last day up to `step`. A cell is dated by its start.
     pub fn to_spans(&self, step: u64, aggregates: usize, ended_seconds: u64) -> (HistorySpan, HistorySpan) {
         let first = self.first_step.max((step + 1).saturating_sub(RECENT_SAMPLE_COUNT as u64));
         let current_aggregate_index = step / STEPS_PER_CELL;
@@ -141,7 +141,9 @@ impl HostRingBuffers {
             let sample = |step| metric.decode_rounded(column.recent[ring_index(step, RECENT_SAMPLE_COUNT)]);
             metric.series((first..=step).map(sample).collect(), Vec::new())
         });
-        let day = self.build_history_span(step_seconds * STEPS_PER_CELL as u32, ended_seconds, |metric, column| {
+
+        let cell_age_seconds = ended_seconds + step % STEPS_PER_CELL * STEP_DURATION.as_secs();
+        let day = self.build_history_span(step_seconds * STEPS_PER_CELL as u32, cell_age_seconds, |metric, column| {
             let cell = |cell: u64| column.decode_aggregate(metric, cell, step, aggregates);
             let (mean, max) = (first_aggregate_index..=current_aggregate_index).map(cell).unzip();
             metric.series(mean, max)

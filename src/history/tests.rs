@@ -65,6 +65,15 @@ fn history_keeps_recent_samples_and_downsamples_older() {
 }
 
 #[test]
+fn cell_keeps_its_time() {
+    let mut history = History::new(START, 24, false);
+    for (steps, age_seconds) in [(0..=180, 0), (181..=186, 30), (187..=239, 295), (240..=241, 5)] {
+        let now = record_steps(&mut history, steps, &[host("a", 0.5)]);
+        assert_eq!(host_history(&history, now, "a").day.ended_seconds, age_seconds);
+    }
+}
+
+#[test]
 fn missing_samples_leave_gaps_and_old_hosts_expire() {
     let mut history = History::new(START, 24, false);
     record_steps(&mut history, 0..=150, &[host("a", 0.5)]);

@@ -46,6 +46,7 @@ fn print_host(query: &HostQuery, period: HistoryPeriod, args: &HistoryArgs, cons
     }
 
     let format_time = time::past_time_formatter(period.since_seconds);
+    let format_csv_time = rfc3339_formatter();
     let state_line = history::format_state(host, &format_time);
     history.events.retain(|event| period.contains(event.ago_seconds));
     for host in &mut history.hosts {
@@ -64,7 +65,7 @@ fn print_host(query: &HostQuery, period: HistoryPeriod, args: &HistoryArgs, cons
     let text = if args.json {
         json::history_with_gaps(&history, unobserved.as_deref())
     } else if args.csv {
-        history::format_csv(span, &rfc3339_formatter())
+        history::format_csv(span, &format_csv_time)
     } else {
         let cores = known_hosts.cores(&name);
         state_line + &history::format_host(span, cores, &history.events, &format_time, is_ascii_only(console))

@@ -47,7 +47,10 @@ impl HistoryStore {
         backfill_receiver: Receiver<ReceivedBackfill>,
         samples: Receiver<HistorySample>,
     ) -> Self {
-        let mut recorder = Recorder::new(History::new(now, hours, should_record_users), now, wall_seconds_at(now));
+        // Clients subtract ages in whole seconds from the wall clock, so a step keeps its time only if it starts on one.
+        let wall_time = wall_time_at(now);
+        let start = now.before(Duration::from_micros(wall_time.subsec_micros().into()));
+        let mut recorder = Recorder::new(History::new(start, hours, should_record_users), start, wall_time.as_secs());
         recorder.machine_id = machine_id();
         let can_save = match restore(&mut recorder, &path) {
             Ok(()) => true,
@@ -87,7 +90,7 @@ impl HistoryStore {
         };
 
         let read = |role| load_earlier(self.path.as_deref()?, role);
-        if let Err(error) = self.recorder.follow_clock(now, wall_seconds_at(now), read) {
+        if let Err(error) = self.recorder.follow_clock(now, wall_time_at(now).as_secs(), read) {
             warn!("cannot date the stored history by the corrected clock: {error}");
         }
         if let (Some(count), Some(boot_id)) = (oom_kills, &self.boot_id) {
@@ -126,6 +129,8 @@ impl HistoryStore {
 
     /// Saves the history at shutdown.
     pub fn shutdown(&mut self) {
+        self.record_pending_sample(clock::now());
+
         let started = Instant::now();
         if self.wait_for_writes(FINAL_SAVE_TIMEOUT) {
             let writes = self.recorder.final_writes();
@@ -174,10 +179,9 @@ impl HistoryStore {
     }
 }
 
-/// The Unix time of a recent moment, to the nearest second.
-fn wall_seconds_at(time: Timestamp) -> u64 {
-    let wall_time = Duration::from_micros(clock::unix_micros()).saturating_sub(clock::now().since(time));
-    (wall_time + Duration::from_millis(500)).as_secs()
+/// The Unix time of a recent moment.
+fn wall_time_at(time: Timestamp) -> Duration {
+    Duration::from_micros(clock::unix_micros()).saturating_sub(clock::now().since(time))
 }
 
 /// Writes the file from which a daemon that starts now restores `history`.
