@@ -8,6 +8,7 @@
 )]
 
 pub(crate) mod args;
+pub(crate) mod attention;
 pub(crate) mod console;
 pub(crate) mod criteria;
 pub(crate) mod daemon_commands;

@@ -8,14 +8,18 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
+use peermon::client::HostTable;
+use peermon::facts::{Drain, HostFacts};
 use peermon::model::{HostState, HostView};
 use peermon::scheduler::placement::{Policy, SelectionCriteria, rank};
+use serde_json::json;
 use tempfile::TempDir;
 
 use crate::command::binary;
-use crate::dashboard::example;
-use crate::fake_daemon::{Behavior, FakeDaemon};
+use crate::dashboard::{Browser, example, is_browser_missing};
+use crate::fake_daemon::{Behavior, FakeDaemon, table};
 use crate::rows::{host_with_load, with_all_facts};
+use crate::serve::server::Server;
 use crate::skip;
 use crate::support::daemon::Host;
 use crate::support::troubled_lab;
@@ -169,7 +173,7 @@ fn keyboard_shortcuts_open_ssh_and_save_tagged_hosts() {
     assert_eq!(fs::read_to_string(pane.home.path().join("hosts")).unwrap(), "node003\nnode004\n");
     pane.press(&["s"]);
     pane.wait_for_screen("the host details", |lines| {
-        screen_contains(lines, "Available") && screen_contains(lines, "q back")
+        screen_contains(lines, "Eligible") && screen_contains(lines, "q back")
     });
 }
 
@@ -263,6 +267,80 @@ fn spare_room_follows_the_selection() {
 }
 
 #[test]
+fn details_start_with_panels() {
+    let daemon = example::lab(30);
+    let Some(pane) = Pane::open(140, 40, &daemon.socket(), "--sort name") else { return };
+    pane.wait_for_screen("a table", |lines| screen_contains(lines, "q quit"));
+    pane.press(&["s"]);
+    pane.wait_for_screen("panels and text", |lines| {
+        ["gpu1 load", "⣿", "A100", "Eligible", "q back"].iter().all(|text| screen_contains(lines, text))
+    });
+    pane.press(&["End"]);
+    pane.wait_for_screen("only text", |lines| {
+        screen_contains(lines, "History") && !screen_contains(lines, "gpu1 load")
+    });
+}
+
+/// Labs with the host `subject` in every state, and whether it needs attention.
+fn attention_cases() -> Vec<(&'static str, HostTable, bool)> {
+    let hosts = troubled_lab::hosts();
+    let subject = |kind: &str, state| {
+        let host = hosts.iter().find(|host| host.name.as_str() == kind).unwrap().clone();
+        HostView { name: "subject".parse().unwrap(), state, ..host }
+    };
+    let lab = |host| table(vec![host_with_load("watcher", 0.0, 8, 64), host]);
+    let healthy = subject("healthy", HostState::Fresh);
+
+    vec![
+        ("healthy", lab(healthy.clone()), false),
+        ("late", lab(subject("healthy", HostState::Late)), false),
+        ("collector", lab(HostView { collector: true, ..healthy.clone() }), false),
+        ("drained", lab(drained(healthy.clone())), false),
+        ("left", lab(subject("full", HostState::Left)), false),
+        ("new address", table(vec![healthy.clone(), subject("crashed", HostState::Dead)]), false),
+        ("suspect", lab(subject("healthy", HostState::Suspect)), true),
+        ("dead", lab(subject("healthy", HostState::Dead)), true),
+        ("warning", lab(subject("full", HostState::Fresh)), true),
+        ("drained with a warning", lab(drained(subject("full", HostState::Fresh))), true),
+        ("failing", lab(subject("sick", HostState::Fresh)), true),
+        ("failed GPU", lab(subject("gpus", HostState::Fresh)), true),
+        ("isolated", HostTable { isolated: true, ..table(vec![healthy]) }, true),
+    ]
+}
+
+fn drained(mut host: HostView) -> HostView {
+    let mut facts = HostFacts::default();
+    Drain::new("ada", "fan", 0, None).add_to_facts(&mut facts);
+    for (number, bytes) in facts.metadata_facts.iter().chain(facts.report_facts.iter()) {
+        host.further.put(number, bytes);
+    }
+    HostView { not_offered: true, ..host }
+}
+
+#[test]
+fn all_views_agree_on_problems() {
+    if is_browser_missing() {
+        return;
+    }
+    let browser = Browser::launch();
+    for (case, table, needs_attention) in attention_cases() {
+        let daemon = FakeDaemon::with_behavior(Behavior::Table(Box::new(table)));
+        let (code, line) = run(&daemon, "query --output nagios --checks");
+        assert_eq!(code != 0, needs_attention, "{case}: {line}");
+
+        let Some(pane) = Pane::open(100, 30, &daemon.socket(), "") else { return };
+        let header = if needs_attention { "(subject)" } else { "No problems" };
+        pane.wait_for_screen(case, |lines| screen_contains(lines, header));
+
+        let server = Server::start(&daemon, "");
+        browser.visit(server.port, "#/grid");
+        browser.wait_for_text(if needs_attention { "1 needs attention" } else { "0 need attention" });
+        let marked = browser.evaluate("[...document.querySelectorAll('a.attention b')].map(name => name.textContent)");
+        assert_eq!(marked, if needs_attention { json!(["subject"]) } else { json!([]) }, "{case}");
+    }
+}
+
+#[test]
 fn selection_inverts_only_the_name() {
     let daemon = lab(3);
     let Some(pane) = Pane::open(80, 24, &daemon.socket(), "--sort name") else { return };
@@ -288,7 +366,7 @@ fn keys_do_not_wait_for_the_daemon() {
     let Some(pane) = Pane::open(80, 60, &daemon.socket(), "--sort name") else { return };
     pane.wait_for_screen("a reply", |lines| screen_contains(lines, "No history"));
     daemon.set_behavior(Behavior::NoReply);
-    pane.press(&["Down", "s"]);
+    pane.press(&["Down", "s", "End"]);
     pane.wait_for_screen("details without history", |lines| screen_contains(lines, "loading..."));
     pane.press(&["q", "Down"]);
     pane.wait_for_screen("the next host", |lines| screen_contains(lines, "node003 load"));
@@ -309,6 +387,8 @@ fn narrow_details_keep_gpu_rows_whole() {
     let Some(pane) = Pane::open(70, 40, &daemon.socket(), "--where name==gpu2") else { return };
     pane.wait_for_screen("a table", |lines| screen_contains(lines, "gpu2"));
     pane.press(&["s"]);
+    pane.wait_for_screen("details", |lines| screen_contains(lines, "q back"));
+    pane.press(&["Down"; 26]);
     pane.wait_for_screen("a whole row", |lines| lines.iter().any(|line| line.contains("87%") && line.contains("user")));
 }
 
@@ -479,7 +559,7 @@ fn keyboard_controls_views_filtering_and_scrolling() {
     let daemon = example::lab(40);
     let Some(pane) = Pane::open(80, 24, &daemon.socket(), "--sort name") else { return };
     pane.wait_for_screen("hosts", |lines| screen_contains(lines, "gpu1"));
-    pane.press(&["s"]);
+    pane.press(&["s", "Down"]);
     pane.wait_for_screen("details", |lines| screen_contains(lines, "A100") && !screen_contains(lines, "History"));
     pane.press(&["Down", "End"]);
     pane.wait_for_screen("the end of the details", |lines| screen_contains(lines, "History"));

@@ -7,11 +7,11 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::monitoring::{HostCountCheck, MonitoringFormat, MonitoringState, format_status_line};
+use crate::cli::{attention, down_hosts};
 use crate::client::HostTable;
 use crate::config::values::Count;
 use crate::facts::{Problem, Severity};
 use crate::model::parse::hostlist::natural_order;
-use crate::model::{HistoryQuery, HostHistory, HostState};
 use crate::scheduler::placement::Policy;
 
 /// Prints a result line even on errors, because monitoring systems read only stdout.
@@ -50,18 +50,15 @@ fn evaluate_cluster_health(
     }
 
     let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
-    let table = query.fetch_host_table()?.table;
-    let remembered = query.fetch_history(&HistoryQuery::Then(0)).map(|history| history.hosts).unwrap_or_default();
-    let down_host_names = down_host_names(&table, &remembered);
-
-    // The first desktop of the morning hears no peer, but misses none either.
-    let is_first_on_network = matches!(&table.hosts[..], [own] if !own.address.is_unspecified());
-    let misses_no_peer = is_first_on_network && remembered.len() > 1 && down_host_names.is_empty();
-    if table.isolated && !misses_no_peer {
+    let mut table = query.fetch_host_table()?.table;
+    if table.isolated {
         let state = MonitoringState::Critical;
         return Ok((state, format_status_line(format, state, "this host has lost contact with all peers", None)));
     }
 
+    // Dead hosts expire from the table within an hour, which must not clear an alert.
+    down_hosts::append_expired_hosts(&query, &mut table);
+    let down_host_names = down_host_names(&table);
     let alive_count = table.hosts.iter().filter(|host| host.state.is_available()).count();
     let known_count = alive_count + down_host_names.len();
     let required = args.choose.min.or(args.num);
@@ -95,19 +92,9 @@ fn evaluate_cluster_health(
     Ok((state, hosts.format_line(format, state, &down_host_names, &problems)))
 }
 
-/// Dead hosts expire from the table within an hour, which must not clear an alert. A host that has changed its address
-/// can have several rows.
-fn down_host_names<'a>(table: &'a HostTable, remembered: &'a [HostHistory]) -> Vec<&'a str> {
-    let down = remembered.iter().filter(|host| matches!(&*host.state, "suspected" | "dead"));
-    let mut names: BTreeSet<&str> = down.map(|host| host.name.as_str()).collect();
-    for host in table.hosts.iter().filter(|host| host.state == HostState::Left) {
-        names.remove(host.name.as_str());
-    }
-
-    let silent = table.hosts.iter().filter(|host| matches!(host.state, HostState::Suspect | HostState::Dead));
-    names.extend(silent.map(|host| host.name.as_str()));
-    for host in table.hosts.iter().filter(|host| host.state.is_available()) {
-        names.remove(host.name.as_str());
-    }
+/// A host that has changed its address can have several rows.
+fn down_host_names(table: &HostTable) -> Vec<&str> {
+    let missing = table.hosts.iter().filter(|host| attention::is_missing(host, table));
+    let names: BTreeSet<&str> = missing.map(|host| host.name.as_str()).collect();
     names.into_iter().collect()
 }

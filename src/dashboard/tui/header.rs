@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::{Constraint, Layout, Rect};
-use ratatui::style::Color;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{LineGauge, Padding, Widget};
 
 use super::listing::Listing;
 use super::table::{format_host_count, format_totals};
-use super::theme::{BOLD, FAINT, GPU_COLOUR, LOAD_COLOUR, MEMORY_COLOUR, NORMAL, Theme, frame, title};
+use super::theme::{BOLD, FAINT, GPU_COLOUR, GREEN, LOAD_COLOUR, MEMORY_COLOUR, NORMAL, Theme, frame, title};
+use crate::cli::attention;
 use crate::cli::render::{gpus, units};
-use crate::facts::{GpuState, Problem, Severity};
+use crate::facts::{GpuState, Severity};
 use crate::model::HostView;
 
 /// A lower window has only a line of totals.
@@ -58,20 +58,19 @@ impl Header {
         let indices = &listing.matching_host_indices;
         let mut header = Self { totals: format_totals(listing, indices), ..Self::default() };
         for index in indices {
-            header.add_host(&listing.table.hosts[*index]);
+            let host = &listing.table.hosts[*index];
+            for (severity, name) in attention::reasons(host, &listing.table) {
+                header.problems.entry((Reverse(severity), name)).or_default().push(host.name.to_string());
+            }
+            if host.state.is_available() {
+                header.add_resources(host);
+            }
         }
         header.problems.values_mut().for_each(|hosts| hosts.sort_unstable());
         header
     }
 
-    fn add_host(&mut self, host: &HostView) {
-        if !host.state.is_available() {
-            return self.add_problem(host, Severity::Failing, "down".to_owned());
-        }
-        for problem in Problem::list(host) {
-            self.add_problem(host, problem.severity, problem.name);
-        }
-
+    fn add_resources(&mut self, host: &HostView) {
         if let Some((load, cores)) = host.load1_hundredths.zip(host.cores) {
             self.cpus.add(f64::from(load) / 100.0, cores.into());
         }
@@ -85,10 +84,6 @@ impl Header {
                 GpuState::Failed | GpuState::Unknown => {}
             }
         }
-    }
-
-    fn add_problem(&mut self, host: &HostView, severity: Severity, name: String) {
-        self.problems.entry((Reverse(severity), name)).or_default().push(host.name.to_string());
     }
 
     /// Draws at the top of `window`, and returns the number of rows used.
@@ -146,7 +141,7 @@ impl Header {
     fn problem_line(&self, theme: Theme) -> Line<'_> {
         let count: usize = self.problems.values().map(Vec::len).sum();
         if count == 0 {
-            return title("No problems reported", theme.foreground(Color::Green));
+            return title("No problems reported", theme.foreground(GREEN));
         }
 
         let mut line = title(&format!("{count} problem{}", if count == 1 { "" } else { "s" }), BOLD);

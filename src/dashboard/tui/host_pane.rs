@@ -1,4 +1,4 @@
-//! The selected host, in the room that the table leaves: its warnings, charts, consumers and GPUs.
+//! The panels of one host, below the table or above its details: its warnings, charts, consumers and GPUs.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::{Constraint, Layout, Rect};
@@ -13,7 +13,7 @@ use super::table::labels;
 use super::theme::{BOLD, FAINT, FRAME_SIZE, LOAD_COLOUR, NORMAL, Theme, frame, title};
 use crate::cli::render::{ColourStyle, consumers, gpus, units};
 use crate::facts::{Activity, Consumers, Problem, disk_used, drain_of};
-use crate::model::{HostName, HostView};
+use crate::model::{HostName, HostState, HostView};
 
 /// A frame with two rows in it.
 pub(super) const HEIGHT_MIN: u16 = 4;
@@ -49,7 +49,7 @@ impl Panel {
     fn draw(self, area: Rect, buffer: &mut Buffer) {
         let mut block = frame().title(title(&self.title, BOLD)).padding(Padding::horizontal(1));
         if self.height() > area.height {
-            let text = format!("{} more: press s", self.height() - area.height);
+            let text = format!("{} more in the details", self.height() - area.height);
             block = block.title_bottom(title(&text, FAINT).right_aligned());
         }
         Paragraph::new(self.lines).block(block).render(area, buffer);
@@ -117,7 +117,8 @@ fn warning_panel(host: &HostView, width: usize, theme: Theme) -> Panel {
     let mut lines = Vec::new();
     if !host.state.is_available() {
         let text = format!("{}: last seen {} ago", host.state.as_str(), units::format_age(host.age_hundredths));
-        lines.extend(wrap(&text, width, theme.foreground(Color::Red)));
+        let style = if host.state == HostState::Left { NORMAL } else { theme.foreground(Color::Red) };
+        lines.extend(wrap(&text, width, style));
     }
     for problem in Problem::list(host) {
         lines.extend(wrap(&problem.to_string(), width, theme.severity(problem.severity)));

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use ratatui::buffer::Buffer;
 use ratatui::crossterm::event::KeyCode;
 use ratatui::layout::Rect;
-use ratatui::style::{Color, Modifier, Style};
+use ratatui::style::{Modifier, Style};
 
 use super::listing::Listing;
 use super::pager::{line_break_offset, scroll_delta, wrap_text};
 use super::table::draw_text;
-use super::theme::Theme;
+use super::theme::{CYAN, Theme, YELLOW};
 use crate::cli::render::ColourStyle;
 use crate::cli::render::jobs::{self, JobRow};
 use crate::model::HostName;
@@ -89,7 +89,7 @@ impl JobsView {
         let plain = Style::new();
         let bold = Style::new().add_modifier(Modifier::BOLD);
         let mut lines = vec![(self.title.as_str(), plain)];
-        lines.extend(wrap_text(&self.notices, width).into_iter().map(|line| (line, theme.foreground(Color::Yellow))));
+        lines.extend(wrap_text(&self.notices, width).into_iter().map(|line| (line, theme.foreground(YELLOW))));
 
         let totals_pane_height = self.totals.len().min((height / SCREEN_TO_TOTALS_HEIGHT_RATIO).max(2));
         let more_users_text = format!("({} more users)", self.totals.len() - totals_pane_height);
@@ -105,7 +105,7 @@ impl JobsView {
         self.page_height = height.saturating_sub(lines.len());
         self.first_row = self.first_row.min(self.job_waiting_flags.len().saturating_sub(self.page_height));
         let rows = self.jobs.iter().skip(1).zip(&self.job_waiting_flags).skip(self.first_row).take(self.page_height);
-        let waiting = theme.foreground(Color::Cyan);
+        let waiting = theme.foreground(CYAN);
         lines.extend(
             rows.map(|(line, is_waiting)| (skip_chars(line, first_column), if *is_waiting { waiting } else { plain })),
         );

@@ -27,9 +27,10 @@ impl Pager {
         self.first_line = self.first_line.saturating_add_signed(scroll_delta(key, self.height).unwrap_or(0));
     }
 
-    /// Draws the visible lines and returns the footer.
-    pub fn draw(&mut self, area: Rect, buffer: &mut Buffer) -> String {
-        let lines = wrap_text(&self.text, area.width.into());
+    /// Draws the visible part of `panels` and of the text below them, and returns the footer.
+    pub fn draw(&mut self, panels: &Buffer, area: Rect, buffer: &mut Buffer) -> String {
+        let mut lines = vec![""; panels.area.height.into()];
+        lines.extend(wrap_text(&self.text, area.width.into()));
         self.height = area.height.into();
         let last_page = lines.len().saturating_sub(self.height);
         self.first_line = if self.follows_end { last_page } else { self.first_line.min(last_page) };
@@ -37,6 +38,11 @@ impl Pager {
         for (y, line) in (area.y..area.bottom()).zip(&lines[self.first_line..]) {
             buffer.set_stringn(area.x, y, line, area.width.into(), Style::new());
         }
+        let panel_cells = panels.content.iter().skip(self.first_line * usize::from(area.width));
+        for (position, cell) in area.positions().zip(panel_cells) {
+            buffer[position].clone_from(cell);
+        }
+
         let last_line = lines.len().min(self.first_line + self.height);
         format!("Lines {}-{last_line} of {}  Up/Down/PgUp/PgDn scroll  q back", self.first_line + 1, lines.len())
     }

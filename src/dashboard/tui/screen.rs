@@ -317,6 +317,7 @@ impl Screen {
             );
         };
 
+        let panels = self.detail_panels(area);
         if let InputMode::Pager(pager, _) = &mut self.mode {
             let error_line_height = u16::from(self.error.is_some());
             let body = Rect {
@@ -324,7 +325,7 @@ impl Screen {
                 height: area.height.saturating_sub(error_line_height + 1),
                 ..area
             };
-            let footer = pager.draw(body, buffer);
+            let footer = pager.draw(&panels, body, buffer);
             draw_line(buffer, body.bottom(), &footer, Modifier::REVERSED);
         } else {
             self.draw_overview(now, area, buffer);
@@ -334,6 +335,19 @@ impl Screen {
         if let Some(error) = &self.error {
             draw_line(buffer, area.y, error, Modifier::REVERSED | Modifier::BOLD);
         }
+    }
+
+    /// The panels above a host's details, if those are open. They leave a third of the window for the text.
+    fn detail_panels(&self, window: Rect) -> Buffer {
+        let Some(name) = self.host_shown_in_details() else { return Buffer::default() };
+        let namesakes = self.listing.table.hosts.iter().filter(|host| host.name == *name);
+        let Some(host) = namesakes.min_by_key(|host| host.age_hundredths) else { return Buffer::default() };
+
+        let mut panels =
+            Buffer::empty(Rect::new(0, 0, window.width, (window.height / 3 * 2).max(host_pane::HEIGHT_MIN)));
+        host_pane::draw(host, self.focused_extras(), panels.area, self.theme, &mut panels);
+        self.theme.replace_unsupported_symbols(&mut panels);
+        panels
     }
 
     /// The table gets the rows that it needs, and the selected host gets the rest.
@@ -529,6 +543,10 @@ mod tests {
                     if view != View::Jobs && width >= 80 && height >= 4 {
                         assert!(text.contains("> node1"), "{width}x{height}: {text}");
                     }
+
+                    screen.handle_key(KeyCode::Char('s').into());
+                    screen.draw(Timestamp::ZERO, buffer.area, &mut buffer);
+                    screen.handle_key(KeyCode::Esc.into());
                 }
             }
         }

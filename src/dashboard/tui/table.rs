@@ -10,7 +10,7 @@ use ratatui::widgets::Widget;
 
 use super::gpu_bars::GpuBars;
 use super::listing::{Listing, Row, SortKey, View};
-use super::theme::{BOLD, FAINT, LOAD_COLOUR, Theme, usage_colour};
+use super::theme::{BOLD, FAINT, GREEN, LOAD_COLOUR, Theme, YELLOW, usage_colour};
 use crate::cli::render::{host_details, units};
 use crate::cli::search;
 use crate::cli::trends::TREND_POINTS;
@@ -304,18 +304,15 @@ fn line_to_text(buffer: &Buffer, y: u16, theme: Theme) -> String {
     let used_width = cells.clone().map(|cell| cell.symbol()).collect::<String>().trim_end().chars().count();
 
     let mut text = String::new();
-    let mut last_ansi_code = "";
+    let mut last_ansi_code = String::new();
     for cell in cells.take(used_width) {
         let code = match (cell.fg, cell.modifier.contains(Modifier::BOLD)) {
-            _ if !theme.has_colours || cell.symbol() == " " => "",
-            (Color::Green, _) => "32",
-            (Color::Yellow, _) => "33",
-            (Color::Red, _) => "31",
-            (Color::Blue, _) => "34",
-            (Color::Cyan, _) => "36",
-            _ if cell.modifier.contains(Modifier::DIM) => "2",
-            (_, true) => "1",
-            (_, false) => "",
+            _ if !theme.has_colours || cell.symbol() == " " => String::new(),
+            (Color::Indexed(index), _) => format!("38;5;{index}"),
+            (Color::Red, _) => "31".to_owned(),
+            _ if cell.modifier.contains(Modifier::DIM) => "2".to_owned(),
+            (_, true) => "1".to_owned(),
+            (_, false) => String::new(),
         };
         if code != last_ansi_code {
             text += &if code.is_empty() { "\x1b[0m".to_owned() } else { format!("\x1b[0;{code}m") };
@@ -417,11 +414,11 @@ fn state_cell(host: &HostView, theme: Theme) -> Line<'static> {
     let severity = Severity::worst_on_host(host);
     let (text, colour) = match host.state {
         HostState::Fresh | HostState::Late if host.collector && severity.is_none() => ("collector", None),
-        HostState::Fresh | HostState::Late if drain_of(host).is_some() => ("drained", Some(Color::Yellow)),
+        HostState::Fresh | HostState::Late if drain_of(host).is_some() => ("drained", Some(YELLOW)),
         _ if severity == Some(Severity::Failing) => ("failing", Some(Color::Red)),
-        _ if severity == Some(Severity::Warning) => ("warning", Some(Color::Yellow)),
-        HostState::Fresh => ("up", Some(Color::Green)),
-        HostState::Late => ("late", Some(Color::Yellow)),
+        _ if severity == Some(Severity::Warning) => ("warning", Some(YELLOW)),
+        HostState::Fresh => ("up", Some(GREEN)),
+        HostState::Late => ("late", Some(YELLOW)),
         HostState::Suspect => ("suspect", Some(Color::Red)),
         HostState::Left | HostState::Dead => return Line::styled(host.state.as_str(), FAINT),
     };

@@ -1,4 +1,4 @@
-//! Colours, bars and frames. They use the terminal's own palette and background, so they suit dark and light themes.
+//! Colours, bars and frames. They keep the terminal's background, and suit dark and light themes.
 
 use ratatui::buffer::Buffer;
 use ratatui::style::{Color, Modifier, Style};
@@ -13,11 +13,17 @@ pub(super) const FAINT: Style = Style::new().add_modifier(Modifier::DIM);
 /// Titles need this, because they inherit the style of their frame.
 pub(super) const NORMAL: Style = Style::new().remove_modifier(Modifier::DIM);
 
-pub(super) const LOAD_COLOUR: Color = Color::Cyan;
+// Of medium brightness, because xterm's own blue is hard to read on black, and the other three on white.
+pub(super) const GREEN: Color = Color::Indexed(28);
+pub(super) const YELLOW: Color = Color::Indexed(136);
+pub(super) const CYAN: Color = Color::Indexed(30);
+const BLUE: Color = Color::Indexed(33);
+
+pub(super) const LOAD_COLOUR: Color = CYAN;
 pub(super) const MEMORY_COLOUR: Color = Color::Magenta;
 
 /// A GPU is meant to be busy, so its colour does not depend on its use.
-pub(super) const GPU_COLOUR: Color = Color::Blue;
+pub(super) const GPU_COLOUR: Color = BLUE;
 
 /// The rows or columns that a frame takes.
 pub(super) const FRAME_SIZE: u16 = 2;
@@ -37,7 +43,7 @@ impl Theme {
 
     pub(super) fn severity(self, severity: Severity) -> Style {
         self.foreground(match severity {
-            Severity::Warning => Color::Yellow,
+            Severity::Warning => YELLOW,
             Severity::Failing => Color::Red,
         })
     }
@@ -81,8 +87,8 @@ impl Theme {
 
 pub(super) fn usage_colour(fraction: f64) -> Color {
     match fraction {
-        fraction if fraction < 0.5 => Color::Green,
-        fraction if fraction < 0.9 => Color::Yellow,
+        fraction if fraction < 0.5 => GREEN,
+        fraction if fraction < 0.9 => YELLOW,
         _ => Color::Red,
     }
 }

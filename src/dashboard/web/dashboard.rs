@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::assets;
 use super::seats::Room;
+use crate::cli::attention;
 use crate::cli::host_query::is_loopback_only_host;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::host_details::note;
@@ -49,6 +50,7 @@ struct HostSummary<'a> {
     console: bool,
     /// `warning` or `failing` if the host has problems.
     severity: Option<&'static str>,
+    needs_attention: bool,
     /// The drain reason and the problems.
     note: Option<String>,
     labels: BTreeMap<&'a str, &'a str>,
@@ -100,6 +102,7 @@ pub(super) fn overview_json(
             users: presence.as_ref().map(|presence| presence.users.into()),
             console: presence.is_some_and(|presence| presence.console),
             severity: problems.first().map(|problem| problem.severity.as_str()),
+            needs_attention: !attention::reasons(host, table).is_empty(),
             note: note(host, &problems),
             labels: host.labels.iter().map(|label| (label.key(), label.value())).collect(),
             gpus: gpu_rows(host, show_users),

@@ -29,6 +29,7 @@
  * @property {number | null} users
  * @property {boolean} console
  * @property {"warning" | "failing" | null} severity
+ * @property {boolean} needs_attention
  * @property {string | null} note
  * @property {Record<string, string>} labels
  * @property {Gpu[]} gpus

@@ -30,6 +30,7 @@ export function note(host) {
  * @param {Host} host
  */
 export function stateLabel(host) {
+  if (host.state === "left") return host.state;
   return host.status === "drained" ? host.status : (host.severity ?? host.status);
 }
 

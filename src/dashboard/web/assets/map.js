@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { bytes, naturalOrder, percent } from "./format.js";
-import { loadShare, note } from "./hosts.js";
+import { loadShare, note, stateLabel } from "./hosts.js";
 import { link } from "./route.js";
 import { freeGpus, groupBy, labelGroups } from "./summary.js";
 import { bar, panel, placeholder, usageTone } from "./widgets.js";
@@ -18,7 +18,9 @@ const LEGEND = {
   warn: "90% or more",
   taken: "console in use",
   drained: "drained",
-  down: "down",
+  attention: "needs attention",
+  "down attention": "down",
+  down: "shut down",
 };
 
 /** @param {Host} host */
@@ -26,8 +28,9 @@ const shortName = (host) => host.name.split(".")[0];
 
 /** @param {Host} host */
 function availability(host) {
-  if (host.status !== "up") return host.status;
+  if (host.status !== "up") return stateLabel(host);
   if (host.console) return "in use";
+  if (host.severity) return host.severity;
   if (!host.rank) return "unavailable";
   return usageTone(loadShare(host)) === "good" ? "free" : "busy";
 }
@@ -50,7 +53,8 @@ function details(host) {
  */
 function tile(host, text, lines) {
   const tone = host.rank ? usageTone(loadShare(host)) : host.status;
-  const classes = ["tile", tone, host.console && "taken", !host.matches && "excluded"].filter(Boolean).join(" ");
+  const marks = [host.console && "taken", host.needs_attention && "attention", !host.matches && "excluded"];
+  const classes = ["tile", tone, ...marks].filter(Boolean).join(" ");
   return h(
     "a",
     { key: host.name, class: classes, href: link("host", host.name), title: [host.name, ...details(host)].join("\n") },

@@ -36,12 +36,24 @@ export function capacityCard(title, free, total, format = count) {
   return card(title, format(free), `of ${format(total)}`, bar(ratio(free, total), "good"));
 }
 
+/**
+ * @param {number} number
+ * @param {string} text
+ * @param {string} tone
+ */
+function tally(number, text, tone) {
+  return h("span", { class: `badge ${number ? tone : "neutral"}` }, `${count(number)} ${text}`);
+}
+
 /** @param {Host[]} hosts */
 function hostsCard(hosts) {
-  const tallies = Object.entries({ down: "bad", drained: "warn" }).map(([status, tone]) => {
-    const number = sum(hosts, (host) => host.status === status);
-    return h("span", { class: `badge ${number ? tone : "neutral"}` }, `${count(number)} ${status}`);
-  });
+  const troubled = hosts.filter((host) => host.needs_attention);
+  const tallies = [
+    tally(troubled.length, troubled.length === 1 ? "needs attention" : "need attention", "bad"),
+    ...["down", "drained"].map((status) =>
+      tally(hosts.filter((host) => host.status === status).length, status, "info"),
+    ),
+  ];
   return card("Hosts up", count(sum(hosts, isUp)), `of ${count(hosts.length)}`, h("p", { class: "badges" }, tallies));
 }
 

@@ -1,0 +1,24 @@
+//! Which hosts need attention. `top`, the dashboard and the monitoring output share this definition.
+
+use super::host_query::is_loopback_only_host;
+use crate::client::HostTable;
+use crate::facts::{Problem, Severity};
+use crate::model::{HostState, HostView};
+
+/// Whether `host` stopped without announcing it. The old row of a host that has changed its address does not count.
+pub(crate) fn is_missing(host: &HostView, table: &HostTable) -> bool {
+    matches!(host.state, HostState::Suspect | HostState::Dead)
+        && !table.hosts.iter().any(|other| other.state.is_available() && other.name == host.name)
+}
+
+/// The severity and name of each reason why `host` needs attention.
+pub(crate) fn reasons(host: &HostView, table: &HostTable) -> Vec<(Severity, String)> {
+    let mut reasons: Vec<_> = Problem::list(host).into_iter().map(|problem| (problem.severity, problem.name)).collect();
+    if is_missing(host, table) {
+        reasons.push((Severity::Failing, "down".to_owned()));
+    }
+    if host.id == table.own && table.isolated && !is_loopback_only_host(table) {
+        reasons.push((Severity::Failing, "isolated".to_owned()));
+    }
+    reasons
+}
