@@ -14,7 +14,7 @@ groups:
 
       # An isolated daemon sees every other host as dead, so this replaces their alerts.
       - alert: PeermonIsolated
-        expr: peermon_isolated == 1 and on () count(peermon_state{state=~"suspect|dead"} == 1)
+        expr: peermon_isolated == 1
         for: 2m
         labels: { severity: critical }
         annotations:

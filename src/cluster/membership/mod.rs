@@ -261,6 +261,9 @@ impl Membership {
                 ReceiveOutcome::Hello
             }
             Err(reason) => {
+                if reason.is_incompatibility() {
+                    self.node.record_incompatible_sender(from.ip());
+                }
                 if reason == RejectReason::DecryptionFailed
                     && self.session.should_send_hello_to_stale_peer(now, from, bytes)
                 {

@@ -68,6 +68,11 @@ impl RejectReason {
         Self::UnknownMessageType,
     ];
 
+    /// Whether the sender appears to have another key, network name or wire version.
+    pub(crate) fn is_incompatibility(self) -> bool {
+        matches!(self, Self::UnknownKey | Self::DecryptionFailed | Self::NewerVersion | Self::OlderVersion)
+    }
+
     /// The stable name in `--status` and its JSON.
     #[must_use]
     pub const fn as_str(self) -> &'static str {

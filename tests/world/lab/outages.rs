@@ -6,7 +6,7 @@ use std::{fs, thread};
 
 use nix::sys::signal::Signal;
 
-use super::harness::{Host, Lab, binary};
+use super::harness::{Host, Lab, binary, key_file_text};
 use super::in_lab;
 use crate::dns::server::Server;
 use crate::serve::prometheus::Prometheus;
@@ -234,15 +234,47 @@ fn shutdown_of_only_peer_raises_no_alarm() {
         wait_for_reports(&lab[0], "OK - 1 of 1", &[], &[]);
         assert_eq!(events(&lab[0]), ["host-2 left "]);
 
-        // After a restart, only the history knows why the seed is silent.
+        // After a restart, a silent seed may as well be behind a closed port.
         shut_down(&mut lab[0]);
         lab[0].start();
         eventually_within(TIMEOUT, || lab[0].check_status(|status| status.up_seconds > 15));
-        wait_for_reports(&lab[0], "OK - 1 of 1", &[], &[]);
+        wait_for_reports(&lab[0], "CRITICAL", &[], &["PeermonIsolated 127.0.0.1:9180"]);
 
         lab[1].start();
         wait_for_event(&lab[0], "host-2 back");
         lab.partition(&[&[0]]);
         wait_for_reports(&lab[0], "CRITICAL", &["host-2"], &["PeermonIsolated 127.0.0.1:9180"]);
+    });
+}
+
+#[test]
+fn missed_key_change_is_isolation() {
+    in_lab(|| {
+        let mut lab = recorded_lab(3, 1, "1");
+        for host in &mut lab.hosts_mut()[1..] {
+            shut_down(host);
+            host.write_secret("gossip.key", &key_file_text(2));
+            host.start();
+        }
+
+        wait_for_reports(&lab[0], "CRITICAL", &[], &["PeermonIsolated 127.0.0.1:9180"]);
+        assert!(!lab[0].run(&["doctor"]).status.success());
+        let update = lab[0].run(&["dns-update", "--zone", "open.test", "--server", "127.0.0.1", "--dry-run"]);
+        assert!(String::from_utf8_lossy(&update.stderr).contains("no contact with any peer"), "{update:?}");
+    });
+}
+
+#[test]
+fn goodbye_just_before_shutdown_is_kept() {
+    in_lab(|| {
+        let mut lab = recorded_lab(2, 1, "1");
+        shut_down(&mut lab[1]);
+        eventually_within(TIMEOUT, || lab[0].check_status(|status| status.hosts.left == 1));
+        shut_down(&mut lab[0]);
+
+        lab[0].start();
+        eventually_within(TIMEOUT, || lab[0].check_status(|status| status.up_seconds > 5));
+        assert!(events(&lab[0]).contains(&"host-2 left ".to_owned()));
+        wait_for_reports(&lab[0], "OK - 1 of 1", &[], &[]);
     });
 }

@@ -96,6 +96,10 @@ impl Reconnector {
         self.absent_hosts.remove(&address);
     }
 
+    pub fn absent_addresses(&self) -> impl Iterator<Item = &SocketAddr> {
+        self.absent_hosts.keys()
+    }
+
     /// The absent address at `index`.
     pub fn absent_address_at_index(&self, index: usize) -> Option<SocketAddr> {
         self.absent_hosts.keys().nth(index).copied()

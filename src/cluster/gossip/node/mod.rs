@@ -10,7 +10,7 @@ mod proptests;
 mod queries;
 mod verification;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use crate::cluster::auth::SessionKeys;
@@ -164,6 +164,17 @@ impl Node {
         }
         self.deadline = self.schedule_tick(now);
         out.append(&mut self.out);
+    }
+
+    /// Notes a datagram from a daemon that this one cannot talk to. If that is a seed or a former peer, this host is not
+    /// the last one running, and the next tick may find it isolated.
+    pub fn record_incompatible_sender(&mut self, source: IpAddr) {
+        let NodeComponents { discovery, reconnector, .. } = &mut self.components;
+        if discovery.is_last_host
+            && discovery.seeds().iter().chain(reconnector.absent_addresses()).any(|peer| peer.ip() == source)
+        {
+            discovery.is_last_host = false;
+        }
     }
 
     /// Chooses the time of the next tick. Waking costs more than most timers' work, so a timer that may already run
