@@ -45,23 +45,20 @@ pub(super) fn run_on_loopback(
     print(options, &records, &ranking, console)
 }
 
-/// Prints `records` to stdout, and the other hosts of `ranking` to stderr.
+/// Prints `records` to stdout, and the hosts that cannot be published to stderr.
 pub(super) fn print(
     options: &DnsUpdateOptions,
     records: &[(&HostView, IpAddr)],
     ranking: &Ranking<'_>,
     console: &Console,
 ) -> Result<Exit, Failure> {
-    let count = options.host_selection.count;
     for host in ranking.eligible.iter().map(|ranked| ranked.host) {
         if records.iter().any(|(chosen, _)| chosen.id == host.id) {
             continue;
         }
-        let reason = match records.iter().find(|(_, address)| *address == host.address) {
-            Some((chosen, _)) => format!("{} has the same address", chosen.name),
-            None => format!("not among the best {count}"),
-        };
-        report_excluded_host(host, &reason, console);
+        if let Some((chosen, _)) = records.iter().find(|(_, address)| *address == host.address) {
+            report_excluded_host(host, &format!("{} has the same address", chosen.name), console);
+        }
     }
     report_ineligible_hosts(ranking, console);
 

@@ -15,9 +15,13 @@ fn preview_names_every_excluded_host() {
 
     let outcome = updater.run(&format!("{arguments} --dry-run"));
     assert_eq!((outcome.stdout.as_str(), outcome.code), ("peermon.lab.test. 30 IN A 10.0.0.1 ; node1\n", Some(0)));
-    for text in ["could not check the zone", "node2 (10.0.0.2): not among the best 1", "node3 (10.0.0.3): dead"] {
+    for text in ["could not check the zone", "node3 (10.0.0.3): dead"] {
         assert!(outcome.stderr.contains(text), "{outcome:?}");
     }
+    assert!(!outcome.stderr.contains("10.0.0.2"), "{outcome:?}");
+
+    let explained = updater.run(&format!("{arguments} --dry-run --explain"));
+    assert!(explained.stderr.contains("2  10.0.0.2"), "{explained:?}");
 
     check_failure(&updater.run(&arguments), 7, "no answer from", "--server; --dry-run");
 }
