@@ -15,6 +15,7 @@ pub(crate) mod daemon_commands;
 pub(crate) mod demo;
 pub(crate) mod down_hosts;
 pub(crate) mod exit;
+pub(crate) mod hidden_network;
 pub(crate) mod host_query;
 pub(crate) mod job_list;
 pub(crate) mod local_consumers;

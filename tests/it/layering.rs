@@ -162,6 +162,7 @@ const LAYERS: &[Layer] = &[
             "cli::render",
             "cli::console",
             "cli::daemon_commands",
+            "cli::hidden_network",
             "cli::demo",
             "cli::settings",
             "launch",

@@ -18,6 +18,7 @@ use super::remote::{RemoteRequest, SshTransport};
 use super::store::{DataDir, SavedNetwork};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::hidden_network;
 use crate::cli::render::fold::fold_host_names;
 use crate::cli::render::{UNTRUSTED_LINE_CHARS_MAX, excerpt};
 use crate::client::{Client, DaemonSelector};
@@ -240,6 +241,9 @@ fn bring_up_network(
         print_network_instructions(ports, &remote_data_dir, up_count, console);
         if let Some(text) = &sharing_instructions {
             console.info(text);
+        }
+        if let Some(fix) = hidden_network::find_fix() {
+            console.warn(format_args!("{}; {fix}", hidden_network::MESSAGE));
         }
     }
 

@@ -1,16 +1,22 @@
-//! Detects a private daemon, or its leftover settings, beside the system daemon.
+//! Detects a private daemon, or its leftover settings, beside another network.
 
 use std::fs;
 use std::path::PathBuf;
 
 use super::input::DoctorInput;
+use crate::cli::hidden_network;
 use crate::cli::render::doctor::{CheckVerdict, Finding};
 use crate::client::{Client, DaemonLocation, DaemonSelector, Port};
 use crate::config::paths::{DaemonScope, RuntimeDirs};
 use crate::os::process::privileges;
 
-/// The additional finding of a user who runs a private daemon beside the system's.
+/// The additional finding of a user who runs a private daemon beside the system's, or beside that of `net up`.
 pub(crate) fn check_networks(input: &DoctorInput) -> Option<Finding> {
+    if let Some(fix) = hidden_network::find_fix() {
+        let message = hidden_network::MESSAGE.to_owned();
+        return Some(Finding { check: "networks", verdict: CheckVerdict::Warn, message, fix: Some(fix) });
+    }
+
     let DaemonSelector::OfPort(selected_port) = input.selected_daemon else { return None };
     let system_port = find_client_port(input, DaemonScope::System)?;
     let private_port = find_client_port(input, DaemonScope::User)?;
