@@ -16,7 +16,7 @@ const HOST: &str = "lonely";
 const HOME: &str = "/mnt/ben's home";
 
 /// The README mentions these.
-const EXPECTED_WARNINGS: [&str; 2] = ["only 1 of 20 hosts", "could not check the zone"];
+const EXPECTED_WARNINGS: [&str; 2] = ["only 1 of 3 hosts", "could not check the zone"];
 
 /// An ordinary account with an empty home directory.
 struct NewUser {
@@ -85,7 +85,7 @@ impl NewUser {
 fn readme_works_on_one_machine() {
     let Some(user) = NewUser::new() else { return };
     let readme = fs::read_to_string(user.machine.path(SOURCE).join("README.md")).unwrap();
-    let (introduction, rest) = readme.split_once("\n## One machine\n").unwrap();
+    let (introduction, rest) = readme.split_once("\n## Try it\n").unwrap();
     let section = rest.split("\n## ").next().unwrap();
 
     let install = introduction.lines().find(|line| line.starts_with("./install.sh")).unwrap();

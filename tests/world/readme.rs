@@ -58,32 +58,24 @@ pub fn code_blocks(text: &str) -> Vec<Block> {
     blocks
 }
 
-/// A machine on which peermon is installed. Once a demo is running, commands use that instead of the installed daemon.
+/// A machine on which peermon is installed. Commands use a demo instead of the installed daemon.
 struct ExampleRunner {
     machine: Machine,
-    demo_output: Option<String>,
+    demo_output: String,
 }
 
 impl ExampleRunner {
-    fn without_demo(host_name: &str) -> Option<Self> {
-        let machine = Machine::new(host_name)?;
-        machine.install("--user");
-        Some(Self { machine, demo_output: None })
-    }
-
     fn new() -> Option<Self> {
-        let mut runner = Self::without_demo("ada")?;
-        runner.demo_output = Some(runner.machine.start_demo(""));
-        Some(runner)
+        let machine = Machine::new("ada")?;
+        machine.install("--user");
+        let demo_output = machine.start_demo("");
+        Some(Self { machine, demo_output })
     }
 
     /// Runs `script` in the project directory and returns its output.
     #[track_caller]
     fn run(&self, script: &str) -> String {
-        let export_socket = match &self.demo_output {
-            Some(output) => output.lines().find(|line| line.contains("export PEERMON_SOCKET=")).unwrap(),
-            None => "",
-        };
+        let export_socket = self.demo_output.lines().find(|line| line.contains("export PEERMON_SOCKET=")).unwrap();
         let exports = r#"export PATH="$HOME/.local/bin:$PATH" PEERMON_BINARY=/mnt/peermon TERM=dumb LC_ALL=C.UTF-8"#;
         self.machine.stdout_of(&format!("set -e\ncd '{SOURCE}'\n{exports}\n{export_socket}\n{script}"))
     }
@@ -91,7 +83,7 @@ impl ExampleRunner {
     #[track_caller]
     fn run_on_terminal(&self, command: &str) -> String {
         match command {
-            "peermon demo" => self.demo_output.clone().unwrap(),
+            "peermon demo" => self.demo_output.clone(),
             command => self.run(&format!("script -qec {} /dev/null", shlex::try_quote(command).unwrap())),
         }
     }
@@ -100,7 +92,7 @@ impl ExampleRunner {
     fn check_transcript(&self, block: &Block) {
         for (command, documented) in parse_transcript(block) {
             let compare = || compare_output(command, &documented, &self.run_on_terminal(command));
-            if self.demo_output.is_some() && command.starts_with("peermon ") {
+            if command.starts_with("peermon ") || command.starts_with("smarterSSH ") {
                 // Some columns, such as GPU IDLE, appear only once the demo has run for a few seconds.
                 eventually(compare);
             } else {
@@ -126,7 +118,7 @@ impl ExampleRunner {
                 "toml" => {
                     self.run(&format!("cat >>~/.config/peermon/peermon.toml <<'END'\n{text}\nEND"));
                 }
-                "sh not run" | "console not run" => {}
+                "sh not run" | "console not run" | "ssh_config" => {}
                 other => panic!("unknown kind of code block: '{other}'"),
             }
         }
@@ -134,18 +126,9 @@ impl ExampleRunner {
     }
 }
 
-/// The README's examples above this heading use the installed daemon.
-const DEMO_HEADING: &str = "\n## Demo\n";
-
-#[test]
-fn readme_one_machine_output_matches() {
-    let Some(runner) = ExampleRunner::without_demo("node1") else { return };
-    runner.run_examples(code_blocks(readme().split_once(DEMO_HEADING).unwrap().0));
-}
-
 #[test]
 fn readme_examples_run() {
-    run_examples(code_blocks(readme().split_once(DEMO_HEADING).unwrap().1));
+    run_examples(code_blocks(&readme()));
 }
 
 /// Other tests run the `sh` blocks of these pages.
@@ -236,6 +219,8 @@ fn check_unexecuted_command(line: &str, install_script: &str) {
         }
         // Other programs.
         Some("apt" | "dnf" | "pip" | "cargo" | "mpirun" | "parallel" | "scp" | "source" | "ssh") => {}
+        // `install_paths` runs these.
+        Some("for" | "ssh-copy-id" | "ssh-keygen") => {}
         Some(path) if path.contains('/') => {
             assert!(Path::new(env!("CARGO_MANIFEST_DIR")).join(path).is_file(), "{line}: no {path}");
         }

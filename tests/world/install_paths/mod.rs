@@ -13,6 +13,33 @@ fn check_scenario(name: &str) {
     machine.run_hosts_script(&format!(". /mnt/scenarios.bash; {name}"));
 }
 
+/// Runs a function of `reading_order.bash`, which extends `scenarios.bash`.
+#[track_caller]
+fn check_reading_order(line: &str) {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/world/install_paths/reading_order.bash");
+    check_scenario(&format!("{}\n{line}", fs::read_to_string(script).unwrap()));
+}
+
+#[test]
+fn manual_works_with_root() {
+    check_reading_order("read_manual 'With root'");
+}
+
+#[test]
+fn manual_works_without_root() {
+    check_reading_order("read_manual 'Without root'");
+}
+
+#[test]
+fn manual_works_over_ssh() {
+    check_reading_order("read_manual 'Over ssh'");
+}
+
+#[test]
+fn hidden_network_is_recovered() {
+    check_reading_order("hidden_network_is_recovered");
+}
+
 #[test]
 fn trial_becomes_system_installation() {
     check_scenario("trial_becomes_system_installation");

@@ -8,17 +8,32 @@ fn run(script: &str) {
     crate::jobs::lab::run(&format!("{}\nstart_campus\n{script}", include_str!("lab.bash")));
 }
 
+/// The user guide's code block that contains `text`.
+fn guide_block(text: &str) -> String {
+    let mut blocks = code_blocks(&read_page("user-guide.md")).into_iter().map(|block| block.lines.join("\n"));
+    blocks.find(|block| block.contains(text)).unwrap()
+}
+
 #[test]
 fn documented_setup_and_file_transfers_work() {
-    let guide = code_blocks(&read_page("user-guide.md")).into_iter().map(|block| block.lines.join("\n"));
-    let guide: String = guide.filter(|block| block.contains("ssh-config keys")).collect();
+    let [publish, account, transfers] = ["ssh-config keys", "IdentityFile", "scp data.tar"].map(guide_block);
+    let account = account.replace("User ada", "User root");
     run(&format!(
         r#"
-printf 'PATH="/mnt/my tools:$PATH"\nexport PEERMON_CLIENT_PORT=7\n' >$GATE_HOME/.bashrc
-head -c 5000000 /dev/urandom >data.tar
-{guide}
-cmp data.tar /tmp/lab/node1/home/data.tar
+on gate env USER=admin PATH="/mnt/my tools:$PATH" PEERMON_CLIENT_PORT=7 bash -e <<'END'
+{publish}
+END
+# The student has a greeting and no known hosts on the gateway, and a key that ssh does not try by default.
+rm $GATE_HOME/.ssh/known_hosts
 echo 'echo Welcome' >$GATE_HOME/.bashrc
+mv ~/.ssh/id_ed25519 ~/.ssh/my_key
+cp $GATE_HOME/known_hosts.lab ~/.ssh
+cat $GATE_HOME/lab.txt - >>~/.ssh/config <<'END'
+{account}
+END
+head -c 5000000 /dev/urandom >data.tar
+{transfers}
+cmp data.tar /tmp/lab/node1/home/data.tar
 printf 'Host gate\n RequestTTY force\n RemoteCommand false\n' >>~/.ssh/config
 exits 255 unreachable ssh 10.7.0.1 true
 rsync lab:data.tar copy
@@ -33,7 +48,7 @@ git -C thesis push -q lab:thesis main
 git clone -q lab:thesis clone
 same "$(git -C clone log --format=%s)" draft
 same "$(grep -c 'Connection from' /tmp/lab/sshd-node1.log)" "$(grep -c 'Accepted publickey' /tmp/lab/sshd-node1.log)"
-same "$(ls $GATE_HOME/.ssh)" known_hosts
+same "$(ls $GATE_HOME/.ssh)" ''
 same "$(wc -l <~/.ssh/known_hosts.lab)" 3
 eventually all_closed
 "#

@@ -1,0 +1,159 @@
+# shellcheck shell=bash disable=SC2016,SC2154
+# Follows the manual from the README on, in one shared home that is never reset. It extends scenarios.bash.
+# Ada starts with a password and an empty home. Each command gets a terminal and a new login shell.
+host=node1
+directory='/mnt/the source'
+exports=''
+
+# Each host has its own system directories, processes and sshd.
+start_bare_hosts() {
+    local n
+    sed -i "s|^ada:.*|ada:$(openssl passwd -6 secret):4242:4242::/home/ada:/bin/bash|" /etc/passwd
+    printf '%s\n' '#!/bin/sh' 'case $1 in *yes/no*) echo yes ;; *password*) echo secret ;; esac' | install /dev/stdin /mnt/answer
+    set_etc_hosts '127.0.0.1 localhost' '10.9.0.1 node1' '10.9.0.2 node2' '10.9.0.3 node3'
+    create_bridge box lan
+
+    for n in 1 2 3; do
+        create_namespaces node$n node$n --pid
+        connect_host node$n eth0 10.9.0.$n box lan
+        cp -a /etc /mnt/etc$n
+        install -d -m 1777 /mnt/tmp$n /mnt/tmp$n/lab
+        run_on node$n sh -ec "
+            mount --bind /mnt/etc$n /etc
+            mount --bind $LAB_DIR /mnt/tmp$n/lab
+            mount --rbind /mnt/tmp$n /tmp
+            for dir in /run /usr/local /var/lib /var/log; do mount -t tmpfs -o mode=755 tmpfs \$dir; done
+            mkdir /run/sshd"
+        add_sshd node$n 'AuthorizedKeysFile .ssh/authorized_keys'
+    done
+}
+
+# commands_of PAGE HEADING: the commands in that section's code blocks, one per line.
+commands_of() {
+    sed -n "/^## $2\$/,/^## /p" "$1" | awk '
+        /^```/ { kind = substr($1, 4); next }
+        kind == "console" && sub(/^\$ /, "") { print }
+        kind == "sh" { printf "%s%s", $0, /&&$/ ? "" : "\n" }' | grep .
+}
+
+# on_terminal LINE
+on_terminal() {
+    local name=ada
+    [[ $1 != sudo\ * ]] || name=root
+    echo "$host: $1" >>"$LAB_DIR/commands.log"
+    run_on "$host" setpriv --reuid $name --regid "$(id -g $name)" --clear-groups env --chdir "$directory" \
+        HOME=/home/$name USER=$name SHELL=/bin/bash TERM=dumb PEERMON_BINARY=/mnt/peermon LINE="$exports ${1#sudo }" \
+        timeout 180 script -qec 'bash -lc "$LINE"' /dev/null
+}
+
+# expected_warnings LINE: a pattern for those that the manual announces.
+expected_warnings() {
+    case $1 in
+    *dns-update*) echo 'never publishes loopback' ;;
+    *'net up'*) echo 'your other private daemon' ;;
+    autoMPIgen*) echo 'only [0-9]* of 64\|exceed the idle CPUs' ;;
+    *) echo '^$' ;;
+    esac
+}
+
+# type_line LINE: answers the questions that this command should ask. Any other warning than the expected ones fails.
+type_line() {
+    local line=$1 keys=''
+    case $line in
+    ssh-keygen* | ssh-copy-id* | 'for host'*) keys='\n' line="export SSH_ASKPASS=/mnt/answer SSH_ASKPASS_REQUIRE=force; $line" ;;
+    *'asks for the code') keys="$(invitation_code)\n" ;;
+    *'ssh-config prepare'*) keys='y\nn\n' ;;
+    smarterSSH*) keys='exit\n' ;;
+    esac
+
+    on_terminal "$line" &>"$screen" < <(printf %b "$keys" && exec sleep 180 2>&-)
+    has_no_panic "$screen"
+    ! grep -i 'warning\|^warn\|^hint' "$screen" | grep -v -e 'Permanently added' -e "$(expected_warnings "$1")" >&2
+}
+
+invitation_code() { grep -Esom1 '^[0-9]+(-[0-9]+)+' "$LAB_DIR/invite.log"; }
+
+# read_section PAGE HEADING: runs each command where its comment says.
+read_section() {
+    local lines line
+    lines=$(commands_of "$@")
+    while read -r line; do
+        case $line in
+        'cargo test'* | *'unless the hosts share your home'*) ;;
+        *' invite '*)
+            on_terminal "$line" &>"$LAB_DIR/invite.log" </dev/null &
+            eventually invitation_code
+            ;;
+        *'# on node2 and node3'*)
+            host=node2 type_line "$line"
+            host=node3 type_line "$line"
+            ;;
+        *) type_line "$line" ;;
+        esac
+    done <<<"$lines"
+}
+
+install_as_in_readme() {
+    start_bare_hosts
+    read_section README.md Installation
+    grep -o 'export PATH=[^`]*' README.md | enter 'cat >>~/.profile'
+}
+
+try_demo() {
+    enter 'echo $$ >/tmp/demo.pid; exec peermon demo' &>"$LAB_DIR/demo.log" &
+    local demo=$!
+    eventually grep -q Ctrl-C "$LAB_DIR/demo.log"
+    directory=/home/ada exports="$(grep 'export PEERMON_SOCKET' "$LAB_DIR/demo.log");" read_section README.md 'Try it'
+    enter 'kill $(</tmp/demo.pid)'
+    wait $demo
+}
+
+# read_manual ROUTE
+read_manual() {
+    install_as_in_readme
+    try_demo
+
+    read_section docs/quickstart.md 'Before you start'
+    read_section docs/quickstart.md "$1"
+    if [ "$1" = 'Over ssh' ]; then follow 'then run: '; fi
+    eventually exits 0 'peermon query --min 3'
+    read_section docs/quickstart.md 'Check the result'
+    type_line 'peermon doctor'
+
+    directory=/home/ada
+    read_section docs/user-guide.md 'Logging in'
+    enter 'cd; cp /bin/hostname a.out; echo "import os; print(os.uname().nodename)" >simulate.py'
+    read_section docs/user-guide.md MPI
+    shows '^node[1-3]'
+    type_line 'peermon run -n 3 -- hostname'
+    same "$(grep -c '^node[1-3]: node' "$screen")" 3
+}
+
+hidden_network_is_recovered() {
+    install_as_in_readme
+    submit running
+    exits 0 'cd; peermon run --detach --name unwanted -- sh -c "touch unwanted; exec sleep 600"'
+    eventually test -e ~ada/running -a -e ~ada/unwanted
+    read_section docs/quickstart.md 'Before you start'
+    read_section docs/quickstart.md 'Over ssh'
+    has_hosts 1
+
+    exits 0 'PEERMON_CLIENT_PORT=22728 peermon doctor'
+    lacks 'other private daemon'
+    exits 0 'peermon doctor'
+    shows '^warn .*other private daemon'
+    follow 'then run: '
+    has_hosts 3
+    type_line 'peermon doctor'
+
+    exits 0 'peermon jobs --state running'
+    shows unwanted
+    exits 0 'peermon cancel unwanted'
+    enter 'touch /tmp/release'
+    has_result running
+
+    # The installer chooses another port if the default is taken.
+    exits 0 'peermon settings set --user client.port 2981; peermon daemon --user --detach; peermon net up'
+    follow 'then run: '
+    has_hosts 3
+}
