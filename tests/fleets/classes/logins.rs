@@ -240,13 +240,16 @@ fn logins_are_nearly_optimal() {
         Tool::SmarterSsh(CLASSIC),
         Tool::SmarterSsh(CLASSIC_BY_CPU),
     ];
+    // No limit depends on the other tools, which take most of the time.
+    let tools = if std::env::var_os("PEERMON_SEEDS").is_some() { &tools[..] } else { &tools[..1] };
+
     let mut classes = [EDITING, COMPUTING, RUSH, TRICKLE, TERMINALS, SHARED].map(Class::at_each_origin).concat();
     classes.extend([LONE, SIMULTANEOUS]);
 
     let mut results = Results::new("smarterSSH, random choice, strict rotation, PeerMon 1.1, PeerMon 1.1 with -c");
     for site in all_sites() {
         for &class in &classes {
-            let scores = tools.map(|tool| score(site, class, tool));
+            let scores: Vec<f64> = tools.iter().map(|tool| score(site, class, *tool)).collect();
             results.add(site, &class.label(), &scores, scores[0] <= 1.15 || site.name == STRAY_LOADS.name);
         }
     }
