@@ -187,8 +187,10 @@ fn play_once(site: Site, course: Course, policy: Option<Policy>, seed: u64, outc
 }
 
 fn play(site: Site, course: Course, policy: Option<Policy>) -> Outcome {
+    // This lab is nearly full, and an hour has few long jobs. Their mean over four seeds is uncertain by as much as the limit allows.
+    let is_noisy = site.name == MPI_COURSE.name && course.job_seconds >= LONG_JOBS.job_seconds;
     let mut outcome = Outcome::default();
-    for seed in seeds(0..=3) {
+    for seed in seeds(if is_noisy { 0..=39 } else { 0..=3 }) {
         play_once(site, course, policy, seed, &mut outcome);
     }
     outcome
