@@ -27,19 +27,22 @@ const SEARCH_PATH_VARS: &str = "LD_LIBRARY_PATH LIBRARY_PATH CPATH PKG_CONFIG_PA
     R_LIBS_USER JULIA_LOAD_PATH JULIA_DEPOT_PATH CLASSPATH NODE_PATH MATLABPATH MODULEPATH";
 
 /// Values that describe the caller's host, account or session.
-const LOGIN_SESSION_VARS: &str = "HOME USER LOGNAME SHELL MAIL PWD OLDPWD SHLVL _ HOST HOSTNAME HOSTTYPE MACHTYPE OSTYPE LINES \
+const LOGIN_SESSION_VARS: &str = "HOME USER LOGNAME SHELL PWD OLDPWD SHLVL _ HOSTNAME HOSTTYPE MACHTYPE OSTYPE LINES \
     COLUMNS SSH_* SUDO_* KRB5CCNAME GPG_TTY GPG_AGENT_INFO DISPLAY WAYLAND_DISPLAY XAUTHORITY SESSION_MANAGER WINDOWID \
-    DBUS_SESSION_BUS_ADDRESS XDG_RUNTIME_DIR XDG_SESSION_* XDG_SEAT* XDG_VTNR TMUX TMUX_PANE STY WINDOW VSCODE_* \
+    DBUS_SESSION_BUS_ADDRESS XDG_RUNTIME_DIR XDG_SESSION_* XDG_SEAT* XDG_VTNR TMUX TMUX_PANE STY VSCODE_* \
     INVOCATION_ID JOURNAL_STREAM NOTIFY_SOCKET PEERMON_SOCKET";
 
 /// Values that describe a job in which the caller itself runs.
 const ENCLOSING_JOB_VARS: &str = "PEERMON_JOB* PEERMON_RESERVATION PEERMON_BACKGROUND PEERMON_GPUS PEERMON_CPUS \
     PEERMON_RANK PEERMON_HOSTS PEERMON_WORKER* PEERMON_REASON SLURM_* SLURMD_* PBS_* LSB_* PMI_* PMIX_* OMPI_COMM_* OMPI_MCA_ess* \
-    OMPI_MCA_orte_* TORCHELASTIC_* RANK LOCAL_RANK GROUP_RANK WORLD_SIZE LOCAL_WORLD_SIZE \
+    OMPI_MCA_orte_* TORCHELASTIC_* LOCAL_RANK GROUP_RANK LOCAL_WORLD_SIZE \
     APPTAINERENV_PEERMON_GPUS SINGULARITYENV_PEERMON_GPUS";
 
 /// Those of them that are the user's own settings, unless the caller is an MPI rank.
 const MPI_PARAMETER_VARS: &str = "PMIX_MCA_* OMPI_MCA_orte_*";
+
+/// Any of these shows that the caller is a rank of a parallel job.
+const RANK_MARKER_VARS: &str = "LOCAL_RANK TORCHELASTIC_RUN_ID PEERMON_RANK PMI_RANK PMIX_RANK SLURM_PROCID";
 
 /// Values that peermon assigns to ranks. A single job gets the caller's, unless an enclosing job has set them.
 const DISTRIBUTED_TRAINING_VARS: &str =
@@ -160,7 +163,9 @@ impl CallerEnvironment {
             enclosing_job_cpus.as_ref() == Some(value) && THREAD_COUNT_VARS.iter().any(|(known, _)| name == *known)
         };
         let inherited_vars = env::vars_os()
-            .filter(|(name, value)| is_forwardable(name) && !is_set_by_enclosing_job(name, value))
+            .filter(|(name, value)| {
+                is_forwardable(name) && !is_set_by_enclosing_job(name, value) && !describes_caller(name, value)
+            })
             .collect();
 
         let mut values = Vec::new();
@@ -250,6 +255,22 @@ impl CallerEnvironment {
     pub fn selects_gpus(&self) -> bool {
         self.requested.iter().any(|(name, _)| is_gpu_selector(name))
     }
+}
+
+/// Whether a variable whose name also suits a user's own parameter was set by a launcher or a login.
+fn describes_caller(name: &OsStr, value: &OsStr) -> bool {
+    match name.to_str() {
+        Some("RANK" | "WORLD_SIZE") => RANK_MARKER_VARS.split(' ').any(|marker| env::var_os(marker).is_some()),
+        Some("MAIL") => Path::new(value).is_absolute(),
+        // tcsh exports both.
+        Some("HOST") => env::var_os("HOSTTYPE").is_some() || is_own_host_name(value),
+        _ => false,
+    }
+}
+
+fn is_own_host_name(name: &OsStr) -> bool {
+    let own_name = nix::unistd::gethostname().unwrap_or_default();
+    own_name.to_string_lossy().split('.').next() == name.to_string_lossy().split('.').next()
 }
 
 pub(crate) fn matches_variable_list(list: &str, name: &OsStr) -> bool {

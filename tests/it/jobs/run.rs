@@ -81,3 +81,19 @@ fn debug_log_omits_environment_values() {
     assert!(outcome.stderr.lines().any(|line| line.contains("ssh -") && line.contains("node2")), "{outcome:?}");
     assert!(!outcome.stderr.contains("secret"), "{outcome:?}");
 }
+
+#[test]
+fn parameters_with_common_names_reach_job() {
+    let cluster = Cluster::start(&[0]);
+    let run = |variables: &[(&str, &str)]| {
+        let mut command = cluster.shell("run", "echo $RANK $WORLD_SIZE $WINDOW $HOST $MAIL");
+        Caller::spawn(command.envs(variables.iter().copied())).finish().expect_success().stdout
+    };
+
+    let parameters = [("RANK", "8"), ("WORLD_SIZE", "9"), ("WINDOW", "128"), ("HOST", "0.0.0.0"), ("MAIL", "ada")];
+    assert_eq!(run(&parameters), "8 9 128 0.0.0.0 ada\n");
+
+    let host_name = nix::unistd::gethostname().unwrap().into_string().unwrap();
+    let context = [("RANK", "8"), ("WORLD_SIZE", "9"), ("LOCAL_RANK", "0"), ("HOST", &*host_name), ("MAIL", "/mail")];
+    assert_eq!(run(&context), run(&[]));
+}
