@@ -25,7 +25,7 @@ pub struct LogsArgs {
     /// The states of the jobs.
     #[command(flatten)]
     pub filter: StateFilter,
-    /// Wait for the job to start, and print new output until it ends
+    /// Print new output until the job ends; follow several jobs one at a time
     #[arg(short, long)]
     pub follow: bool,
     /// The daemon to ask.

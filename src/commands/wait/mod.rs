@@ -85,9 +85,7 @@ fn wait(args: &WaitArgs, console: &Console) -> Result<i32, Failure> {
     for record in &records {
         session.store.mark_shown(record);
     }
-    records.retain(|record| !explicit_ids.contains(&record.id));
     suggest_logs(&session, &failed_jobs);
-    suggest_latest_job(&records, &failed_jobs, console);
 
     match failed_jobs.first() {
         Some((_, code)) => Ok(*code),
@@ -132,21 +130,6 @@ fn suggest_logs(session: &JobSession, failed_jobs: &[(JobId, i32)]) {
     let first = jobs.find(|job| matches!(&job.progress, JobProgress::Ended(Some(_), end) if end.state.is_failure()));
     if let Some(job) = first {
         session.console.info(format_args!("to see the output, run 'peermon logs {}'", job.record.id));
-    }
-}
-
-/// If the last job has succeeded after a failure of the same name, the user may have meant it as a correction.
-fn suggest_latest_job(records: &[JobRecord], failed_jobs: &[(JobId, i32)], console: &Console) {
-    let failed_ids: BTreeSet<JobId> = failed_jobs.iter().map(|(id, _)| *id).collect();
-    let Some(latest) = records.last() else { return };
-    if latest.name.is_empty() || latest.rerun_of().is_some() || failed_ids.contains(&latest.id) {
-        return;
-    }
-    if records.iter().any(|record| record.name == latest.name && failed_ids.contains(&record.id)) {
-        console.info(format_args!(
-            "the latest job of this batch is done; to select it alone, run 'peermon wait {}'",
-            latest.id
-        ));
     }
 }
 

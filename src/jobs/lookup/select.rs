@@ -157,6 +157,8 @@ pub(crate) fn select(
         }
         names.push(word.trim());
         matches.extend(find_by_name(word.trim(), &candidates));
+        // A sweep may have taken the name over from a failed job.
+        matches.extend(candidates.iter().filter(|job| !job.name.is_empty() && job.name.trim() == word.trim()));
     }
 
     let mut selected_ids = BTreeSet::new();
@@ -294,17 +296,22 @@ fn find_jobs(word: &str, candidates: &[JobCandidate], scope: Scope) -> Result<Ma
     }
 }
 
-/// The jobs with this name or, if there is none, those that match it as a pattern or have it before their parameters.
+/// The jobs with this name or, if there is none, those that match it as a pattern. Jobs that have it before their parameters
+/// take the name over from earlier jobs that have finished.
 fn find_by_name<'a>(word: &str, candidates: &'a [JobCandidate<'a>]) -> Vec<&'a JobCandidate<'a>> {
     let matches: Vec<_> = candidates.iter().filter(|job| !word.is_empty() && job.name.trim() == word).collect();
-    if !matches.is_empty() {
-        return matches;
+    if matches.is_empty()
+        && let Some(pattern) = parse_pattern(word)
+    {
+        return candidates.iter().filter(|job| pattern.matches(job.name.trim())).collect();
     }
 
-    match parse_pattern(word) {
-        Some(pattern) => candidates.iter().filter(|job| pattern.matches(job.name.trim())).collect(),
-        None => candidates.iter().filter(|job| name_before_parameters(job.name) == Some(word)).collect(),
+    let mut later_jobs = candidates.iter().rev().take_while(|job| job.name.trim() != word);
+    let has_later_sweep = later_jobs.any(|job| name_before_parameters(job.name) == Some(word));
+    if !has_later_sweep || matches.iter().any(|job| job.is_unfinished) {
+        return matches;
     }
+    candidates.iter().filter(|job| name_before_parameters(job.name) == Some(word)).collect()
 }
 
 /// The `train` of `train lr=0.1`, by which scripts select the runs of a Hydra sweep.

@@ -88,7 +88,7 @@ fn unseen_failure_stays_in_batch() {
     }
     let latest = user.finish_job("sweep", "true");
 
-    assert_mentions(&user.expect(1, "wait sweep").stderr, &format!("peermon wait {latest}"));
+    assert!(!user.expect(1, "wait sweep").stderr.contains(&format!("peermon wait {latest}")));
     assert_mentions(&user.expect(0, "jobs --failed").stdout, &unseen);
     assert_eq!(user.expect(0, "rerun --failed").stdout.lines().count(), 2);
     user.expect(1, "wait sweep");
@@ -274,4 +274,23 @@ fn rerun_with_command_suggests_run() {
         assert_mentions(&outcome.stderr, "peermon run --detach -- COMMAND");
     }
     assert_ne!(user.expect(0, &format!("rerun -- {id}")).stdout, "");
+}
+
+#[test]
+fn later_sweep_takes_name_over() {
+    let user = User::new();
+    let finish_run = |name: &str, program: &str| {
+        let mut command = user.0.hosts[0].job_command("run --detach --no-probe --name");
+        user.finish_submission(command.args([name, "--", program]).current_dir(&user.0.directory))
+    };
+
+    user.finish_job("train", "true");
+    finish_run("train lr=0.2", "false");
+    user.expect(1, "wait train");
+    user.finish_job("train", "true");
+    user.expect(0, "wait train");
+
+    user.finish_job("fit", "false");
+    finish_run("fit lr=0.1", "true");
+    assert!(user.expect(0, "wait fit").stderr.contains("warning"));
 }
