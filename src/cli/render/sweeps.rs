@@ -8,6 +8,9 @@ use crate::model::job::JobId;
 /// Longer differences are shortened, unless that would make some of them equal.
 const DIFFERENCE_CHARS_MAX: usize = 40;
 
+/// The limit in that case. Longer differences lose their middle.
+const AMBIGUOUS_CHARS_MAX: usize = 60;
+
 /// The characters that a shortened text keeps before the first one that differs.
 const CONTEXT_CHARS: usize = 10;
 
@@ -28,14 +31,15 @@ pub(crate) fn differences(jobs: impl Iterator<Item = (JobId, String, String)>) -
 /// A value keeps the option that precedes it.
 fn differing_words(commands: &[String]) -> Vec<String> {
     let commands: Vec<Vec<&str>> = commands.iter().map(|command| command.split(' ').collect()).collect();
-    let first = &commands[0];
-    let shortest = commands.iter().map(Vec::len).min().unwrap_or(0);
-    let is_shared: Vec<bool> =
-        (0..shortest).map(|index| commands.iter().all(|words| words[index] == first[index])).collect();
+    let (leading, trailing) = shared_columns(&commands);
 
     let mut parts = Vec::new();
     for words in &commands {
-        let differs = |index: usize| index < words.len() && is_shared.get(index) != Some(&true);
+        let mut is_shared = leading.clone();
+        is_shared.resize(words.len() - trailing.len(), false);
+        is_shared.extend(&trailing);
+
+        let differs = |index: usize| is_shared.get(index) == Some(&false);
         let is_option = |index: usize| words[index].starts_with('-') && !words[index].contains('=');
         let kept = (0..words.len()).filter(|&index| {
             differs(index) || is_option(index) && differs(index + 1) && !words[index + 1].starts_with("--")
@@ -43,6 +47,26 @@ fn differing_words(commands: &[String]) -> Vec<String> {
         parts.push(kept.map(|index| words[index]).collect::<Vec<_>>().join(" "));
     }
     parts
+}
+
+/// Whether all commands share each of their leading words, and each of their trailing ones. The extra words of longer commands
+/// are assumed to be between the two, at the position that leaves most words shared.
+fn shared_columns(commands: &[Vec<&str>]) -> (Vec<bool>, Vec<bool>) {
+    let Some(shortest) = commands.iter().min_by_key(|words| words.len()) else { return Default::default() };
+    let mut leading = Vec::new();
+    let mut trailing = Vec::new();
+    let mut gain = 0;
+    let mut best = (0, 0);
+    for (index, word) in shortest.iter().enumerate() {
+        leading.push(commands.iter().all(|words| words[index] == *word));
+        trailing.push(commands.iter().all(|words| words[words.len() - shortest.len() + index] == *word));
+        gain += i32::from(leading[index]) - i32::from(trailing[index]);
+        best = best.max((gain, index + 1));
+    }
+
+    let (_, position) = best;
+    leading.truncate(position);
+    (leading, trailing.split_off(position))
 }
 
 fn shorten(parts: Vec<String>) -> Vec<String> {
@@ -58,7 +82,19 @@ fn shorten(parts: Vec<String>) -> Vec<String> {
         parts.iter().map(|part| ellipsis.chars().chain(part.chars().skip(skipped)).collect()).collect();
 
     let excerpts: Vec<String> = ends.iter().map(|end| excerpt(end, DIFFERENCE_CHARS_MAX)).collect();
-    if BTreeSet::from_iter(&excerpts).len() == BTreeSet::from_iter(&ends).len() { excerpts } else { ends }
+    if BTreeSet::from_iter(&excerpts).len() == BTreeSet::from_iter(&ends).len() {
+        return excerpts;
+    }
+    ends.into_iter().map(shorten_middle).collect()
+}
+
+fn shorten_middle(text: String) -> String {
+    let length = text.chars().count();
+    if length <= AMBIGUOUS_CHARS_MAX {
+        return text;
+    }
+    let half = AMBIGUOUS_CHARS_MAX / 2;
+    excerpt(&text, half).chars().chain(text.chars().skip(length - half)).collect()
 }
 
 #[cfg(test)]
@@ -75,6 +111,21 @@ mod tests {
         assert_eq!(parts(["fit -v --lr=1", "fit -v --lr=2"]), ["--lr=1", "--lr=2"]);
         assert_eq!(parts(["fit a", "fit a --fast"]), ["", "--fast"]);
         assert_eq!(parts(["fit a", "fit a"]), ["", ""]);
+    }
+
+    #[test]
+    fn extra_word_does_not_shift_others() {
+        assert_eq!(parts(["py fit --data d -s 1 -v", "py -u fit --data d -s 2 -v"]), ["-s 1", "-u -s 2"]);
+        assert_eq!(parts(["fit -a 1", "fit -a 1 -b 1"]), ["", "-b 1"]);
+    }
+
+    #[test]
+    fn long_differences_are_bounded() {
+        let commands =
+            [("a ", 1), ("a ", 2), ("b ", 1)].map(|(file, seed)| format!("fit {}-s {seed}", file.repeat(200)));
+        let parts = shorten(differing_words(&commands));
+        assert!(parts.iter().all(|part| part.len() <= AMBIGUOUS_CHARS_MAX), "{parts:?}");
+        assert_eq!(BTreeSet::from_iter(&parts).len(), 3);
     }
 
     #[test]
