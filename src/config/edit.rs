@@ -127,7 +127,7 @@ pub fn set(path: &Path, text: &str, name: &SettingName, values: &[String]) -> Re
         document = DocumentMut::new();
     }
 
-    let mut first_error = None;
+    let mut errors = Vec::new();
     for value in candidate_values(values) {
         let text = format!("{leading_comments}{}", render_with_value(document.clone(), name, value));
         match FileSettings::parse(path, &text) {
@@ -141,10 +141,13 @@ pub fn set(path: &Path, text: &str, name: &SettingName, values: &[String]) -> Re
                     settings.warnings.into_iter().filter(|warning| warning.message.starts_with(&prefix));
                 return unknown_keys.into_iter().chain(value_warnings).next().map_or(Ok(text), Err);
             }
-            Err(warning) => first_error = first_error.or(Some(warning)),
+            Err(warning) => errors.push(warning),
         }
     }
-    Err(first_error.expect("there is at least one candidate value"))
+
+    // If the setting is a list, only the reading as a list shows what is wrong with the value.
+    let error = errors.into_iter().min_by_key(|error| error.message.contains("expected a sequence"));
+    Err(error.expect("there is at least one candidate value"))
 }
 
 /// Returns `text` without setting `name`.

@@ -36,7 +36,7 @@ pub enum LabelError {
     #[error("a label's key and value are limited to {LABEL_PART_LEN_MAX} characters each")]
     TooLong,
     /// The label contains a character that is not allowed.
-    #[error("a label may contain only letters, digits and -_./:+@%")]
+    #[error("a label may contain only letters, digits and -_./:+@% (no spaces)")]
     Character,
 }
 

@@ -136,3 +136,11 @@ fn invalid_mpigen_and_dns_values_are_not_written() {
         check_stdout(&edited, "settings set -u log warn", "");
     }
 }
+
+#[test]
+fn invalid_list_element_is_explained() {
+    let sandbox = Sandbox::new();
+    let outcome = sandbox.peermon("settings set -u host.labels").arg("room=Room 12").output().unwrap().into();
+    check_failure(&outcome, 2, "no spaces", "");
+    check_failure(&sandbox.run("settings set -u choose.exclude .x"), 2, "cannot start with", "");
+}
