@@ -26,6 +26,9 @@ use args::SenseArgs;
 
 /// Runs until it is terminated or has nothing left to read.
 pub fn run(args: &SenseArgs, console: &Console) -> Result<Exit, Failure> {
+    // Otherwise `ps` and `top` would show the name "exe".
+    crate::cli::ignore_error("name the process", nix::sys::prctl::set_name(c"peermon-sense"));
+
     let machine = LocalMachine::new(&args.proc_root, SystemdSlice::Host);
     let settings = LoadedSettings::load(console)?;
     if args.read {

@@ -47,6 +47,7 @@ pub(super) fn start(copy: &TicketCopy, owner: &HostProcess, original: &KerberosT
 /// Runs until the owner has ended.
 pub(crate) fn run() -> io::Result<()> {
     background::close_inherited_files();
+    nix::sys::prctl::set_name(c"peermon-renew")?;
     // In a supervisor's session, this process would count as part of the job and keep its reservation.
     setsid()?;
     // The owner gets these signals too, and needs its home directory to record that.

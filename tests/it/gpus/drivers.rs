@@ -366,3 +366,11 @@ fn gpu_reader_takes_a_sample_on_request() {
     // Without requests, 13 readings take a minute.
     assert!(readings == 13 && start.elapsed() < Duration::from_secs(50));
 }
+
+#[test]
+fn reader_names_its_process() {
+    let machine = Workstation::new();
+    let mut reader = crate::support::process::Process(machine.spawn_reader());
+    BufReader::new(reader.0.stdout.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
+    assert_eq!(fs::read_to_string(format!("/proc/{}/comm", reader.0.id())).unwrap(), "peermon-sense\n");
+}
