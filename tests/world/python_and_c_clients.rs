@@ -88,6 +88,19 @@ PeermonNotFound 127 cannot run /nowhere True
 }
 
 #[test]
+fn python_reports_cause_of_failure() {
+    let code = "
+impatient = PeermonLib(port=1, socket=lib._daemon[1], timeout=0.001)
+for client, options in [(lib, {'exclude': 'unknown'}), (lib, {'explain': True}), (impatient, {'wait': '1s'})]:
+    try:
+        client.choose(mem_free='1T', **options)
+    except NothingEligible as error:
+        print('no host is eligible' in error.message, 'timed out' in error.message)
+";
+    check_python(sample_hosts(), code, "True False\nTrue False\nTrue True\n");
+}
+
+#[test]
 fn python_watch_and_example_work_with_real_daemons() {
     let demo = Demo::start(4);
     let socket = demo.socket().to_str().unwrap().to_owned();

@@ -264,10 +264,10 @@ class PeermonLib:
     ) -> None:
         self._command = command or os.environ.get("PEERMON") or _program()
         self._daemon: List[str] = []
-        if port is not None:
-            self._daemon += ["--port", str(port)]
         if socket is not None:
             self._daemon += ["--socket", socket]
+        elif port is not None:
+            self._daemon += ["--port", str(port)]
         self._timeout = timeout
 
     @property
@@ -284,7 +284,7 @@ class PeermonLib:
 
         ``policy`` is one of balanced, cpu, mem, random and classic. All other choosing options of ``peermon query``
         go by their long names with underscores: ``exclude="a,b"``, ``exclude_self=True``, ``max_age=30``, ``min=2``,
-        ``strict=True``, ``seed=1``.
+        ``strict=True``, ``seed=1``. ``wait="1m"`` replaces the timeout, and ``wait=True`` lifts the default one.
         """
         arguments = ["--num={}".format(n)]
         if policy is not None:
@@ -295,14 +295,20 @@ class PeermonLib:
                 arguments.append(flag)
             elif value is not None and value is not False:
                 arguments.append("{}={}".format(flag, value))
-        return list(Table(self._ask(arguments)))
+
+        wait = options.get("wait")
+        has_timeout = not wait or (wait is True and self._timeout != PATIENCE)
+        return list(Table(self._ask(arguments, has_timeout)))
 
     def status(self) -> Dict[str, Any]:
         """The daemon itself, as ``peermon query --status --json`` tells it."""
         return self._ask(["--status"])
 
     def watch(self, seconds: float = 2.0) -> Iterator[Table]:
-        """The table again and again, each ``seconds``. Ends with an exception when the daemon does."""
+        """Yields the table every ``seconds``.
+
+        Raises an exception if no daemon answers at first. If the daemon stops later, this blocks until it returns.
+        """
         arguments = self._arguments(["--watch={}".format(seconds)])
         with self._run(arguments) as process:
             try:
@@ -333,16 +339,17 @@ class PeermonLib:
                 127,
             ) from None
 
-    def _ask(self, arguments: Sequence[str]) -> Dict[str, Any]:
+    def _ask(self, arguments: Sequence[str], has_timeout: bool = True) -> Dict[str, Any]:
         with self._run(self._arguments(arguments)) as process:
             try:
-                answer, said = process.communicate(timeout=self._timeout)
+                answer, said = process.communicate(timeout=self._timeout if has_timeout else None)
             except subprocess.TimeoutExpired:
-                process.kill()
                 raise PeermonError(
                     "{} did not answer within {} s".format(self._command, self._timeout),
                     "check the daemon with peermon query --status",
                 ) from None
+            finally:
+                process.kill()
         if process.returncode != 0:
             raise _error(process.returncode, said)
         return dict(json.loads(answer))
@@ -358,7 +365,8 @@ def _error(exit_code: int, said: str) -> PeermonError:
     for line in said.splitlines():
         if line.startswith("hint: "):
             hint = hint or line[len("hint: ") :]
-        elif not line.startswith("warning"):
-            message = message or line
+        elif line and not line.startswith(" ") and ": warning: " not in line:
+            # Progress messages precede the error, and its details are indented.
+            message = line
     kind = _ERRORS.get(exit_code, PeermonError)
     return kind(message or "peermon exited with status {}".format(exit_code), hint, exit_code)
