@@ -115,6 +115,7 @@ pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
         options.host_selection.networks = networks;
     }
     options.host_selection.exclude_unpublishable_hosts(&mut ranking);
+    options.host_selection.reorder(query.policy(), &mut ranking);
     explain(&query, &ranking, console);
 
     let health = daemon_health(&table);

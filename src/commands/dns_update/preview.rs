@@ -36,6 +36,7 @@ pub(super) fn run_on_loopback(
         };
         !is_in_family || !selection.networks.accepts(host.address)
     });
+    selection.reorder(query.policy(), &mut ranking);
     super::explain(query, &ranking, console);
     super::check_enough_hosts(options, query, &ranking, table, console)?;
 

@@ -125,6 +125,13 @@ impl DnsSelection {
         chosen
     }
 
+    /// Puts the eligible hosts in the order in which a new name would get them.
+    pub fn reorder(&self, policy: &Policy, ranking: &mut Ranking<'_>) {
+        if let Policy::Balanced { tie_tolerance } = *policy {
+            ranking.eligible = self.order_for_name(std::mem::take(&mut ranking.eligible), tie_tolerance);
+        }
+    }
+
     /// Orders tied hosts by their users. Neither chance nor the current records affect this order, so a quiet lab keeps its name.
     fn order_for_name<'a>(&self, mut hosts: Vec<RankedHost<'a>>, tie_tolerance: f64) -> Vec<RankedHost<'a>> {
         sort_by_cost(&mut hosts);

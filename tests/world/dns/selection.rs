@@ -78,6 +78,18 @@ fn explain_option_prints_ranking_and_still_updates_dns() {
 }
 
 #[test]
+fn explanation_starts_with_published_host() {
+    let server = FakeServer::start(Behavior::correct());
+    let updater = Updater::with_hosts((1..=8).map(|number| lab_host(number, 0.0)).collect());
+    for seed in 0..5 {
+        let outcome = updater.run(&format!("--zone lab.test -n 1 --explain --seed {seed} --server {}", server.address));
+        let first_row = outcome.stderr.lines().nth(1).unwrap();
+        let address = first_row.split_whitespace().nth(1).unwrap();
+        assert!(outcome.stderr.contains(&format!("added {address} ")), "{outcome:?}");
+    }
+}
+
+#[test]
 fn hosts_outside_known_subnets_are_excluded_by_default() {
     let server = FakeServer::start(Behavior::correct());
     let foreign_address = "198.51.100.7".parse().unwrap();
