@@ -12,7 +12,8 @@ use crate::launch::ssh::candidates::exclude_untrusted_host_names;
 use crate::launch::ssh::refusals;
 use crate::model::{HostView, NodeId};
 use crate::scheduler::placement::{
-    HostSlots, Ranking, SlotAssignment, SlotRequest, SlotsPerHost, assign_slots, busy_cpus, fit_slots,
+    HostSlots, RankedHost, Ranking, SlotAssignment, SlotRequest, SlotsPerHost, assign_equal_slots, assign_slots,
+    busy_cpus, fit_slots,
 };
 
 /// The size and shape of a job.
@@ -60,16 +61,31 @@ impl Job {
         let refusing = refusing_hosts(query, table);
         exclude_untrusted_host_names(query, ranking, console);
         refusals::demote_refusing_hosts(&refusing, ranking, None);
-        if !self.is_fitted(query) {
-            return assign_slots(&ranking.eligible, self.request, self.slots);
+        if self.is_fitted(query) {
+            let assignment = fit_slots(&ranking.eligible, self.request, self.slots, &refusing);
+            move_to_front(&assignment, ranking);
+            if self.format != HostfileFormat::Torchrun || self.host_count().is_some() {
+                return assignment;
+            }
         }
 
-        let assignment = fit_slots(&ranking.eligible, self.request, self.slots, &refusing);
-        let positions: BTreeMap<NodeId, usize> =
-            assignment.hosts.iter().map(|chosen| chosen.host.id).zip(0..).collect();
-        ranking.eligible.sort_by_cached_key(|ranked| positions.get(&ranked.host.id).copied().unwrap_or(usize::MAX));
+        let assignment = self.assign_in_order(&ranking.eligible);
+        move_to_front(&assignment, ranking);
         assignment
     }
+
+    /// Takes the first of `hosts` that meet the request, whether or not they are idle.
+    pub fn assign_in_order<'a>(&self, hosts: &[RankedHost<'a>]) -> SlotAssignment<'a> {
+        if self.format == HostfileFormat::Torchrun {
+            return assign_equal_slots(hosts, self.request, self.slots);
+        }
+        assign_slots(hosts, self.request, self.slots)
+    }
+}
+
+fn move_to_front(assignment: &SlotAssignment<'_>, ranking: &mut Ranking<'_>) {
+    let positions: BTreeMap<NodeId, usize> = assignment.hosts.iter().map(|chosen| chosen.host.id).zip(0..).collect();
+    ranking.eligible.sort_by_cached_key(|ranked| positions.get(&ranked.host.id).copied().unwrap_or(usize::MAX));
 }
 
 /// Launchers start the ranks of their own host without a login.

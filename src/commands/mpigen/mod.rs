@@ -26,7 +26,7 @@ use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::plain_logins::PlainLogins;
 use crate::model::HostView;
 use crate::os::fs::atomic_file;
-use crate::scheduler::placement::{HostSlots, Policy, SlotAssignment, SlotRequest, SlotsPerHost, assign_slots};
+use crate::scheduler::placement::{HostSlots, Policy, SlotAssignment, SlotRequest, SlotsPerHost};
 use args::{MpigenArgs, SlotsArg};
 use choice::Job;
 
@@ -44,6 +44,9 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     let mut query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MPI_MEMORY_STEP_KIB, console)?;
     let job = describe_job(args, &mut query)?;
     let format = job.format;
+    if args.exact && matches!(format, HostfileFormat::Hosts | HostfileFormat::Dask | HostfileFormat::Ray) {
+        console.warn(format_args!("--exact has no effect on the total, because the {format} format has no slots"));
+    }
 
     // Fetch.
     let (HostTableReply { mut client, table, .. }, granted_gpus) = match args.wait {
@@ -54,7 +57,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
             limit,
             job.host_count().unwrap_or(1),
             |query, round| job.choose(query, round.table, &mut round.ranking, None).hosts.len(),
-            |hosts| assign_slots(hosts, job.request, job.slots).shortfall,
+            |hosts| job.assign_in_order(hosts).shortfall,
             console,
         )?,
     };

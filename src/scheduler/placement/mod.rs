@@ -22,4 +22,4 @@ pub use filter::{Filter, FilterError, SortKey};
 pub use fit::{busy_cpus, fit_slots};
 pub use policy::{ClassicPolicySortKey, Cost, Policy};
 pub use rank::{RankedHost, Ranking, pick_best_hosts, rank};
-pub use slots::{HostSlots, SlotAssignment, SlotRequest, SlotsPerHost, assign_slots};
+pub use slots::{HostSlots, SlotAssignment, SlotRequest, SlotsPerHost, assign_equal_slots, assign_slots};

@@ -111,3 +111,36 @@ pub fn assign_slots<'a>(ranked: &[RankedHost<'a>], request: SlotRequest, slots: 
     }
     SlotAssignment { hosts, shortfall }
 }
+
+/// Like [`assign_slots`], but divides a number of CPUs equally. Hosts that are too small for their share are skipped.
+#[must_use]
+pub fn assign_equal_slots<'a>(
+    ranked: &[RankedHost<'a>],
+    request: SlotRequest,
+    slots: SlotsPerHost,
+) -> SlotAssignment<'a> {
+    let (SlotRequest::Cpus(total) | SlotRequest::CpusExactly(total)) = request else {
+        return assign_slots(ranked, request, slots);
+    };
+    let candidates = ranked.iter().map(|ranked| HostSlots::new(ranked, slots));
+
+    let mut best = SlotAssignment { hosts: Vec::new(), shortfall: total };
+    // The sizes of the hosts so far, largest first.
+    let mut sizes: Vec<u32> = Vec::new();
+    for candidate in candidates.clone() {
+        sizes.insert(sizes.partition_point(|size| *size >= candidate.rank_count()), candidate.rank_count());
+        for (count, &size) in (1_u32..).zip(&sizes) {
+            let share = if request == SlotRequest::Cpus(total) { size } else { size.min(total / count) };
+            let shortfall = total.saturating_sub(share.saturating_mul(count));
+            if shortfall < best.shortfall {
+                let hosts = candidates.clone().filter(|host| host.rank_count() >= share).take(count as usize);
+                let hosts = hosts.map(|host| HostSlots { slots: Some(share), ..host }).collect();
+                best = SlotAssignment { hosts, shortfall };
+            }
+        }
+        if best.shortfall == 0 {
+            break;
+        }
+    }
+    best
+}
