@@ -104,6 +104,15 @@ impl ChooseArgs {
         "seed",
         "explain",
     ];
+
+    /// Whether an option requires something of a host's metrics or labels.
+    pub(crate) fn has_requirements(&self) -> bool {
+        !self.filters.is_empty()
+            || self.pool.is_some()
+            || self.gpu.is_some()
+            || self.mem_free.is_some()
+            || self.cores.is_some()
+    }
 }
 
 fn policy_parser() -> ValueParser {

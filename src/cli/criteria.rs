@@ -21,7 +21,7 @@ pub(crate) enum CriteriaError {
 }
 
 /// Merges flags, environment, files and defaults, in that order of precedence. `--exclude-self` is applied later, because only the
-/// daemon knows this host's id.
+/// daemon knows this host's id. `--exclude` adds to the configured list.
 ///
 /// `-c`, `-m` and `-r` override a configured policy, except that under `classic` they select its sort key.
 /// `classic_memory_step_kib` differs between mpigen and the other commands, as it did in PeerMon 1.1.
@@ -61,12 +61,12 @@ pub(crate) fn build_criteria(
             .map_or(Policy::Random, |key| Policy::Classic { key, memory_step_kib: classic_memory_step_kib }),
     };
 
-    let exclude =
-        if flags.exclude.is_empty() { files.exclude.clone() } else { Some(HostList::flatten(&flags.exclude)) };
+    let mut exclude = files.exclude.clone().unwrap_or_default();
+    exclude.extend(HostList::flatten(&flags.exclude));
     Ok(SelectionCriteria {
         prefers_faster_hosts: flags.gpu.is_none(),
         filters: build_filters(flags),
-        exclude: exclude.unwrap_or_default(),
+        exclude,
         max_age: flags.max_age.or(files.max_age).map(|Seconds(duration)| duration),
         ..SelectionCriteria::unfiltered(policy)
     })
@@ -207,7 +207,7 @@ mod tests {
         };
         let from_flags = build_criteria(&flags, &environment, &files, MEMORY_STEP_KIB).unwrap();
         assert_eq!(from_flags.policy, Policy::Memory { tie_tolerance_bytes: 9 });
-        assert_eq!(from_flags.exclude, ["flag".parse().unwrap()]);
+        assert_eq!(from_flags.exclude, ["file".parse().unwrap(), "flag".parse().unwrap()]);
         assert_eq!(from_flags.max_age, Some(Duration::from_secs(5)));
     }
 }

@@ -194,6 +194,11 @@ impl HostQuery {
         !self.criteria.filters.is_empty() || self.min.is_some()
     }
 
+    /// Whether `host` matches all filters, regardless of its state and of exclusions.
+    pub fn matches_filters(&self, host: &HostView) -> bool {
+        self.criteria.filters.iter().all(|filter| filter.evaluate(host) == Some(true))
+    }
+
     /// Ranks the hosts of `table`.
     pub fn rank<'a>(&self, table: &'a HostTable) -> Ranking<'a> {
         let mut ranking = rank(&table.hosts, &self.criteria_for_table(table), self.seed);

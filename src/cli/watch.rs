@@ -53,7 +53,8 @@ pub fn print_repeatedly(
     }
 }
 
-/// Replaces the file at `path` atomically whenever the result changes. An empty result leaves it as it is.
+/// Replaces the file at `path` atomically whenever the result changes. An empty result leaves it as it is, and so does a
+/// command that fails.
 pub fn write_to_file(
     render: impl Fn() -> Result<RenderedOutput, Failure>,
     interval: Option<Duration>,
@@ -73,7 +74,9 @@ pub fn write_to_file(
         })?;
         has_succeeded = true;
 
-        if !output.text.is_empty() && output.text != last_written {
+        console.print_stderr(&output.explanation);
+        let will_fail = interval.is_none() && output.incomplete_result_error.is_some();
+        if !will_fail && !output.text.is_empty() && output.text != last_written {
             atomic_file::replace(path, &output.text).map_err(|error| {
                 let message = format!("cannot write {} ({error})", path.display());
                 Failure::new(Exit::Failed, message, "check that the directory exists, is writable and has free space")

@@ -3,6 +3,7 @@
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
+use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, Args, CommandFactory, FromArgMatches, Subcommand};
 
 use crate::commands::args::{Cli, Command};
@@ -235,6 +236,18 @@ impl Invocation {
         let command = with_case_insensitive_values(A::augment_args(clap::Command::new(name)));
         let matches = with_version(command, Program::Peermon.name()).try_get_matches_from(arguments).ok()?;
         A::from_arg_matches(&matches).ok()
+    }
+
+    /// The long names of the options on a valid command line whose arguments are `A`.
+    pub(super) fn given_options<A: Args>(&self) -> Vec<String> {
+        let mut command = with_case_insensitive_values(A::augment_args(clap::Command::new(self.program.name())))
+            .no_binary_name(self.program != Program::Peermon);
+        let Ok(matches) = command.try_get_matches_from_mut(&self.arguments) else { return Vec::new() };
+
+        let given = command
+            .get_arguments()
+            .filter(|argument| matches.value_source(argument.get_id().as_str()) == Some(ValueSource::CommandLine));
+        given.filter_map(Arg::get_long).map(str::to_owned).collect()
     }
 
     /// The command with its arguments.

@@ -21,6 +21,7 @@ mod gpus;
 mod help;
 mod history;
 mod hold;
+mod ignored_options;
 mod inventory;
 mod invite;
 pub mod invocation;
@@ -77,6 +78,7 @@ pub fn main() -> ExitCode {
         Ok(command) => {
             start_failure_counter = daemon::failed_start_counter(&command);
             enable_debug_log(&command);
+            ignored_options::warn(&command, &invocation, &console);
             run(command, &console)
         }
         Err(error) => handle_parse_error(error, &invocation, &console),
@@ -112,6 +114,9 @@ fn enable_debug_log(command: &Command) {
 fn run(command: Command, console: &Console) -> Result<Exit, Failure> {
     match command {
         Command::Daemon(args) => daemon::run(&args, console),
+        Command::Query(args) if args.check_limit.is_some() => {
+            query::run(*args, console).map_err(Failure::with_generic_exit_code)
+        }
         Command::Query(args) => query::run(*args, console),
         Command::Status(args) => status::run(&args, console),
         Command::Top(args) => top::run(&args, console),
@@ -191,11 +196,11 @@ fn handle_parse_error(error: clap::Error, invocation: &Invocation, console: &Con
         usage::ParseOutcome::UsageError(failure) if invocation.would_exec_ssh() => {
             Err(failure.with_wrapper_exit_code())
         }
-        usage::ParseOutcome::UsageError(failure) if invocation.arguments.iter().any(|arg| arg == "nagios") => {
-            monitoring::report_usage_error(&failure, console)
-        }
         usage::ParseOutcome::UsageError(failure) if invocation.arguments.iter().any(is_check_limit_option) => {
             Err(failure.with_generic_exit_code())
+        }
+        usage::ParseOutcome::UsageError(failure) if invocation.arguments.iter().any(|arg| arg == "nagios") => {
+            monitoring::report_usage_error(&failure, console)
         }
         usage::ParseOutcome::UsageError(failure)
             if path == "peermon"

@@ -44,6 +44,7 @@ mod monitoring;
 mod mpigen;
 mod msrv;
 mod notices;
+mod option_effects;
 mod protocol_docs;
 mod query;
 mod query_watch;

@@ -1,6 +1,7 @@
 //! `peermon query`: prints the local daemon's host table.
 
 pub mod args;
+mod check;
 mod health;
 pub(super) mod monitoring;
 pub(super) mod status;
@@ -10,11 +11,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::history;
-use crate::cli::args::ChooseArgs;
 use crate::cli::console::Console;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::{HostCounts, HostQuery, HostTableReply, is_loopback_only_host, no_eligible_host_error};
+use crate::cli::host_query::{
+    HostCounts, HostQuery, HostTableReply, is_loopback_only_host, local_host, no_eligible_host_error,
+};
 use crate::cli::reminder;
 use crate::cli::render::monitoring::MonitoringFormat;
 use crate::cli::render::names::HostNamingMode;
@@ -74,13 +76,7 @@ pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
         return console.print(&completion_candidates(kind, &args, console)?).map(|()| Exit::Success);
     }
     if let Some(filter) = args.check.as_ref().or(args.check_limit.as_ref()) {
-        let is_match = local_host_matches(filter, &args, console);
-        return match (args.check.is_some(), is_match) {
-            (true, is_match) => is_match.map(|is_match| if is_match { Exit::Success } else { Exit::NoEligibleHost }),
-            (false, is_match) => is_match
-                .map(|is_match| if is_match { Exit::Success } else { Exit::Failed })
-                .map_err(Failure::with_generic_exit_code),
-        };
+        return check::run(filter, &args, console);
     }
     if let Some(time_arg) = &args.at {
         return history::run_query_at_past_time(time_arg, &args, console);
@@ -101,7 +97,12 @@ pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
         let prefetched_reply = Cell::new(None);
         if let Some(limit) = args.wait {
             let gpus = args.choose.gpu.as_ref();
-            let count = printer.count.unwrap_or(1);
+            let mut count = printer.count.unwrap_or(1);
+            if args.only_self {
+                let table = printer.query.fetch_host_table()?.table;
+                printer.query.add_filter(&format!("name == '{}'", local_host(&table)?.name));
+                count = 1;
+            }
             let (reply, _) = wait_for_hosts(&mut printer.query, gpus, limit, count, |_, _| count, |_| 0, console)?;
             prefetched_reply.set(Some(reply));
         }
@@ -124,15 +125,6 @@ pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
         (None, None) => watch::print_once(&fetch_output, console),
         (Some(interval), None) => watch::print_repeatedly(&fetch_output, interval, console),
     }
-}
-
-/// Whether this host matches `filter`.
-fn local_host_matches(filter: &Filter, args: &QueryArgs, console: &Console) -> Result<bool, Failure> {
-    let choose = ChooseArgs { filters: vec![filter.clone()], ..args.choose.clone() };
-    let query = HostQuery::from_args(&choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
-    let table = query.fetch_host_table()?.table;
-    let local_host = table.hosts.iter().find(|host| host.id == table.own);
-    Ok(local_host.is_some_and(|local_host| filter.evaluate(local_host) == Some(true)))
 }
 
 /// Completion candidates, one per line.
@@ -274,7 +266,7 @@ fn folded_host_list(rows: &[&HostView], naming: HostNamingMode) -> String {
 }
 
 /// The monitoring plugin format, if one was requested.
-fn monitoring_format(args: &QueryArgs) -> Option<MonitoringFormat> {
+pub(super) fn monitoring_format(args: &QueryArgs) -> Option<MonitoringFormat> {
     match args.output? {
         OutputFormat::Nagios => Some(MonitoringFormat::Nagios),
         OutputFormat::Checkmk => Some(MonitoringFormat::Checkmk),

@@ -183,6 +183,9 @@ fn build_launcher<'a>(args: &SshArgs, query: HostQuery, console: &'a Console) ->
         None if args.sticky || query.settings.files.ssh.sticky == Some(true) => HostSelectionMode::Sticky,
         None => HostSelectionMode::Best,
     };
+    if (args.host.is_some() || args.back) && args.target.as_ref().is_some_and(|target| target.pool.is_some()) {
+        console.warn("@POOL has no effect with --host or --back");
+    }
     let may_be_retry = selection == HostSelectionMode::Best && session_kind(args) == SessionKind::Interactive;
     let options = LaunchOptions {
         selection,
@@ -204,6 +207,9 @@ fn print_ssh_command(args: &SshArgs, launcher: &Launcher<'_>, console: &Console)
     let host = launcher.shortlist(&table, &ranking)?[0];
 
     let devices = args.choose.gpu.as_ref().and_then(|request| SelectedGpus::from_first_free_gpus(host, request));
+    if args.choose.gpu.is_some() && devices.is_none() {
+        console.warn(format_args!("--gpu has no effect on this command, because it selects no GPU of {}", host.name));
+    }
     let gpus = devices.map(|devices| SessionGpus { devices, ticket: None });
     let command = append_remote_command(launcher.plan_command(host), args, gpus, console);
     console.print(&format!("{command}\n"))?;

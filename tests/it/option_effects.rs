@@ -1,0 +1,218 @@
+//! In every mode of the commands that choose hosts, an option that filters, counts or waits has an effect or causes a warning.
+
+use std::fs;
+use std::net::Ipv4Addr;
+
+use peermon::cli::render::hostfile::HostfileFormat;
+use peermon::commands::invocation::Program;
+use peermon::model::HostView;
+
+use crate::command::{Outcome, Sandbox, run_against};
+use crate::fake_daemon::{Behavior, FakeDaemon, status, table};
+use crate::rows::host_with_load;
+use crate::support::process::Process;
+use crate::support::wait::{ensure, eventually};
+
+/// Each option, a value that must change the result in [`lab`], and the other options that it needs for that.
+const CROSSED_OPTIONS: [(&str, &str, &str); 13] = [
+    ("exclude", "here,other", ""),
+    ("exclude-self", "", ""),
+    ("max-age", "1", ""),
+    ("where", "cores>99", ""),
+    ("pool", "huge", ""),
+    ("gpu", "1", ""),
+    ("mem-free", "1T", ""),
+    ("cores", "99", ""),
+    ("min", "9", ""),
+    ("num", "9", "--strict"),
+    ("strict", "", "--num 9"),
+    ("wait", "0.1", "--cores 99"),
+    ("max-down", "1", ""),
+];
+
+/// Options that select a mode, a format, an order, the daemon or the details of a connection.
+const OTHER_OPTIONS: &str = "all output json fields sort ip fold count self at watch write status health checks words check \
+    check-limit cpu mem random policy cpu-delta mem-delta seed explain port socket help version info verbose print no-probe \
+    no-pending sticky host back recent gpu-uuid ssh-arg slots quantify cpus exact format print-include zone name ttl server \
+    key-file local-key family only-network hysteresis timeout dry-run";
+
+/// This host is the best one. With loopback addresses, a DNS preview asks no server.
+fn lab() -> FakeDaemon {
+    let hosts = [("here", 0.0, 1), ("other", 6.0, 2)].map(|(name, load, number)| {
+        let address = Ipv4Addr::new(127, 0, 0, number).into();
+        HostView { address, addresses: vec![address], ..host_with_load(name, load, 8, 64) }
+    });
+    FakeDaemon::with_behavior(Behavior::OldDaemon(Box::new((table(hosts.into()), status()))))
+}
+
+/// Runs a command in a new home directory. What it writes to the file `out` is appended to its stdout.
+fn run(daemon: &FakeDaemon, arguments: &str) -> Outcome {
+    let sandbox = Sandbox::new().with_settings("[pool.huge]\nwhere = 'cores > 99'\n");
+    let execute = |arguments: &str| {
+        let mut command = sandbox.peermon(arguments);
+        command.arg("--socket").arg(daemon.socket()).env("PEERMON_SSH", "/bin/echo");
+        Outcome::from(command.output().unwrap())
+    };
+    if arguments.contains("--back") {
+        execute("ssh --no-probe --host other").expect_success();
+    }
+    let file = sandbox.home.path().join("out");
+    fs::write(&file, "old").unwrap();
+
+    let mut outcome = execute(arguments);
+    let written = fs::read_to_string(file).unwrap();
+    assert!(outcome.code == Some(0) || written == "old", "{arguments} failed, but wrote {written}");
+    outcome.stdout += &written;
+    outcome
+}
+
+fn check_modes(command: &str, modes: &[impl AsRef<str>]) {
+    let definition = Program::Peermon.command();
+    let arguments = definition.find_subcommand(command).unwrap().get_arguments();
+    let mut options: Vec<&str> = arguments.filter_map(|argument| argument.get_long()).collect();
+    options.retain(|option| !OTHER_OPTIONS.split(' ').any(|other| other == *option));
+
+    let daemon = lab();
+    let mut ignored = Vec::new();
+    for mode in modes {
+        let mode = format!("{command} {}", mode.as_ref());
+        let plain = run(&daemon, &mode).expect_success();
+        assert_eq!(run(&daemon, &mode), plain, "{mode} must be repeatable");
+        assert!(!plain.stderr.contains("no effect"), "{mode}: {plain:?}");
+
+        for option in &options {
+            let row = CROSSED_OPTIONS.iter().find(|(name, ..)| name == option);
+            let (_, value, context) = row.unwrap_or_else(|| panic!("add --{option} to one of the lists"));
+            let with_context = if context.is_empty() { None } else { Some(run(&daemon, &format!("{mode} {context}"))) };
+            let (before, context) = match &with_context {
+                Some(outcome) if !outcome.stderr.contains("cannot be used with") => (outcome, *context),
+                _ => (&plain, ""),
+            };
+
+            let arguments = format!("{mode} {context} --{option} {value}");
+            let after = run(&daemon, &arguments);
+            if after.stderr.contains(&format!("--{option} has no effect")) {
+                assert_eq!((&after.stdout, after.code), (&before.stdout, before.code), "{arguments}");
+            } else if after == *before {
+                ignored.push(arguments);
+            }
+        }
+    }
+    assert!(ignored.is_empty(), "the last option is ignored: {ignored:#?}");
+}
+
+#[test]
+fn query_formats_ignore_no_option() {
+    let definition = Program::Peermon.command();
+    let mut arguments = definition.find_subcommand("query").unwrap().get_arguments();
+    let formats = arguments.find(|argument| argument.get_id() == "output").unwrap().get_possible_values();
+    let modes: Vec<String> = formats.iter().map(|format| format!("--output {}", format.get_name())).collect();
+    check_modes("query", &modes);
+}
+
+#[test]
+fn query_modes_ignore_no_option() {
+    check_modes("query", &["--all", "--fold", "--count", "--self", "--write out", "--json --write out"]);
+    check_modes("query", &["--status", "--health", "--check load<9", "--check-limit load<9"]);
+}
+
+#[test]
+fn ssh_ignores_no_option() {
+    check_modes("ssh", &["--info", "--info -v", "--print", "--print --host other", "--recent"]);
+    check_modes("ssh", &["", "--sticky", "--host other", "--back"].map(|mode| format!("--no-probe {mode}")));
+}
+
+#[test]
+fn mpigen_ignores_no_option() {
+    check_modes("mpigen", &["-I --info", "-I --info -v"]);
+    check_modes("mpigen", &HostfileFormat::ALL.map(|format| format!("-I out --format {format}")));
+}
+
+#[test]
+fn dns_update_ignores_no_option() {
+    check_modes("dns-update", &["--zone lab.test --dry-run"]);
+}
+
+#[test]
+fn exclude_adds_to_configured_list() {
+    let daemon = FakeDaemon::with_hosts(["login", "node1", "node2"].map(crate::rows::host).into());
+    let sandbox = Sandbox::new();
+    fs::create_dir_all(sandbox.system_config_dir()).unwrap();
+    fs::write(sandbox.system_config_dir().join("peermon.toml"), "[choose]\nexclude = ['login']\n").unwrap();
+    assert_eq!(sandbox.run_against(&daemon, "query --exclude node2").stdout, "node1\n");
+    sandbox.run_against(&daemon, "query --check load<9").expect_success();
+
+    let sandbox = sandbox.with_settings("[choose]\nexclude = []\n");
+    assert_eq!(sandbox.run_against(&daemon, "query --exclude node2 --sort name").stdout, "login\nnode1\n");
+}
+
+#[test]
+fn check_honours_requirements() {
+    let daemon = lab();
+    for option in ["--gpu 1", "--mem-free 1T", "--cores 99", "--where cores>99", "--pool huge"] {
+        assert_eq!(run(&daemon, &format!("query --check load<9 {option}")).code, Some(4), "{option}");
+    }
+    run(&daemon, "query --check load<9 --cores 8").expect_success();
+
+    for option in ["--gpu 1", "--checks", "--max-down 1", "--pool none", "--wait", "--output nagios"] {
+        assert_eq!(run(&daemon, &format!("query --check-limit load<9 {option}")).code, Some(1), "{option}");
+    }
+}
+
+#[test]
+fn check_waits_for_match() {
+    let daemon = FakeDaemon::with_hosts(vec![host_with_load("here", 5.0, 8, 64)]);
+    let sandbox = Sandbox::new();
+    let mut command = sandbox.peermon("query --check load<1 --wait --socket");
+    let mut process = Process(command.arg(daemon.socket()).spawn().unwrap());
+    eventually(|| ensure(daemon.connections() > 1, "the check was not repeated"));
+
+    daemon.set_behavior(Behavior::Table(Box::new(table(vec![host_with_load("here", 0.0, 8, 64)]))));
+    assert_eq!(process.wait(), Some(0));
+}
+
+#[test]
+fn self_waits_for_this_host() {
+    let outcome = run(&lab(), "query --self --where load>1 --wait 0.1");
+    assert!(outcome.stderr.contains("waiting: no host is eligible"), "{outcome:?}");
+}
+
+#[test]
+fn write_keeps_explanation() {
+    assert!(run(&lab(), "query --write out --explain").stderr.contains("COST"));
+}
+
+#[test]
+fn torchrun_gets_requested_total() {
+    for (cores, options, expected) in [
+        ([16, 16, 16], "-n 20 --exact", Some((2, 10))),
+        ([16, 16, 16], "-n 21 --exact", Some((3, 7))),
+        ([16, 16, 16], "-n 5 --exact", Some((1, 5))),
+        ([16, 16, 16], "-n 17 --exact", None),
+        ([16, 16, 16], "-n 20", Some((2, 16))),
+        ([16, 4, 16], "-n 20", Some((2, 16))),
+        ([16, 4, 4], "-n 20", None),
+    ] {
+        let hosts = ["a", "b", "c"].into_iter().zip(cores).map(|(name, cores)| host_with_load(name, 0.0, cores, 64));
+        let daemon = FakeDaemon::with_hosts(hosts.collect());
+        for slots in ["-q", "-s cores"] {
+            let outcome =
+                run_against(&daemon, &format!("mpigen -i -I -x --strict --format torchrun {slots} {options}"));
+            let is_right = match expected {
+                Some((hosts, ranks)) => {
+                    outcome.stdout.starts_with(&format!("--nnodes={hosts} --nproc-per-node={ranks} "))
+                }
+                None => outcome.code == Some(5),
+            };
+            assert!(is_right, "{cores:?} {slots} {options}: {outcome:?}");
+        }
+    }
+}
+
+#[test]
+fn exact_total_needs_format_with_slots() {
+    for format in ["hosts", "dask", "ray", "openmpi"] {
+        let outcome = run(&lab(), &format!("mpigen -i -I -n 3 -q -x --exact --format {format}")).expect_success();
+        assert_eq!(outcome.stderr.contains("--exact has no effect"), format != "openmpi", "{outcome:?}");
+    }
+}
