@@ -143,7 +143,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand query" -l fields -d 'Sel
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l sort -d 'Sort by fields, such as name or -mem,load' -r -f -a "(__peermon_list __peermon_output query --words where)"
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l at -l ago -d 'Show all hosts as they were at TIME, such as 03:10 or 2h (ago); --json is the only other output option' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l watch -d 'Repeat every INTERVAL [default: 2s]; with --json, print one object per line' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l write -d 'Write the output to FILE atomically, unless it is empty; with --watch, keep the file up to date' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l write -d 'Write the output to FILE atomically, unless it is empty or the query fails; with --watch, keep the file up to date' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l max-down -d 'With --output nagios or checkmk, warn if more than N hosts are down [default: 5% of the hosts]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l words -d 'List field or pool names for shell completion' -r -f -a "where\t''
 pool\t''
@@ -413,7 +413,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand logs" -l state -d 'Selec
 complete -c peermon -n "__fish_peermon_using_subcommand logs" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand logs" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand logs" -l failed -d 'Select only jobs that failed, timed out or were lost, and have not been rerun'
-complete -c peermon -n "__fish_peermon_using_subcommand logs" -s f -l follow -d 'Wait for the job to start, and print new output until it ends'
+complete -c peermon -n "__fish_peermon_using_subcommand logs" -s f -l follow -d 'Print new output until the job ends; follow several jobs one at a time'
 complete -c peermon -n "__fish_peermon_using_subcommand logs" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand logs" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand cancel" -l state -d 'Select only jobs in these states, such as waiting,running' -r -f -a "(__peermon_list printf '%s\\n' running waiting stalled failed timeout lost cancelled done)"
