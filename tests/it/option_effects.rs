@@ -113,7 +113,7 @@ fn query_formats_ignore_no_option() {
 #[test]
 fn query_modes_ignore_no_option() {
     check_modes("query", &["--all", "--fold", "--count", "--self", "--write out", "--json --write out"]);
-    check_modes("query", &["--status", "--health", "--check load<9", "--check-limit load<9"]);
+    check_modes("query", &["--status --json", "--health", "--check load<9", "--check-limit load<9"]);
 }
 
 #[test]

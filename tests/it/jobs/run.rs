@@ -84,9 +84,9 @@ fn debug_log_omits_environment_values() {
 
 #[test]
 fn parameters_with_common_names_reach_job() {
-    let cluster = Cluster::start(&[0]);
+    let cluster = Cluster::start(&[0, 0]);
     let run = |variables: &[(&str, &str)]| {
-        let mut command = cluster.shell("run", "echo $RANK $WORLD_SIZE $WINDOW $HOST $MAIL");
+        let mut command = cluster.shell("run --exclude-self", "echo $RANK $WORLD_SIZE $WINDOW $HOST $MAIL");
         Caller::spawn(command.envs(variables.iter().copied())).finish().expect_success().stdout
     };
 
