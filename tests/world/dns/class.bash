@@ -29,7 +29,8 @@ for student in {1..15}; do
     peermon ssh --no-pending -- "$(session "$student")"
     eventually has_users "$student"
 done
-check_spread 10 4
+# The last two empty hosts get no preference, because they look like hosts that refuse logins.
+check_spread 8 4
 
 # dig stands in for a client on another subnet, which keeps the server's order.
 for update in 0 1 2 3; do
