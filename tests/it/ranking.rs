@@ -57,10 +57,10 @@ fn balanced_policy_cost_includes_the_new_job() {
 
 #[test]
 fn pending_jobs_increase_balanced_cost() {
-    // With 6 pending on d: 12/32 + 1/128 = 0.3828. c is first; d and a (0.425) are tied, and a has less pending; then b.
+    // With 6 pending on d: 12/32 + 1/128 = 0.3828. c is first; d and a (0.425) are equal; then b.
     let mut hosts = lab();
     hosts[3].pending_hundredths = 600;
-    check_orders(&hosts, BALANCED, &["cadb"]);
+    check_orders(&hosts, BALANCED, &["cdab", "cadb"]);
 }
 
 #[test]
