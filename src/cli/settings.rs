@@ -25,7 +25,7 @@ use crate::os::shell;
 
 /// The hint for a user whose `peermon net up` network has no daemon on this host.
 const DEPLOYED_DAEMON_HINT: &str =
-    "run this on a host of your private network; if this is one, 'peermon net up' restarts its daemon";
+    "retry on a host of your private network; if this is one, 'peermon net up' restarts its daemon";
 
 /// Longer than an automounter needs for a working server.
 const FILE_SERVER_NOTICE_DELAY: Duration = Duration::from_secs(5);
