@@ -45,7 +45,7 @@ fn pending_jobs_are_counted_separately_from_load() {
         ] {
             run(&lab, read_only_command);
         }
-        for command in ["ssh --min 3", "ssh -n 3 --strict", "run --min 3 -- true"] {
+        for command in ["ssh --min 3", "ssh -n 3 --strict", "run --no-wait --min 3 -- true"] {
             let output = lab[0].run(&command.split(' ').collect::<Vec<_>>());
             assert!(String::from_utf8_lossy(&output.stderr).contains("fewer than"), "{command}: {output:?}");
         }
