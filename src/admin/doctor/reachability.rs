@@ -51,6 +51,12 @@ fn evaluate_reachability(
 
     match (reachable_count, responding_count, silent_peers) {
         (0, 0, 0) => match status.last_heard_hundredths {
+            None if is_behind_stateful_firewall(checkup, status) && has_left_seeds_on_loopback(checkup, status) => {
+                DoctorCheck::Reachability.fail(
+                    format!("its seed on this machine replies, but is not accepted as a peer of {}", status.address),
+                    "if the seed advertises loopback, restart this daemon with --advertise 127.0.0.1",
+                )
+            }
             Some(age) if status.isolated => DoctorCheck::Reachability.fail(
                 format!("isolated: the last datagram from a peer arrived {} ago", units::format_age(age)),
                 open_ports_command(port),
@@ -104,6 +110,15 @@ fn evaluate_reachability(
             open_ports_command(port),
         ),
     }
+}
+
+/// Whether all seeds are on loopback and the daemon is not. It then rejects a seed that advertises loopback.
+fn has_left_seeds_on_loopback(checkup: &Checkup, status: &DaemonStatus) -> bool {
+    let is_loopback = |seed: &SeedFinding| {
+        seed.machine.starts_with("localhost:")
+            || seed.machine.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback())
+    };
+    !status.address.is_loopback() && checkup.seeds.iter().all(is_loopback)
 }
 
 /// Detects a stateful firewall: it admits the welcome, which is a reply, but blocks all later traffic to the gossip

@@ -1,7 +1,7 @@
 //! Finds a seed on the same machine. A new daemon follows its choice of address, and `--detach` waits until they meet.
 
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::detach::{POLL_INTERVAL, STARTUP_TIMEOUT};
 use crate::cli::console::Console;
@@ -11,17 +11,31 @@ use crate::config::seeds::{self, HostAddress};
 use crate::config::{AllowedFileTypes, DaemonSettings, Environment};
 use crate::model::{DaemonStatus, HostView};
 
+/// Time for a seed to answer, since a script may have started it at the same moment.
+const SEED_STARTUP_GRACE: Duration = Duration::from_millis(500);
+
 /// The status of a daemon that is listed as a loopback seed, if the new daemon has to choose an address.
 pub(super) fn status(settings: &DaemonSettings, environment: &Environment) -> Option<DaemonStatus> {
     if settings.advertise.is_some() || settings.interface.is_some() {
         return None;
     }
-    find_local_seed(settings, environment).map(|(_, status)| status)
+
+    let ports = local_seed_ports(settings)?;
+    let start_time = Instant::now();
+    loop {
+        let is_last_attempt = start_time.elapsed() >= SEED_STARTUP_GRACE;
+        let status = find_local_seed(&ports, environment).map(|(_, status)| status);
+        if status.is_some() || is_last_attempt {
+            return status;
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
 }
 
 /// Waits until a daemon that is listed as a loopback seed knows the daemon with these `settings`.
 pub(super) fn wait_until_joined(settings: &DaemonSettings, environment: &Environment, console: &Console) {
-    let Some((mut client, seed)) = find_local_seed(settings, environment) else { return };
+    let Some(ports) = local_seed_ports(settings) else { return };
+    let Some((mut client, seed)) = find_local_seed(&ports, environment) else { return };
     if seed.waits_for.is_some() {
         return console.warn(format_args!("the daemon on port {} has no address; {LOOPBACK_ADVICE}", seed.port));
     }
@@ -44,7 +58,8 @@ pub(super) fn wait_until_joined(settings: &DaemonSettings, environment: &Environ
     ));
 }
 
-fn find_local_seed(settings: &DaemonSettings, environment: &Environment) -> Option<(Client, DaemonStatus)> {
+/// The ports of the other daemons that are listed as loopback seeds, if there are any.
+fn local_seed_ports(settings: &DaemonSettings) -> Option<Vec<u16>> {
     // A pipe can be read only once, and the daemon needs it.
     let path = settings.seeds.path();
     if !path.is_file() {
@@ -53,10 +68,10 @@ fn find_local_seed(settings: &DaemonSettings, environment: &Environment) -> Opti
 
     let (seeds, _) = seeds::read(path, AllowedFileTypes::Any, settings.port).ok()?;
     let ports: Vec<u16> = seeds.iter().filter_map(loopback_port).filter(|port| *port != settings.port.get()).collect();
-    if ports.is_empty() {
-        return None;
-    }
+    if ports.is_empty() { None } else { Some(ports) }
+}
 
+fn find_local_seed(ports: &[u16], environment: &Environment) -> Option<(Client, DaemonStatus)> {
     local_daemons::connect_all(None, environment).find_map(|mut client| {
         let status = client.status().ok()?;
         ports.contains(&status.port).then_some((client, status))

@@ -95,6 +95,19 @@ fn trials_stay_on_loopback() {
 }
 
 #[test]
+fn worker_follows_seed_that_is_still_starting() {
+    if skip::unless_installed(&["/usr/bin/strace"]) {
+        return;
+    }
+    check_scenario("simultaneous_seed_on_loopback");
+}
+
+#[test]
+fn doctor_explains_late_seed_on_loopback() {
+    check_scenario("late_seed_on_loopback");
+}
+
+#[test]
 fn container_with_same_name_needs_ssh() {
     check_scenario("worker_in_container");
 }

@@ -293,6 +293,38 @@ collector_on_loopback() {
     stdout_has 127.0.0.1
 }
 
+worker=(peermon daemon -p 1290 -l 1982 -f seeds --name worker)
+
+# strace stops the worker at its first pause, so the seed can take any time to start.
+simultaneous_seed_on_loopback() {
+    echo 127.0.0.1:1288 >seeds
+    # shellcheck disable=SC2016 # for the inner shell
+    as_user strace -o trace -e trace=clock_nanosleep -e inject=clock_nanosleep:signal=STOP:when=1 \
+        sh -c 'echo $$ >pid; exec "$@"' sh "${worker[@]}" &>"$LAB_DIR/worker.log" &
+    eventually grep -sq 'stopped by SIGSTOP' trace
+    exits 0 peermon daemon -p 1288 -c --advertise 127.0.0.1 --detach
+    kill -CONT "$(<pid)"
+
+    eventually exits 0 peermon show box -p 1982
+    grep -q 'started: worker at 127.0.0.1:' "$LAB_DIR/worker.log"
+}
+
+doctor_suggests_loopback() { exits 1 peermon doctor -p 1982 && stdout_has 'with --advertise 127.0.0.1$'; }
+
+late_seed_on_loopback() {
+    echo 127.0.0.1:1288 >seeds
+    exits 0 "${worker[@]}" --detach
+    exits 0 peermon daemon -p 1288 -c --advertise 127.0.0.1 --detach
+    eventually doctor_suggests_loopback
+
+    exits 0 peermon daemon --stop -l 1982
+    exits 0 "${worker[@]}" --detach --advertise 127.0.0.1
+    eventually exits 0 peermon show box -p 1982
+    for port in 1981 1982; do
+        eventually exits 0 peermon query --min 1 -p $port
+    done
+}
+
 # The container shares the machine's name, network and files.
 worker_in_container() {
     exits 0 peermon daemon -p 1288 -c --detach
