@@ -168,3 +168,20 @@ peermon run -- true
 fn alias_works_wherever_smarter_ssh_does() {
     run(include_str!("alias_sites.bash"));
 }
+
+#[test]
+fn alias_finds_key_in_its_own_known_hosts_file() {
+    run(r#"
+start_lab 0
+log_in_with() {
+    printf '%s\n' 'BatchMode yes' "$@" >~/.ssh/config
+    peermon ssh-config install
+    ssh lab true
+}
+echo "node3 $(host_key 3)" >~/.ssh/known_hosts
+log_in_with 'Host node*' 'UserKnownHostsFile ~/.ssh/other_hosts'
+log_in_with 'Host lab' 'StrictHostKeyChecking yes' 'Host node*' 'StrictHostKeyChecking no' 'UserKnownHostsFile /dev/null'
+mv ~/.ssh/known_hosts ~/.ssh/lab_hosts
+log_in_with 'Host lab' 'UserKnownHostsFile ~/.ssh/lab_hosts' 'Host node3' "HostName $NET.3"
+"#);
+}

@@ -65,16 +65,22 @@ impl HostSettings {
         let (hostname, mut addresses) =
             verified.unwrap_or_else(|| (advertised.unwrap_or(host.address).to_string(), Vec::new()));
 
-        let mut lines = vec![format!("HostName {}", hostname.replace('%', "%%"))];
-        let key_alias = if is_verified || by_name.host_key_alias.is_some() {
-            key_alias(name, &hostname, &by_name)
-        } else {
-            Some(name.to_owned())
-        };
-        lines.extend(key_alias.map(|alias| format!("HostKeyAlias {alias}")));
-
+        let mut lines = vec![format!("HostName {}", hostname.replace('%', "%%")), format!("HostKeyAlias {name}")];
         let mut config = ssh.config_for(ssh.alias, &lines);
+        let is_key_recorded = has_host_key(name, &config);
+        if !is_key_recorded && (is_verified || by_name.host_key_alias.is_some()) {
+            let key_name = key_alias(name, &hostname, &by_name);
+            if key_name.as_deref() != Some(name) {
+                lines.truncate(1);
+                lines.extend(key_name.map(|alias| format!("HostKeyAlias {alias}")));
+                config = ssh.config_for(ssh.alias, &lines);
+            }
+        }
+
         let mut keywords = LOGIN_KEYWORDS.to_vec();
+        if is_key_recorded {
+            keywords.retain(|keyword| !keyword.ends_with("knownhostsfile"));
+        }
         if is_verified {
             keywords.extend(TRUST_KEYWORDS);
         }
@@ -119,6 +125,12 @@ fn verify_name(host: &HostView, by_name: &EffectiveConfig) -> Option<(String, Ve
         return None;
     }
     Some((hostname.to_owned(), addresses))
+}
+
+/// Whether the known-hosts files of `config` have a key for `name`.
+fn has_host_key(name: &str, config: &EffectiveConfig) -> bool {
+    let entries = KnownHosts::default().find(&[name.to_owned()], config);
+    entries.is_ok_and(|entries| entries.iter().any(|entry| entry.role == KeyRole::Host))
 }
 
 /// The name under which `ssh HOST` finds the key, unless the key is recorded under the plain `name`, as aliases of
