@@ -99,3 +99,8 @@ fn legacy_seeds_get_key_advice() {
 fn reused_pid_is_ignored() {
     check_scenario("reused_pid_is_ignored");
 }
+
+#[test]
+fn manual_start_keeps_history() {
+    check_scenario("manual_start_keeps_history");
+}

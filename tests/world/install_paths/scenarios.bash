@@ -316,3 +316,16 @@ reused_pid_is_ignored() {
     exits 0 './install.sh --uninstall --user'
     eventually ended "$(pgrep --full '^[^ ]*peermon daemon' || echo none)"
 }
+
+manual_start_keeps_history() {
+    exits 0 'sudo ./install.sh'
+    eventually exits 0 'peermon history box --csv'
+    exits 0 'sudo peermon drain --reason exam'
+    eventually exits 0 'peermon events | grep exam'
+    exits 0 'sudo peermon undrain; /etc/init.d/peermon stop'
+
+    exits 0 'sudo peermon daemon --detach'
+    exits 0 'sudo /etc/init.d/peermon restart'
+    exits 0 'peermon events'
+    shows exam
+}
