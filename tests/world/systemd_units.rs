@@ -96,3 +96,9 @@ fn real_logind_session_is_counted() {
     let Some(output) = (Container { setup_script, ..Container::default() }).run(script) else { return };
     assert!(output.lines().any(|line| line == "1,false"), "{output}");
 }
+
+#[test]
+fn reload_reaches_daemon_with_drop_in_options() {
+    let Some(output) = Container::default().run(include_str!("systemd_units/reload.sh")) else { return };
+    assert!(output.ends_with("the label is applied\n"), "{output}");
+}
