@@ -6,7 +6,7 @@ use crate::client::{Client, ClientError, DaemonSelector, Refusal, SkipReason};
 use crate::config::paths::{DaemonEndpoint, DaemonScope};
 use crate::config::values::Port;
 use crate::config::{DaemonSettings, Environment};
-use crate::os::process::processes;
+use crate::os::process::{privileges, processes};
 use crate::os::shell;
 
 /// For a user who cannot read the running daemon's key.
@@ -31,7 +31,10 @@ pub(super) fn find(settings: &DaemonSettings, environment: &Environment) -> Opti
     let RunningDaemon { pid, port, client_port, .. } = daemon;
     let name = if daemon.is_private { "your private daemon" } else { "the system daemon" };
     let message = format!("{name} is already running (process {pid}, port {port}, client port {client_port})");
-    if port != settings.port.get() || client_port != settings.client_port {
+    let is_gossip_port_free = port.abs_diff(settings.port.get()) > 1;
+    let has_other_ports = port != settings.port.get() || client_port != settings.client_port;
+    let shares_key = daemon.is_private || (settings.scope == DaemonScope::System && privileges::current_uid() == 0);
+    if is_gossip_port_free || (has_other_ports && shares_key) {
         return Some(Failure::new(Exit::Usage, message, daemon.other_ports_hint(settings)));
     }
 

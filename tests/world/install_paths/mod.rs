@@ -104,3 +104,8 @@ fn reused_pid_is_ignored() {
 fn manual_start_keeps_history() {
     check_scenario("manual_start_keeps_history");
 }
+
+#[test]
+fn second_network_gets_key_advice() {
+    check_scenario("second_network_gets_key_advice");
+}
