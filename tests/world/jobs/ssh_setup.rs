@@ -185,3 +185,15 @@ mv ~/.ssh/known_hosts ~/.ssh/lab_hosts
 log_in_with 'Host lab' 'UserKnownHostsFile ~/.ssh/lab_hosts' 'Host node3' "HostName $NET.3"
 "#);
 }
+
+#[test]
+fn alias_keeps_own_settings_that_equal_the_defaults() {
+    run(r#"
+start_lab 0
+printf '%s\n' 'Host lab' '  User root' '  Port=22' '  ProxyJump none' >>~/.ssh/config
+printf '%s\n' 'Host node* # the lab' '  User nobody' '  Port 2222' '  ProxyCommand false' '  IdentitiesOnly yes' >>~/.ssh/config
+peermon ssh-config install
+same "$(ssh lab whoami)" root
+same "$(ssh -G lab | grep ^identitiesonly)" 'identitiesonly yes'
+"#);
+}

@@ -17,6 +17,8 @@ pub(super) struct CallingSsh<'a> {
     pub program: PathBuf,
     pub arguments: &'a [OsString],
     pub alias: &'a str,
+    /// The result of [`keywords_set_for`].
+    pub alias_keywords: Vec<String>,
 }
 
 impl CallingSsh<'_> {
@@ -36,6 +38,23 @@ impl CallingSsh<'_> {
             Command::new(&self.program).arg("-G").args(options).args(arguments).env(RECURSION_GUARD_VAR, "1"),
         )
     }
+}
+
+/// The lower-case keywords of the `Host` blocks that name `alias`. `ssh -G` cannot show that a block sets a default value.
+pub(super) fn keywords_set_for(alias: &str, config_text: &str) -> Vec<String> {
+    let mut keywords = Vec::new();
+    let mut is_in_block = false;
+    for line in config_text.lines() {
+        let words = line.split([' ', '\t', '=', '"']).filter(|word| !word.is_empty());
+        let mut words = words.take_while(|word| !word.starts_with('#'));
+        let Some(keyword) = words.next().map(str::to_ascii_lowercase) else { continue };
+        if keyword == "host" || keyword == "match" {
+            is_in_block = keyword == "host" && words.any(|word| word == alias);
+        } else if is_in_block {
+            keywords.push(keyword);
+        }
+    }
+    keywords
 }
 
 fn destination_index(arguments: &[OsString]) -> usize {

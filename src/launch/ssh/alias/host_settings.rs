@@ -89,7 +89,9 @@ impl HostSettings {
             // What the user has set for the alias itself takes precedence.
             let defaults = ssh.config_for(UNCONFIGURED_NAME, &lines);
             keywords.retain(|keyword| defaults.values(keyword).eq(config.values(keyword)));
-            if proxy(&config) != proxy(&defaults) || is_reached_through(ssh.alias, &by_name) {
+            keywords.retain(|keyword| !ssh.alias_keywords.iter().any(|own| own.as_str() == *keyword));
+            let sets_proxy = ssh.alias_keywords.iter().any(|own| own.starts_with("proxy"));
+            if sets_proxy || proxy(&config) != proxy(&defaults) || is_reached_through(ssh.alias, &by_name) {
                 keywords.retain(|keyword| !keyword.starts_with("proxy"));
             }
             lines.extend(keywords.into_iter().flat_map(|keyword| copy_setting(keyword, name, &by_name, &config)));
