@@ -78,6 +78,8 @@ create_disk() {
     printf '#!/bin/sh\necho N 2\n' >$root/usr/sbin/runlevel
     chmod 755 $root/usr/sbin/runlevel
 
+    # An option such as force-confold would hide dpkg's questions.
+    rm -f $root/etc/dpkg/dpkg.cfg.d/*
     printf '%s\n' 'Package: base' 'Status: install ok installed' 'Version: 1' 'Architecture: all' 'Maintainer: none' \
         'Description: none' 'Provides: adduser, libc6 (= 99), libgcc-s1 (= 99)' >$root/var/lib/dpkg/status
     touch $root/var/lib/dpkg/info/base.list
