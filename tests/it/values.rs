@@ -100,6 +100,8 @@ fn drain_command_rejects_ambiguous_or_invalid_arguments() {
         ("list", "command", "--list"),
         ("nod2 'new disk'", "unknown host 'nod2'", "did you mean 'node2'?"),
         ("node2 new disk", "unknown host 'new'", "--all"),
+        ("node2 --reason new disk", "unknown host 'disk'", "quotes"),
+        ("--reason swap with node2", "unknown host 'with'", "quotes"),
         ("'node[6-7]' --reason fan", "unknown host 'node6'", "--all"),
         ("'' --reason fan", "empty", ""),
         ("fan --until '2020-01-01 08:00'", "in the past", ""),
@@ -142,7 +144,12 @@ fn drain_continues_past_absent_hosts() {
     sandbox.write_script("ssh", r#"cat >/dev/null; echo "$@" | grep -o '^.*node[0-9]'"#);
     let path = format!("{}:/usr/bin:/bin", sandbox.home.path().display());
 
-    for arguments in ["drain node[1-4] exam", "drain node1 node2 node3 node4 exam", "undrain node[1-4]"] {
+    for arguments in [
+        "drain node[1-4] exam",
+        "drain node1 node2 node3 node4 exam",
+        "drain node1 node2 node3 node4 --reason exam",
+        "undrain node[1-4]",
+    ] {
         let mut command = sandbox.program(binary(), arguments);
         let outcome: Outcome =
             command.env("PATH", &path).env("PEERMON_SOCKET", daemon.socket()).output().unwrap().into();

@@ -48,6 +48,19 @@ pub(super) fn reject_unquoted_time(until: Option<&str>, args: &[String]) -> Resu
     Err(Failure::new(Exit::Usage, format_args!("'{rest}' looks like a time, not a host or a reason"), hint))
 }
 
+/// Fails if `args` hold the rest of an unquoted reason, as in `--reason swap with node2`. Beside a host whose name is a plain
+/// word, other words count as absent hosts.
+pub(super) fn reject_unquoted_reason(args: &[String], table: &HostTable) -> Result<(), Failure> {
+    let words: Vec<&String> = args.iter().filter(|arg| arg.chars().all(char::is_alphabetic)).collect();
+    if words.iter().any(|word| find_host(word, table).is_some()) {
+        return Ok(());
+    }
+
+    let Some(word) = words.first() else { return Ok(()) };
+    let hint = format!("put quotes around a reason that has spaces; {}", unknown_host_hint(word, table));
+    Err(Failure::new(Exit::Usage, format_args!("unknown host '{word}'"), hint))
+}
+
 /// The row of `[USER@]HOST`. A host that changed its address also has an outdated row for a while.
 pub(super) fn find_host<'a>(target: &str, table: &'a HostTable) -> Option<&'a HostView> {
     let pattern = target.rsplit('@').next()?.parse::<HostPattern>().ok()?;
