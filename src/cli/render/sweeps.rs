@@ -11,6 +11,9 @@ const DIFFERENCE_CHARS_MAX: usize = 40;
 /// The limit in that case. Longer differences lose their middle.
 const AMBIGUOUS_CHARS_MAX: usize = 60;
 
+/// The limit if some differ only in that middle, as in a grid of several parameters.
+const GRID_CHARS_MAX: usize = 120;
+
 /// The characters that a shortened text keeps before the first one that differs.
 const CONTEXT_CHARS: usize = 10;
 
@@ -85,16 +88,21 @@ fn shorten(parts: Vec<String>) -> Vec<String> {
     if BTreeSet::from_iter(&excerpts).len() == BTreeSet::from_iter(&ends).len() {
         return excerpts;
     }
-    ends.into_iter().map(shorten_middle).collect()
+
+    let excerpts: Vec<String> = ends.iter().map(|end| shorten_middle(end, AMBIGUOUS_CHARS_MAX)).collect();
+    if BTreeSet::from_iter(&excerpts).len() == BTreeSet::from_iter(&ends).len() {
+        return excerpts;
+    }
+    ends.iter().map(|end| shorten_middle(end, GRID_CHARS_MAX)).collect()
 }
 
-fn shorten_middle(text: String) -> String {
+fn shorten_middle(text: &str, max_chars: usize) -> String {
     let length = text.chars().count();
-    if length <= AMBIGUOUS_CHARS_MAX {
-        return text;
+    if length <= max_chars {
+        return text.to_owned();
     }
-    let half = AMBIGUOUS_CHARS_MAX / 2;
-    excerpt(&text, half).chars().chain(text.chars().skip(length - half)).collect()
+    let half = max_chars / 2;
+    excerpt(text, half).chars().chain(text.chars().skip(length - half)).collect()
 }
 
 #[cfg(test)]
@@ -126,6 +134,17 @@ mod tests {
         let parts = shorten(differing_words(&commands));
         assert!(parts.iter().all(|part| part.len() <= AMBIGUOUS_CHARS_MAX), "{parts:?}");
         assert_eq!(BTreeSet::from_iter(&parts).len(), 3);
+    }
+
+    #[test]
+    fn grid_keeps_its_middle_parameter() {
+        let options = [
+            "--model resnet50 --optimizer sgd --learning-rate 0.001 --batch-size 256 --weight-decay 0.1",
+            "--model resnet50 --optimizer sgd --learning-rate 0.01 --batch-size 256 --weight-decay 0.1",
+            "--model vit_base --optimizer adamw --learning-rate 0.01 --batch-size 64 --weight-decay 0.2",
+        ];
+        let commands = options.map(|text| format!("fit {text}"));
+        assert_eq!(shorten(differing_words(&commands)), options);
     }
 
     #[test]
