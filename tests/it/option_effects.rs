@@ -1,7 +1,9 @@
 //! In every mode of the commands that choose hosts, an option that filters, counts or waits has an effect or causes a warning.
 
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::net::Ipv4Addr;
+use std::process::{Command, Stdio};
 
 use peermon::cli::render::hostfile::HostfileFormat;
 use peermon::commands::invocation::Program;
@@ -51,6 +53,9 @@ fn run(daemon: &FakeDaemon, arguments: &str) -> Outcome {
     let execute = |arguments: &str| {
         let mut command = sandbox.peermon(arguments);
         command.arg("--socket").arg(daemon.socket()).env("PEERMON_SSH", "/bin/echo");
+        if arguments.contains("--watch") {
+            return first_refresh(&mut command);
+        }
         Outcome::from(command.output().unwrap())
     };
     if arguments.contains("--back") {
@@ -64,6 +69,19 @@ fn run(daemon: &FakeDaemon, arguments: &str) -> Outcome {
     assert!(outcome.code == Some(0) || written == "old", "{arguments} failed, but wrote {written}");
     outcome.stdout += &written;
     outcome
+}
+
+/// Stops a command after its first line, which counts as success. Its diagnostics precede that line.
+fn first_refresh(command: &mut Command) -> Outcome {
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut line = String::new();
+    BufReader::new(child.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+    if line.is_empty() {
+        return Outcome::from(child.wait_with_output().unwrap());
+    }
+
+    child.kill().unwrap();
+    Outcome { code: Some(0), stdout: line, ..Outcome::from(child.wait_with_output().unwrap()) }
 }
 
 fn check_modes(command: &str, modes: &[impl AsRef<str>]) {
@@ -114,6 +132,21 @@ fn query_formats_ignore_no_option() {
 fn query_modes_ignore_no_option() {
     check_modes("query", &["--all", "--fold", "--count", "--self", "--write out", "--json --write out"]);
     check_modes("query", &["--status --json", "--health", "--check load<9", "--check-limit load<9"]);
+}
+
+#[test]
+fn watch_ignores_no_option() {
+    check_modes("query", &["--json --watch 600"]);
+}
+
+#[test]
+fn past_table_refuses_every_option() {
+    let daemon = lab();
+    for (option, value, _) in CROSSED_OPTIONS {
+        let outcome = run(&daemon, &format!("query --at 1h --{option} {value}"));
+        assert_eq!(outcome.code, Some(2), "{outcome:?}");
+        assert!(outcome.stderr.contains(&format!("--{option}")), "{outcome:?}");
+    }
 }
 
 #[test]
