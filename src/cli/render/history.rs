@@ -74,9 +74,11 @@ fn format_value(metric: &str, value: u64, cores: Option<u64>) -> String {
 #[must_use]
 pub fn trim_to_period(span: &HistorySpan, period: HistoryPeriod) -> HistorySpan {
     let step_seconds = u64::from(span.step_seconds.max(1));
-    let steps_after = |age: u64| age.saturating_sub(span.ended_seconds).div_ceil(step_seconds) as usize;
-    let dropped_steps = steps_after(period.until_seconds);
-    let steps_from_start = steps_after(period.since_seconds).max(dropped_steps + 1);
+    let dropped_steps = period.until_seconds.saturating_sub(span.ended_seconds).div_ceil(step_seconds) as usize;
+
+    // Subtracting the age of the open step too would drop readings from the start of the period.
+    let period_steps = period.since_seconds.div_ceil(step_seconds).saturating_sub(span.ended_seconds / step_seconds);
+    let steps_from_start = (period_steps as usize).max(dropped_steps + 1);
 
     let trim = |values: &[Option<u16>]| {
         values[values.len().saturating_sub(steps_from_start)..values.len().saturating_sub(dropped_steps)].to_vec()
@@ -341,6 +343,13 @@ mod tests {
                         TIME  RUNNING  MAX\n-902  0.0      0.0\n-602  -        -\n-302  2.0      4.0\n-2    4.0      8.0\n\n-9  node7  dead\n";
         assert_eq!(text, expected);
         assert_eq!(trim_to_period(&day, HistoryPeriod::last(400)).figures[0].mean, [Some(50), Some(100)]);
+    }
+
+    #[test]
+    fn age_of_open_step_does_not_shorten_period() {
+        let load = series("load_percent", &[Some(1), Some(225), Some(2), Some(3)], &[]);
+        let day = HistorySpan { step_seconds: 300, ended_seconds: 230, figures: vec![load] };
+        assert_eq!(trim_to_period(&day, HistoryPeriod::last(660)).figures[0].mean, [Some(225), Some(2), Some(3)]);
     }
 
     #[test]
