@@ -114,6 +114,23 @@ fn drain_command_rejects_ambiguous_or_invalid_arguments() {
 }
 
 #[test]
+fn unquoted_reason_drains_no_host_with_plain_name() {
+    let daemon = FakeDaemon::with_hosts(vec![host("sage"), host("basil")]);
+    let sandbox = Sandbox::new();
+    sandbox.write_script("ssh", "cat >/dev/null");
+    let path = format!("{}:/usr/bin:/bin", sandbox.home.path().display());
+
+    for arguments in
+        ["drain --reason swap with basil", "drain basil --reason new disk", "drain basil --reason exam cs31"]
+    {
+        let mut command = sandbox.program(binary(), arguments);
+        let outcome: Outcome =
+            command.env("PATH", &path).env("PEERMON_SOCKET", daemon.socket()).output().unwrap().into();
+        check_failure(&outcome, 2, "unknown host", "quotes");
+    }
+}
+
+#[test]
 fn remote_drain_uses_sudo_on_every_listed_host() {
     let sandbox = Sandbox::new();
     sandbox.write_script("ssh", r#"[ "$2" != node10 ] || exit 255; HOST=$2 sh -c "$3""#);

@@ -48,15 +48,14 @@ pub(super) fn reject_unquoted_time(until: Option<&str>, args: &[String]) -> Resu
     Err(Failure::new(Exit::Usage, format_args!("'{rest}' looks like a time, not a host or a reason"), hint))
 }
 
-/// Fails if `args` hold the rest of an unquoted reason, as in `--reason swap with node2`. Beside a host whose name is a plain
-/// word, other words count as absent hosts.
+/// Fails if `args` may hold the rest of an unquoted reason, as in `--reason swap with node2`.
 pub(super) fn reject_unquoted_reason(args: &[String], table: &HostTable) -> Result<(), Failure> {
-    let words: Vec<&String> = args.iter().filter(|arg| arg.chars().all(char::is_alphabetic)).collect();
-    if words.iter().any(|word| find_host(word, table).is_some()) {
+    let names = short_names(table);
+    let mut words = args.iter().filter(|arg| arg.chars().all(char::is_alphanumeric));
+    let Some(word) = words.find(|word| find_host(word, table).is_none() && !resembles_host(word, &names)) else {
         return Ok(());
-    }
+    };
 
-    let Some(word) = words.first() else { return Ok(()) };
     let hint = format!("put quotes around a reason that has spaces; {}", unknown_host_hint(word, table));
     Err(Failure::new(Exit::Usage, format_args!("unknown host '{word}'"), hint))
 }
