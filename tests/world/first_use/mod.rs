@@ -103,6 +103,11 @@ fn worker_follows_seed_that_is_still_starting() {
 }
 
 #[test]
+fn worker_follows_seed_that_it_cannot_query() {
+    check_scenario("piped_seed_on_loopback");
+}
+
+#[test]
 fn doctor_explains_late_seed_on_loopback() {
     check_scenario("late_seed_on_loopback");
 }

@@ -309,6 +309,14 @@ simultaneous_seed_on_loopback() {
     grep -q 'started: worker at 127.0.0.1:' "$LAB_DIR/worker.log"
 }
 
+# Only the daemon can read the pipe, so nothing asks the seed for its address.
+piped_seed_on_loopback() {
+    exits 0 peermon daemon -p 1288 -c --advertise 127.0.0.1 --detach
+    as_user bash -c 'exec peermon daemon -p 1290 -l 1982 --name worker -f <(echo 127.0.0.1:1288)' &>"$LAB_DIR/worker.log" &
+    eventually exits 0 peermon show box -p 1982
+    grep -q 'started: worker at 127.0.0.1:' "$LAB_DIR/worker.log"
+}
+
 doctor_suggests_loopback() { exits 1 peermon doctor -p 1982 && stdout_has 'with --advertise 127.0.0.1$'; }
 
 late_seed_on_loopback() {
