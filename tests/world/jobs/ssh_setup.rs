@@ -195,5 +195,10 @@ printf '%s\n' 'Host node* # the lab' '  User nobody' '  Port 2222' '  ProxyComma
 peermon ssh-config install
 same "$(ssh lab whoami)" root
 same "$(ssh -G lab | grep ^identitiesonly)" 'identitiesonly yes'
+
+mv ~/.ssh/config ~/.ssh/included
+echo 'Include ~/.ssh/incl*' >~/.ssh/config
+same "$(ssh lab whoami)" root
+same "$(ssh -q -- lab whoami)" root
 "#);
 }

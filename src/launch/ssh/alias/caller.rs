@@ -1,10 +1,12 @@
 //! Asks the ssh that runs a pick for its configuration.
 
 use std::ffi::OsString;
+use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use crate::launch::ssh::effective::EffectiveConfig;
+use crate::os::process::tool;
 
 /// Set while we run `ssh -G`, to stop the recursion.
 pub(super) const RECURSION_GUARD_VAR: &str = "PEERMON_SSH_CONFIG_INNER";
@@ -17,8 +19,6 @@ pub(super) struct CallingSsh<'a> {
     pub program: PathBuf,
     pub arguments: &'a [OsString],
     pub alias: &'a str,
-    /// The result of [`keywords_set_for`].
-    pub alias_keywords: Vec<String>,
 }
 
 impl CallingSsh<'_> {
@@ -38,10 +38,29 @@ impl CallingSsh<'_> {
             Command::new(&self.program).arg("-G").args(options).args(arguments).env(RECURSION_GUARD_VAR, "1"),
         )
     }
+
+    /// The lower-case keywords of the `Host` blocks that name the alias. `ssh -G` cannot show that a block sets a default
+    /// value, but with `-v` it lists the files that it reads.
+    pub fn alias_keywords(&self) -> Vec<String> {
+        // After the caller's options, so that it overrides a `-q`.
+        let options = self.arguments.iter().take(destination_index(self.arguments)).filter(|arg| *arg != "--");
+        let mut command = Command::new(&self.program);
+        command.args(options).args(["-G", "-v", self.alias]).env(RECURSION_GUARD_VAR, "1");
+
+        // The real ssh invocation will report any error.
+        let Ok(output) = tool::run_with_input(&mut command, Stdio::null(), tool::DEFAULT_TIMEOUT) else {
+            return Vec::new();
+        };
+        let log = String::from_utf8_lossy(&output.stderr);
+        let paths = log.lines().filter_map(|line| line.strip_prefix("debug1: Reading configuration data "));
+        paths
+            .flat_map(fs::read)
+            .flat_map(|bytes| keywords_set_for(self.alias, &String::from_utf8_lossy(&bytes)))
+            .collect()
+    }
 }
 
-/// The lower-case keywords of the `Host` blocks that name `alias`. `ssh -G` cannot show that a block sets a default value.
-pub(super) fn keywords_set_for(alias: &str, config_text: &str) -> Vec<String> {
+fn keywords_set_for(alias: &str, config_text: &str) -> Vec<String> {
     let mut keywords = Vec::new();
     let mut is_in_block = false;
     for line in config_text.lines() {

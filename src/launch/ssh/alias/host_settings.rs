@@ -87,10 +87,11 @@ impl HostSettings {
         keywords.retain(|keyword| by_name.values(keyword).ne(config.values(keyword)));
         if !keywords.is_empty() && !by_name.text.is_empty() {
             // What the user has set for the alias itself takes precedence.
+            let alias_keywords = ssh.alias_keywords();
             let defaults = ssh.config_for(UNCONFIGURED_NAME, &lines);
             keywords.retain(|keyword| defaults.values(keyword).eq(config.values(keyword)));
-            keywords.retain(|keyword| !ssh.alias_keywords.iter().any(|own| own.as_str() == *keyword));
-            let sets_proxy = ssh.alias_keywords.iter().any(|own| own.starts_with("proxy"));
+            keywords.retain(|keyword| !alias_keywords.iter().any(|own| own.as_str() == *keyword));
+            let sets_proxy = alias_keywords.iter().any(|own| own.starts_with("proxy"));
             if sets_proxy || proxy(&config) != proxy(&defaults) || is_reached_through(ssh.alias, &by_name) {
                 keywords.retain(|keyword| !keyword.starts_with("proxy"));
             }

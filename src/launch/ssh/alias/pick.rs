@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::caller::{CallingSsh, OPTIONS_WITH_VALUE, RECURSION_GUARD_VAR, keywords_set_for};
+use super::caller::{CallingSsh, OPTIONS_WITH_VALUE, RECURSION_GUARD_VAR};
 use super::directory::{SshDirectory, USED_HOST_CHOICES_DIR, ssh_safe_path};
 use super::failure_from_write_error;
 use super::host_settings::HostSettings;
@@ -73,10 +73,7 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
     };
     chooser.should_add_pending_load = !args.no_pending;
 
-    // ssh also ignores this file if it cannot read it.
-    let user_config = fs::read(directory.config_path()).unwrap_or_default();
-    let alias_keywords = keywords_set_for(args.name.as_str(), &String::from_utf8_lossy(&user_config));
-    let ssh = CallingSsh { program, arguments: &parent.arguments, alias: args.name.as_str(), alias_keywords };
+    let ssh = CallingSsh { program, arguments: &parent.arguments, alias: args.name.as_str() };
     let will_connect = !opens_no_connection(&parent.arguments);
     let destination = chooser.choose(args.num, |candidates| {
         if will_connect && is_probing_enabled(&query.settings) && !args.no_probe && !sets_proxy(&parent.arguments) {
