@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::fs;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use crate::launch::ssh::effective::EffectiveConfig;
 use crate::os::process::tool;
@@ -48,10 +48,9 @@ impl CallingSsh<'_> {
         command.args(options).args(["-G", "-v", self.alias]).env(RECURSION_GUARD_VAR, "1");
 
         // The real ssh invocation will report any error.
-        let Ok(output) = tool::run_with_input(&mut command, Stdio::null(), tool::DEFAULT_TIMEOUT) else {
+        let Ok(log) = tool::run_ignoring_status(&mut command, tool::DEFAULT_TIMEOUT) else {
             return Vec::new();
         };
-        let log = String::from_utf8_lossy(&output.stderr);
         let paths = log.lines().filter_map(|line| line.strip_prefix("debug1: Reading configuration data "));
         paths
             .flat_map(fs::read)
