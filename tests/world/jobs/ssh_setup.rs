@@ -200,5 +200,11 @@ mv ~/.ssh/config ~/.ssh/included
 echo 'Include ~/.ssh/incl*' >~/.ssh/config
 same "$(ssh lab whoami)" root
 same "$(ssh -q -- lab whoami)" root
+same "$(ssh -E ~/ssh.log lab whoami)" root
+same "$(ssh -G -s lab sftp | grep '^port ')" 'port 22'
+
+rm ~/.ssh/config
+same "$(ssh -F ~/.ssh/included lab whoami)" root
+same "$(ssh -F"$HOME/.ssh/included" lab whoami)" root
 "#);
 }

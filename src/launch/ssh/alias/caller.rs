@@ -42,10 +42,16 @@ impl CallingSsh<'_> {
     /// The lower-case keywords of the `Host` blocks that name the alias. `ssh -G` cannot show that a block sets a default
     /// value, but with `-v` it lists the files that it reads.
     pub fn alias_keywords(&self) -> Vec<String> {
-        // After the caller's options, so that it overrides a `-q`.
-        let options = self.arguments.iter().take(destination_index(self.arguments)).filter(|arg| *arg != "--");
+        // Only -F selects files. Other options could hide the log or require a command.
         let mut command = Command::new(&self.program);
-        command.args(options).args(["-G", "-v", self.alias]).env(RECURSION_GUARD_VAR, "1");
+        let mut options = self.arguments.iter().take(destination_index(self.arguments));
+        if let Some(option) = options.find(|arg| arg.as_encoded_bytes().starts_with(b"-F")) {
+            command.arg(option);
+            if option == "-F" {
+                command.args(options.next());
+            }
+        }
+        command.args(["-G", "-v", self.alias]).env(RECURSION_GUARD_VAR, "1");
 
         // The real ssh invocation will report any error.
         let Ok(log) = tool::run_ignoring_status(&mut command, tool::DEFAULT_TIMEOUT) else {
