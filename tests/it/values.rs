@@ -120,9 +120,13 @@ fn unquoted_reason_drains_no_host_with_plain_name() {
     sandbox.write_script("ssh", "cat >/dev/null");
     let path = format!("{}:/usr/bin:/bin", sandbox.home.path().display());
 
-    for arguments in
-        ["drain --reason swap with basil", "drain basil --reason new disk", "drain basil --reason exam cs31"]
-    {
+    for arguments in [
+        "drain --reason swap with basil",
+        "drain basil --reason new disk",
+        "drain basil --reason exam cs31",
+        "drain basil --reason exam cs-31",
+        "drain basil --reason new disk.",
+    ] {
         let mut command = sandbox.program(binary(), arguments);
         let outcome: Outcome =
             command.env("PATH", &path).env("PEERMON_SOCKET", daemon.socket()).output().unwrap().into();

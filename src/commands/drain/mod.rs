@@ -64,7 +64,7 @@ pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
     if let Some(table) = &table {
         targets::check_any_host_known(&hosts, table, args.reason.is_none().then_some(&args.words[..]))?;
         if args.reason.is_some() && !raw_reason.contains(' ') {
-            targets::reject_unquoted_reason(&args.words, table)?;
+            targets::reject_unquoted_reason(&hosts, table, &args.words)?;
         }
     }
 

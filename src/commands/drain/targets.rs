@@ -49,15 +49,20 @@ pub(super) fn reject_unquoted_time(until: Option<&str>, args: &[String]) -> Resu
 }
 
 /// Fails if `args` may hold the rest of an unquoted reason, as in `--reason swap with node2`.
-pub(super) fn reject_unquoted_reason(args: &[String], table: &HostTable) -> Result<(), Failure> {
-    let names = short_names(table);
-    let mut words = args.iter().filter(|arg| arg.chars().all(char::is_alphanumeric));
-    let Some(word) = words.find(|word| find_host(word, table).is_none() && !resembles_host(word, &names)) else {
-        return Ok(());
-    };
-
-    let hint = format!("put quotes around a reason that has spaces; {}", unknown_host_hint(word, table));
+pub(super) fn reject_unquoted_reason(hosts: &[SshHost], table: &HostTable, args: &[String]) -> Result<(), Failure> {
+    let Some(word) = find_stray_word(hosts, table, args) else { return Ok(()) };
+    let hint = format!("put quotes around a reason that has spaces; {}", unknown_host_hint(&word, table));
     Err(Failure::new(Exit::Usage, format_args!("unknown host '{word}'"), hint))
+}
+
+/// A host that is a whole argument, and neither is nor resembles a known one.
+fn find_stray_word(hosts: &[SshHost], table: &HostTable, args: &[String]) -> Option<String> {
+    let names = short_names(table);
+    let is_argument = |host: &String| {
+        args.iter().any(|arg| arg.trim_end_matches(['.', ',']).eq_ignore_ascii_case(host.trim_end_matches('.')))
+    };
+    let mut words = hosts.iter().map(SshHost::host).filter(is_argument);
+    words.find(|word| find_host(word, table).is_none() && !resembles_host(word, &names))
 }
 
 /// The row of `[USER@]HOST`. A host that changed its address also has an outdated row for a while.
@@ -73,13 +78,8 @@ pub(super) fn check_any_host_known(
     table: &HostTable,
     args: Option<&[String]>,
 ) -> Result<(), Failure> {
-    let names = short_names(table);
-    let unknown: Vec<String> =
-        hosts.iter().map(SshHost::host).filter(|host| find_host(host, table).is_none()).collect();
-    let words = args.unwrap_or_default();
-    let has_stray_word = unknown.iter().any(|host| words.contains(host) && !resembles_host(host, &names));
-
-    if has_stray_word || unknown.len() == hosts.len() {
+    let has_stray_word = find_stray_word(hosts, table, args.unwrap_or_default()).is_some();
+    if has_stray_word || hosts.iter().all(|host| find_host(&host.host(), table).is_none()) {
         return check_hosts_known(hosts, table, args);
     }
     Ok(())
