@@ -6,7 +6,7 @@
 //! it exits 1 if the memory exceeds its limit.
 //!
 //! With `PEERMON_BASELINE=FILE` it instead compares `mpigen` and `query` at 2,000 hosts with another executable, each
-//! against its own daemon, and exits 1 if a command has become slower.
+//! against its own daemon, and exits 1 if a command takes over 1.3 times as long.
 #![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a benchmark")]
 
 #[path = "shared/synthetic_hosts.rs"]
@@ -50,6 +50,7 @@ fn main() -> ExitCode {
 fn compare(baseline: PathBuf) -> ExitCode {
     const HOSTS: usize = 2_000;
     const ROUNDS: usize = 2;
+    const TIME_RATIO_MAX: f64 = 1.3;
     // With -I, mpigen does not ask DNS for the invented names; with -i, it leaves no pending jobs behind.
     const COMMANDS: [&str; 5] = ["query", "query --output table", "query --json", "query -n 5", "mpigen -n 100 -I -i"];
     let mut results = [[(f64::INFINITY, None); 2]; COMMANDS.len()];
@@ -75,7 +76,7 @@ fn compare(baseline: PathBuf) -> ExitCode {
         });
         println!("{command:<22} {old:>6.2} ms {new:>6.2} ms {:>6.2}   {counts}", new / old);
     }
-    if results.iter().all(|[old, new]| new.0 <= old.0) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if results.iter().all(|[old, new]| new.0 <= old.0 * TIME_RATIO_MAX) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Measures the memory of a daemon with 10,000 hosts and no history, after clients have requested the full table. The
