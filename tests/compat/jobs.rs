@@ -279,10 +279,12 @@ fn job_supervisor_serves_clients_of_past_versions() {
             let has_arrived = || names.iter().any(|name| host::has_sent(&host, "reports", name));
             eventually(|| has_arrived().then_some(()).ok_or(format!("none of {names:?} arrived")));
         };
+        let has_output = frames(reports).iter().any(|frame| variant(&cbor(frame)) == "Stdout");
         for frame in orders {
             // The released caller sent these orders only after a report.
             match variant(&cbor(&frame)) {
                 "Start" => wait_for_any(&["Ready", "Ended"]),
+                "Stop" | "Retire" if has_output => wait_for_any(&["Stdout"]),
                 "Stop" | "Retire" => wait_for_any(&["WantInput"]),
                 _ => {}
             }
