@@ -37,6 +37,11 @@ pub enum NodeInput {
         /// The destination of the rejected datagram.
         address: SocketAddr,
     },
+    /// An ICMP host unreachable error arrived.
+    HostUnreachable {
+        /// The destination of the undelivered datagram.
+        address: SocketAddr,
+    },
     /// A datagram with one of our key ids failed to decrypt, and was large enough to answer with hellos without
     /// amplification (`session::Session::should_send_hello_to_stale_peer`).
     UndecryptableDatagram {
@@ -44,7 +49,12 @@ pub enum NodeInput {
         source: SocketAddr,
     },
     /// The complete list of resolved seed addresses.
-    Seeds(Vec<SocketAddr>),
+    Seeds {
+        /// The addresses, without this host's.
+        addresses: Vec<SocketAddr>,
+        /// Whether the list also names this host.
+        is_host_listed: bool,
+    },
     /// The configuration was reloaded.
     Reload {
         /// The allowed addresses.
