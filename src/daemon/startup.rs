@@ -25,8 +25,8 @@ use crate::config::values::Port;
 use crate::model::{DaemonStatus, HostName, HostNameError, NetworkList};
 use crate::os::clock;
 use crate::os::fs::runtime::{self, ClientListenSocket, PidFile, SocketAccess, SocketSetupError};
+use crate::os::net::shared_socket;
 use crate::os::net::sockets::{BindError, GossipSockets};
-use crate::os::net::{shared_socket, udp};
 use crate::os::process::privileges::{self, Account, MemoryProtection, PrivilegeDropError};
 
 /// Why a daemon did not start.
@@ -185,7 +185,7 @@ impl InitialConfig {
             Some(seed) if seed.waits_for.is_none() => {
                 !seed.address.is_loopback() && (keyring.has_secret_key() || !seed.keyed)
             }
-            Some(_) | None => keyring.has_secret_key() && !has_seed_bound_to_loopback(&seed_hosts),
+            Some(_) | None => keyring.has_secret_key(),
         };
         let address_tracker = AddressTracker::new(
             clock::now(),
@@ -198,16 +198,6 @@ impl InitialConfig {
         )?;
         Ok(Self { seed_hosts, allowed_networks, keyring, address_tracker })
     }
-}
-
-/// Whether a seed listens only on loopback, and so advertises it. This needs no access to the seed's client socket.
-fn has_seed_bound_to_loopback(seed_hosts: &[HostAddress]) -> bool {
-    udp::list_sockets().iter().filter(|socket| socket.address.is_loopback()).any(|socket| {
-        seed_hosts.iter().any(|seed| match seed {
-            HostAddress::Address(address) => *address == SocketAddr::new(socket.address, socket.port),
-            HostAddress::Name(_, port) => *port == socket.port,
-        })
-    })
 }
 
 /// Reads the configuration as the daemon's user. Ports and directories are not tried, because a daemon may be running.

@@ -15,6 +15,7 @@ use crate::model::{
 };
 use crate::os::net::addresses::{self, AddressPreference, AddressRequirements, AdvertiseError, AdvertisedAddresses};
 use crate::os::net::sockets::ListenAddress;
+use crate::os::net::udp;
 use crate::wire::datagram::{MetadataError, check_metadata};
 
 /// The addresses to listen on. A configured loopback address is bound exclusively.
@@ -141,6 +142,7 @@ impl AddressTracker {
             cached_metadata_capacity: None,
         };
 
+        tracker.follow_seed_to_loopback();
         match tracker.choose_addresses(&[]) {
             Ok(chosen_addresses) => {
                 tracker.identity = tracker.identity_with_addresses(chosen_addresses)?;
@@ -295,6 +297,10 @@ impl AddressTracker {
             return None;
         }
 
+        if activity.known_peers.is_empty() {
+            self.follow_seed_to_loopback();
+        }
+
         let has_switched_family = self.abandon_unresponsive_family(now, activity);
         if has_switched_family {
             self.scan_throttle.invalidate();
@@ -337,6 +343,19 @@ impl AddressTracker {
         }
         self.identity = identity.clone();
         Some(identity)
+    }
+
+    /// Stays on loopback from now on if a seed listens only there. This needs no access to the seed's client socket.
+    fn follow_seed_to_loopback(&mut self) {
+        let seeds = &self.seeds.addresses;
+        if !self.may_leave_loopback || seeds.is_empty() || !seeds.iter().all(|seed| seed.ip().is_loopback()) {
+            return;
+        }
+
+        if udp::list_sockets().iter().any(|socket| seeds.contains(&SocketAddr::new(socket.address, socket.port))) {
+            self.may_leave_loopback = false;
+            self.scan_throttle.invalidate();
+        }
     }
 
     /// Handles a scan that found no address. The old one is kept, because a cable or lease often comes back.

@@ -108,6 +108,11 @@ fn worker_follows_seed_that_it_cannot_query() {
 }
 
 #[test]
+fn worker_follows_seed_that_starts_later() {
+    check_scenario("late_seed_bound_to_loopback");
+}
+
+#[test]
 fn doctor_explains_late_seed_on_loopback() {
     check_scenario("late_seed_on_loopback");
 }

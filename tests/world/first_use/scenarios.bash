@@ -319,10 +319,22 @@ piped_seed_on_loopback() {
 
 doctor_suggests_loopback() { exits 1 peermon doctor -p 1982 && stdout_has 'with --advertise 127.0.0.1$'; }
 
-late_seed_on_loopback() {
+late_seed_bound_to_loopback() {
     echo 127.0.0.1:1288 >seeds
     exits 0 "${worker[@]}" --detach
     exits 0 peermon daemon -p 1288 -c --advertise 127.0.0.1 --detach
+
+    eventually exits 0 peermon show box -p 1982
+    for port in 1981 1982; do
+        eventually exits 0 sh -c "peermon query --fields address --output csv -p $port | grep -x 127.0.0.1"
+    done
+}
+
+# This seed listens on all addresses, so its socket does not show what it advertises.
+late_seed_on_loopback() {
+    echo 127.0.0.1:1288 >seeds
+    exits 0 "${worker[@]}" --detach
+    exits 0 peermon daemon -p 1288 -c --interface lo --detach
     eventually doctor_suggests_loopback
 
     exits 0 peermon daemon --stop -l 1982
