@@ -208,3 +208,28 @@ same "$(ssh -F ~/.ssh/included lab whoami)" root
 same "$(ssh -F"$HOME/.ssh/included" lab whoami)" root
 "#);
 }
+
+#[test]
+fn alias_ignores_remote_command_of_host() {
+    run(r#"
+start_lab 0
+printf '%s\n' 'Host node*' '  RemoteCommand echo host' 'Match final all' >>~/.ssh/config
+peermon ssh-config install
+same "$(ssh lab echo given)" given
+same "$(echo echo shell | ssh -T lab | tail -n 1)" shell
+
+printf '%s\n' 'Host lab' '  RemoteCommand echo alias' >>~/.ssh/config
+same "$(ssh lab)" alias
+"#);
+}
+
+#[test]
+fn alias_gives_own_jump_host_an_address() {
+    run(r#"
+start_lab 0
+printf '%s\n' 'Host lab' '  ProxyJump node3' >>~/.ssh/config
+peermon ssh-config install
+same "$(ssh -G lab | grep '^hostname ')" "hostname $NET.3"
+same "$(ssh lab printenv HOST_NUMBER)" 3
+"#);
+}

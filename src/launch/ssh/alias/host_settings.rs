@@ -67,11 +67,19 @@ impl HostSettings {
 
         let mut lines = vec![format!("HostName {}", hostname.replace('%', "%%")), format!("HostKeyAlias {name}")];
         let mut config = ssh.config_for(ssh.alias, &lines);
+        if config.text.is_empty() || config.values("remotecommand").next().is_some() {
+            // After `Match final`, ssh also applies the host's RemoteCommand, and then refuses any other command.
+            if ssh.config_for(ssh.alias, &[]).values("remotecommand").next().is_none() {
+                lines.insert(1, "RemoteCommand none".to_owned());
+                config = ssh.config_for(ssh.alias, &lines);
+            }
+        }
+
         let is_key_recorded = has_host_key(name, &config);
         if !is_key_recorded && (is_verified || by_name.host_key_alias.is_some()) {
             let key_name = key_alias(name, &hostname, &by_name);
             if key_name.as_deref() != Some(name) {
-                lines.truncate(1);
+                lines.pop();
                 lines.extend(key_name.map(|alias| format!("HostKeyAlias {alias}")));
                 config = ssh.config_for(ssh.alias, &lines);
             }
@@ -103,7 +111,11 @@ impl HostSettings {
         if addresses.is_empty() {
             addresses.extend(address_in_family(host, config.family));
         }
-        if !is_verified && let Some(address) = addresses.first() {
+
+        // A jump host that `ssh HOST` does not use may not know the name.
+        let has_own_proxy = proxy(&config).is_some() && proxy(&by_name).is_none();
+        let needs_address = !is_verified || (has_own_proxy && config.host_key_alias.is_some());
+        if needs_address && let Some(address) = addresses.first() {
             // The alias may have its own AddressFamily.
             lines[0] = format!("HostName {address}");
         }
