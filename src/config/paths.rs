@@ -17,6 +17,9 @@ pub const SYSTEM_CONFIG_DIR: &str = "/etc/peermon";
 /// The directory of the system daemon's sockets.
 pub const SYSTEM_RUNTIME_DIR: &str = "/run/peermon";
 
+/// The state directory that the systemd unit and the init script create.
+pub(crate) const SERVICE_STATE_DIR: &str = "/var/lib/peermon";
+
 /// The environment variables and XDG directories that peermon uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Environment {

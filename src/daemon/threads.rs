@@ -7,6 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use crossbeam::channel::{self, Receiver};
+use nix::unistd::{AccessFlags, access};
 
 use super::clients::requests::{DaemonInfo, RequestHandler};
 use super::clients::snapshot::{REQUEST_QUEUE_CAPACITY, SnapshotReader, SnapshotRequest};
@@ -37,7 +38,7 @@ use super::{StartOptions, reservations, to_start_error};
 use crate::cluster::auth::SessionKeys;
 use crate::cluster::gossip::{HOSTS_MAX, Settings};
 use crate::cluster::membership::{Membership, StartParams};
-use crate::config::paths::{DaemonScope, state_dir};
+use crate::config::paths::{DaemonScope, SERVICE_STATE_DIR, state_dir};
 use crate::config::{DaemonConfigSources, DaemonSettings};
 use crate::scheduler::placement::advertised::RecentPlacements;
 
@@ -316,7 +317,19 @@ fn start_helpers(
 
 fn drain_file_path(source: &DaemonConfigSources, settings: &DaemonSettings) -> PathBuf {
     let dir = state_dir(settings.scope, &source.environment, privileges::current_uid());
-    dir.join(format!("{}.drained", settings.client_port))
+    let name = format!("{}.drained", settings.client_port);
+    let path = dir.join(&name);
+
+    // A system daemon that is started by hand continues with the service's drain and history, unless it has its own.
+    let is_manual_start = settings.scope == DaemonScope::System && source.environment.service_state_folder.is_none();
+    if is_manual_start
+        && !path.exists()
+        && !path.with_extension("history").exists()
+        && access(SERVICE_STATE_DIR, AccessFlags::W_OK).is_ok()
+    {
+        return Path::new(SERVICE_STATE_DIR).join(name);
+    }
+    path
 }
 
 fn serve_clients(

@@ -9,11 +9,8 @@ use nix::sys::statvfs::{FsFlags, statvfs};
 use super::input::DoctorInput;
 use super::timeout::with_timeout;
 use crate::config::Environment;
-use crate::config::paths::state_dir;
+use crate::config::paths::{SERVICE_STATE_DIR, state_dir};
 use crate::os::shell;
-
-/// The `StateDirectory` of the systemd unit.
-const SERVICE_STATE_DIR: &str = "/var/lib/peermon";
 
 /// With less free space than this, the next save is likely to fail.
 const FREE_BYTES_MIN: u128 = 64 << 10;

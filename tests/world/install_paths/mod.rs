@@ -109,3 +109,8 @@ fn manual_start_keeps_history() {
 fn second_network_gets_key_advice() {
     check_scenario("second_network_gets_key_advice");
 }
+
+#[test]
+fn manual_start_keeps_drain() {
+    check_scenario("manual_start_keeps_drain");
+}

@@ -340,3 +340,13 @@ second_network_gets_key_advice() {
     exits 2 'peermon daemon -p 1289 -l 1982'
     shows '^hint: .*--key-file FILE'
 }
+
+manual_start_keeps_drain() {
+    exits 0 'sudo ./install.sh'
+    exits 0 'sudo peermon drain --reason exam; /etc/init.d/peermon stop'
+
+    exits 0 'sudo peermon daemon --detach'
+    eventually exits 0 'peermon query --check drained'
+    exits 0 'sudo peermon undrain; /etc/init.d/peermon restart'
+    eventually exits 0 'peermon query --min 1'
+}
