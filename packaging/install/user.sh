@@ -54,8 +54,11 @@ for_detached() {
     return 1
 }
 
-has_pid() {
-    [ -f "$1.pid" ]
+# Sets $process. This works even if the program or its socket was deleted.
+find_daemon() {
+    process=$(cat "$1.pid" 2>/dev/null) || return
+    # After a power cut, another process may have this id.
+    tr '\0' ' ' 2>/dev/null <"/proc/$process/cmdline" | grep -q 'peermon daemon '
 }
 
 # Removes a detached daemon's runtime files.
@@ -70,13 +73,15 @@ clear_detached() {
 # Stops the previously installed daemon, whether it is detached or run by systemd.
 stop_user_daemon() {
     [ ! -f "$unit" ] || ! user_systemd_runs || systemctl --user stop peermon.service 2>/dev/null || true
-    for_detached has_pid || return 0
-    # Hide the settings, so that an error in them does not prevent uninstalling.
-    client_port=$(setting client.port 1981)
-    if ! output=$(XDG_CONFIG_HOME=/nonexistent "$peermon" daemon --user --stop --client-port "$client_port" 2>&1); then
-        say "$output"
-        fail 1 "cannot stop the daemon (see above)" "end it (ps -C peermon -o pid,user,args), then run ./install.sh again"
-    fi
+    for_detached find_daemon || return 0
+    kill "$process" 2>/dev/null || return 0
+
+    # Its ports are released only when it has exited completely.
+    for _ in $(seq 100); do
+        grep -qs '^State:[[:space:]][^ZX]' "/proc/$process/status" || return 0
+        sleep 0.1
+    done
+    fail 1 "the running daemon (process $process) did not exit after SIGTERM" "kill -9 $process, then run ./install.sh again"
 }
 
 start_user_daemon() {

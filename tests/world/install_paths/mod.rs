@@ -114,3 +114,8 @@ fn second_network_gets_key_advice() {
 fn manual_start_keeps_drain() {
     check_scenario("manual_start_keeps_drain");
 }
+
+#[test]
+fn daemon_without_socket_is_stopped() {
+    check_scenario("daemon_without_socket_is_stopped");
+}

@@ -350,3 +350,13 @@ manual_start_keeps_drain() {
     exits 0 'sudo peermon undrain; /etc/init.d/peermon restart'
     eventually exits 0 'peermon query --min 1'
 }
+
+daemon_without_socket_is_stopped() {
+    local files=/home/ada/.local/state/peermon/box/1981 daemon
+    exits 0 './install.sh --user'
+    daemon=$(<$files.pid)
+    rm $files.sock
+
+    exits 0 './install.sh --uninstall --user'
+    ended "$daemon"
+}
