@@ -26,9 +26,10 @@ use crate::os::shell;
 /// Paths that resolve differently in each process.
 const PER_PROCESS_PATHS: [&str; 4] = ["/dev/fd", "/dev/stdin", "/proc/self", "/proc/thread-self"];
 
-/// One of these exists if this host updates DNS as user `peermon-dns`.
-const DNS_TIMER_FILES: [&str; 2] =
-    ["/etc/systemd/system/timers.target.wants/peermon-dns.timer", "/etc/cron.d/peermon-dns"];
+/// This link exists if the systemd timer is enabled.
+const DNS_TIMER_LINK: &str = "/etc/systemd/system/timers.target.wants/peermon-dns.timer";
+
+const DNS_CRON_FILE: &str = "/etc/cron.d/peermon-dns";
 
 /// The configuration files, parsed by the daemon's own readers.
 #[derive(Debug)]
@@ -120,9 +121,16 @@ fn read_config_files(files: &FilePaths, scope: DaemonScope, uid: u32) -> ConfigF
     }
 }
 
+/// Whether systemd or cron updates DNS as user `peermon-dns`.
+fn has_dns_timer() -> bool {
+    let crontab = fs::read_to_string(DNS_CRON_FILE).unwrap_or_default();
+    let mut jobs = crontab.lines().filter(|line| !line.trim_start().starts_with('#'));
+    Path::new(DNS_TIMER_LINK).exists() || jobs.any(|job| job.split_whitespace().nth(5) == Some("peermon-dns"))
+}
+
 /// The problem and its fix, if the DNS timer is enabled but cannot read its key. Only root can find out.
 fn diagnose_dns_key(settings: &Path) -> Option<(String, String)> {
-    if privileges::current_uid() != 0 || !DNS_TIMER_FILES.iter().any(|file| Path::new(file).exists()) {
+    if privileges::current_uid() != 0 || !has_dns_timer() {
         return None;
     }
     let (settings, _) = FileSettings::read(settings).ok()?;

@@ -47,3 +47,8 @@ fn daemon_with_other_primary_group_reads_key() {
 fn ordinary_user_gets_working_advice() {
     check_scenario("ordinary_user");
 }
+
+#[test]
+fn cron_job_of_root_may_use_key_of_root() {
+    check_scenario("cron_job_of_root");
+}

@@ -43,6 +43,13 @@ everything_works() {
     grep -q '^ *ok  *files' "$OUTPUT"
 }
 
+cron_job_of_root() {
+    damage $DNS_KEY root 600
+    sed -i 's/\* peermon-dns /* root /' /etc/cron.d/peermon-dns
+    as_ada 'sudo peermon doctor' || true
+    grep -q '^ *ok  *files' "$OUTPUT"
+}
+
 missing_keys() {
     for command in 'daemon --check' doctor invite; do
         rm $KEY
