@@ -227,9 +227,14 @@ same "$(ssh lab)" alias
 fn alias_gives_own_jump_host_an_address() {
     run(r#"
 start_lab 0
-printf '%s\n' 'Host lab' '  ProxyJump node3' >>~/.ssh/config
 peermon ssh-config install
+same "$(ssh -J node3 lab printenv HOST_NUMBER)" 3
+
+printf '%s\n' 'Host lab' '  ProxyJump gate' >>~/.ssh/config
 same "$(ssh -G lab | grep '^hostname ')" "hostname $NET.3"
+
+# The gateway is also the best host.
+sed -i 's/ProxyJump gate/ProxyJump node3/' ~/.ssh/config
 same "$(ssh lab printenv HOST_NUMBER)" 3
 "#);
 }

@@ -75,6 +75,13 @@ impl HostSettings {
             }
         }
 
+        // ssh refuses a jump host that has the destination's name, but the gateway may be the best host.
+        let is_name_refused = config.text.is_empty();
+        if is_name_refused {
+            lines[0] = format!("HostName {}", host.address);
+            config = ssh.config_for(ssh.alias, &lines);
+        }
+
         let is_key_recorded = has_host_key(name, &config);
         if !is_key_recorded && (is_verified || by_name.host_key_alias.is_some()) {
             let key_name = key_alias(name, &hostname, &by_name);
@@ -114,7 +121,7 @@ impl HostSettings {
 
         // A jump host that `ssh HOST` does not use may not know the name.
         let has_own_proxy = proxy(&config).is_some() && proxy(&by_name).is_none();
-        let needs_address = !is_verified || (has_own_proxy && config.host_key_alias.is_some());
+        let needs_address = !is_verified || is_name_refused || (has_own_proxy && config.host_key_alias.is_some());
         if needs_address && let Some(address) = addresses.first() {
             // The alias may have its own AddressFamily.
             lines[0] = format!("HostName {address}");
