@@ -228,10 +228,8 @@ fn rendezvous_hash(user: &str, host: &HostView) -> u64 {
 /// Decides which addresses are usable. Loopback is usable only in a single-machine network. Otherwise it means that a
 /// host advertised loopback before it had an address, and connecting to it would reach the local host.
 fn usable_address_predicate(hosts: &[HostView]) -> impl Fn(IpAddr) -> bool {
-    // Down hosts from the history have no address, and a daemon may have left in order to restart on loopback.
-    let is_expired = |host: &HostView| host.address.is_unspecified() && !host.state.is_available();
-    let is_single_host =
-        hosts.iter().all(|host| host.address.is_loopback() || is_expired(host) || host.state == HostState::Left);
+    // Down hosts from the history have no address, and a daemon that moved to loopback leaves a row at its old one.
+    let is_single_host = hosts.iter().all(|host| host.address.is_loopback() || !host.state.is_available());
     move |address| is_advertisable(address) || is_single_host && address.is_loopback()
 }
 
