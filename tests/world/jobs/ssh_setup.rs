@@ -220,6 +220,7 @@ same "$(echo echo shell | ssh -T lab | tail -n 1)" shell
 
 printf '%s\n' 'Host lab' '  RemoteCommand echo alias' >>~/.ssh/config
 same "$(ssh lab)" alias
+same "$(ssh lab echo given || echo refused)" refused
 "#);
 }
 

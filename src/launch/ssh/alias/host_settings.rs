@@ -2,6 +2,7 @@
 //! pick has to repeat those of the host.
 
 use std::net::IpAddr;
+use std::slice;
 
 use super::caller::CallingSsh;
 use crate::launch::ssh::effective::{EffectiveConfig, split_paths};
@@ -67,18 +68,18 @@ impl HostSettings {
 
         let mut lines = vec![format!("HostName {}", hostname.replace('%', "%%")), format!("HostKeyAlias {name}")];
         let mut config = ssh.config_for(ssh.alias, &lines);
-        if config.text.is_empty() || config.values("remotecommand").next().is_some() {
-            // After `Match final`, ssh also applies the host's RemoteCommand, and then refuses any other command.
-            if ssh.config_for(ssh.alias, &[]).values("remotecommand").next().is_none() {
-                lines.insert(1, "RemoteCommand none".to_owned());
-                config = ssh.config_for(ssh.alias, &lines);
-            }
+
+        // After `Match final`, the name also brings the host's RemoteCommand, and ssh then refuses any other command.
+        let address_line = format!("HostName {}", host.address);
+        if !accepts_command(&config) && accepts_command(&ssh.config_for(ssh.alias, slice::from_ref(&address_line))) {
+            lines.insert(1, "RemoteCommand none".to_owned());
+            config = ssh.config_for(ssh.alias, &lines);
         }
 
         // ssh refuses a jump host that has the destination's name, but the gateway may be the best host.
         let is_name_refused = config.text.is_empty();
         if is_name_refused {
-            lines[0] = format!("HostName {}", host.address);
+            lines[0] = address_line;
             config = ssh.config_for(ssh.alias, &lines);
         }
 
@@ -175,6 +176,11 @@ fn key_alias(name: &str, hostname: &str, by_name: &EffectiveConfig) -> Option<St
         [only] => Some(only.clone()),
         _ => None,
     }
+}
+
+/// Whether `ssh -G` succeeded and found no `RemoteCommand`.
+fn accepts_command(config: &EffectiveConfig) -> bool {
+    !config.text.is_empty() && config.values("remotecommand").next().is_none()
 }
 
 fn proxy(config: &EffectiveConfig) -> Option<&str> {
