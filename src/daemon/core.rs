@@ -131,6 +131,11 @@ impl CoreThread {
             }
             self.shared.record_core_loop_iteration(self.cannot_reach_peers());
 
+            // This precedes the seed's first reply, so that the seed never learns the earlier address.
+            if self.transport.has_no_peer_contact() && self.address_tracker.follow_seed_to_loopback() {
+                self.update_advertised_address(clock::now(), &mut housekeeping);
+            }
+
             if has_errors {
                 self.transport.receive_socket_errors(&mut buffer);
             }

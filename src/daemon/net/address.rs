@@ -297,10 +297,6 @@ impl AddressTracker {
             return None;
         }
 
-        if activity.known_peers.is_empty() {
-            self.follow_seed_to_loopback();
-        }
-
         let has_switched_family = self.abandon_unresponsive_family(now, activity);
         if has_switched_family {
             self.scan_throttle.invalidate();
@@ -321,7 +317,9 @@ impl AddressTracker {
             // The network was already up; only name resolution was missing.
             AdvertisingState::WaitingForAddress(AdvertiseError::Unresolved) => true,
             AdvertisingState::WaitingForAddress(_) => false,
-            AdvertisingState::AdvertisedSince(_) => has_switched_family,
+            AdvertisingState::AdvertisedSince(_) => {
+                has_switched_family || (!self.may_leave_loopback && identity.endpoint.address.is_loopback())
+            }
         };
         if is_identity_unchanged && self.no_address_reason().is_none() {
             self.scan_throttle.record_unchanged_scan(now);
@@ -345,17 +343,18 @@ impl AddressTracker {
         Some(identity)
     }
 
-    /// Stays on loopback from now on if a seed listens only there. This needs no access to the seed's client socket.
-    fn follow_seed_to_loopback(&mut self) {
+    /// Stays on loopback from now on if a seed listens only there. Returns whether that is new.
+    pub fn follow_seed_to_loopback(&mut self) -> bool {
         let seeds = &self.seeds.addresses;
         if !self.may_leave_loopback || seeds.is_empty() || !seeds.iter().all(|seed| seed.ip().is_loopback()) {
-            return;
+            return false;
         }
 
         if udp::list_sockets().iter().any(|socket| seeds.contains(&SocketAddr::new(socket.address, socket.port))) {
             self.may_leave_loopback = false;
             self.scan_throttle.invalidate();
         }
+        !self.may_leave_loopback
     }
 
     /// Handles a scan that found no address. The old one is kept, because a cable or lease often comes back.

@@ -322,11 +322,14 @@ doctor_suggests_loopback() { exits 1 peermon doctor -p 1982 && stdout_has 'with 
 late_seed_bound_to_loopback() {
     echo 127.0.0.1:1288 >seeds
     exits 0 "${worker[@]}" --detach
+    # By then, the worker has stopped its frequent scans.
+    eventually exits 0 sh -c "peermon status --json -p 1982 | grep '\"isolated\":true'"
     exits 0 peermon daemon -p 1288 -c --advertise 127.0.0.1 --detach
 
     eventually exits 0 peermon show box -p 1982
     for port in 1981 1982; do
         eventually exits 0 sh -c "peermon query --fields address --output csv -p $port | grep -x 127.0.0.1"
+        omits 10.9.8.7 as_user peermon query --all --fields address -p $port
     done
 }
 
