@@ -206,6 +206,10 @@ same "$(ssh -G -s lab sftp | grep '^port ')" 'port 22'
 rm ~/.ssh/config
 same "$(ssh -F ~/.ssh/included lab whoami)" root
 same "$(ssh -F"$HOME/.ssh/included" lab whoami)" root
+same "$(ssh -qF ~/.ssh/included lab whoami)" root
+same "$(ssh -F /dev/null -F ~/.ssh/included lab whoami)" root
+same "$(ssh lab -F ~/.ssh/included whoami)" root
+same "$(ssh -F ~/.ssh/included lab whoami \| grep -F root)" root
 "#);
 }
 

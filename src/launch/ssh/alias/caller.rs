@@ -5,14 +5,12 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
+use super::command_line::SshCommandLine;
 use crate::launch::ssh::effective::EffectiveConfig;
 use crate::os::process::tool;
 
 /// Set while we run `ssh -G`, to stop the recursion.
 pub(super) const RECURSION_GUARD_VAR: &str = "PEERMON_SSH_CONFIG_INNER";
-
-/// The options of ssh(1) that take a value.
-pub(super) const OPTIONS_WITH_VALUE: &[u8] = b"BbcDEeFIiJLlmOoPpQRSWw";
 
 /// An ssh whose destination is `alias`.
 pub(super) struct CallingSsh<'a> {
@@ -25,12 +23,12 @@ impl CallingSsh<'_> {
     /// The configuration that it would use with `name` in place of the alias, and with these lines in the pick.
     pub fn config_for(&self, name: &str, lines: &[String]) -> EffectiveConfig {
         let mut arguments = self.arguments.to_vec();
-        if let Some(destination) = arguments.get_mut(destination_index(self.arguments)) {
-            let mut text = destination.to_string_lossy().into_owned();
+        if let Some(index) = SshCommandLine::parse(self.arguments).destination_index {
+            let mut text = arguments[index].to_string_lossy().into_owned();
             if let Some(start) = text.to_ascii_lowercase().rfind(&self.alias.to_ascii_lowercase()) {
                 text.replace_range(start..start + self.alias.len(), name);
             }
-            *destination = text.into();
+            arguments[index] = text.into();
         }
 
         let options = lines.iter().map(|line| format!("-o{line}"));
@@ -44,12 +42,8 @@ impl CallingSsh<'_> {
     pub fn alias_keywords(&self) -> Vec<String> {
         // Only -F selects files. Other options could hide the log or require a command.
         let mut command = Command::new(&self.program);
-        let mut options = self.arguments.iter().take(destination_index(self.arguments));
-        if let Some(option) = options.find(|arg| arg.as_encoded_bytes().starts_with(b"-F")) {
-            command.arg(option);
-            if option == "-F" {
-                command.args(options.next());
-            }
+        if let Some(path) = SshCommandLine::parse(self.arguments).config_file() {
+            command.arg("-F").arg(path);
         }
         command.args(["-G", "-v", self.alias]).env(RECURSION_GUARD_VAR, "1");
 
@@ -79,14 +73,4 @@ fn keywords_set_for(alias: &str, config_text: &str) -> Vec<String> {
         }
     }
     keywords
-}
-
-fn destination_index(arguments: &[OsString]) -> usize {
-    let mut index = 0;
-    while let Some(letters) = arguments.get(index).and_then(|arg| arg.as_encoded_bytes().strip_prefix(b"-")) {
-        let value_option = letters.iter().position(|letter| OPTIONS_WITH_VALUE.contains(letter));
-        let is_value_separate = value_option.is_some_and(|position| position + 1 == letters.len());
-        index += if is_value_separate { 2 } else { 1 };
-    }
-    index
 }

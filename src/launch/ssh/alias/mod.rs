@@ -5,6 +5,7 @@
 //! Without a pick, ssh treats the alias as an ordinary host name.
 
 mod caller;
+mod command_line;
 mod directory;
 mod host_settings;
 pub mod options;

@@ -7,7 +7,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::caller::{CallingSsh, OPTIONS_WITH_VALUE, RECURSION_GUARD_VAR};
+use super::caller::{CallingSsh, RECURSION_GUARD_VAR};
+use super::command_line::SshCommandLine;
 use super::directory::{SshDirectory, USED_HOST_CHOICES_DIR, ssh_safe_path};
 use super::failure_from_write_error;
 use super::host_settings::HostSettings;
@@ -74,7 +75,7 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
     chooser.should_add_pending_load = !args.no_pending;
 
     let ssh = CallingSsh { program, arguments: &parent.arguments, alias: args.name.as_str() };
-    let will_connect = !opens_no_connection(&parent.arguments);
+    let will_connect = !SshCommandLine::parse(&parent.arguments).opens_no_connection();
     let destination = chooser.choose(args.num, |candidates| {
         if will_connect && is_probing_enabled(&query.settings) && !args.no_probe && !sets_proxy(&parent.arguments) {
             return probe_candidates(&ssh, candidates, args.sticky, console);
@@ -176,33 +177,6 @@ fn sets_proxy(arguments: &[OsString]) -> bool {
     })
 }
 
-/// Whether ssh only prints its configuration (`-G`) or controls a master (`-O`).
-fn opens_no_connection(arguments: &[OsString]) -> bool {
-    let mut args = arguments.iter().map(|arg| arg.as_encoded_bytes());
-    let mut has_seen_host = false;
-    while let Some(arg) = args.next() {
-        let option_letters = match arg.strip_prefix(b"-") {
-            Some(option_letters) if option_letters != b"-" => option_letters,
-            // Options can follow the host. The next other word starts the command.
-            None if !has_seen_host => {
-                has_seen_host = true;
-                continue;
-            }
-            Some(_) | None => return false,
-        };
-
-        let value_option_index = option_letters.iter().position(|letter| OPTIONS_WITH_VALUE.contains(letter));
-        let has_flag = |letter| option_letters[..value_option_index.unwrap_or(option_letters.len())].contains(letter);
-        if has_flag(&b'G') || value_option_index.is_some_and(|index| option_letters[index] == b'O') {
-            return true;
-        }
-        if value_option_index.is_some_and(|index| index + 1 == option_letters.len()) {
-            args.next();
-        }
-    }
-    false
-}
-
 /// The pick matches only the ssh process `owner`, and moves itself away once read. It uses `sh` because the user's
 /// shell is unknown.
 fn host_choice_file_text(
@@ -295,28 +269,6 @@ mod tests {
             (None, "node", None),
         ] {
             assert_eq!(ssh(program, name), expected.map(PathBuf::from), "{program:?} {name}");
-        }
-    }
-
-    #[test]
-    fn detects_ssh_options_that_open_no_connection() {
-        let split_args = |line: &str| line.split(' ').map(OsString::from).collect::<Vec<_>>();
-        for line in [
-            "-G lab",
-            "-F config -G lab",
-            "-vG lab",
-            "-p 22 -4G -- lab",
-            "lab -G",
-            "-O check lab",
-            "-Oexit lab",
-            "lab -vO stop",
-        ] {
-            assert!(opens_no_connection(&split_args(line)), "{line}");
-        }
-        for line in
-            ["lab", "-F G lab", "-oG=1 lab", "-p22 lab make -j8", "-l G -- lab G", "-x -- lab sftp", "-tt lab ls -l"]
-        {
-            assert!(!opens_no_connection(&split_args(line)), "{line}");
         }
     }
 }
