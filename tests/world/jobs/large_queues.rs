@@ -44,7 +44,9 @@ same "$(echo runs.*)" runs.$running
 fn interrupted_cancel_starts_no_job() {
     run(r#"
 start_sweep 3
-for id in ${waiting[@]}; do eventually pids_of "hold launch $id"; done
+# A launch replaces its input once the runner has sent it the job.
+has_received_job() { [ "/proc/$(pids_of "hold launch $1")/fd/0" -ef /dev/null ]; }
+for id in ${waiting[@]}; do eventually has_received_job $id; done
 runner=$(pids_of 'hold runner')
 kill -STOP $runner
 # The first link announces the cancellation.

@@ -57,6 +57,8 @@ same "$(detail $successor 'RERUN OF') $(detail $successor LIMIT) $(detail $succe
 exits 0 "already been rerun as $successor" pm rerun $failed
 exits 1 'is done' pm rerun $successor
 ends_with 3 $failed
+# grep fails if the runner or a supervisor removes a file during the search.
+eventually has_no 'hold runner|hold supervise$'
 exits 1 '' grep -r night $RECORDS
 "#);
 }

@@ -84,7 +84,8 @@ smarterSSH --gpu 1 -- 'touch /tmp/job; sleep 300' &
 eventually test -e /tmp/job
 { eventually grep -qs lapsed screen; echo 'exit 3'; } | exits 3 '' script -qefc 'smarterSSH --gpu 1' screen
 grep -q lapsed screen
-child=$(smarterSSH --gpu 1 -- 'sleep 300 >/dev/null 2>&1 & echo $!')
+# The message precedes the release.
+child=$(smarterSSH --gpu 1 --wait 20 -- 'sleep 300 >/dev/null 2>&1 & echo $!')
 same "$(peermon run --gpu 1 --wait 40 -- printenv PEERMON_GPUS)" 1
 exits 1 '' ended "$child"
 "#);
@@ -176,6 +177,7 @@ read -r first first_gpu <first
 compute "$first" "$first_gpu"
 smarterSSH --gpu 1 --wait 20 -- 'echo $$ >/tmp/second; exec sleep 300' 2>second.err &
 eventually test -s /tmp/second
+eventually grep -qx sleep "/proc/$(</tmp/second)/comm"
 compute "$(</tmp/second)" "$first_gpu"
 eventually grep -q "process $(</tmp/second) (sleep) computes on a GPU outside" second.err
 kill "$(</tmp/second)"

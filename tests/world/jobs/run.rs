@@ -113,7 +113,8 @@ wait $!
 fn job_ends_with_its_supervisor() {
     run(r#"
 start_lab 1
-peermon run --gpu 1 -- sh -c 'sleep 1; echo $$ $PPID >pids; exec sleep 300' &
+# The supervisor relays output only after it has started its watchdog.
+peermon run --gpu 1 -- sh -c 'echo $$ $PPID; exec sleep 300' >pids &
 eventually test -s pids
 read -r job supervisor <pids
 kill -9 $supervisor

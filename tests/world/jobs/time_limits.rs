@@ -19,7 +19,7 @@ fn run(script: &str) {
 fn time_limit_ends_job_and_frees_its_gpu() {
     run(r#"
 start_lab 1
-exits 124 'reached its time limit' peermon run --gpu 1 --time 2s --grace 1s -- sh -c "$ESCAPE exec sleep 300"
+exits 124 'reached its time limit' peermon run --gpu 1 --time 5s --grace 1s -- sh -c "$ESCAPE exec sleep 300"
 ended "$(</tmp/escaped)"
 available
 exits 3 '' peermon run --time 1h -- sh -c 'exit 3'
@@ -40,9 +40,9 @@ for pid in $(<pids); do ended "$pid"; done
 fn time_limit_excludes_time_spent_queued() {
     run(r#"
 start_lab 1
-peermon run --gpu 1 -- sh -c 'touch first; sleep 5' &
+peermon run --gpu 1 -- sh -c 'touch first; sleep 8' &
 eventually test -e first
-peermon run --gpu 1 --time 3s -- sleep 1
+peermon run --gpu 1 --time 6s -- sleep 1
 "#);
 }
 
@@ -120,6 +120,8 @@ fn sigterm_to_holder_process_ends_gpu_session() {
 start_lab 1
 smarterSSH --gpu 1 -tt < <(echo "$ESCAPE"; sleep 300) &>session &
 eventually test -s /tmp/escaped
+# Until the standby has started, it has the holder's name too.
+eventually pgrep -x peermon-standby
 kill "$(pgrep -x peermon-hold)"
 wait $! || true
 grep -q 'the job was cancelled' session

@@ -123,7 +123,7 @@ surviving_process_delays_the_retry() {
 failed_attempt_leaves_no_process() {
     local id
     start_ada_network 1 1
-    id=$(submit --retries 1 --gpu 1 -- sh -c 'setsid ./job >/dev/null 2>&1 & until [ -e runs.$PEERMON_JOB_ID ]; do sleep 0.1; done; false')
+    id=$(submit --retries 1 --gpu 1 -- sh -c 'setsid ./job >/dev/null 2>&1 & until [ -s runs.$PEERMON_JOB_ID ]; do sleep 0.1; done; false')
     ends_with 1 "$id"
     has_runs 2
 
