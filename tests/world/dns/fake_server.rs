@@ -128,9 +128,17 @@ impl FakeServer {
         }
         thread::spawn(move || {
             let mut buffer = vec![0; 65_535];
+            let mut last_request = None;
+            let mut responses: Vec<Vec<u8>> = Vec::new();
             while let Ok((len, client_address)) = udp.recv_from(&mut buffer) {
-                for response in responder.lock().unwrap().respond(&buffer[..len], None) {
-                    let _ = udp.send_to(&response, client_address);
+                // The client repeats a request if this thread is slow. An answered request counts only once.
+                let request = Some((client_address, buffer[..len].to_vec()));
+                if responses.is_empty() || request != last_request {
+                    responses = responder.lock().unwrap().respond(&buffer[..len], None);
+                    last_request = request;
+                }
+                for response in &responses {
+                    let _ = udp.send_to(response, client_address);
                 }
             }
         });

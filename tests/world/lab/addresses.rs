@@ -67,6 +67,7 @@ fn advertises_no_address_until_network_is_up() {
             lab.start();
             let early_addresses = observed_addresses(&lab, "host-3", SECOND * 2);
             assert_eq!(early_addresses, Vec::<IpAddr>::new(), "{setup_commands}");
+            lab.wait_for_log(2, "started: ");
             let status = lab[2].status().unwrap();
             assert!(
                 status
@@ -126,6 +127,7 @@ fn waits_for_configured_interface_or_address() {
             lab[2].write_config("peermon.toml", settings);
             lab.start();
             assert_eq!(observed_addresses(&lab, "host-3", SECOND * 2), Vec::<IpAddr>::new(), "{settings}");
+            lab.wait_for_log(2, "started: ");
             assert!(
                 advertised_address(&lab[2]).is_err_and(|reason| reason.contains("interface")),
                 "{settings}: {:?}",
@@ -227,6 +229,7 @@ fn advertises_address_only_after_finding_seed_or_peer() {
         for name in ["host-2", "host-3"] {
             assert_eq!(observed_addresses(&lab, name, SECOND), Vec::<IpAddr>::new());
         }
+        lab.wait_for("the daemons start", |lab| lab.check_each(|host| host.has_logged("started: ")));
         assert_eq!(advertised_address(&lab[1]).unwrap_err(), "none of the seed host names resolves yet");
         // The second host's seed name now resolves, and the first host contacts the third.
         let first_address = lab[0].address;

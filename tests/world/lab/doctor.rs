@@ -567,7 +567,9 @@ fn detects_kernel_datagram_drops() {
 fn detects_unreadable_metrics() {
     in_lab(|| {
         let (lab, _sshd) = running_lab(|_| {});
-        for file in ["loadavg", "cpuinfo", "meminfo"] {
+        // The daemon may still lack the previous file's metric. The doctor checks in the opposite order, so that
+        // cannot hide the current fault.
+        for file in ["meminfo", "cpuinfo", "loadavg"] {
             lab.wait_until("the local metrics are known", SECOND * 3, Instant::now(), |lab| {
                 let local = lab[0].view_of("host-1").ok_or("host is missing")?;
                 let known =

@@ -241,7 +241,12 @@ fn drops_all_root_privileges() {
         assert_eq!(field("NoNewPrivs"), ["1"]);
         // Every thread has dropped root, not only the first.
         for thread in fs::read_dir(format!("/proc/{pid}/task")).unwrap() {
-            let status = fs::read_to_string(thread.unwrap().path().join("status")).unwrap();
+            let path = thread.unwrap().path().join("status");
+            let status = match fs::read_to_string(&path) {
+                // A short-lived thread has exited since the listing.
+                Err(_) if !path.exists() => continue,
+                result => result.unwrap(),
+            };
             assert!(
                 status.contains(&format!("Uid:\t{PEERMON_UID}\t{PEERMON_UID}\t{PEERMON_UID}\t{PEERMON_UID}\n")),
                 "{status}"

@@ -117,6 +117,11 @@ fn lost_sshd_is_reported() {
         let started = lab.start();
         lab.wait_until("the hosts converge", TIMEOUT, started, |lab| lab.all_see_available(&[0, 1, 2, 3, 4, 5]));
 
+        // A background thread records that the host has an sshd.
+        lab.wait_for("sshd is recorded", |lab| {
+            let dirs = fs::read_dir(lab[rebooted].dir.join("state/peermon")).map_err(|error| error.to_string())?;
+            ensure(dirs.flatten().any(|dir| dir.path().join("1981.sshd").exists()), "no marker")
+        });
         lab[rebooted].kill();
         drop(sshds);
         lab[rebooted].start();

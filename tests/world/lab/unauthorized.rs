@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -152,11 +152,13 @@ fn forged_icmp_errors_cause_no_extra_traffic() {
             let before = total_sent(lab);
             lab[3].network.within(|| {
                 let socket = Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::ICMPV4)).unwrap();
-                for _ in 0..200 {
+                // A fixed schedule keeps both periods equally long, even if this thread wakes late.
+                let start = Instant::now();
+                for step in 1..=200_u32 {
                     if should_forge {
                         socket.send_to(&message, &SocketAddr::from((victim, 0)).into()).unwrap();
                     }
-                    thread::sleep(SECOND / 100);
+                    thread::sleep((SECOND / 100 * step).saturating_sub(start.elapsed()));
                 }
             });
             total_sent(lab) - before
