@@ -137,11 +137,11 @@ survives() {
 }
 survives 'on 3 mount --bind /tmp/older /mnt/peermon' 'on 3 umount -l /mnt/peermon' 'no current peermon on node3'
 survives 'on 2 mount --bind /tmp/older /mnt/peermon' 'on 2 umount -l /mnt/peermon' 'its launch keeps failing'
-survives 'on 3 mount -t tmpfs -o nr_inodes=1,mode=777 tmpfs logs' 'on 3 umount logs' 'No space left'
+survives 'on 3 mount -t tmpfs -o nr_inodes=1,mode=777 tmpfs logs' 'on 3 umount -l logs' 'No space left'
 echo '[ssh' >/tmp/typo
 as_ada touch $ADA/.config/peermon/peermon.toml
 survives 'on 2 mount --bind /tmp/typo $ADA/.config/peermon/peermon.toml' \
-    'on 2 umount $ADA/.config/peermon/peermon.toml' peermon.toml
+    'on 2 umount -l $ADA/.config/peermon/peermon.toml' peermon.toml
 "#);
 }
 

@@ -65,6 +65,9 @@ for _ in {1..4}; do
     exits 255 'not repeated' submit -- true
     exits 255 'not repeated' submit --no-wait -- true
 done
+# sshd logs a failure after the client has left.
+has_logged_both() { [ "$(failed_logins 3)" -ge 2 ]; }
+eventually has_logged_both
 same "$(failed_logins 3)" 2
 was_never_blocked
 cp $LAB_DIR/ada.pub /tmp/keys

@@ -36,6 +36,7 @@ start_ada_network 1
 blocker=$(submit --gpu 1 -- ./job)
 eventually has_started $blocker
 ids=$(for number in {1..12}; do submit --gpu 1 -- sh -c "echo $number >>order"; done)
+eventually pids_of "hold launch ${ids%%$'\n'*}"
 stop_daemon 2 KILL
 kill -9 $(pids_of 'hold launch')
 touch finish
@@ -158,7 +159,8 @@ id=$(submit --gpu 1 --chdir $ADA/only-here -- sh -c 'pwd; exit 4')
 ends_with 4 $id
 same "$(on 2 peermon logs $id)" $ADA/only-here
 cancelled=$(submit --gpu 1 -- ./job) killed=$(submit --gpu 1 -- ./job)
-for id in $cancelled $killed; do eventually has_started $id; done
+# A supervisor relays output only once it has started the watchdog that cleans up after it.
+for id in $cancelled $killed; do eventually grep -qs started peermon-$id.out; done
 on 2 peermon cancel $cancelled
 has_state 2 $cancelled cancelled
 kill -9 $(ps -o ppid= -p $(<pid.$killed))
@@ -239,6 +241,7 @@ fn job_waiting_in_the_foreground_can_be_cancelled() {
 start_ada_network 1
 blocker=$(submit --gpu 1 -- ./job)
 eventually has_started $blocker
+eventually has_no 'hold launch'
 start_sshd 3 -o PubkeyAuthentication=no
 rm -r $RECORDS/queue/node2/logins
 exits 143 'needs a password' submit --gpu 1 --name second -- ./job &
@@ -332,7 +335,7 @@ echo $$ >/tmp/logins
 until grep -q session /proc/$$/cgroup; do sleep 0.05; done
 END
 mkfifo -m 666 /tmp/logins
-while read -r pid </tmp/logins; do on 3 mount --bind /tmp/session_cgroup /proc/$pid/cgroup; done &
+while read -r pid; do on 3 mount --bind /tmp/session_cgroup /proc/$pid/cgroup; done <>/tmp/logins &
 rm -r $RECORDS/queue/node2/logins
 exits 125 'ssh node3 loginctl enable-linger' submit -- true
 touch /var/lib/systemd/linger/ada
@@ -372,14 +375,15 @@ start_ada_network 1 1
 # Each rank has its own files.
 sed -i 's/pid.$PEERMON_JOB_ID/&.$PEERMON_RANK/' job
 start_ranks() {
-    id=$(submit -n 2 --gpu 1 --lost-after 3 "$@" -- ./job 7)
+    id=$(submit -n 2 --gpu 1 --lost-after 6 "$@" -- ./job 7)
     has_both_ranks() { [ "$(grep -sc started peermon-$id.out)" = 2 ]; }
     eventually has_both_ranks
 }
 start_ranks
 on 2 peermon cancel $id
 has_state 2 $id cancelled
-start_ranks --time 2s
+# A rank's time already runs while the other rank logs in.
+start_ranks --time 10s
 ends_with 124 $id
 has_state 2 $id timeout
 start_ranks

@@ -14,7 +14,10 @@ cat >/tmp/bin/relay <<'END'
 import os, subprocess, sys, threading, time
 
 def pause_at(reached):
-    step = open("step").read().strip() if os.path.exists("step") else None
+    try:
+        step = open("step").read().strip()
+    except FileNotFoundError:
+        return
     if step and reached(step):
         os.rename("step", "paused")
         while os.path.exists("paused"):

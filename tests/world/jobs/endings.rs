@@ -26,7 +26,8 @@ fn failed_job_kills_only_children_holding_output_pipes() {
     run(r#"
 start_lab 1
 exits 3 'ending sleep' timeout 60 peermon run --gpu 1 -- \
-    sh -c 'sleep 300 & echo $! >writer; nohup sleep 300 >log 2>&1 & echo $! >background; exit 3'
+    sh -c 'sleep 300 & echo $! >writer; nohup sleep 300 >log 2>&1 & echo $! >background
+        until [ "$(pgrep -cx -P $$ sleep)" = 2 ]; do sleep 0.1; done; exit 3'
 ended "$(<writer)"
 exits 1 '' ended "$(<background)"
 kill "$(<background)"
@@ -111,9 +112,10 @@ fn run_warns_if_host_dies_and_exits_on_reboot() {
     run_on_network(
         r#"
 start_network 0
-peermon run -- sh -c 'touch started; exec sleep 300' 2>errors &
+peermon run -- sh -c 'echo started; exec sleep 300' >output 2>errors &
 job=$!
-eventually test -e started
+# Only output shows that the caller knows of the start.
+eventually test -s output
 # The job's connection stays silent, so only gossip can reveal the reboot.
 on 3 nft 'add table inet lab; add chain inet lab in { type filter hook input priority 0; }; add rule inet lab in tcp dport 22 drop'
 on 3 nft 'add chain inet lab out { type filter hook output priority 0; }; add rule inet lab out tcp sport 22 drop'

@@ -11,6 +11,7 @@ peermon run --gpu 1 -- sh -c 'echo $$ >command; exec sleep 300' &
 background=$(peermon run --gpu 1 -- sh -c 'nohup sleep 300 >log 2>&1 & echo $!')
 eventually test -s /tmp/session -a -s command
 has_three() { [ "$(pgrep -cx "$1" -r R,S)" = 3 ]; }
+eventually has_three peermon-standby
 for name in peermon-hold peermon-standby peermon-hold; do
     pids=$(pgrep -x $name)
     kill -9 $pids

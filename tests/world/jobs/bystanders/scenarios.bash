@@ -171,6 +171,8 @@ root_cancels_jobs_on_its_host() {
     # The daemon lists a job as running before its command starts.
     eventually test -e /home/ada/ready -a -e /home/ada/ready.node3 -a -e /home/ada/ready.node4
     eventually lists 'ranks:running single:running' on 3 peermon jobs --all
+    # It looks up the user's name in the background.
+    eventually lists 'ranks:running single:running' on 3 peermon jobs --user ada
     mapfile -t waiting < <(for _ in 1 2 3; do ada 1 run --detach --retries 1 --cpus 4 --exclude node4 -- true; done)
     bob 2 run --cpus 4 --exclude node4 -- true 2>/tmp/bob &
     eventually lists None:waiting on 2 peermon jobs --user bob
