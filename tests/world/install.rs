@@ -9,7 +9,7 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use crate::command::Outcome;
-use crate::machine::{HOME, Machine, SOURCE, STUBS_DIR};
+use crate::machine::{HOME, KILL_AND_WAIT, Machine, SOURCE, STUBS_DIR};
 use crate::skip;
 use crate::support::wait::{ensure, eventually, eventually_within};
 
@@ -86,7 +86,7 @@ fn commands_suggested_by_installer_work() {
     let invitation = machine.shell(&format!("{invite} --expire 1"));
     assert_eq!((invitation.stdout.len(), invitation.code), ("123-456-788\n".len(), Some(5)), "{invitation:?}");
     assert_eq!(machine.stdout_of(&format!("{set_path}\npeermon query")), "ada\n");
-    machine.stdout_of(r#"kill -9 "$(cat ~/.local/state/peermon/*/1981.pid)""#);
+    machine.kill("$(cat ~/.local/state/peermon/*/1981.pid)");
     machine.stdout_of(start_daemon);
     assert_eq!(machine.peermon("query"), "ada\n");
 }
@@ -95,11 +95,9 @@ fn commands_suggested_by_installer_work() {
 #[track_caller]
 fn check_ports(other_daemon_options: &str, settings: &str, port: u16, client_port: u16) {
     let Some(machine) = Machine::new("ada") else { return };
-    machine.stdout_of(&format!(
-        "mkdir -p /mnt/other/peermon /mnt/other/run && export XDG_CONFIG_HOME=/mnt/other XDG_RUNTIME_DIR=/mnt/other/run &&
-         exec 2>/dev/null >/dev/null && setsid /mnt/peermon daemon --user --name other {other_daemon_options} &
-         sleep 1"
-    ));
+    machine.stdout_of("mkdir -p /mnt/other/peermon /mnt/other/run");
+    let variables = "XDG_CONFIG_HOME=/mnt/other XDG_RUNTIME_DIR=/mnt/other/run";
+    machine.spawn_daemon(&format!("env {variables} /mnt/peermon daemon --user --name other {other_daemon_options}"));
     fs::create_dir_all(machine.home_path(".config/peermon")).unwrap();
     if !settings.is_empty() {
         fs::write(machine.home_path(".config/peermon/peermon.toml"), settings).unwrap();
@@ -134,7 +132,7 @@ fn configured_ports_are_kept() {
 #[test]
 fn busy_configured_port_is_reported() {
     let Some(machine) = Machine::new("ada") else { return };
-    machine.stdout_of("exec >/dev/null 2>&1; setsid /mnt/peermon daemon --user --no-tcp & sleep 1");
+    machine.spawn_daemon("/mnt/peermon daemon --user --no-tcp");
     fs::create_dir_all(machine.home_path(".config/peermon")).unwrap();
     fs::write(machine.home_path(".config/peermon/peermon.toml"), "[gossip]\nport = 1288\n").unwrap();
     let outcome = machine.install_with("PEERMON_BINARY=/mnt/peermon", "--user");
@@ -368,10 +366,8 @@ shift
 echo "$*" >>/mnt/calls
 stop() {
     [ -f /mnt/pid ] || return 0
-    kill "$(cat /mnt/pid)"
+    kill_and_wait TERM "$(cat /mnt/pid)"
     rm -f /mnt/pid
-    # The real systemctl waits for the exit.
-    sleep 0.3
 }
 case $1 in
 stop | disable) stop ;;
@@ -388,7 +384,7 @@ esac
 #[test]
 fn user_install_uses_systemd_if_available() {
     let Some(machine) = Machine::new("ada") else { return };
-    machine.install_stub("systemctl", SYSTEMCTL_STUB);
+    machine.install_stub("systemctl", &[KILL_AND_WAIT, SYSTEMCTL_STUB].concat());
     fs::create_dir_all(machine.path("/run/user/0")).unwrap();
     let variables = "XDG_RUNTIME_DIR=/run/user/0 PEERMON_BINARY=/mnt/peermon";
     for _ in 0..2 {
@@ -416,7 +412,7 @@ fn user_unit_passes_systemd_verify() {
     if machine.shell("command -v systemd-analyze").code != Some(0) {
         return skip::because("systemd-analyze is not installed");
     }
-    machine.install_stub("systemctl", SYSTEMCTL_STUB);
+    machine.install_stub("systemctl", &[KILL_AND_WAIT, SYSTEMCTL_STUB].concat());
     fs::create_dir_all(machine.path("/run/user/0")).unwrap();
     machine.install_with("XDG_RUNTIME_DIR=/run/user/0 PEERMON_BINARY=/mnt/peermon", "--user");
     let unit = "~/.local/share/systemd/user/peermon.service";

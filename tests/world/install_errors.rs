@@ -200,33 +200,15 @@ fn non_root_install_suggests_sudo_or_user_flag() {
 #[test]
 fn busy_port_error_suggests_alternative() {
     let Some(machine) = Machine::new_for_admin("ada") else { return };
-    let start_other_daemon = |ports: &str| {
-        format!(
-            "mkdir -p /mnt/other; export XDG_CONFIG_HOME=/mnt/other XDG_RUNTIME_DIR=/mnt/other; exec >/dev/null 2>&1;
-             setsid /mnt/peermon daemon --user {ports} & echo $! >/mnt/pid; sleep 1"
-        )
-    };
-    let stop = "kill -9 $(cat /mnt/pid); sleep 0.2";
+    machine.stdout_of("mkdir /mnt/other");
+    let daemon = "env XDG_CONFIG_HOME=/mnt/other XDG_RUNTIME_DIR=/mnt/other /mnt/peermon daemon --user";
     for port in [1287, 1288, 1289] {
-        let setup_script = start_other_daemon(&format!("-p {port} -l 4000"));
-        check_install_fails(
-            &machine,
-            &setup_script,
-            "",
-            2,
-            "UDP port 1288 or 1289 is in use",
-            "./install.sh --port 2288",
-        );
-        machine.stdout_of(stop);
+        let pid = machine.spawn_daemon(&format!("{daemon} -p {port} -l 4000"));
+        check_install_fails(&machine, "", "", 2, "UDP port 1288 or 1289 is in use", "./install.sh --port 2288");
+        machine.kill(&pid);
     }
-    check_install_fails(
-        &machine,
-        &start_other_daemon("-p 3000 -l 1981"),
-        "",
-        2,
-        "TCP port 1981 is in use",
-        "./install.sh --client-port 2981",
-    );
+    machine.spawn_daemon(&format!("{daemon} -p 3000 -l 1981"));
+    check_install_fails(&machine, "", "", 2, "TCP port 1981 is in use", "./install.sh --client-port 2981");
     // The suggested alternative works.
     machine.install("--client-port 2981");
     assert_eq!(machine.available_hosts(), "ada\n");

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::command::Outcome;
 use crate::install::start_invite;
-use crate::machine::{Machine, SOURCE};
+use crate::machine::{KILL_AND_WAIT, Machine, SOURCE};
 
 /// The directories that an installation may change.
 pub const INSTALL_DIRS: &str = "/usr/local /etc /opt /var/lib /run";
@@ -602,7 +602,7 @@ const SYSTEMCTL_STUB: &str = r#"
 echo "$*" >>/mnt/calls
 unit=/usr/local/lib/systemd/system/peermon.service
 stop() {
-    [ ! -f /mnt/pid ] || kill "$(cat /mnt/pid)"
+    [ ! -f /mnt/pid ] || kill_and_wait TERM "$(cat /mnt/pid)"
     rm -f /mnt/pid
 }
 case $1 in
@@ -610,7 +610,6 @@ is-active | is-enabled) exit 1 ;;
 stop | disable) stop ;;
 restart)
     stop
-    sleep 0.3
     install -d -o peermon -g peermon -m 755 /run/peermon
     setsid setpriv --reuid=peermon --regid=peermon --clear-groups $(sed -n 's/^ExecStart=//p' $unit) </dev/null >/mnt/log 2>&1 &
     echo $! >/mnt/pid
@@ -621,7 +620,7 @@ esac
 #[test]
 fn unit_is_enabled_and_started_under_systemd() {
     let Some(machine) = fresh_machine() else { return };
-    machine.install_stub("systemctl", SYSTEMCTL_STUB);
+    machine.install_stub("systemctl", &[KILL_AND_WAIT, SYSTEMCTL_STUB].concat());
     machine.stdout_of("mkdir -p /run/systemd/system");
     let outcome = install(&machine, "--cron");
     assert_eq!((outcome.code, outcome.stderr.as_str()), (Some(0), ""), "{outcome:?}");
@@ -651,9 +650,9 @@ fn unit_is_enabled_and_started_under_systemd() {
 fn user_daemons_are_left_running() {
     let Some(machine) = fresh_machine() else { return };
     install(&machine, "");
-    machine.stdout_of(
-        "useradd -m ben && exec </dev/null >/dev/null 2>&1 &&
-         setsid setpriv --reuid=ben --regid=ben --clear-groups env HOME=/home/ben peermon daemon -u -p 3000 -l 3000 & sleep 1",
+    machine.stdout_of("useradd -m ben");
+    machine.spawn_daemon(
+        "setpriv --reuid=ben --regid=ben --clear-groups env HOME=/home/ben peermon daemon -u -p 3000 -l 3000",
     );
     assert_eq!(machine.daemons().len(), 2);
     machine.stdout_of("echo newer >>/mnt/peermon");

@@ -14,7 +14,7 @@ use nix::unistd::geteuid;
 
 use crate::command::{Outcome, binary};
 use crate::skip;
-use crate::support::wait::eventually;
+use crate::support::wait::{ensure, eventually};
 
 /// Paths inside the machine.
 pub const HOME: &str = "/mnt/home of ada";
@@ -25,6 +25,18 @@ pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:
 
 /// Bash functions that create hosts, networks, accounts, sshds and daemons inside a machine.
 pub const HOSTS_SCRIPT: &str = include_str!("hosts.bash");
+
+/// The shell function `kill_and_wait SIGNAL PID`. A process keeps its ports and locks until its last thread has exited.
+pub const KILL_AND_WAIT: &str = r#"
+kill_and_wait() {
+    kill -"$1" "$2" || return
+    for try in $(seq 600); do
+        grep -qs '^State:.[^Z]' /proc/"$2"/task/*/status || return 0
+        sleep 0.1
+    done
+    return 1
+}
+"#;
 
 /// The script that creates the machine. Arguments: host name, project, executable, and directories to overlay.
 const SETUP_SCRIPT: &str = r#"
@@ -224,6 +236,23 @@ impl Machine {
         })
     }
 
+    /// Runs a daemon's `command` in the background, and returns its process ID once it has started.
+    #[track_caller]
+    pub fn spawn_daemon(&self, command: &str) -> String {
+        let pid = self.stdout_of(&format!(": >/mnt/daemon.log; setsid {command} >/mnt/daemon.log 2>&1 & printf %s $!"));
+        eventually(|| {
+            let log = fs::read_to_string(self.path("/mnt/daemon.log")).unwrap();
+            ensure(log.contains("started: "), &log)
+        });
+        pid
+    }
+
+    /// Kills a process and waits for its exit. The shell expands `pid`.
+    #[track_caller]
+    pub fn kill(&self, pid: &str) {
+        self.stdout_of(&format!("{KILL_AND_WAIT}kill_and_wait KILL {pid}"));
+    }
+
     pub fn daemon_status(&self) -> String {
         self.peermon("query --status --json")
     }
@@ -273,8 +302,10 @@ impl Machine {
 
     /// The `/proc/PID/exe` paths of all peermon processes except sensors, which run briefly after each start of the service.
     pub fn daemons(&self) -> Vec<String> {
+        // During an exec, a sensor has an empty command line.
         let line = r#"for exe in /proc/[0-9]*/exe; do
-                grep -qsw sense "${exe%exe}cmdline" || case $(readlink "$exe") in */peermon*) echo "$exe" ;; esac
+                case $(readlink "$exe") in */peermon*) ;; *) continue ;; esac
+                if grep -aqsvw sense "${exe%exe}cmdline"; then echo "$exe"; fi
             done"#;
         self.stdout_of(line).lines().map(str::to_owned).collect()
     }

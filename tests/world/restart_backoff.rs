@@ -12,7 +12,8 @@ fn systemd_restarts_failing_daemon_with_backoff() {
         "until [ $(systemctl show peermon -p NRestarts --value) -ge 4 ]; do sleep 0.2; done\n\
          echo Seconds=$(($(date +%s) - $(cat /case/start-time)))\n\
          systemctl show peermon -p ActiveState; : >/etc/peermon/peermon.toml\n\
-         {WAIT_FOR_DAEMON} ls /run/peermon"
+         {WAIT_FOR_DAEMON}\
+         timeout 30 sh -c 'while [ -e /run/peermon/failed-starts ]; do sleep 0.2; done'; ls /run/peermon"
     );
     let container = Container {
         settings: "[host]\nadvertise = \"192.0.2.7\"\nprot = 1\n",

@@ -113,12 +113,16 @@ fn gpu_sessions_behave_like_ssh_in_every_shell() {
 #[test]
 fn queued_logins_get_gpus_in_arrival_order() {
     let Some(lab) = lab_with_free_gpus(0) else { return };
-    lab.stdout_of(
-        "smarterSSH --gpu 1 --wait 90 -- 'echo first $ROCR_VISIBLE_DEVICES >>/tmp/order; sleep 99' >/tmp/first 2>&1 &\n\
-         sleep 3; smarterSSH --gpu 1 --wait 90 -- 'echo second $ROCR_VISIBLE_DEVICES >>/tmp/order' >/tmp/second 2>&1 & sleep 3",
-    );
-    let messages = lab.stdout_of("cat /tmp/first");
-    assert!(messages.contains("smarterSSH: waiting: "), "{messages}");
+    for (name, seconds) in [("first", 99), ("second", 0)] {
+        let command = format!("echo {name} $ROCR_VISIBLE_DEVICES >>/tmp/order; sleep {seconds}");
+        lab.stdout_of(&format!("smarterSSH --gpu 1 --wait 90 -- '{command}' >/tmp/{name} 2>&1 &"));
+        eventually(|| {
+            let messages = lab.shell(&format!("cat /tmp/{name}")).stdout;
+            ensure(messages.contains("smarterSSH: waiting: "), &messages)
+        });
+        // The message does not show that the claim has reached node2.
+        lab.stdout_of("sleep 3");
+    }
     lab.stdout_of(&format!("{FREEZE_DEMO}use_gpu 2 0; echo 0 >$gpus/card2/device/mem_info_vram_used"));
     eventually(|| ensure(!lab.shell("cat /tmp/order").stdout.is_empty(), lab.stdout_of("cat /tmp/first /tmp/second")));
     assert_eq!(lab.stdout_of("cat /tmp/order"), "first 2\n");
@@ -182,6 +186,7 @@ exec /mnt/peermon "$@"
     assert!(listing.starts_with("REASON") && listing.contains("it's the fan!"), "{listing}");
     assert_eq!(lab.stdout_of("peermon query"), "node1\n");
     lab.stdout_of("peermon undrain node2,node3");
+    eventually(|| ensure(lab.stdout_of("peermon drain").lines().count() == 1, "a host is still drained"));
     let Outcome { stderr, code, .. } = lab.shell("peermon drain new disk");
     assert!(
         code == Some(2) && stderr.contains("unknown host 'new'") && stderr.contains("peermon drain \"new disk\""),

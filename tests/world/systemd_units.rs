@@ -74,7 +74,8 @@ fn sandboxed_daemon_reports_lxcfs_metrics() {
                  mount --bind /run/meminfo /proc/meminfo\n\
                  printf 'processor: 0\\n\\nprocessor: 1\\n' >/run/cpuinfo; mount --bind /run/cpuinfo /proc/cpuinfo";
     let script = "for try in $(seq 100); do\n\
-               /case/peermon query --self --all --output csv --fields load1,memory_available_bytes,memory_total_bytes && break; sleep 0.1; done";
+               /case/peermon query --self --all --output csv --fields load1,memory_available_bytes,memory_total_bytes |\n\
+               grep -E -B1 '^[0-9.]+,[0-9]+,[0-9]+$' && break; sleep 0.1; done";
     let Some(output) = (Container { setup_script: mount_lxcfs, ..Container::default() }).run(script) else { return };
     assert!(output.contains("\n7.25,3221225472,4294967296\n"), "{output}");
 }

@@ -28,6 +28,13 @@ use crate::support::wait::{ensure, eventually};
 /// Generous, because other tests run concurrently on as few as two cores.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
+/// A session that lasts until the file `went` is removed.
+const SSH_STUB: &str = r#"#!/bin/sh
+echo "$@" >>"$HOME/went"
+echo on the other side
+while [ -e "$HOME/went" ]; do sleep 0.1; done
+"#;
+
 /// A tmux pane that runs `peermon top`.
 struct Pane {
     server: String,
@@ -58,7 +65,7 @@ impl Pane {
         fs::create_dir_all(pane.home.path().join(".config/peermon")).unwrap();
         fs::write(pane.home.path().join(".config/peermon/peermon.toml"), "[ssh]\nprobe = false\n").unwrap();
         let script = pane.home.path().join("ssh");
-        fs::write(&script, "#!/bin/sh\necho \"$@\" >>\"$HOME/went\"; echo on the other side; sleep 1\n").unwrap();
+        fs::write(&script, SSH_STUB).unwrap();
         fs::set_permissions(&script, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
         let command_line = format!("cd '{home}'; {}", build_command(&home.to_string()));
         let size = ["-x".to_owned(), columns.to_string(), "-y".to_owned(), rows.to_string()];
@@ -124,7 +131,9 @@ fn screen_contains(lines: &[String], text: &str) -> bool {
 fn sorts_and_filters_500_hosts_on_small_terminal() {
     let daemon = lab(500);
     let Some(pane) = Pane::open(80, 24, &daemon.socket(), "--sort name") else { return };
-    let lines = pane.wait_for_screen("a table", |lines| screen_contains(lines, "node001"));
+    // A frame arrives in several writes.
+    let lines =
+        pane.wait_for_screen("a table", |lines| screen_contains(lines, "node001") && screen_contains(lines, "q quit"));
     assert!(lines[0].contains("500 hosts") && lines[0].contains("free: 1596 cores"), "{lines:?}");
     assert!(lines[4].contains("NAME") && lines[4].contains("LOAD") && lines[4].contains("GPUS FREE"), "{lines:?}");
     assert!(lines[23].contains("/ filter") && lines[23].contains("q quit"), "{lines:?}");
@@ -165,9 +174,10 @@ fn keyboard_shortcuts_open_ssh_and_save_tagged_hosts() {
     pane.wait_for_screen("a table", |lines| screen_contains(lines, "node001"));
     pane.press(&["j", "j", "Enter"]);
     pane.wait_for_screen("the ssh session", |lines| screen_contains(lines, "on the other side"));
+    assert!(fs::read_to_string(pane.home.path().join("went")).unwrap().trim().ends_with("node003"));
+    fs::remove_file(pane.home.path().join("went")).unwrap();
     let lines = pane.wait_for_screen("the table after ssh", |lines| screen_contains(lines, "node017"));
     assert!(!screen_contains(&lines, "d drain"), "{lines:?}");
-    assert!(fs::read_to_string(pane.home.path().join("went")).unwrap().trim().ends_with("node003"));
     pane.press(&["Space", "Space", "w", "Enter"]);
     pane.wait_for_screen("the confirmation", |lines| screen_contains(lines, "wrote 2 hosts to hosts"));
     assert_eq!(fs::read_to_string(pane.home.path().join("hosts")).unwrap(), "node003\nnode004\n");
@@ -411,7 +421,7 @@ fn shows_stale_data_while_daemon_is_down() {
     host.signal(Signal::SIGKILL);
     let lines = pane.wait_for_screen("the stale data warning", |lines| lines[0].contains("Stale data"));
     assert!(screen_contains(&lines, "alone"), "{lines:?}");
-    pane.wait_for_screen("the age increases", |lines| screen_contains(lines, " 5s"));
+    pane.wait_for_screen("the age increases", |lines| (5..60).any(|age| screen_contains(lines, &format!(" {age}s"))));
     host.start("alone");
     pane.wait_for_screen("the daemon is back", |lines| lines[0].starts_with("1 host;"));
 }

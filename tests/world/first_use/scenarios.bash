@@ -249,7 +249,7 @@ workers_list() {
     local n
     for n in 1 2 3; do
         eventually has_three_workers $((1981 + n))
-        grep -q "started: worker$n at $2:" "$LAB_DIR/worker$n.log"
+        eventually grep -q "started: worker$n at $2:" "$LAB_DIR/worker$n.log"
         exits 0 peermon query --all --fields address --output csv -p $((1981 + n))
         same "$(tail -n +2 "$LAB_DIR/stdout.log" | uniq -c | xargs)" "$1 $2"
     done
@@ -306,7 +306,7 @@ simultaneous_seed_on_loopback() {
     kill -CONT "$(<pid)"
 
     eventually exits 0 peermon show box -p 1982
-    grep -q 'started: worker at 127.0.0.1:' "$LAB_DIR/worker.log"
+    eventually grep -q 'started: worker at 127.0.0.1:' "$LAB_DIR/worker.log"
 }
 
 # Only the daemon can read the pipe, so nothing asks the seed for its address.
@@ -314,7 +314,7 @@ piped_seed_on_loopback() {
     exits 0 peermon daemon -p 1288 -c --advertise 127.0.0.1 --detach
     as_user bash -c 'exec peermon daemon -p 1290 -l 1982 --name worker -f <(echo 127.0.0.1:1288)' &>"$LAB_DIR/worker.log" &
     eventually exits 0 peermon show box -p 1982
-    grep -q 'started: worker at 127.0.0.1:' "$LAB_DIR/worker.log"
+    eventually grep -q 'started: worker at 127.0.0.1:' "$LAB_DIR/worker.log"
 }
 
 doctor_suggests_loopback() { exits 1 peermon doctor -p 1982 && stdout_has 'with --advertise 127.0.0.1$'; }

@@ -80,6 +80,8 @@ trial_becomes_system_installation() {
     exits 0 'peermon daemon --user --stop'
     exits 3 'peermon query'
     follow 'start it with: '
+    # Until its exec, the GPU sensor has the daemon's command line.
+    eventually exits 0 'peermon gpus | grep MI210'
     same "$(daemon_count)" 1
     has_result waiting
     same "$(<~ada/.config/peermon/gossip.key)" "$key"

@@ -127,6 +127,8 @@ fn job_is_requeued_after_losing_race_for_gpu() {
 export PEERMON_SSH=ssh
 as ada peermon run --gpu 2 -- grep -o 'peermon/gpu/.*/job' /proc/net/unix | sort -u >/tmp/locks
 same "$(wc -l </tmp/locks)" 2
+# The holder releases the locks only after the job has ended.
+eventually omits "$(head -n 1 /tmp/locks)" ss -Hlx
 python3 -c 'import socket, time
 lock = socket.socket(socket.AF_UNIX)
 lock.bind("\0" + open("/tmp/locks").readline().strip())

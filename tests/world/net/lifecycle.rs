@@ -190,7 +190,8 @@ fn status_and_logs_report_each_hosts_state() {
     // One daemon is killed, and one host is unreachable.
     lab.stdout_on(2, &format!("kill -9 $(cut -d' ' -f1 {RUNTIME_DIR}/net)"));
     lab.stdout_on(3, "ip link set eth0 down");
-    let ssh_options = "--ssh-arg -o --ssh-arg ConnectTimeout=1";
+    // The limit also applies to the handshakes of the other hosts.
+    let ssh_options = "--ssh-arg -o --ssh-arg ConnectTimeout=5";
     let status = lab.run_as("ada", &format!("peermon net status {ssh_options}"));
     assert_eq!(status.code, Some(5), "{status:?}");
     let rows: Vec<Vec<String>> = status.stdout.lines().map(split_fields).collect();

@@ -56,7 +56,9 @@ wait_for_stop='touch started; until [ -e stop ]; do sleep 0.1; done'
 as bob peermon run --gpu 1 -- sh -c "$wait_for_stop" &
 job=$!
 eventually run_on node2 test -e /tmp/started
-same "$(run_on node2 sh -c 'readlink /proc/$(pgrep -x peermon-hold)/exe')" /home/bob/.local/share/peermon/net/bin/peermon
+holder_runs() { same "$(run_on node2 sh -c 'readlink /proc/$(pgrep -x peermon-hold)/exe')" "$1"; }
+# The holder of the previous job may still be exiting.
+eventually holder_runs /home/bob/.local/share/peermon/net/bin/peermon
 exits 125 'reserved or busy' as ada peermon run --gpu 1 --no-wait -- true
 as ada peermon run --gpu 1 --wait 60 -- test -e stop &
 waiter=$!
