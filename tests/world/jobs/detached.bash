@@ -79,6 +79,9 @@ ran_once() {
 # pids_of PATTERN: the processes of ada whose command line matches.
 pids_of() { pgrep -u ada -f "$1"; }
 
+# pid_of PATTERN: the oldest of them. Between fork and exec, a child has the command line of its parent.
+pid_of() { pgrep --oldest -u ada -f "$1"; }
+
 # has_no PATTERN
 has_no() { ! pids_of "$1" >/dev/null; }
 

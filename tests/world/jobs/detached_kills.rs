@@ -90,7 +90,7 @@ eventually has_started $blocker
 ids=$(for _ in {1..5}; do submit --gpu 1 -- ./job; done)
 first=${ids%%$'\n'*}
 eventually pids_of "hold launch $first"
-launch=$(pids_of "hold launch $first")
+launch=$(pid_of "hold launch $first")
 kill -9 $launch
 eventually ended $launch
 eventually pids_of "hold launch $first"

@@ -47,7 +47,7 @@ start_sweep 3
 # A launch replaces its input once the runner has sent it the job.
 has_received_job() { [ "/proc/$(pids_of "hold launch $1")/fd/0" -ef /dev/null ]; }
 for id in ${waiting[@]}; do eventually has_received_job $id; done
-runner=$(pids_of 'hold runner')
+runner=$(pid_of 'hold runner')
 kill -STOP $runner
 # The first link announces the cancellation.
 exits 137 '' traced '-e trace=linkat -e inject=linkat:signal=KILL:when=2' cancel --all

@@ -52,7 +52,7 @@ id=$(submit --gpu 1 --grace 50s -- sh -c 'trap "sleep 2 && echo saved; exit" TER
 eventually has_started $id
 eventually has_no 'hold launch'
 # systemd stops a login's scope with TERM and HUP to every process. Here the supervisor is paused until all have them.
-supervisor=$(pids_of 'hold supervise$')
+supervisor=$(pid_of 'hold supervise$')
 scope="$(pgrep -s $supervisor) $(pids_of 'hold (watch|standby)')"
 kill -STOP $supervisor
 for signal in TERM HUP CONT; do kill -$signal $scope || true; done

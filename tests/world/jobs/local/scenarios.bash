@@ -231,13 +231,13 @@ END
 missing_context_is_reported() {
     start_ada_network 0
     from_shell 2000 0 : run --detach --retries 1 -- ./job
-    runner=$(pids_of 'hold runner')
+    runner=$(pid_of 'hold runner')
 
     # A runner from this shell would lower the limit of the first job's retry.
     exits 0 'your queue: groups;' from_shell 2000,77 0 'ulimit -n 256' run --detach --log out -- true >id
     pm wait "$(<id)"
     grep 'your queue: groups$' out
-    prints "$runner" pids_of 'hold runner'
+    eventually prints "$runner" pids_of 'hold runner'
 
     pm wait "$(from_shell 2000,77 0 'ulimit -n 256' run --detach --no-wait --log direct -- id -G)"
     prints '2000 77' cat direct

@@ -54,7 +54,7 @@ intended_ends_are_final() {
     ends_with 125 "$(submit --retries 1 --gpu 1 --wait 1 -- true)"
 
     # A new child of the runner briefly has the same command line.
-    runner=$(pgrep --oldest -u ada -f 'hold runner')
+    runner=$(pid_of 'hold runner')
 
     # The user cancels between two attempts.
     kill -STOP "$runner"
