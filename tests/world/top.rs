@@ -30,6 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A session that lasts until the file `went` is removed.
 const SSH_STUB: &str = r#"#!/bin/sh
+case " $* " in *" -G "*) exit ;; esac
 echo "$@" >>"$HOME/went"
 echo on the other side
 while [ -e "$HOME/went" ]; do sleep 0.1; done
