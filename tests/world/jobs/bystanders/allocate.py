@@ -1,6 +1,7 @@
 """allocate.py PROCESSES SHARED_MIB PRIVATE_MIB: holds memory until the file `free` exists, and runs until `finish` does.
 
-The private memory is not taken while the file `pause` exists.
+The private memory is not taken while the file `pause` exists. Each fork then adds 4 MiB, so that the total shows
+whether it was measured after the forks.
 """
 
 import os
@@ -21,6 +22,8 @@ for _ in range(processes - 1):
     if os.fork() == 0:
         is_parent = False
         break
+    if Path("pause").exists():
+        memory.append(b"f" * (4 << 20))
 while Path("pause").exists():
     time.sleep(0.2)
 memory.append(b"p" * (private_mib << 20))

@@ -137,9 +137,9 @@ growth_after_fork_is_measured() {
     start_group 0
     touch /home/ada/pause
     id=$(ada 1 run --detach -- /usr/bin/python3 /tmp/allocate.py 9 1024 100)
-    eventually has_mib total_memory_bytes "$id" 1035 1100
+    eventually has_mib total_memory_bytes "$id" 1056 1100
     rm /home/ada/pause
-    eventually has_mib peak_total_memory_bytes "$id" 1800 2000
+    eventually has_mib peak_total_memory_bytes "$id" 1832 2000
 }
 
 mapped_file_is_no_excess() {
