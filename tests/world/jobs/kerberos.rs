@@ -74,6 +74,8 @@ ends_with 0 $id
 #[test]
 fn expiry_is_named_and_new_ticket_resumes() {
     run(r#"
+# With the slow default key exchange, the resumed jobs authenticate after the last logout.
+SSHD=(/usr/sbin/sshd)
 start_kerberos_network 1
 log_in -l 20s -r 25s
 occupy_gpu

@@ -6,6 +6,10 @@ use std::fs;
 use crate::machine::{HOSTS_SCRIPT, Machine};
 use crate::skip;
 
+/// The default key exchange of OpenSSH 9.2 takes most of a login's CPU time, so a burst of jobs would starve other tests.
+/// A test of the default settings assigns `SSHD` itself.
+const FAST_KEY_EXCHANGE: &str = "SSHD+=(-o KexAlgorithms=curve25519-sha256)";
+
 /// Returns the script's output, or `None` if this machine cannot host the lab. Panics if a command fails.
 #[track_caller]
 pub fn run(script: &str) -> Option<String> {
@@ -14,7 +18,8 @@ pub fn run(script: &str) -> Option<String> {
         return None;
     }
     let machine = Machine::new("lab")?;
-    fs::write(machine.path("/tmp/script"), format!("{HOSTS_SCRIPT}\n{}\n{script}", include_str!("lab.bash"))).unwrap();
+    let script = [HOSTS_SCRIPT, FAST_KEY_EXCHANGE, include_str!("lab.bash"), script].join("\n");
+    fs::write(machine.path("/tmp/script"), script).unwrap();
     // Files, because background processes would keep a pipe open.
     let status = machine.shell("timeout 600 bash /tmp/script >/tmp/stdout 2>/tmp/stderr").code;
     assert_eq!(status, Some(0), "{}", machine.stdout_of("cat /tmp/stdout /tmp/stderr"));
