@@ -360,7 +360,7 @@ fn run_fifty_concurrently(lab: &Lab, line: &str) -> String {
 }
 
 #[test]
-fn logins_never_trigger_sshd_penalties() {
+fn timing_logins_never_trigger_sshd_penalties() {
     let Some(lab) = Lab::with_trixie_sshd() else { return };
     lab.stdout_of("peermon ssh-config install --exclude node2,node3");
     // Nineteen connections without a login would trigger its penalty.

@@ -165,8 +165,9 @@ peermon run -n 2 --cpus 2 --wait 20 -- true
 "#);
 }
 
+/// The host soon becomes suspect, and a login to it is then given up after three seconds.
 #[test]
-fn unreserved_job_starts_despite_hung_remote_daemon() {
+fn timing_unreserved_job_starts_despite_hung_remote_daemon() {
     run(r#"
 start_sized_lab 2
 kill -STOP "$(<"$LAB_DIR/3/pid")"

@@ -135,7 +135,7 @@ logins 2
 }
 
 #[test]
-fn simultaneous_jobs_stay_within_sshd_connection_limits() {
+fn timing_simultaneous_jobs_stay_within_sshd_connection_limits() {
     run(r#"
 start_lab 0
 start_sshd 3 -o MaxSessions=1

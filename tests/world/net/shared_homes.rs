@@ -83,7 +83,7 @@ fn concurrent_up_commands_start_one_daemon_per_host() {
 }
 
 #[test]
-fn starts_and_stops_daemons_on_twenty_hosts() {
+fn timing_starts_and_stops_daemons_on_twenty_hosts() {
     let Some(lab) = SshLab::new(20, Homes::Shared) else { return };
     let names = lab.host_names();
     let up = lab.run_as("ada", &format!("peermon net up {names}"));
