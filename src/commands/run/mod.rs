@@ -177,8 +177,7 @@ pub(super) fn launch_detached() -> io::Result<()> {
             plan.context.set(retries::ATTEMPT_VAR, attempt.number.to_string());
         }
 
-        let requester = build_requester(&args, &plan, detached.remaining_wait(wait_limit(&args)))
-            .into_resumed(detached.submission.submitted_unix_micros());
+        let requester = build_requester(&args, &plan, detached.remaining_wait(wait_limit(&args))).into_resumed();
         signals = install_signal_relay(&plan)?;
         let search = HostSearch::new(&plan, launcher, requester, detached.start_mode(), &*detached);
         if detached.submission.is_check {

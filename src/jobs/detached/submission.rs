@@ -199,10 +199,6 @@ impl Submission {
         }
     }
 
-    pub fn submitted_unix_micros(&self) -> u64 {
-        self.submitted.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_micros() as u64
-    }
-
     /// The submitter's program, which is sure to understand its arguments, or else the running one.
     pub(super) fn program(&self) -> &Path {
         Path::new(if fs::exists(&self.executable).unwrap_or(false) {

@@ -117,7 +117,7 @@ pub(crate) struct ReservationRequester {
     /// The number of hosts that a job needs.
     host_count: usize,
     started: Timestamp,
-    submitted_unix_micros: u64,
+    started_unix_micros: u64,
     /// Whether the daemon of this round has a queue and passes on the details of claims.
     has_local_queue: bool,
     is_registered: bool,
@@ -179,7 +179,7 @@ impl ReservationRequester {
             wait_limit,
             purpose,
             started,
-            submitted_unix_micros: clock::unix_micros(),
+            started_unix_micros: clock::unix_micros(),
             has_local_queue: false,
             is_registered: false,
             wait_reason: None,
@@ -201,8 +201,8 @@ impl ReservationRequester {
     }
 
     /// Continues a request that was accepted earlier, so that a daemon that is down or has just restarted only delays it.
-    pub fn into_resumed(self, submitted_unix_micros: u64) -> Self {
-        Self { submitted_unix_micros, has_waited: true, is_feasibility_known: true, ..self }
+    pub fn into_resumed(self) -> Self {
+        Self { has_waited: true, is_feasibility_known: true, ..self }
     }
 
     pub fn open_claims(&self) -> OpenClaims {

@@ -42,7 +42,7 @@ impl ReservationRequester {
 
     /// Puts the request before its user's other waiting jobs. Call it once, before the first round.
     pub fn mark_interactive(&mut self) {
-        self.submitted_unix_micros = self.submitted_unix_micros.saturating_sub(INTERACTIVE_HEAD_START_MICROS);
+        self.started_unix_micros = self.started_unix_micros.saturating_sub(INTERACTIVE_HEAD_START_MICROS);
     }
 
     /// Registers the request if it has to queue. Returns whether it may ask hosts now.
@@ -136,7 +136,7 @@ impl ReservationRequester {
         let waited_seconds = u32::try_from(now.since(self.started).as_secs()).unwrap_or(u32::MAX);
         let job = JobRequest { age_seconds: self.job.age_seconds.saturating_add(waited_seconds), ..self.job.clone() };
         let status = WaitStatus {
-            submitted_unix_micros: self.submitted_unix_micros,
+            submitted_unix_micros: self.started_unix_micros.saturating_sub(u64::from(self.job.age_seconds) * 1_000_000),
             reason: self.wait_reason,
             is_avoiding_hosts: self
                 .avoiding_hosts_since

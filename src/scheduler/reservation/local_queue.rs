@@ -30,9 +30,6 @@ const PROCESSES_PER_JOB_MAX: usize = 4;
 
 const MICROS_PER_SECOND: u64 = 1_000_000;
 
-/// Covers a rounded age and a slow registration. A larger difference means that the clock was set back.
-const SUBMISSION_TIME_ERROR_MICROS_MAX: u64 = 5 * MICROS_PER_SECOND;
-
 /// The current time on both clocks. Only the wall clock means anything to other hosts.
 #[derive(Clone, Copy, Debug)]
 pub struct ClockReadings {
@@ -152,7 +149,6 @@ impl LocalQueue {
     ) -> Result<QueuePosition, QueueFull> {
         self.check_user_job_limit(client.uid, std::slice::from_ref(&job))?;
         let user = self.users.entry(client.uid).or_default();
-        user.refine_submission_time(job.id, status.submitted_unix_micros);
         let key = user.register(time, client, job, status.submitted_unix_micros);
 
         if let Some(entry) = user.entries.get_mut(&key) {
@@ -297,19 +293,6 @@ impl UserQueue {
             self.needs_rescheduling = true;
         }
         key
-    }
-
-    /// A time that was derived from an age is up to a second late, so the earliest one is the most accurate.
-    fn refine_submission_time(&mut self, id: JobId, submitted: u64) {
-        if let Some(known_time) = self.submission_times.get_mut(&id)
-            && submitted < *known_time
-            && *known_time - submitted <= SUBMISSION_TIME_ERROR_MICROS_MAX
-            && let Some(entry) = self.entries.remove(&(*known_time, id))
-        {
-            *known_time = submitted;
-            self.entries.insert((submitted, id), entry);
-            self.needs_rescheduling = true;
-        }
     }
 
     fn record_activity(&mut self, now: Timestamp, token: ProcessToken) {

@@ -118,42 +118,6 @@ fn starting_a_detached_job_activates_next_request() {
     assert_eq!((first.reason, first.pid, first.age_seconds), (Some(WaitReason::Starting), Some(99), 5));
 }
 
-fn report_submission_time(queue: &mut LocalQueue, number: u32, submitted_unix_micros: u64) {
-    let status = WaitStatus { submitted_unix_micros, reason: None, is_avoiding_hosts: false };
-    queue.report_waiting(at(1), process(number), job(number.into(), 0), status).unwrap();
-}
-
-#[test]
-fn order_does_not_depend_on_who_registers_first() {
-    let launches = [3, 2, 1];
-    let exact_time = |number: u32| at(0).unix_micros + u64::from(number) * 100_000;
-    for early_count in 0..=launches.len() {
-        let mut queue = LocalQueue::default();
-        let (early, late) = launches.split_at(early_count);
-        for &number in early {
-            report_submission_time(&mut queue, number, exact_time(number));
-        }
-        queue.enqueue(at(1), process(99), (1..=5).map(|number| job(number, 0)).collect()).unwrap();
-        assert_eq!(queue.turns(at(1), process(99)).len(), 3);
-        for &number in late {
-            report_submission_time(&mut queue, number, exact_time(number));
-        }
-
-        assert_eq!((turns(&queue), advertised_count(&queue)), (vec![1, 2, 3], 5), "{early:?}");
-        let claim = queue.claim_details(at(1), ADA, String::new(), &job(1, 0), ClaimIntent::default());
-        assert_eq!(claim.submitted_unix_micros, exact_time(1));
-    }
-}
-
-#[test]
-fn rounded_time_or_clock_step_does_not_move_job() {
-    let mut queue = LocalQueue::default();
-    queue.enqueue(at(0), process(99), (1..=3).map(|number| job(number, 0)).collect()).unwrap();
-    report_submission_time(&mut queue, 1, at(0).unix_micros + 900_000);
-    report_submission_time(&mut queue, 3, at(0).unix_micros - 30 * MICROS_PER_SECOND);
-    assert_eq!(turns(&queue), [1, 2, 3]);
-}
-
 #[test]
 fn dead_processes_leave_the_queue() {
     let mut queue = queue_of_commands(200);
