@@ -5,31 +5,45 @@ tools=$target/tools
 # Debian keeps ip and nft in sbin, which is not in an ordinary user's PATH.
 PATH=$PATH:/usr/sbin:/sbin
 
-# COMMAND:PACKAGE for each program that a test runs.
-readonly TOOLS="ip:iproute2 nft:nftables unshare:util-linux nsenter:util-linux setpriv:util-linux script:bsdutils
+# COMMAND:PACKAGE for each program that .ci/run needs.
+readonly GATE_TOOLS="ip:iproute2 nft:nftables unshare:util-linux nsenter:util-linux setpriv:util-linux script:bsdutils
     hostname:hostname mount:mount dash:dash shellcheck:shellcheck strace:strace rsync:rsync
     ssh:openssh-client scp:openssh-client sshd:openssh-server dropbear:dropbear-bin
-    mpirun:openmpi-bin mpiexec.hydra:mpich nodeset:clustershell scontrol:slurm-client parallel:parallel tcsh:tcsh fish:fish zsh:zsh tmux:tmux
+    mpirun:openmpi-bin mpiexec.hydra:mpich parallel:parallel tcsh:tcsh fish:fish zsh:zsh tmux:tmux
     named:bind9 rndc:bind9 tsig-keygen:bind9 knotd:knot pdns_server:pdns-backend-sqlite3 dig:bind9-dnsutils nsupdate:bind9-dnsutils
-    cc:gcc python3:python3 systemd-analyze:systemd systemd-nspawn:systemd-container dbus-daemon:dbus lintian:lintian rpmbuild:rpm
+    cc:gcc python3:python3 systemd-analyze:systemd systemd-nspawn:systemd-container dbus-daemon:dbus openssl:openssl sudo:sudo
+    git:git curl:curl pgrep:procps node:nodejs npm:npm update-rc.d:init-system-helpers adduser:adduser"
+
+# The further programs of tests/run and .ci/release.
+readonly OTHER_TOOLS="nodeset:clustershell scontrol:slurm-client lintian:lintian rpmbuild:rpm jq:jq
     haproxy:haproxy nginx:nginx-light prometheus:prometheus chromium:chromium chromedriver:chromium-driver ansible:ansible-core
-    kinit:krb5-user krb5kdc:krb5-kdc kadmin.local:krb5-admin-server keyctl:keyutils openssl:openssl sudo:sudo
-    git:git curl:curl jq:jq pgrep:procps node:nodejs npm:npm update-rc.d:init-system-helpers adduser:adduser
+    kinit:krb5-user krb5kdc:krb5-kdc kadmin.local:krb5-admin-server keyctl:keyutils
     debootstrap:debootstrap busybox:busybox-static qemu-aarch64-static:qemu-user-static"
 
-missing_packages() {
-    local tool module
-    for tool in $TOOLS; do
+# missing_tools 'COMMAND:PACKAGE...': prints the packages of the commands that are not installed.
+missing_tools() {
+    local tool
+    for tool in $1; do
         command -v "${tool%%:*}" >/dev/null || echo "${tool##*:}"
-    done | sort -u
-    # Debian's default busybox is dynamically linked.
-    ! ldd /bin/busybox >/dev/null 2>&1 || echo busybox-static
-    [ -e /usr/aarch64-linux-gnu/lib/ld-linux-aarch64.so.1 ] || echo libc6-arm64-cross
+    done
+}
+
+missing_gate_packages() {
+    local module
+    missing_tools "$GATE_TOOLS"
     [ -n "$(find /usr/lib /lib/ -maxdepth 3 -name pam_systemd.so -print -quit 2>/dev/null)" ] || echo libpam-systemd
     /usr/bin/python3 -c 'import ensurepip, venv' 2>/dev/null || echo python3-venv
     for module in paramiko invoke asyncssh; do
         /usr/bin/python3 -c "import importlib.util as u; exit(not u.find_spec('$module'))" 2>/dev/null || echo "python3-$module"
     done
+}
+
+missing_packages() {
+    missing_gate_packages
+    missing_tools "$OTHER_TOOLS"
+    # Debian's default busybox is dynamically linked.
+    ! ldd /bin/busybox >/dev/null 2>&1 || echo busybox-static
+    [ -e /usr/aarch64-linux-gnu/lib/ld-linux-aarch64.so.1 ] || echo libc6-arm64-cross
 }
 
 # apt_install PACKAGE...: installs packages without starting their services.
@@ -43,13 +57,14 @@ apt_install() (
     DEBIAN_FRONTEND=noninteractive apt-get -qq -y --no-install-recommends install "$@" </dev/null
 )
 
+# install_packages FUNCTION: installs the packages that FUNCTION prints.
 install_packages() {
     local missing
-    mapfile -t missing < <(missing_packages)
+    mapfile -t missing < <("$1" | sort -u)
     if [ ${#missing[@]} -gt 0 ] && [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
         echo "installing ${missing[*]}"
         apt_install "${missing[@]}"
-        mapfile -t missing < <(missing_packages)
+        mapfile -t missing < <("$1" | sort -u)
     fi
     if [ ${#missing[@]} -gt 0 ]; then
         echo "warning: some tests cannot run; as root, run: apt-get install ${missing[*]}" >&2

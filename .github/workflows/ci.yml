@@ -1,4 +1,4 @@
-# Checks every push and pull request. The nightly run adds the release checks.
+# Checks every push and pull request. The nightly run adds the slow tests and the release checks.
 name: ci
 on:
   push:
@@ -24,7 +24,7 @@ jobs:
     container:
       image: debian:bookworm
       options: --privileged --init
-    timeout-minutes: 120
+    timeout-minutes: 60
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git
       - uses: actions/checkout@v4
@@ -33,6 +33,22 @@ jobs:
       - uses: ./.github/actions/setup
       - run: .ci/run
       - run: PATH=$PWD/target/tools/crates/bin:$PATH cargo deny --locked check advisories
+  slow-tests:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    container:
+      image: debian:bookworm
+      options: --privileged --init
+    timeout-minutes: 120
+    steps:
+      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - uses: ./.github/actions/setup
+      - run: tests/run
+        env:
+          PEERMON_TESTS_REQUIRED: 1
   release-checks:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-24.04

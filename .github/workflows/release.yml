@@ -23,7 +23,7 @@ jobs:
     container:
       image: debian:bookworm
       options: --privileged --init
-    timeout-minutes: 180
+    timeout-minutes: 240
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git gh
       - uses: actions/checkout@v4
@@ -32,6 +32,7 @@ jobs:
       - uses: ./.github/actions/setup
       - run: .ci/run
       - run: PATH=$PWD/target/tools/crates/bin:$PATH cargo deny --locked check advisories
+      - run: tests/run
       - run: .ci/release
       - run: umask 077 && printf '%s\n' "$KEY" >/run/signing-key
         env:

@@ -69,7 +69,7 @@ impl ReleaseSource {
     }
 
     fn mark_tests_passed(&self) {
-        self.run("git -C source rev-parse HEAD | tee target/ci-passed >target/release-passed");
+        self.run("git -C source rev-parse HEAD | tee target/ci-passed target/tests-passed >target/release-passed");
     }
 }
 
@@ -86,6 +86,8 @@ fn release_requires_matching_versions_and_passing_ci() {
     source.bump_version("9.0.0");
     assert!(refusal("9.0.0").contains(".ci/run has not passed"));
     source.run("git -C source rev-parse HEAD >target/ci-passed");
+    assert!(refusal("9.0.0").contains("tests/run has not passed"));
+    source.run("git -C source rev-parse HEAD >target/tests-passed");
     assert!(refusal("9.0.0").contains(".ci/release has not passed"));
     source.mark_tests_passed();
     source.run("echo more >>source/README.md");
