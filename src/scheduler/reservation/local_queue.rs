@@ -113,7 +113,10 @@ struct Entry {
 
 impl LocalQueue {
     /// Registers all of `jobs` or none. More may follow, so turns are not assigned until another method is called. A job
-    /// that is already registered keeps its place, and gets the new shape.
+    /// that this client has already registered keeps its place, and gets the new shape.
+    ///
+    /// The client is the runner, which owns the order of its jobs. After a restart of the daemon, a launch may register a job
+    /// first, with a time that was rounded at another moment. The runner's time then replaces it.
     pub fn enqueue(
         &mut self,
         time: ClockReadings,
@@ -127,6 +130,8 @@ impl LocalQueue {
                 self.last_registration_micros.saturating_sub(u64::from(job.age_seconds) * MICROS_PER_SECOND);
 
             let user = self.users.entry(client.uid).or_default();
+            user.move_if_new_to_client(client.token, job.id, submitted);
+
             let shape = job.shape;
             let key = user.register(time, client, job, submitted);
             if let Some(entry) = user.entries.get_mut(&key).filter(|entry| entry.request.shape != shape) {
@@ -293,6 +298,16 @@ impl UserQueue {
             self.needs_rescheduling = true;
         }
         key
+    }
+
+    /// Changes the submission time of a job that only other processes have registered.
+    fn move_if_new_to_client(&mut self, token: ProcessToken, id: JobId, submitted: u64) {
+        let Some(time) = self.submission_times.get_mut(&id) else { return };
+        let Some(entry) = self.entries.remove(&(*time, id)) else { return };
+        if !entry.processes.contains(&token) {
+            *time = submitted;
+        }
+        self.entries.insert((*time, id), entry);
     }
 
     fn record_activity(&mut self, now: Timestamp, token: ProcessToken) {

@@ -39,12 +39,43 @@ ids=$(for number in {1..12}; do submit --gpu 1 -- sh -c "echo $number >>order"; 
 eventually pids_of "hold launch ${ids%%$'\n'*}"
 stop_daemon 2 KILL
 kill -9 $(pids_of 'hold launch')
-touch finish
 sleep 2
 start_daemon 2
 eventually has_hosts 1
+# Launches that reach a free host together start in any order, so the GPU stays busy until each has claimed again.
+has_claimed() { [ "$(job_field 2 $1 reason)" = 'no free GPUs' ]; }
+for id in $(head -n 3 <<<"$ids"); do
+    eventually has_claimed $id
+done
+touch finish
 on 2 peermon wait --timeout 100 $ids
 same "$(<order)" "$(seq 12)"
+"#);
+}
+
+#[test]
+fn queued_jobs_keep_order_if_launches_reconnect_first() {
+    run(r#"
+start_ada_network 1
+eventually has_started "$(submit --gpu 1 -- ./job)"
+earlier=$(for _ in 1 2 3; do submit --gpu 1 -- true; done)
+ids=($(for number in 1 2 3 4; do submit --gpu 1 -- sh -c "echo $number >>order"; done))
+# As in the middle of a sweep, each launch starts at another fraction of a second after its job's submission.
+for id in $earlier; do
+    sleep 0.6
+    on 2 peermon cancel $id
+done
+eventually pids_of "hold launch ${ids[2]}"
+eventually all_gpus host_waiting 4
+runner=$(pid_of 'hold runner')
+kill -STOP $runner
+restart_daemon 2
+eventually all_gpus host_waiting 3
+kill -CONT $runner
+eventually all_gpus host_waiting 4
+touch finish
+on 2 peermon wait --timeout 100 "${ids[@]}"
+same "$(<order)" "$(seq 4)"
 "#);
 }
 

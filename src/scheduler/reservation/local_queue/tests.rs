@@ -119,6 +119,22 @@ fn starting_a_detached_job_activates_next_request() {
 }
 
 #[test]
+fn runner_owns_the_order() {
+    let mut queue = LocalQueue::default();
+    let runner = process(99);
+    for number in [1, 2, 3] {
+        report(&mut queue, number, None, false);
+    }
+    queue.enqueue(at(0), runner, [3, 4, 1, 2].map(|number| job(number, 0)).into()).unwrap();
+    assert_eq!(queue.turns(at(0), runner), [3, 4, 1].map(JobId::from_random));
+
+    // Later registrations move nothing.
+    report(&mut queue, 2, None, false);
+    queue.enqueue(at(5), runner, vec![job(3, 0)]).unwrap();
+    assert_eq!(queue.turns(at(5), runner), [3, 4, 1].map(JobId::from_random));
+}
+
+#[test]
 fn dead_processes_leave_the_queue() {
     let mut queue = queue_of_commands(200);
     for _ in 0..200_usize.div_ceil(PROCESS_CHECKS_PER_TICK) {
