@@ -206,8 +206,13 @@ fn check_waits_for_match() {
 
 #[test]
 fn self_waits_for_this_host() {
-    let outcome = run(&lab(), "query --self --where load>1 --wait 0.1");
-    assert!(outcome.stderr.contains("waiting: no host is eligible"), "{outcome:?}");
+    let daemon = lab();
+    let sandbox = Sandbox::new();
+    let mut command = sandbox.peermon("query --self --where load>1 --wait 60");
+    let mut query = Process(command.arg("--socket").arg(daemon.socket()).stderr(Stdio::piped()).spawn().unwrap());
+
+    let mut lines = BufReader::new(query.0.stderr.take().unwrap()).lines();
+    assert!(lines.any(|line| line.unwrap().contains("waiting: no host is eligible")));
 }
 
 #[test]
