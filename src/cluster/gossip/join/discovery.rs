@@ -1,6 +1,6 @@
 //! Peer discovery: handshakes with seeds, partition healing and detection of isolation.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ const HELLO_INTERVAL_SLOW: Duration = Duration::from_secs(10);
 /// A host is isolated after hearing no member for this long.
 const ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// From just before hellos slow down, an ICMP error shows for this long that a peer is off.
+/// Once hellos have slowed down, an ICMP error shows for this long that a peer is off.
 const SLOW_ICMP_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The seeds from which ICMP errors are expected. Routers limit the rate of those errors.
@@ -38,7 +38,6 @@ pub(crate) struct Discovery {
     /// Addresses that recently responded. They get no further hello for [`HELLO_INTERVAL`].
     last_reply_times: BTreeMap<SocketAddr, Timestamp>,
     next_hello_at: Timestamp,
-    hello_round: u64,
     next_partition_heal_at: Timestamp,
     partition_heal_round: u64,
     /// When a member was last heard, or the start time if none was.
@@ -59,7 +58,6 @@ impl Discovery {
             seeds: Seeds::new(now),
             last_reply_times: BTreeMap::new(),
             next_hello_at: now,
-            hello_round: 0,
             next_partition_heal_at: now.after(interval),
             partition_heal_round: 0,
             last_heard: now,
@@ -145,8 +143,8 @@ impl Discovery {
             return;
         }
 
-        let is_slowdown_near = now.since(self.last_heard) + ISOLATION_TIMEOUT > HELLO_SLOWDOWN_DELAY;
-        let lifetime = if is_slowdown_near { SLOW_ICMP_LIFETIME } else { ISOLATION_TIMEOUT };
+        let are_hellos_slow = now.since(self.last_heard) > HELLO_SLOWDOWN_DELAY;
+        let lifetime = if are_hellos_slow { SLOW_ICMP_LIFETIME } else { ISOLATION_TIMEOUT };
         self.off_until.retain(|_, until| now < *until);
         self.off_until.insert(address, now.after(lifetime));
     }
@@ -223,15 +221,6 @@ impl Discovery {
         absent_hosts: &Reconnector,
         out: &mut Effects,
     ) {
-        // A router reports only a few unreachable hosts at a time, so the watched ones get every second round alone.
-        self.hello_round += 1;
-        if !self.is_seed && self.last_peer.is_some() && self.hello_round.is_multiple_of(2) {
-            for address in self.watched_addresses().collect::<BTreeSet<_>>() {
-                self.send_hello(cx.now, address, out);
-            }
-            return;
-        }
-
         self.seeds.start_contacting_seeds(cx.now, rng);
 
         let mut addresses: Vec<SocketAddr> = self.seeds.responsive_seeds().collect();
@@ -239,6 +228,14 @@ impl Discovery {
         let random_id = cx.roster.iter().nth(rng.number_below(cx.roster.len())).map(|(id, _)| id);
         addresses.extend(random_id.filter(|id| *id != cx.local_id).and_then(|id| cx.roster.socket_of(id)));
         addresses.dedup();
+
+        if !self.is_seed
+            && let Some(last_peer) = self.last_peer
+        {
+            // It comes first, because a router may report only the first few unreachable hosts.
+            addresses.retain(|address| *address != last_peer);
+            addresses.insert(0, last_peer);
+        }
 
         for address in addresses {
             self.send_hello(cx.now, address, out);
@@ -373,27 +370,9 @@ mod tests {
             }
 
             // One round of errors may be lost.
-            fixture.advance_millis(45_000);
+            fixture.advance_millis(25_000);
             discovery.detect_isolation(&fixture.context(), &mut Effects::new());
             assert_eq!(discovery.is_isolated(), is_isolated);
-        }
-    }
-
-    #[test]
-    fn watched_peers_get_every_second_round_alone() {
-        let mut fixture = Fixture::new(1);
-        let seeds: Vec<SocketAddr> = (10..20).map(|host| ([10, 0, 0, host], 1288).into()).collect();
-        let mut discovery = Discovery { is_seed: false, last_peer: Some(seed()), ..Discovery::new(fixture.now, HOUR) };
-        discovery.set_seeds(seeds.clone(), fixture.now);
-        for seed in seeds {
-            discovery.record_hello_reply(seed);
-        }
-
-        for hello_count in [10, 4, 10, 4] {
-            let mut out = Effects::new();
-            discovery.tick(&fixture.context(), &mut SeededRng::new(1), &Reconnector::new(fixture.now), &mut out);
-            assert_eq!(out.len(), hello_count);
-            fixture.advance_millis(1_000);
         }
     }
 
