@@ -22,11 +22,8 @@ const HELLO_INTERVAL_SLOW: Duration = Duration::from_secs(10);
 /// A host is isolated after hearing no member for this long.
 const ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Once hellos have slowed down, an ICMP error shows for this long that a peer is off.
+/// Once hellos have slowed down, an ICMP error shows for this long that the last peer is off.
 const SLOW_ICMP_LIFETIME: Duration = Duration::from_secs(60);
-
-/// The seeds from which ICMP errors are expected. Routers limit the rate of those errors.
-const WATCHED_SEEDS_MAX: usize = 3;
 
 /// Healing waits up to T divided by this for another event to wake the process.
 const PARTITION_HEAL_TIMER_SLACK_DIVISOR: u32 = 20;
@@ -47,8 +44,8 @@ pub(crate) struct Discovery {
     pub is_seed: bool,
     /// The last live peer, once it has announced its departure.
     pub last_peer: Option<SocketAddr>,
-    /// Until these times, ICMP errors show that no daemon runs at the watched addresses.
-    off_until: BTreeMap<SocketAddr, Timestamp>,
+    /// Until this time, an ICMP error shows that no daemon runs at that address.
+    last_peer_off_until: Timestamp,
     isolated: bool,
 }
 
@@ -64,7 +61,7 @@ impl Discovery {
             has_heard_from_member: false,
             is_seed: true,
             last_peer: None,
-            off_until: BTreeMap::new(),
+            last_peer_off_until: now,
             isolated: false,
         }
     }
@@ -139,26 +136,16 @@ impl Discovery {
 
     /// Records an ICMP error that reports `address` or its host as unreachable.
     pub fn record_unreachable(&mut self, now: Timestamp, address: SocketAddr) {
-        if !self.watched_addresses().any(|watched| watched == address) {
-            return;
+        if self.last_peer == Some(address) {
+            let are_hellos_slow = now.since(self.last_heard) > HELLO_SLOWDOWN_DELAY;
+            self.last_peer_off_until = now.after(if are_hellos_slow { SLOW_ICMP_LIFETIME } else { ISOLATION_TIMEOUT });
         }
-
-        let are_hellos_slow = now.since(self.last_heard) > HELLO_SLOWDOWN_DELAY;
-        let lifetime = if are_hellos_slow { SLOW_ICMP_LIFETIME } else { ISOLATION_TIMEOUT };
-        self.off_until.retain(|_, until| now < *until);
-        self.off_until.insert(address, now.after(lifetime));
-    }
-
-    /// The peers whose absence stands for that of all others.
-    fn watched_addresses(&self) -> impl Iterator<Item = SocketAddr> + '_ {
-        self.last_peer.into_iter().chain(self.seeds.responsive_seeds().take(WATCHED_SEEDS_MAX))
     }
 
     /// Whether all peers have left and stayed away. Peers that return with another key do not answer, and contact
     /// only seeds, so any other host needs evidence.
     fn is_last_host(&self, now: Timestamp) -> bool {
-        let is_off = |address| self.off_until.get(&address).is_some_and(|until| now < *until);
-        self.last_peer.is_some() && (self.is_seed || self.watched_addresses().all(is_off))
+        self.last_peer.is_some() && (self.is_seed || now < self.last_peer_off_until)
     }
 
     /// Updates the isolation state. Returns whether isolation has just begun.
@@ -232,7 +219,7 @@ impl Discovery {
         if !self.is_seed
             && let Some(last_peer) = self.last_peer
         {
-            // It comes first, because a router may report only the first few unreachable hosts.
+            // It comes first, because a router may report only the first of several unreachable hosts.
             addresses.retain(|address| *address != last_peer);
             addresses.insert(0, last_peer);
         }
@@ -352,28 +339,6 @@ mod tests {
         assert!(
             discovery.is_isolated() && discovery.record_datagram_from_member(fixture.now) && !discovery.is_isolated()
         );
-    }
-
-    #[test]
-    fn silent_seed_is_isolation_although_last_peer_is_off() {
-        let mut fixture = Fixture::new(1);
-        let last_peer = ([10, 0, 0, 8], 1288).into();
-        let mut discovery = Discovery { is_seed: false, last_peer: Some(last_peer), ..discovery_with_seed(&fixture) };
-        discovery.record_hello_reply(seed());
-
-        for (unreachable, is_isolated) in
-            [(vec![last_peer], true), (vec![last_peer, seed()], false), (vec![seed()], true)]
-        {
-            fixture.advance_millis(100_000);
-            for address in unreachable {
-                discovery.record_unreachable(fixture.now, address);
-            }
-
-            // One round of errors may be lost.
-            fixture.advance_millis(25_000);
-            discovery.detect_isolation(&fixture.context(), &mut Effects::new());
-            assert_eq!(discovery.is_isolated(), is_isolated);
-        }
     }
 
     #[test]
