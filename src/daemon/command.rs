@@ -6,7 +6,6 @@ use crossbeam::channel::Sender;
 
 use super::net::job_list::JobListingRequest;
 use super::store::drain::DrainRecord;
-use crate::cluster::gossip::NodeInput;
 use crate::cluster::session::Keyring;
 use crate::config::DaemonSettings;
 use crate::config::seeds::HostAddress;
@@ -73,12 +72,4 @@ pub(crate) struct ResolvedSeeds {
     pub addresses: Vec<SocketAddr>,
     /// Whether some names do not resolve yet.
     pub has_unresolved_names: bool,
-    /// Whether the list also names this host.
-    pub is_host_listed: bool,
-}
-
-impl ResolvedSeeds {
-    pub fn to_node_input(&self) -> NodeInput {
-        NodeInput::Seeds { addresses: self.addresses.clone(), is_host_listed: self.is_host_listed }
-    }
 }

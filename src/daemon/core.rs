@@ -199,7 +199,7 @@ impl CoreThread {
     fn set_seeds(&mut self, seeds: ResolvedSeeds) {
         self.address_tracker.set_seeds(seeds);
         if self.address_tracker.no_address_reason().is_none() {
-            self.transport.handle_input(self.address_tracker.seeds().to_node_input());
+            self.transport.handle_input(NodeInput::Seeds(self.address_tracker.seeds().addresses.clone()));
         }
         self.transport.is_address_scan_due = true;
     }
@@ -453,7 +453,7 @@ impl CoreThread {
         self.transport.membership.set_messaging_disabled(no_address_reason.is_some());
         self.transport.membership.avoid_address_family(now, self.address_tracker.unresponsive_ip_family());
         if had_no_address && no_address_reason.is_none() {
-            self.transport.handle_input(self.address_tracker.seeds().to_node_input());
+            self.transport.handle_input(NodeInput::Seeds(self.address_tracker.seeds().addresses.clone()));
         }
 
         let has_no_peers = no_address_reason.is_none() && self.transport.has_no_peer_contact();

@@ -198,10 +198,7 @@ impl SimHost {
         self.daemon = Some(Membership::new(now, settings, identity, &self.config.network, keys, start_params));
 
         let seeds = self.config.seeds.iter().copied().filter(|seed| *seed != self.address).collect();
-        self.step(
-            world,
-            NodeInput::Seeds { addresses: seeds, is_host_listed: self.config.seeds.contains(&self.address) },
-        );
+        self.step(world, NodeInput::Seeds(seeds));
         self.step(world, NodeInput::Tick);
     }
 

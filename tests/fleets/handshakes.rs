@@ -74,7 +74,7 @@ impl Lab {
         self.hosts.push(Host { member, address });
         let seeds = seeds.iter().map(|seed| SocketAddr::from(([192, 0, 2, *seed], PORT))).collect();
         let newest = self.hosts.len() - 1;
-        self.hosts[newest].member.handle_input(self.now, NodeInput::Seeds { addresses: seeds, is_host_listed: false });
+        self.hosts[newest].member.handle_input(self.now, NodeInput::Seeds(seeds));
         self.run_actions(newest);
     }
 

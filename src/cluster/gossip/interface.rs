@@ -37,11 +37,6 @@ pub enum NodeInput {
         /// The destination of the rejected datagram.
         address: SocketAddr,
     },
-    /// An ICMP host unreachable error arrived.
-    HostUnreachable {
-        /// The destination of the undelivered datagram.
-        address: SocketAddr,
-    },
     /// A datagram with one of our key ids failed to decrypt, and was large enough to answer with hellos without
     /// amplification (`session::Session::should_send_hello_to_stale_peer`).
     UndecryptableDatagram {
@@ -49,12 +44,7 @@ pub enum NodeInput {
         source: SocketAddr,
     },
     /// The complete list of resolved seed addresses.
-    Seeds {
-        /// The addresses, without this host's.
-        addresses: Vec<SocketAddr>,
-        /// Whether the list also names this host.
-        is_host_listed: bool,
-    },
+    Seeds(Vec<SocketAddr>),
     /// The configuration was reloaded.
     Reload {
         /// The allowed addresses.

@@ -54,10 +54,7 @@ impl HostPair {
             Membership::new(now, settings, identity, "lab", keyring, params)
         });
         let mut pair = Self { now, hosts, key_seed: 100, sent: Vec::new(), samples: Vec::new(), ticks: Vec::new() };
-        pair.hosts[1].handle_input(
-            now,
-            NodeInput::Seeds { addresses: vec![(ipv4_address(0), PORT).into()], is_host_listed: false },
-        );
+        pair.hosts[1].handle_input(now, NodeInput::Seeds(vec![(ipv4_address(0), PORT).into()]));
         pair
     }
 

@@ -50,7 +50,7 @@ pub(crate) fn ip_literal_seeds(seed_hosts: &[HostAddress]) -> ResolvedSeeds {
         HostAddress::Name(..) => None,
     };
     let addresses: Vec<SocketAddr> = seed_hosts.iter().filter_map(address).collect();
-    ResolvedSeeds { has_unresolved_names: addresses.len() < seed_hosts.len(), addresses, is_host_listed: false }
+    ResolvedSeeds { has_unresolved_names: addresses.len() < seed_hosts.len(), addresses }
 }
 
 /// A line of machines.txt with its addresses.
@@ -93,7 +93,6 @@ impl LocalEndpoint {
         ResolvedSeeds {
             addresses,
             has_unresolved_names: seed_entries.iter().any(|resolved_entry| resolved_entry.addresses.is_empty()),
-            is_host_listed: seed_entries.iter().any(|resolved_entry| resolved_entry.is_local),
         }
     }
 }
@@ -195,7 +194,7 @@ pub(crate) fn resolver_loop(
 /// Returns the addresses resolved within `timeout`, and whether any name remains unresolved.
 #[must_use]
 pub fn resolve_with_timeout(seed_hosts: Vec<HostAddress>, timeout: Duration) -> (Vec<SocketAddr>, bool) {
-    let ResolvedSeeds { mut addresses, has_unresolved_names: is_unresolved, .. } = ip_literal_seeds(&seed_hosts);
+    let ResolvedSeeds { mut addresses, has_unresolved_names: is_unresolved } = ip_literal_seeds(&seed_hosts);
     let (results, receiver) = channel::unbounded();
     let mut unresolved_count = seed_hosts.iter().filter(|host| matches!(host, HostAddress::Name(..))).count();
     if is_unresolved {

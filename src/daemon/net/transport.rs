@@ -131,7 +131,6 @@ impl Transport {
                 }
                 self.run_membership_actions();
             }
-            SocketEvent::HostUnreachable(address) => self.handle_input(NodeInput::HostUnreachable { address }),
             SocketEvent::Refused { address, original_payload: quoted } => {
                 if self.recent_sends.contains(clock::now(), address, quoted) {
                     self.handle_input(NodeInput::PortUnreachable { address });

@@ -86,8 +86,6 @@ pub enum SocketEvent<'a> {
         /// The quoted start of the datagram, which may be empty.
         original_payload: &'a [u8],
     },
-    /// An ICMP host unreachable error for a datagram to this address. It may be spoofed.
-    HostUnreachable(SocketAddr),
 }
 
 /// Both ports.
@@ -331,21 +329,20 @@ impl GossipSocket {
                 return;
             };
 
-            let icmp_error = message.cmsgs().into_iter().flatten().find_map(|control| match control {
-                ControlMessageOwned::Ipv4RecvErr(error, _) | ControlMessageOwned::Ipv6RecvErr(error, _)
-                    if matches!(error.ee_origin, libc::SO_EE_ORIGIN_ICMP | libc::SO_EE_ORIGIN_ICMP6) =>
-                {
-                    Some(error.ee_errno.cast_signed())
-                }
-                _ => None,
+            let is_refused = message.cmsgs().is_ok_and(|mut controls| {
+                controls.any(|control| match control {
+                    ControlMessageOwned::Ipv4RecvErr(error, _) | ControlMessageOwned::Ipv6RecvErr(error, _) => {
+                        i32::try_from(error.ee_errno) == Ok(libc::ECONNREFUSED)
+                            && matches!(error.ee_origin, libc::SO_EE_ORIGIN_ICMP | libc::SO_EE_ORIGIN_ICMP6)
+                    }
+                    _ => false,
+                })
             });
 
-            let Some(address) = message.address.as_ref().and_then(socket_address) else { continue };
+            let address = message.address.as_ref().and_then(socket_address);
             let length = message.bytes;
-            if icmp_error == Some(libc::ECONNREFUSED) {
+            if is_refused && let Some(address) = address {
                 on_event(SocketEvent::Refused { address, original_payload: &buffer.bytes[..length] });
-            } else if icmp_error == Some(libc::EHOSTUNREACH) {
-                on_event(SocketEvent::HostUnreachable(address));
             }
         }
     }
@@ -452,7 +449,7 @@ mod tests {
         sockets.receive_datagrams(&mut buffer, 10, |_| true, |event| panic!("{event:?}"));
         sockets.receive_errors(&mut buffer, 10, |event| match event {
             SocketEvent::Refused { address, original_payload } => refusals.push((address, original_payload.to_vec())),
-            SocketEvent::Datagram { .. } | SocketEvent::HostUnreachable(_) => panic!("{event:?}"),
+            SocketEvent::Datagram { .. } => panic!("{event:?}"),
         });
         refusals
     }

@@ -135,10 +135,7 @@ impl FuzzedHost {
             13 => self.step(NodeInput::ClockJumped { unix_seconds: u64::from(script.read_u16()) }),
             14 => self.step(NodeInput::SessionExhausted),
             _ => {
-                self.step(NodeInput::Seeds {
-                    addresses: vec![lab::endpoint(host).socket(), lab::unknown_peer_address()],
-                    is_host_listed: false,
-                });
+                self.step(NodeInput::Seeds(vec![lab::endpoint(host).socket(), lab::unknown_peer_address()]));
                 self.step(NodeInput::StartConnectivityTest);
             }
         }

@@ -252,50 +252,20 @@ fn shutdown_of_only_peer_raises_no_alarm() {
     });
 }
 
-/// Restarts all hosts but `stranded` with a new key. Host 0 is the only seed.
-fn check_missed_key_change(stranded: usize) {
-    let mut lab = recorded_lab(3, 1, "1");
-    lab.wait_for("all hosts meet", |lab| lab.all_see_available(&[0, 1, 2]));
-    for index in (0..3).filter(|index| *index != stranded) {
-        shut_down(&mut lab[index]);
-        lab[index].write_secret("gossip.key", &key_file_text(2));
-        lab[index].start();
-    }
-
-    let host = &lab[stranded];
-    wait_for_reports(host, "CRITICAL", &[], &["PeermonIsolated 127.0.0.1:9180"]);
-    assert!(!host.run(&["doctor"]).status.success());
-    let update = host.run(&["dns-update", "--zone", "open.test", "--server", "127.0.0.1", "--dry-run"]);
-    assert!(String::from_utf8_lossy(&update.stderr).contains("no contact with any peer"), "{update:?}");
-}
-
 #[test]
 fn missed_key_change_is_isolation() {
-    in_lab(|| check_missed_key_change(0));
-}
-
-#[test]
-fn missed_key_change_isolates_host_that_is_no_seed() {
-    in_lab(|| check_missed_key_change(2));
-}
-
-#[test]
-fn host_that_is_no_seed_recognises_the_night() {
     in_lab(|| {
-        let mut lab = recorded_lab(2, 1, "1");
-        lab.wait_for("both hosts meet", |lab| lab.all_see_available(&[0, 1]));
-        let wait_for_calm_after = |host: &Host, seconds: u64| {
-            eventually_within(2 * TIMEOUT, || {
-                host.check_status(|status| status.last_heard_hundredths > Some(seconds * 100) && !status.isolated)
-            });
-        };
+        let mut lab = recorded_lab(3, 1, "1");
+        for host in &mut lab.hosts_mut()[1..] {
+            shut_down(host);
+            host.write_secret("gossip.key", &key_file_text(2));
+            host.start();
+        }
 
-        // The seed's daemon stops, and then its machine.
-        shut_down(&mut lab[0]);
-        wait_for_calm_after(&lab[1], 15);
-        lab.partition(&[&[0]]);
-        wait_for_calm_after(&lab[1], 45);
-        wait_for_reports(&lab[1], "OK - 1 of 1", &[], &[]);
+        wait_for_reports(&lab[0], "CRITICAL", &[], &["PeermonIsolated 127.0.0.1:9180"]);
+        assert!(!lab[0].run(&["doctor"]).status.success());
+        let update = lab[0].run(&["dns-update", "--zone", "open.test", "--server", "127.0.0.1", "--dry-run"]);
+        assert!(String::from_utf8_lossy(&update.stderr).contains("no contact with any peer"), "{update:?}");
     });
 }
 

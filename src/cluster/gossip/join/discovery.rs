@@ -22,9 +22,6 @@ const HELLO_INTERVAL_SLOW: Duration = Duration::from_secs(10);
 /// A host is isolated after hearing no member for this long.
 const ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Once hellos have slowed down, an ICMP error shows for this long that the last peer is off.
-const SLOW_ICMP_LIFETIME: Duration = Duration::from_secs(60);
-
 /// Healing waits up to T divided by this for another event to wake the process.
 const PARTITION_HEAL_TIMER_SLACK_DIVISOR: u32 = 20;
 
@@ -40,12 +37,8 @@ pub(crate) struct Discovery {
     /// When a member was last heard, or the start time if none was.
     last_heard: Timestamp,
     has_heard_from_member: bool,
-    /// Whether this host is in its own seed list, or has none. Peers that start will then send it hellos.
-    pub is_seed: bool,
-    /// The last live peer, once it has announced its departure.
-    pub last_peer: Option<SocketAddr>,
-    /// Until this time, an ICMP error shows that no daemon runs at that address.
-    last_peer_off_until: Timestamp,
+    /// Whether the last live peer has announced its departure, which explains the silence since.
+    pub is_last_host: bool,
     isolated: bool,
 }
 
@@ -59,9 +52,7 @@ impl Discovery {
             partition_heal_round: 0,
             last_heard: now,
             has_heard_from_member: false,
-            is_seed: true,
-            last_peer: None,
-            last_peer_off_until: now,
+            is_last_host: false,
             isolated: false,
         }
     }
@@ -134,25 +125,10 @@ impl Discovery {
         self.last_reply_times.insert(address, now);
     }
 
-    /// Records an ICMP error that reports `address` or its host as unreachable.
-    pub fn record_unreachable(&mut self, now: Timestamp, address: SocketAddr) {
-        if self.last_peer == Some(address) {
-            let are_hellos_slow = now.since(self.last_heard) > HELLO_SLOWDOWN_DELAY;
-            self.last_peer_off_until = now.after(if are_hellos_slow { SLOW_ICMP_LIFETIME } else { ISOLATION_TIMEOUT });
-        }
-    }
-
-    /// Whether all peers have left and stayed away. Peers that return with another key do not answer, and contact
-    /// only seeds, so any other host needs evidence.
-    fn is_last_host(&self, now: Timestamp) -> bool {
-        self.last_peer.is_some() && (self.is_seed || now < self.last_peer_off_until)
-    }
-
     /// Updates the isolation state. Returns whether isolation has just begun.
     pub fn detect_isolation(&mut self, cx: &GossipContext, out: &mut Effects) -> bool {
         let has_known_addresses = !self.seeds.addresses().is_empty() || cx.roster.len() > 1;
-        let isolated =
-            has_known_addresses && !self.is_last_host(cx.now) && cx.now.since(self.last_heard) >= ISOLATION_TIMEOUT;
+        let isolated = has_known_addresses && !self.is_last_host && cx.now.since(self.last_heard) >= ISOLATION_TIMEOUT;
         let has_become_isolated = isolated && !self.isolated;
 
         if has_become_isolated {
@@ -215,14 +191,6 @@ impl Discovery {
         let random_id = cx.roster.iter().nth(rng.number_below(cx.roster.len())).map(|(id, _)| id);
         addresses.extend(random_id.filter(|id| *id != cx.local_id).and_then(|id| cx.roster.socket_of(id)));
         addresses.dedup();
-
-        if !self.is_seed
-            && let Some(last_peer) = self.last_peer
-        {
-            // It comes first, because a router may report only the first of several unreachable hosts.
-            addresses.retain(|address| *address != last_peer);
-            addresses.insert(0, last_peer);
-        }
 
         for address in addresses {
             self.send_hello(cx.now, address, out);

@@ -24,11 +24,8 @@ impl Node {
 
         self.with_components(now, |components, cx, out| {
             let has_become_isolated = components.discovery.detect_isolation(cx, out);
-            // No peer lists a host that has never joined or has outlasted them all, so the mark would only delay its join.
-            if has_become_isolated
-                && components.discovery.last_heard().is_some()
-                && components.discovery.last_peer.is_none()
-            {
+            // No peer lists a host that has never joined, so the mark would only delay its first join.
+            if has_become_isolated && components.discovery.last_heard().is_some() {
                 components.local_host.set_advertises_isolation(true, out);
             }
 

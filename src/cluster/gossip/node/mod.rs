@@ -89,8 +89,7 @@ impl Node {
             NodeInput::Received { sender, queue_delay, message } => {
                 self.handle_message(now, &sender, queue_delay, message);
                 if let Some(member) = sender.member {
-                    self.components.discovery.last_peer =
-                        if self.was_last_to_leave(now, member) { self.roster.socket_of(member) } else { None };
+                    self.components.discovery.is_last_host = self.was_last_to_leave(now, member);
                 }
             }
             NodeInput::WelcomeReceived { address, session } => {
@@ -109,16 +108,12 @@ impl Node {
                 self.handle_hello_reply(now, address, session);
             }
             NodeInput::PortUnreachable { address } => self.handle_port_unreachable(now, address),
-            NodeInput::HostUnreachable { address } => self.components.discovery.record_unreachable(now, address),
             NodeInput::UndecryptableDatagram { source: from } => {
                 self.with_components(now, |components, cx, out| {
                     components.reconnector.handle_unknown_sender(cx, from, out)
                 });
             }
-            NodeInput::Seeds { addresses, is_host_listed } => {
-                self.components.discovery.is_seed = is_host_listed || addresses.is_empty();
-                self.components.discovery.set_seeds(addresses, now);
-            }
+            NodeInput::Seeds(seeds) => self.components.discovery.set_seeds(seeds, now),
             NodeInput::Reload { allowed_networks, encoded_metadata: metadata_facts, key_ids } => {
                 self.settings.allowed_networks = allowed_networks;
                 self.components.digest_sync.clear_rejected_hosts();
@@ -175,10 +170,10 @@ impl Node {
     /// the last one running, and the next tick may find it isolated.
     pub fn record_incompatible_sender(&mut self, source: IpAddr) {
         let NodeComponents { discovery, reconnector, .. } = &mut self.components;
-        if discovery.last_peer.is_some()
+        if discovery.is_last_host
             && discovery.seeds().iter().chain(reconnector.absent_addresses()).any(|peer| peer.ip() == source)
         {
-            discovery.last_peer = None;
+            discovery.is_last_host = false;
         }
     }
 
@@ -364,7 +359,6 @@ impl Node {
 
     fn handle_port_unreachable(&mut self, now: Timestamp, address: SocketAddr) {
         self.components.diagnostics.handle_port_unreachable(address);
-        self.components.discovery.record_unreachable(now, address);
         if let Some(id) = self.context(now).live_host_at(address) {
             self.with_broadcast_context(now, |relay, cx, fanout| relay.retry_with_other_relay(cx, id, fanout));
             self.components.failure_detector.handle_port_unreachable(now, id);

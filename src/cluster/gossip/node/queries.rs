@@ -123,7 +123,7 @@ impl Node {
     #[must_use]
     pub fn has_heard_no_member_since(&self, since: Timestamp) -> bool {
         self.components.discovery.is_isolated()
-            || self.components.discovery.last_peer.is_some()
+            || self.components.discovery.is_last_host
             || self.components.discovery.last_heard().is_none_or(|last_heard| last_heard < since)
     }
 
