@@ -300,9 +300,9 @@ excluded  shaky           suspect: not responding
 excluded  gone            dead: stopped reporting
 
 balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within 0 are tied.
-Tied hosts with the fewest users and pending jobs per CPU come first, and equal ones at random.
-No host counts as having fewer users per CPU than the lower quartile of those tied for best.
-Each clock step of 15% below the fastest host counts as one user per 4 CPUs. Hosts with a user for each core come last.
+Among tied hosts, those with the fewest users per CPU come first, and similar ones are ordered at random.
+A pending job counts as a user, and each clock step (a 15% slower clock) as one user per 4 CPUs.
+'man peermon-query' has the exceptions to these rules.
 --seed 1 reproduces this order.
 "
     );
@@ -333,7 +333,7 @@ fn explain_option_shows_when_core_count_is_capped() {
     let explanation = run_against(&FakeDaemon::with_hosts(hosts), "query --explain").stderr;
     for line in [
         "crowding 0.016 = (0.00 * 64/65536 + 0.00 + 1) / 64; memory 0.016 = 1 / 64.00; 65536 cores capped at 64 (8 times the median)\n",
-        "\nSo are hosts that cost more only for their size,",
+        "\nA host that costs more can also be tied if it is smaller",
     ] {
         assert!(explanation.contains(line), "{explanation}");
     }

@@ -117,15 +117,15 @@ fn describe_policy(policy: &Policy, ranking: &Ranking<'_>) -> String {
     match *policy {
         Policy::Balanced { tie_tolerance: delta } => {
             let size_note = if delta > 0.0 {
-                "\nSo are hosts that cost more only for their size, except the smallest, and much faster ones with an idle core."
+                "\nA host that costs more can also be tied if it is smaller but equally idle, or if it is much faster and has an idle core."
             } else {
                 ""
             };
             format!(
                 "balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within {delta} are tied.{size_note}\n\
-                 Tied hosts with the fewest users and pending jobs per CPU come first, and equal ones at random.\n\
-                 No host counts as having fewer users per CPU than the lower quartile of those tied for best.\n\
-                 Each clock step of 15% below the fastest host counts as one user per 4 CPUs. Hosts with a user for each core come last."
+                 Among tied hosts, those with the fewest users per CPU come first, and similar ones are ordered at random.\n\
+                 A pending job counts as a user, and each clock step (a 15% slower clock) as one user per 4 CPUs.\n\
+                 'man peermon-query' has the exceptions to these rules."
             )
         }
         Policy::Cpu { tie_tolerance: delta } => {
