@@ -30,7 +30,7 @@ start_bare_hosts() {
 
 # commands_of PAGE HEADING: the commands in that section's code blocks, one per line.
 commands_of() {
-    sed -n "/^## $2\$/,/^## /p" "$1" | awk '
+    sed -n "/^##\\? $2\$/,/^## /p" "$1" | awk '
         /^```/ { kind = substr($1, 4); next }
         kind == "console" && sub(/^\$ /, "") { print }
         kind == "sh" { printf "%s%s", $0, /&&$/ ? "" : "\n" }' | grep .
@@ -95,7 +95,7 @@ read_section() {
 
 install_as_in_readme() {
     start_bare_hosts
-    read_section README.md Installation
+    read_section README.md peermon
     grep -o 'export PATH=[^`]*' README.md | enter 'cat >>~/.profile'
 }
 

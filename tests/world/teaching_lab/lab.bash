@@ -91,9 +91,10 @@ create_lab() {
     mkdir "$WORK_DIR"
     add_name_server
     cp -R "$SOURCE/packaging/ansible/roles" "$WORK_DIR"
-    for file in ansible.cfg inventory.yml lab.yml dashboard.conf memory.conf awake.conf; do
+    for file in ansible.cfg inventory.yml lab.yml memory.conf awake.conf; do
         block "# $file" >"$WORK_DIR/$file"
     done
+    block 'peermon serve --listen' admin.md >"$WORK_DIR/dashboard.conf"
 
     for host; do
         power_on "$host"
@@ -146,8 +147,8 @@ exits() {
     same "$status" "$1"
 }
 
-# block TEXT: prints the guide's code block that contains the text.
-block() { awk -v RS='```' -v text="$1" 'NR % 2 == 0 && index($0, text)' "$SOURCE/docs/teaching-lab.md" | tail -n +2 | grep .; }
+# block TEXT [PAGE]: prints the code block that contains the text, by default from the guide.
+block() { awk -v RS='```' -v text="$1" 'NR % 2 == 0 && index($0, text)' "$SOURCE/docs/${2:-teaching-lab.md}" | tail -n +2 | grep .; }
 
 # follow TEXT: runs that block.
 follow() { admin "$(block "$1")"; }

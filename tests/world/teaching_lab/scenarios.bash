@@ -84,7 +84,7 @@ rotate_key_without_node2() {
     old=$(key_of node1)
     daemon=$(main_pid node1 peermon)
 
-    # Each step fails for node2 alone. The wrapper discards a key whose id is taken, as the guide says to.
+    # Each step fails for node2 alone. The wrapper discards a key whose id is taken, as the error's hint says to.
     exits 4 admin 'set +e
         peermon() {
             local key
@@ -92,7 +92,7 @@ rotate_key_without_node2() {
                 command peermon keygen --check both; do ((++tries < 5)) || exit; done
             echo "$key"
         }
-        '"$(block 'deploy()')"
+        '"$(block 'deploy()' admin.md)"
     same "$(grep -c 'unreachable=0 *failed=0' "$LAB_DIR/admin.log")" 6
     omits "$old" key_of node1
     same "$(main_pid node1 peermon)" "$daemon"
