@@ -7,11 +7,13 @@
 //! - `filter`: `--where` on the largest possible table.
 //! - `real`: fifty smarterSSH processes choose among sixteen real daemons.
 //! - `speed`: command times, including process start. Needs root.
+//! - `login`: a whole login to a real sshd, compared with plain ssh. Needs root.
 //! - `net`: `peermon net` on twenty hosts, each with its own sshd. Needs root.
 //!
 //! `PEERMON_BINARY` selects the executable. Exits 1 if a limit is exceeded.
 #![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a benchmark")]
 
+mod login;
 #[allow(dead_code, reason = "shared with the tests")]
 #[path = "../../tests/world/machine.rs"]
 mod machine;
@@ -40,11 +42,12 @@ use support::{command, fake_daemon, rows, skip};
 type Part = (&'static str, fn() -> bool);
 
 fn main() -> ExitCode {
-    let parts: [Part; 5] = [
+    let parts: [Part; 6] = [
         ("rank", time_ranking),
         ("filter", time_filter),
         ("real", real::measure_login_spread),
         ("speed", speed::time_commands),
+        ("login", login::time_logins),
         ("net", net::time_net_commands),
     ];
     let selected = selection::selected_parts(parts.iter().map(|(name, _)| *name));

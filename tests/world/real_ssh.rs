@@ -309,23 +309,36 @@ fn sshd_sees_no_aborted_connections() {
 #[test]
 fn no_helper_process_remains_during_session() {
     let Some(lab) = Lab::new() else { return };
-    lab.stdout_of("smarterSSH -- 'echo in; exec sleep 10' >/tmp/in 2>&1 & until grep -q in /tmp/in 2>/dev/null; do sleep 0.02; done");
+    lab.stdout_of("smarterSSH -- 'echo in; exec sleep 50' >/tmp/in 2>&1 & until grep -q in /tmp/in 2>/dev/null; do sleep 0.02; done");
     let line = "for stat in /proc/[0-9]*/stat; do read pid name state parent rest <$stat && echo $parent $state $pid $name; done 2>/dev/null; true";
     let processes = lab.stdout_of(line);
     let ssh = processes.lines().find_map(|line| line.strip_suffix(" (ssh)")?.rsplit(' ').next());
     let ssh = ssh.unwrap_or_else(|| panic!("no ssh: {processes}"));
     let children: Vec<&str> = processes.lines().filter(|line| line.starts_with(&format!("{ssh} "))).collect();
     assert_eq!(children, Vec::<&str>::new());
-    // The helper that held the connection has exited. Nothing reaps it on this machine.
+    // The helper that held the connection exits after the login. Nothing reaps it on this machine.
     let list_helpers =
         "for cmdline in /proc/[0-9]*/cmdline; do tr '\\0' ' ' <$cmdline | grep ssh-config; done 2>/dev/null; true";
-    let helpers: Vec<String> = lab
-        .stdout_of(list_helpers)
-        .lines()
-        .filter(|line| !line.starts_with("ssh ") && !line.contains("grep"))
-        .map(str::to_owned)
-        .collect();
-    assert_eq!(helpers, Vec::<String>::new());
+    eventually(|| {
+        let processes = lab.stdout_of(list_helpers);
+        let is_helper = |line: &str| !line.starts_with("ssh ") && !line.contains("grep");
+        ensure(!processes.lines().any(is_helper), &processes)
+    });
+    assert_eq!(lab.stdout_of("pgrep -cx sleep"), "1\n", "the session has ended");
+}
+
+#[test]
+fn helper_holds_none_of_the_callers_files() {
+    let Some(lab) = Lab::new() else { return };
+    // This ssh never takes the connection, so the helper stays.
+    let ssh = r#"#!/bin/sh\n[ "$1" != -G ] || exec /usr/bin/ssh "$@"\n"#;
+    lab.stdout_of(&format!("printf '{ssh}' >/mnt/ssh && chmod +x /mnt/ssh"));
+    lab.stdout_of("PEERMON_SSH=/mnt/ssh smarterSSH -- true </etc/passwd >/tmp/caller.out 2>&1 7>/tmp/caller.lock");
+    eventually(|| {
+        let files = lab.shell("readlink /proc/$(pgrep -f 'ssh-config kee[p]$')/fd/*").stdout;
+        let is_own_file = |file: &str| file == "/dev/null" || file.starts_with("socket:");
+        ensure(!files.is_empty() && files.lines().all(is_own_file), &files)
+    });
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::ffi::OsString;
-use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::{env, io};
 
@@ -20,7 +19,6 @@ use crate::launch::ssh::command::SshCommand;
 use crate::launch::ssh::effective::EffectiveConfig;
 use crate::launch::ssh::reuse::{self, PooledConnection};
 use crate::launch::ssh::unattended::{AGENT_VAR, SshAgentState};
-use crate::os::net::quick_ack;
 use crate::os::process::background;
 
 /// How one job reaches its supervisor.
@@ -76,8 +74,6 @@ pub(super) struct SshTransport {
     config: EffectiveConfig,
     /// Taken by the session.
     pooled_connection: Cell<Option<PooledConnection>>,
-    /// Taken when the login starts.
-    probed_socket: Cell<Option<TcpStream>>,
     /// Whether ssh may ask for a password or about a host key.
     may_prompt: bool,
     shares_connection: bool,
@@ -90,7 +86,7 @@ pub(super) struct SshTransport {
 impl SshTransport {
     /// Adapts `connection` to a job. `forwards` are the values of `-L`, and `has_concurrent_logins` says that other logins are starting too.
     pub fn new(connection: SshConnection, forwards: &[OsString], has_concurrent_logins: bool) -> Self {
-        let SshConnection { command: ssh, config, pooled: pooled_connection, probed_socket, .. } = connection;
+        let SshConnection { command: ssh, config, pooled: pooled_connection, .. } = connection;
         let config = config.unwrap_or_else(|| ssh.effective_config());
 
         // ssh's own keep-alive would end the job during an outage that `lost_after` allows.
@@ -145,7 +141,6 @@ impl SshTransport {
             user: config.user.clone(),
             config,
             pooled_connection: Cell::new(pooled_connection),
-            probed_socket: Cell::new(probed_socket),
         }
     }
 
@@ -185,9 +180,6 @@ impl SshTransport {
         let child = command.spawn();
         previous_mask.thread_set_mask()?;
 
-        if let Some(socket) = self.probed_socket.take() {
-            quick_ack::acknowledge_during_login(socket);
-        }
         Ok(Session::from_ssh_process(child?, slot))
     }
 }

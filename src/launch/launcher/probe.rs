@@ -2,7 +2,6 @@
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
-use std::net::TcpStream;
 
 use super::Launcher;
 use crate::cli::exit::Failure;
@@ -40,8 +39,6 @@ pub(crate) struct SshConnection {
     /// ssh's configuration for the host, if it is known.
     pub config: Option<EffectiveConfig>,
     pub pooled: Option<PooledConnection>,
-    /// A second descriptor of the connection that ssh will take over from the probe.
-    pub probed_socket: Option<TcpStream>,
 }
 
 impl Launcher<'_> {
@@ -118,18 +115,15 @@ impl Launcher<'_> {
         let route = routes[chosen].take().expect("the chosen host was probed");
         // If the handover fails, ssh opens its own connection.
         let socket_passer = outcome.connection.zip(socket_passer.into_inner().and_then(Result::ok));
-        let (options, probed_socket) = socket_passer
-            .and_then(|(socket, passer)| {
-                let options = passer.send_connection(&socket, route.keep_alive);
-                ignore_error("hand the connection to ssh", options.as_ref());
-                Some((options.ok()?, socket))
-            })
-            .unzip();
+        let options = socket_passer.and_then(|(socket, passer)| {
+            let options = passer.send_connection(&socket, route.keep_alive);
+            ignore_error("hand the connection to ssh", options.as_ref());
+            options.ok()
+        });
 
         let mut ssh = self.build_ssh_connection(&self.login, candidates[chosen], route);
         ssh.command = ssh.command.with_options(options.as_ref().map_or(&[], |options| &options[..]));
         ssh.pooled = pooled.remove(&chosen);
-        ssh.probed_socket = probed_socket;
         Ok(Destination { host: candidates[chosen].clone(), ssh: Some(ssh) })
     }
 
@@ -208,6 +202,6 @@ impl Launcher<'_> {
         }
 
         let command = SshCommand::for_route(login, &route);
-        SshConnection { command, is_name_trusted, config: route.config, pooled: None, probed_socket: None }
+        SshConnection { command, is_name_trusted, config: route.config, pooled: None }
     }
 }

@@ -15,8 +15,9 @@ use socket2::SockRef;
 
 use super::alias::ssh_safe_path;
 use crate::cli::exit::{Exit, Failure};
-use crate::os::net::handover;
 use crate::os::net::probe::{self, ProbeTarget};
+use crate::os::net::{handover, quick_ack};
+use crate::os::process::background;
 
 /// Shells that read no startup file with `-c`, and so print nothing.
 const SHELLS_WITHOUT_STARTUP_OUTPUT: [&str; 10] =
@@ -143,11 +144,16 @@ fn run_as_proxy_command(shell: &Path, command: &str) -> Option<String> {
     (read_result.is_ok() && status.success()).then_some(output)
 }
 
-/// `peermon ssh-config keep`: keeps a connection open until ssh takes it.
+/// `peermon ssh-config keep`: keeps a connection open until ssh takes it, and then speeds up the login.
 pub(crate) fn run_socket_passing_helper() -> Result<Exit, Failure> {
+    // This process may outlive a short command, so it must not hold the caller's pipes or locks.
+    background::close_inherited_files();
+
     // There is no stderr here. After a failure, `take` opens a new connection.
     let result = io::stdout().as_fd().try_clone_to_owned().and_then(handover::relay_connection_descriptor);
-    Ok(if result.is_ok() { Exit::Success } else { Exit::Failed })
+    let Ok(connection) = result else { return Ok(Exit::Failed) };
+    quick_ack::acknowledge_during_login(connection);
+    Ok(Exit::Success)
 }
 
 /// `peermon ssh-config take`: passes the named connection, or a new one, to ssh.

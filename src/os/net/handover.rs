@@ -3,15 +3,15 @@
 //! with a random name and serves only its own user. Descriptors are passed with SCM_RIGHTS (unix(7)).
 
 use std::io::{self, IoSlice, IoSliceMut};
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
 use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::socket::{
-    ControlMessage, ControlMessageOwned, MsgFlags, UnixAddr, getsockopt, recvmsg, sendmsg, sockopt,
-};
+use nix::sys::socket::{ControlMessage, MsgFlags, UnixAddr, getsockopt, sendmsg, sockopt};
+use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 
 use crate::os::entropy;
 use crate::os::process::privileges;
@@ -43,16 +43,17 @@ impl SocketPassingHelper {
 
     /// Passes `connection` to the keeper. Otherwise the keeper exits when this value is dropped.
     pub fn send_connection(&self, connection: BorrowedFd<'_>) -> io::Result<()> {
-        send_descriptor(self.stream.as_fd(), connection.as_raw_fd())
+        send_descriptor(self.stream.as_fd(), connection)
     }
 }
 
-/// Receives a connection on `listener` and holds it until it is taken.
-pub fn relay_connection_descriptor(listener: OwnedFd) -> io::Result<()> {
+/// Receives a connection on `listener` and holds it until it is taken. Returns the keeper's own descriptor of it.
+pub fn relay_connection_descriptor(listener: OwnedFd) -> io::Result<OwnedFd> {
     let listener = UnixListener::from(listener);
     listener.set_nonblocking(true)?;
     let descriptor = receive_descriptor(accept(&listener)?.as_fd())?;
-    send_descriptor(accept(&listener)?.as_fd(), descriptor)
+    send_descriptor(accept(&listener)?.as_fd(), descriptor.as_fd())?;
+    Ok(descriptor)
 }
 
 /// Fetches the connection from the named keeper and passes it on through the socket `destination`.
@@ -61,12 +62,12 @@ pub fn forward_connection_from_helper(name: &str, destination: BorrowedFd<'_>) -
     if !is_peer_current_user(&helper)? {
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, "the socket belongs to another user"));
     }
-    send_descriptor(destination, receive_descriptor(helper.as_fd())?)
+    send_descriptor(destination, receive_descriptor(helper.as_fd())?.as_fd())
 }
 
 /// Passes `connection` on through the socket `destination`.
 pub fn forward_connection(connection: BorrowedFd<'_>, destination: BorrowedFd<'_>) -> io::Result<()> {
-    send_descriptor(destination, connection.as_raw_fd())
+    send_descriptor(destination, connection)
 }
 
 fn socket_address(name: &str) -> io::Result<SocketAddr> {
@@ -100,23 +101,21 @@ fn accept(listener: &UnixListener) -> io::Result<UnixStream> {
 }
 
 /// Sends one byte with `descriptor`, as ssh expects from a ProxyCommand.
-fn send_descriptor(socket: BorrowedFd<'_>, descriptor: RawFd) -> io::Result<()> {
-    let descriptors = [descriptor];
+fn send_descriptor(socket: BorrowedFd<'_>, descriptor: BorrowedFd<'_>) -> io::Result<()> {
+    let descriptors = [descriptor.as_raw_fd()];
     let control = [ControlMessage::ScmRights(&descriptors)];
     sendmsg::<UnixAddr>(socket.as_raw_fd(), &[IoSlice::new(&[0])], &control, MsgFlags::MSG_NOSIGNAL, None)?;
     Ok(())
 }
 
-/// Receives one byte and its descriptor, which stays open until this short-lived process exits.
-fn receive_descriptor(socket: BorrowedFd<'_>) -> io::Result<RawFd> {
-    let mut byte = [0];
-    let mut byte = [IoSliceMut::new(&mut byte)];
-    let mut control_buffer = nix::cmsg_space!([RawFd; 1]);
-    let message =
-        recvmsg::<UnixAddr>(socket.as_raw_fd(), &mut byte, Some(&mut control_buffer), MsgFlags::MSG_CMSG_CLOEXEC)?;
+/// Receives one byte and its descriptor.
+fn receive_descriptor(socket: BorrowedFd<'_>) -> io::Result<OwnedFd> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut control = RecvAncillaryBuffer::new(&mut space);
+    recvmsg(socket, &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::CMSG_CLOEXEC)?;
 
-    let descriptor = message.cmsgs()?.find_map(|control| match control {
-        ControlMessageOwned::ScmRights(descriptors) => descriptors.first().copied(),
+    let descriptor = control.drain().find_map(|message| match message {
+        RecvAncillaryMessage::ScmRights(mut descriptors) => descriptors.next(),
         _ => None,
     });
     descriptor.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
@@ -141,10 +140,7 @@ mod tests {
         let (destination, receiver) = UnixStream::pair().unwrap();
         forward_connection_from_helper(&handle.name, destination.as_fd()).unwrap();
         helper.join().unwrap().unwrap();
-        let received_fd = receive_descriptor(receiver.as_fd()).unwrap();
-        let path = format!("/proc/self/fd/{received_fd}");
-        assert!(std::fs::read_link(path).unwrap().to_string_lossy().starts_with("socket:"));
-        nix::sys::socket::send(received_fd, b"hello", MsgFlags::empty()).unwrap();
+        TcpStream::from(receive_descriptor(receiver.as_fd()).unwrap()).write_all(b"hello").unwrap();
         let mut received = [0; 5];
         server.accept().unwrap().0.read_exact(&mut received).unwrap();
         assert_eq!(&received, b"hello");

@@ -3,34 +3,36 @@
 //! sshd sets `TCP_NODELAY` only once a session has started. Until then it holds back a reply while its previous message is
 //! unacknowledged, and the client's kernel delays that acknowledgement by 40 ms. `TCP_QUICKACK` sends it, but does not last.
 
-use std::net::TcpStream;
-use std::thread;
+use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
+use nix::libc::POLLRDHUP;
+use nix::poll::{PollFd, PollFlags, poll};
 use socket2::SockRef;
 
 use crate::os::clock;
 
-const INTERVAL: Duration = Duration::from_millis(4);
+const INTERVAL_MILLIS: u8 = 4;
 
-/// The delay does not matter to a login that takes longer. The connection cannot close before this time has passed.
+/// The delay does not matter to a login that takes longer. Until then, only the server can close the connection.
 const DURATION: Duration = Duration::from_secs(1);
 
-/// Acknowledges received data promptly, on a new thread, for about as long as a login takes. Then it drops `connection`.
-pub(crate) fn acknowledge_during_login(connection: TcpStream) {
+/// Acknowledges received data promptly for about as long as a login takes, or until the server closes `connection`.
+pub(crate) fn acknowledge_during_login(connection: OwnedFd) {
     let deadline = clock::now().after(DURATION);
-    // Without the thread, the login is only slower.
-    let _ = thread::Builder::new().spawn(move || {
-        while clock::now() < deadline && SockRef::from(&connection).set_tcp_quickack(true).is_ok() {
-            thread::sleep(INTERVAL);
+    let mut closed = [PollFd::new(connection.as_fd(), PollFlags::from_bits_retain(POLLRDHUP))];
+    while clock::now() < deadline && SockRef::from(&connection).set_tcp_quickack(true).is_ok() {
+        if poll(&mut closed, INTERVAL_MILLIS) != Ok(0) {
+            return;
         }
-    });
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use std::io::{Read, Write};
-    use std::net::TcpListener;
+    use std::net::{TcpListener, TcpStream};
+    use std::thread;
 
     use super::*;
 
@@ -39,7 +41,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (mut server, _) = listener.accept().unwrap();
-        acknowledge_during_login(client.try_clone().unwrap());
+        let connection = client.try_clone().unwrap().into();
+        thread::spawn(|| acknowledge_during_login(connection));
         server.write_all(b"SSH").unwrap();
         let mut banner = [0; 3];
         client.read_exact(&mut banner).unwrap();
