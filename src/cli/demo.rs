@@ -44,7 +44,7 @@ pub(crate) const HIDDEN_GPU_VARS: [(&str, &str); 4] = [
 /// A command says only once that it uses a demo.
 static NOTICE_ONCE: Once = Once::new();
 
-/// Omits the notice about the demo, because the parent process has printed it.
+/// Omits the notice about the demo, as when the parent process has printed it.
 pub(crate) fn suppress_notice() {
     NOTICE_ONCE.call_once(|| {});
 }

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::cli::console::Console;
+use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::{HostQuery, HostTableReply, report_job_placements};
 use crate::cli::render::hostfile::{self, HostfileFormat};
@@ -72,7 +73,10 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     // Name.
     let login = LoginSettings::new(&query.settings, SshOptions::default());
     let mut logins = PlainLogins::new(&login);
-    let entries = names::hostfile_entries(&hosts, &table, format, host_naming(args), args, &mut logins, console)?;
+    // The demo's names never resolve.
+    let explains_addresses = args.verbose && !demo::is_demo(&query.daemon);
+    let naming = host_naming(args);
+    let entries = names::hostfile_entries(&hosts, &table, format, naming, explains_addresses, &mut logins, console)?;
 
     // Write.
     warn_if_slots_are_hyperthreads(&chosen, job.slots, format, console);

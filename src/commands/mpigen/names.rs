@@ -5,7 +5,6 @@ use std::path::Path;
 
 use nix::unistd::gethostname;
 
-use super::args::MpigenArgs;
 use super::{LOOKUP_TIMEOUT, list_names};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
@@ -25,7 +24,7 @@ pub(super) fn hostfile_entries(
     table: &HostTable,
     format: HostfileFormat,
     naming: HostNamingMode,
-    args: &MpigenArgs,
+    explains_addresses: bool,
     logins: &mut PlainLogins<'_>,
     console: &Console,
 ) -> Result<Vec<String>, Failure> {
@@ -70,7 +69,7 @@ pub(super) fn hostfile_entries(
                     LOOKUP_TIMEOUT.as_millis()
                 ));
             }
-            _ if args.verbose => console.info(format_args!("using addresses for {names} ({problem})")),
+            _ if explains_addresses => console.info(format_args!("using addresses for {names} ({problem})")),
             _ => {}
         }
     }

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::{env, process, thread};
 
 use crate::cli::console::Console;
+use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::values::WaitTime;
 use crate::jobs::lookup::attempts::{AttemptWatcher, describe_retry};
@@ -36,6 +37,8 @@ pub fn run(args: &WaitArgs, console: &Console) -> Result<Exit, Failure> {
 
 fn wait(args: &WaitArgs, console: &Console) -> Result<i32, Failure> {
     let started = clock::now();
+    // This command shows no hosts.
+    demo::suppress_notice();
     let session = JobSession::open(&args.client, console)?;
     session.resume_stalled_jobs();
 

@@ -4,6 +4,7 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use super::Launcher;
+use crate::cli::demo;
 use crate::cli::exit::Failure;
 use crate::cli::ignore_error;
 use crate::launch::local::{self, Access};
@@ -79,10 +80,8 @@ impl Launcher<'_> {
             {
                 route.probe_addresses = Err(reason.clone());
             }
-            if self.options.verbose
-                && let Err(reason) = &route.probe_addresses
-            {
-                console.info(format_args!("no probe: {reason}"));
+            if let Err(reason) = &route.probe_addresses {
+                self.explain_missing_probe(reason);
             }
             match &route.probe_addresses {
                 Ok(addresses) => {
@@ -130,9 +129,9 @@ impl Launcher<'_> {
     /// Returns the ssh command for `host` without contacting it.
     pub fn plan_command(&self, host: &HostView) -> SshCommand {
         let route = self.route(&self.login, host);
-        if self.should_probe() && self.options.verbose {
+        if self.should_probe() {
             let reason = route.probe_addresses.as_ref().err().map_or("--print does not connect", String::as_str);
-            self.console.info(format_args!("no probe: {reason}"));
+            self.explain_missing_probe(reason);
         }
         self.build_ssh_connection(&self.login, host, route).command
     }
@@ -151,6 +150,13 @@ impl Launcher<'_> {
 
         let route = self.route(&login, host);
         Destination { host: host.clone(), ssh: Some(self.build_ssh_connection(&login, host, route)) }
+    }
+
+    /// The demo's hosts have no sshd to probe.
+    fn explain_missing_probe(&self, reason: &str) {
+        if self.options.verbose && !demo::is_demo(&self.query.daemon) {
+            self.console.info(format_args!("no probe: {reason}"));
+        }
     }
 
     fn should_probe(&self) -> bool {
