@@ -56,8 +56,23 @@ impl Panel {
     }
 }
 
+/// Where the panels are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Place {
+    BelowTable,
+    /// The text of the details lists the consumers, so they get no panel.
+    AboveDetails,
+}
+
 /// If room is short, the warnings come first, then the charts.
-pub(super) fn draw(host: &HostView, extras: Option<&HostExtras>, mut area: Rect, theme: Theme, buffer: &mut Buffer) {
+pub(super) fn draw(
+    host: &HostView,
+    extras: Option<&HostExtras>,
+    place: Place,
+    mut area: Rect,
+    theme: Theme,
+    buffer: &mut Buffer,
+) {
     let warnings = warning_panel(host, text_width(area), theme);
     if !warnings.lines.is_empty() {
         let height = warnings.height();
@@ -71,7 +86,11 @@ pub(super) fn draw(host: &HostView, extras: Option<&HostExtras>, mut area: Rect,
 
     // The last readings of a host that is down would look current.
     if host.state.is_available() && area.height > 2 * HEIGHT_MIN {
-        let panels = usage_panels(host, extras.map_or("", |extras| &extras.notes), area, theme);
+        let panels = match place {
+            Place::BelowTable => usage_panels(host, extras.map_or("", |extras| &extras.notes), area, theme),
+            Place::AboveDetails if gpus::rows(host).is_empty() => Vec::new(),
+            Place::AboveDetails => vec![(gpu_panel(host, text_width(area), theme), area)],
+        };
         let height = panels.iter().map(|(panel, _)| panel.height()).max().unwrap_or(0);
         let height = height.min(area.height - HEIGHT_MIN - 1);
         area.height -= height;

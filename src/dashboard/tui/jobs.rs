@@ -23,6 +23,9 @@ const SCREEN_TO_TOTALS_HEIGHT_RATIO: usize = 3;
 /// The columns by which Left and Right move the jobs.
 const HORIZONTAL_SCROLL_STEP: usize = 20;
 
+/// The edge of the window hides a column of which it would show at most this much.
+const PARTIAL_COLUMN_WIDTH_MAX: usize = 10;
+
 /// Aligns a reason with the name of its job.
 const REASON_INDENT: &str = "          ";
 
@@ -42,6 +45,8 @@ pub(crate) struct JobsView {
     /// The typed filter, the number of host filters and the width for which the text was made.
     last_rendered_filters: Option<(String, usize, usize)>,
     first_row: usize,
+    /// Until then, the view keeps the first waiting job in sight.
+    has_scrolled: bool,
     first_column: usize,
     page_height: usize,
 }
@@ -66,9 +71,19 @@ impl JobsView {
             KeyCode::Left => self.first_column = self.first_column.saturating_sub(HORIZONTAL_SCROLL_STEP),
             KeyCode::Right => self.first_column += HORIZONTAL_SCROLL_STEP,
             _ => {
-                self.first_row = self.first_row.saturating_add_signed(scroll_delta(key, self.page_height).unwrap_or(0))
+                self.first_row = self.first_row.saturating_add_signed(scroll_delta(key, self.page_height).unwrap_or(0));
+                self.has_scrolled |= scroll_delta(key, self.page_height).is_some();
             }
         }
+    }
+
+    /// The visible part of the list, unless all of it fits.
+    pub(super) fn position_text(&self) -> Option<String> {
+        let line_count = self.job_waiting_flags.len();
+        if line_count <= self.page_height {
+            return None;
+        }
+        Some(format!("lines {}-{} of {line_count}", self.first_row + 1, self.first_row + self.page_height))
     }
 
     /// The whole view as text.
@@ -85,6 +100,7 @@ impl JobsView {
         let height = usize::from(area.height);
         self.first_column = self.first_column.min(self.table_width.saturating_sub(width));
         let first_column = self.first_column;
+        let visible_width = self.width_of_whole_columns(width);
 
         let plain = Style::new();
         let bold = Style::new().add_modifier(Modifier::BOLD);
@@ -99,20 +115,34 @@ impl JobsView {
             lines.extend([("", plain), (heading.as_str(), bold)]);
             lines.extend(totals.iter().map(|line| (line.as_str(), plain)));
             lines.push((if totals_pane_height < self.totals.len() { &more_users_text } else { "" }, plain));
-            lines.push((skip_chars(jobs_heading, first_column), bold));
+            lines.push((visible_part(jobs_heading, first_column, visible_width), bold));
         }
 
         self.page_height = height.saturating_sub(lines.len());
+        if !self.has_scrolled {
+            let first_waiting = self.job_waiting_flags.iter().position(|is_waiting| *is_waiting).unwrap_or(0);
+            self.first_row = if first_waiting < self.page_height { 0 } else { first_waiting - self.page_height / 3 };
+        }
         self.first_row = self.first_row.min(self.job_waiting_flags.len().saturating_sub(self.page_height));
         let rows = self.jobs.iter().skip(1).zip(&self.job_waiting_flags).skip(self.first_row).take(self.page_height);
         let waiting = theme.foreground(CYAN);
-        lines.extend(
-            rows.map(|(line, is_waiting)| (skip_chars(line, first_column), if *is_waiting { waiting } else { plain })),
-        );
+        for (line, is_waiting) in rows {
+            let line_width = if line.starts_with(REASON_INDENT) { width } else { visible_width };
+            lines.push((visible_part(line, first_column, line_width), if *is_waiting { waiting } else { plain }));
+        }
 
         for (y, (text, style)) in (area.y..area.bottom()).zip(lines) {
             draw_text(buffer, area.x, y, text, width, style);
         }
+    }
+
+    /// How much of `width` the jobs can use without ending in a fragment of a column.
+    fn width_of_whole_columns(&self, width: usize) -> usize {
+        let is_between_columns = |width: &usize| {
+            let mut jobs = self.jobs.iter().filter(|line| !line.starts_with(REASON_INDENT));
+            jobs.all(|line| visible_part(line, self.first_column + width, 2).trim().is_empty())
+        };
+        (width.saturating_sub(PARTIAL_COLUMN_WIDTH_MAX)..=width).rfind(is_between_columns).unwrap_or(width)
     }
 
     /// Makes the text if the data or the filters have changed. Host filters select among the running jobs only.
@@ -181,6 +211,11 @@ impl JobsView {
 
 fn widest_line(lines: &[String]) -> usize {
     lines.iter().map(|line| line.chars().count()).max().unwrap_or(0)
+}
+
+fn visible_part(line: &str, first_column: usize, width: usize) -> &str {
+    let rest = skip_chars(line, first_column);
+    &rest[..rest.len() - skip_chars(rest, width).len()]
 }
 
 fn skip_chars(line: &str, count: usize) -> &str {

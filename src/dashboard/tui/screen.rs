@@ -7,7 +7,7 @@ use ratatui::style::{Modifier, Style};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::Widget;
 
-use super::host_pane::{self, HostExtras};
+use super::host_pane::{self, HostExtras, Place};
 use super::jobs::JobsView;
 use super::listing::{Listing, SortKey, View};
 use super::pager::{Pager, scroll_delta, wrap_text};
@@ -345,7 +345,7 @@ impl Screen {
 
         let mut panels =
             Buffer::empty(Rect::new(0, 0, window.width, (window.height / 3 * 2).max(host_pane::HEIGHT_MIN)));
-        host_pane::draw(host, self.focused_extras(), panels.area, self.theme, &mut panels);
+        host_pane::draw(host, self.focused_extras(), Place::AboveDetails, panels.area, self.theme, &mut panels);
         self.theme.replace_unsupported_symbols(&mut panels);
         panels
     }
@@ -369,7 +369,7 @@ impl Screen {
             && let Some(host) = self.listing.selected_host()
         {
             let pane = Rect { y: table_area.bottom(), height: spare_height as u16, ..body };
-            host_pane::draw(host, self.focused_extras(), pane, self.theme, buffer);
+            host_pane::draw(host, self.focused_extras(), Place::BelowTable, pane, self.theme, buffer);
         }
 
         let lists_keys = matches!(self.mode, InputMode::Table) && self.status_message.is_empty();
@@ -400,7 +400,12 @@ impl Screen {
             block.render(area, buffer);
         }
         if self.listing.view == View::Jobs {
-            return self.jobs.draw(&self.listing, inner, self.theme, buffer);
+            self.jobs.draw(&self.listing, inner, self.theme, buffer);
+            if has_frame && let Some(text) = self.jobs.position_text() {
+                let border = Rect { y: inner.bottom(), height: 1, ..inner };
+                title(&text, FAINT).right_aligned().render(border, buffer);
+            }
+            return;
         }
 
         // The row above the cursor stays visible, because it may be a group heading.
