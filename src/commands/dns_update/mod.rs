@@ -23,9 +23,7 @@ use crate::config::paths::{DaemonPaths, DaemonScope, RuntimeDirs};
 use crate::config::seeds::HostAddress;
 use crate::config::values::{Count, Percent, Port, Timeout, Ttl};
 use crate::config::{AllowedFileTypes, valid_ips};
-use crate::dns::{
-    AddressChange, AddressRecordSets, DnsClient, DnsError, NameError, OwnerName, Server, Zone, nsupdate_script,
-};
+use crate::dns::{AddressChange, AddressRecordSets, DnsClient, DnsError, NameError, OwnerName, Server, TsigKey, Zone};
 use crate::model::{HostView, NetworkList, is_advertisable};
 use crate::os::entropy;
 use crate::os::fs::lock::{self, Lock};
@@ -65,50 +63,66 @@ struct DnsUpdateOptions {
     host_selection: DnsSelection,
     server: Server,
     timeout: Duration,
-    dry_run: bool,
 }
 
-/// Ranks the hosts and updates the name.
+/// Updates the name, or previews the update.
 pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
     let mut query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     if !matches!(query.policy(), Policy::Balanced { .. }) {
         // Without the user counts, the fastest hosts would never leave the name.
         query.ignore_clocks();
     }
-    let settings = &query.settings;
-    let mut options = DnsUpdateOptions::from_args(&args, settings)?;
-    if !options.dry_run && demo::is_demo(&query.daemon) {
+    query.min = query.min.or(query.settings.files.dns.min);
+    let options = DnsUpdateOptions::from_args(&args, &query.settings)?;
+
+    if args.dry_run { preview::run(&args, options, &query, console) } else { update(&args, options, &query, console) }
+}
+
+fn update(
+    args: &DnsUpdateArgs,
+    mut options: DnsUpdateOptions,
+    query: &HostQuery,
+    console: &Console,
+) -> Result<Exit, Failure> {
+    if demo::is_demo(&query.daemon) {
         let message = "the demo's simulated hosts cannot be published";
         return Err(Failure::new(Exit::NoEligibleHost, message, "add --dry-run to see the records"));
     }
 
-    let key = key::load_tsig_key(&args, settings)?;
-    let _lock = if options.dry_run {
-        None
-    } else {
-        match try_lock_dns_name(&options.owner, settings) {
-            Ok(Some(lock)) => Some(lock),
-            Ok(None) => {
-                console.info(format_args!("another run is updating {}; nothing to do", options.owner));
-                return Ok(Exit::Success);
-            }
-            Err(error) => {
-                console.warn(format_args!("continuing without a lock: {error}"));
-                None
-            }
+    let key = key::load_tsig_key(args, &query.settings)?;
+    let _lock = match try_lock_dns_name(&options.owner, &query.settings) {
+        Ok(Some(lock)) => Some(lock),
+        Ok(None) => {
+            console.info(format_args!("another run is updating {}; nothing to do", options.owner));
+            return Ok(Exit::Success);
+        }
+        Err(error) => {
+            console.warn(format_args!("continuing without a lock: {error}"));
+            None
         }
     };
 
-    query.min = query.min.or(settings.files.dns.min);
     let table = query.fetch_and_print_warnings(console)?.table;
-    if options.dry_run && preview::is_loopback_network(&table) {
-        return preview::run_on_loopback(&options, &query, &table, console);
-    }
+    let ranking = rank_publishable_hosts(&mut options, query, &table, console)?;
+    check_enough_hosts(&options, query, &ranking, &table)?;
 
-    let mut ranking = query.rank(&table);
-    if args.only_network.is_empty() {
+    let mut dns_client = options.dns_client(key)?;
+    let records = dns_client.read_addresses(&options.owner).map_err(|error| lookup_failure(&error, &options.owner))?;
+    update_dns_records(&options, query.policy(), &table, &ranking, records, &mut dns_client, console)
+}
+
+/// Ranks the hosts that can be published, and fails if the table is unreliable. Without `--only-network`, it also
+/// limits `options` to the lab's networks.
+fn rank_publishable_hosts<'a>(
+    options: &mut DnsUpdateOptions,
+    query: &HostQuery,
+    table: &'a HostTable,
+    console: &Console,
+) -> Result<Ranking<'a>, Failure> {
+    let mut ranking = query.rank(table);
+    if options.host_selection.networks.is_empty() {
         // Hosts report their own addresses, which could point outside the lab.
-        let networks = known_networks(settings, console);
+        let networks = known_networks(&query.settings, console);
         ranking.exclude(&ExclusionReason::OtherNetwork, |host| {
             is_advertisable(host.address) && !networks.accepts(host.address)
         });
@@ -116,86 +130,28 @@ pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
     }
     options.host_selection.exclude_unpublishable_hosts(&mut ranking);
     options.host_selection.reorder(query.policy(), &mut ranking);
-    explain(&query, &ranking, console);
+    explain(query, &ranking, console);
 
-    let health = daemon_health(&table);
-    if let Some(problem) = health.unreliable_table_reason(&ranking.eligible)
-        && !is_lone_collector(&table)
+    if let Some(problem) = daemon_health(table).unreliable_table_reason(&ranking.eligible)
+        && !is_lone_collector(table)
     {
         return Err(unreliable_table_error(problem));
     }
-    check_enough_hosts(&options, &query, &ranking, &table, console)?;
-
-    let is_server_configured = args.server.is_some() || settings.files.dns.server.is_some() || key.is_some();
-    let mut dns_client = DnsClient::new(&options.server, key, options.timeout, entropy::random_u64())
-        .map_err(|error| dns_failure(&error))?;
-    let mut caveat = None;
-    let current_records = match dns_client.read_addresses(&options.owner) {
-        Ok(records) => {
-            if options.dry_run {
-                check_zone(&options.owner, &mut dns_client, console)?;
-            }
-            records
-        }
-        Err(error) if options.dry_run && is_name_server_missing(&error, is_server_configured) => {
-            caveat = Some(format!("could not check the zone or its current records: {error}; see --server"));
-            AddressRecordSets::default()
-        }
-        Err(error) => return Err(lookup_failure(&error, &options.owner)),
-    };
-    if options.dry_run
-        && let Err(problem) = health.check_knows_published(&table.hosts, &current_records.addresses)
-    {
-        caveat = Some(format!("hosts may be missing: {problem}"));
-    }
-    let Some(caveat) = caveat else {
-        return update_dns_records(
-            &options,
-            query.policy(),
-            &table,
-            &ranking,
-            current_records,
-            &mut dns_client,
-            console,
-        );
-    };
-
-    console.warn(caveat);
-    let mut records = Vec::new();
-    for ranked in options.host_selection.choose(query.policy(), &ranking.eligible, &current_records.addresses) {
-        records.extend(options.host_selection.addresses(ranked.host).into_iter().map(|address| (ranked.host, address)));
-    }
-    preview::print(&options, &records, &ranking, console)
+    Ok(ranking)
 }
 
 fn explain(query: &HostQuery, ranking: &Ranking<'_>, console: &Console) {
     console.print_stderr(&query.explanation(ranking, HostNamingMode::Addresses));
 }
 
-/// Fails if too few hosts can be published. A dry run then names the others.
+/// Fails if too few hosts can be published.
 fn check_enough_hosts(
     options: &DnsUpdateOptions,
     query: &HostQuery,
     ranking: &Ranking<'_>,
     table: &HostTable,
-    console: &Console,
 ) -> Result<(), Failure> {
-    let result = query.check_enough_hosts(ranking, table, Some(options.host_selection.count));
-    if result.is_err() && options.dry_run {
-        preview::report_ineligible_hosts(ranking, console);
-    }
-    result
-}
-
-/// Whether a failed query shows that the zone has no server there. The default address may belong to a mere resolver.
-fn is_name_server_missing(error: &DnsError, is_server_configured: bool) -> bool {
-    match error {
-        DnsError::NoAnswer { .. } => true,
-        DnsError::NotAuthoritative { .. } | DnsError::Refused { .. } | DnsError::ServerFailed { .. } => {
-            !is_server_configured
-        }
-        _ => false,
-    }
+    query.check_enough_hosts(ranking, table, Some(options.host_selection.count))
 }
 
 /// Fails if the server keeps the name in another zone than `--zone`. It then answers queries, but refuses the update.
@@ -254,10 +210,6 @@ fn update_dns_records(
             new_addresses: after,
             ttl: options.ttl,
         };
-        if options.dry_run {
-            console.print(&nsupdate_script(&change, dns_client.server()))?;
-            return Ok(Exit::Success);
-        }
         let result = dns_client.apply_address_change(&change);
         if let Err(DnsError::NotAuthoritative { .. } | DnsError::NotZone { .. } | DnsError::Unsigned { .. }) = result {
             check_zone(&options.owner, dns_client, console)?;
@@ -315,8 +267,11 @@ impl DnsUpdateOptions {
             },
             server: resolve_server(args, settings)?,
             timeout: args.timeout.unwrap_or(Timeout::DEFAULT).0,
-            dry_run: args.dry_run,
         })
+    }
+
+    fn dns_client(&self, key: Option<TsigKey>) -> Result<DnsClient, Failure> {
+        DnsClient::new(&self.server, key, self.timeout, entropy::random_u64()).map_err(|error| dns_failure(&error))
     }
 }
 

@@ -1,26 +1,116 @@
-//! The output of `--dry-run` where a real run would send no update, for example without a name server.
+//! `--dry-run`: prints the update as an nsupdate script.
 //!
-//! A preview has the format of a zone file. It is not an nsupdate script, so `--dry-run | nsupdate` cannot apply it.
+//! Where a real run would send no update, for example without a name server, it prints the records in the format of a
+//! zone file instead, so that `--dry-run | nsupdate` cannot apply them.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::DnsUpdateOptions;
+use super::args::DnsUpdateArgs;
+use super::hints::lookup_failure;
+use super::{DnsUpdateOptions, key};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::client::HostTable;
+use crate::dns::{AddressChange, DnsError, nsupdate_script};
 use crate::model::HostView;
 use crate::scheduler::placement::dns_selection::AddressFamilies;
-use crate::scheduler::placement::{ExclusionReason, Ranking};
+use crate::scheduler::placement::{ExclusionReason, Policy, Ranking};
+
+/// Shows what a real run would publish.
+pub(super) fn run(
+    args: &DnsUpdateArgs,
+    mut options: DnsUpdateOptions,
+    query: &HostQuery,
+    console: &Console,
+) -> Result<Exit, Failure> {
+    let key = key::load_tsig_key(args, &query.settings)?;
+    let table = query.fetch_and_print_warnings(console)?.table;
+    if is_loopback_network(&table) {
+        return run_on_loopback(&options, query, &table, console);
+    }
+
+    let ranking = super::rank_publishable_hosts(&mut options, query, &table, console)?;
+    check_enough_hosts(&options, query, &ranking, &table, console)?;
+
+    let is_server_configured = args.server.is_some() || query.settings.files.dns.server.is_some() || key.is_some();
+    let mut dns_client = options.dns_client(key)?;
+    let current = match dns_client.read_addresses(&options.owner) {
+        Ok(current) => current,
+        Err(error) if is_name_server_missing(&error, is_server_configured) => {
+            console.warn(format_args!("could not check the zone or its current records: {error}; see --server"));
+            let records = choose_records(&options, query.policy(), &ranking, &BTreeSet::new());
+            return print_records(&options, &records, &ranking, console);
+        }
+        Err(error) => return Err(lookup_failure(&error, &options.owner)),
+    };
+    super::check_zone(&options.owner, &mut dns_client, console)?;
+
+    let records = choose_records(&options, query.policy(), &ranking, &current.addresses);
+    if let Err(problem) = super::daemon_health(&table).check_knows_published(&table.hosts, &current.addresses) {
+        console.warn(format_args!("hosts may be missing: {problem}"));
+        return print_records(&options, &records, &ranking, console);
+    }
+
+    let new_addresses = records.iter().map(|(_, address)| *address).collect();
+    if current.has_addresses_and_ttl(&new_addresses, options.ttl) {
+        return Ok(Exit::Success);
+    }
+    let change =
+        AddressChange { owner: options.owner, old_addresses: current.addresses, new_addresses, ttl: options.ttl };
+    console.print(&nsupdate_script(&change, dns_client.server()))?;
+    Ok(Exit::Success)
+}
+
+/// Whether a failed query shows that the zone has no server there. The default address may belong to a mere resolver.
+fn is_name_server_missing(error: &DnsError, is_server_configured: bool) -> bool {
+    match error {
+        DnsError::NoAnswer { .. } => true,
+        DnsError::NotAuthoritative { .. } | DnsError::Refused { .. } | DnsError::ServerFailed { .. } => {
+            !is_server_configured
+        }
+        _ => false,
+    }
+}
+
+/// Fails if too few hosts can be published, after naming the others.
+fn check_enough_hosts(
+    options: &DnsUpdateOptions,
+    query: &HostQuery,
+    ranking: &Ranking<'_>,
+    table: &HostTable,
+    console: &Console,
+) -> Result<(), Failure> {
+    let result = super::check_enough_hosts(options, query, ranking, table);
+    if result.is_err() {
+        report_ineligible_hosts(ranking, console);
+    }
+    result
+}
+
+/// The addresses that would replace the `published` ones, with their hosts.
+fn choose_records<'a>(
+    options: &DnsUpdateOptions,
+    policy: &Policy,
+    ranking: &Ranking<'a>,
+    published: &BTreeSet<IpAddr>,
+) -> Vec<(&'a HostView, IpAddr)> {
+    let mut records = Vec::new();
+    for ranked in options.host_selection.choose(policy, &ranking.eligible, published) {
+        records.extend(options.host_selection.addresses(ranked.host).into_iter().map(|address| (ranked.host, address)));
+    }
+    records
+}
 
 /// Whether all hosts have only loopback addresses, as in a demo or on a machine without a network.
-pub(super) fn is_loopback_network(table: &HostTable) -> bool {
+fn is_loopback_network(table: &HostTable) -> bool {
     let is_loopback = |host: &HostView| host.address.is_loopback() && host.addresses.iter().all(IpAddr::is_loopback);
     !table.hosts.is_empty() && table.hosts.iter().all(is_loopback)
 }
 
 /// Previews the best hosts of a loopback network, without querying the server.
-pub(super) fn run_on_loopback(
+fn run_on_loopback(
     options: &DnsUpdateOptions,
     query: &HostQuery,
     table: &HostTable,
@@ -38,16 +128,16 @@ pub(super) fn run_on_loopback(
     });
     selection.reorder(query.policy(), &mut ranking);
     super::explain(query, &ranking, console);
-    super::check_enough_hosts(options, query, &ranking, table, console)?;
+    check_enough_hosts(options, query, &ranking, table, console)?;
 
     console.warn("a real update never publishes loopback addresses, so the name server was not checked");
     let best_hosts = ranking.eligible.iter().take(selection.count);
     let records: Vec<_> = best_hosts.map(|ranked| (ranked.host, ranked.host.address)).collect();
-    print(options, &records, &ranking, console)
+    print_records(options, &records, &ranking, console)
 }
 
 /// Prints `records` to stdout, and the hosts that cannot be published to stderr.
-pub(super) fn print(
+fn print_records(
     options: &DnsUpdateOptions,
     records: &[(&HostView, IpAddr)],
     ranking: &Ranking<'_>,
@@ -71,7 +161,7 @@ pub(super) fn print(
 }
 
 /// Names each host that cannot be published, with its address and the reason.
-pub(super) fn report_ineligible_hosts(ranking: &Ranking<'_>, console: &Console) {
+fn report_ineligible_hosts(ranking: &Ranking<'_>, console: &Console) {
     for (host, reason) in &ranking.excluded {
         report_excluded_host(host, &reason.to_string(), console);
     }
