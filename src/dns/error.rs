@@ -71,6 +71,28 @@ pub enum DnsError {
         /// The zone.
         zone: String,
     },
+    /// The name or one of its ancestors is the apex of a child zone.
+    #[error("{child_zone} is delegated, so {name} is not in the zone {zone}")]
+    Delegated {
+        /// The name.
+        name: String,
+        /// The zone that was specified.
+        zone: String,
+        /// The zone below it that contains the name.
+        child_zone: String,
+    },
+    /// The server keeps the name in another zone. It then answers queries, but an update fails or has no effect.
+    #[error("{server} has {name} in the zone {actual_zone}, not {zone}")]
+    WrongZone {
+        /// The server.
+        server: SocketAddr,
+        /// The name.
+        name: String,
+        /// The zone that was specified.
+        zone: String,
+        /// The zone that contains the name.
+        actual_zone: String,
+    },
     /// BADKEY
     #[error("{server} does not know the key '{key}' (BADKEY)")]
     BadKey {

@@ -12,7 +12,7 @@ use super::key::TsigKey;
 use super::message::{
     self, ADDRESS_TYPES, AddressChange, AddressRecordSets, DATAGRAM_BYTES_MAX, DnsReply, DnsRequest, EdnsMode,
 };
-use super::name::{OwnerName, Zone};
+use super::name::OwnerName;
 use super::script::nsupdate_script;
 use crate::model::SeededRng;
 use crate::os::net::resolver::PendingNameLookups;
@@ -80,9 +80,10 @@ impl DnsClient {
         Ok(record_sets)
     }
 
-    /// The server's zone that contains `owner`, if the server names it.
-    pub fn find_zone(&mut self, owner: &OwnerName) -> Result<Option<Zone>, DnsError> {
-        Ok(message::enclosing_zone(&self.query_records(owner, Rtype::SOA)?, owner))
+    /// Fails if the server keeps `owner` in another zone than its supposed one.
+    pub fn check_zone(&mut self, owner: &OwnerName) -> Result<(), DnsError> {
+        let response = self.query_records(owner, Rtype::SOA)?;
+        message::check_zone(&response, owner, self.server())
     }
 
     /// Whether the CNAME returned for `owner` comes from a wildcard. In that case a nonexistent name below it returns a

@@ -324,18 +324,63 @@ pub(super) fn read_address_records(
     }
 
     // A cached answer may differ from the zone.
-    if response.header().aa() { Ok(()) } else { Err(error_for_rcode(Rcode::NOTAUTH, owner.zone(), server)) }
+    if response.header().aa() {
+        return Ok(());
+    }
+    match delegated_zone(response, owner) {
+        Some(child_zone) => Err(delegation_error(owner, &child_zone)),
+        None => Err(error_for_rcode(Rcode::NOTAUTH, owner.zone(), server)),
+    }
 }
 
-/// The zone that contains `owner`, from the SOA record in the response to a query for that type (RFC 2308, 3).
-pub(super) fn enclosing_zone(response: &Message<Vec<u8>>, owner: &OwnerName) -> Option<Zone> {
+/// The zone that a referral points to, if it contains `owner` and is below `owner`'s supposed zone.
+fn delegated_zone(response: &Message<Vec<u8>>, owner: &OwnerName) -> Option<Zone> {
     let name = owner.to_wire();
+    let zone = owner.zone().to_wire();
     let mut records = response.authority().ok()?.map_while(Result::ok);
-    let soa = records.find(|record| record.rtype() == Rtype::SOA && name.ends_with(&record.owner()))?;
-    // After an alias, the record is that of the target's zone.
-    if !response.header().aa() || response.header_counts().ancount() > 0 {
+    let delegation = records.find(|record| {
+        record.rtype() == Rtype::NS && name.ends_with(&record.owner()) && !zone.ends_with(&record.owner())
+    })?;
+    delegation.owner().to_string().parse().ok()
+}
+
+fn delegation_error(owner: &OwnerName, child_zone: &Zone) -> DnsError {
+    DnsError::Delegated { name: owner.to_string(), zone: owner.zone().to_string(), child_zone: child_zone.to_string() }
+}
+
+/// Fails if the response to a query for `owner`'s SOA record shows that the name is in another zone.
+pub(super) fn check_zone(response: &Message<Vec<u8>>, owner: &OwnerName, server: SocketAddr) -> Result<(), DnsError> {
+    let Some(actual_zone) = enclosing_zone(response, owner) else { return Ok(()) };
+    if actual_zone == *owner.zone() {
+        return Ok(());
+    }
+    if actual_zone.to_string() == owner.as_str() {
+        return Err(delegation_error(owner, &actual_zone));
+    }
+    Err(DnsError::WrongZone {
+        server,
+        name: owner.to_string(),
+        zone: owner.zone().to_string(),
+        actual_zone: actual_zone.to_string(),
+    })
+}
+
+/// The zone that contains `owner`. Its SOA record is the answer if `owner` is the apex, and otherwise in the authority
+/// section (RFC 2308, 3).
+fn enclosing_zone(response: &Message<Vec<u8>>, owner: &OwnerName) -> Option<Zone> {
+    if !response.header().aa() {
         return None;
     }
+
+    let name = owner.to_wire();
+    let soa = match response.answer().ok()?.next() {
+        // After an alias, an SOA record is that of the target's zone.
+        Some(answer) => answer.ok().filter(|record| record.rtype() == Rtype::SOA && name.name_eq(&record.owner()))?,
+        None => {
+            let mut records = response.authority().ok()?.map_while(Result::ok);
+            records.find(|record| record.rtype() == Rtype::SOA && name.ends_with(&record.owner()))?
+        }
+    };
     soa.owner().to_string().parse().ok()
 }
 
@@ -499,6 +544,7 @@ mod tests {
                 for bytes in [&bytes, &spliced] {
                     if let DnsReply::Response(response) = request.classify_response(bytes, server(), NOW) {
                         let _ = read_address_records(&response, &owner(), server(), &mut AddressRecordSets::default());
+                        let _ = check_zone(&response, &owner(), server());
                         let _ = is_update_applied(&response, owner().zone(), server());
                     }
                 }

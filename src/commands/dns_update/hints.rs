@@ -85,6 +85,16 @@ pub(super) fn dns_failure(error: &DnsError) -> Failure {
              and check that the zone is not frozen",
         ),
         DnsError::NotAuthoritative { .. } => (Exit::Refused, "check --zone, and that --server is its primary"),
+        DnsError::Delegated { name, child_zone, .. } if name == child_zone => {
+            (Exit::Refused, "remove the name's NS records and any zone of that name, or use a different --name")
+        }
+        DnsError::Delegated { name, child_zone, .. } => {
+            let hint = format!("use --zone {child_zone} --name {name}, with that zone's primary as --server");
+            return Failure::new(Exit::Refused, error, hint);
+        }
+        DnsError::WrongZone { name, actual_zone, .. } => {
+            return Failure::new(Exit::Refused, error, format!("use --zone {actual_zone} --name {name}"));
+        }
         DnsError::BadKey { .. } => (
             Exit::Refused,
             "configure the same key on the server; with Knot, also check that the acl allows it to update the \

@@ -108,6 +108,7 @@ fn update(
 
     let mut dns_client = options.dns_client(key)?;
     let records = dns_client.read_addresses(&options.owner).map_err(|error| lookup_failure(&error, &options.owner))?;
+    check_zone(&options.owner, &mut dns_client, console)?;
     update_dns_records(&options, query.policy(), &table, &ranking, records, &mut dns_client, console)
 }
 
@@ -154,14 +155,11 @@ fn check_enough_hosts(
     query.check_enough_hosts(ranking, table, Some(options.host_selection.count))
 }
 
-/// Fails if the server keeps the name in another zone than `--zone`. It then answers queries, but refuses the update.
+/// Fails if the server keeps the name in another zone than `--zone`.
 fn check_zone(owner: &OwnerName, dns_client: &mut DnsClient, console: &Console) -> Result<(), Failure> {
-    match dns_client.find_zone(owner) {
-        Ok(Some(zone)) if zone != *owner.zone() => {
-            let message = format!("{} has {owner} in the zone {zone}, not {}", dns_client.server(), owner.zone());
-            return Err(Failure::new(Exit::Refused, message, format!("use --zone {zone} --name {owner}")));
-        }
-        Ok(_) => {}
+    match dns_client.check_zone(owner) {
+        Ok(()) => {}
+        Err(error @ (DnsError::WrongZone { .. } | DnsError::Delegated { .. })) => return Err(dns_failure(&error)),
         Err(error) => console.warn(format_args!("could not check the zone: {error}")),
     }
     Ok(())
@@ -210,11 +208,7 @@ fn update_dns_records(
             new_addresses: after,
             ttl: options.ttl,
         };
-        let result = dns_client.apply_address_change(&change);
-        if let Err(DnsError::NotAuthoritative { .. } | DnsError::NotZone { .. } | DnsError::Unsigned { .. }) = result {
-            check_zone(&options.owner, dns_client, console)?;
-        }
-        if result.map_err(|error| update_failure(&error, &change))? {
+        if dns_client.apply_address_change(&change).map_err(|error| update_failure(&error, &change))? {
             console.info(change_summary(options, &current_records.addresses, &change.new_addresses, ranking));
             return Ok(Exit::Success);
         }

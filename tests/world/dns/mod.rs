@@ -2,6 +2,7 @@
 
 mod aliases;
 mod bind;
+mod campus;
 mod docs;
 mod fake_server;
 mod hysteresis;

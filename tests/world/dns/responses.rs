@@ -139,8 +139,8 @@ fn retries_without_edns_when_unsupported() {
     for code in [Rcode::FORMERR, Rcode::NOTIMP] {
         let (outcome, server) = run(on_queries(Action::NoEdns(code)), "-n 1");
         check_changed(&outcome, "added 10.0.0.1 (node1); removed 192.0.2.99");
-        // The rejected query, then one query per address family.
-        assert_eq!(server.request_counts(), (3, 1), "{code}");
+        // The rejected query, then one query per address family and one for the zone.
+        assert_eq!(server.request_counts(), (4, 1), "{code}");
     }
 }
 
@@ -203,7 +203,7 @@ fn conflicting_update_is_retried_once() {
         let behavior = Behavior { update_actions: vec![Action::Code(code), Action::Correct], ..Behavior::correct() };
         let (outcome, server) = run(behavior, "-n 1");
         check_changed(&outcome, "added 10.0.0.1 (node1)");
-        assert_eq!(server.request_counts(), (4, 2));
+        assert_eq!(server.request_counts(), (5, 2));
         let (outcome, server) = run(on_updates(Action::Code(code)), "-n 1");
         check_failure(
             &outcome,

@@ -33,6 +33,7 @@ deep IN CNAME ns
 branch IN DNAME other.test.
 *.wild IN CNAME ns
 other IN A 192.0.2.7
+login IN NS other
 *.wild2 IN A 192.0.2.8
 ";
 
