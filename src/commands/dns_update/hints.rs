@@ -11,6 +11,10 @@ use crate::os::services;
 /// The default of `max-records-per-type`, since BIND 9.18.28.
 const BIND_RECORDS_PER_TYPE_MAX: usize = 100;
 
+/// The remedy for hosts in other networks. `valid_ips.txt` also limits the daemon's peers, so it must be complete.
+pub(super) const OTHER_NETWORKS_HINT: &str = "to publish hosts in other networks, list all of the lab's subnets, \
+    including this host's own, in valid_ips.txt or with --only-network";
+
 /// Like [`dns_failure`], for the query that precedes an update. Servers refuse queries for zones that they do not serve.
 pub(super) fn lookup_failure(error: &DnsError, owner: &OwnerName) -> Failure {
     let failure = dns_failure(error);

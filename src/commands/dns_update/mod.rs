@@ -33,7 +33,7 @@ use crate::os::process::privileges;
 use crate::scheduler::placement::dns_selection::{AddressFamilies, DaemonHealth, DnsSelection, UnreliableTableReason};
 use crate::scheduler::placement::{ExclusionReason, Policy, Ranking};
 use args::{DnsUpdateArgs, FamilyArg};
-use hints::{dns_failure, lookup_failure, update_failure};
+use hints::{OTHER_NETWORKS_HINT, dns_failure, lookup_failure, update_failure};
 
 /// The default label.
 const DEFAULT_DNS_LABEL: &str = "peermon";
@@ -123,11 +123,11 @@ fn rank_publishable_hosts<'a>(
     let mut ranking = query.rank(table);
     if options.host_selection.networks.is_empty() {
         // Hosts report their own addresses, which could point outside the lab.
-        let networks = known_networks(&query.settings, console);
+        let unrestricted = options.host_selection.clone();
+        options.host_selection.networks = known_networks(&query.settings, console);
         ranking.exclude(&ExclusionReason::OtherNetwork, |host| {
-            is_advertisable(host.address) && !networks.accepts(host.address)
+            is_in_other_network(host, &options.host_selection, &unrestricted)
         });
-        options.host_selection.networks = networks;
     }
     options.host_selection.exclude_unpublishable_hosts(&mut ranking);
     options.host_selection.reorder(query.policy(), &mut ranking);
@@ -141,6 +141,19 @@ fn rank_publishable_hosts<'a>(
     Ok(ranking)
 }
 
+/// Whether the networks of `selection` rule out the advertised address, or all addresses of the requested family.
+fn is_in_other_network(host: &HostView, selection: &DnsSelection, unrestricted: &DnsSelection) -> bool {
+    if is_advertisable(host.address) && !selection.networks.accepts(host.address) {
+        return true;
+    }
+    selection.addresses(host).is_empty() && !unrestricted.addresses(host).is_empty()
+}
+
+fn hosts_in_other_networks<'a>(ranking: &Ranking<'a>) -> Vec<&'a HostView> {
+    let excluded = ranking.excluded.iter().filter(|(_, reason)| *reason == ExclusionReason::OtherNetwork);
+    excluded.map(|(host, _)| *host).collect()
+}
+
 fn explain(query: &HostQuery, ranking: &Ranking<'_>, console: &Console) {
     console.print_stderr(&query.explanation(ranking, HostNamingMode::Addresses));
 }
@@ -152,7 +165,13 @@ fn check_enough_hosts(
     ranking: &Ranking<'_>,
     table: &HostTable,
 ) -> Result<(), Failure> {
-    query.check_enough_hosts(ranking, table, Some(options.host_selection.count))
+    let mut result = query.check_enough_hosts(ranking, table, Some(options.host_selection.count));
+    if let Err(failure) = &mut result
+        && !hosts_in_other_networks(ranking).is_empty()
+    {
+        failure.hint = OTHER_NETWORKS_HINT.to_owned();
+    }
+    result
 }
 
 /// Fails if the server keeps the name in another zone than `--zone`.
@@ -356,7 +375,12 @@ fn change_summary(
     after: &BTreeSet<IpAddr>,
     ranking: &Ranking<'_>,
 ) -> String {
-    excerpt(&format!("{}: {}", options.owner, describe_changes(before, after, ranking)), MAX_MESSAGE_LENGTH)
+    let exclusions = match hosts_in_other_networks(ranking).len() {
+        0 => String::new(),
+        count => format!("; excluded: {count} in other networks (see --dry-run)"),
+    };
+    let changes = format!("{}: {}", options.owner, describe_changes(before, after, ranking));
+    excerpt(&changes, MAX_MESSAGE_LENGTH - exclusions.len()) + &exclusions
 }
 
 /// Lists the added and removed addresses with their hosts.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::args::DnsUpdateArgs;
-use super::hints::lookup_failure;
+use super::hints::{OTHER_NETWORKS_HINT, lookup_failure};
 use super::{DnsUpdateOptions, key};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
@@ -52,6 +52,12 @@ pub(super) fn run(
         console.warn(format_args!("hosts may be missing: {problem}"));
         return print_records(&options, &records, &ranking, console);
     }
+
+    // A script that is piped to nsupdate may run from cron, so hosts that are merely down or drained are not named.
+    for host in super::hosts_in_other_networks(&ranking) {
+        report_excluded_host(host, &ExclusionReason::OtherNetwork.to_string(), console);
+    }
+    advise_on_other_networks(&ranking, console);
 
     let new_addresses = records.iter().map(|(_, address)| *address).collect();
     if current.has_addresses_and_ttl(&new_addresses, options.ttl) {
@@ -152,6 +158,7 @@ fn print_records(
         }
     }
     report_ineligible_hosts(ranking, console);
+    advise_on_other_networks(ranking, console);
 
     for (host, address) in records {
         let record_type = if address.is_ipv4() { "A" } else { "AAAA" };
@@ -164,6 +171,12 @@ fn print_records(
 fn report_ineligible_hosts(ranking: &Ranking<'_>, console: &Console) {
     for (host, reason) in &ranking.excluded {
         report_excluded_host(host, &reason.to_string(), console);
+    }
+}
+
+fn advise_on_other_networks(ranking: &Ranking<'_>, console: &Console) {
+    if !super::hosts_in_other_networks(ranking).is_empty() {
+        console.info(OTHER_NETWORKS_HINT);
     }
 }
 

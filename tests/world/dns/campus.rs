@@ -1,7 +1,9 @@
 //! A campus network: several subnets, and zones that are delegated or nested.
 
+use peermon::model::{HostState, HostView};
+
 use super::server::Server;
-use super::{Updater, check_changed, lab_hosts};
+use super::{Updater, check_changed, check_quiet, lab_host, lab_hosts};
 use crate::command::check_failure;
 use crate::skip;
 
@@ -36,4 +38,60 @@ fn update_and_preview_diagnose_wrong_zones_alike() {
     assert_eq!(zones.map(|zone| server.records(zone)), before);
 
     check_changed(&run("--zone child.lab.test --name a.child.lab.test"), "added 10.0.0.1");
+}
+
+/// A host behind a router.
+fn distant_host(number: u8) -> HostView {
+    let address = [198, 51, 100, number].into();
+    HostView { address, addresses: vec![address], ..lab_host(number, 0.0) }
+}
+
+#[test]
+fn hosts_in_other_networks_are_reported() {
+    let Some(server) = start_bind(&["lab.test"]) else { return skip::because("named is not installed") };
+    let dead_host = HostView { state: HostState::Dead, ..lab_host(4, 0.0) };
+    let updater = Updater::with_hosts(vec![lab_host(1, 0.0), distant_host(2), distant_host(3), dead_host]);
+    let run = |options: &str| updater.run(&format!("--zone lab.test -n 3 --server {} {options}", server.address()));
+    let remedy = "including this host's own, in valid_ips.txt";
+    let check_preview = || {
+        let stderr = run("--dry-run").expect_success().stderr;
+        for text in ["node2 (198.51.100.2)", "node3 (198.51.100.3)", remedy] {
+            assert_eq!(stderr.matches(text).count(), 1, "{text} in {stderr}");
+        }
+        assert!(!stderr.contains("node4"), "{stderr}");
+    };
+
+    check_preview();
+    check_changed(&run(""), "added 10.0.0.1 (node1); excluded: 2 in other networks");
+    check_preview();
+    check_quiet(&run(""));
+    check_failure(&run("--strict"), 5, "fewer than -n 3", remedy);
+
+    updater.set_hosts(vec![distant_host(2), distant_host(3)]);
+    check_failure(&run(""), 4, "2 in other networks", remedy);
+
+    updater.sandbox.write_valid_ips("10.0.0\n198.51.100\n");
+    check_changed(&run(""), "added 198.51.100.2 (node2), 198.51.100.3 (node3); removed 10.0.0.1\n");
+    check_quiet(&run("--dry-run"));
+}
+
+#[test]
+fn unlisted_ipv6_subnet_is_reported() {
+    let Some(server) = start_bind(&["lab.test"]) else { return skip::because("named is not installed") };
+    let mut host = lab_host(1, 0.0);
+    host.addresses.push("2001:db8::1".parse().unwrap());
+    let updater = Updater::with_hosts(vec![host]);
+    let run = |options: &str| updater.run(&format!("--zone lab.test --server {} {options}", server.address()));
+
+    check_failure(&run("--family 6"), 4, "1 in other networks", "valid_ips.txt");
+    check_changed(&run(""), "added 10.0.0.1 (node1)\n");
+}
+
+#[test]
+fn long_summary_keeps_count_of_excluded_hosts() {
+    let Some(server) = start_bind(&["lab.test"]) else { return skip::because("named is not installed") };
+    let updater = Updater::with_hosts((1..=30).map(|number| lab_host(number, 0.0)).chain([distant_host(31)]).collect());
+
+    let outcome = updater.run(&format!("--zone lab.test -n 30 --server {}", server.address()));
+    check_changed(&outcome, "...; excluded: 1 in other networks");
 }

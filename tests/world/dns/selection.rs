@@ -109,7 +109,7 @@ fn hosts_outside_known_subnets_are_excluded_by_default() {
     check_changed(&run(""), "10.0.0.2 (node2), 198.51.100.7 (node7)");
     updater.set_hosts(vec![foreign_host]);
     updater.sandbox.write_valid_ips("");
-    check_failure(&run(""), 4, "no host is eligible (excluded: 1 in other networks)", "--explain");
+    check_failure(&run(""), 4, "no host is eligible (excluded: 1 in other networks)", "valid_ips.txt");
 }
 
 #[test]
