@@ -61,6 +61,9 @@ pub(super) fn run(
 
     let new_addresses = records.iter().map(|(_, address)| *address).collect();
     if current.has_addresses_and_ttl(&new_addresses, options.ttl) {
+        if console.is_stderr_terminal() {
+            console.info(format_args!("{} is up to date; permission to update it was not tested", options.owner));
+        }
         return Ok(Exit::Success);
     }
     let change =

@@ -4,7 +4,7 @@ use peermon::model::{HostState, HostView};
 
 use super::server::Server;
 use super::{Updater, check_changed, check_quiet, lab_host, lab_hosts};
-use crate::command::check_failure;
+use crate::command::{Outcome, binary, check_failure};
 use crate::skip;
 
 /// Starts BIND with zones that accept updates from loopback.
@@ -94,4 +94,21 @@ fn long_summary_keeps_count_of_excluded_hosts() {
 
     let outcome = updater.run(&format!("--zone lab.test -n 30 --server {}", server.address()));
     check_changed(&outcome, "...; excluded: 1 in other networks");
+}
+
+#[test]
+fn terminal_is_told_that_name_is_current() {
+    let Some(server) = start_bind(&["lab.test"]) else { return skip::because("named is not installed") };
+    let updater = Updater::with_hosts(lab_hosts());
+    let options = format!("--zone lab.test --server {}", server.address());
+    check_changed(&updater.run(&options), "added");
+
+    // stdout may be a pipe to nsupdate.
+    let line = format!("'{}' dns-update {options} --dry-run >/dev/null", binary().display());
+    let mut terminal = updater.sandbox.program("script", "-qec");
+    terminal.args([&line, "/dev/null"]).env("PEERMON_SOCKET", updater.daemon.socket());
+    let screen = Outcome::from(terminal.output().unwrap()).expect_success().stdout;
+    assert!(screen.contains("is up to date") && screen.contains("not tested"), "{screen}");
+
+    check_quiet(&updater.run(&format!("{options} --dry-run")));
 }
