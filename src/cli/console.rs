@@ -72,6 +72,11 @@ impl Console {
         write_diagnostic(JournalPriority::Info, &format!("{}: {message}", self.program), None);
     }
 
+    /// Like [`Self::info`], for an event that the journal should keep when it drops routine messages.
+    pub fn notice(&self, message: impl fmt::Display) {
+        write_diagnostic(JournalPriority::Notice, &format!("{}: {message}", self.program), None);
+    }
+
     /// Replaces the progress line on the terminal.
     pub fn progress(&self, message: &str) {
         let _ = io::stderr().write_all(format!("\r\x1b[K{message}").as_bytes());
@@ -137,5 +142,6 @@ const CONTINUATION_LINE_PREFIX: &str = "\n    ";
 enum JournalPriority {
     Error = 3,
     Warning = 4,
+    Notice = 5,
     Info = 6,
 }

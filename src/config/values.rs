@@ -354,8 +354,8 @@ impl FromStr for Percent {
 pub struct Ttl(pub u32);
 
 impl Ttl {
-    /// As in PeerMon 1.1's manual: a lookup half a minute later gets the current hosts.
-    pub const DEFAULT: Self = Self(30);
+    /// A third of the timer's period, so that caches add little to the age of the addresses.
+    pub const DEFAULT: Self = Self(5);
     /// One day. A longer time would send users to hosts that were the best long ago.
     pub const MAX: u32 = 86_400;
 }

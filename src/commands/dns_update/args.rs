@@ -27,7 +27,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("peermon dns-update --zone cs.example.edu --dry-run --explain", "Preview the update and explain the ranking"),
     (
         "* * * * * /usr/local/bin/peermon dns-update --zone cs.example.edu --n 5 2>&1 | logger -t peermon-dns",
-        "Run every minute from a crontab, and log to syslog; cron needs the full path",
+        "Run from a crontab, which needs the full path; peermon-dns.timer follows logins four times as often",
     ),
 ];
 
@@ -57,7 +57,7 @@ pub struct DnsUpdateArgs {
     /// Publish the best N hosts [default: 5]
     #[arg(short, long, visible_alias = "n", value_name = "N", allow_hyphen_values = true)]
     pub num: Option<Count>,
-    /// Set the records' time to live [default: 30]
+    /// Set the records' time to live [default: 5]
     #[arg(long, value_name = "SECS", allow_hyphen_values = true)]
     pub ttl: Option<Ttl>,
     /// Send the update to this primary server [default: 127.0.0.1]

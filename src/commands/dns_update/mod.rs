@@ -209,7 +209,7 @@ fn update_dns_records(
         if current_records.has_addresses_and_ttl(&after, options.ttl) {
             // On a retry, either another updater made the same change or the reply to ours was lost.
             if let Some(before) = previous_attempt_addresses {
-                console.info(change_summary(options, &before, &after, ranking));
+                console.notice(change_summary(options, &before, &after, ranking));
             }
             return Ok(Exit::Success);
         }
@@ -228,7 +228,7 @@ fn update_dns_records(
             ttl: options.ttl,
         };
         if dns_client.apply_address_change(&change).map_err(|error| update_failure(&error, &change))? {
-            console.info(change_summary(options, &current_records.addresses, &change.new_addresses, ranking));
+            console.notice(change_summary(options, &current_records.addresses, &change.new_addresses, ranking));
             return Ok(Exit::Success);
         }
 

@@ -43,7 +43,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("dns.name", "peermon"),
     ("dns.server", "127.0.0.1"),
     ("dns.count", "5"),
-    ("dns.ttl", "30"),
+    ("dns.ttl", "5"),
     ("dns.hysteresis", "15"),
 ];
 

@@ -19,7 +19,7 @@ fn check_wildcards_and_aliases(server: &Server, arguments: &str) {
     ] {
         let dry_run = run(&format!("--name {name}.lab.test --dry-run"));
         assert!(
-            dry_run.code == Some(0) && dry_run.stdout.contains(&format!("update add {name}.lab.test. 30 A 10.0.0.1\n")),
+            dry_run.code == Some(0) && dry_run.stdout.contains(&format!("update add {name}.lab.test. 5 A 10.0.0.1\n")),
             "{dry_run:?}"
         );
         check_changed(&run(&format!("--name {name}.lab.test")), expected);

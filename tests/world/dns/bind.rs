@@ -169,21 +169,21 @@ fn honors_address_family_ttl_and_name_options() {
             records.iter().filter(|line| line.starts_with(&format!("{name}.open.test. ")) && line.contains("A 10.0"));
         assert!(matching_records.all(|line| line.contains(&format!(" {ttl} IN A "))), "{records:?}");
     };
-    check("-n 2", "peermon", &["10.0.0.1", "10.0.0.2"], &["2001:db8::1", "2001:db8::2"], 30);
+    check("-n 2", "peermon", &["10.0.0.1", "10.0.0.2"], &["2001:db8::1", "2001:db8::2"], 5);
     check("-n 2 --ttl 60", "peermon", &["10.0.0.1", "10.0.0.2"], &["2001:db8::1", "2001:db8::2"], 60);
     check("-n 2 --family 4 --ttl 0", "peermon", &["10.0.0.1", "10.0.0.2"], &[], 0);
-    check("--n 2 --family 6", "peermon", &[], &["2001:db8::1", "2001:db8::2"], 30);
-    check("--num 1 --family both", "peermon", &["10.0.0.1"], &["2001:db8::1"], 30);
-    check("-n 1 --only-network 10.0.0.2/31,2001:db8::9", "peermon", &["10.0.0.2"], &[], 30);
-    check("-n 1 --name CSlab --exclude node1 --family 4", "cslab", &["10.0.0.2"], &[], 30);
-    check("-n 1 --name a.b.open.test. --family 4", "a.b", &["10.0.0.1"], &[], 30);
-    check("-n 1 --name by-cpu -c --family 4", "by-cpu", &["10.0.0.1"], &[], 30);
+    check("--n 2 --family 6", "peermon", &[], &["2001:db8::1", "2001:db8::2"], 5);
+    check("--num 1 --family both", "peermon", &["10.0.0.1"], &["2001:db8::1"], 5);
+    check("-n 1 --only-network 10.0.0.2/31,2001:db8::9", "peermon", &["10.0.0.2"], &[], 5);
+    check("-n 1 --name CSlab --exclude node1 --family 4", "cslab", &["10.0.0.2"], &[], 5);
+    check("-n 1 --name a.b.open.test. --family 4", "a.b", &["10.0.0.1"], &[], 5);
+    check("-n 1 --name by-cpu -c --family 4", "by-cpu", &["10.0.0.1"], &[], 5);
     check(
         "--name five",
         "five",
         &["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.5"],
         &["2001:db8::1", "2001:db8::2", "2001:db8::3", "2001:db8::4", "2001:db8::5"],
-        30,
+        5,
     );
 }
 
@@ -238,7 +238,7 @@ fn nsupdate_rejects_preview_of_starting_daemon() {
     updater.set_table(peermon::client::HostTable { up_seconds: 1, ..super::table(lab_hosts()[..1].to_vec()) });
     let before = server.records("open.test");
     let preview = updater.run(&format!("{} -n 1 --dry-run", zone_args(&server)));
-    assert_eq!(preview.stdout, "peermon.open.test. 30 IN A 10.0.0.1 ; node1\n");
+    assert_eq!(preview.stdout, "peermon.open.test. 5 IN A 10.0.0.1 ; node1\n");
     assert!(preview.stderr.contains("hosts may be missing"), "{preview:?}");
 
     let input = format!("server {}\n{}", server.address().replace(':', " "), preview.stdout);
@@ -413,7 +413,7 @@ fn debug_log_shows_update_without_key() {
     command.env("PEERMON_LOG", "debug").env("PEERMON_SOCKET", updater.daemon.socket());
     let log = Outcome::from(command.output().unwrap()).expect_success().stderr;
 
-    for step in ["asking the daemon", "key.test AAAA", "update add peermon.key.test. 30 A 10.0.0.1", "NOERROR"] {
+    for step in ["asking the daemon", "key.test AAAA", "update add peermon.key.test. 5 A 10.0.0.1", "NOERROR"] {
         assert!(log.contains(step), "{step}: {log}");
     }
     assert!(!log.contains(SECRET) && !log.contains("secret"), "{log}");

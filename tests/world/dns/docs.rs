@@ -55,7 +55,7 @@ fn documented_dns_setup_commands_work() {
     let mut shell = updater.sandbox.program("sh", "-ec");
     let outcome: Outcome = shell.arg(&script).env("PATH", &path).output().unwrap().into();
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
-    assert!(outcome.stdout.contains("update add peermon.cs.example.edu. 30 A 10.0.0.1\n"), "{outcome:?}");
+    assert!(outcome.stdout.contains("update add peermon.cs.example.edu. 5 A 10.0.0.1\n"), "{outcome:?}");
     // The last line follows the output of `--explain`.
     let last_line = outcome.stderr.lines().last().map(|line| format!("{line}\n")).unwrap_or_default();
     let summary = Outcome { stdout: String::new(), stderr: last_line, ..outcome };

@@ -14,7 +14,7 @@ fn preview_names_every_excluded_host() {
     let arguments = format!("--zone lab.test -n 1 --server {} --timeout 0.1", server.address);
 
     let outcome = updater.run(&format!("{arguments} --dry-run"));
-    assert_eq!((outcome.stdout.as_str(), outcome.code), ("peermon.lab.test. 30 IN A 10.0.0.1 ; node1\n", Some(0)));
+    assert_eq!((outcome.stdout.as_str(), outcome.code), ("peermon.lab.test. 5 IN A 10.0.0.1 ; node1\n", Some(0)));
     for text in ["could not check the zone", "node3 (10.0.0.3): dead"] {
         assert!(outcome.stderr.contains(text), "{outcome:?}");
     }
@@ -37,7 +37,7 @@ fn loopback_hosts_are_only_previewed() {
     let run = |options: &str| updater.run(&format!("--zone lab.test --server {} {options}", server.address));
 
     let outcome = run("--dry-run");
-    let expected = [1, 2, 3, 4, 5].map(|number| format!("peermon.lab.test. 30 IN A 127.0.0.{number} ; node{number}\n"));
+    let expected = [1, 2, 3, 4, 5].map(|number| format!("peermon.lab.test. 5 IN A 127.0.0.{number} ; node{number}\n"));
     assert_eq!(outcome.stdout, expected.concat());
     assert!(outcome.stderr.contains("never publishes loopback addresses"), "{outcome:?}");
 

@@ -37,7 +37,7 @@ lone_host() {
     grep -qx -e box -e "$1" hosts
 
     exits 0 "${dns_update[@]}" --dry-run
-    stdout_has "^peermon.cs.example.edu. 30 IN A $1 ; box$"
+    stdout_has "^peermon.cs.example.edu. 5 IN A $1 ; box$"
     stderr_has 'not check'
     exits 4 "${dns_update[@]}" || exits 7 "${dns_update[@]}"
 
