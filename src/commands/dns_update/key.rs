@@ -36,7 +36,7 @@ pub(super) fn load_tsig_key(args: &DnsUpdateArgs, settings: &LoadedSettings) -> 
         } else if trusted.kind == KeyKind::DnsTimer {
             &format!("copy the name server's key: {}", trusted.install_command(path))
         } else {
-            "check the path, or create a key with tsig-keygen -a hmac-sha256 peermon-key"
+            "check the path, or create a key with /usr/sbin/tsig-keygen -a hmac-sha256 peermon-key"
         };
         return Err(Failure::new(Exit::Usage, message, hint));
     };
@@ -52,7 +52,7 @@ pub(super) fn load_tsig_key(args: &DnsUpdateArgs, settings: &LoadedSettings) -> 
             | TsigKeyError::UnknownAlgorithm(_)
             | TsigKeyError::InvalidName
             | TsigKeyError::InvalidSecret => {
-                "create a key with tsig-keygen -a hmac-sha256 peermon-key (hmac-sha384 and hmac-sha512 also work)"
+                "create a key with /usr/sbin/tsig-keygen -a hmac-sha256 peermon-key (hmac-sha384 and hmac-sha512 also work)"
             }
         };
         Failure::new(Exit::Usage, message, hint)
