@@ -6,10 +6,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use nix::net::if_::if_nametoindex;
 
 use super::links::{self, LinkState};
-use super::routes;
+use super::routes::{self, Inet6Address};
 pub use super::routes::{has_only_loopback, interface_subnets};
 use super::sockets::is_address_family_unsupported;
 use crate::model::{Family, NETWORK_ADDRESSES_MAX, NetworkList, is_advertisable};
+
+/// The length of the host's part of an IPv6 address (RFC 4291, 2.5.1).
+const INTERFACE_ID_BITS: u32 = 64;
 
 /// An address of an interface that is up.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,7 +141,10 @@ pub fn choose_advertised_addresses(
     requirements: &AddressRequirements<'_>,
     port: u16,
 ) -> Result<AdvertisedAddresses, AdvertiseError> {
-    let interface_ips = local_addresses();
+    let inet6 = routes::inet6_addresses();
+    let mut interface_ips = local_addresses();
+    interface_ips.retain(|local| stable_substitute(local.address, &inet6).is_none());
+
     let address = match preference {
         AddressPreference::Address(address) if is_local(*address) => *address,
         AddressPreference::Address(address) => return Err(AdvertiseError::NoSuchAddress(*address)),
@@ -151,12 +157,26 @@ pub fn choose_advertised_addresses(
             auto_select_address(
                 &interface_ips,
                 &AddressRequirements { peers: &peers, ..requirements.clone() },
-                source_address_for,
+                |peer| source_address_for(peer).map(|source| stable_substitute(source, &inet6).unwrap_or(source)),
             )?
         }
     };
 
     Ok(AdvertisedAddresses { address, secondary: secondary_addresses(&interface_ips, address) })
+}
+
+/// If `address` is short-lived, the most similar stable address of its interface. Connections end when their address
+/// expires.
+fn stable_substitute(address: IpAddr, inet6: &[Inet6Address]) -> Option<IpAddr> {
+    let short_lived = inet6.iter().find(|entry| entry.address == address && entry.is_short_lived())?;
+    let stable = inet6.iter().filter(|entry| {
+        entry.interface == short_lived.interface && !entry.is_short_lived() && is_advertisable(entry.address.into())
+    });
+
+    // Only the subnet counts. The rest of a temporary address is random, and the choice must not change with it.
+    let subnet_distance =
+        |entry: &Inet6Address| (entry.address.to_bits() ^ short_lived.address.to_bits()) >> INTERFACE_ID_BITS;
+    stable.min_by_key(|entry| (subnet_distance(entry), entry.address)).map(|entry| entry.address.into())
 }
 
 /// This host's usable address, if it has exactly one.
@@ -347,6 +367,29 @@ mod tests {
             interface_ips,
             expected,
         );
+    }
+
+    #[test]
+    fn stable_address_replaces_short_lived_ones() {
+        let table = [
+            // Address, the kernel's flags, interface and the expected substitute.
+            ("2001:db8:1::1", "00", "eth0", None),
+            ("2001:db8:2::ff", "00", "eth0", None),
+            ("2001:db8:2::1", "01", "eth0", Some("2001:db8:2::ff")),
+            ("2001:db8::1", "20", "eth0", Some("2001:db8:1::1")),
+            ("2001:db8:1::53", "a0", "eth0", None),
+            ("2001:db8:3::1", "01", "eth1", None),
+            ("fe80::1", "80", "eth1", None),
+        ];
+        let inet6 = table.map(|(address, flags, interface, _)| {
+            let bits = address.parse::<Ipv6Addr>().unwrap().to_bits();
+            Inet6Address::parse(&format!("{bits:032x} 02 40 00 {flags} {interface}")).unwrap()
+        });
+
+        for (address, _, _, expected) in table {
+            let expected = expected.map(|text| text.parse::<IpAddr>().unwrap());
+            assert_eq!(stable_substitute(address.parse().unwrap(), &inet6), expected, "{address}");
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use nix::libc;
 use socket2::{Domain, Socket, Type};
 
 use super::links::LOOPBACK_INTERFACE_NAME;
@@ -61,6 +62,45 @@ impl Route {
     }
 }
 
+/// A line of `/proc/net/if_inet6`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Inet6Address {
+    pub interface: String,
+    pub address: Ipv6Addr,
+    prefix_length: u8,
+    flags: u32,
+}
+
+impl Inet6Address {
+    pub fn parse(line: &str) -> Option<Self> {
+        let columns: Vec<&str> = line.split_ascii_whitespace().collect();
+        let [address, _, prefix_length, _, flags, interface] = columns[..] else { return None };
+        Some(Self {
+            interface: interface.to_owned(),
+            address: Ipv6Addr::from_bits(u128::from_str_radix(address, 16).ok()?),
+            prefix_length: u8::from_str_radix(prefix_length, 16).ok()?,
+            flags: u32::from_str_radix(flags, 16).ok()?,
+        })
+    }
+
+    /// Whether it is a temporary address (RFC 8981), or deprecated and due to expire. A permanent address may be
+    /// deprecated only to keep it from being a source address.
+    pub fn is_short_lived(&self) -> bool {
+        self.has_flag(libc::IFA_F_TEMPORARY)
+            || self.has_flag(libc::IFA_F_DEPRECATED) && !self.has_flag(libc::IFA_F_PERMANENT)
+    }
+
+    fn has_flag(&self, flag: u32) -> bool {
+        self.flags & flag != 0
+    }
+}
+
+/// The IPv6 addresses, except those that turned out to belong to another host.
+pub(super) fn inet6_addresses() -> Vec<Inet6Address> {
+    let table = read_proc_net_file("if_inet6");
+    table.lines().filter_map(Inet6Address::parse).filter(|inet6| !inet6.has_flag(libc::IFA_F_DADFAILED)).collect()
+}
+
 /// The addresses of all interfaces that are up, with their interface names. Each interface's source address comes
 /// first.
 pub(super) fn interface_addresses() -> Vec<(String, IpAddr)> {
@@ -68,8 +108,7 @@ pub(super) fn interface_addresses() -> Vec<(String, IpAddr)> {
     let source_addresses: Vec<Option<Ipv4Addr>> = routes.iter().map(Route::source_address).collect();
     let v4 = assign_interfaces(parse_local_ipv4_addresses(&read_proc_net_file("fib_trie")), &routes, &source_addresses)
         .into_iter();
-    let v6 = read_proc_net_file("if_inet6");
-    let v6 = v6.lines().filter_map(parse_inet6_line).map(|(interface, address, _)| (interface, address.into()));
+    let v6 = inet6_addresses().into_iter().map(|inet6| (inet6.interface, inet6.address.into()));
     v4.map(|(interface, address)| (interface, address.into())).chain(v6).collect()
 }
 
@@ -104,16 +143,8 @@ fn parse_networks(local_addresses: &[Ipv4Addr], v4: &str, v6: &str) -> Vec<(IpAd
     let v4 = v4.lines().filter_map(Route::parse).filter(has_local_address);
     let v4 =
         loopback.chain(v4.filter_map(|route| Some((route.network.into(), route.prefix_length().try_into().ok()?))));
-    v4.chain(v6.lines().filter_map(parse_inet6_line).map(|(_, address, prefix_length)| (address.into(), prefix_length)))
-        .collect()
-}
-
-/// Parses a line of `/proc/net/if_inet6` into interface, address and prefix length.
-fn parse_inet6_line(line: &str) -> Option<(String, Ipv6Addr, u8)> {
-    let columns: Vec<&str> = line.split_ascii_whitespace().collect();
-    let [address, _, prefix_length, _, _, interface] = columns[..] else { return None };
-    let address = Ipv6Addr::from_bits(u128::from_str_radix(address, 16).ok()?);
-    Some((interface.to_owned(), address, u8::from_str_radix(prefix_length, 16).ok()?))
+    let v6 = v6.lines().filter_map(Inet6Address::parse).map(|inet6| (inet6.address.into(), inet6.prefix_length));
+    v4.chain(v6).collect()
 }
 
 /// The local addresses in `/proc/net/fib_trie`, where each address is followed by a line with its type.

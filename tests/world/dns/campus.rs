@@ -1,10 +1,12 @@
-//! A campus network: several subnets, and zones that are delegated or nested.
+//! A campus network: several subnets, temporary IPv6 addresses, and zones that are delegated or nested.
 
 use peermon::model::{HostState, HostView};
 
 use super::server::Server;
 use super::{Updater, check_changed, check_quiet, lab_host, lab_hosts};
 use crate::command::{Outcome, binary, check_failure};
+use crate::jobs::lab::run_on_network;
+use crate::machine::Machine;
 use crate::skip;
 
 /// Starts BIND with zones that accept updates from loopback.
@@ -111,4 +113,21 @@ fn terminal_is_told_that_name_is_current() {
     assert!(screen.contains("is up to date") && screen.contains("not tested"), "{screen}");
 
     check_quiet(&updater.run(&format!("{options} --dry-run")));
+}
+
+#[test]
+fn stable_ipv6_address_is_published() {
+    if !skip::unless_installed(&["/usr/sbin/named"]) {
+        run_on_network(concat!(include_str!("named.bash"), include_str!("temporary_addresses.bash")));
+    }
+}
+
+#[test]
+fn timing_timer_follows_logins_and_power_loss() {
+    let programs = ["/usr/bin/dig", "/usr/bin/openssl", "/usr/bin/systemd-nspawn", "/usr/sbin/named", "/usr/sbin/sshd"];
+    if skip::unless_root("boots a container") || skip::unless_installed(&programs) {
+        return;
+    }
+    let Some(machine) = Machine::new("switch") else { return };
+    machine.run_hosts_script(concat!(include_str!("../teaching_lab/lab.bash"), include_str!("two_subnets.bash")));
 }
