@@ -41,7 +41,8 @@ fn documented_dns_setup_commands_work() {
                 update-policy { grant peermon-key name peermon.cs.example.edu. A AAAA; }; };";
     let updater = Updater::with_hosts(lab_hosts());
     let home = updater.sandbox.home.path().to_owned();
-    let path = format!("{}:{}:/usr/sbin", home.display(), std::env::var("PATH").unwrap());
+    // The PATH of an ordinary Debian user.
+    let path = format!("{}:/usr/local/bin:/usr/bin:/bin", home.display());
     let [make_key, script] = code_blocks("sh").try_into().unwrap();
     assert!(updater.sandbox.program("sh", "-ec").arg(make_key).env("PATH", &path).status().unwrap().success());
     let configuration = fs::read_to_string(home.join("peermon.key")).unwrap() + zone;
@@ -76,13 +77,14 @@ fn documented_dns_setup_commands_work() {
 /// cron mails whatever the line prints.
 fn check_crontab_mails_only_failures(updater: &Updater, path: &str) {
     let line = code_blocks("crontab").concat().replace("/usr/local/bin/", "");
-    updater.sandbox.write_script("logger", r#"echo "$@" >>"$HOME/log""#);
+    updater.sandbox.write_script("logger", r#"cat >>"$HOME/log""#);
+    updater.sandbox.write_script("sleep", r#"echo "$1" >>"$HOME/pauses""#);
     let mut cron = updater.sandbox.program("sh", "-c");
     cron.arg(line.trim_start_matches("* ")).env("PATH", path);
 
     updater.set_hosts(vec![HostView { collector: true, ..super::lab_host(1, 0.0) }]);
     let mail = Outcome::from(cron.output().unwrap()).stdout;
-    assert!(mail.contains("no host is eligible"), "{mail}");
+    assert_eq!(mail.matches("no host is eligible").count(), 1, "{mail}");
 
     updater.set_hosts(lab_hosts().split_off(5));
     for _ in 0..2 {
@@ -90,6 +92,8 @@ fn check_crontab_mails_only_failures(updater: &Updater, path: &str) {
     }
     let log = fs::read_to_string(updater.sandbox.home.path().join("log")).unwrap();
     assert!(log.lines().last().unwrap().contains("added 10.0.0.6"), "{log}");
+    let pauses = fs::read_to_string(updater.sandbox.home.path().join("pauses")).unwrap();
+    assert_eq!(pauses, format!("0\n{}", "0\n15\n15\n15\n".repeat(2)));
 }
 
 #[test]
@@ -153,6 +157,8 @@ fn documented_settings_are_valid() {
     let (parsed, findings) = FileSettings::parse(Path::new("peermon.toml"), &settings).unwrap();
     assert_eq!(findings, []);
     assert_eq!(parsed.dns.zone.as_deref(), Some("cs.example.edu"));
+    // A pasted default would stay in force when the default improves.
+    assert_eq!((parsed.dns.count, parsed.dns.ttl), (None, None));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use super::server::Server;
 use super::{SECRET, Updater, check_changed, key_block, lab_hosts};
-use crate::command::{Outcome, binary};
+use crate::command::{Sandbox, binary};
 use crate::skip;
 
 /// The highest acceptable exposure level in `systemd-analyze security`.
@@ -108,24 +108,38 @@ fn timer_and_cron_publish_using_settings_file() {
     let exec_start = unit.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/peermon ")).unwrap();
     check_changed(&updater.sandbox.run(exec_start), "peermon.cs.example.edu: added 10.0.0.1 (node1), 10.0.0.2 (node2)");
 
-    // A cron line has five time fields, a user and a shell command. The log goes to a file here.
     updater.set_hosts(lab_hosts().split_off(5));
-    let cron = read_packaged("cron/peermon-dns");
-    let line = cron.lines().find(|line| line.starts_with('*')).unwrap();
-    let mut fields = line.splitn(7, ' ');
-    assert_eq!(fields.nth(5), Some("peermon-dns"));
-    let bin_dir = home.join("tools");
-    fs::create_dir(&bin_dir).unwrap();
-    std::os::unix::fs::symlink(binary(), bin_dir.join("peermon")).unwrap();
-    fs::write(bin_dir.join("logger"), "#!/bin/sh\n{ echo \"$@\"; cat; } >> \"$HOME/log\"\n").unwrap();
-    fs::set_permissions(bin_dir.join("logger"), std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
-    let mut shell = updater.sandbox.program("sh", "-c");
-    // Substitute the installed path, as install.sh does.
-    let line = fields.next().unwrap().replace("/usr/bin/peermon", bin_dir.join("peermon").to_str().unwrap());
-    shell.arg(line).env("PATH", format!("{}:/usr/bin:/bin", bin_dir.display()));
-    let outcome: Outcome = shell.output().unwrap().into();
-    super::check_quiet(&outcome);
-    let log = fs::read_to_string(home.join("log")).unwrap();
+    let log = run_cron_job(&updater.sandbox, &binary());
     assert!(log.starts_with("-t peermon-dns\npeermon dns-update: peermon.cs.example.edu: added 10.0.0.6"), "{log}");
     assert_eq!(server.record_set("peermon.cs.example.edu A"), super::addresses(&[6, 7]));
+}
+
+/// Runs the packaged cron job once with `program` as peermon, and returns what it logged. Pauses are logged instead of
+/// taken, and the time limit is 5 s.
+fn run_cron_job(sandbox: &Sandbox, program: &Path) -> String {
+    // A cron line has five time fields, a user and a shell command.
+    let cron = read_packaged("cron/peermon-dns");
+    let line = cron.lines().find(|line| line.starts_with('*')).unwrap();
+    let line = line.strip_prefix("* * * * * peermon-dns ").unwrap();
+    let line = line.replace("/usr/bin/peermon", program.to_str().unwrap()).replace("timeout -v 30", "timeout -v 5");
+
+    sandbox.write_script("logger", r#"{ echo "$@"; cat; } >"$HOME/log""#);
+    sandbox.write_script("sleep", r#"[ "$1" = 0 ] || echo "pause $1""#);
+    let home = sandbox.home.path();
+    let mut shell = sandbox.program("sh", "-c");
+    shell.arg(line).env("PATH", format!("{}:/usr/bin:/bin", home.display()));
+    super::check_quiet(&shell.output().unwrap().into());
+    fs::read_to_string(home.join("log")).unwrap()
+}
+
+#[test]
+fn cron_job_repeats_only_after_success() {
+    let sandbox = Sandbox::new();
+    let log_of = |script| run_cron_job(&sandbox, &sandbox.write_script("updater", script));
+
+    assert_eq!(log_of("echo run"), "-t peermon-dns\nrun\npause 15\nrun\npause 15\nrun\npause 15\nrun\n");
+    assert_eq!(log_of("echo error >&2; exit 7"), "-t peermon-dns\nerror\n");
+
+    let log = log_of("exec /bin/sleep 60");
+    assert!(log.contains("timeout: ") && !log.contains("pause"), "{log}");
 }
