@@ -1,4 +1,4 @@
-//! Names covered by a wildcard or an alias, on every server. A wildcard match does not count as a record at the name.
+//! Names covered by a wildcard, an alias or a delegation, on every server. A wildcard match does not count as a record at the name.
 
 use super::server::Server;
 use super::{SECRET, Updater, addresses, check_changed, key_block, lab_hosts};
@@ -42,6 +42,7 @@ fn check_wildcards_and_aliases(server: &Server, arguments: &str) {
         "x.branch.lab.test is under branch.lab.test, which is an alias (DNAME) for other.test",
         "--name outside the DNAME",
     );
+    check_failure(&run("--name login"), 6, "login.lab.test is delegated", "NS records");
     assert_eq!(server.records("lab.test"), before);
 }
 
