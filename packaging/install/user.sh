@@ -57,8 +57,8 @@ for_detached() {
 # Sets $process. This works even if the program or its socket was deleted.
 find_daemon() {
     process=$(cat "$1.pid" 2>/dev/null) || return
-    # After a power cut, another process may have this id.
-    tr '\0' ' ' 2>/dev/null <"/proc/$process/cmdline" | grep -q 'peermon daemon '
+    # After a power cut, another process may have this id. A leading option also starts the daemon.
+    tr '\0' '\n' 2>/dev/null <"/proc/$process/cmdline" | head -n 2 | tr '\n' ' ' | grep -Eq 'peermon (daemon |-)'
 }
 
 # Removes a detached daemon's runtime files.

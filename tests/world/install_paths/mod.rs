@@ -119,3 +119,8 @@ fn manual_start_keeps_drain() {
 fn daemon_without_socket_is_stopped() {
     check_scenario("daemon_without_socket_is_stopped");
 }
+
+#[test]
+fn legacy_start_line_is_replaced() {
+    check_scenario("legacy_start_line_is_replaced");
+}

@@ -309,7 +309,7 @@ reused_pid_is_ignored() {
     exits 0 './install.sh --user'
     kill -KILL "$(<$pid_file)"
     eventually ended "$(<$pid_file)"
-    exits 0 "sleep 600 & echo \$! | tee $pid_file >/tmp/bystander"
+    exits 0 "sh -c 'sleep 600; :' peermon -u & echo \$! | tee $pid_file >/tmp/bystander"
 
     exits 0 './install.sh --user'
     if ended "$(</tmp/bystander)"; then return 1; fi
@@ -361,4 +361,15 @@ daemon_without_socket_is_stopped() {
 
     exits 0 './install.sh --uninstall --user'
     ended "$daemon"
+}
+
+legacy_start_line_is_replaced() {
+    local pid_file=/home/ada/.local/state/peermon/box/1981.pid daemon
+    exits 0 './install.sh --user'
+    exits 0 'peermon daemon --user --stop; peermon -u --detach'
+    daemon=$(<$pid_file)
+
+    exits 0 './install.sh --user'
+    ended "$daemon"
+    has_hosts 1
 }
