@@ -110,6 +110,16 @@ confirm_second_network() {
     [ -e "$hosts/$(uname -n)" ] || confirm "Install a private daemon anyway?"
 }
 
+has_net_record() {
+    [ -f "${1%/*}/net" ]
+}
+
+# Whether this is a plain upgrade, and the user has retired the installed daemon for the network of peermon net up.
+uses_only_net() {
+    [ -f "$manifest" ] && [ -z "$ways$joins" ] && [ -z "$(setting client.port '')" ] &&
+        for_detached has_net_record && ! "$built" query --health --port 1981 >/dev/null 2>&1
+}
+
 confirm_unfinished_jobs() {
     [ -d "${XDG_STATE_HOME:-$HOME/.local/state}/peermon/jobs" ] || return 0
     code=0
@@ -136,6 +146,7 @@ install_user() {
     set_user_folders
     confirm_second_network
     build
+    ! uses_only_net || start=no
     settle_network --user
     require_settings --user
     lay_out_files
@@ -146,6 +157,11 @@ install_user() {
     keep_replaced_program
     put_files
     "$peermon" --version >/dev/null || fail 1 "cannot run the executable (tried $peermon --version)" "check whether $binaries is mounted noexec"
+    if [ "$start" = no ]; then
+        say "replaced the files; to upgrade your private network, run peermon net up on the host that manages it"
+        return
+    fi
+
     stop_user_daemon
     program setup private-ports
     start_user_daemon

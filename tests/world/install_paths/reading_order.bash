@@ -152,8 +152,16 @@ hidden_network_is_recovered() {
     enter 'touch /tmp/release'
     has_result running
 
+    exits 0 './install.sh --user'
+    has_hosts 3
+    exits 0 "$(grep -o 'peermon net up' "$screen")"
+    lacks 'other private daemon'
+
     # The installer chooses another port if the default is taken.
     exits 0 'peermon settings set --user client.port 2981; peermon daemon --user --detach; peermon net up'
     follow 'then run: '
     has_hosts 3
+
+    exits 0 'peermon net down; ./install.sh --user'
+    has_hosts 1
 }
