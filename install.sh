@@ -113,15 +113,23 @@ read_options() {
         fail 2 "$machine_option cannot be used with --user" "see ./install.sh --help"
 }
 
+# check_prerequisites OPTION...
 check_prerequisites() {
     [ "$(uname -s)" = Linux ] ||
         fail 1 "peermon runs only on Linux, and this is $(uname -s)" "a laptop needs only ssh to use a lab; see 'From a laptop' in docs/user-guide.md"
-    [ $user = yes ] || [ -n "$destdir" ] || [ "$(id -u)" = 0 ] ||
-        fail 2 "a system-wide installation requires root" "run sudo ./install.sh, or ./install.sh --user to install without root"
+    if [ $user = yes ] || [ -n "$destdir" ] || [ "$(id -u)" = 0 ]; then
+        return
+    fi
+
+    options=
+    for word; do options="$options $(quoted "$word")"; done
+    hint="run sudo ./install.sh$options"
+    [ -n "$machine_option" ] || hint="$hint, or ./install.sh --user$options for a private installation"
+    fail 2 "a system-wide installation requires root" "$hint"
 }
 
 read_options "$@"
-check_prerequisites
+check_prerequisites "$@"
 # The caller's environment may select a different daemon.
 unset PEERMON_SOCKET PEERMON_CLIENT_PORT PEERMON_CONFIG_DIR
 case $user-$uninstall in

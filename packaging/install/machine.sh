@@ -174,7 +174,7 @@ uninstall_machine() {
     elif is_packaged; then
         fail 1 "peermon is installed here as a package" "run apt remove peermon or dnf remove peermon; apt purge peermon also deletes the settings and key"
     elif [ "$purge" = no ] || [ ! -d "$settings" ]; then
-        fail 1 "peermon is not installed here (no $manifest)" "if it was installed with --prefix, pass the same value"
+        fail 1 "peermon is not installed here (no $manifest)" "if it was installed with --prefix, pass the same value; if with --user, run ./install.sh --uninstall --user without sudo"
     fi
     if [ "$purge" = yes ]; then
         rm -rf "$settings" /var/lib/peermon

@@ -194,7 +194,14 @@ fn non_root_install_suggests_sudo_or_user_flag() {
     );
     let message = "a system-wide installation requires root";
     check_command_fails(&machine, "", &install_as_nobody, 2, message, "sudo ./install.sh, or ./install.sh --user");
-    check_command_fails(&machine, "", &format!("{install_as_nobody} --uninstall"), 2, message, "sudo ./install.sh");
+    for (options, hint) in [
+        ("--uninstall", "sudo ./install.sh --uninstall, or ./install.sh --user --uninstall "),
+        ("--join node1", "sudo ./install.sh --join node1, or ./install.sh --user --join node1 "),
+        ("--key-file 'my key'", "sudo ./install.sh --key-file 'my key'"),
+    ] {
+        check_command_fails(&machine, "", &format!("{install_as_nobody} {options}"), 2, message, hint);
+    }
+    assert!(!machine.shell(&format!("{install_as_nobody} --uninstall --purge")).stderr.contains("--user"));
 }
 
 #[test]

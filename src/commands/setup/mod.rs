@@ -84,12 +84,14 @@ impl PortsInUse {
     fn check_ports_free(&self, port: Port, client_port: Port) -> Result<Exit, Failure> {
         if self.is_gossip_port_taken(port) {
             let message = format!("UDP port {port} or {} is in use", port.next_port());
-            let hint = "stop the process (see ss -ulpn), or use another port on all hosts: ./install.sh --port 2288";
+            let hint = "stop the process (see ss -ulpn), or use another port on all hosts: ./install.sh --port 2288, \
+                        keeping your other options";
             return Err(Failure::new(Exit::Usage, message, hint));
         }
         if self.tcp.contains(&client_port.get()) {
             let message = format!("TCP port {client_port} is in use");
-            let hint = "stop the process (see ss -tlpn), or use another port: ./install.sh --client-port 2981";
+            let hint = "stop the process (see ss -tlpn), or use another port: ./install.sh --client-port 2981, \
+                        keeping your other options";
             return Err(Failure::new(Exit::Usage, message, hint));
         }
         Ok(Exit::Success)
