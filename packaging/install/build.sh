@@ -47,7 +47,8 @@ where() {
 }
 
 require_rust() {
-    get_rust="curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh, then run ./install.sh again"
+    # Without -y, rustup stops at a question if the distribution's Rust is installed.
+    get_rust="run this, and then ./install.sh again: curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh -s -- -y"
     needed="Rust $OLDEST_RUST or newer is needed to build"
     find_rust || fail 1 "$needed (no cargo and rustc in PATH or ${CARGO_HOME:-$builder_home/.cargo}/bin)" "$get_rust"
     found=$(rust_version)
@@ -69,8 +70,8 @@ build() {
         if [ ! -f "$built" ] || [ ! -x "$built" ]; then
             fail 1 "no executable to install (tried PEERMON_BINARY=$built)" "unset PEERMON_BINARY to build one"
         fi
-    elif [ -x "$built" ] && ! find_rust; then
-        say "Rust not found; installing the existing build $built"
+    elif [ -x "$built" ] && ! { find_rust && is_recent_rust "$(rust_version)"; }; then
+        say "Rust $OLDEST_RUST or newer not found; installing the existing build $built"
     else
         require_rust
         run_cargo

@@ -80,7 +80,7 @@ fn outdated_rust_is_reported_with_version() {
         let rustc = format!("echo 'rustc {version} (0123456789 2022-01-01)'");
         let line = install_command_with_stubs(&machine, &[("cargo", "exit 1"), ("rustc", &rustc), ("cc", "")]);
         let message = format!("Rust 1.88 or newer is needed to build (found {version}, /mnt/bin/rustc)");
-        check_command_fails(&machine, "", &line, 1, &message, "sh.rustup.rs");
+        check_command_fails(&machine, "", &line, 1, &message, "sh.rustup.rs | sh -s -- -y");
     }
 }
 
@@ -102,6 +102,19 @@ fn existing_build_is_used_without_rust() {
     let outcome =
         machine.shell(&format!("PATH=/usr/sbin:/usr/bin:/sbin:/bin; export PATH; dash '{SOURCE}/install.sh'"));
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
+    assert_eq!(machine.available_hosts(), "ada\n");
+}
+
+#[test]
+fn existing_build_is_used_with_outdated_rust() {
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
+    machine.stdout_of(&format!("mkdir -p '{SOURCE}/target/release' && cp /mnt/peermon '{SOURCE}/target/release/'"));
+    machine.install_stub("cargo", "exit 1");
+    machine.install_stub("rustc", "echo 'rustc 1.85.0 (0123456789 2025-01-01)'");
+
+    let outcome = machine.install_with("", "");
+    assert_eq!(outcome.code, Some(0), "{outcome:?}");
+    check_contains(&outcome.stderr, &["installing the existing build"]);
     assert_eq!(machine.available_hosts(), "ada\n");
 }
 
