@@ -164,6 +164,25 @@ fn check_role(file: &Path) {
 }
 
 #[test]
+fn ansible_role_refuses_seeds_as_text() {
+    if skip::unless_installed(&["/usr/bin/ansible-playbook"]) {
+        return;
+    }
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
+    fs::write(machine.path("/mnt/play.yml"), "- hosts: all\n  gather_facts: false\n  roles: [peermon]\n").unwrap();
+    let run_playbook = |seeds: &str| {
+        let inventory = format!("localhost peermon_file=/mnt/missing.deb peermon_machines={seeds}\n");
+        fs::write(machine.path("/mnt/inventory"), inventory).unwrap();
+        let roles = format!("ANSIBLE_ROLES_PATH='{SOURCE}/packaging/ansible/roles'");
+        machine
+            .shell(&format!("cd /mnt && LC_ALL=C.UTF-8 {roles} ansible-playbook -c local -i inventory play.yml 2>&1"))
+    };
+
+    check_contains(&run_playbook("server").stdout, &["peermon_machines must be a list", "failed=1"]);
+    check_contains(&run_playbook(r#""['server']""#).stdout, &["Copy the package"]);
+}
+
+#[test]
 fn ansible_role_installs_deb_or_archive_idempotently() {
     if skip::unless_installed(&["/usr/bin/ansible-playbook", "/usr/bin/dpkg-deb"]) {
         return;

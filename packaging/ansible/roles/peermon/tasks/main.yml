@@ -4,6 +4,11 @@
     that: peermon_file is search('\.(deb|tar\.gz)$')
     fail_msg: "peermon_file must be a .deb or .tar.gz; create one with packaging/build deb or packaging/build archive"
 
+- name: Validate peermon_machines
+  ansible.builtin.assert:
+    that: peermon_machines is not string or peermon_machines | length == 0
+    fail_msg: "peermon_machines must be a list; in an INI inventory, write peermon_machines=\"['server']\""
+
 - name: Install from a Debian package
   when: peermon_file is search('\.deb$')
   block:
