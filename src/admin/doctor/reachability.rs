@@ -229,10 +229,17 @@ fn evaluate_seeds(
     if are_all_seeds_silent && checkup.peers.iter().any(|peer| peer.reach == Reachability::Reaches) {
         let port = status.port;
         let second_port = status.port.saturating_add(1);
-        return DoctorCheck::Seeds.fail(
-            format!("{summary}, although peers can reach UDP port {port}: replies to port {second_port} are blocked"),
-            open_ports_command(port),
-        );
+        let mut message =
+            format!("{summary}, although peers can reach UDP port {port}: replies to port {second_port} are blocked");
+        let mut fix = open_ports_command(port);
+        if status.keyed && !context.is_deployed_network {
+            let scope = if checkup.private { DaemonScope::User } else { DaemonScope::System };
+            let steps =
+                daemon_commands::share_key(scope, host_part_of_address(&first.machine), &first.machine, "this one");
+            message += ", or the seeds have a different key";
+            fix += &format!("; if this host missed a key change, {steps}");
+        }
+        return DoctorCheck::Seeds.fail(message, fix);
     }
 
     let has_no_contact = are_all_seeds_silent && status.datagrams_in == 0;
@@ -503,12 +510,24 @@ mod tests {
     #[test]
     fn silent_seeds_with_reachable_peers_suggest_blocked_port() {
         let closed = checkup(peer(Reachability::Reaches), &[("a:1", SeedState::Silent)]);
-        let finding = evaluate_seeds(&closed, &status(), &fix_context("m.txt"), |port| format!("open {port}"));
+        let keyless = DaemonStatus { keyed: false, ..status() };
+        let finding = evaluate_seeds(&closed, &keyless, &fix_context("m.txt"), |port| format!("open {port}"));
         assert_eq!((finding.verdict, finding.fix.as_deref()), (CheckVerdict::Fail, Some("open 1288")), "{finding:?}");
         assert!(finding.message.contains("port 1289 are blocked"), "{finding:?}");
         let refused = checkup(peer(Reachability::Reaches), &[("a:1", SeedState::Refuses)]);
         let finding = evaluate_seeds(&refused, &status(), &fix_context("m.txt"), |port| format!("open {port}"));
         assert_ne!(finding.fix.as_deref(), Some("open 1288"), "{finding:?}");
+    }
+
+    #[test]
+    fn silent_seeds_may_have_newer_key() {
+        let outdated = checkup(peer(Reachability::Reaches), &[("a:1", SeedState::Silent)]);
+        let finding = evaluate_seeds(&outdated, &status(), &fix_context("m.txt"), |port| format!("open {port}"));
+        assert!(finding.message.contains("1289 are blocked, or the seeds have a different key"), "{finding:?}");
+
+        // This host must take the seed's key, although it has peers.
+        let fix = finding.fix.unwrap();
+        assert!(fix.starts_with("open 1288; ") && fix.ends_with("join --replace a:1"), "{fix}");
     }
 
     #[test]
