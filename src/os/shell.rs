@@ -1,10 +1,12 @@
 //! POSIX shell quoting, so that suggested commands are safe whatever a path contains.
 
 use std::env;
+use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use super::process::privileges;
+use crate::model::parse::text::Encoding;
 
 /// Quotes `text` as one shell word.
 #[must_use]
@@ -41,12 +43,21 @@ pub fn same_user_prefix() -> &'static str {
     if privileges::current_uid() == 0 && env::var_os("SUDO_USER").is_some() { "sudo " } else { "" }
 }
 
-/// The command that appends `word` to `file`. `sudo` is the prefix that writing to it needs.
+/// The command that appends `word` to `file` as a line, in the file's encoding. `sudo` is the prefix that writing to it needs.
 #[must_use]
 pub fn append_command(word: &str, file: &Path, sudo: &str) -> String {
+    // Reading a pipe would block.
+    let bytes = if file.is_file() { fs::read(file).unwrap_or_default() } else { Vec::new() };
+    let print = match Encoding::of(&bytes) {
+        Encoding::Utf8 if bytes.is_empty() || bytes.ends_with(b"\n") => format!("echo {word}"),
+        Encoding::Utf8 => format!(r"printf '\n%s\n' {word}"),
+        Encoding::Utf16Le => format!(r"printf '\n%s\n' {word} | iconv -t UTF-16LE"),
+        Encoding::Utf16Be => format!(r"printf '\n%s\n' {word} | iconv -t UTF-16BE"),
+    };
+
     match sudo {
-        "" => format!("echo {word} >> {}", quote_path(file)),
-        sudo => format!("echo {word} | {sudo}tee -a {}", quote_path(file)),
+        "" => format!("{print} >> {}", quote_path(file)),
+        sudo => format!("{print} | {sudo}tee -a {}", quote_path(file)),
     }
 }
 
@@ -71,7 +82,24 @@ pub fn sudo_peermon(arguments: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::process::Command;
+
     use super::*;
+    use crate::os::fs::text_file;
+
+    #[test]
+    fn append_command_keeps_file_readable() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("machines.txt");
+        for bytes in [&b"a\n"[..], b"a", b"a\r", b"\xff\xfea\0\r\0\n\0", b"a\0", b"\xfe\xff\0a\0\n"] {
+            for prefix in ["", "env "] {
+                fs::write(&file, bytes).unwrap();
+                Command::new("sh").args(["-c", &append_command("b", &file, prefix)]).output().unwrap();
+                let text = text_file::read(&file).unwrap();
+                assert_eq!(text.split_whitespace().collect::<Vec<_>>(), ["a", "b"], "{bytes:?}");
+            }
+        }
+    }
 
     #[test]
     fn quotes_only_words_with_special_characters() {

@@ -249,10 +249,15 @@ fn join_overwrites_existing_key_only_with_replace_flag() {
     let old_key = joiner.key();
     check_failure(&joiner.join(&code_at_host, ""), 1, "gossip.key exists", "--replace");
     assert_eq!(joiner.key(), old_key);
+
+    // The backup also works for a comment in Latin-1.
+    let old_key = old_key.unwrap();
+    fs::write(joiner.config_path("gossip.key"), [old_key.as_bytes(), b" # B\xfcro\n"].concat()).unwrap();
     let replaced = joiner.sandbox.run(&format!("join --user --replace {code_at_host}"));
     assert_eq!(replaced.code, Some(0), "{replaced:?}");
     assert!(replaced.stderr.contains("no daemon is running; start it with: "), "{replaced:?}");
     assert_eq!(joiner.key(), inviter.key());
+    assert!(fs::read_to_string(joiner.config_path("gossip.key.replaced")).unwrap().starts_with(&old_key));
     assert_eq!(invitation.wait_for_exit().code, Some(0));
 }
 

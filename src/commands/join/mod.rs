@@ -32,7 +32,7 @@ use crate::config::{
     AllowedFileTypes, DaemonConfigSources, DaemonSettings, Environment, FileSettings, system_install, valid_ips,
 };
 use crate::os::clock;
-use crate::os::fs::{atomic_file, nfs};
+use crate::os::fs::{atomic_file, nfs, text_file};
 use crate::os::process::privileges;
 use crate::os::shell;
 
@@ -268,7 +268,7 @@ impl LocalDaemonConfig {
 
     /// Backs up an existing key, because this host may have its only copy.
     fn keep_old_key(&self, console: &Console) -> Result<(), Failure> {
-        let Ok(text) = fs::read_to_string(self.key_path()) else { return Ok(()) };
+        let Ok(text) = text_file::read(self.key_path()) else { return Ok(()) };
         let backup = self.key_path().with_extension("key.replaced");
         atomic_file::replace_secret_file(&backup, &text, None)
             .map_err(|error| failure_from_write_error(&backup, &error))?;

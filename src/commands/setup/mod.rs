@@ -31,6 +31,7 @@ use crate::config::client::DaemonPortOrSocket;
 use crate::config::paths::{DaemonScope, SYSTEM_RUNTIME_DIR, socket_path};
 use crate::config::values::Port;
 use crate::config::{DaemonConfigSources, DaemonSettings, Environment, FileSettings, deployment};
+use crate::model::parse::text::{Encoding, content_lines, decode};
 use crate::os::fs::{atomic_file, nfs};
 use crate::os::net::{listeners, udp};
 use crate::os::process::{privileges, processes};
@@ -115,7 +116,7 @@ pub(super) fn create_private_network_files() -> Result<(), Failure> {
     Ok(())
 }
 
-/// Appends those `lines` that the file lacks, preserving its contents. Calls `before_write` before any write.
+/// Appends those `lines` that the file lacks, in its own encoding. Calls `before_write` before any write.
 pub(super) fn append_missing_lines(
     path: &Path,
     lines: &[String],
@@ -126,22 +127,21 @@ pub(super) fn append_missing_lines(
         result => result.map_err(|error| failure_from_write_error(path, &error))?,
     };
 
-    let mut text = original.clone();
+    let mut bytes = original.clone();
     for new_line in lines {
-        let strip_comment =
-            |line: &[u8]| line.split(|byte| *byte == b'#').next().unwrap_or_default().trim_ascii().to_vec();
-        if !text.split(|byte| *byte == b'\n').any(|line| strip_comment(line) == new_line.as_bytes()) {
+        let text = decode(&bytes);
+        if !content_lines(&text).any(|(_, line)| line == new_line) {
             // The last line may be unterminated.
-            let separator = if text.is_empty() || text.ends_with(b"\n") { "" } else { "\n" };
-            text.extend(format!("{separator}{new_line}\n").bytes());
+            let separator = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
+            bytes.extend(Encoding::of(&original).encode(&format!("{separator}{new_line}\n")));
         }
     }
 
-    if text == original {
+    if bytes == original {
         return Ok(());
     }
     before_write()?;
-    atomic_file::replace(path, text).map_err(|error| failure_from_write_error(path, &error))
+    atomic_file::replace(path, bytes).map_err(|error| failure_from_write_error(path, &error))
 }
 
 /// Chooses ports for a private daemon, which must not be running.

@@ -1,9 +1,41 @@
 //! Decoding of text files, whichever editor or system wrote them.
 
+/// The encoding of a text file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Encoding {
+    /// UTF-8, with invalid bytes read as Latin-1.
+    Utf8,
+    /// UTF-16, little-endian.
+    Utf16Le,
+    /// UTF-16, big-endian.
+    Utf16Be,
+}
+
+impl Encoding {
+    /// UTF-16 is recognised by its byte order mark, or by an ASCII first character.
+    #[must_use]
+    pub fn of(bytes: &[u8]) -> Self {
+        match bytes {
+            [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => Self::Utf16Le,
+            [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => Self::Utf16Be,
+            _ => Self::Utf8,
+        }
+    }
+
+    /// Encodes `text`, without a byte order mark.
+    #[must_use]
+    pub fn encode(self, text: &str) -> Vec<u8> {
+        match self {
+            Self::Utf8 => text.into(),
+            Self::Utf16Le => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            Self::Utf16Be => text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        }
+    }
+}
+
 /// Decodes a text file and converts CRLF and lone CR to LF.
 ///
-/// UTF-16 is recognised by its byte order mark, or by an ASCII first character. Anything else is UTF-8, with invalid bytes read as
-/// Latin-1. Byte order marks are dropped everywhere, because concatenated files have them in the middle.
+/// Byte order marks are dropped everywhere, because concatenated files have them in the middle.
 #[must_use]
 pub fn decode(bytes: &[u8]) -> String {
     // Large enough never to grow: that would leave a copy of a key in freed memory.
@@ -19,10 +51,10 @@ pub fn decode(bytes: &[u8]) -> String {
         is_after_carriage_return = char == '\r';
     };
 
-    match bytes {
-        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => decode_utf16_bytes(bytes, u16::from_le_bytes).for_each(push),
-        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => decode_utf16_bytes(bytes, u16::from_be_bytes).for_each(push),
-        _ => bytes
+    match Encoding::of(bytes) {
+        Encoding::Utf16Le => decode_utf16_bytes(bytes, u16::from_le_bytes).for_each(push),
+        Encoding::Utf16Be => decode_utf16_bytes(bytes, u16::from_be_bytes).for_each(push),
+        Encoding::Utf8 => bytes
             .utf8_chunks()
             .flat_map(|chunk| chunk.valid().chars().chain(chunk.invalid().iter().map(|byte| char::from(*byte))))
             .for_each(push),
