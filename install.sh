@@ -15,7 +15,7 @@ Usage: sudo ./install.sh [OPTIONS]               Install or upgrade system-wide 
        ./install.sh --uninstall --user           Uninstall it, keeping the key and settings
 
 Network:
-  --join HOST[:PORT]   Join HOST's network; without a key, prompts for a code from peermon invite
+  --join HOST[:PORT]   Join HOST's network; prompts for a code from peermon invite if it needs HOST's key
   --open               Use no key: anyone on the local networks can join, read metrics and forge them
 
 System-wide installation:

@@ -11,9 +11,13 @@ say() {
     printf '%s\n' "$*" >&2
 }
 
+has_terminal() {
+    [ -t 0 ] && [ -t 2 ]
+}
+
 # confirm QUESTION: exits unless the user agrees. A script is not asked.
 confirm() {
-    [ -t 0 ] && [ -t 2 ] || return 0
+    has_terminal || return 0
     printf '%s [y/N] ' "$1" >&2
     read -r answer || true
     case $answer in [Yy] | [Yy][Ee][Ss]) return ;; esac
@@ -55,6 +59,42 @@ set_setting() {
 settle_network() {
     [ ! -f "$manifest" ] || set -- --upgrade "$@"
     "$built" setup network "$@" $ways ${key_file:+"$key_file"} -- $joins || exit $?
+}
+
+has_seeds() {
+    grep -qs '^[[:space:]]*[^#[:space:]]' "$settings/machines.txt"
+}
+
+has_peers() {
+    [ "$("$built" query --all --count --port "$(setting client.port 1981)" 2>/dev/null)" -gt 1 ] 2>/dev/null
+}
+
+# Call before settle_network. A host without seeds or peers may have a key that only it knows, as after the README.
+note_lone_key() {
+    if [ -n "$joins" ] && [ -z "$ways" ] && has_terminal && [ -e "$settings/gossip.key" ] && ! has_seeds && ! has_peers; then
+        cat "$settings/machines.txt" >"$work/no-seeds" 2>/dev/null || true
+    fi
+}
+
+# replace_lone_key [--user]: asks for an invitation code if that key gets no answer. A shared home has the right key
+# already, so this cannot be known earlier. Succeeds if the daemon needs a restart.
+# shellcheck disable=SC2086 # Each is a word.
+replace_lone_key() {
+    [ -e "$work/no-seeds" ] && has_seeds || return 1
+    for _ in $(seq 30); do
+        ! has_peers || return 1
+        sleep 0.2
+    done
+
+    # With seeds, neither peermon join nor a second attempt would replace the key.
+    cat "$work/no-seeds" >"$settings/machines.txt"
+    read -r inviter other_seeds <<END
+$joins
+END
+    say "no response from $inviter, which may have a different key; run peermon invite there, or press Ctrl-D if it is off"
+    "$peermon" join "$@" "$inviter" ||
+        fail $? "peermon is installed, but has not joined $inviter" "when that host is up, run peermon invite there, and then this command again"
+    (joins=$other_seeds && settle_network "$@") || exit
 }
 
 # require_settings [OPTION]: validates the settings before the running daemon is stopped. Other errors surface at

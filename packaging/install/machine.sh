@@ -83,7 +83,7 @@ settle_machine_network() {
     fi
 
     set_setting gossip.require_key true
-    if [ -z "$ways$joins" ] && grep -qs '^[[:space:]]*[^#[:space:]]' "$settings/machines.txt"; then
+    if [ -z "$ways$joins" ] && has_seeds; then
         say "generated a new key; the hosts in $settings/machines.txt cannot meet this one until they share it"
         say "hint: if this is the first host, install the others with --join; otherwise run ${SUDO_USER:+sudo }$peermon join --replace HOST"
         say "hint: to use no key, like PeerMon 1.1, remove $key and install every host with --open"
@@ -138,6 +138,7 @@ install_machine() {
 
     each_account make_account
     install_settings
+    note_lone_key
     settle_machine_network
     begin_manifest
     require_settings
@@ -151,6 +152,10 @@ install_machine() {
     # Select the system daemon regardless of root's private settings.
     export PEERMON_SOCKET="/run/peermon/$client_port.sock"
     bring_up
+    if replace_lone_key; then
+        changing
+        bring_up
+    fi
     # shellcheck disable=SC2086 # Each is a word.
     "$peermon" setup next $joins
     suggest_commands

@@ -147,6 +147,7 @@ install_user() {
     confirm_second_network
     build
     ! uses_only_net || start=no
+    note_lone_key
     settle_network --user
     require_settings --user
     lay_out_files
@@ -165,6 +166,10 @@ install_user() {
     stop_user_daemon
     program setup private-ports
     start_user_daemon
+    if replace_lone_key --user; then
+        stop_user_daemon
+        start_user_daemon
+    fi
     "$peermon" setup next --user $joins
     suggest_commands
 }

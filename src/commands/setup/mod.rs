@@ -21,6 +21,7 @@ use super::daemon::settings_failure;
 use super::query;
 use super::settings::args::SettingsFileArgs;
 use super::settings::{SettingsFile, failure_from_write_error};
+use crate::admin::deploy::invitation::client::is_inviting;
 use crate::admin::deploy::ports::Ports;
 use crate::cli::console::Console;
 use crate::cli::daemon_commands;
@@ -29,6 +30,7 @@ use crate::cli::host_query::is_loopback_only_host;
 use crate::client::{Client, DaemonSelector, HostTable};
 use crate::config::client::DaemonPortOrSocket;
 use crate::config::paths::{DaemonScope, SYSTEM_RUNTIME_DIR, socket_path};
+use crate::config::seeds::HostAddress;
 use crate::config::values::Port;
 use crate::config::{DaemonConfigSources, DaemonSettings, Environment, FileSettings, deployment};
 use crate::model::parse::text::{Encoding, content_lines, decode};
@@ -197,6 +199,7 @@ fn print_next_steps(daemon_scope: DaemonScope, seeds: &[String], console: &Conso
     let mut latest_table = fetch_table();
     while !seeds.is_empty() && latest_table.as_ref().is_none_or(|table| table.hosts.len() < 2) {
         if started.elapsed() > PEER_DISCOVERY_TIMEOUT {
+            reject_unused_invitation(&seeds[0], daemon_scope)?;
             console.print_stderr(&no_response_message(seeds, settings.port, daemon_scope));
             break;
         }
@@ -225,11 +228,26 @@ fn print_next_steps(daemon_scope: DaemonScope, seeds: &[String], console: &Conso
     Ok(Exit::Success)
 }
 
+/// Fails if a silent seed is waiting with an invitation. It is not off, so waiting longer would not help.
+fn reject_unused_invitation(seed: &str, scope: DaemonScope) -> Result<(), Failure> {
+    if !HostAddress::parse(seed, Port::GOSSIP).is_ok_and(|address| is_inviting(&address)) {
+        return Ok(());
+    }
+
+    let join = match scope {
+        DaemonScope::System => shell::peermon_as_root("join"),
+        DaemonScope::User => format!("{} join --user", shell::quote_path(&install_prefix().join("bin/peermon"))),
+    };
+    let message = format!("peermon is installed, but has not joined {seed}, which has an invitation waiting");
+    let hint = format!("to replace this host's key with that host's, run: {join} --replace {}", shell::quote(seed));
+    Err(Failure::new(Exit::Failed, message, hint))
+}
+
 fn no_response_message(seeds: &[String], port: Port, scope: DaemonScope) -> String {
     let steps = daemon_commands::share_key(scope, "that host", &seeds[0], "this one");
     format!(
-        "no response yet from {}; the daemon will keep trying\nhint: check that its daemon is running and that firewalls \
-         allow UDP ports {port} and {}; if it has a different key, {steps}\n",
+        "warning: no response yet from {}; the daemon will keep trying\nhint: check that its daemon is running and that \
+         firewalls allow UDP ports {port} and {}; if it has a different key, {steps}\n",
         seeds.join(" "),
         port.next_port()
     )

@@ -124,3 +124,23 @@ fn daemon_without_socket_is_stopped() {
 fn legacy_start_line_is_replaced() {
     check_scenario("legacy_start_line_is_replaced");
 }
+
+#[test]
+fn readme_hosts_join() {
+    check_reading_order("readme_hosts_join");
+}
+
+#[test]
+fn private_installations_join() {
+    check_reading_order("private_installations_join");
+}
+
+#[test]
+fn system_installations_join() {
+    check_reading_order("system_installations_join");
+}
+
+#[test]
+fn script_is_told_how_to_join() {
+    check_reading_order("script_is_told_how_to_join");
+}

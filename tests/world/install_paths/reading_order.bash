@@ -165,3 +165,69 @@ hidden_network_is_recovered() {
     exits 0 'peermon net down; ./install.sh --user'
     has_hosts 1
 }
+
+# Two hosts with separate homes, which have each followed the README.
+install_on_two_hosts() {
+    install_as_in_readme
+    run_on node2 mount -t tmpfs -o uid=4242,mode=755 tmpfs /home/ada
+    host=node2 read_section README.md peermon
+}
+
+start_invitation() {
+    on_terminal "$1" &>"$LAB_DIR/invite.log" </dev/null &
+    eventually invitation_code
+}
+
+# fails_on_terminal KEYS LINE
+fails_on_terminal() {
+    if on_terminal "$2" &>"$screen" < <(printf %b "$1"); then return 1; fi
+    shows 'has not joined'
+    lacks 'Now list the hosts'
+}
+
+# joins_after_mistakes INSTALLER INVITE
+joins_after_mistakes() {
+    start_invitation "$2"
+    host=node2 fails_on_terminal '\004' "$1 --join node1:1288"
+    host=node2 type_line "$1 --join node1:1288 --join node3 # asks for the code"
+    shows '^node1 '
+    eventually has_hosts 2
+    host=node2 eventually has_hosts 2
+
+    # Neither the quick start's last step nor an upgrade asks for a code, even if the seed is off.
+    type_line "$1 --join node2:1288"
+    run_on node1 ip link set eth0 down
+    host=node2 on_terminal "$1 --join node1:1288" &>"$screen" </dev/null
+    shows 'warning: no response yet'
+}
+
+private_installations_join() {
+    install_on_two_hosts
+    # The key outlasts the daemon.
+    host=node2 exits 0 './install.sh --uninstall --user'
+    joins_after_mistakes './install.sh --user' 'peermon invite'
+    host=node2 exits 0 'grep -x node3 ~/.config/peermon/machines.txt'
+}
+
+system_installations_join() {
+    start_bare_hosts
+    type_line 'sudo ./install.sh'
+    host=node2 type_line 'sudo ./install.sh'
+    joins_after_mistakes 'sudo ./install.sh' 'sudo /usr/local/bin/peermon invite'
+}
+
+readme_hosts_join() {
+    install_on_two_hosts
+    start_invitation 'peermon invite --uses 2'
+    host=node2 type_line './install.sh --user --join node1:1288 # asks for the code'
+    eventually has_hosts 2
+    host=node2 eventually has_hosts 2
+}
+
+script_is_told_how_to_join() {
+    install_on_two_hosts
+    start_invitation 'peermon invite'
+    host=node2 exits 1 './install.sh --user --join node1'
+    host=node2 exits 0 "$(printed 'run: ') <<<$(invitation_code)"
+    eventually has_hosts 2
+}

@@ -56,6 +56,11 @@ pub(crate) fn fetch_join_ticket(
     Ok((connection, pairing_secret, ticket, peer_address))
 }
 
+/// Whether `inviter` accepts connections. This uses up no attempt.
+pub(crate) fn is_inviting(inviter: &HostAddress) -> bool {
+    connect(inviter).is_ok()
+}
+
 /// The hint for a well-formed code that fails authentication.
 const REJECTED_CODE_HINT: &str = "check that the code is current and unused; if it is, the connection may have been intercepted, so copy the key \
  file with scp instead";
