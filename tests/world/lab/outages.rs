@@ -283,3 +283,17 @@ fn goodbye_just_before_shutdown_is_kept() {
         wait_for_reports(&lab[0], "OK - 1 of 1", &[], &[]);
     });
 }
+
+#[test]
+fn night_without_icmp_errors_raises_no_alarm() {
+    in_lab(|| {
+        let mut lab = recorded_lab(2, 1, "1");
+        lab.wait_for("both hosts meet", |lab| lab.all_see_available(&[0, 1]));
+        lab.add_nft_rule("ip protocol icmp drop");
+
+        // The host that remains is no seed.
+        shut_down(&mut lab[0]);
+        eventually_within(TIMEOUT, || lab[1].check_status(|status| status.last_heard_hundredths > Some(1_500)));
+        wait_for_reports(&lab[1], "OK - 1 of 1", &[], &[]);
+    });
+}
