@@ -229,6 +229,23 @@ same "$(ssh lab echo given || echo refused)" refused
 }
 
 #[test]
+fn alias_ignores_terminal_of_remote_command() {
+    run(r#"
+start_lab 0
+printf '%s\n' 'Host node*' '  RequestTTY yes' '  RemoteCommand echo host' 'Match final all' >>~/.ssh/config
+peermon ssh-config install
+seq 3 >~/original
+script -qec 'ssh lab cat original >copy' /dev/null
+cmp ~/original copy
+script -qec 'ssh -t lab test -t 1' /dev/null
+same "$(ssh -G lab | grep ^requesttty)" 'requesttty auto'
+
+printf '%s\n' 'Host lab' '  RequestTTY yes' >>~/.ssh/config
+script -qec 'ssh lab test -t 1' /dev/null
+"#);
+}
+
+#[test]
 fn alias_gives_own_jump_host_an_address() {
     run(r#"
 start_lab 0

@@ -71,8 +71,15 @@ impl HostSettings {
 
         // After `Match final`, the name also brings the host's RemoteCommand, and ssh then refuses any other command.
         let address_line = format!("HostName {}", host.address);
-        if !accepts_command(&config) && accepts_command(&ssh.config_for(ssh.alias, slice::from_ref(&address_line))) {
+        if !accepts_command(&config)
+            && let by_address = ssh.config_for(ssh.alias, slice::from_ref(&address_line))
+            && accepts_command(&by_address)
+        {
             lines.insert(1, "RemoteCommand none".to_owned());
+            // A terminal that was meant for that command would corrupt the output of others.
+            if let Some(value) = by_address.values("requesttty").next() {
+                lines.insert(1, format!("RequestTTY {value}"));
+            }
             config = ssh.config_for(ssh.alias, &lines);
         }
 
