@@ -207,6 +207,8 @@ fn without_terminal_only_shells_name_their_host() {
     let daemon = FakeDaemon::with_hosts(lab());
     let outcome = run_smarter_ssh(&daemon, 22, &["--no-probe", "--", "true"]);
     assert_eq!(outcome.expect_success().stderr, "");
+    let outcome = run_smarter_ssh(&daemon, 22, &["--no-probe", "-T"]);
+    assert_eq!(outcome.expect_success().stderr, "");
     let outcome = run_smarter_ssh(&daemon, 22, &["--no-probe"]);
     assert_eq!(outcome.expect_success().stderr, "smarterSSH: connecting to node1\n");
 }

@@ -82,8 +82,9 @@ fn execute(
     let console = launcher.console();
     let environment = &launcher.query().settings.environment;
     let is_watched = args.verbose || console.is_stderr_terminal();
-    // Without a terminal, a shell shows no prompt that would name the host.
-    let should_name_host = is_watched || args.command.is_empty() && starts_command_or_shell(args);
+    // Without a terminal, a shell shows no prompt that would name the host. With -T, a script expects that.
+    let should_name_host =
+        is_watched || args.command.is_empty() && starts_command_or_shell(args) && !args.ssh.no_terminal;
 
     let Some(ssh) = ssh else {
         if should_name_host {
