@@ -57,8 +57,10 @@ fn ssh_modes(args: &SshArgs) -> Vec<Mode> {
     let mut modes: Vec<Mode> = Vec::new();
     if args.recent {
         modes.push(("--recent", &[RANKING, EXCLUSIONS, REQUIREMENTS, COUNTS, "gpu explain ip"]));
-    } else if args.host.is_some() || args.back {
+    } else if args.ignores_filters() {
         modes.push(("--host or --back", &[RANKING, EXCLUSIONS, REQUIREMENTS, COUNTS]));
+    } else if args.host.is_some() || args.back {
+        modes.push(("--host or --back", &[RANKING, COUNTS, "max-age"]));
     } else if args.target.as_ref().is_some_and(|target| target.pool.is_some()) {
         modes.push(("@POOL", &["pool"]));
     }

@@ -11,7 +11,7 @@ use peermon::model::HostView;
 
 use crate::command::{Outcome, Sandbox, run_against};
 use crate::fake_daemon::{Behavior, FakeDaemon, status, table};
-use crate::rows::host_with_load;
+use crate::rows::{host_with_load, with_all_facts};
 use crate::support::process::Process;
 use crate::support::wait::{ensure, eventually};
 
@@ -153,6 +153,18 @@ fn past_table_refuses_every_option() {
 fn ssh_ignores_no_option() {
     check_modes("ssh", &["--info", "--info -v", "--print", "--print --host other", "--recent"]);
     check_modes("ssh", &["", "--sticky", "--host other", "--back"].map(|mode| format!("--no-probe {mode}")));
+}
+
+#[test]
+fn filters_that_refuse_a_reservation_cause_no_warning() {
+    let daemon = FakeDaemon::with_hosts(vec![with_all_facts(host_with_load("here", 0.0, 8, 64))]);
+    for option in ["--mem-free 1T", "--cores 99", "--where cores>99", "--pool huge", "@huge", "--exclude here"] {
+        let outcome = run(&daemon, &format!("ssh --host here --gpu 1 {option}"));
+        assert!(outcome.stderr.contains("no host can satisfy") && !outcome.stderr.contains("no effect"), "{outcome:?}");
+
+        let printed = run(&daemon, &format!("ssh --host here --gpu 1 --print {option}")).expect_success();
+        assert!(printed.stderr.contains("has no effect with --host"), "{printed:?}");
+    }
 }
 
 #[test]

@@ -118,4 +118,9 @@ impl SshArgs {
         let pool = self.target.as_ref().and_then(|target| target.pool.clone());
         ChooseArgs { pool: pool.or_else(|| self.choose.pool.clone()), ..self.choose.clone() }
     }
+
+    /// Whether the user has named the host, and no reservation of GPUs checks the filters.
+    pub(crate) fn ignores_filters(&self) -> bool {
+        (self.host.is_some() || self.back) && (self.choose.gpu.is_none() || self.print)
+    }
 }

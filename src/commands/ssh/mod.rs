@@ -184,7 +184,7 @@ fn build_launcher<'a>(args: &SshArgs, query: HostQuery, console: &'a Console) ->
         None if args.sticky || query.settings.files.ssh.sticky == Some(true) => HostSelectionMode::Sticky,
         None => HostSelectionMode::Best,
     };
-    if (args.host.is_some() || args.back) && args.target.as_ref().is_some_and(|target| target.pool.is_some()) {
+    if args.ignores_filters() && args.target.as_ref().is_some_and(|target| target.pool.is_some()) {
         console.warn("@POOL has no effect with --host or --back");
     }
     let may_be_retry = selection == HostSelectionMode::Best && session_kind(args) == SessionKind::Interactive;
