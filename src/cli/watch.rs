@@ -53,12 +53,13 @@ pub fn print_repeatedly(
     }
 }
 
-/// Replaces the file at `path` atomically whenever the result changes. An empty result leaves it as it is, and so does a
-/// command that fails.
+/// Replaces the file at `path` atomically whenever the result changes. Empty output leaves it as it is. So does a single
+/// query that finds too few hosts, if the user `has_minimum`.
 pub fn write_to_file(
     render: impl Fn() -> Result<RenderedOutput, Failure>,
     interval: Option<Duration>,
     path: &Path,
+    has_minimum: bool,
     console: &Console,
 ) -> Result<Exit, Failure> {
     let mut last_written = String::new();
@@ -75,8 +76,8 @@ pub fn write_to_file(
         has_succeeded = true;
 
         console.print_stderr(&output.explanation);
-        let will_fail = interval.is_none() && output.incomplete_result_error.is_some();
-        if !will_fail && !output.text.is_empty() && output.text != last_written {
+        let misses_minimum = has_minimum && interval.is_none() && output.incomplete_result_error.is_some();
+        if !misses_minimum && !output.text.is_empty() && output.text != last_written {
             atomic_file::replace(path, &output.text).map_err(|error| {
                 let message = format!("cannot write {} ({error})", path.display());
                 Failure::new(Exit::Failed, message, "check that the directory exists, is writable and has free space")

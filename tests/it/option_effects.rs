@@ -66,7 +66,8 @@ fn run(daemon: &FakeDaemon, arguments: &str) -> Outcome {
 
     let mut outcome = execute(arguments);
     let written = fs::read_to_string(file).unwrap();
-    assert!(outcome.code == Some(0) || written == "old", "{arguments} failed, but wrote {written}");
+    let says_none = written == "0\n" || written.contains(r#""nodes":[]"#);
+    assert!(outcome.code == Some(0) || written == "old" || says_none, "{arguments} failed, but wrote {written}");
     outcome.stdout += &written;
     outcome
 }
@@ -225,6 +226,24 @@ fn self_waits_for_this_host() {
 
     let mut lines = BufReader::new(query.0.stderr.take().unwrap()).lines();
     assert!(lines.any(|line| line.unwrap().contains("waiting: no host is eligible")));
+}
+
+#[test]
+fn write_records_that_no_host_matches() {
+    let daemon = lab();
+    for (options, expected) in [
+        ("--count", "0\n"),
+        ("--count --self", "0\n"),
+        ("--count -n 2", "0\n"),
+        ("--json", r#""nodes":[]"#),
+        ("--count --min 1", "old"),
+        ("--json -n 2 --strict", "old"),
+        ("--output names", "old"),
+        ("--fold", "old"),
+    ] {
+        let outcome = run(&daemon, &format!("query --write out --cores 99 {options}"));
+        assert!(outcome.code == Some(4) && outcome.stdout.contains(expected), "{options}: {outcome:?}");
+    }
 }
 
 #[test]

@@ -128,7 +128,7 @@ pub struct QueryArgs {
     /// Repeat every INTERVAL [default: 2s]; with --json, print one object per line
     #[arg(long, value_name = "INTERVAL", num_args = 0..=1, default_missing_value = "2", hide_short_help = true)]
     pub watch: Option<Seconds>,
-    /// Write the output to FILE atomically, unless it is empty or the query fails; with --watch, keep the file up to date
+    /// Write the output to FILE atomically, unless it is empty or --min or --strict is not met; with --watch, keep the file up to date
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub write: Option<PathBuf>,
     /// Show the daemon's health and counters

@@ -120,8 +120,9 @@ pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
         })
     };
 
+    let has_minimum = args.choose.min.is_some() || args.choose.strict && args.num.is_some();
     match (interval, &args.write) {
-        (interval, Some(path)) => watch::write_to_file(&fetch_output, interval, path, console),
+        (interval, Some(path)) => watch::write_to_file(&fetch_output, interval, path, has_minimum, console),
         (None, None) => watch::print_once(&fetch_output, console),
         (Some(interval), None) => watch::print_repeatedly(&fetch_output, interval, console),
     }
