@@ -135,6 +135,36 @@ fn unquoted_reason_drains_no_host_with_plain_name() {
 }
 
 #[test]
+fn stray_word_changes_no_host() {
+    let sandbox = Sandbox::new();
+    sandbox.write_script("ssh", "cat >/dev/null; echo contacted");
+    for command in ["undrain", "drain --reason fan", "drain --reason 'new disk'"] {
+        let outcome = run_shell(&sandbox, &format!("PATH=$HOME:$PATH; peermon {command} 'node[2-4]' except node3"));
+        assert_eq!(outcome.stdout, "", "{command}");
+        check_failure(&outcome, 2, "unknown host 'except'", "query --all");
+    }
+}
+
+#[test]
+fn failed_host_lookup_changes_no_host() {
+    let sandbox = Sandbox::new();
+    sandbox.write_script("ssh", "cat >/dev/null; echo contacted");
+    let path = format!("{}:/usr/bin:/bin", sandbox.home.path().display());
+    let broken = FakeDaemon::with_behavior(Behavior::Bytes(Vec::new()));
+    let absent = sandbox.home.path().join("absent.sock");
+
+    for arguments in ["undrain node1", "drain node1 fan"] {
+        let mut command = sandbox.program(binary(), arguments);
+        command.env("PATH", &path);
+        let outcome: Outcome = command.env("PEERMON_SOCKET", broken.socket()).output().unwrap().into();
+        assert_eq!((outcome.code, &*outcome.stdout), (Some(3), ""), "{outcome:?}");
+
+        let outcome: Outcome = command.env("PEERMON_SOCKET", &absent).output().unwrap().into();
+        assert_eq!(outcome.expect_success().stdout, "contacted\n");
+    }
+}
+
+#[test]
 fn remote_drain_uses_sudo_on_every_listed_host() {
     let sandbox = Sandbox::new();
     sandbox.write_script("ssh", r#"[ "$2" != node10 ] || exit 255; HOST=$2 sh -c "$3""#);

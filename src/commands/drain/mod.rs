@@ -31,6 +31,8 @@ const MAX_REQUEST_BYTES: u64 = 1_024;
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+const NO_CHANGE_NOTE: &str = "no host was changed";
+
 /// Drains hosts, or lists the drained ones.
 pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
     let local_daemon = LocalDaemon::new(&args.client, console)?;
@@ -56,16 +58,15 @@ pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
     let hosts = targets::parse_hosts(host_args)?;
     let until = args.until.as_deref().map(time::parse_future_time).transpose()?;
 
-    // Other hosts can be drained from a machine that runs no daemon.
-    let table = local_daemon.fetch_full_table().ok();
+    let table = local_daemon.fetch_table_if_running()?;
     if args.reason.is_none() {
         targets::reject_implausible_reason(raw_reason, &hosts, table.as_ref())?;
     }
     if let Some(table) = &table {
         targets::check_any_host_known(&hosts, table, args.reason.is_none().then_some(&args.words[..]))?;
-        if args.reason.is_some() && !raw_reason.contains(' ') {
-            targets::reject_unquoted_reason(&hosts, table, &args.words)?;
-        }
+        let may_be_unquoted = args.reason.is_some() && !raw_reason.contains(' ');
+        let advice = if may_be_unquoted { "put quotes around a reason that has spaces" } else { NO_CHANGE_NOTE };
+        targets::reject_stray_word(&hosts, table, host_args, advice)?;
     }
 
     if reason != raw_reason.trim() {
@@ -79,9 +80,10 @@ pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
 pub fn run_undrain(args: &UndrainArgs, console: &Console) -> Result<Exit, Failure> {
     let hosts = targets::parse_hosts(&args.hosts)?;
     let local_daemon = LocalDaemon::new(&args.client, console)?;
-    let table = local_daemon.fetch_full_table().ok();
+    let table = local_daemon.fetch_table_if_running()?;
     if let Some(table) = &table {
         targets::check_any_host_known(&hosts, table, None)?;
+        targets::reject_stray_word(&hosts, table, &args.hosts, NO_CHANGE_NOTE)?;
     }
     apply_drain_change(&hosts, None, table.as_ref(), &local_daemon, console)
 }
@@ -204,6 +206,14 @@ impl LocalDaemon {
             &down_hosts::fetch_expired_hosts(&self.settings, &self.daemon).unwrap_or_default(),
         );
         Ok(table)
+    }
+
+    /// Other hosts can be drained from a machine that runs no daemon, or only another user's.
+    fn fetch_table_if_running(&self) -> Result<Option<HostTable>, Failure> {
+        match Client::connect(&self.daemon, &self.settings.environment).map(drop) {
+            Err(ClientError::NoDaemon(_) | ClientError::Untrusted(_)) => Ok(None),
+            Ok(()) | Err(_) => self.fetch_full_table().map(Some),
+        }
     }
 
     fn send_drain_request(&self, drain_request: Option<&DrainOrder>) -> Result<(), Failure> {

@@ -48,10 +48,15 @@ pub(super) fn reject_unquoted_time(until: Option<&str>, args: &[String]) -> Resu
     Err(Failure::new(Exit::Usage, format_args!("'{rest}' looks like a time, not a host or a reason"), hint))
 }
 
-/// Fails if `args` may hold the rest of an unquoted reason, as in `--reason swap with node2`.
-pub(super) fn reject_unquoted_reason(hosts: &[SshHost], table: &HostTable, args: &[String]) -> Result<(), Failure> {
+/// Fails if one of `args` is an ordinary word, as in `--reason swap with node2` or `'node[1-3]' except node2`.
+pub(super) fn reject_stray_word(
+    hosts: &[SshHost],
+    table: &HostTable,
+    args: &[String],
+    advice: &str,
+) -> Result<(), Failure> {
     let Some(word) = find_stray_word(hosts, table, args) else { return Ok(()) };
-    let hint = format!("put quotes around a reason that has spaces; {}", unknown_host_hint(&word, table));
+    let hint = format!("{advice}; {}", unknown_host_hint(&word, table));
     Err(Failure::new(Exit::Usage, format_args!("unknown host '{word}'"), hint))
 }
 
