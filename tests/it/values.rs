@@ -181,6 +181,18 @@ fn remote_drain_uses_sudo_on_every_listed_host() {
 }
 
 #[test]
+fn sudo_hint_names_the_refused_command() {
+    let sandbox = Sandbox::new();
+    sandbox.write_script("ssh", r#"sh -c "$3""#);
+    sandbox.write_script("id", "echo 1000");
+    sandbox.write_script("sudo", r#"cat >/dev/null; shift 2; echo "'peermon $*'"; exit 1"#);
+    for arguments in ["drain node2 fan", "drain -p 9 node2 fan", "undrain node2", "undrain -p 9 node2"] {
+        let outcome = run_shell(&sandbox, &format!("PATH=$HOME:$PATH; peermon {arguments}"));
+        assert!(outcome.stdout.contains("drain") && outcome.stderr.contains(outcome.stdout.trim()), "{outcome:?}");
+    }
+}
+
+#[test]
 fn drain_continues_past_absent_hosts() {
     let in_state = |name, state| HostView { state, ..host(name) };
     let daemon = FakeDaemon::with_hosts(vec![

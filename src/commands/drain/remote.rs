@@ -26,6 +26,9 @@ const EXIT_NOT_FOUND: i32 = 127;
 /// A dead host is probably off, but is tried briefly, because a firewall may block only its gossip.
 const DEAD_HOST_SSH_OPTION: &str = "-oConnectTimeout=5";
 
+const DRAIN_ACTION: &str = "drain --stdin";
+const UNDRAIN_ACTION: &str = "undrain";
+
 /// How to reach the selected network's daemons on other hosts.
 pub(super) struct SshDrainClient {
     ssh: OsString,
@@ -146,7 +149,7 @@ impl SshDrainClient {
         state: Option<HostState>,
     ) -> io::Result<ExitStatus> {
         let text = drain_request.map(serde_json::to_string).transpose()?.unwrap_or_default();
-        let command = self.remote_command(if drain_request.is_some() { "drain --stdin" } else { "undrain" });
+        let command = self.remote_command(if drain_request.is_some() { DRAIN_ACTION } else { UNDRAIN_ACTION });
         let destination = self.saved_network.resolve_saved_host(host).to_string();
         let mut ssh_args: Vec<OsString> = self.saved_network.ssh_args.iter().map(OsString::from).collect();
         if state == Some(HostState::Dead) {
@@ -168,8 +171,12 @@ impl SshDrainClient {
         child.wait().and_then(|status| if status.success() { write_result.map(|()| status) } else { Ok(status) })
     }
 
+    fn with_port(&self, action: &str) -> String {
+        self.port.map_or_else(|| action.to_owned(), |port| format!("{action} -p {port}"))
+    }
+
     fn remote_command(&self, action: &str) -> String {
-        let action = self.port.map_or_else(|| action.to_owned(), |port| format!("{action} -p {port}"));
+        let action = self.with_port(action);
         // Root must not run a copy in the user's home. Some distributions omit /usr/local/bin from sudo's PATH.
         let sudo_script = format!(
             r#"p=/usr/local/bin/peermon; [ -x $p ] || p=peermon; [ "$(id -u)" = 0 ] || exec sudo -n $p {action}; "#
@@ -187,10 +194,11 @@ impl SshDrainClient {
             (Ok(Some(EXIT_SSH_FAILED) | None), _) => format!("check that 'ssh {host} true' works"),
             (_, Some(port)) => deployment::port_selection_hint(port),
             (Ok(Some(code)), _) if code == Exit::NoDaemon as i32 => format!("start the daemon on {host} and try again"),
-            _ if !self.is_private_daemon => {
-                "give the hosts as root@HOST, or allow passwordless sudo for 'peermon drain' and 'peermon undrain'"
-                    .to_owned()
-            }
+            _ if !self.is_private_daemon => format!(
+                "give the hosts as root@HOST, or allow passwordless sudo for 'peermon {}' and 'peermon {}'",
+                self.with_port(DRAIN_ACTION),
+                self.with_port(UNDRAIN_ACTION)
+            ),
             (Ok(Some(EXIT_NOT_FOUND)), _) => format!("peermon was not found on {host}; install it in ~/.local/bin"),
             _ => String::new(),
         }
