@@ -379,6 +379,11 @@ impl CoreThread {
     }
 
     fn send_history_sample(&mut self, now: Timestamp) {
+        // Until the first reading is published, this host's row lacks its drain and its problems.
+        if self.sensors.holds_initial_sample() {
+            return;
+        }
+
         let Some(mut feed) = self.history.take() else { return };
         let summary = self.transport.membership.node().summary(now);
         feed.send(HistorySample {

@@ -269,3 +269,27 @@ fn killed_daemon_keeps_events_and_notices_oom_kills() {
         host.wait_for("events", text);
     }
 }
+
+/// Ends the daemon as a service manager would.
+fn shut_down(host: &mut Host) {
+    host.signal(Signal::SIGTERM);
+    wait_until(host, || !host.socket().exists());
+    host.stop();
+}
+
+#[test]
+fn restart_invents_no_undrained_event() {
+    let mut host = new_host();
+    restart(&mut host);
+    host.wait_for("history n1", "LOAD");
+    host.change_drain("drain fan-change");
+    host.wait_for("events", "fan-change");
+
+    // After this pause, a sample is due as soon as the daemon starts.
+    shut_down(&mut host);
+    std::thread::sleep(peermon::history::STEP_DURATION);
+    restart(&mut host);
+
+    let events = host.stdout("events");
+    assert!(events.contains("fan-change") && !events.contains("undrained"), "{events}");
+}

@@ -193,6 +193,10 @@ impl Sensors {
         self.initial_sample.take()
     }
 
+    pub fn holds_initial_sample(&self) -> bool {
+        self.initial_sample.is_some()
+    }
+
     /// Requests every metric that is due. Call [`Self::take_sample`] next, because the sample may be complete at once.
     pub fn request_sample(&mut self) {
         let mut state = self.shared.lock_state();
