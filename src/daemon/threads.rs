@@ -30,7 +30,7 @@ use super::sensors::warnings::Warnings;
 use super::shared::SharedState;
 use super::stalls::StallTracker;
 use super::startup::{Listeners, StartError, StartupResources};
-use super::store::history::HistoryStore;
+use super::store::history::{FINAL_SAVE_TIMEOUT, HistoryStore};
 use super::store::history_feed::{HistorySampleSender, OomKills};
 use super::store::{drain, rename};
 use super::waker::{Waker, WakingSender};
@@ -56,7 +56,7 @@ const HISTORY_MESSAGE_QUEUE_CAPACITY: usize = 256;
 const LEAVE_ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Time allowed for saving history and removing runtime files.
-const CLEANUP_TIMEOUT: Duration = Duration::from_millis(300);
+const CLEANUP_TIMEOUT: Duration = FINAL_SAVE_TIMEOUT.saturating_add(Duration::from_millis(100));
 
 /// The threads of a daemon.
 #[derive(Debug)]

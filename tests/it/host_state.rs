@@ -3,13 +3,15 @@
 use std::fs::{self, DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
+use std::process::Command;
 
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::command::{Outcome, write_executable};
-use crate::support::daemon::{CLIENT_PORT, Host};
+use crate::command::{Outcome, binary, write_executable};
+use crate::skip;
+use crate::support::daemon::{CLIENT_PORT, GOSSIP_PORT, Host};
 use crate::support::trusted;
 use crate::support::wait::{ensure, eventually};
 
@@ -292,4 +294,26 @@ fn restart_invents_no_undrained_event() {
 
     let events = host.stdout("events");
     assert!(events.contains("fan-change") && !events.contains("undrained"), "{events}");
+}
+
+#[test]
+fn final_save_outlasts_slow_disk() {
+    let mut host = new_host();
+    let mut traced = host.sandbox.program("strace", "-D -f -o /dev/null -e inject=write:delay_enter=600000");
+    for extension in ["history", "history.new"] {
+        traced.arg("-P").arg(state_file(&host, extension));
+    }
+    if !Command::new("strace").args(traced.get_args()).arg("true").status().is_ok_and(|status| status.success()) {
+        return skip::because("needs strace");
+    }
+
+    let options = format!("daemon --user --no-tcp --no-discovery -p {GOSSIP_PORT} -l {CLIENT_PORT} --name n1");
+    traced.arg(binary()).args(options.split(' ')).args(["--advertise", &host.address.to_string(), "--proc-root"]);
+    host.spawn(traced.arg(host.path("proc")));
+    host.wait_for("history n1", "LOAD");
+    shut_down(&mut host);
+    assert!(!host.log().contains("timed out"), "{}", host.log());
+
+    restart(&mut host);
+    assert!(!host.stdout("events").contains("crashed or lost power"));
 }

@@ -17,8 +17,8 @@ use crate::model::{BackfillMessage, HostState, NodeId, Timestamp};
 use crate::os::clock;
 use crate::os::fs::atomic_file;
 
-/// Time allowed for the final save.
-const FINAL_SAVE_TIMEOUT: Duration = Duration::from_millis(250);
+/// Time allowed for the final save. Service managers kill the daemon after 10 s.
+pub(crate) const FINAL_SAVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// After a longer stop, a warning about the kills in between would suggest a shortage that is long over.
 const OOM_KILL_AGE_SECONDS_MAX: i64 = 3_600;
