@@ -23,7 +23,7 @@ use crate::cli::render::{self, ColourStyle};
 use crate::client::{Client, DaemonSelector, HostTable, Placement};
 use crate::config::closest_match;
 use crate::config::values::{Count, RandomSeed};
-use crate::facts::FIELDS;
+use crate::facts::{FIELDS, disk_space_of};
 use crate::model::{
     HistoryPeriod, HistoryQuery, HistoryReply, HistorySummary, HostName, HostView, NodeId, UnobservedPeriod,
 };
@@ -287,6 +287,10 @@ impl HostQuery {
             let message = "--mem-delta has no effect unless hosts are ranked by memory alone (-m); use --cpu-delta";
             warnings.push(message.to_owned());
         }
+
+        if self.flags.filters.iter().any(|filter| filter.uses_field("free")) {
+            warnings.extend(mistaken_free_field_warning(table));
+        }
         warnings
     }
 
@@ -385,6 +389,15 @@ pub(crate) fn check_filter_names(filters: &[Filter], table: &HostTable) -> Resul
     );
     let message = FilterError::new(filter.text(), position, format!("--where: unknown field or label '{name}'"));
     Err(Failure::new(Exit::Usage, message, hint))
+}
+
+/// The warning for someone who uses the field `free`, if they must have meant the column FREE.
+pub(crate) fn mistaken_free_field_warning(table: &HostTable) -> Option<String> {
+    // The first directory is /tmp, which has its own field.
+    if table.hosts.iter().filter_map(disk_space_of).any(|space| space.free.len() > 1) {
+        return None;
+    }
+    Some("no host reports the field 'free', which is for disks; the column FREE is the field 'mem'".to_owned())
 }
 
 /// The hint for a host name that is not in `table`.

@@ -89,3 +89,17 @@ fn missing_metric_matches_neither_condition_nor_its_negation() {
     }
     assert_eq!(run_against(&daemon, "query --where !has(memory_total)").code, Some(0));
 }
+
+#[test]
+fn column_free_leads_to_field_mem() {
+    let without_directories = FakeDaemon::with_hosts(vec![host_with_load("a", 0.2, 4, 8)]);
+    for (arguments, code) in [("--sort -free", 0), ("--sort FREE", 0), ("--where free>8", 4), ("--where free>8G", 2)] {
+        let outcome = run_against(&without_directories, &format!("query {arguments}"));
+        assert!(outcome.code == Some(code) && outcome.stderr.contains("column FREE is the field"), "{outcome:?}");
+    }
+
+    for arguments in ["--sort -mem", "--sort free.tmp"] {
+        assert_eq!(run_against(&without_directories, &format!("query {arguments}")).stderr, "");
+    }
+    assert_eq!(run_against(&lab(), "query --sort -free --where free>0").expect_success().stderr, "");
+}

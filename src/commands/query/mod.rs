@@ -15,7 +15,8 @@ use crate::cli::console::Console;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::{
-    HostCounts, HostQuery, HostTableReply, is_loopback_only_host, local_host, no_eligible_host_error,
+    HostCounts, HostQuery, HostTableReply, is_loopback_only_host, local_host, mistaken_free_field_warning,
+    no_eligible_host_error,
 };
 use crate::cli::reminder;
 use crate::cli::render::monitoring::MonitoringFormat;
@@ -225,6 +226,9 @@ impl HostListPrinter {
         };
         if table.isolated && !is_loopback_only_host(&table) {
             warnings.push(no_peers_warning.to_owned());
+        }
+        if self.sort.iter().any(|key| key.is_field("free")) {
+            warnings.extend(mistaken_free_field_warning(&table));
         }
         warnings.extend(table.hanging.iter().map(format_blocked_io_warning));
 

@@ -44,6 +44,12 @@ impl SortKey {
         }
     }
 
+    /// Whether this is the field with this full name.
+    #[must_use]
+    pub fn is_field(&self, field: &str) -> bool {
+        self.name.is_field(field)
+    }
+
     /// A number and a text. Text that is not a number sorts after all numbers.
     fn sort_value(&self, host: &HostView) -> Option<(f64, String)> {
         let text = match self.name.resolve(host) {
