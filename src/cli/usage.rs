@@ -97,6 +97,9 @@ fn usage_failure(error: &Error, command: &Command, path: &str) -> Failure {
             let names = visible_options.filter_map(Arg::get_long).chain(["help"]).collect();
             suggest_similar_name(input, names).map(|name| format!("--{name}"))
         }),
+        ErrorKind::InvalidValue if argument == "--fields" && value.eq_ignore_ascii_case("cpus") => {
+            Some("cores".to_owned())
+        }
         _ => context(ContextKind::SuggestedValue),
     };
     let hint = match (suggestion, context(ContextKind::ValidValue)) {
@@ -115,7 +118,8 @@ fn suggest_similar_name<'a>(input: &str, mut names: Vec<&'a str>) -> Option<&'a 
         return Some(only_match);
     }
     // Two edits turn a short word into an unrelated one: `stop` into `show`.
-    closest_match(&input, &names).filter(|name| input.len() > 5 || strsim::osa_distance(&input, name) <= 1)
+    closest_match(&input, &names)
+        .filter(|name| input.len() > 5 || input == "cpus" || strsim::osa_distance(&input, name) <= 1)
 }
 
 /// Joins the values with commas, dropping the value name from `--flag <VALUE>`.

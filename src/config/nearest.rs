@@ -9,6 +9,12 @@ const EDIT_DISTANCE_MAX: usize = 2;
 pub fn closest_match<'a>(input: &str, names: &[&'a str]) -> Option<&'a str> {
     let normalize = |text: &str| text.to_lowercase().replace('-', "_");
     let input = normalize(input);
+    // By spelling, `cpus` is closest to `gpus` and `cpu`.
+    let synonym = input.replace("cpus", "cores");
+    if let Some(name) = names.iter().find(|name| normalize(name) == synonym) {
+        return Some(name);
+    }
+
     let distance_max = EDIT_DISTANCE_MAX.min(input.chars().count() / 2);
     names
         .iter()

@@ -103,3 +103,21 @@ fn column_free_leads_to_field_mem() {
     }
     assert_eq!(run_against(&lab(), "query --sort -free --where free>0").expect_success().stderr, "");
 }
+
+#[test]
+fn cpus_leads_to_cores() {
+    for (arguments, suggestion) in [
+        ("query --where cpus>1", "'cores'"),
+        ("query --check CPUS>1", "'cores'"),
+        ("query --where physical_cpus>1", "'physical_cores'"),
+        ("query --sort -cpus", "'cores'"),
+        ("query --fields name,cpus", "'cores'"),
+        ("query --cpus 4", "'--cores'"),
+        ("ssh --cpus 4", "'--cores'"),
+        ("query --where gpuss>1", "'gpus'"),
+    ] {
+        let outcome = run_against(&lab(), arguments);
+        assert!(outcome.stderr.contains(&format!("did you mean {suggestion}?")), "{arguments}: {outcome:?}");
+    }
+    assert!(Sandbox::new().run("settings get host.cpus").stderr.contains("did you mean 'host.cores'?"));
+}
