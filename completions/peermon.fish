@@ -143,7 +143,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand query" -l fields -d 'Sel
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l sort -d 'Sort by fields, such as name or -mem,load' -r -f -a "(__peermon_list __peermon_output query --words where)"
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l at -l ago -d 'Show all hosts as they were at TIME, such as 03:10 or 2h (ago); --json is the only other output option' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l watch -d 'Repeat every INTERVAL [default: 2s]; with --json, print one object per line' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l write -d 'Write the output to FILE atomically, unless it is empty or the query fails; with --watch, keep the file up to date' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l write -d 'Write the output to FILE atomically, unless it is empty or --min or --strict is not met; with --watch, keep the file up to date' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l max-down -d 'With --output nagios or checkmk, warn if more than N hosts are down [default: 5% of the hosts]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l words -d 'List field or pool names for shell completion' -r -f -a "where\t''
 pool\t''
@@ -248,7 +248,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand events" -s f -l follow -
 complete -c peermon -n "__fish_peermon_using_subcommand events" -l json -d 'Print JSON; with --follow, one object per line'
 complete -c peermon -n "__fish_peermon_using_subcommand events" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand events" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand inventory" -l host -d 'Print the variables of one host' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand inventory" -l host -d 'Print the variables of one host' -r -f -a "(__peermon_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand inventory" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand inventory" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand inventory" -l list -d 'Print all groups, hosts and variables (the default)'
@@ -289,7 +289,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l version -d 'Pri
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s n -l num -l n -d 'Try at most N hosts [default: all tied for best, plus 5]; with -i, list N [default: 1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l wait -d 'Queue until a host is available, for at most TIME (such as 10m)' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l host -d 'Connect to this host, however busy it is' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l host -d 'Connect to this host, however busy it is' -r -f -a "(__peermon_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
 cpu\t''
 mem\t''

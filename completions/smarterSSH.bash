@@ -11,7 +11,7 @@ _smarterSSH_command() {
 _smarterSSH_values() {
     case $1 in
     'smarterSSH --policy') values='balanced cpu mem random classic' ;;
-    'smarterSSH -J') values=$(_smarterSSH_hosts "${daemon[@]}") ;;
+    'smarterSSH --host' | 'smarterSSH -J') values=$(_smarterSSH_hosts "${daemon[@]}") ;;
     'smarterSSH --exclude') values=$(_smarterSSH_hosts "${daemon[@]}") at=, ;;
     'smarterSSH --gpu') values=$(_smarterSSH_run query --words gpu "${daemon[@]}") ;;
     'smarterSSH --pool') values=$(_smarterSSH_run query --words pool "${daemon[@]}") ;;

@@ -44,7 +44,7 @@ end
 
 complete -c smarterSSH -s n -l num -l n -d 'Try at most N hosts [default: all tied for best, plus 5]; with -i, list N [default: 1]' -r -f
 complete -c smarterSSH -l wait -d 'Queue until a host is available, for at most TIME (such as 10m)' -r -f
-complete -c smarterSSH -l host -d 'Connect to this host, however busy it is' -r -f
+complete -c smarterSSH -l host -d 'Connect to this host, however busy it is' -r -f -a "(__peermon_hosts)"
 complete -c smarterSSH -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
 cpu\t''
 mem\t''

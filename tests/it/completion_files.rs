@@ -54,6 +54,7 @@ fn value_kind(arg: &Arg) -> ValueKind {
         _ if has_value_name("LEVEL") => ValueKind::Choices(LOG_LEVELS.map(str::to_owned).to_vec()),
         "slots" if has_value_name("cores|gpus") => ValueKind::Choices(vec!["cores".to_owned(), "gpus".to_owned()]),
         "exclude" => ValueKind::Hosts,
+        "host" if has_value_name("NAME") => ValueKind::Hosts,
         "interface" => ValueKind::Interfaces,
         "filter" | "filters" | "check" | "check_limit" | "sort" => ValueKind::Words("where"),
         "detached_job" => ValueKind::Jobs("detached"),

@@ -57,6 +57,9 @@ const CASES: &[(&str, &str)] = &[
     ("peermon gpus ada gra", "grace"),
     ("peermon drain ada gra", "grace"),
     ("peermon undrain gra", "grace"),
+    ("smarterSSH --host gra", "grace"),
+    ("peermon ssh --host=gra", "grace"),
+    ("peermon inventory --host gra", "grace"),
     // Words from the host table and the settings.
     ("peermon query --where uptime", "uptime_seconds"),
     ("peermon query --sort uptime", "uptime_seconds"),
