@@ -13,7 +13,13 @@ use args::SshConfigAction;
 /// Runs a subcommand.
 pub fn run(action: &SshConfigAction, console: &Console) -> Result<Exit, Failure> {
     match action {
-        SshConfigAction::Install(args) => alias::install(args, console),
+        SshConfigAction::Install(args) => {
+            let exit = alias::install(args, console)?;
+            if console.is_stderr_terminal() {
+                console.info(format_args!("installed the alias; try 'ssh {}'", args.name));
+            }
+            Ok(exit)
+        }
         SshConfigAction::Remove(args) => alias::remove(args.name.as_ref(), console),
         SshConfigAction::Prepare(args) => prepare::run(args, console),
         SshConfigAction::Print(args) => {

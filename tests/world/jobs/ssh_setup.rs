@@ -214,6 +214,17 @@ same "$(ssh -F ~/.ssh/included lab whoami \| grep -F root)" root
 }
 
 #[test]
+fn install_suggests_a_login_on_terminals() {
+    run(r#"
+start_lab 0
+same "$(peermon ssh-config install 2>&1)" ''
+advice=$(script -qec 'peermon ssh-config install --name best' /dev/null | cut -d"'" -f2)
+same "$advice" 'ssh best'
+same "$($advice printenv HOST_NUMBER)" 3
+"#);
+}
+
+#[test]
 fn alias_ignores_remote_command_of_host() {
     run(r#"
 start_lab 0
