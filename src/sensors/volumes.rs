@@ -1,5 +1,8 @@
 //! Groups the ZFS datasets that share free space. Each reports only its own use, so none shows how full its pool is.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
+
 use super::disk_usage::{DiskUsage, percent};
 use super::local_disks::LocalDisk;
 
@@ -17,47 +20,67 @@ pub(crate) struct Volume<'a> {
 }
 
 impl<'a> Volume<'a> {
+    /// `disks` come nearest to the root first. There can be thousands, so each is compared only with those above it.
     pub fn list(disks: &'a [LocalDisk]) -> Vec<Self> {
+        let mut by_free_space: Vec<_> = disks.iter().collect();
+        by_free_space.sort_by_key(|disk| disk.usage.free_bytes);
+        let roomiest_by_pool: BTreeMap<_, _> = by_free_space.into_iter().map(|disk| (&disk.pool, disk)).collect();
+        let is_limited_by_pool = |disk: &LocalDisk| !has_more_space(roomiest_by_pool[&disk.pool], disk);
+
         let mut volumes: Vec<Self> = Vec::new();
+        let mut index_by_path = BTreeMap::new();
+        let mut index_by_pool = BTreeMap::new();
         for disk in disks {
-            match volumes.iter_mut().find(|volume| shares_space(volume.members[0], disk, disks)) {
-                Some(volume) => volume.members.push(disk),
-                None => volumes.push(Self { members: vec![disk], pool: None, usage: disk.usage }),
+            let mut candidates = volumes_on_path(disk, &index_by_path);
+            candidates.extend(index_by_pool.get(&disk.pool));
+            let shared = candidates.into_iter().find(|index| shares_space(volumes[*index].members[0], disk));
+
+            let index = shared.unwrap_or(volumes.len());
+            if shared.is_none() {
+                volumes.push(Self { members: Vec::new(), pool: None, usage: disk.usage });
+                if is_limited_by_pool(disk) {
+                    index_by_pool.insert(&disk.pool, index);
+                }
+            }
+            volumes[index].members.push(disk);
+            index_by_path.insert(disk.path.as_os_str(), index);
+        }
+
+        let mut datasets_by_volume = vec![Vec::new(); volumes.len()];
+        for disk in disks {
+            for index in volumes_on_path(disk, &index_by_path) {
+                datasets_by_volume[index].push(disk);
             }
         }
-        for volume in &mut volumes {
-            volume.sum_datasets(disks);
+        for (volume, datasets) in volumes.iter_mut().zip(datasets_by_volume) {
+            volume.sum_datasets(datasets, is_limited_by_pool(volume.members[0]));
         }
         volumes
     }
 
     /// A dataset with a quota counts only below a member. If every dataset has one, the pool's free space is unknown.
-    fn sum_datasets(&mut self, disks: &[LocalDisk]) {
+    fn sum_datasets(&mut self, mut datasets: Vec<&LocalDisk>, is_whole_pool: bool) {
         let first = self.members[0];
-        let mut datasets: Vec<_> = disks.iter().filter(|disk| is_same_pool(first, disk)).collect();
-        datasets.retain(|disk| !has_more_space(disk, first));
-        datasets.retain(|disk| self.members.iter().any(|member| disk.path.starts_with(&member.path)));
+        datasets.retain(|disk| is_same_pool(first, disk) && !has_more_space(disk, first));
         if datasets.len() < 2 {
             return;
         }
 
         self.usage.used_bytes = datasets.iter().map(|disk| disk.usage.used_bytes).sum();
         self.usage.used_percent = percent(self.usage.used_bytes, self.usage.free_bytes);
-        if is_limited_by_pool(first, disks) {
+        if is_whole_pool {
             self.pool = first.pool.as_deref();
         }
     }
 }
 
-fn shares_space(first: &LocalDisk, disk: &LocalDisk, disks: &[LocalDisk]) -> bool {
-    if !is_same_pool(first, disk) || has_more_space(first, disk) || has_more_space(disk, first) {
-        return false;
-    }
-    disk.path.starts_with(&first.path) || is_limited_by_pool(first, disks)
+/// The indices of the volumes that have a member at or above the mount point of `disk`.
+fn volumes_on_path(disk: &LocalDisk, index_by_path: &BTreeMap<&OsStr, usize>) -> BTreeSet<usize> {
+    disk.path.ancestors().filter_map(|dir| index_by_path.get(dir.as_os_str()).copied()).collect()
 }
 
-fn is_limited_by_pool(disk: &LocalDisk, disks: &[LocalDisk]) -> bool {
-    !disks.iter().any(|other| is_same_pool(disk, other) && has_more_space(other, disk))
+fn shares_space(first: &LocalDisk, disk: &LocalDisk) -> bool {
+    is_same_pool(first, disk) && !has_more_space(first, disk) && !has_more_space(disk, first)
 }
 
 fn is_same_pool(disk: &LocalDisk, other: &LocalDisk) -> bool {
