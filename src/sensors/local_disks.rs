@@ -19,8 +19,11 @@ const LOCAL_TYPES: [&str; 16] = [
 /// Below these, a tmpfs belongs to the kernel, a service or a container, except for `/dev/shm`.
 const SYSTEM_DIRS: [&str; 5] = ["/dev", "/proc", "/run", "/sys", "/var/lib"];
 
-/// A file server can have thousands of datasets. Those nearest to the root are read.
+/// Of more file systems, those nearest to the root are read.
 const DISKS_MAX: usize = 64;
+
+/// The separate limit for ZFS datasets, all of which are needed to know how full their pool is.
+const DATASETS_MAX: usize = 4_096;
 
 /// Below `/run`. `peermon-home.service` writes it for the system daemon, whose unit hides `/home`.
 const HOME_REPORT: &str = "peermon-home/usage";
@@ -72,7 +75,8 @@ impl LocalDisks {
             // Containers also mount single files.
             let mut paths = select(&mounts, &self.watched_dirs, Path::is_dir);
             self.watched_mount_points = select_all(&mounts, Path::is_dir);
-            self.watched_mount_points.retain(|path| !paths.contains(path));
+            let unwatched: BTreeSet<_> = paths.iter().collect();
+            self.watched_mount_points.retain(|path| !unwatched.contains(path));
 
             paths.extend_from_slice(&self.watched_mount_points);
             paths.sort_by_key(|path| path.components().count());
@@ -166,11 +170,15 @@ fn select(mounts: &BTreeMap<PathBuf, Mount>, watched_dirs: &[PathBuf], is_dir: f
     candidates.sort_by_cached_key(|(path, _)| path.components().count());
 
     let mut selected = Vec::new();
+    let mut disks_left = DISKS_MAX;
+    let mut datasets_left = DATASETS_MAX;
     for (path, mount) in candidates {
         let mut mounts_on_path =
             path.ancestors().filter(|dir| dir.parent().is_some()).filter_map(|dir| mounts.get(dir));
         let is_new = !devices.contains(mount.device.as_slice());
-        if is_new && selected.len() < DISKS_MAX && mounts_on_path.all(|mount| mount.is_local) && is_dir(path) {
+        let left = if mount.pool.is_some() { &mut datasets_left } else { &mut disks_left };
+        if is_new && *left > 0 && mounts_on_path.all(|mount| mount.is_local) && is_dir(path) {
+            *left -= 1;
             devices.insert(&mount.device);
             selected.push(path.clone());
         }

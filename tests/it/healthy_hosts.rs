@@ -126,6 +126,14 @@ fn unhealthy_hosts_fail_the_table() {
     assert!(full.first_fault().unwrap().contains("srv is full"));
 }
 
+#[test]
+fn pool_of_many_homes_warns() {
+    // Together they fill 97 % of the pool.
+    let homes: Vec<Disk> =
+        (0..300).map(|number| (&*format!("home{number}").leak(), "zfs tank/home rw", 9000, 10)).collect();
+    assert!(Host::with_disks("file server", &homes).first_fault().unwrap().contains("pool tank is nearly full"));
+}
+
 fn gpu_hosts() -> Vec<Host> {
     let mig = "gpu H100 81920 39000 100 0 0\nheat 80 89 4\nmig H100_MIG_3g.40gb 40000 39000 100 1 0\n";
     let mut hosts = vec![Host::with_nvidia("H100 with MIG", mig)];
