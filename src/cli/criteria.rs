@@ -193,6 +193,7 @@ mod tests {
             SelectionCriteria {
                 policy: Policy::Balanced { tie_tolerance: 0.5 },
                 prefers_faster_hosts: true,
+                counts_stray_load: false,
                 exclude: vec!["file".parse().unwrap()],
                 exclude_self: None,
                 max_age: Some(Duration::from_secs(60)),

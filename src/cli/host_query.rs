@@ -171,6 +171,12 @@ impl HostQuery {
         self
     }
 
+    /// Ranks for a login, for which a stray load counts as users.
+    pub fn for_login(mut self) -> Self {
+        self.criteria.counts_stray_load = true;
+        self
+    }
+
     /// The ranking policy.
     pub fn policy(&self) -> &Policy {
         &self.criteria.policy

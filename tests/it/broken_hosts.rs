@@ -56,7 +56,7 @@ fn local_host_file_needs_no_sshd() {
 #[test]
 fn dns_drops_host_without_sshd() {
     let (hosts, families) = (lab(), AddressFamilies::Both);
-    let selection = DnsSelection { count: 2, hysteresis: 0.15, families, networks: NetworkList::default() };
+    let selection = DnsSelection { count: Some(2), hysteresis: 0.15, families, networks: NetworkList::default() };
     let choose = |candidates: &[HostView]| {
         let mut ranking = rank(candidates, &SelectionCriteria::unfiltered(BALANCED), 1);
         selection.exclude_unpublishable_hosts(&mut ranking);

@@ -48,7 +48,10 @@ fn faster_hosts_win_ties() {
 
 #[test]
 fn speed_outweighs_load_only_on_idle_cores() {
-    assert_eq!(choices(&[desktop("fast", 1.0, 5_000), desktop("slow", 0.0, 1_500)], "ssh -i"), ["slow"]);
+    // No core is known to be idle. For a login, the stray task counts as one user.
+    let hosts = [desktop("fast", 1.0, 5_000), desktop("slow", 0.0, 1_500)];
+    assert_eq!(choices(&hosts, "query -n 1"), ["slow"]);
+    assert_eq!(choices(&hosts, "ssh -i"), ["fast"]);
 
     for (load, expected) in [(3.0, "fast"), (4.0, "slow")] {
         let fast = with_facts(desktop("fast", load, 5_000), |facts| physical_cores::add_to_facts(facts, 4));
@@ -66,6 +69,10 @@ fn users_outweigh_speed_but_not_load() {
     assert_eq!(choices(&hosts, "ssh -i -c"), ["fast"]);
 
     let hosts = [with_users(desktop("idle", 0.0, 4_000), 40), with_users(desktop("busy", 2.0, 4_000), 1)];
+    assert_eq!(choices(&hosts, "query -n 1"), ["idle"]);
+
+    // For a login, the load must be more than a stray one.
+    let hosts = [with_users(desktop("idle", 0.0, 4_000), 40), with_users(desktop("busy", 5.0, 4_000), 1)];
     assert_eq!(choices(&hosts, "ssh -i"), ["idle"]);
 }
 

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use peermon::facts::{Drain, HostFacts, HostFlags, Pressure, UserPresence};
+use peermon::facts::{Drain, HostFacts, Pressure, UserPresence};
 use peermon::model::{HostState, HostView};
 use peermon::scheduler::placement::{
     ClassicPolicySortKey, ExclusionReason, HostPattern, Policy, RankedHost, SelectionCriteria, pick_best_hosts, rank,
 };
 use proptest::prelude::*;
 
-use crate::rows::{host, host_with_load, with_facts};
+use crate::rows::{host, host_with_load, with_facts, with_user_count};
 
 const BALANCED: Policy = Policy::Balanced { tie_tolerance: Policy::DEFAULT_CPU_TIE_TOLERANCE };
 const CPU: Policy = Policy::Cpu { tie_tolerance: Policy::DEFAULT_CPU_TIE_TOLERANCE };
@@ -180,11 +180,40 @@ fn idle_hosts_are_chosen_in_proportion_to_cores() {
 }
 
 fn with_users(hosts: Vec<HostView>, users: u32) -> Vec<HostView> {
-    let add_users = |facts: &mut HostFacts| {
-        HostFlags { reports_users: true, ..HostFlags::default() }.add_to_facts(facts);
-        UserPresence { users, ..UserPresence::default() }.add_to_facts(facts, &[]);
-    };
-    hosts.into_iter().map(|host| with_facts(host, add_users)).collect()
+    hosts.into_iter().map(|host| with_user_count(host, users)).collect()
+}
+
+/// The stray tasks of `other` in a login's ranking, beside a desktop with this load.
+fn stray_tasks(other: HostView, best_load: f64, policy: Policy) -> Option<u32> {
+    let hosts = [host_with_load("best", best_load, 8, 16), other];
+    let criteria = SelectionCriteria { counts_stray_load: true, ..SelectionCriteria::unfiltered(policy) };
+    rank(&hosts, &criteria, 1).eligible.iter().find(|ranked| *ranked.host == hosts[1]).unwrap().stray_tasks
+}
+
+#[test]
+fn stray_load_ends_at_half_the_cpus() {
+    for (load, best_load, expected) in
+        [(0.7, 0.0, None), (0.9, 0.0, Some(1)), (4.2, 0.0, Some(4)), (4.6, 0.0, None), (7.0, 5.0, Some(2))]
+    {
+        assert_eq!(stray_tasks(host_with_load("other", load, 8, 16), best_load, BALANCED), expected, "{load}");
+    }
+}
+
+#[test]
+fn stray_load_excuses_no_other_cost() {
+    let loaded = || host_with_load("other", 2.0, 8, 16);
+    let console = UserPresence { users: 1, console: true, should_avoid_host: true };
+    for host in [
+        host_with_load("other", 2.0, 8, 2),
+        HostView { pending_hundredths: 100, ..loaded() },
+        with_facts(loaded(), |facts| console.add_to_facts(facts, &[])),
+    ] {
+        assert_eq!(stray_tasks(host, 0.0, BALANCED), None);
+    }
+
+    for policy in [Policy::Balanced { tie_tolerance: 0.0 }, CPU, MEMORY] {
+        assert_eq!(stray_tasks(loaded(), 0.0, policy), None, "{policy:?}");
+    }
 }
 
 #[test]

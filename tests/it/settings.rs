@@ -45,6 +45,9 @@ fn list_and_get_show_defaults() {
     let sandbox = sandbox_with_settings(SETTINGS_TEXT);
     check_stdout(&sandbox, "settings get -u --or-default client.port", "1981\n");
     check_stdout(&sandbox, "settings get -u --or-default gossip.port", "4000\n");
+    let count = sandbox.run("settings get -u --or-default dns.count").expect_success();
+    assert!(count.stdout.is_empty() && count.stderr.contains("half of the good hosts"), "{count:?}");
+
     for arguments in ["sense.checks.disk warn", "sense.paths.scratch /scratch", "pool.big.where cores>8"] {
         check_stdout(&sandbox, &format!("settings set -u {arguments}"), "");
     }
@@ -52,6 +55,7 @@ fn list_and_get_show_defaults() {
     let rows: Vec<String> = listing.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
     for row in [
         "client.port default 1981",
+        "dns.count default (half of the good hosts, at most 16)",
         "gossip.port file 4000",
         "host.name default",
         "pool.big.where file cores>8",

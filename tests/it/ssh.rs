@@ -13,7 +13,7 @@ use peermon::wire::client::{HostTable, Placement, Reply, encode_reply};
 
 use crate::command::{Outcome, Sandbox, binary, check_failure, run_against};
 use crate::fake_daemon::{Behavior, FakeDaemon, table};
-use crate::rows::{host, host_with_load};
+use crate::rows::{host, host_with_load, stray_load_lab};
 use crate::support::ports::free_port;
 
 /// Three hosts, best first: idle, half busy and overloaded.
@@ -63,6 +63,20 @@ const NODE1_SSH_ARGS: &str = "-o HostName=127.0.0.1 -o HostKeyAlias=node1 -- nod
 #[test]
 fn connects_to_best_host_by_default() {
     check_ssh_args(&[], NODE1_SSH_ARGS);
+}
+
+#[test]
+fn only_logins_count_stray_load_as_users() {
+    let daemon = FakeDaemon::with_hosts(stray_load_lab());
+    let login = run_smarter_ssh(&daemon, 22, &["--no-probe", "--no-pending"]);
+    assert_eq!(login.stdout.lines().last(), Some("stray"), "{login:?}");
+
+    let listing = run_against(&daemon, "ssh -i --explain").expect_success();
+    assert_eq!(listing.stdout.trim(), "stray");
+    assert!(listing.stderr.contains("; stray tasks 1"), "{listing:?}");
+
+    let query = run_against(&daemon, "query -n 1").expect_success();
+    assert_eq!(query.stdout.trim(), "crowded");
 }
 
 #[test]

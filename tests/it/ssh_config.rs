@@ -12,7 +12,7 @@ use peermon::wire::client::Placement;
 
 use crate::command::{Outcome, Sandbox, check_failure};
 use crate::fake_daemon::FakeDaemon;
-use crate::rows::{host, host_with_load};
+use crate::rows::{host, host_with_load, stray_load_lab};
 use crate::skip;
 
 /// A user's home directory.
@@ -245,6 +245,13 @@ fn ssh_alias_resolves_to_best_host() {
     let outcome = home.run_ssh(&daemon, "-G other");
     assert_eq!(resolved_destination(&outcome.stdout), ("other".to_owned(), String::new()));
     assert_eq!(daemon.placements(), [], "ssh -G must not record a placement");
+}
+
+#[test]
+fn alias_counts_stray_load_as_users() {
+    let Some(home) = Home::new().install_or_skip("--no-probe") else { return };
+    let outcome = home.run_ssh(&FakeDaemon::with_hosts(stray_load_lab()), "-G lab");
+    assert_eq!(resolved_destination(&outcome.stdout).1, "stray", "{outcome:?}");
 }
 
 #[test]

@@ -68,6 +68,20 @@ pub fn with_facts(mut host: HostView, add: impl FnOnce(&mut HostFacts)) -> HostV
     host
 }
 
+pub fn with_user_count(host: HostView, users: u32) -> HostView {
+    with_facts(host, |facts| {
+        HostFlags { reports_users: true, ..HostFlags::default() }.add_to_facts(facts);
+        UserPresence { users, ..UserPresence::default() }.add_to_facts(facts, &[]);
+    })
+}
+
+/// Logins prefer `stray`, and all other work `crowded`. The late host only lowers the quartile of the users.
+pub fn stray_load_lab() -> Vec<HostView> {
+    let desktop = |name, load, users| with_user_count(host_with_load(name, load, 8, 16), users);
+    let late = HostView { state: HostState::Late, ..desktop("late", 0.0, 0) };
+    vec![desktop("crowded", 0.0, 3), desktop("stray", 1.0, 0), late]
+}
+
 pub fn with_clock(host: HostView, mhz: u32) -> HostView {
     with_facts(host, |facts| Processor { max_mhz: Some(mhz), ..Processor::default() }.add_to_facts(facts))
 }

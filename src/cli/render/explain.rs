@@ -100,6 +100,9 @@ fn format_tie_breaks(ranked: &RankedHost<'_>) -> String {
     if users > 0 && matches!(ranked.cost, Cost::Balanced { .. }) {
         text += &format!("; users {users}");
     }
+    if let Some(tasks) = ranked.stray_tasks {
+        text += &format!("; stray tasks {tasks}");
+    }
     if ranked.speed_class > 0 {
         text += &format!("; clock step {}", ranked.speed_class);
     }
@@ -121,8 +124,13 @@ fn describe_policy(policy: &Policy, ranking: &Ranking<'_>) -> String {
             } else {
                 ""
             };
+            let stray_note = if ranking.eligible.iter().any(|ranked| ranked.stray_tasks.is_some()) {
+                "\nA host with up to half a task per CPU more than the best is tied too, and each such stray task counts as a user."
+            } else {
+                ""
+            };
             format!(
-                "balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within {delta} are tied.{size_note}\n\
+                "balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within {delta} are tied.{size_note}{stray_note}\n\
                  Among tied hosts, those with the fewest users per CPU come first, and similar ones are ordered at random.\n\
                  A pending job counts as a user, and each clock step (a 15% slower clock) as one user per 4 CPUs.\n\
                  'man peermon-query' has the exceptions to these rules."

@@ -13,8 +13,8 @@ use crate::model::NetworkList;
 
 const EXAMPLES: &[(&str, &str)] = &[
     (
-        "peermon dns-update --zone cs.example.edu --n 5",
-        "Point peermon.cs.example.edu at the five best hosts, using the local name server",
+        "peermon dns-update --zone cs.example.edu",
+        "Point peermon.cs.example.edu at the best hosts, using the local name server",
     ),
     (
         "peermon dns-update --zone cs.example.edu --name cslab --key-file /etc/peermon/dns.key",
@@ -54,7 +54,7 @@ pub struct DnsUpdateArgs {
     /// Update this label or fully qualified name [default: peermon]
     #[arg(long, value_name = "LABEL", allow_hyphen_values = true)]
     pub name: Option<String>,
-    /// Publish the best N hosts [default: 5]
+    /// Publish the best N hosts [default: half of the good hosts, at most 16]
     #[arg(short, long, visible_alias = "n", value_name = "N", allow_hyphen_values = true)]
     pub num: Option<Count>,
     /// Set the records' time to live [default: 5]

@@ -38,9 +38,6 @@ use hints::{OTHER_NETWORKS_HINT, dns_failure, lookup_failure, update_failure};
 /// The default label.
 const DEFAULT_DNS_LABEL: &str = "peermon";
 
-/// The default number of hosts, as in PeerMon 1.1.
-const DEFAULT_HOST_COUNT: usize = 5;
-
 /// With two addresses each, this many hosts still fit in one DNS message over TCP.
 const MAX_HOST_COUNT: usize = 500;
 
@@ -165,7 +162,8 @@ fn check_enough_hosts(
     ranking: &Ranking<'_>,
     table: &HostTable,
 ) -> Result<(), Failure> {
-    let mut result = query.check_enough_hosts(ranking, table, Some(options.host_selection.count));
+    let requested = options.host_selection.count.unwrap_or(DnsSelection::BASE_COUNT);
+    let mut result = query.check_enough_hosts(ranking, table, Some(requested));
     if let Err(failure) = &mut result
         && !hosts_in_other_networks(ranking).is_empty()
     {
@@ -257,10 +255,12 @@ impl DnsUpdateOptions {
         };
         let owner = resolve_owner_name(args, settings, &zone)?;
 
-        let count = args.num.or(files.count).map_or(DEFAULT_HOST_COUNT, |Count(count)| count as usize);
-        if count > MAX_HOST_COUNT {
+        let count = args.num.or(files.count).map(|Count(count)| count as usize);
+        if let Some(count) = count
+            && count > MAX_HOST_COUNT
+        {
             let message = format!("-n: too many hosts: {count} (maximum {MAX_HOST_COUNT})");
-            return Err(Failure::new(Exit::Usage, message, "use a smaller number; five hosts are usually enough"));
+            return Err(Failure::new(Exit::Usage, message, "use a smaller number, or omit -n and dns.count"));
         }
 
         let hysteresis = args.hysteresis.or(files.hysteresis);

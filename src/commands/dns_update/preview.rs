@@ -135,12 +135,12 @@ fn run_on_loopback(
         };
         !is_in_family || !selection.networks.accepts(host.address)
     });
-    selection.reorder(query.policy(), &mut ranking);
+    let count = selection.reorder(query.policy(), &mut ranking);
     super::explain(query, &ranking, console);
     check_enough_hosts(options, query, &ranking, table, console)?;
 
     console.warn("a real update never publishes loopback addresses, so the name server was not checked");
-    let best_hosts = ranking.eligible.iter().take(selection.count);
+    let best_hosts = ranking.eligible.iter().take(count);
     let records: Vec<_> = best_hosts.map(|ranked| (ranked.host, ranked.host.address)).collect();
     print_records(options, &records, &ranking, console)
 }

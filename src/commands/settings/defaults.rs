@@ -42,7 +42,6 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("mpigen.format", "openmpi"),
     ("dns.name", "peermon"),
     ("dns.server", "127.0.0.1"),
-    ("dns.count", "5"),
     ("dns.ttl", "5"),
     ("dns.hysteresis", "15"),
 ];
@@ -55,6 +54,11 @@ pub(super) fn default_value(name: &SettingName, paths: &DaemonPaths) -> Option<S
         "gossip.key_file" => Some(paths.key.display().to_string()),
         name => DEFAULTS.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned()),
     }
+}
+
+/// What applies if no file sets `name`, for a default that no single value expresses.
+pub(super) fn default_description(name: &SettingName) -> Option<&'static str> {
+    (name.to_string() == "dns.count").then_some("half of the good hosts, at most 16")
 }
 
 #[cfg(test)]

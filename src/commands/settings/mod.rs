@@ -23,7 +23,7 @@ use crate::dns::{OwnerName, Zone};
 use crate::model::parse::excerpt;
 use crate::os::fs::{atomic_file, text_file};
 use args::{GetArgs, SetArgs, SettingsAction, SettingsFileArgs};
-use defaults::default_value;
+use defaults::{default_description, default_value};
 
 const DEPLOYED_SETTINGS_HINT: &str = "the daemons of 'peermon net up' read ~/.local/share/peermon/net/peermon/peermon.toml \
     instead; for host.share_users, run 'peermon net up --show-users'";
@@ -37,6 +37,9 @@ pub fn run(action: &SettingsAction, console: &Console) -> Result<Exit, Failure> 
             // Scripts rely on empty output for a setting that the file does not have.
             if values.is_empty() && (*or_default || console.is_terminal()) {
                 values.extend(default_value(name, &file.paths));
+                if let Some(description) = default_description(name) {
+                    console.info(format_args!("{name} is not set; the default is {description}"));
+                }
             }
             console.print(&values.into_iter().map(|value| value + "\n").collect::<String>())?;
         }
@@ -130,7 +133,10 @@ impl SettingsFile {
         let mut rows = vec![["KEY", "SOURCE", "VALUE"].map(str::to_owned).to_vec()];
         for name in edit::names(&self.path, &self.text).map_err(invalid_file_failure)? {
             let (source, value) = match self.get(&name)? {
-                values if values.is_empty() => ("default", default_value(&name, &self.paths).unwrap_or_default()),
+                values if values.is_empty() => {
+                    let description = default_description(&name).map(|description| format!("({description})"));
+                    ("default", default_value(&name, &self.paths).or(description).unwrap_or_default())
+                }
                 values => ("file", values.join(" ")),
             };
             rows.push(vec![name.to_string(), source.to_owned(), value]);

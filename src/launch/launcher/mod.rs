@@ -114,6 +114,7 @@ impl<'a> Launcher<'a> {
     }
 
     /// Moves the host behind the others of its tie. If it did not refuse, a second terminal merely opens on another good host.
+    /// It stays if all of them have more stray load.
     fn demote_just_tried_host(&self, ranking: &mut Ranking<'_>, refusing: &[NodeId], should_explain: bool) {
         let Some(name) = &self.options.just_tried_host else { return };
         let tied_count = ranking.count_tied_for_best(self.query.policy());
@@ -121,7 +122,9 @@ impl<'a> Launcher<'a> {
         let Some(index) = tied.iter().position(|ranked| ranked.host.name.as_str() == name) else { return };
 
         let id = tied[index].host.id;
-        let has_alternative = tied[index + 1..].iter().any(|ranked| !refusing.contains(&ranked.host.id));
+        let stray_tasks = tied[index].stray_tasks;
+        let mut alternatives = tied[index + 1..].iter().filter(|ranked| ranked.stray_tasks <= stray_tasks);
+        let has_alternative = alternatives.any(|ranked| !refusing.contains(&ranked.host.id));
         if self.is_direct(id) || refusing.contains(&id) || !has_alternative {
             return;
         }

@@ -96,6 +96,9 @@ pub struct SelectionCriteria {
     pub policy: Policy,
     /// Whether the CPU's clock matters, which it does not for work on GPUs.
     pub prefers_faster_hosts: bool,
+    /// Whether a little load counts as users instead of keeping a host out of the tie. This suits logins, whose users
+    /// compute later, but not work that starts at once.
+    pub counts_stray_load: bool,
     /// Hosts to exclude.
     pub exclude: Vec<HostPattern>,
     /// This host, if it is excluded.
@@ -113,6 +116,7 @@ impl SelectionCriteria {
         Self {
             policy,
             prefers_faster_hosts: true,
+            counts_stray_load: false,
             exclude: Vec::new(),
             exclude_self: None,
             max_age: None,

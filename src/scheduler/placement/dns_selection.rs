@@ -8,13 +8,19 @@ use super::criteria::ExclusionReason;
 use super::occupancy;
 use super::policy::Policy;
 use super::rank::{RankedHost, Ranking, compare_by_cost, sort_by_cost};
-use super::ties::{MUCH_FASTER_CLASSES, is_tied, order_ties};
-use crate::facts::lacks_sshd;
+use super::ties::{MUCH_FASTER_CLASSES, is_tied, order_ties, set_stray_tasks};
+use crate::facts::{UserPresence, lacks_sshd};
 use crate::model::{HostState, HostView, NetworkList, NodeId, SeededRng, is_advertisable};
 
 /// An idle host of this size has room for its share of a class, however many sessions were forgotten on it. Such hosts get up to
 /// half of the addresses before users are compared.
 const SERVER_CPUS_MIN: u32 = 32;
+
+/// More IPv6 addresses would overflow an answer of 512 bytes.
+const AUTOMATIC_COUNT_MAX: usize = 16;
+
+/// A client needs a second address if the first host fails.
+const AUTOMATIC_COUNT_MIN: usize = 2;
 
 /// The address families to publish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -31,8 +37,8 @@ pub enum AddressFamilies {
 /// The parameters of the selection.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DnsSelection {
-    /// The number of hosts.
-    pub count: usize,
+    /// The number of hosts, or `None` to let it follow the lab.
+    pub count: Option<usize>,
     /// A published host is kept while its cost exceeds the tie limit of the worst replacement by at most this fraction.
     pub hysteresis: f64,
     /// The address families.
@@ -44,6 +50,9 @@ pub struct DnsSelection {
 impl DnsSelection {
     /// The default of `--hysteresis`: 15%.
     pub const DEFAULT_HYSTERESIS: f64 = 0.15;
+
+    /// The number of hosts in PeerMon 1.1. Without a count, `balanced` starts from it and the other policies keep it.
+    pub const BASE_COUNT: usize = 5;
 
     /// The addresses to publish for `host`: the first suitable one of each family. The advertised address comes first,
     /// because the others may belong to host-internal bridges.
@@ -100,18 +109,20 @@ impl DnsSelection {
         let is_published = |ranked: &RankedHost<'_>| {
             ranked.host.addresses.iter().chain([&ranked.host.address]).any(|address| published.contains(address))
         };
-        if let Policy::Balanced { tie_tolerance } = *policy {
-            deduplicated_hosts = self.order_for_name(deduplicated_hosts, tie_tolerance);
-        }
 
-        let (best, rest) = deduplicated_hosts.split_at(self.count.min(deduplicated_hosts.len()));
+        // A name that has lost a host must change anyway, so its size is not worth keeping.
+        let published_count = deduplicated_hosts.iter().filter(|ranked| is_published(ranked)).count();
+        let current_count = published.is_subset(&seen).then_some(published_count);
+        let count = self.order_for_name(policy, &mut deduplicated_hosts, current_count);
+
+        let (best, rest) = deduplicated_hosts.split_at(count);
         let (mut chosen, mut additions): (Vec<_>, Vec<_>) = best.iter().copied().partition(is_published);
         let mut published_hosts_to_remove: Vec<RankedHost<'a>> = rest.iter().copied().filter(is_published).collect();
 
         additions.sort_by(compare_by_cost);
         published_hosts_to_remove.sort_by(compare_by_cost);
         for removal in published_hosts_to_remove {
-            // A server may have many users, so the next host in line is compared too.
+            // A server may have many users, so the next host in line is compared too. Stray tasks count in the cost here.
             if let Some(worst) = additions.last()
                 && removal.occupancy() <= worst.occupancy().min(rest[0].occupancy())
                 && self.should_keep_published_host(policy, removal.cost.total(), worst.cost.total())
@@ -125,29 +136,36 @@ impl DnsSelection {
         chosen
     }
 
-    /// Puts the eligible hosts in the order in which a new name would get them.
-    pub fn reorder(&self, policy: &Policy, ranking: &mut Ranking<'_>) {
-        if let Policy::Balanced { tie_tolerance } = *policy {
-            ranking.eligible = self.order_for_name(std::mem::take(&mut ranking.eligible), tie_tolerance);
-        }
+    /// Puts the eligible hosts in the order in which a new name would get them, and returns how many it would get.
+    pub fn reorder(&self, policy: &Policy, ranking: &mut Ranking<'_>) -> usize {
+        self.order_for_name(policy, &mut ranking.eligible, None)
     }
 
-    /// Orders tied hosts by their users. Neither chance nor the current records affect this order, so a quiet lab keeps its name.
-    fn order_for_name<'a>(&self, mut hosts: Vec<RankedHost<'a>>, tie_tolerance: f64) -> Vec<RankedHost<'a>> {
-        sort_by_cost(&mut hosts);
-        let Some(cheapest) = hosts.first() else { return hosts };
-        let mut others = order_ties(&hosts, tie_tolerance, &mut SeededRng::new(0), |ranked, _| {
+    /// Orders tied hosts by their users, and returns how many hosts to publish. Chance does not affect this order, so a quiet
+    /// lab keeps its name.
+    fn order_for_name(&self, policy: &Policy, hosts: &mut Vec<RankedHost<'_>>, current_count: Option<usize>) -> usize {
+        let Policy::Balanced { tie_tolerance } = *policy else {
+            return self.count.unwrap_or(Self::BASE_COUNT).min(hosts.len());
+        };
+
+        // The best host of the ranking may be one that cannot be published, so stray loads are measured here.
+        sort_by_cost(hosts);
+        set_stray_tasks(hosts, tie_tolerance);
+        let Some(&cheapest) = hosts.first() else { return 0 };
+        let count = self.count.unwrap_or_else(|| automatic_count(hosts, tie_tolerance, current_count));
+
+        let mut others = order_ties(hosts, tie_tolerance, &mut SeededRng::new(0), |ranked, _| {
             (occupancy::after_publication(ranked), ranked.host.state == HostState::Late, ranked.host.id)
         });
-
         let servers = others.extract_if(.., |ranked| {
             ranked.cores >= SERVER_CPUS_MIN
                 && ranked.speed_class < MUCH_FASTER_CLASSES
-                && is_tied(ranked, cheapest, tie_tolerance)
+                && ranked.stray_tasks.is_none()
+                && is_tied(ranked, &cheapest, tie_tolerance)
         });
-        let mut order: Vec<_> = servers.take(self.count / 2).collect();
-        order.append(&mut others);
-        order
+        *hosts = servers.take(count / 2).collect();
+        hosts.append(&mut others);
+        count.min(hosts.len())
     }
 
     /// Whether a published host with `cost` is still good enough compared with its replacement.
@@ -163,6 +181,26 @@ impl DnsSelection {
             Policy::Random => true,
         }
     }
+}
+
+/// Half of the hosts that are tied for best: enough for a rush of logins, while the other half waits for its turn.
+/// `hosts` are in cost order.
+fn automatic_count(hosts: &[RankedHost<'_>], tie_tolerance: f64, current_count: Option<usize>) -> usize {
+    let tied_count = hosts.iter().filter(|ranked| is_tied(ranked, &hosts[0], tie_tolerance)).count();
+    let mut count = tied_count.div_ceil(2).clamp(DnsSelection::BASE_COUNT, AUTOMATIC_COUNT_MAX);
+
+    // The number of tied hosts wavers with the load, so the name keeps its size within an eighth.
+    if let Some(current_count) = current_count
+        && current_count.abs_diff(count) <= count.div_ceil(8)
+    {
+        count = current_count.clamp(DnsSelection::BASE_COUNT, AUTOMATIC_COUNT_MAX);
+    }
+
+    // A small lab needs a waiting half too. Without user counts, that half would never get its turn.
+    if hosts.iter().any(|ranked| UserPresence::people(ranked.host).is_some()) {
+        count = count.min(hosts.len().div_ceil(2));
+    }
+    count.max(AUTOMATIC_COUNT_MIN)
 }
 
 /// The daemon state that determines whether its table is reliable.
@@ -244,7 +282,7 @@ mod tests {
 
     fn selection(count: usize) -> DnsSelection {
         DnsSelection {
-            count,
+            count: Some(count),
             hysteresis: DnsSelection::DEFAULT_HYSTERESIS,
             families: AddressFamilies::Both,
             networks: NetworkList::default(),
@@ -319,6 +357,23 @@ mod tests {
         check(Policy::Cpu { tie_tolerance: 0.5 }, &[1.0, 1.5], &[2], 1, &[2]);
         check(Policy::Cpu { tie_tolerance: 0.5 }, &[1.0, 1.51], &[2], 1, &[1]);
         check(Policy::Random, &[1.0, 1.5, 100.0], &[3], 1, &[3]);
+    }
+
+    /// The size of a name without a count, which now has the hosts from 1 to `current`. Hosts after the idle ones are busy.
+    fn automatic_size(idle: u8, current: u8, dead: Option<u8>) -> usize {
+        let alive = (1..=40).filter(|number| Some(*number) != dead);
+        let hosts: Vec<HostView> = alive.map(|number| host(number, if number <= idle { 0.0 } else { 9.0 })).collect();
+        let ranking = rank(&hosts, &SelectionCriteria::unfiltered(POLICY), 1);
+        let published = (1..=current).map(|number| [192, 0, 2, number].into()).collect();
+        DnsSelection { count: None, ..selection(1) }.choose(&POLICY, &ranking.eligible, &published).len()
+    }
+
+    #[test]
+    fn name_keeps_its_size_while_ties_waver() {
+        assert_eq!([20, 23, 24, 25, 28].map(|idle| automatic_size(idle, 12, None)), [12; 5]);
+        assert_eq!([18, 30].map(|idle| automatic_size(idle, 12, None)), [9, 15]);
+        assert_eq!(automatic_size(24, 12, Some(1)), 12, "a dead host is replaced");
+        assert_eq!(automatic_size(40, 17, None), AUTOMATIC_COUNT_MAX);
     }
 
     #[test]
@@ -404,18 +459,19 @@ mod tests {
         fn dns_host_selection_has_requested_size_and_is_stable(
             loads in proptest::collection::vec(0.0f64..4.0, 0..30),
             published in proptest::collection::btree_set(1u8..40, 0..12),
-            count in 1usize..8,
+            count in proptest::option::of(1usize..8),
             delta in 0.0f64..0.5,
             hysteresis in 0.0f64..0.5,
             seed in any::<u64>(),
         ) {
             let policy = Policy::Balanced { tie_tolerance: delta };
-            let dns_selection = DnsSelection { hysteresis, ..selection(count) };
+            let dns_selection = DnsSelection { count, hysteresis, ..selection(1) };
             let hosts: Vec<HostView> = (1..).zip(&loads).map(|(number, load)| host(number, *load)).collect();
             let ranking = rank(&hosts, &SelectionCriteria::unfiltered(policy), seed);
             let published: BTreeSet<IpAddr> = published.iter().map(|number| [192, 0, 2, *number].into()).collect();
             let chosen = dns_selection.choose(&policy, &ranking.eligible, &published);
-            prop_assert_eq!(chosen.len(), count.min(hosts.len()));
+            let (fewest, most) = count.map_or((DnsSelection::BASE_COUNT, AUTOMATIC_COUNT_MAX), |count| (count, count));
+            prop_assert!((fewest.min(hosts.len())..=most).contains(&chosen.len()));
             prop_assert_eq!(names(&chosen).len(), chosen.len());
 
             // Each added host beats each removed host by more than the hysteresis.

@@ -33,6 +33,10 @@ impl RankedHost<'_> {
     pub(super) fn occupancy(&self) -> u32 {
         self.users_per_cpu + self.speed_class * OCCUPANCY_PER_SPEED_CLASS
     }
+
+    fn stray_tasks_per_cpu(&self) -> u32 {
+        self.stray_tasks.unwrap_or(0).saturating_mul(USER) / self.cores.max(1)
+    }
 }
 
 /// Sets [`RankedHost::speed_class`]. An unknown clock counts as the highest.
@@ -63,7 +67,8 @@ pub(super) fn lower_quartile<'a>(hosts: impl Iterator<Item = &'a RankedHost<'a>>
 
 /// Whether each physical core has a user or a pending job, and the occupancy with pending work and one more login.
 pub(super) fn after_login(ranked: &RankedHost<'_>, users_per_cpu_min: u32, rng: &mut SeededRng) -> (bool, u32) {
-    let ranked = RankedHost { users_per_cpu: ranked.users_per_cpu.max(users_per_cpu_min), ..*ranked };
+    let users_per_cpu = (ranked.users_per_cpu + ranked.stray_tasks_per_cpu()).max(users_per_cpu_min);
+    let ranked = RankedHost { users_per_cpu, ..*ranked };
     let cpus = ranked.cores.max(1);
     let users = ranked.users_per_cpu.saturating_mul(cpus);
     let pending = ranked.host.pending_hundredths.saturating_mul(USER / 100);
@@ -72,8 +77,13 @@ pub(super) fn after_login(ranked: &RankedHost<'_>, users_per_cpu_min: u32, rng: 
     let is_full = cores_in_use >= physical_core_count(ranked.host, ranked.cores);
     let present = if is_full { (users.min(COUNTED_USERS_MAX) + USER / 2) / cpus } else { ranked.occupancy() };
 
-    // The new user counts as a random fraction, so that simultaneous users choose different hosts. It is roughly exponentially
-    // distributed, which gives each host a chance in proportion to its CPUs.
+    // The new user counts as a random fraction, so that simultaneous users choose different hosts. If that fraction is
+    // exponentially distributed, dividing it by the CPUs multiplies its rate by them, and the lowest of such values belongs to
+    // each host in proportion to its rate.
+    //
+    // For a uniform u in [0, 1), -ln(1 - u) is exponential. u / (1 - k u) equals it to the first order, and needs no logarithm.
+    // k = 2/3 follows it closely up to u = 0.9, and ends at 3. Dividing by 3 keeps the fraction below one user, so that chance
+    // never outweighs a real one. The result is u / (3 - 2 u), here in thousandths.
     let uniform = rng.number_below(USER as usize) as u32;
     let new_user = uniform * USER / (3 * USER - 2 * uniform);
     (is_full, present.saturating_add(pending.saturating_add(new_user) / cpus))
@@ -81,7 +91,7 @@ pub(super) fn after_login(ranked: &RankedHost<'_>, users_per_cpu_min: u32, rng: 
 
 /// The occupancy after a turn in a DNS name.
 pub(super) fn after_publication(ranked: &RankedHost<'_>) -> u32 {
-    ranked.occupancy() + USERS_PER_DNS_UPDATE * USER / ranked.cores.max(1)
+    ranked.occupancy() + ranked.stray_tasks_per_cpu() + USERS_PER_DNS_UPDATE * USER / ranked.cores.max(1)
 }
 
 fn users_per_cpu(ranked: &RankedHost<'_>) -> Option<u32> {

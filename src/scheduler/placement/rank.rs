@@ -31,6 +31,8 @@ pub struct RankedHost<'a> {
     pub speed_class: u32,
     /// Thousandths of a user per CPU. Only `balanced` sets it.
     pub users_per_cpu: u32,
+    /// Set if the host is tied for best only because its tasks beyond the best host's load count as this many users.
+    pub stray_tasks: Option<u32>,
 }
 
 /// The result of ranking all hosts.
@@ -120,19 +122,25 @@ impl<'a> Ranking<'a> {
 ///    - it costs more only for its size ("small virtual hosts"), unless it is among the smallest and no faster
 ///      ("three generations"); or
 ///    - it is much faster and has an idle core ("one much faster").
-/// 6. Of tied hosts, those with a late report come last, because they may have crashed.
-/// 7. Of the rest, those with a user or pending job for each physical core come last ("too small, unequal"). Their clocks are
+/// 6. For logins and the DNS name, a host is also tied for best if only a stray load keeps it out: up to half a task per CPU
+///    more than the cheapest host has ("stray loads").
+/// 7. Of tied hosts, those with a late report come last, because they may have crashed.
+/// 8. Of the rest, those with a user or pending job for each physical core come last ("too small, unequal"). Their clocks are
 ///    ignored, and so are users beyond a limit ("forgotten sessions").
-/// 8. Then the fewest users per CPU come first ("editing"). These count as users too:
+/// 9. Then the fewest users per CPU come first ("editing"). These count as users too:
 ///    - further logins of a shared account ("one account");
 ///    - pending jobs, whose sessions are not reported yet ("in two minutes");
+///    - the stray tasks of step 6;
 ///    - a lower clock ("a few newer");
 ///    - a random fraction of the new user, so that simultaneous logins part ("in ten seconds").
 ///
-/// In steps 7 and 8, a host that cannot count users is average ("some count no users"). No host counts as emptier than the
-/// lower quartile of those tied for best, because it may be empty for a bad reason ("one of 8 refuses").
+/// In steps 8 and 9, a host that cannot count users is average ("some count no users"). No host counts as emptier than the
+/// lower quartile of those tied for best in step 5, because it may be empty for a bad reason ("one of 8 refuses").
 ///
-/// Other policies tie only by the tolerance and replace steps 7 and 8 with chance, after the clock under `cpu`.
+/// A login cannot see whether ssh succeeds, so its launcher then demotes two kinds of host. The host that the user has just
+/// tried moves behind the others that are tied for best, and hosts that have refused the user's jobs move to the end.
+///
+/// Other policies tie only by the tolerance and replace steps 8 and 9 with chance, after the clock under `cpu`.
 /// [`super::burst`], [`super::dns_selection`] and [`super::fit_slots`] start from this ranking.
 #[must_use]
 pub fn rank<'a>(hosts: &'a [HostView], criteria: &SelectionCriteria, seed: u64) -> Ranking<'a> {
@@ -172,6 +180,10 @@ pub fn rank<'a>(hosts: &'a [HostView], criteria: &SelectionCriteria, seed: u64) 
 
     let tied_for_best = hosts.iter().filter(|ranked| ties::is_tied(ranked, &hosts[0], tolerance));
     let users_per_cpu_min = occupancy::lower_quartile(tied_for_best);
+    if criteria.counts_stray_load {
+        ties::set_stray_tasks(&mut hosts, tolerance);
+    }
+
     let mut eligible = ties::order_ties(&hosts, tolerance, &mut SeededRng::new(seed), |ranked, rng| {
         preference(ranked, users_per_cpu_min, rng)
     });
@@ -194,7 +206,7 @@ fn assess<'a>(host: &'a HostView, policy: &Policy, median_cores: u32) -> RankedH
     }
 
     let cost = policy.cost_with_cores(host, cores);
-    RankedHost { host, cost, cores, tie_cost: None, speed_class: 0, users_per_cpu: 0 }
+    RankedHost { host, cost, cores, tie_cost: None, speed_class: 0, users_per_cpu: 0, stray_tasks: None }
 }
 
 /// The id breaks ties, so that the result does not depend on the input order.

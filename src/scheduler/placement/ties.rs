@@ -18,8 +18,12 @@ const SUFFICIENT_MEMORY_COST: f64 = 1.0 / 4.0;
 /// An idle core of a host that is this many speed classes faster is as good as a wholly idle host.
 pub(super) const MUCH_FASTER_CLASSES: u32 = 2;
 
+/// More load than this is no stray process: with two threads per core, it already occupies every core.
+const STRAY_TASKS_PER_CPU_MAX: f64 = 0.5;
+
 pub(super) fn is_tied(ranked: &RankedHost<'_>, cheapest: &RankedHost<'_>, tolerance: f64) -> bool {
-    ranked.cost.total() <= cheapest.cost.total() + tolerance
+    ranked.stray_tasks.is_some()
+        || ranked.cost.total() <= cheapest.cost.total() + tolerance
         || ranked.tie_cost.zip(cheapest.tie_cost).is_some_and(|(cost, lowest)| cost <= lowest + tolerance)
 }
 
@@ -33,12 +37,37 @@ pub(super) fn set_tie_costs(hosts: &mut [RankedHost<'_>]) {
             continue;
         }
 
-        let mut load_per_cpu = load_cost - 1.0 / f64::from(ranked.cores);
-        if ranked.speed_class + MUCH_FASTER_CLASSES <= cheapest.speed_class {
-            load_per_cpu -= harmless_load_per_cpu(ranked);
-        }
+        let load_per_cpu = load_cost - 1.0 / f64::from(ranked.cores) - harmless_load_per_cpu(ranked, &cheapest);
         ranked.tie_cost = Some(load_per_cpu + memory_cost.max(SUFFICIENT_MEMORY_COST));
     }
+}
+
+/// Sets [`RankedHost::stray_tasks`] for hosts in cost order, replacing any earlier values.
+pub(super) fn set_stray_tasks(hosts: &mut [RankedHost<'_>], tolerance: f64) {
+    let Some(cheapest) = hosts.first().copied() else { return };
+    if tolerance == 0.0 || !matches!(cheapest.cost, Cost::Balanced { .. }) {
+        return;
+    }
+
+    for ranked in hosts {
+        ranked.stray_tasks = None;
+        if is_tied(ranked, &cheapest, tolerance) || harmless_load_per_cpu(ranked, &cheapest) > 0.0 {
+            continue;
+        }
+
+        // The limit applies to whole tasks, so that a host with a steady load at the limit does not come and go.
+        let cpus = f64::from(ranked.cores);
+        let excess_per_cpu = load_per_cpu(ranked) - load_per_cpu(&cheapest);
+        let tasks = (excess_per_cpu * cpus).round();
+        if tasks <= STRAY_TASKS_PER_CPU_MAX * cpus && is_tied(ranked, &cheapest, tolerance + excess_per_cpu) {
+            ranked.stray_tasks = Some(tasks as u32);
+        }
+    }
+}
+
+fn load_per_cpu(ranked: &RankedHost<'_>) -> f64 {
+    let load = f64::from(ranked.host.load1_hundredths.unwrap_or(0)) / 100.0;
+    load / f64::from(ranked.host.cores.unwrap_or(0).max(1))
 }
 
 fn smallest_needed_size(hosts: &[RankedHost<'_>]) -> u32 {
@@ -62,7 +91,11 @@ fn smallest_needed_size(hosts: &[RankedHost<'_>]) -> u32 {
 }
 
 /// The load that does not count against a much faster host, because it still has an idle core.
-fn harmless_load_per_cpu(ranked: &RankedHost<'_>) -> f64 {
+fn harmless_load_per_cpu(ranked: &RankedHost<'_>, cheapest: &RankedHost<'_>) -> f64 {
+    if ranked.speed_class + MUCH_FASTER_CLASSES > cheapest.speed_class {
+        return 0.0;
+    }
+
     let host = ranked.host;
     let load = f64::from(host.load1_hundredths.unwrap_or(0)) / 100.0;
     let pending = f64::from(unseen_load_hundredths(host)) / 100.0;
@@ -87,6 +120,7 @@ pub(super) fn order_ties<'a, K: Ord>(
         (first_untied..hosts.len()).filter_map(|index| Some((hosts[index].tie_cost?, index))).collect();
     by_tie_cost.sort_by(|a, b| a.0.total_cmp(&b.0));
     let mut by_tie_cost = by_tie_cost.into_iter().peekable();
+    let mut with_stray_load = (first_untied..hosts.len()).filter(|index| hosts[*index].stray_tasks.is_some());
 
     let mut tied: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     let mut is_tied = vec![false; hosts.len()];
@@ -100,9 +134,11 @@ pub(super) fn order_ties<'a, K: Ord>(
         // Both lists are sorted, so each is read only once.
         let cost_limit = hosts[cheapest].cost.total() + tolerance;
         let tie_cost_limit = hosts[cheapest].tie_cost.unwrap_or(f64::NEG_INFINITY) + tolerance;
-        while let Some((_, index)) = by_cost
+        while let Some(index) = by_cost
             .next_if(|(cost, _)| *cost <= cost_limit)
             .or_else(|| by_tie_cost.next_if(|(cost, _)| *cost <= tie_cost_limit))
+            .map(|(_, index)| index)
+            .or_else(|| with_stray_load.next())
         {
             if !is_tied[index] {
                 is_tied[index] = true;

@@ -252,6 +252,11 @@ impl Lab {
         rank(table, &SelectionCriteria::unfiltered(policy), self.rng.next_u64())
     }
 
+    pub fn rank_for_login<'a>(&mut self, table: &'a [HostView], policy: Policy) -> Ranking<'a> {
+        let criteria = SelectionCriteria { counts_stray_load: true, ..SelectionCriteria::unfiltered(policy) };
+        rank(table, &criteria, self.rng.next_u64())
+    }
+
     /// The daemon's final choice.
     pub fn choose(&self, ranking: &Ranking<'_>) -> usize {
         let pending = |candidate: &PlacementCandidate| candidate.pending_hundredths;

@@ -11,12 +11,18 @@ use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::lab::{Host, Lab, Origin, index_of};
-use super::machines::{DESKTOP, EQUAL, Machine, PARTLY_BUSY, SITES, STRAY_LOADS, Site, all_sites};
+use super::machines::{DESKTOP, EQUAL, HALF_BUSY, LARGE, Machine, PARTLY_BUSY, SITES, STRAY_LOADS, Site, all_sites};
 use super::{BALANCED, Results, classic, mean, seeds};
 
 const SEEDS: RangeInclusive<u64> = 0..=19;
+
+/// The shipped timer's period, and the default TTL.
+const TIMER_SECONDS: f64 = 15.0;
+const TTL_SECONDS: f64 = 5.0;
+
+/// The period of a plain crontab line, and the TTL of PeerMon 1.1's script.
 const CRON_SECONDS: f64 = 60.0;
-const TTL_SECONDS: f64 = 30.0;
+const CLASSIC_TTL_SECONDS: f64 = 30.0;
 
 const CLASSIC: Policy = classic(Policy::CLASSIC_MEMORY_STEP_KIB);
 const CLASSIC_BY_CPU: Policy =
@@ -67,17 +73,17 @@ enum Tool {
     SmarterSsh(Policy),
     /// Before each login, another user reports unlimited jobs on this many of the best hosts.
     SmarterSshBesideLiar(usize),
-    /// `dns-update --n`
-    DnsUpdate(usize),
+    /// `dns-update` with its defaults, from the shipped timer.
+    DnsTimer,
+    /// `dns-update --n`, once a minute.
+    DnsCron(usize),
     /// PeerMon 1.1's script, which publishes the first five hosts of its order.
     ClassicScript,
-    /// A name with all hosts, which the resolver shuffles.
-    RandomChoice,
     /// Each login takes the next host of a fixed list.
     StrictRotation,
 }
 
-/// A name as cron publishes it, and as a resolver caches it.
+/// A name as its updater publishes it, and as a resolver caches it.
 #[derive(Default)]
 struct Name {
     published: Vec<usize>,
@@ -88,25 +94,34 @@ struct Name {
 
 impl Name {
     fn resolve(&mut self, lab: &mut Lab, tool: Tool, now: f64) -> usize {
+        let (period, ttl) = match tool {
+            Tool::DnsTimer => (TIMER_SECONDS, TTL_SECONDS),
+            Tool::DnsCron(_) => (CRON_SECONDS, TTL_SECONDS),
+            _ => (CRON_SECONDS, CLASSIC_TTL_SECONDS),
+        };
         while self.next_run_at <= now {
             lab.run_until(self.next_run_at);
             self.update(lab, tool);
-            self.next_run_at += CRON_SECONDS;
+            self.next_run_at += period;
         }
         lab.run_until(now);
 
         if now >= self.cached_until {
             self.cached.clone_from(&self.published);
-            self.cached_until = now + TTL_SECONDS;
+            self.cached_until = now + ttl;
         }
         *self.cached.choose(&mut lab.rng).unwrap()
     }
 
     fn update(&mut self, lab: &mut Lab, tool: Tool) {
         let table = lab.table(0, 0);
-        let Tool::DnsUpdate(count) = tool else {
-            self.published = lab.rank(&table, CLASSIC).best(5).into_iter().map(index_of).collect();
-            return;
+        let count = match tool {
+            Tool::DnsTimer => None,
+            Tool::DnsCron(count) => Some(count),
+            _ => {
+                self.published = lab.rank(&table, CLASSIC).best(5).into_iter().map(index_of).collect();
+                return;
+            }
         };
 
         let selection = DnsSelection {
@@ -139,7 +154,7 @@ fn smarter_ssh(lab: &mut Lab, policy: Policy, origin: usize, user: u32) -> usize
 fn attempt_login(lab: &mut Lab, policy: Policy, origin: usize, user: u32, excluded: &[usize]) -> usize {
     let mut table = lab.table(origin, user);
     table.retain(|host| !excluded.contains(&index_of(host)));
-    let ranking = lab.rank(&table, policy);
+    let ranking = lab.rank_for_login(&table, policy);
     let host = if policy.weighs_expected_load() { lab.choose(&ranking) } else { index_of(ranking.eligible[0].host) };
     lab.place(origin, user, &[(host, 1)]);
     host
@@ -148,7 +163,7 @@ fn attempt_login(lab: &mut Lab, policy: Policy, origin: usize, user: u32, exclud
 fn report_false_jobs(lab: &mut Lab, host_count: usize) {
     const LIAR: u32 = 1_000;
     let table = lab.table(0, 0);
-    let best = lab.rank(&table, BALANCED).best(host_count);
+    let best = lab.rank_for_login(&table, BALANCED).best(host_count);
     let jobs: Vec<_> = best.into_iter().map(|host| (index_of(host), u32::MAX)).collect();
     lab.place(0, LIAR, &jobs);
 }
@@ -180,8 +195,7 @@ fn log_in(machines: &[Machine], class: Class, tool: Tool, seed: u64) -> Vec<Host
                 report_false_jobs(&mut lab, host_count);
                 smarter_ssh(&mut lab, BALANCED, origin, user)
             }
-            Tool::DnsUpdate(_) | Tool::ClassicScript => name.resolve(&mut lab, tool, now),
-            Tool::RandomChoice => lab.rng.random_range(0..machines.len()),
+            Tool::DnsTimer | Tool::DnsCron(_) | Tool::ClassicScript => name.resolve(&mut lab, tool, now),
             Tool::StrictRotation => rotation[student as usize % rotation.len()],
         };
 
@@ -231,15 +245,25 @@ fn score(site: Site, class: Class, tool: Tool) -> f64 {
     time / best_total_time(&machines, class.students as usize)
 }
 
+/// The score of a name with all hosts, which the resolver shuffles. A host's students are binomially distributed, so this is
+/// the exact mean over all seeds.
+fn random_choice_score(site: Site, class: Class) -> f64 {
+    let machines = site.machines();
+    let share = 1.0 / machines.len() as f64;
+
+    let mut time = 0.0;
+    let mut probability = (1.0 - share).powf(class.students.into());
+    for here in 1..=class.students {
+        probability *= f64::from(class.students - here + 1) / f64::from(here) * share / (1.0 - share);
+        time += probability * machines.iter().map(|machine| total_time(machine, here)).sum::<f64>();
+    }
+    time / best_total_time(&machines, class.students as usize)
+}
+
 #[test]
 fn logins_are_nearly_optimal() {
-    let tools = [
-        Tool::SmarterSsh(BALANCED),
-        Tool::RandomChoice,
-        Tool::StrictRotation,
-        Tool::SmarterSsh(CLASSIC),
-        Tool::SmarterSsh(CLASSIC_BY_CPU),
-    ];
+    let tools =
+        [Tool::SmarterSsh(BALANCED), Tool::StrictRotation, Tool::SmarterSsh(CLASSIC), Tool::SmarterSsh(CLASSIC_BY_CPU)];
     // No limit depends on the other tools, which take most of the time.
     let tools = if std::env::var_os("PEERMON_SEEDS").is_some() { &tools[..] } else { &tools[..1] };
 
@@ -249,7 +273,8 @@ fn logins_are_nearly_optimal() {
     let mut results = Results::new("smarterSSH, random choice, strict rotation, PeerMon 1.1, PeerMon 1.1 with -c");
     for site in all_sites() {
         for &class in &classes {
-            let scores: Vec<f64> = tools.iter().map(|tool| score(site, class, *tool)).collect();
+            let mut scores: Vec<f64> = tools.iter().map(|tool| score(site, class, *tool)).collect();
+            scores.insert(1, random_choice_score(site, class));
             results.add(site, &class.label(), &scores, scores[0] <= 1.15 || site.name == STRAY_LOADS.name);
         }
     }
@@ -290,14 +315,44 @@ fn host_without_session_records_gets_a_bounded_share() {
     }
 }
 
+const NAME_CLASSES: [Class; 4] = [EDITING, COMPUTING, RUSH, TERMINALS];
+
 #[test]
-fn name_spreads_a_class() {
-    let mut results = Results::new("dns-update --n 5, random choice, PeerMon 1.1");
+fn default_name_beats_a_shuffled_one() {
+    let mut results = Results::new("dns-update, random choice");
     for site in all_sites() {
-        for class in [EDITING, COMPUTING, RUSH, TERMINALS] {
-            let scores =
-                [Tool::DnsUpdate(5), Tool::RandomChoice, Tool::ClassicScript].map(|tool| score(site, class, tool));
-            let [ours, random, script] = scores;
+        for class in NAME_CLASSES {
+            let ours = score(site, class, Tool::DnsTimer);
+            let random = random_choice_score(site, class);
+            results.add(site, class.name, &[ours, random], ours <= 1.3 && ours <= 1.05 * random);
+        }
+    }
+
+    let mean_score = mean(results.rows.iter().map(|row| row[0]));
+    results.check();
+    assert!(mean_score <= 1.07, "{mean_score}");
+}
+
+#[test]
+fn default_name_serves_a_large_lab() {
+    let mut results = Results::new("dns-update, random choice");
+    for class in [EDITING, COMPUTING, RUSH].map(|class| Class { students: 200, ..class }) {
+        let ours = score(LARGE, class, Tool::DnsTimer);
+        let random = random_choice_score(LARGE, class);
+        results.add(LARGE, class.name, &[ours, random], ours <= 1.3 && ours <= 1.05 * random);
+    }
+    results.check();
+}
+
+#[test]
+fn name_of_five_spreads_a_class() {
+    let mut results = Results::new("dns-update --n 5 once a minute, random choice, PeerMon 1.1");
+    for site in all_sites() {
+        for class in NAME_CLASSES {
+            let ours = score(site, class, Tool::DnsCron(5));
+            let random = random_choice_score(site, class);
+            let script = score(site, class, Tool::ClassicScript);
+            let scores = [ours, random, script];
             let goal = if class.name == RUSH.name {
                 1.1 * script
             } else if site.name == PARTLY_BUSY.name {
@@ -316,7 +371,7 @@ fn more_addresses_absorb_a_rush() {
     let mut results = Results::new("dns-update --n 1, 5, 10, 15");
     for site in [EQUAL, PARTLY_BUSY] {
         for class in [EDITING, RUSH] {
-            let scores = [1, 5, 10, 15].map(|count| score(site, class, Tool::DnsUpdate(count)));
+            let scores = [1, 5, 10, 15].map(|count| score(site, class, Tool::DnsCron(count)));
             results.add(site, class.name, &scores, scores[0] > 1.3 * scores[1] && scores[3] <= 1.15);
         }
     }
@@ -325,15 +380,17 @@ fn more_addresses_absorb_a_rush() {
 
 #[test]
 fn name_is_stable_in_a_quiet_lab() {
-    for (seed, site) in (0..).zip(SITES) {
-        let mut lab = Lab::new(&site.machines(), seed);
-        let mut name = Name::default();
-        name.resolve(&mut lab, Tool::DnsUpdate(5), 0.0);
+    for (seed, site) in (*seeds(SEEDS).start()..).zip(all_sites().chain([HALF_BUSY])) {
+        for tool in [Tool::DnsTimer, Tool::DnsCron(5)] {
+            let mut lab = Lab::new(&site.machines(), seed);
+            let mut name = Name::default();
+            name.resolve(&mut lab, tool, 0.0);
 
-        let first = name.published.clone();
-        for minute in 1..180 {
-            name.resolve(&mut lab, Tool::DnsUpdate(5), f64::from(minute) * CRON_SECONDS);
-            assert_eq!(name.published, first, "{}, minute {minute}", site.name);
+            let first = name.published.clone();
+            for now in (1..720).map(|run| f64::from(run) * TIMER_SECONDS) {
+                name.resolve(&mut lab, tool, now);
+                assert_eq!(name.published, first, "{}, {tool:?}, after {now} s", site.name);
+            }
         }
     }
 }
@@ -349,7 +406,7 @@ fn shared_account_spreads() {
     let mut results = Results::new("smarterSSH from one host and from many, dns-update --n 5");
     for (index, site) in SITES.into_iter().enumerate() {
         let [one, many] = SHARED.at_each_origin().map(|class| score(site, class, Tool::SmarterSsh(BALANCED)));
-        let name = score(site, SHARED, Tool::DnsUpdate(5));
+        let name = score(site, SHARED, Tool::DnsCron(5));
         let is_no_worse = one.max(many) <= 1.03 * RELEASED_SSH[index] && name <= 1.03 * RELEASED_DNS[index];
         results.add(site, SHARED.name, &[one, many, name], is_no_worse);
     }

@@ -95,7 +95,15 @@ const fn desktop_in_use(busy: u32, idle_users: u32) -> Machine {
     Machine { busy, idle_users, ..DESKTOP }
 }
 
-/// A teaching lab during term. Its scores are published, but the limits of the other labs do not apply.
+/// Six hosts are at the limit of a stray load.
+pub const HALF_BUSY: Site = Site { name: "half busy", groups: &[(24, DESKTOP), (6, desktop_in_use(4, 0))] };
+
+pub const LARGE: Site = Site {
+    name: "300 hosts",
+    groups: &[(180, DESKTOP), (60, desktop_in_use(0, 2)), (40, desktop_in_use(2, 1)), (20, desktop_in_use(8, 1))],
+};
+
+/// A teaching lab during term. It is harder than the others, so its rows have their own limits.
 pub const STRAY_LOADS: Site = Site {
     name: "stray loads",
     groups: &[

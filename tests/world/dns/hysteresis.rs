@@ -14,6 +14,9 @@ use super::lab_host;
 /// One run a minute, for a day.
 const RUNS: u64 = 1_440;
 
+/// The number of published hosts.
+const COUNT: usize = 5;
+
 /// Per-core loads that follow a mean-reverting random walk (AR(1)) with one step a minute.
 struct LoadWalk {
     rng: Pcg64Mcg,
@@ -70,7 +73,7 @@ struct DayStats {
 /// Simulates a day. The `retention` policy decides which published hosts remain; `None` disables hysteresis.
 fn simulate_day(seed: u64, retention: Option<Policy>) -> DayStats {
     let rules = DnsSelection {
-        count: 5,
+        count: Some(COUNT),
         hysteresis: DnsSelection::DEFAULT_HYSTERESIS,
         families: AddressFamilies::Both,
         networks: Default::default(),
@@ -84,7 +87,7 @@ fn simulate_day(seed: u64, retention: Option<Policy>) -> DayStats {
         let ranking = rank(&hosts, &SelectionCriteria::unfiltered(POLICY), run);
         let chosen = match &retention {
             Some(policy) => rules.choose(policy, &ranking.eligible, &published),
-            None => ranking.eligible[..rules.count].to_vec(),
+            None => ranking.eligible[..COUNT].to_vec(),
         };
         stats.cost += chosen.iter().map(|ranked| ranked.cost.total()).sum::<f64>() / chosen.len() as f64 / RUNS as f64;
         let current: BTreeSet<IpAddr> = chosen.iter().map(|ranked| ranked.host.address).collect();

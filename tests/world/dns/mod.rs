@@ -3,6 +3,7 @@
 mod aliases;
 mod bind;
 mod campus;
+mod count;
 mod docs;
 mod fake_server;
 mod hysteresis;

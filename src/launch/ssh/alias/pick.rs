@@ -65,7 +65,7 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
     }
     remove_orphaned_choice_files(directory, &pid_namespace);
 
-    let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?.for_login();
     demo::require_real_hosts(&query.daemon)?;
     let mut chooser = if args.sticky {
         HostChooser::sticky(&query, &args.choose, console)

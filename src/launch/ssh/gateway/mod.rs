@@ -38,7 +38,7 @@ impl GatewayOptions {
     fn host_query(&self, console: &Console) -> Result<HostQuery, Failure> {
         let query = HostQuery::from_args(&self.choose, &self.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
         demo::require_real_hosts(&query.daemon)?;
-        Ok(query)
+        Ok(query.for_login())
     }
 
     /// The gateway's ssh configuration for `host`, or the defaults if it has no ssh client.

@@ -1,0 +1,79 @@
+//! How many hosts the name gets without `--n`, and which of them if some have a stray load.
+
+use std::ops::RangeInclusive;
+
+use peermon::model::HostView;
+
+use super::fake_server::{Behavior, FakeServer};
+use super::{Updater, lab_host};
+use crate::command::Outcome;
+use crate::rows::with_user_count;
+
+fn desktops(numbers: RangeInclusive<u8>, load: f64, users: u32) -> Vec<HostView> {
+    numbers.map(|number| with_user_count(lab_host(number, load), users)).collect()
+}
+
+/// `idle` hosts, followed by overloaded ones.
+fn lab(idle: u8, overloaded: u8) -> Vec<HostView> {
+    [desktops(1..=idle, 0.0, 0), desktops(idle + 1..=idle + overloaded, 30.0, 0)].concat()
+}
+
+fn update_new_name(hosts: Vec<HostView>, options: &str) -> Outcome {
+    let server = FakeServer::start(Behavior::correct());
+    Updater::with_hosts(hosts).run(&format!("--zone lab.test --server {} --dry-run {options}", server.address))
+}
+
+/// The last bytes of the addresses that a new name gets.
+#[track_caller]
+fn published(hosts: Vec<HostView>, options: &str) -> Vec<u8> {
+    let script = update_new_name(hosts, options).expect_success().stdout;
+    let additions = script.lines().filter(|line| line.starts_with("update add "));
+    additions.map(|line| line.rsplit('.').next().unwrap().parse().unwrap()).collect()
+}
+
+#[test]
+fn name_gets_half_of_the_good_hosts() {
+    for (idle, overloaded, count) in
+        [(1, 0, 1), (2, 0, 2), (3, 1, 2), (7, 0, 4), (6, 24, 5), (21, 9, 11), (30, 0, 15), (100, 0, 16)]
+    {
+        let hosts = published(lab(idle, overloaded), "");
+        assert_eq!(hosts.len(), count, "{idle} idle, {overloaded} overloaded");
+        assert!(hosts.iter().all(|number| *number <= idle), "{hosts:?}");
+    }
+}
+
+#[test]
+fn explicit_count_and_other_policies_are_fixed() {
+    assert_eq!(published(lab(30, 0), "--n 20").len(), 20);
+    assert_eq!(published(lab(3, 1), "--n 5").len(), 4);
+    assert_eq!(published(lab(30, 0), "--cpu").len(), 5);
+    assert_eq!(published(lab(3, 1), "--cpu").len(), 4);
+}
+
+#[test]
+fn lab_without_user_counts_gets_five() {
+    assert_eq!(published((1..=6).map(|number| lab_host(number, 0.0)).collect(), "").len(), 5);
+}
+
+#[test]
+fn min_and_strict_count_eligible_hosts() {
+    assert_eq!(published(lab(5, 0), "--strict --min 5").len(), 3);
+    assert_eq!(update_new_name(lab(4, 0), "--strict").code, Some(5));
+    assert_eq!(update_new_name(lab(4, 0), "--min 5").code, Some(4));
+}
+
+#[test]
+fn stray_tasks_count_as_users() {
+    let hosts = || [desktops(1..=3, 0.0, 3), desktops(4..=4, 2.0, 0), desktops(5..=5, 2.0, 2)].concat();
+    assert_eq!(published(hosts(), "--n 1"), [4]);
+    assert!(published(hosts(), "--n 1 --cpu-delta 0")[0] <= 3);
+
+    let explanation = update_new_name(hosts(), "--explain").stderr;
+    assert!(explanation.lines().nth(1).unwrap().ends_with("; stray tasks 2"), "{explanation}");
+}
+
+#[test]
+fn loaded_server_gets_no_reserved_place() {
+    let server = HostView { cores: Some(64), ..with_user_count(lab_host(9, 30.0), 0) };
+    assert!(!published([desktops(1..=8, 0.0, 0), vec![server]].concat(), "").contains(&9));
+}
