@@ -143,6 +143,9 @@ fn stray_word_changes_no_host() {
         assert_eq!(outcome.stdout, "", "{command}");
         check_failure(&outcome, 2, "unknown host 'except'", "query --all");
     }
+
+    let outcome = run_shell(&sandbox, "PATH=$HOME:$PATH; peermon undrain node2 gpu7");
+    assert_eq!((outcome.code, &*outcome.stdout), (Some(1), "contacted\n"), "{outcome:?}");
 }
 
 #[test]

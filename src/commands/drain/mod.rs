@@ -31,8 +31,6 @@ const MAX_REQUEST_BYTES: u64 = 1_024;
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-const NO_CHANGE_NOTE: &str = "no host was changed";
-
 /// Drains hosts, or lists the drained ones.
 pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
     let local_daemon = LocalDaemon::new(&args.client, console)?;
@@ -64,9 +62,10 @@ pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
     }
     if let Some(table) = &table {
         targets::check_any_host_known(&hosts, table, args.reason.is_none().then_some(&args.words[..]))?;
-        let may_be_unquoted = args.reason.is_some() && !raw_reason.contains(' ');
-        let advice = if may_be_unquoted { "put quotes around a reason that has spaces" } else { NO_CHANGE_NOTE };
-        targets::reject_stray_word(&hosts, table, host_args, advice)?;
+        if args.reason.is_some() && !raw_reason.contains(' ') {
+            targets::reject_unquoted_reason(&hosts, table, &args.words)?;
+        }
+        targets::reject_stray_word(&hosts, table, host_args)?;
     }
 
     if reason != raw_reason.trim() {
@@ -83,7 +82,7 @@ pub fn run_undrain(args: &UndrainArgs, console: &Console) -> Result<Exit, Failur
     let table = local_daemon.fetch_table_if_running()?;
     if let Some(table) = &table {
         targets::check_any_host_known(&hosts, table, None)?;
-        targets::reject_stray_word(&hosts, table, &args.hosts, NO_CHANGE_NOTE)?;
+        targets::reject_stray_word(&hosts, table, &args.hosts)?;
     }
     apply_drain_change(&hosts, None, table.as_ref(), &local_daemon, console)
 }

@@ -48,16 +48,19 @@ pub(super) fn reject_unquoted_time(until: Option<&str>, args: &[String]) -> Resu
     Err(Failure::new(Exit::Usage, format_args!("'{rest}' looks like a time, not a host or a reason"), hint))
 }
 
-/// Fails if one of `args` is an ordinary word, as in `--reason swap with node2` or `'node[1-3]' except node2`.
-pub(super) fn reject_stray_word(
-    hosts: &[SshHost],
-    table: &HostTable,
-    args: &[String],
-    advice: &str,
-) -> Result<(), Failure> {
+/// Fails if `args` may hold the rest of an unquoted reason, as in `--reason swap with node2`.
+pub(super) fn reject_unquoted_reason(hosts: &[SshHost], table: &HostTable, args: &[String]) -> Result<(), Failure> {
     let Some(word) = find_stray_word(hosts, table, args) else { return Ok(()) };
-    let hint = format!("{advice}; {}", unknown_host_hint(&word, table));
+    let hint = format!("put quotes around a reason that has spaces; {}", unknown_host_hint(&word, table));
     Err(Failure::new(Exit::Usage, format_args!("unknown host '{word}'"), hint))
+}
+
+/// Fails for `'node[1-3]' except node2`. An unknown name with a digit is probably a host that has long been off.
+pub(super) fn reject_stray_word(hosts: &[SshHost], table: &HostTable, args: &[String]) -> Result<(), Failure> {
+    let words: Vec<String> = args.iter().filter(|arg| !arg.contains(is_digit)).cloned().collect();
+    let Some(word) = find_stray_word(hosts, table, &words) else { return Ok(()) };
+    let message = format!("unknown host '{word}'; no host was changed");
+    Err(Failure::new(Exit::Usage, message, unknown_host_hint(&word, table)))
 }
 
 /// A host that is a whole argument, and neither is nor resembles a known one.
