@@ -11,6 +11,7 @@
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
+use std::sync::Once;
 
 use super::args::{ChooseArgs, ClientArgs};
 use super::console::Console;
@@ -43,6 +44,8 @@ pub(crate) struct HostQuery {
     pub daemon: DaemonSelector,
     /// `--min`
     pub min: Option<Count>,
+    /// Whether to print [`isolation_warning`] on a terminal.
+    pub warns_if_isolated: bool,
     flags: ChooseArgs,
     /// Lacks `--exclude-self`, which needs this host's id from the daemon.
     criteria: SelectionCriteria,
@@ -102,6 +105,7 @@ impl HostQuery {
             daemon,
             settings,
             min: flags.min,
+            warns_if_isolated: false,
             seed: flags.seed.map_or_else(entropy::random_u64, |RandomSeed(seed)| seed),
             flags: flags.clone(),
             criteria,
@@ -144,8 +148,16 @@ impl HostQuery {
 
     /// Fetches the host table and prints its warnings.
     pub fn fetch_and_print_warnings(&self, console: &Console) -> Result<HostTableReply, Failure> {
+        static ISOLATION_WARNING_ONCE: Once = Once::new();
+
         let reply = self.fetch_host_table()?;
         reply.warnings.iter().for_each(|warning| console.warn(warning));
+        if self.warns_if_isolated
+            && console.is_stderr_terminal()
+            && let Some(warning) = isolation_warning(&reply.table)
+        {
+            ISOLATION_WARNING_ONCE.call_once(|| console.warn(warning));
+        }
         Ok(reply)
     }
 
@@ -497,6 +509,14 @@ pub(crate) fn is_loopback_only_host(table: &HostTable) -> bool {
     matches!(&table.hosts[..], [host] if host.id == table.own && host.address.is_loopback())
 }
 
+/// The warning about a daemon that should have peers, but hears none.
+pub(crate) fn isolation_warning(table: &HostTable) -> Option<&'static str> {
+    if !table.isolated || is_loopback_only_host(table) {
+        return None;
+    }
+    Some("the daemon has no contact with any peer, so its metrics may be stale; run 'peermon status'")
+}
+
 /// The daemon's own host, which is the default of commands that take one host.
 pub(crate) fn local_host(table: &HostTable) -> Result<&HostView, Failure> {
     let host = table.hosts.iter().find(|host| host.id == table.own);
@@ -534,6 +554,6 @@ impl HostQuery {
         let criteria = criteria::build_criteria(&flags, &settings.environment, &settings.files.choose, step_kib);
         let criteria = criteria.expect("the defaults are valid");
         let daemon = DaemonSelector::At(crate::client::DaemonLocation::Socket("".into()));
-        Self { settings, daemon, min: None, flags, criteria, seed: 0, reserved_hosts: None }
+        Self { settings, daemon, min: None, warns_if_isolated: false, flags, criteria, seed: 0, reserved_hosts: None }
     }
 }

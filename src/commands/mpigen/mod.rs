@@ -43,6 +43,7 @@ const MAX_NAMES_IN_MESSAGE: usize = 8;
 /// Runs the command.
 pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     let mut query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MPI_MEMORY_STEP_KIB, console)?;
+    query.warns_if_isolated = true;
     let job = describe_job(args, &mut query)?;
     let format = job.format;
     if args.exact && matches!(format, HostfileFormat::Hosts | HostfileFormat::Dask | HostfileFormat::Ray) {

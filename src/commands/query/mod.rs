@@ -15,7 +15,7 @@ use crate::cli::console::Console;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::{
-    HostCounts, HostQuery, HostTableReply, is_loopback_only_host, local_host, mistaken_free_field_warning,
+    HostCounts, HostQuery, HostTableReply, isolation_warning, local_host, mistaken_free_field_warning,
     no_eligible_host_error,
 };
 use crate::cli::reminder;
@@ -215,8 +215,6 @@ impl HostListPrinter {
             Format::Count => format!("{}\n", rows.len()),
         };
 
-        let no_peers_warning =
-            "the daemon has no contact with any peer, so its metrics may be stale; run 'peermon status'";
         let format_blocked_io_warning = |blocked: &BlockedOperation| {
             format!(
                 "{} has been blocked for {}; run 'peermon status'",
@@ -224,9 +222,7 @@ impl HostListPrinter {
                 render::units::format_age(blocked.since_hundredths)
             )
         };
-        if table.isolated && !is_loopback_only_host(&table) {
-            warnings.push(no_peers_warning.to_owned());
-        }
+        warnings.extend(isolation_warning(&table).map(str::to_owned));
         if self.sort.iter().any(|key| key.is_field("free")) {
             warnings.extend(mistaken_free_field_warning(&table));
         }

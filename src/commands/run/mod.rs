@@ -47,7 +47,7 @@ pub fn run(args: &RunArgs, console: &Console) -> Result<Exit, Failure> {
 
 fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     reject_time_as_command(args)?;
-    let (mut plan, launcher) = prepare_run(args, console)?;
+    let (mut plan, mut launcher) = prepare_run(args, console)?;
     ssh_checks::check_options(launcher.login(), &args.forwards).map_err(slurm::add_hint)?;
     plan.held_ports = ssh_checks::bind_forwarded_ports(&args.forwards)?.into();
 
@@ -64,6 +64,7 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
         return submit_detached(args, plan, launcher, env::args_os().collect(), None);
     }
 
+    launcher.warn_if_isolated();
     plan.port_forwards.clone_from(&args.forwards);
     plan.prints_host_name = args.job.verbose || console.is_stderr_terminal();
     if args.terminal {

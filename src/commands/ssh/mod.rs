@@ -36,7 +36,11 @@ pub fn run(args: &SshArgs, console: &Console) -> Result<Exit, Failure> {
     }
 
     let query = HostQuery::from_args(&args.choose_args(), &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console);
-    let query = query.map_err(|failure| host_mistaken_for_pool_error(args, console).unwrap_or(failure));
+    let mut query = query.map_err(|failure| host_mistaken_for_pool_error(args, console).unwrap_or(failure));
+    if let Ok(query) = &mut query {
+        query.warns_if_isolated = true;
+    }
+
     let result = query.map(HostQuery::for_login).and_then(|query| match (args.info, args.print) {
         (true, _) => list_best_hosts(args, &query, console),
         (false, true) => print_ssh_command(args, &build_launcher(args, query, console), console),

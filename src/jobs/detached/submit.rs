@@ -15,6 +15,7 @@ use super::queue::{QUEUED_JOBS_MAX, Queue, WAKE_SIGNAL};
 use super::{Submission, crontab, report_resumed_jobs, requeue_stalled_jobs, runner};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::isolation_warning;
 use crate::jobs::caller::plan::JobPlan;
 use crate::jobs::caller::status::io_error_mapper;
 use crate::jobs::execution::containers;
@@ -58,6 +59,12 @@ pub(crate) fn submit(
     let queue = Queue::of_host(&store, &record.origin);
 
     let table = requester.check_request(launcher.query(), &console)?.table;
+    if console.is_stderr_terminal()
+        && let Some(warning) = isolation_warning(&table)
+    {
+        plan.warn_once(warning);
+    }
+
     let limit = if let WaitLimit::For(limit) = wait_limit { Some(limit) } else { None };
     let submission = Submission::capture(command_line.arguments, record, &plan, limit, &store);
     check_ticket_lifetime(&submission, &queue, &console);

@@ -230,6 +230,10 @@ impl<'a> Launcher<'a> {
         self.query.limit_to_hosts(vec![host]);
     }
 
+    pub fn warn_if_isolated(&mut self) {
+        self.query.warns_if_isolated = true;
+    }
+
     pub fn ignore_min_hosts(&mut self) {
         self.query.min = None;
     }

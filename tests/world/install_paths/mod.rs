@@ -144,3 +144,8 @@ fn system_installations_join() {
 fn script_is_told_how_to_join() {
     check_reading_order("script_is_told_how_to_join");
 }
+
+#[test]
+fn isolated_host_warns_on_terminal() {
+    check_reading_order("isolated_host_warns_on_terminal");
+}

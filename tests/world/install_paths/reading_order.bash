@@ -231,3 +231,18 @@ script_is_told_how_to_join() {
     host=node2 exits 0 "$(printed 'run: ') <<<$(invitation_code)"
     eventually has_hosts 2
 }
+
+isolated_host_warns_on_terminal() {
+    local line lines=('smarterSSH -- true' 'peermon run -- true' 'cd; peermon run --detach -- true' 'peermon mpigen -n 1 /tmp/hosts')
+    install_as_in_readme
+    for line in "${lines[@]}"; do type_line "$line"; done
+
+    exits 0 './install.sh --user --join node2'
+    eventually exits 0 'peermon query 2>&1 | grep "no contact"'
+    for line in "${lines[@]}"; do
+        exits 0 "$line"
+        lacks 'no contact'
+        on_terminal "$line" &>"$screen" </dev/null
+        same "$(grep -c 'no contact with any peer' "$screen")" 1
+    done
+}
