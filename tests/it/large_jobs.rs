@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use peermon::facts::{HostFacts, PlacementSummary};
 use peermon::model::{NodeId, Timestamp};
-use peermon::scheduler::placement::pending::{ClientProcess, PendingJobs, PlacedJobs, UserId};
+use peermon::scheduler::placement::advertised::{PeerPlacements, RecentPlacements, remote_pending_jobs};
+use peermon::scheduler::placement::pending::{AdvertisedJobs, ClientProcess, PendingJobs, PlacedJobs, UserId};
 
 use crate::support::daemon::Host;
+use crate::support::wait::{ensure, eventually};
 
 fn id(number: u16) -> NodeId {
     NodeId::derive([127, 0, 0, 1].into(), number, 0)
@@ -26,11 +28,33 @@ fn second_job_gets_the_other_hosts() {
     hosts[0].wait_for("query --count", "4");
     hosts[1].wait_for("query --count", "4");
 
-    let first = hosts[0].stdout("mpigen -I -n 2 -s cores -");
-    hosts[1].wait_for("query --count --where pending>30", "2");
+    // The slots expire after 12 s, which a busy machine may need. Their trace still sends the next job elsewhere.
+    let first = write_host_file(&hosts[0]);
+    hosts[1].wait_for("query --count --where pending>0", "2");
 
-    let second = hosts[1].stdout("mpigen -I -n 2 -s cores --wait 30 -");
+    let second = write_host_file(&hosts[1]);
     assert_eq!(second.lines().filter(|line| !first.contains(line)).count(), 2, "{first}{second}");
+}
+
+/// Returns the first result. On a busy machine, the daemon may not answer at once.
+fn write_host_file(host: &Host) -> String {
+    eventually(|| {
+        let outcome = host.run("mpigen -I -n 2 --strict -s cores -");
+        ensure(outcome.code == Some(0), format_args!("{outcome:?}"))?;
+        Ok(outcome.stdout)
+    })
+}
+
+#[test]
+fn peers_count_every_slot() {
+    let mut placements = RecentPlacements::default();
+    placements.record(Timestamp::ZERO, &AdvertisedJobs { jobs: vec![(id(1), 48), (id(2), 48)], is_parallel: true });
+    let mut facts = HostFacts::default();
+    placements.add_to_facts(Timestamp::ZERO, &mut facts);
+
+    let report = PeerPlacements::from_report(&facts.encode_report()).unwrap();
+    let pending = remote_pending_jobs([(&report, Duration::ZERO)].into_iter(), (0..4).map(id));
+    assert_eq!(pending, BTreeMap::from([(id(1), 48.0), (id(2), 48.0)]));
 }
 
 #[test]
