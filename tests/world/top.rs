@@ -566,6 +566,38 @@ fn jobs_view_shows_totals_and_supports_scrolling_and_filtering() {
 }
 
 #[test]
+fn small_jobs_view_shows_whole_columns_and_waiting_jobs() {
+    let daemon = example::lab_with_jobs();
+    // The list has room for fewer lines than there are running jobs before the first waiting one.
+    let Some(pane) = Pane::open(70, 16, &daemon.socket(), "--view jobs") else { return };
+    pane.wait_for_screen("a waiting job", |lines| {
+        screen_contains(lines, "sweep-1 ") && screen_contains(lines, " of 122 ")
+    });
+
+    for width in 68..76 {
+        pane.tmux(&["resize-window", "-x", &width.to_string(), "-y", "24"]);
+        pane.wait_for_screen("whole headings", |lines| {
+            let is_resized = lines[0].chars().count() == width;
+            let headings = lines.iter().find(|line| line.contains("STATE"));
+            let last_heading = headings.and_then(|line| line.split([' ', '│', '|']).rfind(|word| !word.is_empty()));
+            is_resized && matches!(last_heading, Some("RESOURCES" | "AGE" | "LIMIT"))
+        });
+    }
+}
+
+#[test]
+fn details_list_consumers_once() {
+    let daemon = example::lab(12);
+    let Some(pane) = Pane::open(140, 60, &daemon.socket(), "--sort name") else { return };
+    pane.wait_for_screen("hosts", |lines| screen_contains(lines, "gpu1"));
+    pane.press(&["s"]);
+    pane.wait_for_screen("one list", |lines| {
+        let lists = lines.iter().filter(|line| line.contains("Heaviest consumers"));
+        screen_contains(lines, "q back") && lists.count() == 1
+    });
+}
+
+#[test]
 fn keyboard_controls_views_filtering_and_scrolling() {
     let daemon = example::lab(40);
     let Some(pane) = Pane::open(80, 24, &daemon.socket(), "--sort name") else { return };
