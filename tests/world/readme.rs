@@ -131,6 +131,23 @@ fn readme_examples_run() {
     run_examples(code_blocks(&readme()));
 }
 
+/// Other transcripts may omit lines, but the first ones that a user sees must hold no surprise.
+#[test]
+fn readme_shows_every_message_of_the_demo() {
+    let Some(runner) = ExampleRunner::new() else { return };
+    for block in code_blocks(&readme()).iter().filter(|block| block.kind == "console") {
+        for (command, documented) in parse_transcript(block) {
+            eventually(|| {
+                let output = runner.run_on_terminal(command);
+                let is_message = |line: &&str| line.starts_with("peermon ") || line.starts_with("smarterSSH:");
+                let messages: Vec<&str> = output.lines().filter(is_message).collect();
+                compare_output(command, &messages, &documented.join("\n"))
+            });
+        }
+    }
+    assert!(!runner.run_on_terminal("peermon mpigen -v -n 3 hosts").contains("resolve"));
+}
+
 /// Other tests run the `sh` blocks of these pages.
 #[test]
 fn guide_transcripts_match_demo() {
