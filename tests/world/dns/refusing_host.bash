@@ -28,15 +28,16 @@ for student in {1..36}; do
 done
 echo "$refused of 36 first attempts were refused" >"$LAB_DIR/class.log"
 
-# reaches_four_hosts PORT: adds one login by the name. dig stands in for a client that keeps the server's order.
-reaches_four_hosts() {
+# reaches_three_hosts PORT: adds one login by the name. dig stands in for a client that keeps the server's order.
+reaches_three_hosts() {
     ssh "$(dig @127.0.0.1 -p "$1" +short peermon.lab.test | head -n 1)" hostname >>"reached$1"
-    [ "$(sort -u "reached$1" | wc -l)" -ge 4 ]
+    [ "$(sort -u "reached$1" | wc -l)" -ge 3 ]
 }
+# The name has four of the eight hosts, including node3.
 eventually peermon dns-update --zone lab.test --strict
-eventually reaches_four_hosts 53
+eventually reaches_three_hosts 53
 eventually peermon dns-update --zone lab.test --strict --server 127.0.0.1:5300 --key-file /tmp/knot/peermon.key
-eventually reaches_four_hosts 5300
+eventually reaches_three_hosts 5300
 
 # The manual's first step finds the refusal, which keeps node3 out of the host file.
 exits 5 node3 peermon ssh-config prepare
