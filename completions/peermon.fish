@@ -709,8 +709,8 @@ complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l version -d 'P
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l zone -d 'Update a name in ZONE' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l name -d 'Update this label or fully qualified name [default: peermon]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s n -l num -l n -d 'Publish the best N hosts [default: 5]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l ttl -d 'Set the records\' time to live [default: 30]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s n -l num -l n -d 'Publish the best N hosts [default: half of the good hosts, at most 16]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l ttl -d 'Set the records\' time to live [default: 5]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l server -d 'Send the update to this primary server [default: 127.0.0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l key-file -d 'Sign the update with the TSIG key in FILE' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l local-key -d 'Sign with BIND\'s session key, for `update-policy local` [default file: /run/named/session.key]' -r -F
