@@ -12,7 +12,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::lab::{Host, Lab, Origin, index_of};
 use super::machines::{DESKTOP, EQUAL, HALF_BUSY, LARGE, Machine, PARTLY_BUSY, SITES, STRAY_LOADS, Site, all_sites};
-use super::{BALANCED, Results, classic, mean, seeds};
+use super::{BALANCED, Results, classic, mean, own_limit, seeds};
 
 const SEEDS: RangeInclusive<u64> = 0..=19;
 
@@ -262,6 +262,23 @@ fn random_choice_score(site: Site, class: Class) -> f64 {
 
 #[test]
 fn logins_are_nearly_optimal() {
+    const STRAY_LOADS_SCORES: [(&str, f64); 14] = [
+        ("editing, one host", 1.062),
+        ("editing, many hosts", 1.085),
+        ("computing, one host", 1.021),
+        ("computing, many hosts", 1.029),
+        ("in two minutes, one host", 1.016),
+        ("in two minutes, many hosts", 1.032),
+        ("in an hour, one host", 1.103),
+        ("in an hour, many hosts", 1.112),
+        ("several terminals, one host", 1.060),
+        ("several terminals, many hosts", 1.083),
+        ("one account, one host", 1.180),
+        ("one account, many hosts", 1.193),
+        ("lone user, one host", 1.000),
+        ("in ten seconds, many hosts", 1.035),
+    ];
+
     let tools =
         [Tool::SmarterSsh(BALANCED), Tool::StrictRotation, Tool::SmarterSsh(CLASSIC), Tool::SmarterSsh(CLASSIC_BY_CPU)];
     // No limit depends on the other tools, which take most of the time.
@@ -275,7 +292,9 @@ fn logins_are_nearly_optimal() {
         for &class in &classes {
             let mut scores: Vec<f64> = tools.iter().map(|tool| score(site, class, *tool)).collect();
             scores.insert(1, random_choice_score(site, class));
-            results.add(site, &class.label(), &scores, scores[0] <= 1.15 || site.name == STRAY_LOADS.name);
+            let limit =
+                if site.name == STRAY_LOADS.name { own_limit(&STRAY_LOADS_SCORES, &class.label()) } else { 1.15 };
+            results.add(site, &class.label(), &scores, scores[0] <= limit);
         }
     }
     results.check();
@@ -283,6 +302,16 @@ fn logins_are_nearly_optimal() {
 
 #[test]
 fn refusing_host_gets_a_bounded_share() {
+    // Once the class computes on the others, the hosts are no longer equal: only the refusing one is idle.
+    const COMPUTING_SHARES: [(&str, f64); 6] = [
+        ("one of 8 refuses, computing, one host", 0.581),
+        ("one of 8 refuses, computing, many hosts", 0.632),
+        ("one of 12 refuses, computing, one host", 0.359),
+        ("one of 12 refuses, computing, many hosts", 0.404),
+        ("one of 30 refuses, computing, one host", 0.097),
+        ("one of 30 refuses, computing, many hosts", 0.105),
+    ];
+
     const REFUSING: Machine = Machine { refuses_logins: true, ..DESKTOP };
     const IN_USE: Machine = Machine { idle_users: 1, ..DESKTOP };
     let sites = [
@@ -297,8 +326,9 @@ fn refusing_host_gets_a_bounded_share() {
             let runs = seeds(SEEDS).map(|seed| log_in(&site.machines(), class, Tool::SmarterSsh(BALANCED), seed));
             let share = mean(runs.map(|hosts| hosts.last().unwrap().refused_logins.into())) / f64::from(class.students);
 
-            // Once the class computes on the others, the hosts are no longer equal: only the refusing one is idle.
-            results.add(site, &class.label(), &[share], share <= 1.0 / 3.0 || class.name == COMPUTING.name);
+            let row = format!("{}, {}", site.name, class.label());
+            let limit = if class.name == COMPUTING.name { own_limit(&COMPUTING_SHARES, &row) } else { 1.0 / 3.0 };
+            results.add(site, &class.label(), &[share], share <= limit);
         }
     }
     results.check();
@@ -346,6 +376,9 @@ fn default_name_serves_a_large_lab() {
 
 #[test]
 fn name_of_five_spreads_a_class() {
+    const STRAY_LOADS_SCORES: [(&str, f64); 4] =
+        [("editing", 1.201), ("computing", 1.092), ("in two minutes", 1.550), ("several terminals", 1.169)];
+
     let mut results = Results::new("dns-update --n 5 once a minute, random choice, PeerMon 1.1");
     for site in all_sites() {
         for class in NAME_CLASSES {
@@ -353,14 +386,16 @@ fn name_of_five_spreads_a_class() {
             let random = random_choice_score(site, class);
             let script = score(site, class, Tool::ClassicScript);
             let scores = [ours, random, script];
-            let goal = if class.name == RUSH.name {
+            let goal = if site.name == STRAY_LOADS.name {
+                own_limit(&STRAY_LOADS_SCORES, class.name)
+            } else if class.name == RUSH.name {
                 1.1 * script
             } else if site.name == PARTLY_BUSY.name {
                 0.85 * random
             } else {
                 1.1 * random
             };
-            results.add(site, class.name, &scores, ours <= goal || site.name == STRAY_LOADS.name);
+            results.add(site, class.name, &scores, ours <= goal);
         }
     }
     results.check();

@@ -30,6 +30,13 @@ fn mean(values: impl IntoIterator<Item = f64>) -> f64 {
     values.iter().sum::<f64>() / values.len() as f64
 }
 
+/// The limit of a row to which the common one does not apply: 5% above its score with the default seeds.
+#[track_caller]
+fn own_limit(scores: &[(&str, f64)], row: &str) -> f64 {
+    let (_, score) = scores.iter().find(|(name, _)| *name == row).unwrap_or_else(|| panic!("no score for '{row}'"));
+    1.05 * score
+}
+
 /// A table of scores, which is printed whole before any row fails the test.
 struct Results {
     text: String,

@@ -5,7 +5,7 @@ use rand::RngExt;
 
 use super::lab::{Host, Lab, Origin, index_of};
 use super::machines::{EIGHT_CORES, MPI_COURSE, Machine, STRAY_LOADS, Site, all_sites};
-use super::{BALANCED, Results, classic, mean, seeds};
+use super::{BALANCED, Results, classic, mean, own_limit, seeds};
 
 const COURSE_SECONDS: u32 = 3_600;
 
@@ -216,18 +216,35 @@ fn course_gets_idle_cores() {
 
 #[test]
 fn default_order_keeps_up_with_the_others() {
+    const STRAY_LOADS_SCORES: [(&str, f64); 13] = [
+        ("at once, one host", 1.164),
+        ("at once, many hosts", 1.177),
+        ("after 30 s, one host", 1.143),
+        ("after 30 s, many hosts", 1.164),
+        ("half never, one host", 1.172),
+        ("half never, many hosts", 1.180),
+        ("mixed delays, one host", 1.227),
+        ("mixed delays, many hosts", 1.244),
+        ("long jobs, one host", 1.050),
+        ("long jobs, many hosts", 1.077),
+        ("long, after 30 s, one host", 1.140),
+        ("long, after 30 s, many hosts", 1.149),
+        ("lone user, one host", 1.000),
+    ];
+
     let mut results = Results::new("autoMPIgen, random choice, PeerMon 1.1");
     for site in all_sites() {
         for course in from_each_origin(&COURSES) {
             let best = mean(play(site, course, None).run_times);
             let scores = ORDERS.map(|policy| mean(play(site, course, Some(policy)).run_times) / best);
-            let goal = 1.05 * scores[1].min(scores[2]);
-            results.add(
-                site,
-                &course.origin.label(course.name),
-                &scores,
-                scores[0] <= goal || site.name == STRAY_LOADS.name,
-            );
+
+            let row = course.origin.label(course.name);
+            let goal = if site.name == STRAY_LOADS.name {
+                own_limit(&STRAY_LOADS_SCORES, &row)
+            } else {
+                1.05 * scores[1].min(scores[2])
+            };
+            results.add(site, &row, &scores, scores[0] <= goal);
         }
     }
     results.check();
