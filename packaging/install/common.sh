@@ -71,6 +71,10 @@ has_peers() {
 
 # Call before settle_network. A host without seeds or peers may have a key that only it knows, as after the README.
 note_lone_key() {
+    # A loop over all hosts also makes the first one join itself.
+    for seed in $joins; do
+        [ "${seed%%[.:]*}" != "$(uname -n | cut -d . -f 1)" ] || return 0
+    done
     if [ -n "$joins" ] && [ -z "$ways" ] && has_terminal && [ -e "$settings/gossip.key" ] && ! has_seeds && ! has_peers; then
         cat "$settings/machines.txt" >"$work/no-seeds" 2>/dev/null || true
     fi

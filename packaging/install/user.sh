@@ -110,14 +110,19 @@ confirm_second_network() {
     [ -e "$hosts/$(uname -n)" ] || confirm "Install a private daemon anyway?"
 }
 
-has_net_record() {
-    [ -f "${1%/*}/net" ]
+# The record outlives its daemon.
+runs_net_daemon() {
+    read -r process _ 2>/dev/null <"${1%/*}/net" && kill -0 "$process" 2>/dev/null
+}
+
+is_home_shared() {
+    [ -n "$(find "$hosts" -type f ! -name "$(uname -n)" 2>/dev/null)" ]
 }
 
 # Whether this is a plain upgrade, and the user has retired the installed daemon for the network of peermon net up.
 uses_only_net() {
     [ -f "$manifest" ] && [ -z "$ways$joins" ] && [ -z "$(setting client.port '')" ] &&
-        for_detached has_net_record && ! "$built" query --health --port 1981 >/dev/null 2>&1
+        for_detached runs_net_daemon && ! "$built" query --health --port 1981 >/dev/null 2>&1
 }
 
 confirm_unfinished_jobs() {
@@ -147,7 +152,7 @@ install_user() {
     confirm_second_network
     build
     ! uses_only_net || start=no
-    note_lone_key
+    is_home_shared || note_lone_key
     settle_network --user
     require_settings --user
     lay_out_files

@@ -199,8 +199,8 @@ fn print_next_steps(daemon_scope: DaemonScope, seeds: &[String], console: &Conso
     let mut latest_table = fetch_table();
     while !seeds.is_empty() && latest_table.as_ref().is_none_or(|table| table.hosts.len() < 2) {
         if started.elapsed() > PEER_DISCOVERY_TIMEOUT {
-            reject_unused_invitation(&seeds[0], daemon_scope)?;
             console.print_stderr(&no_response_message(seeds, settings.port, daemon_scope));
+            reject_unused_invitation(&seeds[0], daemon_scope)?;
             break;
         }
         thread::sleep(POLL_INTERVAL);
@@ -239,7 +239,7 @@ fn reject_unused_invitation(seed: &str, scope: DaemonScope) -> Result<(), Failur
         DaemonScope::User => format!("{} join --user", shell::quote_path(&install_prefix().join("bin/peermon"))),
     };
     let message = format!("peermon is installed, but has not joined {seed}, which has an invitation waiting");
-    let hint = format!("to replace this host's key with that host's, run: {join} --replace {}", shell::quote(seed));
+    let hint = format!("if this host has a different key, run: {join} --replace {}", shell::quote(seed));
     Err(Failure::new(Exit::Failed, message, hint))
 }
 

@@ -141,6 +141,11 @@ fn system_installations_join() {
 }
 
 #[test]
+fn right_key_needs_no_code() {
+    check_reading_order("right_key_needs_no_code");
+}
+
+#[test]
 fn script_is_told_how_to_join() {
     check_reading_order("script_is_told_how_to_join");
 }

@@ -157,6 +157,13 @@ hidden_network_is_recovered() {
     exits 0 "$(grep -o 'peermon net up' "$screen")"
     lacks 'other private daemon'
 
+    # After a reboot, the network's record remains, but hides nothing.
+    exits 0 'kill $(cut -d " " -f 1 ~/.local/state/peermon/node1/net /tmp/peermon-$(id -u)/net 2>/dev/null)'
+    eventually exits 3 'peermon query --status'
+    exits 0 './install.sh --user'
+    has_hosts 1
+    exits 0 "peermon daemon --user --stop; sed -i '/^port *= *1981\$/d' ~/.config/peermon/peermon.toml; peermon net up"
+
     # The installer chooses another port if the default is taken.
     exits 0 'peermon settings set --user client.port 2981; peermon daemon --user --detach; peermon net up'
     follow 'then run: '
@@ -224,11 +231,24 @@ readme_hosts_join() {
     host=node2 eventually has_hosts 2
 }
 
+right_key_needs_no_code() {
+    install_as_in_readme
+    on_terminal './install.sh --user --join node1' &>"$screen" </dev/null
+    lacks 'Enter the code'
+
+    # The hosts share this home, and so the key.
+    exits 0 'peermon daemon --user --stop; : >~/.config/peermon/machines.txt'
+    host=node2 on_terminal './install.sh --user --join node1' &>"$screen" </dev/null
+    lacks 'Enter the code'
+    exits 0 'grep -x node1 ~/.config/peermon/machines.txt'
+}
+
 script_is_told_how_to_join() {
     install_on_two_hosts
     start_invitation 'peermon invite'
     host=node2 exits 1 './install.sh --user --join node1'
-    host=node2 exits 0 "$(printed 'run: ') <<<$(invitation_code)"
+    shows firewalls
+    host=node2 exits 0 "$(printed 'key, run: ') <<<$(invitation_code)"
     eventually has_hosts 2
 }
 
