@@ -151,6 +151,11 @@ impl DnsSelection {
         // The best host of the ranking may be one that cannot be published, so stray loads are measured here.
         sort_by_cost(hosts);
         set_stray_tasks(hosts, tie_tolerance);
+        // A server at a load of 30 would otherwise beat idle desktops, which the next few logins fill sooner.
+        for server in hosts.iter_mut().filter(|ranked| ranked.cores >= SERVER_CPUS_MIN) {
+            server.stray_tasks = None;
+        }
+
         let Some(&cheapest) = hosts.first() else { return 0 };
         let count = self.count.unwrap_or_else(|| automatic_count(hosts, tie_tolerance, current_count));
 
@@ -160,7 +165,6 @@ impl DnsSelection {
         let servers = others.extract_if(.., |ranked| {
             ranked.cores >= SERVER_CPUS_MIN
                 && ranked.speed_class < MUCH_FASTER_CLASSES
-                && ranked.stray_tasks.is_none()
                 && is_tied(ranked, &cheapest, tie_tolerance)
         });
         *hosts = servers.take(count / 2).collect();

@@ -77,3 +77,13 @@ fn loaded_server_gets_no_reserved_place() {
     let server = HostView { cores: Some(64), ..with_user_count(lab_host(9, 30.0), 0) };
     assert!(!published([desktops(1..=8, 0.0, 0), vec![server]].concat(), "").contains(&9));
 }
+
+#[test]
+fn loaded_servers_displace_no_small_desktop() {
+    let small_desktops = desktops(1..=8, 0.0, 0).into_iter().map(|host| HostView { cores: Some(4), ..host });
+    let servers = (9..=13).map(|number| HostView { cores: Some(64), ..with_user_count(lab_host(number, 30.0), 1) });
+    let hosts: Vec<HostView> = small_desktops.chain(servers).collect();
+    for options in ["", "--n 5"] {
+        assert!(published(hosts.clone(), options).iter().all(|number| *number <= 8), "{options}");
+    }
+}
