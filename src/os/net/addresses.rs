@@ -176,7 +176,9 @@ fn stable_substitute(address: IpAddr, inet6: &[Inet6Address]) -> Option<IpAddr> 
     // Only the subnet counts. The rest of a temporary address is random, and the choice must not change with it.
     let subnet_distance =
         |entry: &Inet6Address| (entry.address.to_bits() ^ short_lived.address.to_bits()) >> INTERFACE_ID_BITS;
-    stable.min_by_key(|entry| (subnet_distance(entry), entry.address)).map(|entry| entry.address.into())
+    stable
+        .min_by_key(|entry| (entry.is_deprecated(), subnet_distance(entry), entry.address))
+        .map(|entry| entry.address.into())
 }
 
 /// This host's usable address, if it has exactly one.
@@ -378,6 +380,7 @@ mod tests {
             ("2001:db8:2::1", "01", "eth0", Some("2001:db8:2::ff")),
             ("2001:db8::1", "20", "eth0", Some("2001:db8:1::1")),
             ("2001:db8:1::53", "a0", "eth0", None),
+            ("2001:db8:2::80", "a0", "eth0", None),
             ("2001:db8:3::1", "01", "eth1", None),
             ("fe80::1", "80", "eth1", None),
         ];

@@ -86,8 +86,11 @@ impl Inet6Address {
     /// Whether it is a temporary address (RFC 8981), or deprecated and due to expire. A permanent address may be
     /// deprecated only to keep it from being a source address.
     pub fn is_short_lived(&self) -> bool {
-        self.has_flag(libc::IFA_F_TEMPORARY)
-            || self.has_flag(libc::IFA_F_DEPRECATED) && !self.has_flag(libc::IFA_F_PERMANENT)
+        self.has_flag(libc::IFA_F_TEMPORARY) || self.is_deprecated() && !self.has_flag(libc::IFA_F_PERMANENT)
+    }
+
+    pub fn is_deprecated(&self) -> bool {
+        self.has_flag(libc::IFA_F_DEPRECATED)
     }
 
     fn has_flag(&self, flag: u32) -> bool {
