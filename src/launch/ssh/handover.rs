@@ -151,8 +151,10 @@ pub(crate) fn run_socket_passing_helper() -> Result<Exit, Failure> {
 
     // There is no stderr here. After a failure, `take` opens a new connection.
     let result = io::stdout().as_fd().try_clone_to_owned().and_then(handover::relay_connection_descriptor);
-    let Ok(connection) = result else { return Ok(Exit::Failed) };
-    quick_ack::acknowledge_during_login(connection);
+    let Ok((connection, ssh)) = result else { return Ok(Exit::Failed) };
+    if let Some(ssh) = ssh {
+        quick_ack::acknowledge_during_login(connection, ssh);
+    }
     Ok(Exit::Success)
 }
 

@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{ControlMessage, MsgFlags, UnixAddr, getsockopt, sendmsg, sockopt};
+use nix::unistd::Pid;
+use procfs::process::Process;
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 
 use crate::os::entropy;
@@ -47,13 +49,22 @@ impl SocketPassingHelper {
     }
 }
 
-/// Receives a connection on `listener` and holds it until it is taken. Returns the keeper's own descriptor of it.
-pub fn relay_connection_descriptor(listener: OwnedFd) -> io::Result<OwnedFd> {
+/// Receives a connection on `listener` and holds it until it is taken. Returns the keeper's own descriptor of it, and
+/// the taker's parent, which is ssh.
+pub fn relay_connection_descriptor(listener: OwnedFd) -> io::Result<(OwnedFd, Option<Pid>)> {
     let listener = UnixListener::from(listener);
     listener.set_nonblocking(true)?;
     let descriptor = receive_descriptor(accept(&listener)?.as_fd())?;
-    send_descriptor(accept(&listener)?.as_fd(), descriptor.as_fd())?;
-    Ok(descriptor)
+
+    let taker = accept(&listener)?;
+    let ssh = parent_of_peer(&taker);
+    send_descriptor(taker.as_fd(), descriptor.as_fd())?;
+    Ok((descriptor, ssh))
+}
+
+fn parent_of_peer(stream: &UnixStream) -> Option<Pid> {
+    let peer = Process::new(getsockopt(stream, sockopt::PeerCredentials).ok()?.pid()).ok()?;
+    Some(Pid::from_raw(peer.stat().ok()?.ppid))
 }
 
 /// Fetches the connection from the named keeper and passes it on through the socket `destination`.

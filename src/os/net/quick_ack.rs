@@ -3,28 +3,30 @@
 //! sshd sets `TCP_NODELAY` only once a session has started. Until then it holds back a reply while its previous message is
 //! unacknowledged, and the client's kernel delays that acknowledgement by 40 ms. `TCP_QUICKACK` sends it, but does not last.
 
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::OwnedFd;
+use std::thread;
 use std::time::Duration;
 
-use nix::libc::POLLRDHUP;
-use nix::poll::{PollFd, PollFlags, poll};
+use nix::sys::signal::kill;
+use nix::unistd::Pid;
 use socket2::SockRef;
 
 use crate::os::clock;
 
-const INTERVAL_MILLIS: u8 = 4;
+const INTERVAL: Duration = Duration::from_millis(4);
 
-/// The delay does not matter to a login that takes longer. Until then, only the server can close the connection.
+/// The delay does not matter to a login that takes longer.
 const DURATION: Duration = Duration::from_secs(1);
 
-/// Acknowledges received data promptly for about as long as a login takes, or until the server closes `connection`.
-pub(crate) fn acknowledge_during_login(connection: OwnedFd) {
+/// Acknowledges received data promptly for about as long as a login takes. It stops when `ssh` ends, because this
+/// descriptor would keep the connection open.
+pub(crate) fn acknowledge_during_login(connection: OwnedFd, ssh: Pid) {
     let deadline = clock::now().after(DURATION);
-    let mut closed = [PollFd::new(connection.as_fd(), PollFlags::from_bits_retain(POLLRDHUP))];
-    while clock::now() < deadline && SockRef::from(&connection).set_tcp_quickack(true).is_ok() {
-        if poll(&mut closed, INTERVAL_MILLIS) != Ok(0) {
+    while clock::now() < deadline && kill(ssh, None).is_ok() {
+        if SockRef::from(&connection).set_tcp_quickack(true).is_err() {
             return;
         }
+        thread::sleep(INTERVAL);
     }
 }
 
@@ -32,7 +34,6 @@ pub(crate) fn acknowledge_during_login(connection: OwnedFd) {
 mod tests {
     use std::io::{Read, Write};
     use std::net::{TcpListener, TcpStream};
-    use std::thread;
 
     use super::*;
 
@@ -42,7 +43,7 @@ mod tests {
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (mut server, _) = listener.accept().unwrap();
         let connection = client.try_clone().unwrap().into();
-        thread::spawn(|| acknowledge_during_login(connection));
+        thread::spawn(|| acknowledge_during_login(connection, Pid::this()));
         server.write_all(b"SSH").unwrap();
         let mut banner = [0; 3];
         client.read_exact(&mut banner).unwrap();
