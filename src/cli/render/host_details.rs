@@ -73,6 +73,7 @@ pub fn host(
     host: &HostView,
     job_list: Option<&JobList>,
     ranking: &Ranking<'_>,
+    lists_consumers: bool,
     width: usize,
     format_date: fn(u64) -> String,
     style: ColourStyle,
@@ -111,7 +112,8 @@ pub fn host(
         summary += &row("Readings", Cell { text, emphasis: Emphasis::Warning });
     }
 
-    let consumers = Consumers::from_host(host).map(|found| consumers::format_table(&found, style));
+    let consumers = if lists_consumers { Consumers::from_host(host) } else { None };
+    let consumers = consumers.map(|found| consumers::format_table(&found, style));
     let jobs = job_list.map(|list| format_jobs(list, host, style));
     let problem_row = |problem: Problem| {
         row(&problem.name, Cell { text: problem.message, emphasis: severity_emphasis(problem.severity) })

@@ -61,6 +61,7 @@ pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
                 host,
                 jobs.as_deref(),
                 &ranking,
+                true,
                 usize::MAX,
                 time::format_local_time,
                 console.colour_style(),

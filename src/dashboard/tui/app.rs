@@ -211,11 +211,13 @@ impl App<'_> {
         let table = &self.screen.listing.table;
         let ranking = self.query.rank(table);
         let jobs = self.screen.jobs.list();
+        let lists_consumers = !self.screen.panels_list_all_consumers();
         let render = |host| {
             host_details::host(
                 host,
                 jobs.and_then(Result::ok),
                 &ranking,
+                lists_consumers,
                 self.screen.width(),
                 time::format_local_time,
                 ColourStyle::Plain,

@@ -27,6 +27,8 @@ const CONSUMERS_WIDTH_MIN: u16 = 40;
 /// From this width on, a host with GPUs also has the system panel.
 const THREE_PANELS_WIDTH_MIN: u16 = 180;
 
+const CONSUMERS_TITLE: &str = "Heaviest consumers";
+
 /// What is fetched for one host besides its row of the table.
 #[derive(Debug)]
 pub(super) struct HostExtras {
@@ -46,6 +48,11 @@ impl Panel {
         self.lines.len() as u16 + FRAME_SIZE
     }
 
+    fn fits(&self, area: Rect) -> bool {
+        let fits_width = |line: &Line<'_>| line.to_string().trim_end().chars().count() <= text_width(area);
+        self.height() <= area.height && self.lines.iter().all(fits_width)
+    }
+
     fn draw(self, area: Rect, buffer: &mut Buffer) {
         let mut block = frame().title(title(&self.title, BOLD)).padding(Padding::horizontal(1));
         if self.height() > area.height {
@@ -56,49 +63,41 @@ impl Panel {
     }
 }
 
-/// Where the panels are.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
-    BelowTable,
-    /// The text of the details lists the consumers, so they get no panel.
-    AboveDetails,
-}
-
-/// If room is short, the warnings come first, then the charts.
+/// If room is short, the warnings come first, then the charts. Returns whether the list of consumers is complete.
 pub(super) fn draw(
     host: &HostView,
     extras: Option<&HostExtras>,
-    place: Place,
     mut area: Rect,
     theme: Theme,
     buffer: &mut Buffer,
-) {
+) -> bool {
     let warnings = warning_panel(host, text_width(area), theme);
     if !warnings.lines.is_empty() {
         let height = warnings.height();
         if area.height < height + HEIGHT_MIN {
-            return warnings.draw(area, buffer);
+            warnings.draw(area, buffer);
+            return false;
         }
         warnings.draw(Rect { height, ..area }, buffer);
         area.y += height;
         area.height -= height;
     }
 
+    let mut lists_all_consumers = false;
     // The last readings of a host that is down would look current.
     if host.state.is_available() && area.height > 2 * HEIGHT_MIN {
-        let panels = match place {
-            Place::BelowTable => usage_panels(host, extras.map_or("", |extras| &extras.notes), area, theme),
-            Place::AboveDetails if gpus::rows(host).is_empty() => Vec::new(),
-            Place::AboveDetails => vec![(gpu_panel(host, text_width(area), theme), area)],
-        };
+        let panels = usage_panels(host, extras.map_or("", |extras| &extras.notes), area, theme);
         let height = panels.iter().map(|(panel, _)| panel.height()).max().unwrap_or(0);
         let height = height.min(area.height - HEIGHT_MIN - 1);
         area.height -= height;
         for (panel, column) in panels {
-            panel.draw(Rect { y: area.bottom(), height, ..column }, buffer);
+            let column = Rect { y: area.bottom(), height, ..column };
+            lists_all_consumers |= panel.title == CONSUMERS_TITLE && panel.fits(column);
+            panel.draw(column, buffer);
         }
     }
     charts::draw(host, extras.map(|extras| &extras.history), area, theme, buffer);
+    lists_all_consumers
 }
 
 /// The panels below the charts, each with its column of `area`.
@@ -154,7 +153,7 @@ fn consumer_panel(host: &HostView, notes: &str, width: usize, theme: Theme) -> P
         None => vec![Line::styled("Not reported", FAINT)],
     };
     lines.extend(wrap(notes.trim_end(), width, NORMAL));
-    Panel { title: "Heaviest consumers".to_owned(), lines }
+    Panel { title: CONSUMERS_TITLE.to_owned(), lines }
 }
 
 /// The table of `peermon show`, with bars for the shares of the CPUs if they fit.

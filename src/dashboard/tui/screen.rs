@@ -7,7 +7,7 @@ use ratatui::style::{Modifier, Style};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::Widget;
 
-use super::host_pane::{self, HostExtras, Place};
+use super::host_pane::{self, HostExtras};
 use super::jobs::JobsView;
 use super::listing::{Listing, SortKey, View};
 use super::pager::{Pager, scroll_delta, wrap_text};
@@ -92,7 +92,7 @@ pub(crate) struct Screen {
     pub(super) extras: Option<HostExtras>,
     /// Whether the table last left room for the selected host.
     has_host_pane: bool,
-    window_width: u16,
+    window: Rect,
     /// The first visible row.
     first_row: usize,
     /// Where the rows were last drawn.
@@ -111,14 +111,14 @@ impl Screen {
             mode: InputMode::Table,
             extras: None,
             has_host_pane: false,
-            window_width: 0,
+            window: Rect::ZERO,
             first_row: 0,
             area: Rect::ZERO,
         }
     }
 
     pub fn width(&self) -> usize {
-        self.window_width.into()
+        self.window.width.into()
     }
 
     /// The host whose details are open.
@@ -304,7 +304,7 @@ impl Screen {
         if area.is_empty() {
             return;
         }
-        self.window_width = area.width;
+        self.window = area;
         let width = self.width();
         let draw_line = |buffer: &mut Buffer, y: u16, text: &str, modifier: Modifier| {
             table::draw_text(
@@ -317,7 +317,7 @@ impl Screen {
             );
         };
 
-        let panels = self.detail_panels(area);
+        let (panels, _) = self.detail_panels();
         if let InputMode::Pager(pager, _) = &mut self.mode {
             let error_line_height = u16::from(self.error.is_some());
             let body = Rect {
@@ -337,17 +337,25 @@ impl Screen {
         }
     }
 
-    /// The panels above a host's details, if those are open. They leave a third of the window for the text.
-    fn detail_panels(&self, window: Rect) -> Buffer {
-        let Some(name) = self.host_shown_in_details() else { return Buffer::default() };
+    /// Whether the text of the details would only repeat the panel of consumers.
+    pub fn panels_list_all_consumers(&self) -> bool {
+        let (_, lists_all_consumers) = self.detail_panels();
+        lists_all_consumers
+    }
+
+    /// The panels above a host's details, if those are open, and whether they list all consumers. They leave a third of the
+    /// window for the text.
+    fn detail_panels(&self) -> (Buffer, bool) {
+        let window = self.window;
+        let Some(name) = self.host_shown_in_details() else { return (Buffer::default(), false) };
         let namesakes = self.listing.table.hosts.iter().filter(|host| host.name == *name);
-        let Some(host) = namesakes.min_by_key(|host| host.age_hundredths) else { return Buffer::default() };
+        let Some(host) = namesakes.min_by_key(|host| host.age_hundredths) else { return (Buffer::default(), false) };
 
         let mut panels =
             Buffer::empty(Rect::new(0, 0, window.width, (window.height / 3 * 2).max(host_pane::HEIGHT_MIN)));
-        host_pane::draw(host, self.focused_extras(), Place::AboveDetails, panels.area, self.theme, &mut panels);
+        let lists_all_consumers = host_pane::draw(host, self.focused_extras(), panels.area, self.theme, &mut panels);
         self.theme.replace_unsupported_symbols(&mut panels);
-        panels
+        (panels, lists_all_consumers)
     }
 
     /// The table gets the rows that it needs, and the selected host gets the rest.
@@ -369,7 +377,7 @@ impl Screen {
             && let Some(host) = self.listing.selected_host()
         {
             let pane = Rect { y: table_area.bottom(), height: spare_height as u16, ..body };
-            host_pane::draw(host, self.focused_extras(), Place::BelowTable, pane, self.theme, buffer);
+            host_pane::draw(host, self.focused_extras(), pane, self.theme, buffer);
         }
 
         let lists_keys = matches!(self.mode, InputMode::Table) && self.status_message.is_empty();
