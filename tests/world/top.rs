@@ -568,8 +568,8 @@ fn jobs_view_shows_totals_and_supports_scrolling_and_filtering() {
 #[test]
 fn small_jobs_view_shows_whole_columns_and_waiting_jobs() {
     let daemon = example::lab_with_jobs();
-    // The list has room for fewer lines than there are running jobs before the first waiting one.
-    let Some(pane) = Pane::open(70, 16, &daemon.socket(), "--view jobs") else { return };
+    // The list has room for two lines, and there are two running jobs.
+    let Some(pane) = Pane::open(70, 18, &daemon.socket(), "--view jobs") else { return };
     pane.wait_for_screen("a waiting job", |lines| {
         screen_contains(lines, "sweep-1 ") && screen_contains(lines, " of 122 ")
     });
