@@ -18,8 +18,15 @@ pub fn time_logins() -> bool {
         println!("skipped: logins require root, namespaces, ssh and sshd\n");
         return true;
     };
-    lab.stdout_as("ada", "peermon net up node1");
-    eventually(|| ensure(lab.run_as("ada", "peermon ssh -i --exclude-self").stdout == "node1\n", "node1 is missing"));
+    // Each daemon has the other as its seed.
+    lab.stdout_as("ada", "mkdir -p ~/.config/peermon && echo node1 >~/.config/peermon/machines.txt");
+    lab.stdout_as("ada", "peermon daemon --user --detach");
+    lab.stdout_as("ada", "ssh node1 'mkdir -p .config/peermon && echo desk >.config/peermon/machines.txt'");
+    lab.stdout_as("ada", "ssh node1 /mnt/peermon daemon --user --detach");
+    eventually(|| {
+        let outcome = lab.run_as("ada", "peermon ssh --exclude-self -- hostname");
+        ensure(outcome.stdout == "node1\n", format_args!("{outcome:?}"))
+    });
 
     let time_command = |line: &str| {
         let start = Instant::now();
