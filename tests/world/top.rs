@@ -587,9 +587,9 @@ fn small_jobs_view_shows_whole_columns_and_waiting_jobs() {
 
 #[test]
 fn details_list_consumers_once() {
-    let daemon = example::lab(12);
-    let Some(pane) = Pane::open(140, 60, &daemon.socket(), "--sort name") else { return };
-    pane.wait_for_screen("hosts", |lines| screen_contains(lines, "gpu1"));
+    let daemon = FakeDaemon::with_hosts(troubled_lab::hosts());
+    let Some(pane) = Pane::open(140, 100, &daemon.socket(), "--where name==drained") else { return };
+    pane.wait_for_screen("the host", |lines| screen_contains(lines, "> drained"));
     pane.press(&["s"]);
     pane.wait_for_screen("one list", |lines| {
         let lists = lines.iter().filter(|line| line.contains("Heaviest consumers"));
