@@ -583,6 +583,9 @@ fn small_jobs_view_shows_whole_columns_and_waiting_jobs() {
             is_resized && matches!(last_heading, Some("RESOURCES" | "AGE" | "LIMIT"))
         });
     }
+
+    pane.tmux(&["resize-window", "-x", "70", "-y", "16"]);
+    pane.wait_for_screen("the hidden lines", |lines| screen_contains(lines, "no room for 122 lines"));
 }
 
 #[test]

@@ -83,6 +83,9 @@ impl JobsView {
         if line_count <= self.page_height {
             return None;
         }
+        if self.page_height == 0 {
+            return Some(format!("no room for {line_count} lines"));
+        }
         Some(format!("lines {}-{} of {line_count}", self.first_row + 1, self.first_row + self.page_height))
     }
 
