@@ -79,12 +79,14 @@ fn check_crontab_mails_only_failures(updater: &Updater, path: &str) {
     let line = code_blocks("crontab").concat().replace("/usr/local/bin/", "");
     updater.sandbox.write_script("logger", r#"cat >>"$HOME/log""#);
     updater.sandbox.write_script("sleep", r#"echo "$1" >>"$HOME/pauses""#);
+    updater.sandbox.write_script("timeout", super::MINIMAL_TIMEOUT);
     let mut cron = updater.sandbox.program("sh", "-c");
     cron.arg(line.trim_start_matches("* ")).env("PATH", path);
 
     updater.set_hosts(vec![HostView { collector: true, ..super::lab_host(1, 0.0) }]);
     let mail = Outcome::from(cron.output().unwrap()).stdout;
     assert_eq!(mail.matches("no host is eligible").count(), 1, "{mail}");
+    assert!(mail.starts_with("status "), "{mail}");
 
     updater.set_hosts(lab_hosts().split_off(5));
     for _ in 0..2 {

@@ -31,6 +31,9 @@ use crate::rows::host_with_load;
 /// The secret of the tests' keys.
 const SECRET: &str = "c2VjcmV0IG9mIHRoZSB0ZXN0cywgMzIgYnl0ZXMgbG9uZw==";
 
+/// A script that stands in for BusyBox's `timeout`, which lacks most of the GNU options.
+const MINIMAL_TIMEOUT: &str = r#"case $1 in -*) exit 1 ;; esac; exec /usr/bin/timeout "$@""#;
+
 /// A host that runs `peermon dns-update`, with a fake daemon.
 struct Updater {
     sandbox: Sandbox,

@@ -121,7 +121,7 @@ fn run_cron_job(sandbox: &Sandbox, program: &Path) -> String {
     let cron = read_packaged("cron/peermon-dns");
     let line = cron.lines().find(|line| line.starts_with('*')).unwrap();
     let line = line.strip_prefix("* * * * * peermon-dns ").unwrap();
-    let line = line.replace("/usr/bin/peermon", program.to_str().unwrap()).replace("timeout -v 30", "timeout -v 5");
+    let line = line.replace("/usr/bin/peermon", program.to_str().unwrap()).replace("timeout 30", "timeout 5");
 
     sandbox.write_script("logger", r#"{ echo "$@"; cat; } >"$HOME/log""#);
     sandbox.write_script("sleep", r#"[ "$1" = 0 ] || echo "pause $1""#);
@@ -138,8 +138,25 @@ fn cron_job_repeats_only_after_success() {
     let log_of = |script| run_cron_job(&sandbox, &sandbox.write_script("updater", script));
 
     assert_eq!(log_of("echo run"), "-t peermon-dns\nrun\npause 15\nrun\npause 15\nrun\npause 15\nrun\n");
-    assert_eq!(log_of("echo error >&2; exit 7"), "-t peermon-dns\nerror\n");
+    assert_eq!(log_of("echo error >&2; exit 7"), "-t peermon-dns\nerror\nexit status 7\n");
+    assert_eq!(log_of("exec /bin/sleep 60"), "-t peermon-dns\nexit status 124\n");
+}
 
-    let log = log_of("exec /bin/sleep 60");
-    assert!(log.contains("timeout: ") && !log.contains("pause"), "{log}");
+#[test]
+fn cron_job_works_with_minimal_timeout() {
+    let sandbox = Sandbox::new();
+    sandbox.write_script("timeout", super::MINIMAL_TIMEOUT);
+    let log = run_cron_job(&sandbox, &sandbox.write_script("updater", "echo run"));
+    assert_eq!(log.matches("run\n").count(), 4, "{log}");
+}
+
+#[test]
+fn unit_reports_missing_settings() {
+    // A failed condition is logged below the unit's log level, so the timer would seem to work.
+    let unit = read_packaged("systemd/peermon-dns.service");
+    assert!(!unit.lines().any(|line| line.starts_with("Condition")), "{unit}");
+
+    let exec_start = unit.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/peermon ")).unwrap();
+    let outcome = Updater::with_hosts(lab_hosts()).sandbox.run(exec_start);
+    assert!(outcome.code == Some(2) && outcome.stderr.contains("zone"), "{}", outcome.stderr);
 }
