@@ -99,7 +99,7 @@ fn long_summary_keeps_count_of_excluded_hosts() {
 }
 
 #[test]
-fn terminal_is_told_that_name_is_current() {
+fn unchanged_name_is_reported_on_terminal() {
     let Some(server) = start_bind(&["lab.test"]) else { return skip::because("named is not installed") };
     let updater = Updater::with_hosts(lab_hosts());
     let options = format!("--zone lab.test --server {}", server.address());

@@ -146,8 +146,8 @@ fn right_key_needs_no_code() {
 }
 
 #[test]
-fn script_is_told_how_to_join() {
-    check_reading_order("script_is_told_how_to_join");
+fn join_without_terminal_prints_working_command() {
+    check_reading_order("join_without_terminal_prints_working_command");
 }
 
 #[test]

@@ -243,7 +243,7 @@ right_key_needs_no_code() {
     exits 0 'grep -x node1 ~/.config/peermon/machines.txt'
 }
 
-script_is_told_how_to_join() {
+join_without_terminal_prints_working_command() {
     install_on_two_hosts
     start_invitation 'peermon invite'
     host=node2 exits 1 './install.sh --user --join node1'
