@@ -161,8 +161,9 @@ impl Server {
 
     /// The lines that `dig +short` prints. Empty if the server does not respond.
     pub fn dig(&self, query: &str) -> Vec<String> {
+        // dig and BIND both set SO_REUSEPORT. On the server's address, dig could get its port and read its own query.
         let output = Command::new("dig")
-            .args(["@127.0.0.1", "-p", &self.port.to_string(), "+short", "+time=10", "+tries=1"])
+            .args(["-b", "127.0.0.2", "@127.0.0.1", "-p", &self.port.to_string(), "+short", "+time=10", "+tries=1"])
             .args(query.split_whitespace())
             .output()
             .unwrap();
