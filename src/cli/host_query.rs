@@ -2,7 +2,7 @@
 //! [`HostTableReply`] from the daemon, and rank its hosts.
 //!
 //! ```text
-//! let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+//! let query = HostQuery::from_args(&args.choose, &args.client, console)?;
 //! let reply = query.fetch_and_print_warnings(console)?;
 //! let ranking = query.rank(&reply.table);
 //! console.print_stderr(&query.explanation(&ranking, naming));
@@ -67,9 +67,25 @@ pub(crate) struct HostTableReply {
 }
 
 impl HostQuery {
-    /// Validates the options and reads the settings. `classic_memory_step_kib` is [`Policy::CLASSIC_MEMORY_STEP_KIB`], or
-    /// [`Policy::CLASSIC_MPI_MEMORY_STEP_KIB`] for mpigen.
-    pub fn from_args(
+    /// Validates the options and reads the settings.
+    pub fn from_args(flags: &ChooseArgs, client: &ClientArgs, console: &Console) -> Result<Self, Failure> {
+        Self::with_memory_step(flags, client, Policy::CLASSIC_MEMORY_STEP_KIB, console)
+    }
+
+    /// A request with the default criteria.
+    pub fn with_defaults(client: &ClientArgs, console: &Console) -> Result<Self, Failure> {
+        Self::from_args(&ChooseArgs::default(), client, console)
+    }
+
+    /// A request for a login, for which a stray load counts as users.
+    pub fn for_login(flags: &ChooseArgs, client: &ClientArgs, console: &Console) -> Result<Self, Failure> {
+        let mut query = Self::from_args(flags, client, console)?;
+        query.criteria.counts_stray_load = true;
+        Ok(query)
+    }
+
+    /// Like [`Self::from_args`], with another step to which the `classic` policy rounds memory.
+    pub fn with_memory_step(
         flags: &ChooseArgs,
         client: &ClientArgs,
         classic_memory_step_kib: u64,
@@ -111,11 +127,6 @@ impl HostQuery {
             criteria,
             reserved_hosts: None,
         })
-    }
-
-    /// A request with the default criteria.
-    pub fn with_defaults(client: &ClientArgs, console: &Console) -> Result<Self, Failure> {
-        Self::from_args(&ChooseArgs::default(), client, Policy::CLASSIC_MEMORY_STEP_KIB, console)
     }
 
     /// Fetches history.
@@ -180,12 +191,6 @@ impl HostQuery {
                 .filter(|filter| **filter == free_gpu_filter)
                 .for_each(|filter| *filter = any_gpu_filter.clone());
         }
-        self
-    }
-
-    /// Ranks for a login, for which a stray load counts as users.
-    pub fn for_login(mut self) -> Self {
-        self.criteria.counts_stray_load = true;
         self
     }
 

@@ -64,7 +64,7 @@ struct DnsUpdateOptions {
 
 /// Updates the name, or previews the update.
 pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
-    let mut query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    let mut query = HostQuery::from_args(&args.choose, &args.client, console)?;
     if !matches!(query.policy(), Policy::Balanced { .. }) {
         // Without the user counts, the fastest hosts would never leave the name.
         query.ignore_clocks();

@@ -11,7 +11,6 @@ use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::names::HostNamingMode;
 use crate::facts::{GpuState, Gpus, gpu_inventory};
 use crate::model::parse::hostlist::{HostList, natural_order};
-use crate::scheduler::placement::Policy;
 use args::GpusArgs;
 
 /// Prints the GPUs of the selected hosts.
@@ -20,7 +19,7 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
     // Without --free, --gpu selects rows only, so that busy and failed cards of that kind are listed too.
     let gpu = if args.free { choose.gpu.clone() } else { None };
     let host_filters = ChooseArgs { gpu, ..choose.clone() };
-    let query = HostQuery::from_args(&host_filters, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    let query = HostQuery::from_args(&host_filters, &args.client, console)?;
 
     let mut table = query.fetch_and_print_warnings(console)?.table;
     if !args.free {

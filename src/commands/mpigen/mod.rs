@@ -42,7 +42,8 @@ const MAX_NAMES_IN_MESSAGE: usize = 8;
 
 /// Runs the command.
 pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
-    let mut query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MPI_MEMORY_STEP_KIB, console)?;
+    let mut query =
+        HostQuery::with_memory_step(&args.choose, &args.client, Policy::CLASSIC_MPI_MEMORY_STEP_KIB, console)?;
     query.warns_if_isolated = true;
     let job = describe_job(args, &mut query)?;
     let format = job.format;

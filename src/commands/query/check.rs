@@ -9,13 +9,13 @@ use crate::cli::host_query::HostQuery;
 use crate::config::values::WaitTime;
 use crate::jobs::lookup::watch::POLL_INTERVAL;
 use crate::os::clock;
-use crate::scheduler::placement::{Filter, Policy};
+use crate::scheduler::placement::Filter;
 
 /// Succeeds if this host matches `filter` and the other requirements. `--wait` reserves nothing.
 pub(super) fn run(filter: &Filter, args: &QueryArgs, console: &Console) -> Result<Exit, Failure> {
     let mut choose = args.choose.clone();
     choose.filters.push(filter.clone());
-    let query = HostQuery::from_args(&choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    let query = HostQuery::from_args(&choose, &args.client, console)?;
 
     if local_host_matches(&query)? {
         return Ok(Exit::Success);

@@ -29,7 +29,7 @@ use crate::config::values::{Count, Seconds};
 use crate::facts::{self, FIELDS, Field};
 use crate::launch::reserve::listing::wait_for_hosts;
 use crate::model::{BlockedOperation, HostView};
-use crate::scheduler::placement::{Filter, Policy, Ranking, SortKey};
+use crate::scheduler::placement::{Filter, Ranking, SortKey};
 use args::{CompletionKind, FieldArg, OutputFormat, QueryArgs};
 
 /// The shortest `--watch` interval, which limits the load on the daemon.
@@ -131,7 +131,7 @@ pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
 
 /// Completion candidates, one per line.
 fn completion_candidates(kind: CompletionKind, args: &QueryArgs, console: &Console) -> Result<String, Failure> {
-    let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    let query = HostQuery::from_args(&args.choose, &args.client, console)?;
     let hosts = || query.fetch_host_table().map(|reply| reply.table.hosts).unwrap_or_default();
     let label_keys = || hosts().into_iter().flat_map(|host| host.labels).map(|label| label.key().to_owned());
 
@@ -171,7 +171,7 @@ fn watch_interval(Seconds(watch_interval): Seconds) -> Result<Duration, Failure>
 
 impl HostListPrinter {
     fn new(args: &QueryArgs, console: &Console) -> Result<Self, Failure> {
-        let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+        let query = HostQuery::from_args(&args.choose, &args.client, console)?;
         Ok(Self {
             format: resolve_format(args, console)?,
             naming: naming(args),

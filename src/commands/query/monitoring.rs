@@ -12,7 +12,6 @@ use crate::client::HostTable;
 use crate::config::values::Count;
 use crate::facts::{Problem, Severity};
 use crate::model::parse::hostlist::natural_order;
-use crate::scheduler::placement::Policy;
 
 /// Prints a result line even on errors, because monitoring systems read only stdout.
 pub(crate) fn run(format: MonitoringFormat, args: &QueryArgs, console: &Console) -> Result<Exit, Failure> {
@@ -49,7 +48,7 @@ fn evaluate_cluster_health(
         ));
     }
 
-    let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    let query = HostQuery::from_args(&args.choose, &args.client, console)?;
     let mut table = query.fetch_host_table()?.table;
     if table.isolated {
         let state = MonitoringState::Critical;

@@ -29,7 +29,6 @@ use crate::launch::ssh::reuse::ConnectionReuse;
 use crate::model::job::{JobId, JobRequest, Resources};
 use crate::model::parse::size;
 use crate::os::entropy;
-use crate::scheduler::placement::Policy;
 
 /// Three heartbeats.
 const MIN_HOST_LOST_TIMEOUT: Duration = Duration::from_secs(3);
@@ -98,7 +97,7 @@ pub(crate) fn prepare_job<'a>(
     let context = CallerEnvironment::capture(&args.env, matches!(launch_mode, JobLaunchMode::Ranks(_)))?;
     let directory =
         environment::working_directory(args.chdir.as_deref()).map_err(io_error_mapper("find the current directory"))?;
-    let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    let query = HostQuery::from_args(&args.choose, &args.client, console)?;
     demo::reject_unusable_demo(&query.daemon)?;
 
     let uses_concurrent_logins = !matches!(launch_mode, JobLaunchMode::Single | JobLaunchMode::Ranks(1));

@@ -25,7 +25,6 @@ use crate::launch::ssh::command::{LoginSettings, SshCommand};
 use crate::launch::ssh::last_host::{self, SessionKind};
 use crate::launch::ssh::recent_logins;
 use crate::os::{clock, logind};
-use crate::scheduler::placement::Policy;
 use args::SshArgs;
 use gpus::SessionGpus;
 
@@ -35,20 +34,20 @@ pub fn run(args: &SshArgs, console: &Console) -> Result<Exit, Failure> {
         return list_recent_logins(console);
     }
 
-    let query = HostQuery::from_args(&args.choose_args(), &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console);
-    let mut query = query.map_err(|failure| host_mistaken_for_pool_error(args, console).unwrap_or(failure));
-    if let Ok(query) = &mut query {
-        query.warns_if_isolated = true;
+    let result = run_with_hosts(args, console).map_err(|failure| add_port_hint(failure, &args.client));
+    if args.info || args.print { result } else { result.map_err(Failure::with_wrapper_exit_code) }
+}
+
+fn run_with_hosts(args: &SshArgs, console: &Console) -> Result<Exit, Failure> {
+    let mut query = HostQuery::for_login(&args.choose_args(), &args.client, console)
+        .map_err(|failure| host_mistaken_for_pool_error(args, console).unwrap_or(failure))?;
+    query.warns_if_isolated = true;
+    if args.info {
+        return list_best_hosts(args, &query, console);
     }
 
-    let result = query.map(HostQuery::for_login).and_then(|query| match (args.info, args.print) {
-        (true, _) => list_best_hosts(args, &query, console),
-        (false, true) => print_ssh_command(args, &build_launcher(args, query, console), console),
-        (false, false) => log_in(args, &build_launcher(args, query, console), console),
-    });
-
-    let result = result.map_err(|failure| add_port_hint(failure, &args.client));
-    if args.info || args.print { result } else { result.map_err(Failure::with_wrapper_exit_code) }
+    let launcher = build_launcher(args, query, console);
+    if args.print { print_ssh_command(args, &launcher, console) } else { log_in(args, &launcher, console) }
 }
 
 fn log_in(args: &SshArgs, launcher: &Launcher<'_>, console: &Console) -> Result<Exit, Failure> {

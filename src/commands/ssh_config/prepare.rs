@@ -27,7 +27,6 @@ use crate::launch::ssh::route::Route;
 use crate::launch::ssh::unattended::{COMMAND_IGNORED, HostKey, SshAgentState, try_login};
 use crate::model::HostView;
 use crate::os::shell;
-use crate::scheduler::placement::Policy;
 
 /// Stays below the ten unauthenticated connections that a jump host's sshd accepts by default (MaxStartups).
 const CONCURRENT_LOGINS_MAX: usize = 8;
@@ -43,7 +42,7 @@ enum LoginCheckResult {
 pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure> {
     let PrepareArgs { yes, exclude, filters, pool, login, options, jump, config, client } = args.clone();
     let choose = ChooseArgs { exclude, filters, pool, ..ChooseArgs::default() };
-    let query = HostQuery::from_args(&choose, &client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    let query = HostQuery::from_args(&choose, &client, console)?;
     let table = query.fetch_and_print_warnings(console)?.table;
     if demo::is_demo(&query.daemon) {
         console.info("nothing to prepare: the demo's simulated hosts need no keys");

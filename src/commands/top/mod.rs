@@ -18,7 +18,6 @@ use crate::dashboard::tui::table;
 use crate::dashboard::tui::theme::Theme;
 use crate::model::job_list::JobScope;
 use crate::os::clock;
-use crate::scheduler::placement::Policy;
 use args::TopArgs;
 
 /// The width of a snapshot if there is no terminal.
@@ -28,7 +27,7 @@ const DEFAULT_WIDTH: u16 = 100;
 pub fn run(args: &TopArgs, console: &Console) -> Result<Exit, Failure> {
     let TopArgs { filter, pool, gpu, .. } = args.clone();
     let choose = ChooseArgs { filters: filter.into_iter().collect(), pool, gpu, ..ChooseArgs::default() };
-    let mut query = HostQuery::from_args(&choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    let mut query = HostQuery::from_args(&choose, &args.client, console)?;
 
     let mut hosts = query.fetch_and_print_warnings(console)?.table;
     if args.view == View::Gpus {

@@ -25,7 +25,6 @@ use crate::client::DaemonLocation;
 use crate::config::client::DaemonSelector;
 use crate::model::HostName;
 use crate::os::fs::{atomic_file, nfs};
-use crate::scheduler::placement::Policy;
 use options::AliasOptions;
 
 use directory::SshDirectory;
@@ -73,7 +72,7 @@ pub(super) fn check_options(choose: &ChooseArgs, client: &ClientArgs, console: &
         return Err(Failure::new(Exit::Usage, "--explain cannot be used in an alias", hint));
     }
 
-    let query = HostQuery::from_args(choose, client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    let query = HostQuery::from_args(choose, client, console)?;
     match &query.daemon {
         DaemonSelector::At(DaemonLocation::Socket(path))
             if client.socket.is_some() && path.is_relative() && query.daemon.shared_network_owner().is_none() =>

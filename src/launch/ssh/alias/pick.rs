@@ -26,7 +26,6 @@ use crate::os::fs::atomic_file;
 use crate::os::net::probe::{self, ProbeTarget};
 use crate::os::process::identity::{ProcessIdentity, pid_namespace_id};
 use crate::os::process::parent::ParentProcess;
-use crate::scheduler::placement::Policy;
 
 /// Another machine's picks are removed at this age. A pick is normally read within milliseconds, and each leftover
 /// slows every ssh.
@@ -65,7 +64,7 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
     }
     remove_orphaned_choice_files(directory, &pid_namespace);
 
-    let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?.for_login();
+    let query = HostQuery::for_login(&args.choose, &args.client, console)?;
     demo::require_real_hosts(&query.daemon)?;
     let mut chooser = if args.sticky {
         HostChooser::sticky(&query, &args.choose, console)

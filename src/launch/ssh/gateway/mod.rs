@@ -18,7 +18,6 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::client::Port;
 use crate::model::HostView;
-use crate::scheduler::placement::Policy;
 
 /// The options that `connect`, `ssh-config print` and `ssh-config keys` share.
 #[derive(Clone, Debug, Args)]
@@ -36,9 +35,9 @@ pub struct GatewayOptions {
 
 impl GatewayOptions {
     fn host_query(&self, console: &Console) -> Result<HostQuery, Failure> {
-        let query = HostQuery::from_args(&self.choose, &self.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+        let query = HostQuery::for_login(&self.choose, &self.client, console)?;
         demo::require_real_hosts(&query.daemon)?;
-        Ok(query.for_login())
+        Ok(query)
     }
 
     /// The gateway's ssh configuration for `host`, or the defaults if it has no ssh client.

@@ -19,7 +19,6 @@ use crate::client::{Client, HostTable};
 use crate::config::values::Count;
 use crate::facts::drain_of;
 use crate::model::{HostState, HostView};
-use crate::scheduler::placement::Policy;
 use lease::StickyHostLease;
 use store::{HostChoiceStore, SavedHostChoice};
 
@@ -182,7 +181,7 @@ fn open_store(query: &HostQuery, choose: &ChooseArgs) -> Result<HostChoiceStore,
 
 /// `peermon ssh-config forget`: makes the next connection with these options choose again.
 pub(crate) fn forget_saved_host(choose: &ChooseArgs, client: &ClientArgs, console: &Console) -> Result<Exit, Failure> {
-    let store = open_store(&HostQuery::from_args(choose, client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?, choose)?;
+    let store = open_store(&HostQuery::from_args(choose, client, console)?, choose)?;
     let path = store.host_file();
     fs::remove_file(&path).map(|()| Exit::Success).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => {
