@@ -1,6 +1,6 @@
 //! Which hosts need attention. `top`, the dashboard and the monitoring output share this definition.
 
-use super::host_query::is_loopback_only_host;
+use super::host_table::is_loopback_only_host;
 use crate::client::HostTable;
 use crate::facts::{Problem, Severity};
 use crate::model::{HostState, HostView};

@@ -17,6 +17,7 @@ pub(crate) mod down_hosts;
 pub(crate) mod exit;
 pub(crate) mod hidden_network;
 pub(crate) mod host_query;
+pub(crate) mod host_table;
 pub(crate) mod job_list;
 pub(crate) mod local_consumers;
 pub(crate) mod reminder;

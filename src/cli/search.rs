@@ -1,6 +1,6 @@
 //! The filter of the dashboard and `top`, which takes search text, a host list, a pattern or a `--where` expression.
 
-use super::host_query::check_filter_names;
+use super::host_query::option_checks::check_filter_names;
 use crate::client::HostTable;
 use crate::facts::{Gpus, Severity, UserPresence, drain_of};
 use crate::model::parse::pattern::Pattern;

@@ -10,7 +10,7 @@ use crate::admin::deploy::store::{DataDir, SavedNetwork};
 use crate::cli::args::ClientArgs;
 use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::unknown_host_hint;
+use crate::cli::host_table::unknown_host_hint;
 use crate::cli::render::fold::fold_host_names;
 use crate::cli::settings::LoadedSettings;
 use crate::client::{Client, DaemonLocation, DaemonSelector, DrainOrder, HostTable, Port};

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::unknown_host_hint;
+use crate::cli::host_table::unknown_host_hint;
 use crate::cli::time;
 use crate::client::HostTable;
 use crate::config::closest_match;

@@ -3,7 +3,8 @@
 use std::cell::OnceCell;
 
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::{HostQuery, local_host, unknown_host_hint};
+use crate::cli::host_query::HostQuery;
+use crate::cli::host_table::{local_host, unknown_host_hint};
 use crate::client::HostTable;
 use crate::facts::Gpus;
 use crate::model::{HistoryPeriod, HistoryQuery, HostName, HostUsage};

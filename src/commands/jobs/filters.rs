@@ -1,7 +1,7 @@
 //! `peermon jobs --host` and `--user`. An empty list keeps all jobs.
 
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::unknown_host_hint;
+use crate::cli::host_table::unknown_host_hint;
 use crate::client::HostTable;
 use crate::jobs::lookup::survey::Job;
 use crate::model::HostName;

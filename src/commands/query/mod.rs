@@ -14,10 +14,10 @@ use super::history;
 use crate::cli::console::Console;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::{
-    HostCounts, HostQuery, HostTableReply, isolation_warning, local_host, mistaken_free_field_warning,
-    no_eligible_host_error,
-};
+use crate::cli::host_query::option_checks::mistaken_free_field_warning;
+use crate::cli::host_query::shortage::{HostCounts, no_eligible_host_error};
+use crate::cli::host_query::{HostQuery, HostTableReply};
+use crate::cli::host_table::{isolation_warning, local_host};
 use crate::cli::reminder;
 use crate::cli::render::monitoring::MonitoringFormat;
 use crate::cli::render::names::HostNamingMode;

@@ -26,7 +26,7 @@ use crate::admin::deploy::ports::Ports;
 use crate::cli::console::Console;
 use crate::cli::daemon_commands;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::is_loopback_only_host;
+use crate::cli::host_table::is_loopback_only_host;
 use crate::client::{Client, DaemonSelector, HostTable};
 use crate::config::client::DaemonPortOrSocket;
 use crate::config::paths::{DaemonScope, SYSTEM_RUNTIME_DIR, socket_path};

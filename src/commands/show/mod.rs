@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::{HostQuery, local_host, unknown_host_hint};
+use crate::cli::host_query::HostQuery;
+use crate::cli::host_table::{local_host, unknown_host_hint};
 use crate::cli::job_list::{JobListCache, OwnGpuCache};
 use crate::cli::local_consumers::LocalConsumers;
 use crate::cli::render::{consumers, host_details, json};

@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::assets;
 use super::seats::Room;
 use crate::cli::attention;
-use crate::cli::host_query::is_loopback_only_host;
+use crate::cli::host_table::is_loopback_only_host;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::host_details::note;
 use crate::cli::search::{self, state_label};

@@ -15,7 +15,7 @@ use super::queue::{QUEUED_JOBS_MAX, Queue, WAKE_SIGNAL};
 use super::{Submission, crontab, report_resumed_jobs, requeue_stalled_jobs, runner};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::isolation_warning;
+use crate::cli::host_table::isolation_warning;
 use crate::jobs::caller::plan::JobPlan;
 use crate::jobs::caller::status::io_error_mapper;
 use crate::jobs::execution::containers;

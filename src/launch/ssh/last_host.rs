@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::recent_logins;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::unknown_host_hint;
+use crate::cli::host_table::unknown_host_hint;
 use crate::cli::ignore_error;
 use crate::client::HostTable;
 use crate::config::Environment;

@@ -1,0 +1,35 @@
+//! Requests for the history of the query's daemon.
+
+use super::HostQuery;
+use crate::cli::exit::Failure;
+use crate::model::{HistoryPeriod, HistoryQuery, HistoryReply, HistorySummary, HostName, UnobservedPeriod};
+
+impl HostQuery {
+    /// Fetches history.
+    pub fn fetch_history(&self, query: &HistoryQuery) -> Result<HistoryReply, Failure> {
+        Ok(self.settings.request(&self.daemon, |client| client.history(query))?.1)
+    }
+
+    /// Fetches at least `period` of the host `name`, or without one, of the events of all hosts.
+    pub fn fetch_period(&self, name: Option<HostName>, period: HistoryPeriod) -> Result<HistoryReply, Failure> {
+        Ok(self.settings.request(&self.daemon, |client| client.history_of_period(name, period))?.1)
+    }
+
+    /// Fetches the gaps in the record of the host `name`, or of all. `None` if the daemon is too old to know them.
+    pub fn fetch_gaps(
+        &self,
+        name: Option<&HostName>,
+        period: HistoryPeriod,
+    ) -> Result<Option<Vec<UnobservedPeriod>>, Failure> {
+        let (_, mut gaps, _) = self.settings.request(&self.daemon, |client| client.unobserved_periods(period))?;
+        if let (Some(gaps), Some(name)) = (&mut gaps, name) {
+            gaps.retain(|gap| gap.name == *name);
+        }
+        Ok(gaps)
+    }
+
+    /// Fetches the use of all hosts in `period`.
+    pub fn fetch_summary(&self, period: HistoryPeriod) -> Result<HistorySummary, Failure> {
+        Ok(self.settings.request(&self.daemon, |client| client.history_summary(period))?.1)
+    }
+}
