@@ -28,7 +28,10 @@ pub struct RenderedOutput {
 const DEFAULT_HEIGHT: usize = 24;
 
 /// Prints one result.
-pub fn print_once(render: impl Fn() -> Result<RenderedOutput, Failure>, console: &Console) -> Result<Exit, Failure> {
+pub fn print_once(
+    render: impl FnOnce() -> Result<RenderedOutput, Failure>,
+    console: &Console,
+) -> Result<Exit, Failure> {
     let output = render()?;
     output.warnings.iter().for_each(|warning| console.warn(warning));
     console.print_stderr(&output.explanation);
@@ -38,7 +41,7 @@ pub fn print_once(render: impl Fn() -> Result<RenderedOutput, Failure>, console:
 
 /// Prints a result every `interval` until interrupted. Only a failure of the first query is fatal.
 pub fn print_repeatedly(
-    render: impl Fn() -> Result<RenderedOutput, Failure>,
+    mut render: impl FnMut() -> Result<RenderedOutput, Failure>,
     interval: Duration,
     console: &Console,
 ) -> Result<Exit, Failure> {
@@ -56,7 +59,7 @@ pub fn print_repeatedly(
 /// Replaces the file at `path` atomically whenever the result changes. Empty output leaves it as it is. So does a single
 /// query that finds too few hosts, if the user `has_minimum`.
 pub fn write_to_file(
-    render: impl Fn() -> Result<RenderedOutput, Failure>,
+    mut render: impl FnMut() -> Result<RenderedOutput, Failure>,
     interval: Option<Duration>,
     path: &Path,
     has_minimum: bool,

@@ -3,7 +3,6 @@
 use super::args::Command;
 use super::invocation::Invocation;
 use super::query::args::QueryArgs;
-use super::query::monitoring_format;
 use super::ssh::args::SshArgs;
 use crate::cli::console::Console;
 
@@ -42,7 +41,7 @@ fn query_modes(args: &QueryArgs) -> Vec<Mode> {
         modes.push(("--status", &["wait"]));
     } else if args.check.is_some() || args.check_limit.is_some() {
         modes.push(("--check or --check-limit", &[RANKING, EXCLUSIONS, COUNTS, "explain write at"]));
-    } else if monitoring_format(args).is_some() {
+    } else if args.has_monitoring_output() {
         modes.push(("monitoring output", &[RANKING, "all fields sort ip wait strict explain"]));
         if args.choose.min.is_some() {
             modes.push(("monitoring output and --min", &["num"]));

@@ -166,3 +166,10 @@ pub struct QueryArgs {
     #[command(flatten)]
     pub client: ClientArgs,
 }
+
+impl QueryArgs {
+    /// Whether the output is for Nagios or Checkmk.
+    pub(crate) fn has_monitoring_output(&self) -> bool {
+        matches!(self.output, Some(OutputFormat::Nagios | OutputFormat::Checkmk))
+    }
+}
