@@ -246,6 +246,15 @@ impl HostQuery {
 
         render::explain::ranking(ranking, self.policy(), self.seed, naming, ColourStyle::Plain)
     }
+
+    /// Like [`Self::explanation`], for hosts in the order of a DNS name.
+    pub fn dns_explanation(&self, ranking: &Ranking<'_>) -> String {
+        if !self.flags.explain {
+            return String::new();
+        }
+
+        render::explain::dns_name(ranking, self.policy(), self.seed)
+    }
 }
 
 /// Reports how many jobs were sent to each host, so that later rankings account for them.

@@ -5,6 +5,7 @@ use super::table::{Alignment, Cell, Emphasis, format_rows};
 use super::{ColourStyle, units};
 use crate::facts::{UserPresence, lacks_sshd, recent_load};
 use crate::model::parse::hostlist::natural_order;
+use crate::scheduler::placement::dns_selection::SERVER_CPUS_MIN;
 use crate::scheduler::placement::pending::unseen_load_hundredths;
 use crate::scheduler::placement::{ClassicPolicySortKey, Cost, Policy, RankedHost, Ranking};
 
@@ -18,6 +19,29 @@ pub fn ranking(
     naming: HostNamingMode,
     style: ColourStyle,
 ) -> String {
+    let table = format_table(ranking, policy, naming, style);
+    format!("{table}\n{}\n--seed {seed} reproduces this order.\n", describe_policy(policy, ranking))
+}
+
+/// Like [`ranking`], for hosts in the order of a DNS name. Under `balanced`, that order has its own rule and no seed.
+#[must_use]
+pub fn dns_name(hosts: &Ranking<'_>, policy: &Policy, seed: u64) -> String {
+    let Policy::Balanced { tie_tolerance } = *policy else {
+        return ranking(hosts, policy, seed, HostNamingMode::Addresses, ColourStyle::Plain);
+    };
+
+    let table = format_table(hosts, policy, HostNamingMode::Addresses, ColourStyle::Plain);
+    format!(
+        "{table}\n{}\n\
+         Up to half of the name goes to hosts with {SERVER_CPUS_MIN} or more CPUs that are tied for best, unless they are much slower.\n\
+         Among other tied hosts, those with the fewest users per CPU after three more logins come first.\n\
+         Each clock step (a 15% slower clock) counts as one user per 4 CPUs. Pending jobs add only to the cost.\n\
+         'man peermon-dns-update' has the exceptions, the size of the name, and when a published host keeps its place.\n",
+        describe_balanced_ties(tie_tolerance, hosts)
+    )
+}
+
+fn format_table(ranking: &Ranking<'_>, policy: &Policy, naming: HostNamingMode, style: ColourStyle) -> String {
     let heading_cell = |text: &str| Cell { text: text.to_owned(), emphasis: Emphasis::Heading };
     let mut rows = vec![["RANK", "NAME", "COST", "WHY"].map(heading_cell).to_vec()];
 
@@ -43,8 +67,7 @@ pub fn ranking(
         rows.push(vec![rank, naming.format_host(host).into(), String::new().into(), reason.to_string().into()]);
     }
 
-    let table = format_rows(&rows, &[Alignment::Right, Alignment::Left, Alignment::Right, Alignment::Left], style);
-    format!("{table}\n{}\n--seed {seed} reproduces this order.\n", describe_policy(policy, ranking))
+    format_rows(&rows, &[Alignment::Right, Alignment::Left, Alignment::Right, Alignment::Left], style)
 }
 
 /// The total cost in a readable unit.
@@ -114,26 +137,34 @@ fn reported_cores_if_capped(ranked: &RankedHost<'_>) -> Option<u32> {
     ranked.host.cores.filter(|reported_cores| *reported_cores > ranked.cores)
 }
 
+/// The formula of `balanced`, and which hosts are tied.
+fn describe_balanced_ties(delta: f64, ranking: &Ranking<'_>) -> String {
+    let size_note = if delta > 0.0 {
+        "\nA host that costs more can also be tied if it is smaller but equally idle, or if it is much faster and has an idle core."
+    } else {
+        ""
+    };
+    let stray_note = if ranking.eligible.iter().any(|ranked| ranked.stray_tasks.is_some()) {
+        "\nA host with up to half a task per CPU more than the best is tied too, and each such stray task counts as a user."
+    } else {
+        ""
+    };
+    format!(
+        "balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within {delta} are tied.{size_note}{stray_note}"
+    )
+}
+
 /// The formula, and the order of tied hosts.
 fn describe_policy(policy: &Policy, ranking: &Ranking<'_>) -> String {
     let tie_breaking_note = "are tied and ordered at random";
     match *policy {
-        Policy::Balanced { tie_tolerance: delta } => {
-            let size_note = if delta > 0.0 {
-                "\nA host that costs more can also be tied if it is smaller but equally idle, or if it is much faster and has an idle core."
-            } else {
-                ""
-            };
-            let stray_note = if ranking.eligible.iter().any(|ranked| ranked.stray_tasks.is_some()) {
-                "\nA host with up to half a task per CPU more than the best is tied too, and each such stray task counts as a user."
-            } else {
-                ""
-            };
+        Policy::Balanced { tie_tolerance } => {
             format!(
-                "balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within {delta} are tied.{size_note}{stray_note}\n\
+                "{}\n\
                  Among tied hosts, those with the fewest users per CPU come first, and similar ones are ordered at random.\n\
                  A pending job counts as a user, and each clock step (a 15% slower clock) as one user per 4 CPUs.\n\
-                 'man peermon-query' has the exceptions to these rules."
+                 'man peermon-query' has the exceptions to these rules.",
+                describe_balanced_ties(tie_tolerance, ranking)
             )
         }
         Policy::Cpu { tie_tolerance: delta } => {

@@ -16,7 +16,6 @@ use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::host_table::is_lone_collector;
-use crate::cli::render::names::HostNamingMode;
 use crate::cli::render::{UNTRUSTED_LINE_CHARS_MAX, excerpt};
 use crate::cli::settings::LoadedSettings;
 use crate::client::HostTable;
@@ -129,7 +128,7 @@ fn rank_publishable_hosts<'a>(
     }
     options.host_selection.exclude_unpublishable_hosts(&mut ranking);
     options.host_selection.reorder(query.policy(), &mut ranking);
-    explain(query, &ranking, console);
+    console.print_stderr(&query.dns_explanation(&ranking));
 
     if let Some(problem) = daemon_health(table).unreliable_table_reason(&ranking.eligible)
         && !is_lone_collector(table)
@@ -150,10 +149,6 @@ fn is_in_other_network(host: &HostView, selection: &DnsSelection, unrestricted: 
 fn hosts_in_other_networks<'a>(ranking: &Ranking<'a>) -> Vec<&'a HostView> {
     let excluded = ranking.excluded.iter().filter(|(_, reason)| *reason == ExclusionReason::OtherNetwork);
     excluded.map(|(host, _)| *host).collect()
-}
-
-fn explain(query: &HostQuery, ranking: &Ranking<'_>, console: &Console) {
-    console.print_stderr(&query.explanation(ranking, HostNamingMode::Addresses));
 }
 
 /// Fails if too few hosts can be published.

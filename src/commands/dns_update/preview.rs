@@ -136,7 +136,7 @@ fn run_on_loopback(
         !is_in_family || !selection.networks.accepts(host.address)
     });
     let count = selection.reorder(query.policy(), &mut ranking);
-    super::explain(query, &ranking, console);
+    console.print_stderr(&query.dns_explanation(&ranking));
     check_enough_hosts(options, query, &ranking, table, console)?;
 
     console.warn("a real update never publishes loopback addresses, so the name server was not checked");

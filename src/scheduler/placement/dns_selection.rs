@@ -1,4 +1,4 @@
-//! Selects the addresses that `peermon dns-update` publishes, with hysteresis in favour of the current ones.
+//! Selects the addresses that `peermon dns-update` publishes. The comment above [`DnsSelection::choose`] lists every step.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -12,14 +12,11 @@ use super::ties::{MUCH_FASTER_CLASSES, is_tied, order_ties, set_stray_tasks};
 use crate::facts::{UserPresence, lacks_sshd};
 use crate::model::{HostState, HostView, NetworkList, NodeId, SeededRng, is_advertisable};
 
-/// An idle host of this size has room for its share of a class, however many sessions were forgotten on it. Such hosts get up to
-/// half of the addresses before users are compared.
-const SERVER_CPUS_MIN: u32 = 32;
+/// The size from which a host counts as a server.
+pub const SERVER_CPUS_MIN: u32 = 32;
 
-/// More IPv6 addresses would overflow an answer of 512 bytes.
+/// The limits of a name without a count.
 const AUTOMATIC_COUNT_MAX: usize = 16;
-
-/// A client needs a second address if the first host fails.
 const AUTOMATIC_COUNT_MIN: usize = 2;
 
 /// The address families to publish.
@@ -87,8 +84,38 @@ impl DnsSelection {
         }
     }
 
-    /// The hosts that the name should point to, given the currently `published` addresses. Of hosts that share their
-    /// addresses, only one is chosen.
+    /// The hosts that the name should point to, given the currently `published` addresses.
+    ///
+    /// This is the whole rule under `balanced`. It starts from the costs of [`super::rank()`].
+    ///
+    /// 1. [`Self::exclude_unpublishable_hosts`] has removed the hosts without an address to publish. It has also removed those
+    ///    whose sshd is down, unless no other is left: a client cannot tell which address is the last resort.
+    /// 2. Of hosts that share their addresses, only the first counts, because the others would add nothing to the name.
+    /// 3. Hosts are tied as for a login, but with the cheapest host that can be published. A stray load ties no server, which is
+    ///    a host with at least 32 CPUs: at a load of 30 it would beat idle desktops, which the next few logins fill sooner.
+    /// 4. Without a count, the name gets half of the hosts that are tied for best. They are enough for a rush of logins, and the
+    ///    other half waits for its turn. These limits apply in order:
+    ///    - at least 5, as in PeerMon 1.1, and at most 16, because more IPv6 addresses would overflow an answer of 512 bytes;
+    ///    - the current size if it is within an eighth, because the number of tied hosts wavers with the load. A name that has
+    ///      lost a host must change anyway, and does not keep its size;
+    ///    - at most half of all hosts, so that a small lab has a waiting half too. This applies only if a host counts its
+    ///      users, because that half would otherwise never get its turn;
+    ///    - at least 2, because a client needs a second address if the first host fails.
+    /// 5. Up to half of the places go to servers that are tied for best and not much slower than the fastest host. An idle server
+    ///    has room for its share of a class, however many sessions were forgotten on it.
+    /// 6. Each other place goes to a host that is tied with the cheapest remaining one. Of those hosts, and of the servers in
+    ///    step 5, the one with the fewest users per CPU comes first. These count as users too:
+    ///    - three more logins, which a published host can expect until the next update;
+    ///    - stray tasks and a lower clock, as for a login.
+    ///
+    ///    Pending jobs add only to the cost. Equal hosts are ordered by whether their report is late and then by id, not by
+    ///    chance, so that a quiet lab keeps its name.
+    /// 7. A published host keeps its place, so that noise does not change the name, if both of these hold:
+    ///    - its cost, in which a stray load counts, is within the tolerance and the hysteresis of the costliest addition's;
+    ///    - it has no more users per CPU, counting its clock, than that addition and than the first host without a place. The
+    ///      second comparison is needed because the addition may be a server with many users.
+    ///
+    /// Other policies replace steps 3 to 6 with the order of the ranking and five hosts, and compare only costs in step 7.
     #[must_use]
     pub fn choose<'a>(
         &self,
@@ -110,7 +137,6 @@ impl DnsSelection {
             ranked.host.addresses.iter().chain([&ranked.host.address]).any(|address| published.contains(address))
         };
 
-        // A name that has lost a host must change anyway, so its size is not worth keeping.
         let published_count = deduplicated_hosts.iter().filter(|ranked| is_published(ranked)).count();
         let current_count = published.is_subset(&seen).then_some(published_count);
         let count = self.order_for_name(policy, &mut deduplicated_hosts, current_count);
@@ -119,10 +145,10 @@ impl DnsSelection {
         let (mut chosen, mut additions): (Vec<_>, Vec<_>) = best.iter().copied().partition(is_published);
         let mut published_hosts_to_remove: Vec<RankedHost<'a>> = rest.iter().copied().filter(is_published).collect();
 
+        // Step 7.
         additions.sort_by(compare_by_cost);
         published_hosts_to_remove.sort_by(compare_by_cost);
         for removal in published_hosts_to_remove {
-            // A server may have many users, so the next host in line is compared too. Stray tasks count in the cost here.
             if let Some(worst) = additions.last()
                 && removal.occupancy() <= worst.occupancy().min(rest[0].occupancy())
                 && self.should_keep_published_host(policy, removal.cost.total(), worst.cost.total())
@@ -141,17 +167,14 @@ impl DnsSelection {
         self.order_for_name(policy, &mut ranking.eligible, None)
     }
 
-    /// Orders tied hosts by their users, and returns how many hosts to publish. Chance does not affect this order, so a quiet
-    /// lab keeps its name.
+    /// Steps 3 to 6 of [`Self::choose`]: orders the hosts, and returns how many to publish.
     fn order_for_name(&self, policy: &Policy, hosts: &mut Vec<RankedHost<'_>>, current_count: Option<usize>) -> usize {
         let Policy::Balanced { tie_tolerance } = *policy else {
             return self.count.unwrap_or(Self::BASE_COUNT).min(hosts.len());
         };
 
-        // The best host of the ranking may be one that cannot be published, so stray loads are measured here.
         sort_by_cost(hosts);
         set_stray_tasks(hosts, tie_tolerance);
-        // A server at a load of 30 would otherwise beat idle desktops, which the next few logins fill sooner.
         for server in hosts.iter_mut().filter(|ranked| ranked.cores >= SERVER_CPUS_MIN) {
             server.stray_tasks = None;
         }
@@ -187,20 +210,17 @@ impl DnsSelection {
     }
 }
 
-/// Half of the hosts that are tied for best: enough for a rush of logins, while the other half waits for its turn.
-/// `hosts` are in cost order.
+/// Step 4 of [`DnsSelection::choose`], for `hosts` in cost order.
 fn automatic_count(hosts: &[RankedHost<'_>], tie_tolerance: f64, current_count: Option<usize>) -> usize {
     let tied_count = hosts.iter().filter(|ranked| is_tied(ranked, &hosts[0], tie_tolerance)).count();
     let mut count = tied_count.div_ceil(2).clamp(DnsSelection::BASE_COUNT, AUTOMATIC_COUNT_MAX);
 
-    // The number of tied hosts wavers with the load, so the name keeps its size within an eighth.
     if let Some(current_count) = current_count
         && current_count.abs_diff(count) <= count.div_ceil(8)
     {
         count = current_count.clamp(DnsSelection::BASE_COUNT, AUTOMATIC_COUNT_MAX);
     }
 
-    // A small lab needs a waiting half too. Without user counts, that half would never get its turn.
     if hosts.iter().any(|ranked| UserPresence::people(ranked.host).is_some()) {
         count = count.min(hosts.len().div_ceil(2));
     }

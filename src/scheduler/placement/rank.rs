@@ -122,7 +122,7 @@ impl<'a> Ranking<'a> {
 ///    - it costs more only for its size ("small virtual hosts"), unless it is among the smallest and no faster
 ///      ("three generations"); or
 ///    - it is much faster and has an idle core ("one much faster").
-/// 6. For logins and the DNS name, a host is also tied for best if only a stray load keeps it out: up to half a task per CPU
+/// 6. For logins, a host is also tied for best if only a stray load keeps it out: up to half a task per CPU
 ///    more than the cheapest host has ("stray loads").
 /// 7. Of tied hosts, those with a late report come last, because they may have crashed.
 /// 8. Of the rest, those with a user or pending job for each physical core come last ("too small, unequal"). Their clocks are
@@ -141,7 +141,9 @@ impl<'a> Ranking<'a> {
 /// tried moves behind the others that are tied for best, and hosts that have refused the user's jobs move to the end.
 ///
 /// Other policies tie only by the tolerance and replace steps 8 and 9 with chance, after the clock under `cpu`.
-/// [`super::burst`], [`super::dns_selection`] and [`super::fit_slots`] start from this ranking.
+///
+/// [`super::burst`] and [`super::fit_slots`] start from this ranking. So does [the DNS name](super::dns_selection::DnsSelection::choose),
+/// which replaces steps 2 and 6 to 9 with its own.
 #[must_use]
 pub fn rank<'a>(hosts: &'a [HostView], criteria: &SelectionCriteria, seed: u64) -> Ranking<'a> {
     let mut eligible = Vec::with_capacity(hosts.len());

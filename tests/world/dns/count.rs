@@ -73,6 +73,20 @@ fn stray_tasks_count_as_users() {
 }
 
 #[test]
+fn explanation_gives_rule_of_name() {
+    let server = HostView { cores: Some(64), ..with_user_count(lab_host(9, 0.0), 40) };
+    let explanation = update_new_name([desktops(1..=8, 0.0, 0), vec![server]].concat(), "--explain").stderr;
+
+    assert!(explanation.lines().nth(1).unwrap().contains("users 40"), "{explanation}");
+    for part in ["32 or more CPUs", "three more logins", "man peermon-dns-update"] {
+        assert!(explanation.contains(part), "{explanation}");
+    }
+    for part in ["at random", "--seed", "pending job counts as a user", "man peermon-query"] {
+        assert!(!explanation.contains(part), "{explanation}");
+    }
+}
+
+#[test]
 fn loaded_server_gets_no_reserved_place() {
     let server = HostView { cores: Some(64), ..with_user_count(lab_host(9, 30.0), 0) };
     assert!(!published([desktops(1..=8, 0.0, 0), vec![server]].concat(), "").contains(&9));
