@@ -88,11 +88,8 @@ const OPEN_MPI_KEYWORDS: [&str; 16] = [
 /// The form to which a launcher normalises `name`.
 #[must_use]
 pub fn normalized_name(name: &str, format: HostfileFormat) -> &str {
-    match format {
-        // The domain is dropped unless the name is an address (orte_keep_fqdn_hostnames).
-        HostfileFormat::OpenMpi if name.parse::<IpAddr>().is_err() => short_name(name),
-        _ => name,
-    }
+    // Open MPI drops the domain unless the name is an address (orte_keep_fqdn_hostnames).
+    if format.is_for_open_mpi() && name.parse::<IpAddr>().is_err() { short_name(name) } else { name }
 }
 
 fn short_name(name: &str) -> &str {
@@ -141,7 +138,7 @@ pub fn host_entries(
                 .or_else(|| find_name_resolution_problem(host, known_hosts, format, context)),
         };
 
-        let should_use_host_name = problem.is_none() || format == HostfileFormat::Slurm;
+        let should_use_host_name = problem.is_none() || format.traits().needs_node_names;
         let text = match naming {
             HostNamingMode::Names if should_use_host_name => Some(name_without_trailing_dot(host).to_owned()),
             HostNamingMode::Names => best_address_for(host, format),
@@ -155,7 +152,7 @@ pub fn host_entries(
 fn find_name_syntax_problem(host: &HostView, format: HostfileFormat) -> Option<HostNameProblem> {
     let normalized_host_name = normalized_name(name_without_trailing_dot(host), format);
     // Open MPI's node list encoding (regx) does not support underscores.
-    let is_unsupported = format == HostfileFormat::OpenMpi
+    let is_unsupported = format.is_for_open_mpi()
         && (OPEN_MPI_KEYWORDS.contains(&name_without_trailing_dot(host)) || normalized_host_name.contains('_'));
     is_unsupported.then_some(HostNameProblem::Unsupported)
 }
@@ -210,18 +207,18 @@ fn find_name_resolution_problem(
 
 /// The advertised address of `host`, if `format` can express it.
 fn advertised_address_for(host: &HostView, format: HostfileFormat) -> Option<String> {
-    let uses_colon_separator = matches!(format, HostfileFormat::Mpich | HostfileFormat::Intel);
-    (host.address.is_ipv4() || !uses_colon_separator).then(|| host.address.to_string())
+    (host.address.is_ipv4() || !format.traits().uses_colon_separator).then(|| host.address.to_string())
 }
 
 /// The best address of `host` that `format` can express: the advertised one, or else one of the other family.
 fn best_address_for(host: &HostView, format: HostfileFormat) -> Option<String> {
-    let mut all_addresses = std::iter::once(&host.address).chain(&host.addresses);
-    let find_ipv4_address = || std::iter::once(&host.address).chain(&host.addresses).find(|address| address.is_ipv4());
-    let address = match format {
-        HostfileFormat::Mpich | HostfileFormat::Intel => find_ipv4_address(),
-        HostfileFormat::OpenMpi => find_ipv4_address().or_else(|| all_addresses.next()),
-        _ => all_addresses.next(),
+    let ipv4_address = std::iter::once(&host.address).chain(&host.addresses).find(|address| address.is_ipv4());
+    let address = if format.traits().uses_colon_separator {
+        ipv4_address
+    } else if format.is_for_open_mpi() {
+        ipv4_address.or(Some(&host.address))
+    } else {
+        Some(&host.address)
     };
     address.map(IpAddr::to_string)
 }

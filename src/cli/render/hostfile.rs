@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use crate::scheduler::placement::HostSlots;
 
-/// A launcher's host file format.
+/// A launcher's host file format. Other modules ask for its [`FormatTraits`] instead of comparing formats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum HostfileFormat {
     /// `name slots=N`, or the name alone, as PeerMon 1.1 wrote it.
@@ -33,9 +33,41 @@ pub enum HostfileFormat {
     Parallel,
 }
 
+/// What a format can express, and what its launcher needs.
+#[derive(Clone, Copy, Debug)]
+pub struct FormatTraits {
+    /// The MPI launcher that reads the file, if peermon knows its options and limits.
+    pub mpi_launcher: Option<MpiLauncher>,
+    /// The file states a number of processes.
+    pub has_slots: bool,
+    /// The launcher starts a process for each GPU, unless the user asks for other slots.
+    pub defaults_to_gpu_slots: bool,
+    /// All hosts get the same number of processes.
+    pub needs_equal_slots: bool,
+    /// The launcher takes a host's first GPUs, unless DeepSpeed's `--include` names others.
+    pub needs_gpu_selection: bool,
+    /// Hosts must have their names in slurm.conf, so an address is no substitute.
+    pub needs_node_names: bool,
+    /// A colon separates the host from its slots, which rules out IPv6 addresses.
+    pub uses_colon_separator: bool,
+    /// The launcher logs in to its hosts.
+    pub needs_logins: bool,
+    /// The launcher only passes the names to ssh. Other launchers resolve them too, or do not run ssh.
+    pub passes_names_to_ssh: bool,
+}
+
+/// An MPI launcher that mpigen gives advice for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MpiLauncher {
+    /// Open MPI's mpirun.
+    OpenMpi,
+    /// MPICH's mpiexec.
+    Mpich,
+}
+
 /// An unknown format name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not a host file format (openmpi, mpich, intel, slurm, pbs, hosts, deepspeed, torchrun, ray, dask, parallel)")]
+#[error("not a host file format ({})", HostfileFormat::ALL.map(HostfileFormat::as_str).join(", "))]
 pub struct UnknownFormat;
 
 impl HostfileFormat {
@@ -54,16 +86,46 @@ impl HostfileFormat {
         Self::Parallel,
     ];
 
-    /// Whether the launcher only passes the names to ssh. Other launchers resolve them too, or do not run ssh.
+    /// Everything but the syntax in which this format differs from others.
     #[must_use]
-    pub fn passes_names_to_ssh(self) -> bool {
-        matches!(self, Self::OpenMpi | Self::Mpich | Self::Parallel)
+    pub fn traits(self) -> FormatTraits {
+        let usual = FormatTraits {
+            mpi_launcher: None,
+            has_slots: true,
+            defaults_to_gpu_slots: false,
+            needs_equal_slots: false,
+            needs_gpu_selection: false,
+            needs_node_names: false,
+            uses_colon_separator: false,
+            needs_logins: true,
+            passes_names_to_ssh: false,
+        };
+        match self {
+            Self::OpenMpi => {
+                FormatTraits { mpi_launcher: Some(MpiLauncher::OpenMpi), passes_names_to_ssh: true, ..usual }
+            }
+            Self::Mpich => FormatTraits {
+                mpi_launcher: Some(MpiLauncher::Mpich),
+                uses_colon_separator: true,
+                passes_names_to_ssh: true,
+                ..usual
+            },
+            Self::Intel => FormatTraits { uses_colon_separator: true, ..usual },
+            Self::Slurm => FormatTraits { needs_node_names: true, needs_logins: false, ..usual },
+            Self::Pbs => usual,
+            Self::Hosts | Self::Ray | Self::Dask => FormatTraits { has_slots: false, ..usual },
+            Self::DeepSpeed => FormatTraits { defaults_to_gpu_slots: true, needs_gpu_selection: true, ..usual },
+            Self::Torchrun => {
+                FormatTraits { defaults_to_gpu_slots: true, needs_equal_slots: true, needs_logins: false, ..usual }
+            }
+            Self::Parallel => FormatTraits { passes_names_to_ssh: true, ..usual },
+        }
     }
 
-    /// Whether the file is for a launcher that logs in to its hosts.
+    /// Whether Open MPI's limits on names, addresses and slots apply.
     #[must_use]
-    pub fn needs_logins(self) -> bool {
-        !matches!(self, Self::Slurm | Self::Torchrun)
+    pub fn is_for_open_mpi(self) -> bool {
+        self.traits().mpi_launcher == Some(MpiLauncher::OpenMpi)
     }
 
     /// The name that users type.
@@ -105,21 +167,22 @@ const TORCHRUN_PORT: u16 = 29_400;
 /// Formats `slots_per_host` in `format`, using the given name for each host.
 #[must_use]
 pub fn format_hostfile(slots_per_host: &[HostSlots<'_>], host_names: &[String], format: HostfileFormat) -> String {
-    match format {
+    let line: fn(&str, u32) -> String = match format {
+        HostfileFormat::OpenMpi | HostfileFormat::DeepSpeed => |name, slots| format!("{name} slots={slots}\n"),
+        HostfileFormat::Mpich | HostfileFormat::Intel => |name, slots| format!("{name}:{slots}\n"),
+        HostfileFormat::Slurm | HostfileFormat::Pbs => |name, slots| format!("{name}\n").repeat(slots as usize),
+        HostfileFormat::Parallel => |name, slots| format!("{slots}/{name}\n"),
+        HostfileFormat::Hosts | HostfileFormat::Dask => |name, _| format!("{name}\n"),
         HostfileFormat::Torchrun => return torchrun_args(slots_per_host, host_names),
         HostfileFormat::Ray => return ray_config(host_names),
-        _ => {}
-    }
-
-    let line = |(host_slots, host_name): (&HostSlots<'_>, &String)| match (format, host_slots.slots) {
-        (HostfileFormat::OpenMpi, Some(slots)) => format!("{host_name} slots={slots}\n"),
-        (HostfileFormat::DeepSpeed, slots) => format!("{host_name} slots={}\n", slots.unwrap_or(1)),
-        (HostfileFormat::Mpich | HostfileFormat::Intel, Some(slots)) => format!("{host_name}:{slots}\n"),
-        (HostfileFormat::Slurm | HostfileFormat::Pbs, Some(slots)) => format!("{host_name}\n").repeat(slots as usize),
-        (HostfileFormat::Parallel, Some(slots)) => format!("{slots}/{host_name}\n"),
-        _ => format!("{host_name}\n"),
     };
-    slots_per_host.iter().zip(host_names).map(line).collect()
+
+    let lines = slots_per_host.iter().zip(host_names).map(|(host, name)| match host.slots {
+        Some(slots) => line(name, slots),
+        None if format.traits().defaults_to_gpu_slots => line(name, 1),
+        None => format!("{name}\n"),
+    });
+    lines.collect()
 }
 
 /// Every host runs the same command, and the first one hosts the rendezvous.

@@ -33,7 +33,7 @@ impl Job {
     fn has_cpu_slots(&self) -> bool {
         match self.slots {
             SlotsPerHost::PerFreeGpu => false,
-            SlotsPerHost::Unspecified => !matches!(self.format, HostfileFormat::DeepSpeed | HostfileFormat::Torchrun),
+            SlotsPerHost::Unspecified => !self.format.traits().defaults_to_gpu_slots,
             SlotsPerHost::Fixed(_) | SlotsPerHost::PerCpu | SlotsPerHost::PerCore => true,
         }
     }
@@ -44,7 +44,7 @@ impl Job {
 
     pub fn is_fitted(&self, query: &HostQuery) -> bool {
         // torchrun gives every host the slots of the smallest, so a part of a host would miss the total.
-        if self.format == HostfileFormat::Torchrun && self.may_split_hosts() {
+        if self.format.traits().needs_equal_slots && self.may_split_hosts() {
             return false;
         }
         self.has_cpu_slots() && query.policy().weighs_expected_load()
@@ -64,7 +64,7 @@ impl Job {
         if self.is_fitted(query) {
             let assignment = fit_slots(&ranking.eligible, self.request, self.slots, &refusing);
             move_to_front(&assignment, ranking);
-            if self.format != HostfileFormat::Torchrun || self.host_count().is_some() {
+            if !self.format.traits().needs_equal_slots || self.host_count().is_some() {
                 return assignment;
             }
         }
@@ -76,7 +76,7 @@ impl Job {
 
     /// Takes the first of `hosts` that meet the request, whether or not they are idle.
     pub fn assign_in_order<'a>(&self, hosts: &[RankedHost<'a>]) -> SlotAssignment<'a> {
-        if self.format == HostfileFormat::Torchrun {
+        if self.format.traits().needs_equal_slots {
             return assign_equal_slots(hosts, self.request, self.slots);
         }
         assign_slots(hosts, self.request, self.slots)

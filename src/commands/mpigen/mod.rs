@@ -47,7 +47,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     query.warns_if_isolated = true;
     let job = describe_job(args, &mut query)?;
     let format = job.format;
-    if args.exact && matches!(format, HostfileFormat::Hosts | HostfileFormat::Dask | HostfileFormat::Ray) {
+    if args.exact && !format.traits().has_slots {
         console.warn(format_args!("--exact has no effect on the total, because the {format} format has no slots"));
     }
 
@@ -82,7 +82,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
 
     // Write.
     warn_if_slots_are_hyperthreads(&chosen, job.slots, format, console);
-    if format == HostfileFormat::DeepSpeed {
+    if format.traits().needs_gpu_selection {
         gpus::write_deepspeed_hostfile(chosen.clone(), &entries, &granted_gpus, args, console)?;
     } else {
         write_hostfile(&hostfile::format_hostfile(&chosen, &entries, format), args, console)?;
@@ -95,11 +95,16 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     if !args.no_pending {
         report_job_placements(&mut client, chosen.iter().map(|slots| (slots.host, slots.rank_count())));
     }
-    if format.needs_logins() && hosts.iter().any(|host| host.id != table.own) {
+    let needs_logins = format.traits().needs_logins && hosts.iter().any(|host| host.id != table.own);
+    if needs_logins {
         names::prepare_logins(&hosts, &entries, format, &mut logins, console);
-        network::print_ssh_option(&hosts, &login, format, console);
     }
-    network::print_options(&hosts, &table, format, console);
+    if let Some(launcher) = format.traits().mpi_launcher {
+        if needs_logins {
+            network::print_ssh_option(&hosts, &login, launcher, console);
+        }
+        network::print_options(&hosts, &table, launcher, console);
+    }
     Ok(Exit::Success)
 }
 
@@ -108,7 +113,7 @@ fn describe_job(args: &MpigenArgs, query: &mut HostQuery) -> Result<Job, Failure
     let format = resolve_format(args, &query.settings)?;
     let slots = resolve_slots(args)?;
     let request = slot_request_from_args(args)?;
-    if args.print_include && (output_path(args).is_none() || format != HostfileFormat::DeepSpeed) {
+    if args.print_include && (output_path(args).is_none() || !format.traits().needs_gpu_selection) {
         let message = "--print-include requires --format deepspeed and a HOSTFILE other than stdout";
         return Err(Failure::new(Exit::Usage, message, ""));
     }
@@ -198,7 +203,7 @@ fn warn_if_slots_are_hyperthreads(
     };
 
     if slots == SlotsPerHost::PerCpu
-        && format == HostfileFormat::OpenMpi
+        && format.is_for_open_mpi()
         && let Some(names) = names(|host_slots| {
             physical_cores::from_host(host_slots.host).is_some_and(|cores| cores < host_slots.rank_count())
         })

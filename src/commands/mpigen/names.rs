@@ -59,25 +59,22 @@ pub(super) fn hostfile_entries(
 
     for (problem, hosts) in &hosts_by_problem {
         let names = list_names(hosts);
-        match (format, problem) {
-            (HostfileFormat::Slurm, _) => console.warn(format_args!(
+        if format.traits().needs_node_names {
+            console.warn(format_args!(
                 "check that {names} matches a NodeName in slurm.conf (scontrol show nodes), or use --exclude: {problem}"
-            )),
-            (_, HostNameProblem::LookupTimedOut) => {
-                console.warn(format_args!(
-                    "{problem} within {} ms: using addresses for {names}",
-                    LOOKUP_TIMEOUT.as_millis()
-                ));
-            }
-            _ if explains_addresses => console.info(format_args!("using addresses for {names} ({problem})")),
-            _ => {}
+            ));
+        } else if *problem == HostNameProblem::LookupTimedOut {
+            console
+                .warn(format_args!("{problem} within {} ms: using addresses for {names}", LOOKUP_TIMEOUT.as_millis()));
+        } else if explains_addresses {
+            console.info(format_args!("using addresses for {names} ({problem})"));
         }
     }
 
-    if format == HostfileFormat::Slurm && naming == HostNamingMode::Addresses {
+    if format.traits().needs_node_names && naming == HostNamingMode::Addresses {
         console.warn("Slurm needs node names, not addresses; omit -I");
     }
-    if format == HostfileFormat::OpenMpi
+    if format.is_for_open_mpi()
         && let Some(address) = hosts_by_entry.keys().find(|text| text.contains(':'))
     {
         console.warn(format_args!(
@@ -105,7 +102,7 @@ fn resolve_host_names(
     for host in hosts {
         let name = host_naming::normalized_name(host.name.as_str(), format);
         let resolves = addresses_by_name.get(name).is_some_and(|addresses| addresses.contains(&host.address));
-        if !resolves && format.passes_names_to_ssh() && logins.is_mapped(name) {
+        if !resolves && format.traits().passes_names_to_ssh && logins.is_mapped(name) {
             mapped_names.insert(name.to_owned());
         }
     }

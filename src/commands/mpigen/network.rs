@@ -11,7 +11,7 @@ use nix::unistd::gethostname;
 
 use super::LOOKUP_TIMEOUT;
 use crate::cli::console::Console;
-use crate::cli::render::hostfile::HostfileFormat;
+use crate::cli::render::hostfile::MpiLauncher;
 use crate::client::HostTable;
 use crate::launch::mpi::MpiSettings;
 use crate::launch::ssh::command::LoginSettings;
@@ -20,10 +20,7 @@ use crate::os::net::addresses::{LocalAddress, is_local, local_addresses};
 use crate::os::net::resolver::PendingNameLookups;
 
 /// Prints the options for a job on `hosts` that is launched from this host, unless they are configured already.
-pub(super) fn print_options(hosts: &[&HostView], table: &HostTable, format: HostfileFormat, console: &Console) {
-    if !matches!(format, HostfileFormat::OpenMpi | HostfileFormat::Mpich) {
-        return;
-    }
+pub(super) fn print_options(hosts: &[&HostView], table: &HostTable, launcher: MpiLauncher, console: &Console) {
     let own_address = table.hosts.iter().find(|host| host.id == table.own).map(|host| host.address);
     let Some(own_address) = own_address.filter(|address| is_routable_ipv4(*address) && is_local(*address)) else {
         return;
@@ -33,40 +30,44 @@ pub(super) fn print_options(hosts: &[&HostView], table: &HostTable, format: Host
     let interfaces = local_addresses();
     let risk = if hosts.len() > 1 { describe_risk(hosts, own_address, &interfaces) } else { None };
 
-    if format == HostfileFormat::OpenMpi {
-        if let Some(risk) = risk
-            && is_unset(&["btl_tcp_if_"])
-        {
-            let subnets = covering_subnets(hosts);
-            console.info(format_args!("{risk}; if the job hangs, use mpirun --mca btl_tcp_if_include {subnets}"));
+    match launcher {
+        MpiLauncher::OpenMpi => {
+            if let Some(risk) = risk
+                && is_unset(&["btl_tcp_if_"])
+            {
+                let subnets = covering_subnets(hosts);
+                console.info(format_args!("{risk}; if the job hangs, use mpirun --mca btl_tcp_if_include {subnets}"));
+            }
         }
-    } else {
-        if let Some(risk) = risk
-            && is_unset(&["ucx_net_devices="])
-            && let Some(LocalAddress { interface, .. }) = interfaces.iter().find(|local| local.address == own_address)
-        {
-            console.info(format_args!(
-                "{risk}; if the job cannot connect, list the hosts' lab interfaces as in mpiexec -genv UCX_NET_DEVICES {interface}"
-            ));
-        }
+        MpiLauncher::Mpich => {
+            if let Some(risk) = risk
+                && is_unset(&["ucx_net_devices="])
+                && let Some(LocalAddress { interface, .. }) =
+                    interfaces.iter().find(|local| local.address == own_address)
+            {
+                console.info(format_args!(
+                    "{risk}; if the job cannot connect, list the hosts' lab interfaces as in mpiexec -genv UCX_NET_DEVICES {interface}"
+                ));
+            }
 
-        // The other hosts connect back to mpiexec by this host's name.
-        let name = gethostname().unwrap_or_default().display().to_string();
-        if hosts.iter().any(|host| host.id != table.own)
-            && is_unset(&["hydra_iface="])
-            && !PendingNameLookups::start([&name]).addresses(LOOKUP_TIMEOUT).contains(&own_address)
-        {
-            console.info(format_args!("if other hosts cannot resolve {name}, use mpiexec -localhost {own_address}"));
+            // The other hosts connect back to mpiexec by this host's name.
+            let name = gethostname().unwrap_or_default().display().to_string();
+            if hosts.iter().any(|host| host.id != table.own)
+                && is_unset(&["hydra_iface="])
+                && !PendingNameLookups::start([&name]).addresses(LOOKUP_TIMEOUT).contains(&own_address)
+            {
+                console
+                    .info(format_args!("if other hosts cannot resolve {name}, use mpiexec -localhost {own_address}"));
+            }
         }
     }
 }
 
 /// Prints the option with which the launcher uses the same ssh client as peermon, if that is not the default one.
-pub(super) fn print_ssh_option(hosts: &[&HostView], login: &LoginSettings, format: HostfileFormat, console: &Console) {
-    let option = match format {
-        HostfileFormat::OpenMpi => "mpirun --mca plm_rsh_agent",
-        HostfileFormat::Mpich => "mpiexec -launcher-exec",
-        _ => return,
+pub(super) fn print_ssh_option(hosts: &[&HostView], login: &LoginSettings, launcher: MpiLauncher, console: &Console) {
+    let option = match launcher {
+        MpiLauncher::OpenMpi => "mpirun --mca plm_rsh_agent",
+        MpiLauncher::Mpich => "mpiexec -launcher-exec",
     };
     if login.program != "ssh"
         && hosts.iter().any(|host| !host.address.is_loopback())
