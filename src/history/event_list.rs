@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::archive::ALLOCATION_OVERHEAD_BYTES;
+use super::event::{Event, EventKind};
 
 /// Problems cannot evict this many state changes: four for each night of a month.
 const PROTECTED_STATE_CHANGES: usize = 120;
@@ -28,32 +29,6 @@ pub(super) struct EventList {
     texts: Vec<Box<str>>,
 }
 
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Event<'a> {
-    pub step: u64,
-    pub what: &'a str,
-    pub reason: &'a str,
-}
-
-impl<'a> Event<'a> {
-    pub fn is_departure(&self) -> bool {
-        matches!(self.what, "suspected" | "left" | "dead")
-    }
-
-    pub fn problem_name(&self) -> &'a str {
-        self.reason.split_once(": ").map_or(self.reason, |(name, _)| name)
-    }
-
-    /// The state of the host after the event. `None` for the event of a problem.
-    pub fn state(&self) -> Option<&'static str> {
-        match self.what {
-            "joined" if !self.reason.is_empty() => Some("drained"),
-            "joined" | "back" | "undrained" => Some("up"),
-            what => ["drained", "suspected", "left", "dead"].into_iter().find(|state| *state == what),
-        }
-    }
-}
-
 impl EventList {
     /// The events, oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = Event<'_>> {
@@ -64,13 +39,13 @@ impl EventList {
     pub fn since(&self, first_step: u64) -> impl DoubleEndedIterator<Item = Event<'_>> {
         let start = self.entries.partition_point(|(step, _)| u64::from(*step) < first_step);
         self.entries[start..].iter().map(|(step, index)| {
-            let (what, reason) = self.texts[usize::from(*index)].split_once(' ').unwrap_or_default();
-            Event { step: u64::from(*step), what, reason }
+            let (kind, reason) = self.texts[usize::from(*index)].split_once(' ').unwrap_or_default();
+            Event { step: u64::from(*step), kind: EventKind::parse(kind), reason }
         })
     }
 
-    pub fn insert(&mut self, step: u64, what: &str, reason: &str) {
-        let text: Box<str> = format!("{what} {reason}").into();
+    pub fn insert(&mut self, step: u64, kind: EventKind<'_>, reason: &str) {
+        let text: Box<str> = format!("{} {reason}", kind.as_str()).into();
         let index = self.texts.iter().position(|known| *known == text).unwrap_or(self.texts.len());
         if index == self.texts.len() {
             self.texts.reserve_exact(1);

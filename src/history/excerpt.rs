@@ -1,7 +1,7 @@
 //! A part of one daemon's own observations of a host. Backfill sends excerpts to peers, and the journal to the disk.
 
 use super::cell::{Cell, Reading, Readings};
-use super::event_list::Event;
+use super::event::{Event, EventKind};
 use super::log::HostLog;
 use super::metric::MISSING_SAMPLE;
 use super::presence::{Run, Status, Steps, length, overlap};
@@ -146,7 +146,7 @@ impl History {
         for event in events {
             out.array_header(3);
             out.uint(event.step - run.steps.start);
-            out.text(event.what);
+            out.text(event.kind.as_str());
             out.text(event.reason);
         }
         out.into_bytes()
@@ -243,7 +243,7 @@ impl History {
         let log = &self.logs[&id];
         let nearby = event.step.saturating_sub(EVENT_JITTER_STEPS)..event.step + EVENT_JITTER_STEPS + 1;
         let mut known = log.stored_events.since(nearby.start).take_while(|known| known.step < nearby.end);
-        if known.any(|known| (known.what, known.reason) == (event.what, event.reason)) {
+        if known.any(|known| (known.kind, known.reason) == (event.kind, event.reason)) {
             return false;
         }
 
@@ -332,7 +332,11 @@ fn read_segment<'a>(reader: &mut Reader<'a>) -> Result<Segment<'a>, CborError> {
     let mut events = Vec::new();
     for _ in 0..reader.array_header()? {
         reader.expect_array(3)?;
-        events.push(Event { step: steps.start + read_step(reader)?, what: reader.text()?, reason: reader.text()? });
+        events.push(Event {
+            step: steps.start + read_step(reader)?,
+            kind: EventKind::parse(reader.text()?),
+            reason: reader.text()?,
+        });
     }
     Ok(Segment { steps, slots, columns, events })
 }

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::event_list::{Event, EventList};
+use super::event::{Event, EventKind};
+use super::event_list::EventList;
 use super::presence::{Presence, Status};
 use super::{STARTUP_STEPS, STEPS_PER_CELL};
 use crate::model::{HostCapacity, HostName};
@@ -76,8 +77,8 @@ impl HostLog {
                 if last_change.is_some_and(|previous| repeats_state(previous, event)) {
                     continue;
                 }
-                let Some(what) = self.name_change(last_change, event) else { continue };
-                event.what = what;
+                let Some(kind) = self.name_change(last_change, event) else { continue };
+                event.kind = kind;
                 last_change = Some(event);
             }
             events.push(event);
@@ -89,15 +90,17 @@ impl HostLog {
 
     /// An observer names a change by the state that it saw last, which need not be the `previous` one. Returns `None`
     /// if the host had been up all along.
-    fn name_change<'a>(&self, previous: Option<Event<'_>>, event: Event<'a>) -> Option<&'a str> {
+    fn name_change<'a>(&self, previous: Option<Event<'_>>, event: Event<'a>) -> Option<EventKind<'a>> {
         let before = self.presence.at(event.step.saturating_sub(STARTUP_STEPS));
-        match (previous, event.what) {
-            (Some(_), "joined") if event.state() == Some("drained") => Some("drained"),
-            (Some(previous), "joined" | "back" | "undrained") if previous.is_departure() => Some("back"),
-            (Some(_), "joined" | "back") => Some("undrained"),
-            (None, "joined") if self.presence.start() + STARTUP_STEPS < event.step => None,
-            (None, "back") if before.status == Status::Up && before.source.is_some() => None,
-            _ => Some(event.what),
+        match (previous, event.kind) {
+            (Some(_), EventKind::Joined) if event.state() == Some("drained") => Some(EventKind::Drained),
+            (Some(previous), EventKind::Joined | EventKind::Back | EventKind::Undrained) if previous.is_departure() => {
+                Some(EventKind::Back)
+            }
+            (Some(_), EventKind::Joined | EventKind::Back) => Some(EventKind::Undrained),
+            (None, EventKind::Joined) if self.presence.start() + STARTUP_STEPS < event.step => None,
+            (None, EventKind::Back) if before.status == Status::Up && before.source.is_some() => None,
+            _ => Some(event.kind),
         }
     }
 
@@ -109,7 +112,7 @@ impl HostLog {
         let Some(end) = self.seen_by_peers_until(event.step) else { return false };
 
         let mut until_end = self.stored_events.since(event.step).take_while(|later| later.step <= end + 1);
-        end > event.step + STEPS_PER_CELL + STARTUP_STEPS || until_end.any(|later| later.what == "left")
+        end > event.step + STEPS_PER_CELL + STARTUP_STEPS || until_end.any(|later| later.kind == EventKind::Left)
     }
 
     /// The end of the time from `step` in which one peer or another saw the host up.
@@ -126,7 +129,7 @@ impl HostLog {
             return event;
         }
 
-        let is_own_account = event.what == "left" || matches!(event.reason, UNCLEAN_STOP | SUSPENDED);
+        let is_own_account = event.kind == EventKind::Left || matches!(event.reason, UNCLEAN_STOP | SUSPENDED);
         let end = match self.seen_by_peers_until(run.steps.end) {
             Some(end) if is_own_account => end,
             _ => run.steps.end,
@@ -143,7 +146,7 @@ impl HostLog {
         if is_own_account || run.source.is_none() {
             return event;
         }
-        Event { what: "unreachable", reason: "it kept running", ..event }
+        Event { kind: EventKind::Unreachable, reason: "it kept running", ..event }
     }
 
     /// The return after `change` and well before `next_step`, if it fell between the accounts of two observers.
@@ -154,25 +157,25 @@ impl HostLog {
         let later = self.presence.at(change.step).steps.end..next_step.saturating_sub(STARTUP_STEPS);
         let step = self.presence.ranges(later, Status::Up).next()?.start;
         let has_one_observer = [change.step, step].iter().all(|step| self.presence.at(*step).source.is_none());
-        (!has_one_observer).then_some(Event { step, what: "back", reason: "" })
+        (!has_one_observer).then_some(Event { step, kind: EventKind::Back, reason: "" })
     }
 
     /// An observer logs the problems that it finds when it starts to observe, although they are not new.
     fn repeats_problem(&self, previous: Event<'_>, event: Event<'_>) -> bool {
         let run_start = self.presence.at(event.step).steps.start;
-        match event.what {
-            what if what != previous.what => false,
-            "recovered" => true,
-            "unreachable" => previous.step >= run_start,
+        match event.kind {
+            kind if kind != previous.kind => false,
+            EventKind::Recovered => true,
+            EventKind::Unreachable => previous.step >= run_start,
             _ => event.step < run_start.max(previous.step) + STEPS_PER_CELL,
         }
     }
 }
 
 fn repeats_state(previous: Event<'_>, event: Event<'_>) -> bool {
-    match (previous.what, event.what) {
-        ("left" | "dead", "suspected" | "dead") => true,
-        ("drained", "drained") => previous.reason == event.reason,
+    match (previous.kind, event.kind) {
+        (EventKind::Left | EventKind::Dead, EventKind::Suspected | EventKind::Dead) => true,
+        (EventKind::Drained, EventKind::Drained) => previous.reason == event.reason,
         _ => previous.state() == event.state(),
     }
 }

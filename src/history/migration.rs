@@ -6,7 +6,8 @@ use serde::Deserialize;
 use serde_bytes::ByteBuf;
 
 use super::archive::Columns;
-use super::event_list::{Event, EventList};
+use super::event::{Event, EventKind};
+use super::event_list::EventList;
 use super::log::HostLog;
 use super::metric::MISSING_SAMPLE;
 use super::persistence::{FORMAT_VERSION, SavedHistory, SavedRing};
@@ -135,24 +136,24 @@ impl Format2 {
             let log = log_of(&mut logs, *id, &host.name)?;
             log.capacity = log.capacity.or(host.capacity);
             for event in host.events.iter() {
-                log.stored_events.insert(event.step + shift, event.what, event.reason);
+                log.stored_events.insert(event.step + shift, event.kind, event.reason);
             }
         }
 
         for event in &self.events {
             let host = self.hosts.iter().find(|host| host.ring.id == event.host);
-            let (what, reason) =
+            let (kind, reason) =
                 event.now.event(event.before.as_ref(), host.and_then(|host| host.ring.seat.as_deref()));
             log_of(&mut logs, event.host, &event.name)?.stored_events.insert(
                 u64::from(event.step) + shift,
-                what,
+                kind,
                 &reason,
             );
         }
         for event in &self.problem_events {
-            let what = event.severity.map_or("recovered", Severity::as_str);
+            let kind = event.severity.map_or(EventKind::Recovered, EventKind::Problem);
             let log = log_of(&mut logs, event.host, &event.name)?;
-            log.stored_events.insert(u64::from(event.step) + shift, what, &event.reason);
+            log.stored_events.insert(u64::from(event.step) + shift, kind, &event.reason);
         }
         Some(logs)
     }
@@ -214,7 +215,7 @@ fn log_of<'a>(logs: &'a mut Logs, id: [u8; 6], name: &str) -> Option<&'a mut Hos
 
 /// The archive counts a host's first cell in full. A host that seems to have been up before it joined would lose that event.
 fn start_presence_at_join(log: &mut HostLog) {
-    let Some(join) = log.stored_events.iter().find(|event| event.what == "joined") else { return };
+    let Some(join) = log.stored_events.iter().find(|event| event.kind == EventKind::Joined) else { return };
     if join.step < log.presence.start() + STEPS_PER_CELL {
         log.presence.set(0..join.step, Status::Unknown, None);
     }

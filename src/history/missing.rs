@@ -3,9 +3,11 @@
 //! Such a host is dead, unless it probably shut down while no peer was listening, as the last desktop does each night.
 //! The decision rests on the logs, so a further restart does not change it.
 
+use super::event::EventKind;
 use super::log::{HostLog, UNCLEAN_STOP};
 use super::presence::{Status, length};
 use super::{DAY_HOURS, History, RecordedHostState, STARTUP_STEPS, STEPS_PER_CELL, STEPS_PER_HOUR};
+use crate::facts::Severity;
 use crate::model::NodeId;
 
 /// The time that a reboot may take: ten minutes.
@@ -95,7 +97,7 @@ fn saw_failure(witness: &HostLog, end: u64) -> bool {
     // An isolated daemon suspects no peer, so its table shows them as alive for several more intervals.
     let earlier = witness.stored_events.since(end.saturating_sub(STEPS_PER_HOUR)).take_while(|event| event.step <= end);
     let last_isolation = earlier.filter(|event| event.problem_name() == "isolated").last();
-    if last_isolation.is_some_and(|event| event.what == "warning") {
+    if last_isolation.is_some_and(|event| event.kind == EventKind::Problem(Severity::Warning)) {
         return true;
     }
 

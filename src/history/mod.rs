@@ -10,6 +10,7 @@ mod archive;
 mod backfill;
 mod cell;
 mod contact;
+mod event;
 mod event_list;
 mod excerpt;
 mod file;
@@ -40,7 +41,7 @@ use backfill::Backfill;
 pub use backfill::LivePeer;
 pub use contact::Contact;
 use contact::ContactTracker;
-use event_list::Event;
+use event::{Event, EventKind};
 pub use file::{HistoryFile, OomKillCount};
 use log::HostLog;
 pub use metric::Metric;
@@ -122,16 +123,19 @@ impl RecordedHostState {
 
     /// The kind and the reason of the event that leads from `old` to this state. That of a host that went down has its
     /// seat label, which outlives the host's row in the table.
-    fn event(&self, old: Option<&Self>, seat: Option<&str>) -> (&'static str, String) {
-        let what = match (old, self) {
-            (None, _) => "joined",
-            (Some(Self::Drained(_)), Self::Up) => "undrained",
-            (Some(_), Self::Up) => "back",
-            (Some(_), state) => state.as_str(),
+    fn event(&self, old: Option<&Self>, seat: Option<&str>) -> (EventKind<'static>, String) {
+        let kind = match (old, self) {
+            (None, _) => EventKind::Joined,
+            (Some(Self::Drained(_)), Self::Up) => EventKind::Undrained,
+            (Some(_), Self::Up) => EventKind::Back,
+            (Some(_), Self::Drained(_)) => EventKind::Drained,
+            (Some(_), Self::Suspected) => EventKind::Suspected,
+            (Some(_), Self::Left) => EventKind::Left,
+            (Some(_), Self::Dead) => EventKind::Dead,
         };
         match seat {
-            Some(seat) if !self.is_alive() => (what, format!("seat={seat}")),
-            _ => (what, self.drain_reason().to_owned()),
+            Some(seat) if !self.is_alive() => (kind, format!("seat={seat}")),
+            _ => (kind, self.drain_reason().to_owned()),
         }
     }
 
@@ -263,7 +267,7 @@ impl History {
 
     fn store_event(&mut self, id: NodeId, event: Event<'_>) {
         if let Some(log) = self.logs.get_mut(&id) {
-            log.stored_events.insert(event.step, event.what, event.reason);
+            log.stored_events.insert(event.step, event.kind, event.reason);
         }
         self.limit_events(id);
     }

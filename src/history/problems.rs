@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::event::EventKind;
 use crate::facts::{Problem, Severity};
 
 /// Steps for which a problem must be absent to count as ended. A check reports nothing until its third run, so a quick
@@ -34,7 +35,7 @@ pub(super) fn update(
     step: u64,
     problems: impl Iterator<Item = Problem>,
     open_problems: &mut BTreeMap<String, OpenProblem>,
-) -> Vec<(&'static str, String)> {
+) -> Vec<(EventKind<'static>, String)> {
     let mut events = Vec::new();
     let mut is_list_incomplete = false;
     for problem in problems {
@@ -46,7 +47,7 @@ pub(super) fn update(
         }
         let previous = open_problems.insert(problem.name.clone(), current);
         if previous.is_none_or(|previous| previous.severity != problem.severity) {
-            events.push((problem.severity.as_str(), problem.to_string()));
+            events.push((EventKind::Problem(problem.severity), problem.to_string()));
         }
     }
 
@@ -57,7 +58,7 @@ pub(super) fn update(
 
         let has_ended = step >= problem.expiry_step;
         if has_ended {
-            events.push(("recovered", name.clone()));
+            events.push((EventKind::Recovered, name.clone()));
         }
         !has_ended
     });

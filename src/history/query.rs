@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use super::cell::{Cell, to_series};
-use super::event_list::Event;
+use super::event::{Event, EventKind};
 use super::log::HostLog;
 use super::presence::{Presence, Status, Steps};
 use super::ring::HostRingBuffers;
@@ -102,11 +102,16 @@ impl History {
 
     fn add_events(&self, reply: &mut HistoryReply, now: Timestamp, name: Option<&HostName>, period: HistoryPeriod) {
         for (_, log) in self.logs_named(name) {
-            for Event { step, what, reason } in log.events() {
+            for Event { step, kind, reason } in log.events() {
                 let ago_seconds = self.age_of_step(now, step);
                 if period.contains(ago_seconds) && step >= self.retention_start() {
                     let name = log.name.clone();
-                    reply.events.push(LabEvent { ago_seconds, name, what: what.to_owned(), reason: reason.to_owned() });
+                    reply.events.push(LabEvent {
+                        ago_seconds,
+                        name,
+                        what: kind.as_str().to_owned(),
+                        reason: reason.to_owned(),
+                    });
                 }
             }
         }
@@ -162,9 +167,9 @@ impl History {
         let log = timeline.logs[0].1;
         let state = match timeline.ring() {
             Some(ring) => self.latest_state(ring),
-            None => {
-                last_change(&log.events(), self.step).filter(Event::is_departure).map_or("unknown", |event| event.what)
-            }
+            None => last_change(&log.events(), self.step)
+                .filter(Event::is_departure)
+                .map_or("unknown", |event| event.kind.as_str()),
         };
         let ended_seconds = self.age_of_step(now, slot_around(last_step, STEPS_PER_HOUR).start);
         HostHistory {
@@ -234,11 +239,11 @@ fn last_change<'a>(events: &[Event<'a>], step: u64) -> Option<Event<'a>> {
 }
 
 /// Events may have been missed or evicted, so they count only if the presence agrees.
-fn state_at(log: &HostLog, presence: &Presence, ring: Option<&HostRingBuffers>, step: u64) -> &'static str {
+fn state_at<'a>(log: &'a HostLog, presence: &Presence, ring: Option<&HostRingBuffers>, step: u64) -> &'a str {
     let events = log.events();
     let logged = last_change(&events, step).and_then(|event| event.state());
     let was_drained_at_first = match events.iter().find(|event| event.state().is_some()) {
-        Some(first) => first.what == "undrained",
+        Some(first) => first.kind == EventKind::Undrained,
         None => ring.is_some_and(|ring| ring.state.as_str() == "drained"),
     };
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::event_list::Event;
+use super::event::{Event, EventKind};
 use super::file::{HistoryFile, OomKillCount, Record};
 use super::sampling::Stop;
 use super::{History, RestoreError, STARTUP_STEPS, STEPS_PER_CELL, STEPS_PER_HOUR};
@@ -199,7 +199,7 @@ impl Recorder {
         let mut events = past.logs.get(&local_id).map(|log| log.events()).unwrap_or_default();
         events.retain(|event| event.state().is_some() && event.step <= new_start + 1);
         if events.last().is_some_and(Event::is_departure) {
-            past.store_event(local_id, Event { step: new_start, what: "back", reason: "" });
+            past.store_event(local_id, Event { step: new_start, kind: EventKind::Back, reason: "" });
         }
 
         past.adopt_logged_states();

@@ -1,13 +1,13 @@
 //! Turns samples of the host table into readings, presence and events.
 
-use super::event_list::Event;
+use super::event::{Event, EventKind};
 use super::log::{HostLog, SUSPENDED, UNCLEAN_STOP};
 use super::metric;
 use super::presence::Status;
 use super::problems::{self, OpenProblem};
 use super::ring::HostRingBuffers;
 use super::{HOSTS_MAX, History, Metric, RecordedHostState, STARTUP_STEPS, STEPS_PER_CELL};
-use crate::facts::{Gpus, Problem, Severity};
+use crate::facts::{Gpus, Problem};
 use crate::model::{HostCapacity, HostView, NodeId, Timestamp};
 
 /// A busy machine may skip this many samples without having been absent.
@@ -98,14 +98,14 @@ impl History {
         let Some((start, stop)) = self.absence.take() else { return };
         log.presence.set(start..end, Status::Down, None);
 
-        let (what, reason) = match stop {
-            Stop::Unclean => ("dead", UNCLEAN_STOP),
+        let (kind, reason) = match stop {
+            Stop::Unclean => (EventKind::Dead, UNCLEAN_STOP),
             // A restart of the daemon is not worth an alert.
             Stop::Clean | Stop::Suspend if end < start + STARTUP_STEPS => return,
-            Stop::Clean => ("left", ""),
-            Stop::Suspend => ("dead", SUSPENDED),
+            Stop::Clean => (EventKind::Left, ""),
+            Stop::Suspend => (EventKind::Dead, SUSPENDED),
         };
-        self.log_event(id, Event { step: start.min(end), what, reason });
+        self.log_event(id, Event { step: start.min(end), kind, reason });
         if let Some(ring) = self.hosts.get_mut(&id) {
             ring.state = RecordedHostState::Dead;
         }
@@ -184,8 +184,8 @@ impl History {
         }
 
         let problems = Problem::list(host).into_iter().chain(self.contact.problem_of(host.id));
-        for (what, reason) in problems::update(step, problems, &mut ring.problems) {
-            self.log_event(host.id, Event { step, what, reason: &reason });
+        for (kind, reason) in problems::update(step, problems, &mut ring.problems) {
+            self.log_event(host.id, Event { step, kind, reason: &reason });
         }
     }
 
@@ -202,16 +202,16 @@ impl History {
 
         self.logs.insert(host.id, HostLog::new(host.name.clone()));
         if self.step >= self.startup_end_step {
-            self.log_event(host.id, Event { step: self.step, what: "joined", reason: state.drain_reason() });
+            self.log_event(host.id, Event { step: self.step, kind: EventKind::Joined, reason: state.drain_reason() });
         }
         true
     }
 
     pub(super) fn change_state(&mut self, id: NodeId, state: RecordedHostState) {
         let Some(ring) = self.hosts.get_mut(&id).filter(|ring| ring.state != state) else { return };
-        let (what, reason) = state.event(Some(&ring.state), ring.seat.as_deref());
+        let (kind, reason) = state.event(Some(&ring.state), ring.seat.as_deref());
         ring.state = state;
-        self.log_event(id, Event { step: self.step, what, reason: &reason });
+        self.log_event(id, Event { step: self.step, kind, reason: &reason });
     }
 
     /// Records the hosts without a sample as down. When and how they went down during an absence is for backfill to find out.
@@ -252,10 +252,9 @@ impl History {
         let is_live = ring.is_tracked && ring.state.is_alive();
         let mut open_problems = ring.problems.clone();
         for event in log.events() {
-            let severity = [Severity::Warning, Severity::Failing].into_iter().find(|kind| kind.as_str() == event.what);
-            if let Some(severity) = severity {
+            if let EventKind::Problem(severity) = event.kind {
                 open_problems.insert(event.problem_name().to_owned(), OpenProblem::after_outage(severity, self.step));
-            } else if event.what == "recovered" {
+            } else if event.kind == EventKind::Recovered {
                 open_problems.remove(event.problem_name());
             } else if !is_live && let Some(state) = RecordedHostState::after(event) {
                 ring.state = state;

@@ -2,7 +2,7 @@
 
 use super::{FIRST_ID, Fetch, PIECE_BYTES_MAX};
 use crate::history::cell::{Reading, Readings};
-use crate::history::event_list::Event;
+use crate::history::event::{Event, EventKind};
 use crate::history::excerpt::{Excerpt, Segment};
 use crate::history::metric::MISSING_SAMPLE;
 use crate::history::presence::{Status, Steps, length, overlap};
@@ -154,8 +154,8 @@ impl History {
         let id = self.stored_id(id, &name);
         let departure = match reader.uint::<u8>()? {
             0 => None,
-            1 => Some("left"),
-            _ => Some("dead"),
+            1 => Some(EventKind::Left),
+            _ => Some(EventKind::Dead),
         };
         let departure_step = self.step_at_age(now, reader.uint()?) + 1;
         let metric = *METRICS.get(reader.uint::<usize>()?).ok_or(CborError::OutOfRange)?;
@@ -171,8 +171,8 @@ impl History {
         }
 
         let mut segments = Vec::new();
-        if let Some(what) = departure {
-            let events = vec![Event { step: departure_step, what, reason: "" }];
+        if let Some(kind) = departure {
+            let events = vec![Event { step: departure_step, kind, reason: "" }];
             segments.push(Segment { steps: departure_step..self.step, slots: Vec::new(), columns: Vec::new(), events });
         }
         for (steps, cell) in cells {
