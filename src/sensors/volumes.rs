@@ -16,6 +16,8 @@ pub(crate) struct Volume<'a> {
     pub members: Vec<&'a LocalDisk>,
     /// The pool's name, if this is a whole pool with several datasets.
     pub pool: Option<&'a str>,
+    /// Whether these are datasets with less free space than their pool.
+    pub has_quota: bool,
     pub usage: DiskUsage,
 }
 
@@ -37,7 +39,8 @@ impl<'a> Volume<'a> {
 
             let index = shared.unwrap_or(volumes.len());
             if shared.is_none() {
-                volumes.push(Self { members: Vec::new(), pool: None, usage: disk.usage });
+                let has_quota = disk.pool.is_some() && !is_limited_by_pool(disk);
+                volumes.push(Self { members: Vec::new(), pool: None, has_quota, usage: disk.usage });
                 if is_limited_by_pool(disk) {
                     index_by_pool.insert(&disk.pool, index);
                 }

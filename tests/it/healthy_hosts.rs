@@ -134,6 +134,20 @@ fn pool_of_many_homes_warns() {
     assert!(Host::with_disks("file server", &homes).first_fault().unwrap().contains("pool tank is nearly full"));
 }
 
+#[test]
+fn full_homes_hide_no_full_disk() {
+    let homes = (0..10).map(|number| (&*format!("a/{number}").leak(), "zfs tank/home rw", 0, 100));
+    for (others, expected) in [
+        ([("a", "zfs tank rw", 900_000, 1), ("z", "ext4 /dev/sdb1 rw", 0, 100)], "_z:"),
+        ([("a", "zfs tank rw", 900_000, 1), ("z", "zfs backup rw", 0, 100)], "_z:"),
+        ([("a", "zfs tank rw", 9000, 97), ("z", "zfs tank/z rw", 9000, 1)], "disk.tank:"),
+    ] {
+        let disks: Vec<Disk> = homes.clone().chain(others).collect();
+        let fault = Host::with_disks("file server", &disks).first_fault().unwrap();
+        assert!(fault.contains(expected) && fault.contains("others:"), "{fault}");
+    }
+}
+
 fn gpu_hosts() -> Vec<Host> {
     let mig = "gpu H100 81920 39000 100 0 0\nheat 80 89 4\nmig H100_MIG_3g.40gb 40000 39000 100 1 0\n";
     let mut hosts = vec![Host::with_nvidia("H100 with MIG", mig)];
@@ -351,8 +365,10 @@ impl Host {
             warnings.update(now, &facts, &readings.symptoms(now), Some(95));
             add_warnings(warnings.current(), &mut facts, usize::MAX);
 
-            if let Some(problem) = Problem::list(&peer_view("node1", &facts)).first() {
-                return Some(format!("{}: {problem}", self.name));
+            let problems: Vec<String> =
+                Problem::list(&peer_view("node1", &facts)).iter().map(Problem::to_string).collect();
+            if !problems.is_empty() {
+                return Some(format!("{}: {}", self.name, problems.join("; ")));
             }
             // A container's load needs two samples.
             let load = facts.load.load1_hundredths.map(u64::from);

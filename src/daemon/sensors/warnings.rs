@@ -80,6 +80,8 @@ struct Trouble {
     last_seen_at: Timestamp,
     /// `None` until the trouble has lasted long enough. Its message omits the readings, because each change is broadcast.
     warning: Option<HealthCheckResult>,
+    /// Whether it concerns only a part of a ZFS pool.
+    is_quota: bool,
 }
 
 /// The warnings of this host.
@@ -143,6 +145,9 @@ impl Warnings {
 
             let Some((name, subject)) = describe_volume(&volume) else { continue };
             self.observe(&name, level, SHORTAGE_DELAY, &format!("{subject} is {state}"));
+            if let Some(trouble) = self.troubles.get_mut(&name) {
+                trouble.is_quota = volume.has_quota;
+            }
 
             // A dataset that reached its quota before its pool filled up has not recovered.
             for disk in volume.members {
@@ -172,7 +177,7 @@ impl Warnings {
             Level::Good => {}
             Level::Borderline => self.prolong(name),
             Level::Bad => {
-                let new = Trouble { began_at: now, last_seen_at: now, warning: None };
+                let new = Trouble { began_at: now, last_seen_at: now, warning: None, is_quota: false };
                 let trouble = self.troubles.entry(name.to_owned()).or_insert(new);
                 trouble.last_seen_at = now;
                 if now.since(trouble.began_at) >= delay {
@@ -188,12 +193,13 @@ impl Warnings {
         }
     }
 
-    /// The warnings to publish. Named disks come last, so that many full ones displace no other warning.
+    /// The warnings to publish. Named disks come after the others, and quotas last, so that many full ones displace nothing
+    /// more important.
     #[must_use]
     pub fn current(&self) -> Vec<HealthCheckResult> {
-        let mut warnings: Vec<_> = self.troubles.values().filter_map(|trouble| trouble.warning.clone()).collect();
-        warnings.sort_by_key(|warning| warning.reason.starts_with("disk."));
-        warnings
+        let mut troubles: Vec<_> = self.troubles.iter().collect();
+        troubles.sort_by_key(|(name, trouble)| (name.starts_with("disk."), trouble.is_quota));
+        troubles.into_iter().filter_map(|(_, trouble)| trouble.warning.clone()).collect()
     }
 }
 
@@ -360,7 +366,7 @@ mod tests {
             ("no mounted parent", zfs, [("/a", 0, 100), ("/b", 0, 100), ("/c", 0, 100)], "disk.tank"),
             ("parent's quota", zfs, [("/a", 900, 1), ("/s", 0, 100), ("/s/a", 0, 100)], "disk.s"),
             ("two quotas", zfs, [("/s", 900, 0), ("/s/a", 0, 100), ("/s/b", 0, 100)], "disk.s_a disk.s_b"),
-            ("quota and pool", zfs, [("/s", 9, 96), ("/s/a", 0, 100), ("/s/b", 9, 99)], "disk.s_a disk.tank"),
+            ("quota and pool", zfs, [("/s", 9, 96), ("/s/a", 0, 100), ("/s/b", 9, 99)], "disk.tank disk.s_a"),
             ("separate disks", None, [("/a", 0, 100), ("/b", 0, 100), ("/b/c", 1, 99)], "disk.a disk.b disk.b_c"),
             ("nested disks", None, [("/", 0, 100), ("/b", 0, 100), ("/b/c", 0, 100)], "disk.b disk.b_c"),
             ("root in the pool", zfs, [("/", 9, 90), ("/a", 9, 50), ("/b", 9, 50)], "disk.tank"),
@@ -390,7 +396,7 @@ mod tests {
     fn full_pool_ends_no_quota_warning() {
         let mut warnings = Warnings::default();
         for (free_gib, used_gib, expected) in
-            [(900, 0, "disk.s_a"), (0, 100, "disk.s_a disk.tank"), (900, 0, "disk.s_a")]
+            [(900, 0, "disk.s_a"), (0, 100, "disk.tank disk.s_a"), (900, 0, "disk.s_a")]
         {
             let symptoms = with_disks(Some("tank"), &[("/s", free_gib, used_gib), ("/s/a", 0, 100)]);
             assert_eq!(hold(&mut warnings, 600, &with_available_mib(9000), &symptoms), expected);
