@@ -60,6 +60,17 @@ require_rust() {
     has cc || fail 1 "a C compiler is needed to link (no cc in PATH)" "apt-get install gcc libc6-dev, or your distribution's equivalent"
 }
 
+# Without Rust, fails unless the existing build has the source's version. After `git pull`, it may be an older release.
+require_current_build() {
+    source_version=$(awk -F '"' '/^version = / { print $2; exit }' "$source_folder/Cargo.toml")
+    # The path is relative, because the builder may be unable to enter the parent directories.
+    built_version=$(as_builder target/release/peermon --version 2>/dev/null | awk '{ print $2; exit }')
+    [ "$built_version" != "$source_version" ] || return 0
+
+    say "ignoring $built, whose version is ${built_version:-unknown} instead of $source_version; PEERMON_BINARY overrides this check"
+    require_rust
+}
+
 # Sets $built (the executable), $work (a temporary directory) and $stage (the staging root).
 # shellcheck disable=SC2034
 build() {
@@ -71,6 +82,7 @@ build() {
             fail 1 "no executable to install (tried PEERMON_BINARY=$built)" "unset PEERMON_BINARY to build one"
         fi
     elif [ -x "$built" ] && ! { find_rust && is_recent_rust "$(rust_version)"; }; then
+        require_current_build
         say "Rust $OLDEST_RUST or newer not found; installing the existing build $built"
     else
         require_rust

@@ -119,6 +119,23 @@ fn existing_build_is_used_with_outdated_rust() {
 }
 
 #[test]
+fn build_of_other_version_is_not_installed() {
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
+    let line = install_command_with_stubs(&machine, &[]);
+    machine.stdout_of(&format!(
+        r"mkdir -p '{SOURCE}/target/release' && cd '{SOURCE}/target/release' &&
+        printf '#!/bin/sh\ncase $1 in --version) echo peermon 2.4.0;; *) exec /mnt/peermon %s;; esac\n' '$@' >peermon &&
+        chmod 755 peermon"
+    ));
+    let snapshot_before = machine.snapshot(INSTALL_DIRS);
+
+    let outcome = machine.shell(&line);
+    assert_eq!(outcome.code, Some(1), "{outcome:?}");
+    check_contains(&outcome.stderr, &["version is 2.4.0", "Rust 1.88 or newer is needed", "rustup"]);
+    assert_eq!(machine.snapshot(INSTALL_DIRS), snapshot_before);
+}
+
+#[test]
 fn insufficient_disk_space_is_reported() {
     let Some(machine) = Machine::new_for_admin("ada") else { return };
     let mount_small_tmpfs = "umount /usr/local 2>/dev/null; mount -t tmpfs -o size=1m tmpfs /usr/local";
