@@ -14,6 +14,7 @@ pub mod python;
 pub mod records;
 pub mod rows;
 pub mod scratch;
+pub mod shifted_clock;
 pub mod simulation;
 pub mod skip;
 pub mod troubled_lab;

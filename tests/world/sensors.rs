@@ -11,6 +11,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::support::daemon::Host;
+use crate::support::shifted_clock;
 use crate::support::trusted::trusted_tempdir;
 use crate::support::wait::{ensure, eventually_within};
 
@@ -91,6 +92,22 @@ fn daemon_reports_hung_gpu_driver_without_blocking() {
     eventually_within(Duration::from_secs(10), || {
         ensure(machine.process_count() == 0, format!("{} processes remain", machine.process_count()))
     });
+}
+
+#[test]
+fn suspend_is_no_gpu_failure() {
+    let mut host = Host::new().with_gpus(2);
+    host.write("proc/nvml", "gpu NVIDIA_A100 40960 30000 97 1 0\ngpu NVIDIA_A100 40960 0 0 0 0\n");
+    host.environment.push(("LD_PRELOAD", shifted_clock::build_in(&host.path(""))));
+    host.environment.push(("SUSPEND_MARKER", host.path("suspended")));
+    host.start("desk");
+    host.wait_for("query --all --json", r#""gpus_free":1"#);
+
+    // A request for a GPU wakes the reader's watchdog, and needs a new reading.
+    host.write("suspended", "");
+    let outcome = host.run("query --gpu 1 --wait 30s");
+    assert_eq!(outcome.stdout, "desk\n", "{outcome:?}");
+    assert!(!host.log().contains("does not respond"), "{}", host.log());
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crossbeam::channel::{self, Receiver, Sender};
 use nix::sys::signal::{Signal, kill};
@@ -181,11 +181,12 @@ impl GpuReaderSupervisor<'_> {
         let gpu_count = u8::try_from(gpu::nvidia_card_count(self.machine)).unwrap_or(u8::MAX);
         let timeout = ACTIVE_READING_INTERVAL + READING_TIMEOUT + EXTRA_TIMEOUT_PER_GPU * u32::from(gpu_count);
 
-        let mut last_reading_at = clock::now();
+        // Unlike the boot clock, `Instant` stops during a suspend, as the reader does.
+        let mut last_reading_at = Instant::now();
         let mut was_requested = false;
         let mut is_request_forwarded = false;
         loop {
-            let remaining = timeout.checked_sub(clock::now().since(last_reading_at));
+            let remaining = timeout.checked_sub(last_reading_at.elapsed());
             match remaining.and_then(|remaining| self.events.recv_timeout(remaining).ok()) {
                 Some(SupervisorEvent::ReadingRequested) => {
                     // If the write fails, the reader is exiting and `ReaderOutputClosed` follows.
@@ -202,7 +203,7 @@ impl GpuReaderSupervisor<'_> {
                         self.reporter.submit_gpu_processes(processes);
                     }
 
-                    last_reading_at = clock::now();
+                    last_reading_at = Instant::now();
                     // This reading may have begun before the request, so only the next one certainly answers it.
                     was_requested = is_request_forwarded;
                     is_request_forwarded = false;

@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::fixture::Cluster;
 use crate::command::Outcome;
 use crate::support::records::Records;
+use crate::support::shifted_clock;
 use crate::support::wait::{ensure, eventually};
 
 const HOUR: u64 = 3600;
@@ -53,12 +54,8 @@ impl User {
     }
 
     fn shift_clock(&self, mut command: Command, days: i32) -> Command {
-        let library = self.0.hosts[0].path("shifted_clock.so");
-        let source = self.0.hosts[0].path("shifted_clock.c");
-        fs::write(&source, include_str!("shifted_clock.c")).unwrap();
-        expect_exit(0, Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).arg("-ldl"));
-
-        command.env("LD_PRELOAD", library).env("CLOCK_SHIFT_DAYS", days.to_string());
+        let library = shifted_clock::build_in(&self.0.hosts[0].path(""));
+        command.env("LD_PRELOAD", library).env("CLOCK_SHIFT_SECONDS", (days * 24 * 3600).to_string());
         command
     }
 }
