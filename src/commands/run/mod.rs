@@ -178,7 +178,8 @@ pub(super) fn launch_detached() -> io::Result<()> {
             plan.context.set(retries::ATTEMPT_VAR, attempt.number.to_string());
         }
 
-        let requester = build_requester(&args, &plan, detached.remaining_wait(wait_limit(&args))).into_resumed();
+        let limit = wait_limit(&args);
+        let requester = build_requester(&args, &plan, detached.remaining_wait(limit)).into_resumed(limit);
         signals = install_signal_relay(&plan)?;
         let search = HostSearch::new(&plan, launcher, requester, detached.start_mode(), &*detached);
         if detached.submission.is_check {

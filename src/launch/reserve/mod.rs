@@ -114,6 +114,8 @@ pub(crate) struct ReservationRequester {
     waiter_id: u32,
     gpus: Option<GpuRequest>,
     wait_limit: WaitLimit,
+    /// The limit that the user gave. It exceeds `wait_limit` if the job has already waited in the queue.
+    submitted_wait_limit: WaitLimit,
     purpose: ReservationPurpose,
     /// The number of hosts that a job needs.
     host_count: usize,
@@ -178,6 +180,7 @@ impl ReservationRequester {
             job,
             gpus,
             wait_limit,
+            submitted_wait_limit: wait_limit,
             purpose,
             started,
             started_unix_micros: clock::unix_micros(),
@@ -202,8 +205,8 @@ impl ReservationRequester {
     }
 
     /// Continues a request that was accepted earlier, so that a daemon that is down or has just restarted only delays it.
-    pub fn into_resumed(self) -> Self {
-        Self { has_waited: true, is_feasibility_known: true, ..self }
+    pub fn into_resumed(self, submitted_wait_limit: WaitLimit) -> Self {
+        Self { submitted_wait_limit, has_waited: true, is_feasibility_known: true, ..self }
     }
 
     pub fn open_claims(&self) -> OpenClaims {
@@ -488,7 +491,7 @@ impl ReservationRequester {
             matches!(self.waiter.most_promising_host(), Some((BlockReason::Settling | BlockReason::Silent, _)))
                 && now.since(self.started) < PROGRESS_INTERVAL;
         let Some(delay) = self.waiter.end_round(now) else {
-            let WaitLimit::For(limit) = self.wait_limit else { return Err(failure) };
+            let WaitLimit::For(limit) = self.submitted_wait_limit else { return Err(failure) };
             return Err(Failure { message: format!("timed out after {limit:?}: {}", failure.message), ..failure });
         };
 
