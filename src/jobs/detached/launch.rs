@@ -268,7 +268,7 @@ impl DetachedLaunch {
 
         if let Some(log) = log {
             background::redirect_standard_streams(Some(&log), Some(&log)).map_err(record_start_error)?;
-            log::set(log);
+            log::set(log, &record.log);
             if let Some(warning) = ticket_warning {
                 log::write_notice(&warning);
             }

@@ -64,7 +64,7 @@ impl DetachedJob {
         }
 
         paths::check(spec, Some(&record.log))?;
-        log::set(paths::open_log(&record.log).map_err(JobEnd::SetupFailed)?);
+        log::set(paths::open_log(&record.log).map_err(JobEnd::SetupFailed)?, &record.log);
 
         let owner = HostProcess::this_process().map_err(to_setup_error)?;
         let _ = send_to_caller(&SupervisorMessage::Owner(owner.clone()));

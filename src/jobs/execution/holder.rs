@@ -3,6 +3,7 @@
 //! It also ends the job at its time limit, or on `USR1` or `TERM`. If it is killed, its [`Standby`] takes over.
 
 use std::env;
+use std::ffi::OsString;
 use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -20,10 +21,10 @@ use signal_hook::consts::{SIGTERM, SIGUSR1};
 use super::ending::{self, IDLE_TIMEOUT_SIGNAL, TIME_LIMIT_SIGNAL};
 use super::gpu_locks::{self, LockOutcome};
 use super::hold::DaemonAddress;
-use super::job_pipe;
 use super::processes::JobProcesses;
 use super::standby::Standby;
 use super::wrong_gpu::WrongGpuCheck;
+use super::{job_pipe, log};
 use crate::cli::render::units::format_duration;
 use crate::client::Client;
 use crate::config::Environment;
@@ -83,6 +84,8 @@ pub(super) struct ReservationHolderConfig {
     started_micros: i64,
     /// Whether an earlier holder was killed.
     is_replacement: bool,
+    /// The log of a detached job.
+    log: Option<OsString>,
 }
 
 impl ReservationHolderConfig {
@@ -135,6 +138,7 @@ pub(super) fn start_reservation_holder(
         idle_timeout: idle_timeout.unwrap_or(DEFAULT_IDLE_TIMEOUT),
         started_micros: clock::now().as_micros(),
         is_replacement: false,
+        log: log::path().map(OsString::from),
     };
 
     let (reader, writer) = io::pipe()?;
@@ -190,9 +194,11 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
     outcome.send(io::stdout())?;
     holder.keep_standby_running();
 
+    let mut has_ended_leftover_processes = false;
     while job.is_running_after_wait(RENEWAL_INTERVAL) {
         let signal = received_signal.swap(0, Ordering::Relaxed);
         if holder.report_if_time_limit_reached() {
+            has_ended_leftover_processes = !config.leader.is_running();
             holder.end_job(&job, TIME_LIMIT_SIGNAL);
         } else if signal == SIGTERM as usize && config.control.is_supervised {
             // The host may be shutting down, which the supervisor must not record as a cancellation.
@@ -216,6 +222,13 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
         holder.renew();
     }
     holder.release();
+
+    // This comes last, because the log's file server may hang.
+    if has_ended_leftover_processes && let Some(log) = &config.log {
+        let notice = "peermon: the time limit ended processes that the job had left in the background\n";
+        // The user may have removed the log since the job ended.
+        let _ = OpenOptions::new().append(true).open(log).and_then(|mut log| log.write_all(notice.as_bytes()));
+    }
 
     // The supervisor waits for the output to close, and need not wait for the standby to end.
     background::redirect_standard_streams(None, None)

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Seek, Write};
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::thread;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use crate::os::threads;
 /// An NFS client would otherwise keep output from other hosts, and a full disk from this one, for half a minute.
 const SYNC_INTERVAL: Duration = Duration::from_secs(2);
 
-static LOG: OnceLock<File> = OnceLock::new();
+static LOG: OnceLock<(File, PathBuf)> = OnceLock::new();
 
 /// The first error in writing the log.
 static FIRST_ERROR: OnceLock<String> = OnceLock::new();
@@ -30,8 +31,8 @@ fn unmarked_gap() -> MutexGuard<'static, Option<String>> {
 }
 
 /// Copies all later warnings and output to `log`, and keeps it synced.
-pub(crate) fn set(log: File) {
-    let _ = LOG.set(log);
+pub(crate) fn set(log: File, path: &Path) {
+    let _ = LOG.set((log, path.to_owned()));
     threads::spawn(|| {
         loop {
             thread::sleep(SYNC_INTERVAL);
@@ -42,7 +43,11 @@ pub(crate) fn set(log: File) {
 
 /// The log of a job that is or will be detached.
 pub(super) fn file() -> Option<&'static File> {
-    LOG.get()
+    LOG.get().map(|(file, _)| file)
+}
+
+pub(super) fn path() -> Option<&'static Path> {
+    LOG.get().map(|(_, path)| path.as_path())
 }
 
 pub(crate) fn write_notice(text: &str) {

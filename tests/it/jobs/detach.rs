@@ -3,6 +3,7 @@
 use std::fs;
 
 use super::fixture::Cluster;
+use crate::command::Outcome;
 use crate::support::wait::{ensure, eventually};
 
 /// Returns the job's id.
@@ -40,6 +41,27 @@ fn detached_job_log_contains_output_of_all_ranks() {
     let cluster = Cluster::start(&[0, 0]);
     submit(&cluster, "-n 2 --log log", "echo hello");
     wait_for_file(&cluster, "log", |log| log.contains("node1: hello\n") && log.contains("node2: hello\n"));
+}
+
+#[test]
+fn log_mentions_time_limit_of_background_work() {
+    let cluster = Cluster::start(&[0]);
+    let id = submit(&cluster, "--time 10s --log log", "nohup sleep 300 >/dev/null 2>&1 &");
+    submit(&cluster, "--time 10s --log quiet", "nohup sleep 1 >/dev/null 2>&1 &");
+    submit(&cluster, "--time 1s --log foreground", "sleep 300");
+
+    wait_for_file(&cluster, "log", |log| log.lines().count() == 1 && log.contains("time limit ended processes"));
+    assert_eq!(cluster.hosts[0].job_command(&format!("wait {id}")).output().unwrap().status.code(), Some(0));
+    wait_for_file(&cluster, "quiet", str::is_empty);
+    wait_for_file(&cluster, "foreground", |log| log.contains("time limit") && !log.contains("background"));
+}
+
+#[test]
+fn expired_wait_names_submitted_limit() {
+    let cluster = Cluster::start(&[0]);
+    let id = submit(&cluster, "--wait 5s --where load>5000", "true");
+    let outcome = Outcome::from(cluster.hosts[0].job_command(&format!("wait {id}")).output().unwrap());
+    assert!(outcome.stderr.contains("timed out after 5s"), "{outcome:?}");
 }
 
 #[test]
