@@ -18,6 +18,7 @@ mod events;
 mod file_server;
 mod first_use;
 
+mod gpu_doctor;
 mod guest;
 mod history;
 mod install;

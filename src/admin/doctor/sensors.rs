@@ -9,7 +9,7 @@ use super::input::{DoctorInput, has_systemd};
 use crate::cli::render::doctor::Finding;
 use crate::config::paths::DaemonScope;
 use crate::daemon::CHECKS_DIR;
-use crate::facts::{DriverFault, Gpus, has_program_helper};
+use crate::facts::{DriverFault, GpuVendor, Gpus, has_program_helper};
 use crate::os::process::{processes, tool};
 use crate::os::shell;
 use crate::sensors::programs::{self, FactProgram};
@@ -32,6 +32,10 @@ struct SensorState {
     may_helper_be_starting: bool,
     /// The GPUs that the daemon advertises.
     advertised_gpus: Option<Gpus>,
+    /// The number of cards that NVIDIA's driver lists.
+    nvidia_driver_card_count: usize,
+    /// NVIDIA's tools are installed, but a card has no driver.
+    lacks_nvidia_driver: bool,
     /// The cards that have failed.
     gpu_failure_message: Option<String>,
     /// Everything that keeps GPUs out of use.
@@ -75,6 +79,8 @@ pub(crate) fn check_sensors(input: &DoctorInput) -> Finding {
             && !may_helper_be_starting
             && local_host.is_some_and(|host| !has_program_helper(host)),
         has_gpus: gpu::has_discrete_gpu(&machine) && !is_custom_root,
+        nvidia_driver_card_count: if is_custom_root { 0 } else { gpu::nvidia_driver_card_count(&machine) },
+        lacks_nvidia_driver: gpu::lacks_nvidia_driver(&machine) && !is_custom_root,
         may_helper_be_starting,
         advertised_gpus: local_host.and_then(Gpus::from_host),
         gpu_failure_message: local_host.and_then(Gpus::failure_message),
@@ -180,15 +186,32 @@ fn evaluate_sensors(state: &SensorState) -> Finding {
     if lacks_gpu_report {
         return check.skip("the daemon has just started, and has not read the GPUs yet");
     }
-    if advertised_gpus.list.is_empty() {
-        return check.ok("no GPUs detected");
+    if advertised_gpus.list.is_empty() && state.lacks_nvidia_driver {
+        return check.warn(
+            "an NVIDIA card has no driver, although nvidia-smi is installed",
+            "if you want to use the card, install or rebuild NVIDIA's driver for this kernel, and reboot",
+        );
     }
-    let suspended_count = advertised_gpus.list.iter().filter(|gpu| gpu.asleep).count();
-    let suspended_note = if suspended_count > 0 { format!(", {suspended_count} suspended") } else { String::new() };
-    let free_gpu_count = advertised_gpus
-        .free_count()
-        .map_or("an unknown number".to_owned(), |free_gpu_count| free_gpu_count.to_string());
-    check.ok(format!("{free_gpu_count} of {} GPUs free{suspended_note}", advertised_gpus.list.len()))
+    check.ok(describe_gpus(&advertised_gpus, state.nvidia_driver_card_count))
+}
+
+fn describe_gpus(gpus: &Gpus, nvidia_driver_card_count: usize) -> String {
+    if gpus.list.is_empty() {
+        return "no GPUs detected".to_owned();
+    }
+
+    let free_count = gpus.free_count().map_or("an unknown number".to_owned(), |count| count.to_string());
+    let mut text = format!("{free_count} of {} GPUs free", gpus.list.len());
+    let suspended_count = gpus.list.iter().filter(|gpu| gpu.asleep).count();
+    if suspended_count > 0 {
+        text += &format!(", {suspended_count} suspended");
+    }
+
+    // This is no warning, because containers and Slurm jobs see only some of the cards.
+    if nvidia_driver_card_count > gpus.list.iter().filter(|gpu| gpu.vendor == GpuVendor::Nvidia).count() {
+        text += &format!("; the driver lists {nvidia_driver_card_count}");
+    }
+    text
 }
 
 #[cfg(test)]

@@ -15,9 +15,9 @@ mod nvml;
 mod processes;
 mod smi;
 
-use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::{env, fs};
 
 use super::machine::{LocalMachine, read};
 use crate::facts::{Gpu, Gpus};
@@ -43,6 +43,20 @@ pub fn has_any_gpu(machine: &LocalMachine) -> bool {
 #[must_use]
 pub fn nvidia_card_count(machine: &LocalMachine) -> usize {
     nvidia::devices_bound_to_driver(machine).len()
+}
+
+/// The number of cards that NVIDIA's driver lists, whether or not it can start them. Wakes no card.
+#[must_use]
+pub fn nvidia_driver_card_count(machine: &LocalMachine) -> usize {
+    directory_entries(&machine.proc.join("driver/nvidia/gpus")).count()
+}
+
+/// Whether an NVIDIA card has no driver although NVIDIA's tools are installed, as after a kernel upgrade.
+#[must_use]
+pub fn lacks_nvidia_driver(machine: &LocalMachine) -> bool {
+    let search_path = env::var_os("PATH").unwrap_or_default();
+    env::split_paths(&search_path).any(|dir| dir.join("nvidia-smi").is_file())
+        && nvidia::has_card_without_driver(machine)
 }
 
 /// Takes readings, and keeps NVIDIA's library initialised between them.

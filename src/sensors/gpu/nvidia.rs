@@ -110,8 +110,7 @@ impl NvidiaDriver {
 /// The cards that NVIDIA's driver controls, in bus order. A card bound to vfio-pci or nouveau is not among them.
 pub(super) fn devices_bound_to_driver(machine: &LocalMachine) -> Vec<PathBuf> {
     let is_bound_to_driver = |device: &PathBuf| {
-        read_number(&device.join("vendor")) == Some(PCI_VENDOR)
-            && read_number(&device.join("class")).is_some_and(|class| class >> 16 == PCI_CLASS_DISPLAY)
+        is_card(device)
             && read_value_for_key(&device.join("uevent"), "DRIVER=")
                 .map_or_else(|| gpu_information_file(machine, device).exists(), |driver| driver == "nvidia")
     };
@@ -119,6 +118,17 @@ pub(super) fn devices_bound_to_driver(machine: &LocalMachine) -> Vec<PathBuf> {
         directory_entries(&machine.sys.join("bus/pci/devices")).filter(is_bound_to_driver).collect();
     devices.sort_unstable();
     devices
+}
+
+/// Whether a card has no driver at all, not even vfio-pci or nouveau.
+pub(super) fn has_card_without_driver(machine: &LocalMachine) -> bool {
+    let lacks_driver = |device: &Path| read(&device.join("uevent")).is_some_and(|uevent| !uevent.contains("DRIVER="));
+    directory_entries(&machine.sys.join("bus/pci/devices")).any(|device| is_card(&device) && lacks_driver(&device))
+}
+
+fn is_card(device: &Path) -> bool {
+    read_number(&device.join("vendor")) == Some(PCI_VENDOR)
+        && read_number(&device.join("class")).is_some_and(|class| class >> 16 == PCI_CLASS_DISPLAY)
 }
 
 fn gpu_information_file(machine: &LocalMachine, device: &Path) -> PathBuf {
