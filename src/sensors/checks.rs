@@ -12,8 +12,10 @@ use nix::sys::statvfs::{Statvfs, statvfs};
 use procfs::process::MountInfo;
 
 use super::container::Container;
+use super::local_disks::LOCAL_TYPES;
 use super::machine::{LocalMachine, read};
 use super::pressure;
+use crate::os::fs::fuse;
 use crate::os::process::tool;
 
 /// The timeout for sshd, timedatectl and network file systems.
@@ -122,16 +124,17 @@ impl DirCheck {
     }
 
     /// Runs the check, unless the previous run is still blocked.
-    pub fn run(&mut self) -> CheckOutcome {
+    pub fn run(&mut self, machine: &LocalMachine) -> CheckOutcome {
         let (outcome, timeout) = match self.pending_outcome.take() {
             Some(outcome) => (outcome, Duration::ZERO),
             None => {
                 let (sender, outcome) = channel::bounded(1);
                 let path = self.path.clone();
+                let machine = machine.clone();
                 thread::Builder::new()
                     .spawn(move || {
                         // The check may have been dropped while this thread was blocked.
-                        let _ = sender.send(check_disk_space(&path));
+                        let _ = sender.send(check_dir(&path, &machine));
                     })
                     .map_err(|error| format!("cannot start a thread: {error}"))?;
                 (outcome, CHECK_TIMEOUT)
@@ -143,6 +146,42 @@ impl DirCheck {
             Err(format!("{} does not respond", self.path.display()))
         })
     }
+}
+
+fn check_dir(path: &Path, machine: &LocalMachine) -> CheckOutcome {
+    if mount_of(path, machine).is_some_and(|mount| is_read_only_after_error(&mount, machine)) {
+        return Ok(Some(format!("{} is read-only", path.display())));
+    }
+    check_disk_space(path)
+}
+
+/// The latest, innermost mount that holds `path`.
+fn mount_of(path: &Path, machine: &LocalMachine) -> Option<MountInfo> {
+    let path = path.canonicalize().ok()?;
+    let mountinfo = read(&machine.proc.join("self/mountinfo"))?;
+    let enclosing = mountinfo.lines().filter(|line| {
+        line.split(' ').nth(4).is_some_and(|mount_point| path.starts_with(fuse::unescape_path(mount_point.as_bytes())))
+    });
+    enclosing
+        .filter_map(|line| MountInfo::from_line(line).ok())
+        .max_by_key(|mount| mount.mount_point.components().count())
+}
+
+/// An error makes only the superblock read-only, whereas `mount -o ro` also sets the mount's own flag. `ProtectSystem` sets
+/// that flag everywhere, so there only ext4's count of errors tells the two apart.
+fn is_read_only_after_error(mount: &MountInfo, machine: &LocalMachine) -> bool {
+    if mount.super_options.contains_key("emergency_ro") {
+        return true;
+    }
+    if !mount.super_options.contains_key("ro") || !LOCAL_TYPES.contains(&mount.fs_type.as_str()) {
+        return false;
+    }
+    mount.mount_options.contains_key("rw") || ext4_error_count(mount, machine).is_some_and(|count| count > 0)
+}
+
+fn ext4_error_count(mount: &MountInfo, machine: &LocalMachine) -> Option<u64> {
+    let device = fs::read_link(machine.sys.join("dev/block").join(&mount.majmin)).ok()?;
+    read(&machine.sys.join("fs/ext4").join(device.file_name()?).join("errors_count"))?.trim().parse().ok()
 }
 
 /// The statistics of the file system that holds `path`.
@@ -182,8 +221,45 @@ fn check_thrashing(pressure: &str) -> CheckOutcome {
 mod tests {
     use std::io::Write;
     use std::net::TcpListener;
+    use std::os::unix::fs::symlink;
 
     use super::*;
+    use crate::sensors::SystemdSlice;
+
+    fn machine() -> LocalMachine {
+        LocalMachine::new(Path::new("/nonexistent"), SystemdSlice::Host)
+    }
+
+    #[test]
+    fn only_errors_make_directory_read_only() {
+        let root = tempfile::tempdir().unwrap();
+        let root = root.path().canonicalize().unwrap();
+        for dir in ["self", "raw data/sub", "sysfs/dev/block", "sysfs/fs/ext4/sdb1"] {
+            fs::create_dir_all(root.join(dir)).unwrap();
+        }
+        symlink("../../devices/sdb/sdb1", root.join("sysfs/dev/block/8:17")).unwrap();
+        symlink("raw data/sub", root.join("link")).unwrap();
+
+        for (situation, mount, error_count, expected) in [
+            ("healthy", "rw - ext4 /dev/sdb1 rw,errors=remount-ro", 0, false),
+            ("healthy, in a service", "ro - ext4 /dev/sdb1 rw", 0, false),
+            ("writable despite errors", "ro - ext4 /dev/sdb1 rw", 3, false),
+            ("mounted read-only", "ro - ext4 /dev/sdb1 ro", 0, false),
+            ("read-only export", "rw - nfs4 files:/data ro", 0, false),
+            ("image", "rw - squashfs /dev/loop0 ro", 0, false),
+            ("error", "rw - btrfs /dev/sdb1 ro", 0, true),
+            ("error, in a service", "ro - ext4 /dev/sdb1 ro", 1, true),
+            ("error, recent kernel", "ro - ext4 /dev/sdb1 rw,emergency_ro", 0, true),
+        ] {
+            let mounts =
+                format!("1 1 8:1 / / rw - ext4 /dev/sda1 ro\n2 1 8:17 / {}/raw\\040data {mount}\n", root.display());
+            fs::write(root.join("self/mountinfo"), mounts).unwrap();
+            fs::write(root.join("sysfs/fs/ext4/sdb1/errors_count"), format!("{error_count}\n")).unwrap();
+
+            let problem = check_dir(&root.join("link"), &LocalMachine::new(&root, SystemdSlice::Host)).unwrap();
+            assert_eq!(problem.is_some_and(|problem| problem.ends_with("is read-only")), expected, "{situation}");
+        }
+    }
 
     #[test]
     fn read_only_root_is_detected_from_superblock_options() {
@@ -216,18 +292,18 @@ mod tests {
     fn blocked_directory_check_spawns_no_second_thread() {
         let (answer, outcome) = channel::bounded(1);
         let mut check = DirCheck { path: "/proc".into(), pending_outcome: Some(outcome) };
-        assert_eq!(check.run(), Err("/proc does not respond".to_owned()));
+        assert_eq!(check.run(&machine()), Err("/proc does not respond".to_owned()));
         answer.send(Ok(Some("full".to_owned()))).unwrap();
-        assert_eq!(check.run(), Ok(Some("full".to_owned())));
-        assert_eq!(check.run(), Ok(None));
+        assert_eq!(check.run(&machine()), Ok(Some("full".to_owned())));
+        assert_eq!(check.run(&machine()), Ok(None));
     }
 
     #[test]
     fn missing_or_inaccessible_directory_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
-        assert!(DirCheck::new(dir.path().join("missing")).run().is_err());
+        assert!(DirCheck::new(dir.path().join("missing")).run(&machine()).is_err());
         fs::set_permissions(&dir, std::os::unix::fs::PermissionsExt::from_mode(0o000)).unwrap();
-        assert!(DirCheck::new(dir.path().to_owned()).run().is_err());
+        assert!(DirCheck::new(dir.path().to_owned()).run(&machine()).is_err());
     }
 
     #[test]

@@ -38,6 +38,7 @@ mod packages;
 mod portable;
 mod python_and_c_clients;
 mod python_install;
+mod read_only_disk;
 mod readme;
 mod readme_image;
 mod real_ssh;

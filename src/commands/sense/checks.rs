@@ -141,7 +141,7 @@ impl HealthCheckState {
                 (outcome.map(|message| message.map(|message| (level, message))), CHECK_INTERVAL)
             }
             CheckSource::Dir(_, path) => {
-                let outcome = self.dir_check.get_or_insert_with(|| DirCheck::new(path.clone())).run();
+                let outcome = self.dir_check.get_or_insert_with(|| DirCheck::new(path.clone())).run(machine);
                 (outcome.map(|message| message.map(|message| (HealthCheckLevel::Warning, message))), CHECK_INTERVAL)
             }
             CheckSource::Program(path) => run_program(path, &mut warning),
