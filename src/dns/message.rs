@@ -240,6 +240,8 @@ impl DnsRequest {
             Ok(()) => DnsReply::Response(response),
             Err(ValidationError::ServerBadKey) => DnsReply::Error(DnsError::BadKey { server, key: key() }),
             Err(ValidationError::ServerBadSig) => DnsReply::Error(DnsError::BadSignature { server, key: key() }),
+            // `domain` 0.12.3 hashes the server's time as eight bytes instead of the six of RFC 8945, so the BADTIME reply
+            // of BIND or Knot fails with an invalid signature instead.
             Err(ValidationError::ServerBadTime { client, server: server_time }) => {
                 let seconds = |time: Time48| time.into_octets().iter().fold(0, |sum, byte| sum << 8 | i64::from(*byte));
                 DnsReply::Error(DnsError::BadTime {

@@ -58,9 +58,11 @@ pub(super) fn dns_failure(error: &DnsError) -> Failure {
         DnsError::NoAnswer { .. } => {
             (Exit::Network, "check that the zone's primary server is running, or specify it with --server")
         }
-        DnsError::UnverifiableReply { .. } => {
-            (Exit::Network, "check that --server is the primary itself, not a proxy, and that it has the key")
-        }
+        DnsError::UnverifiableReply { .. } => (
+            Exit::Network,
+            "check that both clocks agree within 300 seconds, that --server is the primary itself, not a proxy, and \
+             that it has the key",
+        ),
         DnsError::Unsigned { code, .. } => match code.as_str() {
             "NOTAUTH" | "REFUSED" => (
                 Exit::Refused,

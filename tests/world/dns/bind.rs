@@ -14,6 +14,7 @@ use super::server::{Server, is_installed};
 use super::{SECRET, Updater, addresses, check_changed, check_quiet, key_block, lab_host, lab_hosts};
 use crate::command::{Outcome, check_failure};
 use crate::skip;
+use crate::support::shifted_clock;
 
 const NO_BIND: &str = "named is not installed";
 
@@ -64,6 +65,25 @@ fn publishes_with_every_authorization_method() {
     let local_key_args = format!("--local-key={}", server.path("session.key").display());
     super::check_update_cycle(&server, &updater, "local.test", &local_key_args);
     super::check_update_cycle(&server, &updater, "open.test", "");
+}
+
+#[test]
+fn wrong_clock_is_named_in_hint() {
+    let Some(server) = start_bind() else { return skip::because(NO_BIND) };
+    let updater = Updater::with_hosts(lab_hosts());
+    let key = updater.write_key("peermon-key", "hmac-sha256", SECRET);
+    let library = shifted_clock::build_in(updater.sandbox.home.path());
+    let run_with_shift = |seconds: i32| -> Outcome {
+        let mut command =
+            updater.sandbox.peermon(&format!("dns-update --zone key.test --timeout 3 --server {}", server.address()));
+        command.arg("--key-file").arg(&key).arg("--socket").arg(updater.daemon.socket());
+        command.env("LD_PRELOAD", &library).env("CLOCK_SHIFT_SECONDS", seconds.to_string()).output().unwrap().into()
+    };
+
+    for seconds in [400, -400] {
+        check_failure(&run_with_shift(seconds), 7, "invalid signature", "both clocks");
+    }
+    check_changed(&run_with_shift(200), "added");
 }
 
 #[test]
