@@ -151,6 +151,26 @@ fn cron_job_works_with_minimal_timeout() {
 }
 
 #[test]
+fn cron_job_has_existing_home() {
+    let cron = read_packaged("cron/peermon-dns");
+    let mut variables = cron.lines().take_while(|line| !line.starts_with('*'));
+    let home = variables.find_map(|line| line.strip_prefix("HOME=")).unwrap_or("/nonexistent");
+    assert!(Path::new(home).is_dir(), "cronie cannot enter {home}");
+}
+
+#[test]
+fn timer_continues_when_summer_time_ends() {
+    let timer = read_packaged("systemd/peermon-dns.timer");
+    let calendar = timer.lines().find_map(|line| line.strip_prefix("OnCalendar=")).unwrap();
+    let mut command = Command::new("systemd-analyze");
+    command.args(["calendar", "--base-time=2027-10-31 00:59:50 UTC", calendar]).env("TZ", "CET-1CEST,M3.5.0,M10.5.0/3");
+    let Ok(output) = command.output() else { return skip::because("systemd-analyze is not installed") };
+
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(text.contains("2027-10-31 01:00:00 UTC"), "{output:?}");
+}
+
+#[test]
 fn unit_reports_missing_settings() {
     // A failed condition is logged below the unit's log level, so the timer would seem to work.
     let unit = read_packaged("systemd/peermon-dns.service");

@@ -102,7 +102,7 @@ expect peermon-sense.service '-c 255 -c 3 -f /proc/driver/nvidia/capabilities/mi
 expect peermon-facts.service '"licences":12' peermon query --all --json
 expect peermon-home.service '^4096 2048 2048 2048 ' cat /run/peermon-home/usage
 expect peermon-dns.service '^10.9.8.7$' dig +short @127.0.0.1 peermon.cs.example.edu
-expect peermon-dns.timer 'OnCalendar=.* \*:\*:00/15 ; next_elapse=[A-Z]' systemctl show -p TimersCalendar peermon-dns.timer
+expect peermon-dns.timer 'OnCalendar=.* \*:\*:00/15 UTC ; next_elapse=[A-Z]' systemctl show -p TimersCalendar peermon-dns.timer
 expect user/peermon.service '^private$' as_ada peermon query
 # Only the most severe finding is reported, so a false "readonly" failure would hide this warning.
 expect peermon-facts.service '"check":"reboot' peermon query --all --json
