@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::remote::SCRIPT_FIRST_LINE;
 use crate::cli::render::excerpt;
 use crate::config::ssh_hosts::SshHost;
+use crate::launch::ssh::login_error::{TOO_MANY_KEYS_HINT, TOO_MANY_KEYS_MESSAGE};
 
 /// Longest quotation of remote output, so that the whole message fits [`crate::cli::render::UNTRUSTED_LINE_CHARS_MAX`].
 pub(crate) const EXCERPT_CHARS_MAX: usize = 160;
@@ -43,6 +44,7 @@ const SSH_ERROR_HINTS: &[(&str, &str)] = &[
         "Permission denied",
         "set up login without a password prompt: run ssh-copy-id <destination>, or load your key into ssh-agent",
     ),
+    (TOO_MANY_KEYS_MESSAGE, TOO_MANY_KEYS_HINT),
     ("Could not resolve hostname", "check the name with getent hosts <host>; define aliases in ~/.ssh/config"),
     ("Connection refused", "check that sshd is running; for another port, add --ssh-arg -p --ssh-arg PORT"),
     ("timed out", "check that the host is up (ping <host>) and that no firewall blocks ssh"),
@@ -129,6 +131,8 @@ impl HostError {
     pub fn message(&self) -> String {
         match self {
             Self::Spawn { program, error } => format!("cannot run {program} ({error})"),
+            // At `LogLevel=ERROR`, ssh does not report that its keep-alive messages went unanswered.
+            Self::Ssh(output) if output.trim().is_empty() => "the ssh connection was lost or timed out".to_owned(),
             Self::Ssh(output) => last_line(output),
             Self::Timeout(timeout) => format!("ssh timed out after {} s", timeout.as_secs()),
             Self::Shell(output) => format!("the remote shell did not run the setup script ({})", last_line(output)),
@@ -238,11 +242,18 @@ mod tests {
             ("ssh: connect to host node1 port 22: Connection refused", "check that sshd is running"),
             ("ssh: connect to host node1 port 22: Connection timed out", "check that the host is up"),
             ("ada@node1: Permission denied (publickey,password).", "ssh-copy-id ada@node1"),
+            ("Received disconnect from 10.0.0.1 port 22:2: Too many authentication failures", "IdentitiesOnly yes"),
             ("Cannot execute command-line and remote command.", "--ssh-arg -o --ssh-arg RemoteCommand=none"),
             ("kex_exchange_identification: read: Connection reset by peer", "ssh -o BatchMode=yes ada@node1 true"),
         ] {
             assert_error(&HostError::Ssh(format!("{line}\n")), line, hint);
         }
+    }
+
+    #[test]
+    fn silent_ssh_failure_is_a_lost_connection() {
+        let error = HostError::Ssh("\r\n".into());
+        assert_error(&error, "the ssh connection was lost or timed out", "ssh -o BatchMode=yes ada@node1 true");
     }
 
     #[test]

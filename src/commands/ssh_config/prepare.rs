@@ -20,7 +20,7 @@ use crate::jobs::detached;
 use crate::launch::local::{LocalHost, Work};
 use crate::launch::ssh::command::{LoginSettings, SshCommand};
 use crate::launch::ssh::effective::split_paths;
-use crate::launch::ssh::login_error::LoginError;
+use crate::launch::ssh::login_error::{LoginError, TOO_MANY_KEYS_HINT, TOO_MANY_KEYS_MESSAGE};
 use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::refusals;
 use crate::launch::ssh::route::Route;
@@ -162,6 +162,9 @@ fn check_login(login: &LoginSettings, host: &HostView, agent: SshAgentState) -> 
             ),
         },
         LoginError::ChangedHostKey => ("its host key has changed or is revoked".to_owned(), hint),
+        LoginError::Denied if messages.contains(TOO_MANY_KEYS_MESSAGE) => {
+            (TOO_MANY_KEYS_MESSAGE.to_owned(), TOO_MANY_KEYS_HINT.to_owned())
+        }
         LoginError::Denied if agent != SshAgentState::NotListening => (last_line, key_advice(&ssh, host)),
         LoginError::Other if messages == COMMAND_IGNORED => {
             let fix = "if ~/.bashrc starts another shell, do that only in interactive sessions, as in \

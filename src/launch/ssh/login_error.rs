@@ -5,6 +5,13 @@ use std::os::unix::net::UnixStream;
 
 use crate::os::kerberos;
 
+/// sshd's reason for disconnecting a client that has offered more keys than `MaxAuthTries` allows.
+pub(crate) const TOO_MANY_KEYS_MESSAGE: &str = "Too many authentication failures";
+
+/// The remedy for [`TOO_MANY_KEYS_MESSAGE`].
+pub(crate) const TOO_MANY_KEYS_HINT: &str =
+    "ssh offered too many keys; in ~/.ssh/config, set 'IdentitiesOnly yes' and name the right key with IdentityFile";
+
 /// Messages about the network or a busy sshd, which may well be gone at the next attempt.
 const NETWORK_ERROR_MESSAGES: [&str; 13] = [
     "Connection refused",
@@ -65,7 +72,7 @@ impl LoginError {
             Self::ChangedHostKey
         } else if contains("Host key verification failed") {
             Self::UnknownHostKey
-        } else if contains("Permission denied (") || contains("Too many authentication failures") {
+        } else if contains("Permission denied (") || contains(TOO_MANY_KEYS_MESSAGE) {
             Self::Denied
         } else if contains("administratively prohibited") || contains("not found") {
             // A jump host or a ProxyCommand that can never work.

@@ -55,6 +55,20 @@ fn agents_of_other_servers_are_forwarded() {
 }
 
 #[test]
+fn too_many_keys_are_reported() {
+    run(r#"
+start_lab 1
+eval "$(ssh-agent)"
+for number in 1 2 3 4 5 6; do ssh-keygen -q -t ed25519 -N '' -f "other$number" && ssh-add -q "other$number"; done
+exits 1 'Too many authentication failures' peermon ssh-config prepare
+grep -q 'IdentitiesOnly yes' "$LAB_DIR/stderr.log"
+omits ssh-copy-id cat "$LAB_DIR/stderr.log"
+printf '%s\n' 'IdentitiesOnly yes' 'IdentityFile ~/.ssh/id_ed25519' >>~/.ssh/config
+peermon ssh-config prepare
+"#);
+}
+
+#[test]
 fn dependence_on_a_forwarded_agent_is_reported() {
     run(r#"
 start_lab 1
