@@ -131,11 +131,24 @@ impl Invocation {
         // Never start a daemon implicitly under an unknown name.
         let unknown_program_name = (program.is_none() && is_option && !is_help_or_version).then(|| name.to_owned());
         let mut invocation = Self { program: program.unwrap_or(Program::Peermon), arguments, unknown_program_name };
+        invocation.expand_link_name();
         invocation.expand_help_command();
         if invocation.is_ssh_or_mpigen_command() {
             invocation.expand_legacy_ips_option();
         }
         invocation
+    }
+
+    /// `peermon smarterSSH` means `smarterSSH`, as with BusyBox.
+    fn expand_link_name(&mut self) {
+        let Some(first) = self.arguments.first() else { return };
+        let link = [Program::SmarterSsh, Program::AutoMpigen].into_iter().find(|link| first == link.name());
+        if self.program == Program::Peermon
+            && let Some(link) = link
+        {
+            self.arguments.remove(0);
+            self.program = link;
+        }
     }
 
     /// `peermon help ssh` means `peermon ssh --help`, and so does `peermon help smarterSSH`.
@@ -301,6 +314,15 @@ mod tests {
         assert_invocation("foo --version", Program::Peermon, "--version");
         assert_invocation("", Program::Peermon, "");
         assert_invocation("/etc/ansible/peermon-inventory --list", Program::Peermon, "inventory --list");
+    }
+
+    #[test]
+    fn link_name_is_a_command_only_after_peermon() {
+        assert_invocation("peermon smarterSSH -ips", Program::SmarterSsh, "-i -I");
+        assert_invocation("peermon autoMPIgen smarterSSH", Program::AutoMpigen, "smarterSSH");
+        assert_invocation("autoMPIgen smarterSSH", Program::AutoMpigen, "smarterSSH");
+        assert_invocation("peermon mpigen smarterSSH", Program::Peermon, "mpigen smarterSSH");
+        assert_invocation("peermon peermon -c", Program::Peermon, "peermon -c");
     }
 
     #[test]
