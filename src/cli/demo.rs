@@ -41,6 +41,9 @@ pub(crate) const HIDDEN_GPU_VARS: [(&str, &str); 4] = [
     ("ZE_AFFINITY_MASK", "99"),
 ];
 
+/// The remedy for a demo that cannot be used.
+pub(crate) const LEAVE_HINT: &str = "to use your real hosts and jobs, unset PEERMON_SOCKET";
+
 /// A command says only once that it uses a demo.
 static NOTICE_ONCE: Once = Once::new();
 
@@ -82,14 +85,19 @@ pub(crate) fn adapt_settings(settings: &mut LoadedSettings, daemon: &DaemonSelec
 /// Fails if `daemon` belongs to a demo that has ended or is another user's. The command would act on real jobs or hosts.
 pub(crate) fn reject_unusable_demo(daemon: &DaemonSelector) -> Result<(), Failure> {
     let DaemonSelector::At(DaemonLocation::Socket(socket)) = daemon else { return Ok(()) };
-    let directory_name = socket.ancestors().nth(2).and_then(Path::file_name).unwrap_or_default();
-    let has_ended = directory_name.to_string_lossy().starts_with(DIRECTORY_PREFIX) && !socket.exists();
+    let has_ended = has_demo_path(socket) && !socket.exists();
     if !(has_ended || is_demo(daemon)) || own_directory(daemon).is_some() {
         return Ok(());
     }
 
     let message = format!("{} belongs to a demo that has ended, or that another user started", socket.display());
-    Err(Failure::new(Exit::NoDaemon, message, "to use your real hosts and jobs, unset PEERMON_SOCKET"))
+    Err(Failure::new(Exit::NoDaemon, message, LEAVE_HINT))
+}
+
+/// Whether `socket` is in a directory with the name of a demo's, which need not exist any more.
+pub(crate) fn has_demo_path(socket: &Path) -> bool {
+    let directory_name = socket.ancestors().nth(2).and_then(Path::file_name).unwrap_or_default();
+    directory_name.to_string_lossy().starts_with(DIRECTORY_PREFIX)
 }
 
 /// Makes this process end with the demo, if `daemon` belongs to one. It would otherwise wait for the daemon to restart.

@@ -12,7 +12,8 @@ use super::daemon_commands::{self, has_user_unit};
 use super::demo;
 use super::exit::{Exit, Failure};
 use crate::client::{
-    Client, ClientError, DRAIN_NOT_SAVED_MESSAGE, DaemonSelector, Port, Refusal, SkipReason, fallback_port,
+    Client, ClientError, DRAIN_NOT_SAVED_MESSAGE, DaemonLocation, DaemonSelector, Port, Refusal, SkipReason,
+    fallback_port,
 };
 use crate::config::client::{DaemonPortOrSocket, read_settings_files};
 use crate::config::paths::{DaemonPaths, DaemonScope};
@@ -288,6 +289,9 @@ fn start_hint(daemon: &DaemonSelector) -> String {
             format!(
                 "check that the daemon is running and that {port} is its client port (daemon -l), or run 'peermon doctor'"
             )
+        }
+        DaemonSelector::At(DaemonLocation::Socket(socket)) if demo::has_demo_path(socket) => {
+            format!("the demo has ended, or another user started it; {}", demo::LEAVE_HINT)
         }
         DaemonSelector::At(_) => {
             "check that the daemon is running, or remove --socket or PEERMON_SOCKET to use the default daemon"

@@ -6,7 +6,7 @@ use std::process::Stdio;
 
 use crate::command::{Outcome, Sandbox, binary, check_failure, run_against};
 use crate::fake_daemon::{Behavior, FakeDaemon, table};
-use crate::rows::host;
+use crate::rows::{host, host_with_load};
 use crate::support::ports::free_port;
 
 /// Runs `peermon` without a daemon and checks that it fails as specified.
@@ -429,4 +429,23 @@ fn panic_prints_two_lines_and_exits_1() {
     let stderr = String::from_utf8(output.stderr).unwrap();
     let outcome = Outcome { stdout: String::new(), stderr, code: output.status.code() };
     check_failure(&outcome, 1, "peermon: internal error: the reason\\nof it (", "report this line");
+}
+
+#[test]
+fn ended_demo_is_named_in_hint() {
+    for command in ["query", "top", "mpigen -i", "dns-update --zone lab.test --dry-run", "ssh -i", "gpus", "status"] {
+        let run = |socket| -> Outcome {
+            Sandbox::new().peermon(command).env("PEERMON_SOCKET", socket).output().unwrap().into()
+        };
+        check_failure(&run("/nonexistent/peermon-demo-1/peermon/1.sock"), 3, "no daemon", "the demo has ended");
+        check_failure(&run("/nonexistent/run/peermon/1.sock"), 3, "no daemon", "check that the daemon is running");
+    }
+}
+
+#[test]
+fn link_names_work_as_commands() {
+    let daemon = FakeDaemon::with_hosts(vec![host_with_load("node1", 0.0, 4, 8)]);
+    assert_eq!(run_against(&daemon, "smarterSSH -i").stdout, "node1\n");
+    assert_eq!(run_against(&daemon, "autoMPIgen -i -I").stdout, run_against(&daemon, "mpigen -i -I").stdout);
+    check_rejected("smarterSSH --unknown", 125, "smarterSSH: ", "smarterSSH --help");
 }
