@@ -137,17 +137,14 @@ fn lone_collector_hint(table: &HostTable) -> String {
     } else {
         "add hosts with 'peermon invite'"
     };
-    let hint = format!(
-        "this host is a collector, which accepts no work, and has found no peers yet (try again if a worker has just \
-         started); restart its daemon without -c (and with host.collector off), or {peer_advice}"
-    );
+    let hint = format!("this collector has no peers yet; {peer_advice}, or restart its daemon without -c");
 
     if table.isolated && is_loopback_only_host(table) {
         return format!("{hint}; {LOOPBACK_ADVICE}");
     }
     match daemon_commands::start_worker(table.hosts[0].port) {
         Some(command) => format!("{hint}; to add a worker on this machine: {command}"),
-        None => hint,
+        None => format!("{hint} and with host.collector off"),
     }
 }
 

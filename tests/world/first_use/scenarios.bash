@@ -72,7 +72,7 @@ lone_collector() {
     [ "$(stat -c %U:%a "$config/gossip.key")" = "$user:600" ]
     [ ! -e /etc/peermon ]
 
-    local command advice='this host is a collector.*without -c.*peermon invite'
+    local command advice='this collector has no peers yet.*peermon invite.*without -c'
     exits 125 peermon run --wait 2 -- true
     stderr_has "^    $advice"
     exits 125 smarterSSH
@@ -174,7 +174,7 @@ start_name_server() {
 # Runs the command that a lone collector suggests.
 add_worker() {
     exits 125 smarterSSH -- hostname
-    stderr_has 'try again if a worker has just started.*; to add a worker'
+    stderr_has 'no peers yet; add hosts .*; to add a worker'
     exits 0 sh -c "$(sed -n 's/.*to add a worker on this machine: //p' "$LAB_DIR/stderr.log") $*"
     omits warning cat "$LAB_DIR/stderr.log"
 }
