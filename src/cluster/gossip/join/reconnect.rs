@@ -140,7 +140,7 @@ impl Reconnector {
                     resume_at = Some(self.rate_limit.next_token_time());
                     break;
                 }
-                None => cx.now.after(delay.max(RETRY_ASSIGNMENT_CHECK_INTERVAL)),
+                None => next_assignment_check(cx.now, delay),
             };
 
             if let Some(absent) = self.absent_hosts.get_mut(&address) {
@@ -162,6 +162,12 @@ impl Reconnector {
             out.push(Effect::SendHello(SocketAddr::new(source.ip(), port)));
         }
     }
+}
+
+/// The time of the next check, rounded down so that all absent hosts share one wake-up.
+fn next_assignment_check(now: Timestamp, retry_delay: Duration) -> Timestamp {
+    let latest = now.after(retry_delay.max(RETRY_ASSIGNMENT_CHECK_INTERVAL)).as_micros();
+    Timestamp::from_micros(latest - latest.rem_euclid(RETRY_ASSIGNMENT_CHECK_INTERVAL.as_micros() as i64))
 }
 
 /// Our position among the peers responsible for `absent`, if any. Only peers that were present when it disappeared can
@@ -217,6 +223,32 @@ mod tests {
         fixture.advance_millis(4_000_000);
         reconnect.tick(&fixture.context(), &mut Effects::new());
         assert_eq!(reconnect.deadline(), Some(fixture.now.after(Duration::from_secs(1))));
+    }
+
+    #[test]
+    fn hosts_of_other_peers_share_one_check() {
+        let mut fixture = Fixture::new(6);
+        let mut reconnect = Reconnector::new(fixture.now);
+        fixture.live_set.responsive_ids.remove(3);
+        for host in 0..50 {
+            reconnect.mark_absent(fixture.now, fixture.id(3), address(host));
+            reconnect.tick(&fixture.context(), &mut Effects::new());
+            fixture.advance_millis(37);
+        }
+
+        let mut hellos = Effects::new();
+        let start = fixture.now;
+        for _ in 0..10 {
+            fixture.now = fixture.now.max(reconnect.deadline().unwrap());
+            reconnect.tick(&fixture.context(), &mut hellos);
+        }
+        assert!(hellos.is_empty() && fixture.now.since(start) >= 9 * RETRY_ASSIGNMENT_CHECK_INTERVAL);
+
+        // The responsible peers disappear too.
+        fixture.live_set.responsive_ids.truncate(3);
+        fixture.now = fixture.now.after(RETRY_ASSIGNMENT_CHECK_INTERVAL);
+        reconnect.tick(&fixture.context(), &mut hellos);
+        assert_eq!(hellos.len(), HELLO_BURST_MAX as usize);
     }
 
     #[test]
