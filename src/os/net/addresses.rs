@@ -108,7 +108,8 @@ impl AdvertiseError {
 pub fn local_addresses() -> Vec<LocalAddress> {
     let links = links::list_links();
     let mut addresses = routes::interface_addresses();
-    addresses.sort_by_key(|(interface, address)| (address.is_ipv6(), if_nametoindex(&**interface).ok()));
+    // Each lookup of an index opens a socket.
+    addresses.sort_by_cached_key(|(interface, address)| (address.is_ipv6(), if_nametoindex(&**interface).ok()));
     let to_local_address = |(interface, address): (String, IpAddr)| {
         let link_state = links::link_state(&interface, &links);
         LocalAddress { interface, address, link_state }

@@ -8,6 +8,8 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use peermon::os::net::addresses::local_addresses;
+
 use super::harness::{AddressFamily, Host, Lab};
 use super::{in_lab, in_lab_with_nft};
 use crate::support::wait::{ensure, eventually};
@@ -39,6 +41,29 @@ fn advertised_address(host: &Host) -> Result<IpAddr, String> {
         Some(reason) => Err(reason),
         None => Ok(status.address),
     }
+}
+
+#[test]
+fn addresses_follow_interface_order() {
+    in_lab(|| {
+        let lab = Lab::seeded(1, 1);
+        let mut commands = String::new();
+        for number in 1..=100 {
+            writeln!(commands, "link add lan{number} up type veth peer name far{number}\nlink set far{number} up")
+                .unwrap();
+        }
+        for number in (1..=100).rev() {
+            writeln!(commands, "address add 10.{}.0.1/24 dev lan{number}", 200 - number).unwrap();
+        }
+        lab[0].network.ip(&commands);
+
+        let addresses = lab[0].network.within(local_addresses);
+        assert!(addresses.is_sorted_by_key(|local| local.address.is_ipv6()), "{addresses:?}");
+        let ipv4_addresses = addresses.into_iter().filter(|local| local.address.is_ipv4());
+        let interfaces: Vec<String> =
+            ipv4_addresses.map(|local| local.interface).filter(|name| name.starts_with("lan")).collect();
+        assert_eq!(interfaces, Vec::from_iter((1..=100).map(|number| format!("lan{number}"))));
+    });
 }
 
 #[test]
