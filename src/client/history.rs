@@ -29,8 +29,20 @@ impl Client {
         }
     }
 
-    /// The gaps in `period`. `None` if the daemon is too old to know them.
+    /// The gaps in `period`. `None` if the daemon is older than 2.6.0, which then closes the connection.
     pub(crate) fn unobserved_periods(
+        &mut self,
+        period: HistoryPeriod,
+    ) -> Result<Option<Vec<UnobservedPeriod>>, ClientError> {
+        let error = match self.exchange(&Request::HistoryGaps(period))? {
+            Reply::HistoryGaps(gaps) => return Ok(Some(gaps)),
+            other => self.unexpected_reply(other),
+        };
+        if error.is_unsupported_request() { Ok(None) } else { Err(error) }
+    }
+
+    /// The same from a summary of the whole lab. `None` if the daemon is too old to know the gaps.
+    pub(crate) fn unobserved_periods_from_summary(
         &mut self,
         period: HistoryPeriod,
     ) -> Result<Option<Vec<UnobservedPeriod>>, ClientError> {

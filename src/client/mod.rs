@@ -312,6 +312,7 @@ impl Client {
             | Reply::GpuIds(_)
             | Reply::MachineIdentity(_)
             | Reply::HistorySummary(_)
+            | Reply::HistoryGaps(_)
             | Reply::History(_) => ClientError::OtherReply(self.daemon.clone()),
         }
     }

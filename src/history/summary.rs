@@ -40,23 +40,14 @@ impl History {
     /// Summarises `period`. Where it starts or ends within a cell or an hour, that part has the readings of the whole.
     #[must_use]
     pub fn summarise(&self, now: Timestamp, period: HistoryPeriod) -> HistorySummary {
-        let end = self.step_at_age(now, period.until_seconds) + 1;
-        let end_age = period.until_seconds.max(self.age_of_step(now, self.step));
-        let period_steps = period.since_seconds.saturating_sub(end_age).div_ceil(STEP_DURATION.as_secs()).max(1);
-        let steps = end.saturating_sub(period_steps).max(self.first_step()).max(self.retention_start())..end;
+        let (steps, period_steps) = self.steps_of_period(now, period);
         let slots: Vec<Steps> = self.slots(steps.clone()).collect();
 
         let mut hosts = Vec::new();
-        let mut unobserved = Vec::new();
         let mut lab_slots = vec![LabSlot::default(); slots.len()];
         let mut lab_capacities = Vec::new();
         let mut lab_period_steps = 0.0;
         for (name, timeline) in self.timelines() {
-            unobserved.extend(self.gaps(&timeline.presence, &steps).map(|gap| UnobservedPeriod {
-                name: name.clone(),
-                from_seconds: self.age_of_step(now, gap.start),
-                until_seconds: self.age_of_step(now, gap.end),
-            }));
             let cells: Vec<Cell> = slots.iter().map(|slot| infer_availability(timeline.read(slot))).collect();
             let is_listed = timeline.ring().is_some();
             if !cells.iter().any(|cell| cell.up > 0 || is_listed && cell.down > 0) {
@@ -75,8 +66,6 @@ impl History {
             let total = cells.into_iter().fold(Cell::default(), Cell::merge);
             hosts.push(HostUsage { name: name.clone(), usage: usage(&total, capacity, period_steps as f64) });
         }
-        unobserved.sort_by_key(|gap| std::cmp::Reverse(gap.from_seconds));
-        unobserved.truncate(REPLY_ITEMS_MAX);
 
         let is_within_day = period.is_within_day();
         HistorySummary {
@@ -87,9 +76,36 @@ impl History {
             total: lab_usage(&lab_slots, &lab_capacities, lab_period_steps),
             lab: self.lab_span(now, if is_within_day { STEPS_PER_CELL } else { STEPS_PER_HOUR }, &slots, &lab_slots),
             hosts,
-            unobserved: Some(unobserved),
+            unobserved: Some(self.unobserved_periods(now, period)),
             heard_from: self.sources(now, None, steps),
         }
+    }
+
+    /// The gaps in the records of all hosts, oldest first. This needs no readings, and so costs far less than a summary.
+    #[must_use]
+    pub fn unobserved_periods(&self, now: Timestamp, period: HistoryPeriod) -> Vec<UnobservedPeriod> {
+        let (steps, _) = self.steps_of_period(now, period);
+        let mut unobserved = Vec::new();
+        for (name, timeline) in self.timelines() {
+            unobserved.extend(self.gaps(&timeline.presence, &steps).map(|gap| UnobservedPeriod {
+                name: name.clone(),
+                from_seconds: self.age_of_step(now, gap.start),
+                until_seconds: self.age_of_step(now, gap.end),
+            }));
+        }
+
+        unobserved.sort_by_key(|gap| std::cmp::Reverse(gap.from_seconds));
+        unobserved.truncate(REPLY_ITEMS_MAX);
+        unobserved
+    }
+
+    /// The retained steps of `period`, and the number of all its steps.
+    fn steps_of_period(&self, now: Timestamp, period: HistoryPeriod) -> (Steps, u64) {
+        let end = self.step_at_age(now, period.until_seconds) + 1;
+        let end_age = period.until_seconds.max(self.age_of_step(now, self.step));
+        let step_count = period.since_seconds.saturating_sub(end_age).div_ceil(STEP_DURATION.as_secs()).max(1);
+        let start = end.saturating_sub(step_count).max(self.first_step()).max(self.retention_start());
+        (start..end, step_count)
     }
 
     /// The parts of `steps` in which a host's events may be missing. Before it joined an observed lab, it had none.

@@ -7,6 +7,7 @@ use crate::facts::{AUTHOR_LEN_MAX, REASON_CHARS_MAX};
 use crate::model::{
     BlockedOperation, Checkup, Claim, ClaimAnswer, DaemonStatus, HistoryPeriod, HistoryQuery, HistoryReply,
     HistorySummary, HostName, HostView, NodeId, OptionalFacts, PLACEMENT_CANDIDATES_MAX, PlacementCandidate,
+    UnobservedPeriod,
 };
 
 use serde::{Deserialize, Serialize};
@@ -58,6 +59,8 @@ pub enum Request {
     HistoryPeriod(Option<HostName>, HistoryPeriod),
     /// The use of all hosts over a period.
     HistorySummary(HistoryPeriod),
+    /// Only the gaps of that summary.
+    HistoryGaps(HistoryPeriod),
     /// Takes over, renews or restores a reservation on this host.
     Hold(HoldReservationRequest),
     /// Ends the reservation with this request number.
@@ -141,6 +144,8 @@ pub enum Reply {
     History(Box<HistoryReply>),
     /// To [`Request::HistorySummary`].
     HistorySummary(Box<HistorySummary>),
+    /// To [`Request::HistoryGaps`].
+    HistoryGaps(Vec<UnobservedPeriod>),
     /// To [`Request::Hold`].
     Held(HoldReservationAnswer),
     /// To [`Request::GpuProcesses`].
@@ -206,6 +211,7 @@ mod request {
     pub const HOST_PERIOD_CODE: u64 = 38;
     pub const EVENTS_PERIOD_CODE: u64 = 39;
     pub const HISTORY_SUMMARY_CODE: u64 = 40;
+    pub const HISTORY_GAPS_CODE: u64 = 43;
     pub const HOLD_RESERVATION_CODE: u64 = 16;
     pub const RELEASE_RESERVATION_CODE: u64 = 17;
     pub const SUBSCRIBE_GPU_SAMPLE_REQUESTS_CODE: u64 = 18;
@@ -232,6 +238,7 @@ mod reply {
     pub const RESERVATION_ANSWER_CODE: u64 = 6;
     pub const HISTORY_CODE: u64 = 7;
     pub const HISTORY_SUMMARY_CODE: u64 = 40;
+    pub const HISTORY_GAPS_CODE: u64 = 43;
     pub const HOLD_RESERVATION_ANSWER_CODE: u64 = 16;
     pub const GPU_PROCESSES_CODE: u64 = 17;
     // `queue` defines 22 to 27.
@@ -307,6 +314,7 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
         }),
         Request::HistoryPeriod(None, period) => frame(2, request::EVENTS_PERIOD_CODE, |out| write_period(out, *period)),
         Request::HistorySummary(period) => frame(2, request::HISTORY_SUMMARY_CODE, |out| write_period(out, *period)),
+        Request::HistoryGaps(period) => frame(2, request::HISTORY_GAPS_CODE, |out| write_period(out, *period)),
         Request::Drain(Some(order)) => {
             // The second field must be ASCII. Any other reason is repeated in a fourth, which older daemons skip.
             let reason: String = order.reason.chars().take(REASON_CHARS_MAX).collect();
@@ -375,6 +383,7 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
         }
         request::EVENTS_PERIOD_CODE => fields.read(2, |reader| Ok(Request::HistoryPeriod(None, read_period(reader)?))),
         request::HISTORY_SUMMARY_CODE => fields.read(2, read_period).map(Request::HistorySummary),
+        request::HISTORY_GAPS_CODE => fields.read(2, read_period).map(Request::HistoryGaps),
         request::DRAIN_CODE => fields.read(3, |reader| Ok(Request::Drain(Some(read_drain(reader)?)))),
         request::PLACE_ON_BEST_HOST_CODE => fields.read(1, read_candidates).map(Request::PlaceOnBest),
         request::RECORD_PLACEMENTS_CODE => fields.read(1, |reader| Ok(Request::Place(read_placements(reader)?))),
@@ -415,6 +424,7 @@ pub fn encode_reply(reply: &Reply) -> Vec<u8> {
         Reply::Claimed(answer) => frame(2, reply::RESERVATION_ANSWER_CODE, |out| claim::write_answer(out, *answer)),
         Reply::History(history) => frame(1, reply::HISTORY_CODE, |out| out.serde_value(history)),
         Reply::HistorySummary(summary) => frame(1, reply::HISTORY_SUMMARY_CODE, |out| out.serde_value(summary)),
+        Reply::HistoryGaps(gaps) => frame(1, reply::HISTORY_GAPS_CODE, |out| out.serde_value(gaps)),
         Reply::Checkup(checkup) => frame(1, reply::DIAGNOSTICS_CODE, |out| out.serde_value(checkup)),
     }
 }
@@ -465,6 +475,7 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
         reply::ACK_CODE => fields.read(0, |_| Ok(Reply::Ack)),
         reply::RESERVATION_ANSWER_CODE => fields.read(2, |reader| Ok(Reply::Claimed(claim::read_answer(reader)?))),
         reply::HISTORY_SUMMARY_CODE => fields.read(1, |reader| Ok(Reply::HistorySummary(reader.serde_value()?))),
+        reply::HISTORY_GAPS_CODE => fields.read(1, |reader| Ok(Reply::HistoryGaps(reader.serde_value()?))),
         reply::HISTORY_CODE => fields.read(1, |reader| Ok(Reply::History(reader.serde_value()?))),
         reply::DIAGNOSTICS_CODE => fields.read(1, |reader| Ok(Reply::Checkup(reader.serde_value()?))),
         reply::JOBS_CODE => fields.read(1, |reader| Ok(Reply::Jobs(reader.serde_value()?))),

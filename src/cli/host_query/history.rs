@@ -22,6 +22,9 @@ impl HostQuery {
         period: HistoryPeriod,
     ) -> Result<Option<Vec<UnobservedPeriod>>, Failure> {
         let (_, mut gaps, _) = self.settings.request(&self.daemon, |client| client.unobserved_periods(period))?;
+        if gaps.is_none() {
+            gaps = self.settings.request(&self.daemon, |client| client.unobserved_periods_from_summary(period))?.1;
+        }
         if let (Some(gaps), Some(name)) = (&mut gaps, name) {
             gaps.retain(|gap| gap.name == *name);
         }

@@ -190,6 +190,9 @@ impl RequestHandler {
             Request::HistorySummary(period) => {
                 self.read_history(|history| Reply::HistorySummary(history.summarise(now, period).into()))
             }
+            Request::HistoryGaps(period) => {
+                self.read_history(|history| Reply::HistoryGaps(history.unobserved_periods(now, period)))
+            }
             Request::Checkup => match self.diagnostics() {
                 Ok(diagnostics) => Reply::Checkup(Box::new(diagnostics)),
                 Err(error) => Reply::Refused(error.to_string()),

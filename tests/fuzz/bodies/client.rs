@@ -52,7 +52,10 @@ pub fn reply(bytes: &[u8]) -> bool {
         return true;
     }
     // Replies that serde decodes have more than one encoding.
-    if !matches!(reply, Reply::Status(_) | Reply::Checkup(_) | Reply::History(_) | Reply::Jobs(_)) {
+    if !matches!(
+        reply,
+        Reply::Status(_) | Reply::Checkup(_) | Reply::History(_) | Reply::HistoryGaps(_) | Reply::Jobs(_)
+    ) {
         check_canonical(bytes);
         // A first-release table (an array of 7) gains one field, and two in each row, when it is re-encoded.
         let growth = match &reply {
@@ -73,6 +76,7 @@ pub fn reply(bytes: &[u8]) -> bool {
         | Reply::Ack
         | Reply::Claimed(_)
         | Reply::HistorySummary(_)
+        | Reply::HistoryGaps(_)
         | Reply::Held(_)
         | Reply::GpuProcesses(_)
         | Reply::GpuIds(_)
