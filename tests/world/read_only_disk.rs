@@ -32,7 +32,7 @@ done
 
 #[test]
 fn error_warns_without_draining() {
-    if skip::unless_root("mounts file systems") || skip::unless_installed(&["mkfs.ext4", "ip"]) {
+    if skip::unless_root("mounts file systems") || skip::unless_installed(&["/sbin/mkfs.ext4"]) {
         return;
     }
 

@@ -103,10 +103,12 @@ fn suspend_is_no_gpu_failure() {
     host.start("desk");
     host.wait_for("query --all --json", r#""gpus_free":1"#);
 
-    // A request for a GPU wakes the reader's watchdog, and needs a new reading.
-    host.write("suspended", "");
-    let outcome = host.run("query --gpu 1 --wait 30s");
-    assert_eq!(outcome.stdout, "desk\n", "{outcome:?}");
+    // A request for a GPU wakes the reader's watchdog, unless a reading happens to come first.
+    for hours in 1..=3 {
+        host.write("suspended", "z".repeat(hours));
+        let outcome = host.run("query --gpu 1 --wait 30s");
+        assert_eq!(outcome.stdout, "desk\n", "{outcome:?}");
+    }
     assert!(!host.log().contains("does not respond"), "{}", host.log());
 }
 
