@@ -1,5 +1,5 @@
 //! Checks the documentation. On the administrator's pages, ```` ```sh ```` blocks run in order on a fresh machine
-//! without peermon. ```` ```sh not run ```` blocks need several machines or a published release.
+//! without peermon. ```` ```bash ```` blocks need several machines or a published release.
 
 use std::fs;
 use std::path::Path;
@@ -40,7 +40,7 @@ fn check_page_with_setup(name: &str, setup_script: &str) {
             }
             // `readme` checks these pages' transcripts in the demo.
             "console" if matches!(name, "admin.md" | "troubleshooting.md") => {}
-            "sh not run" | "yaml" | "toml" | "text" => {}
+            "bash" | "yaml" | "toml" | "text" => {}
             other => panic!("unknown kind of code block: '{other}'"),
         }
     }

@@ -1,8 +1,8 @@
 //! The examples and links of the README and the user pages.
 //!
 //! `sh` blocks run against a demo network. In a `console` block, each line after `$ ` runs on a terminal, and its
-//! output must have the shape shown. Blocks marked `not run` need several hosts, so only their programs and options
-//! are checked.
+//! output must have the shape shown. `bash` blocks need several hosts, so only their programs and options are
+//! checked here.
 
 use std::ffi::OsString;
 use std::fs;
@@ -118,7 +118,7 @@ impl ExampleRunner {
                 "toml" => {
                     self.run(&format!("cat >>~/.config/peermon/peermon.toml <<'END'\n{text}\nEND"));
                 }
-                "sh not run" | "console not run" | "ssh_config" => {}
+                "bash" | "ssh_config" => {}
                 other => panic!("unknown kind of code block: '{other}'"),
             }
         }
@@ -211,7 +211,7 @@ fn mentioned_commands(text: &str) -> Vec<String> {
     in_text.chain(in_blocks).filter(is_command).map(without_comment).collect()
 }
 
-/// Checks a line of a `not run` block as far as possible without running it.
+/// Checks a line of a `bash` block as far as possible without running it.
 #[track_caller]
 fn check_unexecuted_command(line: &str, install_script: &str) {
     let line = line.split(" #").next().unwrap_or_default();
@@ -247,12 +247,11 @@ fn check_unexecuted_command(line: &str, install_script: &str) {
 }
 
 #[test]
-fn examples_marked_not_run_use_valid_commands() {
+fn bash_examples_use_valid_commands() {
     let install = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("install.sh")).unwrap();
     let pages = ["quickstart.md", "user-guide.md", "performance.md", "internals/simulations.md"];
     let text = readme() + &pages.map(read_page).concat();
-    let is_not_run = |block: &Block| block.kind.ends_with(" not run");
-    for line in code_blocks(&text).into_iter().filter(is_not_run).flat_map(Block::commands) {
+    for line in code_blocks(&text).into_iter().filter(|block| block.kind == "bash").flat_map(Block::commands) {
         check_unexecuted_command(&line, &install);
     }
     // Also check commands in inline code.

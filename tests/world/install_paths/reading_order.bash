@@ -33,7 +33,7 @@ commands_of() {
     sed -n "/^##\\? $2\$/,/^## /p" "$1" | awk '
         /^```/ { kind = substr($1, 4); next }
         kind == "console" && sub(/^\$ /, "") { print }
-        kind == "sh" { printf "%s%s", $0, /&&$/ ? "" : "\n" }' | grep .
+        kind == "sh" || kind == "bash" { printf "%s%s", $0, /&&$/ ? "" : "\n" }' | grep .
 }
 
 # on_terminal LINE

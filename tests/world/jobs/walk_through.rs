@@ -46,7 +46,7 @@ eventually runs_on_node3
 #[test]
 fn sweep_reaches_morning_beside_broken_host() {
     let mut blocks = code_blocks(&read_page("gpu-group.md"));
-    blocks.retain(|block| block.kind == "sh not run");
+    blocks.retain(|block| block.kind == "bash");
     let mut script = format!("{}\n{}\n", include_str!("amounts.bash"), include_str!("job_commands.bash"));
     for (name, block) in ["morning", "carol", "bob"].into_iter().zip(blocks.iter().rev()) {
         script += &format!("cat >/tmp/{name} <<'END'\n{}\nEND\n", block.lines.join("\n"));
