@@ -41,8 +41,9 @@ pub(crate) const HIDDEN_GPU_VARS: [(&str, &str); 4] = [
     ("ZE_AFFINITY_MASK", "99"),
 ];
 
-/// The remedy for a demo that cannot be used.
-pub(crate) const LEAVE_HINT: &str = "to use your real hosts and jobs, unset PEERMON_SOCKET";
+/// The hint if no daemon answers at a demo's socket.
+pub(crate) const ENDED_HINT: &str =
+    "the demo has ended, or another user started it; to use your real hosts and jobs, unset PEERMON_SOCKET";
 
 /// A command says only once that it uses a demo.
 static NOTICE_ONCE: Once = Once::new();
@@ -85,17 +86,18 @@ pub(crate) fn adapt_settings(settings: &mut LoadedSettings, daemon: &DaemonSelec
 /// Fails if `daemon` belongs to a demo that has ended or is another user's. The command would act on real jobs or hosts.
 pub(crate) fn reject_unusable_demo(daemon: &DaemonSelector) -> Result<(), Failure> {
     let DaemonSelector::At(DaemonLocation::Socket(socket)) = daemon else { return Ok(()) };
-    let has_ended = has_demo_path(socket) && !socket.exists();
+    let has_ended = has_demo_path(daemon) && !socket.exists();
     if !(has_ended || is_demo(daemon)) || own_directory(daemon).is_some() {
         return Ok(());
     }
 
     let message = format!("{} belongs to a demo that has ended, or that another user started", socket.display());
-    Err(Failure::new(Exit::NoDaemon, message, LEAVE_HINT))
+    Err(Failure::new(Exit::NoDaemon, message, "to use your real hosts and jobs, unset PEERMON_SOCKET"))
 }
 
-/// Whether `socket` is in a directory with the name of a demo's, which need not exist any more.
-pub(crate) fn has_demo_path(socket: &Path) -> bool {
+/// Whether the socket of `daemon` is in a directory with the name of a demo's, which need not exist any more.
+pub(crate) fn has_demo_path(daemon: &DaemonSelector) -> bool {
+    let DaemonSelector::At(DaemonLocation::Socket(socket)) = daemon else { return false };
     let directory_name = socket.ancestors().nth(2).and_then(Path::file_name).unwrap_or_default();
     directory_name.to_string_lossy().starts_with(DIRECTORY_PREFIX)
 }

@@ -12,8 +12,7 @@ use super::daemon_commands::{self, has_user_unit};
 use super::demo;
 use super::exit::{Exit, Failure};
 use crate::client::{
-    Client, ClientError, DRAIN_NOT_SAVED_MESSAGE, DaemonLocation, DaemonSelector, Port, Refusal, SkipReason,
-    fallback_port,
+    Client, ClientError, DRAIN_NOT_SAVED_MESSAGE, DaemonSelector, Port, Refusal, SkipReason, fallback_port,
 };
 use crate::config::client::{DaemonPortOrSocket, read_settings_files};
 use crate::config::paths::{DaemonPaths, DaemonScope};
@@ -290,9 +289,7 @@ fn start_hint(daemon: &DaemonSelector) -> String {
                 "check that the daemon is running and that {port} is its client port (daemon -l), or run 'peermon doctor'"
             )
         }
-        DaemonSelector::At(DaemonLocation::Socket(socket)) if demo::has_demo_path(socket) => {
-            format!("the demo has ended, or another user started it; {}", demo::LEAVE_HINT)
-        }
+        DaemonSelector::At(_) if demo::has_demo_path(daemon) => demo::ENDED_HINT.to_owned(),
         DaemonSelector::At(_) => {
             "check that the daemon is running, or remove --socket or PEERMON_SOCKET to use the default daemon"
                 .to_owned()

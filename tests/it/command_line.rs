@@ -440,6 +440,9 @@ fn ended_demo_is_named_in_hint() {
         check_failure(&run("/nonexistent/peermon-demo-1/peermon/1.sock"), 3, "no daemon", "the demo has ended");
         check_failure(&run("/nonexistent/run/peermon/1.sock"), 3, "no daemon", "check that the daemon is running");
     }
+
+    let report = Sandbox::new().run("doctor --socket /nonexistent/peermon-demo-1/peermon/1.sock").stdout;
+    assert!(report.contains("fix: the demo has ended"), "{report}");
 }
 
 #[test]

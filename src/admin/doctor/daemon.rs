@@ -13,10 +13,10 @@ use nix::unistd::gethostname;
 use super::check::DoctorCheck;
 use super::input::{DoctorInput, RunningDaemon, has_systemd};
 use super::{networks, state_dir};
-use crate::cli::daemon_commands;
 use crate::cli::render::doctor::Finding;
 use crate::cli::render::units;
 use crate::cli::settings::private_daemon_hint;
+use crate::cli::{daemon_commands, demo};
 use crate::client::{ClientError, DaemonSelector, Refusal};
 use crate::config::deployment;
 use crate::config::paths::{DaemonEndpoint, DaemonScope, candidate_endpoints};
@@ -69,7 +69,12 @@ fn diagnose_daemon(input: &DoctorInput) -> Finding {
         Ok(running_daemon) => check_running_daemon(input, running_daemon),
         // The user named a socket, so the default daemon's files and ports are irrelevant.
         Err(error @ ClientError::NoDaemon(_)) if matches!(input.selected_daemon, DaemonSelector::At(_)) => {
-            DoctorCheck::Daemon.fail(error.to_string(), "specify the socket or HOST:PORT of a running daemon")
+            let fix = if demo::has_demo_path(&input.selected_daemon) {
+                demo::ENDED_HINT
+            } else {
+                "specify the socket or HOST:PORT of a running daemon"
+            };
+            DoctorCheck::Daemon.fail(error.to_string(), fix)
         }
         Err(ClientError::NoDaemon(_)) if input.deployment.is_some() => missing_deployed_daemon_finding(input),
         Err(ClientError::NoDaemon(_)) if input.port_differs_from_settings() => DoctorCheck::Daemon.fail(
