@@ -60,14 +60,17 @@ require_rust() {
     has cc || fail 1 "a C compiler is needed to link (no cc in PATH)" "apt-get install gcc libc6-dev, or your distribution's equivalent"
 }
 
-# Without Rust, fails unless the existing build has the source's version. After `git pull`, it may be an older release.
+# Without Rust, fails if the existing build has another version than the source, as after `git pull`.
 require_current_build() {
-    source_version=$(awk -F '"' '/^version = / { print $2; exit }' "$source_folder/Cargo.toml")
+    source_version=$(awk -F '"' '/^version = / { print $2; exit }' "$source_folder/Cargo.toml" 2>/dev/null) || true
     # The path is relative, because the builder may be unable to enter the parent directories.
     built_version=$(as_builder target/release/peermon --version 2>/dev/null | awk '{ print $2; exit }')
-    [ "$built_version" != "$source_version" ] || return 0
+    # Only root may be able to run the build. A later step explains one that nobody can run.
+    if [ -z "$source_version" ] || [ -z "$built_version" ] || [ "$built_version" = "$source_version" ]; then
+        return 0
+    fi
 
-    say "ignoring $built, whose version is ${built_version:-unknown} instead of $source_version; PEERMON_BINARY overrides this check"
+    say "ignoring $built, whose version is $built_version instead of $source_version; PEERMON_BINARY overrides this check"
     require_rust
 }
 

@@ -136,6 +136,17 @@ fn build_of_other_version_is_not_installed() {
 }
 
 #[test]
+fn build_that_cannot_run_is_diagnosed() {
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
+    machine.stdout_of(&format!(
+        r"printf '#!/bin/sh\nexit 127\n' | install -D /dev/stdin '{SOURCE}/target/release/peermon'"
+    ));
+    let outcome =
+        machine.shell(&format!("PATH=/usr/sbin:/usr/bin:/sbin:/bin; export PATH; dash '{SOURCE}/install.sh'"));
+    check_contains(&outcome.stderr, &["cannot run the executable"]);
+}
+
+#[test]
 fn insufficient_disk_space_is_reported() {
     let Some(machine) = Machine::new_for_admin("ada") else { return };
     let mount_small_tmpfs = "umount /usr/local 2>/dev/null; mount -t tmpfs -o size=1m tmpfs /usr/local";
