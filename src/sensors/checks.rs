@@ -12,7 +12,6 @@ use nix::sys::statvfs::{Statvfs, statvfs};
 use procfs::process::MountInfo;
 
 use super::container::Container;
-use super::local_disks::LOCAL_TYPES;
 use super::machine::{LocalMachine, read};
 use super::pressure;
 use crate::os::fs::fuse;
@@ -167,16 +166,12 @@ fn mount_of(path: &Path, machine: &LocalMachine) -> Option<MountInfo> {
         .max_by_key(|mount| mount.mount_point.components().count())
 }
 
-/// An error makes only the superblock read-only, whereas `mount -o ro` also sets the mount's own flag. `ProtectSystem` sets
-/// that flag everywhere, so there only ext4's count of errors tells the two apart.
+/// Before it had `emergency_ro`, ext4 reacted to an error as to `mount -o remount,ro`, so its count of errors must decide.
 fn is_read_only_after_error(mount: &MountInfo, machine: &LocalMachine) -> bool {
     if mount.super_options.contains_key("emergency_ro") {
         return true;
     }
-    if !mount.super_options.contains_key("ro") || !LOCAL_TYPES.contains(&mount.fs_type.as_str()) {
-        return false;
-    }
-    mount.mount_options.contains_key("rw") || ext4_error_count(mount, machine).is_some_and(|count| count > 0)
+    mount.super_options.contains_key("ro") && ext4_error_count(mount, machine).is_some_and(|count| count > 0)
 }
 
 fn ext4_error_count(mount: &MountInfo, machine: &LocalMachine) -> Option<u64> {
@@ -247,7 +242,8 @@ mod tests {
             ("mounted read-only", "ro - ext4 /dev/sdb1 ro", 0, false),
             ("read-only export", "rw - nfs4 files:/data ro", 0, false),
             ("image", "rw - squashfs /dev/loop0 ro", 0, false),
-            ("error", "rw - btrfs /dev/sdb1 ro", 0, true),
+            ("remounted in another namespace", "rw - ext4 /dev/sdb1 ro", 0, false),
+            ("error", "rw - ext4 /dev/sdb1 ro", 1, true),
             ("error, in a service", "ro - ext4 /dev/sdb1 ro", 1, true),
             ("error, recent kernel", "ro - ext4 /dev/sdb1 rw,emergency_ro", 0, true),
         ] {

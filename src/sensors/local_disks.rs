@@ -11,7 +11,7 @@ use super::volumes::Volume;
 use crate::os::fs::fuse;
 
 /// Any other type may wait for a server, or is full by design, like squashfs and efivarfs.
-pub(super) const LOCAL_TYPES: [&str; 16] = [
+const LOCAL_TYPES: [&str; 16] = [
     "bcachefs", "btrfs", "devtmpfs", "exfat", "ext2", "ext3", "ext4", "f2fs", "jfs", "nilfs2", "ntfs3", "reiserfs",
     "tmpfs", "vfat", "xfs", "zfs",
 ];
