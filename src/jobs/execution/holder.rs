@@ -225,7 +225,9 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
 
     // This comes last, because the log's file server may hang.
     if has_ended_leftover_processes && let Some(log) = &config.log {
-        let notice = "peermon: the time limit ended processes that the job had left in the background\n";
+        // Another job may be using the log by now.
+        let id = config.ticket.job_id();
+        let notice = format!("peermon: the time limit ended processes that job {id} had left in the background\n");
         // The user may have removed the log since the job ended.
         let _ = OpenOptions::new().append(true).open(log).and_then(|mut log| log.write_all(notice.as_bytes()));
     }

@@ -50,7 +50,8 @@ fn log_mentions_time_limit_of_background_work() {
     submit(&cluster, "--time 10s --log quiet", "nohup sleep 1 >/dev/null 2>&1 &");
     submit(&cluster, "--time 1s --log foreground", "sleep 300");
 
-    wait_for_file(&cluster, "log", |log| log.lines().count() == 1 && log.contains("time limit ended processes"));
+    let notice = format!("time limit ended processes that job {id} ");
+    wait_for_file(&cluster, "log", |log| log.lines().count() == 1 && log.contains(&notice));
     assert_eq!(cluster.hosts[0].job_command(&format!("wait {id}")).output().unwrap().status.code(), Some(0));
     wait_for_file(&cluster, "quiet", str::is_empty);
     wait_for_file(&cluster, "foreground", |log| log.contains("time limit") && !log.contains("background"));
