@@ -1,6 +1,7 @@
 //! What needs an administrator on a host: failed checks, full disks, failed GPUs and isolation. Events, host tables
 //! and the monitoring output all use this list.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -57,10 +58,11 @@ impl Problem {
         }
 
         let checks = Self::from_health_checks(host).into_iter().filter(|problem| !problem.is_built_in_gpu_check());
-        let mut problems: Vec<Self> = checks
+        let mut problems: Vec<Self> = isolation_problem(host)
+            .into_iter()
+            .chain(checks)
             .chain(gpu_failure_problems(host))
             .chain(full_disk_problems(host))
-            .chain(isolation_problem(host))
             .collect();
         sort_and_deduplicate(&mut problems);
         problems
@@ -101,11 +103,11 @@ impl fmt::Display for Problem {
     }
 }
 
-/// Keeps the worst problem of each name, and the first of equally bad ones.
+/// Keeps the worst problem of each name. Equally bad ones stay in their host's order, which has the most important first.
 fn sort_and_deduplicate(problems: &mut Vec<Problem>) {
-    problems.sort_by(|a, b| a.name.cmp(&b.name).then(b.severity.cmp(&a.severity)));
-    problems.dedup_by(|later, earlier| later.name == earlier.name);
     problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
+    let mut names = BTreeSet::new();
+    problems.retain(|problem| names.insert(problem.name.clone()));
 }
 
 fn gpu_failure_problems(host: &HostView) -> Vec<Problem> {

@@ -138,13 +138,13 @@ fn pool_of_many_homes_warns() {
 fn full_homes_hide_no_full_disk() {
     let homes = (0..10).map(|number| (&*format!("a/{number}").leak(), "zfs tank/home rw", 0, 100));
     for (others, expected) in [
-        ([("a", "zfs tank rw", 900_000, 1), ("z", "ext4 /dev/sdb1 rw", 0, 100)], "_z:"),
-        ([("a", "zfs tank rw", 900_000, 1), ("z", "zfs backup rw", 0, 100)], "_z:"),
-        ([("a", "zfs tank rw", 9000, 97), ("z", "zfs tank/z rw", 9000, 1)], "disk.tank:"),
+        ([("a", "zfs tank rw", 900_000, 1), ("z", "ext4 /dev/sdb1 rw", 0, 100)], "z is full"),
+        ([("a", "zfs tank rw", 900_000, 1), ("z", "zfs backup rw", 0, 100)], "z is full"),
+        ([("a", "zfs tank rw", 9000, 97), ("z", "zfs tank/z rw", 9000, 1)], "pool tank is nearly full"),
     ] {
         let disks: Vec<Disk> = homes.clone().chain(others).collect();
         let fault = Host::with_disks("file server", &disks).first_fault().unwrap();
-        assert!(fault.contains(expected) && fault.contains("others:"), "{fault}");
+        assert!(fault.split("; ").next().unwrap().contains(expected) && fault.contains("others:"), "{fault}");
     }
 }
 
