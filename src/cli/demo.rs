@@ -41,9 +41,8 @@ pub(crate) const HIDDEN_GPU_VARS: [(&str, &str); 4] = [
     ("ZE_AFFINITY_MASK", "99"),
 ];
 
-/// The hint if no daemon answers at a demo's socket.
-pub(crate) const ENDED_HINT: &str =
-    "the demo has ended, or another user started it; to use your real hosts and jobs, unset PEERMON_SOCKET";
+/// The hint if no daemon answers and [`is_unusable`] holds.
+pub(crate) const ENDED_HINT: &str = "the demo has ended, or another user started it; to use your real hosts and jobs, unset PEERMON_SOCKET or omit --socket";
 
 /// A command says only once that it uses a demo.
 static NOTICE_ONCE: Once = Once::new();
@@ -86,8 +85,7 @@ pub(crate) fn adapt_settings(settings: &mut LoadedSettings, daemon: &DaemonSelec
 /// Fails if `daemon` belongs to a demo that has ended or is another user's. The command would act on real jobs or hosts.
 pub(crate) fn reject_unusable_demo(daemon: &DaemonSelector) -> Result<(), Failure> {
     let DaemonSelector::At(DaemonLocation::Socket(socket)) = daemon else { return Ok(()) };
-    let has_ended = has_demo_path(daemon) && !socket.exists();
-    if !(has_ended || is_demo(daemon)) || own_directory(daemon).is_some() {
+    if !is_unusable(daemon) {
         return Ok(());
     }
 
@@ -95,11 +93,12 @@ pub(crate) fn reject_unusable_demo(daemon: &DaemonSelector) -> Result<(), Failur
     Err(Failure::new(Exit::NoDaemon, message, "to use your real hosts and jobs, unset PEERMON_SOCKET"))
 }
 
-/// Whether the socket of `daemon` is in a directory with the name of a demo's, which need not exist any more.
-pub(crate) fn has_demo_path(daemon: &DaemonSelector) -> bool {
+/// Whether `daemon` belongs to a demo that has ended or is another user's.
+pub(crate) fn is_unusable(daemon: &DaemonSelector) -> bool {
     let DaemonSelector::At(DaemonLocation::Socket(socket)) = daemon else { return false };
     let directory_name = socket.ancestors().nth(2).and_then(Path::file_name).unwrap_or_default();
-    directory_name.to_string_lossy().starts_with(DIRECTORY_PREFIX)
+    let has_ended = directory_name.to_string_lossy().starts_with(DIRECTORY_PREFIX) && !socket.exists();
+    (has_ended || is_demo(daemon)) && own_directory(daemon).is_none()
 }
 
 /// Makes this process end with the demo, if `daemon` belongs to one. It would otherwise wait for the daemon to restart.

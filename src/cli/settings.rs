@@ -289,7 +289,7 @@ fn start_hint(daemon: &DaemonSelector) -> String {
                 "check that the daemon is running and that {port} is its client port (daemon -l), or run 'peermon doctor'"
             )
         }
-        DaemonSelector::At(_) if demo::has_demo_path(daemon) => demo::ENDED_HINT.to_owned(),
+        DaemonSelector::At(_) if demo::is_unusable(daemon) => demo::ENDED_HINT.to_owned(),
         DaemonSelector::At(_) => {
             "check that the daemon is running, or remove --socket or PEERMON_SOCKET to use the default daemon"
                 .to_owned()

@@ -1,7 +1,7 @@
 //! Usage errors, output streams, and dispatch on the executable's name.
 
 use std::fs::{self, OpenOptions};
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{DirBuilderExt, symlink};
 use std::process::Stdio;
 
 use crate::command::{Outcome, Sandbox, binary, check_failure, run_against};
@@ -440,6 +440,14 @@ fn ended_demo_is_named_in_hint() {
         check_failure(&run("/nonexistent/peermon-demo-1/peermon/1.sock"), 3, "no daemon", "the demo has ended");
         check_failure(&run("/nonexistent/run/peermon/1.sock"), 3, "no daemon", "check that the daemon is running");
     }
+
+    // A running demo may have lost this one daemon.
+    let sandbox = Sandbox::new();
+    let demo = sandbox.home.path().join("peermon-demo-1");
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(demo.join("peermon")).unwrap();
+    fs::write(demo.join("simulated-hosts"), "").unwrap();
+    let outcome = sandbox.run("query --socket ./peermon-demo-1/peermon/1.sock");
+    check_failure(&outcome, 3, "no daemon", "check that the daemon is running");
 
     let report = Sandbox::new().run("doctor --socket /nonexistent/peermon-demo-1/peermon/1.sock").stdout;
     assert!(report.contains("fix: the demo has ended"), "{report}");

@@ -100,22 +100,13 @@ fn option_h_prints_help() {
 #[test]
 fn lone_collector_is_told_to_add_hosts() {
     let daemon = FakeDaemon::with_hosts(vec![HostView { collector: true, ..host_with_load("watcher", 0.0, 4, 8) }]);
-    let hint_with = |settings| {
-        let sandbox = Sandbox::new().with_settings(settings);
-        fs::create_dir_all(sandbox.system_config_dir()).unwrap();
-        fs::write(sandbox.system_config_dir().join("peermon.toml"), settings).unwrap();
-        let stderr = sandbox.run_against(&daemon, "mpigen -i").stderr;
-        stderr.split_once("hint: ").unwrap().1.to_owned()
-    };
+    let stderr = run_against(&daemon, "mpigen -i").stderr;
+    let hint = stderr.split_once("hint: ").unwrap().1;
 
-    let hint = hint_with("");
     let (advice, command) = hint.split_once("to add a worker on this machine: ").unwrap();
-    assert!(
-        advice.len() < 120 && advice.find("peermon invite").unwrap() < advice.find("without -c").unwrap(),
-        "{hint}"
-    );
-    assert!(command.contains("-f seeds --detach"), "{hint}");
-    assert!(hint_with("[host]\ncollector = true\n").contains("host.collector off"));
+    let (first_remedy, second_remedy) = advice.split_once(", or ").unwrap();
+    assert!(first_remedy.contains("add hosts") && second_remedy.contains("-c or host.collector"), "{hint}");
+    assert!(advice.len() < 130 && command.contains("-f seeds --detach"), "{hint}");
 }
 
 #[test]

@@ -132,7 +132,9 @@ impl HostError {
         match self {
             Self::Spawn { program, error } => format!("cannot run {program} ({error})"),
             // At `LogLevel=ERROR`, ssh does not report that its keep-alive messages went unanswered.
-            Self::Ssh(output) if output.trim().is_empty() => "the ssh connection was lost or timed out".to_owned(),
+            Self::Ssh(output) if output.trim().is_empty() => {
+                "ssh failed without a message; the connection was probably lost or timed out".to_owned()
+            }
             Self::Ssh(output) => last_line(output),
             Self::Timeout(timeout) => format!("ssh timed out after {} s", timeout.as_secs()),
             Self::Shell(output) => format!("the remote shell did not run the setup script ({})", last_line(output)),
@@ -253,7 +255,11 @@ mod tests {
     #[test]
     fn silent_ssh_failure_is_a_lost_connection() {
         let error = HostError::Ssh("\r\n".into());
-        assert_error(&error, "the ssh connection was lost or timed out", "ssh -o BatchMode=yes ada@node1 true");
+        assert_error(
+            &error,
+            "ssh failed without a message; the connection was probably lost or timed out",
+            "ssh -o BatchMode=yes ada@node1 true",
+        );
     }
 
     #[test]

@@ -69,7 +69,7 @@ fn diagnose_daemon(input: &DoctorInput) -> Finding {
         Ok(running_daemon) => check_running_daemon(input, running_daemon),
         // The user named a socket, so the default daemon's files and ports are irrelevant.
         Err(error @ ClientError::NoDaemon(_)) if matches!(input.selected_daemon, DaemonSelector::At(_)) => {
-            let fix = if demo::has_demo_path(&input.selected_daemon) {
+            let fix = if demo::is_unusable(&input.selected_daemon) {
                 demo::ENDED_HINT
             } else {
                 "specify the socket or HOST:PORT of a running daemon"

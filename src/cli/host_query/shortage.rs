@@ -137,14 +137,15 @@ fn lone_collector_hint(table: &HostTable) -> String {
     } else {
         "add hosts with 'peermon invite'"
     };
-    let hint = format!("this collector has no peers yet; {peer_advice}, or restart its daemon without -c");
+    let hint =
+        format!("this collector has no peers yet; {peer_advice}, or restart its daemon without -c or host.collector");
 
     if table.isolated && is_loopback_only_host(table) {
         return format!("{hint}; {LOOPBACK_ADVICE}");
     }
     match daemon_commands::start_worker(table.hosts[0].port) {
         Some(command) => format!("{hint}; to add a worker on this machine: {command}"),
-        None => format!("{hint} and with host.collector off"),
+        None => hint,
     }
 }
 

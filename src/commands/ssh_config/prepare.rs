@@ -162,7 +162,8 @@ fn check_login(login: &LoginSettings, host: &HostView, agent: SshAgentState) -> 
             ),
         },
         LoginError::ChangedHostKey => ("its host key has changed or is revoked".to_owned(), hint),
-        LoginError::Denied if messages.contains(TOO_MANY_KEYS_MESSAGE) => {
+        // With a forwarded agent, this host's own keys have already been refused.
+        LoginError::Denied if messages.contains(TOO_MANY_KEYS_MESSAGE) && !is_agent_forwarded => {
             (TOO_MANY_KEYS_MESSAGE.to_owned(), TOO_MANY_KEYS_HINT.to_owned())
         }
         LoginError::Denied if agent != SshAgentState::NotListening => (last_line, key_advice(&ssh, host)),

@@ -65,6 +65,11 @@ grep -q 'IdentitiesOnly yes' "$LAB_DIR/stderr.log"
 omits ssh-copy-id cat "$LAB_DIR/stderr.log"
 printf '%s\n' 'IdentitiesOnly yes' 'IdentityFile ~/.ssh/id_ed25519' >>~/.ssh/config
 peermon ssh-config prepare
+
+# A host without a key of its own needs one, whatever a forwarded agent holds.
+sed -i '/^Identit/d' ~/.ssh/config
+mv ~/.ssh/id_ed25519 laptop_key
+exits 1 'ssh-keygen' ssh -A -o IdentitiesOnly=yes -i laptop_key node3 /mnt/peermon ssh-config prepare --port 1
 "#);
 }
 
