@@ -33,8 +33,8 @@ pub fn dns_name(hosts: &Ranking<'_>, policy: &Policy, seed: u64) -> String {
     let table = format_table(hosts, policy, HostNamingMode::Addresses, ColourStyle::Plain);
     format!(
         "{table}\n{}\n\
-         Up to half of the name goes to hosts with {SERVER_CPUS_MIN} or more CPUs that are tied for best, unless they are much slower.\n\
-         Among other tied hosts, those with the fewest users per CPU after three more logins come first.\n\
+         Up to half of the name is reserved for hosts with {SERVER_CPUS_MIN} or more CPUs that are tied for best, unless they are much slower.\n\
+         For the other places, the tied hosts with the fewest users per CPU after three more logins come first.\n\
          Each clock step (a 15% slower clock) counts as one user per 4 CPUs. Pending jobs add only to the cost.\n\
          'man peermon-dns-update' has the exceptions, the size of the name, and when a published host keeps its place.\n",
         describe_balanced_ties(tie_tolerance, hosts)

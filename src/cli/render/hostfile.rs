@@ -40,7 +40,7 @@ pub struct FormatTraits {
     pub mpi_launcher: Option<MpiLauncher>,
     /// The file states a number of processes.
     pub has_slots: bool,
-    /// The launcher starts a process for each GPU, unless the user asks for other slots.
+    /// Unless the user specifies slots, they stand for GPUs instead of CPUs.
     pub defaults_to_gpu_slots: bool,
     /// All hosts get the same number of processes.
     pub needs_equal_slots: bool,

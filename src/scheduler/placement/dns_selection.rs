@@ -92,19 +92,20 @@ impl DnsSelection {
     ///    whose sshd is down, unless no other is left: a client cannot tell which address is the last resort.
     /// 2. Of hosts that share their addresses, only the first counts, because the others would add nothing to the name.
     /// 3. Hosts are tied as for a login, but with the cheapest host that can be published. A stray load ties no server, which is
-    ///    a host with at least 32 CPUs: at a load of 30 it would beat idle desktops, which the next few logins fill sooner.
+    ///    a host with at least 32 CPUs after the cap: at a load of 30 it would beat idle desktops, which the next few logins
+    ///    fill sooner.
     /// 4. Without a count, the name gets half of the hosts that are tied for best. They are enough for a rush of logins, and the
-    ///    other half waits for its turn. These limits apply in order:
+    ///    other half waits for its turn. Fractions are rounded up, and these limits apply in order:
     ///    - at least 5, as in PeerMon 1.1, and at most 16, because more IPv6 addresses would overflow an answer of 512 bytes;
     ///    - the current size if it is within an eighth, because the number of tied hosts wavers with the load. A name that has
     ///      lost a host must change anyway, and does not keep its size;
     ///    - at most half of all hosts, so that a small lab has a waiting half too. This applies only if a host counts its
     ///      users, because that half would otherwise never get its turn;
     ///    - at least 2, because a client needs a second address if the first host fails.
-    /// 5. Up to half of the places go to servers that are tied for best and not much slower than the fastest host. An idle server
-    ///    has room for its share of a class, however many sessions were forgotten on it.
-    /// 6. Each other place goes to a host that is tied with the cheapest remaining one. Of those hosts, and of the servers in
-    ///    step 5, the one with the fewest users per CPU comes first. These count as users too:
+    /// 5. Up to half of the places are reserved for servers that are tied for best and not much slower than the fastest host.
+    ///    An idle server has room for its share of a class, however many sessions were forgotten on it.
+    /// 6. One order of all hosts decides both which servers those are and which hosts get the other places. Of the hosts
+    ///    that are tied with the cheapest remaining one, that with the fewest users per CPU comes next. These count as users too:
     ///    - three more logins, which a published host can expect until the next update;
     ///    - stray tasks and a lower clock, as for a login.
     ///
@@ -115,7 +116,8 @@ impl DnsSelection {
     ///    - it has no more users per CPU, counting its clock, than that addition and than the first host without a place. The
     ///      second comparison is needed because the addition may be a server with many users.
     ///
-    /// Other policies replace steps 3 to 6 with the order of the ranking and five hosts, and compare only costs in step 7.
+    /// Other policies replace steps 3 to 6 with the order of the ranking, and default to five hosts. In step 7 they compare only
+    /// costs: `cpu` and `mem` without the hysteresis, and `random` not at all.
     #[must_use]
     pub fn choose<'a>(
         &self,

@@ -143,7 +143,7 @@ impl<'a> Ranking<'a> {
 /// Other policies tie only by the tolerance and replace steps 8 and 9 with chance, after the clock under `cpu`.
 ///
 /// [`super::burst`] and [`super::fit_slots`] start from this ranking. So does [the DNS name](super::dns_selection::DnsSelection::choose),
-/// which replaces steps 2 and 6 to 9 with its own.
+/// which replaces step 2 with its own, and under `balanced` also steps 6 to 9.
 #[must_use]
 pub fn rank<'a>(hosts: &'a [HostView], criteria: &SelectionCriteria, seed: u64) -> Ranking<'a> {
     let mut eligible = Vec::with_capacity(hosts.len());
