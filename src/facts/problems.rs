@@ -58,11 +58,10 @@ impl Problem {
         }
 
         let checks = Self::from_health_checks(host).into_iter().filter(|problem| !problem.is_built_in_gpu_check());
-        let mut problems: Vec<Self> = isolation_problem(host)
-            .into_iter()
-            .chain(checks)
+        let mut problems: Vec<Self> = checks
             .chain(gpu_failure_problems(host))
             .chain(full_disk_problems(host))
+            .chain(isolation_problem(host))
             .collect();
         sort_and_deduplicate(&mut problems);
         problems
@@ -103,11 +102,16 @@ impl fmt::Display for Problem {
     }
 }
 
-/// Keeps the worst problem of each name. Equally bad ones stay in their host's order, which has the most important first.
+/// Keeps the worst problem of each name, and the first of equally bad ones.
 fn sort_and_deduplicate(problems: &mut Vec<Problem>) {
-    problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
+    problems.sort_by(|a, b| b.severity.cmp(&a.severity).then(sort_name(a).cmp(sort_name(b))));
     let mut names = BTreeSet::new();
     problems.retain(|problem| names.insert(problem.name.clone()));
+}
+
+/// Named disks compare as equal, and so stay in their host's order, which has quotas last.
+fn sort_name(problem: &Problem) -> &str {
+    if problem.name.starts_with("disk.") { "disk." } else { &problem.name }
 }
 
 fn gpu_failure_problems(host: &HostView) -> Vec<Problem> {

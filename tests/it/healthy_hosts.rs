@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use peermon::daemon::Warnings;
-use peermon::facts::{Gpus, HostFacts, Problem, add_warnings};
+use peermon::facts::{Gpus, HealthCheckLevel, HealthCheckResult, HostFacts, Problem, add_warnings};
 use peermon::model::Timestamp;
 use peermon::sensors::{
     DiskUsage, LocalMachine, Metric, MetricProbe, MetricValue, OpenFileLimit, ReadContext, Readings, SystemdSlice,
@@ -146,6 +146,17 @@ fn full_homes_hide_no_full_disk() {
         let fault = Host::with_disks("file server", &disks).first_fault().unwrap();
         assert!(fault.split("; ").next().unwrap().contains(expected) && fault.contains("others:"), "{fault}");
     }
+}
+
+#[test]
+fn pending_reboot_hides_no_full_disk() {
+    let warnings = ["reboot", "load", "disk.tank", "disk.home_ada"]
+        .map(|name| HealthCheckResult { level: HealthCheckLevel::Warning, reason: format!("{name}: message") });
+    let mut facts = HostFacts::default();
+    add_warnings(warnings.into(), &mut facts, usize::MAX);
+
+    let names: Vec<_> = Problem::list(&peer_view("node1", &facts)).into_iter().map(|problem| problem.name).collect();
+    assert_eq!(names, ["disk.tank", "disk.home_ada", "load", "reboot"]);
 }
 
 fn gpu_hosts() -> Vec<Host> {
