@@ -9,6 +9,9 @@ use std::process::Command;
 use crate::command::binary;
 use crate::skip;
 
+/// Bash functions that give a container its own control group.
+pub const CGROUPS_SCRIPT: &str = include_str!("cgroups.bash");
+
 /// The container's time limit in seconds. It needs only a few on an idle machine.
 const TIMEOUT_SECONDS: &str = "180";
 
@@ -82,7 +85,10 @@ impl Container<'_> {
              systemd-nspawn -q -D {base_dir}/root --volatile=yes --private-network --register=no --keep-unit --console=pipe \
              --bind={base_dir}/case:/case --bind={base_dir}/settings:/etc/peermon --bind-ro={base_dir}/units:/etc/systemd/system /case/init"
         );
-        let output = Command::new("unshare").args(["--mount", "sh", "-c", &boot_command]).output().unwrap();
+        let boot_script = format!(
+            "set -e\n{CGROUPS_SCRIPT}create_cgroups; trap remove_cgroups EXIT; (enter_cgroups container; {boot_command})"
+        );
+        let output = Command::new("unshare").args(["--mount", "bash", "-c", &boot_script]).output().unwrap();
         Some(fs::read_to_string(path_of("case/said")).unwrap_or_else(|error| panic!("{error}: {output:?}")))
     }
 }

@@ -34,6 +34,13 @@ fn every_shipped_unit_works() {
 }
 
 #[test]
+fn containers_share_no_control_group() {
+    let script = "find /sys/fs/cgroup -name init.scope -printf '%i\\n'";
+    let Some(inodes) = Container::default().run(script) else { return };
+    assert_ne!(Some(inodes), Container::default().run(script));
+}
+
+#[test]
 fn sensor_finds_consumers_for_sandboxed_daemon() {
     let unit = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/systemd/peermon-sense.service");
     let settings = "[host]\nadvertise = \"127.0.0.1\"\nshare_users = true\nshare_programs = true\n";

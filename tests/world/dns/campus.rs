@@ -129,5 +129,9 @@ fn timing_timer_follows_logins_and_power_loss() {
         return;
     }
     let Some(machine) = Machine::new("switch") else { return };
-    machine.run_hosts_script(concat!(include_str!("../teaching_lab/lab.bash"), include_str!("two_subnets.bash")));
+    machine.run_hosts_script(concat!(
+        include_str!("../cgroups.bash"),
+        include_str!("../teaching_lab/lab.bash"),
+        include_str!("two_subnets.bash")
+    ));
 }

@@ -1,23 +1,11 @@
 # shellcheck shell=bash disable=SC2016
 # What docs/teaching-lab.md assumes: Debian hosts with systemd and sshd, an administrator, a name server and a package.
 # Each host is a container whose /etc, /usr and /var are overlays on this machine's, and survive its reboots.
+# Runs after hosts.bash and cgroups.bash.
 SOURCE='/mnt/the source'
 NET=10.9.1
 WORK_DIR=$LAB_DIR/server/root/home/ada/lab
 HOSTS=()
-CGROUPS=()
-
-# Containers that shared a control group would take each other's services for their own.
-create_cgroups() {
-    local unified legacy
-    unified=$(findmnt --noheadings --first-only --output TARGET --types cgroup2) || true
-    legacy=$(sed -n 's/^[0-9]*:name=systemd://p' /proc/self/cgroup)
-    local name=peermon-test-$SRANDOM
-    [ -z "$unified" ] || CGROUPS+=("$unified$(sed -n 's/^0:://p' /proc/self/cgroup)/$name")
-    [ -z "$legacy" ] || CGROUPS+=("/sys/fs/cgroup/systemd$legacy/$name")
-    mkdir "${CGROUPS[@]}"
-    trap destroy_lab EXIT
-}
 
 destroy_lab() {
     local host init
@@ -25,8 +13,7 @@ destroy_lab() {
         if init=$(init_of "$host"); then kill -KILL "$init"; fi
     done
     wait
-    eventually find "${CGROUPS[@]}" -mindepth 1 -type d -delete
-    rmdir "${CGROUPS[@]}"
+    eventually remove_cgroups
 }
 
 # create_disk HOST
@@ -79,6 +66,7 @@ create_lab() {
     cp "$LAB_DIR/ada.pub" "$LAB_DIR/.ssh/authorized_keys"
     echo 'StrictHostKeyChecking accept-new' >"$LAB_DIR/.ssh/config"
     create_cgroups
+    trap destroy_lab EXIT
     create_bridge switch br0
 
     for host; do
@@ -103,12 +91,9 @@ create_lab() {
 }
 
 power_on() {
-    local cgroup
     ip link set "cable$1" up
     (
-        for cgroup in "${CGROUPS[@]}"; do
-            echo 0 >"$(mktemp -d "$cgroup/$1.XXXX")/cgroup.procs"
-        done
+        enter_cgroups "$1"
         exec systemd-nspawn --quiet --boot --directory "$LAB_DIR/$1/root" --machine "$1" --register=no --keep-unit \
             --network-namespace-path "/proc/$(<"$LAB_DIR/$1/holder")/ns/net" \
             --console=read-only --link-journal=no --resolv-conf=off --timezone=off

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::command::Outcome;
+use crate::container::CGROUPS_SCRIPT;
 use crate::machine::Machine;
 use crate::skip;
 
@@ -46,7 +47,7 @@ fn run(machine: &Machine, scenario: &str) {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/world/teaching_lab").join(name);
         fs::copy(script, machine.path("/mnt").join(name)).unwrap();
     }
-    machine.run_hosts_script(&format!(". /mnt/lab.bash; . /mnt/scenarios.bash; {scenario}"));
+    machine.run_hosts_script(&format!("{CGROUPS_SCRIPT}. /mnt/lab.bash; . /mnt/scenarios.bash; {scenario}"));
 }
 
 #[test]
