@@ -181,7 +181,8 @@ pub(super) fn launch_detached() -> io::Result<()> {
         let limit = wait_limit(&args);
         let requester = build_requester(&args, &plan, detached.remaining_wait(limit)).into_resumed(limit);
         signals = install_signal_relay(&plan)?;
-        let search = HostSearch::new(&plan, launcher, requester, detached.start_mode(), &*detached);
+        let search = HostSearch::new(&plan, launcher, requester, detached.start_mode(), &*detached)
+            .with_lookups(detached.lookups());
         if detached.submission.is_check {
             detached.check(search)
         } else {

@@ -172,7 +172,7 @@ fn check_login(login: &LoginSettings, host: &HostView, agent: SshAgentState) -> 
                        'case $- in *i*) exec zsh -l; esac'; otherwise check sshd's ForceCommand";
             (last_line, fix.to_owned())
         }
-        LoginError::Network(line) => (line, hint),
+        LoginError::Network(line) | LoginError::Lookup(line) => (line, hint),
         LoginError::Denied | LoginError::Closed | LoginError::ClosedBehindProxy | LoginError::Other => {
             (last_line, hint)
         }

@@ -52,6 +52,9 @@ pub(crate) trait LaunchObserver {
     /// Called before each wait for hosts, once any host has failed.
     fn record_skipped_hosts(&self, _: &[SkippedHost]) {}
 
+    /// Adds a line to the log of a job on several hosts, if the current attempt starts it.
+    fn add_log_notice(&self, _: String) {}
+
     /// Adds a line to the job's story.
     fn record_event(&self, _event: &str, _cause: &str) {}
 

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::foreground::LaunchObserver;
 use super::liveness::{HostMonitor, Liveness};
+use super::lookups::Lookups;
 use super::plan::JobPlan;
 use super::remote::{JobNotice, JobOutcome};
 use super::status::{JobStatus, io_error_mapper};
@@ -14,6 +15,7 @@ use super::streams::Streams;
 use super::transport::can_prompt_user;
 use crate::cli::exit::{Exit, Failure};
 use crate::client::HostTable;
+use crate::config::export::Export;
 use crate::jobs::frames::JobEnd;
 use crate::jobs::records::{JobProgress, JobRecord, JobStore};
 use crate::jobs::sweep::{AvoidedHosts, Placements, Stage, wall_clock};
@@ -26,6 +28,7 @@ use crate::launch::ssh::refusals;
 use crate::model::job::JobState;
 use crate::model::{HostView, NodeId};
 use crate::os::clock;
+use crate::os::process::privileges;
 use crate::scheduler::dispatch::checks::{self, CheckRound};
 use crate::scheduler::dispatch::offer::{Offer, Rerun};
 use crate::scheduler::dispatch::start_policy::{NextStep, StartFailure, StartMode};
@@ -87,6 +90,8 @@ pub(crate) struct HostSearch<'a> {
     pub launcher: Launcher<'a>,
     pub requester: ReservationRequester,
     pub observer: &'a dyn LaunchObserver,
+    /// Set for a detached job.
+    lookups: Option<Lookups>,
     attempts: Attempts,
     avoided_hosts: AvoidedHosts,
     /// Until when the first host of the current attempt had been avoided, as known before the login.
@@ -125,6 +130,7 @@ impl<'a> HostSearch<'a> {
             launcher,
             requester,
             observer,
+            lookups: None,
             attempts,
             avoided_hosts,
             avoided_until_at_login: None,
@@ -132,6 +138,15 @@ impl<'a> HostSearch<'a> {
             exit_codes,
             only_host: None,
         }
+    }
+
+    /// Lets the job wait for the lookups on which its environment depends.
+    pub fn with_lookups(mut self, lookups: Lookups) -> Self {
+        if self.plan.export == Export::Auto {
+            self.launcher.set_name_history(lookups.names.clone());
+        }
+        self.lookups = Some(lookups);
+        self
     }
 
     /// Waits for the hosts of the next attempt.
@@ -150,6 +165,12 @@ impl<'a> HostSearch<'a> {
                 tracing::debug!("trying {}", connection.host.name);
             }
 
+            let postponed_hosts = self.complete_lookups(&mut connections);
+            if !postponed_hosts.is_empty() {
+                self.postpone(postponed_hosts)?;
+                continue;
+            }
+
             self.observer.begin_logins(&connections);
             // Another launch may have been refused while this one waited.
             if !self.adopt_refused_logins()? {
@@ -163,6 +184,39 @@ impl<'a> HostSearch<'a> {
             self.observer.end_logins();
             self.requester.release(self.launcher.query(), |_| false);
         }
+    }
+
+    /// Returns the hosts that cannot be used yet.
+    fn complete_lookups(&self, connections: &mut [Connection]) -> Vec<(NodeId, Failure)> {
+        let Some(lookups) = &self.lookups else { return Vec::new() };
+        let is_queued = self.mode() == StartMode::Queued;
+
+        let mut failures = lookups.wait_for_names(&self.launcher, connections, is_queued);
+        if failures.is_empty() && is_queued && self.plan.export == Export::Auto {
+            failures = lookups.check_accounts(connections);
+        }
+        for connection in connections {
+            lookups.record_successes(connection);
+        }
+        failures
+    }
+
+    /// Returns the grants, but keeps the job's positions in the hosts' queues.
+    fn postpone(&mut self, hosts: Vec<(NodeId, Failure)>) -> Result<(), GiveUp> {
+        self.requester.release(self.launcher.query(), |_| false);
+        for (host, failure) in hosts {
+            if !self.requester.may_wait() && self.attempts.policy.has_failed(host) {
+                self.requester.release(self.launcher.query(), |_| true);
+                return Err(failure.into());
+            }
+            self.leave_host(host, NextStep::Wait, failure);
+        }
+        Ok(())
+    }
+
+    /// Whether this queue has ever found the user's account. If so, ssh's failure to find it is probably an outage.
+    pub fn was_account_known(&self) -> bool {
+        self.lookups.as_ref().is_some_and(|lookups| lookups.accounts.has_worked())
     }
 
     /// Notes that the job has succeeded on `host`, or has detached there.
@@ -366,6 +420,12 @@ impl<'a> HostSearch<'a> {
         if failure.is_some_and(|failure| !self.attempts.policy.gives_up_local_login(failure, can_prompt_user())) {
             return false;
         }
+        if failure == Some(StartFailure::LookupFailed)
+            && self.was_account_known()
+            && privileges::name_of_user(privileges::current_uid()).is_none()
+        {
+            return false;
+        }
         if failure == Some(StartFailure::Refused) {
             self.record_login(host, true);
         }
@@ -403,7 +463,10 @@ impl<'a> HostSearch<'a> {
     fn check_host(&self, host: &HostView) -> Result<JobOutcome, Failure> {
         tracing::debug!("checking whether {} could start the job", host.name);
         let is_unattended = self.mode() != StartMode::Foreground;
-        let connection = self.launcher.connection_for_check(host, is_unattended).into();
+        let mut connection = self.launcher.connection_for_check(host, is_unattended).into();
+        if let Some(lookups) = &self.lookups {
+            lookups.record_successes(&mut connection);
+        }
         let check = self.plan.assign_check_to_host(connection, is_unattended);
         let job = check.start(Streams::discarded()).map_err(io_error_mapper("start the check"))?;
 

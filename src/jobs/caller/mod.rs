@@ -12,6 +12,7 @@ pub mod foreground;
 pub mod host_search;
 pub mod labelled;
 pub mod liveness;
+pub mod lookups;
 pub mod plan;
 mod ranks;
 pub(super) mod reader;

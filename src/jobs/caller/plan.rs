@@ -21,10 +21,13 @@ use crate::jobs::frames::{Detachment, JobRole, JobSpec};
 use crate::jobs::program_files;
 use crate::jobs::ticket::{ReservationTicket, held_job_from_request};
 use crate::launch::gpu_env::SelectedGpus;
+use crate::launch::launcher::{LoginAccount, SshConnection};
 use crate::launch::reserve::attempts::Connection;
+use crate::launch::ssh::route::NameStatus;
 use crate::model::HostView;
 use crate::model::job::{HeldJob, JobId, JobRequest};
-use crate::os::process::privileges;
+
+const EXPORT_HINT: &str = "use --export all to pass everything";
 
 /// What a command's jobs have in common.
 pub(crate) struct JobPlan {
@@ -61,9 +64,36 @@ pub(crate) struct PlacedJob {
     pub spec: JobSpec,
     /// The id of the job, if [`JobPlan::shares_warnings`] is set.
     sweep_job_id: Option<JobId>,
+    /// Why the job gets less of its environment than its submitter may expect.
+    pub(super) log_notice: Option<String>,
     transport: Transport,
-    start_message: Option<String>,
+    start_messages: Vec<String>,
     console: Console,
+}
+
+/// Why a job gets only the minimal environment, although the user has not asked for that.
+struct EnvRestriction {
+    reason: String,
+    account: LoginAccount,
+    /// Whether another lookup could lift it.
+    is_temporary: bool,
+}
+
+impl EnvRestriction {
+    /// The environment can hold secrets, so by default it goes only to the user's own account on a trusted host.
+    fn of(ssh: &mut SshConnection) -> Option<Self> {
+        let account = ssh.account();
+        if let Some(reason) = account.problem() {
+            return Some(Self { reason, is_temporary: !matches!(account, LoginAccount::Other(_)), account });
+        }
+
+        let reason = format!("{} and [ssh] names is not set", ssh.distrust_reason.as_ref()?);
+        Some(Self { reason, account, is_temporary: ssh.name_status == NameStatus::Unanswered })
+    }
+
+    fn notice(&self) -> String {
+        format!("passing only a minimal environment, because {}; {EXPORT_HINT}", self.reason)
+    }
 }
 
 impl JobPlan {
@@ -103,15 +133,18 @@ impl JobPlan {
     fn place(
         &self,
         id: JobId,
-        Connection { host, grant, ssh, sweep }: Connection,
+        Connection { host, grant, mut ssh, sweep }: Connection,
         role: JobRole,
         port_forwards: &[OsString],
         must_not_prompt: bool,
     ) -> PlacedJob {
-        let is_name_trusted = ssh.as_ref().is_none_or(|ssh| ssh.is_name_trusted);
+        let restriction = if self.export == Export::Auto { ssh.as_mut().and_then(EnvRestriction::of) } else { None };
+        let env_inheritance = match (self.export, &restriction, &role) {
+            (Export::Minimal, ..) | (_, Some(_), _) => EnvInheritance::Minimal,
+            (Export::Auto, None, JobRole::Worker { .. }) => EnvInheritance::SearchPaths,
+            (Export::Auto | Export::All, None, _) => EnvInheritance::All,
+        };
         let ssh = ssh.map(|ssh| Box::new(SshTransport::new(ssh, port_forwards, must_not_prompt)));
-        let user = ssh.as_ref().and_then(|ssh| ssh.user.as_deref());
-        let env_inheritance = self.env_inheritance(&host, is_name_trusted, user, &role);
         let transport = ssh.map_or_else(|| Transport::Local(self.daemon.clone()), Transport::Ssh);
 
         let mut variables = self.context.variables(env_inheritance, self.request.resources.cpus);
@@ -150,52 +183,50 @@ impl JobPlan {
         } else if self.request.hosts == 1 && spec.detachment.is_none() {
             spec.lost_after = NEVER_LOST;
         }
+
+        // The submission has made its own lookups, for only one host, so the user may not have seen this notice.
+        let log_notice = restriction
+            .as_ref()
+            .filter(|restriction| restriction.is_temporary || restriction.account == LoginAccount::Own)
+            .map(EnvRestriction::notice);
         if let Some(Detachment::Job { host: name, .. }) = &mut spec.detachment {
             *name = Some(host.name.clone());
-            // The submission has checked only one host's name, so the user may not have seen this notice.
-            if self.export == Export::Auto && !is_name_trusted {
-                spec.log_warning = Some(minimal_env_notice(&untrusted_name_reason(&host)));
-            }
+            spec.log_warning.clone_from(&log_notice);
             if let (Transport::Local(_), Some(parts)) = (&transport, &self.context.local_shortfall) {
                 spec.log_warning = Some(format!("the job got these from the shell that started your queue: {parts}"));
             }
         }
 
-        let start_message = self.prints_host_name.then(|| format!("running on {}{devices}", host.name));
-        let sweep_job_id = self.shares_warnings.then_some(id);
-        PlacedJob { host, spec, sweep_job_id, transport, start_message, console: self.console.clone() }
-    }
-
-    /// The environment can hold secrets, so by default it goes only to the user's own account on a trusted host.
-    fn env_inheritance(
-        &self,
-        host: &HostView,
-        is_name_trusted: bool,
-        user: Option<&str>,
-        role: &JobRole,
-    ) -> EnvInheritance {
-        let reason = match (self.export, user.filter(|user| !privileges::is_current_user(user.as_ref()))) {
-            (Export::All, _) => return EnvInheritance::All,
-            (Export::Minimal, _) => return EnvInheritance::Minimal,
-            (Export::Auto, Some(user)) => format!("the login is to another account ({user})"),
-            (Export::Auto, None) if !is_name_trusted => untrusted_name_reason(host),
-            (Export::Auto, None) if matches!(role, JobRole::Worker { .. }) => return EnvInheritance::SearchPaths,
-            (Export::Auto, None) => return EnvInheritance::All,
-        };
-
-        if !self.has_shown_minimal_env_notice.swap(true, Ordering::Relaxed) && !self.is_repeated(&reason) {
-            self.console.info(minimal_env_notice(&reason));
+        let mut start_messages = Vec::new();
+        match restriction {
+            // The login will most probably fail, with a better message.
+            Some(restriction) if restriction.account == LoginAccount::UnknownToSsh => {
+                start_messages.push(restriction.notice())
+            }
+            Some(restriction) => self.report_restriction(&restriction),
+            None => {}
         }
-        EnvInheritance::Minimal
+        if self.prints_host_name {
+            start_messages.push(format!("running on {}{devices}", host.name));
+        }
+
+        let sweep_job_id = self.shares_warnings.then_some(id);
+        PlacedJob { host, spec, sweep_job_id, log_notice, transport, start_messages, console: self.console.clone() }
     }
-}
 
-fn untrusted_name_reason(host: &HostView) -> String {
-    format!("the name {} does not resolve to that host and [ssh] names is not set", host.name)
-}
+    fn report_restriction(&self, restriction: &EnvRestriction) {
+        let reason = &restriction.reason;
+        if self.has_shown_minimal_env_notice.swap(true, Ordering::Relaxed) || self.is_repeated(reason) {
+            return;
+        }
 
-fn minimal_env_notice(reason: &str) -> String {
-    format!("passing only a minimal environment, because {reason}; use --export all to pass everything")
+        if restriction.is_temporary && matches!(self.spec.detachment, Some(Detachment::Check { .. })) {
+            self.console
+                .info(format_args!("{reason}; if that lasts, the job gets only a minimal environment; {EXPORT_HINT}"));
+        } else {
+            self.console.info(restriction.notice());
+        }
+    }
 }
 
 impl PlacedJob {
@@ -208,7 +239,7 @@ impl PlacedJob {
     pub fn start(&self, streams: Streams) -> io::Result<RemoteJob> {
         let host = self.host.name.clone();
         let console = self.console.clone();
-        let start_message = self.start_message.clone();
+        let start_messages = self.start_messages.clone();
 
         let has_terminal = self.spec.terminal.is_some();
         let ticket = self.spec.ticket.as_ref().or(self.spec.ticket_without_gpus.as_ref());
@@ -229,7 +260,7 @@ impl PlacedJob {
                     unsupported_features.join(" or ")
                 ));
             }
-            if let Some(text) = &start_message {
+            for text in &start_messages {
                 console.info(text);
             }
 

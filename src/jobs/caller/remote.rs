@@ -271,8 +271,11 @@ impl RemoteJob {
         tracing::debug!("the session ended: {outcome:?}");
 
         // A network error becomes part of peermon's own message, and a cancelled login's errors would mislead.
-        if !matches!(outcome, JobOutcome::Cancelled(_) | JobOutcome::NotConnected { error: LoginError::Network(_), .. })
-        {
+        if !matches!(
+            outcome,
+            JobOutcome::Cancelled(_)
+                | JobOutcome::NotConnected { error: LoginError::Network(_) | LoginError::Lookup(_), .. }
+        ) {
             self.ssh_messages.print_deferred_messages();
         }
         if self.shares_connection && matches!(outcome, JobOutcome::Disconnected) {

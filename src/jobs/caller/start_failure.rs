@@ -12,6 +12,7 @@ impl StartFailure {
         Some(match outcome {
             JobOutcome::NotConnected { code: Some(EXIT_SSH_FAILED), error, .. } => match error {
                 LoginError::Network(_) => Self::Temporary,
+                LoginError::Lookup(_) => Self::LookupFailed,
                 LoginError::Closed => Self::Disconnected,
                 LoginError::ClosedBehindProxy => Self::DisconnectedBehindProxy,
                 _ => Self::Refused,

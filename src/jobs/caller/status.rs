@@ -101,8 +101,11 @@ impl JobStatus {
                 error,
                 was_ssh_prompt_allowed: could_prompt,
             } => {
-                let network_error_suffix =
-                    if let LoginError::Network(message) = &error { format!(" ({message})") } else { String::new() };
+                let network_error_suffix = if let LoginError::Network(message) | LoginError::Lookup(message) = &error {
+                    format!(" ({message})")
+                } else {
+                    String::new()
+                };
                 let hint = error.hint(host.as_str(), could_prompt);
                 let failure =
                     Failure::new(Exit::Network, format_args!("ssh to {host} failed{network_error_suffix}"), hint);

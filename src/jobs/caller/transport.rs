@@ -79,8 +79,6 @@ pub(super) struct SshTransport {
     shares_connection: bool,
     /// Whether the login must work without an agent that ends when the user logs out.
     pub omits_forwarded_agent: bool,
-    /// The account that ssh will log in to, if it says so.
-    pub user: Option<String>,
 }
 
 impl SshTransport {
@@ -138,7 +136,6 @@ impl SshTransport {
             may_prompt,
             shares_connection: config.has_control_master && !has_forwards,
             omits_forwarded_agent: false,
-            user: config.user.clone(),
             config,
             pooled_connection: Cell::new(pooled_connection),
         }

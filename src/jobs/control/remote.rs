@@ -56,7 +56,7 @@ impl RemoteError {
 
     /// Whether a server may have rejected the login, so that repeating it could lock the account.
     pub fn is_refusal(&self) -> bool {
-        !self.is_unreachable() && matches!(self, Self::Login { message, .. } if !message.contains("Could not resolve"))
+        !self.is_unreachable() && matches!(self, Self::Login { cause, .. } if !matches!(cause, LoginError::Lookup(_)))
     }
 
     /// Whether the login might succeed if ssh could ask the user.

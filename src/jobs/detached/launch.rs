@@ -26,6 +26,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::jobs::caller::foreground::LaunchObserver;
 use crate::jobs::caller::host_search::{GiveUp, HostSearch, SkippedHost};
+use crate::jobs::caller::lookups::Lookups;
 use crate::jobs::caller::plan::JobPlan;
 use crate::jobs::caller::reader::rank_usage;
 use crate::jobs::caller::status::JobStatus;
@@ -70,6 +71,8 @@ struct State {
     failure: Option<Failure>,
     /// Held during a login that is not known to work.
     login_lock: Option<LoginLock>,
+    /// What the coordinator writes to the log if the current attempt starts the job.
+    log_notices: BTreeSet<String>,
 }
 
 impl DetachedLaunch {
@@ -119,6 +122,10 @@ impl DetachedLaunch {
             store: self.store.path().into(),
             host: None,
         });
+    }
+
+    pub fn lookups(&self) -> Lookups {
+        self.queue.lookups()
     }
 
     pub fn start_mode(&self) -> StartMode {
@@ -236,7 +243,12 @@ impl DetachedLaunch {
     }
 
     /// Returns false if the job was cancelled or another process has started it.
-    fn record_start(&self, hosts: &[HostView], supervisor: Option<HostProcess>) -> Result<bool, String> {
+    fn record_start(
+        &self,
+        hosts: &[HostView],
+        supervisor: Option<HostProcess>,
+        notices: &BTreeSet<String>,
+    ) -> Result<bool, String> {
         let record = &self.submission.record;
         let record_start_error = |error: io::Error| format!("cannot record the job's start: {error}");
         if Cancellation::announced(&self.store).iter().any(|cancellation| cancellation.contains(record.id)) {
@@ -269,8 +281,8 @@ impl DetachedLaunch {
         if let Some(log) = log {
             background::redirect_standard_streams(Some(&log), Some(&log)).map_err(record_start_error)?;
             log::set(log, &record.log);
-            if let Some(warning) = ticket_warning {
-                log::write_notice(&warning);
+            for notice in ticket_warning.iter().chain(notices) {
+                log::write_notice(notice);
             }
         }
         Ok(true)
@@ -294,14 +306,14 @@ impl LaunchObserver for DetachedLaunch {
         if let Some(_lock) = state.login_lock.take()
             && let Some(key) = self.login_key()
         {
-            hosts.iter().for_each(|host| LoginHistory::for_queue(&self.queue).record_passed_check(&(&key, host.id)));
+            hosts.iter().for_each(|host| LoginHistory::for_queue(&self.queue).record_accepted_login(&key, host.id));
         }
 
         if state.has_started || state.is_launch_aborted {
             return false;
         }
 
-        match self.record_start(hosts, supervisor) {
+        match self.record_start(hosts, supervisor, &state.log_notices) {
             Ok(is_first_to_start) => {
                 state.has_started = is_first_to_start;
                 state.is_launch_aborted = !is_first_to_start;
@@ -343,7 +355,13 @@ impl LaunchObserver for DetachedLaunch {
     }
 
     fn end_logins(&self) {
-        self.state().login_lock = None;
+        let mut state = self.state();
+        state.login_lock = None;
+        state.log_notices.clear();
+    }
+
+    fn add_log_notice(&self, notice: String) {
+        self.state().log_notices.insert(notice);
     }
 
     fn record_skipped_hosts(&self, hosts: &[SkippedHost]) {

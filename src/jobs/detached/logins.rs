@@ -37,9 +37,13 @@ const LOGIN_RESULT_LIFETIME: Duration = Duration::from_secs(10 * 60);
 const LOGIN_LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const LOGIN_LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+/// How many of the latest sets of credentials and options are remembered as having worked.
+const ACCEPTED_LOGINS_MAX: usize = 32;
+
 const RETRIES_FILE: &str = "retried";
 const PASSED_CHECK_FILE_PREFIX: &str = "checked-";
 const REFUSED_LOGIN_FILE_PREFIX: &str = "refused-";
+const ACCEPTED_LOGINS_FILE: &str = "accepted";
 const OFFER_FILE_PREFIX: &str = "offered-";
 const CLOCK_FILE: &str = "clock";
 const SSH_AGENT_FILE: &str = "agent";
@@ -81,6 +85,28 @@ impl LoginHistory {
     pub fn record_passed_check(&self, check_key: &impl Debug) {
         self.remove(|name| name.starts_with(PASSED_CHECK_FILE_PREFIX) && !self.is_recent(name));
         self.write(&format!("{PASSED_CHECK_FILE_PREFIX}{}", digest(check_key)), b"");
+    }
+
+    pub fn record_accepted_login(&self, key: &LoginKey, host: NodeId) {
+        self.record_passed_check(&(key, host));
+
+        let mut accepted = self.accepted_logins();
+        if !accepted.contains(&key.0) {
+            accepted.insert(0, key.0.clone());
+            accepted.truncate(ACCEPTED_LOGINS_MAX);
+            self.write(ACCEPTED_LOGINS_FILE, accepted.join("\n").as_bytes());
+        }
+    }
+
+    /// Whether the latest refusal was of a login that has worked, so that the cause is probably on the hosts.
+    pub fn has_refused_login_worked(&self) -> bool {
+        let Some(latest) = self.refusal_names().max_by_key(|name| self.modified(name)) else { return false };
+        self.accepted_logins().iter().any(|prefix| latest.starts_with(prefix))
+    }
+
+    fn accepted_logins(&self) -> Vec<String> {
+        let text = fs::read_to_string(self.0.join(ACCEPTED_LOGINS_FILE)).unwrap_or_default();
+        text.lines().map(str::to_owned).collect()
     }
 
     /// Makes processes take turns at the logins called `name`, so that they are not all refused at once. Returns `None` if the

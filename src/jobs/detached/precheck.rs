@@ -4,11 +4,13 @@ use std::env;
 use std::path::Path;
 
 use super::logins::{LoginHistory, LoginKey};
+use super::queue::Queue;
 use crate::cli::exit::{Exit, Failure};
 use crate::client::HostTable;
 use crate::jobs::caller::foreground::NoopLaunchObserver;
 use crate::jobs::caller::host_search::{CheckResult, FailedHost, GiveUp, HostSearch};
 use crate::jobs::caller::plan::JobPlan;
+use crate::jobs::caller::status::JobStatus;
 use crate::jobs::caller::transport::can_prompt_user;
 use crate::jobs::frames::{Detachment, JobEnd, JobSpec};
 use crate::jobs::paths;
@@ -26,6 +28,8 @@ pub(super) enum PrecheckOutcome {
     Unattended,
     /// This host refused a login without a password and without a forwarded agent.
     NeedsInteractiveLogin(String),
+    /// ssh has never worked for this account here.
+    SshUnusable(JobStatus),
 }
 
 /// Fails if the job has a mistake that would keep it from starting. `plan` is of no use afterwards.
@@ -35,14 +39,16 @@ pub(super) fn check(
     launcher: Launcher<'_>,
     requester: ReservationRequester,
     table: &HostTable,
-    history: &LoginHistory,
+    queue: &Queue,
 ) -> Result<PrecheckOutcome, Failure> {
+    let history = &LoginHistory::for_queue(queue);
     launcher.identify_local_host(table);
     let local_access = launcher.local().access(table.own);
     plan.spec.detachment = Some(Detachment::Check { log: (record.host_count == 1).then(|| record.log.clone().into()) });
     let check_key = CheckKey::new(record, plan, &launcher, local_access);
 
-    let mut search = HostSearch::new(plan, launcher, requester, StartMode::Submission, &NoopLaunchObserver);
+    let mut search = HostSearch::new(plan, launcher, requester, StartMode::Submission, &NoopLaunchObserver)
+        .with_lookups(queue.lookups());
     let mut hosts = search.possible_hosts(table);
     if record.host_count > 1 {
         // The job needs a login in any case, and this host would not show whether that works.
@@ -89,14 +95,14 @@ pub(super) fn check(
     let was_refused =
         earlier_refusal.is_some() || failed_hosts.iter().any(|failed| failed.kind == StartFailure::Refused);
     let Some(host) = accepting_host.filter(|host| is_conclusive(host) || !was_refused) else {
-        return earlier_refusal.map_or_else(|| judge_failures(&failed_hosts, host_count, plan), Ok);
+        return earlier_refusal.map_or_else(|| judge_failures(&failed_hosts, host_count, &search), Ok);
     };
 
     let is_direct = search.launcher.is_direct(host.id);
     warn_about_failed_hosts(&failed_hosts, is_direct, plan);
     if !is_direct {
         history.forget_refusal(&key, host.id);
-        history.record_passed_check(&(&key, host.id));
+        history.record_accepted_login(&key, host.id);
         search.record_login(host.id, false);
     }
     check_key.record_pass(history, &host);
@@ -189,11 +195,21 @@ fn cannot_start_job(failed: &FailedHost) -> bool {
 }
 
 /// Decides about a job that none of the hosts that were asked has accepted. `host_count` includes the others.
-fn judge_failures(failed_hosts: &[FailedHost], host_count: usize, plan: &JobPlan) -> Result<PrecheckOutcome, Failure> {
+fn judge_failures(
+    failed_hosts: &[FailedHost],
+    host_count: usize,
+    search: &HostSearch<'_>,
+) -> Result<PrecheckOutcome, Failure> {
     if let Some(failed) = failed_hosts.iter().find(|failed| failed.kind == StartFailure::Refused) {
         return Ok(PrecheckOutcome::NeedsInteractiveLogin(failed.host.name.to_string()));
     }
+    if !search.was_account_known()
+        && let Some(failed) = failed_hosts.iter().find(|failed| failed.kind == StartFailure::LookupFailed)
+    {
+        return Ok(PrecheckOutcome::SshUnusable(failed.status.clone()));
+    }
 
+    let plan = search.plan;
     let (unusable, unreachable): (Vec<_>, Vec<_>) = failed_hosts.iter().partition(|failed| cannot_start_job(failed));
     let first_failure = |hosts: &[&FailedHost]| hosts.first().and_then(|failed| failed.status.failure.clone());
     // A host that was not asked, or did not answer, may have a suitable peermon.

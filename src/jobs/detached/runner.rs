@@ -49,6 +49,9 @@ const SCAN_INTERVAL_MIN: Duration = Duration::from_millis(20);
 /// While jobs are being submitted, the interval grows with the queue, so that the passes take a constant share of a CPU.
 const SCAN_INTERVAL_PER_JOB: Duration = Duration::from_micros(50);
 
+/// How often in a row a runner queues stalled jobs again. They then wait for their user.
+const STALLED_RETRIES_MAX: u32 = 2;
+
 /// What a new runner prints once it has registered itself.
 const READY_MESSAGE: &str = "ready";
 
@@ -109,6 +112,7 @@ pub(crate) fn run(store: JobStore) -> io::Result<()> {
         dispatcher: Dispatcher::default(),
         unwritten_ends: BTreeMap::new(),
         next_refusal_check: clock::now().after(Backoff::REFUSED_LOGIN.pause(1)),
+        stalled_retry_count: 0,
         published_delays: None,
         children_to_reap: Vec::new(),
         sender,
@@ -173,6 +177,8 @@ struct Runner {
     /// The ends that could not be recorded. Their jobs stay in the queue, and each pass tries again.
     unwritten_ends: BTreeMap<JobId, EndRecord>,
     next_refusal_check: Timestamp,
+    /// How often stalled jobs have been queued again since a job last started.
+    stalled_retry_count: u32,
     log: RunnerLog,
     published_delays: Option<Vec<DelayedGroup>>,
     /// Launch processes that are ending, or that coordinate a running job.
@@ -210,11 +216,12 @@ impl Runner {
         }
         self.reap_launch_processes();
         self.handle(Event::TimePassed);
-        self.expire_refusals();
+        self.expire_refusals()?;
         let result = self.retries.update(|id| self.jobs.contains_key(&id), &mut self.log);
         self.log.check("watch the jobs that have retries", result);
 
-        let is_empty = self.read_queue()? && !retries::is_any_possible(&self.store)?;
+        let is_empty =
+            self.read_queue()? && !retries::is_any_possible(&self.store)? && self.stalled_jobs_to_retry()?.is_empty();
         self.publish_delays();
         if is_empty {
             self.log.add("no job is waiting");
@@ -311,17 +318,40 @@ impl Runner {
     }
 
     /// A host may refuse logins for a moment, as before it has mounted the home directories. It must not be lost for the night.
-    fn expire_refusals(&mut self) {
+    fn expire_refusals(&mut self) -> io::Result<()> {
         if clock::now() < self.next_refusal_check {
-            return;
+            return Ok(());
         }
 
+        let stalled_jobs = self.stalled_jobs_to_retry()?;
         let history = LoginHistory::for_queue(&self.queue);
         let had_refusals = !history.all_refused_logins().is_empty();
         let pause = history.expire_refusals(false);
         self.next_refusal_check = clock::now().after(pause.unwrap_or(Backoff::REFUSED_LOGIN.pause(1)));
         if had_refusals && pause.is_none() {
             self.handle(Event::CredentialsChanged);
+            self.requeue(&stalled_jobs);
+        }
+        Ok(())
+    }
+
+    /// The stalled jobs, if they may start at the next retry of refused logins without their user's help.
+    fn stalled_jobs_to_retry(&self) -> io::Result<BTreeSet<JobId>> {
+        if self.stalled_retry_count >= STALLED_RETRIES_MAX
+            || !LoginHistory::for_queue(&self.queue).has_refused_login_worked()
+        {
+            return Ok(BTreeSet::new());
+        }
+        Ok(self.queue.list()?.stalled)
+    }
+
+    fn requeue(&mut self, stalled_jobs: &BTreeSet<JobId>) {
+        if !stalled_jobs.is_empty() {
+            self.stalled_retry_count += 1;
+        }
+        for id in stalled_jobs {
+            self.log.add(format_args!("{id} queued again: refused logins may work now"));
+            self.log.check("queue a stalled job again", self.queue.requeue(*id));
         }
     }
 
@@ -352,6 +382,11 @@ impl Runner {
     }
 
     fn handle_removed_job(&mut self, id: JobId) {
+        if self.stalled_retry_count > 0
+            && matches!(self.store.progress(id), Ok(JobProgress::Started(_) | JobProgress::Ended(Some(_), _)))
+        {
+            self.stalled_retry_count = 0;
+        }
         if let Some(message) = self.queue.fail_if_deleted(&self.store, id) {
             self.log.add(format_args!("{id} failed: {message}"));
         }

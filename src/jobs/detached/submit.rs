@@ -9,7 +9,6 @@ use std::path::{self, Path};
 use std::process::Stdio;
 
 use super::kerberos::{check_ticket_lifetime, pass_ticket_to_runner};
-use super::logins::LoginHistory;
 use super::precheck::{self, PrecheckOutcome};
 use super::queue::{QUEUED_JOBS_MAX, Queue, WAKE_SIGNAL};
 use super::{Submission, crontab, report_resumed_jobs, requeue_stalled_jobs, runner};
@@ -76,14 +75,7 @@ pub(crate) fn submit(
     if wait_limit != WaitLimit::None && limit.is_none_or(|limit| !limit.is_zero()) {
         launcher.set_runner_pid(runner_pid(&queue));
         let local = launcher.local().clone();
-        match precheck::check(
-            &submission.record,
-            &mut plan,
-            launcher,
-            requester,
-            &table,
-            &LoginHistory::for_queue(&queue),
-        )? {
+        match precheck::check(&submission.record, &mut plan, launcher, requester, &table, &queue)? {
             PrecheckOutcome::Unattended => {
                 let submission = submission.into_unattended();
                 let may_start_locally = local.id_if_ssh_is_optional().is_some();
@@ -101,6 +93,7 @@ pub(crate) fn submit(
                 }
                 return announce(&submission, &console).map(|()| 0);
             }
+            PrecheckOutcome::SshUnusable(status) => return Ok(status.print_error_and_get_exit_code(&console)),
             PrecheckOutcome::NeedsInteractiveLogin(host) if submission.record.has_retries_left() => {
                 let message = format!("--retries needs unattended logins, which {host} refuses");
                 return Err(Failure::new(

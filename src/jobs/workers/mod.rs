@@ -5,10 +5,11 @@
 
 mod events;
 mod pool;
+mod refusals;
 mod search;
 
 use std::ffi::OsString;
-use std::io::{self, BufRead};
+use std::io::{self, BufRead, BufReader};
 use std::mem;
 use std::sync::{Arc, Mutex};
 
@@ -22,6 +23,7 @@ use super::caller::status::JobStatus;
 use crate::cli::console::Console;
 use crate::launch::launcher::Launcher;
 use crate::launch::reserve::ReservationRequester;
+use crate::os::blocking::Blocking;
 use crate::os::threads;
 use pool::Pool;
 use search::{SearchResult, WorkerDemand};
@@ -94,7 +96,7 @@ pub(crate) fn run(
 }
 
 fn read_commands(events: &Sender<Event>, console: &Console) {
-    for line in io::stdin().lock().split(b'\n') {
+    for line in BufReader::new(Blocking(io::stdin())).split(b'\n') {
         let line = match line {
             Ok(line) => line,
             Err(error) => {

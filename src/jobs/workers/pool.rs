@@ -8,6 +8,7 @@ use crossbeam::channel::Sender;
 use nix::sys::signal::Signal;
 
 use super::events::{LossReason, WorkerChange};
+use super::refusals::LoginRefusals;
 use super::search::{SearchResult, WorkerDemand};
 use super::{Event, PoolConfig};
 use crate::cli::console::Console;
@@ -58,8 +59,7 @@ pub(super) struct Pool<'a> {
     waves: Waves,
     /// The hosts on which the command has started at some time.
     used_hosts: BTreeSet<NodeId>,
-    /// The hosts that have refused the login, with the errors.
-    login_refusals: BTreeMap<NodeId, Failure>,
+    login_refusals: LoginRefusals,
     start_policy: StartPolicy,
     monitor: HostMonitor,
     /// Set once the pool is shutting down.
@@ -78,7 +78,7 @@ impl<'a> Pool<'a> {
             worker_number: 0,
             waves: Waves::default(),
             used_hosts: BTreeSet::new(),
-            login_refusals: BTreeMap::new(),
+            login_refusals: LoginRefusals::default(),
             start_policy: StartPolicy::new(StartMode::Workers),
             result: None,
         }
@@ -107,7 +107,7 @@ impl<'a> Pool<'a> {
                 if self.active_workers().len() >= self.config.worker_count
                     || !self.waves.may_start(clock::now())
                     || self.start_policy.is_excluded(clock::now(), connection.host.id)
-                    || self.login_refusals.contains_key(&connection.host.id)
+                    || !self.login_refusals.may_ask(clock::now(), connection.host.id)
                 {
                     requester.release(&self.query, |_| true);
                 } else if let Err(error) = self.start_worker(connection, requester) {
@@ -129,7 +129,7 @@ impl<'a> Pool<'a> {
 
         let has_no_worker_started = self.used_hosts.is_empty() && self.workers.is_empty();
         if has_no_worker_started && self.start_policy.has_too_many_failed_logins() {
-            self.shut_down(JobStatus { code: EXIT_SSH_FAILED, failure: self.login_refusals.values().next().cloned() });
+            self.shut_down(JobStatus { code: EXIT_SSH_FAILED, failure: self.login_refusals.any_failure().cloned() });
         }
         if self.workers.is_empty() { self.result.take() } else { None }
     }
@@ -150,6 +150,7 @@ impl<'a> Pool<'a> {
         let events = self.events.clone();
         let id = format!("{}-{worker_number}", connection.host.name);
         let host = connection.host.clone();
+        self.login_refusals.record_attempt(clock::now(), host.id);
 
         let role = JobRole::Worker {
             daemon: DaemonLocator::new(host.id, &query.daemon),
@@ -193,6 +194,7 @@ impl<'a> Pool<'a> {
                 worker.joined_at = Some(clock::now());
                 self.used_hosts.insert(worker.host.id);
                 self.start_policy.record_start(worker.host.id);
+                self.login_refusals.record_success(clock::now(), worker.host.id);
                 let worker = worker.clone();
                 self.print_worker_change(&worker, WorkerChange::Joined);
             }
@@ -264,7 +266,9 @@ impl<'a> Pool<'a> {
         match step {
             Some(NextStep::Retry | NextStep::Wait | NextStep::Avoid(..)) => {}
             Some(NextStep::Exclude | NextStep::Fail) => {
-                self.login_refusals.extend(status.failure.map(|failure| (host, failure)));
+                if let Some(failure) = status.failure {
+                    self.login_refusals.record_refusal(now, host, failure);
+                }
             }
             Some(NextStep::CheckOtherHosts(_)) | None if !is_host_fault || self.used_hosts.is_empty() => {
                 self.record_command_failure_or_stop(worker.retry_round, status, stderr_lines)

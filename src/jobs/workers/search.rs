@@ -1,12 +1,13 @@
 //! Finds the host for the next worker. It has its own thread, because queueing for GPUs and probing block.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use crossbeam::channel::{Receiver, Sender};
 
 use super::Event;
+use super::refusals::LoginRefusals;
 use crate::cli::exit::{Exit, Failure};
 use crate::facts::UserPresence;
 use crate::jobs::frames::CANCEL_SIGNAL;
@@ -29,8 +30,7 @@ pub(super) struct WorkerDemand {
     pub occupied_hosts: BTreeSet<NodeId>,
     pub waves: Waves,
     pub start_policy: StartPolicy,
-    /// The hosts that have refused the login, with the errors. They are not tried again.
-    pub login_refusals: BTreeMap<NodeId, Failure>,
+    pub login_refusals: LoginRefusals,
     /// Whether the command has started on any host.
     pub has_any_worker_started: bool,
 }
@@ -99,8 +99,8 @@ impl WorkerDemand {
             return Ok(());
         }
 
-        let login_failure = ranking.eligible.iter().find_map(|ranked| login_refusals.get(&ranked.host.id));
-        ranking.eligible.retain(|ranked| !login_refusals.contains_key(&ranked.host.id));
+        let login_failure = ranking.eligible.iter().find_map(|ranked| login_refusals.failure(ranked.host.id));
+        ranking.eligible.retain(|ranked| login_refusals.may_ask(now, ranked.host.id));
         if let Some(failure) = login_failure
             && ranking.eligible.is_empty()
             && !has_any_worker_started
@@ -109,12 +109,18 @@ impl WorkerDemand {
         }
 
         ranking.eligible.retain(|ranked| !occupied_hosts.contains(&ranked.host.id));
-        let wait_reason =
-            if ranking.eligible.is_empty() { "no other host is eligible" } else { "retrying after a delay" };
+        let wait_reason = if !ranking.eligible.is_empty() {
+            "retrying after a delay"
+        } else if login_failure.is_some() {
+            "other hosts have refused the login, and will be tried again"
+        } else {
+            "no other host is eligible"
+        };
         ranking
             .eligible
             .retain(|ranked| self.waves.may_start(now) && !self.start_policy.is_excluded(now, ranked.host.id));
         ranking.eligible.sort_by_key(|ranked| self.start_policy.worker_failure_count(now, ranked.host.id));
+        ranking.eligible.sort_by_key(|ranked| login_refusals.asked_at(ranked.host.id));
         if ranking.eligible.is_empty() {
             return Err(Failure::new(
                 Exit::NoEligibleHost,

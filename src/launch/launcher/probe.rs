@@ -14,9 +14,10 @@ use crate::launch::ssh::effective::EffectiveConfig;
 use crate::launch::ssh::forwarding::report_disabled_forwardings;
 use crate::launch::ssh::handover::SshSocketPasser;
 use crate::launch::ssh::reuse::PooledConnection;
-use crate::launch::ssh::route::Route;
+use crate::launch::ssh::route::{NameStatus, Route};
 use crate::model::HostView;
 use crate::os::net::probe;
+use crate::os::process::privileges;
 
 /// For a check of unattended logins. A shared connection would hide a login that needs the user.
 const UNATTENDED_CHECK_OPTIONS: [&str; 2] = ["BatchMode=yes", "ControlPath=none"];
@@ -35,22 +36,85 @@ pub(crate) struct Destination {
 pub(crate) struct SshConnection {
     /// The ssh command up to the destination. The remote command follows.
     pub command: SshCommand,
-    /// False if only the host itself vouches for its name. It then gets neither the user's agent nor the whole environment.
-    pub is_name_trusted: bool,
+    /// Set if only the host itself vouches for its name. It then gets neither the user's agent nor the whole environment.
+    pub distrust_reason: Option<String>,
+    pub name_status: NameStatus,
+    /// Whether the probe is put off until the caller has waited for the name, because sshd penalises an unused connection.
+    pub awaits_lookup: bool,
     /// ssh's configuration for the host, if it is known.
     pub config: Option<EffectiveConfig>,
     pub pooled: Option<PooledConnection>,
+}
+
+/// The account to which ssh logs in.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum LoginAccount {
+    Own,
+    Other(String),
+    /// This process cannot look up its user.
+    UnknownToUs,
+    /// `ssh -G` has failed.
+    UnknownToSsh,
+}
+
+impl SshConnection {
+    pub fn account(&mut self) -> LoginAccount {
+        let config = self.config.get_or_insert_with(|| self.command.effective_config());
+        if config.has_failed {
+            return LoginAccount::UnknownToSsh;
+        }
+
+        let Some(user) = config.user.clone().or_else(|| self.command.requested_user()) else {
+            return LoginAccount::Own;
+        };
+        match privileges::current_user() {
+            Some(own) if own.name == user => LoginAccount::Own,
+            Some(_) => LoginAccount::Other(user),
+            None => LoginAccount::UnknownToUs,
+        }
+    }
+}
+
+impl LoginAccount {
+    /// Why the account is not known to be the user's own, if it is not.
+    pub fn problem(&self) -> Option<String> {
+        match self {
+            Self::Own => None,
+            Self::Other(user) => Some(format!("the login is to another account ({user})")),
+            Self::UnknownToUs => Some(format!("your account (uid {}) cannot be looked up", privileges::current_uid())),
+            Self::UnknownToSsh => Some("ssh cannot look up your account or read its configuration".to_owned()),
+        }
+    }
 }
 
 impl Launcher<'_> {
     /// Probes the hosts in order and hands the first successful connection to ssh.
     /// If all of them `have_failed_before` and fail again, they are not listed again.
     pub fn probe(&self, candidates: &[&HostView], have_failed_before: bool) -> Result<Destination, Failure> {
+        self.probe_routes(candidates, have_failed_before, |host| {
+            let mut route = self.route(&self.login, host);
+            route.awaits_lookup = route.name_status == NameStatus::Unanswered
+                && self.options.name_history.as_ref().is_some_and(|history| history.should_wait(host.name.as_str()))
+                && !self.is_trusted_without_lookup(host);
+            if route.awaits_lookup {
+                route.probe_addresses = Err("its name is not resolved yet".to_owned());
+            }
+            route
+        })
+    }
+
+    /// Like [`Launcher::probe`], with the caller's routes.
+    pub fn probe_routes(
+        &self,
+        candidates: &[&HostView],
+        have_failed_before: bool,
+        find_route: impl Fn(&HostView) -> Route,
+    ) -> Result<Destination, Failure> {
         if self.is_direct(candidates[0].id) {
             return Ok(Destination { host: candidates[0].clone(), ssh: None });
         }
         if !self.should_probe() {
-            let mut route = Route::without_probing(&self.login, candidates[0]);
+            let mut route = find_route(candidates[0]);
             let pooled = self.take_pooled_connection(candidates[0], &mut route);
             let ssh = SshConnection { pooled, ..self.build_ssh_connection(&self.login, candidates[0], route) };
             return Ok(Destination { host: candidates[0].clone(), ssh: Some(ssh) });
@@ -65,7 +129,7 @@ impl Launcher<'_> {
                 return probe::ProbeTarget::SkipProbe;
             }
 
-            let mut route = Route::resolve(&self.login, candidates[index]);
+            let mut route = find_route(candidates[index]);
             if self.local.access(candidates[index].id) == Some(Access::SshIfPossible) {
                 route.probe_addresses = Err("the job can start on this host even if its sshd is down".to_owned());
             }
@@ -187,18 +251,27 @@ impl Launcher<'_> {
         result.ok()
     }
 
+    fn is_trusted_without_lookup(&self, host: &HostView) -> bool {
+        if self.query.settings.files.ssh.names.is_some() {
+            return true;
+        }
+        // A machine's own name often resolves only to a loopback address. Another client than ssh may connect anywhere.
+        self.login.program == "ssh"
+            && self.local.access(host.id).is_some()
+            && local::is_daemon_on_this_machine(&self.query)
+    }
+
     /// Disables configured agent and X11 forwarding if only the host itself vouches for its name.
     fn build_ssh_connection(&self, login: &LoginSettings, host: &HostView, mut route: Route) -> SshConnection {
-        // A machine's own name often resolves only to a loopback address. Another client than ssh may connect anywhere.
-        let is_this_machine = || {
-            login.program == "ssh"
-                && self.local.access(host.id).is_some()
-                && local::is_daemon_on_this_machine(&self.query)
-        };
-        let is_name_trusted =
-            route.is_name_verified || self.query.settings.files.ssh.names.is_some() || is_this_machine();
-        if !is_name_trusted && !route.forwardings_to_unverified_host.is_empty() {
-            report_disabled_forwardings(&route.forwardings_to_unverified_host, login, host, self.console);
+        let mut distrust_reason = route.name_status.problem(&host.name);
+        if distrust_reason.is_some() && self.is_trusted_without_lookup(host) {
+            distrust_reason = None;
+        }
+
+        if let Some(reason) = &distrust_reason {
+            if !route.awaits_lookup {
+                report_disabled_forwardings(&route.forwardings_to_unverified_host, login, reason, self.console);
+            }
             route.options.extend(
                 route
                     .forwardings_to_unverified_host
@@ -208,6 +281,7 @@ impl Launcher<'_> {
         }
 
         let command = SshCommand::for_route(login, &route);
-        SshConnection { command, is_name_trusted, config: route.config, pooled: None }
+        let Route { name_status, awaits_lookup, config, .. } = route;
+        SshConnection { command, distrust_reason, name_status, awaits_lookup, config, pooled: None }
     }
 }

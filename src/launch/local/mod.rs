@@ -20,6 +20,9 @@ use crate::os::process::privileges;
 /// The ssh_config keywords that can ask for a real login. Without them, `ssh -G` need not run.
 const LOGIN_KEYWORDS: [&str; 5] = ["user", "remotecommand", "localforward", "remoteforward", "dynamicforward"];
 
+/// The only reason for ssh that can pass, because it also holds while the user's own account cannot be looked up.
+const OTHER_ACCOUNT_REASON: &str = "the login is to another account";
+
 /// What is to be started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Work {
@@ -60,7 +63,7 @@ impl LocalHost {
     /// Learns from `table` which host is the daemon's. If the daemon does not answer now, the next table decides.
     pub fn identify(&self, table: &HostTable, query: &HostQuery, login: &LoginSettings) {
         let id = self.find_worker_beside_collector(table, query).unwrap_or(table.own);
-        if self.access(id).is_none() {
+        if matches!(self.access(id), None | Some(Access::Ssh(OTHER_ACCOUNT_REASON))) {
             let access = self.decide(id, table, query, login);
             tracing::debug!("access to this host: {access:?}");
             self.decision.store(access.map(|access| (id, access)));
@@ -147,7 +150,7 @@ impl LocalHost {
             return Some("PEERMON_SSH or ssh.program is set");
         }
         if login.login_names().any(|name| !privileges::is_current_user(name)) {
-            return Some("the login is to another account");
+            return Some(OTHER_ACCOUNT_REASON);
         }
 
         // A single -t or -T only chooses between this terminal and none, but -tt creates one.

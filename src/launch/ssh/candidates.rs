@@ -96,6 +96,8 @@ impl ProbeResults<'_> {
                 }
                 ProbeResult::Closed(server_message) => format!("connection closed on port {port} ('{server_message}')"),
                 ProbeResult::Unreachable => "no address in the requested family".to_owned(),
+                ProbeResult::UnknownName(name) => format!("its HostName {name} does not resolve"),
+                ProbeResult::Unresolved => "the lookup of its HostName got no answer".to_owned(),
                 ProbeResult::Chosen | ProbeResult::NotTried => continue,
             };
 
@@ -113,6 +115,13 @@ impl ProbeResults<'_> {
 
     /// The error to report if no host answered.
     pub fn no_host_answered_error(&self) -> Failure {
+        if let [ProbeResult::UnknownName(name), others @ ..] = self.results
+            && others.iter().all(|result| matches!(result, ProbeResult::UnknownName(_)))
+        {
+            let message = format!("the name {name} does not resolve");
+            return Failure::new(Exit::Network, message, "check HostName in your ssh configuration");
+        }
+
         let mut ports: Vec<u16> = self.ports.iter().copied().filter(|port| *port != 0).collect();
         ports.sort_unstable();
         ports.dedup();

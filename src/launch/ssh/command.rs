@@ -4,7 +4,7 @@ use std::ffi::{OsStr, OsString};
 use std::fmt;
 use std::process::Command;
 
-use super::config_cache::ConfigCache;
+use super::config_cache::{ConfigCache, split_keyword};
 use super::effective::EffectiveConfig;
 use super::options::SshOptions;
 use super::route::Route;
@@ -119,6 +119,18 @@ impl SshCommand {
     /// The program and its arguments.
     pub fn args(&self) -> &[OsString] {
         &self.0
+    }
+
+    /// The account that `-l` or `-o User` names.
+    pub fn requested_user(&self) -> Option<String> {
+        self.0.windows(2).find_map(|pair| {
+            let argument = pair[1].to_string_lossy();
+            if pair[0] == "-l" {
+                return Some(argument.into_owned());
+            }
+            let (keyword, value) = split_keyword(argument.trim());
+            (pair[0] == "-o" && keyword == "user").then(|| value.trim_start_matches([' ', '=']).to_owned())
+        })
     }
 
     /// Adds options at the front, because ssh uses the first value that it finds.

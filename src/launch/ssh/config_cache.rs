@@ -8,12 +8,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, fs, io};
 
-use nix::unistd::{Uid, User, gethostname};
+use nix::unistd::gethostname;
 
 use super::command::SshCommand;
 use super::effective::EffectiveConfig;
 use super::options::SshOptions;
 use crate::os::fs::atomic_file;
+use crate::os::process::privileges;
 
 /// Bounds the effect of inputs that are not known here, such as the system file of an ssh that is installed elsewhere.
 const ENTRY_LIFETIME: Duration = Duration::from_secs(10);
@@ -37,7 +38,7 @@ impl ConfigFile {
     /// The files in the order in which ssh reads them.
     pub fn list(options: &SshOptions) -> Vec<Self> {
         // ssh ignores HOME.
-        let user_directory = User::from_uid(Uid::current()).ok().flatten().map(|user| user.dir.join(".ssh"));
+        let user_directory = privileges::current_user().map(|user| user.dir.join(".ssh"));
         if let Some(path) = &options.config {
             return vec![Self { path: path.into(), include_directory: user_directory }];
         }

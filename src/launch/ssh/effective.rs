@@ -1,11 +1,13 @@
 //! Reads ssh's effective configuration for one destination from `ssh -G`.
 
 use std::ffi::{OsStr, OsString};
+use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use super::command::EXIT_SSH_FAILED;
 use crate::os::process::tool;
 
 /// The default ssh port.
@@ -49,6 +51,8 @@ pub(crate) struct EffectiveConfig {
     pub user_known_hosts_file: Option<PathBuf>,
     /// `RevokedHostKeys`
     pub revoked_keys_file: Option<String>,
+    /// Whether ssh hung or met a fatal error, as it does if it cannot look up the user. A client that merely lacks `-G` does not.
+    pub has_failed: bool,
     /// Everything that ssh printed.
     pub text: String,
 }
@@ -89,11 +93,17 @@ impl EffectiveConfig {
             Ok(output) if output.status.success() => Self::parse(&String::from_utf8_lossy(&output.stdout)),
             // The real ssh invocation will report the error.
             failure => {
-                match failure {
-                    Ok(output) => tracing::debug!("ignored: ssh -G ended with {}", output.status),
-                    Err(error) => tracing::debug!("ignored: cannot run ssh -G: {error}"),
-                }
-                Self { skip_probe_reason: Some("ssh -G failed".to_owned()), ..Self::parse("") }
+                let has_failed = match failure {
+                    Ok(output) => {
+                        tracing::debug!("ssh -G ended with {}", output.status);
+                        output.status.code().is_none_or(|code| code == EXIT_SSH_FAILED)
+                    }
+                    Err(error) => {
+                        tracing::debug!("cannot run ssh -G: {error}");
+                        error.kind() == ErrorKind::TimedOut
+                    }
+                };
+                Self { skip_probe_reason: Some("ssh -G failed".to_owned()), has_failed, ..Self::parse("") }
             }
         }
     }
@@ -174,6 +184,7 @@ impl EffectiveConfig {
                 .collect(),
             user_known_hosts_file: value("userknownhostsfile").and_then(|list| split_paths(list).into_iter().next()),
             revoked_keys_file: value("revokedhostkeys").map(str::to_owned),
+            has_failed: false,
             text: text.to_owned(),
         }
     }

@@ -2,15 +2,9 @@
 
 use super::command::{LoginSettings, passthrough_args};
 use crate::cli::console::Console;
-use crate::model::HostView;
 
 /// Reports the `keywords` that were set to `no`, except those that the command line enables, because it takes precedence.
-pub(crate) fn report_disabled_forwardings(
-    keywords: &[&str],
-    login: &LoginSettings,
-    host: &HostView,
-    console: &Console,
-) {
+pub(crate) fn report_disabled_forwardings(keywords: &[&str], login: &LoginSettings, reason: &str, console: &Console) {
     let args = passthrough_args(&login.options);
     let is_requested =
         |keyword: &str| args.iter().filter_map(|arg| arg.to_str()).any(|arg| arg_sets_option(arg, keyword));
@@ -18,9 +12,8 @@ pub(crate) fn report_disabled_forwardings(
 
     if !disabled_forwardings.is_empty() {
         console.info(format_args!(
-            "disabled {} because the name {} does not resolve to that host; list trusted names in [ssh] names",
+            "disabled {} because {reason}; list trusted names in [ssh] names",
             disabled_forwardings.join(" and "),
-            host.name,
         ));
     }
 }

@@ -45,6 +45,9 @@ const MESSAGE_PREFIXES: [&str; 12] = [
     "peermon",
 ];
 
+/// How ssh begins to say that it cannot look up the caller or the host.
+const LOOKUP_ERROR_PREFIXES: [&str; 2] = ["No user exists for uid", "ssh: Could not resolve hostname"];
+
 /// The cause of a failed login.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LoginError {
@@ -54,6 +57,8 @@ pub(crate) enum LoginError {
     Closed,
     /// The same behind a proxy. Since OpenSSH 9.5, a connection that sshd drops before its banner looks like this too.
     ClosedBehindProxy,
+    /// ssh could not look up the caller or the host, and has contacted no server.
+    Lookup(String),
     UnknownHostKey,
     ChangedHostKey,
     Denied,
@@ -67,6 +72,8 @@ impl LoginError {
             .lines()
             .filter(|line| MESSAGE_PREFIXES.iter().any(|prefix| line.starts_with(prefix)))
             .find(|line| NETWORK_ERROR_MESSAGES.iter().any(|text| line.contains(text)));
+        let lookup_error_line =
+            messages.lines().find(|line| LOOKUP_ERROR_PREFIXES.iter().any(|prefix| line.starts_with(prefix)));
 
         if contains("IDENTIFICATION HAS CHANGED") || contains("REVOKED HOST KEY") {
             Self::ChangedHostKey
@@ -79,6 +86,8 @@ impl LoginError {
             Self::Other
         } else if let Some(line) = network_error_line {
             Self::Network(line.trim().to_owned())
+        } else if let Some(line) = lookup_error_line {
+            Self::Lookup(line.trim().to_owned())
         } else if contains("Connection closed by UNKNOWN") {
             Self::ClosedBehindProxy
         } else if contains("Connection closed by") || messages.trim().is_empty() {
@@ -115,7 +124,7 @@ impl LoginError {
                 )
             }
             Self::Denied => format!("{host} refused the login; {prepare_command_hint} to check all hosts"),
-            Self::Network(_) | Self::Closed | Self::ClosedBehindProxy | Self::Other => {
+            Self::Network(_) | Self::Lookup(_) | Self::Closed | Self::ClosedBehindProxy | Self::Other => {
                 format!("check that 'ssh {host} true' works")
             }
         }
@@ -145,6 +154,7 @@ mod tests {
             ("Idle sessions are timed out.\nConnection closed by 192.0.2.1 port 22\r\n", LoginError::Closed),
             ("sh: 1: exec: proxy: not found\nkex_exchange_identification: Connection closed", LoginError::Other),
             ("", LoginError::Closed),
+            ("No user exists for uid 2000\r\n", LoginError::Lookup("No user exists for uid 2000".into())),
             ("Connection closed by 192.0.2.1 port 22\r\n", LoginError::Closed),
             ("command-line: line 0: Bad configuration option: prot\r\n", LoginError::Other),
             (

@@ -7,12 +7,36 @@ use std::time::Duration;
 use super::command::{LoginSettings, SshCommand, passthrough_args};
 use super::effective::{AddressFamily, EffectiveConfig};
 use crate::cli::render::names::HostNamingMode;
-use crate::model::HostView;
+use crate::model::{HostName, HostView};
 use crate::os::net::probe::ProbeTarget;
 use crate::os::net::resolver::PendingNameLookups;
 
 /// If a name does not resolve within this time, the host's advertised address is used.
 pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// What vouches for the name that a host has chosen for itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NameStatus {
+    /// The ssh configuration maps it, or the user has asked for addresses.
+    Configured,
+    /// It resolves to the host.
+    Verified,
+    /// It does not exist, or resolves to other addresses.
+    Mismatched,
+    /// The name service has not answered.
+    Unanswered,
+}
+
+impl NameStatus {
+    /// Why `name` is not verified, if it is not.
+    pub fn problem(self, name: &HostName) -> Option<String> {
+        match self {
+            Self::Configured | Self::Verified => None,
+            Self::Mismatched => Some(format!("the name {name} does not resolve to that host")),
+            Self::Unanswered => Some(format!("the lookup of {name} got no answer")),
+        }
+    }
+}
 
 /// How ssh reaches one host.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,12 +49,15 @@ pub(crate) struct Route {
     pub port: u16,
     /// Whether TCP keep-alive is enabled.
     pub keep_alive: bool,
-    /// Whether the name resolves to the host, or the ssh configuration maps it.
-    pub is_name_verified: bool,
+    pub name_status: NameStatus,
+    /// Whether the route will be replaced after a longer wait for the name.
+    pub awaits_lookup: bool,
     /// The forwardings configured for a host whose name could not be verified.
     pub forwardings_to_unverified_host: Vec<&'static str>,
     /// The addresses to probe, or why ssh must connect by itself.
     pub probe_addresses: Result<Vec<IpAddr>, String>,
+    /// What takes the place of the addresses if there are none.
+    target_without_addresses: ProbeTarget,
     /// The configuration for this destination and these options, if ssh has been asked for it.
     pub config: Option<EffectiveConfig>,
 }
@@ -45,16 +72,27 @@ impl Route {
         }
 
         let lookup = PendingNameLookups::start([name]);
+        Self::with_lookup(login, host, || lookup.definite_addresses(LOOKUP_TIMEOUT))
+    }
+
+    /// Like [`Route::resolve`], with the caller's lookup of the host's name.
+    pub fn with_lookup(login: &LoginSettings, host: &HostView, lookup: impl FnOnce() -> Option<Vec<IpAddr>>) -> Self {
+        let name = host.name.as_str();
         let effective = effective_config(login, passthrough_args(&login.options), name);
-        match effective.mapped_hostname(name).map(str::to_owned) {
-            Some(hostname) => {
-                let literal_addresses = hostname.parse().ok().map(|address: IpAddr| vec![address.to_canonical()]);
-                let addresses = literal_addresses
-                    .unwrap_or_else(|| PendingNameLookups::start([hostname]).addresses(LOOKUP_TIMEOUT));
-                Self::from_config(login, name, effective, addresses)
-            }
-            None => Self::by_name(login, host, effective, lookup.addresses(LOOKUP_TIMEOUT)),
-        }
+        let Some(hostname) = effective.mapped_hostname(name).map(str::to_owned) else {
+            return Self::by_name(login, host, effective, lookup());
+        };
+
+        let answer = match hostname.parse::<IpAddr>() {
+            Ok(address) => Some(vec![address.to_canonical()]),
+            Err(_) => PendingNameLookups::start([&hostname]).definite_addresses(LOOKUP_TIMEOUT),
+        };
+        let target_without_addresses = match answer.as_deref() {
+            None => ProbeTarget::Unresolved,
+            Some([]) => ProbeTarget::UnknownName(hostname),
+            Some(_) => ProbeTarget::Unreachable,
+        };
+        Self { target_without_addresses, ..Self::from_config(login, name, effective, answer.unwrap_or_default()) }
     }
 
     /// The route without a probe. It skips `ssh -G` if the name resolves to the host.
@@ -78,7 +116,13 @@ impl Route {
                 destination,
                 port: 0,
                 keep_alive: true,
-                is_name_verified: true,
+                name_status: if login.host_naming == HostNamingMode::Addresses {
+                    NameStatus::Configured
+                } else {
+                    NameStatus::Verified
+                },
+                awaits_lookup: false,
+                target_without_addresses: ProbeTarget::Unreachable,
                 forwardings_to_unverified_host: Vec::new(),
                 probe_addresses: Ok(Vec::new()),
                 config: None,
@@ -92,7 +136,7 @@ impl Route {
     pub fn probe_target(&self) -> ProbeTarget {
         match &self.probe_addresses {
             Err(_) => ProbeTarget::SkipProbe,
-            Ok(addresses) if addresses.is_empty() => ProbeTarget::Unreachable,
+            Ok(addresses) if addresses.is_empty() => self.target_without_addresses.clone(),
             Ok(addresses) => {
                 ProbeTarget::Addresses(addresses.iter().map(|address| SocketAddr::new(*address, self.port)).collect())
             }
@@ -112,12 +156,18 @@ impl Route {
         Self { options: vec!["-o".into(), host_key_alias_option(host.name.as_str())], config, ..route }
     }
 
-    fn by_name(login: &LoginSettings, host: &HostView, effective: EffectiveConfig, resolved: Vec<IpAddr>) -> Self {
+    fn by_name(
+        login: &LoginSettings,
+        host: &HostView,
+        effective: EffectiveConfig,
+        answer: Option<Vec<IpAddr>>,
+    ) -> Self {
         let name = host.name.as_str();
         let advertised_addresses: Vec<IpAddr> =
-            resolved.into_iter().filter(|address| host.addresses.contains(address)).collect();
+            answer.iter().flatten().copied().filter(|address| host.addresses.contains(address)).collect();
         if !advertised_addresses.is_empty() {
-            return Self::from_config(login, name, effective, advertised_addresses);
+            let route = Self::from_config(login, name, effective, advertised_addresses);
+            return Self { name_status: NameStatus::Verified, ..route };
         }
 
         let address = address_in_family(host, effective.family);
@@ -130,10 +180,10 @@ impl Route {
         let forwardings_to_unverified_host = effective.sensitive_forwardings.clone();
         Self {
             options,
-            is_name_verified: false,
+            name_status: if answer.is_some() { NameStatus::Mismatched } else { NameStatus::Unanswered },
             forwardings_to_unverified_host,
-            // The address may select other `Match` blocks.
-            config: None,
+            // The address may select other `Match` blocks. A failure is kept, because it may have hidden a `HostName`.
+            config: effective.has_failed.then(|| effective.clone()),
             ..Self::from_config(login, name, effective, address.into_iter().collect())
         }
     }
@@ -152,7 +202,9 @@ impl Route {
             destination: destination_with_user(login, destination),
             port,
             keep_alive,
-            is_name_verified: true,
+            name_status: NameStatus::Configured,
+            awaits_lookup: false,
+            target_without_addresses: ProbeTarget::Unreachable,
             forwardings_to_unverified_host: Vec::new(),
             probe_addresses: skip_probe_reason.map_or(Ok(addresses), Err),
             config: Some(effective),

@@ -30,6 +30,9 @@ const LAST_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(4_500);
 /// connection incurs a penalty.
 const OPEN_CONNECTIONS_MAX: usize = 2;
 
+/// After this long, a lookup without an answer ends the search. Each further host would probably cost another timeout.
+const UNRESOLVED_SEARCH_TIME_MAX: Duration = Duration::from_secs(1);
+
 /// The polling interval while a banner arrives in pieces.
 const PARTIAL_BANNER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -64,6 +67,10 @@ pub enum ProbeTarget {
     SkipProbe,
     /// Not at all, and it cannot be chosen.
     Unreachable,
+    /// The same, because this name does not exist.
+    UnknownName(String),
+    /// Not at all, because the name service has not answered. It is chosen if no other host can be.
+    Unresolved,
 }
 
 /// The result for one host.
@@ -81,6 +88,10 @@ pub enum ProbeResult {
     TimedOut,
     /// It is unreachable.
     Unreachable,
+    /// Its configured name does not exist.
+    UnknownName(String),
+    /// The name service has not answered.
+    Unresolved,
     /// Another host was chosen before this one was tried.
     NotTried,
 }
@@ -128,6 +139,11 @@ pub fn find_first_responsive(
         connection = probes.run(&retry_indices, &mut target);
     }
 
+    if probes.is_choice_pending()
+        && let Some(result) = probes.results.iter_mut().find(|result| **result == ProbeResult::Unresolved)
+    {
+        *result = ProbeResult::Chosen;
+    }
     ProbeSummary { results: probes.results, connection }
 }
 
@@ -142,6 +158,7 @@ struct ParallelProbes {
     /// The target of each host that has had its turn.
     targets: Vec<Option<ProbeTarget>>,
     attempts: Vec<ProbeConnection>,
+    first_unresolved_at: Option<Instant>,
 }
 
 /// The hosts that have not had their turn.
@@ -162,7 +179,12 @@ impl ProbeQueue<'_> {
 
 impl ParallelProbes {
     fn new(count: usize) -> Self {
-        Self { results: vec![ProbeResult::NotTried; count], targets: vec![None; count], attempts: Vec::new() }
+        Self {
+            results: vec![ProbeResult::NotTried; count],
+            targets: vec![None; count],
+            attempts: Vec::new(),
+            first_unresolved_at: None,
+        }
     }
 
     /// Whether no host has been chosen yet.
@@ -223,6 +245,14 @@ impl ParallelProbes {
                     queue.addresses.extend(addresses.iter().map(|address| (index, *address)))
                 }
                 ProbeTarget::Unreachable => self.results[index] = ProbeResult::Unreachable,
+                ProbeTarget::UnknownName(name) => self.results[index] = ProbeResult::UnknownName(name.clone()),
+                ProbeTarget::Unresolved => {
+                    self.results[index] = ProbeResult::Unresolved;
+                    if self.first_unresolved_at.get_or_insert_with(Instant::now).elapsed() > UNRESOLVED_SEARCH_TIME_MAX
+                    {
+                        queue.indices.clear();
+                    }
+                }
                 ProbeTarget::SkipProbe => {
                     queue.fallback_host_index = Some(index);
                     // Do not try worse hosts.

@@ -12,6 +12,9 @@ use crate::os::threads;
 /// The number of lookup threads. At 5 ms per lookup, a thousand names take 0.2 s.
 const RESOLVER_THREADS_MAX: usize = 32;
 
+/// `EAI_AGAIN` in the words of glibc and musl. The standard library reports only the text, which is never translated here.
+const TRY_AGAIN_MESSAGES: [&str; 2] = ["Temporary failure in name resolution", "Try again"];
+
 /// A name, and its addresses in the resolver's order of preference.
 type ResolvedName = (String, io::Result<Vec<SocketAddr>>);
 
@@ -53,6 +56,23 @@ impl PendingNameLookups {
     pub fn addresses(self, timeout: Duration) -> Vec<IpAddr> {
         self.wait_for_answers(timeout).flat_map(|(_, result)| canonical_ips(result)).collect()
     }
+
+    /// The addresses of a single name, which are empty if it does not exist. `None` if the name service has not answered.
+    #[must_use]
+    pub fn definite_addresses(self, timeout: Duration) -> Option<Vec<IpAddr>> {
+        self.definite_answers(timeout).next().map(|(_, addresses)| addresses)
+    }
+
+    /// Like [`Self::wait_for_answers`], without the temporary failures.
+    pub fn definite_answers(self, timeout: Duration) -> impl Iterator<Item = (String, Vec<IpAddr>)> {
+        self.wait_for_answers(timeout)
+            .filter(|(_, result)| !result.as_ref().is_err_and(is_temporary))
+            .map(|(name, result)| (name, canonical_ips(result)))
+    }
+}
+
+fn is_temporary(error: &io::Error) -> bool {
+    error.raw_os_error().is_some() || TRY_AGAIN_MESSAGES.iter().any(|text| error.to_string().ends_with(text))
 }
 
 /// Resolves `names`. An empty list means that a name does not resolve, and a missing entry that no answer came within

@@ -4,6 +4,7 @@ use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 
 use nix::errno::Errno;
 use nix::sys::prctl;
@@ -11,6 +12,8 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::unistd::{
     Gid, Group, Uid, User, getgroups, getresgid, getresuid, getuid, setgroups, setresgid, setresuid, setuid,
 };
+
+use super::status::read_status;
 
 /// The user that the system daemon runs as.
 pub const DAEMON_USER: &str = "peermon";
@@ -82,10 +85,23 @@ pub fn name_of_user(uid: u32) -> Option<String> {
     User::from_uid(Uid::from_raw(uid)).ok().flatten().map(|user| user.name)
 }
 
+/// This process's user. Once found, it stays known during an outage of the user directory.
+#[must_use]
+pub fn current_user() -> Option<User> {
+    static KNOWN: Mutex<Option<User>> = Mutex::new(None);
+
+    let uid = Uid::from_raw(current_uid());
+    let mut known = KNOWN.lock().expect("a panic ends the process");
+    if known.as_ref().is_none_or(|user| user.uid != uid) {
+        *known = User::from_uid(uid).ok().flatten();
+    }
+    known.clone()
+}
+
 /// Whether `name` is the login name of this process's user.
 #[must_use]
 pub fn is_current_user(name: &OsStr) -> bool {
-    name_of_user(current_uid()).is_some_and(|own| name == own.as_str())
+    current_user().is_some_and(|own| name == own.name.as_str())
 }
 
 /// User `peermon`, or `None` if it does not exist.
@@ -183,7 +199,7 @@ fn verify_privileges_dropped(uid: Uid, gid: Gid, allowed: &[Gid]) -> Result<(), 
         return Err(PrivilegeDropError::Incomplete("root privileges can be regained"));
     }
 
-    let status = procfs::process::Process::myself().and_then(|process| process.status());
+    let status = procfs::process::Process::myself().and_then(|process| read_status(&process));
     match status {
         Ok(status) if status.capprm | status.capeff | status.capamb.unwrap_or(0) != 0 => {
             Err(PrivilegeDropError::Incomplete("capabilities remain"))

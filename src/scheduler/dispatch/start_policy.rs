@@ -49,6 +49,8 @@ pub enum StartFailure {
     /// sshd closed the connection without a reason: either it is busy, or the account may not log in.
     Disconnected,
     DisconnectedBehindProxy,
+    /// ssh could not look up the caller or the host. An outage looks like a mistake, so only unattended work tries again.
+    LookupFailed,
     /// The login was refused. Repeating it there could get the caller's host banned.
     Refused,
     LoginHung,
@@ -99,6 +101,8 @@ pub enum NextStep {
 pub struct StartPolicy {
     mode: StartMode,
     hosts: BTreeMap<NodeId, HostFailures>,
+    /// Whether the command has run on any host.
+    has_started: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -122,7 +126,7 @@ struct HostFailures {
 
 impl StartPolicy {
     pub fn new(mode: StartMode) -> Self {
-        Self { mode, hosts: BTreeMap::new() }
+        Self { mode, ..Self::default() }
     }
 
     pub fn mode(&self) -> StartMode {
@@ -145,6 +149,7 @@ impl StartPolicy {
                 StartFailure::Temporary
             }
             StartFailure::NotHeld if is_within(&mut counts.hold_failures, HOLD_FAILURES_MAX) => StartFailure::Temporary,
+            StartFailure::LookupFailed if self.mode == StartMode::Queued || self.has_started => StartFailure::Temporary,
             failure => failure,
         };
 
@@ -160,6 +165,7 @@ impl StartPolicy {
                 StartFailure::Temporary
                 | StartFailure::Disconnected
                 | StartFailure::DisconnectedBehindProxy
+                | StartFailure::LookupFailed
                 | StartFailure::Refused,
                 _,
             )
@@ -217,6 +223,7 @@ impl StartPolicy {
 
     /// Forgets the failures to start on a host on which the command has run.
     pub fn record_start(&mut self, host: NodeId) {
+        self.has_started = true;
         let failures = self.hosts.entry(host).or_default();
         *failures = HostFailures { disconnects: 0, hold_failures: 0, faults: 0, ..*failures };
     }

@@ -42,8 +42,10 @@ cp ~/.ssh/id_ed25519.pub /home/bob/.ssh/id_ed25519.pub
 export TOKEN=secret
 exits 1 'another account (bob)' peermon run -l bob --chdir / -- printenv TOKEN
 same "$(peermon run -l bob --chdir / --export all -- printenv TOKEN)" secret
-: >/tmp/lab/hosts
+echo 127.0.0.99 node3 >/tmp/lab/hosts
 exits 1 'does not resolve' peermon run -- printenv TOKEN
+: >/tmp/lab/hosts
+exits 1 'minimal environment' peermon run -- printenv TOKEN
 printf '[ssh]\nnames = ["node*"]\n' >~/.config/peermon/peermon.toml
 same "$(peermon run -- printenv TOKEN)" secret
 "#);

@@ -30,6 +30,7 @@ mod reservations;
 mod retries;
 mod reuse;
 mod run;
+mod service_outages;
 mod slurm;
 mod ssh_setup;
 mod systemd;

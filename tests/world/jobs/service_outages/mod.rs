@@ -1,0 +1,109 @@
+//! Jobs and logins during outages of the name service, the user directory and logins.
+
+#[track_caller]
+fn run(scenario: &str) {
+    let write = |name: &str, source: &str| format!("cat >/tmp/{name} <<'END'\n{source}END");
+    let script = [
+        &write("faults.c", include_str!("faults.c")),
+        &write("shifted_clock.c", include_str!("../../../support/shifted_clock.c")),
+        include_str!("../broken_hosts.bash"),
+        include_str!("scenarios.bash"),
+        scenario,
+    ];
+    super::detached::run(&script.join("\n"));
+}
+
+#[test]
+fn slow_lookup_keeps_environment() {
+    run("slow_lookup_keeps_environment");
+}
+
+#[test]
+fn late_answer_must_name_the_host() {
+    run("late_answer_must_name_the_host");
+}
+
+#[test]
+fn sweep_outlasts_dns_outage() {
+    run("sweep_outlasts try-again");
+}
+
+#[test]
+fn lasting_dns_outage_ends_the_wait() {
+    run("lasting_dns_outage_ends_the_wait");
+}
+
+#[test]
+fn jobs_run_without_dns() {
+    run("jobs_run_without try-again 'got no answer'");
+}
+
+#[test]
+fn ssh_resolves_slow_host_name() {
+    run("ssh_resolves_slow_host_name");
+}
+
+#[test]
+fn unknown_host_name_stalls_no_queue() {
+    run("unknown_host_name_stalls_no_queue");
+}
+
+#[test]
+fn sweep_outlasts_failed_account_lookup() {
+    run("sweep_outlasts no-user.peermon");
+}
+
+#[test]
+fn sweep_outlasts_directory_outage() {
+    run("sweep_outlasts no-user");
+}
+
+#[test]
+fn sweep_with_export_outlasts_directory_outage() {
+    run("sweep_outlasts no-user --export all");
+}
+
+#[test]
+fn jobs_run_with_unknown_account() {
+    run("jobs_run_without no-user.peermon 'cannot be looked up'");
+}
+
+#[test]
+fn unknown_user_is_no_refusal() {
+    run("unknown_user_is_no_refusal");
+}
+
+#[test]
+fn other_account_needs_no_config_query() {
+    run("other_account_needs_no_config_query");
+}
+
+#[test]
+fn queue_outlasts_refused_logins() {
+    run("queue_outlasts_refused_logins");
+}
+
+#[test]
+fn runner_exits_after_two_retries() {
+    run("runner_exits_after_two_retries");
+}
+
+#[test]
+fn new_credentials_wake_waiting_runner() {
+    run("new_credentials_wake_waiting_runner");
+}
+
+#[test]
+fn pool_outlasts_refused_logins() {
+    run("pool_outlasts_refused_logins");
+}
+
+#[test]
+fn pool_outlasts_unknown_user() {
+    run("pool_outlasts_unknown_user");
+}
+
+#[test]
+fn cancellation_outlasts_unknown_user() {
+    run("cancellation_outlasts_unknown_user");
+}
