@@ -8,6 +8,7 @@ use std::process;
 
 use super::exit::{Exit, Failure};
 use crate::cli::render::{ColourStyle, escape_to_one_line};
+use crate::os::blocking::Blocking;
 use crate::os::journal;
 
 /// The output streams of one command, and the prefix of its messages.
@@ -49,7 +50,7 @@ impl Console {
 
     /// Writes to stdout. Exits quietly with status 0 if the reader has closed the pipe.
     pub fn print(&self, data: &str) -> Result<(), Failure> {
-        let mut stdout = io::stdout().lock();
+        let mut stdout = Blocking(io::stdout().lock());
         match stdout.write_all(data.as_bytes()).and_then(|()| stdout.flush()) {
             Ok(()) => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => process::exit(i32::from(Exit::Success as u8)),
@@ -79,12 +80,12 @@ impl Console {
 
     /// Replaces the progress line on the terminal.
     pub fn progress(&self, message: &str) {
-        let _ = io::stderr().write_all(format!("\r\x1b[K{message}").as_bytes());
+        write_stderr(&format!("\r\x1b[K{message}"));
     }
 
     /// Prints multi-line text to stderr, without a prefix.
     pub fn print_stderr(&self, text: &str) {
-        let _ = io::stderr().write_all(text.as_bytes());
+        write_stderr(text);
     }
 
     /// Prints a warning to stderr.
@@ -121,7 +122,7 @@ pub fn install_panic_hook() {
 }
 
 /// Writes a message and its hint in one call, so that concurrent processes do not interleave. Text after [`CONTINUATION_LINE_PREFIX`] is
-/// indented on its own line. Write errors are ignored because they cannot be reported.
+/// indented on its own line.
 fn write_diagnostic(priority: JournalPriority, message: &str, hint: Option<&str>) {
     let is_stderr_journal = journal::is_stderr_journal_stream(env::var_os("JOURNAL_STREAM").as_deref());
     let priority = if is_stderr_journal { format!("<{}>", priority as u8) } else { String::new() };
@@ -131,7 +132,12 @@ fn write_diagnostic(priority: JournalPriority, message: &str, hint: Option<&str>
     let lines: Vec<String> = message.split(CONTINUATION_LINE_PREFIX).map(escape_to_one_line).collect();
     let text = lines.join(&format!("{}{priority}{}", &CONTINUATION_LINE_PREFIX[..1], &CONTINUATION_LINE_PREFIX[1..]));
 
-    let _ = io::stderr().write_all(format!("{priority}{text}\n{hint}").as_bytes());
+    write_stderr(&format!("{priority}{text}\n{hint}"));
+}
+
+/// Errors are ignored because they cannot be reported.
+fn write_stderr(text: &str) {
+    let _ = Blocking(io::stderr().lock()).write_all(text.as_bytes());
 }
 
 /// Starts a continuation line, such as a quoted expression and its error marker.

@@ -2,6 +2,7 @@
 //! processes. The other modules cover clocks, entropy, polling, threads, the shell and system services.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: clocks, entropy and system calls")]
 
+pub(crate) mod blocking;
 pub mod clock;
 pub(crate) mod entropy;
 pub mod fs;

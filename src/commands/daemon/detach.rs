@@ -1,7 +1,7 @@
 //! `peermon daemon --detach`: re-executes the daemon in the background and waits until it responds or exits.
 
 use std::env;
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -18,6 +18,7 @@ use crate::config::seeds::HostAddress;
 use crate::config::values::Port;
 use crate::daemon;
 use crate::model::DaemonStatus;
+use crate::os::blocking::Blocking;
 use crate::os::process::{background, privileges};
 use crate::os::threads;
 
@@ -110,6 +111,7 @@ fn query_status(
 /// Forwards the daemon's stderr during startup.
 fn forward_stderr(stderr: std::process::ChildStderr) {
     for line in BufReader::new(stderr).lines().map_while(Result::ok) {
-        eprintln!("{line}");
+        // A failure to print cannot be reported.
+        let _ = Blocking(io::stderr()).write_all(format!("{line}\n").as_bytes());
     }
 }

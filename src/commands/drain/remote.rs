@@ -19,6 +19,7 @@ use crate::config::ssh_hosts::SshHost;
 use crate::launch::ssh::command::{EXIT_SSH_FAILED, SshCommand};
 use crate::launch::ssh::remote_shell;
 use crate::model::HostState;
+use crate::os::blocking::Blocking;
 
 /// The exit code of a shell that cannot find a program.
 const EXIT_NOT_FOUND: i32 = 127;
@@ -166,7 +167,7 @@ impl SshDrainClient {
         let write_result = child.stdin.take().map_or(Ok(()), |mut stdin| stdin.write_all(text.as_bytes()));
         if let Some(mut stderr) = child.stderr.take() {
             // A failure to print cannot be reported.
-            let _ = io::copy(&mut stderr, &mut io::stderr());
+            let _ = io::copy(&mut stderr, &mut Blocking(io::stderr()));
         }
         child.wait().and_then(|status| if status.success() { write_result.map(|()| status) } else { Ok(status) })
     }

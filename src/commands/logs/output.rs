@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use super::args::LogsArgs;
 use super::progress_bars::omit_overwritten;
 use super::repeats::RepeatFilter;
+use crate::os::blocking::Blocking;
 
 /// A progress bar is shortened within each block of this size.
 const BLOCK_BYTES: usize = 4 << 20;
@@ -37,11 +38,11 @@ impl Write for LogOutput {
         if self.shortens_progress_bars {
             text = omit_overwritten(&text);
         }
-        io::stdout().write_all(&text)?;
+        Blocking(io::stdout().lock()).write_all(&text)?;
         Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        io::stdout().flush()
+        Blocking(io::stdout()).flush()
     }
 }

@@ -20,6 +20,7 @@ use crate::jobs::caller::signals::is_ignored;
 use crate::jobs::frames;
 use crate::launch::local::login;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
+use crate::os::blocking::Blocking;
 
 /// What a shell needs to use the caller's terminal and screen.
 const DISPLAY_VARS: [&str; 5] = ["TERM", "COLORTERM", "DISPLAY", "WAYLAND_DISPLAY", "XAUTHORITY"];
@@ -58,10 +59,10 @@ fn run_through_pipes(command: &mut Command) -> io::Result<i32> {
     let stdin = child.stdin.take().expect("stdin is piped");
     let stdout = child.stdout.take().expect("stdout is piped");
     let stderr = child.stderr.take().expect("stderr is piped");
-    thread::spawn(move || relay(io::stdin(), stdin));
+    thread::spawn(move || relay(Blocking(io::stdin()), stdin));
     let output_result = thread::scope(|scope| {
-        scope.spawn(move || relay(stderr, io::stderr()));
-        relay(stdout, output)
+        scope.spawn(move || relay(stderr, Blocking(io::stderr())));
+        relay(stdout, Blocking(output))
     });
 
     let status = child.wait()?;

@@ -4,8 +4,9 @@ use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
 
-use super::streams::{Streams, write_blocking};
+use super::streams::{Streams, write_flushed};
 use crate::model::HostName;
+use crate::os::blocking::Blocking;
 
 /// A longer line is split.
 const LINE_BYTES_MAX: usize = 1 << 20;
@@ -68,9 +69,9 @@ impl Writer {
 
         let _guard = OUTPUT_LOCK.lock().expect("a panic ends the process");
         if self.to_stderr {
-            write_blocking(io::stderr().lock(), bytes)
+            write_flushed(Blocking(io::stderr().lock()), bytes)
         } else {
-            write_blocking(io::stdout().lock(), bytes)
+            write_flushed(Blocking(io::stdout().lock()), bytes)
         }
     }
 }

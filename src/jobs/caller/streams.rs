@@ -3,16 +3,13 @@
 use std::io::{self, IsTerminal, Read, Write};
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::Duration;
 
 use crossbeam::channel::{Receiver, Sender};
 use nix::sys::signal::{SigSet, Signal};
 
 use crate::jobs::frames::{self, ControlMessage, HEARTBEAT_INTERVAL};
+use crate::os::blocking::Blocking;
 use crate::os::stdout::UnbufferedStdout;
-
-/// Pause before retrying a stream that is not ready.
-const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// The job's standard streams.
 pub(crate) struct Streams {
@@ -27,10 +24,10 @@ impl Streams {
     /// The streams of this process.
     pub fn inherited() -> Self {
         Self {
-            input: Box::new(io::stdin()),
+            input: Box::new(Blocking(io::stdin())),
             is_terminal: io::stdin().is_terminal(),
-            output: Box::new(UnbufferedStdout),
-            stderr_writer: Box::new(io::stderr()),
+            output: Box::new(Blocking(UnbufferedStdout)),
+            stderr_writer: Box::new(Blocking(io::stderr())),
         }
     }
 
@@ -48,30 +45,12 @@ impl Streams {
 pub(super) type SharedWriter = Arc<Mutex<Box<dyn Write + Send>>>;
 
 pub(super) fn lock_and_write(writer: &SharedWriter, bytes: &[u8]) -> io::Result<()> {
-    write_blocking(&mut *writer.lock().expect("a panic ends the process"), bytes)
+    write_flushed(&mut *writer.lock().expect("a panic ends the process"), bytes)
 }
 
-/// Writes and flushes all of `bytes`, even if the stream is non-blocking.
-pub(super) fn write_blocking(mut writer: impl Write, mut bytes: &[u8]) -> io::Result<()> {
-    while !bytes.is_empty() {
-        match retry_until_ready(|| writer.write(bytes))? {
-            0 => return Err(io::ErrorKind::WriteZero.into()),
-            written => bytes = &bytes[written..],
-        }
-    }
-    retry_until_ready(|| writer.flush())
-}
-
-/// Another program that shares a stream can make it non-blocking.
-fn retry_until_ready<T>(mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-    loop {
-        match operation() {
-            Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {
-                thread::sleep(RETRY_DELAY);
-            }
-            result => return result,
-        }
-    }
+pub(super) fn write_flushed(mut writer: impl Write, bytes: &[u8]) -> io::Result<()> {
+    writer.write_all(bytes)?;
+    writer.flush()
 }
 
 /// Sends one chunk of input for each permit.
@@ -86,7 +65,7 @@ pub(super) fn forward_input(
 
     for () in input_requests {
         let chunk = loop {
-            match retry_until_ready(|| frames::read_chunk(&mut input)) {
+            match frames::read_chunk(&mut input) {
                 Err(_) if is_terminal => thread::sleep(HEARTBEAT_INTERVAL),
                 result => break result?,
             }

@@ -31,6 +31,7 @@ mod waiting;
 #[path = "../workers.rs"]
 mod workers;
 
+mod non_blocking;
 mod transport;
 
 const USES_SSH_TO_OWN_HOST: bool = false;
