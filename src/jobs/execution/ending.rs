@@ -25,13 +25,15 @@ pub(super) const KILL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Sends `TERM` to the job's processes, and `KILL` after the grace period. A supervisor that is still running does that
 /// itself on `supervisor_signal`, so that it can report the end. `keep_holding` is called during the wait.
+///
+/// Returns whether it signalled any process other than a supervisor.
 pub(super) fn end_job(
     job: &JobProcesses,
     leader: ProcessIdentity,
     JobTerminationConfig { kind, is_supervised, grace, .. }: JobTerminationConfig,
     supervisor_signal: Signal,
     mut keep_holding: impl FnMut(),
-) {
+) -> bool {
     let mut wait_while = |timeout: Duration, condition: &mut dyn FnMut() -> bool| {
         let deadline = clock::now().after(timeout);
         while condition() && clock::now() < deadline {
@@ -61,7 +63,7 @@ pub(super) fn end_job(
         !remaining.is_empty()
     };
 
-    signal_remaining_processes(&[Signal::SIGTERM, Signal::SIGCONT]);
+    let has_signalled = signal_remaining_processes(&[Signal::SIGTERM, Signal::SIGCONT]);
     if kind == JobKind::Login && !is_supervised {
         // An interactive shell ignores TERM.
         signal(leader, Signal::SIGHUP);
@@ -69,6 +71,7 @@ pub(super) fn end_job(
 
     wait_while(grace, &mut || signal_remaining_processes(&[]));
     wait_while(KILL_TIMEOUT, &mut || signal_remaining_processes(&[Signal::SIGKILL]));
+    has_signalled
 }
 
 /// Errors are ignored, because the process may end at any time.

@@ -198,8 +198,9 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
     while job.is_running_after_wait(RENEWAL_INTERVAL) {
         let signal = received_signal.swap(0, Ordering::Relaxed);
         if holder.report_if_time_limit_reached() {
-            has_ended_leftover_processes = !config.leader.is_running();
-            holder.end_job(&job, TIME_LIMIT_SIGNAL);
+            let had_leader_ended = !config.leader.is_running();
+            let has_signalled = holder.end_job(&job, TIME_LIMIT_SIGNAL);
+            has_ended_leftover_processes = had_leader_ended && has_signalled;
         } else if signal == SIGTERM as usize && config.control.is_supervised {
             // The host may be shutting down, which the supervisor must not record as a cancellation.
             holder.end_job(&job, Signal::SIGTERM);
@@ -212,6 +213,11 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
             });
             holder.end_job(&job, Signal::SIGUSR1);
         } else if !holder.renew_and_check_gpus(&job) {
+            break;
+        }
+
+        // A process that cannot be found cannot be ended, and would keep the reservation for ever.
+        if holder.is_ending_job && !job.has_visible_process() {
             break;
         }
         holder.keep_standby_running();
@@ -253,6 +259,7 @@ struct ReservationHolder {
     renewed_at: Timestamp,
     command_last_alive_at: Timestamp,
     has_reached_time_limit: bool,
+    is_ending_job: bool,
     wrong_gpu_check: WrongGpuCheck,
 }
 
@@ -267,6 +274,7 @@ impl ReservationHolder {
             renewed_at: now,
             command_last_alive_at: now,
             has_reached_time_limit: false,
+            is_ending_job: false,
         }
     }
 
@@ -380,12 +388,14 @@ impl ReservationHolder {
         true
     }
 
-    fn end_job(&mut self, job: &JobProcesses, supervisor_signal: Signal) {
+    /// Returns whether it signalled any process other than a supervisor.
+    fn end_job(&mut self, job: &JobProcesses, supervisor_signal: Signal) -> bool {
+        self.is_ending_job = true;
         ending::end_job(job, self.config.leader, self.config.control, supervisor_signal, || {
             if clock::now().since(self.renewed_at) >= RENEWAL_INTERVAL {
                 self.renew();
             }
-        });
+        })
     }
 
     fn warn_reservation_lapsed(&self) {

@@ -71,6 +71,12 @@ impl JobProcesses {
         !job_pipe::wait_until_closed(Duration::ZERO) || self.has_process()
     }
 
+    /// Unlike [`Self::is_running`], this ignores a process that has the pipe open but hides its files and environment, as
+    /// `ssh-agent` does.
+    pub fn has_visible_process(&mut self) -> bool {
+        self.leader.is_running() || self.has_process() || !self.find_with_descendants(&BTreeSet::new()).is_empty()
+    }
+
     fn has_process(&mut self) -> bool {
         if !self.watched_process.is_some_and(ProcessIdentity::is_running) {
             self.watched_process = self.find_any_process();

@@ -129,3 +129,25 @@ eventually ended "$(</tmp/escaped)"
 available
 "#);
 }
+
+/// Root could inspect the agent, so these jobs are ada's.
+#[test]
+fn hidden_process_keeps_no_reservation() {
+    super::detached::run(
+        r#"
+start_ada_network 1
+for rest in true 'sleep 300'; do
+    id=$(submit --gpu 1 --time 5s -- sh -c "eval \$(ssh-agent); touch \$PEERMON_JOB_ID; $rest")
+    eventually test -e $id
+    available
+    omits background cat peermon-$id.out
+
+    id=$(submit --gpu 1 -- sh -c "eval \$(ssh-agent); touch \$PEERMON_JOB_ID; $rest")
+    eventually test -e $id
+    [ "$rest" != true ] || ends_with 0 $id
+    on 2 peermon cancel $id
+    available
+done
+"#,
+    );
+}
