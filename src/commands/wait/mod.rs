@@ -11,10 +11,10 @@ use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::values::WaitTime;
 use crate::jobs::lookup::attempts::{AttemptWatcher, describe_retry};
-use crate::jobs::lookup::deferred_cancel;
 use crate::jobs::lookup::select::{Scope, Selection, is_unfinished, select};
 use crate::jobs::lookup::session::JobSession;
 use crate::jobs::lookup::watch::{JobWatcher, POLL_INTERVAL, require_record};
+use crate::jobs::lookup::{deferred_cancel, omissions};
 use crate::jobs::records::{EndRecord, JobProgress, JobRecord, StoredJob};
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::model::Timestamp;
@@ -151,6 +151,7 @@ fn select_detached_jobs(session: &JobSession, args: &WaitArgs) -> Result<Selecti
     let scope = if args.all { Scope::Unfinished } else { Scope::LatestBatch };
     let mut selection = select(session, &args.jobs, &args.filter, scope)?.require_all()?.narrow(session, &args.filter);
     deferred_cancel::resume(session, &selection.snapshot);
+    omissions::warn_of_unseen_failures(session, &selection.unseen_failures);
 
     let stored = selection.snapshot.stored.iter();
     let recorded_ids: BTreeSet<JobId> = stored

@@ -42,6 +42,8 @@ pub(crate) struct Selection {
     pub failures: Vec<Failure>,
     /// Whether a job that the user may mean has an unusable record.
     pub is_incomplete: bool,
+    /// If all unfinished jobs were selected: the recent failures that have been neither shown nor rerun.
+    pub unseen_failures: Vec<JobId>,
 }
 
 /// One of the user's jobs.
@@ -169,7 +171,15 @@ pub(crate) fn select(
 
     if scope == Scope::LatestBatch {
         matches.retain(|job| !job.has_been_rerun && !selected_ids.contains(&job.id));
-        omissions::warn_of_earlier_failures(session, &failures_among(&matches, &snapshot, filter), words);
+        let failed_ids: Vec<_> = failures_among(&matches, &snapshot, filter).iter().map(|job| job.record.id).collect();
+        omissions::warn_of_earlier_failures(session, &failed_ids, words);
+    }
+
+    let mut unseen_failures = Vec::new();
+    if scope == Scope::Unfinished && words.is_empty() {
+        matches.retain(|job| !job.has_been_rerun && !job.is_unfinished);
+        let failed_jobs = failures_among(&matches, &snapshot, filter).into_iter();
+        unseen_failures.extend(failed_jobs.filter(|job| is_unseen(&session.store, job)).map(|job| job.record.id));
     }
 
     let mut is_incomplete = false;
@@ -187,17 +197,22 @@ pub(crate) fn select(
     }
 
     snapshot.retain_jobs(&ids.iter().copied().collect());
-    Ok(Selection { snapshot, ids, explicit_ids, failures, is_incomplete })
+    Ok(Selection { snapshot, ids, explicit_ids, failures, is_incomplete, unseen_failures })
 }
 
 /// Those of `jobs` that have failed and pass `filter`.
-fn failures_among(jobs: &[&JobCandidate], snapshot: &JobSnapshot, filter: &StateFilter) -> Vec<JobId> {
+fn failures_among<'a>(jobs: &[&JobCandidate], snapshot: &'a JobSnapshot, filter: &StateFilter) -> Vec<&'a StoredJob> {
     let ids: BTreeSet<JobId> = jobs.iter().map(|job| job.id).collect();
     let failed_jobs = snapshot.stored.iter().filter(|job| match &job.progress {
         JobProgress::Ended(_, end) => end.state.is_failure() && filter.accepts(end.state),
         JobProgress::Waiting | JobProgress::Started(_) => false,
     });
-    failed_jobs.map(|job| job.record.id).filter(|id| ids.contains(id)).collect()
+    failed_jobs.filter(|job| ids.contains(&job.record.id)).collect()
+}
+
+/// Whether no command has shown this recent result. A record without a store time is never marked, and counts as shown.
+fn is_unseen(store: &JobStore, job: &StoredJob) -> bool {
+    job.record.store_time().is_some() && is_recent(store, job) && store.shown_at(job.record.id).is_none()
 }
 
 /// Whether one of these names or patterns may match a job whose record is unusable.

@@ -29,7 +29,7 @@ impl JobStore {
 
     /// Notes that the user has seen how a job ended. Only the first time counts.
     pub fn mark_shown(&self, record: &JobRecord) {
-        if record.name.is_empty() || record.store_time().is_none() {
+        if record.store_time().is_none() {
             return;
         }
 

@@ -95,6 +95,27 @@ fn unseen_failure_stays_in_batch() {
 }
 
 #[test]
+fn wait_all_warns_of_unseen_failures() {
+    let user = User::new();
+    let done = user.finish_job("fit", "true");
+    let named = user.finish_job("fit", "false");
+    let unnamed = user.finish_submission(user.0.command("run --detach").arg("false"));
+
+    let warning = user.expect(0, "wait --all").stderr;
+    assert!(warning.contains(&named) && warning.contains(&unnamed) && !warning.contains(&done), "{warning}");
+    assert_eq!(user.expect(0, "wait --all --state running").stderr, "");
+    assert!(!user.expect(0, "cancel --all").stderr.contains("failed"));
+
+    let rerun = user.finish_submission(&mut user.0.hosts[0].job_command(&format!("rerun {named}")));
+    let warning = user.expect(0, "wait --all").stderr;
+    assert!(warning.contains(&rerun) && !warning.contains(&named), "{warning}");
+
+    let (_, suggestion) = warning.split_once("'peermon ").unwrap();
+    user.expect(0, suggestion.trim_end_matches(['\'', '\n']));
+    assert_eq!(user.expect(0, "wait --all").stderr, "");
+}
+
+#[test]
 fn shown_results_end_batch() {
     let user = User::new();
     for (code, command) in [(0, "jobs"), (0, "jobs --failed"), (0, "logs fit"), (0, "logs ID"), (1, "wait ID")] {
