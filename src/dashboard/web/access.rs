@@ -83,7 +83,7 @@ impl AccessPolicy {
     /// Prevents DNS rebinding: a foreign page whose name now resolves to this host still sends its own name.
     fn is_local_name(&self, host: &str) -> bool {
         match host.trim_matches(['[', ']']).parse::<IpAddr>() {
-            Ok(address) => address.is_loopback() || addresses::is_local(address),
+            Ok(address) => address.is_loopback() || addresses::is_bindable(address),
             Err(_) => self
                 .names
                 .iter()

@@ -121,6 +121,20 @@ pub fn local_addresses() -> Vec<LocalAddress> {
 /// listed.
 #[must_use]
 pub fn is_local(address: IpAddr) -> bool {
+    let address = address.to_canonical();
+    let Ok(socket) = UdpSocket::bind((address, 0)) else { return is_bindable(address) };
+    let Ok(endpoint) = socket.local_addr() else { return false };
+
+    // With `ip_nonlocal_bind`, every bind succeeds. IPv4 then refuses to connect from a foreign address, but IPv6 does not.
+    match address {
+        IpAddr::V4(_) => !address.is_unspecified() && socket.connect(endpoint).is_ok(),
+        IpAddr::V6(_) => source_address_for(endpoint) == Some(address),
+    }
+}
+
+/// Whether a server can listen on `address`. With `ip_nonlocal_bind`, that includes a floating address that another host has now.
+#[must_use]
+pub fn is_bindable(address: IpAddr) -> bool {
     match UdpSocket::bind((address, 0)) {
         Ok(_) => !address.is_unspecified(),
         Err(error) => error.kind() != io::ErrorKind::Unsupported && !is_address_family_unsupported(&error),
@@ -147,7 +161,7 @@ pub fn choose_advertised_addresses(
     interface_ips.retain(|local| stable_substitute(local.address, &inet6).is_none());
 
     let address = match preference {
-        AddressPreference::Address(address) if is_local(*address) => *address,
+        AddressPreference::Address(address) if is_bindable(*address) => *address,
         AddressPreference::Address(address) => return Err(AdvertiseError::NoSuchAddress(*address)),
         AddressPreference::Interface(name) => {
             interface_address(&interface_ips, name, requirements.unresponsive_family)?

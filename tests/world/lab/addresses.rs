@@ -8,7 +8,7 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use peermon::os::net::addresses::local_addresses;
+use peermon::os::net::addresses::{is_local, local_addresses};
 
 use super::harness::{AddressFamily, Host, Lab};
 use super::{in_lab, in_lab_with_nft};
@@ -64,6 +64,23 @@ fn addresses_follow_interface_order() {
             ipv4_addresses.map(|local| local.interface).filter(|name| name.starts_with("lan")).collect();
         assert_eq!(interfaces, Vec::from_iter((1..=100).map(|number| format!("lan{number}"))));
     });
+}
+
+#[test]
+fn joins_despite_nonlocal_bind() {
+    for (family, directory) in [(AddressFamily::V4, "ipv4"), (AddressFamily::V6, "ipv6")] {
+        in_lab(|| {
+            let mut lab = Lab::with_family(2, family);
+            lab.set_seeds(2);
+            for host in lab.hosts() {
+                host.network.within(|| fs::write(format!("/proc/sys/net/{directory}/ip_nonlocal_bind"), "1")).unwrap();
+            }
+
+            lab.converge();
+            let addresses = [lab[0].address, lab[1].address];
+            assert_eq!(lab[0].network.within(|| addresses.map(is_local)), [true, false], "{directory}");
+        });
+    }
 }
 
 #[test]
