@@ -66,12 +66,14 @@ pub(crate) fn run(
         if stopped_count == 1 { "daemon" } else { "daemons" }
     ));
 
-    let hint = if failed_hosts.len() == hosts.len() {
-        "fix the errors above and try again; nothing was stopped"
-    } else {
-        "fix the errors above and try again; the other hosts are down"
-    };
-    if let Some(failure) = summarise_failures(&failed_hosts, hosts.len(), hint) {
+    let result = if failed_hosts.len() == hosts.len() { "nothing was stopped" } else { "the other hosts are down" };
+    let mut hint = format!("fix the errors above and try again; {result}");
+    // Such a host stays listed, because it may only be asleep, with its daemon and the key.
+    if failed_hosts.iter().any(|(host, error)| error.is_unreachable() && network.hosts.contains(host)) {
+        let file = data_dir.network_file();
+        hint = format!("{hint}. If a host is retired, remove it from the JSON list \"hosts\" in {}", file.display());
+    }
+    if let Some(failure) = summarise_failures(&failed_hosts, hosts.len(), &hint) {
         return Err(failure);
     }
 

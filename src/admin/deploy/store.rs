@@ -123,7 +123,10 @@ impl DataDir {
             Failure::new(
                 Exit::Failed,
                 message,
-                format_args!("rm {} and run peermon net up with your hosts again", path.display()),
+                format_args!(
+                    "correct its JSON syntax, or rm {} and run peermon net up with your hosts again",
+                    path.display()
+                ),
             )
         })
     }
@@ -224,7 +227,7 @@ impl DataDir {
         self.config_dir().join("machines.txt")
     }
 
-    fn network_file(&self) -> PathBuf {
+    pub fn network_file(&self) -> PathBuf {
         self.0.join(deployment::NETWORK_FILE)
     }
 }

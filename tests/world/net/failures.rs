@@ -56,6 +56,22 @@ fn conflicting_ssh_config_is_reported_with_workaround() {
 }
 
 #[test]
+fn hint_removes_retired_host() {
+    let Some(lab) = SshLab::new(2, Homes::Separate) else { return };
+    let file = "/home/ada/.local/share/peermon/net/network.json";
+    lab.stdout_as("ada", "peermon net up node1 node2");
+    lab.stdout_as("ada", "printf 'Host node1\nPort 9\n' >>~/.ssh/config");
+
+    for command in ["peermon net down node1", "peermon net down --purge"] {
+        let down = lab.run_as("ada", command);
+        assert!(down.code != Some(0) && down.stderr.contains(file), "{down:?}");
+    }
+
+    lab.stdout_as("ada", &format!("sed -i /node1/d {file}"));
+    lab.stdout_as("ada", "peermon net up && peermon net status && peermon net down --purge");
+}
+
+#[test]
 fn net_commands_ignore_invalid_user_settings() {
     let Some(lab) = SshLab::new(1, Homes::Separate) else { return };
     lab.stdout_as("ada", "ssh node1 'mkdir -p ~/.config/peermon; echo nonsense = [ >~/.config/peermon/peermon.toml'");
