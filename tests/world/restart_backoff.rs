@@ -28,3 +28,19 @@ fn systemd_restarts_failing_daemon_with_backoff() {
     assert!(output.contains("ActiveState=activat") && output.contains("it serves\n"), "{output}");
     assert!(!output.contains("failed-starts"), "the failure count must be cleared: {output}");
 }
+
+#[test]
+fn doctor_reports_restarting_service_as_failed() {
+    // With the first setting the daemon never runs. With the second it pauses before each exit.
+    for setting in ["WorkingDirectory=/missing", "Environment=PEERMON_LOG=loud"] {
+        let script = format!(
+            "mkdir -p /run/systemd/system/peermon.service.d\n\
+             printf '[Service]\\n{setting}\\n' >/run/systemd/system/peermon.service.d/bad.conf\n\
+             systemctl daemon-reload; systemctl restart peermon\n\
+             until [ $(systemctl show peermon -p NRestarts --value) -ge 3 ]; do sleep 0.2; done\n\
+             /case/peermon doctor"
+        );
+        let Some(output) = Container::default().run(&script) else { return };
+        assert!(output.contains("peermon.service has failed"), "{setting}: {output}");
+    }
+}

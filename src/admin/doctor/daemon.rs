@@ -292,7 +292,7 @@ fn unit_state(scope: DaemonScope) -> SystemdUnitState {
         return SystemdUnitState::Unknown;
     }
 
-    let systemctl_show_args = ["show", "peermon", "--property=LoadState,ActiveState,Result"];
+    let systemctl_show_args = ["show", "peermon", "--property=LoadState,ActiveState,Result,NRestarts"];
     let args: Vec<&str> = match scope {
         DaemonScope::System => systemctl_show_args.to_vec(),
         DaemonScope::User => ["--user"].into_iter().chain(systemctl_show_args).collect(),
@@ -304,8 +304,14 @@ fn unit_state(scope: DaemonScope) -> SystemdUnitState {
 fn parse_unit_state(output: &str) -> SystemdUnitState {
     let property_value =
         |name: &str| output.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')).unwrap_or("");
+    let result = property_value("Result");
+    let has_restarted = property_value("NRestarts").parse().is_ok_and(|count: u32| count > 0);
+
     match (property_value("LoadState"), property_value("ActiveState")) {
-        ("loaded", "failed") => SystemdUnitState::Failed(property_value("Result").to_owned()),
+        ("loaded", "failed") => SystemdUnitState::Failed(result.to_owned()),
+        ("loaded", "activating") if result != "success" => SystemdUnitState::Failed(result.to_owned()),
+        // Each restart resets the result, and a daemon that cannot start pauses before it exits.
+        ("loaded", "activating") if has_restarted => SystemdUnitState::Failed("restarting".to_owned()),
         ("loaded", "active" | "activating" | "reloading") => SystemdUnitState::Running,
         ("loaded", _) => SystemdUnitState::Stopped,
         _ => SystemdUnitState::Unknown,
@@ -438,6 +444,19 @@ mod tests {
         assert_eq!(parse("loaded", "active"), SystemdUnitState::Running);
         assert_eq!(parse("not-found", "inactive"), SystemdUnitState::Unknown);
         assert_eq!(parse_unit_state(""), SystemdUnitState::Unknown);
+    }
+
+    #[test]
+    fn restarting_unit_has_failed() {
+        for (active, result, restarts, expected) in [
+            ("activating", "exit-code", 0, SystemdUnitState::Failed("exit-code".into())),
+            ("activating", "success", 3, SystemdUnitState::Failed("restarting".into())),
+            ("activating", "success", 0, SystemdUnitState::Running),
+            ("active", "success", 3, SystemdUnitState::Running),
+        ] {
+            let output = format!("Result={result}\nNRestarts={restarts}\nLoadState=loaded\nActiveState={active}\n");
+            assert_eq!(parse_unit_state(&output), expected, "{output}");
+        }
     }
 
     #[test]
