@@ -6,7 +6,7 @@ use std::process::Stdio;
 use peermon::model::HostState;
 
 use crate::command::{Outcome, Sandbox, binary};
-use crate::fake_daemon::{Behavior, FakeDaemon, table};
+use crate::fake_daemon::{Behavior, FakeDaemon, status, table};
 use crate::rows::host;
 use crate::skip;
 use crate::support::wait::{ensure, eventually};
@@ -48,6 +48,19 @@ fn terminal_table_is_coloured_unless_disabled() {
     }
     let names = run_on_terminal(&Sandbox::new(), &query_command(&daemon, "--output names")).unwrap();
     assert_eq!(names, "a\nlate\n");
+}
+
+#[test]
+fn written_file_has_no_colours() {
+    let daemon = FakeDaemon::with_behavior(Behavior::OldDaemon(Box::new((table(vec![host("a")]), status()))));
+    for options in ["--fields name,load", "--status"] {
+        let query = query_command(&daemon, &format!("{options} --write file"));
+        let sandbox = Sandbox::new();
+        let Some(screen) = run_on_terminal(&sandbox, &query) else { return };
+
+        let text = std::fs::read_to_string(sandbox.home.path().join("file")).expect(&screen);
+        assert!(!text.is_empty() && !text.contains('\x1b'), "{options}: {text:?}");
+    }
 }
 
 #[test]

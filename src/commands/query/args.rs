@@ -6,6 +6,8 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser, Value
 use clap::{Args, ValueEnum};
 
 use crate::cli::args::{ChooseArgs, ClientArgs};
+use crate::cli::console::Console;
+use crate::cli::render::ColourStyle;
 use crate::commands::help;
 use crate::config::values::{Count, Seconds, WaitTime};
 use crate::facts::{FIELDS, Field};
@@ -171,5 +173,9 @@ impl QueryArgs {
     /// Whether the output is for Nagios or Checkmk.
     pub(crate) fn has_monitoring_output(&self) -> bool {
         matches!(self.output, Some(OutputFormat::Nagios | OutputFormat::Checkmk))
+    }
+
+    pub(super) fn colour_style(&self, console: &Console) -> ColourStyle {
+        if self.write.is_some() { ColourStyle::Plain } else { console.colour_style() }
     }
 }

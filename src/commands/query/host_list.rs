@@ -65,7 +65,7 @@ impl HostListing {
             format,
             fields: fields.collect(),
             naming: if args.ip { HostNamingMode::Addresses } else { HostNamingMode::Names },
-            style: console.colour_style(),
+            style: args.colour_style(console),
             query,
             count: args.num.map(|Count(count)| count as usize),
             sort: args.sort.clone(),

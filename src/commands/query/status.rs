@@ -29,7 +29,7 @@ impl StatusFormat {
     pub fn from_args(args: &QueryArgs, console: &Console) -> Result<Self, Failure> {
         match (args.json, args.output) {
             (true, _) | (false, Some(OutputFormat::Json)) => Ok(Self::Json),
-            (false, Some(OutputFormat::Table) | None) => Ok(Self::Text(console.colour_style())),
+            (false, Some(OutputFormat::Table) | None) => Ok(Self::Text(args.colour_style(console))),
             (false, Some(_)) => Err(Failure::new(
                 Exit::Usage,
                 "--status supports only table and JSON output",
