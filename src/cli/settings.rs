@@ -1,5 +1,6 @@
 //! Loads a client's settings, connects to its daemon, and turns connection errors into messages.
 
+use std::io;
 use std::sync::Once;
 use std::thread;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use crate::client::{
     Client, ClientError, DRAIN_NOT_SAVED_MESSAGE, DaemonSelector, Port, Refusal, SkipReason, fallback_port,
 };
 use crate::config::client::{DaemonPortOrSocket, read_settings_files};
+use crate::config::file::SettingsFileError;
 use crate::config::paths::{DaemonPaths, DaemonScope};
 use crate::config::{Environment, FileSettings, deployment, system_install, user_install};
 use crate::os::fs::nfs;
@@ -29,6 +31,18 @@ const DEPLOYED_DAEMON_HINT: &str =
 
 /// Longer than an automounter needs for a working server.
 const FILE_SERVER_NOTICE_DELAY: Duration = Duration::from_secs(5);
+
+/// The hint if the user's settings file cannot even be looked up, as when a service has kept root's `HOME`.
+pub(crate) fn unusable_home_hint(error: &SettingsFileError, environment: &Environment) -> Option<&'static str> {
+    let SettingsFileError::Unreadable { path, error } = error else { return None };
+    let is_blocked = matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::NotADirectory);
+    if !is_blocked || !environment.is_in_own_folder(path) || path.symlink_metadata().is_ok() {
+        return None;
+    }
+    Some(
+        "this account cannot enter a directory of that path; correct HOME (or XDG_CONFIG_HOME), or the directory's permissions",
+    )
+}
 
 /// The environment and the settings files, read once.
 #[derive(Clone, Debug)]
@@ -46,7 +60,9 @@ impl LoadedSettings {
         let environment = Environment::of_process();
         let (files, file_warnings) =
             with_file_server_notice(&environment, console, read_settings_files).map_err(|error| {
-                Failure::new(Exit::Usage, error, "correct the file; 'man peermon-daemon' lists the settings")
+                let hint = unusable_home_hint(&error, &environment)
+                    .unwrap_or("correct the file; 'man peermon-daemon' lists the settings");
+                Failure::new(Exit::Usage, error, hint)
             })?;
         for finding in file_warnings {
             console.warn(finding);

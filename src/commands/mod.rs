@@ -174,6 +174,12 @@ fn is_check_limit_option(arg: &OsString) -> bool {
     arg.as_encoded_bytes().starts_with(b"--check-limit")
 }
 
+/// `--output nagios`, or with `=`.
+fn has_nagios_output(args: &[OsString]) -> bool {
+    args.iter().any(|arg| arg.eq_ignore_ascii_case("--output=nagios"))
+        || args.windows(2).any(|pair| pair[0] == "--output" && pair[1].eq_ignore_ascii_case("nagios"))
+}
+
 /// Prints help or the version, or returns the usage error.
 fn handle_parse_error(error: clap::Error, invocation: &Invocation, console: &Console) -> Result<Exit, Failure> {
     let (command, path) = invocation.innermost_command();
@@ -199,7 +205,7 @@ fn handle_parse_error(error: clap::Error, invocation: &Invocation, console: &Con
         usage::ParseOutcome::UsageError(failure) if invocation.arguments.iter().any(is_check_limit_option) => {
             Err(failure.with_generic_exit_code())
         }
-        usage::ParseOutcome::UsageError(failure) if invocation.arguments.iter().any(|arg| arg == "nagios") => {
+        usage::ParseOutcome::UsageError(failure) if has_nagios_output(&invocation.arguments) => {
             monitoring::report_usage_error(&failure, console)
         }
         usage::ParseOutcome::UsageError(failure)

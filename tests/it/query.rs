@@ -541,3 +541,12 @@ fn nagios_output_uses_plugin_format_and_exit_codes() {
         "{without_daemon:?}"
     );
 }
+
+#[test]
+fn only_output_option_selects_nagios_errors() {
+    for option in ["--output=nagios", "--output Nagios"] {
+        let outcome = Sandbox::new().run(&format!("query {option} --foo"));
+        assert!(outcome.code == Some(3) && outcome.stdout.starts_with("PEERMON UNKNOWN"), "{option}: {outcome:?}");
+    }
+    check_failure(&Sandbox::new().run("show nagios --foo"), 2, "--foo", "");
+}

@@ -277,3 +277,19 @@ fn doctor_survives_config_file_swapped_for_fifo() {
     let is_expected = |line: &&&str| line.contains("1 seed host") || line.contains("which only the daemon reads");
     assert_eq!((lines.len(), lines.iter().filter(is_expected).count()), (8, 8), "{outcome:?}");
 }
+
+#[test]
+fn hint_names_inaccessible_home() {
+    let Some((sandbox, executable)) = client_sandbox() else { return };
+    let sandbox = sandbox.with_settings("");
+    let set_mode =
+        |path, mode| fs::set_permissions(sandbox.home.path().join(path), Permissions::from_mode(mode)).unwrap();
+
+    set_mode(".config", 0o700);
+    check_failure(&query_as(CLIENT_UID, &sandbox, &executable, ""), 2, "Permission denied", "HOME");
+
+    set_mode(".config", 0o755);
+    set_mode(".config/peermon", 0o755);
+    set_mode(".config/peermon/peermon.toml", 0o600);
+    check_failure(&query_as(CLIENT_UID, &sandbox, &executable, ""), 2, "Permission denied", "correct the file");
+}

@@ -9,6 +9,7 @@ use super::check::DoctorCheck;
 use super::input::{DoctorInput, FilePaths, RunningDaemon};
 use super::timeout::with_timeout;
 use crate::cli::render::doctor::Finding;
+use crate::cli::settings::unusable_home_hint;
 use crate::config::paths::DaemonScope;
 use crate::config::seeds::HostAddress;
 use crate::config::valid_ips::ValidIpsError;
@@ -244,7 +245,8 @@ pub(crate) fn check_files(input: &DoctorInput, config_files: &ConfigFiles) -> Fi
     if let Err(error) = &input.client_settings_result {
         return DoctorCheck::Files.fail(
             format!("{error}: your peermon commands will fail"),
-            "fix that line or remove it; see man peermon-daemon for the settings",
+            unusable_home_hint(error, &input.environment)
+                .unwrap_or("fix that line or remove it; see man peermon-daemon for the settings"),
         );
     }
 
