@@ -76,7 +76,8 @@ impl BuiltInCheck {
                 problem => Ok(problem),
             },
             Self::ReadOnly => {
-                check_read_only_root(&read(&machine.proc.join("self/mountinfo")).ok_or("cannot read mountinfo")?)
+                let mountinfo = read(&machine.proc.join("self/mountinfo")).ok_or("cannot read mountinfo")?;
+                check_read_only_root(&mountinfo, machine)
             }
             Self::Gpu => Err("the GPU check needs a running daemon".to_owned()),
             Self::Swap => {
@@ -166,17 +167,37 @@ fn mount_of(path: &Path, machine: &LocalMachine) -> Option<MountInfo> {
         .max_by_key(|mount| mount.mount_point.components().count())
 }
 
-/// Before it had `emergency_ro`, ext4 reacted to an error as to `mount -o remount,ro`, so its count of errors must decide.
+/// When an error stops writes, ext4 shows `emergency_ro`, `ro` or still `rw`, depending on the kernel.
 fn is_read_only_after_error(mount: &MountInfo, machine: &LocalMachine) -> bool {
     if mount.super_options.contains_key("emergency_ro") {
         return true;
     }
-    mount.super_options.contains_key("ro") && ext4_error_count(mount, machine).is_some_and(|count| count > 0)
+
+    let Ok(device) = fs::read_link(machine.sys.join("dev/block").join(&mount.majmin)) else { return false };
+    let Some(name) = device.file_name() else { return false };
+    let statistics = machine.sys.join("fs/ext4").join(name);
+    if mount.super_options.contains_key("ro") {
+        return read_number(&statistics.join("errors_count")).is_some_and(|count| count > 0);
+    }
+
+    // The mount table omits this option if it is the file system's own default.
+    let options = read(&machine.proc.join("fs/ext4").join(name).join("options")).unwrap_or_default();
+    if !options.lines().any(|option| option == "errors=remount-ro") {
+        return false;
+    }
+
+    let Some(error_time) = read_number(&statistics.join("last_error_time")) else { return false };
+    boot_time(machine).is_some_and(|boot_time| error_time > boot_time)
 }
 
-fn ext4_error_count(mount: &MountInfo, machine: &LocalMachine) -> Option<u64> {
-    let device = fs::read_link(machine.sys.join("dev/block").join(&mount.majmin)).ok()?;
-    read(&machine.sys.join("fs/ext4").join(device.file_name()?).join("errors_count"))?.trim().parse().ok()
+fn read_number(path: &Path) -> Option<u64> {
+    read(path)?.trim().parse().ok()
+}
+
+/// In Unix seconds.
+fn boot_time(machine: &LocalMachine) -> Option<u64> {
+    let stat = read(&machine.proc.join("stat"))?;
+    stat.lines().find_map(|line| line.strip_prefix("btime "))?.parse().ok()
 }
 
 /// The statistics of the file system that holds `path`.
@@ -189,11 +210,11 @@ pub(super) fn stat_file_system(path: &Path) -> Result<Statvfs, String> {
 }
 
 /// Reads the superblock options. The mount's own flags, and so `statvfs`, always report read-only under systemd's
-/// `ProtectSystem=strict`. After an error, ext4 in recent kernels shows `emergency_ro` instead of `ro`.
-fn check_read_only_root(mountinfo: &str) -> CheckOutcome {
+/// `ProtectSystem=strict`.
+fn check_read_only_root(mountinfo: &str, machine: &LocalMachine) -> CheckOutcome {
     let mut mounts = mountinfo.lines().rev().filter(|line| line.split(' ').nth(4) == Some("/"));
     let root = mounts.find_map(|line| MountInfo::from_line(line).ok()).ok_or("mountinfo does not list /")?;
-    let is_read_only = ["ro", "emergency_ro"].iter().any(|option| root.super_options.contains_key(*option));
+    let is_read_only = root.super_options.contains_key("ro") || is_read_only_after_error(&root, machine);
     Ok(is_read_only.then(|| "/ is read-only".to_owned()))
 }
 
@@ -258,15 +279,46 @@ mod tests {
     }
 
     #[test]
+    fn error_is_noticed_despite_rw_option() {
+        let root = tempfile::tempdir().unwrap();
+        let root = root.path();
+        for dir in ["self", "fs/ext4/sda1", "sysfs/dev/block", "sysfs/fs/ext4/sda1"] {
+            fs::create_dir_all(root.join(dir)).unwrap();
+        }
+        symlink("../../devices/sda/sda1", root.join("sysfs/dev/block/8:1")).unwrap();
+        fs::write(root.join("self/mountinfo"), "1 1 8:1 / / rw - ext4 /dev/sda1 rw\n").unwrap();
+        fs::write(root.join("stat"), "ctxt 7\nbtime 5000\n").unwrap();
+        let machine = LocalMachine::new(root, SystemdSlice::Host);
+
+        for (situation, reaction, error_time, expected) in [
+            ("healthy", "remount-ro", 0, false),
+            ("error in an earlier boot", "remount-ro", 4990, false),
+            ("writable despite errors", "continue", 5010, false),
+            ("error", "remount-ro", 5010, true),
+        ] {
+            fs::write(root.join("fs/ext4/sda1/options"), format!("rw\nerrors={reaction}\ncommit=5\n")).unwrap();
+            fs::write(root.join("sysfs/fs/ext4/sda1/last_error_time"), format!("{error_time}\n")).unwrap();
+
+            for outcome in [BuiltInCheck::ReadOnly.run(&machine), check_dir(root, &machine)] {
+                let is_read_only = outcome.unwrap().is_some_and(|problem| problem.ends_with("is read-only"));
+                assert_eq!(is_read_only, expected, "{situation}");
+            }
+        }
+    }
+
+    #[test]
     fn read_only_root_is_detected_from_superblock_options() {
         let check = |options: &str| {
             let other_mounts = "1 1 0:2 / / rw - rootfs rootfs rw\n30 22 7:0 / /snap/a ro - squashfs /dev/loop0 ro";
-            check_read_only_root(&format!("{other_mounts}\n22 1 8:1 / / ro,nosuid - ext4 /dev/sda1 {options}\n"))
+            check_read_only_root(
+                &format!("{other_mounts}\n22 1 8:1 / / ro,nosuid - ext4 /dev/sda1 {options}\n"),
+                &machine(),
+            )
         };
         assert_eq!(check("rw,errors=remount-ro"), Ok(None));
         assert!(check("ro,errors=remount-ro").unwrap().is_some());
         assert!(check("rw,emergency_ro").unwrap().is_some());
-        assert!(check_read_only_root("").is_err());
+        assert!(check_read_only_root("", &machine()).is_err());
     }
 
     #[test]
