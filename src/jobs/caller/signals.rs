@@ -16,6 +16,7 @@ use crate::cli::console::Console;
 use crate::jobs::control::administrator;
 use crate::jobs::report::Intervention;
 use crate::model::job::JobId;
+use crate::os::process::status::read_status;
 
 /// How long a signalled caller waits for its last messages to be accepted. The reader may have stopped.
 const EXIT_MESSAGE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -153,7 +154,7 @@ impl SignalRelay {
 
 /// Whether this process ignores `signal`, as it does HUP under nohup and INT in the background of a script.
 pub(crate) fn is_ignored(signal: Signal) -> bool {
-    let status = Process::myself().and_then(|process| process.status());
+    let status = Process::myself().and_then(|process| read_status(&process));
     status.is_ok_and(|status| status.sigign >> (signal as u32 - 1) & 1 == 1)
 }
 

@@ -16,6 +16,7 @@ use crate::model::Timestamp;
 use crate::model::job::{JobId, JobState, JobSummary};
 use crate::os::clock;
 use crate::os::process::processes;
+use crate::os::process::status::read_status;
 
 /// How long `cancel` waits for a job to end: the default grace period, and time for killed processes to exit.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -169,7 +170,7 @@ fn signal_job(process: &HostProcess, job: &JobSummary) -> Result<bool, &'static 
 }
 
 fn catches_cancel_signal(process: &HostProcess) -> bool {
-    let status = Process::new(process.pid).and_then(|process| process.status());
+    let status = Process::new(process.pid).and_then(|process| read_status(&process));
     status.is_ok_and(|status| (status.sigcgt >> (CANCEL_SIGNAL as u32 - 1)) & 1 == 1)
 }
 

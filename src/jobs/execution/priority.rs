@@ -1,6 +1,6 @@
 //! Makes a job yield the CPU and memory to the other users of its host.
 
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 use std::process::{Child, Command};
 use std::time::Duration;
@@ -123,7 +123,9 @@ pub(super) fn set_session_nice(nice: i32) -> io::Result<()> {
 
     let deadline = clock::now().after(AUTOGROUP_TIMEOUT);
     loop {
-        match fs::write("/proc/self/autogroup", nice.to_string()) {
+        // With O_CREAT, gVisor would report the missing file as a lack of permission.
+        let file = fs::File::options().write(true).open("/proc/self/autogroup");
+        match file.and_then(|mut file| file.write_all(nice.to_string().as_bytes())) {
             Err(error) if error.kind() == ErrorKind::WouldBlock && clock::now() < deadline => {
                 thread::sleep(AUTOGROUP_RETRY_DELAY);
             }

@@ -16,6 +16,7 @@ use crate::model::reservation::GpuProcess;
 use crate::os::clock;
 use crate::os::process::privileges;
 use crate::os::process::processes::{is_alive, user_name};
+use crate::os::process::status::read_status;
 
 /// Programs choose their GPU early, so the pause between checks doubles from the first value to the second.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -95,7 +96,7 @@ impl WrongGpuCheck {
         }
 
         // The list is some seconds old, so it can still have the GPU's previous job.
-        let status = Process::new(pid).and_then(|process| process.status()).ok();
+        let status = Process::new(pid).and_then(|process| read_status(&process)).ok();
         if !is_alive(process.pid) || status.as_ref().is_some_and(|status| status.name == MPS_SERVER_NAME) {
             return None;
         }

@@ -1,14 +1,13 @@
 //! Identifies a process among all hosts that share a home directory, across reboots and reused process ids.
 
-use std::os::unix::fs::MetadataExt;
+use std::io;
 use std::sync::LazyLock;
-use std::{fs, io};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, gethostname};
 use serde::{Deserialize, Serialize};
 
-use crate::os::process::identity::ProcessIdentity;
+use crate::os::process::identity::{ProcessIdentity, pid_namespace_inode};
 
 static CURRENT_PROCESS: LazyLock<Option<HostProcess>> = LazyLock::new(|| HostProcess::this_process().ok());
 
@@ -41,7 +40,7 @@ impl HostProcess {
         Ok(Self {
             host: local_hostname(),
             boot_id: procfs::sys::kernel::random::boot_id().map_err(io::Error::other)?,
-            pid_namespace: fs::metadata("/proc/self/ns/pid")?.ino(),
+            pid_namespace: pid_namespace_inode()?,
             pid: pid.cast_signed(),
             start_ticks: process.start_time,
         })

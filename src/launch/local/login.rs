@@ -17,6 +17,7 @@ use signal_hook::consts::{FORBIDDEN, SIGPIPE};
 
 use crate::client::{DaemonLocation, DaemonSelector};
 use crate::os::process::background;
+use crate::os::process::status::read_status;
 
 /// The variables that a login would set or forward, and those with which peermon finds its files.
 const LOGIN_VARS: [&str; 18] = [
@@ -94,7 +95,7 @@ pub(crate) fn reset_inherited_state() -> io::Result<()> {
     background::close_inherited_files();
 
     // exec keeps a signal ignored, but restores the default of one that has a handler. Rust does that for PIPE.
-    let ignored = Process::myself().and_then(|process| process.status()).map_err(io::Error::other)?.sigign;
+    let ignored = Process::myself().and_then(|process| read_status(&process)).map_err(io::Error::other)?.sigign;
     for signal in (1..=64).filter(|signal| ignored >> (signal - 1) & 1 == 1) {
         if signal != SIGPIPE && !FORBIDDEN.contains(&signal) && !RESERVED_SIGNALS.contains(&signal) {
             signal_hook::flag::register(signal, Arc::default())?;

@@ -10,6 +10,8 @@ use procfs::process::Process;
 use rustix::process::setpriority_process;
 use serde::{Deserialize, Serialize};
 
+use super::status::read_status;
+
 /// With their names in `/proc/PID/limits`, which are also stored in queued jobs.
 const RESOURCES: [(Resource, &str); 13] = [
     (Resource::RLIMIT_AS, "address space"),
@@ -49,7 +51,7 @@ impl ProcessContext {
 
     pub fn of_process(pid: i32) -> Option<Self> {
         let process = Process::new(pid).ok()?;
-        let status = process.status().ok()?;
+        let status = read_status(&process).ok()?;
         let table = fs::read_to_string(format!("/proc/{pid}/limits")).ok()?;
 
         let mut limits = BTreeMap::new();

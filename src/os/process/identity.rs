@@ -12,6 +12,8 @@ use sha2::{Digest, Sha256};
 
 use crate::os::to_io_error;
 
+const PID_NAMESPACE_LINK: &str = "/proc/self/ns/pid";
+
 /// A process's id and start time, which together are unique within a PID namespace. The text form is `PID.START`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ProcessIdentity {
@@ -63,9 +65,15 @@ impl FromStr for ProcessIdentity {
 /// directory.
 pub fn pid_namespace_id() -> io::Result<String> {
     let boot_id = procfs::sys::kernel::random::boot_id().map_err(to_io_error)?;
-    let namespace_link = fs::read_link("/proc/self/ns/pid")?;
-    let digits: String = namespace_link.to_string_lossy().chars().filter(char::is_ascii_digit).collect();
-    Ok(format!("{}-{digits}", boot_id.split('-').next().unwrap_or_default()))
+    Ok(format!("{}-{}", boot_id.split('-').next().unwrap_or_default(), pid_namespace_inode()?))
+}
+
+/// The inode number of this process's PID namespace. It is taken from the link's text, because under gVisor `stat` gives
+/// each process a different number.
+pub(crate) fn pid_namespace_inode() -> io::Result<u64> {
+    let link = fs::read_link(PID_NAMESPACE_LINK)?;
+    let digits: String = link.to_string_lossy().chars().filter(char::is_ascii_digit).collect();
+    digits.parse().map_err(io::Error::other)
 }
 
 /// A value that two processes share only if they have the same kernel, process ids, network and root directory. The mount and
@@ -79,7 +87,9 @@ pub fn machine_identity() -> io::Result<&'static [u8]> {
 
     let mut hash = Sha256::new();
     hash.update(procfs::sys::kernel::random::boot_id().map_err(to_io_error)?);
-    for path in ["/proc/self/ns/pid", "/proc/self/ns/net", "/"] {
+    hash.update(fs::metadata(PID_NAMESPACE_LINK)?.dev().to_be_bytes());
+    hash.update(pid_namespace_inode()?.to_be_bytes());
+    for path in ["/proc/self/ns/net", "/"] {
         let metadata = fs::metadata(path)?;
         hash.update(metadata.dev().to_be_bytes());
         hash.update(metadata.ino().to_be_bytes());

@@ -8,4 +8,5 @@ pub mod parent;
 pub mod privileges;
 pub mod processes;
 pub mod restarts;
+pub(crate) mod status;
 pub mod tool;

@@ -11,6 +11,7 @@ use nix::unistd::{Pid, Uid, User};
 use procfs::process::{self as proc, FDTarget};
 
 use super::identity::ProcessIdentity;
+use super::status::read_status;
 use crate::os::clock;
 
 /// Maximum processes scanned in a search, more than a busy login host has.
@@ -57,7 +58,8 @@ pub(super) fn command_name(process: &proc::Process) -> Option<String> {
 /// The user that a process runs as. The owner of its `/proc` files is no guide: it is root for a non-dumpable process.
 #[must_use]
 pub fn process_uid(pid: u32) -> Option<u32> {
-    Some(proc::Process::new(pid.cast_signed()).ok()?.status().ok()?.euid)
+    let process = proc::Process::new(pid.cast_signed()).ok()?;
+    Some(read_status(&process).ok()?.euid)
 }
 
 /// Whether a process was stopped (SIGSTOP, Ctrl-Z), and can be continued.
