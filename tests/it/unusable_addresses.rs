@@ -2,8 +2,8 @@
 
 use peermon::model::HostView;
 
-use crate::command::run_against;
-use crate::fake_daemon::FakeDaemon;
+use crate::command::{check_failure, run_against};
+use crate::fake_daemon::{Behavior, FakeDaemon, table};
 use crate::rows::{host, host_with_load};
 
 #[test]
@@ -36,5 +36,22 @@ fn peers_with_loopback_or_link_local_address_are_skipped() {
         // It is not chosen even if no other host is eligible.
         let last_resort = run_against(&daemon, "ssh --print --no-probe --exclude own,good");
         assert_eq!(last_resort.code, Some(4), "{last_resort:?}");
+    }
+}
+
+#[test]
+fn dns_update_explains_loopback_refusal() {
+    let address = "127.0.0.1".parse().unwrap();
+    for (up_seconds, isolated) in [(1, false), (3_600, false), (3_600, true)] {
+        let mut table = table(vec![HostView { address, addresses: vec![address], ..host("own") }]);
+        table.up_seconds = up_seconds;
+        table.isolated = isolated;
+        let daemon = FakeDaemon::with_behavior(Behavior::Table(Box::new(table)));
+
+        let outcome = run_against(&daemon, "dns-update --zone lab.test --name loopback");
+        check_failure(&outcome, 4, "loopback addresses, which are never published", "--dry-run");
+
+        let preview = run_against(&daemon, "dns-update --zone lab.test --name loopback --dry-run").expect_success();
+        assert!(preview.stdout.contains("IN A 127.0.0.1"), "{preview:?}");
     }
 }

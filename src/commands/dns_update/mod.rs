@@ -53,6 +53,8 @@ const FILE_NAME_LENGTH_MAX: usize = 255;
 /// Length limit for messages that quote a host or a server.
 const MAX_MESSAGE_LENGTH: usize = UNTRUSTED_LINE_CHARS_MAX - "peermon dns-update: ".len();
 
+const DRY_RUN_HINT: &str = "add --dry-run to see the records";
+
 /// The resolved options of one run.
 struct DnsUpdateOptions {
     owner: OwnerName,
@@ -83,7 +85,7 @@ fn update(
 ) -> Result<Exit, Failure> {
     if demo::is_demo(&query.daemon) {
         let message = "the demo's simulated hosts cannot be published";
-        return Err(Failure::new(Exit::NoEligibleHost, message, "add --dry-run to see the records"));
+        return Err(Failure::new(Exit::NoEligibleHost, message, DRY_RUN_HINT));
     }
 
     let key = key::load_tsig_key(args, &query.settings)?;
@@ -100,6 +102,11 @@ fn update(
     };
 
     let table = query.fetch_and_print_warnings(console)?.table;
+    if preview::is_loopback_network(&table) {
+        let message = "all known hosts have only loopback addresses, which are never published";
+        return Err(Failure::new(Exit::NoEligibleHost, message, DRY_RUN_HINT));
+    }
+
     let ranking = rank_publishable_hosts(&mut options, query, &table, console)?;
     check_enough_hosts(&options, query, &ranking, &table)?;
 

@@ -113,7 +113,7 @@ fn choose_records<'a>(
 }
 
 /// Whether all hosts have only loopback addresses, as in a demo or on a machine without a network.
-fn is_loopback_network(table: &HostTable) -> bool {
+pub(super) fn is_loopback_network(table: &HostTable) -> bool {
     let is_loopback = |host: &HostView| host.address.is_loopback() && host.addresses.iter().all(IpAddr::is_loopback);
     !table.hosts.is_empty() && table.hosts.iter().all(is_loopback)
 }
