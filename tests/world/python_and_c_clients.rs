@@ -101,6 +101,27 @@ for client, options in [(lib, {'exclude': 'unknown'}), (lib, {'explain': True}),
 }
 
 #[test]
+fn slow_python_watch_skips_old_tables() {
+    let mut host = Host::new();
+    host.start("node1");
+    host.wait_for("query", "node1");
+    let code = "
+import os, subprocess, time
+from peermonlib import PeermonLib
+tables = PeermonLib().watch(0.2)
+print(len(next(tables)))
+time.sleep(1)
+subprocess.run([os.environ['PEERMON'], 'drain', 'maintenance'], check=True, capture_output=True)
+time.sleep(1)
+print(len(next(tables)))
+";
+    let socket = host.socket();
+    let daemon_env = [("PEERMON_SOCKET", socket.to_str().unwrap())];
+    let Some(outcome) = run_python(&Sandbox::new(), &["-c", code], &daemon_env) else { return };
+    assert_eq!((outcome.stdout.as_str(), outcome.stderr.as_str(), outcome.code), ("1\n0\n", "", Some(0)));
+}
+
+#[test]
 fn python_watch_and_example_work_with_real_daemons() {
     let demo = Demo::start(4);
     let socket = demo.socket().to_str().unwrap().to_owned();

@@ -21,6 +21,7 @@ import json
 import os
 import shutil
 import subprocess
+import time
 from typing import Any, Dict, Iterator, List, Mapping, Optional, Sequence, Union
 
 __all__ = [
@@ -44,6 +45,9 @@ USUAL_FOLDERS = ("~/.local/bin", "/usr/local/bin", "/usr/bin")
 
 #: Longest time for an answer, seconds. ``peermon`` itself gives up after two.
 PATIENCE = 10.0
+
+#: Enough time to read a full pipe, and the line that was waiting for room in it.
+_BACKLOG_SECONDS_MAX = 0.1
 
 
 class PeermonError(Exception):
@@ -305,15 +309,23 @@ class PeermonLib:
         return self._ask(["--status"])
 
     def watch(self, seconds: float = 2.0) -> Iterator[Table]:
-        """Yields the table every ``seconds``.
+        """Yields the table every ``seconds``. A slower loop skips the tables that it missed, and gets the next one.
 
         Raises an exception if no daemon answers at first. If the daemon stops later, this blocks until it returns.
         """
         arguments = self._arguments(["--watch={}".format(seconds)])
         with self._run(arguments) as process:
             try:
+                discard_until = 0.0
                 for line in process.stdout or ():
+                    received = time.monotonic()
+                    if received < discard_until:
+                        continue
                     yield Table(json.loads(line))
+
+                    # Lines that piled up in the pipe meanwhile are read in a fraction of the caller's time.
+                    resumed = time.monotonic()
+                    discard_until = resumed + min((resumed - received) / 10, _BACKLOG_SECONDS_MAX)
             finally:
                 process.terminate()
             said = process.stderr.read() if process.stderr else ""
