@@ -43,6 +43,7 @@ _autoMPIgen_ssh_hosts() {
 _autoMPIgen() {
     local command='autoMPIgen' words=() last=0 word i before='' kept='' option='' place='' daemon=()
     local commands='' options='' valued='' values='' files='' programs='' at='' arguments=0
+    local redirection='^[0-9&]*[<>]+[|&]?$'
     # Rejoin the words that bash split at =, : and @. An @ after a space starts a new word.
     for ((i = 0; i <= COMP_CWORD; i++)); do
         word=${COMP_WORDS[i]}
@@ -79,7 +80,11 @@ _autoMPIgen() {
     [[ $word != [=:]* ]] || word=''
     kept=${words[last]%"$word"}
     word=${words[last]}
-    if [[ $option ]]; then
+    if [[ $word =~ $redirection ]]; then
+        place='' files=yes word='' kept=''
+    elif [[ ${words[last - 1]} =~ $redirection ]]; then
+        place='' files=yes
+    elif [[ $option ]]; then
         place=$option
     elif [[ $place == -- ]]; then
         files=yes

@@ -115,6 +115,7 @@ _peermon_ssh_hosts() {
 _peermon() {
     local command='peermon' words=() last=0 word i before='' kept='' option='' place='' daemon=()
     local commands='' options='' valued='' values='' files='' programs='' at='' arguments=0
+    local redirection='^[0-9&]*[<>]+[|&]?$'
     # Rejoin the words that bash split at =, : and @. An @ after a space starts a new word.
     for ((i = 0; i <= COMP_CWORD; i++)); do
         word=${COMP_WORDS[i]}
@@ -151,7 +152,11 @@ _peermon() {
     [[ $word != [=:]* ]] || word=''
     kept=${words[last]%"$word"}
     word=${words[last]}
-    if [[ $option ]]; then
+    if [[ $word =~ $redirection ]]; then
+        place='' files=yes word='' kept=''
+    elif [[ ${words[last - 1]} =~ $redirection ]]; then
+        place='' files=yes
+    elif [[ $option ]]; then
         place=$option
     elif [[ $place == -- ]]; then
         files=yes

@@ -224,6 +224,11 @@ fn bash_tab_completes_line_on_terminal() {
         ("peermon ssh -v @b", "> peermon ssh -v @big"),
         ("peermon run autoMPIg", "> peermon run autoMPIgen"),
         ("peermon run cat hostf", "> peermon run cat hostfile"),
+        ("peermon query --json > hostf", "> peermon query --json > hostfile"),
+        ("peermon query >>hostf", "> peermon query >>hostfile"),
+        ("peermon show 2> ~/hostf", "> peermon show 2> ~/hostfile"),
+        ("smarterSSH -- <hostf", "> smarterSSH -- <hostfile"),
+        ("peermon query >out --policy=ran", "> peermon query >out --policy=random"),
     ] {
         wait_for_last_line(">");
         tmux(&["send-keys", "-l", input]);
