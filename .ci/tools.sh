@@ -95,6 +95,8 @@ use_cargo_tool() {
     use_conda "$1-$2" "$1=$2" || cargo install --quiet --locked --root "$tools/crates" "$1@$2"
 }
 
+use_cargo_deny() { use_cargo_tool cargo-deny 0.19.0; }
+
 # use_python_tools REQUIREMENT...: puts a virtual environment with these packages first in PATH.
 use_python_tools() {
     [ -x "$tools/python/bin/pip" ] || python3 -m venv "$tools/python"

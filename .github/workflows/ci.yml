@@ -15,7 +15,8 @@ jobs:
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4
-      - run: rustup update --no-self-update stable
+      - run: rustup toolchain install --no-self-update --profile default "$(cat .github/rust-version)"
+      - run: rustup default "$(cat .github/rust-version)"
       - run: .ci/run fmt shell clippy doc test
   ci:
     needs: quick
@@ -32,7 +33,7 @@ jobs:
           fetch-depth: 0
       - uses: ./.github/actions/setup
       - run: .ci/run
-      - run: PATH=$PWD/target/tools/crates/bin:$PATH cargo deny --locked check advisories
+      - run: .ci/advisories
   slow-tests:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-24.04

@@ -31,7 +31,7 @@ jobs:
           fetch-depth: 0
       - uses: ./.github/actions/setup
       - run: .ci/run
-      - run: PATH=$PWD/target/tools/crates/bin:$PATH cargo deny --locked check advisories
+      - run: .ci/advisories
       - run: tests/run
       - run: .ci/release
       - run: umask 077 && printf '%s\n' "$KEY" >/run/signing-key

@@ -20,8 +20,8 @@ fn tag_workflow_runs_tests_before_release() {
     assert!(text.contains(r#"tags: ["v*"]"#), "as docs/internals/releasing.md names them: {text}");
     let is_project_script = |line: &&str| [".ci/", "packaging/", "tests/"].iter().any(|dir| line.starts_with(dir));
     let scripts: Vec<&str> = run_steps(&text).into_iter().filter(is_project_script).collect();
-    let [gate, tests, artefacts, release] = scripts[..] else { panic!("{scripts:?}") };
-    for script in [gate, tests, artefacts, release] {
+    let [gate, advisories, tests, artefacts, release] = scripts[..] else { panic!("{scripts:?}") };
+    for script in [gate, advisories, tests, artefacts, release] {
         let path = Path::new(PROJECT_DIR).join(script.split(' ').next().unwrap());
         assert!(fs::metadata(&path).is_ok_and(|file| file.permissions().mode() & 0o111 != 0), "{}", path.display());
     }

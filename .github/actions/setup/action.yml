@@ -7,7 +7,7 @@ runs:
       run: |
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
         apt-get install -y --no-install-recommends build-essential bzip2 curl python3-pip python3-venv
-        curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh -s -- -y
+        curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh -s -- -y --default-toolchain "$(cat .github/rust-version)"
         echo "$HOME/.cargo/bin" >>"$GITHUB_PATH"
     # Open MPI 5 and PyTorch come from conda-forge.
     - uses: mamba-org/setup-micromamba@v2
