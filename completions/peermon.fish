@@ -126,7 +126,7 @@ debug\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s c -l collector -d 'Collect metrics only; never send work to this host'
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l no-discovery -d 'Do not search DNS for peers when no seed hosts are listed'
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l no-tcp -d 'Serve clients through the Unix socket only'
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s u -l user -d 'Run a private network as the current user, configured in ~/.config/peermon'
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s u -l user -d 'Run a private daemon as the current user, configured in ~/.config/peermon'
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l detach -d 'Start in the background and return when the daemon is ready'
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l stop -d 'Stop your private daemon on this host'
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l check -d 'Check the configuration and exit'
@@ -709,7 +709,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l version -d 'P
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l zone -d 'Update a name in ZONE' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l name -d 'Update this label or fully qualified name [default: peermon]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s n -l num -l n -d 'Publish the best N hosts [default: half of the good hosts, at most 16]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s n -l num -l n -d 'Publish the best N hosts [default: half of those tied for best, at least 5 (fewer with under 9 hosts), at most 16]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l ttl -d 'Set the records\' time to live [default: 5]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l server -d 'Send the update to this primary server [default: 127.0.0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l key-file -d 'Sign the update with the TSIG key in FILE' -r -F

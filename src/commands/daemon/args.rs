@@ -13,6 +13,10 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("peermon daemon", "Run the system daemon (as root), or a private one if there is no system installation"),
     ("peermon daemon -p 1288 -c", "Collect data without accepting work, for example on a DNS server"),
     ("peermon daemon --detach", "Run it in the background"),
+    (
+        "peermon daemon --user -f seeds --key-file lab.key",
+        "Connect to the daemons of the hosts listed in seeds; all need the same key, from peermon keygen lab.key",
+    ),
     ("peermon daemon --user --stop", "Stop your private daemon"),
     ("peermon daemon --check && systemctl restart peermon", "Restart only if the configuration is valid"),
 ];
@@ -49,7 +53,7 @@ pub struct DaemonArgs {
     /// Report metrics every SECS seconds, 0.2 to 300; 0 or less selects the default [default: 20]
     #[arg(short = 'n', long, value_name = "SECS", allow_hyphen_values = true)]
     pub interval: Option<Interval>,
-    /// Run a private network as the current user, configured in ~/.config/peermon
+    /// Run a private daemon as the current user, configured in ~/.config/peermon
     #[arg(short = 'u', long)]
     pub user: bool,
     /// Also serve these users and @groups; requires --user

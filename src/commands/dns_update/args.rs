@@ -27,7 +27,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("peermon dns-update --zone cs.example.edu --dry-run --explain", "Preview the update and explain the ranking"),
     (
         "* * * * * /usr/local/bin/peermon dns-update --zone cs.example.edu --n 5 2>&1 | logger -t peermon-dns",
-        "Run from a crontab, which needs the full path; peermon-dns.timer follows logins four times as often",
+        "Run every minute from a crontab, which needs the full path; peermon-dns.timer runs every 15 seconds",
     ),
 ];
 
@@ -54,7 +54,7 @@ pub struct DnsUpdateArgs {
     /// Update this label or fully qualified name [default: peermon]
     #[arg(long, value_name = "LABEL", allow_hyphen_values = true)]
     pub name: Option<String>,
-    /// Publish the best N hosts [default: half of the good hosts, at most 16]
+    /// Publish the best N hosts [default: half of those tied for best, at least 5 (fewer with under 9 hosts), at most 16]
     #[arg(short, long, visible_alias = "n", value_name = "N", allow_hyphen_values = true)]
     pub num: Option<Count>,
     /// Set the records' time to live [default: 5]
