@@ -65,7 +65,8 @@ must_be() {
 # shellcheck disable=SC2034
 read_options() {
     user=no uninstall=no purge=no start=yes cron=no collector='' links=no machine_option='' ways=''
-    joins='' key_file='' wanted_port='' wanted_client_port='' interval='' destdir='' prefix=/usr/local sysconfdir=/etc
+    joins='' key_file='' wanted_port='' wanted_client_port='' interval='' destdir='' prefix=/usr/local
+    sysconfdir=/etc sysconfdir_given=no
     # 1 to 65534, because gossip also uses the next port.
     port='([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-4])'
     # These paths are written unquoted into units and scripts.
@@ -99,7 +100,7 @@ read_options() {
         --client-port) must_be "$port" "a port" && wanted_client_port=$value ;;
         --interval) must_be '0\.[2-9][0-9]*|([1-9][0-9]?|[12][0-9]{2})(\.[0-9]+)?|300' "0.2 to 300 seconds" && interval=$value ;;
         --prefix) must_be "$folder" "an absolute path without spaces or special characters" && prefix=${value%/} ;;
-        --sysconfdir) must_be "$folder" "an absolute path without spaces or special characters" && sysconfdir=${value%/} ;;
+        --sysconfdir) must_be "$folder" "an absolute path without spaces or special characters" && sysconfdir=${value%/} sysconfdir_given=yes ;;
         --destdir) must_be '/.+' "an absolute path" && destdir=${value%/} ;;
         -h | --help) usage && exit ;;
         *) fail 2 "unknown option '$option'" "see ./install.sh --help" ;;
@@ -109,6 +110,8 @@ read_options() {
     set -- $ways
     [ $# -lt 2 ] || fail 2 "$1 cannot be used with $2" "$see_help"
     [ $purge = no ] || [ $uninstall = yes ] || fail 2 "--purge requires --uninstall" "sudo ./install.sh --uninstall --purge"
+    [ $uninstall = no ] || [ -z "$destdir" ] ||
+        fail 2 "--destdir cannot be used with --uninstall" "stage the image again without peermon, or delete its files from $destdir"
     [ $user = no ] || [ -z "$machine_option" ] ||
         fail 2 "$machine_option cannot be used with --user" "see ./install.sh --help"
 }
@@ -132,6 +135,8 @@ read_options "$@"
 check_prerequisites "$@"
 # The caller's environment may select a different daemon.
 unset PEERMON_SOCKET PEERMON_CLIENT_PORT PEERMON_CONFIG_DIR
+# Debian's plain su keeps the user's PATH, which lacks the tools for accounts and services.
+[ $user = yes ] || PATH=$PATH:/usr/sbin:/sbin
 case $user-$uninstall in
 yes-no) install_user ;;
 yes-yes) uninstall_user ;;

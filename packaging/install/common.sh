@@ -53,12 +53,31 @@ set_setting() {
     fi
 }
 
+# has_files DIRECTORY: ignores hidden files, which `rm DIRECTORY/*` leaves.
+has_files() {
+    [ -n "$(ls "$1/" 2>/dev/null)" ]
+}
+
+# Call before any setting is written. A manifest alone does not prove an upgrade: the settings may have been deleted, or
+# another host may share the prefix. The marker outlasts a failed join, which leaves the default settings behind.
+mark_first_installation() {
+    if has_files "$settings"; then
+        return
+    fi
+    if ! { mkdir -p "$settings" && touch "$first_installation"; }; then
+        fail 1 "cannot write to $settings" "check its permissions, and whether the disk is full or read-only"
+    fi
+}
+
 # settle_network OPTION...: configures the key and seeds; may prompt for a code. It runs before the manifest is written,
 # so that an interrupted run still counts as a first installation.
 # shellcheck disable=SC2086 # Each is a word.
 settle_network() {
-    [ ! -f "$manifest" ] || set -- --upgrade "$@"
+    if [ -f "$manifest" ] && [ ! -e "$first_installation" ]; then
+        set -- --upgrade "$@"
+    fi
     "$built" setup network "$@" $ways ${key_file:+"$key_file"} -- $joins || exit $?
+    [ ! -e "$first_installation" ] || rm -f "$first_installation"
 }
 
 has_seeds() {

@@ -13,11 +13,12 @@ set_machine_folders() {
     health_check=/etc/cron.d/peermon-health
     manifest=$data/peermon/installed
     unfinished=$data/peermon/unfinished
-    # Records --sysconfdir for uninstalling.
+    # Records --sysconfdir for upgrading and uninstalling.
     folder_said=$data/peermon/sysconfdir
     peermon=$binaries/peermon
     settings_file=$destdir$settings/peermon.toml
     key=$destdir$settings/gossip.key
+    first_installation=$destdir$settings/.first-installation
     export PEERMON_CONFIG_DIR="$destdir$settings"
 }
 
@@ -37,6 +38,14 @@ require_key() {
     [ ! -f "$key" ] || set -- "$key"
     set -- "$@" ${key_file:+"$key_file"}
     [ $# = 0 ] || program keygen --check "$@"
+}
+
+# Fails if an upgrade would abandon this host's key and settings. Under a shared prefix, the record may be another host's.
+refuse_forgotten_sysconfdir() {
+    recorded=$(cat "$folder_said" 2>/dev/null) || return 0
+    if has_files "$recorded/peermon" && [ "$(readlink -f "$recorded/peermon")" != "$(readlink -f "$settings")" ]; then
+        fail 2 "peermon was installed with --sysconfdir $recorded" "run ${SUDO_USER:+sudo }./install.sh --sysconfdir $recorded, keeping your other options"
+    fi
 }
 
 lay_out_machine() {
@@ -118,6 +127,7 @@ install_machine() {
     ! is_packaged ||
         fail 1 "peermon is installed here as a package" "upgrade the package (apt install ./peermon_*.deb), or remove it first; the settings and key are kept"
     [ -f "$manifest" ] || refuse_other_prefix
+    [ "$sysconfdir_given" = yes ] || refuse_forgotten_sysconfdir
     build
     "$built" --version >/dev/null ||
         fail 1 "cannot run the executable (tried $built --version)" "check its architecture, or unset PEERMON_BINARY to build on this host"
@@ -137,6 +147,7 @@ install_machine() {
     list_files
 
     each_account make_account
+    mark_first_installation
     install_settings
     note_lone_key
     settle_machine_network

@@ -14,6 +14,7 @@ set_user_folders() {
     hosts=$data/peermon/hosts
     peermon=$binaries/peermon
     settings_file=$settings/peermon.toml
+    first_installation=$settings/.first-installation
     # The daemon is restarted each time.
     unfinished=
     for folder in "$binaries" "$settings" "$hosts" "${unit%/*}"; do revalidate "$folder"; done
@@ -153,6 +154,8 @@ install_user() {
     build
     ! uses_only_net || start=no
     is_home_shared || note_lone_key
+    # Without a manifest, nothing suggests an upgrade, and a refused option must leave no files.
+    [ ! -f "$manifest" ] || mark_first_installation
     settle_network --user
     require_settings --user
     lay_out_files

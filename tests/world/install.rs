@@ -167,6 +167,20 @@ fn reinstall_upgrades_and_restarts() {
 }
 
 #[test]
+fn user_install_stays_open_only_with_settings() {
+    let Some(machine) = Machine::new("ada") else { return };
+    machine.install("--user --open");
+    // Early releases did not record that choice.
+    machine.stdout_of("sed -i /^require_key/d ~/.config/peermon/peermon.toml");
+    machine.install("--user");
+    check_contains(&machine.peermon("query --status --json"), &[r#""keyed":false"#]);
+
+    machine.stdout_of("rm -r ~/.config/peermon");
+    machine.install("--user");
+    check_contains(&machine.peermon("query --status --json"), &[r#""keyed":true"#]);
+}
+
+#[test]
 fn uninstall_keeps_only_key_and_settings() {
     let Some(machine) = Machine::new("ada") else { return };
     fs::create_dir_all(machine.home_path(".local/bin")).unwrap();

@@ -597,6 +597,94 @@ fn service_files_and_daemon_use_custom_prefix() {
     assert_eq!(machine.list_files("/opt"), BTreeSet::new());
 }
 
+#[test]
+fn upgrade_requires_recorded_sysconfdir() {
+    let Some(machine) = fresh_machine() else { return };
+    machine.install("--sysconfdir /mnt/etc --no-start");
+    let before = machine.snapshot(INSTALL_DIRS);
+
+    let refusal = install(&machine, "--no-start");
+    assert_eq!(refusal.code, Some(2), "{refusal:?}");
+    check_contains(&refusal.stderr, &["hint: run ./install.sh --sysconfdir /mnt/etc"]);
+    assert_eq!(machine.snapshot(INSTALL_DIRS), before);
+
+    machine.install("--sysconfdir /mnt/etc --no-start");
+    machine.install("--sysconfdir /etc --no-start");
+    assert!(machine.path("/etc/peermon/gossip.key").exists(), "an explicit option wins");
+}
+
+#[test]
+fn moved_or_linked_settings_need_no_sysconfdir() {
+    for command in ["mv", "ln -s"] {
+        let Some(machine) = fresh_machine() else { return };
+        machine.install("--sysconfdir /mnt/etc --no-start");
+        let key = machine.stdout_of("cat /mnt/etc/peermon/gossip.key");
+        machine.stdout_of(&format!("{command} /mnt/etc/peermon /etc/peermon"));
+
+        machine.install("--no-start");
+        assert_eq!(machine.stdout_of("cat /etc/peermon/gossip.key"), key, "{command}");
+    }
+}
+
+#[test]
+fn reinstall_without_settings_gets_key() {
+    let Some(machine) = fresh_machine() else { return };
+    machine.install("");
+    for removal in ["rm -r /etc/peermon", "rm /etc/peermon/*"] {
+        machine.stdout_of(removal);
+        machine.install("");
+        check_contains(&machine.stdout_of("peermon query --status --json"), &[r#""keyed":true"#]);
+        assert_eq!(machine.stdout_of("ls -A /etc/peermon"), "gossip.key\nmachines.txt\npeermon.toml\nvalid_ips.txt\n");
+    }
+}
+
+#[test]
+fn host_with_shared_prefix_needs_invitation() {
+    let Some(first) = fresh_machine() else { return };
+    let second = first.new_sibling("grace");
+    first.connect(&second);
+    first.install("");
+    // This leaves the prefix as another host would have filled it.
+    second.install("--no-start");
+    second.stdout_of("rm -r /etc/peermon");
+
+    for attempt in ["first", "repeated"] {
+        let failure = install(&second, "--join 10.9.0.1");
+        assert_ne!(failure.code, Some(0), "{attempt}: {failure:?}");
+        assert_eq!(second.daemons(), Vec::<String>::new());
+    }
+
+    let code = start_invite(&first, "peermon invite");
+    let outcome = second.install_with(&format!("echo {code} | PEERMON_BINARY=/mnt/peermon"), "--join 10.9.0.1");
+    assert_eq!(outcome.code, Some(0), "{outcome:?}");
+    check_contains(&outcome.stdout, &["\nada ", "\ngrace "]);
+}
+
+#[test]
+fn uninstall_with_destdir_spares_live_host() {
+    let Some(machine) = fresh_machine() else { return };
+    machine.install("--no-start");
+    let before = machine.snapshot(INSTALL_DIRS);
+    for options in ["--uninstall --purge", "--uninstall"] {
+        let refusal = install(&machine, &format!("{options} --destdir /mnt/image"));
+        assert_eq!(refusal.code, Some(2), "{refusal:?}");
+        check_contains(&refusal.stderr, &["--destdir cannot be used with --uninstall"]);
+    }
+    assert_eq!(machine.snapshot(INSTALL_DIRS), before);
+}
+
+#[test]
+fn installer_works_without_sbin_in_path() {
+    let Some(machine) = fresh_machine() else { return };
+    for (options, is_installed) in [("", true), ("--uninstall --purge", false)] {
+        let outcome = machine.install_with("PATH=/usr/local/bin:/usr/bin:/bin PEERMON_BINARY=/mnt/peermon", options);
+        assert_eq!(outcome.code, Some(0), "{outcome:?}");
+        for check in ["id peermon", "ls /etc/rc2.d/*peermon"] {
+            assert_eq!(machine.shell(check).code == Some(0), is_installed, "{check}");
+        }
+    }
+}
+
 /// A stub with the parts of `systemctl` that install.sh uses. It runs the unit's `ExecStart`.
 const SYSTEMCTL_STUB: &str = r#"
 echo "$*" >>/mnt/calls
