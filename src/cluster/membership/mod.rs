@@ -4,8 +4,8 @@
 //! simulated host drive it from an event loop:
 //!
 //! ```text
-//! receive(now, from, to, lag, bytes)   handle a datagram
-//! step(now, input)                     handle another event
+//! receive_datagram(now, from, ...)     handle a datagram
+//! handle_input(now, input)             handle another event
 //! tick(now)                            handle the deadline
 //! poll(now)                            take the next action, until there is none
 //! deadline()                           the latest time for the next tick
