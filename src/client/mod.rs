@@ -36,7 +36,7 @@ use crate::model::{
     Timestamp, is_advertisable,
 };
 use crate::os::clock;
-use crate::os::net::peer::PeerConnection;
+use crate::os::net::peer::{PeerConnection, kernel_hides_peers};
 use crate::os::process::identity::machine_identity;
 use crate::wire::client::{FRAME_HEADER_LEN, FrameError, Reply, Request, decode_reply, encode_request, reply_len};
 
@@ -236,9 +236,13 @@ impl Client {
         &self.daemon
     }
 
-    /// Returns the daemon's process id as reported by the kernel, or `None` over TCP or across a container boundary.
+    /// Returns the daemon's process id as reported by the kernel, or `None` over TCP, across a container boundary, or
+    /// if the kernel does not report it.
     #[must_use]
     pub fn daemon_pid(&self) -> Option<i32> {
+        if kernel_hides_peers() {
+            return None;
+        }
         self.peer.pid()
     }
 

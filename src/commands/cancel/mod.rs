@@ -21,6 +21,7 @@ use crate::jobs::records::{CancelRequest, EndRecord, JobProgress, JobRecord, Ssh
 use crate::jobs::report::CONTAINER_WARNING;
 use crate::model::HostName;
 use crate::model::job::{JobId, JobState};
+use crate::os::net::peer::{HIDDEN_PEER_REASON, kernel_hides_peers};
 use args::CancelArgs;
 
 /// Cancels every job that it can, and fails if there is one that it cannot.
@@ -284,6 +285,11 @@ impl Canceller<'_> {
                     } else if self.cancel_retry(id) {
                         self.pending_job_ids.remove(&id);
                     }
+                }
+                None if job.summary.pids.is_empty() && kernel_hides_peers() => {
+                    let message = format!("cannot cancel job {id}: {HIDDEN_PEER_REASON}");
+                    self.pending_job_ids.remove(&id);
+                    self.record_failure(&Failure::new(Exit::Failed, message, "interrupt the command that started it"));
                 }
                 Some(StoredJob { progress: JobProgress::Waiting, .. }) | None => {
                     self.add_cancel_requests(id, &job.summary.pids, &self.ssh.clone(), snapshot, &mut requests);

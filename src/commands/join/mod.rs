@@ -33,6 +33,7 @@ use crate::config::{
 };
 use crate::os::clock;
 use crate::os::fs::{atomic_file, nfs, text_file};
+use crate::os::net::peer::{HIDDEN_PEER_REASON, kernel_hides_peers};
 use crate::os::process::privileges;
 use crate::os::shell;
 
@@ -73,6 +74,11 @@ pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
         Some((_, pid)) if needs_restart => {
             let message = format!("the network name changed; restart the daemon (process {pid}) to finish joining");
             console.info(message);
+        }
+        Some((_, pid)) if kernel_hides_peers() => {
+            let message = format!("cannot reload the daemon: {HIDDEN_PEER_REASON}");
+            let hint = format!("to finish joining, run: {}kill -HUP {pid}", shell::same_user_prefix());
+            return Err(Failure::new(Exit::Failed, message, hint));
         }
         Some((mut client, pid)) => {
             kill(pid, Signal::SIGHUP).map_err(|errno| {
@@ -231,7 +237,8 @@ impl LocalDaemonConfig {
         Ok(has_network_changed)
     }
 
-    /// Connects to the daemon that uses this configuration.
+    /// Connects to the daemon that uses this configuration. If the kernel hides peers, the process id is only the
+    /// daemon's own claim, and must not be signalled.
     fn connect_daemon(&self) -> Option<(Client, Pid)> {
         let RuntimeDirs { session_daemon_dir: session, detached_daemon_dirs: detached, system } =
             RuntimeDirs::for_user(&self.environment, privileges::current_uid());
@@ -242,8 +249,9 @@ impl LocalDaemonConfig {
 
         dirs.iter().find_map(|dir| {
             let socket = DaemonLocation::Socket(socket_path(dir, self.settings.client_port));
-            let client = Client::connect(&DaemonSelector::At(socket), &self.environment).ok()?;
-            let pid = client.daemon_pid()?;
+            let mut client = Client::connect(&DaemonSelector::At(socket), &self.environment).ok()?;
+            let pid =
+                if kernel_hides_peers() { client.status().ok()?.pid.try_into().ok()? } else { client.daemon_pid()? };
             if !client.is_trusted() {
                 return None;
             }
@@ -255,7 +263,7 @@ impl LocalDaemonConfig {
     pub fn restart_command(&self) -> Option<String> {
         let (_, pid) = self.connect_daemon()?;
         let mut command = daemon_commands::service(self.scope, "restart");
-        if command.is_none() && self.scope == DaemonScope::User {
+        if command.is_none() && self.scope == DaemonScope::User && !kernel_hides_peers() {
             command = daemon_commands::restart_private(pid.as_raw(), self.settings.client_port);
         }
         Some(command.unwrap_or_else(|| format!("{}kill {pid} and start it again", shell::same_user_prefix())))

@@ -3,12 +3,30 @@
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 use std::path::Path;
+use std::process;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use nix::sys::socket::{getsockopt, sockopt};
 use socket2::{Domain, Socket, Type};
 
 use super::{listeners, shared_socket};
+
+/// The reason to give if [`kernel_hides_peers`] prevents an action.
+pub(crate) const HIDDEN_PEER_REASON: &str = "this kernel does not report which process uses a socket";
+
+/// Whether `SO_PEERCRED` describes the caller instead of its peer, as in older versions of gVisor. Such a kernel names the
+/// caller even for an unconnected socket, where Linux reports process 0.
+pub(crate) fn kernel_hides_peers() -> bool {
+    static HIDES_PEERS: OnceLock<bool> = OnceLock::new();
+    if let Some(hides_peers) = HIDES_PEERS.get() {
+        return *hides_peers;
+    }
+
+    let Ok(socket) = Socket::new(Domain::UNIX, Type::STREAM, None) else { return false };
+    let peer = getsockopt(&socket, sockopt::PeerCredentials);
+    *HIDES_PEERS.get_or_init(|| peer.is_ok_and(|peer| peer.pid().cast_unsigned() == process::id()))
+}
 
 /// A connection.
 #[derive(Debug)]

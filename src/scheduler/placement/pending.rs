@@ -79,6 +79,21 @@ pub struct ClientProcess {
 }
 
 impl ClientProcess {
+    /// Marks a number that stands for a Unix connection. Process ids and the numbers of TCP clients are lower.
+    const UNIX_CONNECTION: u64 = 1 << 33;
+
+    /// A client on a Unix socket whose process the kernel does not report. `connection` distinguishes it from others.
+    #[must_use]
+    pub fn without_pid(user: UserId, connection: u64) -> Self {
+        Self { user, process: Self::UNIX_CONNECTION | connection }
+    }
+
+    /// Whether the client uses a Unix socket, and is not known to run in another container.
+    #[must_use]
+    pub fn is_on_unix_socket(&self) -> bool {
+        self.is_identified() || self.process >= Self::UNIX_CONNECTION
+    }
+
     /// Whether the kernel identifies the process, which it does on a Unix socket but not over TCP.
     #[must_use]
     pub fn is_identified(&self) -> bool {
