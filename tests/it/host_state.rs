@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::command::{Outcome, binary, write_executable};
+use crate::command::{Outcome, binary, check_failure, write_executable};
 use crate::skip;
 use crate::support::daemon::{CLIENT_PORT, GOSSIP_PORT, Host};
 use crate::support::trusted;
@@ -121,6 +121,25 @@ fn stop_ends_only_the_selected_private_daemon() {
     assert!(stopped.code == Some(0) && stopped.stderr.contains("stopped"), "{stopped:?}");
     assert_eq!(host.daemon.take().unwrap().wait(), Some(0));
     assert!(stop(&host, &stop_own).stderr.contains("no private daemon"));
+}
+
+#[test]
+fn stop_refuses_another_gossip_port() {
+    let mut host = new_host();
+    host.write(".config/peermon/peermon.toml", format!("[client]\nport = {CLIENT_PORT}\n"));
+    let stop = |host: &Host, options: &str| {
+        let mut command = host.command(&format!("daemon --user --stop {options}"));
+        Outcome::from(command.env_remove("PEERMON_SOCKET").env_remove("PEERMON_CLIENT_PORT").output().unwrap())
+    };
+
+    for options in [format!("-p {GOSSIP_PORT}"), format!("-p 1300 -l {CLIENT_PORT}")] {
+        restart(&mut host);
+        check_failure(&stop(&host, "-p 1300"), 2, "not 1300", "-l PORT");
+        host.run("query --health").expect_success();
+
+        stop(&host, &options).expect_success();
+        assert_eq!(host.daemon.take().unwrap().wait(), Some(0));
+    }
 }
 
 #[test]

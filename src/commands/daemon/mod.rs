@@ -55,7 +55,8 @@ pub(super) fn run(args: &DaemonArgs, console: &Console) -> Result<Exit, Failure>
             let hint = format!("add --user for your private daemon; for the system's: {command}");
             return Err(Failure::new(Exit::Usage, "--stop does not stop the system daemon", hint));
         }
-        return stop::run(&source.environment, settings.client_port, console);
+        let gossip_port = if args.client_port.is_none() { args.port } else { None };
+        return stop::run(&source.environment, settings.client_port, gossip_port, console);
     }
 
     let detached = !args.detach && detach::is_detached();
