@@ -137,10 +137,12 @@ impl Fleet {
         target
     }
 
-    /// The machine gets another address (DHCP), and its daemon notices.
+    /// The machine moves to a second address of its own, or back to its first, and its daemon notices.
     pub fn change_host_address(&mut self, host: usize) -> &mut Self {
-        let new_address = SocketAddr::new(address_of(self.hosts.len() + (1 << 16)), self.hosts[host].address.port());
-        self.set_address(host, new_address);
+        let old_address = self.hosts[host].address;
+        let new_ip = if old_address.ip() == address_of(host) { address_of(host + (1 << 16)) } else { address_of(host) };
+        self.set_address(host, SocketAddr::new(new_ip, old_address.port()));
+
         let keys = self.hosts[host].config.keyring();
         let identity = self.hosts[host].identity(&keys);
         self.hosts[host].step(&mut self.world, NodeInput::AddressChanged(identity));

@@ -174,6 +174,20 @@ fn address_change_replaces_old_node_id() {
 }
 
 #[test]
+fn sessions_survive_return_to_old_address() {
+    for absence in [0.5, 6.0, 30.0] {
+        let mut fleet = converged_fleet(49, 8, 5.0, 0);
+        for _ in 0..4 {
+            fleet.change_host_address(6).run(seconds(absence));
+            fleet.change_host_address(6).run(seconds(5.0));
+            assert_eq!(super::mixed::check_sessions(&mut fleet), Ok(()), "after {absence} s");
+            assert!(fleet.is_converged(), "after {absence} s");
+        }
+        assert!(!fleet.events().iter().any(|(.., event)| matches!(event, Event::DuplicateId)), "after {absence} s");
+    }
+}
+
+#[test]
 fn host_removed_from_allowlist_never_reappears() {
     let mut fleet = converged_fleet(50, 12, 5.0, 0);
     let excluded_id = fleet.id(11);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::env;
 use std::time::Duration;
 
-use peermon::model::NodeId;
+use peermon::model::{BackfillMessage, NodeId};
 use peermon::sim::Fleet;
 
 use super::rng::TestRng;
@@ -41,6 +41,8 @@ enum Fault {
     Stop(usize),
     Suspend(usize),
     ClockJump(usize, i64),
+    /// The host moves to its other address, and returns after this time unless the episode ends first.
+    Move(usize, Duration),
     /// The host's labels change ten times in a second.
     LabelStorm(usize),
     JobStart,
@@ -55,7 +57,7 @@ enum Fault {
 impl Fault {
     fn random(rng: &mut TestRng, hosts: usize) -> Self {
         let host = rng.number_below(hosts);
-        match rng.number_below(14) {
+        match rng.number_below(15) {
             0 => Self::Kill(host),
             1 => Self::Crash(host),
             2 => Self::Leave(host),
@@ -69,6 +71,7 @@ impl Fault {
             10 => Self::Partition(1 + rng.number_below(hosts - 1)),
             11 => Self::CutLink(host, (host + 1 + rng.number_below(hosts - 1)) % hosts),
             12 => Self::Loss(1 + rng.number_below(15) as u32),
+            13 => Self::Move(host, rng.duration_below(seconds(20.0))),
             _ => Self::LossyLink(host),
         }
     }
@@ -82,6 +85,7 @@ impl Fault {
             | Self::Restart(host)
             | Self::Stop(host)
             | Self::Suspend(host)
+            | Self::Move(host, _)
             | Self::ClockJump(host, _) => Some(vec![host]),
             Self::LabelStorm(_) | Self::JobStart | Self::Loss(_) => Some(Vec::new()),
             Self::KeyRotation | Self::Partition(_) | Self::CutLink(..) | Self::LossyLink(_) => None,
@@ -95,6 +99,8 @@ struct CheckedFleet {
     key: u8,
     /// For each host that is down: since when, and whether it is only paused.
     down: BTreeMap<usize, (Duration, bool)>,
+    /// When each host that has moved returns to its previous address.
+    return_times: BTreeMap<usize, Duration>,
     /// For each observer and peer: the sample number and sample time shown at the last check.
     last_samples: BTreeMap<(usize, NodeId), (Option<u32>, f64)>,
     /// The longest that a host stayed available after going down.
@@ -118,6 +124,10 @@ impl CheckedFleet {
                 fleet.kill(host).start(host)
             }
             Fault::ClockJump(host, seconds) => fleet.step_wall_clock(host, seconds),
+            Fault::Move(host, duration) => {
+                self.return_times.insert(host, now + duration);
+                fleet.change_host_address(host)
+            }
             Fault::LabelStorm(host) => (0..10).fold(fleet, |fleet, _| {
                 let label = format!("turn={}", fleet.elapsed().as_millis()).parse().unwrap();
                 fleet.reload_labels(host, vec![label]).run(seconds(0.1))
@@ -147,8 +157,18 @@ impl CheckedFleet {
         self.key = new_key;
     }
 
-    /// Repairs all faults.
+    fn return_moved_hosts(&mut self) {
+        for (host, time) in self.return_times.clone() {
+            if time <= self.fleet.elapsed() && !self.down.contains_key(&host) {
+                self.return_times.remove(&host);
+                self.fleet.change_host_address(host);
+            }
+        }
+    }
+
+    /// Repairs all faults. A host that has not returned keeps its new address.
     fn repair(&mut self) {
+        self.return_times.clear();
         self.fleet.heal_network().set_packet_loss(0);
         for (host, (_, is_paused)) in std::mem::take(&mut self.down) {
             if is_paused {
@@ -213,6 +233,28 @@ impl CheckedFleet {
     }
 }
 
+/// Checks that each live host can send every other a message that needs their session. Converged tables do not show that,
+/// because reports also arrive through relays.
+pub(super) fn check_sessions(fleet: &mut Fleet) -> Result<(), String> {
+    let hosts: Vec<usize> = fleet.live_hosts().collect();
+    for &sender in &hosts {
+        for &receiver in hosts.iter().filter(|host| **host != sender) {
+            fleet.send_backfill(sender, fleet.id(receiver), BackfillMessage::Asked([0].into()));
+        }
+    }
+    fleet.run(CHECK_INTERVAL);
+
+    for &receiver in &hosts {
+        let received = fleet.take_backfill(receiver);
+        for &sender in hosts.iter().filter(|host| **host != receiver) {
+            if !received.iter().any(|(id, _)| *id == fleet.id(sender)) {
+                return Err(format!("{receiver} did not receive a request from {sender}"));
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Runs one seed. Returns the total simulated host time, and the longest that a dead host stayed available.
 fn run(seed: u64) -> Result<(Duration, Duration), String> {
     let mut rng = TestRng::new(seed);
@@ -224,6 +266,7 @@ fn run(seed: u64) -> Result<(Duration, Duration), String> {
         fleet: fleet.hosts(hosts),
         key: 1,
         down: BTreeMap::new(),
+        return_times: BTreeMap::new(),
         last_samples: BTreeMap::new(),
         longest_detection: Duration::ZERO,
     };
@@ -243,6 +286,7 @@ fn run(seed: u64) -> Result<(Duration, Duration), String> {
             lab.fleet.run(rng.duration_below(seconds(1.0)));
         }
         while lab.fleet.elapsed() < deadline {
+            lab.return_moved_hosts();
             lab.fleet.run(CHECK_INTERVAL);
             lab.check_invariants(unaffected.as_deref()).map_err(with_context)?;
         }
@@ -253,6 +297,7 @@ fn run(seed: u64) -> Result<(Duration, Duration), String> {
         }
         lab.fleet.run(seconds(interval));
         lab.check_invariants(None).map_err(with_context)?;
+        check_sessions(&mut lab.fleet).map_err(with_context)?;
         lab.fleet.clear_events();
     }
     Ok((lab.fleet.elapsed() * hosts as u32, lab.longest_detection))

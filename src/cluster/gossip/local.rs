@@ -546,9 +546,10 @@ impl LocalHost {
         }
 
         self.identity = identity;
+        // If this host had the address before, peers hold its departure, which outdates all metadata of that incarnation.
+        // The session changes too: a clone that moves would share it with the original, and cause apparent replays.
+        self.begin_incarnation(0, out);
         self.update_id_from_endpoint(cx, out);
-        // A clone that moves would share its session with the original, and their counters would look like replays.
-        out.push(Effect::GenerateSession);
     }
 
     /// Applies reloaded settings and keys.
