@@ -14,6 +14,7 @@ STOP_SECONDS = 10
 # Seconds by which a fault may precede a start that it affects, because a message was under way or a host not yet ready.
 LEAD_SECONDS = 10
 NEVER = float("inf")
+MINIMAL_ENVIRONMENT_NOTICE = "only a minimal environment"
 FOREGROUND_STATES = {0: "done", 124: "timeout", 137: "lost", 143: "cancelled", 255: "lost"}
 
 
@@ -26,9 +27,15 @@ class Run:
     rank: str
     gpus: set
     cpus: int
+    # The value of a variable that the submission set to the job's name.
+    submitted_as: str
     start: float
     last: float
     status: int | None = None
+
+    @property
+    def has_variable(self) -> bool:
+        return self.submitted_as == self.job.name.partition("#")[0]
 
 
 @dataclass
@@ -151,12 +158,12 @@ class History:
 
     def add_runs(self):
         runs = {}
-        for time, event, name, host, pid, rank, gpus, cpus, status in self.trace:
+        for time, event, name, host, pid, rank, gpus, cpus, submitted_as, status in self.trace:
             job = self.jobs[name]
             # A signal can end a process before it has traced its start.
             if event == "start" or (name, host, pid) not in runs:
                 reserved = set(gpus.split(",")) if "--gpu" in job.options else set()
-                runs[name, host, pid] = Run(job, host, rank, reserved, int(cpus), float(time), float(time))
+                runs[name, host, pid] = Run(job, host, rank, reserved, int(cpus), submitted_as, float(time), float(time))
                 job.runs.append(runs[name, host, pid])
             run = runs[name, host, pid]
             run.last = float(time)
@@ -313,6 +320,8 @@ def failures_before_start(history):
         # Only the queue waits for a repair. A user in the foreground gets the error.
         if not job.is_detached and had_no_usable_host(history, job):
             continue
+        if not job.is_detached and history.had(["no_users"], [job.origin], job.ended - LEAD_SECONDS, job.ended):
+            continue
         if job.state == "failed" and not job.runs and not lost_program_at_start(history, job):
             yield [job], f"failed with status {job.status}, but never started"
 
@@ -327,6 +336,27 @@ def refused_jobs(history):
         yield [], "fewer than a third of the jobs started"
 
 
+def began_queue_without_dns(history: History, job: Job) -> bool:
+    """A queue that has never verified a name cannot tell an outage from a lab without DNS, so it waits only briefly."""
+    started = job.runs[0].start
+    since = started - LEAD_SECONDS
+    runs = [run for other in history.jobs.values() if other.is_detached and other.user == job.user for run in other.runs]
+    if any(run.has_variable and run.start < since for run in runs):
+        return False
+    return history.had(["dns_lost", "dns_fails", "partition"], [job.origin], since, started)
+
+
+def lost_variables(history: History) -> Iterator[tuple[list[Job], str]]:
+    for job in history.jobs.values():
+        if all(run.has_variable for run in job.runs):
+            continue
+        output = Path(job.listed["log"]) if job.listed else history.lab / f"output/{job.name}.err"
+        if job.is_detached and not began_queue_without_dns(history, job):
+            yield [job], "ran without its variable"
+        elif MINIMAL_ENVIRONMENT_NOTICE not in read(output):
+            yield [job], "ran without its variable, and without a notice"
+
+
 CHECKS = {
     "repeated": repeated_starts,
     "retries": wrong_retries,
@@ -336,6 +366,7 @@ CHECKS = {
     "untrue": false_states,
     "failed early": failures_before_start,
     "refused": refused_jobs,
+    "environment": lost_variables,
 }
 
 
@@ -349,7 +380,7 @@ def print_evidence(history, suspects):
         for path in files:
             if text := " ".join(read(path).split()):
                 print(f"  {path.name}: {text[-1000:]}")
-    print(f"\nThe history, in seconds since {began:.1f}. Traces have job, host, pid, rank, GPUs, CPUs and status.")
+    print(f"\nThe history, in seconds since {began:.1f}. Traces have job, host, pid, rank, GPUs, CPUs, variable and status.")
     lines = history.events + [line for line in history.trace if line[1] != "alive"]
     for time, *words in sorted(lines, key=lambda line: float(line[0])):
         print(f"{float(time) - began:6.1f}", *words)

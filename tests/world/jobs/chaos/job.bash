@@ -5,7 +5,8 @@ name=$1
 ((${PEERMON_JOB_ATTEMPT:-1} == 1)) || name+=#$PEERMON_JOB_ATTEMPT
 
 trace() {
-    echo "$EPOCHREALTIME $1 $name $host $$ ${PEERMON_RANK:-0} ${ROCR_VISIBLE_DEVICES:--} ${PEERMON_CPUS:-0} ${2:--}" >>/tmp/lab/trace
+    echo "$EPOCHREALTIME $1 $name $host $$ ${PEERMON_RANK:-0} ${ROCR_VISIBLE_DEVICES:--} ${PEERMON_CPUS:-0}" \
+        "${SUBMITTED_AS:--} ${2:--}" >>/tmp/lab/trace
 }
 
 finish() {

@@ -3,6 +3,7 @@
 #
 # Hosts 1 and 2 are login hosts. Hosts 3 to 5 run jobs. All share the homes and /mnt/project, except that the hosts in
 # $PRIVATE_HOMES have their own homes. Each has its own /tmp, boot id and /mnt/local, and all but host 1 their own process ids.
+# The login hosts resolve the other hosts through name_server.py, without a cache.
 export SEPARATE_PIDS=1
 USERS=(ada bob cy)
 declare -A LOGIN_HOST=([ada]=1 [bob]=2 [cy]=2)
@@ -19,9 +20,11 @@ eval "network_$(declare -f create_host)"
 create_host() {
     local root=$LAB_DIR/$1 tmp=/tmp
     network_create_host "$1"
+    [ "$1" -gt 2 ] || printf '127.0.0.1 localhost\n127.0.1.1 node%s\n' "$1" >"$root/hosts"
     cat /proc/sys/kernel/random/uuid >"$root/boot_id"
     if [ ! -e "$root/local" ]; then
         install -D /tmp/chaos/job.bash "$root/local/job"
+        cp "$LAB_DIR/passwd" "$root/passwd"
         mkdir "$root/lib" "$root/tmp"
         chmod 1777 "$root/tmp"
         [[ " ${PRIVATE_HOMES-} " != *" $1 "* ]] || cp -a /home "$root/home"
@@ -34,6 +37,7 @@ create_host() {
     echo "$1 $(<"$root/boot_id")" >"$tmp/identity"
     on "$1" sh -ec "
         mount --bind $root/boot_id /proc/sys/kernel/random/boot_id
+        mount --bind $root/passwd /etc/passwd
         mount --bind $root/local /mnt/local
         mount --bind $root/lib /var/lib
         mount --bind $root/tmp /var/tmp
@@ -53,9 +57,32 @@ start_service() {
 
 mount_small_disk() { mount -t tmpfs -o "$DISK_LIMITS,$2" tmpfs "$1"; }
 
+configure_name_service() {
+    echo "nameserver $NET.1" >"$LAB_DIR/resolv.conf"
+    printf '%s\n' 'passwd: files' 'group: files' 'hosts: files dns' >"$LAB_DIR/nsswitch.conf"
+    # It may be a link into /run, which is empty here.
+    [ -e /etc/resolv.conf ] || install -D /dev/null "$(readlink -m /etc/resolv.conf)"
+    mount --bind "$LAB_DIR/resolv.conf" /etc/resolv.conf
+    mount --bind "$LAB_DIR/nsswitch.conf" /etc/nsswitch.conf
+}
+
+start_name_server() {
+    python3 /tmp/chaos/name_server.py "$LAB_DIR" "$NET" &>"$LAB_DIR/name_server.log" &
+    disown
+    eventually getent hosts node3 >/dev/null
+}
+
+# These also work while host 1 does not know the users.
+uid_of() { awk -F: -v name="$1" '$1 == name { print $3 }' "$LAB_DIR/passwd"; }
+name_of() { awk -F: -v uid="$1" '$3 == uid { print $1; exit }' "$LAB_DIR/passwd"; }
+
+# The users are the last lines of a host's passwd file, so they can come and go without disturbing the other accounts.
+user_entries() { tail -n ${#USERS[@]} "$LAB_DIR/passwd"; }
+
 start_chaos_lab() {
     local user
     use_system_daemons
+    configure_name_service
     for user in "${USERS[@]}"; do
         mv "/home/$user" /home/moved
         mkdir "/home/$user"
@@ -77,6 +104,7 @@ start_chaos_lab() {
         [ "$1" -le 2 ] || start_service "$1" /mnt/services/peermon sense --proc-root "$LAB_DIR/$1"
     }
     start_network "${GPUS[@]}"
+    start_name_server
     cp ~/.ssh/known_hosts "$LAB_DIR"
     cd /mnt/project || return
     note begin
@@ -84,7 +112,9 @@ start_chaos_lab() {
 
 # run_as USER COMMAND...: runs the command on the user's login host.
 run_as() {
-    on "${LOGIN_HOST[$1]}" env "HOME=/home/$1" "USER=$1" setpriv --reuid "$1" --regid "$(id -g "$1")" --clear-groups "${@:2}"
+    local uid
+    uid=$(uid_of "$1")
+    on "${LOGIN_HOST[$1]}" env "HOME=/home/$1" "USER=$1" setpriv --reuid "$uid" --regid "$uid" --clear-groups "${@:2}"
 }
 
 # peermon_as USER ARGUMENT...
@@ -110,6 +140,7 @@ submit_job() {
     note submit "$1" "$2" "${LOGIN_HOST[$2]}" "${@:5}"
     {
         local code=0
+        export SUBMITTED_AS=$1
         peermon_as "$2" run --name "$1" "${@:5}" -- /mnt/local/job "$1" "$3" "$4" >"$output.out" 2>"$output.err" || code=$?
         note returned "$1" $code
     } &
@@ -136,16 +167,16 @@ declare -A PROCESS_PATTERNS=(
 
 # kill_process ROLE NUMBER SIGNAL: the number selects one of the processes in that role on any host, if there are any.
 kill_process() {
-    local pids pid identity inner_pid user
+    local pids pid identity inner_pid uid
     mapfile -t pids < <(pgrep -f "${PROCESS_PATTERNS[$1]}" || :)
     [ ${#pids[@]} != 0 ] || return 0
     pid=${pids[$2 % ${#pids[@]}]}
     # The process may end at any moment.
     {
         read -r identity <"/proc/$pid/root/tmp/identity" && inner_pid=$(awk '/^NSpid/ { print $NF }' "/proc/$pid/status") &&
-            user=$(ps -o user= "$pid")
+            uid=$(ps -o uid:1= "$pid")
     } 2>/dev/null || return 0
-    note kill "$1" "$identity" "$inner_pid" "$user" "$3"
+    note kill "$1" "$identity" "$inner_pid" "$(name_of "$uid")" "$3"
     kill "-$3" "$pid" 2>/dev/null || :
 }
 
@@ -164,6 +195,8 @@ fault() {
         commands_fail) touch "$LAB_DIR/$2/local/broken" ;;
         no_program) mv "$LAB_DIR/$2/local/job" "$LAB_DIR/$2/job" ;;
         no_peermon) on "$2" mount --bind /dev/null /mnt/peermon ;;
+        dns_lost | dns_slow | dns_fails) touch "$LAB_DIR/$2/$1" ;;
+        no_users) truncate --size "-$(user_entries | wc -c)" "$LAB_DIR/$2/passwd" ;;
         no_space) head -c 100M /dev/zero >"$2/filler" || : ;;
         no_inodes) touch "$2"/filler{1..600} || : ;;
     esac 2>>"$LAB_DIR/faults"
@@ -182,6 +215,8 @@ repair() {
         commands_fail) rm "$LAB_DIR/$2/local/broken" ;;
         no_program) mv "$LAB_DIR/$2/job" "$LAB_DIR/$2/local/job" ;;
         no_peermon) on "$2" umount --lazy /mnt/peermon ;;
+        dns_lost | dns_slow | dns_fails) rm "$LAB_DIR/$2/$1" ;;
+        no_users) user_entries >>"$LAB_DIR/$2/passwd" ;;
         no_space | no_inodes) rm -f "$2"/filler* ;;
     esac
     note repair "$@"

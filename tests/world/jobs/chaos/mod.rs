@@ -15,6 +15,7 @@ fn run(script: &str) -> Option<String> {
     let files = [
         ("job.bash", include_str!("job.bash")),
         ("schedule.py", include_str!("schedule.py")),
+        ("name_server.py", include_str!("name_server.py")),
         ("check.py", include_str!("check.py")),
     ];
     let files = files.map(|(name, text)| format!("cat >/tmp/chaos/{name} <<'END_OF_FILE'\n{text}END_OF_FILE\n"));
@@ -67,6 +68,8 @@ fn checks_catch_planted_faults() {
         "untrue: owner ran on after a successful cancel",
         "failed early: impatient",
         "refused: impossible",
+        "environment: stripped ran without its variable",
+        "environment: unwarned ran without its variable, and without a notice",
     ] {
         assert!(violations.iter().any(|line| line.starts_with(expected)), "no '{expected}' in:\n{report}");
     }

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Plants a fault for each check of check.py, without noting it in the history. Nothing is wrong with the job `sound`.
+# Plants a fault for each check of check.py, without noting it in the history. Nothing is wrong with the `sound` jobs.
 start_chaos_lab
 has_traced() { grep -q " $1 $2 " "$LAB_DIR/trace"; }
 record_of() { dirname "$(grep -l "\"name\": \"$1\"" /home/*/.local/state/peermon/jobs/*/job.json)"; }
@@ -40,6 +40,14 @@ finish_job overlapping 3 --retries 1
 on 3 /mnt/local/job overlapping 0 3 >/dev/null || :
 finish_job forgotten 0
 rm -r "$(record_of forgotten)"
+
+finish_job stripped 0 --export minimal
+submit_job unwarned ada 0 0 --export minimal
+wait $!
+touch "$LAB_DIR/1/dns_fails"
+submit_job sound_with_notice ada 0 0
+wait $!
+rm "$LAB_DIR/1/dns_fails"
 
 start_job unasked --where 'name == "node3"'
 peermon_as bob cancel unasked 2>/dev/null

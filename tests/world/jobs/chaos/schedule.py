@@ -2,6 +2,7 @@
 
 import random
 import sys
+from collections.abc import Iterator
 
 LOGIN_HOSTS = {"ada": 1, "bob": 2, "cy": 2}
 WORKERS = [3, 4, 5]
@@ -11,11 +12,13 @@ REQUESTS = ["--gpu 1"] * 6 + ["--gpu 2", "--gpu 1 --cpus 2", "--cpus 3", "--cpus
 JOB_COUNT = 36
 DURATION = 40_000
 
+Outage = tuple[str, int | str, int, int]
 
-def outages(rng):
+
+def outages(rng: random.Random, spares_queues: bool) -> list[Outage]:
     """Returns (kind, target, start, end). Outages overlap, but not on one target."""
     wanted = [
-        ("power", [2, *WORKERS]),
+        ("power", WORKERS if spares_queues else [2, *WORKERS]),
         ("partition", [2, *WORKERS]),
         ("no_space", DISKS),
         ("no_inodes", DISKS),
@@ -37,9 +40,24 @@ def outages(rng):
     return chosen
 
 
-def kills(rng):
+def lookup_outages(rng: random.Random) -> Iterator[Outage]:
+    """Outages of DNS and of the user directory on the login hosts. They may overlap with any other."""
+    for kind in ["dns_lost", "dns_slow", "dns_fails"]:
+        start = rng.randrange(1_000, DURATION)
+        yield kind, rng.choice([1, 2]), start, start + rng.randrange(4_000, 14_000)
+
+    start = rng.randrange(1_000, DURATION // 2)
+    yield "no_users", rng.choice([1, 2]), start, start + rng.randrange(200, 4_000)
+    # A user's next command would resume a stalled queue, so these outlast the last one.
+    for host in [1, 2]:
+        yield "no_users", host, DURATION - rng.randrange(4_000), DURATION + rng.randrange(4_000, 14_000)
+
+
+def kills(rng: random.Random, spares_queues: bool) -> Iterator[tuple[int, str]]:
     # A host reports no GPUs for a minute after its sensor's reader was killed, so only some seeds do that.
     for role in ROLES + rng.choices([*ROLES, "reader"], k=4):
+        if spares_queues and role == "runner":
+            continue
         yield rng.randrange(1_000, DURATION), f"kill_process {role} {rng.randrange(1000)} KILL"
     for _ in range(2):
         yield rng.randrange(1_000, DURATION), f"kill_process daemon {rng.randrange(1000)} TERM"
@@ -76,12 +94,15 @@ def jobs(rng, faults):
 
 
 def main():
-    rng = random.Random(int(sys.argv[1]))
+    seed = int(sys.argv[1])
+    rng = random.Random(seed)
+    # Odd seeds kill no runner and no login host, so every queue must finish without a command of its user.
+    spares_queues = seed % 2 == 1
     print(f"PRIVATE_HOMES={rng.choice(['', '5'])}")
     print("start_chaos_lab")
-    faults = outages(rng)
-    steps = [*kills(rng), *jobs(rng, faults)]
-    for kind, target, start, end in faults:
+    faults = outages(rng, spares_queues)
+    steps = [*kills(rng, spares_queues), *jobs(rng, faults)]
+    for kind, target, start, end in [*faults, *lookup_outages(rng)]:
         steps += [(start, f"fault {kind} {target}"), (end, f"repair {kind} {target}")]
     print(*sorted(command for time, command in steps if time == 0), "start_clock", sep="\n")
     print(*(f"at {time} {command}" for time, command in sorted(steps) if time > 0), sep="\n")
