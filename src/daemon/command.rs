@@ -12,8 +12,7 @@ use crate::config::seeds::HostAddress;
 use crate::facts::FactSource;
 use crate::model::reservation::{HoldReservationRequest, QueueRequest, SubscriptionTopic};
 use crate::model::{BackfillMessage, Claim, NetworkList, NodeId, OptionalFacts};
-use crate::scheduler::placement::pending::AdvertisedJobs;
-use crate::scheduler::placement::pending::ClientProcess;
+use crate::scheduler::placement::pending::{AdvertisedJobs, ClientProcess, UserId};
 use crate::wire::client::Reply;
 
 /// A message from another thread to the core.
@@ -29,8 +28,8 @@ pub(super) enum CoreCommand {
     ListJobs(JobListingRequest),
     /// The host was drained or undrained.
     DrainChanged(Option<DrainRecord>),
-    /// Local clients placed this many jobs on these hosts.
-    Placed(AdvertisedJobs),
+    /// A local user placed this many jobs on these hosts.
+    Placed(UserId, AdvertisedJobs),
     /// History backfill messages to send.
     Backfill(Vec<(NodeId, BackfillMessage)>),
     /// The lines of machines.txt, resolved.

@@ -150,7 +150,10 @@ impl CoreThread {
                     CoreCommand::Reservation(call) => {
                         self.reservations.handle_reservation_call(&mut self.transport, call)
                     }
-                    CoreCommand::ListJobs(call) => {
+                    CoreCommand::ListJobs(mut call) => {
+                        if let Some(name) = call.unnamed_user.and_then(|user| self.reservations.user_name(user)) {
+                            call.viewer.name = Some(name);
+                        }
                         let (transport, mut users) = self.transport_and_user_context();
                         job_lists.start(&transport.membership, call, &mut users);
                     }
@@ -158,7 +161,11 @@ impl CoreThread {
                         self.drain_record = drain_record;
                         self.transport.handle_input(NodeInput::LocalStateChanged);
                     }
-                    CoreCommand::Placed(placements) => self.record_placements(placements),
+                    CoreCommand::Placed(user, placements) => {
+                        // A job that reserves nothing makes no claim, but a listing may need its user's cached name.
+                        self.reservations.user_name(user);
+                        self.record_placements(placements);
+                    }
                     CoreCommand::Backfill(messages) => {
                         for (target, message) in messages {
                             self.transport.membership.send(Destination::Member(target), Message::Past(message));

@@ -106,6 +106,11 @@ pub(super) struct ReservationService {
 }
 
 impl ReservationService {
+    /// The user's cached name, which outlasts an outage of the name service. The first call starts the lookup.
+    pub fn user_name(&mut self, UserId(uid): UserId) -> Option<String> {
+        self.names.get(uid)
+    }
+
     /// Answers a client.
     pub fn handle_reservation_call(&mut self, transport: &mut Transport, call: ReservationCall) {
         let now = clock::now();

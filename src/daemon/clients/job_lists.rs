@@ -15,7 +15,7 @@ use crate::daemon::net::job_list::{CollectedJobs, JobListingRequest};
 use crate::daemon::waker::WakingSender;
 use crate::model::job::JobList;
 use crate::model::job_list::{JobScope, Viewer};
-use crate::os::process::processes;
+use crate::os::process::privileges;
 use crate::scheduler::placement::pending::UserId;
 use crate::wire::client::{Reply, encode_reply};
 use crate::wire::job_list::decode_snapshot;
@@ -69,11 +69,20 @@ impl JobListingTasks {
 }
 
 fn list_jobs(user: UserId, scope: JobScope, core: &WakingSender<CoreCommand>) -> Vec<u8> {
-    let name = (scope != JobScope::Public && user != UserId::UNKNOWN).then(|| processes::user_name(user.0));
+    let mut viewer = Viewer { name: None, scope };
+    let mut unnamed_user = None;
+    if scope != JobScope::Public && user != UserId::UNKNOWN {
+        viewer.name = privileges::name_of_user(user.0);
+        if viewer.name.is_none() {
+            viewer.name = Some(format!("user {}", user.0));
+            unnamed_user = Some(user);
+        }
+    }
+
     let is_root = user.0 == 0 && scope == JobScope::All;
     let (reply, replies) = channel::bounded(1);
     // The core thread ends only with the process.
-    let _ = core.send(CoreCommand::ListJobs(JobListingRequest { viewer: Viewer { name, scope }, is_root, reply }));
+    let _ = core.send(CoreCommand::ListJobs(JobListingRequest { viewer, unnamed_user, is_root, reply }));
     let Ok(collected_jobs) = replies.recv_timeout(QUERY_TIMEOUT + CORE_REPLY_GRACE_PERIOD) else {
         return encode_reply(&Reply::Refused(CoreThreadBusyError.to_string()));
     };

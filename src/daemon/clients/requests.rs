@@ -301,7 +301,7 @@ impl RequestHandler {
         match self.pending.record_placements(now, client, placed_jobs) {
             Ok(to_advertise) => {
                 // The send fails only if the process is exiting.
-                let _ = self.core_commands.send(CoreCommand::Placed(to_advertise));
+                let _ = self.core_commands.send(CoreCommand::Placed(client.user, to_advertise));
                 Reply::Placed
             }
             Err(error) => Reply::Refused(error.to_string()),

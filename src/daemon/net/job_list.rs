@@ -16,6 +16,7 @@ use crate::model::job::{JobId, Resources};
 use crate::model::job_list::{HostJobs, JobGroupAttributes, JobListMessage, JobScope, Viewer};
 use crate::model::{Destination, HostName, HostState, HostView, Message, NodeId, Timestamp};
 use crate::os::{clock, entropy};
+use crate::scheduler::placement::pending::UserId;
 use crate::scheduler::reservation::ledger::RunningJob;
 use crate::scheduler::reservation::local_queue::WaitingJob;
 
@@ -23,6 +24,8 @@ use crate::scheduler::reservation::local_queue::WaitingJob;
 #[derive(Debug)]
 pub(crate) struct JobListingRequest {
     pub viewer: Viewer,
+    /// The viewer, if the lookup of its name failed.
+    pub unnamed_user: Option<UserId>,
     /// Whether root asks. Other hosts are not told.
     pub is_root: bool,
     pub reply: Sender<CollectedJobs>,
@@ -86,7 +89,7 @@ impl JobListService {
     pub fn start(
         &mut self,
         membership: &Membership,
-        JobListingRequest { viewer, is_root, reply }: JobListingRequest,
+        JobListingRequest { viewer, is_root, reply, .. }: JobListingRequest,
         users: &mut LocalUserContext<'_>,
     ) {
         let now = clock::now();

@@ -74,3 +74,35 @@ on 3 peermon cancel "$(cut -d ' ' -f 1 /tmp/lab/listed.log)"
 "#;
     super::lab::run(&format!("{}\n{script}", include_str!("amounts.bash")));
 }
+
+#[test]
+fn cancel_works_while_daemon_cannot_name_user() {
+    let script = r#"
+use_system_daemons
+start_lab 0
+is_running() { as ada peermon jobs 2>&1 | grep -q 'secret.* running\| running .*secret'; }
+as ada peermon run --name secret -- sleep 600 &>>/tmp/lab/jobs.log </dev/null &
+job=$!
+eventually is_running
+as bob peermon run -- true
+
+# Only the daemons lose the accounts.
+cp /etc/passwd /tmp/passwd
+grep -vE '^(ada|bob|cy):' /tmp/passwd >"$LAB_DIR/passwd"
+export -f as
+as_known() { unshare --mount bash -ec 'mount --bind /tmp/passwd /etc/passwd; as "$@"' bash "$@"; }
+
+for user in bob cy; do
+    omits secret as_known $user peermon jobs --all
+    exits 0 'you have no' as_known $user peermon cancel --all
+done
+
+# The sshd needs the account too.
+stop_sshd 3
+SSHD=(unshare --mount sh -ec 'mount --bind /tmp/passwd /etc/passwd; exec "$@"' sh "${SSHD[@]}")
+start_sshd 3
+exits 0 'cancelled 1 job' as_known ada peermon cancel --all
+exits 143 '' wait $job
+"#;
+    super::lab::run(&format!("{}\n{script}", include_str!("amounts.bash")));
+}
