@@ -33,6 +33,8 @@ const OUTAGE_FILE: &str = "failed";
 struct Outage {
     first: u64,
     latest: u64,
+    /// Set while all failures have concerned one name.
+    only_name: Option<String>,
 }
 
 impl Outage {
@@ -52,7 +54,7 @@ impl LookupHistory {
 
     /// Whether an answer about `name` is worth a long wait.
     pub fn should_wait(&self, name: &str) -> bool {
-        let mut outages = outage_files(name).into_iter().filter_map(|file| self.read(&file));
+        let mut outages = outage_files(name).into_iter().filter_map(|file| self.read(&file, name));
         !outages.any(|outage| self.is_lasting(&outage) && outage.time_since_latest() < RECHECK_INTERVAL)
     }
 
@@ -67,25 +69,30 @@ impl LookupHistory {
 
     /// Notes that there has been no answer for the time `waited`. Returns whether the job should go on waiting.
     pub fn record_failure(&self, name: &str, waited: Duration) -> bool {
-        let outages = outage_files(name).map(|file| self.extend_outage(&file, waited));
+        let outages = outage_files(name).map(|file| self.extend_outage(&file, name, waited));
         !outages.iter().any(|outage| self.is_lasting(outage))
     }
 
     /// Notes a wait that ended with a negative answer, which says nothing about other names.
     pub fn record_slow_mismatch(&self, name: &str, waited: Duration) {
         let [_, file_of_name] = outage_files(name);
-        self.extend_outage(&file_of_name, waited);
+        self.extend_outage(&file_of_name, name, waited);
     }
 
-    fn extend_outage(&self, file: &str, waited: Duration) -> Outage {
+    fn extend_outage(&self, file: &str, name: &str, waited: Duration) -> Outage {
         let latest = clock::unix_micros();
-        let first = match self.read(file) {
-            Some(earlier) if self.is_lasting(&earlier) || earlier.time_since_latest() < OUTAGE_GAP => earlier.first,
-            _ => latest.saturating_sub(waited.as_micros() as u64),
+        let outage = match self.read(file, name) {
+            Some(earlier) if self.is_lasting(&earlier) || earlier.time_since_latest() < OUTAGE_GAP => {
+                Outage { first: earlier.first, latest, only_name: earlier.only_name.filter(|only| only == name) }
+            }
+            _ => Outage {
+                first: latest.saturating_sub(waited.as_micros() as u64),
+                latest,
+                only_name: Some(name.to_owned()),
+            },
         };
 
-        let outage = Outage { first, latest };
-        self.write(file, &serde_json::to_vec(&outage).expect("only numbers"));
+        self.write(file, &serde_json::to_vec(&outage).expect("only strings and numbers"));
         outage
     }
 
@@ -94,8 +101,14 @@ impl LookupHistory {
         Duration::from_micros(outage.latest.saturating_sub(outage.first)) >= limit
     }
 
-    fn read(&self, file: &str) -> Option<Outage> {
-        serde_json::from_slice(&fs::read(self.0.join(file)).ok()?).ok()
+    /// One name that stays silent is no reason to give up on the others.
+    fn read(&self, file: &str, name: &str) -> Option<Outage> {
+        let outage: Outage = serde_json::from_slice(&fs::read(self.0.join(file)).ok()?).ok()?;
+        let concerns_other_name = outage.only_name.as_ref().is_some_and(|only| only != name);
+        if concerns_other_name && self.has_worked() && self.is_lasting(&outage) {
+            return None;
+        }
+        Some(outage)
     }
 
     /// If this fails, jobs wait longer. They could not record their start either.
@@ -133,6 +146,7 @@ mod tests {
         let (_directory, history) = empty_history();
         history.record_success("node1");
         assert!(!history.record_failure("node2", OUTAGE_WAIT_MAX));
+        assert!(history.should_wait("node1"));
 
         history.record_success("node1");
         assert!(!history.should_wait("node2"));

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::foreground::LaunchObserver;
 use super::liveness::{HostMonitor, Liveness};
-use super::lookups::Lookups;
+use super::lookups::{Lookups, NAME_TIMEOUT};
 use super::plan::JobPlan;
 use super::remote::{JobNotice, JobOutcome};
 use super::status::{JobStatus, io_error_mapper};
@@ -28,7 +28,7 @@ use crate::launch::ssh::refusals;
 use crate::model::job::JobState;
 use crate::model::{HostView, NodeId};
 use crate::os::clock;
-use crate::os::process::privileges;
+use crate::scheduler::dispatch::backoff::Backoff;
 use crate::scheduler::dispatch::checks::{self, CheckRound};
 use crate::scheduler::dispatch::offer::{Offer, Rerun};
 use crate::scheduler::dispatch::start_policy::{NextStep, StartFailure, StartMode};
@@ -189,10 +189,12 @@ impl<'a> HostSearch<'a> {
     /// Returns the hosts that cannot be used yet.
     fn complete_lookups(&self, connections: &mut [Connection]) -> Vec<(NodeId, Failure)> {
         let Some(lookups) = &self.lookups else { return Vec::new() };
-        let is_queued = self.mode() == StartMode::Queued;
+        // A job that would reach its wait limit runs with the notice instead.
+        let may_postpone = self.mode() == StartMode::Queued
+            && self.requester.may_wait_for(NAME_TIMEOUT + Backoff::UNREACHABLE.longest);
 
-        let mut failures = lookups.wait_for_names(&self.launcher, connections, is_queued);
-        if failures.is_empty() && is_queued && self.plan.export == Export::Auto {
+        let mut failures = lookups.wait_for_names(&self.launcher, connections, may_postpone);
+        if failures.is_empty() && may_postpone && self.plan.export == Export::Auto {
             failures = lookups.check_accounts(connections);
         }
         for connection in connections {
@@ -209,7 +211,8 @@ impl<'a> HostSearch<'a> {
                 self.requester.release(self.launcher.query(), |_| true);
                 return Err(failure.into());
             }
-            self.leave_host(host, NextStep::Wait, failure);
+            *self.attempts.postponement_counts.entry(host).or_default() += 1;
+            self.attempts.take_step(host, NextStep::Wait, failure);
         }
         Ok(())
     }
@@ -420,10 +423,7 @@ impl<'a> HostSearch<'a> {
         if failure.is_some_and(|failure| !self.attempts.policy.gives_up_local_login(failure, can_prompt_user())) {
             return false;
         }
-        if failure == Some(StartFailure::LookupFailed)
-            && self.was_account_known()
-            && privileges::name_of_user(privileges::current_uid()).is_none()
-        {
+        if failure == Some(StartFailure::UnknownUser) && self.was_account_known() {
             return false;
         }
         if failure == Some(StartFailure::Refused) {

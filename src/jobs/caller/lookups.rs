@@ -17,7 +17,7 @@ use crate::os::net::resolver::PendingNameLookups;
 use crate::os::process::privileges;
 
 /// It covers two of glibc's retries, which come every 5 s, and leaves most of a grant for the login.
-const NAME_TIMEOUT: Duration = Duration::from_secs(12);
+pub(super) const NAME_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The only name in the history of the user directory.
 const OWN_ACCOUNT: &str = "self";
@@ -48,7 +48,7 @@ impl Lookups {
         &self,
         launcher: &Launcher<'_>,
         connections: &mut [Connection],
-        is_queued: bool,
+        may_postpone: bool,
     ) -> Vec<(NodeId, Failure)> {
         let mut names = Vec::new();
         for Connection { host, ssh, .. } in connections.iter_mut() {
@@ -72,7 +72,7 @@ impl Lookups {
                 if !addresses.iter().any(|address| host.addresses.contains(address)) {
                     self.names.record_slow_mismatch(name, waited);
                 }
-            } else if self.names.record_failure(name, waited) && is_queued {
+            } else if self.names.record_failure(name, waited) && may_postpone {
                 let reason = ssh.as_ref().and_then(|ssh| ssh.distrust_reason.as_ref());
                 failures.extend(reason.map(|reason| (host.id, Failure::new(Exit::Network, reason, ""))));
             }

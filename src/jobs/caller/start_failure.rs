@@ -3,7 +3,7 @@
 use super::remote::JobOutcome;
 use crate::jobs::frames::JobEnd;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
-use crate::launch::ssh::login_error::LoginError;
+use crate::launch::ssh::login_error::{LoginError, UNKNOWN_USER_MESSAGE};
 use crate::scheduler::dispatch::start_policy::StartFailure;
 
 impl StartFailure {
@@ -12,7 +12,8 @@ impl StartFailure {
         Some(match outcome {
             JobOutcome::NotConnected { code: Some(EXIT_SSH_FAILED), error, .. } => match error {
                 LoginError::Network(_) => Self::Temporary,
-                LoginError::Lookup(_) => Self::LookupFailed,
+                LoginError::Lookup(line) if line.starts_with(UNKNOWN_USER_MESSAGE) => Self::UnknownUser,
+                LoginError::Lookup(_) => Self::UnknownHost,
                 LoginError::Closed => Self::Disconnected,
                 LoginError::ClosedBehindProxy => Self::DisconnectedBehindProxy,
                 _ => Self::Refused,

@@ -10,7 +10,6 @@ use crate::client::HostTable;
 use crate::jobs::caller::foreground::NoopLaunchObserver;
 use crate::jobs::caller::host_search::{CheckResult, FailedHost, GiveUp, HostSearch};
 use crate::jobs::caller::plan::JobPlan;
-use crate::jobs::caller::status::JobStatus;
 use crate::jobs::caller::transport::can_prompt_user;
 use crate::jobs::frames::{Detachment, JobEnd, JobSpec};
 use crate::jobs::paths;
@@ -28,8 +27,8 @@ pub(super) enum PrecheckOutcome {
     Unattended,
     /// This host refused a login without a password and without a forwarded agent.
     NeedsInteractiveLogin(String),
-    /// ssh has never worked for this account here.
-    SshUnusable(JobStatus),
+    /// ssh cannot look up the host or the account, which may well be a mistake that the user should see.
+    LookupFailed(Failure),
 }
 
 /// Fails if the job has a mistake that would keep it from starting. `plan` is of no use afterwards.
@@ -203,10 +202,12 @@ fn judge_failures(
     if let Some(failed) = failed_hosts.iter().find(|failed| failed.kind == StartFailure::Refused) {
         return Ok(PrecheckOutcome::NeedsInteractiveLogin(failed.host.name.to_string()));
     }
-    if !search.was_account_known()
-        && let Some(failed) = failed_hosts.iter().find(|failed| failed.kind == StartFailure::LookupFailed)
-    {
-        return Ok(PrecheckOutcome::SshUnusable(failed.status.clone()));
+    for FailedHost { kind, status, .. } in failed_hosts {
+        let may_be_mistake =
+            *kind == StartFailure::UnknownHost || *kind == StartFailure::UnknownUser && !search.was_account_known();
+        if may_be_mistake && let Some(failure) = &status.failure {
+            return Ok(PrecheckOutcome::LookupFailed(failure.clone()));
+        }
     }
 
     let plan = search.plan;

@@ -93,7 +93,10 @@ pub(crate) fn submit(
                 }
                 return announce(&submission, &console).map(|()| 0);
             }
-            PrecheckOutcome::SshUnusable(status) => return Ok(status.print_error_and_get_exit_code(&console)),
+            PrecheckOutcome::LookupFailed(failure) if submission.record.has_retries_left() => return Err(failure),
+            PrecheckOutcome::LookupFailed(Failure { message, .. }) => {
+                console.info(format_args!("{message}, so this command waits until the job has started"));
+            }
             PrecheckOutcome::NeedsInteractiveLogin(host) if submission.record.has_retries_left() => {
                 let message = format!("--retries needs unattended logins, which {host} refuses");
                 return Err(Failure::new(

@@ -82,7 +82,9 @@ impl LoginAccount {
             Self::Own => None,
             Self::Other(user) => Some(format!("the login is to another account ({user})")),
             Self::UnknownToUs => Some(format!("your account (uid {}) cannot be looked up", privileges::current_uid())),
-            Self::UnknownToSsh => Some("ssh cannot look up your account or read its configuration".to_owned()),
+            Self::UnknownToSsh => {
+                Some("'ssh -G' fails: it cannot look up your account, or its configuration is wrong".to_owned())
+            }
         }
     }
 }

@@ -270,9 +270,13 @@ impl ReservationRequester {
 
     /// Whether the wait limit allows another round.
     pub fn may_wait(&self) -> bool {
+        self.may_wait_for(Duration::ZERO)
+    }
+
+    pub fn may_wait_for(&self, time: Duration) -> bool {
         match self.wait_limit {
             WaitLimit::None => false,
-            WaitLimit::For(limit) => clock::now().since(self.started) < limit,
+            WaitLimit::For(limit) => clock::now().since(self.started) + time < limit,
             WaitLimit::Forever => true,
         }
     }

@@ -45,8 +45,10 @@ const MESSAGE_PREFIXES: [&str; 12] = [
     "peermon",
 ];
 
+pub(crate) const UNKNOWN_USER_MESSAGE: &str = "No user exists for uid";
+
 /// How ssh begins to say that it cannot look up the caller or the host.
-const LOOKUP_ERROR_PREFIXES: [&str; 2] = ["No user exists for uid", "ssh: Could not resolve hostname"];
+const LOOKUP_ERROR_PREFIXES: [&str; 2] = [UNKNOWN_USER_MESSAGE, "ssh: Could not resolve hostname"];
 
 /// The cause of a failed login.
 #[derive(Clone, Debug, PartialEq, Eq)]

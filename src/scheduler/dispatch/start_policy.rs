@@ -49,8 +49,10 @@ pub enum StartFailure {
     /// sshd closed the connection without a reason: either it is busy, or the account may not log in.
     Disconnected,
     DisconnectedBehindProxy,
-    /// ssh could not look up the caller or the host. An outage looks like a mistake, so only unattended work tries again.
-    LookupFailed,
+    /// ssh could not look up the caller. An outage looks like a mistake, so only unattended work tries again.
+    UnknownUser,
+    /// The same for the name of the host.
+    UnknownHost,
     /// The login was refused. Repeating it there could get the caller's host banned.
     Refused,
     LoginHung,
@@ -149,7 +151,11 @@ impl StartPolicy {
                 StartFailure::Temporary
             }
             StartFailure::NotHeld if is_within(&mut counts.hold_failures, HOLD_FAILURES_MAX) => StartFailure::Temporary,
-            StartFailure::LookupFailed if self.mode == StartMode::Queued || self.has_started => StartFailure::Temporary,
+            StartFailure::UnknownUser | StartFailure::UnknownHost
+                if self.mode == StartMode::Queued || self.has_started =>
+            {
+                StartFailure::Temporary
+            }
             failure => failure,
         };
 
@@ -165,7 +171,8 @@ impl StartPolicy {
                 StartFailure::Temporary
                 | StartFailure::Disconnected
                 | StartFailure::DisconnectedBehindProxy
-                | StartFailure::LookupFailed
+                | StartFailure::UnknownUser
+                | StartFailure::UnknownHost
                 | StartFailure::Refused,
                 _,
             )

@@ -23,7 +23,7 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
         return original(name, service, hints, result);
     }
     if (is_active("slow", name)) {
-        sleep(2);
+        sleep(is_active("slower", name) ? 5 : 2);
     }
     if (is_active("try-again", name)) {
         return EAI_AGAIN;

@@ -19,6 +19,16 @@ fn slow_lookup_keeps_environment() {
 }
 
 #[test]
+fn slow_lookups_reach_the_working_host() {
+    run("slow_lookups_reach_the_working_host");
+}
+
+#[test]
+fn short_wait_limit_is_no_failure() {
+    run("short_wait_limit_is_no_failure");
+}
+
+#[test]
 fn late_answer_must_name_the_host() {
     run("late_answer_must_name_the_host");
 }

@@ -68,6 +68,25 @@ slow_lookup_keeps_environment() {
     exits 1 'got no answer' on 2 peermon run -- printenv RATE
 }
 
+slow_lookups_reach_the_working_host() {
+    start_faulty_network 1 1 1 1
+    printf '%s\n' 'Host node3 node4 node5' 'Port 2222' >>"$ADA/.ssh/config"
+    set_load 6 3
+    eventually has_hosts 1 --where 'load > 2'
+    begin slow
+    begin slower
+    got_variable "$(submit --gpu 1 -- ./report)" "$(submit --no-wait -- ./report)"
+}
+
+short_wait_limit_is_no_failure() {
+    start_faulty_network 0
+    got_variable "$(submit -- ./report)"
+    begin try-again
+    id=$(submit --wait 15 -- ./report)
+    ends_with 0 "$id"
+    log_has "$id" 'minimal environment'
+}
+
 late_answer_must_name_the_host() {
     start_faulty_network 0
     got_variable "$(submit -- ./report)"
@@ -136,6 +155,7 @@ unknown_host_name_stalls_no_queue() {
     queue_sweep --no-probe
     begin no-name
     exits 255 'Could not resolve hostname' on 2 peermon run --no-probe -- true
+    exits 255 'Could not resolve hostname' submit --no-probe -o Compression=no -- true
     touch finish
     eventually has_met_fault
     repair
