@@ -20,6 +20,8 @@ use nix::sys::socket::{getsockopt, sockopt};
 use crate::model::Timestamp;
 use crate::model::reservation::SubscriptionTopic;
 use crate::os::clock;
+use crate::os::entropy;
+use crate::os::net::peer::kernel_hides_peers;
 use crate::os::net::socket_owner;
 use crate::scheduler::placement::pending::{ClientProcess, UserId};
 use crate::wire::client::{FRAME_HEADER_LEN, FrameError, Reply, encode_reply, request_len};
@@ -39,7 +41,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for completing a request after its first byte.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Timeout for reading a reply, which can be up to 8 MiB.
+/// Timeout for reading a reply, which can be up to 16 MiB.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Limit on unsent reply bytes across all clients, so that clients that never read cannot exhaust memory.
@@ -110,6 +112,9 @@ impl Stream {
     fn client(&self) -> ClientProcess {
         match self {
             Self::Unix(stream) | Self::Unauthorized(stream) => match getsockopt(stream, sockopt::PeerCredentials) {
+                Ok(peer) if kernel_hides_peers() => {
+                    ClientProcess::without_pid(UserId(peer.uid()), entropy::random_u64())
+                }
                 Ok(peer) => ClientProcess { user: UserId(peer.uid()), process: u64::from(peer.pid().unsigned_abs()) },
                 Err(_) => ClientProcess { user: UserId::UNKNOWN, process: 0 },
             },

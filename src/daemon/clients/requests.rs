@@ -413,7 +413,7 @@ impl RequestHandler {
 
     /// Drains or undrains this host. Requires the Unix socket, where the client's identity is reliable.
     fn drain(&self, client: ClientProcess, is_admin: bool, order: Option<DrainOrder>) -> Reply {
-        if !is_admin && (![self.info.daemon_user, UserId(0)].contains(&client.user) || !client.is_identified()) {
+        if !is_admin && (![self.info.daemon_user, UserId(0)].contains(&client.user) || !client.is_on_unix_socket()) {
             return Reply::Refused(
                 "only root, the daemon's own user and group peermon-admin may drain or undrain this host".to_owned(),
             );
