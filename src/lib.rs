@@ -40,3 +40,7 @@ pub mod sensors;
 pub mod sim;
 #[doc(hidden)]
 pub mod wire;
+
+#[cfg(test)]
+#[path = "../tests/support/for_unit_tests.rs"]
+mod support;

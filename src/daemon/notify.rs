@@ -61,9 +61,13 @@ mod tests {
     use std::time::Instant;
 
     use super::*;
+    use crate::support::kernel::{self, Feature};
 
     #[test]
     fn systemd_notification_works_without_blocking() {
+        if kernel::skip_without(Feature::DatagramQueueLimit) {
+            return;
+        }
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("notify");
         let name = format!("peermon-notify-test-{}", std::process::id());

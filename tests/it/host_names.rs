@@ -11,6 +11,7 @@ use crate::command::{Outcome, Sandbox, binary, check_failure, run_against};
 use crate::fake_daemon::FakeDaemon;
 use crate::rows::host_with_load;
 use crate::skip;
+use crate::support::kernel::{self, Feature};
 
 /// How a host is written in a host file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -183,6 +184,10 @@ fn mpi_launchers_reach_hosts_with_unusual_names() {
     }
     assert!(warnings.contains("NodeName") && warnings.contains("--exclude"), "{warnings}");
     if skip::unless_installed(&["/usr/bin/mpirun", "/usr/bin/mpiexec.hydra"]) {
+        return;
+    }
+    // Open MPI does not start without it.
+    if kernel::skip_without(Feature::CpuTopology) {
         return;
     }
     let chosen: BTreeSet<String> = lab.iter().map(|host| host.address.to_string()).collect();

@@ -12,6 +12,7 @@ use tempfile::TempDir;
 use crate::command::{Outcome, binary, check_failure, write_executable};
 use crate::skip;
 use crate::support::daemon::{CLIENT_PORT, GOSSIP_PORT, Host};
+use crate::support::kernel::{self, Feature};
 use crate::support::trusted;
 use crate::support::wait::{ensure, eventually};
 
@@ -107,6 +108,9 @@ fn drain_times_and_reason_are_preserved() {
 
 #[test]
 fn stop_ends_only_the_selected_private_daemon() {
+    if kernel::skip_without(Feature::PeerCredentials) {
+        return;
+    }
     let mut host = new_host();
     restart(&mut host);
     let stop =
@@ -125,6 +129,9 @@ fn stop_ends_only_the_selected_private_daemon() {
 
 #[test]
 fn stop_refuses_another_gossip_port() {
+    if kernel::skip_without(Feature::PeerCredentials) {
+        return;
+    }
     let mut host = new_host();
     host.write(".config/peermon/peermon.toml", format!("[client]\nport = {CLIENT_PORT}\n"));
     let stop = |host: &Host, options: &str| {

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use crate::command::{Outcome, Sandbox, check_failure};
+use crate::support::kernel::{self, Feature};
 use crate::support::process::Process;
 use crate::support::wait::{ensure, eventually};
 
@@ -207,6 +208,9 @@ fn invite_address(host: &str) -> SocketAddr {
 
 #[test]
 fn join_transfers_key_and_connects_daemons() {
+    if kernel::skip_without(Feature::PeerCredentials) {
+        return;
+    }
     let (inviter, joiner) = (Host::new(1, 1).with_key().with_daemon(), Host::new(1, 2));
     let seeds = "# ours\n127.71.1.9:21288 # is off\nno end";
     fs::write(joiner.config_path("machines.txt"), seeds).unwrap();
@@ -263,6 +267,9 @@ fn join_overwrites_existing_key_only_with_replace_flag() {
 
 #[test]
 fn join_replaces_key_of_host_without_peers() {
+    if kernel::skip_without(Feature::PeerCredentials) {
+        return;
+    }
     let (inviter, joiner) = (Host::new(7, 1).with_key().with_daemon(), Host::new(7, 2).with_key().with_daemon());
     let old_key = joiner.key();
     let invitation = inviter.invite("");

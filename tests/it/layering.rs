@@ -27,7 +27,9 @@ const LAYERS: &[Layer] = &[
     ("scheduler::dispatch", Kind::Pure, &["model"]),
     ("scheduler::placement", Kind::Pure, &["model", "model::parse", "facts"]),
     ("scheduler::reservation", Kind::Pure, &["model", "model::reservation"]),
-    ("os", Kind::Io, &["model", "model::parse"]),
+    // Only in unit tests.
+    ("support", Kind::Io, &[]),
+    ("os", Kind::Io, &["model", "model::parse", "support"]),
     ("sensors", Kind::Io, &["model", "model::parse", "model::reservation", "facts", "os"]),
     ("dns", Kind::Io, &["model", "os"]),
     ("cluster", Kind::Pure, &[]),
@@ -65,6 +67,7 @@ const LAYERS: &[Layer] = &[
         "daemon",
         Kind::Io,
         &[
+            "support",
             "model",
             "model::reservation",
             "facts",

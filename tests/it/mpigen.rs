@@ -11,6 +11,7 @@ use peermon::wire::client::{HostTable, Placement};
 use crate::command::{Outcome, Sandbox, binary, check_failure, run_against};
 use crate::fake_daemon::{Behavior, FakeDaemon, table};
 use crate::rows::host_with_load;
+use crate::support::kernel::{self, Feature};
 
 /// Three hosts, best first, with 16, 8 and 4 cores.
 fn lab() -> Vec<HostView> {
@@ -368,6 +369,9 @@ fn host_file_can_be_written_to_inherited_descriptor() {
         ("script -qec 'MPIGEN /dev/stdout' /dev/null </dev/null | tr -d '\\r'", line.clone()),
         ("script -qec 'MPIGEN /dev/tty' /dev/null </dev/null | tr -d '\\r'", line.clone()),
     ] {
+        if script.contains("/dev/tty") && kernel::skip_without(Feature::ControllingTerminal) {
+            continue;
+        }
         fs::write(sandbox.home.path().join("seen"), "").unwrap();
         let script = script.replace("MPIGEN", &mpigen);
         let outcome: Outcome = sandbox.program("bash", "-c").arg(&script).output().unwrap().into();

@@ -334,7 +334,9 @@ fn forwarding_is_disabled_for_unverified_host_name() {
     let forwarding_disabled = "-o\nForwardAgent=no\n-o\nForwardX11=no\n--\nvm-7\n";
     let outcome = run_with_untrusted_host("", ssh_config, &["--no-probe"]);
     assert!(outcome.stdout.ends_with(forwarding_disabled), "{outcome:?}");
-    assert!(outcome.stderr.contains("disabled ForwardAgent and ForwardX11 because the name vm-7"), "{outcome:?}");
+    // The reason depends on whether this machine reaches a name server.
+    let (_, reason) = outcome.stderr.split_once("disabled ForwardAgent and ForwardX11 because ").unwrap_or_default();
+    assert!(reason.starts_with("the name vm-7") || reason.starts_with("the lookup of vm-7"), "{outcome:?}");
     // An explicit option wins, because ssh uses the first value that it sees.
     let outcome = run_with_untrusted_host("", ssh_config, &["--no-probe", "-A"]);
     assert!(outcome.stdout.starts_with("-A\n") && outcome.stdout.ends_with(forwarding_disabled), "{outcome:?}");

@@ -6,6 +6,7 @@ pub mod command;
 pub mod daemon;
 pub mod default_signals;
 pub mod fake_daemon;
+pub mod kernel;
 pub mod local_ssh;
 pub mod nvml;
 pub mod ports;

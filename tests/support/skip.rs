@@ -1,4 +1,5 @@
 //! Reports a test that cannot run on this machine as skipped: `return skip::because("no nft here");`
+#![allow(clippy::disallowed_methods, reason = "the test runner configures it through the environment")]
 
 use std::io::Write;
 use std::path::Path;

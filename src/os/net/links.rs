@@ -120,6 +120,7 @@ fn may_be_vm_or_container_link(dir: &Path, uevent: &str, iflink: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::support::kernel::{self, Feature};
 
     fn link(name: &str, kind: &str, master: &str, has_carrier: bool) -> Link {
         Link {
@@ -174,6 +175,9 @@ mod tests {
 
     #[test]
     fn lists_loopback_interface() {
+        if kernel::skip_without(Feature::InterfacesInSysfs) {
+            return;
+        }
         let links = list_links();
         let loopback = links.iter().find(|link| link.name == LOOPBACK_INTERFACE_NAME).unwrap();
         assert_eq!((loopback.index, loopback.has_carrier, loopback.is_bridge), (1, true, false));

@@ -109,6 +109,7 @@ mod tests {
 
     use super::*;
     use crate::os::process::privileges::current_uid;
+    use crate::support::kernel::{self, Feature};
 
     /// Real kernel output: user 1000 listens at 127.0.0.1:1981, root at *:1982 and at [::1]:1983, user 1001 at
     /// [::]:1984 and [::]:1981, user 1002 at [::ffff:127.0.0.1]:1986. The line in state 01 is a connection to
@@ -169,6 +170,9 @@ mod tests {
 
     #[test]
     fn counts_pending_connections() {
+        if kernel::skip_without(Feature::ListenQueueLengths) {
+            return;
+        }
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         assert_eq!(find_listeners(address).unwrap()[0].pending_connections, 0);

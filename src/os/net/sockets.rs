@@ -395,6 +395,7 @@ mod tests {
     use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
     use super::*;
+    use crate::support::kernel::{self, Feature};
 
     /// Two consecutive free ports.
     fn bind_free_ports(listen: ListenAddress) -> (GossipSockets, u16) {
@@ -418,6 +419,9 @@ mod tests {
 
     #[test]
     fn reply_source_address_matches_request_destination() {
+        if kernel::skip_without(Feature::SourceAddressChoice) {
+            return;
+        }
         let (sockets, port) = bind_free_ports(ListenAddress::All);
         let peer = UdpSocket::bind("127.0.0.1:0").unwrap();
         peer.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
@@ -456,6 +460,9 @@ mod tests {
 
     #[test]
     fn port_unreachable_error_is_reported_without_breaking_socket() {
+        if kernel::skip_without(Feature::IcmpErrors) {
+            return;
+        }
         let (sockets, _) = bind_free_ports(ListenAddress::Only(Ipv4Addr::LOCALHOST.into()));
         let closed = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         sockets.send(closed, b"anybody?").unwrap();
@@ -467,6 +474,9 @@ mod tests {
 
     #[test]
     fn socket_error_seen_while_sending_causes_no_busy_loop() {
+        if kernel::skip_without(Feature::IcmpErrors) {
+            return;
+        }
         let (sockets, _) = bind_free_ports(ListenAddress::Only(Ipv4Addr::LOCALHOST.into()));
         let closed = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let peer = UdpSocket::bind("127.0.0.1:0").unwrap();

@@ -103,9 +103,13 @@ mod tests {
 
     use super::*;
     use crate::os::process::privileges::current_uid;
+    use crate::support::kernel::{self, Feature};
 
     #[test]
     fn reports_socket_owner_and_dropped_datagrams() {
+        if kernel::skip_without(Feature::DropCounters) {
+            return;
+        }
         let socket = Socket::bind("127.0.0.1:0").unwrap();
         // Overflow the socket, whatever its buffer size.
         socket2::SockRef::from(&socket).set_recv_buffer_size(4_096).unwrap();

@@ -7,10 +7,14 @@ mod release_c744625e;
 mod release_e0050a6;
 
 use crate::host::Host;
+use crate::support::kernel::{self, Feature};
 use crate::support::wait::eventually;
 
 #[test]
 fn released_rust_programs_run() {
+    if kernel::skip_without(Feature::PeerCredentials) {
+        return;
+    }
     let host = Host::running();
     let mut client = release_e0050a6::connect(&host.socket()).unwrap();
     assert_eq!(release_e0050a6::place_job(&mut client).unwrap(), "node1 fresh rack=7 2 cores");

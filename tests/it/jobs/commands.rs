@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::fixture::{Caller, Cluster, wait_until_ended};
 use crate::command::{Outcome, Sandbox, check_failure};
+use crate::support::kernel::{self, Feature};
 use crate::support::records::{Record, Records};
 use crate::support::wait::{ensure, eventually};
 
@@ -156,11 +157,13 @@ fn job_completion_filters_by_state_and_omits_unsafe_names() {
 #[test]
 fn filters_narrow_a_selection() {
     let (sandbox, records) = home();
-    for (id, state) in [("aaaaaaaa", "done"), ("bbbbbbbb", "timeout"), ("cccccccc", "cancelled"), ("dddddddd", "lost")]
+    // The latest end is listed first. With equal ages, the order would change if a new second began here.
+    for (id, state, age) in
+        [("aaaaaaaa", "done", 0), ("bbbbbbbb", "timeout", 10), ("cccccccc", "cancelled", 20), ("dddddddd", "lost", 30)]
     {
-        records.add(id, &format!("lr-{state}")).start("node3").end(state, None, 10);
+        records.add(id, &format!("lr-{state}")).start("node3").end(state, None, age);
     }
-    records.add("eeeeeeee", "other").start("node3").end("failed", Some(3), 10);
+    records.add("eeeeeeee", "other").start("node3").end("failed", Some(3), 40);
     let names = |arguments: &str| {
         let listed = states(&run(&sandbox, &format!("jobs --json {arguments}")));
         listed.as_array().unwrap().iter().map(|job| job[0].as_str().unwrap()).collect::<Vec<_>>().join(" ")
@@ -257,6 +260,9 @@ fn logs_cancel_and_wait_work_on_detached_jobs() {
 
 #[test]
 fn cancelled_waiting_worker_is_replaced() {
+    if kernel::skip_without(Feature::PeerCredentials) {
+        return;
+    }
     let cluster = Cluster::start(&[0, 1]);
     let pool = cluster.spawn("workers -n 2 --gpu 1 --json", "exec sleep 120");
     let find_waiting_worker = || {
@@ -276,6 +282,9 @@ fn cancelled_waiting_worker_is_replaced() {
 
 #[test]
 fn foreground_jobs_are_listed_and_cancelled() {
+    if kernel::skip_without(Feature::PeerCredentials) {
+        return;
+    }
     let cluster = Cluster::start(&[0, 1]);
     let mut running = cluster.spawn("run --gpu 1 --name running", "echo pid $$; cat");
     let line = running.first_line();

@@ -1,0 +1,5 @@
+//! The helpers that the unit tests in `src` also use.
+#![allow(dead_code, reason = "the other test targets use the rest")]
+
+pub mod kernel;
+pub mod skip;
