@@ -31,6 +31,9 @@ const TRANSIT_SECONDS: f64 = 0.03;
 /// How much older one sample may appear at the next check. Each hop rounds its age up, and the older copy wins.
 const ROUNDING_SECONDS: f64 = 0.2;
 
+/// A host that missed a peer's restart may need a digest exchange to learn its session. This allows for two.
+const MAX_SESSION_REPAIR_SECONDS: f64 = 10.0;
+
 /// A fault to inject. The first variants affect only one host.
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -255,6 +258,16 @@ pub(super) fn check_sessions(fleet: &mut Fleet) -> Result<(), String> {
     Ok(())
 }
 
+fn wait_for_sessions(fleet: &mut Fleet) -> Result<(), String> {
+    let deadline = fleet.elapsed() + seconds(MAX_SESSION_REPAIR_SECONDS);
+    loop {
+        let result = check_sessions(fleet);
+        if result.is_ok() || fleet.elapsed() >= deadline {
+            return result;
+        }
+    }
+}
+
 /// Runs one seed. Returns the total simulated host time, and the longest that a dead host stayed available.
 fn run(seed: u64) -> Result<(Duration, Duration), String> {
     let mut rng = TestRng::new(seed);
@@ -297,7 +310,7 @@ fn run(seed: u64) -> Result<(Duration, Duration), String> {
         }
         lab.fleet.run(seconds(interval));
         lab.check_invariants(None).map_err(with_context)?;
-        check_sessions(&mut lab.fleet).map_err(with_context)?;
+        wait_for_sessions(&mut lab.fleet).map_err(with_context)?;
         lab.fleet.clear_events();
     }
     Ok((lab.fleet.elapsed() * hosts as u32, lab.longest_detection))
