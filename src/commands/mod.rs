@@ -174,15 +174,18 @@ fn is_check_limit_option(arg: &OsString) -> bool {
     arg.as_encoded_bytes().starts_with(b"--check-limit")
 }
 
-/// `--output nagios`, or with `=`.
-fn has_nagios_output(args: &[OsString]) -> bool {
+/// `--output nagios`, also with `=` or with the option's name mistyped.
+fn has_nagios_output(args: &[OsString], error: &clap::Error) -> bool {
+    let rejected = error.get(clap::error::ContextKind::InvalidArg).map(|argument| OsString::from(argument.to_string()));
+    let is_output_option = |arg: &OsString| arg == "--output" || Some(arg) == rejected.as_ref();
     args.iter().any(|arg| arg.eq_ignore_ascii_case("--output=nagios"))
-        || args.windows(2).any(|pair| pair[0] == "--output" && pair[1].eq_ignore_ascii_case("nagios"))
+        || args.windows(2).any(|pair| is_output_option(&pair[0]) && pair[1].eq_ignore_ascii_case("nagios"))
 }
 
 /// Prints help or the version, or returns the usage error.
 fn handle_parse_error(error: clap::Error, invocation: &Invocation, console: &Console) -> Result<Exit, Failure> {
     let (command, path) = invocation.innermost_command();
+    let is_for_nagios = has_nagios_output(&invocation.arguments, &error);
     match usage::classify_parse_error(error, &command, &path) {
         usage::ParseOutcome::HelpRequested(help) => {
             let help = match console.colour_style() {
@@ -205,9 +208,7 @@ fn handle_parse_error(error: clap::Error, invocation: &Invocation, console: &Con
         usage::ParseOutcome::UsageError(failure) if invocation.arguments.iter().any(is_check_limit_option) => {
             Err(failure.with_generic_exit_code())
         }
-        usage::ParseOutcome::UsageError(failure) if has_nagios_output(&invocation.arguments) => {
-            monitoring::report_usage_error(&failure, console)
-        }
+        usage::ParseOutcome::UsageError(failure) if is_for_nagios => monitoring::report_usage_error(&failure, console),
         usage::ParseOutcome::UsageError(failure)
             if path == "peermon"
                 && invocation.arguments.first().is_some_and(|name| name == "restart" || name == "reload") =>

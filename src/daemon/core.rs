@@ -151,8 +151,11 @@ impl CoreThread {
                         self.reservations.handle_reservation_call(&mut self.transport, call)
                     }
                     CoreCommand::ListJobs(mut call) => {
-                        if let Some(name) = call.unnamed_user.and_then(|user| self.reservations.user_name(user)) {
-                            call.viewer.name = Some(name);
+                        if let Some(user) = call.user {
+                            // This also fills the cache for a later outage.
+                            let cached =
+                                self.reservations.user_name(user).unwrap_or_else(|| format!("user {}", user.0));
+                            call.viewer.name.get_or_insert(cached);
                         }
                         let (transport, mut users) = self.transport_and_user_context();
                         job_lists.start(&transport.membership, call, &mut users);

@@ -325,7 +325,9 @@ class PeermonLib:
 
                     # Lines that piled up in the pipe meanwhile are read in a fraction of the caller's time.
                     resumed = time.monotonic()
-                    discard_until = resumed + min((resumed - received) / 10, _BACKLOG_SECONDS_MAX)
+                    keeps_up = isinstance(seconds, (int, float)) and resumed - received < seconds
+                    if not keeps_up:
+                        discard_until = resumed + min((resumed - received) / 10, _BACKLOG_SECONDS_MAX)
             finally:
                 process.terminate()
             said = process.stderr.read() if process.stderr else ""

@@ -124,7 +124,7 @@ impl DataDir {
                 Exit::Failed,
                 message,
                 format_args!(
-                    "correct its JSON syntax, or rm {} and run peermon net up with your hosts again",
+                    "rm {} and run peermon net up with your hosts again; if you have edited it, correct its syntax instead",
                     path.display()
                 ),
             )

@@ -69,20 +69,13 @@ impl JobListingTasks {
 }
 
 fn list_jobs(user: UserId, scope: JobScope, core: &WakingSender<CoreCommand>) -> Vec<u8> {
-    let mut viewer = Viewer { name: None, scope };
-    let mut unnamed_user = None;
-    if scope != JobScope::Public && user != UserId::UNKNOWN {
-        viewer.name = privileges::name_of_user(user.0);
-        if viewer.name.is_none() {
-            viewer.name = Some(format!("user {}", user.0));
-            unnamed_user = Some(user);
-        }
-    }
+    let identified_user = (scope != JobScope::Public && user != UserId::UNKNOWN).then_some(user);
+    let viewer = Viewer { name: identified_user.and_then(|user| privileges::name_of_user(user.0)), scope };
 
     let is_root = user.0 == 0 && scope == JobScope::All;
     let (reply, replies) = channel::bounded(1);
     // The core thread ends only with the process.
-    let _ = core.send(CoreCommand::ListJobs(JobListingRequest { viewer, unnamed_user, is_root, reply }));
+    let _ = core.send(CoreCommand::ListJobs(JobListingRequest { viewer, user: identified_user, is_root, reply }));
     let Ok(collected_jobs) = replies.recv_timeout(QUERY_TIMEOUT + CORE_REPLY_GRACE_PERIOD) else {
         return encode_reply(&Reply::Refused(CoreThreadBusyError.to_string()));
     };

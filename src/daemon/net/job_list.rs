@@ -24,8 +24,8 @@ use crate::scheduler::reservation::local_queue::WaitingJob;
 #[derive(Debug)]
 pub(crate) struct JobListingRequest {
     pub viewer: Viewer,
-    /// The viewer, if the lookup of its name failed.
-    pub unnamed_user: Option<UserId>,
+    /// Set if the viewer needs a name. If its lookup has failed, the cached one is used.
+    pub user: Option<UserId>,
     /// Whether root asks. Other hosts are not told.
     pub is_root: bool,
     pub reply: Sender<CollectedJobs>,
