@@ -19,7 +19,7 @@ const UT_TYPE_USER_PROCESS: u16 = 7;
 pub(super) fn read_logins(path: &Path) -> Option<Vec<Login>> {
     let mut bytes = Vec::new();
     File::open(path).ok()?.take(UTMP_FILE_BYTES_MAX).read_to_end(&mut bytes).ok()?;
-    Some(bytes.chunks_exact(ENTRY_SIZE).filter_map(parse_login).collect())
+    Some(bytes.as_chunks::<ENTRY_SIZE>().0.iter().filter_map(|entry| parse_login(entry)).collect())
 }
 
 fn parse_login(entry: &[u8]) -> Option<Login> {

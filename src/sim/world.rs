@@ -101,7 +101,9 @@ impl World {
     /// Simulates the system entropy for a new session.
     pub fn generate_keys(&mut self, signs_records: bool) -> SessionKeys {
         let mut entropy = [0; 32];
-        entropy.chunks_exact_mut(8).for_each(|chunk| chunk.copy_from_slice(&self.rng.next_u64().to_be_bytes()));
+        for chunk in entropy.as_chunks_mut().0 {
+            *chunk = self.rng.next_u64().to_be_bytes();
+        }
         SessionKeys::generate(entropy, signs_records)
     }
 

@@ -349,8 +349,7 @@ fn read_bucket_hashes(reader: &mut Reader<'_>) -> Result<Vec<u32>, CborError> {
     if bytes.len() != 4 * Message::BUCKETS {
         return Err(CborError::OutOfRange);
     }
-    let number = |hash: &[u8]| hash.iter().fold(0, |sum, byte| sum << 8 | u32::from(*byte));
-    Ok(bytes.chunks_exact(4).map(number).collect())
+    Ok(bytes.as_chunks().0.iter().copied().map(u32::from_be_bytes).collect())
 }
 
 fn urgency_code(urgency: Urgency) -> u8 {

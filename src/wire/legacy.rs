@@ -48,7 +48,7 @@ fn row(host: &HostView, interval_hundredths: u32) -> Option<[u8; U32_FIELDS_PER_
     let words = [host.port.into(), ttl, 0, cores, memory, load];
     let mut row = [0; U32_FIELDS_PER_HOST * 4];
     row[..4].copy_from_slice(&address.octets());
-    for (chunk, word) in row[4..].chunks_exact_mut(4).zip(words) {
+    for (chunk, word) in row[4..].as_chunks_mut::<4>().0.iter_mut().zip(words) {
         chunk.copy_from_slice(&u32::to_ne_bytes(word));
     }
     Some(row)

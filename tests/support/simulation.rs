@@ -10,7 +10,7 @@ pub fn simulate_json(args: &str) -> Vec<Value> {
     let output = Sandbox::new().run(&format!("simulate --json --interval 5 {args}"));
     assert_eq!(output.code, Some(0), "{}", output.stderr);
     let mut report: Value = serde_json::from_str(&output.stdout).unwrap();
-    report["runs"].as_array_mut().unwrap().drain(..).collect()
+    std::mem::take(report["runs"].as_array_mut().unwrap())
 }
 
 pub fn metric(run: &Value, name: &str) -> f64 {

@@ -162,7 +162,7 @@ impl History {
         let mut end = self.step_at_age(now, reader.uint()?);
 
         let mut cells = Vec::new();
-        for cell in reader.bytes()?.chunks_exact(2).rev() {
+        for cell in reader.bytes()?.as_chunks::<2>().0.iter().rev() {
             let steps = end.saturating_sub(STEPS_PER_CELL)..end;
             end = steps.start;
             if cell[0] != MISSING_SAMPLE {

@@ -53,7 +53,7 @@ fn parse_hex_ip(hex: &str) -> Option<IpAddr> {
         8 => Some(IpAddr::from(word(0)?)),
         32 => {
             let mut octets = [0; 16];
-            for (part, offset) in octets.chunks_exact_mut(4).zip([0, 8, 16, 24]) {
+            for (part, offset) in octets.as_chunks_mut::<4>().0.iter_mut().zip([0, 8, 16, 24]) {
                 part.copy_from_slice(&word(offset)?);
             }
             Some(IpAddr::V6(Ipv6Addr::from(octets)).to_canonical())

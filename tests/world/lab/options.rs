@@ -183,9 +183,9 @@ fn read_legacy_dump(host: &Host, port: u16) -> Option<Vec<(Ipv4Addr, [u32; 6])>>
     let parse_u32 = |bytes: &[u8]| u32::from_ne_bytes(bytes.try_into().unwrap());
     let (length, rows) = bytes.split_at(4);
     assert_eq!(parse_u32(length) as usize, rows.len());
-    let rows = rows.chunks_exact(28).map(|row| {
-        let mut fields = row.chunks_exact(4);
-        let address: [u8; 4] = fields.next().unwrap().try_into().unwrap();
+    let rows = rows.as_chunks::<28>().0.iter().map(|row| {
+        let mut fields = row.as_chunks::<4>().0.iter();
+        let address = *fields.next().unwrap();
         (address.into(), std::array::from_fn(|_| parse_u32(fields.next().unwrap())))
     });
     Some(rows.collect())
