@@ -102,7 +102,7 @@ fn update(
     };
 
     let table = query.fetch_and_print_warnings(console)?.table;
-    if preview::is_loopback_network(&table) {
+    if preview::is_loopback_network(&table) && !is_lone_collector(&table) {
         let message = "all known hosts have only loopback addresses, which are never published";
         return Err(Failure::new(Exit::NoEligibleHost, message, DRY_RUN_HINT));
     }

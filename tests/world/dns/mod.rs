@@ -169,7 +169,7 @@ fn check_never_emptied(updater: &Updater, arguments: &str, assert_unchanged: imp
         ),
         (map_hosts(&|host| HostView { cores: None, ..host }), "(excluded: 10 with unknown core count)", "--explain"),
         (map_hosts(&state(HostState::Late)), "metrics of all hosts are stale", "records were not changed"),
-        (table_with_address("127.0.0.1"), "(excluded: 10 without an address to publish)", "--explain"),
+        (table_with_address("127.0.0.1"), "loopback addresses, which are never published", "--dry-run"),
         (table_with_address("169.254.1.1"), "(excluded: 10 without an address to publish)", "--explain"),
         (table_with_address("fe80::1"), "(excluded: 10 without an address to publish)", "--explain"),
         (HostTable { isolated: true, ..good_table.clone() }, "no contact with any peer", "records were not changed"),
