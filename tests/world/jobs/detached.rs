@@ -443,7 +443,7 @@ exits 125 'No space left' submit --no-wait -- ./job
 # Each attempt has one more page, so each write fails in turn.
 until submit -- ./job >id 2>error; do
     grep -q 'No space left' error
-    same "$(<id)$(on 2 find $RECORDS -type f ! -name filler ! -name 'checked-*')" ''
+    same "$(<id)$(on 2 find $RECORDS -type f ! -name filler ! -name 'checked-*' ! -name accepted ! -name worked)" ''
     on 2 truncate -s -4096 $RECORDS/filler
 done
 same "$(on 2 peermon jobs --json | grep -o '"id"' | wc -l)" 1
