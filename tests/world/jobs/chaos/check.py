@@ -259,6 +259,14 @@ def may_be_lost(history, job):
     )
 
 
+def failed_for_unknown_user(history, job):
+    """A foreground job exits with 255 at once if ssh cannot look up its user."""
+    if job.is_detached or job.runs:
+        return False
+    names_cause = "No user exists" in read(history.lab / f"output/{job.name}.err")
+    return names_cause and history.had(["no_users"], [job.origin], job.submitted, job.ended)
+
+
 def lost_program_at_start(history, job):
     """Whether the program vanished between a host's check and its execution."""
     started = job.start_record.get("at", job.ended)
@@ -283,7 +291,7 @@ def is_state_true(history, job):
         case "timeout":
             return "--time" in job.options
         case "lost":
-            return may_be_lost(history, job)
+            return may_be_lost(history, job) or failed_for_unknown_user(history, job)
     # The other checks judge the remaining cases.
     return True
 
