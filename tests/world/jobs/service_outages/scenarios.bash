@@ -75,7 +75,8 @@ slow_lookups_reach_the_working_host() {
     eventually has_hosts 1 --where 'load > 2'
     begin slow
     begin slower
-    got_variable "$(submit --gpu 1 -- ./report)" "$(submit --no-wait -- ./report)"
+    got_variable "$(submit --no-wait -- ./report)"
+    got_variable "$(submit --gpu 1 -- ./report)"
 }
 
 short_wait_limit_is_no_failure() {
