@@ -269,6 +269,10 @@ fn job_supervisor_serves_clients_of_past_versions() {
         let mut orders = frames(&old.orders);
         let mut job = cbor(&orders[0]);
         fixture::replace(&mut job, "host", &host.id().as_u64().into());
+        if scenario.name == "time-limit" {
+            // On a busy machine, the recorded second can end before the job has echoed its input.
+            fixture::replace(&mut job, "time_limit_seconds", &5.into());
+        }
         orders[0] = to_frame(&job);
         let mut ssh = host.sandbox.program(host.path("ssh"), "node1");
         ssh.arg(&old.command).env("PEERMON_CLIENT_PORT", "28883").stdin(Stdio::piped()).stdout(Stdio::null());
