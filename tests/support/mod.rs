@@ -9,6 +9,7 @@ pub mod fake_daemon;
 pub mod kernel;
 pub mod local_ssh;
 pub mod nvml;
+pub mod orphans;
 pub mod ports;
 pub mod process;
 pub mod python;

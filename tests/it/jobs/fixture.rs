@@ -7,6 +7,7 @@ use tempfile::TempDir;
 
 use crate::command::Outcome;
 use crate::support::daemon::Host;
+use crate::support::orphans;
 use crate::support::process::Process;
 use crate::support::scratch::executable_tempdir;
 use crate::support::wait::{ensure, eventually};
@@ -21,6 +22,8 @@ pub struct Cluster {
 impl Cluster {
     /// Starts one host for each entry, with that many GPUs, and waits until node1 can use them all.
     pub fn start(gpus: &[usize]) -> Self {
+        orphans::ensure_reaper();
+
         let hosts: Vec<Host> = gpus.iter().map(|count| Host::new().with_gpus(*count)).collect();
         let seed = hosts[0].address;
         let mut hosts: Vec<Host> = hosts.into_iter().map(|host| host.with_seed(seed)).collect();
