@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
@@ -48,6 +48,18 @@ pub struct FakeDaemon {
     connections: Arc<AtomicU64>,
     behavior: Arc<Mutex<Behavior>>,
     tcp: Option<SocketAddr>,
+    is_dropped: Arc<AtomicBool>,
+}
+
+/// Ends the listening thread. Hundreds of leftover threads would slow every fork of the test process.
+impl Drop for FakeDaemon {
+    fn drop(&mut self) {
+        self.is_dropped.store(true, Ordering::SeqCst);
+        match self.tcp {
+            Some(address) => drop(TcpStream::connect(address)),
+            None => drop(UnixStream::connect(self.socket())),
+        }
+    }
 }
 
 impl FakeDaemon {
@@ -81,6 +93,7 @@ impl FakeDaemon {
             connections: Arc::default(),
             behavior: Arc::new(Mutex::new(behavior)),
             tcp,
+            is_dropped: Arc::default(),
         }
     }
 
@@ -88,8 +101,13 @@ impl FakeDaemon {
         let (placements, behavior) = (Arc::clone(&self.placements), Arc::clone(&self.behavior));
         let job_listings = Arc::clone(&self.job_listings);
         let connections = Arc::clone(&self.connections);
+        let is_dropped = Arc::clone(&self.is_dropped);
         thread::spawn(move || {
             while let Ok(stream) = accept() {
+                if is_dropped.load(Ordering::SeqCst) {
+                    return;
+                }
+
                 let (placements, behavior) = (Arc::clone(&placements), behavior.lock().unwrap().clone());
                 let job_listings = Arc::clone(&job_listings);
                 connections.fetch_add(1, Ordering::Relaxed);
