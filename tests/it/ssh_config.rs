@@ -5,6 +5,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 
 use peermon::facts::{Drain, HostFacts};
 use peermon::model::HostView;
@@ -14,6 +15,7 @@ use crate::command::{Outcome, Sandbox, check_failure};
 use crate::fake_daemon::FakeDaemon;
 use crate::rows::{host, host_with_load, stray_load_lab};
 use crate::skip;
+use crate::support::wait::{ensure, eventually};
 
 /// A user's home directory.
 struct Home {
@@ -325,13 +327,16 @@ fn stale_host_choice_files_are_removed() {
     let Some(home) = Home::new().install_or_skip("--no-probe") else { return };
     let daemon = FakeDaemon::with_hosts(vec![host("idle")]);
     let foreign_pick = home.ssh_path("peermon/picks/lab:another-machine:1.1");
-    fs::write(&foreign_pick, "").unwrap();
-    fs::set_permissions(&foreign_pick, Permissions::from_mode(0o600)).unwrap();
-    let touch = |ago: &str| Command::new("touch").args(["-d", ago]).arg(&foreign_pick).status().unwrap();
-    touch("now");
-    home.run_ssh(&daemon, "-G lab");
+    eventually(|| {
+        let start = Instant::now();
+        fs::write(&foreign_pick, "").unwrap();
+        fs::set_permissions(&foreign_pick, Permissions::from_mode(0o600)).unwrap();
+        home.run_ssh(&daemon, "-G lab");
+        ensure(start.elapsed() < Duration::from_secs(4), "ssh was so slow that the file may have become stale")
+    });
     assert!(foreign_pick.exists(), "its owner may still read it");
-    touch("10 seconds ago");
+
+    Command::new("touch").args(["-d", "10 seconds ago"]).arg(&foreign_pick).status().unwrap();
     home.run_ssh(&daemon, "-G lab");
     assert!(!foreign_pick.exists());
     home.run_ssh(&daemon, "-G lab");
