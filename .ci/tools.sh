@@ -41,6 +41,8 @@ missing_gate_packages() {
 missing_packages() {
     missing_gate_packages
     missing_tools "$OTHER_TOOLS"
+    # Ansible would download this, but the tests' hosts have no network.
+    /usr/bin/python3 -c 'import apt' 2>/dev/null || echo python3-apt
     # Debian's default busybox is dynamically linked.
     ! ldd /bin/busybox >/dev/null 2>&1 || echo busybox-static
     [ -e /usr/aarch64-linux-gnu/lib/ld-linux-aarch64.so.1 ] || echo libc6-arm64-cross
