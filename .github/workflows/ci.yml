@@ -56,7 +56,7 @@ jobs:
     container:
       image: debian:bookworm
       options: --privileged --init
-    timeout-minutes: 180
+    timeout-minutes: 240
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git zstd
       - uses: actions/checkout@v4

@@ -23,7 +23,7 @@ jobs:
     container:
       image: debian:bookworm
       options: --privileged --init
-    timeout-minutes: 240
+    timeout-minutes: 360
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git gh
       - uses: actions/checkout@v4
