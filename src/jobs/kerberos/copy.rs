@@ -3,6 +3,10 @@
 //! The ticket is in `/dev/shm/NAME/tkt`. rpc.gssd, which authenticates NFS, ignores `KRB5CCNAME` and searches `/tmp` for the
 //! user's `krb5cc*`. It skips symbolic links there, but opens a directory as a `DIR:` cache. So `/tmp/NAME/tkt` links to the
 //! ticket, which never reaches that disk.
+//!
+//! rpc.gssd opens its chosen cache with the type of the last one that it examined, even an expired one (nfs-utils 2.6 to 2.8).
+//! Beside a login's file cache, our directory can therefore make both unusable. rpc.gssd then searches `/run/user/UID`, which
+//! gets a second link while it exists. An expired ticket has no links, so that it cannot lock out a new login.
 
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt, symlink};
@@ -79,17 +83,23 @@ impl TicketCopy {
         let _ = fs::remove_file(path);
         result?;
 
-        match symlink(self.file(CACHE_FILE), self.create_directory(LINK_DIRECTORY)?.join(CACHE_FILE)) {
-            Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
-            result => result,
-        }
+        self.create_link(LINK_DIRECTORY)
+    }
+
+    /// Creates the missing links. The runtime directory comes and goes with the user's logins.
+    pub(super) fn restore_links(&self) {
+        let _ = self.create_link(LINK_DIRECTORY);
+        let _ = self.create_link(&runtime_directory());
+    }
+
+    pub(super) fn remove_links(&self) {
+        self.remove_directory(LINK_DIRECTORY);
+        self.remove_directory(&runtime_directory());
     }
 
     pub(super) fn destroy(&self) {
-        let directories = [MEMORY_DIRECTORY, LINK_DIRECTORY].map(|parent| Path::new(parent).join(&self.name));
-        for directory in directories.iter().filter(|directory| is_own_directory(directory)) {
-            let _ = fs::remove_dir_all(directory);
-        }
+        self.remove_directory(MEMORY_DIRECTORY);
+        self.remove_links();
     }
 
     /// Destroys the copies whose owner was killed together with its renewer, in the PID namespace of `neighbour`.
@@ -119,15 +129,34 @@ impl TicketCopy {
         new.is_valid() && self.ticket().filter(KerberosTicket::is_valid).is_none_or(is_worse)
     }
 
+    fn create_link(&self, parent: &str) -> io::Result<()> {
+        match symlink(self.file(CACHE_FILE), self.create_directory(parent)?.join(CACHE_FILE)) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+            result => result,
+        }
+    }
+
     fn create_directory(&self, parent: &str) -> io::Result<PathBuf> {
         let directory = Path::new(parent).join(&self.name);
         runtime::ensure_dir(&directory, SocketAccess::Private, None).map_err(io::Error::other)?;
         Ok(directory)
     }
 
+    fn remove_directory(&self, parent: &str) {
+        let directory = Path::new(parent).join(&self.name);
+        if is_own_directory(&directory) {
+            let _ = fs::remove_dir_all(directory);
+        }
+    }
+
     fn file(&self, name: &str) -> PathBuf {
         Path::new(MEMORY_DIRECTORY).join(&self.name).join(name)
     }
+}
+
+/// rpc.gssd does not know the user's `XDG_RUNTIME_DIR`.
+fn runtime_directory() -> String {
+    format!("/run/user/{}", current_uid())
 }
 
 fn name_prefix(owner: &HostProcess) -> String {

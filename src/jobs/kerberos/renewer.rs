@@ -60,6 +60,7 @@ pub(crate) fn run() -> io::Result<()> {
 
     let mut next_check = 0;
     let mut checked_version = None;
+    let mut expires_at = None;
     loop {
         thread::sleep(POLL_INTERVAL);
         if owner.is_running() != Some(true) {
@@ -67,24 +68,42 @@ pub(crate) fn run() -> io::Result<()> {
             return Ok(());
         }
 
-        if next_check <= clock::wall_seconds() || checked_version != copy.version() {
+        let now = clock::wall_seconds();
+        if next_check <= now || checked_version != copy.version() {
             checked_version = copy.version();
-            next_check = clock::wall_seconds() + refresh(&copy, &principal).clamp(1, CHECK_INTERVAL_SECONDS_MAX);
+            expires_at = refresh(&copy, &principal);
+            next_check = now + check_interval(expires_at, now);
+        }
+
+        let version = copy.version();
+        let has_expired = version == checked_version && expires_at.is_some_and(|time| time <= now);
+        if version.is_none() || has_expired {
+            copy.remove_links();
+        } else {
+            copy.restore_links();
         }
     }
 }
 
-/// Renews the ticket after half of its lifetime. Returns the seconds until the next check, which repeats whatever has failed.
-fn refresh(copy: &TicketCopy, principal: &str) -> u64 {
+/// Renews the ticket after half of its lifetime. Returns its expiry before the renewal, if that is known.
+fn refresh(copy: &TicketCopy, principal: &str) -> Option<u64> {
     // A screen locker or k5start may have put a new ticket into the original cache.
     if let Some(original) = KerberosTicket::current().filter(|ticket| ticket.principal == principal) {
         let _ = copy.update(&original);
     }
 
-    let Some(ticket) = copy.ticket().filter(KerberosTicket::is_valid) else { return CHECK_INTERVAL_SECONDS_MAX };
-    let now = clock::wall_seconds();
-    if ticket.expires_at < ticket.renewable_until && ticket.starts_at.midpoint(ticket.expires_at) <= now {
+    let ticket = copy.ticket()?;
+    let is_renewable = ticket.is_valid() && ticket.expires_at < ticket.renewable_until;
+    if is_renewable && ticket.starts_at.midpoint(ticket.expires_at) <= clock::wall_seconds() {
         let _ = copy.replace(|path| ticket.export(path)?.renew());
     }
-    ticket.expires_at.saturating_sub(now) / CHECKS_PER_REMAINING_LIFETIME
+    Some(ticket.expires_at)
+}
+
+/// The seconds until the next check, which repeats whatever has failed.
+fn check_interval(expires_at: Option<u64>, now: u64) -> u64 {
+    match expires_at {
+        Some(time) if now < time => ((time - now) / CHECKS_PER_REMAINING_LIFETIME).clamp(1, CHECK_INTERVAL_SECONDS_MAX),
+        _ => CHECK_INTERVAL_SECONDS_MAX,
+    }
 }

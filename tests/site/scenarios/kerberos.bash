@@ -27,17 +27,31 @@ for login in "$keyring KEYRING:persistent:\$UID" "$kcm KCM:"; do
     not_printed warning
 done
 
+step "a user stays logged in on the job's host, with a cache that expires"
+new_kerberos_user present ${lifetime}s 1d
+expect 0 with_password "$present" gpu1 "$running_job"
+with_password "$present" gpu2 "touch /tmp/logged-in-$present; until [ -e /tmp/log-out-$present ]; do sleep 5; done" &
+long_login=$!
+eventually on gpu2 "test -e /tmp/logged-in-$present && find /tmp -maxdepth 1 -type d -user $present | grep krb5cc"
+# rpc.gssd cannot use our link in /tmp if it examines a file cache last.
+on gpu2 "until [ \$(find /tmp -maxdepth 1 -user $present -name 'krb5cc*' -printf '%y\n' | tail -n 1) = f ]; do
+    install -o $present /dev/null /tmp/krb5cc_stale_\$RANDOM
+done"
+
 step "the logins' tickets expire, and with them the kernel's NFS credentials"
 sleep $((lifetime + 30))
 expect 2 on gpu2 "runuser -u $expiring -- sh -c 'echo >/home/$expiring/locked-out'"
 expect 0 on_hosts "find /tmp -type f -user $file -path '*krb5cc*' ! -name primary"
 not_printed krb5cc
+on_hosts "! find /tmp -maxdepth 1 -user $expiring | grep krb5cc"
 
 step "running jobs still have their home, and waiting jobs start"
 release_gpu2
-eventually on fs "cd /export/kerberos; ls $file/result {$file,$keyring,$kcm}/started; grep 'last line' $file/running.log"
+eventually on fs "cd /export/kerberos; ls {$file,$present}/result {$file,$keyring,$kcm}/started; grep 'last line' $file/running.log"
 expect 0 with_password "$file" gpu1 'peermon wait running waiting; peermon jobs; cat running.log'
 not_printed incomplete
+on gpu2 "rm -f /tmp/krb5cc_stale_*; touch /tmp/log-out-$present"
+wait $long_login
 
 step "after an expiry, the result is true and a new login resumes the queue"
 on fs "test ! -e /export/kerberos/$expiring/started"
@@ -48,6 +62,6 @@ not_printed lost
 eventually on fs "grep -a 'incomplete here.*Kerberos ticket' /export/kerberos/$expiring/running.log"
 
 step "no copy is left"
-for user in "$expiring" "$file" "$keyring" "$kcm"; do
+for user in "$expiring" "$file" "$keyring" "$kcm" "$present"; do
     eventually on_hosts "! find /dev/shm /tmp -maxdepth 1 -user $user | grep krb5cc"
 done

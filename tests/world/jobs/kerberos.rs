@@ -101,6 +101,38 @@ ends_with 0 $rerun
 }
 
 #[test]
+fn links_follow_logins_and_expiry() {
+    run(r#"
+start_kerberos_network 1
+log_in -l 30s -r 0s
+occupy_gpu
+log_out
+copy=$(copies 3)
+name=$(basename ${copy%/*})
+runtime=/run/user/$(id -u ada)
+
+# logind creates this directory at each first login.
+for login in 1 2; do
+    rm -rf $runtime
+    install -d -m 700 -o ada $runtime
+    eventually on 3 as_ada klist -s DIR:$runtime/$name
+done
+
+eventually not has_valid_copy 3
+for parent in /tmp $runtime; do eventually test ! -e $parent/$name; done
+
+# The job gets a new ticket itself.
+KRB5CCNAME=FILE:$copy on 3 get_ticket
+for parent in /tmp $runtime; do eventually on 3 as_ada klist -s DIR:$parent/$name; done
+
+touch finish
+ends_with 0 $FIRST
+eventually has_no_copies
+eventually test ! -e $runtime/$name
+"#);
+}
+
+#[test]
 fn renewer_keeps_no_reservation() {
     run(r#"
 start_kerberos_network 1
