@@ -4,9 +4,9 @@
 //! user's `krb5cc*`. It skips symbolic links there, but opens a directory as a `DIR:` cache. So `/tmp/NAME/tkt` links to the
 //! ticket, which never reaches that disk.
 //!
-//! rpc.gssd opens its chosen cache with the type of the last one that it examined, even an expired one (nfs-utils 2.6 to 2.8).
-//! Beside a login's file cache, our directory can therefore make both unusable. rpc.gssd then searches `/run/user/UID`, which
-//! gets a second link while it exists. An expired ticket has no links, so that it cannot lock out a new login.
+//! rpc.gssd opens its chosen cache with the type of the last one that it examined, even an expired one (nfs-utils 2.6.2 and
+//! 2.8.3). A login's file cache and our directory can therefore make each other unusable. rpc.gssd then searches
+//! `/run/user/UID`, so a second link is made there.
 
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt, symlink};
@@ -86,20 +86,27 @@ impl TicketCopy {
         self.create_link(LINK_DIRECTORY)
     }
 
-    /// Creates the missing links. The runtime directory comes and goes with the user's logins.
-    pub(super) fn restore_links(&self) {
-        let _ = self.create_link(LINK_DIRECTORY);
-        let _ = self.create_link(&runtime_directory());
-    }
+    /// Adapts the links to the user's logins, whose file caches and runtime directory come and go.
+    pub(super) fn update_links(&self, has_expired: bool) {
+        // An expired copy must not lock out a new login. Until then it keeps its link, because the job may run `kinit`.
+        if has_expired && has_file_cache(LINK_DIRECTORY) {
+            self.remove_directory(LINK_DIRECTORY);
+        } else {
+            let _ = self.create_link(LINK_DIRECTORY);
+        }
 
-    pub(super) fn remove_links(&self) {
-        self.remove_directory(LINK_DIRECTORY);
-        self.remove_directory(&runtime_directory());
+        let runtime_directory = runtime_directory();
+        if has_file_cache(&runtime_directory) {
+            self.remove_directory(&runtime_directory);
+        } else {
+            let _ = self.create_link(&runtime_directory);
+        }
     }
 
     pub(super) fn destroy(&self) {
-        self.remove_directory(MEMORY_DIRECTORY);
-        self.remove_links();
+        for parent in [MEMORY_DIRECTORY, LINK_DIRECTORY, &runtime_directory()] {
+            self.remove_directory(parent);
+        }
     }
 
     /// Destroys the copies whose owner was killed together with its renewer, in the PID namespace of `neighbour`.
@@ -157,6 +164,15 @@ impl TicketCopy {
 /// rpc.gssd does not know the user's `XDG_RUNTIME_DIR`.
 fn runtime_directory() -> String {
     format!("/run/user/{}", current_uid())
+}
+
+/// Whether rpc.gssd would find a file cache of this user in `directory`.
+fn has_file_cache(directory: &str) -> bool {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries
+        .filter(|entry| entry.file_name().to_string_lossy().contains("krb5cc"))
+        .filter_map(|entry| entry.metadata().ok())
+        .any(|metadata| metadata.is_file() && metadata.uid() == current_uid())
 }
 
 fn name_prefix(owner: &HostProcess) -> String {

@@ -75,13 +75,8 @@ pub(crate) fn run() -> io::Result<()> {
             next_check = now + check_interval(expires_at, now);
         }
 
-        let version = copy.version();
-        let has_expired = version == checked_version && expires_at.is_some_and(|time| time <= now);
-        if version.is_none() || has_expired {
-            copy.remove_links();
-        } else {
-            copy.restore_links();
-        }
+        // Without a version, the cache has been deleted.
+        copy.update_links(checked_version.is_none() || expires_at.is_some_and(|time| time <= now));
     }
 }
 

@@ -30,7 +30,7 @@ done
 step "a user stays logged in on the job's host, with a cache that expires"
 new_kerberos_user present ${lifetime}s 1d
 expect 0 with_password "$present" gpu1 "$running_job"
-with_password "$present" gpu2 "touch /tmp/logged-in-$present; until [ -e /tmp/log-out-$present ]; do sleep 5; done" &
+PATIENCE=1800 with_password "$present" gpu2 "touch /tmp/logged-in-$present; until [ -e /tmp/log-out-$present ]; do sleep 5; done" &
 long_login=$!
 eventually on gpu2 "test -e /tmp/logged-in-$present && find /tmp -maxdepth 1 -type d -user $present | grep krb5cc"
 # rpc.gssd cannot use our link in /tmp if it examines a file cache last.
@@ -43,7 +43,6 @@ sleep $((lifetime + 30))
 expect 2 on gpu2 "runuser -u $expiring -- sh -c 'echo >/home/$expiring/locked-out'"
 expect 0 on_hosts "find /tmp -type f -user $file -path '*krb5cc*' ! -name primary"
 not_printed krb5cc
-on_hosts "! find /tmp -maxdepth 1 -user $expiring | grep krb5cc"
 
 step "running jobs still have their home, and waiting jobs start"
 release_gpu2

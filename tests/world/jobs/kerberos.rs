@@ -115,15 +115,23 @@ runtime=/run/user/$(id -u ada)
 for login in 1 2; do
     rm -rf $runtime
     install -d -m 700 -o ada $runtime
-    eventually on 3 as_ada klist -s DIR:$runtime/$name
+    eventually test -L $runtime/$name/tkt
 done
+as_ada touch $runtime/krb5cc_login
+eventually test ! -e $runtime/$name
+rm $runtime/krb5cc_login
 
 eventually not has_valid_copy 3
-for parent in /tmp $runtime; do eventually test ! -e $parent/$name; done
+as_ada touch /tmp/krb5cc_login
+eventually test ! -e /tmp/$name
 
-# The job gets a new ticket itself.
-KRB5CCNAME=FILE:$copy on 3 get_ticket
-for parent in /tmp $runtime; do eventually on 3 as_ada klist -s DIR:$parent/$name; done
+# Another user's cache is harmless.
+chown root /tmp/krb5cc_login
+eventually test -L /tmp/$name/tkt
+
+# The job can use a new ticket at once.
+on 3 as_ada kinit -c $copy <<<secret >/dev/null
+for parent in /tmp $runtime; do on 3 as_ada klist -s DIR:$parent/$name; done
 
 touch finish
 ends_with 0 $FIRST
