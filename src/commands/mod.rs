@@ -176,8 +176,10 @@ fn is_check_limit_option(arg: &OsString) -> bool {
 
 /// `--output nagios`, also with `=` or with the option's name mistyped.
 fn has_nagios_output(args: &[OsString], error: &clap::Error) -> bool {
-    let rejected = error.get(clap::error::ContextKind::InvalidArg).map(|argument| OsString::from(argument.to_string()));
-    let is_output_option = |arg: &OsString| arg == "--output" || Some(arg) == rejected.as_ref();
+    // Of `-output`, clap rejects only `-o`.
+    let rejected = error.get(clap::error::ContextKind::InvalidArg).map(ToString::to_string);
+    let is_rejected = |arg: &OsString| rejected.as_ref().is_some_and(|start| arg.to_string_lossy().starts_with(start));
+    let is_output_option = |arg: &OsString| arg == "--output" || is_rejected(arg);
     args.iter().any(|arg| arg.eq_ignore_ascii_case("--output=nagios"))
         || args.windows(2).any(|pair| is_output_option(&pair[0]) && pair[1].eq_ignore_ascii_case("nagios"))
 }

@@ -544,7 +544,7 @@ fn nagios_output_uses_plugin_format_and_exit_codes() {
 
 #[test]
 fn only_output_option_selects_nagios_errors() {
-    for option in ["--output=nagios", "--output Nagios", "--ouput nagios", "-o nagios"] {
+    for option in ["--output=nagios", "--output Nagios", "--ouput nagios", "-o nagios", "-output nagios"] {
         let outcome = Sandbox::new().run(&format!("query {option} --foo"));
         assert!(outcome.code == Some(3) && outcome.stdout.starts_with("PEERMON UNKNOWN"), "{option}: {outcome:?}");
     }
