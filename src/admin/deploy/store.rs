@@ -124,7 +124,7 @@ impl DataDir {
                 Exit::Failed,
                 message,
                 format_args!(
-                    "rm {} and run peermon net up with your hosts again; if you have edited it, correct its syntax instead",
+                    "if you have edited it, correct its syntax; otherwise rm {} and run peermon net up with your hosts again",
                     path.display()
                 ),
             )
