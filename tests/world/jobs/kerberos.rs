@@ -104,7 +104,7 @@ ends_with 0 $rerun
 fn links_follow_logins_and_expiry() {
     run(r#"
 start_kerberos_network 1
-log_in -l 30s -r 0s
+log_in -l 30s -r 30s
 occupy_gpu
 log_out
 copy=$(copies 3)
