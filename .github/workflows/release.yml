@@ -23,8 +23,14 @@ jobs:
     container:
       image: debian:bookworm
       options: --privileged --init
+      # The release checks need more than the 14 GB that a runner guarantees, so the first step deletes unused tools.
+      volumes:
+        - /usr/local/lib/android:/unused/android
+        - /usr/share/dotnet:/unused/dotnet
+        - /usr/local/.ghcup:/unused/ghcup
     timeout-minutes: 360
     steps:
+      - run: find /unused -mindepth 2 -delete && df -h .
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git gh
       - uses: actions/checkout@v4
         with:
