@@ -233,11 +233,14 @@ executable=$1 port=$2 client_port=$3 user=$4
 as_peermon="setpriv --reuid=$user --regid=$user --clear-groups"
 cd own
 $as_peermon "$executable" daemon -p "$port" -l "$client_port" --advertise 127.0.0.1 -f "$PWD/machines.txt" 2>/dev/null &
+daemon=$!
 for try in $(seq 100); do
     "$executable" query --status -p "$client_port" >/dev/null 2>&1 && break
     sleep 0.1
 done
 $as_peermon perl -e 'while (1) { for ("file", "pipe", "file", "/dev/zero") { symlink $_, "next"; rename "next", "machines.txt" } }' &
+# Under gVisor, they can outlive the first process of their PID namespace.
+trap "kill $daemon $!" EXIT
 for try in 1 2 3 4 5 6 7 8; do
     "$executable" doctor -p "$client_port" | grep -E '^[A-Za-z]+ +files ' &
     asked="$asked $!"
