@@ -315,7 +315,8 @@ mod tests {
         let saved_text = fs::read_to_string(data_dir.network_file()).unwrap();
         for damaged in ["{".to_owned(), saved_text.replace("13000", "65535"), saved_text.replace("13002", "0")] {
             fs::write(data_dir.network_file(), damaged).unwrap();
-            assert!(data_dir.load_network().unwrap_err().hint.starts_with("rm "));
+            let hint = data_dir.load_network().unwrap_err().hint;
+            assert!(hint.contains(&format!("rm {} ", data_dir.network_file().display())), "{hint}");
         }
         data_dir.load_or_create_key().unwrap();
         data_dir.remove_network_and_key();
