@@ -1,12 +1,14 @@
 //! The socket layer over IPv6. These are not unit tests because they must report a skip on a host without IPv6.
 
 use std::net::{Ipv6Addr, TcpListener, TcpStream, UdpSocket};
+use std::time::Duration;
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use peermon::os::net::socket_owner::peer_uid;
 use peermon::os::net::sockets::{GossipSockets, ListenAddress, ReceiveBuffer, SocketEvent};
 
 use crate::skip;
+use crate::support::wait::{ensure, eventually, eventually_within};
 
 #[test]
 fn receives_ipv6_datagrams() {
@@ -41,7 +43,11 @@ fn finds_owner_of_ipv6_connection() {
     let local = listener.local_addr().unwrap();
     let client = TcpStream::connect(local).unwrap();
     let (_server, peer) = listener.accept().unwrap();
-    assert_eq!(peer_uid(peer, local), Some(nix::unistd::geteuid().as_raw()));
+
+    // One reading of the table can miss a row, and another test's child holds the socket from its fork to its exec.
+    // The wait must be shorter than the minute for which an orphaned socket is listed.
+    let has_owner = |owner| ensure(peer_uid(peer, local) == owner, format!("the owner is not {owner:?}"));
+    eventually(|| has_owner(Some(nix::unistd::geteuid().as_raw())));
     drop(client);
-    assert_eq!(peer_uid(peer, local), None, "an orphaned socket must not be attributed to root");
+    eventually_within(Duration::from_secs(20), || has_owner(None));
 }

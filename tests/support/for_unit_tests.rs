@@ -3,3 +3,4 @@
 
 pub mod kernel;
 pub mod skip;
+pub mod wait;

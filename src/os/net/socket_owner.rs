@@ -51,9 +51,11 @@ pub fn peer_uid(peer: SocketAddr, local: SocketAddr) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use std::net::{TcpListener, TcpStream};
+    use std::time::Duration;
 
     use super::*;
     use crate::os::process::privileges::current_uid;
+    use crate::support::wait::{ensure, eventually, eventually_within};
 
     #[test]
     fn peer_uid_is_available_only_while_socket_is_open() {
@@ -61,9 +63,13 @@ mod tests {
         let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (server, peer) = listener.accept().unwrap();
         let local = server.local_addr().unwrap();
-        assert_eq!(peer_uid(peer, local), Some(current_uid()));
+
+        // One reading of the table can miss a row, and another test's child holds the socket from its fork to its exec.
+        // The wait must be shorter than the minute for which an orphaned socket is listed.
+        let has_owner = |owner| ensure(peer_uid(peer, local) == owner, format!("the owner is not {owner:?}"));
+        eventually(|| has_owner(Some(current_uid())));
         drop(client);
-        assert_eq!(peer_uid(peer, local), None, "an orphaned socket must not be attributed to root");
+        eventually_within(Duration::from_secs(20), || has_owner(None));
     }
 
     #[test]
