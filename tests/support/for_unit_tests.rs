@@ -3,4 +3,5 @@
 
 pub mod kernel;
 pub mod skip;
+#[allow(clippy::disallowed_methods, reason = "tests poll in real time")]
 pub mod wait;
