@@ -88,14 +88,16 @@ impl TicketCopy {
 
     /// Adapts the links to the user's logins, whose file caches and runtime directory come and go.
     pub(super) fn update_links(&self, has_expired: bool) {
+        let runtime_directory = runtime_directory();
+
         // An expired copy must not lock out a new login. Until then it keeps its link, because the job may run `kinit`.
-        if has_expired && has_file_cache(LINK_DIRECTORY) {
+        // Without a runtime directory, the file cache may be a leftover, and the job has no other link.
+        if has_expired && is_own_directory(Path::new(&runtime_directory)) && has_file_cache(LINK_DIRECTORY) {
             self.remove_directory(LINK_DIRECTORY);
         } else {
             let _ = self.create_link(LINK_DIRECTORY);
         }
 
-        let runtime_directory = runtime_directory();
         if has_file_cache(&runtime_directory) {
             self.remove_directory(&runtime_directory);
         } else {
@@ -137,6 +139,10 @@ impl TicketCopy {
     }
 
     fn create_link(&self, parent: &str) -> io::Result<()> {
+        if self.cache().is_none() {
+            return Ok(());
+        }
+
         match symlink(self.file(CACHE_FILE), self.create_directory(parent)?.join(CACHE_FILE)) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
             result => result,

@@ -121,8 +121,13 @@ as_ada touch $runtime/krb5cc_login
 eventually test ! -e $runtime/$name
 rm $runtime/krb5cc_login
 
+# An expired copy gives up its link in /tmp, unless that is its only one.
+rm -r $runtime
 eventually not has_valid_copy 3
 as_ada touch /tmp/krb5cc_login
+sleep 3
+test -L /tmp/$name/tkt
+install -d -m 700 -o ada $runtime
 eventually test ! -e /tmp/$name
 
 # Another user's cache is harmless.
@@ -132,6 +137,15 @@ eventually test -L /tmp/$name/tkt
 # The job can use a new ticket at once.
 on 3 as_ada kinit -c $copy <<<secret >/dev/null
 for parent in /tmp $runtime; do on 3 as_ada klist -s DIR:$parent/$name; done
+
+# A missing copy gets no link.
+on 3 as_ada kdestroy -c $copy
+sleep 2
+rm -r /tmp/$name
+sleep 3
+test ! -e /tmp/$name
+on 3 as_ada kinit -c $copy <<<secret >/dev/null
+eventually test -L /tmp/$name/tkt
 
 touch finish
 ends_with 0 $FIRST
