@@ -97,6 +97,29 @@ fn release_requires_matching_versions_and_passing_ci() {
 }
 
 #[test]
+fn release_builds_programs_together_and_compares_them() {
+    let Some(source) = ReleaseSource::new() else { return };
+    // The stand-in logs its arguments. Only its last program differs between two builds.
+    let build = r#"#!/bin/sh
+echo "$*" >>../calls
+mkdir -p ../target/portable && cd ../target/portable
+touch peermon-9.0.0-x86_64-linux-gnu peermon-9.0.0-x86_64-linux-musl peermon-9.0.0-aarch64-linux-gnu
+cp ../../calls peermon-9.0.0-aarch64-linux-musl
+"#;
+    fs::write(source.dir.path().join("source/packaging/build"), build).unwrap();
+    source.bump_version("9.0.0");
+    source.mark_tests_passed();
+
+    let outcome = source.shell("source/packaging/release 9.0.0");
+
+    assert_eq!(outcome.code, Some(1), "{outcome:?}");
+    assert!(outcome.stderr.contains("peermon-9.0.0-aarch64-linux-musl is not reproducible"), "{outcome:?}");
+    let call = "portable x86_64-unknown-linux-gnu x86_64-unknown-linux-musl \
+                aarch64-unknown-linux-gnu aarch64-unknown-linux-musl\n";
+    assert_eq!(source.run("cat calls"), call.repeat(2));
+}
+
+#[test]
 fn signed_release_can_be_installed_upgraded_and_downgraded() {
     let Some(executable) = portable::shipped_executable(GLIBC) else { return };
     let Some(source) = ReleaseSource::new() else { return };
