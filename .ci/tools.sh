@@ -109,7 +109,7 @@ use_python_tools() {
 # Debian 13's gVisor is statically linked, so it also runs on Debian 12.
 install_runsc() {
     [ ! -e "$tools/runsc/installed" ] || return 0
-    tests/trixie-packages "$tools/runsc" runsc && touch "$tools/runsc/installed"
+    tests/scripts/trixie-packages "$tools/runsc" runsc && touch "$tools/runsc/installed"
 }
 
 # Test labs hide /root, /tmp and /mnt, where the source tree may be, so their Python environments are kept outside it.

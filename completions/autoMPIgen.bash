@@ -1,4 +1,4 @@
-# Bash completion for autoMPIgen, generated from the parser's definitions by tests/it/completion_files.rs.
+# Bash completion for autoMPIgen, generated from the parser's definitions by tests/it/repository/completion_files.rs.
 
 # _autoMPIgen_command COMMAND: sets its subcommands, its options, and the options that take a value.
 _autoMPIgen_command() {

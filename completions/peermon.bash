@@ -1,4 +1,4 @@
-# Bash completion for peermon, generated from the parser's definitions by tests/it/completion_files.rs.
+# Bash completion for peermon, generated from the parser's definitions by tests/it/repository/completion_files.rs.
 
 # _peermon_command COMMAND: sets its subcommands, its options, and the options that take a value.
 _peermon_command() {

@@ -71,7 +71,7 @@ impl Lab {
             return None;
         }
         let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("trixie-sshd");
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/trixie-sshd");
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/trixie-sshd");
         let fetched = Command::new(script).arg(&dir).output().unwrap();
         if !fetched.status.success() {
             skip::because("the sshd of Debian 13 is unavailable");

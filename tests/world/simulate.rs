@@ -1,4 +1,4 @@
-//! Runs of `peermon simulate` that need an optimised program. The others are in tests/it/simulate.rs.
+//! Runs of `peermon simulate` that need an optimised program. The others are in tests/it/placement/simulate.rs.
 
 use crate::support::simulation::{metric, simulate_json};
 

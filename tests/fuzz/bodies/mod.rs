@@ -1,5 +1,5 @@
 //! The bodies of the fuzz targets. libFuzzer (`fuzz_targets`) and the stable test runner
-//! (tests/it/fuzz.rs) share them.
+//! (tests/it/protocols/fuzz.rs) share them.
 //!
 //! A target accepts any bytes and panics if an invariant is violated. It returns whether the input was valid, because
 //! a corpus of only invalid inputs tests little.

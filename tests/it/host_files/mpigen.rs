@@ -19,7 +19,7 @@ fn lab() -> Vec<HostView> {
 }
 
 /// Replaces each host name with its address, as `mpigen` does because these names do not resolve.
-/// tests/it/host_names.rs covers names that resolve.
+/// tests/it/host_files/host_names.rs covers names that resolve.
 fn with_addresses(text: &str) -> String {
     lab().iter().fold(text.to_owned(), |text, host| text.replace(host.name.as_str(), &host.address.to_string()))
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use peermon::wire::limits;
 
-use crate::wire_golden;
+use crate::protocols::wire_golden;
 
 /// The examples that the author of a client or a daemon needs.
 const REQUIRED_EXAMPLES: &[&str] = &[

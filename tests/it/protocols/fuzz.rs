@@ -1,6 +1,6 @@
 //! The fuzz corpus matches the current formats. tests/fleets/fuzz.rs mutates it, which needs an optimised build.
 
-#[path = "../fuzz/bodies/mod.rs"]
+#[path = "../../fuzz/bodies/mod.rs"]
 mod bodies;
 #[path = "fuzz/seeds.rs"]
 mod seeds;

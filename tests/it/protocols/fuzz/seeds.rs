@@ -19,8 +19,8 @@ use peermon::wire::limits::PLAINTEXT_LEN_MAX;
 
 use super::bodies::lab::{self, endpoint};
 use super::bodies::{receiver, sender};
+use crate::protocols::wire_golden;
 use crate::rows::without_metrics;
-use crate::wire_golden;
 
 /// A file of the corpus.
 #[derive(Clone, Debug)]

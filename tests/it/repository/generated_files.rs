@@ -10,8 +10,8 @@ use peermon::commands::invocation::Program;
 use peermon::config::FileSettings;
 use peermon::facts::{FIELDS, Field, Unit, Value};
 
-use crate::completion_files;
-use crate::man_pages::{self, man_page};
+use super::completion_files;
+use super::man_pages::{self, man_page};
 use crate::rows::{host, with_all_facts, without_metrics};
 
 /// Set to 1 to regenerate the files.

@@ -1,0 +1,8 @@
+//! Setting up, diagnosing and upgrading a network.
+
+mod doctor;
+mod invite;
+mod keygen;
+mod settings;
+mod setup_network;
+mod upgrade_check;

@@ -1,0 +1,8 @@
+//! Which hosts the commands choose, and in which order.
+
+mod cpu_speed;
+mod host_selection;
+mod large_jobs;
+mod ranking;
+mod simulate;
+mod unusable_addresses;
