@@ -1,4 +1,4 @@
-//! The messages that other threads send to the core thread.
+//! The messages that other threads send to the core thread, which owns the gossip state and the reservations.
 
 use std::net::SocketAddr;
 
@@ -47,13 +47,18 @@ pub(super) struct ReloadedConfig {
     pub keyring: Keyring,
 }
 
-/// What a client asks of the ledger, the forwarder or the local queue.
+/// A local client's request concerning reservations of GPUs, CPUs or memory.
 #[derive(Clone, Debug)]
 pub(super) enum ReservationOperation {
+    /// Asks this or another host for a reservation.
     Claim(NodeId, Claim),
+    /// Takes over or renews a reservation on this host.
     Hold(HoldReservationRequest),
+    /// Uses this daemon's queue of waiting jobs, or claims or holds a reservation with a job's details.
     Queue(QueueRequest),
+    /// Ends the reservation with this request number.
     Release(u64),
+    /// Asks to be woken when this event occurs.
     Subscribe(SubscriptionTopic),
 }
 

@@ -1,4 +1,8 @@
-//! The core thread, which owns the gossip sockets, the membership and their timers.
+//! The core thread, which owns the gossip sockets, the membership (the state machine of the protocols between daemons)
+//! and their timers.
+//!
+//! Each iteration of `CoreThread::run` waits for input or a timer, reads datagrams, handles other threads' commands,
+//! does the periodic work, publishes this host's metrics if they are due, and answers requests for snapshots.
 //!
 //! It also tracks changes of the clock, addresses and host name. It never blocks on a file or a client: `sensors`
 //! samples metrics, `reload` reads files, and clients get snapshots.
@@ -131,7 +135,8 @@ impl CoreThread {
             }
             self.shared.record_core_loop_iteration(self.cannot_reach_peers());
 
-            // This precedes the seed's first reply, so that the seed never learns the earlier address.
+            // If a seed host turns out to listen only on loopback, advertise a loopback address too. Do so before
+            // reading the seed's first reply, so that the seed never learns the earlier address.
             if self.transport.has_no_peer_contact() && self.address_tracker.follow_seed_to_loopback() {
                 self.update_advertised_address(clock::now(), &mut housekeeping);
             }
@@ -140,7 +145,8 @@ impl CoreThread {
                 self.transport.receive_socket_errors(&mut buffer);
             }
             self.update_gpu_locks();
-            // An error that is not in the error queue is cleared only by a read.
+            // After an error, read every socket, because an error that is not in the error queue is cleared only by a
+            // read.
             self.transport.receive_datagrams_and_run_timers(&mut buffer, |index| has_errors || ready.has_input(index));
 
             while is_woken && let Ok(command) = self.commands.try_recv() {
@@ -152,7 +158,8 @@ impl CoreThread {
                     }
                     CoreCommand::ListJobs(mut call) => {
                         if let Some(user) = call.user {
-                            // This also fills the cache for a later outage.
+                            // Use the cached name if the listing's own lookup failed. Ask the cache in either case, so
+                            // that it has the name during a later outage of the name service.
                             let cached =
                                 self.reservations.user_name(user).unwrap_or_else(|| format!("user {}", user.0));
                             call.viewer.name.get_or_insert(cached);
@@ -165,7 +172,8 @@ impl CoreThread {
                         self.transport.handle_input(NodeInput::LocalStateChanged);
                     }
                     CoreCommand::Placed(user, placements) => {
-                        // A job that reserves nothing makes no claim, but a listing may need its user's cached name.
+                        // Start caching the user's name, which a job listing may need. A job that reserves nothing
+                        // sends no reservation request that would do so.
                         self.reservations.user_name(user);
                         self.record_placements(placements);
                     }
@@ -177,7 +185,8 @@ impl CoreThread {
                     }
                     CoreCommand::Seeds(seeds) => self.set_seeds(seeds),
                     CoreCommand::Stop => {
-                        // A peer that has left since the previous sample would otherwise count as dead later.
+                        // Record a last sample. Otherwise the history would later show a peer that has left since the
+                        // previous sample as dead.
                         self.send_history_sample(clock::now());
                         return self.transport.handle_input(NodeInput::Leave);
                     }
@@ -231,7 +240,8 @@ impl CoreThread {
             self.gpu_locks.deadline(&self.transport),
             job_lists.deadline(),
             is_reload_requested.then_some(housekeeping.next_reload_time),
-            // An overdue notification is waiting for the client thread.
+            // Ignore an overdue watchdog notification. It waits for the client thread's heartbeat, and its deadline
+            // would make this loop spin.
             Some(housekeeping.next_watchdog_time).filter(|due| *due > now),
         ];
 
@@ -279,7 +289,8 @@ impl CoreThread {
         self.transport.publish_local_sample(&sample);
     }
 
-    /// Stores an external sensor's facts. The ledger sees a GPU sample at once, without waiting for the next report.
+    /// Stores the metrics that a helper process submitted. The ledger of reservations gets a GPU sample at once,
+    /// without waiting for the next report.
     fn record_external_facts(&mut self, source: FactSource, facts: &OptionalFacts) {
         let now = clock::now();
         self.external_facts.replace_facts_from_source(now, source, facts);
@@ -389,7 +400,8 @@ impl CoreThread {
     }
 
     fn send_history_sample(&mut self, now: Timestamp) {
-        // Until the first reading is published, this host's row lacks its drain and its problems.
+        // Skip the sample until this host's first reading is published, because its row still lacks its drain and its
+        // problems.
         if self.sensors.holds_initial_sample() {
             return;
         }

@@ -16,7 +16,8 @@ pub const FIRST_DEMO_UID: u32 = 1 << 31;
 static DEMO_USER_NAMES: LazyLock<Vec<String>> =
     LazyLock::new(|| env::var(DEMO_USERS_VAR).iter().flat_map(|names| names.split(',')).map(str::to_owned).collect());
 
-/// The simulated user of a job that the daemon's parent holds or queues. The job's id selects the user.
+/// The simulated user to whom a reservation request is attributed. `None` unless the request names a job and comes from
+/// this daemon's parent process, which is the demo. The job's id modulo the number of users selects the user.
 pub(super) fn simulated_uid(call: &ReservationCall) -> Option<u32> {
     if DEMO_USER_NAMES.is_empty() || call.client.process != u64::from(parent_id()) {
         return None;

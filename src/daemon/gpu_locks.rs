@@ -1,9 +1,17 @@
-//! Keeps the ledger consistent with the other networks on this machine: locks the GPUs that it has granted, and reserves
-//! those that another network has locked.
+//! Keeps separate peermon networks on one machine from reserving the same GPU.
 //!
-//! If two daemons grant a GPU at the same moment, the one that cannot lock it withdraws its grant. The job's own lock,
-//! which its holder takes, decides any remaining conflict. Networks that wait for the same GPU take turns, because a
-//! network with a long queue would otherwise always be first to grant it again.
+//! Each network's daemon has its own *ledger* of reservations. A GPU is *granted* once the ledger has given it to a
+//! request, and *held* once the job's holder process has taken over that grant. The daemons coordinate through three
+//! machine-wide locks per GPU:
+//!
+//! - `Grant`: a daemon takes it for each GPU that it has granted. If two daemons grant a GPU at the same moment, the
+//!   one that cannot take the lock withdraws its grant.
+//! - `Job`: the holder takes it. It decides any remaining conflict.
+//! - `Next`: a daemon takes it while its requests wait for a GPU that another network has, and no other network grants
+//!   that GPU next. Without it, a network with a long queue would always be first to grant the GPU again.
+//!
+//! The core thread calls `GpuLocks::update`, which takes this daemon's locks, *probes* (tests) the others, and enters
+//! the GPUs of other networks in the ledger as reserved. See `docs/internals/reservations.md`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -48,11 +56,12 @@ struct OtherNetworkLock {
 /// The core thread's view of the locks.
 #[derive(Debug, Default)]
 pub(super) struct GpuLocks {
+    /// The names under which GPUs are locked. A GPU can have several, which share its *slot*: its bit in the GPU masks.
     ids: Vec<GpuId>,
     granted_gpu_locks: BTreeMap<GpuId, GpuLock>,
-    /// Each lock has the time at which this network's turn ends.
+    /// This daemon's `Next` locks, each with the time at which it is given up.
     queue_position_locks: BTreeMap<GpuId, (GpuLock, Timestamp)>,
-    /// By slot.
+    /// The locks that keep this network from a GPU, by slot.
     other_network_locks: BTreeMap<u8, OtherNetworkLock>,
     /// The ledger's granted and held GPUs at the last probe.
     ledger_state: (u32, u32),
@@ -74,7 +83,8 @@ impl GpuLocks {
         }
     }
 
-    /// Call this before the ledger answers claims, and again after it may have changed.
+    /// Updates the locks if the grants have changed or a probe is due. Call this before the ledger answers requests,
+    /// and again after it may have changed.
     pub fn update(&mut self, transport: &mut Transport, shares_user_names: bool) {
         if self.ids.is_empty()
             && self.granted_gpu_locks.is_empty()
@@ -134,7 +144,8 @@ impl GpuLocks {
         has_waiting_requests.then(|| self.probed_at.after(RELEASE_POLL_INTERVAL))
     }
 
-    /// After an error, the GPUs of other networks stay as they were last seen.
+    /// Releases the locks that are no longer needed, takes the missing ones, and finds those of other networks. After
+    /// an error, the GPUs of other networks stay as they were last seen.
     fn lock_and_probe(&mut self, now: Timestamp, wanted_gpu_mask: u32) -> io::Result<()> {
         let (granted, _) = self.ledger_state;
         self.granted_gpu_locks.retain(|id, _| granted & id.mask() != 0 && self.ids.contains(id));
@@ -143,12 +154,15 @@ impl GpuLocks {
 
         let mut conflicting_locks = BTreeMap::new();
         for id in self.ids.clone() {
-            // Taking only some locks of a GPU could make both daemons withdraw.
+            // After a conflict under one name of a GPU, skip its other names. If two daemons each locked some of the
+            // names, both would withdraw.
             if conflicting_locks.contains_key(&id.slot) {
                 continue;
             }
 
             let Some((kind, uid)) = self.lock_or_find_conflict(id)? else { continue };
+            // If requests here wait for this GPU, take or renew the `Next` lock, unless another network is already
+            // next.
             if kind != GpuLockKind::Next && wanted_gpu_mask & id.mask() != 0 {
                 let lock = match self.queue_position_locks.remove(&id) {
                     Some((lock, _)) => Some(lock),
@@ -159,7 +173,8 @@ impl GpuLocks {
                 }
             }
 
-            // A lock that has too many probes waiting does not name its user.
+            // If this is the lock that was seen last time, keep its user and start time. An unknown user counts as the
+            // same one, because a lock with a full backlog of probes does not reveal its user.
             let previous = self
                 .other_network_locks
                 .get(&id.slot)
@@ -171,7 +186,8 @@ impl GpuLocks {
         Ok(())
     }
 
-    /// Locks the GPU if it is granted here. Returns the lock that keeps this network from it, and the user of a job.
+    /// Takes the `Grant` lock if the GPU is granted here. Returns the kind of lock by which another network keeps this
+    /// one from the GPU, with the user if it is a `Job` lock. A GPU that a job of this network holds has no conflict.
     fn lock_or_find_conflict(&mut self, id: GpuId) -> io::Result<Option<(GpuLockKind, Option<u32>)>> {
         let (granted, held) = self.ledger_state;
         let is_granted = granted & id.mask() != 0;

@@ -39,7 +39,7 @@ pub(crate) fn file_error_hint(error: &ConfigFileError) -> String {
         ConfigFileError::KeyFileAccess(secret) => {
             secret.hint().unwrap_or_else(|| "choose another file with --key-file FILE".to_owned())
         }
-        // `join` would not write to a file that only an option names.
+        // Do not suggest `peermon join`, which would not write to a key file that only an option names.
         ConfigFileError::NoKeyFile(path, trusted) => copy_key_hint(path, *trusted),
         ConfigFileError::KeyRequired(path, trusted) => missing_key_hint(path, *trusted),
         ConfigFileError::Key { error, .. } => error.hint().to_owned(),
@@ -55,7 +55,7 @@ pub(crate) fn missing_key_hint(path: &Path, trusted: TrustedOwners) -> String {
     format!("run {join} HOST, or {}", copy_key_hint(path, trusted))
 }
 
-/// A new key comes last, because it separates a member from its network.
+/// Suggests copying the key, and only then generating one, because a new key separates a host from its network.
 fn copy_key_hint(path: &Path, trusted: TrustedOwners) -> String {
     let keygen = match trusted.kind {
         KeyKind::System => shell::peermon_as_root("keygen"),

@@ -1,4 +1,5 @@
-//! Remembers the last rows of hosts that are down, which gossip forgets after 60 intervals.
+//! Remembers the last row that each down host had in the host table, so that clients can still show its final metrics.
+//! Gossip itself forgets such a host after 60 intervals.
 //!
 //! The rows can contain the names of users and programs, so they are neither saved nor passed to peers.
 
@@ -18,7 +19,8 @@ const ROWS_MAX: usize = 4_096;
 pub(super) struct LastRows(BTreeMap<NodeId, Arc<Row>>);
 
 impl LastRows {
-    /// Takes the current table.
+    /// Stores the rows of the hosts that are down in the current table `rows`, and forgets those that are back or too
+    /// old.
     pub fn update(&mut self, now: Timestamp, rows: &[Arc<Row>]) {
         self.0.retain(|_, row| now.since(row.measured) < RETENTION);
         for row in rows {

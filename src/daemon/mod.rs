@@ -174,7 +174,7 @@ pub(crate) fn open_network_warning(key: &Path) -> String {
     )
 }
 
-/// A daemon that lost a thread would appear healthy without working.
+/// Makes a panic in any thread abort the process. A daemon that lost a thread would appear healthy without working.
 fn install_abort_on_panic_hook(log: Log) {
     panic::set_hook(Box::new(move |panic| {
         error!("internal error: {panic}");

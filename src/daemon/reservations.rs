@@ -1,4 +1,12 @@
-//! Connects reservations to local clients. The core thread owns the ledger; the client thread calls it through a channel.
+//! Connects local clients to the reservations of GPUs, CPUs and memory.
+//!
+//! The core thread owns the reservation *endpoint*, which includes the *ledger* of what this host has granted and the
+//! queue of the jobs that wait here. A waiting job sends a *claim* to ask a host for a grant. Once the job starts,
+//! its *holder* process keeps the grant with *hold* requests. See `docs/internals/reservations.md`.
+//!
+//! The client thread passes each request through `ReservationServiceHandle` and waits for the reply.
+//! `ReservationService` answers on the core thread, runs the timers, and sends back the events that wake subscribed
+//! clients.
 
 pub(super) mod user_names;
 
@@ -43,7 +51,7 @@ const IDLE_TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// Period of the checks for dead and stopped processes in the local queue.
 const QUEUE_TICK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Creates the two ends.
+/// Creates the core thread's end and the client thread's end.
 pub(super) fn create_service_and_handle(
     core_commands: WakingSender<CoreCommand>,
 ) -> io::Result<(ReservationService, ReservationServiceHandle)> {
@@ -97,7 +105,8 @@ impl ReservationServiceHandle {
 pub(super) struct ReservationService {
     events: WakingSender<SubscriptionTopic>,
     names: UserNameCache,
-    /// The reserved GPUs in the last report, those of them that had a user name, and the rest of the ledger's state.
+    /// The state at the last tick: the mask of reserved GPUs, the mask of those whose user has a name, and the state of
+    /// the queue. A change causes a report to the other hosts.
     last_reported_state: ((u32, u32), QueueState),
     next_idle_tick: Timestamp,
     next_queue_tick: Timestamp,
@@ -138,6 +147,7 @@ impl ReservationService {
                 Reply::Ack
             }
             ReservationOperation::Subscribe(topic) => {
+                // The GPU sensor subscribes to requests for a sample. Request one at once if the ledger has none.
                 if topic == SubscriptionTopic::Sample && !endpoint.ledger.has_gpu_sample() {
                     let _ = self.events.send(topic);
                 }
@@ -177,7 +187,8 @@ impl ReservationService {
                     .map_or_else(to_queue_full_reply, QueueReply::Position),
             ),
             QueueRequest::Claim(host, claim, job, intent) => {
-                // The client repeats the claim until it gets an answer.
+                // While the user's name is being looked up, the claim is not forwarded and has no answer. The client
+                // repeats it until it gets one.
                 let answer = self.names.name_or_uid_fallback(time.now, uid).and_then(|user| {
                     let details = Some(endpoint.queue.claim_details(time, uid, user, &job, intent));
                     endpoint.forward_claim(time.now, local_id, &OutgoingClaim { host, claim, details }, pid)
@@ -278,7 +289,8 @@ fn answer_hold_request(
     job: Option<HeldJob>,
 ) -> HoldReservationAnswer {
     match job {
-        // A running job is not checked, because the host's id changes with its address.
+        // Refuse a request that names another host, unless its job already runs on GPUs. A host's id changes with its
+        // address, and a running job must keep its reservation.
         _ if hold.host != local_id && hold.active_gpu_mask == 0 => HoldReservationAnswer::WrongDaemon,
         Some(job) => endpoint.ledger.hold_job(clock::now(), hold, owner, job),
         None => endpoint.ledger.hold(clock::now(), hold, owner),

@@ -143,7 +143,8 @@ impl StartupResources {
         let legacy_tcp = settings.legacy_port.map(listen_tcp).transpose()?;
 
         let dirs = runtime_dirs(&options.source, options.detached);
-        // Create a sole candidate now: the system directory needs root.
+        // If only one directory is possible, create it before dropping privileges, because the system directory needs
+        // root.
         let sole_runtime_dir = if let [sole_runtime_dir] = &dirs[..] { Some(sole_runtime_dir) } else { None };
         let create_dir_result = sole_runtime_dir.map(|sole_runtime_dir| {
             runtime::ensure_dir(sole_runtime_dir, socket_access(settings.scope), target_account)
@@ -179,8 +180,10 @@ impl InitialConfig {
         let keyring = read_keyring(settings)?;
         let seeds = seeds::ip_literal_seeds(&seed_hosts);
 
-        // Daemons on loopback and on the network reject each other's addresses, so follow the seed. Without a key, a
-        // daemon is never the first to advertise a network address.
+        // Decide whether this daemon may advertise a network address although its seeds are on loopback. Normally that
+        // needs a key. If a seed on this machine already has an address, follow it, because daemons on loopback and on
+        // the network reject each other's addresses: stay on loopback only if the seed does, or if the seed has a key
+        // and this daemon has none.
         let may_leave_loopback = match local_seed {
             Some(seed) if seed.waits_for.is_none() => {
                 !seed.address.is_loopback() && (keyring.has_secret_key() || !seed.keyed)

@@ -1,4 +1,8 @@
-//! Starts and stops the daemon's threads.
+//! Starts and stops the daemon's threads, and creates the channels between them.
+//!
+//! `Threads::start` takes the first sample of the metrics, and then starts the resolver of seed host names, the client
+//! thread, any helper processes, and last the core thread, which runs the gossip. `Threads::stop` lets the core
+//! announce this host's departure, and then lets the client thread save the history.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -49,7 +53,8 @@ use crate::scheduler::placement::pending::UserId;
 use crate::sensors::{LocalMachine, Metric, SystemdSlice};
 use crate::sensors::{gpu, programs};
 
-/// Backfill messages queued between two history samples: one peer's pieces plus the requests of a lab that has just booted.
+/// Capacity for the messages that request or supply missed history, which are handled only with each history sample. It
+/// covers the pieces of one peer's reply, plus the requests of a lab that has just booted.
 const HISTORY_MESSAGE_QUEUE_CAPACITY: usize = 256;
 
 /// Time allowed for announcing the departure. If that fails, peers detect the missed heartbeats.
@@ -216,7 +221,8 @@ impl Threads {
             })?;
         }
 
-        // The resolver answers before any lookup. Until then, a client would be told that there are no seeds.
+        // Wait for the resolver's first message before serving clients, which would otherwise be told that there are no
+        // seeds. The resolver sends it before any lookup, so this cannot hang.
         let _ = resolver.send(seeds::ResolverRequest::SetSeeds(seed_hosts));
         let mut first_seeds = channel::Select::new();
         first_seeds.recv(&core.commands);
@@ -236,7 +242,8 @@ impl Threads {
                 bound_address: address::bound_address(&settings),
                 daemon_user: UserId(privileges::current_uid()),
                 drain_path,
-                // A private daemon runs facts.d itself, and the lookup would load the name service modules.
+                // Only the system daemon has a separate user for `facts.d`. A private daemon skips the lookup, which
+                // would load the name service modules.
                 fact_program_user: match settings.scope {
                     DaemonScope::System => privileges::fact_scripts_uid().map(UserId),
                     DaemonScope::User => None,
@@ -315,6 +322,7 @@ fn start_helpers(
     Ok(())
 }
 
+/// The path of the drain file. The history and the sshd marker use the same path with other extensions.
 fn drain_file_path(source: &DaemonConfigSources, settings: &DaemonSettings) -> PathBuf {
     let dir = state_dir(settings.scope, &source.environment, privileges::current_uid());
     let name = format!("{}.drained", settings.client_port);

@@ -1,5 +1,8 @@
-//! Serves clients that ask for the job list. They poll, and each listing has a thread for what may take time: looking up
-//! the user's name, waiting for other hosts, and merging their snapshots.
+//! Serves local clients that ask for the jobs of all hosts. One such query is a *listing*.
+//!
+//! The client thread must not wait, so a client repeats its request, with the same *ticket* number, until the list is
+//! ready. The first request starts a thread, which looks up the user's name, waits for the core thread to collect each
+//! host's snapshot of its jobs, and merges the snapshots.
 
 use std::collections::BTreeMap;
 use std::thread::{self, JoinHandle};
@@ -105,7 +108,8 @@ fn merge(CollectedJobs { local, mut peers, older_hosts }: CollectedJobs) -> JobL
         }
     }
 
-    // A host that changed its address is in the table twice for a while.
+    // A name is listed as silent only if no host of that name answered, because a host that changed its address is in
+    // the table twice for a while.
     silent_hosts.retain(|name| !answered_hosts.contains(name));
     silent_hosts.dedup();
     JobList { silent_hosts, older_hosts, ..builder.finish() }

@@ -1,4 +1,8 @@
 //! The client thread: one nonblocking loop serves all connections, so a slow client delays only itself.
+//!
+//! This file accepts connections, reads request frames, writes replies and enforces the limits. `requests` builds each
+//! reply. It reads the core thread's state from a `snapshot`, encodes the host table with `row_cache`, and leaves job
+//! listings to `job_lists`. `colleagues` checks the other users with whom a user shares a private daemon.
 
 pub(super) mod colleagues;
 mod job_lists;
@@ -50,7 +54,8 @@ const UNSENT_BYTES_MAX: usize = 32 << 20;
 /// Connections accepted before existing ones are served again.
 const ACCEPT_BATCH_SIZE: usize = 64;
 
-/// Iterations per watchdog timeout. The core notifies systemd twice in that time, and must see progress in between.
+/// The loop wakes at least this often per watchdog timeout. The core thread notifies systemd twice per timeout, but
+/// only if this loop has run since the previous notification.
 const WAKEUPS_PER_WATCHDOG_TIMEOUT: u32 = 4;
 
 /// How long accepting pauses when file descriptors run out.
@@ -160,6 +165,7 @@ struct Connection {
     client: Option<ClientProcess>,
     request: Vec<u8>,
     subscription: Option<SubscriptionTopic>,
+    /// The reply that is being sent, and the number of its bytes that have been written.
     reply: Option<(SharedReply, usize)>,
     /// Close after this reply.
     should_close_after_reply: bool,
@@ -344,7 +350,7 @@ pub(super) fn serve(
     }
 }
 
-/// Queues a frame for each subscriber to one of `topics`, unless one is already queued.
+/// Wakes each subscriber to one of `topics` with an unrequested `Ack`, unless a reply to it is already queued.
 fn notify_subscribers(connections: &mut [Connection], topics: &[SubscriptionTopic]) {
     for connection in connections {
         if connection.subscription.is_some_and(|topic| topics.contains(&topic)) {

@@ -1,4 +1,8 @@
-//! Handles client requests.
+//! Decodes each request of a local client and builds the reply, on the client thread.
+//!
+//! The host table and the status come from a snapshot of the core thread's state. Reservations, drains and submitted
+//! metrics (*facts*) are passed on to the core thread. The history and the *pending* jobs are kept here. A job is
+//! pending from when a client reports *placing* it on a host until that host's load shows it.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -63,7 +67,7 @@ pub(crate) struct DaemonInfo {
     pub daemon_user: UserId,
     /// The path of the drain file.
     pub drain_path: PathBuf,
-    /// The user that runs facts.d, if there is a separate one.
+    /// The user that runs the custom metric programs in `facts.d`, if there is a separate one.
     pub fact_program_user: Option<UserId>,
     /// The owner of a private daemon.
     pub private_daemon_owner: Option<UserId>,
@@ -79,11 +83,13 @@ pub(crate) struct RequestHandler {
     pending: PendingJobs,
     info: DaemonInfo,
     core_commands: WakingSender<CoreCommand>,
-    /// Cached tables by user. With no pending jobs, all users share the entry for `None`.
+    /// The encoded host table by user, because each user sees different pending loads. With no pending jobs, all users
+    /// share the entry for `None`.
     cached_tables_by_user: BTreeMap<Option<UserId>, (Timestamp, SharedReply)>,
     cached_legacy_table: Option<(Timestamp, SharedReply)>,
     /// The start of the one-second window in which each user's reservation requests are counted.
     reservation_window_start: Timestamp,
+    /// The requests in that window, by user and by whether they come from a running job.
     reservation_request_counts: BTreeMap<(UserId, bool), u32>,
     /// From the latest GPU sample.
     gpu_processes: Vec<GpuProcess>,
@@ -308,6 +314,8 @@ impl RequestHandler {
         }
     }
 
+    /// Chooses one of the client's best hosts and counts a job on it in the same step, so that simultaneous logins
+    /// spread out.
     fn place_on_best_host(
         &mut self,
         now: Timestamp,
@@ -333,7 +341,8 @@ impl RequestHandler {
             return Reply::Refused("no candidates".to_owned());
         };
 
-        // This has a rate limit of its own, so that the client can still report that it had to use another host.
+        // Record the placement under another process number, the bitwise complement. Each process may report one
+        // placement per second, and the client still needs that report if it ends up using another host.
         let client = ClientProcess { process: !client.process, ..client };
         match self.record_job_placements(now, client, &[Placement { id, count: 1 }]) {
             Reply::Placed => Reply::PlacedOn(id),
@@ -352,7 +361,8 @@ impl RequestHandler {
             self.reservation_request_counts = BTreeMap::new();
         }
 
-        // Holders have their own allowance, so that a user's waiting jobs cannot lock out the running ones.
+        // Requests of *holders*, the processes that keep a running job's reservation, are counted separately. A user's
+        // waiting jobs therefore cannot lock out the running ones.
         let is_from_holder = matches!(
             operation,
             ReservationOperation::Hold(_)
@@ -391,7 +401,8 @@ impl RequestHandler {
         Reply::Ack
     }
 
-    /// The drivers show these process ids to every local user. Their owners are withheld, because `/proc` may hide them.
+    /// The processes on the GPUs, with the uid of other users' processes withheld. The drivers show the process ids to
+    /// every local user, but `/proc` may hide their owners. An unidentified user gets an empty list.
     fn list_gpu_processes(&self, user: UserId) -> Vec<GpuProcess> {
         if user == UserId::UNKNOWN {
             return Vec::new();
@@ -514,6 +525,7 @@ fn diagnose_seed(line: &ResolvedSeedEntry, connectivity_test: &ConnectivityTest)
         .addresses
         .iter()
         .map(|address| find_probe_result(address).map_or(SeedState::NotAsked, |(_, state)| *state));
+    // `SeedState` is ordered from best to worst, so the minimum is the best result among the addresses.
     let state = if line.is_local { SeedState::Own } else { address_states.min().unwrap_or(SeedState::Unresolved) };
     SeedFinding { machine: line.host.to_string(), state }
 }

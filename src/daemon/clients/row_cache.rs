@@ -1,4 +1,8 @@
 //! Caches encoded table rows, so that a row is encoded once per change rather than once per client.
+//!
+//! The client thread uses this for the host table, which has one row per host. Three values change without a new row:
+//! the age, the uptime and the pending load (jobs that were placed on the host but do not show in its load yet). They
+//! are computed for each reply.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,6 +50,8 @@ impl RowCache {
             return;
         }
 
+        // Both lists are sorted by id, so one pass finds the cached rows that can be reused. The core thread keeps the
+        // same `Arc` for a row that has not changed.
         let mut old_rows = std::mem::take(&mut self.0).into_iter().peekable();
         let updated_rows = rows.iter().map(|row| {
             while old_rows.next_if(|old| old.row.card.id < row.card.id).is_some() {}

@@ -1,4 +1,7 @@
-//! On-demand snapshots of the core's state, which the client thread reads without locks.
+//! On-demand snapshots of the core thread's state, which the client thread reads without locks.
+//!
+//! The core thread runs the gossip and owns the host table. When a client needs that table and the last copy is too
+//! old, `SnapshotReader` asks for a new copy through a channel.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,6 +63,7 @@ pub(crate) struct Snapshot {
 #[derive(Clone, Debug)]
 pub(crate) struct NetworkDiagnostics {
     pub connectivity_test: ConnectivityTest,
+    /// For each interval, in hundredths of a second, the number of hosts that use it and the name of one of them.
     pub gossip_intervals_in_use: BTreeMap<u32, (u32, HostName)>,
 }
 

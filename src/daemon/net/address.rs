@@ -1,4 +1,11 @@
 //! Chooses the address that this host advertises and detects when it changes.
+//!
+//! The core thread calls `AddressTracker::rescan_addresses` periodically. A *scan* chooses among the local addresses by
+//! their routes to the seed hosts and known peers. The tracker adopts a new address once two scans agree, keeps the old
+//! one while there is none, and switches between IPv4 and IPv6 if only the other family gets replies.
+//!
+//! The result is this host's *identity*: its name, addresses, labels and key ids. Peers receive it in the host
+//! metadata, whose size is limited.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
@@ -43,7 +50,8 @@ pub enum IdentityError {
 const FAST_SCAN_INTERVAL: Duration = Duration::from_millis(250);
 const FAST_SCAN_DURATION: Duration = Duration::from_secs(10);
 
-/// If the seed names take longer to resolve, local clients see this host at its only address, provided it has just one.
+/// If the seed names are still unresolved this long after startup, and this host has exactly one usable address, local
+/// clients are shown that address. It is not advertised yet.
 const SEED_RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time without replies before switching to the other address family, if that one works. A family that has worked
@@ -65,6 +73,7 @@ pub(crate) struct AddressTracker {
     may_leave_loopback: bool,
     identity: Identity,
     state: AdvertisingState,
+    /// The address family that was abandoned for lack of replies.
     unresponsive_ip_family: Option<Family>,
     /// No local address has a route to any known peer.
     is_address_lost: bool,
@@ -313,6 +322,8 @@ impl AddressTracker {
         let identity = self.identity_with_addresses(chosen_addresses).ok()?;
 
         let is_identity_unchanged = identity == self.identity;
+        // A changed address normally needs a second scan that agrees. It is adopted at once in three cases: only name
+        // resolution was missing, the address family was just switched, or this host must stay on loopback.
         let is_change_confirmed = match self.state {
             // The network was already up; only name resolution was missing.
             AdvertisingState::WaitingForAddress(AdvertiseError::Unresolved) => true,
@@ -343,7 +354,9 @@ impl AddressTracker {
         Some(identity)
     }
 
-    /// Stays on loopback from now on if a seed listens only there. Returns whether that is new.
+    /// Confines this host to loopback for good if all seeds are loopback addresses, and a local socket is bound to
+    /// exactly one of those addresses rather than to all interfaces. Daemons on loopback and on the network reject each
+    /// other's addresses. Returns whether this call made the change.
     pub fn follow_seed_to_loopback(&mut self) -> bool {
         let seeds = &self.seeds.addresses;
         if !self.may_leave_loopback || seeds.is_empty() || !seeds.iter().all(|seed| seed.ip().is_loopback()) {
@@ -412,7 +425,8 @@ impl AddressTracker {
         Ok(identity)
     }
 
-    /// Marks the advertised family as silent if only the other family gets replies. Returns whether it did.
+    /// Marks the advertised address family as unresponsive if nothing has arrived over it for the timeout, while
+    /// something has arrived over the other family within that time. Returns whether it did.
     fn abandon_unresponsive_family(&mut self, now: Timestamp, activity: &PeerActivity) -> bool {
         let AdvertisingState::AdvertisedSince(since) = self.state else { return false };
         let family = Family::from_address(self.identity.endpoint.address);

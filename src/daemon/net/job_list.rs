@@ -1,4 +1,8 @@
 //! The core thread's part in listing jobs: asks other hosts for local clients, and answers other hosts.
+//!
+//! A *listing* is one client's query. Each host answers with a *snapshot* of the jobs that run on it, taken from its
+//! ledger of reservations, and of those that wait in its queue. The snapshot is made for a *viewer*, the user who asks,
+//! so that the answering host can withhold what that user may not see.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +28,8 @@ use crate::scheduler::reservation::local_queue::WaitingJob;
 #[derive(Debug)]
 pub(crate) struct JobListingRequest {
     pub viewer: Viewer,
-    /// Set if the viewer needs a name. If its lookup has failed, the cached one is used.
+    /// Set if the viewer needs a user name. If `viewer` has none because the lookup failed, the cached name of this
+    /// user is used.
     pub user: Option<UserId>,
     /// Whether root asks. Other hosts are not told.
     pub is_root: bool,
@@ -38,6 +43,7 @@ pub(crate) struct CollectedJobs {
     pub local: Option<(HostName, HostJobs)>,
     /// The other hosts that can list jobs, and their encoded snapshots if they have answered.
     pub peers: Vec<(HostName, Option<Vec<u8>>)>,
+    /// The live hosts whose version cannot list jobs.
     pub older_hosts: Vec<HostName>,
 }
 
@@ -50,7 +56,8 @@ pub(in crate::daemon) struct LocalUserContext<'a> {
 }
 
 impl LocalUserContext<'_> {
-    /// The users of GPUs that this network has not reserved, with slot masks. None without `share_presence`.
+    /// The users of GPUs according to other networks' locks and the GPU sensor, each with a bit mask of the GPUs. This
+    /// covers use that this network has not reserved. Empty if the setting `share_presence` is off.
     fn unreserved_gpu_users(&mut self, now: Timestamp) -> Vec<(String, u32)> {
         if !self.sharing.publishes_user_count {
             return Vec::new();
@@ -97,6 +104,8 @@ impl JobListService {
         let mut collected_jobs = CollectedJobs { local: None, peers: Vec::new(), older_hosts: Vec::new() };
         let mut queried_hosts = Vec::new();
 
+        // Query every live peer that can list jobs; a host without a scheduling policy is too old to do so. A query for
+        // the viewer's own GPUs skips the hosts whose reports already name all GPU users.
         for row in membership.node().host_table_rows(now, &[]) {
             let host = host_view_from_row(&row, now);
             if host.id == membership.node().id() {
@@ -111,7 +120,8 @@ impl JobListService {
             } else if host.state.is_available() {
                 queried_hosts.push((host.id, host.name));
             } else if !host.collector || host.state != HostState::Left {
-                // Jobs outlive a worker's daemon, but none runs on a collector.
+                // Report a down host as not answering, because jobs outlive its daemon. The exception is a collector (a
+                // host that only monitors) that has left, since no job runs there.
                 collected_jobs.peers.push((host.name, None));
             }
         }
@@ -162,7 +172,8 @@ impl PendingListing {
     }
 }
 
-/// A member that has not completed a handshake has only the small budget of a stranger, which a long transfer exceeds.
+/// Starts a handshake with `host` if `message` is the first of several chunks of a reply. Until a handshake is
+/// complete, a peer is subject to the low rate limit for strangers, which a long transfer exceeds.
 fn verify_peer_for_large_reply(now: Timestamp, membership: &mut Membership, host: NodeId, message: &JobListMessage) {
     if matches!(message, JobListMessage::Reply(chunk) if chunk.offset == 0 && chunk.total as usize > chunk.bytes.len())
     {
@@ -170,7 +181,7 @@ fn verify_peer_for_large_reply(now: Timestamp, membership: &mut Membership, host
     }
 }
 
-/// Also returns the number of jobs that were examined.
+/// This host's jobs as `viewer` may see them, and the number of jobs that were examined.
 fn snapshot_local_jobs(
     now: Timestamp,
     membership: &Membership,
@@ -212,7 +223,8 @@ fn capacity(host: &HostView) -> Resources {
     }
 }
 
-/// A job that runs under another account (`-l`) belongs to both. Others see the user who submitted it.
+/// The user under whom a job is listed. A job that runs under another account (`-l`) belongs to both that account and
+/// its submitter: the account sees its own name, and all other viewers see the submitter's.
 fn user_shown_to_viewer<'a>(held: &RunningJob<'a>, viewer: &Viewer) -> Option<&'a str> {
     let owner_name = held.owner.name.as_deref();
     owner_name.filter(|owner_name| viewer.name.as_deref() == Some(owner_name)).or(held.submitter).or(owner_name)
@@ -226,7 +238,8 @@ fn running_to_local_job<'a>(
 ) -> LocalJob<'a> {
     let mut user = user_shown_to_viewer(&held, viewer);
     if is_for_local_root && user != viewer.name.as_deref() {
-        // The kernel vouches for the account, but only another host for the submitter.
+        // Show root the account that runs the job. The kernel vouches for that account, whereas the submitter's name is
+        // only another host's claim.
         user = held.owner.name.as_deref();
     }
 

@@ -1,4 +1,5 @@
-//! Resolves the seed hosts, with retries. Runs in its own thread because the name service can hang.
+//! Resolves the seed hosts, with retries. These are the hosts listed in `machines.txt`, which a daemon contacts to join
+//! its network. The resolver runs in its own thread because the name service can hang.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -112,6 +113,8 @@ pub(crate) fn resolver_loop(
     let mut had_unresolved_names = false;
     let mut last_sent_seeds = None;
 
+    // Sends the addresses to the core thread if they have changed or `force` is set. Returns false if that thread has
+    // ended.
     let mut publish_seeds = |seed_entries: &[ResolvedSeedEntry], force: bool| {
         let seeds = local.remote_seeds(seed_entries);
         on_seeds_resolved(seed_entries.to_vec());
@@ -247,6 +250,8 @@ fn resolve_seed_names(seed_hosts: &[HostAddress], mut on_batch: impl FnMut(&[(us
                 worker_count += 1;
             }
         }
+        // If no thread could be started, resolve the names here. In both cases this sender is dropped, so the channel
+        // disconnects after the last result.
         match worker_count {
             0 => worker(results),
             _ => drop(results),

@@ -1,4 +1,8 @@
-//! Connects the membership state machine to the UDP sockets. Owned by the core thread.
+//! Connects the membership to the UDP sockets. Owned by the core thread.
+//!
+//! The *membership* is the state machine of all protocols between daemons, and does no I/O itself. `Transport` feeds it
+//! datagrams and timer ticks, and performs the actions that it returns. Work for other parts of the core thread is left
+//! in the public flags and in `job_list_messages`.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -49,6 +53,7 @@ pub(crate) struct Transport {
     pub is_address_scan_due: bool,
     /// The messages of the job list protocol that arrived in this iteration of the core thread.
     pub job_list_messages: Vec<(NodeId, JobListMessage)>,
+    /// The latest peer that reached this host while it had no address to advertise.
     first_peer_address: Option<SocketAddr>,
     /// When a valid datagram addressed to this host last arrived over IPv4 and over IPv6.
     last_received: [Option<Timestamp>; 2],
@@ -119,7 +124,8 @@ impl Transport {
                 let now = clock::now();
                 let outcome = self.membership.receive_datagram(now, from, to, lag, bytes);
                 match (outcome, self.membership.is_messaging_disabled()) {
-                    // The route back to this peer reveals a usable local address.
+                    // Messaging is disabled while this host has no address to advertise. The first peer to reach it
+                    // triggers an address scan, because the route back to that peer reveals a usable local address.
                     (ReceiveOutcome::Accepted | ReceiveOutcome::Hello, true) => {
                         self.is_address_scan_due |= self.first_peer_address.replace(from).is_none();
                     }

@@ -42,7 +42,8 @@ impl Lookup {
 pub(in crate::daemon) struct UserNameCache(BTreeMap<u32, Lookup>);
 
 impl UserNameCache {
-    /// Returns the name, or the user's number while lookups fail. Returns `None` until another thread has made the first.
+    /// Returns the user's name, starting a lookup in another thread if necessary. Returns `None` while the first lookup
+    /// is running, and a placeholder such as `user 1000` after a failure, until a retry succeeds.
     pub fn get(&mut self, uid: u32) -> Option<String> {
         if let Some(name) = demo_users::name(uid) {
             return Some(name);

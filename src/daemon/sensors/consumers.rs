@@ -1,6 +1,8 @@
-//! Decides when to look for this host's consumers, and which results are worth publishing.
+//! Decides when to look for this host's *consumers*, the programs that use most of its CPUs and memory, and which
+//! results are worth publishing.
 //!
-//! Each measurement has a thread of its own, which the core never waits for. An idle host needs none.
+//! A measurement scans the processes in a thread of its own, which the core never waits for. A result is published only
+//! if it differs clearly from the last, because each change is sent to all hosts.
 
 use std::io;
 use std::thread::{self, JoinHandle};
@@ -41,7 +43,8 @@ pub(crate) struct ConsumerTracker {
     finder: Option<ConsumerFinder>,
     thread: Option<JoinHandle<Outcome>>,
     last_start: Option<Start>,
-    /// Whether the host has been busy or has changed since then.
+    /// Whether the last result may be wrong: since `last_start`, the CPUs were busy, the available memory or the
+    /// sharing of user names changed, or a measurement failed.
     is_outdated: bool,
     published: Option<Consumers>,
     failing_since: Option<Timestamp>,
@@ -97,6 +100,9 @@ impl ConsumerTracker {
         }
     }
 
+    /// The first measurement is due at once, and later ones every `BUSY_PERIOD` while the result is missing, outdated
+    /// or shows CPU use. Otherwise they are due every `IDLE_PERIOD`, or never if the result lists no consumer and no
+    /// process was hidden.
     fn is_due(&self, now: Timestamp) -> bool {
         let Some(last) = self.last_start else { return true };
         let period = match &self.published {
@@ -118,7 +124,8 @@ impl ConsumerTracker {
         let scope = self.scope;
         let mut finder = self.finder.take().unwrap_or_else(|| ConsumerFinder::new(self.machine.clone()));
         let user_name = move |uid| {
-            // A lookup loads the name service's modules, and may use the network.
+            // Look up names only if they are published. A lookup loads the name service's modules, and may use the
+            // network.
             if !start.shares_users {
                 return None;
             }
@@ -182,7 +189,8 @@ impl ConsumerTracker {
     }
 }
 
-/// Without the sensor service, the daemon scans by itself. The result says so if that hides any process.
+/// The system daemon asks the sensor service, because it may be unable to see other users' processes itself. Without
+/// that service, and in a private daemon, the scan is made here, and its result says whether processes were hidden.
 fn measure(finder: &mut ConsumerFinder, scope: DaemonScope) -> io::Result<Measurement> {
     if scope == DaemonScope::System
         && let Some(measurement) = service::request_measurement()?
@@ -211,6 +219,8 @@ fn usage_in(consumers: &Consumers, wanted: &Consumer) -> Usage {
     found.map(|consumer| consumer.usage).unwrap_or_default()
 }
 
+/// Whether each amount in `b` differs from that in `a` by less than a fifth, or by less than `CHANGE_MIN`. For example,
+/// 4 CPUs are similar to 4.5 but not to 5.
 fn is_similar_usage(a: Usage, b: Usage) -> bool {
     let is_close = |a: u32, b: u32, min: u32| a.abs_diff(b) < min.max(a / RELATIVE_CHANGE_DIVISOR);
     is_close(a.cpu_hundredths, b.cpu_hundredths, CHANGE_MIN.cpu_hundredths)

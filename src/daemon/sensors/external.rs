@@ -1,4 +1,8 @@
-//! Facts from helper processes. The daemon itself has no device access, because drivers can hang.
+//! Keeps the *facts* (encoded metrics, each identified by a number) that helper processes submit, and adds them to this
+//! host's samples.
+//!
+//! One helper reads the GPUs, because drivers can hang and the daemon itself has no device access. Another runs the
+//! programs in `facts.d`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

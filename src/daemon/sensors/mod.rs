@@ -1,5 +1,12 @@
-//! Samples this host's metrics in a background thread. If a read hangs, that metric becomes unknown and another thread
-//! takes over the rest. A sample that needs only reads that cannot hang is taken by the caller and wakes no thread.
+//! Samples this host's metrics for the core thread, which must never hang on a read.
+//!
+//! The core calls `Sensors::request_sample`, which marks the metrics that are due, and later `Sensors::take_sample`. A
+//! sampler thread reads the marked metrics one by one. If a read takes a second, it has *stalled*: that metric becomes
+//! unknown, and a replacement thread reads the rest. If none of the due reads can hang, the core does them itself and
+//! wakes no thread.
+//!
+//! The submodules add to the sample: `helper` starts the processes whose metrics `external` keeps, `consumers` finds
+//! the heaviest programs, `sshd` and `warnings` report problems, and `health` drains the host if a check fails.
 
 pub(super) mod consumers;
 pub(super) mod external;
@@ -95,7 +102,8 @@ impl SharedSamplerContext {
 }
 
 impl SamplingState {
-    /// Requests the metrics that are due or were last read under other mounts, unless they are being read.
+    /// Requests each metric that is due, or whose last read preceded a change of the mount table. Metrics that are
+    /// being read are skipped.
     fn request_due_metrics(&mut self, is_due: impl Fn(&MetricProbe) -> bool) {
         for slot in &mut self.slots {
             if slot
@@ -108,7 +116,8 @@ impl SamplingState {
         }
     }
 
-    /// Requests the mount table. It must be current before any path is opened, which could now lead to a FUSE server.
+    /// Requests a new read of the mount table. The table must be current before any path is opened, because a FUSE file
+    /// system may have been mounted on that path.
     fn request_mount_table_read(&mut self) {
         self.request_due_metrics(|probe| *probe.metric() == Metric::Mounts);
     }
@@ -204,6 +213,8 @@ impl Sensors {
         let previous_request_time = std::mem::replace(&mut self.previous_request_time, now);
         let [previous_elapsed, elapsed] =
             [previous_request_time, now].map(|time| time.since(self.started_at).as_secs());
+        // A metric is due if the time since startup has crossed a multiple of its period since the previous request.
+        // With a period of 5 s, a request at 11 s reads it if the previous one was at 9 s, but not if that was at 10 s.
         state.request_due_metrics(|probe| match probe.period().as_secs() {
             0 => true,
             period => previous_elapsed / period != elapsed / period,
@@ -249,6 +260,8 @@ impl Sensors {
             return None;
         }
 
+        // The deadline has passed with metrics unread, so the sampler is probably stuck. Start a replacement thread and
+        // extend the deadline, once per sample.
         if !state.all_reads_done_or_stalled(now) && !has_replacement_thread {
             self.pending_sample = Some((now.after(REPLACEMENT_SAMPLER_TIMEOUT), true));
             state.request_mount_table_read();
@@ -307,6 +320,7 @@ fn sampler_loop(shared: &SharedSamplerContext) {
         state = shared.lock_state();
         state.metric_readings.update(now, value);
         state.slots[index] = MetricSlot { state: MetricReadState::Idle, probe: Some(probe) };
+        // If the mount table has changed, request the metrics that were read under the old one.
         if !has_stalled && *state.metric_readings.mounts() != mounts {
             state.request_due_metrics(|_| false);
         }

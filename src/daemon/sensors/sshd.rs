@@ -1,4 +1,5 @@
-//! The default sshd check: warns if this host has had an sshd, which no longer listens.
+//! The default sshd check: warns if sshd was once seen on this host but does not listen at the advertised address. A
+//! host that has never run sshd passes.
 
 use std::net::IpAddr;
 use std::path::PathBuf;

@@ -1,7 +1,10 @@
-//! Turns readings that announce trouble into warnings. They are published as check results, so peers of every version
-//! log them as events. They never drain a host.
+//! Turns this host's readings of memory, load, I/O, heat and disk space into warnings. They are published as health
+//! check results, so peers of every version log them as events. They never drain a host.
 //!
-//! To avoid flapping, a warning begins only if its reading stays bad, and ends only if it stays well below the limit.
+//! To avoid flapping, each reading is good, borderline or bad. A bad reading starts a *trouble*, which a good reading
+//! cancels. If the reading is bad after the trouble's delay, the trouble becomes a warning, which ends only after a
+//! minute of good readings. For example, a GPU that stays at 90 °C for 30 s causes a warning, which lasts until the GPU
+//! has been below 88 °C for a minute.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,7 +16,7 @@ use crate::facts::{
 use crate::model::Timestamp;
 use crate::sensors::{DiskUsage, ROOT_DIR_NAME, Symptoms, Volume};
 
-/// Most of the readings are not renewed more often.
+/// The time between updates. Most of the readings are not renewed more often.
 const UPDATE_PERIOD: Duration = Duration::from_secs(5);
 
 /// How long a shortage must last.
@@ -25,10 +28,10 @@ const OVERLOAD_DELAY: Duration = Duration::from_secs(300);
 /// How long a reading must be good before its warning ends.
 const RECOVERY_DELAY: Duration = Duration::from_secs(60);
 
-/// Kills that follow each other within this time are one event.
+/// An out-of-memory kill counts as a bad reading for this long, so that a series of kills causes one warning.
 const OOM_KILL_DURATION: Duration = Duration::from_secs(240);
 
-/// Memory is short if less than both of these is available. Twice as much is enough again.
+/// Available memory is bad if it is below both of these limits, and good from twice the lower one.
 const LOW_MEMORY_PERCENT: u64 = 3;
 const LOW_MEMORY_MIB: u64 = 2048;
 
@@ -38,14 +41,15 @@ const IO_STALL_PERCENT: (u32, u32) = (25, 50);
 const LOAD_PER_CORE_HUNDREDTHS: (u32, u32) = (200, 400);
 const GPU_CELSIUS: (u32, u32) = (88, 90);
 
-/// The same for the second signs, which tell trouble from a healthy host that gives the same first reading.
+/// The same for the *second signs*. A healthy host can show a high load or stall time, so those readings count only if
+/// a second one confirms them.
 const BLOCKED_TASK_HUNDREDTHS: (u32, u32) = (10, 30);
 const DISK_KIB_PER_SECOND: (u32, u32) = (256, 1024);
 const MEMORY_USED_PERCENT: (u32, u32) = (65, 75);
 const CPU_USED_PERCENT: (u32, u32) = (25, 50);
 const LOAD_HUNDREDTHS: (u32, u32) = (1500, 2000);
 
-/// The end of a longer mount point names its warning, which leaves room for the message.
+/// A warning uses only this many characters from the end of a mount point, which leaves room for the message.
 const MOUNT_NAME_LEN_MAX: usize = 18;
 
 /// A disk is good again this many percentage points below its limit.
@@ -134,7 +138,8 @@ impl Warnings {
         });
     }
 
-    /// Uses the names of the disk check, whose own results take precedence.
+    /// Observes the local file systems, and then the watched directories. The warnings have the same names as the
+    /// results of the disk health check, which take precedence.
     fn observe_disks(&mut self, symptoms: &Symptoms, percent: u32) {
         let limits = (percent.saturating_sub(DISK_MARGIN_PERCENT), percent);
         for volume in Volume::list(&symptoms.local_disks) {
@@ -149,13 +154,15 @@ impl Warnings {
                 trouble.is_quota = volume.has_quota;
             }
 
-            // A dataset that reached its quota before its pool filled up has not recovered.
+            // Keep any warnings of the volume's own file systems. A ZFS dataset that reached its quota before its pool
+            // filled up has not recovered.
             for disk in volume.members {
                 self.prolong(&describe_mount_point(&disk.path).0);
             }
         }
 
-        // `/` comes last and so supplies the message, because `/tmp` is often a part of it.
+        // `/` and `/tmp` share the warning `disk`. In reverse order, `/` comes last and supplies the message if both
+        // are full, because `/tmp` is often a part of it.
         for (dir, usage) in symptoms.disks.iter().rev() {
             let (level, state) = disk_level(*usage, limits);
             if level == Level::Good {
@@ -171,6 +178,7 @@ impl Warnings {
         }
     }
 
+    /// Records one reading of the trouble `name`, which becomes a warning if it is bad and began at least `delay` ago.
     fn observe(&mut self, name: &str, level: Level, delay: Duration, message: &str) {
         let now = self.updated_at;
         match level {
@@ -187,6 +195,7 @@ impl Warnings {
         }
     }
 
+    /// Keeps an existing trouble from ending, without starting one.
     fn prolong(&mut self, name: &str) {
         if let Some(trouble) = self.troubles.get_mut(name) {
             trouble.last_seen_at = self.updated_at;
@@ -221,21 +230,25 @@ fn describe_mount_point(path: &Path) -> (String, String) {
     (name, if end == relative { format!("/{end}") } else { format!("...{end}") })
 }
 
-/// Some drivers keep a dozen idle threads in uninterruptible sleep, which counts as load.
+/// The load is bad from 4 per core, but only if the CPUs are half used or the load is at least 20. Some drivers keep a
+/// dozen idle threads in uninterruptible sleep, which counts as load. On levels, `min` means "and" and `max` means
+/// "or".
 fn load_level(facts: &HostFacts, symptoms: &Symptoms) -> Level {
     let Some((load, cores)) = facts.load.load1_hundredths.zip(facts.cores) else { return Level::Good };
     let cpu_use = Level::of(symptoms.activity.cpu_percent.unwrap_or(100), CPU_USED_PERCENT);
     Level::of(load / cores.max(1), LOAD_PER_CORE_HUNDREDTHS).min(cpu_use.max(Level::of(load, LOAD_HUNDREDTHS)))
 }
 
-/// An idle program that waits in `io_uring` counts as stalled, but neither adds to the load nor uses a disk.
+/// I/O stalls count only if there is also disk traffic, or load that the busy CPUs do not explain. An idle program that
+/// waits in `io_uring` counts as stalled, but causes neither.
 fn io_level(facts: &HostFacts, symptoms: &Symptoms) -> Level {
     let blocked = facts.load.load1_hundredths.unwrap_or(0).saturating_sub(symptoms.busy_cpu_hundredths.unwrap_or(0));
     let second_sign = Level::of(blocked, BLOCKED_TASK_HUNDREDTHS).max(disk_traffic_level(symptoms));
     Level::of(symptoms.pressure.io, IO_STALL_PERCENT).min(second_sign)
 }
 
-/// On an idle host, one service that is held at its own `memory.high` stalls "all" tasks.
+/// Memory stalls count only if most memory is used or there is disk traffic. On an idle host, one service that is held
+/// at its own `memory.high` makes the kernel report that all tasks are stalled.
 fn thrashing_level(facts: &HostFacts, symptoms: &Symptoms) -> Level {
     let available = facts.load.memory_available_mib.unwrap_or(0);
     let available_percent = available.saturating_mul(100) / facts.memory_total_mib.unwrap_or(0).max(1);

@@ -1,4 +1,4 @@
-//! Persists the drain set by `peermon drain`.
+//! Saves the drain that `peermon drain` sets, so that the host still gets no new work after a restart of the daemon.
 
 use std::fs;
 use std::io;
@@ -82,7 +82,8 @@ pub(crate) fn write(path: &Path, record: Option<&DrainRecord>) -> io::Result<()>
 }
 
 fn replace_or_remove_file(path: &Path, text: Option<String>) -> io::Result<()> {
-    // An unreadable file stays in place until now, so that it keeps the host drained across restarts.
+    // Move an unreadable file aside instead of overwriting it. `read` leaves it in place, so that it keeps the host
+    // drained across restarts.
     if load(path).is_err() {
         super::rename_unreadable_file(path)?;
     }

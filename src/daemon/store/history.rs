@@ -1,4 +1,11 @@
-//! Keeps the history of all hosts in memory, and reads and writes its files.
+//! Keeps the history of all hosts in memory, and reads and writes its files. The client thread owns the store.
+//!
+//! The core thread sends a sample of the host table for each 5 s *step*. With each sample, the store also
+//! handles *backfill*: the messages with which daemons fetch the history that they missed from their peers.
+//!
+//! The `Recorder` decides what to write, and this file does the I/O. There are up to three files: the *current* one,
+//! the *previous* one from which the daemon started, and one that was *set aside* because its date did not fit the
+//! clock.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -20,7 +27,8 @@ use crate::os::fs::atomic_file;
 /// Time allowed for the final save. Service managers kill the daemon after 10 s.
 pub(crate) const FINAL_SAVE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// After a longer stop, a warning about the kills in between would suggest a shortage that is long over.
+/// The stored count of out-of-memory kills is ignored if the file is older than this. After a longer stop, a warning
+/// about the kills in between would suggest a shortage that is long over.
 const OOM_KILL_AGE_SECONDS_MAX: i64 = 3_600;
 
 #[derive(Debug)]
@@ -47,7 +55,8 @@ impl HistoryStore {
         backfill_receiver: Receiver<ReceivedBackfill>,
         samples: Receiver<HistorySample>,
     ) -> Self {
-        // Clients subtract ages in whole seconds from the wall clock, so a step keeps its time only if it starts on one.
+        // Start the steps on a whole second of the wall clock. Clients date a step by subtracting its age in whole
+        // seconds from that clock, so any other start would make the date vary between queries.
         let wall_time = wall_time_at(now);
         let start = now.before(Duration::from_micros(wall_time.subsec_micros().into()));
         let mut recorder = Recorder::new(History::new(start, hours, should_record_users), start, wall_time.as_secs());
@@ -89,6 +98,7 @@ impl HistoryStore {
             return Vec::new();
         };
 
+        // If the wall clock has been corrected, the recorder may need the earlier files to date the history again.
         let read = |role| load_earlier(self.path.as_deref()?, role);
         if let Err(error) = self.recorder.follow_clock(now, wall_time_at(now).as_secs(), read) {
             warn!("cannot date the stored history by the corrected clock: {error}");

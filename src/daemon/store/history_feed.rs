@@ -1,5 +1,7 @@
-//! Carries the table from the core to the history store once per step. The core sends it while it is awake anyway, so
-//! a sample costs one wake-up instead of the three of a snapshot request.
+//! Carries the host table from the core thread to the history store, which the client thread owns, once per 5 s *step*.
+//!
+//! The core sends the table while it is awake anyway, so a sample costs one wake-up instead of the three of a snapshot
+//! request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +10,7 @@ use crate::daemon::waker::WakingSender;
 use crate::history::STEP_DURATION;
 use crate::model::{BackfillMessage, NodeId, Row, Timestamp};
 
-/// A backfill message, with the time of its arrival and its sender.
+/// A peer's message that requests or supplies missed history, with the time of its arrival and its sender.
 pub(crate) type ReceivedBackfill = (Timestamp, NodeId, BackfillMessage);
 
 /// The table at one step.
@@ -33,7 +35,8 @@ pub(crate) struct HistorySampleSender {
     pub oom_kills: OomKills,
 }
 
-/// Carries the kernel's count of out-of-memory kills from one daemon to the next, by way of the history file.
+/// Detects out-of-memory kills by a rise in the kernel's count. The count is saved in the history file, so kills that
+/// happened while the daemon was down are detected too.
 #[derive(Debug)]
 pub(crate) struct OomKills {
     pub count: Option<u64>,
@@ -45,7 +48,7 @@ impl OomKills {
         Self { count: stored_count, raised_at: None }
     }
 
-    /// Returns when the count was last found to have risen.
+    /// Records the kernel's current count, and returns when it was last found to have risen.
     pub fn update(&mut self, now: Timestamp, count: Option<u64>) -> Option<Timestamp> {
         if self.count.is_some() && count > self.count {
             self.raised_at = Some(now);
@@ -56,7 +59,8 @@ impl OomKills {
 }
 
 impl HistorySampleSender {
-    /// Never blocks. If the client thread has stalled, the history gets a gap.
+    /// Sends the sample and schedules the next for the start of the following step. It never blocks: if the client
+    /// thread has stalled, the history gets a gap.
     pub fn send(&mut self, sample: HistorySample) {
         let missed_intervals = sample.taken_at.since(self.next_sample_time).as_secs() / STEP_DURATION.as_secs();
         self.next_sample_time =
