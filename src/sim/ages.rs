@@ -1,7 +1,7 @@
-//! Checks the origin and age of the metrics in a host table against ground truth.
+//! Checks that simulated hosts report the right origin and age for each other's metrics.
 //!
-//! Each sample carries a unique number as its free memory, which does not affect the protocol. That number identifies
-//! the host that took the sample and the time.
+//! Each sample carries a unique number as its free memory, which does not affect the protocol. The simulator records
+//! which host took each numbered sample and when, and compares the rows of the host tables with that record.
 
 use std::time::Duration;
 

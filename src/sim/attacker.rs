@@ -1,4 +1,7 @@
 //! A simulated network attacker that captures, replays and forges datagrams, with or without the cluster key.
+//!
+//! Tests use these methods of the simulated `Fleet` to check that the protocol resists such attacks. A `host` argument
+//! is the number of a simulated machine.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -92,7 +95,7 @@ impl Fleet {
         self
     }
 
-    /// Makes this host accept handovers without forwarding them.
+    /// Makes this host drop the records that other hosts give it to relay.
     pub fn drop_relayed_records(&mut self, attacker: usize) -> &mut Self {
         self.hosts[attacker].config.relay_behaviour = RelayBehaviour::DropsRecords;
         self
@@ -119,7 +122,8 @@ impl Fleet {
         Some(Member { id: daemon.node().id(), address: machine.address, session, key_ids, key })
     }
 
-    /// Moves a host's counter close to the end of its session.
+    /// Advances the counter that numbers a host's datagrams, so that a test can reach the end of a session, where the
+    /// counter runs out.
     pub fn advance_datagram_counter(&mut self, host: usize, counter: u32) -> &mut Self {
         if let Some(daemon) = &mut self.hosts[host].daemon {
             daemon.advance_datagram_counter(counter);

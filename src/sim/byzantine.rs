@@ -1,4 +1,7 @@
-//! The ways in which a malicious member can misreport other hosts.
+//! The ways in which a malicious member of a simulated fleet can misreport other hosts.
+//!
+//! Hosts relay each other's records, such as load reports, in *bundles*, and answer inquiries about whether a third
+//! host is alive. The simulator passes each message that a host sends through one of these functions.
 
 use crate::facts::Load;
 use crate::model::{Message, NodeId, Record, Verdict};
@@ -40,7 +43,7 @@ fn forge_idle_reports(local_id: NodeId, mut message: Message) -> Message {
     message
 }
 
-/// Rewrites a message as a relay that does not forward handovers.
+/// Removes the records of all other hosts from a bundle.
 fn keep_only_own_records(local_id: NodeId, mut message: Message) -> Message {
     if let Message::Bundle { records } = &mut message {
         records.retain(|record| record.value.id() == local_id);

@@ -1,4 +1,7 @@
 //! Fault injection: crashes, restarts, shutdowns, suspends, snapshots, clones, clock changes and partitions.
+//!
+//! Tests call these methods of the simulated `Fleet` between runs of virtual time. A `host` argument is the number of a
+//! simulated machine. Each machine has a wall clock, and a *boot clock* that is monotonic and counts suspend.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -177,12 +180,12 @@ impl Fleet {
         self
     }
 
-    /// Sends a message of the history, which the caller keeps.
+    /// Sends a message that requests or supplies missed history. Simulated hosts keep no history, so the test does.
     pub fn send_backfill(&mut self, host: usize, to: NodeId, message: BackfillMessage) {
         self.hosts[host].send_raw(&mut self.world, Destination::Member(to), Message::Past(message));
     }
 
-    /// The history's messages that `host` has received since the last call, with their senders.
+    /// The history messages that `host` has received since the last call, with their senders.
     pub fn take_backfill(&mut self, host: usize) -> Vec<(NodeId, BackfillMessage)> {
         self.world.backfill.remove(&host).unwrap_or_default()
     }
@@ -298,7 +301,7 @@ impl Fleet {
         self
     }
 
-    /// Sends `claim` from a client on `host` to `target`. Returns the answer if one has arrived.
+    /// Sends a request for a reservation from a client on `host` to `target`. Returns the answer if one has arrived.
     pub fn claim(&mut self, host: usize, target: usize, claim: Claim) -> Option<ClaimAnswer> {
         let to = self.id(target);
         self.hosts[host].claim(&mut self.world, to, claim)

@@ -42,14 +42,14 @@ impl Fleet {
         }
     }
 
-    /// Sets T for new hosts. The default is 20 s.
+    /// Sets the report interval T of new hosts. The default is 20 s.
     #[must_use]
     pub fn interval(mut self, interval: Duration) -> Self {
         self.new_host_config.interval = interval;
         self
     }
 
-    /// Makes this many of the first hosts the seeds. The default is 3.
+    /// Makes this many of the first hosts the seed hosts, which a starting daemon contacts. The default is 3.
     #[must_use]
     pub fn seeds(mut self, count: usize) -> Self {
         self.seed_count = count;
@@ -96,7 +96,7 @@ impl Fleet {
         self
     }
 
-    /// Adds collectors, as [`Fleet::hosts`] does.
+    /// Adds and starts hosts that only monitor the others and accept no work.
     #[must_use]
     pub fn with_monitor_only_hosts(mut self, count: usize) -> Self {
         self.new_host_config.is_monitor_only = true;

@@ -1,4 +1,11 @@
 //! A simulated host: its clocks, its socket and an event loop around the daemon's [`Membership`].
+//!
+//! `Membership` is the real protocol state machine, which does no I/O. A `SimHost` feeds it the events that the shared
+//! `World` schedules, and performs its actions on the simulated network.
+//!
+//! A host can also imitate a *newer version*. It then adds metrics and records that this version does not know, and
+//! notes which of them arrive from other such hosts. Tests use that to check that older hosts relay unknown data
+//! unchanged.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;

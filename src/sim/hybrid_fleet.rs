@@ -1,11 +1,18 @@
-//! Simulates a very large network as a few complete hosts among traffic generators.
+//! Simulates a very large network as a few *complete* hosts, which run the real protocol, among cheap
+//! traffic *generators*.
+//!
+//! In the real protocol, hosts form *groups* by the first bits of their ids. Once per report interval T, a host sends
+//! its report in a *handover* to one *relay* in each group, and the relay passes the reports on to its group in
+//! a *bundle*. Each host also sends heartbeats to its *watchers*, the next three hosts on the ring of ids. See
+//! `docs/internals/gossip.md`.
 //!
 //! A generator has a real session, metadata and reports, but no host table. It produces the traffic that complete hosts
 //! would see:
+//!
 //! - Every T it sends a report to a fixed relay in each group. A complete relay gets an encrypted datagram; a generator
 //!   queues the report and after T / 4 sends a bundle to the complete hosts in its group.
 //! - It relays the reports of complete hosts in the same way.
-//! - Every H it sends heartbeats to the complete hosts that monitor it, and it answers probes.
+//! - It sends heartbeats to its complete watchers, and answers probes.
 //!
 //! Traffic between generators and their metadata repair are omitted. There is no packet loss and no host fails.
 
@@ -44,19 +51,19 @@ pub struct HybridFleet {
     topology: ClusterTopology,
 }
 
-/// The hosts in ring order.
+/// The ids, groups and latest reports of all hosts. The generators share this instead of keeping host tables.
 #[derive(Debug)]
 struct ClusterTopology {
     interval: Duration,
     prefix_bits: u8,
-    /// The host numbers of each group that has a complete host.
+    /// The groups that have a complete host.
     groups: Vec<PrefixGroup>,
     group_index_by_host: BTreeMap<usize, usize>,
     ids: Vec<NodeId>,
     host_number_by_id: BTreeMap<NodeId, usize>,
     /// The reports of complete hosts, as their relays received them.
     received_reports: BTreeMap<NodeId, (Report, Timestamp)>,
-    /// The generators, in order of host number.
+    /// Each generator's latest report and its creation time, in order of host number.
     generated_reports: Vec<(Report, Timestamp)>,
     fully_simulated_count: usize,
 }
@@ -390,9 +397,11 @@ impl TrafficGenerator {
                 self.send(world, to, &reply);
             }
             Message::Look { known } => {
+                // The sender lists the versions that it has, and asks for newer reports.
                 let newer_reports = known.iter().filter_map(|known| {
                     let latest_report = topology.latest_report(world.now, known.id)?;
-                    // A very recent report has not reached every host yet.
+                    // Offer only reports that are older than T / 2. A real peer might not have received a younger one
+                    // yet.
                     let has_reached_all_hosts = latest_report.age.as_duration() > topology.interval / 2;
                     (latest_report.value.version() > known.version && has_reached_all_hosts).then_some(latest_report)
                 });
@@ -435,6 +444,7 @@ impl ClusterTopology {
     fn form_groups(&mut self) {
         let mut groups_by_prefix: BTreeMap<u64, PrefixGroup> = BTreeMap::new();
         for (number, id) in self.ids.iter().enumerate() {
+            // An id has 48 bits.
             let group = groups_by_prefix.entry(id.as_u64() >> (48 - self.prefix_bits)).or_default();
             group.members.push(number);
             if number < self.fully_simulated_count {

@@ -1,4 +1,7 @@
-//! Measures a fleet's membership views, data age and traffic.
+//! Measures a simulated fleet: what each host knows of the others, how old that data is, and the traffic.
+//!
+//! An *observer* is the host whose table is read, and a *subject* is a host in that table. Ages are given in units of
+//! T, the report interval. A *collector* only monitors, so it is never available for work.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -88,6 +91,7 @@ impl HostTableStatistics {
         live_hosts: &BTreeMap<NodeId, bool>,
         observers: impl Iterator<Item = usize>,
     ) {
+        // The width of a bucket is T / 100, in hundredths of a second like the ages.
         let age_bucket_width = (interval.as_millis() / 10).max(1) as f64 / 100.0;
         let mut availability = AvailabilityCache::default();
 
@@ -116,7 +120,8 @@ impl HostTableStatistics {
         }
     }
 
-    /// Records one pair of a model, with the age of its data in T.
+    /// Records one pair for a model of another protocol. `age` is in T, or `None` if the observer does not list the
+    /// subject.
     pub(super) fn record_data_age(&mut self, age: Option<f64>) {
         self.sampled_pair_count += 1;
         match age {
@@ -176,7 +181,7 @@ impl Fleet {
         self.hosts.is_empty()
     }
 
-    /// The extra data that newer hosts send.
+    /// The extra data sent by hosts that imitate a newer version. Other hosts must relay it without understanding it.
     #[must_use]
     pub fn newer_protocol_payload() -> Body {
         Body(super::host::NEWER_VERSION_PAYLOAD.into())
@@ -202,7 +207,8 @@ impl Fleet {
         self.hosts[host].daemon.as_ref().expect("the host's daemon is running").node().id()
     }
 
-    /// The id of the host with this address and port, assuming salt 0.
+    /// The id that the host's address and port give, whether or not its daemon runs. It assumes that the salt of the id
+    /// is still 0.
     #[must_use]
     pub fn initial_host_id(&self, host: usize) -> NodeId {
         let address = self.hosts[host].address;

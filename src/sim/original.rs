@@ -1,6 +1,9 @@
-//! The host table of the original PeerMon (Newhall, Libeks, Greenwood, Knerr: PeerMon: A Peer-to-Peer Network
-//! Monitoring System, LISA 2010). Every T, a host sends its table to three peers, which keep the newer entries. Entries
-//! expire after ten rounds. PeerMon 1.1 performs worse than this model, because it never clears its peer list.
+//! A model of one host's table in the original PeerMon, for comparisons with this program (Newhall, Libeks, Greenwood,
+//! Knerr: PeerMon: A Peer-to-Peer Network Monitoring System, LISA 2010).
+//!
+//! Once per *round*, whose length is the report interval T, a host sends its table to three peers, which keep the newer
+//! entries. Entries expire after ten rounds. PeerMon 1.1 performs worse than this model, because it never clears its
+//! peer list.
 
 use crate::model::SeededRng;
 
@@ -94,6 +97,7 @@ impl ReportTimeTable {
             add_peer(&mut peers, host_with_oldest_report);
         }
 
+        // Fill up with random peers. The attempts are bounded, because the table may have fewer than three.
         for _ in 0..8 * FANOUT {
             if peers.len() < FANOUT {
                 add_peer(&mut peers, rng.choose(&self.known_host_ids).copied());

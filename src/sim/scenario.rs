@@ -1,4 +1,8 @@
 //! Runs one scenario with its faults and collects comparable results for peermon or another protocol's model.
+//!
+//! `peermon simulate` calls `Scenario::run`, which has four phases in virtual time. The hosts first converge. Traffic
+//! and the age of the data are then measured while faults are injected. Next, some hosts crash, and finally one leaves,
+//! and the run measures how long the others take to notice each. The last two phases need a fully simulated cluster.
 
 use std::time::Duration;
 
@@ -28,14 +32,15 @@ const CPU_SECONDS_PER_DATAGRAM: f64 = 0.0018 / 15.6;
 /// The approximate number of pairs in each sample.
 const HOST_PAIRS_PER_SAMPLE: usize = 50_000;
 
-/// The number of steps in a run, and the limits of the time between samples.
+/// Faults are injected and traffic is recorded once per *step*. The measurement has about this many steps, but a step
+/// lasts at least `STEP_DURATION_MIN`, and otherwise at most one report interval.
 const STEPS_PER_RUN: u32 = 120;
 const STEP_DURATION_MIN: Duration = Duration::from_secs(1);
 
 /// The delay before a crashed host is restarted.
 const RESTART_DELAY: Duration = Duration::from_secs(60);
 
-/// How often a slow host stalls for a one-second step.
+/// A slow host stalls in one of this many one-second steps, on average.
 const MEAN_STEPS_PER_STALL: usize = 10;
 
 /// The polling interval for crash detection, and its timeout in addition to 6 T.
@@ -403,6 +408,7 @@ impl SimulatedRun<'_> {
             self.cluster.start(host);
         }
 
+        // Round at random, so that the mean is right: 0.3 expected crashes become one crash in 30% of the steps.
         let expected_crashes = crashes_per_hour * step.as_secs_f64() / 3_600.0;
         let random_fraction = self.rng.number_below(1_000_000) as f64 / 1e6;
         for _ in 0..(expected_crashes + random_fraction) as usize {
@@ -445,6 +451,8 @@ impl SimulatedRun<'_> {
         (None, detection_curve)
     }
 
+    /// Lets the cluster recover from crashes, partitions and stalls, and then crashes hosts. Returns their number,
+    /// followed by the results of `measure_detection_time`.
     fn measure_crash_detection(&mut self) -> (usize, Option<f64>, Vec<(f64, f64)>) {
         for (_, host) in std::mem::take(&mut self.pending_restarts) {
             self.cluster.start(host);
@@ -464,6 +472,7 @@ impl SimulatedRun<'_> {
         }
 
         let (seconds, detection_curve) = self.measure_detection_time(&absent_hosts);
+        // Mark the crashed hosts as down for good, so that none is chosen for the departure.
         self.pending_restarts = absent_hosts.iter().map(|host| (Duration::MAX, *host)).collect();
         let seconds = if absent_hosts.is_empty() { None } else { seconds };
         (absent_hosts.len(), seconds, detection_curve)

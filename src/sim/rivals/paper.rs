@@ -1,5 +1,6 @@
-//! The original PeerMon (Newhall, Libeks, Greenwood, Knerr: PeerMon: A Peer-to-Peer Network Monitoring System, LISA
-//! 2010). Every T, a host sends its table to three peers. Entries expire after ten rounds.
+//! A simulated host of the original PeerMon (Newhall, Libeks, Greenwood, Knerr: PeerMon: A Peer-to-Peer Network
+//! Monitoring System, LISA 2010). Once per *round*, whose length is the report interval, a host sends its table to
+//! three peers. Entries expire after ten rounds.
 
 use std::time::Duration;
 

@@ -77,7 +77,8 @@ pub(in crate::sim) struct SwimHost {
     health_multiplier: u32,
     next_period_at: Timestamp,
     next_sample_at: Timestamp,
-    /// The indirect probes in progress, with their requesters and sequence numbers.
+    /// The pings that this host has sent for others: its own sequence number, the requester, and the requester's
+    /// sequence number.
     indirect_probes: Vec<(u64, usize, u64)>,
     /// The cursor from which the next updates are taken.
     update_cursor: usize,
@@ -118,6 +119,8 @@ impl SwimHost {
     /// The timeout of a suspicion with this many confirmations.
     fn suspicion_timeout(&self, confirmations: u32) -> Duration {
         let min_periods = SUSPICION_MULTIPLIER * (self.entries.len() as f64).log10().max(1.0);
+        // The fractions are `1 - log(confirmations + 1) / log(3)`. With 100 hosts, the timeout is 48 s, about 23 s, or
+        // 8 s.
         let extra_timeout_fraction = [1.0, 0.369, 0.0][confirmations.min(SUSPICION_CONFIRMATIONS_MAX) as usize];
         PROTOCOL_PERIOD
             .mul_f64(min_periods + extra_timeout_fraction * min_periods * (SUSPICION_TIMEOUT_MULTIPLIER_MAX - 1.0))
@@ -177,6 +180,11 @@ impl SwimHost {
         context.outbox.push((to, (kind, updates)));
     }
 
+    /// Merges an update into the table, and schedules its retransmission if it changes the entry.
+    ///
+    /// Only a host itself raises its *incarnation*, which it does to refute a claim that it is suspect or dead. Within
+    /// one incarnation, dead overrides suspect, and suspect overrides alive. A further host that suspects the same
+    /// incarnation counts as a confirmation.
     fn apply_update(&mut self, now: Timestamp, update: SwimUpdate) {
         let retransmits_left = self.retransmit_limit();
         let entry = &mut self.entries[update.subject];
@@ -261,6 +269,7 @@ impl Protocol for SwimHost {
 
         let ping_timeout = self.scaled_timeout(PING_TIMEOUT);
         let period = self.scaled_timeout(PROTOCOL_PERIOD);
+        // If the direct ping is unanswered, ask other hosts to ping the target.
         if let Some((target, since, false)) = self.current_probe
             && now.since(since) >= ping_timeout
         {
@@ -275,6 +284,7 @@ impl Protocol for SwimHost {
             }
         }
 
+        // At the end of a period, suspect a target that has still not answered, and probe the next one.
         if self.next_period_at <= now {
             if let Some((target, ..)) = self.current_probe.take() {
                 self.health_multiplier = (self.health_multiplier + 1).min(HEALTH_MULTIPLIER_MAX);
