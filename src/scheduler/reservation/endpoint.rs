@@ -1,4 +1,8 @@
-//! One daemon's part in the reservation protocol: routes messages between its ledger, its forwarder and other hosts.
+//! One daemon's part in the reservation protocol, which `cluster::membership` drives.
+//!
+//! The endpoint routes *claims* (reservation requests) and their answers. The `ledger` answers the claims on this host.
+//! The `forwarder` tracks those of local clients, and the `outbox` paces the ones that go to other hosts. A local
+//! client's claim on this host goes straight to the ledger.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,7 +26,7 @@ const SAMPLE_INTERVAL_MIN: Duration = Duration::from_millis(50);
 pub struct ReservationEndpoint {
     /// The reservations on this host.
     pub ledger: ReservationLedger,
-    /// The jobs that wait on this host.
+    /// The waiting jobs that were submitted on this host.
     pub queue: LocalQueue,
     forwarder: ClaimForwarder,
     outbox: ClaimOutbox,
@@ -58,7 +62,7 @@ impl ReservationEndpoint {
         self.forward_claim(now, local_id, &OutgoingClaim { host, claim, details: None }, pid).map(|(answer, _)| answer)
     }
 
-    /// The same for a claim that may have details.
+    /// Handles a local client's claim, which may have details. `None` means that no answer has arrived yet.
     pub fn forward_claim(
         &mut self,
         now: Timestamp,
@@ -68,6 +72,8 @@ impl ReservationEndpoint {
     ) -> Option<(ClaimAnswer, AnswerDetails)> {
         let answer = self.forwarder.claim(now, outgoing, pid);
         self.route_claims(now, local_id);
+        // The local ledger has already answered, so the client need not poll again. The forwarder does not pass on the
+        // acknowledgement of a cancellation (a count of zero), which is therefore made here.
         match answer {
             None if outgoing.host == local_id && outgoing.claim.count == 0 => {
                 Some((ClaimAnswer::Given(0), AnswerDetails::default()))
@@ -104,7 +110,7 @@ impl ReservationEndpoint {
         None
     }
 
-    /// Handles an answer without details, or a wake-up, from `host`.
+    /// Handles an answer without details from `host`, or a *wake-up*, which tells a refused client to ask again now.
     fn receive_answer(&mut self, host: NodeId, request: u64, answer: ClaimAnswer) {
         match (answer, RequestId::decode(request)) {
             (ClaimAnswer::NotNow(flags), Some(id)) if flags & RETRY_NOW_BIT != 0 => {
@@ -150,6 +156,8 @@ impl ReservationEndpoint {
             }
         }
 
+        // Ask the sensor for a sample if the ledger needs one. If the last request was too recent, check again as soon
+        // as the next is allowed.
         if now < self.next_sample_time {
             self.next_tick_time = self.next_tick_time.min(self.next_sample_time);
         } else if self.ledger.take_gpu_sample_request() {

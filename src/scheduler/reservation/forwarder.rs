@@ -1,4 +1,9 @@
-//! Tracks the claims of this daemon's clients: caches answers, repeats cancellations and cleans up after dead clients.
+//! Relays the *claims* (reservation requests) of this daemon's clients to their target hosts.
+//!
+//! A client polls: its first call queues the claim for sending, and a later call collects the answer. The forwarder
+//! also caches refusals, repeats cancellations until they are acknowledged, and cancels the claims of dead clients. A
+//! cancellation is a claim with a count of zero. A *wake-up* is a host's unsolicited message that a refused claim can
+//! be served.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,15 +22,16 @@ const CLAIM_LIFETIME: Duration = Duration::from_secs(10);
 /// Minimum time between two transmissions of an unanswered claim.
 const RESEND_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
-/// An answer that no client collected in this time is outdated. It exceeds the time between two rounds of a waiter, so that
-/// a host on a slow link is heard in the next round.
+/// An answer that no client collected in this time is outdated. It exceeds the time between two rounds of a waiting
+/// client, so that a host on a slow link is heard in the next round.
 const ANSWER_LIFETIME: Duration = Duration::from_secs(3);
 
-/// The same for a refusal sent to an older client, which never collects the answers to its empty claims.
+/// The shorter lifetime of a refusal for an older client, which never collects the answers to the claims that only keep
+/// its queue position.
 const OLD_CLIENT_REFUSAL_LIFETIME: Duration = Duration::from_millis(500);
 
-/// A waiter that repeats its claim gets the same refusal for this long without a datagram, unless the host wakes it. The
-/// host still hears three claims before it considers the waiter silent.
+/// A client that repeats its claim gets the same refusal for this long without a datagram, unless the host wakes it.
+/// The host still hears three claims before it considers the client silent.
 const REFUSAL_LIFETIME: Duration = Duration::from_millis(2_500);
 
 /// Claims in progress, by target host and request number.
@@ -98,6 +104,7 @@ impl ClaimForwarder {
             Some(tracked_claim) if tracked_claim.outgoing.is_same_request_as(outgoing) => {
                 let age = now.since(tracked_claim.sent_at);
                 let is_old_client = RequestId::decode(outgoing.claim.request).is_none();
+                // The arms that do not return lead to sending the claim again.
                 match tracked_claim.state {
                     ClaimState::Answered(ClaimAnswer::NotNow(_), _)
                         if is_old_client && age > OLD_CLIENT_REFUSAL_LIFETIME => {}
@@ -119,6 +126,7 @@ impl ClaimForwarder {
                     ClaimState::Sent | ClaimState::Answered(..) | ClaimState::Refused(..) | ClaimState::Granted => {}
                 }
             }
+            // There is no room to track the claim, so it is refused. A cancellation is still sent once.
             None if is_full => {
                 if outgoing.claim.count == 0 {
                     self.outbox.push(outgoing.clone());
@@ -155,7 +163,8 @@ impl ClaimForwarder {
             (false, false) if tracked_claim.state == ClaimState::Sent => {
                 tracked_claim.state = ClaimState::Answered(answer, details)
             }
-            // A repeated claim has been granted after the first was refused.
+            // Any other answer is dropped. If it is a grant, as when a repeated claim succeeds after the first was
+            // refused, it acts as a wake-up, so that the client's next call asks the host again.
             _ => tracked_claim.has_received_wake_up |= is_grant,
         }
     }
@@ -182,7 +191,7 @@ impl ClaimForwarder {
     }
 
     /// Cancels the claims of dead clients. A grant is first left for its minimum lifetime, because the client may have
-    /// started a background job without a holder.
+    /// started a background job that has no holder process to take the grant over.
     pub fn cancel_dead_client_claims(&mut self, now: Timestamp, is_alive: impl Fn(u32) -> bool) {
         let mut liveness_by_pid = BTreeMap::new();
         for tracked_claim in self.claims.values_mut() {
@@ -193,7 +202,8 @@ impl ClaimForwarder {
             }
             let Some(pid) = tracked_claim.pid else { continue };
 
-            // An older client starts its job after 200 ms of silence, without collecting the grant.
+            // The claims of an older client are not cancelled, because it starts its job after 200 ms of silence,
+            // without collecting the grant.
             if RequestId::decode(tracked_claim.outgoing.claim.request).is_some()
                 && !*liveness_by_pid.entry(pid).or_insert_with(|| is_alive(pid))
             {

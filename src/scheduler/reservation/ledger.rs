@@ -1,7 +1,12 @@
-//! The ledger of this host's GPUs, CPUs and memory.
+//! The ledger of this host's GPUs, CPUs and memory, which decides who may use them.
 //!
-//! A grant starts out *unclaimed* and expires unless a holder takes it over. It then lasts until the holder releases it or
-//! dies. Every change first accounts for the time that has passed, and ends with a new plan of which waiter gets what.
+//! A command that needs resources (a *waiter*) sends *claims* until the ledger answers with a *grant*. A grant starts
+//! out *unclaimed*, and expires unless it is taken over by a *holder*: a process on this host that accompanies the job.
+//! It then lasts until the holder releases it or dies.
+//!
+//! Every change first accounts for the time that has passed (`advance`), and ends with a new plan of which waiter gets
+//! what (`replan`). The plan may *set resources aside*, which keeps them idle until a large request has all that it
+//! needs. See `docs/internals/reservations.md`.
 
 mod claims;
 mod credit;
@@ -35,13 +40,14 @@ pub use views::RunningJob;
 use crate::model::Timestamp;
 use crate::model::reservation::RequestId;
 
-/// Lifetime of a grant that gets no holder.
+/// Lifetime of a grant whose claim announced no holder.
 pub const UNUSED_GRANT_LIFETIME: Duration = Duration::from_secs(30);
 
 /// Time for a holder to arrive: sshd's default `LoginGraceTime`, which bounds a password prompt.
 pub const JOB_START_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Only the job slot is granted for this long after a start. Holders renew every second.
+/// For this long after the daemon starts, it grants no GPUs, CPUs or memory, so that running jobs can restore their
+/// reservations. Their holders renew every second.
 pub const RESTART_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// A job is assumed to have allocated its memory this long after its start.
@@ -68,6 +74,7 @@ pub struct ReservationLedger {
     needs_sample: bool,
     started_at: Timestamp,
     updated_at: Timestamp,
+    /// Until this time, waiters get no GPUs, CPUs or memory, so that a holder whose grant was lost can ask again first.
     late_holder_priority_until: Timestamp,
     grants: Vec<Grant>,
     queue: Queue,
@@ -117,7 +124,7 @@ impl ReservationLedger {
         self.shares_user_names = shares_user_names;
     }
 
-    /// Records a sample: the GPUs that exist and those that are idle.
+    /// Records a sample: the GPUs that exist and those that are idle, with one bit per GPU.
     pub fn record_gpu_sample(&mut self, now: Timestamp, (installed_gpu_mask, idle_gpu_mask): (u32, u32)) {
         self.advance(now);
         self.measured.record_gpus(now, installed_gpu_mask, idle_gpu_mask);
@@ -140,7 +147,7 @@ impl ReservationLedger {
         self.replan(now);
     }
 
-    /// Records the GPUs that other networks on this machine have reserved. They displace unclaimed grants.
+    /// Records the GPUs that other peermon networks on this machine have reserved, and drops unclaimed grants of them.
     pub fn set_other_network_gpus(&mut self, now: Timestamp, gpu_mask: u32) {
         self.advance(now);
         let unlocked_gpu_mask = std::mem::replace(&mut self.measured.other_network_gpu_mask, gpu_mask) & !gpu_mask;
@@ -187,10 +194,13 @@ impl ReservationLedger {
         self.end_grants(now, |grant| grant.has_expired(now));
     }
 
+    /// Updates the averages and timers for a period of length `elapsed`, during which the current plan was in force.
     fn account_elapsed_time(&mut self, elapsed: Duration) {
         self.usage.advance(elapsed);
         self.measured.advance(elapsed, self.reserved_resources().cpus.into());
 
+        // The host's time limit for setting aside runs once, however many requests have idle resources. The first of
+        // them counts as the cause.
         let first_set_aside_allotment = self.plan.allotments.iter().find(|(_, allotment)| allotment.is_set_aside);
         let set_aside_request = first_set_aside_allotment.map(|(index, allotment)| {
             let demand = &self.queue.entries[*index].request.demand;
@@ -205,6 +215,8 @@ impl ReservationLedger {
         }
         self.set_aside_limiter.advance(elapsed, set_aside_request);
 
+        // Older clients, which name no user, get GPUs set aside on every host at once. They pay for the idle time from
+        // their credit, which limits it.
         for (index, allotment) in &self.plan.allotments {
             let entry = &mut self.queue.entries[*index];
             if allotment.is_set_aside && entry.request.user.name().is_none() {
@@ -252,6 +264,8 @@ impl ReservationLedger {
         }
     }
 
+    /// Removes the grants that `has_ended` selects. If a grant had no holder and its GPUs were never seen in use, the
+    /// wasted time is charged to its user's credit.
     fn end_grants(&mut self, now: Timestamp, has_ended: impl Fn(&Grant) -> bool) {
         let ended_grants: Vec<Grant> = self.grants.extract_if(.., |grant| has_ended(grant)).collect();
         for grant in ended_grants {

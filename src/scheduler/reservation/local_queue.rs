@@ -1,7 +1,8 @@
-//! The jobs that wait on this host, by user and in order of submission.
+//! The waiting jobs that were submitted on this host, by user and in order of submission.
 //!
-//! Only a user's oldest few requests of each shape have their *turn* and send claims. The others sleep until they are
-//! woken, so the length of the queue does not affect the traffic or the targets.
+//! Jobs have the same *shape* if they ask for the same amounts under the same conditions. Only a user's oldest few jobs
+//! of each shape have their *turn*, which lets them ask the target hosts for a reservation. The others sleep until they
+//! are woken, so the length of the queue does not affect the traffic or the targets.
 
 #[cfg(test)]
 mod tests;
@@ -13,10 +14,11 @@ use crate::model::Timestamp;
 use crate::model::job::{ClaimDetails, ClaimIntent, JobId, JobRequest, WAITING_JOBS_PER_USER_MAX, WaitReason};
 use crate::model::reservation::{ProcessToken, QueuePosition, WaitStatus};
 
-/// More than one, so that a user is still queued at every host while one request starts.
+/// The turns for one user's jobs of one shape. With more than one, the user is still queued at every host while one job
+/// starts.
 const ACTIVE_JOBS_PER_GROUP_MAX: usize = 3;
 
-/// Bounds the claims of a user whose requests all differ.
+/// The turns for all jobs of one user, which bounds the traffic if their shapes all differ.
 const ACTIVE_JOBS_PER_USER_MAX: usize = 32;
 
 /// A process that is silent for this long has been stopped. Sleeping ones renew their subscription every 30 s.
@@ -105,18 +107,22 @@ struct Entry {
     submitted_at: Timestamp,
     processes: Vec<ProcessToken>,
     reason: Option<WaitReason>,
+    /// Whether the job has long been avoiding hosts that others of its shape may be able to use.
     is_avoiding_hosts: bool,
     position: QueuePosition,
+    /// When the job first got its turn.
     first_active_unix_seconds: Option<u64>,
+    /// The number of sleeping jobs that this one represents, so that target hosts can count them as waiting.
     followers: u32,
 }
 
 impl LocalQueue {
-    /// Registers all of `jobs` or none. More may follow, so turns are not assigned until another method is called. A job
-    /// that this client has already registered keeps its place, and gets the new shape.
+    /// Registers all of `jobs` or none. More may follow, so turns are not assigned until another method is called. A
+    /// job that this client has already registered keeps its place, and gets the new shape.
     ///
-    /// The client is the runner, which owns the order of its jobs. After a restart of the daemon, a launch may register a job
-    /// first, with a time that was rounded at another moment. The runner's time then replaces it.
+    /// The client is the *runner*, the process that manages a user's detached jobs and owns their order. After a
+    /// restart of the daemon, the runner's child that launches a job may register it first, with a time that was
+    /// rounded at another moment. The runner's time then replaces it.
     pub fn enqueue(
         &mut self,
         time: ClockReadings,
@@ -333,7 +339,11 @@ impl UserQueue {
         self.needs_rescheduling = true;
     }
 
-    /// A process that cannot be watched counts as dead once it is silent.
+    /// Marks the silent processes, and removes the jobs of dead ones. A process whose id is unknown counts as dead once
+    /// it is silent.
+    ///
+    /// Processes with a turn are checked every time. The others are checked in rotation, from where the last call
+    /// stopped.
     fn remove_dead_processes(&mut self, now: Timestamp, is_alive: impl Fn(u32) -> bool) {
         for process in self.processes.values_mut() {
             let is_silent = now.since(process.last_heard) > PROCESS_INACTIVITY_TIMEOUT;
@@ -364,8 +374,11 @@ impl UserQueue {
         }
     }
 
-    /// Gives turns to the oldest request of every shape, then to the second oldest, and so on. Stuck requests count as
-    /// another shape. A request that is starting keeps its turn without using one up.
+    /// Gives turns to the oldest request of every group, then to the second oldest, and so on.
+    ///
+    /// A *group* is the requests of one shape. Those that avoid hosts form a separate group, so that they do not block
+    /// the rest. A request that is starting keeps its turn without using one up, and a stopped one gets none. With ten
+    /// requests in one group and two in another, the oldest three and both of the others have their turn.
     fn select_active_jobs(&mut self, time: ClockReadings, processes_to_wake: &mut BTreeSet<ProcessToken>) {
         if !std::mem::take(&mut self.needs_rescheduling) {
             return;
@@ -388,7 +401,9 @@ impl UserQueue {
         candidates.sort_unstable();
         candidates.truncate(ACTIVE_JOBS_PER_USER_MAX);
 
-        // The oldest request of a group stands for its sleeping members, or the user's oldest if the whole group sleeps.
+        // This map has an entry for each request that gets a turn, with the number of sleeping requests that it
+        // represents. The oldest request of a group represents that group's, and the user's oldest those of groups
+        // without a turn.
         let mut followers: BTreeMap<usize, usize> = candidates.iter().map(|(_, index, _)| (*index, 0)).collect();
         for (size, oldest) in groups.into_values() {
             let active_count = candidates.iter().filter(|(_, _, group)| *group == oldest).count();

@@ -1,7 +1,10 @@
-//! Advisory GPU and host reservations. No I/O. docs/internals/reservations.md describes the design.
+//! Advisory reservations of GPUs, CPUs and memory. This module does no I/O. See `docs/internals/reservations.md`.
 //!
-//! A command's [`waiter`] sends claims through its daemon's [`forwarder`] to the [`ledger`] of the target host. The
-//! [`local_queue`] decides which waiters may do so. Every daemon has all these parts, joined in an [`endpoint`].
+//! A command that needs resources runs a [`waiter`], which sends *claims* (requests for a reservation) to one host
+//! after another. The command's daemon relays them with its [`forwarder`], and the [`ledger`] of each target host
+//! grants or refuses them. If a user has many waiting jobs, the [`local_queue`] lets only the oldest few send claims.
+//!
+//! Every daemon has a forwarder, a ledger and a local queue, which its [`endpoint`] joins.
 
 pub mod endpoint;
 pub mod forwarder;

@@ -1,4 +1,7 @@
-//! Paces and batches the claims for other hosts, which reject what a member sends beyond 256 datagrams a second.
+//! Paces and batches the *claims* (reservation requests) that this daemon sends to other hosts.
+//!
+//! A host rejects what one peer sends beyond 256 datagrams a second. Each host therefore gets a burst of about 100
+//! datagrams, and then one every 10 ms.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -33,7 +36,7 @@ impl ClaimOutbox {
         let claims = &mut self.backlogs.entry(outgoing.host).or_default().claims;
         match claims.iter_mut().find(|unsent| unsent.claim.request == outgoing.claim.request) {
             Some(unsent) => *unsent = outgoing,
-            // The oldest clients start their job after 200 ms of silence.
+            // The claim of an older client goes first, because such a client starts its job after 200 ms of silence.
             None if RequestId::decode(outgoing.claim.request).is_none() => claims.push_front(outgoing),
             None => claims.push_back(outgoing),
         }

@@ -1,10 +1,14 @@
 //! The client side of a reservation: which hosts to ask, what their answers mean and when to ask again.
 //!
-//! The caller works in rounds. It calls [`Waiter::build_claim`] for one host after another and repeats each claim until
-//! [`Waiter::interpret_answer`] gives a verdict. If the round brings too little, [`Waiter::end_round`] says how to continue.
+//! The caller, `launch::reserve`, works in rounds. It calls [`Waiter::build_claim`] for one host after another and
+//! repeats each *claim* (the message that asks for a grant) until [`Waiter::interpret_answer`] gives a verdict. If the
+//! round brings too little, [`Waiter::end_round`] says how to continue.
 //!
-//! A request for several hosts takes all or none. After a failed round it only probes, while its chosen hosts set resources
-//! aside, and it asks for grants again once enough hosts are ready.
+//! Smaller requests could overtake a large one for ever. A large request therefore chooses as many hosts as it needs,
+//! and asks them to *set resources aside*: to keep what becomes free idle until the request fits.
+//!
+//! A request for several hosts takes all or none. After a failed round it returns its grants and only *probes*, which
+//! asks whether a host would grant it. It asks for grants again once enough hosts are ready.
 
 mod set_aside;
 
@@ -27,11 +31,13 @@ pub const SET_ASIDE_INACTIVITY_TIMEOUT: Duration = Duration::from_secs(120);
 /// A host that is silent for this long is skipped until the next round.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// The same for a request that needs several answers in one round, where one late answer wastes all the others.
+/// The timeout for a request that needs several answers in one round, where one late answer wastes all the others.
 const MULTI_HOST_ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Time between rounds, and the shorter time used while a host is settling.
+/// Time between rounds.
 const CLAIM_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Time between rounds if the request does not queue, or while a host is *settling*: sampling its GPUs, or just
+/// restarted.
 const HOST_NOT_READY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a request that does not queue keeps trying: after a refusal (the user's previous job may just be releasing its
@@ -81,7 +87,8 @@ pub struct Waiter {
     wait_limit: WaitLimit,
     started_at: Timestamp,
     last_claim_at: Timestamp,
-    /// The current attempt at every host asked so far.
+    /// The current attempt at every host asked so far. Each cancellation starts a new one, so that a delayed answer
+    /// cannot match a later claim.
     attempt_by_host: BTreeMap<NodeId, u16>,
     /// The claims that have not been cancelled.
     open_claims: BTreeMap<NodeId, Claim>,
@@ -99,7 +106,8 @@ pub struct Waiter {
     got_too_few_grants: bool,
     /// The hosts that have granted the request in this round.
     granting_hosts: Vec<NodeId>,
-    /// How many of them are older, and so cannot be probed.
+    /// How many of the grants returned in this round came from older daemons. Those cannot be probed, so a grant counts
+    /// as being ready.
     ready_legacy_host_count: usize,
 }
 
@@ -159,7 +167,7 @@ impl Waiter {
         self.attempt_by_host.len()
     }
 
-    /// Returns the claim to send to `host`.
+    /// Returns the claim to send to `host`. With no `acceptable_gpus`, the claim only keeps a queue position there.
     pub fn build_claim(&mut self, now: Timestamp, host: NodeId, acceptable_gpus: u32) -> Claim {
         let request = RequestId { attempt: *self.attempt_by_host.entry(host).or_default(), ..self.id }.encode();
         let claim = Claim {
@@ -224,7 +232,8 @@ impl Waiter {
         self.close_claims(keep_position, &is_selected)
     }
 
-    /// Returns the cancellations of this round's grants, which were too few. Their hosts keep the resources set aside.
+    /// Returns the cancellations of this round's grants, which were too few. A request that queues for several hosts
+    /// also chooses the hosts that set resources aside, and starts probing.
     pub fn cancel_partial_grants(&mut self) -> Vec<(NodeId, Claim)> {
         let hosts = std::mem::take(&mut self.granting_hosts);
         if !hosts.is_empty() {
@@ -280,7 +289,8 @@ impl Waiter {
         cancelled
     }
 
-    /// The most promising host of this round. One that applies a limit comes before a busy one, because its GPUs may be free.
+    /// The most promising host of this round: a settling one, then one that applies its limit per user (its GPUs may be
+    /// free), then the one with the fewest requests ahead, and a silent one last.
     #[must_use]
     pub fn most_promising_host(&self) -> Option<(BlockReason, NodeId)> {
         self.block_reasons.iter().copied().min_by_key(|&(reason, host)| {
@@ -313,7 +323,7 @@ impl Waiter {
 
         let (limit, delay) = match self.wait_limit {
             WaitLimit::None => (retry_timeout_without_wait, HOST_NOT_READY_POLL_INTERVAL),
-            // A short wait must not fail where no wait would succeed.
+            // A short wait gives a settling host as much time as a request that does not queue would.
             WaitLimit::For(limit) if is_best_host_not_ready => (limit.max(HOST_NOT_READY_TIMEOUT), delay),
             WaitLimit::For(limit) => (limit, delay),
             WaitLimit::Forever => (Duration::MAX, delay),

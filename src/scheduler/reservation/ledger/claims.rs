@@ -1,4 +1,8 @@
-//! Answers claims and cancellations, and wakes waiters.
+//! Answers the claims that reach this host's ledger, and decides which waiters to wake.
+//!
+//! A *waiter* is a command that repeats a *claim* for resources until it gets a grant. A claim with a count of zero is
+//! a cancellation, and a *probe* only asks whether the host would grant the request. A refusal carries a score, the
+//! *shortfall*, by which a large request chooses where resources are *set aside* (kept idle) for it.
 
 use std::time::Duration;
 
@@ -12,15 +16,16 @@ use crate::model::job::{AnswerDetails, ClaimDetails, WaitReason};
 use crate::model::reservation::{RETRY_SOON_BIT, RequestId, expects_holder};
 use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
 
-/// Lifetime of a grant of the job slot. By then the job shows in the host's load.
+/// Lifetime of a grant of the job slot, the token that admits one job at a time of those that reserve nothing else. By
+/// then the job shows in the host's load.
 const JOB_SLOT_LIFETIME: Duration = Duration::from_secs(10);
 
 /// The shortfall of a request that lacks the whole host. Each rival adds as much.
 const SHORTFALL_SCORE_SCALE: f64 = 100.0;
 
 impl ReservationLedger {
-    /// Answers a claim without details from host `requester`. The answer is never `Open`, on which older clients start
-    /// without a reservation.
+    /// Answers a claim without details from host `requester`. The answer is never `Open`, because older clients would
+    /// then start without a reservation.
     pub fn answer_claim(&mut self, now: Timestamp, requester: NodeId, claim: Claim) -> ClaimAnswer {
         self.answer(now, claim, &Request::from_anonymous_claim(requester, claim)).0
     }
@@ -70,7 +75,8 @@ impl ReservationLedger {
         (answer, AnswerDetails::default())
     }
 
-    /// A request without a queue `index` comes after all waiters.
+    /// Grants `request` if the plan has room for it, and otherwise explains the refusal. A request without a queue
+    /// `index` comes after all waiters.
     fn answer_from_plan(
         &mut self,
         now: Timestamp,
@@ -94,11 +100,14 @@ impl ReservationLedger {
             entry.is_notified = can_grant_now;
             entry.ready_since = if can_grant_now { Some(entry.ready_since.unwrap_or(now)) } else { None };
         }
+        // Only a probe gets here although it could be granted. A shortfall of zero tells it so.
         if can_grant_now {
             let details = AnswerDetails { reason: Some(WaitReason::Resources), shortfall: Some(0) };
             return (ClaimAnswer::NotNow(waiters_ahead as u32), details);
         }
 
+        // The sample may be missing or outdated, or a GPU may just have been released. If a new sample could make the
+        // request fit, take one and tell the waiter to retry soon.
         let possibly_idle_mask = self.measured.possibly_idle_gpu_mask(now);
         let lacks_host_sample = demand.needs_cpus_or_memory() && self.measured.host_sampled_at.is_none();
         let may_fit_after_sample = lacks_host_sample
@@ -119,6 +128,10 @@ impl ReservationLedger {
     }
 
     /// The number of earlier waiters that compete with `request`.
+    ///
+    /// A *placeholder* only keeps a position while its other conditions exclude this host. It counts all earlier
+    /// waiters. Another request counts an earlier placeholder until that has claimed again since the request became
+    /// eligible, because the placeholder may have become eligible too.
     fn count_waiters_ahead(&self, request: &Request, index: Option<usize>) -> usize {
         let eligible_since = index.map(|index| self.queue.entries[index].eligible_since);
         let is_competing_entry = |other: &&QueueEntry| match (request.is_placeholder, other.request.is_placeholder) {
@@ -141,7 +154,11 @@ impl ReservationLedger {
         planned_allotment.map_or_else(|| self.compute_allotment(now, plan, request), |(_, allotment)| *allotment)
     }
 
-    /// Scores this host for setting resources aside; lower is better. `None` makes the waiter choose another host.
+    /// Scores this host as a place to set resources aside; lower is better. `None` makes the waiter choose another
+    /// host.
+    ///
+    /// The score is 100 for each waiter ahead, 100 for each other request that has chosen this host, and up to 100 for
+    /// the share of the host that is missing. A request with one waiter ahead that lacks one of 4 GPUs scores 125.
     fn shortfall(&self, now: Timestamp, index: usize, allotment: &Allotment, waiters_ahead: usize) -> Option<u16> {
         let entry = &self.queue.entries[index];
         let is_refused =
@@ -191,7 +208,10 @@ impl ReservationLedger {
         mask
     }
 
-    /// Withdraws a claim. A remote host cannot end a held reservation.
+    /// Withdraws a claim, and ends its grant unless a holder on this host has taken it over.
+    ///
+    /// With `keeps_position`, the queue entry stays. It remains active only if the waiter still wants resources set
+    /// aside.
     fn cancel(&mut self, now: Timestamp, request: &Request, keeps_position: bool) {
         self.queue.entries.retain_mut(|entry| {
             let is_cancelled = entry.request.requester == request.requester && entry.request.number == request.number;

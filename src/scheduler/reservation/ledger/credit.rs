@@ -1,12 +1,14 @@
-//! A token bucket per user, which limits the time that GPUs are granted and never used, or set aside
-//! for older clients.
+//! Limits the GPU time that a user can waste on this host, with a token bucket per user.
+//!
+//! The ledger charges for GPUs that were granted but never used, and for GPUs that it kept idle for an older client. A
+//! user without credit gets only one GPU grant at a time that no job has taken over, and has nothing kept idle.
 
 use std::collections::BTreeMap;
 
 use super::request::User;
 use crate::model::Timestamp;
 
-/// In GPU-seconds: half an hour at first, then a quarter of one GPU.
+/// A user can waste half an hour of one GPU at once, and a quarter of one GPU in the long run.
 const GPU_SECONDS_BALANCE_MAX: f64 = 1_800.0;
 const REFILL_GPU_SECONDS_PER_SECOND: f64 = 0.25;
 

@@ -1,4 +1,7 @@
 //! One reservation, from its grant to the end of its job.
+//!
+//! The ledger makes a grant in answer to a *claim*. The grant expires unless it is taken over by a *holder*: a process
+//! on this host that accompanies the job and renews the reservation.
 
 use std::time::Duration;
 
@@ -21,19 +24,21 @@ pub struct ReservationOwner {
 
 #[derive(Clone, Debug)]
 pub(super) struct Grant {
+    /// The host that sent the claim.
     pub requester: NodeId,
     pub request: u64,
-    /// `None` if a holder came without a grant.
+    /// The user named by the claim. `None` if the reservation was made for a holder that came without a grant.
     pub claimant: Option<User>,
-    /// GPUs or the job slot.
+    /// One bit per GPU, or the *job slot*: a token that admits one job at a time of those that reserve nothing else.
     pub devices: u32,
     pub cpus: u32,
     pub memory_mib: u32,
     /// Memory that the job is about to allocate, so that samples do not show it yet.
     pub pending_allocation_mib: u32,
     pub granted_at: Timestamp,
-    /// Applies unless the holder's processes are watched.
+    /// Ignored while the holder has a process that the daemon can watch.
     pub expires_at: Timestamp,
+    /// When a sample last showed one of its GPUs in use.
     pub last_busy_at: Option<Timestamp>,
     pub holder: Option<Holder>,
 }
@@ -68,7 +73,8 @@ impl Grant {
         self.devices & ALL_GPUS_MASK
     }
 
-    /// The mask in the answer to its claim.
+    /// The mask in the answer to its claim. A grant of only CPUs or memory reports the job slot, because a mask of zero
+    /// acknowledges a cancellation.
     pub fn reply_device_mask(&self) -> u32 {
         if self.devices == 0 { Claim::JOB_SLOT } else { self.devices }
     }
@@ -94,13 +100,14 @@ impl Grant {
         self.devices | self.cpus | self.memory_mib | self.pending_allocation_mib == 0
     }
 
-    /// The claimant, and the holder's account if that is another.
+    /// The users whose share of the host includes this grant: the claimant, and the holder's account if it differs.
     pub fn charged_users(&self) -> impl Iterator<Item = &User> {
         let holder = self.holder.as_ref().and_then(|holder| holder.user.as_ref());
         self.claimant.iter().chain(holder.filter(|user| Some(*user) != self.claimant.as_ref()))
     }
 
-    /// Only sampled time counts: a stopped sensor must not make a busy GPU look idle.
+    /// How long all its GPUs had been idle at the last sample. Later time does not count, so that a stopped sensor
+    /// cannot make a busy GPU look idle.
     pub fn gpu_idle_seconds(&self, sampled_at: Option<Timestamp>) -> Option<u32> {
         if self.gpu_mask() == 0 {
             return None;

@@ -1,4 +1,12 @@
 //! Lets local holders take over, renew, restore and release reservations.
+//!
+//! A *holder* is a process on this host that accompanies a job and sends a hold request every second. The same request
+//! serves three cases:
+//!
+//! - The ledger knows the grant, so the holder takes it over or renews it.
+//! - The job has not started, and its grant has expired or was lost. It needs free resources
+//!   (`admit_job_without_grant`).
+//! - The job is running but unknown, usually because the daemon has restarted (`restore_running_job`).
 
 use std::time::Duration;
 
@@ -14,10 +22,11 @@ use crate::model::{Claim, Timestamp};
 /// A holder whose process cannot be watched (TCP, another PID namespace) must renew within this time.
 const LEASE_DURATION: Duration = Duration::from_secs(10);
 
-/// A late holder that was told to ask again has precedence for this long.
+/// If a holder that has lost its grant is told to ask again, waiting requests get no resources for this long.
 const LATE_HOLDER_PRIORITY_PERIOD: Duration = Duration::from_millis(500);
 
-/// For this long after a start, a job that is older than the daemon is restored ahead of all waiters.
+/// For this long after the daemon starts, a job that is older than the daemon is restored ahead of all waiting
+/// requests.
 const JOB_RESTORE_PERIOD: Duration = Duration::from_secs(120);
 
 /// Bounds the memory that one local user can make the daemon use.
@@ -61,6 +70,7 @@ impl ReservationLedger {
         for grant in &mut self.grants {
             if let Some(holder) = grant.holder.as_mut().filter(|holder| !holder.processes.is_empty()) {
                 holder.processes.retain(|pid| is_alive(*pid));
+                // This takes effect only if no process is left.
                 grant.expires_at = now;
             }
         }
@@ -87,6 +97,7 @@ impl ReservationLedger {
         answer
     }
 
+    /// Returns the index of the holder's grant, which is created if necessary, or the refusal to send.
     fn find_or_make_grant(
         &mut self,
         now: Timestamp,
@@ -94,7 +105,8 @@ impl ReservationLedger {
         owner: &ReservationOwner,
         resources: Resources,
     ) -> Result<usize, HoldReservationAnswer> {
-        // The job slot is never held: it expires on its own.
+        // A running job takes over an unheld grant only if that has exactly its GPUs. A grant of the job slot, which
+        // only spaces out the starts of jobs, is never held: it expires on its own.
         let matches_request = |grant: &Grant| {
             grant.request == hold.request
                 && grant.devices & Claim::JOB_SLOT == 0
@@ -157,6 +169,7 @@ impl ReservationLedger {
             return Ok(pool.partial_allocation_for(demand));
         }
 
+        // Refuse only if a new sample could not help. Otherwise take one, and let the holder ask again.
         let lacks_host_sample = demand.needs_cpus_or_memory() && self.measured.host_sampled_at.is_none();
         if !lacks_host_sample
             && available_pool_for(self.measured.possibly_idle_gpu_mask(now)).shortage_reason(demand).is_some()
@@ -249,6 +262,7 @@ impl ReservationLedger {
         holder.job = job.or(holder.job.take());
         grant.expires_at = now.after(LEASE_DURATION);
 
+        // The job has arrived, so its request leaves the queue. The idle time for which it was charged is refunded.
         let is_fulfilled_entry = |entry: &mut QueueEntry| is_new_holder && entry.request.number == grant.request;
         for entry in self.queue.entries.extract_if(.., is_fulfilled_entry) {
             self.credits.charge(now, &entry.request.user, -entry.charged_gpu_seconds);

@@ -1,4 +1,7 @@
-//! What the sensors report about this host's GPUs, CPUs and memory.
+//! What the sensors report about this host's GPUs, CPUs and memory, and how much of them the reservation ledger can
+//! grant.
+//!
+//! Samples show reserved jobs and other work alike, so this file estimates which part is other work.
 
 use std::time::Duration;
 
@@ -18,10 +21,12 @@ const JOB_TEARDOWN_TIME_MAX: Duration = Duration::from_secs(30);
 /// The time constant of the kernel's one-minute load average.
 const LOAD_TIME_CONSTANT: Duration = Duration::from_secs(60);
 
-/// Load that no reservation explains takes a CPU from this fraction upwards. Less is the noise of an idle host.
+/// Load that no reservation explains is rounded to whole CPUs, upwards from this fraction: 0.7 takes no CPU, and 0.8
+/// takes one. Less is the noise of an idle host.
 const BUSY_CPU_LOAD_MIN: f64 = 0.75;
 
-/// The job slot counts as a small share, so that users take turns at it.
+/// The job slot is the token that admits jobs which reserve nothing else. It counts as a small share of the host, so
+/// that users take turns at it.
 const JOB_SLOT_USAGE_SHARE: f64 = 0.01;
 
 /// A measurement of this host's CPUs and memory.
@@ -37,7 +42,7 @@ pub struct HostSample {
     pub memory_available_mib: u32,
 }
 
-/// GPUs are bits of [`crate::model::Claim::fitting`].
+/// The latest samples. Masks have one bit per GPU, as in [`crate::model::Claim::fitting`].
 #[derive(Clone, Debug, Default)]
 pub(super) struct Measurements {
     pub installed_gpu_mask: u32,
@@ -55,6 +60,7 @@ pub(super) struct Measurements {
 }
 
 impl Measurements {
+    /// Averages the reserved CPUs as the kernel averages the load, so that the two can be subtracted.
     pub fn advance(&mut self, elapsed: Duration, reserved_cpus: u32) {
         let weight = 1.0 - (-elapsed.div_duration_f64(LOAD_TIME_CONSTANT)).exp();
         self.reserved_load += (f64::from(reserved_cpus) - self.reserved_load) * weight;
@@ -81,7 +87,7 @@ impl Measurements {
         self.releases.push((gpu_mask, now));
     }
 
-    /// A job that was running before the daemon started is already part of the load.
+    /// Adds the CPUs of a job that is already running to the average at once, because the load already includes them.
     pub fn record_restored_cpus(&mut self, cpus: u32) {
         self.reserved_load += f64::from(cpus);
         self.reserved_load_at_sample += f64::from(cpus);
@@ -107,7 +113,8 @@ impl Measurements {
         self.installed_gpu_mask & (self.idle_gpu_mask | reserved_gpu_mask | released_gpu_mask)
     }
 
-    /// The CPUs that are not occupied by unreserved work.
+    /// The CPUs that are not occupied by unreserved work. With 16 cores and a load of 6, of which reservations explain
+    /// 4, these are 14.
     pub fn usable_cpus(&self) -> u32 {
         let busy_cpus = self.host.load - self.reserved_load_at_sample + (1.0 - BUSY_CPU_LOAD_MIN);
         u32::from(self.host.cores).saturating_sub(busy_cpus as u32)

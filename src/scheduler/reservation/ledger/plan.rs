@@ -1,7 +1,11 @@
-//! Divides the free resources among the waiters, in the order of service.
+//! Divides this host's free resources among the waiting requests, in the order of service.
 //!
-//! A request that fits keeps its part from later ones until its waiter asks again. A request that does not fit keeps
-//! nothing, unless its waiter has chosen this host for setting aside.
+//! A request that fits withholds its part from later ones until its command (the *waiter*) asks again and gets the
+//! grant. A request that does not fit withholds nothing, unless its waiter has asked this host to *set aside* resources
+//! for it.
+//!
+//! For example, one GPU is free, request A needs two, and request B behind it needs one. Normally B gets the GPU. If A
+//! has asked for setting aside, the GPU stays idle until a second one becomes free.
 
 use std::time::Duration;
 
@@ -12,18 +16,20 @@ use crate::model::job::WaitReason;
 use crate::model::reservation::lowest_set_bits;
 use crate::model::{Claim, Timestamp};
 
-/// A probe that fits keeps its part for this long, so that its waiter can choose this host for setting aside.
+/// A *probe* only asks whether the host would grant a request. One that fits withholds its part for this long, so that
+/// its waiter has time to choose this host for setting aside.
 const PROBE_SET_ASIDE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Resources that are free, or a part of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Pool {
-    /// GPUs and the job slot.
+    /// One bit per GPU, and one for the *job slot*: a token that admits one job at a time of those that reserve nothing
+    /// else.
     pub devices: u32,
     pub cpus: u32,
     /// Installed memory less reservations.
     pub memory_mib: u32,
-    /// Measured free memory less recent promises.
+    /// Measured free memory, less what was promised to jobs that have not had time to allocate it.
     pub free_memory_mib: u32,
 }
 
@@ -87,8 +93,9 @@ pub(super) struct Allotment {
 pub(super) struct Plan {
     /// Queue indices, in the order of service.
     pub allotments: Vec<(usize, Allotment)>,
-    /// What is free before and after the waiters.
+    /// What is free before any waiter is considered.
     pub free: Pool,
+    /// What is left after the waiters have withheld their parts.
     pub remaining: Pool,
 }
 
@@ -109,7 +116,9 @@ impl ReservationLedger {
                 allotment.is_set_aside = false;
             }
 
-            // An earlier placeholder may have become eligible at the same moment, so it gets to ask first.
+            // A *placeholder* only keeps a position while its other conditions, such as a low load, exclude this host.
+            // It may have become eligible at the same moment as this request, which therefore waits until every
+            // placeholder ahead of it has asked again.
             if earliest_placeholder_claim_time.is_some_and(|heard| heard < entry.eligible_since) {
                 allotment.wait_reason.get_or_insert(WaitReason::EarlierJobs);
             }
@@ -138,6 +147,7 @@ impl ReservationLedger {
             return refused_allotment(reason);
         }
 
+        // The reason names a resource only if the host lacks it even without the earlier requests.
         let wait_reason = available.shortage_reason(demand).map(|_| {
             plan.free.shortage_reason(demand).unwrap_or_else(|| {
                 let is_set_aside = plan.allotments.iter().any(|(_, allotment)| allotment.is_set_aside);
@@ -145,6 +155,7 @@ impl ReservationLedger {
             })
         });
 
+        // A probe that fits does not start, so its part counts as set aside.
         let can_start = wait_reason.is_none() && !request.intent.is_probe;
         let wants_set_aside = request.intent.set_aside || wait_reason.is_none();
         let should_withhold = can_start || wants_set_aside && self.may_set_aside_for(now, request);
@@ -202,7 +213,8 @@ impl ReservationLedger {
             return Some(WaitReason::UserLimit);
         }
 
-        // A user without credit gets one unclaimed grant at a time.
+        // A user who has used up the credit for wasted GPU time gets no further GPUs until a job has taken over the
+        // previous grant, or it has ended.
         let is_throttled = self.credits.is_exhausted(now, &request.user)
             && self.grants.iter().any(|grant| {
                 grant.holder.is_none() && grant.gpu_mask() != 0 && grant.claimant.as_ref() == Some(&request.user)
@@ -218,7 +230,8 @@ impl ReservationLedger {
             plan.allotments.iter().filter(|(index, _)| self.queue.entries[*index].request.user == request.user);
         let withheld_gpu_count = |(index, allotment): &(usize, Allotment)| {
             let earlier = &self.queue.entries[*index].request;
-            // Otherwise the user's smaller jobs would keep it at the limit.
+            // An earlier request that waits at the limit counts in full if it has chosen this host. Otherwise the
+            // user's smaller jobs would keep overtaking it, and it would never get below the limit.
             if earlier.intent.set_aside
                 && allotment.wait_reason == Some(WaitReason::UserLimit)
                 && !self.is_larger_than_gpu_limit(earlier)

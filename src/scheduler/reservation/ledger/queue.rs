@@ -1,4 +1,7 @@
 //! The requests that wait at this host, and the order in which they are served.
+//!
+//! The command behind a request (its *waiter*) keeps the entry alive by repeating its *claim*. The user with the lowest
+//! share of the host is served first, and each user's requests by age.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,11 +11,12 @@ use super::usage::UsageAccounts;
 use crate::model::{NodeId, Timestamp};
 use crate::scheduler::reservation::waiter::SET_ASIDE_INACTIVITY_TIMEOUT;
 
-/// A silent waiter is skipped after the first period and loses its position after the second.
+/// A waiter that is silent for this long is skipped.
 const INACTIVITY_TIMEOUT: Duration = Duration::from_secs(10);
+/// A waiter that is silent for this long loses its position.
 const QUEUE_POSITION_LIFETIME: Duration = Duration::from_secs(900);
 
-/// Further waiters join as room becomes available. In a full queue, they displace those of the user who has most.
+/// The limits on entries. A waiter for which `make_room_for` finds no room joins with a later claim.
 pub(super) const WAITERS_PER_USER_MAX: usize = 256;
 pub(super) const WAITERS_MAX: usize = 1_024;
 
@@ -21,19 +25,20 @@ pub(super) struct QueueEntry {
     pub request: Request,
     submitted_unix_micros: u64,
     pub last_heard: Timestamp,
-    /// When it stopped being a placeholder.
+    /// When it arrived, or last stopped being a placeholder: a request that only keeps its position, because its other
+    /// conditions exclude this host.
     pub eligible_since: Timestamp,
     /// An inactive entry only preserves a position.
     pub is_active: bool,
-    /// Its current attempt was granted, and no holder has arrived.
+    /// Its latest claim was granted, and the job has not arrived to take over the grant.
     pub was_granted: bool,
     /// Since its last claim, the waiter has been told that it can be served.
     pub is_notified: bool,
-    /// Since when its probes have been told that this host is ready.
+    /// Since when its probes (claims that only ask) have been told that this host would grant the request.
     pub ready_since: Option<Timestamp>,
-    /// How long resources have been idle for it.
+    /// How long resources have been *set aside* for it: kept idle until the rest of its request becomes free.
     pub set_aside_time: Duration,
-    /// The credit that an anonymous user has paid for that. It is refunded when a holder arrives.
+    /// The credit that an anonymous user has paid for that idle time. It is refunded when the job arrives.
     pub charged_gpu_seconds: f64,
     /// How long it has asked for setting aside while there was nothing to set aside.
     pub set_aside_wait_time: Duration,
@@ -108,8 +113,10 @@ impl Queue {
 
     /// The indices of the active entries: users by share, and each user's requests by [`Self::seniority`].
     ///
-    /// Hosts rank users differently, so two requests for several hosts could each collect what the other lacks. Such a
-    /// request is therefore preceded by all that outrank it in an order that every host agrees on.
+    /// Requests for several hosts are an exception. Hosts rank users differently, so two such requests could each
+    /// collect what the other lacks. Each is therefore preceded by all that have a lower `multi_host_rank`, which is
+    /// the same on every host. If `M1` and `M2` are such requests in that order, `[a, M2, b, M1]` becomes
+    /// `[a, M1, M2, b]`.
     pub fn service_order(&self, usage: &UsageAccounts) -> Vec<usize> {
         let mut fair_share_order: Vec<_> = (self.entries.iter().enumerate())
             .filter(|(_, entry)| entry.is_active)
@@ -146,6 +153,10 @@ impl Queue {
         (own_entries.map(|other| other.submitted_unix_micros).fold(submitted, u64::min), submitted)
     }
 
+    /// Evicts an entry if `user` or the whole queue is at its limit. Returns `None` if no room can be made.
+    ///
+    /// An inactive entry goes first, which must be the user's own if the user is at the limit. Otherwise the user with
+    /// the most entries loses the newest, provided that this user has at least two more than `user`.
     fn make_room_for(&mut self, user: &User) -> Option<()> {
         let user_entry_count = self.entries.iter().filter(|entry| entry.request.user == *user).count();
         let is_at_user_limit = user_entry_count >= WAITERS_PER_USER_MAX;

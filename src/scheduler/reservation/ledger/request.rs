@@ -1,4 +1,7 @@
-//! A request as the ledger sees it, whichever kind of claim brought it.
+//! A request for resources as this host's ledger sees it.
+//!
+//! Requests arrive as *claims* of two kinds. A detailed claim names its user and its CPUs and memory. Older clients and
+//! daemons send anonymous claims, which have only a mask of acceptable devices and a count.
 
 use crate::model::job::{ClaimDetails, ClaimIntent, INTERACTIVE_HEAD_START_MICROS, JobId};
 use crate::model::reservation::RequestId;
@@ -26,8 +29,10 @@ impl User {
 /// What a request needs on this host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Demand {
-    /// The acceptable GPUs or the job slot, as in [`Claim::fitting`], and the number needed.
+    /// The acceptable GPUs, with one bit each, or the *job slot*: a token that admits one job at a time of those that
+    /// reserve nothing else. See [`Claim::fitting`].
     pub fitting: u32,
+    /// How many of those are needed.
     pub count: u8,
     pub cpus: u32,
     pub memory_mib: u32,
@@ -68,6 +73,7 @@ pub(super) struct Request {
     pub is_interactive: bool,
     /// For a request for several hosts: its rank among such requests, which is the same on every host.
     pub multi_host_rank: Option<(u64, u64, JobId)>,
+    /// The number of further requests that wait behind this one on its submitting host, and send no claims yet.
     pub followers: u32,
 }
 
@@ -79,7 +85,8 @@ impl Request {
             user: User::Anonymous(requester),
             demand: Demand { fitting: claim.fitting, count: claim.count, ..Demand::default() },
             is_placeholder: claim.fitting == 0,
-            // An older client cannot choose a host. Its credit limits what it keeps idle on each.
+            // An older client cannot choose the host that keeps GPUs idle for it, so every host does if the client
+            // waits for several GPUs. The user's credit on each host limits that time.
             intent: ClaimIntent { set_aside: claim.waits && claim.count > 1, is_probe: false },
             time_limit_seconds: None,
             submitted_unix_micros: None,
@@ -97,13 +104,15 @@ impl Request {
             memory_mib: details.memory_mib,
             free_memory_mib: details.memory_mib.max(details.min_free_memory_mib),
         };
-        // The job slot stands in for amounts, so a request that states them does not need it.
+        // A request for CPUs or memory does not need the job slot, because those amounts already keep jobs apart.
         if demand.needs_cpus_or_memory() && claim.fitting == Claim::JOB_SLOT {
             demand.fitting = 0;
             demand.count = 0;
         }
 
         let rank = (details.turn_unix_seconds, details.submitted_unix_micros, details.job);
+        // An interactive request is backdated so that older daemons serve it first. Adding the head start restores the
+        // true time.
         let head_start = if details.is_interactive() { INTERACTIVE_HEAD_START_MICROS } else { 0 };
         Self {
             user: User::Named(details.user.clone()),
@@ -118,7 +127,8 @@ impl Request {
         }
     }
 
-    /// Whether `number` is any attempt of this request.
+    /// Whether `number` belongs to this request. Request numbers contain an attempt counter, which increases with each
+    /// cancellation and is ignored here.
     pub fn matches_any_attempt(&self, requester: NodeId, number: u64) -> bool {
         let without_attempt_number =
             |number| RequestId::decode(number).map_or(number, |id| RequestId { attempt: 0, ..id }.encode());

@@ -1,7 +1,9 @@
-//! Limits the time for which a host keeps resources idle for large requests.
+//! Limits the time for which a host *sets resources aside*: keeps them idle until a large request has all that it
+//! needs.
 //!
-//! When the limit is reached, it doubles, and the host sets nothing aside for that long. So a job that never ends idles the
-//! rest of its host for at most about half the time, and the limit still grows beyond the length of ordinary jobs.
+//! When the limit is reached, it doubles, and the host sets nothing aside for that long. For example, after 12 hours of
+//! idling in vain, the host pauses for 24 hours, and then allows 24 hours of idling. A job that never ends thus idles
+//! the rest of its host for at most about half the time, and the limit still grows beyond the length of ordinary jobs.
 
 use std::time::Duration;
 
@@ -13,7 +15,7 @@ const SET_ASIDE_TIMEOUT_MAX: Duration = Duration::from_secs(16 * 24 * 3_600);
 /// The request for which resources are idle.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SetAsideRequest {
-    /// The dominant share that it needs.
+    /// The largest fraction of the host's GPUs, CPUs or memory that it needs.
     pub share: f64,
     /// The busy GPUs that it waits for.
     pub awaited_gpu_mask: u32,
@@ -48,6 +50,8 @@ impl SetAsideTimeLimiter {
         !self.remaining_pause.is_zero()
     }
 
+    /// Accounts for `elapsed`, during which resources were idle for `set_aside_request`, if there is one. The limit
+    /// returns to its initial value once nothing has been set aside for as long as the limit.
     pub fn advance(&mut self, elapsed: Duration, set_aside_request: Option<SetAsideRequest>) {
         if self.is_paused() {
             self.remaining_pause = self.remaining_pause.saturating_sub(elapsed);
@@ -69,7 +73,7 @@ impl SetAsideTimeLimiter {
         }
     }
 
-    /// Ends a pause once every GPU that caused it has been free.
+    /// Ends a pause early once each GPU that the timed-out request waited for has been free, not necessarily together.
     pub fn record_free_gpus(&mut self, free_gpus: u32) {
         let awaited_mask = &mut self.last_timed_out_request.awaited_gpu_mask;
         if *awaited_mask != 0 && *awaited_mask & !free_gpus == 0 {
@@ -78,8 +82,9 @@ impl SetAsideTimeLimiter {
         *awaited_mask &= !free_gpus;
     }
 
-    /// Records that a request for `share` has started after resources were kept idle for `idle_time`. The limit shrinks
-    /// only if the request is at least as large as the last one that timed out.
+    /// Records that a request for `share` has started after resources were kept idle for `idle_time`, which is
+    /// refunded. The limit halves if the request needed less than half of it, and is at least as large as the last one
+    /// that timed out.
     pub fn record_start(&mut self, share: f64, idle_time: Duration) {
         self.used_time_budget = self.used_time_budget.saturating_sub(idle_time);
         if share >= self.last_timed_out_request.share && idle_time < self.limit / 2 {

@@ -1,4 +1,7 @@
-//! Each user's share of this host, now and in the recent past.
+//! Each user's share of this host, now and in the recent past. The reservation queue serves the lowest share first.
+//!
+//! A share is the largest fraction of the host's GPUs, CPUs or memory that a user holds (the *dominant* share). A new
+//! user who has held 2 of 4 GPUs for a day has a current share of 0.5 and a past share of 0.25.
 
 use std::collections::BTreeMap;
 use std::f64::consts::LN_2;

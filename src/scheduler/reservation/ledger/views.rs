@@ -1,4 +1,7 @@
-//! What the ledger shows to reports and job lists.
+//! Read-only views of this host's reservation ledger, for its reports and for job lists.
+//!
+//! A reservation is *held* once a process of its job (the *holder*) has taken over the grant. Masks have one bit per
+//! GPU.
 
 use super::ReservationLedger;
 use super::grant::ReservationOwner;
@@ -93,7 +96,8 @@ impl ReservationLedger {
         sum(self.set_aside_pools().map(|part| (part.devices, part.cpus, part.memory_mib)))
     }
 
-    /// The number of requests that wait for GPUs, CPUs or memory, including those that sleep on their login hosts.
+    /// The number of requests that wait for GPUs, CPUs or memory, including the followers that queue behind them on
+    /// their submitting hosts.
     #[must_use]
     pub fn waiting_count(&self) -> usize {
         let needs_resources = |demand: &Demand| demand.has_gpus() || demand.needs_cpus_or_memory();

@@ -1,4 +1,8 @@
-//! Chooses the hosts that set resources aside for a large request.
+//! Chooses the hosts that *set resources aside* for a large request: that keep them idle until the request fits.
+//!
+//! The waiting command asks its hosts in rounds. Each refusal carries a *shortfall*, which rates how far the host is
+//! from granting the request. Zero means that the host is *ready*, and `None` that it is unwilling to set anything
+//! aside. Older daemons send no such details, and are never chosen.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,7 +11,8 @@ use super::SET_ASIDE_INACTIVITY_TIMEOUT;
 use crate::model::job::{AnswerDetails, WaitReason};
 use crate::model::{NodeId, Timestamp};
 
-/// If too few hosts are willing for this long, the others would idle in vain, and reach their time limits one after another.
+/// If too few hosts are willing for this long, none is chosen. The willing ones would idle in vain, and reach their
+/// time limits one after another.
 const HOST_SHORTAGE_DURATION_MAX: Duration = Duration::from_secs(10);
 
 /// What the hosts that answer with details have said, and which of them are chosen.
@@ -26,6 +31,7 @@ struct CandidateHost {
     last_answer_at: Timestamp,
     has_answered_this_round: bool,
     is_chosen: bool,
+    /// How often the host has stopped setting resources aside while it was chosen.
     expiry_count: u32,
 }
 
@@ -41,6 +47,8 @@ impl SetAsideHostSelector {
         candidate.last_answer_at = now;
         candidate.has_answered_this_round = true;
 
+        // An answer without a reason, such as a grant, does not rate the host. The host keeps its last shortfall, but
+        // does not count as ready.
         let Some(reason) = details.reason else {
             candidate.details =
                 AnswerDetails { reason: None, shortfall: candidate.details.shortfall.map(|old| old.max(1)) };
@@ -48,6 +56,7 @@ impl SetAsideHostSelector {
         };
 
         candidate.details = details;
+        // An unwilling host stops being chosen. That counts as an expiry, unless a limit or condition bars the request.
         if details.shortfall.is_none()
             && std::mem::take(&mut candidate.is_chosen)
             && !matches!(reason, WaitReason::UserLimit | WaitReason::NoEligibleHost)
@@ -71,8 +80,8 @@ impl SetAsideHostSelector {
         }
     }
 
-    /// Chooses `count` of the `asked_count` hosts. A choice is kept, unless another host is ready. A host that has expired is
-    /// tried last.
+    /// Chooses `count` of the `asked_count` hosts. Ready hosts come first, then those that are already chosen, then
+    /// those with the fewest expiries, and then those with the lowest shortfall.
     pub fn choose(&mut self, now: Timestamp, count: usize, asked_count: usize) {
         let legacy_host_count = asked_count.saturating_sub(self.hosts.len());
         let mut candidates = Vec::new();
