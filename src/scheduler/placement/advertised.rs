@@ -1,4 +1,8 @@
-//! Advertises the placements of local clients in this host's reports, and reads those of peers as pending load.
+//! Tells peers where this daemon's clients have just sent jobs (their *placements*), and reads the placements of peers.
+//!
+//! A new job takes about a minute to show in its host's load. Until then, all daemons count it as *pending* load there,
+//! so that they do not all choose the same idle host. The slots of a parallel job count only briefly, because its host
+//! file may never be used.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -85,7 +89,8 @@ impl RecentPlacements {
 
     /// Adds the recent placements to this host's facts.
     pub fn add_to_facts(&self, now: Timestamp, facts: &mut HostFacts) {
-        // Earlier versions read only this list.
+        // The newest placements are listed with their ages, which is all that earlier versions read. If there are too
+        // many, a summary with one count per host is added.
         let mut listed = Vec::new();
         let mut job_count = 0;
         let mut jobs_by_host: BTreeMap<NodeId, f64> = BTreeMap::new();

@@ -1,11 +1,17 @@
 //! The daemon's final choice among a client's best hosts, which spreads work that starts at the same moment.
+//!
+//! Clients that rank the hosts simultaneously would choose alike. The daemon serves them one at a time, and so knows of
+//! the jobs placed since each ranking. Such jobs are *pending*: the load does not show them yet.
 
 use crate::model::{NodeId, PlacementCandidate};
 
-/// The default tolerance for ties. Within it, the client's order of its candidates knows better than their costs.
+/// Costs within this difference are tied, as by default in a ranking, so the client's order decides between them.
 const TIED_COST_THOUSANDTHS: u64 = 100;
 
 /// Keeps the client's first choice, unless jobs have been placed on that host since the client ranked it.
+///
+/// In that case the new jobs are added to all costs. The first candidate that has no new job and is tied with the
+/// cheapest wins, or else the cheapest. `pending_hundredths` returns a host's current pending load.
 pub fn choose(
     candidates: &[PlacementCandidate],
     pending_hundredths: impl Fn(&PlacementCandidate) -> u32,

@@ -1,7 +1,8 @@
-//! Chooses the hosts on which a parallel job's slots fit.
+//! Chooses the hosts on which a parallel job's slots fit, for `mpigen`. Each slot runs one process, called a *rank*.
 //!
-//! Such a job runs at the pace of its slowest rank. One rank without a CPU of its own makes it two to three times slower,
-//! whereas ranks that only share a core's hardware threads lose little.
+//! Such a job runs at the pace of its slowest rank. One rank without a CPU of its own makes it two to three times
+//! slower, whereas ranks that only share a core's hardware threads lose little. Each host therefore offers a number of
+//! slots, and the offers with the best `Fit` are taken.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -15,8 +16,8 @@ use crate::model::{HostView, NodeId};
 /// [`Fit::contention`] if every task has a CPU.
 const UNCONTENDED: u64 = 1_000;
 
-/// If the size of a host decides its slots, one with this few cores would shrink the job by more than a stray process
-/// slows it. It therefore comes after a host with eight CPUs or more that has one task too many.
+/// A host with at most this many cores is *tiny*. Unless the slots per host are fixed, it ranks just after a host with
+/// eight CPUs and one task too many, because it would shrink the job by more than a stray process slows it.
 const TINY_HOST_CORES_MAX: u32 = 2;
 const TINY_HOST_CONTENTION: u64 = UNCONTENDED * 9 / 8 + 1;
 
@@ -44,7 +45,7 @@ struct Fit {
     has_pending_work: bool,
     /// One for each step down in the clock, and for each doubling of the hosts that the job needs at this many ranks each.
     slowness: u32,
-    /// The host that was in a file least recently is least likely to get a job that starts late.
+    /// Pending work decays, so this prefers the host that was least recently in a host file, whose job may yet start.
     pending_hundredths: u32,
 }
 
@@ -107,7 +108,9 @@ impl Room<'_> {
         self.whole.host.memory_available_mib.unwrap_or(0) / RANK_MEMORY_MIB
     }
 
-    /// A host that may be split offers slots up to the next point at which the fit worsens. Once no CPU is idle, that is every slot.
+    /// The size of a host's next offer, which includes the `taken` slots: as many as it can take before the fit
+    /// worsens. An idle host with 8 cores and memory for 6 ranks offers 6, then 8. Once no CPU is idle, each offer adds
+    /// one slot.
     fn next_slot_count(&self, taken: u32) -> u32 {
         let idle_cores = self.cores.saturating_sub(self.busy);
         let idle_cpus = self.cpus.saturating_sub(self.usually_busy);
@@ -120,8 +123,8 @@ impl Room<'_> {
     }
 }
 
-/// The CPUs of `host` that are in use or reserved, or will be with `pending_hundredths` of a task more.
-/// The run queue decides, because the load average shows short jobs long after their end.
+/// The CPUs of `host` that are in use or reserved, including `pending_hundredths` of work that has just been sent
+/// there. The run queue decides, because the load average shows short jobs long after their end.
 #[must_use]
 pub fn busy_cpus(host: &HostView, pending_hundredths: u32) -> u32 {
     let load = host.load1_hundredths.unwrap_or(0);
@@ -194,6 +197,8 @@ fn choose_hosts<'a>(rooms: &[Room<'a>], count: usize, slots: SlotsPerHost) -> Sl
     SlotAssignment::of_first_hosts(offers.iter().map(|offer| rooms[offer.index].whole), count)
 }
 
+/// Takes the best offer until `total` is reached. With `may_split_hosts`, a host offers its slots in parts, and each
+/// part that is taken makes way for the next. Otherwise it offers all at once.
 fn choose_slots<'a>(rooms: &[Room<'a>], total: u32, may_split_hosts: bool, is_exact: bool) -> SlotAssignment<'a> {
     let mut assigned = vec![0; rooms.len()];
     let mut order = Vec::new();

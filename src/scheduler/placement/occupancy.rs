@@ -1,6 +1,9 @@
 //! Estimates which of equally loaded hosts will be fastest once their users compute.
 //!
 //! Users who only edit add no load, so the load alone would send a whole class to the same few hosts.
+//!
+//! Ranking therefore compares their *occupancy*: users per CPU, plus a penalty for each *speed class*, which is a step
+//! of 15% down from the fastest clock. *Stray tasks*, a little load beyond that of the best host, count as users.
 
 use std::ops::RangeInclusive;
 
@@ -21,8 +24,8 @@ const USER: u32 = 1_000;
 /// A faster host is preferred until it has one more user for every four CPUs.
 const OCCUPANCY_PER_SPEED_CLASS: u32 = USER / 4;
 
-/// Further sessions on a full but idle host are mostly forgotten ones. Counting them would keep a class off the servers until
-/// the desktops are overfull.
+/// A full host counts at most this many users, because further sessions on an idle host are mostly forgotten ones.
+/// Counting them would keep a class off the servers until the desktops are overfull.
 const COUNTED_USERS_MAX: u32 = 12 * USER;
 
 /// The users that a published host can expect until the next update.
@@ -65,7 +68,10 @@ pub(super) fn lower_quartile<'a>(hosts: impl Iterator<Item = &'a RankedHost<'a>>
     users.get(users.len() / 4).copied().unwrap_or(0)
 }
 
-/// Whether each physical core has a user or a pending job, and the occupancy with pending work and one more login.
+/// The key that orders tied hosts for a login, lowest first.
+///
+/// Its first part is whether the host is *full*: each physical core has a user or a pending job. The second is the
+/// occupancy with pending work and one more login. No host counts as having fewer than `users_per_cpu_min`.
 pub(super) fn after_login(ranked: &RankedHost<'_>, users_per_cpu_min: u32, rng: &mut SeededRng) -> (bool, u32) {
     let users_per_cpu = (ranked.users_per_cpu + ranked.stray_tasks_per_cpu()).max(users_per_cpu_min);
     let ranked = RankedHost { users_per_cpu, ..*ranked };
@@ -89,7 +95,7 @@ pub(super) fn after_login(ranked: &RankedHost<'_>, users_per_cpu_min: u32, rng: 
     (is_full, present.saturating_add(pending.saturating_add(new_user) / cpus))
 }
 
-/// The occupancy after a turn in a DNS name.
+/// The occupancy that a host can expect if a DNS name points to it until the next update.
 pub(super) fn after_publication(ranked: &RankedHost<'_>) -> u32 {
     ranked.occupancy() + ranked.stray_tasks_per_cpu() + USERS_PER_DNS_UPDATE * USER / ranked.cores.max(1)
 }

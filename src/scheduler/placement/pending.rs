@@ -21,8 +21,8 @@ const DECAY_TIME_CONSTANT: Duration = Duration::from_secs(60);
 /// The time for a launcher to log in, and for the run queue's average to show its ranks.
 pub const PARALLEL_START_TIME: Duration = Duration::from_secs(12);
 
-/// What a parallel job counts as after that time. It occupies no CPU, but sends the next one to an equally good host, in case
-/// the job starts late.
+/// What a parallel job counts as once `PARALLEL_START_TIME` has passed. This occupies no CPU, but sends the next job to
+/// an equally good host, in case this one starts late.
 pub(super) const TRACE_JOB_COUNT: f64 = 0.1;
 
 /// Cap on pending jobs per core as seen by the user who placed them, so that a mistake does not keep that user off a
@@ -140,7 +140,8 @@ pub fn decay(jobs: f64, elapsed: Duration) -> f64 {
     jobs * (-elapsed.div_duration_f64(DECAY_TIME_CONSTANT)).exp()
 }
 
-/// The placed work that the load of `host` does not show yet. The run queue can show more of it than is still pending.
+/// The placed work that the load average of `host` does not show yet: its pending load, or the excess of its run queue
+/// over the load average if that is more. It is zero if nothing is pending.
 #[must_use]
 pub fn unseen_load_hundredths(host: &HostView) -> u32 {
     if host.pending_hundredths == 0 {
@@ -208,7 +209,8 @@ impl UserState {
         self.large_jobs.remaining(now) <= LARGE_JOBS_PER_MINUTE_MAX
     }
 
-    /// The part of `jobs` that counts for other users.
+    /// Takes a token for each of `jobs`, as far as they last. Returns the fraction of `jobs` that counts for other
+    /// users.
     fn take_job_tokens(&mut self, now: Timestamp, jobs: f64) -> f64 {
         let refilled_tokens = now.since(self.refilled_at).as_secs_f64() / JOB_TOKEN_REFILL_PERIOD.as_secs_f64()
             * JOB_TOKEN_BUCKET_CAPACITY;

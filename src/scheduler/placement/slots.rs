@@ -97,12 +97,12 @@ pub fn assign_slots<'a>(ranked: &[RankedHost<'a>], request: SlotRequest, slots: 
     let mut shortfall = cpus;
     let mut hosts = Vec::new();
     for ranked in ranked {
-        // A host with no CPUs is of no use.
         let cores =
             if slots == SlotsPerHost::PerCore { physical_core_count(ranked.host, ranked.cores) } else { ranked.cores };
         if shortfall == 0 {
             break;
         }
+        // A host with no CPUs is of no use.
         if cores > 0 {
             let assigned = if exact { cores.min(shortfall) } else { cores };
             hosts.push(HostSlots { slots: Some(assigned), ..to_host_slots(ranked) });
@@ -112,7 +112,11 @@ pub fn assign_slots<'a>(ranked: &[RankedHost<'a>], request: SlotRequest, slots: 
     SlotAssignment { hosts, shortfall }
 }
 
-/// Like [`assign_slots`], but divides a number of CPUs equally. Hosts that are too small for their share are skipped.
+/// Like [`assign_slots`], but gives each host the same number of CPUs, and skips hosts that are too small for that
+/// share.
+///
+/// It considers one more of the ranked hosts at a time, until the total is met. For exactly 12 CPUs, hosts with 8, 2
+/// and 6 give 6 each on the first and the third.
 #[must_use]
 pub fn assign_equal_slots<'a>(
     ranked: &[RankedHost<'a>],

@@ -1,4 +1,12 @@
-//! Decides which hosts are tied with the cheapest, and takes them in the caller's order of preference.
+//! Decides which hosts are *tied* with the cheapest, and takes them in the caller's order of preference.
+//!
+//! Small differences in cost should not send everyone to one host. A host is tied in any of three ways:
+//!
+//! - Its cost is within the tolerance of the cheapest host's.
+//! - Its *tie cost* is within that tolerance. This is the cost without the advantages of mere size.
+//! - Only *stray tasks* keep it out: up to half a task per CPU more than the cheapest host has.
+//!
+//! A host's *speed class* is 0 for the fastest clock, and one more for each step of 15% down.
 
 use std::collections::BTreeMap;
 
@@ -8,11 +16,11 @@ use super::rank::RankedHost;
 use crate::facts::physical_cores;
 use crate::model::SeededRng;
 
-/// The smallest hosts, up to this share of the CPUs of mostly idle hosts, are not needed to spread a class.
-/// Their size still counts against them.
+/// The smallest hosts, up to this share of the CPUs of mostly idle hosts, get no tie cost unless they are faster than
+/// the cheapest. The larger hosts have enough room for a class of students.
 const SMALL_HOSTS_CPU_PERCENT: u64 = 20;
 
-/// Most work fits in 4 GiB, so more is no reason to send everyone to one host.
+/// The memory cost of 4 GiB. Most work fits in that, so more memory does not lower the tie cost.
 const SUFFICIENT_MEMORY_COST: f64 = 1.0 / 4.0;
 
 /// An idle core of a host that is this many speed classes faster is as good as a wholly idle host.
@@ -37,6 +45,7 @@ pub(super) fn set_tie_costs(hosts: &mut [RankedHost<'_>]) {
             continue;
         }
 
+        // The load cost includes 1 / cores for the new job, which favours large hosts. The tie cost omits that.
         let load_per_cpu = load_cost - 1.0 / f64::from(ranked.cores) - harmless_load_per_cpu(ranked, &cheapest);
         ranked.tie_cost = Some(load_per_cpu + memory_cost.max(SUFFICIENT_MEMORY_COST));
     }
@@ -70,6 +79,7 @@ fn load_per_cpu(ranked: &RankedHost<'_>) -> f64 {
     load / f64::from(ranked.host.cores.unwrap_or(0).max(1))
 }
 
+/// The fewest CPUs that a host can have without being one of the smallest; see `SMALL_HOSTS_CPU_PERCENT`.
 fn smallest_needed_size(hosts: &[RankedHost<'_>]) -> u32 {
     let mut cpus_by_size: BTreeMap<u32, u64> = BTreeMap::new();
     for ranked in hosts {
@@ -131,7 +141,7 @@ pub(super) fn order_ties<'a, K: Ord>(
             continue;
         }
 
-        // Both lists are sorted, so each is read only once.
+        // Add the hosts that are tied with this one. Both lists are sorted, so each is read only once.
         let cost_limit = hosts[cheapest].cost.total() + tolerance;
         let tie_cost_limit = hosts[cheapest].tie_cost.unwrap_or(f64::NEG_INFINITY) + tolerance;
         while let Some(index) = by_cost
@@ -146,6 +156,7 @@ pub(super) fn order_ties<'a, K: Ord>(
             }
         }
 
+        // Take tied hosts by preference until the cheapest is gone, which may tie further hosts.
         while !is_taken[cheapest]
             && let Some(mut preferred) = tied.first_entry()
         {
