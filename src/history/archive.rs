@@ -1,6 +1,7 @@
-//! The hourly cells that have left the last day.
+//! The history's readings from before the last day, reduced to one *cell* (mean and maximum) per host, metric and hour.
 //!
-//! An hour is archived just before its first five-minute cell is overwritten, so it includes what backfill has added.
+//! An hour is archived just before its first five-minute cell is overwritten, so it includes what has been fetched from
+//! peers in the meantime. Hours are numbered from the start of the history.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,6 @@
-//! A decoded period of one host, which can be merged with other periods.
+//! A *cell*: one host's metrics over a period, as means and maxima. Cells merge into cells of longer periods.
+//!
+//! Durations are counted in *steps*, the history's sample interval of 5 s.
 
 use super::Metric;
 use crate::model::MetricSeries;

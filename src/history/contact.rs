@@ -1,4 +1,6 @@
 //! Distinguishes the failure of other hosts from the loss of this host's own network, which makes them all look dead.
+//!
+//! The history asks at every *step* (a sample, taken every 5 s) before it logs a host as down.
 
 use std::time::Duration;
 
@@ -38,6 +40,8 @@ impl ContactTracker {
         self.latest.map(|contact| contact.local_id)
     }
 
+    /// Counts the peers. If there are several and none has been heard for a step, no failure is trusted until the table
+    /// has had time to recover.
     pub fn start_step(&mut self, step: u64, live_hosts: impl Iterator<Item = NodeId>) {
         let Some(contact) = self.latest else { return };
         // Peers expire after a day, which does not end an isolation.
@@ -59,7 +63,8 @@ impl ContactTracker {
         self.contact_with_several_peers().is_some_and(|contact| contact.is_isolated)
     }
 
-    /// Whether a host that is down at `step` has failed. `was_down` tells whether it was down at the previous step too.
+    /// Whether a host that the table shows as down at `step` has failed. With several peers, one must have been heard
+    /// just now, unless the host `was_down` at the previous step too.
     pub fn confirms_failure(&self, step: u64, was_down: bool) -> bool {
         step >= self.trusted_from_step
             && (was_down || self.contact_with_several_peers().is_none_or(|contact| contact.silence < RECENT_CONTACT))

@@ -4,8 +4,10 @@ use crate::facts::Severity;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Event<'a> {
+    /// When it happened, in the history's steps of 5 s.
     pub step: u64,
     pub kind: EventKind<'a>,
+    /// The reason for a drain, the text of a problem (`name: message`) or a detail of a departure. It may be empty.
     pub reason: &'a str,
 }
 

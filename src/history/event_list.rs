@@ -1,14 +1,18 @@
-//! One host's events. A text is stored once, so a repeated event takes eight bytes.
+//! Compact storage for one host's events, each dated by a *step* (5 s) of the history.
+//!
+//! An event is a state change, such as `dead`, or the start or end of a problem. Each text is stored once, so a
+//! repeated event takes eight bytes.
 
 use serde::{Deserialize, Serialize};
 
 use super::archive::ALLOCATION_OVERHEAD_BYTES;
 use super::event::{Event, EventKind};
 
-/// Problems cannot evict this many state changes: four for each night of a month.
+/// While there are at most this many state changes, a full list evicts the events of problems instead. This allows four
+/// changes for each night of a month.
 const PROTECTED_STATE_CHANGES: usize = 120;
 
-/// Nor can state changes evict the latest events of problems.
+/// The latest events of problems are kept in any case, up to this many.
 const PROTECTED_PROBLEM_EVENTS: usize = 4;
 
 /// The least and the most memory for one host's events, whatever its readings leave.

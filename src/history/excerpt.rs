@@ -1,4 +1,8 @@
-//! A part of one daemon's own observations of a host. Backfill sends excerpts to peers, and the journal to the disk.
+//! Encodes and merges *excerpts*: parts of one daemon's own observations of a host.
+//!
+//! Excerpts go to peers that have missed a period, and to the journal of the history file. The `source` of an excerpt
+//! is the peer that it was fetched from, or `None` for this daemon's own. Time is counted in *steps* of 5 s. Readings
+//! are sent per *slot*, the unit in which they are stored: five minutes (a *cell*) or an hour.
 
 use super::cell::{Cell, Reading, Readings};
 use super::event::{Event, EventKind};
@@ -12,7 +16,7 @@ use crate::model::{HostCapacity, HostName, NodeId};
 /// Small segments fill a datagram well.
 const SLOTS_PER_SEGMENT: usize = 24;
 
-/// A peer could invent hosts, so fetched ones leave most of the room to those that this daemon sees.
+/// Excerpts from peers add no new host once there are this many, because a peer could invent hosts.
 pub(super) const FETCHED_HOSTS_MAX: usize = 1_024;
 
 /// Two observers date the same event up to this many steps apart.
@@ -50,7 +54,8 @@ impl Recipient {
 }
 
 impl Segment<'_> {
-    /// The slots of two daemons do not line up, so each counts by its overlap with `steps`.
+    /// The segment's readings for `steps`. The slots of two daemons do not line up, so each slot is weighted by its
+    /// overlap.
     fn readings(&self, steps: &Steps) -> Readings {
         let mut sum = Cell::default();
         for (index, slot) in self.slots.iter().enumerate() {
@@ -152,8 +157,10 @@ impl History {
         out.into_bytes()
     }
 
-    /// This host dates its departure by its last record. If peers saw it for longer, the event lies in a fetched
-    /// period, which is not passed on. It then goes with the `outage` that follows.
+    /// This host's own departure, moved to the start of `outage`, if it would otherwise not be sent.
+    ///
+    /// A host dates its departure by its last stored record. If peers saw it for longer, the event lies in a fetched
+    /// period, and those are never passed on.
     fn early_departure(&self, id: NodeId, outage: &Run) -> Option<Event<'_>> {
         if self.contact.local_id() != Some(id) || outage.status != Status::Down {
             return None;
@@ -168,8 +175,7 @@ impl History {
         Some(Event { step: start, ..departure })
     }
 
-    /// Adds what `excerpt` knows better about `wanted`. Without a `source`, it is this daemon's own. Returns whether
-    /// anything was new.
+    /// Merges the part of `excerpt` that lies within `wanted`. Returns whether any period was filled or replaced.
     pub(super) fn merge_excerpt(&mut self, excerpt: Excerpt<'_>, wanted: &Steps, source: Option<NodeId>) -> bool {
         let Excerpt { id, name, capacity, segments } = excerpt;
         let id = self.stored_id(id, &name);
@@ -198,6 +204,14 @@ impl History {
         is_new
     }
 
+    /// Takes the status and readings of `segment` wherever it knows better. Returns whether there was such a time.
+    ///
+    /// Unknown time is always filled, and time in which the host was up is never replaced. Time in which it was down is
+    /// replaced in two cases:
+    ///
+    /// - The host itself reports a departure that was not known.
+    /// - A better witness says that it was up, and the difference is more than two observers' disagreement about the
+    ///   ends of a real outage.
     fn merge_presence(&mut self, id: NodeId, segment: &Segment<'_>, wanted: &Steps, source: Option<NodeId>) -> bool {
         let status = if segment.slots.is_empty() { Status::Down } else { Status::Up };
         let log = &self.logs[&id];
@@ -207,7 +221,8 @@ impl History {
             Status::Unknown => true,
             Status::Up => false,
             Status::Down => {
-                // Silence may have been a partition, which the silent host knows best. Peers know best when a host stopped.
+                // A silent host may have been cut off, so its own word that it was up beats an observer's. Conversely,
+                // an observer's word beats the host's own record of being down, which may start too early.
                 let is_own_account = run.source == Some(id) || self.contact.local_id() == Some(id);
                 // An older daemon has a log for each address, in which the host is down while it uses another.
                 let is_other_address =
@@ -228,6 +243,7 @@ impl History {
             }
             let Some(log) = self.logs.get_mut(&id) else { break };
             log.presence.set(steps.clone(), status, source);
+            // The host has yet to be asked about an outage that another observer reports.
             if status == Status::Down && source != Some(id) {
                 log.asked_about_itself = log.asked_about_itself.min(steps.start);
             }
@@ -235,7 +251,8 @@ impl History {
         !replaced.is_empty()
     }
 
-    /// Accepts the events of fetched periods, including the one that ends such a period.
+    /// Whether to store an event from `source`. A peer's event must be new, and lie in or next to a period fetched from
+    /// that peer. A host's own departure may precede that period by up to a cell.
     fn accepts_event(&self, id: NodeId, event: Event<'_>, source: Option<NodeId>) -> bool {
         if source.is_none() {
             return true;

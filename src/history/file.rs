@@ -1,4 +1,7 @@
-//! The history file: a snapshot, followed by a journal of what has been observed since. Each is a record with a checksum.
+//! The history file: a snapshot, followed by a journal of what has been observed since. Each is a record with a
+//! checksum.
+//!
+//! Records are dated in *steps*, the history's sample interval of 5 s.
 
 use std::time::Duration;
 
@@ -11,7 +14,7 @@ use super::{History, RestoreError};
 use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::{NodeId, Timestamp};
 
-/// What a daemon leaves for its successor besides the history.
+/// The kernel's count of out-of-memory kills, which a daemon stores for the next one on its host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OomKillCount {
     /// The boot that the kernel's counter belongs to.
@@ -24,7 +27,7 @@ pub struct OomKillCount {
 pub(super) struct Record {
     /// The Unix time of the latest step. The boot clock cannot date a file.
     pub wall_seconds: u64,
-    /// The same by the clock as it was before it last jumped.
+    /// That time by the wall clock as it was before it last jumped.
     pub wall_seconds_before_jump: Option<u64>,
     /// Whether the daemon had shut down. Absent, like the checksum, from the files of older versions.
     pub is_final: Option<bool>,
@@ -32,6 +35,7 @@ pub(super) struct Record {
     /// Distinguishes a renamed host from another host that shares the home directory.
     pub machine_id: Option<String>,
     pub checksum: Option<u32>,
+    /// The encoded history in a snapshot, or a journal entry.
     #[serde(with = "serde_bytes")]
     pub past: Vec<u8>,
 }
@@ -61,7 +65,7 @@ impl Record {
 pub struct HistoryFile {
     snapshot: Record,
     journal: Vec<Record>,
-    /// Whether the journal continues with a damaged record.
+    /// Whether reading stopped at a damaged record of the journal.
     pub is_cut_short: bool,
 }
 
@@ -80,7 +84,7 @@ impl HistoryFile {
         Ok(file)
     }
 
-    /// A record supersedes one that starts at the same step.
+    /// Adds a record. It replaces the previous one if both start at the same step, because it then covers that one too.
     fn add_to_journal(&mut self, record: Record) {
         let start = |record: &Record| Reader::new(&record.past).uint::<u64>().ok();
         self.journal.pop_if(|previous| start(previous) == start(&record));
@@ -114,7 +118,8 @@ impl HistoryFile {
         self.journal.last().unwrap_or(&self.snapshot)
     }
 
-    /// Restores the history, which ended `age` before `now`. If the file `is_latest`, this host has been down since.
+    /// Restores the history, which ended `age` before `now`. If the file `is_latest`, no daemon has run here since, so
+    /// this host is recorded as down for that time.
     pub(super) fn restore(
         &self,
         empty: History,
@@ -138,7 +143,8 @@ impl HistoryFile {
 }
 
 impl History {
-    /// The journal entry for `steps`. Unless it `is_complete`, it has only this host and those with events.
+    /// The journal entry for `steps`, which are shifted by `step_offset`. Unless it `is_complete`, it has only this
+    /// host and those with events.
     pub(super) fn encode_journal_entry(&self, steps: Steps, step_offset: i64, is_complete: bool) -> Vec<u8> {
         let to = Recipient { step_offset, gets_user_counts: true };
         let mut out = Writer::default();
@@ -155,6 +161,7 @@ impl History {
         out.into_bytes()
     }
 
+    /// Applies a journal entry to the history.
     pub(super) fn replay(&mut self, entry: &[u8]) -> Result<(), CborError> {
         let mut reader = Reader::new(entry);
         let steps = read_steps(&mut reader)?;

@@ -1,7 +1,7 @@
-//! Keeps a host's past with its name.
+//! Keeps a host's history with its name when its address changes.
 //!
-//! The past is stored under the host's id, which is derived from its address. When a known name appears with another id,
-//! its past moves there. An unknown name with a known id is a renamed host.
+//! History is stored under the host's id, which is derived from its address. When a known name appears with another id,
+//! its history moves there. An unknown name with a known id is a renamed host.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,8 @@ impl History {
         self.logs.get(&id).is_some_and(|log| log.name == *name)
     }
 
-    /// Where the past of a host belongs that a peer or a file knows by `id` and `name`.
+    /// The id under which this history stores the host that a peer or a file knows by `id` and `name`. The name
+    /// decides; an unknown name keeps `id`.
     pub(super) fn stored_id(&self, id: NodeId, name: &HostName) -> NodeId {
         if self.is_stored_under(id, name) {
             return id;
@@ -33,7 +34,8 @@ impl History {
         logs.into_iter().map(|(id, log)| (log.name.clone(), *id)).collect()
     }
 
-    /// Moves the past of each of `newcomers` to its id. All other live hosts must have been recorded in this step.
+    /// Moves the history of each of `newcomers`, the live hosts that are not stored under their current id and name, to
+    /// that id. All other live hosts must have been recorded in this sample.
     pub(super) fn follow_address_changes(&mut self, newcomers: &[HostView]) {
         if newcomers.is_empty() {
             return;
@@ -44,6 +46,8 @@ impl History {
         ids.retain(|_, id| !self.hosts.get(id).is_some_and(|ring| ring.is_tracked && ring.last_step == self.step));
         for host in newcomers {
             let Some(old_id) = ids.remove(&host.name) else { continue };
+            // The new id may hold another host's history, as when two hosts swap addresses. That history moves to an
+            // unused id, where its name still finds it.
             if let Some(former_owner) = self.logs.get(&host.id) {
                 let spare_id = self.unused_id_after(host.id);
                 if let Some(id) = ids.get_mut(&former_owner.name).filter(|id| **id == host.id) {

@@ -1,7 +1,11 @@
-//! The presence and the events of one host.
+//! The events of one host, and its *presence*: the runs of time in which it was up, down or not observed.
 //!
-//! Events are stored as each observer saw them. An observer that returns from an absence notices changes late, so
-//! [`HostLog::events`] combines the accounts into one.
+//! Events are stored as each *observer* saw them: this daemon, or a peer from which it fetched a period that it had
+//! missed. That peer is the `source` of the run. Observers notice changes at different times, so [`HostLog::events`]
+//! combines their accounts into one.
+//!
+//! Time is counted in *steps* of 5 s. Observers may differ by `STARTUP_STEPS` (30 s). A host dates its own crash by its
+//! last stored record, which may be `STEPS_PER_CELL` (five minutes) early.
 
 use std::collections::BTreeMap;
 
@@ -24,8 +28,9 @@ pub(super) struct HostLog {
     pub capacity: HostCapacity,
     pub presence: Presence,
     pub stored_events: EventList,
-    /// The steps up to which this host has been asked about the lab, and about itself.
+    /// The step up to which this host has been asked for its history of all hosts.
     pub asked_about_lab: u64,
+    /// The step up to which it has been asked about the times in which it seemed down.
     pub asked_about_itself: u64,
 }
 
@@ -53,7 +58,8 @@ impl HostLog {
         event.is_departure() && !nearby.any(|known| known.is_departure())
     }
 
-    /// Each event once, oldest first.
+    /// Each event once, oldest first. Refuted crashes and repetitions are dropped, departures are corrected, and
+    /// returns that no observer logged are added.
     pub fn events(&self) -> Vec<Event<'_>> {
         let credible = self.stored_events.iter().filter(|event| !self.is_refuted_crash(*event));
         let mut accounts: Vec<Event<'_>> = credible.map(|event| self.corrected(event)).collect();
@@ -88,8 +94,10 @@ impl HostLog {
         events
     }
 
-    /// An observer names a change by the state that it saw last, which need not be the `previous` one. Returns `None`
-    /// if the host had been up all along.
+    /// The kind that a state change should have after the `previous` one, or `None` if the host had been up all along.
+    ///
+    /// An observer names a change by the state that it saw last. For example, it logs `joined` for a host that is new
+    /// to it, which becomes `back` if another observer saw the host leave.
     fn name_change<'a>(&self, previous: Option<Event<'_>>, event: Event<'a>) -> Option<EventKind<'a>> {
         let before = self.presence.at(event.step.saturating_sub(STARTUP_STEPS));
         match (previous, event.kind) {
@@ -104,7 +112,8 @@ impl HostLog {
         }
     }
 
-    /// A file that could not be written ends as if its daemon had crashed. Peers then saw the host run on, or shut down.
+    /// Whether a host's report of its own crash is false, because peers saw it run on for over five minutes, or shut
+    /// down. That happens if its daemon could not write the history file, which then ends as after a crash.
     fn is_refuted_crash(&self, event: Event<'_>) -> bool {
         if event.reason != UNCLEAN_STOP {
             return false;
@@ -122,7 +131,10 @@ impl HostLog {
         seen.last().map(|run| run.steps.end)
     }
 
-    /// Corrects a departure after which the host turns out to have been running.
+    /// Corrects a departure if fetched history shows that the host was still up at that time.
+    ///
+    /// If the host went down shortly afterwards, the event moves to that time. Otherwise an observer's departure
+    /// becomes `unreachable`, while the host's own account of a shutdown, crash or suspend stays as it is.
     fn corrected<'a>(&self, event: Event<'a>) -> Event<'a> {
         let run = self.presence.at(event.step);
         if !event.is_departure() || run.status != Status::Up {
@@ -149,7 +161,8 @@ impl HostLog {
         Event { kind: EventKind::Unreachable, reason: "it kept running", ..event }
     }
 
-    /// The return after `change` and well before `next_step`, if it fell between the accounts of two observers.
+    /// The missing `back` event, if the host was up again after the departure `change` and well before `next_step`. It
+    /// can be missing only if one of the two times was fetched from a peer.
     fn unlogged_return(&self, change: Event<'_>, next_step: u64) -> Option<Event<'static>> {
         if !change.is_departure() {
             return None;
@@ -160,7 +173,8 @@ impl HostLog {
         (!has_one_observer).then_some(Event { step, kind: EventKind::Back, reason: "" })
     }
 
-    /// An observer logs the problems that it finds when it starts to observe, although they are not new.
+    /// Whether `event` only repeats the `previous` event of its problem. An observer logs the problems that it finds
+    /// when it starts to observe, although they are not new.
     fn repeats_problem(&self, previous: Event<'_>, event: Event<'_>) -> bool {
         let run_start = self.presence.at(event.step).steps.start;
         match event.kind {

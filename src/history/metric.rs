@@ -15,7 +15,7 @@ type Scale = [f32; MISSING_SAMPLE as usize];
 /// The end of [`LOAD_SCALE`].
 pub(super) const LOAD_PERCENT_MAX: f64 = 1_525.0;
 
-/// Nearly linear up to 6.25 %; above that, 32 steps double the value.
+/// Byte b stands for 6.25 × (2^(b/32) − 1) percent: nearly linear up to 6.25 %, and then doubling about every 32 bytes.
 static LOAD_SCALE: Scale = {
     let mut scale = [0.0; MISSING_SAMPLE as usize];
     let mut growth = 1.0_f64;
@@ -111,7 +111,8 @@ pub enum Metric {
     GpuUtilization,
     /// 100 while a job could get none of the host's GPUs, and otherwise 0.
     NoGpu,
-    /// The same for all hosts that this host sees. It cannot be derived later from the means of each host.
+    /// 100 while a job could get no GPU on any host that this host sees. It cannot be derived later from the means of
+    /// each host.
     NoGpuInLab,
 }
 

@@ -1,4 +1,7 @@
-//! Converts format 2, which releases up to 2.1.0 wrote. It has no presence, so that is derived from its cells and events.
+//! Converts history files of format 2, which releases up to 2.1.0 wrote.
+//!
+//! That format has readings in five-minute *cells*, and events. It lacks each host's *presence* (when it was up or
+//! down) and the *coverage* (when the whole lab was observed), so both are derived. Time is counted in *steps* of 5 s.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,6 +31,7 @@ pub(super) struct Format2 {
     cells: usize,
     hosts: Vec<Host>,
     events: Vec<StateChange>,
+    /// The periods that were *backfilled*: fetched from a peer.
     hearsay: Vec<BackfilledRange>,
     #[serde(default)]
     problem_events: Vec<ProblemChange>,
@@ -88,7 +92,8 @@ impl Format2 {
         if !day_cells.contains(&self.cells) || u64::from(self.archive_end_hour) * STEPS_PER_HOUR > self.step.into() {
             return None;
         }
-        // Makes room for a month of backfill. Whole turns of the ring buffers leave their contents in place.
+        // All steps are shifted, to leave room for a month of backfill before them. A shift by whole turns of the ring
+        // buffers leaves their contents in place.
         let shift = FIRST_STEP.next_multiple_of(self.cells as u64 * STEPS_PER_HOUR);
         let step = u64::from(self.step) + shift;
         let archive_end_hour = u64::from(self.archive_end_hour) + shift / STEPS_PER_HOUR;
@@ -177,7 +182,8 @@ impl Format2 {
             for (index, change) in changes.iter().enumerate().filter(|(_, change)| change.is_departure()) {
                 let outage = change.step..changes.get(index + 1).map_or(day.end, |next| next.step);
                 for cell in divide(overlap(&day, &outage), STEPS_PER_CELL) {
-                    // Backfill added readings, but not the return that they prove.
+                    // A cell that is full of readings during an outage was backfilled, which added no event for the
+                    // host's return. It stays up.
                     let is_backfilled = log.presence.count(cell.clone(), Status::Up) == STEPS_PER_CELL;
                     if observed.contains(&(cell.start / STEPS_PER_CELL)) && !is_backfilled {
                         log.presence.set(cell, Status::Down, None);
@@ -213,7 +219,8 @@ fn log_of<'a>(logs: &'a mut Logs, id: [u8; 6], name: &str) -> Option<&'a mut Hos
     Some(logs.entry(id).or_insert(HostLog::new(name.parse().ok()?)))
 }
 
-/// The archive counts a host's first cell in full. A host that seems to have been up before it joined would lose that event.
+/// Removes the presence just before a host joined, which arises because the archive counts its first cell in full. The
+/// `joined` event would otherwise be hidden, as for a host that had been up all along.
 fn start_presence_at_join(log: &mut HostLog) {
     let Some(join) = log.stored_events.iter().find(|event| event.kind == EventKind::Joined) else { return };
     if join.step < log.presence.start() + STEPS_PER_CELL {
@@ -229,7 +236,8 @@ fn has_sample(column: &[u8], cell: &Steps, latest_step: u64) -> bool {
     cells.len() >= 2 && cells[2 * ring_index(cell.start / STEPS_PER_CELL, cells.len() / 2)] != MISSING_SAMPLE
 }
 
-/// Only the amounts of each hour are known. Its outage is placed at its first departure, or else at its start.
+/// Derives presence from the archive, which has only the number of cells up and down in each hour. The outage of an
+/// hour is placed at its first departure, or else at its start.
 fn add_archived_presence(log: &mut HostLog, hours: &[u8], end_hour: u64) {
     let hours: Vec<(u64, &u8)> = (1..end_hour).rev().zip(hours).collect();
     for (hour, byte) in hours.into_iter().rev() {

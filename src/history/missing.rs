@@ -1,7 +1,8 @@
-//! Decides about the hosts that have not been heard since this daemon was stopped, suspended or isolated.
+//! Decides whether hosts are dead that have not been heard since this daemon was stopped, suspended or isolated.
 //!
 //! Such a host is dead, unless it probably shut down while no peer was listening, as the last desktop does each night.
-//! The decision rests on the logs, so a further restart does not change it.
+//! The decision depends on the *witness*: the daemon, this one or a peer, that last saw the host up. It rests on the
+//! stored logs, so a further restart does not change it. Time is counted in *steps* of 5 s.
 
 use super::event::EventKind;
 use super::log::{HostLog, UNCLEAN_STOP};
@@ -44,7 +45,8 @@ impl History {
         let Some(waited) = self.step.checked_sub(self.startup_end_step.max(self.contact.trusted_from_step)) else {
             return;
         };
-        // A peer may have heard a goodbye.
+        // A peer may have heard the host announce its shutdown. If any peer is up, wait until all have been asked for
+        // their history, but no longer than a reboot takes.
         if self.table_complete_step.is_some() && !self.backfill.has_asked_all_peers && waited < BOOT_STEPS {
             return;
         }
@@ -63,7 +65,11 @@ impl History {
         }
     }
 
-    /// How long an unheard host may take to appear. `None` if it is not expected.
+    /// How long an unheard host may take to appear before it counts as dead.
+    ///
+    /// - No time if it was already suspected, or if its witness saw it fail.
+    /// - The time of a reboot if its witness was back within that time, or if the host has been running day and night.
+    /// - Otherwise `None`: it is not expected. Nor is a host that this daemon has never seen itself.
     fn steps_to_return(&self, id: NodeId) -> Option<u64> {
         let ring = self.hosts.get(&id)?;
         let log = self.logs.get(&id).filter(|log| log.was_seen())?;
@@ -74,7 +80,8 @@ impl History {
         let last_run = log.presence.at(ring.last_step);
         let end = last_run.steps.end;
         let witness = match last_run.source {
-            // The rest of an unfinished account may contain the goodbye.
+            // A peer is a witness only once its history has been fetched up to `end`, because the rest may contain the
+            // host's shutdown.
             Some(peer) => self.logs.get(&peer).filter(|peer| peer.asked_about_lab >= end),
             None => self.contact.local_id().and_then(|id| self.logs.get(&id)),
         };
@@ -88,7 +95,8 @@ impl History {
     }
 }
 
-/// Whether the daemon that saw a host until `end` outlasted it, was isolated then, or may have lost power with it.
+/// Whether a host that `witness` saw until `end` has failed, and not shut down unheard. That is assumed if the witness
+/// kept running, was isolated at the time, or crashed then too, as in a power cut.
 fn saw_failure(witness: &HostLog, end: u64) -> bool {
     if witness.presence.count(end..end + 2, Status::Up) == 2 {
         return true;

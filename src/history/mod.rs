@@ -1,10 +1,13 @@
 //! The recent history of all hosts, without interpolation. This module does no I/O.
 //!
-//! Samples are [`STEP_DURATION`] apart on the boot clock, so wall-clock changes have no effect and a suspend leaves a gap. The
-//! last ten minutes are kept in full. The last day is reduced to five-minute cells of mean and maximum, and the rest
-//! of the month to the hourly cells of the archive. Each value takes one byte; [`Metric`] describes the scales.
+//! Time is counted in *steps* of [`STEP_DURATION`] on the boot clock, so wall-clock changes have no effect and a
+//! suspend leaves a gap. The last ten minutes are kept in full. The last day is reduced to five-minute *cells* of mean
+//! and maximum, and the rest of the month to the hourly cells of the archive. Each value takes one byte; [`Metric`]
+//! describes the scales.
 //!
-//! Beside these readings, each host has a log of its events and of when it was up, down or not observed.
+//! At each step, `sampling` copies the daemon's host table into each host's `ring` of readings and its `log`. The log
+//! holds the host's events and its `presence`: when it was up, down or not observed. `backfill` fetches from peers what
+//! this daemon has missed, `recorder` decides what is written to disk, and `query` and `summary` answer clients.
 
 mod archive;
 mod backfill;
@@ -121,8 +124,10 @@ impl RecordedHostState {
         if let Self::Drained(reason) = self { reason } else { "" }
     }
 
-    /// The kind and the reason of the event that leads from `old` to this state. That of a host that went down has its
-    /// seat label, which outlives the host's row in the table.
+    /// The kind and the reason of the event that leads from `old` to this state.
+    ///
+    /// If the host went down, the reason is its `seat` label, which could not be looked up once the host has left the
+    /// table.
     fn event(&self, old: Option<&Self>, seat: Option<&str>) -> (EventKind<'static>, String) {
         let kind = match (old, self) {
             (None, _) => EventKind::Joined,
@@ -166,18 +171,19 @@ pub struct History {
     hosts: BTreeMap<NodeId, HostRingBuffers>,
     logs: BTreeMap<NodeId, HostLog>,
     archive: Archive,
-    /// Up whenever this daemon or a source of backfill observed the whole lab.
+    /// The steps in which the whole lab was observed, by this daemon or by a peer that it fetched them from. They are
+    /// marked as up.
     coverage: Presence,
     unrecorded_host_count: u32,
     /// Hosts first seen before this step were already running and get no "joined" event.
     startup_end_step: u64,
     /// From this step, a host that the table lacks is down. `None` until a peer is heard after an absence.
     table_complete_step: Option<u64>,
-    /// The start and the cause of this daemon's absence, until it is logged.
+    /// The first step and the cause of the time in which this daemon was stopped or suspended, until that is logged.
     absence: Option<(u64, Stop)>,
     /// The step of the oldest observed event that has not been written.
     oldest_unsaved_event: Option<u64>,
-    /// When the daemon started, by the boot clock and in Unix time. Only the wall clock dates what came before.
+    /// When the daemon started, by the boot clock and in Unix time. Earlier steps can be dated only by the wall clock.
     start_times: Option<(Timestamp, u64)>,
     contact: ContactTracker,
     backfill: Backfill,

@@ -1,4 +1,7 @@
-//! Serialises and restores the history.
+//! Serialises the whole history as a snapshot, and restores it under the current retention settings.
+//!
+//! Times are stored as *steps* of 5 s. A host's *ring* holds its last day: ten minutes of samples, and a mean and a
+//! maximum for each *cell* of five minutes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -44,6 +47,7 @@ struct Header {
     form: u64,
 }
 
+/// The stored form of `History`. The type parameters let `save` write borrowed data without copying it.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SavedHistory<Rings = Vec<SavedRing>, Log = HostLog, Archived = Columns> {
     pub form: u8,
@@ -57,7 +61,8 @@ pub(super) struct SavedHistory<Rings = Vec<SavedRing>, Log = HostLog, Archived =
     pub archive: Vec<([u8; 6], Archived)>,
 }
 
-/// Serialises like a `Vec`, but one item at a time. The heap that a whole copy needs would stay resident.
+/// Serialises like a `Vec`, but one item at a time, because the memory for a whole copy would stay resident after it is
+/// freed.
 struct StreamedSequence<I>(I);
 
 impl<I: ExactSizeIterator<Item: Serialize> + Clone> Serialize for StreamedSequence<I> {
@@ -72,7 +77,7 @@ pub(super) struct SavedRing {
     pub since: u64,
     pub heard: u64,
     condition: RecordedHostState,
-    /// For each metric: the recent samples, two bytes per cell, and from format 3 the added peak.
+    /// For each metric: the recent samples, two bytes per cell and, from format 3, one byte for `added_peak`.
     pub columns: Vec<Option<ByteBuf>>,
     #[serde(default)]
     problems: BTreeMap<String, Severity>,

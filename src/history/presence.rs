@@ -1,4 +1,7 @@
 //! When a host was up or down, and who observed it. All other time is unknown.
+//!
+//! Time is counted in *steps* of 5 s, and stored as *runs* of steps with the same status and source. A run
+//! is *first-hand* if this daemon observed it, and otherwise names the peer that it was fetched from.
 
 use std::ops::Range;
 
@@ -10,7 +13,8 @@ use crate::model::NodeId;
 /// Six changes for each day of a month.
 const RUNS_MAX: usize = 192;
 
-/// In a full list, a short run is added to the next if that is this many times longer. Otherwise both become unknown.
+/// When a full list drops a short run, the next run absorbs it if that is this many times longer. Otherwise both become
+/// unknown.
 const NEGLIGIBLE_RUN_RATIO: u64 = 50;
 
 /// The list grows by this many runs at a time.
@@ -155,7 +159,8 @@ impl Presence {
         });
     }
 
-    /// Gives up the oldest change of source, or else the oldest run of a few minutes, or else the oldest run.
+    /// Shortens a full list, at the expense of its older half. It joins two runs that differ only in their source, or
+    /// else drops a run of less than five minutes, or else forgets the oldest run.
     fn drop_detail(&mut self) {
         let mut older = 1..RUNS_MAX / 2;
         if let Some(index) = older.clone().find(|index| self.0[*index].1 == self.0[index + 1].1) {

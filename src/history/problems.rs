@@ -1,4 +1,7 @@
-//! Decides when the problems of hosts begin and end.
+//! Decides when the history logs the start and the end of a host's problems, such as a failing check.
+//!
+//! A problem begins when it is first reported, and ends once it has been absent for several *steps* (samples, 5 s
+//! apart).
 
 use std::collections::BTreeMap;
 
@@ -9,7 +12,8 @@ use crate::facts::{Problem, Severity};
 /// restart of a daemon would otherwise look like a recovery.
 const RECOVERY_STEPS: u64 = 6;
 
-/// The same after a known outage: three minutes, which covers checks that run once a minute.
+/// The longer wait after a time in which the host was not observed: three minutes, which covers checks that run once a
+/// minute.
 const RECOVERY_STEPS_AFTER_OUTAGE: u64 = 36;
 
 /// More than the checks, disks and GPUs that one host can report.
@@ -52,6 +56,7 @@ pub(super) fn update(
     }
 
     open_problems.retain(|name, problem| {
+        // If the host's report had no room for all its problems, an absent one may not have ended.
         if is_list_incomplete && can_be_omitted(name) {
             problem.expiry_step = problem.expiry_step.max(step + RECOVERY_STEPS);
         }

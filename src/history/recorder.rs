@@ -1,7 +1,11 @@
-//! Decides which stored history a daemon continues, and what it writes when.
+//! Decides which stored history a daemon continues, and what it writes when. `daemon::store::history` does the I/O.
 //!
-//! Only the wall clock tells how long a daemon was down, and at boot it may be wrong. The file that a daemon starts from
-//! is therefore kept unchanged. When the clock is corrected, or at the next start, the file that fits it best is used.
+//! A file is a *snapshot* of the history, followed by a *journal* of later records. Time is counted in *steps* of 5 s
+//! on the boot clock, and a *cell* is five minutes.
+//!
+//! Only the wall clock tells how long a daemon was down, and at boot it may be wrong. The file that a daemon starts
+//! from is therefore kept unchanged, as a copy. When the clock is corrected, or at the next start, the file that fits
+//! it best is used.
 
 use std::time::Duration;
 
@@ -23,7 +27,7 @@ const JUMP_SECONDS_MIN: u64 = 10;
 /// A clock that is up to a day behind a file may be in another time zone, or may have stood still.
 const CLOCK_LAG_SECONDS_MAX: i64 = HistoryPeriod::DAY_SECONDS as i64;
 
-/// A later jump says nothing about the clock at the start.
+/// A jump of the clock within this time after the start shows that it was wrong at the start. A later jump does not.
 pub(super) const CORRECTION_PERIOD: Duration = Duration::from_secs(HistoryPeriod::DAY_SECONDS);
 
 /// One of a daemon's history files.
@@ -63,6 +67,7 @@ pub struct Recorder {
     start_wall_seconds_before_jump: Option<u64>,
     /// Where the file that was current at the start is now.
     latest_role: Option<FileRole>,
+    /// Whether the history continues a stored file.
     is_continued: bool,
     /// The copies that must be made before the current file is replaced.
     copies: Vec<(FileRole, Vec<u8>)>,
@@ -94,6 +99,8 @@ impl Recorder {
     }
 
     /// Continues the file that fits the clock best. After an error, nothing has changed.
+    ///
+    /// The chosen file is kept as `Previous`. If the current file is not chosen, it is kept as `SetAside`.
     pub fn open(&mut self, files: Vec<(FileRole, HistoryFile)>) -> Result<(), RestoreError> {
         let mut chosen = None;
         if let Some((role, history)) = self.restore_best(&files, Some(FileRole::Current))? {
@@ -127,6 +134,8 @@ impl Recorder {
         (self.start_wall_seconds as i64).saturating_sub_unsigned(wall_seconds)
     }
 
+    /// Restores the file whose last record is closest in time to this daemon's start. It must be less than a month old,
+    /// and at most a day in the future. On a tie, the file in `latest_role` wins.
     fn restore_best(
         &self,
         files: &[(FileRole, HistoryFile)],
@@ -209,12 +218,16 @@ impl Recorder {
     }
 
     /// The writes that are due after a sample. Report their outcome with [`Recorder::finish_writes`].
+    ///
+    /// At the end of each cell, the journal gets a *complete* record, with all hosts. In between, new events cause a
+    /// small record, which the next record supersedes.
     pub fn due_writes(&mut self) -> Vec<FileWrite> {
         let step = self.history.step;
         let Some(written_end) = self.written_end else {
             return if step >= self.next_event_write_step { self.snapshot(Some(false)) } else { Vec::new() };
         };
-        // The journal cannot add to a period that it has covered.
+        // An event that is dated before the end of the last complete record needs a snapshot, because the journal
+        // cannot add to a period that it has covered.
         if step >= self.next_snapshot_step || self.history.oldest_unsaved_event.is_some_and(|event| event < written_end)
         {
             return self.snapshot(Some(false));
@@ -258,6 +271,8 @@ impl Recorder {
         writes
     }
 
+    /// Replaces the current file, after making the pending copies. `is_final` is `Some(true)` at a clean shutdown, and
+    /// `Some(false)` if the next daemon should take the end of the file for a crash. `None` records neither.
     fn snapshot(&mut self, is_final: Option<bool>) -> Vec<FileWrite> {
         self.next_snapshot_step = self.history.step + SNAPSHOT_STEPS;
         self.written_end = Some(self.history.sampled_end);

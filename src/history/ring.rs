@@ -1,4 +1,8 @@
-//! The ring buffers of one host.
+//! The last day of one host's metrics, in two ring buffers per metric.
+//!
+//! One holds a sample for each *step* (5 s) of the last ten minutes. The other holds a mean and a maximum for
+//! each *cell* (five minutes), also called an aggregate. The *open* cell is the unfinished one, which is computed from
+//! the samples. A parameter named `aggregates` is the number of cells in the ring.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +26,7 @@ pub(super) struct MetricRingBuffer {
     pub recent: [u8; RECENT_SAMPLE_COUNT],
     /// Mean and maximum of each cell. Empty for a new host.
     pub aggregates: Box<[(u8, u8)]>,
-    /// The peak of the readings that were added to the open cell. Their samples have only the mean.
+    /// The highest maximum that `add` has put into the open cell. The samples that it writes hold only the mean.
     pub added_peak: u8,
 }
 
@@ -42,11 +46,11 @@ pub(super) struct HostRingBuffers {
     pub is_down_in_table: bool,
     /// The value of its seat label.
     pub seat: Option<String>,
-    /// Whether it has been seen alive or found dead since this daemon's last absence or isolation.
+    /// Whether it has been seen alive or found dead since this daemon was last stopped, suspended or isolated.
     pub is_tracked: bool,
-    /// Whether it should have been heard during an isolation, and its fate is still open.
+    /// Whether this daemon is or was isolated, expected to hear the host, and has not decided yet whether it is dead.
     pub is_missing: bool,
-    /// By name.
+    /// The problems that have not ended, by name.
     pub problems: BTreeMap<String, OpenProblem>,
     /// In the order of [`Metric::ALL`]; `None` for metrics that the host never reported.
     pub columns: [Option<Box<MetricRingBuffer>>; Metric::ALL.len()],
@@ -80,7 +84,8 @@ impl HostRingBuffers {
         self.columns.iter().flatten().any(|column| !column.aggregates.is_empty())
     }
 
-    /// Starts empty steps, which are part of one cell. At a cell boundary, aggregates the finished cell.
+    /// Clears the samples of `steps`, which lie within one cell. If they begin that cell, the finished one is
+    /// aggregated first.
     pub fn start_steps(&mut self, steps: &Steps, aggregates: usize) {
         let step = steps.start;
         let has_enough_history_to_aggregate = self.has_enough_history_to_aggregate();
@@ -205,7 +210,8 @@ impl MetricRingBuffer {
         self.aggregate(metric, cell, latest_step, aggregates)
     }
 
-    /// Adds the reading of `steps` to their cell, of which `known_steps` others have been recorded.
+    /// Adds a reading for `steps` that comes from a peer or a file. It is merged with the `known_steps` that their cell
+    /// already has.
     pub fn add(&mut self, metric: Metric, steps: &Steps, reading: Reading, known_steps: u64, latest_step: u64) {
         let (mean, max) = reading.encode(metric);
         for step in steps.start.max((latest_step + 1).saturating_sub(RECENT_SAMPLE_COUNT as u64))..steps.end {

@@ -1,4 +1,8 @@
-//! Turns samples of the host table into readings, presence and events.
+//! Turns samples of the host table into each host's readings, events and *presence* (when it was up or down).
+//!
+//! The daemon takes one sample per *step* of 5 s. After an *absence*, in which it was stopped or suspended, its table
+//! says nothing about a host until that host is heard again. Only *tracked* hosts, which have been heard or found dead
+//! since, can therefore be logged as failing here; `missing.rs` decides about the others.
 
 use super::event::{Event, EventKind};
 use super::log::{HostLog, SUSPENDED, UNCLEAN_STOP};
@@ -66,7 +70,8 @@ impl History {
         self.expire_day();
     }
 
-    /// Accounts for the steps since the previous sample.
+    /// Accounts for the steps since the previous sample. If few were skipped, every host keeps its status through them.
+    /// A longer pause is an absence, after which no host is tracked.
     fn bridge_to_sample(&mut self) {
         if !std::mem::replace(&mut self.is_sampling, true) || self.step <= self.sampled_end {
             return;
@@ -120,7 +125,8 @@ impl History {
         let was_silent = std::mem::replace(&mut ring.is_down_in_table, is_silent);
 
         if !is_silent && ring.state != state {
-            // Events are saved and passed on only with an observed period.
+            // The host has announced its departure. Mark the step as observed, because only the events of observed
+            // steps are written to the journal and sent to peers.
             log.presence.set(self.step..self.step + 1, Status::Down, None);
         }
         if self.contact.blames_own_network() {
@@ -158,7 +164,7 @@ impl History {
             log.name.clone_from(&host.name);
         }
         log.presence.set(step..step + 1, Status::Up, None);
-        // After its first minutes, once per cell is enough.
+        // The capacity is read at every sample in a host's first five minutes, and then once in five minutes.
         if !ring.has_enough_history_to_aggregate() || step / STEPS_PER_CELL != ring.last_step / STEPS_PER_CELL {
             log.capacity = capacity_of(host).or(log.capacity);
         }
@@ -167,6 +173,8 @@ impl History {
             ring.seat = seat.map(str::to_owned);
         }
 
+        // The host is new or back after a gap, so there may be history to fetch, and its checks need time to report
+        // again.
         if !ring.is_tracked || step > ring.last_step + self.steps_per_sample {
             self.backfill.review();
             for problem in ring.problems.values_mut() {
@@ -189,7 +197,8 @@ impl History {
         }
     }
 
-    /// Starts the day of a host. Returns whether there is room for it.
+    /// Creates the ring buffers for a host's last day, and its log if it has none. Returns whether there is room for
+    /// them.
     fn add_host(&mut self, host: &HostView, state: &RecordedHostState) -> bool {
         if self.hosts.len() >= HOSTS_MAX {
             return false;
@@ -214,7 +223,9 @@ impl History {
         self.log_event(id, Event { step: self.step, kind, reason: &reason });
     }
 
-    /// Records the hosts without a sample as down. When and how they went down during an absence is for backfill to find out.
+    /// Marks this step as down for the tracked hosts without a sample. Once the table is complete, it does so for all
+    /// hosts, and marks the lab as observed. A tracked host that has vanished from the table is logged as dead after 30
+    /// s. When and how a host went down during an absence is left to the history fetched from peers.
     fn record_missing_hosts(&mut self) {
         let step = self.step;
         let is_table_complete = self.table_complete_step.is_some_and(|complete| step >= complete);
@@ -246,7 +257,7 @@ impl History {
         }
     }
 
-    /// Continues from the last logged state and problems of a host, unless the table shows better.
+    /// Sets a host's state and open problems from its logged events. A host that is tracked and alive keeps its state.
     pub(super) fn adopt_logged_state(&mut self, id: NodeId) {
         let (Some(ring), Some(log)) = (self.hosts.get_mut(&id), self.logs.get(&id)) else { return };
         let is_live = ring.is_tracked && ring.state.is_alive();

@@ -1,4 +1,7 @@
 //! Summarises the use of each host and of the whole lab over a period.
+//!
+//! The period is divided into *slots*, the units in which it is stored: five minutes within the last day, and hours
+//! before that. A `Cell` holds one host's means and maxima in a slot. Durations are counted in *steps* of 5 s.
 
 use std::collections::BTreeMap;
 
@@ -108,7 +111,8 @@ impl History {
         (start..end, step_count)
     }
 
-    /// The parts of `steps` in which a host's events may be missing. Before it joined an observed lab, it had none.
+    /// The parts of `steps` in which a host's events may be missing. The time before it was first seen counts only
+    /// where the lab as a whole was not observed.
     fn gaps(&self, presence: &Presence, steps: &Steps) -> impl Iterator<Item = Steps> {
         let before = self.coverage.ranges(overlap(steps, &(0..presence.start())), Status::Unknown);
         let after = presence.ranges(overlap(steps, &(presence.start()..steps.end)), Status::Unknown);
@@ -137,7 +141,8 @@ impl History {
     }
 }
 
-/// Older versions recorded only the share of GPUs that were taken. It decides the matter if all were taken always, or never.
+/// Derives `NoGpu` for a cell of an older version, which recorded only the share of GPUs that were taken. That is
+/// possible if all were taken nearly always, or never all at once.
 fn infer_availability(mut cell: Cell) -> Cell {
     if let (None, Some(taken)) = (cell.reading(Metric::NoGpu), cell.reading(Metric::Gpus)) {
         if taken.mean >= 99.0 {
@@ -150,6 +155,7 @@ fn infer_availability(mut cell: Cell) -> Cell {
 }
 
 impl LabSlot {
+    /// Adds one host's cell. Its load average is converted to a percentage of its cores.
     fn add(&mut self, mut cell: Cell, capacity: HostCapacity) {
         let up = cell.up as f64;
         self.observed = self.observed.max(cell.up + cell.down);
@@ -162,7 +168,8 @@ impl LabSlot {
             *sum += cell.reading(metric).map_or(0.0, |load| load.mean / 100.0 * cores * up);
         }
 
-        // A host that is down offers no GPU.
+        // Add the steps in which this host had a GPU available. A host that is down has none. If they are unknown, they
+        // lie between zero and the time for which it was up.
         if cell.reading(Metric::Gpus).is_some() || capacity.gpus.is_some() && cell.down > 0 {
             let available = cell.reading(Metric::NoGpu).map(|none| up * (1.0 - none.mean / 100.0).max(0.0));
             let (longest, sum) = self.gpu_available.unwrap_or_default();
@@ -190,7 +197,11 @@ impl LabSlot {
         Cell { readings, ..self.cell }
     }
 
-    /// Bounds on the steps without any available GPU. The hosts' own times correct an observer that saw only some of them.
+    /// The least and the most steps in which no host had a GPU available.
+    ///
+    /// If two hosts had one for 20 and 30 of 60 steps, the lab had none for 10 to 30 steps. Where `NoGpuInLab` was
+    /// recorded, it gives the exact number, which is kept within those bounds because its observer may have missed
+    /// hosts.
     fn steps_without_gpu(&self) -> Option<(f64, f64)> {
         let (longest, sum) = self.gpu_available?;
         let observed = self.observed as f64;
@@ -201,13 +212,14 @@ impl LabSlot {
     }
 }
 
-/// A host that is no longer listed left the lab when it went down for the last time.
+/// The number of slots for which a host that has been down for a day still counts as part of the lab: until it went
+/// down for the last time.
 fn slots_before_retirement(cells: &[Cell]) -> usize {
     let end = cells.iter().rposition(|cell| cell.up > 0).map_or(0, |last_up| last_up + 1);
     if cells[end..].iter().any(|cell| cell.down > 0) { end } else { cells.len() }
 }
 
-/// `period_steps` is the sum over all hosts.
+/// The usage of the whole lab. `period_steps` is the length of the period, summed over all hosts.
 fn lab_usage(slots: &[LabSlot], capacities: &[HostCapacity], period_steps: f64) -> UsageSummary {
     let sum =
         |size: fn(HostCapacity) -> Option<u64>| capacities.iter().copied().filter_map(size).reduce(u64::saturating_add);
@@ -235,6 +247,7 @@ fn lab_usage(slots: &[LabSlot], capacities: &[HostCapacity], period_steps: f64) 
     }
 }
 
+/// The share of the observed time in which no GPU was available, or `None` if its bounds are too far apart.
 fn percent_without_gpu(slots: &[LabSlot]) -> Option<f64> {
     let mut observed = 0.0;
     let mut estimate = 0.0;

@@ -1,4 +1,8 @@
-//! Treats a host's day and its archive as one sequence of cells, and moves hours from the first to the second.
+//! Reads and extends a host's history as one sequence, whichever store holds each part.
+//!
+//! Time is counted in *steps* of 5 s. The ring buffers hold the last day in five-minute *cells*, and the archive holds
+//! older time by the hour. A *slot* is the unit in which a time is stored: a cell or an hour. This file also moves
+//! expiring hours from the rings to the archive.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -28,6 +32,7 @@ pub(super) struct Timeline<'a> {
     history: &'a History,
     /// One for each address that the host has had, starting with the latest.
     pub logs: Vec<(NodeId, &'a HostLog)>,
+    /// When the host was up or down, combined over all its addresses.
     pub presence: Cow<'a, Presence>,
 }
 
@@ -86,7 +91,8 @@ impl History {
         cells.reduce(Cell::merge).unwrap_or_default()
     }
 
-    /// Adds readings for `steps`, in which the host does not count as up yet. `read` supplies those of each slot.
+    /// Adds readings from a peer or a file for `steps`; `read` supplies those of each slot. Call it before the host is
+    /// marked as up in `steps`, because a slot's existing readings are weighted by the steps that are marked.
     pub(super) fn add_readings(&mut self, id: NodeId, steps: &Steps, read: impl Fn(&Steps) -> Readings) {
         let Some(log) = self.logs.get(&id) else { return };
         let known_steps = |part: &Steps, width| log.presence.count(slot_around(part.start, width), Status::Up);

@@ -1,4 +1,8 @@
-//! Backfill with daemons up to 2.1.0, which exchange three metrics of the last day and no events.
+//! Backfill, the fetching of missed history from peers, with daemons up to 2.1.0. See `docs/internals/protocol.md`.
+//!
+//! These exchange three metrics of the last day and no events. A reply consists of *pieces* (datagrams) of *columns*. A
+//! column holds one metric of one host, as a mean and a maximum for each five-minute *cell*. Messages give times as
+//! ages in seconds, which this file converts from and to the history's *steps* of 5 s.
 
 use super::{FIRST_ID, Fetch, PIECE_BYTES_MAX};
 use crate::history::cell::{Reading, Readings};
@@ -19,12 +23,14 @@ const METRICS: [Metric; 3] = [Metric::Load, Metric::Memory, Metric::Gpus];
 /// The next host, and the index of its next metric.
 pub(super) type Cursor = (NodeId, u8);
 
-/// An older daemon takes this for the start. A current one ignores the request, because it has a better answer.
+/// The cursor of the first request, which tests whether a silent peer is older. An older daemon answers from the start.
+/// A current one ignores the request, so that it is asked again in the current format.
 const PROBE_CURSOR: Cursor = (FIRST_ID, u8::MAX);
 
 impl History {
     pub(super) fn encode_legacy_request(&self, now: Timestamp, fetch: &Fetch) -> Vec<u8> {
-        // The answer about an empty period only ends the fetch.
+        // An older daemon is asked only about gaps for all hosts. Any other fetch asks for an empty period, whose
+        // answer just ends it.
         let start = if fetch.is_about_lab { fetch.steps.start.max(self.backfill.legacy_end) } else { fetch.steps.end };
         let mut out = Writer::default();
         out.array_header(3);
@@ -86,6 +92,7 @@ impl History {
         let ring = self.hosts.get(&id)?;
         let log = self.logs.get(&id)?;
         let column = ring.columns[metric as usize].as_ref()?;
+        // Only whole cells that this daemon has observed itself are passed on.
         let own_cell = |cell: Steps| -> [u8; 2] {
             if length(&cell) < STEPS_PER_CELL || log.presence.runs(cell.clone()).any(|run| run.source.is_some()) {
                 return [MISSING_SAMPLE; 2];
@@ -136,7 +143,8 @@ impl History {
         fetch.legacy_cursor = Some(next);
         fetch.silent_steps = 0;
 
-        // A peer that was up throughout has sent all there is. Cells at both ends may be missing.
+        // If the peer was up throughout, apart from a few cells at the ends, it has sent all there is. Other older
+        // daemons need not be asked about this period.
         if is_last && let Some(peer) = self.logs.get(&fetch.peer) {
             let in_day = overlap(&fetch.steps, &(self.day_start()..self.step));
             if fetch.has_new_data && peer.presence.count(in_day, Status::Unknown) <= 3 * STEPS_PER_CELL {
@@ -188,7 +196,8 @@ impl History {
         Ok(self.merge_excerpt(excerpt, &fetch.steps, Some(fetch.peer)))
     }
 
-    /// Each metric arrives by itself, so all but the first find the period filled already.
+    /// Adds `metric` to the part of `steps` that this peer has already filled. Each metric arrives in its own column,
+    /// and `merge_excerpt` would skip all but the first, because it does not replace a period in which the host is up.
     fn add_further_metric(&mut self, id: NodeId, fetch: &Fetch, steps: &Steps, metric: Metric, cell: (u8, u8)) {
         let Some(log) = self.logs.get(&id) else { return };
         let runs = log.presence.runs(overlap(steps, &fetch.steps));

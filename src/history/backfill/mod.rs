@@ -1,10 +1,16 @@
-//! Backfill: fetches from peers what this daemon did not observe.
+//! Backfill: fetches from peers the history that this daemon did not observe. See `docs/internals/protocol.md`.
 //!
-//! A peer is asked about all hosts for the gaps in this daemon's coverage, and about itself for the time in which it
-//! seemed down. What a peer has observed never changes, so it is asked about each period only once.
+//! Time is counted in *steps* of 5 s, and a *cell* is five minutes. One *fetch* runs at a time, and asks one peer about
+//! one period. It is of two kinds:
 //!
-//! Fetched data and user counts are never passed on. A malicious member can therefore falsify only its own past and
-//! the gaps of the hosts that ask it, and only under its own name.
+//! - About *the lab* (all hosts), for a gap in this daemon's *coverage*: the time for which it knows the whole lab.
+//! - About the peer itself, for a time in which the peer seemed down.
+//!
+//! The reply comes in *pieces* of one datagram each. A *cursor* orders them, and lets the next request resume after a
+//! loss. What a peer has observed never changes, so it is asked about each period only once.
+//!
+//! Fetched data and user counts are never passed on. A malicious member can therefore falsify only its own past and the
+//! gaps of the hosts that ask it, and only under its own name.
 
 mod legacy;
 mod responder;
@@ -34,14 +40,14 @@ const PIECES_PER_REQUEST_MAX: usize = 32;
 /// Shorter gaps come from the rounding between two daemons' steps.
 const GAP_STEPS_MIN: u64 = 3;
 
-/// Time for three requests, after which the next peer is asked.
+/// A fetch is abandoned after this many steps without an answer, which allow three requests.
 const SILENT_STEPS_MAX: u8 = 5;
 
-/// The pauses after a peer has said that it is busy. Each host takes one by its id, or hosts that booted together would
-/// keep asking in the same steps and leave the peer idle in the others.
+/// The range of pauses after a peer has said that it is busy. Each host chooses by its id, or hosts that booted
+/// together would keep asking in the same steps and leave the peer idle in the others.
 const BUSY_STEPS: Steps = 2..7;
 
-/// A peer that never finishes must not keep the others from being asked.
+/// A fetch is abandoned after this long in any case, so that a peer that never finishes cannot block the others.
 const FETCH_STEPS_MAX: u64 = 2 * STEPS_PER_HOUR;
 
 /// After this many peers in a row had nothing new, the rest are asked at a slow pace: one every two minutes.
@@ -116,7 +122,8 @@ impl History {
         local_id: NodeId,
         live_peers: impl FnOnce() -> Vec<LivePeer>,
     ) -> Option<(NodeId, BackfillMessage)> {
-        // Peers have sampled the end of a gap only a little later.
+        // Ask only once the lab has been observed for a few steps, so that the peers have sampled the end of the gap
+        // too.
         let coverage = self.coverage.at(self.step);
         let is_settled = coverage.status == Status::Up && self.step >= coverage.steps.start + GAP_STEPS_MIN;
         if !is_settled || self.step < self.backfill.next_request_step {
@@ -135,10 +142,11 @@ impl History {
 
         self.backfill.fetch.as_mut()?.silent_steps += 1;
         let fetch = self.backfill.fetch.as_ref()?;
+        // Requests go out in the first, third and fourth step without an answer. A reply takes up to two steps, because
+        // both sides handle messages only when they sample.
         let request = match (fetch.silent_steps, fetch.legacy_cursor) {
-            // A reply takes up to two steps, because both sides handle messages only when they sample.
             (2 | 5, _) => return None,
-            // An older daemon ignores the current request.
+            // An older daemon ignores the current format, so the last attempt uses the old one.
             (4, _) | (_, Some(_)) => self.encode_legacy_request(now, fetch),
             _ => self.encode_request(now, fetch),
         };
@@ -155,8 +163,9 @@ impl History {
         self.set_pace(&fetch);
     }
 
-    /// Prefers a peer that has been running since the gap began and is seldom down. Among equals, each host starts
-    /// with its successor, which spreads the requests.
+    /// Chooses the next peer and period. Gaps in the coverage come first. A peer is preferred if it has been running
+    /// since the period began, and then if it is seldom down. Among equals, each host starts with its successor by id,
+    /// which spreads the requests.
     fn choose_fetch(&self, local_id: NodeId, peers: &[LivePeer]) -> Option<Fetch> {
         let candidates = peers.iter().filter_map(|peer| {
             if self.backfill.retries.get(&peer.id).is_some_and(|(retry_step, _)| self.step < *retry_step) {
@@ -175,7 +184,8 @@ impl History {
         });
 
         let (_, peer, steps, is_about_lab) = candidates.min_by_key(|(rank, ..)| *rank)?;
-        // A host dates its crash by its last record, up to a cell before its peers lost it.
+        // Start one cell early, because a host dates its crash by its last stored record, which may be that much before
+        // its peers lost it.
         let steps = steps.start.saturating_sub(STEPS_PER_CELL)..steps.end;
         Some(Fetch {
             peer,
@@ -190,12 +200,14 @@ impl History {
         })
     }
 
+    /// The first gap in the coverage about which `peer` has not been asked.
     fn next_lab_gap(&self, peer: &HostLog) -> Option<Steps> {
         let unasked = peer.asked_about_lab.max(self.retention_start())..self.step;
         self.coverage.ranges(unasked, Status::Unknown).find(|gap| length(gap) >= GAP_STEPS_MIN)
     }
 
-    /// The next period in which a peer is not known to have been up, and for which it has not accounted itself.
+    /// The next period in which peer `id` is not known to have been up, and which was not fetched from that peer
+    /// itself. A short period that is merely unknown does not count.
     fn next_outage(&self, id: NodeId, peer: &HostLog) -> Option<Steps> {
         let unasked = peer.asked_about_itself.max(peer.presence.start()).max(self.retention_start())..self.step;
         let runs: Vec<_> = peer.presence.runs(unasked).collect();

@@ -1,4 +1,8 @@
-//! Answers backfill requests. A reply counts in the requester's steps.
+//! Answers a peer's *backfill* request, which asks for history that the peer did not observe itself.
+//!
+//! The request names a period in *steps* of 5 s, and is either about all hosts (*the lab*) or about this one. Each
+//! daemon numbers its steps differently, so the reply is converted to the requester's. It consists of *pieces* of one
+//! datagram each, which hold *excerpts* of single hosts. A *cursor* (host and step) says where a piece starts.
 
 use super::{BUSY, Cursor, END, EXCERPTS, PIECE_BYTES_MAX, PIECES_PER_REQUEST_MAX, REQUEST, read_cursor, write_cursor};
 use crate::history::excerpt::{Recipient, read_steps};
@@ -11,10 +15,10 @@ use crate::model::cbor::{CborError, Reader, Writer};
 /// Pieces sent per step to all requesters together. They fit in a socket's buffer, and amount to 19 kB/s.
 const PIECES_PER_STEP_MAX: usize = 96;
 
-/// A period takes up to ten bytes of the last piece.
+/// The last piece lists the periods in which this daemon observed the whole lab. Each takes up to ten bytes.
 const COVERAGE_PERIODS_MAX: usize = PIECE_BYTES_MAX / 10;
 
-/// A smaller difference between two wall clocks moves readings by at most one cell.
+/// Two wall clocks count as agreeing up to this difference, which is the five-minute resolution of stored readings.
 const CLOCK_DIFFERENCE_SECONDS_MAX: u64 = 300;
 
 struct Request {
@@ -25,7 +29,7 @@ struct Request {
 }
 
 impl Request {
-    /// The steps of the answering history from the requester's `start` on.
+    /// The requested period from the requester's step `start` on, converted to this daemon's steps.
     fn own_steps(&self, start: u64) -> Steps {
         let offset = -self.requester.step_offset;
         start.saturating_add_signed(offset)..self.steps.end.saturating_add_signed(offset)
@@ -50,6 +54,7 @@ impl History {
         if reader.uint::<u8>()? != REQUEST {
             return Err(CborError::OutOfRange);
         }
+        // The request states the requester's time since its step 0, which gives the offset between the two numberings.
         let lead_millis = reader.uint::<u64>()? as f64 - received_at.since(self.step_zero_time).as_millis() as f64;
         let step_offset = (lead_millis / STEP_DURATION.as_millis() as f64).round() as i64;
         let requester = Recipient { step_offset, gets_user_counts: false };
@@ -85,7 +90,8 @@ impl History {
         Ok(pieces)
     }
 
-    /// Whether `step` was dated by a wall clock that disagrees with the requester's and may yet be corrected.
+    /// Whether `step` may be dated wrongly. Steps before this daemon's start were placed by its wall clock, which is in
+    /// doubt if it disagrees with the requester's and may yet be corrected.
     fn may_be_misdated(&self, now: Timestamp, step: u64, requester_wall_seconds: Option<u64>) -> bool {
         let Some((started_at, _)) = self.start_times else { return false };
         let Some((own, other)) = self.wall_seconds(now).zip(requester_wall_seconds) else { return false };
