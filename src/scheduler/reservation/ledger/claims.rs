@@ -1,8 +1,8 @@
 //! Answers the claims that reach this host's ledger, and decides which waiters to wake.
 //!
 //! A *waiter* is a command that repeats a *claim* for resources until it gets a grant. A claim with a count of zero is
-//! a cancellation, and a *probe* only asks whether the host would grant the request. A refusal carries a score, the
-//! *shortfall*, by which a large request chooses where resources are *set aside* (kept idle) for it.
+//! a cancellation, and a *probe* only asks whether the host would grant the request. A refusal carries a score,
+//! the *shortfall*, by which a large request chooses where resources are *set aside* (kept idle) for it.
 
 use std::time::Duration;
 
