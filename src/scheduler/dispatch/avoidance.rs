@@ -1,4 +1,8 @@
-//! What a user's launches share about a host that has declined a job. It is stored, so all times are by the wall clock.
+//! Remembers that a host has *declined* a user's job, which it does for a while after several of them have failed
+//! there.
+//!
+//! All of the user's processes that start jobs share this record, so that each need not ask the host itself. It is
+//! stored in a file (see `jobs::sweep`), so all times are by the wall clock.
 
 use std::time::Duration;
 
@@ -16,14 +20,16 @@ pub struct Avoidance {
     pub until: u64,
     /// The Unix time at which the host's own pause ends.
     pub due_at: u64,
+    /// How sure the host is that it causes the failures itself.
     pub blame: Blame,
-    /// Whether a job has started there since.
+    /// Whether a job has started there since the host declined.
     pub is_used: bool,
     /// When the user last cancelled a job that waited for the host.
     cancelled_at_micros: Option<i64>,
 }
 
 impl Avoidance {
+    /// Records that the host declines jobs for `pause`. During a long pause it is still asked at intervals.
     #[must_use]
     pub fn after_decline(self, now: Timestamp, pause: Duration, blame: Blame) -> Self {
         let until = unix_seconds(now.after(pause.min(FAILING_HOST_RECHECK_INTERVAL)));
@@ -34,19 +40,20 @@ impl Avoidance {
         Self { until, due_at: unix_seconds(now.after(pause)), blame, is_used: false, ..self }
     }
 
-    /// Cancelling suggests that the failures were the user's own.
+    /// Records that the user has cancelled a job that waited for the host. This suggests that the failures were the
+    /// user's own, so the pause is expected to end when the host is next asked.
     #[must_use]
     pub fn after_cancellation(self, now: Timestamp) -> Self {
         Self { due_at: self.until, cancelled_at_micros: Some(now.as_micros()), ..self }
     }
 
-    /// `None` also if a host with a faster clock has recorded it.
+    /// `None` if there was no cancellation, or if a host with a faster clock has dated it in the future.
     pub(super) fn time_since_cancellation(self, now: Timestamp) -> Option<Duration> {
         let cancelled_at = Timestamp::from_micros(self.cancelled_at_micros?);
         (cancelled_at <= now).then(|| now.since(cancelled_at))
     }
 
-    /// What a new launch does about the host, if it need not be asked yet.
+    /// How long a new job should avoid the host, or `None` if it is time to ask the host again.
     #[must_use]
     pub fn step(self, now: Timestamp) -> Option<NextStep> {
         let seconds = self.until.saturating_sub(unix_seconds(now));

@@ -14,7 +14,7 @@ impl Backoff {
     /// The network failed, or another job was faster. Either is usually over in seconds.
     pub const UNREACHABLE: Self = Self::from_seconds(1, 2, 8);
 
-    /// A worker has ended. Its pool is short of one in the meantime.
+    /// A worker of `peermon workers` has ended. The pauses stay short, because its pool lacks a worker in the meantime.
     pub const WORKER: Self = Self::from_seconds(1, 2, 60);
 
     /// Something needs repair before a job can start. Each attempt costs a login.
@@ -26,7 +26,8 @@ impl Backoff {
     /// A login was refused. This stays below fail2ban's default of five failures in ten minutes.
     pub const REFUSED_LOGIN: Self = Self::from_seconds(5 * 60, 2, 3600);
 
-    /// A host fails jobs that do better elsewhere. Each attempt costs a job, so a night has only six.
+    /// A host fails jobs that do better elsewhere. Each attempt costs a job, so the pauses allow only about six in a
+    /// night.
     pub const FAILING_HOST: Self = Self::from_seconds(3 * 60, 4, 4 * 3600);
 
     const fn from_seconds(first: u64, factor: u32, longest: u64) -> Self {

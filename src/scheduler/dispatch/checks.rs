@@ -1,4 +1,8 @@
-//! Decides how many hosts are asked whether they could start a job, and what their answers prove.
+//! Decides how many hosts are checked for a job, and what their answers prove.
+//!
+//! A *check* logs in to a host and asks whether it could start the job, without starting it. A job in the queue is
+//! checked on every host. If a user is waiting for the answer, the checks end as soon as the job itself seems to be at
+//! fault.
 
 use super::start_policy::{StartFailure, StartMode, StartPolicy};
 use crate::model::NodeId;
@@ -33,7 +37,10 @@ impl CheckRound {
     }
 }
 
-/// Whether the job would fail as its check has. A check cannot prompt, and an older peermon cannot answer one.
+/// Whether the job itself would fail as its check has.
+///
+/// That always holds for a queued job. For others it holds only if the host has rejected or refused the job, because
+/// their check may fail merely because it cannot prompt for a password, or because the host's peermon is too old.
 pub(crate) fn applies_to_job(mode: StartMode, failure: StartFailure) -> bool {
     mode == StartMode::Queued || matches!(failure, StartFailure::Rejected | StartFailure::Refused)
 }

@@ -1,7 +1,7 @@
-//! Decides when jobs that no host can start are checked again, and when they fail.
+//! Decides when queued jobs that no host can start are checked again, and when they fail.
 //!
-//! Similar jobs form a group, for which one job makes the check. One check runs at a time, so the number of logins does not
-//! depend on the length of the queue.
+//! A *check* logs in to the hosts and asks whether they could start a job. Similar jobs form a group, for which one job
+//! makes the check. One check runs at a time, so the number of logins does not depend on the length of the queue.
 
 #[cfg(test)]
 mod tests;
@@ -68,7 +68,7 @@ struct Delay {
 enum State {
     WaitingUntil(Timestamp),
     CheckingSince(Timestamp),
-    /// The jobs may try again. The count is kept, because a check cannot foresee every failure.
+    /// The jobs may try again. `failure_count` is kept until one starts, because a check cannot foresee every failure.
     Released,
 }
 
@@ -83,6 +83,9 @@ impl Delays {
     }
 
     /// Delays the group. Returns the time until its next check, or `None` if its jobs should fail.
+    ///
+    /// They fail once every known host has rejected them for `REJECTION_TIMEOUT` without a break. A host that gives any
+    /// other answer, or none, starts its time afresh.
     pub fn record_obstacle(&mut self, group: u64, job: JobId, obstacle: Obstacle, now: Timestamp) -> Option<Duration> {
         let Obstacle { cause, rejections, .. } = obstacle;
         let delay = self.groups.entry(group).or_insert_with(|| Delay {
@@ -92,7 +95,7 @@ impl Delays {
             failure_count: 0,
             rejected_since: BTreeMap::new(),
         });
-        // Several launches may meet the same obstacle.
+        // Several jobs may meet the same obstacle at once, which counts as one failure.
         if !matches!(delay.state, State::WaitingUntil(_)) {
             delay.failure_count += 1;
         }
@@ -131,7 +134,8 @@ impl Delays {
         }
     }
 
-    /// Notes that a job of the group has left the queue through its launch process.
+    /// Notes that a job of the group has left the queue while it had a launch process, as when it starts. Unless the
+    /// group is delayed, this forgets its failures.
     pub fn record_progress(&mut self, group: u64) {
         if self.cause(group).is_none() {
             self.groups.remove(&group);

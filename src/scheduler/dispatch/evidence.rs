@@ -1,4 +1,7 @@
 //! Decides whether similar jobs do better on other hosts, which tells a broken host from a broken job.
+//!
+//! After a *streak* of three quick failures, a host *declines* the user's jobs for a while. If a similar job has
+//! meanwhile succeeded elsewhere, or has run there for a minute, that is *evidence* that the host is at fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,7 +10,8 @@ use super::streak::{QUICK_FAILURE_TIME_MAX, SHORT_PAUSE, STREAK_LENGTH_MIN};
 use crate::model::job::JobId;
 use crate::model::{NodeId, Timestamp};
 
-/// A host counts as declining for this long afterwards. While its streak lasts, it declines again sooner.
+/// A host counts as declining for this long after it has declined a job. While its streak lasts, it declines again
+/// within this time.
 pub const DECLINE_MEMORY: Duration = Duration::from_secs(30 * 60);
 
 /// A job that was sent to a host.
@@ -19,12 +23,14 @@ pub struct Placement {
     pub submitted_at: Timestamp,
 }
 
-/// The submission that similar jobs must not predate. One that had already run for a minute by then says nothing, because the
-/// user may have changed the program, its arguments or its data since.
+/// The submission against which similar jobs are dated. A job that was sent a minute or more before it is no evidence,
+/// because the user may have changed the program, its arguments or its data in between.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Since {
-    /// That of the jobs that make up the host's streak.
+    /// The earliest submission among the job to be started and the host's last three recent jobs, which make up its
+    /// streak.
     FailingJobs,
+    /// The submission of the job to be started.
     ThisJob,
 }
 
@@ -49,13 +55,14 @@ pub struct SimilarJobs<'a, F> {
     pub placements: &'a [Placement],
     /// The hosts that have declined a job within [`DECLINE_MEMORY`].
     pub declining_hosts: &'a BTreeSet<NodeId>,
-    /// It may be slow, and is called for only a few placements on each host.
+    /// Looks up what has become of a placement. It may be slow, and is called for only a few placements on each host.
     pub progress: F,
 }
 
 impl<F: Fn(&Placement) -> Progress> SimilarJobs<'_, F> {
-    /// Whether they work on another host than `host` at present, or have since its latest job. An earlier success may predate a
-    /// mistake in the program.
+    /// Whether a similar job works on a host other than `host`, or has worked there recently: since `host` got its
+    /// latest job, but at least within 75 s and at most within 30 minutes. An earlier success may predate a mistake in
+    /// the program.
     pub fn do_better_elsewhere(&self, now: Timestamp, host: NodeId, since: Since) -> bool {
         let on_host = || self.placements.iter().rev().filter(|placement| placement.host == host);
         let mut submitted_at = self.submitted_at;
@@ -66,14 +73,15 @@ impl<F: Fn(&Placement) -> Progress> SimilarJobs<'_, F> {
 
         let age = on_host().next().map_or(Duration::ZERO, |placement| now.since(placement.at));
         let is_witness = |placement: &Placement| {
-            // A job that has overtaken this one may be its correction.
+            // A job that was submitted after this one does not count, because it may be the corrected version.
             let has_overtaken = since == Since::FailingJobs && placement.submitted_at > self.submitted_at;
             placement.host != host && !has_overtaken && submitted_at.since(placement.at) < QUICK_FAILURE_TIME_MAX
         };
         self.have_worked(now, is_witness, now.before(age.clamp(SHORT_PAUSE, DECLINE_MEMORY)))
     }
 
-    /// Whether a selected job has worked at some time since `from`.
+    /// Whether a selected job has worked at some time since `from`. Each host's jobs are examined from the newest,
+    /// until four have been found to have ended.
     fn have_worked(&self, now: Timestamp, is_selected: impl Fn(&Placement) -> bool, from: Timestamp) -> bool {
         let mut starts_by_host = BTreeMap::<NodeId, Vec<Timestamp>>::new();
         let mut ended_counts = BTreeMap::<NodeId, usize>::new();
@@ -90,8 +98,9 @@ impl<F: Fn(&Placement) -> Progress> SimilarJobs<'_, F> {
                 Progress::Running => now.since(placement.at) >= QUICK_FAILURE_TIME_MAX,
                 Progress::Worked(until) => until >= from,
                 Progress::Failed => false,
-                // Its host has taken more jobs than a streak of failures would allow, and enough have ended to make one.
-                // Older jobs do not count, because a decline after them would be forgotten.
+                // The result is guessed. The job counts as a success if its host has since taken three more jobs, of
+                // which two have ended, and has declined none: three failures would have made it decline. A job older
+                // than `DECLINE_MEMORY` does not count, because a decline after it would be forgotten.
                 Progress::Unknown => {
                     starts.len() > STREAK_LENGTH_MIN
                         && *ended_count + 1 >= STREAK_LENGTH_MIN

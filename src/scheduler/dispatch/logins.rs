@@ -1,11 +1,13 @@
-//! Decides when a refused login may be repeated with the same credentials. Other credentials are tried at once.
+//! Decides when a refused ssh login may be repeated with the same credentials. Other credentials are tried at once.
+//!
+//! The pauses grow from five minutes to an hour, so that unattended jobs do not get the user banned, as by fail2ban.
 
 use std::time::Duration;
 
 use super::backoff::Backoff;
 use crate::model::Timestamp;
 
-/// A refusal that comes this long after the latest retry has a new cause.
+/// A refusal that comes this long after the latest retry is assumed to have a new cause, and restarts the count.
 const RETRY_MEMORY: Duration = Backoff::REFUSED_LOGIN.longest;
 
 /// How often refused logins have been repeated.
@@ -22,7 +24,7 @@ impl LoginRetries {
         let count = if refused_at.since(self.latest_at) < RETRY_MEMORY { self.count } else { 0 };
         let due_at = refused_at.after(Backoff::REFUSED_LOGIN.pause(count.saturating_add(1)));
 
-        // The clock may have been set back.
+        // A refusal that is dated far in the future means that the clock has been set back, so it causes no wait.
         let is_due = due_at <= now || refused_at.since(now) > RETRY_MEMORY;
         if is_due || is_user_present && count == 0 {
             *self = Self { count: count.saturating_add(1), latest_at: now };

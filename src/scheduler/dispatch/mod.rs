@@ -1,8 +1,9 @@
-//! Decides when and where a user's jobs are tried, and what follows a failure. docs/internals/dispatch.md describes the design.
+//! Decides when and where a user's jobs are tried, and what follows a failure. See `docs/internals/dispatch.md`.
 //!
-//! The [`queue`] decides which waiting jobs get a launch, and each launch follows its [`start_policy`], as foreground jobs and
-//! workers do. A host that fails jobs is recognised by its [`streak`] and by [`evidence`] from other hosts. Every pause after a
-//! failure comes from [`backoff`]. [`retries`] decides whether a job that has ended is queued again.
+//! The [`queue`] decides which detached jobs get a *launch*: a process that looks for a host and starts the job there.
+//! Each launch follows its [`start_policy`], as foreground jobs and workers do. A host that fails jobs is recognised by
+//! its [`streak`] of quick failures, and by [`evidence`] that similar jobs work elsewhere. Every pause after a failure
+//! comes from [`backoff`]. [`retries`] decides whether a job that has ended is queued again.
 
 pub mod avoidance;
 pub mod backoff;

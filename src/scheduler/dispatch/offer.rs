@@ -1,4 +1,11 @@
-//! Decides what a caller tells the chosen host about a sweep's job, from which [`super::streak`] admits or declines it.
+//! Decides what a caller tells the chosen host about a job of a *sweep* (a series of jobs).
+//!
+//! After three quick failures in a row, a host declines the user's jobs for 75 s; see [`super::streak`]. This file
+//! tells the host whether similar jobs work on other hosts, which is *evidence* that the host is at fault. A job that
+//! is admitted despite such evidence is a *trial*.
+//!
+//! For example, three jobs crash on lab3 while a fourth keeps running on lab4. If the trial crashes too, lab3 pauses
+//! for three minutes.
 
 use std::time::Duration;
 
@@ -19,7 +26,8 @@ pub struct Rerun {
 }
 
 impl Rerun {
-    /// What it does about the host on which the previous attempt failed. The pause before a retry counts towards the wait.
+    /// How long the rerun avoids the host on which the previous attempt failed: 75 s, less its age and the pause that
+    /// preceded a retry.
     #[must_use]
     pub fn step(self) -> NextStep {
         let pause = if self.attempt > 1 { Backoff::RETRY.pause(self.attempt - 1) } else { Duration::ZERO };
@@ -35,14 +43,17 @@ pub struct Offer<'a> {
     pub possible_hosts: &'a [NodeId],
     pub host_count: usize,
     pub rerun: Option<Rerun>,
+    /// What the user's callers have stored about this host since it last declined a job.
     pub avoidance: Option<Avoidance>,
     pub wall_time: Timestamp,
 }
 
 impl Offer<'_> {
-    /// `has_evidence` says whether similar jobs do better elsewhere. It is slow, so it is called only after failures.
+    /// Returns what the host is told. `has_evidence` says whether similar jobs do better elsewhere. It is slow, so it
+    /// is called only if the caller knows of failures on this host.
     pub fn describe(self, now: Timestamp, policy: &mut StartPolicy, has_evidence: impl Fn(Since) -> bool) -> SweepJob {
-        // After the user's own failures all hosts are suspected, and a broken one is the first to be free.
+        // Record evidence against a suspected host, so that it is tried last. After the user's own mistake all hosts
+        // are suspected, and a broken one would be chosen first, because it is the first to be free.
         if policy.is_suspected(now, self.host) && has_evidence(Since::FailingJobs) {
             policy.record_evidence(self.host);
         }
@@ -62,7 +73,9 @@ impl Offer<'_> {
                 .and_then(|avoidance| avoidance.time_since_cancellation(self.wall_time)),
         };
 
-        // Other hosts have had their chance, and the user may have corrected the job.
+        // A rerun normally does not serve as a trial. It does once it has waited for 75 s and no similar job from the
+        // time of its submission or later works elsewhere. The user's own rerun then also ends the host's pause,
+        // because the user may have corrected the job.
         if let Some(Rerun { age, attempt }) = self.rerun
             && is_aware
             && age >= SHORT_PAUSE

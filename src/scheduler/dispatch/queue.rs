@@ -1,4 +1,9 @@
-//! The state machine of one user's waiting jobs: it takes events, and returns the actions that the runner performs.
+//! The state machine of one user's detached jobs that wait to start. The *runner*, the process that manages these jobs,
+//! feeds it events and performs the actions that it returns. See `docs/internals/dispatch.md`.
+//!
+//! When the daemon gives a job its *turn*, the job can get a *launch*: a process that looks for a host and starts the
+//! job there. If no host can start it, its whole group is *delayed*. One job of the group then makes periodic *checks*,
+//! which ask the hosts without starting anything, until a check passes or the jobs fail.
 //!
 //! The work for an event depends on the jobs that it affects, not on the length of the queue.
 
@@ -17,7 +22,8 @@ use crate::model::job::JobId;
 /// A job is delayed when its launch has crashed this often.
 const LAUNCH_CRASHES_MAX: u8 = 3;
 
-/// The shape under which delayed jobs are registered, so that they take no turns from jobs that can start.
+/// The daemon gives turns to only a few jobs of each shape. Delayed jobs are registered under this one, so that they
+/// take no turns from jobs that can start.
 const DELAYED_SHAPE: u64 = u64::MAX;
 
 /// What the decisions about a job depend on.
@@ -71,11 +77,12 @@ pub enum Decision {
     Check,
     /// Stop the launch or check, unless the job has started.
     Stop(StopReason),
-    /// The job's group waits for a check. This needs only to be reported, as does a release.
+    /// The job's group is delayed until its next check. The runner only reports this.
     Delay {
         cause: String,
         pause: Duration,
     },
+    /// The job's group has passed its check. The runner only reports this.
     Release,
     /// Record the job's end. The dispatcher has forgotten it.
     Fail(FailReason),
@@ -142,7 +149,7 @@ impl Dispatcher {
                 self.start_due_check(now);
             }
             Event::CredentialsChanged => {
-                // A launch never returns to a host that has refused it.
+                // Restart all launches, because a launch never returns to a host that has refused its login.
                 for id in self.launches.clone() {
                     self.stop(id, StopReason::CredentialsChanged);
                 }
@@ -232,6 +239,8 @@ impl Dispatcher {
         }
     }
 
+    /// Delays the job's group and stops its launches, or fails all its jobs if every host has rejected them for too
+    /// long.
     fn delay(&mut self, now: Timestamp, id: JobId, obstacle: Obstacle) {
         if obstacle.concerns_only_this_job {
             self.move_to_own_group(id);
@@ -262,7 +271,7 @@ impl Dispatcher {
         }
     }
 
-    /// Applies `--wait`. A launch does that itself.
+    /// Fails the jobs whose `--wait` has ended, except those with a launch, which applies the limit itself.
     fn expire_jobs(&mut self, now: Timestamp) {
         let expired = self.deadlines.iter().take_while(|(deadline, _)| *deadline <= now);
         let ids: Vec<JobId> = expired.map(|(_, id)| *id).filter(|id| !self.launches.contains(id)).collect();

@@ -1,4 +1,6 @@
-//! Decides what follows an attempt of a job that has retries left.
+//! Decides what follows an attempt of a detached job that has `--retries` left.
+//!
+//! A failed or lost attempt is repeated only once it is known to have stopped, so that two attempts never run at once.
 
 use std::time::Duration;
 
@@ -23,7 +25,7 @@ pub struct AttemptStatus {
 pub enum RetryStep {
     /// The attempt has not started.
     Wait,
-    /// The attempt may be running.
+    /// The attempt may be running, so its hosts must be asked.
     AskHosts,
     Retry,
     /// Nothing is left to do for this attempt.
@@ -43,7 +45,8 @@ pub fn next_step(attempt: AttemptStatus) -> RetryStep {
     }
 }
 
-/// The time between the end of an attempt, counted from 1, and its retry. A brief fault must not use up all attempts.
+/// The time between the end of an attempt, counted from 1, and its retry. Only a quick failure is followed by a pause,
+/// so that a brief fault does not use up all attempts.
 #[must_use]
 pub fn pause(attempt: u32, state: JobState, run_time: Duration) -> Duration {
     if state == JobState::Failed && run_time < QUICK_FAILURE_TIME_MAX {

@@ -8,7 +8,9 @@ const SCRIPT_EXTENSIONS: [&str; 8] = ["py", "sh", "bash", "R", "jl", "pl", "m", 
 /// The programs whose `-m` names a Python module.
 const PYTHON_LAUNCHERS: [&str; 5] = ["python", "uv", "torchrun", "accelerate", "deepspeed"];
 
-/// A text that is equal for similar commands. Directories and digits do not count, because a sweep may generate a script per job.
+/// A text that is equal for similar commands: the name of the Python module, script or program. Directories and digits
+/// do not count, because a series of jobs may have a generated script each. For example,
+/// `python3 runs/train_07.py --lr=0.1` gives `train_.py`.
 #[must_use]
 pub fn program(command: &[String]) -> String {
     // The argument of `sh -c` is a command line too.
@@ -20,7 +22,7 @@ pub fn program(command: &[String]) -> String {
     let script = words.iter().position(|word| is_script(word));
     let module = python.and_then(|_| find_module(&words[..script.unwrap_or(words.len())]));
 
-    // A module may run the script, or read it as its configuration.
+    // With a module, the script counts too, because the module may run it or read it as its configuration.
     let file = if module.is_some() { script } else { script.or_else(|| script_position::find(words)) };
     let file_name = file.and_then(|index| words[index].rsplit('/').next());
     module.into_iter().chain(file_name).flat_map(str::chars).filter(|character| !character.is_ascii_digit()).collect()

@@ -1,7 +1,8 @@
-//! Chooses the jobs that get a launch process.
+//! Chooses which of a user's queued jobs get a *launch process*, which looks for a host and starts the job there.
 //!
-//! Each process costs memory, so their number is limited. If more jobs have their turn, the oldest keep half of the processes,
-//! and with them whatever the hosts have set aside. The other jobs take turns, so that none waits behind jobs that cannot start.
+//! Each process costs memory, so their number is limited. If more jobs are ready to look for a host, the oldest keep
+//! half of the processes, and with them whatever resources the hosts are keeping idle for them. The other jobs rotate
+//! through the other half, so that none waits behind jobs that cannot start.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,10 +15,11 @@ const LAUNCH_PROCESSES_MAX: usize = 8;
 /// How long a job may keep a process that another job needs. It covers a slow login.
 const TIME_SLICE: Duration = Duration::from_secs(15);
 
-/// A job that has its turn or a process.
+/// A job that has a process, or that the daemon allows to look for a host.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LaunchCandidate {
     pub id: JobId,
+    /// Equal for jobs that the same hosts can serve.
     pub shape: u64,
     pub has_process: bool,
     /// When its latest process was started.
@@ -33,6 +35,8 @@ pub(super) fn choose(candidates: &[LaunchCandidate], now: Timestamp) -> Vec<JobI
         .map(|job| (*counts.entry(job.shape).and_modify(|count| *count += 1).or_default(), job))
         .collect();
     ranked_candidates.sort_by_key(|(rank, _)| *rank);
+    // A job keeps its process if it is among the first four, or within its time slice. The other processes go to the
+    // rest of the first four, and then to the jobs without a process that were launched least recently.
     let mut sort_keys: Vec<_> = ranked_candidates
         .into_iter()
         .enumerate()

@@ -1,7 +1,8 @@
-//! Decides from a user's recent jobs on one host whether that host should get another.
+//! Decides from a user's recent jobs on one host whether that host should *decline* the next. It runs on that host.
 //!
-//! Quick failures alone may be the user's own, so they cause only a short pause. The pauses grow once a trial has failed although
-//! similar jobs did better elsewhere.
+//! Three quick failures in a row are a *streak*. They may be the user's own fault, so the host is only *suspected*, and
+//! pauses briefly. A caller may bring *evidence* against the host: similar jobs do better elsewhere. A job that is
+//! admitted with evidence after the pause is a *trial*. If it fails too, the blame is *confirmed*, and the pauses grow.
 
 use std::time::Duration;
 
@@ -19,8 +20,8 @@ pub const STREAK_LENGTH_MIN: usize = 3;
 /// The pause without evidence. By its end, similar jobs on other hosts have failed quickly too, or have not.
 pub const SHORT_PAUSE: Duration = Duration::from_secs(75);
 
-/// From this many failures on, each is followed by the short pause. Otherwise a broken host would fail a whole sweep while
-/// colleagues occupy all others.
+/// From this many failures on, each is followed by the short pause. Otherwise a broken host would fail all of a user's
+/// jobs while other users occupy the hosts that could give evidence.
 pub const LONG_STREAK_LENGTH: usize = 12;
 
 /// While a trial runs, its result is requested at intervals that grow with its age, between these limits.
@@ -32,7 +33,8 @@ const TRIAL_POLL_INTERVAL_MAX: Duration = Duration::from_secs(10);
 pub struct SweepJob {
     /// Whether the job could run elsewhere, so that this host may decline it.
     pub has_other_host: bool,
-    /// Set unless similar jobs are known to do better elsewhere. Every failure of an older caller counts against the host.
+    /// Set unless similar jobs are known to do better elsewhere. An older caller never sets it, so its failures always
+    /// count against the host.
     #[serde(default)]
     pub lacks_evidence: bool,
     /// Set if the caller knows of no streak here, and so has not looked for evidence.
@@ -64,8 +66,13 @@ pub struct Start {
 
 /// Returns how long the host declines `job`, if it does. `starts` are in order.
 ///
-/// A running job between two failures separates them, so that a large host is not blamed for the few jobs of a burst that
-/// fail by themselves.
+/// - A suspected host pauses for 75 s after the third failure, and after each one from the twelfth on.
+/// - A confirmed host pauses for 3 minutes after the failed trial, and four times as long after each further failure.
+/// - While a job that started after the streak is running, others wait until it has run for a minute. Jobs without
+///   evidence need not wait if the host is only suspected and its pause is over.
+///
+/// A running job between two failures separates them, so that a large host is not blamed for the few jobs of a burst
+/// that fail by themselves.
 #[must_use]
 pub fn pause(starts: &[Start], now: Timestamp, job: SweepJob) -> Option<(Duration, Blame)> {
     if !job.has_other_host {
@@ -90,9 +97,10 @@ pub fn pause(starts: &[Start], now: Timestamp, job: SweepJob) -> Option<(Duratio
         Some(_) if due_at <= now && blame == Blame::Suspected && job.lacks_evidence => None,
         Some(age) => Some((age.clamp(TRIAL_POLL_INTERVAL_MIN, TRIAL_POLL_INTERVAL_MAX), blame)),
         None if now < due_at => Some((due_at.since(now), blame)),
-        // A job that has failed once is not risked again.
+        // A rerun has already failed once, so it is not risked as a trial.
         None if job.is_rerun && blame == Blame::Confirmed => Some((SHORT_PAUSE, blame)),
-        // Jobs that arrive minutes apart would never meet the short pause.
+        // A caller that does not know of the streak is declined once, so that it looks for evidence. Otherwise jobs
+        // that arrive minutes apart would never meet the short pause.
         None if job.is_unaware && blame == Blame::Suspected => Some((TRIAL_POLL_INTERVAL_MAX, blame)),
         None => None,
     }

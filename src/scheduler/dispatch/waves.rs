@@ -1,8 +1,8 @@
-//! Decides when a pool whose workers keep failing pauses, and when it gives up.
+//! Decides when the pool of `peermon workers` pauses because its workers keep failing, and when it gives up.
 //!
-//! A failure always delays its host. It also counts against the command, unless a worker of an earlier wave is still
-//! running, which shows that the command can work. A wave is the set of workers started between two counted failures, so
-//! a hundred workers that fail together count once.
+//! A *wave* (or round) is the set of workers started between two counted failures. Only the first failure in the
+//! current wave counts, so a hundred workers that fail together count once. It does not count while a worker of an
+//! earlier wave is still running, which shows that the command can work.
 
 use std::time::Duration;
 
@@ -32,7 +32,8 @@ impl Waves {
         self.next_round_time.is_none_or(|retry_at| retry_at <= now)
     }
 
-    /// Records the failure of a worker of `wave`, given the oldest wave that still runs. Returns whether to give up.
+    /// Records the failure of a worker of wave `retry_round`, given the oldest wave that still runs. Returns whether to
+    /// give up.
     pub fn record_command_failure(&mut self, now: Timestamp, retry_round: u64, oldest_round: Option<u64>) -> bool {
         if retry_round == self.retry_round && oldest_round.is_none_or(|oldest_round| oldest_round == retry_round) {
             self.retry_round += 1;
