@@ -1,7 +1,10 @@
-//! Reads the CPU and memory limits of a container or of login sessions, from cgroups version 1 and 2.
+//! Reads the CPU and memory limits of a container or of login sessions, from cgroups version 1 and 2. They cap the
+//! cores and memory that this host reports.
 //!
-//! The limits of the daemon's own service are ignored, because they do not apply to other processes. A missing or
-//! unreadable limit counts as no limit (docs/internals/failures.md).
+//! The tightest limit from two places applies: the root of each mounted hierarchy, which inside a container is the
+//! container's own cgroup, and the systemd slices that hold logins. The limits of the daemon's own service are ignored,
+//! because they do not apply to other processes. A missing or unreadable limit counts as no limit
+//! (docs/internals/failures.md).
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -62,8 +65,9 @@ pub(super) struct Cgroups {
     /// The membership and mounts from which the controllers were derived.
     last_cgroup_and_mount_state: (String, MountTable),
     hierarchies: Vec<CgroupHierarchy>,
-    /// Those at the root of the visible hierarchies, which is the container if there is one.
+    /// The controllers at the root of each visible hierarchy. In a container, these hold the container's limits.
     root_controllers: Vec<Controller>,
+    /// The controllers of the systemd slices that hold logins.
     slice_controllers: Vec<Controller>,
     /// The limits from which `container` was derived.
     root_limits: Option<CgroupLimits>,
@@ -115,7 +119,8 @@ impl Cgroups {
         CgroupLimits { memory_available_kib: available.min(), ..self.configured_limits }
     }
 
-    /// `None` on a whole machine, in a container without limits, and if the container's CPU time cannot be read.
+    /// Describes the container that has the root `limits`. Returns `None` on a whole machine, in a container without
+    /// limits, and if the container's CPU time cannot be read.
     fn find_container(&self, machine: &LocalMachine, limits: CgroupLimits, cx: &ReadContext<'_>) -> Option<Container> {
         if limits == CgroupLimits::default() {
             return None;
@@ -127,7 +132,8 @@ impl Cgroups {
         let (_, mounts) = &self.last_cgroup_and_mount_state;
         let online = count_machine_cpus(machine, mounts);
 
-        // A machine's own root also lists its effective CPUs, which exclude isolated ones.
+        // Fewer CPUs count as a limit only if a limit file exists too. A whole machine can also show fewer CPUs than
+        // are online, because its effective CPUs exclude isolated ones.
         let has_fewer_cpus = limits.cores.is_some_and(|cores| cores < online.unwrap_or(u32::MAX));
         let limit_files = [("cpu", "cpu.max"), ("cpu", "cpu.cfs_quota_us"), ("cpuset", "cpuset.cpus")];
         let has_cpu_limit = has_fewer_cpus && limit_files.iter().any(|(name, file)| dir_of(name).join(file).exists());
@@ -228,7 +234,7 @@ impl CgroupHierarchy {
             _ => return None,
         };
 
-        // A controller is attached to one hierarchy only.
+        // Version 2 has the controllers that no version 1 hierarchy has taken.
         let hierarchy_has_controller = |name: &&str| match version {
             CgroupVersion::V1 => mount.super_options.contains_key(*name),
             CgroupVersion::V2 => {

@@ -1,4 +1,5 @@
-//! The built-in health checks. A check that cannot determine its result does not count as failing.
+//! The built-in health checks, which `[sense.checks]` enables and `peermon sense` runs. A check that cannot determine
+//! its result does not count as failing.
 
 use std::io::Read;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -45,7 +46,7 @@ pub enum BuiltInCheck {
     Reboot,
 }
 
-/// The problem found, if any, or the reason why the check could not run.
+/// `Ok(None)` if the check passes, `Ok(Some(problem))` if it fails, and `Err(reason)` if it could not run.
 pub type CheckOutcome = Result<Option<String>, String>;
 
 impl BuiltInCheck {
@@ -167,7 +168,12 @@ fn mount_of(path: &Path, machine: &LocalMachine) -> Option<MountInfo> {
         .max_by_key(|mount| mount.mount_point.components().count())
 }
 
-/// When an error stops writes, ext4 shows `emergency_ro`, `ro` or still `rw`, depending on the kernel.
+/// Whether ext4 has stopped writes to `mount` because of an error. Depending on the kernel, the superblock options then
+/// show one of these:
+///
+/// - `emergency_ro`, which is conclusive.
+/// - `ro`, which counts only if the file system has recorded an error.
+/// - Still `rw`, which counts if the mount has `errors=remount-ro` and its last error happened since the boot.
 fn is_read_only_after_error(mount: &MountInfo, machine: &LocalMachine) -> bool {
     if mount.super_options.contains_key("emergency_ro") {
         return true;
@@ -180,7 +186,7 @@ fn is_read_only_after_error(mount: &MountInfo, machine: &LocalMachine) -> bool {
         return read_number(&statistics.join("errors_count")).is_some_and(|count| count > 0);
     }
 
-    // The mount table omits this option if it is the file system's own default.
+    // The options come from ext4's own list, because the mount table omits those that are the file system's default.
     let options = read(&machine.proc.join("fs/ext4").join(name).join("options")).unwrap_or_default();
     if !options.lines().any(|option| option == "errors=remount-ro") {
         return false;
@@ -209,8 +215,8 @@ pub(super) fn stat_file_system(path: &Path) -> Result<Statvfs, String> {
     statvfs(path).map_err(|errno| format!("cannot read the free space of {}: {errno}", path.display()))
 }
 
-/// Reads the superblock options. The mount's own flags, and so `statvfs`, always report read-only under systemd's
-/// `ProtectSystem=strict`.
+/// Checks that `/` is writable, by its superblock options. The mount's own flags, and so `statvfs`, always report
+/// read-only under systemd's `ProtectSystem=strict`.
 fn check_read_only_root(mountinfo: &str, machine: &LocalMachine) -> CheckOutcome {
     let mut mounts = mountinfo.lines().rev().filter(|line| line.split(' ').nth(4) == Some("/"));
     let root = mounts.find_map(|line| MountInfo::from_line(line).ok()).ok_or("mountinfo does not list /")?;

@@ -9,7 +9,8 @@ use crate::model::Timestamp;
 /// A machine counts as throttled for this long after the last event, because temperature fluctuates during a job.
 const THROTTLED_STATE_DURATION: Duration = Duration::from_secs(300);
 
-/// A healthy CPU in turbo mode touches its limit for milliseconds. It is slowed down from this share of the time.
+/// A CPU counts as slowed if it was throttled for more than this share of the time between two readings. A healthy CPU
+/// in turbo mode also touches its limit, but only for milliseconds.
 const SLOWED_PERCENT_MIN: u128 = 5;
 
 /// The files that signal a pending reboot on Debian and Ubuntu, and on openSUSE.
@@ -50,7 +51,8 @@ impl HostCondition {
     }
 }
 
-/// Whether the machine was throttled recently.
+/// Derives two states from the throttle counters. Any recent event makes the CPU *throttled*, which the host reports as
+/// a flag. Only sustained throttling makes it *slowed*, on which warnings depend.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ThermalThrottleTracker {
     count: Option<u64>,

@@ -20,7 +20,7 @@ pub(super) fn count_machine_cpus(machine: &LocalMachine, mounts: &MountTable) ->
         return count_processors(&read(&online_path)?);
     }
 
-    // lxcfs reduces that list to the container's limit, but leaves those of the NUMA nodes alone.
+    // The list is on FUSE, so lxcfs has reduced it to the container's limit. The lists of the NUMA nodes are complete.
     if let Ok(nodes) = fs::read_dir(machine.sys.join("devices/system/node")) {
         let counts = nodes.flatten().filter_map(|node| count_processors(&read(&node.path().join("cpulist"))?));
         return counts.reduce(u32::saturating_add);
@@ -53,7 +53,7 @@ impl CpuListFiles {
     }
 }
 
-/// Changes whenever the number of CPUs in `cpuinfo` does.
+/// A value that is cheap to read and changes whenever the number of CPUs in `cpuinfo` does.
 #[derive(Debug, PartialEq)]
 enum CpuinfoCacheKey {
     OnlineCpus(String),
@@ -75,6 +75,7 @@ impl LogicalCpuCounter {
         Self { cpu_list_files: CpuListFiles::new(machine), cpuinfo, stat, cpu_count: SingleEntryCache::default() }
     }
 
+    /// Counts the CPUs in `cpuinfo`, or else in `stat`, and caps the result by the CPU affinity.
     pub fn read(&mut self, cx: &ReadContext<'_>) -> Option<u32> {
         let version = match self.cpuinfo.backing_kind() {
             Some(FileBackingKind::Kernel) | None => {

@@ -1,4 +1,8 @@
-//! Finds the local, writable file systems and reads how full they are. No path leads through a network mount.
+//! Finds the local, writable file systems in `mountinfo` and reads how full they are. A file system is skipped if its
+//! path leads through a network mount, which could hang.
+//!
+//! The *watched* directories are `/`, `/tmp` and those of `sense.paths`. They have warnings of their own, so their file
+//! systems are marked as watched.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -10,7 +14,8 @@ use super::source::ReadContext;
 use super::volumes::Volume;
 use crate::os::fs::fuse;
 
-/// Any other type may wait for a server, or is full by design, like squashfs and efivarfs.
+/// The file system types that are read. Others may wait for a server, or are full by design, like squashfs and
+/// efivarfs.
 const LOCAL_TYPES: [&str; 16] = [
     "bcachefs", "btrfs", "devtmpfs", "exfat", "ext2", "ext3", "ext4", "f2fs", "jfs", "nilfs2", "ntfs3", "reiserfs",
     "tmpfs", "vfat", "xfs", "zfs",
@@ -19,13 +24,14 @@ const LOCAL_TYPES: [&str; 16] = [
 /// Below these, a tmpfs belongs to the kernel, a service or a container, except for `/dev/shm`.
 const SYSTEM_DIRS: [&str; 5] = ["/dev", "/proc", "/run", "/sys", "/var/lib"];
 
-/// Of more file systems, those nearest to the root are read.
+/// The most file systems that are read. Those nearest to the root are preferred.
 const DISKS_MAX: usize = 64;
 
 /// The separate limit for ZFS datasets, all of which are needed to know how full their pool is.
 const DATASETS_MAX: usize = 4_096;
 
-/// Below `/run`. `peermon-home.service` writes it for the system daemon, whose unit hides `/home`.
+/// The file below `/run` that holds the usage of `/home`. `peermon-home.service` writes it for the system daemon, whose
+/// unit hides `/home`.
 const HOME_REPORT: &str = "peermon-home/usage";
 
 /// File systems, nearest to the root first.
@@ -47,11 +53,11 @@ pub struct LocalDisk {
 #[derive(Debug)]
 pub(super) struct LocalDisks {
     mountinfo: Mountinfo,
-    /// The directories whose file systems are read already.
+    /// The directories that have their own warnings.
     watched_dirs: Vec<PathBuf>,
-    /// Each with its ZFS pool.
+    /// The mount points to read, each with its ZFS pool if it has one.
     mount_points: Vec<(PathBuf, Option<String>)>,
-    /// The local ones among the file systems of `watched_dirs`.
+    /// Those of `mount_points` whose file system holds a watched directory.
     watched_mount_points: Vec<PathBuf>,
     is_home_hidden: bool,
     home_report: PathBuf,
@@ -72,7 +78,7 @@ impl LocalDisks {
     /// The file systems, and the used percentage of the fullest volume.
     pub fn read(&mut self, cx: &ReadContext<'_>) -> (LocalDiskUsage, Option<u8>) {
         if let Some(mounts) = self.mountinfo.fold_if_changed(cx, add_mount) {
-            // Containers also mount single files.
+            // Only directories are selected, because containers also mount single files.
             let mut paths = select(&mounts, &self.watched_dirs, Path::is_dir);
             self.watched_mount_points = select_all(&mounts, Path::is_dir);
             let unwatched: BTreeSet<_> = paths.iter().collect();
@@ -108,7 +114,8 @@ fn read_report(path: &Path) -> Option<DiskUsage> {
     DiskUsage::from_stat_output(&read(path)?)
 }
 
-/// A local, writable file system that a daemon with `ProtectHome=yes` knows nothing about. None is touched.
+/// For `doctor`: finds a local, writable file system at or below `/home` or `/root` that a daemon with
+/// `ProtectHome=yes` cannot report. It does not access those file systems.
 #[must_use]
 pub fn unreported_home_disk(machine: &LocalMachine) -> Option<PathBuf> {
     let mut mounts = BTreeMap::new();
@@ -129,14 +136,17 @@ pub fn unreported_home_disk(machine: &LocalMachine) -> Option<PathBuf> {
 struct Mount {
     device: Vec<u8>,
     pool: Option<String>,
-    /// Whether all mounts at this point are local. A look at an automounted disk would keep it mounted.
+    /// Whether this mount and all that it covers are local. An automounted disk covers an autofs mount, and so is
+    /// skipped: reading it would keep it mounted.
     is_local: bool,
+    /// Whether it is writable, and neither hidden nor a tmpfs in `SYSTEM_DIRS`.
     stores_data: bool,
     is_overlay: bool,
     /// Whether systemd has covered it with an empty directory.
     is_hidden: bool,
 }
 
+/// Parses a line of `mountinfo` into `mounts`. It replaces any earlier mount at the same point.
 fn add_mount(mounts: &mut BTreeMap<PathBuf, Mount>, line: &[u8]) {
     let fields: Vec<&[u8]> = line.trim_ascii_end().split(|byte| *byte == b' ').collect();
     let [_, _, device, root, path, .., fs_type, source, options] = fields[..] else { return };
@@ -155,14 +165,16 @@ fn add_mount(mounts: &mut BTreeMap<PathBuf, Mount>, line: &[u8]) {
     mounts.insert(path, Mount { device: device.to_vec(), pool, is_local, stores_data, is_overlay, is_hidden });
 }
 
-/// One mount point for each local file system. A container's root stands for the disk that stores its changes.
+/// One mount point for each local file system. An overlay at `/`, as in a container, counts too, because it reports the
+/// space of the disk that stores its changes.
 fn select_all(mounts: &BTreeMap<PathBuf, Mount>, is_dir: fn(&Path) -> bool) -> Vec<PathBuf> {
     let mut paths = select(mounts, &[], is_dir);
     paths.retain(|path| mounts[path].is_local || mounts[path].is_overlay);
     paths
 }
 
-/// One mount point for each file system that holds none of `watched_dirs`.
+/// One mount point, the nearest to the root, for each file system that stores data and holds none of `watched_dirs`.
+/// Every mount on the path to it must be local, except for `/`.
 fn select(mounts: &BTreeMap<PathBuf, Mount>, watched_dirs: &[PathBuf], is_dir: fn(&Path) -> bool) -> Vec<PathBuf> {
     let watched_mounts = watched_dirs.iter().filter_map(|dir| dir.ancestors().find_map(|path| mounts.get(path)));
     let mut devices: BTreeSet<&[u8]> = watched_mounts.map(|mount| mount.device.as_slice()).collect();

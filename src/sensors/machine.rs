@@ -42,8 +42,8 @@ pub struct LocalMachine {
 }
 
 impl LocalMachine {
-    /// The machine whose `/proc` is at `proc`. A mock `/proc` also holds the other directories, as `etc`, `run`,
-    /// `sysfs`, `usr_share`, `dev` and `wsl`.
+    /// The machine whose `/proc` is at `proc`. Any path other than `/proc` is a mock, which also holds the other
+    /// directories, as `etc`, `run`, `sysfs`, `share`, `dev` and `wsl`.
     #[must_use]
     pub fn new(proc: &Path, slice: SystemdSlice) -> Self {
         let uses_real_proc = proc == Path::new("/proc");

@@ -53,7 +53,8 @@ pub enum Metric {
     Sshd,
     /// Free space in a directory, and the name under which it is reported.
     FreeSpace(Arc<str>, PathBuf),
-    /// Free space on the local file systems. These directories have their own warnings.
+    /// Free space on all local file systems. The argument lists the directories that have a `FreeSpace` metric and so
+    /// their own warnings.
     LocalDisks(Vec<PathBuf>),
 }
 
@@ -68,7 +69,7 @@ pub enum MetricValue {
     Memory(Memory),
     /// The number of online, allowed CPUs.
     Cores(Option<u32>),
-    /// The number of physical cores.
+    /// The number of physical cores, and the CPU's model and clock.
     Topology(Option<u32>, Option<Processor>),
     /// Time since boot.
     Uptime(Option<Duration>),

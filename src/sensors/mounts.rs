@@ -1,4 +1,7 @@
 //! Tracks the mounts that affect sampling, and reads `mountinfo` again only after it has changed.
+//!
+//! Mounts decide where the cgroup files are, and whether a file in `/proc` or `/sys` comes from a FUSE server such as
+//! lxcfs. Each metric's reader is rebuilt when the `MountTable` changes.
 
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
@@ -25,7 +28,7 @@ impl MountTable {
         Self { lines: Arc::new(lines), container: None }
     }
 
-    /// The same mounts, as those of `container`.
+    /// Returns the same table with `container` as its container.
     pub(super) fn with_container(self, container: Option<Arc<Container>>) -> Self {
         Self { container, ..self }
     }
@@ -34,7 +37,7 @@ impl MountTable {
         fuse::is_on_fuse(&self.lines, path)
     }
 
-    /// Reads the superblock options, because `ProtectSystem` makes every mount's own flags read-only.
+    /// Whether `/` is read-only by its superblock options. `ProtectSystem` makes every mount's own flags read-only.
     pub(super) fn is_root_read_only(&self) -> bool {
         let table = String::from_utf8_lossy(&self.lines);
         let root = table.lines().rfind(|line| line.split(' ').nth(4) == Some("/"));

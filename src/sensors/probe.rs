@@ -1,4 +1,5 @@
-//! Reads one metric repeatedly, keeping its open files and cached results between samples.
+//! A *probe* reads one metric repeatedly, and keeps its open files and cached results between samples. It also tells
+//! the daemon how often to read the metric, and whether the read can hang.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -107,7 +108,8 @@ impl MetricProbe {
     /// How often the metric should be read; zero means for every sample.
     #[must_use]
     pub fn period(&self) -> Duration {
-        // Nothing can be assumed about a mock file, and an unreadable one should recover at once.
+        // A regular file (in a mock `/proc`) can change at any time, and an unreadable file should recover at once, so
+        // both are read for every sample.
         let period_if_kernel_file = |file: &CachedFile, period| match file.backing_kind() {
             Some(FileBackingKind::Kernel | FileBackingKind::Fuse) => period,
             Some(FileBackingKind::Regular) | None => Duration::ZERO,

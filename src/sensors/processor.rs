@@ -27,7 +27,7 @@ impl ProcessorReader {
         }
 
         let model = self.model.clone().unwrap_or_default();
-        // Another root may describe another machine than the one that runs this program.
+        // A mock `/proc` that describes no CPU gets none, because the architecture below is that of this program.
         if model.is_empty() && self.max_mhz.is_none() && !machine.uses_real_proc {
             return None;
         }
@@ -36,7 +36,7 @@ impl ProcessorReader {
 }
 
 fn keep_first_model(model: &mut String, line: &[u8]) {
-    // The second key is that of POWER.
+    // POWER machines use the key `cpu`.
     if model.is_empty()
         && let Some((key, value)) = String::from_utf8_lossy(line).split_once(':')
         && matches!(key.trim(), "model name" | "cpu")
@@ -45,7 +45,7 @@ fn keep_first_model(model: &mut String, line: &[u8]) {
     }
 }
 
-/// The cores of one CPU can differ, and a lone job gets the fastest.
+/// The maximum clock of the fastest core. The cores of one CPU can differ, and a lone job gets the fastest.
 fn read_max_mhz(machine: &LocalMachine) -> Option<u32> {
     let directory = machine.sys.join(CPU_DIRECTORY);
     if !directory.join("cpu0").join(MAX_CLOCK_FILE).exists() {

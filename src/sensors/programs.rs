@@ -1,8 +1,8 @@
 //! Runs the programs in `facts.d`, which publish an administrator's custom metrics.
 //!
 //! A file runs only if no user but root and the expected owner could have written or replaced it. The check is made on
-//! the open file, and that same open file is executed. It gets no environment, and is limited to 5 s and 4 KiB of
-//! output.
+//! the open file, and that same open file is executed. Its environment has only `PATH` and `LANG`, and it is limited to
+//! 5 s and 4 KiB of output.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read};

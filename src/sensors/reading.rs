@@ -54,7 +54,7 @@ pub struct Readings {
     fullest_disk_percent: Option<u8>,
 }
 
-/// The readings that can announce trouble.
+/// The readings from which the daemon derives its warnings.
 #[derive(Clone, Debug, Default)]
 pub struct Symptoms {
     /// Zero if it is unknown.
@@ -69,9 +69,9 @@ pub struct Symptoms {
     pub last_oom_kill_at: Option<Timestamp>,
     /// The kernel's count of out-of-memory kills.
     pub oom_kills: Option<u64>,
-    /// The watched directories by name.
+    /// The file systems of `/`, `/tmp` and the directories of `sense.paths`, by name.
     pub disks: BTreeMap<Arc<str>, Option<DiskUsage>>,
-    /// The other local file systems.
+    /// All local file systems.
     pub local_disks: Arc<LocalDiskUsage>,
 }
 

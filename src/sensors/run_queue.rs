@@ -9,7 +9,7 @@ use crate::model::Timestamp;
 /// The averaging window, so that a task that runs only briefly does not count as load.
 const AVERAGING_WINDOW: Duration = Duration::from_secs(10);
 
-/// Tasks that have not run for this long have probably ended.
+/// The window of `latest_peak`. Tasks that have not run for this long have probably ended.
 const PEAK_WINDOW: Duration = Duration::from_secs(5);
 
 /// The recent samples, in hundredths of a task.

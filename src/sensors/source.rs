@@ -1,4 +1,7 @@
 //! Reads the same file repeatedly with as few system calls as its file system allows.
+//!
+//! A kernel file stays open between samples, as far as `OpenFileLimit` allows. Other files are opened for each read.
+//! `FileVersion` and `SingleEntryCache` let callers skip a read if nothing has changed.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Seek};
@@ -23,7 +26,8 @@ const MISSING_FILE_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// of this has reached the end, and no second read is needed to confirm it.
 const CHUNK_SIZE: usize = 4096;
 
-/// File timestamps are coarse, so a file that changed this recently could change again with the same timestamp.
+/// The age from which a file's ctime identifies its version. Timestamps are coarse, so a younger file could change
+/// again and keep the same one.
 const CTIME_AGE_SECONDS_MIN: u64 = 2;
 
 /// Limits the number of files that stay open between samples. The default allows none.
@@ -153,7 +157,7 @@ impl CachedFile {
     fn read_with<T>(&mut self, cx: &ReadContext<'_>, read: impl Fn(&File) -> io::Result<T>) -> Option<T> {
         match self.open_file().map(&read) {
             Some(Ok(value)) => return Some(value),
-            // The cgroup may have been removed and created again.
+            // After an error, open the file again: its cgroup may have been removed and created again.
             Some(Err(_)) | None => self.open_file = None,
         }
         if !cx.may_block || self.missing_since.is_some_and(|since| cx.now.since(since) < MISSING_FILE_RETRY_DELAY) {
@@ -171,6 +175,7 @@ impl CachedFile {
     fn open_and_read<T>(&mut self, cx: &ReadContext<'_>, read: impl Fn(&File) -> io::Result<T>) -> io::Result<T> {
         let known_backing_kind =
             self.backing_kind.take().or_else(|| cx.mounts.is_fuse(&self.path).then_some(FileBackingKind::Fuse));
+        // A child process reads first, because a thread that waits for a hung FUSE server cannot be killed.
         if known_backing_kind == Some(FileBackingKind::Fuse) {
             fuse::read_in_child_process(&self.path);
         }
@@ -179,7 +184,7 @@ impl CachedFile {
         let value = read(&file)?;
         self.backing_kind = known_backing_kind.or_else(|| detect_backing_kind(&file));
         if self.backing_kind == Some(FileBackingKind::Kernel) {
-            // A symbolic link to a kernel file can be replaced like any stored file.
+            // A file behind a symbolic link is not kept open, because the link can be replaced.
             self.open_file = match cx.open_file_limit.permit() {
                 Some(permit) if !self.path.is_symlink() => Some((file, permit)),
                 Some(_) | None => None,

@@ -52,7 +52,8 @@ impl SshdReader {
         let on_ssh_ports = listeners.iter().filter(|listener| ports.contains(&listener.port()));
         let addresses: Vec<IpAddr> = on_ssh_ports.map(SocketAddr::ip).collect();
         if addresses.is_empty() && is_sshd_running(machine) {
-            // Its port is on its command line, or in a file that only root can read.
+            // sshd runs, but on no known port, so assume that it listens everywhere. Its port may be on its command
+            // line, or in a file that only root can read.
             return Ok(vec![Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()]);
         }
 

@@ -22,6 +22,7 @@ pub struct LoggedInUsers {
     pub(super) names: Vec<String>,
     /// Whether a user has the active session on a local seat.
     pub(super) is_console_in_use: bool,
+    /// The most remote logins that any one user has. Many of them suggest an account that a class shares.
     pub(super) remote_logins_per_user_max: u32,
 }
 
@@ -72,7 +73,7 @@ impl LocalMachine {
 
 impl LoggedInUsers {
     fn from_logins(mut logins: Vec<Login>) -> Self {
-        // A user's last login gives the name, so those that have only an id come first.
+        // Each user's name is taken from the last login in the list, so logins that have only a numeric id go first.
         logins.sort_by_key(|login| login.name != login.user);
 
         let mut remote_logins: BTreeMap<&str, u32> = BTreeMap::new();

@@ -15,7 +15,7 @@ const UTMP_FILE_BYTES_MAX: u64 = 4_000_000;
 /// `ut_type` of a login.
 const UT_TYPE_USER_PROCESS: u16 = 7;
 
-/// Returns `None` if the file does not exist.
+/// Returns `None` if the file cannot be read.
 pub(super) fn read_logins(path: &Path) -> Option<Vec<Login>> {
     let mut bytes = Vec::new();
     File::open(path).ok()?.take(UTMP_FILE_BYTES_MAX).read_to_end(&mut bytes).ok()?;
@@ -35,7 +35,7 @@ fn parse_login(entry: &[u8]) -> Option<Login> {
     let is_at_console =
         is_x11_display(&line) || line.starts_with("tty") && (remote_host.is_empty() || is_x11_display(&remote_host));
 
-    // tmux and screen record each of their windows.
+    // tmux, screen and X terminals record each of their windows with a host field, but these are not remote logins.
     let is_window = is_x11_display(&remote_host) || remote_host.starts_with("tmux(") || remote_host.contains(":S.");
     let is_remote = !remote_host.is_empty() && !is_window;
     Some(Login { user: name.clone(), name, is_at_console, is_remote })

@@ -1,4 +1,10 @@
-//! Groups the ZFS datasets that share free space. Each reports only its own use, so none shows how full its pool is.
+//! Groups local file systems into *volumes*, which fill up as one. Disk warnings and the fullest-disk percentage use
+//! them.
+//!
+//! ZFS reports each dataset's own use, but the pool's shared free space. Two datasets of 450 GiB with 100 GiB free each
+//! appear 81% full, although the pool is 90% full. A pool's datasets are therefore grouped by their free space, and
+//! their use is added up. A dataset with less free space than the roomiest one in its pool is assumed to have a quota.
+//! If every dataset has a quota, the roomiest is mistaken for the pool.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -9,10 +15,10 @@ use super::local_disks::LocalDisk;
 /// Datasets are read one after another while their pool may be written to, so their free space can differ by this much.
 const SHARED_SPACE_TOLERANCE_BYTES: u64 = 1 << 20;
 
-/// What fills up as one: an ordinary file system, a pool, or the datasets under one quota.
+/// An ordinary file system, a ZFS pool, or the datasets under one quota.
 #[derive(Debug)]
 pub(crate) struct Volume<'a> {
-    /// The file systems whose free space this is, nearest to the root first.
+    /// The file systems that report this volume's free space, nearest to the root first.
     pub members: Vec<&'a LocalDisk>,
     /// The pool's name, if this is a whole pool with several datasets.
     pub pool: Option<&'a str>,
@@ -22,7 +28,10 @@ pub(crate) struct Volume<'a> {
 }
 
 impl<'a> Volume<'a> {
-    /// `disks` come nearest to the root first. There can be thousands, so each is compared only with those above it.
+    /// Groups `disks`, which must be sorted nearest to the root first.
+    ///
+    /// A dataset joins a volume of its pool that has the same free space, and otherwise starts a new one. There can be
+    /// thousands of datasets, so only the pool's own volume and those mounted above the dataset are tried.
     pub fn list(disks: &'a [LocalDisk]) -> Vec<Self> {
         let mut by_free_space: Vec<_> = disks.iter().collect();
         by_free_space.sort_by_key(|disk| disk.usage.free_bytes);
@@ -49,6 +58,7 @@ impl<'a> Volume<'a> {
             index_by_path.insert(disk.path.as_os_str(), index);
         }
 
+        // A dataset uses up the space of its own volume and may use up that of each volume mounted above it.
         let mut datasets_by_volume = vec![Vec::new(); volumes.len()];
         for disk in disks {
             for index in volumes_on_path(disk, &index_by_path) {
@@ -61,7 +71,10 @@ impl<'a> Volume<'a> {
         volumes
     }
 
-    /// A dataset with a quota counts only below a member. If every dataset has one, the pool's free space is unknown.
+    /// Sets the volume's use to the sum over `datasets`, which are mounted at or below its members.
+    ///
+    /// This includes a nested dataset with a tighter quota. It excludes datasets of other pools, and those with more
+    /// free space, to which this volume's limit cannot apply.
     fn sum_datasets(&mut self, mut datasets: Vec<&LocalDisk>, is_whole_pool: bool) {
         let first = self.members[0];
         datasets.retain(|disk| is_same_pool(first, disk) && !has_more_space(disk, first));

@@ -16,15 +16,16 @@ const SECTOR_BYTES: u64 = 512;
 /// The incoming and outgoing bytes of each device.
 pub(super) type ByteCounters = BTreeMap<String, (u64, u64)>;
 
-/// A file with a line for each device.
+/// A kernel file with a line for each device, and the functions that interpret its format.
 #[derive(Debug)]
 pub(super) struct DeviceTable {
     file: CachedFile,
     sysfs_dir: PathBuf,
     parse_name: fn(&str) -> Option<&str>,
     parse_bytes: fn(&str) -> Option<(u64, u64)>,
+    /// Given `sysfs_dir` and the device names, returns whether each device counts.
     select: fn(&Path, &[&str]) -> Vec<bool>,
-    /// Whether each device counts. sysfs is consulted again only if the names change.
+    /// The last result of `select`. sysfs is consulted again only if the names change.
     selection: SingleEntryCache<String, Vec<bool>>,
 }
 
@@ -103,13 +104,14 @@ fn column(line: &str, index: usize) -> Option<u64> {
     line.split_ascii_whitespace().nth(index)?.parse().ok()
 }
 
+/// Selects the disks that have hardware behind them. A multipath NVMe disk is skipped, because its paths count instead.
 fn select_disks(dir: &Path, names: &[&str]) -> Vec<bool> {
     let multipath_disks: Vec<String> = names.iter().copied().filter_map(disk_of_nvme_path).collect();
     let is_hardware = |name: &str| dir.join(name.replace('/', "!")).join("device").exists();
     names.iter().map(|name| is_hardware(name) && !multipath_disks.iter().any(|disk| disk == name)).collect()
 }
 
-/// Each name begins with a device number.
+/// Selects the hardware disks from a cgroup's list, whose names begin with a device number such as `8:0`.
 fn select_numbered_disks(dir: &Path, names: &[&str]) -> Vec<bool> {
     names.iter().map(|name| dir.join(name.split(' ').next().unwrap_or(name)).join("device").exists()).collect()
 }
@@ -121,6 +123,7 @@ fn disk_of_nvme_path(name: &str) -> Option<String> {
     Some(format!("nvme{subsystem}n{namespace}"))
 }
 
+/// Selects the hardware interfaces or, if there are none, the uplinks of a container.
 fn select_interfaces(dir: &Path, names: &[&str]) -> Vec<bool> {
     let is_hardware = |name: &&str| dir.join(name).join("device").exists() && !is_stacked(&dir.join(name));
     let selection: Vec<bool> = names.iter().map(is_hardware).collect();

@@ -1,4 +1,7 @@
 //! Reads the kernel's counters of CPU time, transferred bytes and out-of-memory kills, and turns them into rates.
+//!
+//! `CounterFiles` reads the counters, with `devices` for disks and interfaces. `ActivityTracker` compares each reading
+//! with the previous one.
 
 mod devices;
 #[cfg(test)]
@@ -14,7 +17,7 @@ use crate::facts::Activity;
 use crate::model::Timestamp;
 use devices::{ByteCounters, DeviceTable};
 
-/// A rate over a shorter time would mostly show the granularity of the counters.
+/// The shortest time between two readings. A rate over less would mostly show the granularity of the counters.
 const WINDOW_MIN: Duration = Duration::from_secs(2);
 
 /// The counters at one time.
@@ -102,7 +105,7 @@ pub(super) struct ActivityTracker {
 }
 
 impl ActivityTracker {
-    /// Keeps the counters, so that the next reading reveals an out-of-memory kill in between.
+    /// Makes the rates unknown. The counters stay, so that the next reading reveals an out-of-memory kill in between.
     pub fn clear_rates(&mut self) {
         self.rates = Activity::default();
         self.busy_cpu_hundredths = None;

@@ -1,4 +1,8 @@
-//! Divides the CPU time between two scans, and the used memory, among programs. No I/O.
+//! Divides the CPU time between two scans of `/proc`, and the used memory, among programs. No I/O.
+//!
+//! A process that ends between the scans leaves its CPU time only in the child counter of the parent that waited for
+//! it. That time counts for the parent, so `make` is charged for its short-lived compilers. A *tick* is the kernel's
+//! unit of CPU time.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +14,12 @@ use crate::sensors::procfs::CpuTicks;
 /// A program is listed if it reaches one of these amounts.
 const LISTED_USAGE_MIN: Usage = Usage { cpu_hundredths: 5, memory_mib: 128 };
 
-/// A quantity of which a part may have been counted elsewhere too.
+/// A program's CPU ticks between the scans.
 #[derive(Clone, Copy, Debug, Default)]
 struct Estimate {
+    /// The ticks of its own processes.
     certain: u64,
+    /// The ticks of its children that have ended, which may include time from before the first scan.
     possible: u64,
 }
 
@@ -26,6 +32,7 @@ struct Program {
     largest_kib: u64,
 }
 
+/// Lists the heaviest programs between the two scans. The rest of the machine's usage becomes the remainder.
 pub(super) fn compare(before: &Scan, after: &Scan) -> Measurement {
     let elapsed = after.taken_at.since(before.taken_at);
     let cpu = after.cpu.since(before.cpu).unwrap_or_default();
@@ -38,7 +45,8 @@ pub(super) fn compare(before: &Scan, after: &Scan) -> Measurement {
     let ticks = fit_to_total(estimates.values().map(|program| program.ticks), cpu.busy);
     let mut programs = Vec::new();
     for (((uid, name), program), ticks) in estimates.iter().zip(ticks) {
-        // The parent of many workers has a small share, but its name identifies them.
+        // A program is also listed if one process is large before shared pages are divided. The parent of many workers
+        // has only a small share, but its name identifies them.
         if is_worth_listing(to_usage(ticks, program.proportional_kib.max(program.largest_kib))) {
             programs.push(((*uid, (*name).to_owned()), to_usage(ticks, program.proportional_kib)));
         }
@@ -73,7 +81,11 @@ fn estimate_programs<'a>(before: &Scan, after: &'a Scan) -> BTreeMap<(u32, &'a s
     programs
 }
 
-/// For each process, how much of its children's time was spent before the first scan, or may be another user's.
+/// For each process id, the ticks to subtract from the growth of its child counter. `u64::MAX` discards all of it.
+///
+/// When a child ends, the counter grows by the child's whole lifetime. If the child had 500 ticks at the first scan and
+/// ends with 520, then 500 are subtracted. If it belonged to another user, everything is discarded, so that sshd is not
+/// charged for a login that has ended.
 fn excluded_child_ticks(before: &Scan, after: &Scan) -> BTreeMap<u32, u64> {
     // Init waits for the orphans of all users.
     let mut excluded = BTreeMap::from([(INIT_PID, u64::MAX)]);
@@ -114,7 +126,7 @@ fn is_worth_listing(usage: Usage) -> bool {
     usage.cpu_hundredths >= LISTED_USAGE_MIN.cpu_hundredths || usage.memory_mib >= LISTED_USAGE_MIN.memory_mib
 }
 
-/// Orders programs by the larger of their shares of the machine's CPUs and memory.
+/// Keeps the `CONSUMERS_MAX` heaviest programs, ordered by the larger of their shares of the machine's CPUs and memory.
 fn keep_heaviest(programs: &mut Vec<(ProgramKey, Usage)>, capacity: Usage) {
     let share = |usage: &Usage| {
         let cpu_share = f64::from(usage.cpu_hundredths) / f64::from(capacity.cpu_hundredths.max(1));

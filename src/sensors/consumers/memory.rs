@@ -1,7 +1,11 @@
-//! Estimates the proportional memory size of each process from counters that every user can read. No I/O.
+//! Estimates the proportional memory size of each process, in which a shared page is divided among its users. The
+//! kernel's own figure needs permission to trace the process, so this uses counters that every user can read. No I/O.
 //!
-//! The kernel's own proportional sizes need permission to trace the process. Here, pages that several processes may
-//! share count once, unless the machine's total shows that they are copies and no other program could explain it.
+//! - Processes that may share pages form a *group*, such as a parent and its forks.
+//! - At first, a group is assumed to share all that it can. A parent and two forks of 900 MiB each then use 900 MiB
+//!   together, and the other 1,800 MiB are their *overlap*.
+//! - If the machine uses more memory than these estimates add up to, some of the overlap consists of private *copies*.
+//!   A program is charged only for the copies that no other program could have made.
 
 use std::collections::BTreeMap;
 
@@ -27,10 +31,12 @@ struct Group<'a> {
 }
 
 impl Group<'_> {
+    /// Assumes that all parts are contained in the largest one.
     fn assume_full_overlap(&mut self) {
         self.overlap = self.parts.values().sum::<u64>() - self.parts.values().max().unwrap_or(&0);
     }
 
+    /// Subtracts the overlap from the members' `sizes`, in proportion to their parts.
     fn subtract_overlap(&self, sizes: &mut Sizes) {
         let parts: Sizes = self.parts.iter().map(|(pid, part)| (*pid, sizes[pid].min(*part))).collect();
         let sum = parts.values().sum();
@@ -44,7 +50,8 @@ impl Group<'_> {
 pub(super) fn proportional_kib(scan: &Scan) -> Sizes {
     let mut sizes = divide(scan, |process| process.memory.anonymous_kib, fork_groups(scan), scan.memory.anonymous_kib);
 
-    // Files in a tmpfs are shared memory too, but belong to no process unless they are mapped.
+    // Only mapped shared memory is divided, because an unmapped file in a tmpfs belongs to no process. The mapped total
+    // includes ordinary files, which take at least as much as any one process has mapped.
     let file_kib = scan.processes.values().map(|process| process.memory.file_kib).max().unwrap_or(0);
     let mapped_kib = scan.memory.mapped_kib.map_or(u64::MAX, |kib| kib.saturating_sub(file_kib));
     let shared_kib = scan.memory.shared_kib.map(|kib| kib.min(mapped_kib));
@@ -54,7 +61,8 @@ pub(super) fn proportional_kib(scan: &Scan) -> Sizes {
     sizes
 }
 
-/// Divides one kind of memory, of which `total` is in use.
+/// Divides one kind of memory among the processes. `resident` gives each one's size including shared pages, and `total`
+/// is how much of this kind the machine uses.
 fn divide(scan: &Scan, resident: fn(&Process) -> u64, mut groups: Vec<Group<'_>>, total: Option<u64>) -> Sizes {
     let mut sizes: Sizes = scan.processes.iter().map(|(pid, process)| (*pid, resident(process))).collect();
     groups.iter_mut().for_each(Group::assume_full_overlap);
@@ -63,15 +71,17 @@ fn divide(scan: &Scan, resident: fn(&Process) -> u64, mut groups: Vec<Group<'_>>
         && let Some(total) = total
     {
         let true_overlap = sizes.values().sum::<u64>().saturating_sub(total);
+        // First, a group can have copied only one page for each of its page faults.
         find_copies(&mut groups, true_overlap, |group| group.overlap.min(group.faulted));
-        // A single fault can also fill a huge page.
+        // Then it can have copied everything, because a single fault can fill a huge page.
         find_copies(&mut groups, true_overlap, |group| group.overlap);
     }
     for group in &groups {
         group.subtract_overlap(&mut sizes);
     }
 
-    // Unrelated programs can map the same segment, and the kernel can merge equal pages.
+    // Sizes that still exceed the total are scaled down. Unrelated programs can map the same segment, and the kernel
+    // can merge equal pages.
     let sum = sizes.values().sum();
     for size in sizes.values_mut() {
         *size = scale_down(*size, total.unwrap_or(scan.memory.used_kib), sum);
@@ -79,7 +89,10 @@ fn divide(scan: &Scan, resident: fn(&Process) -> u64, mut groups: Vec<Group<'_>>
     sizes
 }
 
-/// Gives each owner the memory that would stay unexplained even if all others had as many copies as is `possible`.
+/// Reduces the overlap of the groups that must hold copies. `possible` gives the most that a group can have copied.
+///
+/// Each owner is charged for the memory that would stay unexplained even if all others had copied their most. If 1,800
+/// MiB are unexplained and the others can have copied 1,000, this owner has copied at least 800 MiB.
 fn find_copies(groups: &mut [Group<'_>], true_overlap: u64, possible: fn(&Group<'_>) -> u64) {
     let unexplained = groups.iter().map(|group| group.overlap).sum::<u64>().saturating_sub(true_overlap);
     let mut possible_by_owner = BTreeMap::<Owner<'_>, u64>::new();
@@ -103,7 +116,8 @@ fn fork_groups(scan: &Scan) -> Vec<Group<'_>> {
         let key = (parent.map(|parent| parent.start_ticks), child.parent, child.uid, child.memory.code_kib);
         let group = groups.entry(key).or_default();
 
-        // The parent may have freed the pages since, or have ended.
+        // A child has inherited at most its parent's peak size. The parent's current size is no bound, because it may
+        // have freed the pages since.
         let inherited = child.memory.anonymous_kib.min(parent.map_or(u64::MAX, |parent| parent.memory.peak_kib));
         group.owner = (child.uid, &child.name);
         group.parts.insert(*pid, inherited);
@@ -130,7 +144,8 @@ fn shared_memory_groups(scan: &Scan) -> Vec<Group<'_>> {
     groups.into_values().collect()
 }
 
-/// A parent that runs other code has only adopted the process.
+/// The process from which `process` was forked, unless `process` has called exec since. A parent whose code has another
+/// size runs another program, and so has only adopted the process.
 fn fork_parent<'a>(scan: &'a Scan, process: &Process) -> Option<&'a Process> {
     if !process.is_fork {
         return None;

@@ -1,4 +1,7 @@
-//! Finds the programs that use most CPU time and memory, by comparing two scans of `/proc`.
+//! Finds the *consumers*: the programs that use most CPU time and memory.
+//!
+//! `scan` reads the counters of all processes from `/proc`. `attribution` compares two scans and ranks the programs,
+//! for which `memory` divides the shared pages. `service` lets a separate process measure for the system daemon.
 //!
 //! A scan blocks while any process is stuck in exec, so it needs a thread that nothing waits for.
 
@@ -19,7 +22,7 @@ use crate::facts::{Consumer, Consumers, Usage};
 use crate::os::clock;
 use scan::Scan;
 
-/// An older scan is no baseline, because the idle time since then would dilute the result.
+/// The oldest scan that serves as a baseline. With an older one, the idle time since then would dilute the result.
 const BASELINE_AGE_MAX: Duration = Duration::from_secs(45);
 
 /// The time between two scans if there is no baseline and no user waits for the result.

@@ -1,4 +1,5 @@
-//! Reads the counters of every visible process. Command lines are never read.
+//! Takes a *scan*: the CPU and memory counters of every visible process in `/proc`. Comparing two scans shows which
+//! programs are the heaviest. Command lines are never read.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -18,7 +19,8 @@ const LINE_BYTES_MAX: usize = 640;
 
 pub(super) const INIT_PID: u32 = 1;
 
-/// A scan is not atomic, so reused ids could make the parents form a cycle.
+/// The longest chain of parents that is followed. A scan is not atomic, so reused ids could make the parents form a
+/// cycle.
 pub(super) const ANCESTORS_MAX: usize = 64;
 
 /// Flags in `stat`: `PF_FORKNOEXEC` and `PF_KTHREAD`.
@@ -90,6 +92,8 @@ impl Scan {
             }
         }
 
+        // Init is missing if `/proc` hides other users. Kernel threads are visible only outside a PID namespace, in
+        // which case a container's own processes must be picked out.
         let are_processes_hidden = !processes.contains_key(&INIT_PID);
         let sees_whole_machine = processes.values().any(|process| process.is_kernel_thread);
         if sees_whole_machine && let Some(container) = &container {
@@ -117,6 +121,8 @@ impl Scan {
 fn read_process(machine: &LocalMachine, dir: &Path, pid: u32, previous: Option<&Scan>) -> Option<Process> {
     let mut process = parse_stat(&read_line(&dir.join("stat"))?)?;
     let previous = previous.and_then(|scan| scan.find(pid, &process));
+    // To save reads, a process keeps its previous memory figures if its size is unchanged, and also its user if it has
+    // not run either.
     let same_size = previous.filter(|previous| previous.resident_pages == process.resident_pages);
 
     process.memory = match same_size {

@@ -1,5 +1,8 @@
-//! Estimates a container's load, for which the kernel keeps no average: its busy CPUs, plus those on which its tasks wait
-//! for the next quota or behind other containers.
+//! Estimates a container's load average, which the kernel keeps only for the whole machine.
+//!
+//! The load is the number of busy CPUs plus the demand that was not met. Two estimates are made, and the larger counts:
+//! one adds the time in which tasks were throttled by the CPU quota, and the other uses the CPU pressure, which also
+//! shows waiting behind other containers.
 
 use std::thread;
 use std::time::Duration;
@@ -9,7 +12,7 @@ use crate::model::Timestamp;
 use crate::sensors::pressure::parse_avg10;
 use crate::sensors::source::{CachedFile, ReadContext};
 
-/// The default period of a quota. In a shorter time, a full container could look idle.
+/// The shortest measurement, which is the default period of a quota. In less time, a full container could look idle.
 const WINDOW_MIN: Duration = Duration::from_millis(100);
 
 /// The time constant of the kernel's 1-minute load average.
@@ -52,11 +55,11 @@ impl LoadEstimator {
                 .all(CachedFile::is_nonblocking)
     }
 
-    /// The load over a minute and since the previous read, in hundredths. The first read takes a moment.
+    /// The load over a minute and since the previous read, in hundredths. The first read sleeps for `WINDOW_MIN`.
     pub fn read(&mut self, cx: &ReadContext<'_>) -> Option<(u32, u32)> {
         let mut now = cx.now;
         if self.previous.is_none() {
-            // This opens the file, which a read that must not block cannot do.
+            // Open the pressure file here, because later reads may not be allowed to block, and so cannot open it.
             self.pressure.read_text(cx);
             self.previous = Some((now, self.read_counters(cx)?));
             thread::sleep(WINDOW_MIN);
@@ -81,7 +84,8 @@ impl LoadEstimator {
         Some([self.cpu_time.read(cx)?, self.throttled_time.read(cx).unwrap_or(0)])
     }
 
-    /// How many of its CPUs the container would use if nothing else ran on them.
+    /// How many of its CPUs the container would use if nothing else ran on them. With 2 busy CPUs and all tasks waiting
+    /// for half of the time, that is 4, or all its cores if it has fewer.
     fn wanted_cpus(&mut self, busy: f64, cx: &ReadContext<'_>) -> Option<f64> {
         if busy < IDLE_CPUS {
             return None;

@@ -1,4 +1,5 @@
-//! The cgroup files that describe a container with CPU or memory limits, in which `/proc` describes the whole machine.
+//! Reads the usage of a container with CPU or memory limits from its cgroup files, because `/proc` there describes the
+//! whole machine. `sensors::cgroup` detects the container, and `load` estimates its load average.
 
 mod load;
 
@@ -16,7 +17,7 @@ use crate::model::Timestamp;
 use crate::os::{clock, sysconf};
 pub(super) use load::LoadEstimator;
 
-/// A container's capacity and its cgroup directories. In version 2, they are all the same.
+/// A container's capacity and its cgroup directories. In cgroup version 2, the directories are all the same.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Container {
     pub(super) version: CgroupVersion,
@@ -26,7 +27,8 @@ pub struct Container {
     pub(super) io_dir: PathBuf,
     /// Zero if it is unknown.
     pub(super) cores: u32,
-    /// Without one, it competes for all CPUs, so its load, utilisation and CPU pressure are the machine's.
+    /// Whether its CPUs are limited. If not, it competes for all CPUs, so its load, utilisation and CPU pressure are
+    /// the machine's.
     pub(crate) has_cpu_limit: bool,
     pub(super) memory_kib: Option<u64>,
 }
@@ -51,7 +53,7 @@ impl Container {
         }
     }
 
-    /// The kernel adds up the time of every CPU on which a task waited for the next quota.
+    /// The time in which tasks waited for the next CPU quota, summed over all CPUs.
     fn throttled_nanoseconds(&self) -> Counter {
         match self.version {
             CgroupVersion::V1 => Counter::new(self.cpu_dir.join("cpu.stat"), "throttled_time ", 1),

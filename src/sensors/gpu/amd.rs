@@ -21,8 +21,9 @@ pub(super) fn is_discrete(card: &Path) -> bool {
     is_amd_card(card) && !is_integrated(&card.join("device"))
 }
 
-/// sysfs has no APU flag, and the firmware sets the size of an APU's "VRAM". But the driver reports a memory vendor,
-/// memory load, PCIe counters, a product name or a fan only for cards.
+/// Whether the device is integrated graphics (an APU), judged by the absence of files that only discrete cards have.
+///
+/// sysfs has no flag for this, and the size of "VRAM" proves nothing, because the firmware chooses it for an APU.
 fn is_integrated(device: &Path) -> bool {
     let has_discrete_gpu_files = ["mem_busy_percent", "pcie_bw"].iter().any(|file| device.join(file).exists())
         || read_text(&device.join("mem_info_vram_vendor")).is_some_and(|vendor| vendor != "unknown")
@@ -32,6 +33,9 @@ fn is_integrated(device: &Path) -> bool {
 }
 
 /// The AMD GPUs among `cards`, each at the position of its ROCm device number.
+///
+/// ROCm numbers the nodes of KFD, the kernel's compute interface. A partitioned card has several nodes, which share its
+/// memory equally. Cards without a node come last, and cannot compute unless the kernel lists no nodes at all.
 pub(super) fn read_amd_gpus(
     machine: &LocalMachine,
     cards: &[PathBuf],
@@ -64,6 +68,7 @@ pub(super) fn read_amd_gpus(
     }
     list.extend(cards.iter().filter(|card| !card_by_kfd_node.contains(&Some(**card))).map(|card| read_gpu(card, None)));
 
+    // Integrated graphics is listed only where it keeps the numbers of later GPUs right.
     while list.last().is_some_and(|gpu| gpu.unusable == Some(GpuUnusableReason::Integrated)) {
         list.pop();
     }

@@ -1,6 +1,7 @@
-//! Decides whether a GPU is too hot by its own standard.
+//! Decides whether a GPU is overheating: its hardware is slowing it down, or it has reached its own temperature limit.
 
-/// A cooler card is not asked, because drivers have reported thermal events on healthy ones.
+/// Below this temperature a card never counts as overheating, because drivers have reported thermal events on healthy
+/// cards. A limit below it is ignored too.
 const WARM_CELSIUS: u8 = 75;
 
 /// What a driver reports about heat. A software slowdown is omitted, because that is how a card holds its target temperature.

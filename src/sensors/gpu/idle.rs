@@ -1,4 +1,8 @@
-//! Decides whether a GPU is free.
+//! Decides whether a GPU is free for a job, from what its driver reports.
+//!
+//! A GPU is free if it has no more compute processes than are tolerated (by default none), is not rendering, and has
+//! little memory in use (by default 10%). A desktop's memory does not count, up to a limit, so a workstation's GPU can
+//! be free while it drives a screen.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -92,6 +96,7 @@ impl FreeGpuThresholds {
         if gpu.closed || is_rendering || has_compute_jobs == Some(true) {
             return Some(false);
         }
+        // Such a GPU shares the system's memory, whose use says nothing about the GPU.
         if gpu.unified_memory {
             return has_compute_jobs.map(|has_compute_jobs| !has_compute_jobs);
         }

@@ -1,4 +1,5 @@
-//! Names each GPU so that sensors which number the cards differently, as in a container or a Slurm job, still agree.
+//! Gives each GPU ids that do not depend on its number, which can differ in a container or a Slurm job. Separate
+//! peermon networks on one machine lock a GPU by these ids, so that they do not both grant it.
 
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
@@ -26,8 +27,12 @@ pub fn gpu_ids(machine: &LocalMachine, gpus: &[Gpu]) -> Vec<GpuId> {
     names_by_slot(gpus, &addresses).into_iter().map(id).collect()
 }
 
-/// A suspended NVIDIA card has no UUID, and `pci_addresses` cannot be matched to cards if some are hidden. A GPU gets
-/// both names if possible, and its position if it has neither. MIG instances and partitions are numbered within a card.
+/// The names of each GPU, paired with its slot (its position in `gpus`).
+///
+/// A GPU is named by its UUID and by its PCI address, because either can be unknown: a suspended NVIDIA card has no
+/// UUID, and `pci_addresses` cannot be matched to cards if some cards are hidden. MIG instances and partitions are
+/// numbered within their card, as in `0000:17:00.0/1`. A GPU with neither name gets its vendor and position, as in
+/// `NVIDIA 0`.
 fn names_by_slot(gpus: &[Gpu], pci_addresses: &[String]) -> Vec<(u8, String)> {
     let card_count = gpus.iter().filter_map(|gpu| gpu.driver_index).max().map_or(0, |last| usize::from(last) + 1);
     let pci_addresses = if card_count == pci_addresses.len() { pci_addresses } else { &[] };

@@ -1,4 +1,5 @@
-//! Remembers NVIDIA cards between readings.
+//! Remembers NVIDIA cards between readings, so that each GPU keeps its *slot*: its position in the host's list, to
+//! which reservations refer.
 //!
 //! The driver reports no size or MIG instances for a suspended or failed card, and may drop a failed card from its
 //! list. Without this memory the later cards would move to other slots while they are reserved.
@@ -14,7 +15,8 @@ type GpusOnCard = Vec<Gpu>;
 #[derive(Debug, Default)]
 pub struct KnownCards {
     cards: Vec<GpusOnCard>,
-    /// The number of cards bound to the driver. A change is a reconfiguration, not a failure.
+    /// The number of cards bound to the driver. A change means that the host was reconfigured, so the cards are
+    /// forgotten.
     driver_bound_card_count: usize,
 }
 
@@ -32,6 +34,10 @@ impl KnownCards {
         }
     }
 
+    /// Matches the NVIDIA cards in `list` with the remembered ones, and remembers the result.
+    ///
+    /// With as many cards as before, they match by position. If there are fewer and none is new, they match by UUID,
+    /// and the missing ones have failed. Otherwise `list` replaces what was remembered.
     fn merge_with_known_cards(&mut self, list: Vec<Gpu>) -> Vec<Gpu> {
         let (nvidia_gpus, others): (Vec<Gpu>, Vec<Gpu>) =
             list.into_iter().partition(|gpu| gpu.vendor == GpuVendor::Nvidia);
@@ -56,6 +62,7 @@ fn has_failed(card: &[Gpu]) -> bool {
     card[0].unusable == Some(GpuUnusableReason::Failed)
 }
 
+/// The slots of one card. A working card is taken as read. A suspended, failed or missing one keeps its `known` slots.
 fn merge_card(known: &[Gpu], current: Option<&[Gpu]>) -> GpusOnCard {
     let copy_static_properties = |gpu: &Gpu| Gpu {
         model: gpu.model.clone(),

@@ -1,7 +1,11 @@
 //! Reads the GPUs of this machine.
 //!
-//! Drivers can hang, so only a separate process (`peermon sense --read`) queries them. Suspended cards are not
-//! queried, because that would wake them.
+//! `nvidia` (through `nvml` or `smi`), `amd` (with `kfd`) and `intel` each read one vendor's cards. `processes`, `idle`
+//! and `heat` decide which processes are jobs, and whether a GPU is free or too hot. Afterwards, `known_cards` restores
+//! cards that could not be queried, and `ids` names them for locking.
+//!
+//! Drivers can hang, so only a separate process (`peermon sense --read`) queries them. Suspended cards are not queried,
+//! because that would wake them.
 
 mod amd;
 mod heat;

@@ -21,7 +21,7 @@ const PCI_CLASS_DISPLAY: u64 = 0x03;
 
 const UNKNOWN_MODEL: &str = "GPU";
 
-/// How often all processes are searched for MPS.
+/// How often all processes are searched for NVIDIA's Multi-Process Service (MPS), which can renumber the GPUs.
 const MPS_SCAN_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Whether the driver is loaded. This check does not load it.
@@ -46,8 +46,10 @@ pub(super) struct NvidiaDriver {
 }
 
 impl NvidiaDriver {
+    /// Reads all cards through NVML. If that fails, `nvidia-smi` is tried, unless the library and the kernel module
+    /// have different versions. If it finds nothing either and NVML blamed the hardware, all cards count as failed.
     pub fn read_all(&mut self, machine: &LocalMachine, thresholds: FreeGpuThresholds) -> Gpus {
-        // Every early return closes the library.
+        // The library stays open only if a successful reading puts it back.
         let library = self.library.take();
         if !is_driver_loaded(machine) {
             return Gpus::default();
@@ -96,7 +98,7 @@ impl NvidiaDriver {
         Gpus { trouble: None, list }
     }
 
-    /// The control daemon has no GPU context, so the driver does not list it.
+    /// Searches `/proc` for an MPS process. The driver does not list the control daemon, which has no GPU context.
     fn is_mps_running(&mut self, machine: &LocalMachine) -> bool {
         let is_mps_process =
             |process: PathBuf| read_text(&process.join("comm")).as_deref() == Some(MPS_PROCESS_NAME_PREFIX);

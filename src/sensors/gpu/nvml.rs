@@ -1,4 +1,7 @@
 //! Reads NVIDIA GPUs through NVML, which is loaded at run time. Needs driver R510 or later.
+//!
+//! A card yields one `Gpu`, or one for each instance if it is partitioned with MIG (Multi-Instance GPU). Where NVML
+//! cannot list a card's processes, `nvidia-smi` does.
 
 use std::cell::OnceCell;
 use std::ffi::OsStr;
@@ -160,11 +163,14 @@ impl NvmlReader<'_> {
             .collect())
     }
 
+    /// Reads the memory, utilisation and processes of a whole card or of one MIG instance, and decides whether it is
+    /// free.
     fn device(&self, device: &Device<'_>, mig: bool) -> Result<Gpu, NvmlError> {
         let mut gpu = Gpu { model: nvidia::model_name(&device.name()?), mig, ..Gpu::default() };
         let used_bytes = match device.memory_info() {
             Ok(memory) => {
-                // Each instance reports all of the shared memory. Offering it to each would promise it twice.
+                // Compute instances that share a GPU instance each report all of its memory. Divide it by their slices,
+                // so that it is not promised twice.
                 let (compute_slices, all) = parse_mig_slice_counts(&gpu.model).unwrap_or((1, 1));
                 let [total, used, free] =
                     [memory.total, memory.used, memory.free].map(|bytes| Some(bytes / all * compute_slices));
@@ -247,7 +253,8 @@ fn to_process(info: &ProcessInfo) -> Process {
     Process { pid: info.pid, bytes, ..Process::default() }
 }
 
-/// Adds the clients of an MPS server in `list`. If the driver cannot list them, the server stands for them.
+/// Adds the clients of any MPS (Multi-Process Service) server in `list`. If listing them fails, the server's size is
+/// made unknown, so that it counts as a job in their place.
 fn with_mps_clients(device: &Device<'_>, mut list: Vec<Process>) -> Vec<Process> {
     if !list.iter().any(|process| process.name.contains(MPS_PROCESS_NAME_PREFIX)) {
         return list;

@@ -1,4 +1,5 @@
-//! Separates the jobs on an NVIDIA GPU from the desktop and from an idle MPS server.
+//! Decides which processes on an NVIDIA GPU are jobs. Every compute process is one, except for the desktop's programs
+//! and an idle server of the Multi-Process Service (MPS).
 
 use super::idle::{DESKTOP_VRAM_BYTES_MAX, GraphicsUsage};
 
@@ -26,13 +27,14 @@ impl Process {
         executable.rsplit('/').next().is_some_and(|name| name.starts_with(prefix))
     }
 
-    /// The server outlives its clients, which are listed as processes of their own.
+    /// Whether this is an MPS server that holds no client's memory. Such a server keeps running after its clients end.
     fn is_idle_mps_server(&self) -> bool {
         self.name_starts_with(MPS_PROCESS_NAME_PREFIX)
             && self.bytes.is_some_and(|bytes| bytes <= IDLE_MPS_SERVER_BYTES_MAX)
     }
 
-    /// Compositors and browsers open a compute context too. So does training that renders its own scenes.
+    /// Whether this may be a compositor or a browser, which both draw and compute. So does training that renders its
+    /// own scenes, so Python is excluded.
     fn may_be_desktop(&self) -> bool {
         self.is_compute && self.is_graphics && !self.name.is_empty() && !self.name_starts_with("python")
     }
@@ -53,6 +55,9 @@ pub(super) fn graphics(processes: &[Process]) -> GraphicsUsage {
 }
 
 /// The ids of the processes that count as jobs. `memory_bytes` is the size of the GPU.
+///
+/// Processes that may be the desktop are excused only if the GPU has a display or a pure graphics process, and if
+/// together they hold at most 2 GiB and at most half of its memory.
 pub(super) fn job_pids(
     processes: &[Process],
     has_display: bool,

@@ -54,6 +54,8 @@ pub(super) fn read_all(machine: &LocalMachine, pci_cards: &[Gpu], thresholds: Fr
         Some(if has_remap_failure { gpu.into_unusable(GpuUnusableReason::Failed) } else { gpu })
     };
 
+    // A failed card prints an error line instead of a row. Each index without a row is queried alone, and counts as
+    // failed if that gives no row either.
     let rows = (0..=u8::MAX).zip(text.lines().filter_map(parse));
     let mut rows: BTreeMap<_, _> = rows.map(|(position, gpu)| (gpu.driver_index.unwrap_or(position), gpu)).collect();
     let failures = text.lines().filter(|line| line.starts_with(CARD_ERROR_LINE_PREFIX)).count();
