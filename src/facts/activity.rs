@@ -1,6 +1,7 @@
 //! CPU utilisation, disk and network throughput, and the time in which some task waited for I/O.
 //!
-//! The fact is a sequence of optional CBOR integers without trailing zeros, so an idle host sends only its header.
+//! These travel in every report as a sequence of CBOR integers, with null for an unknown value. Trailing zeros are
+//! omitted, so an idle host sends an empty fact.
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};

@@ -1,4 +1,6 @@
-//! A host's facts and their encoding. Relays treat the encoding as an opaque [`Body`].
+//! A host's facts (the metrics and properties that it gossips) and their encoding. There are two bodies: that of the
+//! *report*, which is sent every interval, and that of the *metadata*, which is sent when it changes. Relays treat each
+//! as an opaque [`Body`].
 //!
 //! A body starts with the mandatory facts, one item each, in order of fact number. Each optional fact follows as its
 //! number and a byte string, in ascending order. Absent facts take no space.
@@ -75,7 +77,7 @@ impl HostFacts {
     pub fn encode_report(&self) -> Body {
         let mut facts = Cow::Borrowed(&self.report_facts);
         let mut body = self.write(FactKind::Report, &facts);
-        // An oversized report would not be sent at all.
+        // An oversized report would not be sent at all, so these facts are dropped, in order, until it fits.
         for expendable in [PEAK_FACT.number, ACTIVITY_FACT.number, ORIGINAL_TEXT_FACT.number] {
             if REPORT_HEADER_BYTES_MAX + body.0.len() > REPORT_LEN_MAX {
                 facts.to_mut().remove(expendable);
@@ -111,8 +113,10 @@ impl HostFacts {
         }
     }
 
-    /// Drops optional metadata facts, last first, until they fit in `max_len` bytes. Returns the number dropped.
-    /// The CPU and the disk percentage go first and are not counted, so that they never keep a warning from being added.
+    /// Drops optional metadata facts until they fit in `max_len` bytes, and returns the number dropped.
+    ///
+    /// The CPU description and the disk percentage go first, and then the facts with the highest numbers. The first two
+    /// are not counted, so a caller that adds a warning only if nothing is dropped can displace them.
     pub fn trim_metadata(&mut self, max_len: usize) -> usize {
         let mut dropped_fact_count = 0;
         loop {

@@ -1,5 +1,10 @@
-//! Health check results, sent in the host metadata. A failing check can drain its host, but the number of such drains
-//! is limited so that a faulty check or a common fault cannot drain the whole cluster.
+//! Health check results, sent in the host metadata. Only checks that do not pass have a result.
+//!
+//! The worst result has a fact of its own, which is all that older versions read. The *extra* results share a second
+//! fact, and are shortened or omitted to fit.
+//!
+//! A failing check can *drain* its host, which then gets no new work. The number of such drains is limited, so that a
+//! faulty check or a common fault cannot drain the whole cluster.
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
@@ -19,7 +24,8 @@ const EXTRA_RESULTS_BYTES_MAX: usize = 126;
 /// Maximum length of the message.
 const REASON_LEN_MAX: usize = 64;
 
-/// The result of the default sshd check. It is short enough never to be truncated among the remaining results.
+/// The result of the default sshd check, which the daemon runs if `checks.sshd` is unset. Peers recognise it by this
+/// exact text, so it is short enough never to be truncated among the extra results.
 const SSHD_MISSING_REASON: &str = "sshd: is down";
 
 /// Ends a list of results that is incomplete. It is never truncated either.
@@ -165,9 +171,11 @@ pub fn mark_sshd_missing(facts: &mut HostFacts) {
     HealthCheckResult::add_results_to_facts(&results, facts);
 }
 
-/// Appends the daemon's own `warnings` to the results in this host's facts. A check with the same name takes precedence.
+/// Appends the daemon's own `warnings` to the results in this host's facts, except where a check has the same name.
 ///
-/// Warnings displace no fact. To fit in `metadata_len_max` bytes, they lose their messages and are then omitted, last first.
+/// If the metadata would then exceed `metadata_len_max` bytes, the warnings shrink instead of other facts. First they
+/// lose their messages, last warning first. Then they are dropped in the same order, and `OMISSION_REASON` marks the
+/// list as incomplete.
 pub fn add_warnings(mut warnings: Vec<HealthCheckResult>, facts: &mut HostFacts, metadata_len_max: usize) {
     if warnings.is_empty() {
         return;
@@ -247,7 +255,7 @@ fn read(bytes: &[u8]) -> Option<HealthCheckResult> {
     is_printable_ascii.then(|| HealthCheckResult { level, reason: reason.to_owned() })
 }
 
-/// `None` if they do not fit.
+/// Encodes the extra results, each shortened to an equal share of the space. Returns `None` if they do not fit.
 fn write_extra_results(results: &[HealthCheckResult]) -> Option<Vec<u8>> {
     if results.len() > EXTRA_RESULTS_MAX {
         return None;

@@ -1,4 +1,5 @@
-//! The programs that use most of a host's CPUs and memory. They are host metadata, so steady work causes no traffic.
+//! A host's *consumers*: the programs that use most of its CPUs and memory. They travel in the host metadata, which is
+//! sent only when it changes, so steady work causes no traffic.
 
 use serde::ser::{Serialize, SerializeStruct, Serializer};
 

@@ -1,4 +1,5 @@
-//! A host's identity, addresses and liveness, which the gossip protocol carries itself.
+//! The output fields for a host's identity, addresses and liveness. The gossip protocol carries these values itself, so
+//! their facts have no encoding, and only give the fields their place in JSON and CSV.
 
 use super::fact::Fact;
 use super::fields::{Field, HostDetailSection, Unit, Value, text};

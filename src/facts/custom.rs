@@ -1,5 +1,12 @@
-//! Custom facts, printed by the programs in `facts.d`. Keys and text values travel in the host metadata, numbers in
-//! each report.
+//! Custom facts: the `KEY=VALUE` lines that the programs in `facts.d` print.
+//!
+//! Numbers change often, so they travel in each report, apart from their keys. For `os=debian` and `scratch=20G`:
+//!
+//! - The keys fact, in the host metadata, has `os` with its text and `scratch` with `NUMERIC_VALUE_MARKER`.
+//! - The values fact, in the report, has one number for each marker, in the same order.
+//! - The original text fact, in the report, has the spelling `20G`.
+//!
+//! A fourth fact holds the first problem with the programs.
 
 use std::str::FromStr;
 
@@ -25,10 +32,10 @@ pub const CUSTOM_FACTS_MAX: usize = 8;
 const KEY_LEN_MAX: usize = 16;
 const TEXT_LEN_MAX: usize = 24;
 
-/// Byte limits in the host metadata and in a report. Facts that do not fit are dropped, last first.
+/// The room for keys and text values in the host metadata. Facts that do not fit are dropped, last first.
 const METADATA_BYTES_MAX: usize = 128;
 
-/// A number is a double truncated to at most this many bytes, which keeps seven digits.
+/// A number is a double rounded to at most this many bytes, which keeps about eight digits.
 const NUMBER_BYTES_MAX: usize = 5;
 
 /// In place of a text length, marks a number, whose value is in the report.
@@ -235,7 +242,8 @@ pub fn has_fact_program_error(facts: &HostFacts) -> bool {
     facts.metadata_facts.get(PROGRAM_ERROR_FACT_NUMBER).is_some_and(|error| !error.is_empty())
 }
 
-/// Whether the helper for `facts.d` and the health checks reports on `host`. It sends this fact even without an error.
+/// Whether the helper process that runs `facts.d` and the health checks reports on `host`. It sends the error fact even
+/// if that is empty.
 #[must_use]
 pub fn has_program_helper(host: &HostView) -> bool {
     host.further.get(PROGRAM_ERROR_FACT_NUMBER).is_some()
@@ -264,7 +272,8 @@ fn shortest_equivalent_decimal(number: f64) -> f64 {
         .unwrap_or(number)
 }
 
-/// Encodes a length followed by the leading bytes of a double.
+/// Rounds the double to its first `NUMBER_BYTES_MAX` bytes, and encodes them after their length, without trailing
+/// zeros.
 fn encode_number(number: f64) -> Vec<u8> {
     let rounding_bias = 1_u64 << (63 - 8 * NUMBER_BYTES_MAX);
     let bits = number.to_bits().saturating_add(rounding_bias) & !(2 * rounding_bias - 1);

@@ -1,7 +1,8 @@
-//! A host's drain: who requested it, why, since when and until when.
+//! A host's *drain*, during which it gets no new work: who requested it, why, since when and until when.
 //!
-//! The start is sent relative to the host's boot, so clocks need not agree. Older peers discard a drain whose reason is
-//! not ASCII, so the original text travels in a second fact, which they relay without reading.
+//! The start is sent relative to the host's boot, so clocks need not agree. Older peers read only the first of two
+//! facts, and discard it if its reason is not ASCII. The second fact, which they relay without reading, adds the
+//! original reason, the expiry and a start before the boot.
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
@@ -71,7 +72,8 @@ pub(super) const DRAIN_DETAILS_FACT: Fact = Fact::optional(
     },
 );
 
-/// The start is derived from two clocks and can jitter by a second, which must not trigger a broadcast.
+/// The bytes that decide whether a change is broadcast. They exclude the start, which is derived from two clocks and
+/// can jitter by a second.
 fn fact_bytes_without_start_time(facts: &HostFacts, number: u32) -> Option<&[u8]> {
     facts.metadata_facts.get(number)?.get(4..)
 }

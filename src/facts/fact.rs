@@ -1,4 +1,5 @@
-//! The definition of a fact.
+//! The definition of a *fact*: one metric or property that a host gossips about itself. The facts of one kind are
+//! encoded together as a *body*, which is the payload of a report or of the host metadata.
 
 use super::body::HostFacts;
 use super::fields::Field;

@@ -1,5 +1,8 @@
-//! Capability and condition flags, one byte in the host metadata. They let a report omit metrics that are zero without
-//! confusing them with unknown ones.
+//! Capability and condition flags, one byte in the host metadata.
+//!
+//! The capability flags let a report omit metrics that are zero. For example, a missing user count means no users if
+//! `reports_users` is set, and is unknown otherwise. A flag that can be unknown takes two bits: whether it is known,
+//! and then its value.
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};

@@ -9,7 +9,7 @@ use crate::model::HostView;
 
 const FACT_NUMBER: u32 = 44;
 
-/// Gossip broadcasts a change itself, without the rate limit on urgent facts.
+/// A change is not marked as urgent, because gossip broadcasts it anyway, without the rate limit on urgent facts.
 pub(super) const ISOLATED_HOST_FACT: Fact =
     Fact::optional(FACT_NUMBER, FactKind::Report, &[], <[u8]>::is_empty, |_, _| false);
 

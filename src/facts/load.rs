@@ -31,7 +31,8 @@ pub(super) const LOAD_FACT: Fact = Fact {
     is_urgent_change,
 };
 
-/// A job started or ended. If the run queue is known, it shows this first, and one early report is enough.
+/// Whether the load has changed enough to be reported at once, as when a job starts or ends. If the host also reports
+/// `recent_load`, that shows the change sooner and triggers the report instead.
 fn is_urgent_change(published: &HostFacts, current: &HostFacts) -> bool {
     if recent_load::from_facts(published).is_some() && recent_load::from_facts(current).is_some() {
         return false;

@@ -1,8 +1,9 @@
-//! All recent placements by a host's clients, if they exceed the limits of the list in [`super::placements`].
+//! A compact summary of the jobs that this host's clients have just placed on other hosts. Peers count those jobs as
+//! pending load. It is sent only if they exceed the limits of the exact list in [`super::placements`].
 //!
-//! A report has no room for the ids of a large job's hosts, so hosts with the same number of jobs share a Bloom filter.
-//! None of them is missed. Another host can appear to have pending work too: about one in a hundred if the job has a hundred
-//! hosts, and practically none if it has forty.
+//! A report has no room for the ids of a large job's hosts, so hosts with the same number of jobs form a *group* and
+//! share a Bloom filter. A filter never misses one of its hosts. Another host can appear to have pending work too:
+//! about one in a hundred if the job has a hundred hosts, and practically none if it has forty.
 
 use std::collections::BTreeMap;
 
@@ -87,6 +88,8 @@ impl PlacementSummary {
     }
 }
 
+/// Groups the hosts by their number of jobs, rounded up to a multiple of 1, 2, 4 and so on until few enough groups
+/// remain.
 fn group_hosts(jobs_by_host: &BTreeMap<NodeId, u16>) -> BTreeMap<u16, Vec<NodeId>> {
     let mut step = 1;
     loop {

@@ -1,5 +1,6 @@
-//! Recent placements by a host's clients, sent in its reports. All peers count them as pending load until the target's
-//! own metrics show the jobs, so that users of different daemons do not all choose the same host.
+//! Recent *placements*, sent in a host's reports: the jobs and logins that its clients have just sent to some host. All
+//! peers count them as pending load until the target's own metrics show the jobs, so that users of different daemons do
+//! not all choose the same host.
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};

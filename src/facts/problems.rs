@@ -87,7 +87,8 @@ impl Problem {
         OMISSION_REASON.split_once(": ") == Some((&self.name, &self.message))
     }
 
-    /// The built-in check repeats the GPU facts half a minute later. A program in `checks.d` may have the same name.
+    /// Whether this is the result of the built-in GPU check, which only repeats the GPU facts half a minute later. The
+    /// message is compared too, because a program in `checks.d` may have the same name.
     fn is_built_in_gpu_check(&self) -> bool {
         let is_gpu_failure_message =
             self.message.starts_with("GPU") && self.message.ends_with(GpuUnusableReason::Failed.as_str());
@@ -109,7 +110,8 @@ fn sort_and_deduplicate(problems: &mut Vec<Problem>) {
     problems.retain(|problem| names.insert(problem.name.clone()));
 }
 
-/// Named disks compare as equal, and so stay in their host's order, which has quotas last.
+/// The name to sort by. All `disk.NAME` problems compare as equal, and so stay in their host's order, which has quotas
+/// last.
 fn sort_name(problem: &Problem) -> &str {
     if problem.name.starts_with("disk.") { "disk." } else { &problem.name }
 }
@@ -126,7 +128,8 @@ fn gpu_failure_problems(host: &HostView) -> Vec<Problem> {
         .collect()
 }
 
-/// A host that peers exclude because it cannot hear them. In its own table it still accepts work, unless it is drained.
+/// The problem of a host that receives nothing from its peers, who therefore exclude it. In its own table the host
+/// still accepts work, so the problem appears only in theirs. A drained host does not get it.
 fn isolation_problem(host: &HostView) -> Option<Problem> {
     if !host.not_offered || !is_isolated(host) || drain_of(host).is_some() {
         return None;

@@ -1,7 +1,8 @@
-//! The mean number of running and runnable tasks over the last 10 s, in hundredths.
+//! The mean number of running and runnable tasks over the last 10 s, in hundredths. The 1-minute load shows the same
+//! change about a minute later. It adds two bytes to each report of an idle host and four to that of a busy one.
 //!
-//! It adds two bytes to each report of an idle host and four to that of a busy one. The 1-minute load shows the same
-//! change about a minute later.
+//! Even this mean lags after a job ends. While it does, the report also carries the *peak*: the longest run queue of
+//! the last 5 s. If eight tasks ended 6 s ago, the mean is still about 3, but the peak is 0.
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
@@ -13,13 +14,14 @@ use crate::model::HostView;
 const FACT_NUMBER: u32 = 16;
 const PEAK_FACT_NUMBER: u32 = 56;
 
-/// A smaller difference from the mean is noise, and would lengthen the reports of idle hosts.
+/// How far the peak must be below the mean to be sent. A smaller difference is noise, and would lengthen the reports of
+/// idle hosts.
 const ENDED_HUNDREDTHS_MIN: u32 = 50;
 
 pub(super) const RECENT_LOAD_FACT: Fact =
     Fact::optional(FACT_NUMBER, FactKind::Report, FIELDS, |bytes| varint::read(bytes).is_some(), is_urgent_change);
 
-/// The longest run queue of the last 5 s. It is present only while the mean still includes tasks that have ended.
+/// The peak. It is present only while the mean still includes tasks that have ended.
 pub(super) const PEAK_FACT: Fact =
     Fact::optional(PEAK_FACT_NUMBER, FactKind::Report, &[], |bytes| varint::read(bytes).is_some(), |_, _| false);
 

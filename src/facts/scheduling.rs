@@ -1,4 +1,6 @@
-//! What a host's scheduler supports and permits, and what it has reserved besides whole GPUs.
+//! The two facts that a host gossips about its scheduler: its limits on jobs (`SchedulingPolicy`), and what is waiting,
+//! reserved or *set aside* there (`QueueState`). Resources are set aside if they are idle but kept for a waiting
+//! request.
 //!
 //! Both facts are sequences of CBOR integers without trailing zeros. Later versions may append more.
 
@@ -10,7 +12,8 @@ use crate::model::{HostView, OptionalFacts};
 const POLICY_FACT_NUMBER: u32 = 36;
 const QUEUE_STATE_FACT_NUMBER: u32 = 37;
 
-/// The level of a host that accepts detailed claims, reserves CPUs and memory, and lists its jobs.
+/// The first number of the policy fact. From this version on, a host accepts reservation requests that describe their
+/// job (*detailed claims*), reserves CPUs and memory, and lists its jobs.
 const SCHEDULER_PROTOCOL_VERSION: u32 = 1;
 
 pub(super) const POLICY_FACT: Fact = Fact::optional(
@@ -113,7 +116,8 @@ impl QueueState {
         Self { waiting, set_aside_gpus, reserved_cpus, reserved_memory_mib, set_aside_cpus, set_aside_memory_mib }
     }
 
-    /// The CPUs of `host`, in hundredths, that are neither in use, reserved nor set aside.
+    /// The CPUs of `host`, in hundredths, that are neither in use, reserved nor set aside. Jobs with a reservation also
+    /// show in the load, so only the larger of the two is subtracted.
     #[must_use]
     pub fn unclaimed_core_hundredths(host: &HostView) -> Option<u64> {
         let state = Self::from_host(host);

@@ -60,7 +60,11 @@ pub(super) const USER_NAMES_FACT: Fact = Fact::optional(
 pub(super) const SHARED_ACCOUNT_FACT: Fact =
     Fact::optional(SHARED_ACCOUNT_FACT_NUMBER, FactKind::Report, &[], |bytes| bytes.len() == 1, |_, _| false);
 
-/// A user at the console needs the machine immediately. Twice the users move a DNS name on, before a whole class follows it.
+/// Whether to report at once: if the console's state has changed, or the number of users has doubled or risen from
+/// zero.
+///
+/// A user at the console needs the machine immediately. A quick rise in users lets `dns-update` point its name at other
+/// hosts before a whole class logs in to this one.
 fn is_urgent_change(published: &HostFacts, current: &HostFacts) -> bool {
     let before = presence_byte(published);
     let after = presence_byte(current);
@@ -173,7 +177,10 @@ impl UserPresence {
         }
     }
 
-    /// Adds the likely number of people, given the most remote `logins` that one account has.
+    /// Adds the likely number of people if one account has more remote `logins` than one person would open.
+    ///
+    /// Each login beyond `TERMINALS_PER_PERSON` counts as one more person, and the result is at least `logins`. Ten
+    /// users, one of whom has five logins, are 12 people; a single account with 30 logins is 30.
     pub fn add_shared_account_to_facts(self, facts: &mut HostFacts, logins: u32) {
         if logins > TERMINALS_PER_PERSON {
             // Adding every login would make a host look full because of one person's terminals.
@@ -182,7 +189,8 @@ impl UserPresence {
         }
     }
 
-    /// Applies the privacy settings: `share_presence` publishes user presence, and `share_names` also the names.
+    /// Applies the console `policy`, and removes what is private: all user presence unless `share_presence` is set, and
+    /// the names unless `share_names` is set too.
     pub fn apply_privacy_settings(
         facts: &mut HostFacts,
         share_presence: bool,

@@ -1,4 +1,5 @@
-//! Variable-length integers. Zero takes no bytes.
+//! Two compact encodings for the values of facts: integers without their leading zero bytes, so that zero takes no
+//! bytes, and sizes in one byte (`amount`).
 
 /// Writes the bytes, most significant first.
 pub(super) fn write<R>(number: u32, consume: impl FnOnce(&[u8]) -> R) -> R {
@@ -22,7 +23,7 @@ pub(super) mod amount {
     /// The steps of the first doubling.
     const LOG_SCALE_BASE_SIZES: [u64; 4] = [1 << 20, 1_246_974, 1_482_910, 1_763_488];
 
-    /// The code of the largest size, 4 EiB, which exceeds any disk.
+    /// The code of the largest size, over 3 EiB, which exceeds any disk.
     const SIZE_CODE_MAX: u8 = 4 * 42;
 
     pub fn write(bytes: Option<u64>) -> u8 {
@@ -42,7 +43,7 @@ pub(super) mod amount {
         LOG_SCALE_BASE_SIZES[usize::from(code % 4)] << (code / 4)
     }
 
-    /// Whether the size differs enough from `published` to be published again.
+    /// Whether the size must be published again: it has doubled or halved (four codes), or become known or unknown.
     pub fn is_significant_change(published: u8, current: u8) -> bool {
         (published == UNKNOWN_SIZE_CODE) != (current == UNKNOWN_SIZE_CODE) || published.abs_diff(current) >= 4
     }

@@ -1,4 +1,7 @@
-//! Converts a table row to the view that clients receive.
+//! Decodes a row of the daemon's host table into the `HostView` that clients receive.
+//!
+//! In a row, `card` is the host's metadata, `slow` the facts encoded in that metadata, and `quick` those of its latest
+//! report.
 
 use super::body::HostFacts;
 use crate::model::{Age, HostView, Row, Timestamp};

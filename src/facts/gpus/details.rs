@@ -1,4 +1,11 @@
-//! Facts 29 and 32 to 34: reservations, faults, temperatures, durations and user names.
+//! Encodes the GPU details in a host's reports. A *slot* is a GPU's position in the host's list.
+//!
+//! - Fact 29 has the number of waiting requests, and then a status byte per slot: reserved, overheating or unusable.
+//! - Fact 32 has a temperature byte per slot.
+//! - Fact 33 has two bytes per slot for how long the GPU has been in its state.
+//! - Fact 34 has the names of the users, each with a mask of slots.
+//!
+//! `pack_entries` omits repeated entries at the end, so the last entry also applies to all later slots.
 
 use std::collections::BTreeMap;
 
@@ -49,7 +56,8 @@ fn status_entries(report: &OptionalFacts) -> &[u8] {
     report.get(STATUS_FACT_NUMBER).and_then(|bytes| bytes.get(1..)).unwrap_or_default()
 }
 
-/// This is no part of [`GpuStatus`], because it changes too often to trigger a report.
+/// Whether any GPU is overheating. This is kept out of [`GpuStatus`], whose changes trigger an immediate report,
+/// because it changes too often.
 pub(super) fn is_any_overheating(report: &OptionalFacts) -> bool {
     status_entries(report).iter().any(|byte| byte & GPU_OVERHEATING_BIT != 0)
 }

@@ -1,4 +1,4 @@
-//! One GPU or MIG instance.
+//! One GPU or MIG instance. MIG (Multi-Instance GPU) divides an NVIDIA card into instances that jobs use separately.
 
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +27,7 @@ pub struct Gpu {
     pub asleep: bool,
     /// Whether it accepts no further compute process.
     pub closed: bool,
-    /// Its position among all slots of the host. Set when facts are decoded.
+    /// Its position in the host's list of GPUs, which is also its bit in a reservation. Set when facts are decoded.
     #[serde(skip)]
     pub slot: usize,
     /// Its position among the slots of its vendor, as in `PEERMON_GPUS`. Set when facts are decoded.

@@ -1,4 +1,5 @@
-//! Fact 35: the memory that the driver keeps for itself, one byte per slot. Fact 19 counts it as not free.
+//! Encodes the memory that the driver keeps for itself, as one byte per GPU in the host metadata (fact 35). The usage
+//! fact counts this memory as not free, so readers subtract it to find what programs use.
 
 use super::{Gpu, pack_entries, unpack_entry};
 use crate::model::OptionalFacts;

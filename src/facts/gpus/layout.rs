@@ -1,7 +1,9 @@
-//! Fact 30: the vendor, kind and physical card of each slot.
+//! Encodes the vendor, kind and physical card of each GPU in the host metadata (fact 30). A *slot* is a GPU's position
+//! in the host's list.
 //!
 //! The first byte counts the GPUs that got no slot. Runs of three bytes follow: length, flags and the driver's index of
-//! the first card. A run is either the MIG instances of one card or whole cards with consecutive indices.
+//! the first card. A run is either the MIG instances (partitions) of one card or whole cards with consecutive indices.
+//! Eight whole NVIDIA cards are thus the single run `[8, 0, 0]`.
 
 use super::{GPUS_MAX, Gpu, GpuVendor};
 use crate::model::OptionalFacts;

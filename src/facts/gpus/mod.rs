@@ -5,6 +5,10 @@
 //!
 //! Facts 19 (`usage`) and 23 (`models`) are complete on their own, because older versions read nothing else. The
 //! other facts refine them and may be absent.
+//!
+//! `usage`, `models`, `layout`, `driver_memory` and `details` each encode some of these facts, and `Gpus` converts
+//! between them and a list of `Gpu` (`device`). The sensor process supplies the readings, `publisher` adds the
+//! reservations, and `request` matches `--gpu` against the result.
 
 mod details;
 mod device;
@@ -142,7 +146,8 @@ fn total_and_free_counts(host: &HostView) -> Option<(u64, Option<u64>)> {
     Some((count, free.or((count == 0).then_some(0))))
 }
 
-/// Concatenates one entry per slot, omitting trailing entries that repeat their predecessor.
+/// Concatenates one entry per slot, omitting trailing entries that repeat their predecessor: `[a, b, b, b]` becomes
+/// `[a, b]`.
 fn pack_entries<const N: usize>(entries: impl Iterator<Item = [u8; N]>) -> Vec<u8> {
     let mut entries: Vec<[u8; N]> = entries.collect();
     while matches!(entries[..], [.., previous, last] if previous == last) {
@@ -187,7 +192,8 @@ pub struct Gpus {
 }
 
 impl Gpus {
-    /// The GPUs that count for `host`, without user names, or `None` if it reports nothing about GPUs.
+    /// The GPUs of `host`, without failed cards, integrated graphics and user names, or `None` if it reports nothing
+    /// about GPUs.
     #[must_use]
     pub fn from_host(host: &HostView) -> Option<Self> {
         let mut gpus = Self::from_host_including_unusable(host)?;

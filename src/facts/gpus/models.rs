@@ -1,7 +1,9 @@
-//! Facts 23 and 31: the model name and memory size of each slot.
+//! Encodes the model name and memory size of each GPU in the host metadata. A *slot* is a GPU's position in the host's
+//! list.
 //!
-//! Fact 23 is small and may be lossy. Older versions infer the vendor and MIG from markers in its names, so shortening
-//! preserves those. Fact 31 is sent only if fact 23 lost something.
+//! Fact 23, the *short names*, is the only one that older versions read. It is limited to 56 bytes and may be lossy.
+//! Those versions recognise the vendor and MIG instances by *markers* in a name, such as a leading `Radeon` or the word
+//! `MIG`, so shortening preserves the markers. Fact 31, the *full names*, is sent only if fact 23 lost something.
 
 use super::{GPUS_MAX, Gpu, GpuVendor};
 use crate::model::OptionalFacts;
@@ -75,7 +77,8 @@ impl Model {
         self.name.remove(end - 1);
     }
 
-    /// A description that overstates neither of two models of one vendor.
+    /// Merges two models of one vendor into one that overstates neither: the common start of their names, and the
+    /// smaller memory.
     fn merge_with_model(&self, other: &Self) -> Self {
         let name = self.name[..common_prefix_len(&self.name, &other.name)].to_owned();
         Self { name, memory_mib: self.memory_mib.min(other.memory_mib) }
@@ -130,6 +133,9 @@ pub(super) fn slot_count(metadata: &OptionalFacts) -> Option<usize> {
 }
 
 /// One entry per run of equal models, tagged with the length of the run.
+///
+/// If even the markers alone would not fit, the neighbouring runs of one vendor that are closest in memory are merged.
+/// Then the longest names lose one character at a time until everything fits.
 fn write_short_names(models: &[Model]) -> Vec<u8> {
     let mut runs: Vec<(usize, Model)> = models.chunk_by(Model::eq).map(|run| (run.len(), run[0].clone())).collect();
     while runs.iter().map(|(_, model)| ENTRY_HEADER_LEN + model.min_name_len()).sum::<usize>() > SHORT_NAMES_BYTES_MAX {

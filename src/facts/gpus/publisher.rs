@@ -1,4 +1,7 @@
-//! Combines the sensor's reading with the reservation ledger before a report is sent.
+//! Adds this host's reservations to the GPU sensor's reading, just before a report is sent. The sensor sees only what
+//! runs, so a GPU that is reserved but still idle would otherwise appear free.
+//!
+//! A GPU is *set aside* if it is idle but kept for a waiting job. Its *slot* is its position in the host's list.
 
 use super::{GpuState, Gpus, details, usage};
 use crate::facts::HostFacts;
@@ -30,10 +33,11 @@ pub struct GpuPublisher {
 }
 
 impl GpuPublisher {
-    /// Marks GPUs that are reserved or set aside as taken, and adds owners, durations and the number of waiting requests.
+    /// Marks GPUs that are reserved or set aside as taken, and adds owners, durations and the number of waiting
+    /// requests.
     ///
     /// Call this after all other facts are set. An oversized report would not be sent at all, so durations,
-    /// temperatures and user names get only the room that is left.
+    /// temperatures and statuses are dropped, in that order, until it fits. User names get the room that is left.
     pub fn add_reservations_to_facts(
         &mut self,
         now: Timestamp,
@@ -70,7 +74,8 @@ impl GpuPublisher {
         );
         report.remove(details::USERS_FACT_NUMBER);
 
-        // The activity gets only the room that the GPUs leave.
+        // The activity fact (CPU, disk and network rates) is left out while the GPU facts are fitted. `encode_report`
+        // drops it later if there is no room for it.
         let activity = report.get(ACTIVITY_FACT.number).map(<[u8]>::to_vec);
         report.remove(ACTIVITY_FACT.number);
         for optional in

@@ -1,4 +1,7 @@
 //! The value of `--gpu`: how many GPUs a job needs on one host, and of which size or model.
+//!
+//! The request is also matched against the GPUs that a host reports. A *mask* has one bit per GPU of that host, and an
+//! `Option<bool>` is `None` if the answer depends on a value that the host does not report.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,7 +11,8 @@ use super::{GPUS_MAX, Gpu, GpuUnusableReason, GpuVendor, Gpus};
 use crate::model::HostView;
 use crate::model::parse::size;
 
-/// A card with at most this share of its memory in use matches the size that it is sold with.
+/// A card with at most this share of its memory in use counts as empty, so an idle 24 GB card satisfies `24G` although
+/// its driver reports slightly less.
 const IDLE_MEMORY_USED_PERCENT_MAX: u64 = 10;
 
 /// A request such as `2`, `24G`, `2x24G`, `2xa100` or `a100:2`.
@@ -143,7 +147,10 @@ impl GpuRequest {
         Self { includes_busy_gpus: true, ..self }
     }
 
-    /// The mask of the matching slots of `host`. All belong to one vendor, because a job cannot mix vendors.
+    /// The mask of the GPUs of `host` that the job could be given.
+    ///
+    /// All belong to one vendor, because a job cannot mix vendors. A vendor with enough GPUs ready is preferred, and
+    /// otherwise the one that lacks the fewest matching GPUs.
     #[must_use]
     pub fn matching_gpu_mask(&self, host: &HostView) -> u32 {
         let gpus = Gpus::from_host_including_unusable(host).unwrap_or_default().list;
@@ -174,7 +181,8 @@ impl GpuRequest {
         }
     }
 
-    /// Whether the request is more specific than the name of the card that `instance` belongs to.
+    /// Whether the request names a MIG instance (a partition of a card) rather than its card. `1g.10gb` does, but
+    /// `a100` does not, because it also matches the card's name.
     fn selects_mig_instance(&self, instance: &Gpu) -> bool {
         let card = instance.model.split(" MIG").next().unwrap_or_default();
         matches!(&self.kind, GpuKind::Model(pattern) if !matches_model(pattern, instance.vendor, card))

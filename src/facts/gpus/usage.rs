@@ -1,4 +1,7 @@
-//! Fact 19: one byte of driver state, then flags, memory use and utilisation for each slot.
+//! Encodes the current use of a host's GPUs in its reports (fact 19).
+//!
+//! The first byte is the driver's state. Unless that is a fault, three bytes follow for each *slot* (a GPU's position
+//! in the host's list): flags, memory use and utilisation. Repeated entries at the end are omitted.
 
 use super::{DriverFault, GPUS_MAX, Gpu, pack_entries, unpack_entry};
 use crate::model::OptionalFacts;
