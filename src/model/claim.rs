@@ -1,4 +1,8 @@
-//! Requests to reserve GPUs or a job slot on a host.
+//! *Claims*: the requests by which a waiting command (the *waiter*) reserves resources on a host, and their answers.
+//!
+//! A claim names the acceptable GPUs as a bit mask. A job without GPUs claims the *job slot* instead, which is one more
+//! bit in that mask. The host either *grants* the claim or refuses it for now. A `DetailedClaim` also describes the
+//! job, so that the host can reserve CPUs and memory and order users fairly. See `docs/internals/reservations.md`.
 
 use super::job::{JobId, WaitReason};
 
@@ -7,7 +11,7 @@ use super::job::{JobId, WaitReason};
 pub struct Claim {
     /// A random id chosen by the client. Retries use the same id.
     pub request: u64,
-    /// The acceptable resources: one bit for each GPU in bus order, or [`Claim::JOB_SLOT`].
+    /// The acceptable resources: one bit for each GPU in the order of the host's list, or [`Claim::JOB_SLOT`].
     pub fitting: u32,
     /// The number of resources to reserve. Zero releases the reservation or leaves the queue.
     pub count: u8,
@@ -16,7 +20,7 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// A slot for one job, which gives an idle host to only one waiting client.
+    /// The bit of the job slot. Claiming it keeps several waiting clients from all starting on the same idle host.
     pub const JOB_SLOT: u32 = 1 << 16;
 
     /// The mask of all resources.
@@ -43,7 +47,7 @@ pub enum ClaimAnswer {
 /// What a waiter wants from one host, besides a grant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClaimIntent {
-    /// The host should set resources aside for the request.
+    /// The host should keep resources for this request as they become free, instead of granting them to later ones.
     pub set_aside: bool,
     /// The host should only report whether it would grant the request.
     pub is_probe: bool,
@@ -68,7 +72,8 @@ pub struct ClaimDetails {
     pub time_limit_seconds: Option<u32>,
     /// When the job was submitted, by the submitting host's clock. It orders a user's requests.
     pub submitted_unix_micros: u64,
-    /// When the job first got its turn, by the same clock. It orders requests for several hosts.
+    /// When the submitting host's queue first let the job send claims, by the same clock. It orders requests for
+    /// several hosts.
     pub turn_unix_seconds: u64,
     /// The number of further requests that wait behind this one on the submitting host.
     pub followers: u32,
@@ -81,7 +86,8 @@ pub struct ClaimDetails {
 pub const INTERACTIVE_HEAD_START_MICROS: u64 = 10 * 365 * 24 * 3_600 * 1_000_000;
 
 impl ClaimDetails {
-    /// Whether the request has the head start. Half of it is enough, because the clock may have been set back.
+    /// Whether the request is interactive, judged by its backdated submission. Half of the head start is enough,
+    /// because the clock may have been set back.
     #[must_use]
     pub fn is_interactive(&self) -> bool {
         let wait_micros = self.turn_unix_seconds.saturating_mul(1_000_000).saturating_sub(self.submitted_unix_micros);
@@ -94,8 +100,8 @@ impl ClaimDetails {
 pub struct AnswerDetails {
     /// Why nothing was granted.
     pub reason: Option<WaitReason>,
-    /// How far the host is from granting the request; zero if it would grant a probe. `None` if it sets nothing aside for
-    /// the request.
+    /// A score for how far the host is from granting the request, by which the waiter chooses where to have resources
+    /// set aside. It is zero if the host would grant a probe, and `None` if it will set nothing aside for the request.
     pub shortfall: Option<u16>,
 }
 

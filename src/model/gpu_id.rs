@@ -1,4 +1,8 @@
-//! Names of GPUs that all networks on a machine agree on, whatever their slots are.
+//! Ids of physical GPUs, by which separate peermon networks on one machine lock a GPU so that only one of them grants
+//! it.
+//!
+//! A GPU's *slot*, its position in a daemon's list, can differ between the networks. An id is therefore the hash of a
+//! name such as the GPU's UUID or PCI address. The sensor process computes the ids and sends them to its daemon.
 
 use serde::{Deserialize, Serialize};
 

@@ -20,8 +20,8 @@ pub struct HistorySummary {
     pub unrecorded_hosts: u32,
     /// The hosts that were up in the period, and those that were down but are still listed.
     pub hosts: Vec<HostUsage>,
-    /// All these hosts, weighted by their size. Its maxima are those of five-minute or hourly means.
-    /// A retired host counts only until it went down, and is not part of the capacity.
+    /// The use of all these hosts, weighted by their size. Its maxima are those of five-minute or hourly means. A host
+    /// that is down and no longer listed counts only until it went down, and is not part of the capacity.
     pub total: UsageSummary,
     /// The means of the whole lab over time, as percentages. Empty if the daemon is too old.
     #[serde(default)]

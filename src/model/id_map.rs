@@ -81,12 +81,14 @@ impl<V> IdMap<V> {
         u32::try_from(slot).expect("host tables are limited to far fewer entries")
     }
 
-    /// Like `binary_search`, but searches a growing window around the interpolated position of `id`.
+    /// Like `binary_search`, but starts at the position that `id` would have if the ids were evenly spread. From there,
+    /// a window moves in doubling steps until it contains `id`, and only that window is searched.
     fn search_index(&self, id: NodeId) -> Result<usize, usize> {
         let len = self.index.len();
         let interpolate_position = |id: NodeId| (((id.as_u64() >> 16) * len as u64) >> 32) as usize;
         let Some((probed_id, _)) = self.index.get(interpolate_position(id)) else { return Err(0) };
-        // Nearby ids deviate from their interpolated positions by about the same amount.
+        // Correct the guess by the error of the id found there, because nearby ids deviate by about the same amount. If
+        // the guess is 50 and the id at 50 interpolates to 47, the search starts at 53.
         let estimated_position =
             (2 * interpolate_position(id)).saturating_sub(interpolate_position(*probed_id)).min(len - 1);
 

@@ -1,4 +1,7 @@
-//! Jobs as the queue, the ledger and the job list see them.
+//! The types that describe a job: its id, resources and state, and why it waits.
+//!
+//! A waiting job is a `JobRequest` in the queue of the host that submitted it. A running job is a `HeldJob` on its
+//! target, where a *holder* process keeps its reservation. `peermon jobs` shows both as a `JobSummary`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -137,7 +140,7 @@ pub enum JobState {
     Timeout,
     /// It disappeared without an exit status.
     Lost,
-    /// It cannot start until its user runs a job command.
+    /// It is queued, but cannot start at present, for example because its submitting host is down or has rebooted.
     Stalled,
 }
 
@@ -314,7 +317,7 @@ pub struct JobSummary {
     pub reason: Option<WaitReason>,
     /// Its time limit.
     pub time_limit_seconds: Option<u32>,
-    /// For the user's own jobs, the leader on each host, or the waiting process.
+    /// For the user's own jobs, the process to signal on each host, or the process that waits for the job to start.
     pub pids: Vec<(HostName, u32)>,
 }
 

@@ -1,4 +1,8 @@
 //! What daemons exchange to build the list of a network's jobs.
+//!
+//! The asking daemon sends each host a request that names the *viewer*, the user who wants the list. The host takes a
+//! *snapshot* of the jobs that this user may see, and the asking daemon fetches it one *chunk* per datagram. Requests
+//! are padded so that no reply is longer, which prevents traffic amplification.
 
 use super::job::{JobId, Resources, WaitReason};
 
@@ -83,7 +87,7 @@ pub struct HostJobs {
     pub omitted_jobs: u32,
     /// The users who have jobs here or had some recently.
     pub users: Vec<ListedUser>,
-    /// The jobs. Those of a sweep differ in little, so they share a group.
+    /// The jobs, grouped by what they have in common. This keeps a long series of similar jobs small.
     pub groups: Vec<(JobGroupAttributes, Vec<ListedJob>)>,
 }
 
@@ -96,7 +100,8 @@ pub struct ListedUser {
     pub name: Option<String>,
     /// Whether this is the viewer.
     pub is_viewer: bool,
-    /// The current plus decayed share of the host, in thousandths.
+    /// The user's current plus decayed past share of the host, in thousandths. Users with lower shares are served
+    /// first.
     pub share_thousandths: u32,
 }
 

@@ -1,4 +1,8 @@
 //! Decoded gossip messages and their addressing.
+//!
+//! A *record* is one unit of gossip about a host, such as its report of metrics or its metadata, which variant names
+//! call its *card*. Records spread in two hops: a host hands them to one *relay* in each group of hosts, and the relay
+//! sends them to its group. *Anti-entropy* repairs losses by comparing digests. See `docs/internals/gossip.md`.
 
 use std::net::SocketAddr;
 
@@ -21,7 +25,7 @@ pub struct KnownVersion {
 /// How long a relay may delay records in order to batch them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
-    /// A third of an interval: ordinary reports.
+    /// A quarter of an interval: ordinary reports.
     Routine,
     /// A tenth of a second: metadata, departures, suspicions, refutations and significant changes.
     Urgent,

@@ -137,7 +137,8 @@ pub struct HostMetadata {
 pub struct OriginProof {
     /// The session's public key.
     pub key: PublicKey,
-    /// The sequence number of the report at which the hash chain starts.
+    /// The sequence number of the report at which the hash chain starts. Each later report proves its origin by
+    /// revealing the next link.
     pub base: u32,
     /// The first link of the hash chain.
     pub anchor: HashLink,

@@ -1,4 +1,8 @@
 //! The records that gossip distributes.
+//!
+//! Each record describes one host. A host sends a `Report` every interval, its metadata (also called its *card*) when
+//! that changes, and a `Departure` when it stops. A peer sends a `Suspicion` if the host falls silent. Versions count
+//! up within an *incarnation*, such as one run of the daemon.
 
 use std::sync::Arc;
 
@@ -63,8 +67,10 @@ pub type HashLink = [u8; 7];
 /// A signature (Ed25519, RFC 8032).
 pub type Signature = [u8; 64];
 
-/// A report's proof of origin: a link of the hash chain anchored in the host's [`HostMetadata`], and a MAC keyed with the next
-/// link.
+/// A report's proof of origin, which is much shorter than a signature (TESLA, RFC 4082).
+///
+/// The host's signed [`HostMetadata`] anchors a hash chain, of which each report reveals the next link. The report's
+/// MAC is keyed with the link after that, so the following report verifies it.
 ///
 /// A chain belongs to one incarnation, so such a report carries only its sequence number. Its incarnation is zero until
 /// the receiver fills it in from the metadata.

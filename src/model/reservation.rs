@@ -1,6 +1,11 @@
-//! Reservation messages, and the flags carried inside claims and their answers.
+//! The reservation messages between a client and its daemon, and the flags carried inside claims and their answers.
 //!
-//! Older daemons reject unknown datagrams, so the flags use bits that those daemons forward unchanged.
+//! A waiting command, the *waiter*, registers in its local daemon's queue. When it has its *turn* there, it sends
+//! *claims* (reservation requests) to hosts, until one answers with a *grant*. On that host, a *holder* process takes
+//! over the grant and renews it while the job runs. See `docs/internals/reservations.md`.
+//!
+//! Older daemons reject unknown datagrams, so the flags use spare bits of a claim's request number and of the `NotNow`
+//! answer, which those daemons forward unchanged.
 
 use crate::model::job::{AnswerDetails, ClaimIntent, HeldJob, JobId, JobRequest, WaitReason};
 use crate::model::{Claim, ClaimAnswer, NodeId};
@@ -15,7 +20,7 @@ pub struct GpuProcess {
     pub pid: u32,
     /// Its owner.
     pub uid: u32,
-    /// The GPU's bit in a slot mask.
+    /// A mask with only this GPU's bit set.
     pub gpu: u32,
 }
 
@@ -139,7 +144,8 @@ pub struct WaitStatus {
     pub submitted_unix_micros: u64,
     /// Why the last round failed.
     pub reason: Option<WaitReason>,
-    /// Whether it has long been avoiding hosts that similar requests may be able to use.
+    /// Whether it has long been avoiding hosts that similar requests may be able to use. The queue then gives those
+    /// requests turns of their own, so that they do not wait behind this one.
     pub is_avoiding_hosts: bool,
 }
 

@@ -84,7 +84,7 @@ pub struct HostView {
     pub software: Box<str>,
     /// Whether the host refuses new work, for example because it is drained.
     pub not_offered: bool,
-    /// Additional metrics, in encoded form.
+    /// The optional metrics, such as GPUs, users and disk space, in encoded form.
     pub further: OptionalFacts,
 }
 

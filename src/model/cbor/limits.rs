@@ -48,13 +48,13 @@ pub const SOFTWARE_VERSION_LEN_MAX: usize = 32;
 /// could exhaust the writer's memory.
 pub const CORES_MAX: u32 = 65_536;
 
-/// The shortest T, in hundredths of a second. Below it, gossip would dominate a small host's load.
+/// The shortest report interval, in hundredths of a second. Below it, gossip would dominate a small host's load.
 pub const INTERVAL_MIN_HUNDREDTHS: u32 = 20;
 
-/// The longest T, in hundredths of a second. Above it, a dead host would expire too late to be useful.
+/// The longest report interval, in hundredths of a second. Above it, a dead host would expire too late to be useful.
 pub const INTERVAL_MAX_HUNDREDTHS: u32 = 30_000;
 
-/// The number of bits in an id, and so the longest group prefix.
+/// The number of bits in a host id, and so the longest id prefix that can define a gossip group.
 pub const GROUP_BITS_MAX: u8 = 48;
 
 /// The highest gossip port. Unsolicited datagrams are sent from the next port.

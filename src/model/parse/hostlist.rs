@@ -64,6 +64,7 @@ pub fn expand_line(line: &str) -> Result<Vec<String>, ValueError> {
     expand(line)
 }
 
+/// Expands one entry to every combination of its brackets: `r[1-2]n[1-2]` gives `r1n1`, `r1n2`, `r2n1` and `r2n2`.
 fn expand_entry(entry: &str) -> Result<Vec<String>, ValueError> {
     let mut names = vec![String::new()];
     let mut rest = entry;
@@ -168,6 +169,8 @@ pub(super) fn too_many_hosts_error(text: &str) -> ValueError {
 /// Compares names with their numbers by value, so that node2 sorts before node10. Letter case only breaks ties.
 #[must_use]
 pub fn natural_order(left: &str, right: &str) -> Ordering {
+    // Yields a sort key for each run of digits and each other byte. A number compares by its length without leading
+    // zeros, and then by its digits, so it cannot overflow.
     fn digit_and_text_runs(text: &str) -> impl Iterator<Item = (u8, usize, &[u8])> {
         text.as_bytes().chunk_by(|a, b| a.is_ascii_digit() && b.is_ascii_digit()).map(|run| {
             if !run[0].is_ascii_digit() {

@@ -21,7 +21,8 @@ impl Pattern {
     #[must_use]
     pub fn matches(&self, text: &str) -> bool {
         let text = text.to_lowercase();
-        // The offsets at which the next part of the pattern can begin.
+        // A pattern alternates between globs and number lists: `gpu[8-12]*` is `gpu`, 8 to 12, and `*`. A part can
+        // match in several ways, so this tracks every offset at which the next part can begin.
         let mut start_offsets = BTreeSet::from([0]);
         for (prefix, ranges) in &self.globs_with_ranges {
             let is_match = |number: &Range<usize>| {

@@ -59,7 +59,8 @@ fn invalid_time_error(text: &str, expected: &str) -> ValueError {
     ValueError::expected(text, expected)
 }
 
-/// Every instant near `now` that `text` can mean; `None` if it is not a time.
+/// Every instant near `now` that `text` can mean, from which the caller picks the next or the latest. `18:00` gives one
+/// for each day within a week of today. Returns `None` if `text` is not a time.
 fn candidate_times(text: &str, now: &Zoned, direction: TimeDirection) -> Option<Vec<Timestamp>> {
     let text = text.trim().to_ascii_lowercase();
     if text == "now" {
@@ -110,7 +111,7 @@ fn parse_calendar_times(text: &str, now: &Zoned) -> Option<Vec<Timestamp>> {
         [word] => parse_day_and_time(word, "00:00")
             .or_else(|| Some((surrounding_days(today).collect(), time_of_day(word)?)))?,
         [first, second] => parse_day_and_time(first, second).or_else(|| parse_day_and_time(second, first))?,
-        // As `events` prints it. The weekday must be that of the date.
+        // This is the form that `peermon events` prints. The weekday must be that of the date.
         [weekday, date, time] => {
             let (days, time) = parse_day_and_time(date, time)?;
             if !candidate_dates(weekday, days[0])?.contains(&days[0]) {
