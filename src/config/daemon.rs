@@ -49,7 +49,7 @@ pub struct DaemonSettings {
     pub tcp: bool,
     /// The loopback TCP port for PeerMon 1.1 clients.
     pub legacy_port: Option<Port>,
-    /// The report interval T.
+    /// The time between two reports of this host's metrics.
     pub interval: Interval,
     /// Whether the host only collects metrics and accepts no work.
     pub is_monitor_only: bool,

@@ -51,7 +51,7 @@ table! {
         /// The UDP port. The next port is used too.
         #[serde(deserialize_with = "deserialize_parsed")]
         port: Port,
-        /// The report interval T.
+        /// The time between two reports of this host's metrics.
         #[serde(deserialize_with = "deserialize_parsed")]
         interval: Interval,
         /// The list of seed hosts.
@@ -269,7 +269,8 @@ const KEYS_BY_TABLE: &[(&str, &[&str])] = &[
     ("dns", Dns::KEYS),
 ];
 
-/// Its sub-tables have user-defined names. Their keys are validated during parsing.
+/// The table of pools. It is not in `KEYS_BY_TABLE`, because users name its sub-tables, whose keys are validated during
+/// parsing.
 const POOL_TABLE: &str = "pool";
 
 /// The top-level keys.

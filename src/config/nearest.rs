@@ -4,12 +4,12 @@
 const EDIT_DISTANCE_MAX: usize = 2;
 
 /// The entry of `names` that `input` most likely misspells. Letter case and `-` for `_` do not count as edits, and a
-/// short word must keep more than half of its letters.
+/// short word may have at most one edit for every two letters.
 #[must_use]
 pub fn closest_match<'a>(input: &str, names: &[&'a str]) -> Option<&'a str> {
     let normalize = |text: &str| text.to_lowercase().replace('-', "_");
     let input = normalize(input);
-    // By spelling, `cpus` is closest to `gpus` and `cpu`.
+    // A user who types `cpus` means `cores`, although `gpus` and `cpu` are closer in spelling.
     let synonym = input.replace("cpus", "cores");
     if let Some(name) = names.iter().find(|name| normalize(name) == synonym) {
         return Some(name);

@@ -1,4 +1,4 @@
-//! The accounts with which a private network is shared.
+//! The entries of `--share`: the users and groups that may use another user's private network.
 
 use std::ffi::CString;
 use std::fmt;
@@ -24,7 +24,7 @@ pub enum UserOrGroup {
 pub struct InvalidUserOrGroup(String);
 
 impl UserOrGroup {
-    /// Whether `user` is among them. This queries the name service, which can block.
+    /// Whether `user` is this user or a member of this group. This queries the name service, which can block.
     pub fn includes_user(&self, user: &User) -> nix::Result<bool> {
         match self {
             Self::User(name) => Ok(User::from_name(name)?.is_some_and(|named| named.uid == user.uid)),

@@ -6,7 +6,8 @@ use std::path::Path;
 use super::paths::{DaemonScope, Environment, SYSTEM_CONFIG_DIR};
 use crate::os::process::privileges;
 
-/// Any of these marks a system installation. The services count, so that a damaged one never runs its daemon as root.
+/// Any of these paths marks a system installation. The service files count too, so that an installation that has lost
+/// its configuration does not run a private daemon as root.
 const INSTALLED_PATHS: [&str; 7] = [
     SYSTEM_CONFIG_DIR,
     "/etc/init.d/peermon",

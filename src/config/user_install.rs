@@ -1,4 +1,7 @@
 //! Keeps an `install.sh --user` in a shared home from hiding the system daemon of other hosts.
+//!
+//! The installer writes its private daemon's client port to the user's `peermon.toml`, which every host that shares the
+//! home reads. It also records the hosts on which it ran. On any other host, clients can then ignore that port.
 
 use std::fs;
 
@@ -9,10 +12,16 @@ use super::values::Port;
 use crate::os::fs::nfs;
 use crate::os::process::privileges;
 
-/// Has a file for each host on which the installer ran, with the client port. Relative to the XDG data directory.
+/// The directory with a file for each host on which the installer ran, which holds the client port. It is relative to
+/// the XDG data directory.
 const HOSTS_DIRECTORY: &str = "peermon/hosts";
 
-/// Whether the installer chose `port` for other hosts only, and this host has a system installation to use instead.
+/// Whether clients should ignore `port` in the user's settings, which requires all of the following:
+///
+/// - This host has a system installation to use instead.
+/// - The installer did not run on this host, and no daemon here has a socket for `port`.
+/// - The installer recorded `port` for another host.
+///
 /// The user's systemd unit has the same condition.
 pub(super) fn is_port_for_other_hosts(environment: &Environment, port: Port) -> bool {
     let Some(hosts) = environment.data_folder.as_ref().map(|data| data.join(HOSTS_DIRECTORY)) else { return false };

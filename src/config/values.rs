@@ -233,7 +233,8 @@ impl FromStr for WaitTime {
     }
 }
 
-/// A limit on a job's time, in seconds. Slurm's forms are accepted, except those that could be misread.
+/// A limit on a job's time, in seconds, written as `90m`, `8:00:00` or `2-12`. Slurm's forms `90` and `1:30` are
+/// rejected, because their unit could be misread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TimeLimit(pub u32);
 
@@ -260,7 +261,7 @@ impl FromStr for TimeLimit {
     }
 }
 
-/// A difference of cost, zero or more.
+/// A difference between the ranking costs of two hosts, zero or more.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 pub struct CostDelta(pub f64);
 
@@ -354,7 +355,7 @@ impl FromStr for Percent {
 pub struct Ttl(pub u32);
 
 impl Ttl {
-    /// A third of the timer's period, so that caches add little to the age of the addresses.
+    /// A third of the 15 s between runs of `dns-update`, so that caches add little to the age of the addresses.
     pub const DEFAULT: Self = Self(5);
     /// One day. A longer time would send users to hosts that were the best long ago.
     pub const MAX: u32 = 86_400;
