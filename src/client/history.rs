@@ -1,4 +1,4 @@
-//! The history requests that reach beyond the last day.
+//! The history requests for a given period, which can reach beyond the last day. Older daemons lack them.
 
 use super::{Client, ClientError};
 use crate::model::{HistoryPeriod, HistoryQuery, HistoryReply, HistorySummary, HostName, UnobservedPeriod};
@@ -29,7 +29,8 @@ impl Client {
         }
     }
 
-    /// The gaps in `period`. `None` if the daemon is older than 2.6.0, which then closes the connection.
+    /// The parts of `period` in which nothing is known about a host. Returns `None` if the daemon is older than 2.6.0,
+    /// which then closes the connection.
     pub(crate) fn unobserved_periods(
         &mut self,
         period: HistoryPeriod,
@@ -41,7 +42,8 @@ impl Client {
         if error.is_unsupported_request() { Ok(None) } else { Err(error) }
     }
 
-    /// The same from a summary of the whole lab. `None` if the daemon is too old to know the gaps.
+    /// Like `unobserved_periods`, for daemons that lack that request. It takes the gaps from a summary of all hosts,
+    /// which costs more. Returns `None` if the daemon is too old for that too.
     pub(crate) fn unobserved_periods_from_summary(
         &mut self,
         period: HistoryPeriod,

@@ -1,4 +1,5 @@
-//! The requests that a reservation's holder sends, and the one that supplies its GPU processes.
+//! The requests of a *holder*: the process on a job's host that takes over the job's reservation, renews it while the
+//! job runs, and releases it. The GPU sensor's request that supplies the list of GPU processes is here too.
 
 use super::{Client, ClientError};
 use crate::model::gpu_id::GpuId;
@@ -7,7 +8,7 @@ use crate::model::reservation::{GpuProcess, HoldReservationAnswer, HoldReservati
 use crate::wire::client::{Reply, Request};
 
 impl Client {
-    /// Takes over, renews or restores a reservation on the daemon's host.
+    /// Takes over or renews a reservation on the daemon's host, or restores it after the daemon has restarted.
     pub(crate) fn hold(&mut self, hold: HoldReservationRequest) -> Result<HoldReservationAnswer, ClientError> {
         match self.exchange(&Request::Hold(hold))? {
             Reply::Held(answer) => Ok(answer),
@@ -35,7 +36,7 @@ impl Client {
         }
     }
 
-    /// The names under which the GPUs of the daemon's host are marked.
+    /// The ids by which the GPUs of the daemon's host are locked against other peermon networks on the same machine.
     pub(crate) fn gpu_ids(&mut self) -> Result<Vec<GpuId>, ClientError> {
         match self.exchange(&Request::GpuIds)? {
             Reply::GpuIds(ids) => Ok(ids),

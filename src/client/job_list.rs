@@ -22,7 +22,8 @@ impl Client {
         self.list_jobs(if own_only { JobScope::Own } else { JobScope::All })
     }
 
-    /// Starts a listing and polls until the daemon has heard from the other hosts.
+    /// Starts a listing and polls until the daemon has heard from the other hosts. The random ticket tells the daemon
+    /// that the polls belong to one listing.
     pub(crate) fn list_jobs(&mut self, scope: JobScope) -> Result<JobList, ClientError> {
         let request = Request::Jobs { ticket: entropy::random_u64(), scope };
         let deadline = clock::now().after(LISTING_TIMEOUT);

@@ -1,4 +1,5 @@
-//! Finds all daemons of a machine that runs several.
+//! Finds all daemons of a machine that runs several. A job's process on its target host uses this to find the daemon of
+//! the job's network. `caller_socket` is the daemon's socket on the submitting host.
 
 use std::ffi::OsStr;
 use std::fs;

@@ -9,7 +9,8 @@ use crate::model::reservation::SubscriptionTopic;
 use crate::os::{clock, threads};
 use crate::wire::client::{Reply, Request, encode_reply};
 
-/// Longer than the daemon keeps a silent connection, so that only a hung daemon reaches it.
+/// How long to wait for an event before reconnecting. The daemon closes an idle subscription sooner, so this expires
+/// only if the daemon hangs.
 const DAEMON_SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Minimum time between two connection attempts.
@@ -59,6 +60,7 @@ impl Subscription {
 
     /// Returns whether an event arrived within `timeout`. After an error, subscribe again.
     pub fn wait_for_event(&mut self, timeout: Duration) -> Result<bool, ClientError> {
+        // Each event is an `Ack` frame, so encoding one gives a buffer of the right length.
         let mut frame = encode_reply(&Reply::Ack);
         match self.0.read_exact(&mut frame, clock::now().after(timeout)) {
             Ok(()) => Ok(true),

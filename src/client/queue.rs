@@ -1,4 +1,7 @@
-//! The requests of a process whose jobs wait in the daemon's queue.
+//! The requests of a process whose jobs wait in the local daemon's queue.
+//!
+//! The process registers its jobs, and the daemon gives the oldest ones their *turn*. Only those may *claim*, which is
+//! to ask a host for a reservation. See `docs/internals/reservations.md`.
 
 use std::sync::LazyLock;
 
@@ -12,6 +15,7 @@ use crate::model::{Claim, ClaimAnswer, NodeId};
 use crate::os::entropy;
 use crate::wire::client::{Reply, Request};
 
+/// The random number by which the daemon recognises this process across its connections.
 pub(super) fn process_token() -> ProcessToken {
     static TOKEN: LazyLock<u64> = LazyLock::new(entropy::random_u64);
     ProcessToken(*TOKEN)

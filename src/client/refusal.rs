@@ -1,14 +1,15 @@
-//! Classifies a daemon's refusals.
+//! Classifies a daemon's refusals by the start of their text.
 //!
-//! A refusal has no error code, and [`ClientError`] is released, so it cannot get another variant. The start of each text
-//! is therefore part of the protocol. Where two texts have one meaning, the second is that of the earliest releases.
+//! A refusal has no error code, and [`ClientError`] is a released type that cannot get another variant. These prefixes
+//! are therefore part of the protocol. Where two have the same meaning, the second is the wording of the earliest
+//! releases.
 
 use super::{ClientError, DRAIN_NOT_SAVED_MESSAGE};
 
 /// How the error for a full queue begins.
 pub(super) const QUEUE_FULL_PREFIX: &str = "too many waiting jobs";
 
-/// The owner's user id follows these.
+/// How the refusal of another user's private daemon begins. The owner's user id follows.
 const PRIVATE_DAEMON_PREFIXES: [&str; 2] = ["the private daemon of user ", "it is a private daemon of user "];
 
 const REFUSALS_BY_PREFIX: [(&str, Refusal); 7] = [
