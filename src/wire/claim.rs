@@ -1,4 +1,6 @@
-//! Encodes reservation requests and replies for both protocols.
+//! Encodes *claims*, which ask a host to reserve GPUs or room for a job, and their answers. A *detailed* claim also
+//! describes the job. Datagrams and client frames share these fields, and the caller writes the enclosing array unless
+//! the item is a list element.
 
 use super::split::ListFormat;
 use crate::model::cbor::{CborError, Reader, Writer};
@@ -16,7 +18,7 @@ pub(super) const CLAIM_LIST_FORMAT: ListFormat<DetailedClaim> =
 pub(super) const ANSWER_LIST_FORMAT: ListFormat<DetailedAnswer> =
     ListFormat { write: write_detailed_answer, keep_together: |_, _| false };
 
-/// Four fields.
+/// Writes four fields: the request number, the mask of acceptable resources, their count, and whether the client waits.
 pub(super) fn write(out: &mut Writer, claim: &Claim) {
     out.uint(claim.request);
     out.uint(claim.fitting);

@@ -40,9 +40,11 @@ pub enum Request {
     DownHosts,
     /// The daemon's status.
     Status,
-    /// Reports placements per host, which count as `pending`. At most [`PLACEMENTS_MAX`], each host once.
+    /// Reports jobs that are about to start, which count as `pending` load on their hosts. At most [`PLACEMENTS_MAX`],
+    /// each host once.
     Place(Vec<Placement>),
-    /// Places one job on whichever of these hosts, best first, is best after the placements made since they were ranked.
+    /// Chooses one of these hosts for a job and records the placement. They are listed best first, and the daemon
+    /// allows for the placements made since they were ranked.
     PlaceOnBest(Vec<PlacementCandidate>),
     /// The daemon's configuration and connectivity, for `peermon doctor`. Starts a test at most every two seconds and
     /// returns the results so far.
@@ -59,7 +61,7 @@ pub enum Request {
     HistoryPeriod(Option<HostName>, HistoryPeriod),
     /// The use of all hosts over a period.
     HistorySummary(HistoryPeriod),
-    /// Only the gaps of that summary.
+    /// Only the gaps of a `HistorySummary`: the periods in which nothing is known about a host.
     HistoryGaps(HistoryPeriod),
     /// Takes over, renews or restores a reservation on this host.
     Hold(HoldReservationRequest),
@@ -69,7 +71,7 @@ pub enum Request {
     Subscribe(SubscriptionTopic),
     /// Replaces the list of processes that compute on this host's GPUs. Only the sensor may send it.
     SubmitGpuProcesses(Vec<GpuProcess>),
-    /// That list, without the uids of other users. Older daemons omit their processes.
+    /// The processes on this host's GPUs, without the uids of other users. Older daemons omit other users' processes.
     GpuProcesses,
     /// The names under which this host's GPUs are marked for other networks.
     GpuIds,
@@ -136,7 +138,7 @@ pub enum Reply {
     PlacedOn(NodeId),
     /// To [`Request::Checkup`].
     Checkup(Box<Checkup>),
-    /// To [`Request::SubmitFacts`].
+    /// To [`Request::SubmitFacts`] and other requests that return no data. It also signals a subscribed event.
     Ack,
     /// To [`Request::Claim`]; `None`: that host has not answered yet.
     Claimed(Option<ClaimAnswer>),
@@ -507,7 +509,7 @@ pub(super) struct FrameFieldReader<'a> {
 }
 
 impl<'a> FrameFieldReader<'a> {
-    /// Reads the first `known_count` fields and skips the others, consuming the whole body.
+    /// Reads the first `known_field_count` fields and skips the others, consuming the whole body.
     pub(super) fn read<T>(
         mut self,
         known_field_count: usize,

@@ -224,14 +224,15 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
         return Ok(message);
     }
 
-    // This catches any other value that has two encodings.
+    // Re-encode and compare, which rejects any other non-canonical encoding.
     match encode(&message, PLAINTEXT_LEN_MAX).as_slice() {
         [reencoded] if reencoded == bytes => Ok(message),
         _ => Err(DecodeError::Malformed),
     }
 }
 
-/// Whether `message` is a heartbeat or consists of reports, as nearly all do. Their readers accept only one encoding.
+/// Whether `decode` can skip re-encoding `message` to check it. That holds for heartbeats and lists of reports, which
+/// are nearly all traffic, because their readers accept only one encoding.
 fn has_unique_encoding(message: &Message) -> bool {
     if let Message::Handover { records, .. } | Message::Bundle { records } = message {
         return records.iter().all(|record| matches!(record.value, Record::Report(_)));
@@ -258,7 +259,8 @@ fn encode_list<T>(head: Writer, max: usize, items: &[T], list_format: ListFormat
     parts.into_iter().map(|part| [head.as_bytes(), &part.encoded_array].concat()).collect()
 }
 
-/// One request per ring range that fits. Each is self-contained, and the next starts at the following id.
+/// Splits a request for the ids `from..=to` into requests for consecutive subranges, each of which fits `max` bytes and
+/// lists its own part of `known`.
 fn encode_range_requests(from: NodeId, to: NodeId, known: &[KnownVersion], max: usize) -> Vec<Vec<u8>> {
     let head = |from: NodeId, to: NodeId| {
         start_message(3, kind::REQUEST_METADATA_RANGE_CODE, |out| {
@@ -287,7 +289,7 @@ const VERSION_LIST_FORMAT: ListFormat<KnownVersion> =
 
 const ID_LIST_FORMAT: ListFormat<NodeId> = ListFormat { write: |out, id| out.id(*id), keep_together: |_, _| false };
 
-/// The next id on the ring, if this is not the last.
+/// The id after `id`. The highest id is returned unchanged.
 fn next_id(id: NodeId) -> NodeId {
     let next = (id.as_u64() + 1).min((1 << 48) - 1).to_be_bytes();
     let mut bytes = [0; 6];

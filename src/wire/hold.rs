@@ -1,4 +1,7 @@
-//! Encodes a holder's request and its answer in the client protocol.
+//! Encodes a holder's request and its answer in the client protocol, and the list of GPU processes. A *holder* is the
+//! process that keeps a reservation alive while its job runs.
+//!
+//! Masks have one bit for each of 16 GPUs. The next bit, `Claim::JOB_SLOT`, stands for a job without GPUs.
 
 use crate::model::Claim;
 use crate::model::cbor::{CborError, Reader, Writer};
@@ -16,12 +19,13 @@ pub(super) fn write(out: &mut Writer, hold: &HoldReservationRequest) {
     out.uint(hold.age_seconds);
 }
 
+/// Reads a request that concerns only GPUs.
 pub(super) fn read(reader: &mut Reader<'_>) -> Result<HoldReservationRequest, CborError> {
     let hold = read_job_hold_request(reader)?;
     if hold.active_gpu_mask < Claim::JOB_SLOT { Ok(hold) } else { Err(CborError::OutOfRange) }
 }
 
-/// Also accepts the job slot, on which a job without GPUs runs.
+/// Like `read`, but `active_gpu_mask` may also be `Claim::JOB_SLOT`.
 pub(super) fn read_job_hold_request(reader: &mut Reader<'_>) -> Result<HoldReservationRequest, CborError> {
     let hold = HoldReservationRequest {
         host: reader.id()?,
@@ -56,7 +60,7 @@ pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<HoldReservationAnsw
     }
 }
 
-/// Also accepts a reservation without GPUs.
+/// Like `read_answer`, but also accepts a reservation without GPUs.
 pub(super) fn read_job_hold_answer(reader: &mut Reader<'_>) -> Result<HoldReservationAnswer, CborError> {
     match [reader.uint::<u32>()?, reader.uint()?, reader.uint()?] {
         [0, devices @ 0..Claim::JOB_SLOT, idle_seconds] => Ok(HoldReservationAnswer::Held { devices, idle_seconds }),

@@ -1,4 +1,5 @@
-//! Encodes the job list protocol: its two datagrams, and the snapshot that they carry in parts.
+//! Encodes the job list protocol. A daemon fetches a *snapshot* of another host's jobs in chunks, with one request and
+//! one reply datagram for each.
 
 use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::is_unprintable;
@@ -30,6 +31,7 @@ pub(super) fn write_request(out: &mut Writer, request: &ChunkRequest) {
         None => out.null(),
     }
     out.uint(request.offset);
+    // The wanted length is sent as that much padding, so that the reply is never longer than the request.
     out.bytes(&vec![0; usize::from(request.length) + REPLY_HEADER_BYTES]);
 }
 

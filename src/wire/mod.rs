@@ -1,7 +1,10 @@
 //! Encoding and decoding of gossip datagrams and client frames. This module does no I/O.
 //!
-//! Both protocols use canonical CBOR (RFC 8949) without maps, tags or floats, through `codec`. The exceptions are the
-//! status, checkup and history replies, which are maps written by serde. `legacy` is the format of PeerMon 1.1.
+//! `datagram` encodes the messages between daemons, and `client` the frames between a command and its daemon. Most
+//! other modules encode parts of those. `legacy` is the format of PeerMon 1.1.
+//!
+//! Both protocols use canonical CBOR (RFC 8949) without maps, tags or floats, through `model::cbor`. The exceptions are
+//! the status, checkup, history and job list replies, which serde writes as maps. See `docs/internals/protocol.md`.
 
 mod claim;
 pub mod client;

@@ -1,9 +1,9 @@
-//! Control messages of the session layer. Their kinds are numbered above those of [`super::datagram`], and they never
-//! reach the gossip state machine.
+//! The session layer's replay notice, which tells a peer the highest datagram counter seen in its session. The peer can
+//! then detect that another host uses that session. Notices never reach the gossip state machine.
 
 use crate::model::cbor::{CborError, Reader, Writer};
 
-/// The type code, above those of gossip messages.
+/// The type code, which `datagram` reserves among those of gossip messages.
 const COUNTER_NOTICE_MESSAGE_KIND: u64 = 16;
 
 /// Encodes a notice that `counter` is the highest that this host has accepted in the receiver's session.

@@ -20,7 +20,7 @@ const METADATA_KIND: u32 = RecordKind::Card as u32;
 const DEPARTURE_KIND: u32 = RecordKind::Departure as u32;
 const SUSPICION_KIND: u32 = RecordKind::Suspicion as u32;
 
-/// The maximum size of such a record, excluding its age.
+/// The maximum size of a record of this kind, excluding its age.
 fn max_len(kind: u32) -> usize {
     match kind {
         REPORT_KIND | DEPARTURE_KIND | SUSPICION_KIND => REPORT_LEN_MAX,
@@ -72,14 +72,15 @@ pub(super) fn write(out: &mut Writer, aged: &Aged<Record>) {
 }
 
 fn write_report<'a>(out: &mut Writer, report: &'a Report) -> &'a Body {
-    // The first byte distinguishes the two forms, because a number and a byte string have different CBOR types.
+    // An authenticated report carries a hash chain link in place of its incarnation. The reader tells them apart by
+    // their CBOR types.
     match &report.link {
         Some(ChainLink { link, mac }) => out.bytes(&[&link[..], mac].concat()),
         None => out.uint(report.version.incarnation),
     }
     out.uint(report.version.sequence);
 
-    // This is also recognised by its type, so it costs nothing in the reports that omit it.
+    // The flag is written only if it is set. The reader recognises it as the only boolean here.
     if report.not_offered {
         out.bool(true);
     }
@@ -89,7 +90,7 @@ fn write_report<'a>(out: &mut Writer, report: &'a Report) -> &'a Body {
 
 fn write_metadata<'a>(out: &mut Writer, metadata: &'a HostMetadata) -> &'a Body {
     out.version(metadata.version);
-    // This is also recognised by its type, since a name is not a byte string.
+    // The signature block is optional. The reader recognises it as a byte string, since the name that follows is text.
     if let Some(signed) = &metadata.signed {
         out.bytes(&[&signed.key[..], &signed.base.to_be_bytes(), &signed.anchor, &signed.signature].concat());
     }

@@ -7,7 +7,7 @@ use crate::model::cbor::{Writer, header_len};
 /// Holds a typical report without reallocation.
 pub(super) const RECORD_BUFFER_BYTES: usize = 128;
 
-/// The same for a typical bundle.
+/// Holds a typical datagram's list without reallocation.
 const PART_BUFFER_BYTES: usize = 512;
 
 /// A part of a list.

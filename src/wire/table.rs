@@ -98,7 +98,7 @@ pub struct TimeAdjustedRow<'a> {
 }
 
 impl EncodedRow {
-    /// Encodes `host`, ignoring its age and uptime.
+    /// Encodes `host`, except for its age, pending load and uptime.
     #[must_use]
     pub fn new(host: &HostView) -> Self {
         let mut out = Writer::default();
