@@ -1,9 +1,10 @@
-//! Contact selection for a joining host: its own group and two members of each other group (Kelips; Gupta et al., IPTPS
-//! 2003).
+//! Chooses the peers with which a joining host performs a handshake: its own group, and two *contacts* (direct peers)
+//! in each other group. A group is the hosts that share an id prefix (Kelips; Gupta et al., IPTPS 2003).
 //!
-//! A handshake with every host would cost a key agreement and an ARP lookup each, and overflow the kernel's 1,024-entry
-//! neighbour table. Group members have already validated each other, even in a cold start. One contact therefore
-//! supplies its group's metadata records and the other their reports, which corroborates every host.
+//! A host is *verified* once it answers a handshake or two verified members pass on its records. A handshake with every
+//! host would cost a key agreement and an ARP lookup each, and overflow the kernel's 1,024-entry neighbour table. Group
+//! members have already verified each other, even in a cold start. One contact therefore supplies its group's metadata
+//! records and the other their reports, which verifies the whole group.
 
 use crate::model::{NodeId, SeededRng};
 
@@ -17,7 +18,8 @@ const DIRECT_PEERS_PER_GROUP: usize = 2;
 /// Up to this many hosts are treated as one group, since contacts and relays would cover most of them anyway.
 const SINGLE_GROUP_HOSTS_MAX: usize = 32;
 
-/// Whether to handshake with `id` immediately. `is_handshake_pending` identifies handshakes in progress.
+/// Whether to handshake with `id` immediately: it is in our group, or its group has fewer than two contacts, counting
+/// the handshakes in progress.
 pub(crate) fn should_handshake_immediately(
     cx: &GossipContext,
     id: NodeId,

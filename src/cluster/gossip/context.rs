@@ -3,6 +3,9 @@
 //! A component owns its state and deadline. It reads an immutable [`GossipContext`] and returns [`Effect`]s, which the node
 //! applies in order. Cascades terminate: secondary effects only send a message, request a sample or invalidate the live
 //! set.
+//!
+//! T is the report interval. A host's *watchers* are the three peers that monitor its heartbeats. They raise
+//! a *suspicion* if it seems to have crashed, which a live host *refutes* with a newer report.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -45,8 +48,8 @@ impl GossipContext<'_> {
         self.roster.get(id)?.last_heard
     }
 
-    /// Whether `id` has been silent for longer than both 1.25 T and `min_silence`. In direct mode every host is heard
-    /// once per T.
+    /// Whether `id` has been silent for longer than both 1.25 T and `min_silence`. In a cluster without relays, every
+    /// host is heard once per T.
     pub fn is_silent_for(&self, id: NodeId, min_silence: Duration) -> bool {
         let threshold = (self.expiry_thresholds_of(id).interval * SILENCE_THRESHOLD_PERCENT / 100).max(min_silence);
         self.last_heard(id).is_none_or(|last_heard| self.now.since(last_heard) > threshold)
@@ -139,8 +142,8 @@ pub(crate) enum Effect {
     BroadcastLocalRecord(RecordKind),
     /// Broadcast the local report as a refutation.
     BroadcastRefutation,
-    /// Send the local report to these peers and to our watchers. A report unknown to the watchers could later refute a
-    /// correct suspicion.
+    /// Send the local report to these peers and to our watchers. If the watchers missed it and we then crashed, the
+    /// report could refute their correct suspicion.
     SendReport(Vec<NodeId>),
     /// Broadcast the local host's departure.
     BroadcastDeparture(Departure),

@@ -1,8 +1,9 @@
 //! Connectivity checks for `peermon doctor`: whether peers can reach this host, and which seeds respond.
 //!
-//! Each peer is sent a hello and asked to probe this host. Behind a stateful firewall the welcome arrives, because it
-//! returns to the hello's source port, but the unsolicited ping does not. Other replies go to the advertised port and
-//! cannot show the difference. The results do not affect membership.
+//! Each tested peer is sent a *hello*, the handshake request, and is asked to ping this host. Behind a stateful
+//! firewall the *welcome* that answers the hello arrives, because it returns to the hello's source port, but the
+//! unsolicited ping does not. Other replies go to the advertised port and cannot show the difference. The results do
+//! not affect membership.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -136,6 +137,7 @@ impl ConnectivityTester {
 
         for peer in self.peers.iter_mut().filter(|peer| peer.is_due(cx.now)) {
             let token = peer.token.wrapping_add(peer.attempts.into());
+            // Naming ourselves as the suspect makes the peer ping us.
             let probe_request = Inquiry { token, suspect: cx.local_id, silence: Age::default() };
             out.push(Effect::Send(Destination::Member(peer.id), Message::Inquire(probe_request)));
             out.push(Effect::SendHello(peer.address));

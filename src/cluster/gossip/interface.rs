@@ -1,4 +1,7 @@
-//! The inputs and outputs of the state machine.
+//! The inputs and outputs of the gossip state machine, `Node`.
+//!
+//! A *session* is a daemon's identity for encryption, which is new at every start. A peer learns it in a handshake, by
+//! sending a *hello* and receiving a *welcome*. T is the report interval.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;

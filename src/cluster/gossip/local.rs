@@ -1,6 +1,11 @@
 //! The local host's records: its metadata, periodic and early reports, and refutations.
 //!
-//! Only a host raises its own version. If it sees a higher one under its id, it supersedes it with a new incarnation.
+//! A *report* holds the host's metrics and is published once per interval T, or *early* if a sample in between shows an
+//! urgent change. A *refutation* is an immediate report that disproves a peer's suspicion that this host has crashed.
+//!
+//! A record's version is an *incarnation*, initially the Unix time at startup, and a sequence number. Only a host
+//! raises its own version. If it sees a higher one under its id, it supersedes it with a new incarnation. Each report
+//! is authenticated by one link of a hash chain that is anchored in the metadata; see `cluster::auth`.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -48,6 +53,7 @@ enum SampleReason {
     BetweenReports,
     LivenessRequest,
     Routine,
+    /// Also used for any other change that must be broadcast immediately.
     Refutation,
 }
 
@@ -61,7 +67,7 @@ pub(crate) struct LocalHost {
     has_duplicate_id: bool,
     /// See [`LocalHost::set_advertises_isolation`].
     advertises_isolation: bool,
-    /// See [`LocalHost::end_isolation`].
+    /// The member that ended our isolation, which is sent the next report directly.
     first_peer_after_isolation: Option<NodeId>,
     identity: Identity,
     /// Version of the latest report.
@@ -194,7 +200,8 @@ impl LocalHost {
         }
     }
 
-    /// Schedules the next sample. It may be up to a quarter early, unless the next report takes it in time.
+    /// Schedules the next sample between reports: with T = 20 s, any tick from 1.5 s to 2 s from now takes it. If a
+    /// report is due by then, the window does not open early, because the report takes a sample anyway.
     fn schedule_sample(&mut self, cx: &GossipContext) {
         let sample_interval = (cx.settings.interval * SAMPLE_TO_REPORT_INTERVAL_PERCENT / 100).min(SAMPLE_INTERVAL_MAX);
         self.sample_window_end = cx.now.after(sample_interval);
@@ -223,8 +230,8 @@ impl LocalHost {
         }
     }
 
-    /// Stops marking reports because `member` was heard, and also sends it the next report directly. It may have got the
-    /// marked report in a handshake, and all relays may be down.
+    /// Stops marking reports as unavailable because `member` was heard, and also sends it the next report directly. It
+    /// may have got the marked report in a handshake, and all relays may be down.
     pub fn end_isolation(&mut self, member: NodeId, out: &mut Effects) {
         self.first_peer_after_isolation = Some(member);
         self.set_advertises_isolation(false, out);
@@ -262,8 +269,8 @@ impl LocalHost {
             Some(SampleReason::LivenessRequest) => self.publish_sample(cx, sample, out),
             Some(SampleReason::BetweenReports) if is_urgent && self.early_report_rate_limit.try_take(cx.now) => {
                 self.publish_sample(cx, sample, out);
-                // Postpone the routine report only halfway, so that a cluster-wide job start does not synchronise the
-                // hosts.
+                // Postpone the routine report only halfway to a full T, so that a cluster-wide job start does not
+                // synchronise the hosts. With T = 20 s, one that was due in 4 s is sent in 12 s.
                 self.next_report_at = cx.now.after((cx.settings.interval + self.next_report_at.since(cx.now)) / 2);
                 out.push(Effect::BroadcastLocalRecord(RecordKind::Report));
             }
@@ -297,6 +304,7 @@ impl LocalHost {
         let not_offered = last_sample.not_offered || self.advertises_isolation;
 
         let Some(version) = self.version.next() else { return self.change_id(cx, out) };
+        // A new incarnation or hash chain needs new metadata, anchored just before this report.
         if version.incarnation != self.version.incarnation || self.is_hash_chain_exhausted(version) {
             self.version = Version { sequence: version.sequence - 1, ..version };
             self.renew_metadata(cx, out);
@@ -317,7 +325,7 @@ impl LocalHost {
         }
     }
 
-    /// Gives `witness` a current report to forward to a watcher that cannot hear us.
+    /// Gives `requester` a current report to forward to a peer that cannot hear us.
     pub fn handle_liveness_request(&mut self, cx: &GossipContext, requester: NodeId, out: &mut Effects) {
         match self.liveness_requests.handle_request(cx, requester) {
             LivenessReply::RateLimited => {}
@@ -385,6 +393,7 @@ impl LocalHost {
     ) {
         let stored = cx.roster.get(self.id);
         match record {
+            // Another endpoint has the same id. The host with the higher address changes its id.
             Record::Card(metadata) if metadata.endpoint != self.identity.endpoint => {
                 let remote_endpoint = &metadata.endpoint;
                 let local_endpoint = &self.identity.endpoint;
@@ -408,6 +417,7 @@ impl LocalHost {
                 }
             }
             Record::Suspicion(suspicion) => {
+                // Refute the suspicion, unless we have published a report since it was raised.
                 let last_report_at = stored.and_then(|host| host.report.as_ref()).map(|stored| stored.created_at);
                 if last_report_at.is_none_or(|last_report_at| last_report_at <= created_at) {
                     self.refutation_deadline = Some(self.refutation_rate_limit.next_token_time().max(cx.now));
@@ -546,8 +556,9 @@ impl LocalHost {
         }
 
         self.identity = identity;
-        // If this host had the address before, peers hold its departure, which outdates all metadata of that incarnation.
-        // The session changes too: a clone that moves would share it with the original, and cause apparent replays.
+        // Start a new incarnation: if this host had the address before, peers hold its departure, which outdates all
+        // metadata of that incarnation. The session changes too: a clone that moves would share it with the original,
+        // and cause apparent replays.
         self.begin_incarnation(0, out);
         self.update_id_from_endpoint(cx, out);
     }
@@ -569,8 +580,8 @@ impl LocalHost {
         self.renew_and_broadcast_metadata(cx, out);
     }
 
-    /// Starts an incarnation of at least `hint`, so that a machine restored from a snapshot supersedes the records that
-    /// it published after the snapshot.
+    /// Requests a new session and starts an incarnation of at least `min_incarnation`, so that a machine restored from
+    /// a snapshot supersedes the records that it published after the snapshot.
     pub fn begin_incarnation(&mut self, min_incarnation: u64, out: &mut Effects) {
         if let Some(next) = self.version.next_incarnation() {
             self.version = Version { incarnation: next.incarnation.max(min_incarnation), sequence: 0 };

@@ -4,7 +4,7 @@
 //! Encoding, encryption and sockets belong to other modules. docs/internals/gossip.md explains the design.
 //!
 //! N is the number of hosts and T the report interval. A host publishes a *metadata* record, which rarely changes, and
-//! a *report*, its periodic metrics record.
+//! a *report*, its periodic metrics record. The *ring* is the hosts' ids in circular order.
 //!
 //! # Layout
 //!
@@ -18,8 +18,8 @@
 //! - `join`: seeds, initial sync and reconnection.
 //! - `node`: [`Node`], which owns the table and connects the components.
 //!
-//! A component reads a `Context` and returns `Effect`s, so it can be tested without a cluster. Only the node writes
-//! the table. `local` produces this host's own records.
+//! A component reads a `GossipContext` and returns `Effect`s, so it can be tested without a cluster. Only the node
+//! writes the table. `local` produces this host's own records.
 //!
 //! # Invariants
 //!

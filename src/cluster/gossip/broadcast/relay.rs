@@ -1,7 +1,12 @@
 //! Two-hop broadcast over affinity groups (Kelips; Gupta et al., IPTPS 2003).
 //!
-//! The origin sends a handover to one relay in each group. The relay batches records from many origins and sends them
-//! to its group as a bundle, so each host receives one copy.
+//! A *group* is the hosts whose ids share their first `prefix_bits` bits. A record's origin sends it in a *handover*
+//! message to one member of each group, its *relay*. The relay batches records from many origins and sends them to its
+//! group as a *bundle*, so each host receives one copy. `Relay` plays both roles. In *direct mode*, used up to 20
+//! hosts, each host is its own group and the handover is the only hop.
+//!
+//! Periodic reports are *routine*. Everything else is *urgent*, including a *suspicion* that a host has crashed and the
+//! newer report with which that host *refutes* it. See `docs/internals/gossip.md`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +22,7 @@ use crate::cluster::gossip::failure::reachability::Reachability;
 use crate::cluster::gossip::state::groups;
 use crate::cluster::rate_limit::TokenBucket;
 
-/// A routine report is batched for T divided by this.
+/// A routine report is batched for its host's report interval divided by this.
 const ROUTINE_BATCHES_PER_INTERVAL: u32 = 4;
 
 /// Batching delay for urgent records, so that simultaneous events share a datagram.
@@ -100,7 +105,7 @@ impl RecordRef {
     }
 }
 
-/// Deduplication key. Only the latest item of each topic is queued.
+/// The priority, kind and host of a record. Only the latest version is queued for each key.
 type DedupKey = (u8, u32, NodeId);
 
 /// What a relay needs to choose recipients and queue messages.
@@ -122,7 +127,7 @@ pub(crate) struct Relay {
     urgent_flush_at: Option<Timestamp>,
     urgent_rate_limit: TokenBucket,
     load_report_rate_limit: TokenBucket,
-    /// The latest relayed version of each topic, and when it was queued.
+    /// The latest relayed version for each key, and when it was queued.
     relayed_versions: BTreeMap<DedupKey, (Version, Timestamp)>,
     rate_limits_by_source: BTreeMap<NodeId, TokenBucket>,
     /// Our pending retransmissions. They share one timer, so many crashes cost little more than one.
@@ -218,7 +223,7 @@ impl Relay {
         self.urgent_flush_at = Some(self.urgent_flush_at.map_or(deadline, |earlier| earlier.min(deadline)));
     }
 
-    /// Schedules `remaining` retransmissions without delaying those already pending.
+    /// Schedules retransmissions of a record without delaying those already pending.
     fn schedule_retransmission(&mut self, now: Timestamp, record_ref: RecordRef, transmissions_left: u8) {
         if self.retransmissions.is_empty() {
             self.retransmit_deadline = now.after(RETRANSMIT_INTERVAL);
@@ -246,7 +251,8 @@ impl Relay {
         }
     }
 
-    /// Broadcasts an urgent record. Departures and suspicions are retransmitted.
+    /// Broadcasts an urgent record. Departures and suspicions are sent six times, and reports once. Metadata is sent
+    /// twice, except in direct mode.
     pub fn send_urgent_to_relays(
         &mut self,
         cx: &GossipContext,
@@ -356,8 +362,9 @@ impl Relay {
             return;
         }
 
-        // Hosts may disagree on N, but an origin cannot make us forward to much more than our group. In direct mode the
-        // table is small enough to need no limit.
+        // Accept a prefix at most one bit shorter than ours. Hosts may disagree on the cluster's size, but an origin
+        // must not make us forward to much more than our group. In direct mode the table is small enough to need no
+        // limit.
         let local_prefix_bits = cx.live_set.prefix_bits;
         let prefix_bits = if local_prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS {
             prefix_bits
@@ -471,6 +478,7 @@ impl Relay {
         self.urgent_queue.retain(|key, _| !sendable_records.contains_key(key));
         self.relayed_versions.retain(|_, (_, queued_at)| cx.now.since(*queued_at) < DEDUP_CACHE_TTL);
 
+        // Metadata is sent with its host's report, so skip a queued report if the metadata reaches the same hosts.
         let is_sent_with_metadata = |record_ref: &RecordRef, prefix_bits: u8| {
             let metadata_key = RecordRef { kind: RecordKind::Card as u32, ..*record_ref }.dedup_key();
             !record_ref.is_metadata()
@@ -610,7 +618,8 @@ fn resolve_records(cx: &GossipContext, record_ref: RecordRef) -> Vec<Aged<Record
     match record_ref.kind {
         METADATA_KIND => cx.roster.metadata_of(cx.now, record_ref.id).into_iter().chain(latest_records()).collect(),
         DEPARTURE_KIND => cx.roster.departure_of(cx.now, record_ref.id).into_iter().collect(),
-        // Include the last report. If it arrived later with an understated age, it would look like a refutation.
+        // Send the suspect's last report too. If it arrived later with an understated age, it would look like a
+        // refutation.
         SUSPICION_KIND => cx.roster.suspicion_of(cx.now, record_ref.id).map_or_else(Vec::new, |suspicion| {
             cx.roster.report_of(cx.now, record_ref.id).into_iter().chain([suspicion]).collect()
         }),

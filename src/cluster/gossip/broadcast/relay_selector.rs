@@ -1,11 +1,12 @@
 //! Relay selection by rendezvous hashing (Thaler and Ravishankar, IEEE/ACM Transactions on Networking 1998).
 //!
-//! A host keeps the same relay in each group for about half an hour, because every new peer costs an ARP broadcast, a
+//! A host broadcasts by sending its records to one member of each group of hosts, its *relay*, which forwards them to
+//! that group. It keeps the same relay for about half an hour, because every new peer costs an ARP broadcast, a
 //! neighbour table entry and a key agreement. Group members are ranked by a hash keyed with a local secret, so the
 //! choice is effectively random, stable under churn, and cannot be influenced by a peer.
 //!
-//! Handovers are not acknowledged. Instead, peers that keep missing a host's reports request them directly, and the
-//! host then switches to the next relay in rank.
+//! Relays acknowledge nothing. Instead, a peer that keeps missing a host's reports requests them directly, which counts
+//! as a *complaint*. If two members of a group complain, the host demotes its relay there and uses the next in rank.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -37,7 +38,7 @@ const GROUP_MEMBERS_PER_DEMOTION_MIN: usize = 3;
 enum RelayDemotionReason {
     /// It complained about another relay. Complaining must not be a way to become one.
     ReportedAnotherRelay,
-    /// It does not forward handovers.
+    /// It does not forward our records.
     NotForwarding,
 }
 
@@ -71,6 +72,7 @@ impl RelaySelector {
         self.demoted_relays.get(&id).filter(|(demoted_until, _)| *demoted_until > now).map(|(_, reason)| *reason)
     }
 
+    /// A pseudo-random rank, where the lowest is best. It changes once per lifetime, at a different time for each peer.
     fn rank(&self, now: Timestamp, id: NodeId) -> u64 {
         let lifetime_micros = RELAY_RANK_LIFETIME.as_micros() as u64;
         let staggered_now_micros = now.as_micros() as u64 + self.hash(id, 0) % lifetime_micros;

@@ -1,7 +1,14 @@
 //! Heartbeat failure detector with SWIM-style probes (Das, Gupta and Motivala, DSN 2002).
 //!
-//! A host's three ring successors watch it. A watcher pings a silent host, asks helpers to ping it too, and only then
-//! raises a suspicion.
+//! Hosts form a ring, ordered by id. Each sends heartbeats to its three successors, its *watchers*, and watches its
+//! three predecessors, its *neighbours*. With the default report interval T of 20 s, a watcher expects a datagram every
+//! 2.4 s. After 2.9 s of silence it starts a *probe*: twelve pings in about a second, during which it asks
+//! three *helpers* to ping the host too. If that also fails, it raises a *suspicion*, which a live host refutes with a
+//! newer report.
+//!
+//! Heartbeats usually also *rotate*: every 0.8 s, one goes to the next watcher in turn, regardless of other traffic. A
+//! watcher that misses one sends a *hello* (a handshake request), through which a host that restarted with an empty
+//! table rejoins.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,8 +26,8 @@ pub(crate) const WATCHERS_PER_HOST: usize = 3;
 const HEARTBEAT_PERIOD_MIN: Duration = Duration::from_millis(500);
 const HEARTBEAT_PERIOD_MAX: Duration = Duration::from_millis(2_400);
 
-/// With groups and T up to this, bundles arrive about every second. A restarted host rejoins from those, so heartbeats
-/// need not rotate.
+/// In a cluster with relays and T up to this, relayed reports arrive about every second. A restarted host rejoins from
+/// those, so heartbeats need not rotate.
 const FREQUENT_REPORT_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// Allowed lateness of a rotating heartbeat.
@@ -46,11 +53,11 @@ const ALIVE_CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(700);
 const WATCHED_NON_NEIGHBOURS_MAX: usize = 64;
 
 /// A watcher silent for this long, and for over 1.25 T, may be cut off and is pinged instead of sent a heartbeat. The
-/// time is long because with groups, neighbours are heard only by chance.
+/// time is long because, in a cluster with relays, a host hears its watchers only by chance.
 const SILENT_WATCHER_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A peer silent for this long is not expected to help. This exceeds the isolation timeout, so a disconnected host
-/// suspects no peer.
+/// A peer silent for this long is not expected to help, and without helpers a watcher suspects on its own. A
+/// disconnected host considers itself isolated before this time, and then suspects no peer.
 const INDIRECT_PROBER_SILENCE_MAX: Duration = Duration::from_secs(20);
 
 /// An extended timeout is kept for this many intervals, and as many again per doubling.
@@ -117,8 +124,7 @@ fn heartbeat_period(interval: Duration) -> Duration {
     interval.clamp(HEARTBEAT_PERIOD_MIN, HEARTBEAT_PERIOD_MAX)
 }
 
-/// Spacing of rotating heartbeats. One watcher expects a heartbeat every 0.8 s regardless of other traffic, so a host
-/// that restarts with an empty table is soon missed and sent a hello.
+/// Spacing of rotating heartbeats, such that each of three watchers gets one per longest heartbeat period.
 fn round_robin_heartbeat_interval() -> Duration {
     HEARTBEAT_PERIOD_MAX / WATCHERS_PER_HOST as u32
 }
@@ -183,7 +189,7 @@ impl FailureDetector {
         self.deadline
     }
 
-    /// Moves the deadline back if traffic has made it unnecessary.
+    /// Postpones the deadline if traffic since it was set allows that.
     pub fn recompute_deadline_if_not_due(&mut self, cx: &GossipContext) {
         if self.deadline.is_some_and(|deadline| deadline > cx.now) {
             self.update_deadline(cx);
@@ -203,7 +209,8 @@ impl FailureDetector {
         let neighbours: Vec<NodeId> = (1..=count).map(|steps| successor(sorted_host_ids.len() - steps)).collect();
         self.watched_non_neighbours.retain(|id| sorted_host_ids.binary_search(id).is_ok() && !neighbours.contains(id));
 
-        // The host that replaces a suspect may have crashed together with all its watchers.
+        // Probe a new neighbour immediately if it replaces a suspect: it may have crashed together with all its
+        // watchers.
         let has_suspect_neighbour =
             self.watched.iter().any(|watched| watched.is_neighbour && cx.is_suspect(watched.id));
         let non_neighbours = self.watched_non_neighbours.iter().map(|id| (*id, false));
@@ -395,7 +402,11 @@ impl FailureDetector {
         self.watched[index] = watched;
     }
 
-    /// Sends the next ping or concludes the probe.
+    /// Sends the next ping, or concludes the probe after the last ping or an ICMP port unreachable error:
+    ///
+    /// - If a helper claims that the host is alive, a new report must prove it within 0.7 s, or the host is suspected.
+    /// - Otherwise the host is suspected if a helper found it silent too, or if no peer can help.
+    /// - If no helper has answered, probing continues.
     fn advance_probe(&mut self, cx: &GossipContext, watched: &mut WatchedHost, out: &mut Effects) {
         let id = watched.id;
         let Some(probe) = &mut watched.probe else { return };

@@ -1,5 +1,6 @@
-//! The helper's side of a SWIM indirect probe. Pinging on a watcher's behalf distinguishes one broken link from a
-//! crash.
+//! The helper's side of a SWIM indirect probe. A *watcher* that cannot hear a host, the *suspect*, asks this host to
+//! ping it too, which distinguishes one broken link from a crash. The verdict is `Alive` if the suspect was heard here
+//! during the silence that the watcher reports, or is heard within five pings. Otherwise it is `Silent`.
 
 use std::time::Duration;
 
@@ -48,7 +49,7 @@ impl IndirectProbes {
         *self = Self::default();
     }
 
-    /// Handles a probe request.
+    /// Starts a probe. A retransmitted request gets the cached verdict, if there is one.
     pub fn handle_probe_request(
         &mut self,
         cx: &GossipContext,
@@ -122,6 +123,7 @@ impl IndirectProbes {
         }
     }
 
+    /// Sends the pings that are due, and each verdict that has just been reached. Finished probes remain as a cache.
     pub fn tick(&mut self, cx: &GossipContext, out: &mut Effects) {
         self.probes.retain(|probe| cx.now.since(probe.started_at) < PROBE_RESULT_CACHE_TTL);
 
@@ -161,6 +163,7 @@ fn send_probe_result(requester: Destination, probe_request: Inquiry, probe_resul
     if let (Verdict::Alive, Destination::Member(watcher)) = (probe_result, requester)
         && watcher != probe_request.suspect
     {
+        // An inquiry with zero silence is a notice, not a probe request. The suspect replies with a current report.
         let one_way_link_notice = Inquiry { token: probe_request.token, suspect: watcher, silence: Age::default() };
         out.push(Effect::Send(Destination::Member(probe_request.suspect), Message::Inquire(one_way_link_notice)));
     }

@@ -1,4 +1,5 @@
-//! On-demand reports that a helper (the witness) forwards to a watcher as evidence that this host is alive.
+//! Decides which report this host sends when a peer asks for proof that it is alive. The peer forwards the report to a
+//! host that cannot hear this one and is about to suspect it of having crashed.
 
 use std::time::Duration;
 

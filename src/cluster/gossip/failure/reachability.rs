@@ -1,7 +1,8 @@
 //! Tracks peers that are alive but unreachable, for example behind a firewall, NAT or faulty switch.
 //!
-//! Their records arrive indirectly, but they do not answer our pings. They are excluded from watching, probing and
-//! repair, and are pinged occasionally to detect recovery.
+//! A peer is *unreachable* if it shows a sign of life, such as a relayed report, from after it stopped answering our
+//! pings. Until then it is only *unresponsive*, since it may have crashed. Unreachable peers are excluded from failure
+//! detection and repair, and are pinged occasionally to detect recovery. T is the report interval.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,8 +27,8 @@ const SILENCE_THRESHOLD_MIN: Duration = Duration::from_secs(2);
 /// Even a busy host answers a ping within this time.
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Maximum pings per check. A false result stops us watching the peer and triggers 64 more checks, so it must be rare:
-/// at 30% loss all eight fail once in 200.
+/// Maximum pings per check. Wrongly marking a peer as unreachable stops us monitoring it and triggers up to 64 more
+/// checks, so it must be rare: at 30% loss all eight fail once in 200.
 const PINGS_PER_CHECK: u8 = 8;
 const PING_RETRY_INTERVAL: Duration = Duration::from_millis(125);
 
@@ -115,7 +116,8 @@ impl Reachability {
         out.push(Effect::InvalidateLiveSet);
     }
 
-    /// One broken path suggests others. Pings quiet peers so that their next records reveal which are unreachable.
+    /// Pings the peers that were not just heard, because one broken path suggests others. Their next records then
+    /// reveal which are unreachable.
     fn ping_silent_peers(&mut self, cx: &GossipContext, out: &mut Effects) {
         let delay = cx.settings.interval.max(SILENT_PEER_SCAN_INTERVAL_MIN);
         if self.last_silent_peer_scan_at.is_some_and(|swept_at| cx.now.since(swept_at) < delay) {
@@ -136,8 +138,9 @@ impl Reachability {
         }
     }
 
-    /// Handles a report that arrived indirectly. In direct mode this suggests a broken path if `id` has also been
-    /// silent. A host that was never heard may be fake, and stays watched.
+    /// Checks the path to `id` if its report arrived indirectly while it was silent, in a cluster so small that hosts
+    /// send reports directly. A host that was never heard is skipped: it may be fake, and must stay subject to failure
+    /// detection.
     pub fn handle_relayed_report(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let is_direct_mode = cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS;
         let was_ever_heard = cx.last_heard(id).is_some();
@@ -147,7 +150,8 @@ impl Reachability {
         }
     }
 
-    /// Checks a live peer that may not hear us. If it is unreachable, we need another watcher.
+    /// Checks a live peer that may not hear us. It is unreachable if it does not answer within `PING_TIMEOUT` but
+    /// publishes a record after the first ping.
     pub fn check_outbound_reachability(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let is_already_tracked = self.is_unreachable(id) || self.reply_deadlines.contains_key(&id);
         if cx.live_set.is_live(id) && id != cx.local_id && !is_already_tracked {
@@ -156,7 +160,8 @@ impl Reachability {
         }
     }
 
-    /// Starts a check: `id` is unreachable if it publishes later without having answered.
+    /// Starts pinging `id`. Unless it answers, any sign of life from more than `PING_TIMEOUT` later marks it as
+    /// unreachable.
     pub fn start_ping_check(&mut self, now: Timestamp, id: NodeId, out: &mut Effects) {
         if !self.is_unresponsive(id) {
             self.active_ping_checks.insert(id, (now.after(PING_RETRY_INTERVAL), PINGS_PER_CHECK - 1));
@@ -192,7 +197,7 @@ impl Reachability {
             self.reply_deadlines.iter().filter(|(_, deadline)| **deadline <= cx.now).map(|(id, _)| *id).collect();
         for id in overdue_peers {
             let pinged_at = self.reply_deadlines.remove(&id).map(|deadline| deadline.before(PING_TIMEOUT));
-            // Without a newer record it may have crashed, which its watchers decide.
+            // Without a newer record it may have crashed, which the failure detector decides.
             if cx.roster.get(id).and_then(Host::newest_record_at) > pinged_at {
                 self.mark_unreachable(cx.now, id, out);
             }

@@ -1,9 +1,12 @@
 //! Local verification of suspicions, and delivery of refutations.
 //!
+//! A *suspicion* is the claim of a watcher (the *accuser*) that a host (the *suspect*) has crashed. It takes effect
+//! after a grace period of 0.7 s, unless the suspect *refutes* it with a newer report. T is the report interval.
+//!
 //! A watcher cannot distinguish a partition from a crash, so a host that recently heard the suspect pings it during the
-//! grace period. If the suspect responds, it stays available locally, receives the suspicion and publishes a newer
-//! report. That report is forwarded to the accuser, which broadcasts it. Only the suspect's own record clears a
-//! suspicion on other hosts; otherwise a peer could keep a dead host alive.
+//! grace period. If the suspect responds, it stays available locally, receives the suspicion and refutes it. The report
+//! is forwarded to the accuser, which broadcasts it. Only the suspect's own record clears a suspicion on other hosts;
+//! otherwise a peer could keep a dead host alive.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,8 +22,8 @@ use crate::cluster::rate_limit::TokenBucket;
 const PINGS_PER_CHECK: u8 = 4;
 const PING_INTERVAL: Duration = Duration::from_millis(150);
 
-/// A suspect heard within its T, plus some slack, is presumed reachable. This covers every peer in direct mode, and
-/// otherwise relays, neighbours and watchers.
+/// A suspect heard within its T, plus some slack, is presumed reachable. This covers every peer in a small cluster, and
+/// otherwise relays and ring neighbours.
 const RECENTLY_HEARD_WINDOW_PERCENT: u32 = 125;
 const RECENTLY_HEARD_WINDOW_MIN: Duration = Duration::from_secs(5);
 
@@ -121,7 +124,8 @@ impl SuspicionChecks {
             && self.rate_limit.next_token_time() <= cx.now
     }
 
-    /// Handles a received suspicion of `id`.
+    /// Handles a received suspicion of `id`. A new one starts a check if we heard the suspect recently and the rate
+    /// limit allows it. Another copy adds its accuser to the existing check.
     pub fn handle_suspicion(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let Some(host) = cx.roster.get(id) else { return };
         let Some((accuser, raised_at)) = host.suspicion.as_ref().map(|stored| (stored.record.by, stored.created_at))
@@ -195,6 +199,8 @@ impl SuspicionChecks {
             return;
         }
 
+        // Extend an expired check while an unrefuted suspect was heard within `retention`. This uses the median T,
+        // which the suspect cannot inflate.
         let retention = (cx.live_set.median_interval * RECENTLY_HEARD_WINDOW_PERCENT / 100).max(CHECK_LIFETIME);
         let expired_ids: Vec<NodeId> =
             self.checks.iter().filter(|(_, check)| check.expires_at <= cx.now).map(|(id, _)| *id).collect();
@@ -205,8 +211,8 @@ impl SuspicionChecks {
                 Some((expires_at, check)) => check.expires_at = expires_at,
                 None => {
                     self.checks.remove(&id);
-                    // A live host would have published or been heard again by now. The wait uses the median T, which
-                    // the suspect cannot inflate.
+                    // A live host would have published or been heard again by now, so an earlier response stops
+                    // overriding the suspicion.
                     out.push(Effect::ClearLastHeard(id));
                 }
             }
@@ -272,8 +278,8 @@ impl SuspicionChecks {
     }
 }
 
-/// Retracts our suspicion. If we have not heard the suspect directly, the hosts that we notified may depend on us for
-/// its report.
+/// Retracts our suspicion by broadcasting the suspect's report, unless we have since heard the suspect directly. Hosts
+/// that got the suspicion from us may have no other path to that report.
 fn retract_suspicion(cx: &GossipContext, id: NodeId, out: &mut Effects) {
     let Some(host) = cx.roster.get(id) else { return };
     let was_heard_directly = host.last_heard > host.suspicion.as_ref().map(|stored| stored.created_at);

@@ -1,4 +1,8 @@
 //! Peer discovery: handshakes with seeds, partition healing and detection of isolation.
+//!
+//! A host that is alone or isolated keeps sending *hellos* (handshake requests) to its configured seeds and to hosts
+//! that it knew. Once per report interval T, every host also sends one to an absent seed and an absent host, so that
+//! the sides of a partition meet again.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -133,8 +137,8 @@ impl Discovery {
 
         if has_become_isolated {
             out.push(Effect::LogEvent(Event::Isolated));
-            // Peers may be rejecting us because another host used up our counters. Keep the session if we never had
-            // peers: the first one may be about to respond to it.
+            // Ask for a new session, because peers reject our datagrams as replays if another host has used our
+            // session's counters. Keep the session if we never had peers: the first one may be about to respond to it.
             if self.has_heard_from_member {
                 out.push(Effect::SessionMayBeExhausted);
             }

@@ -1,5 +1,10 @@
-//! Initial sync: rapid anti-entropy rounds (Demers et al., PODC 1987) until three consecutive peers have nothing new.
-//! [`crate::cluster::gossip::repair::digests`] then continues at a lower rate.
+//! Initial sync: how a joining host fetches the metadata of all other hosts, by rapid anti-entropy (Demers et al., PODC
+//! 1987).
+//!
+//! In each *round*, it sends a *digest* (a hash of all its metadata records) to three peers, and requests the id ranges
+//! (*buckets*) that differ. The sync ends once three consecutive replies show nothing new, and `repair::digests`
+//! continues at a lower rate. Requests preferably go to *contacts*: verified peers that we have heard directly, a few
+//! in each group of ids.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -114,7 +119,8 @@ impl InitialSync {
         self.peers_with_our_metadata.clear();
     }
 
-    /// Whether `record_ref` is a metadata record that arrived during the initial sync, as in a cluster-wide start.
+    /// Whether `record_ref` is the first metadata of a session that we saw before our initial sync ended. The node does
+    /// not relay such a record, because in a cluster-wide start its peers fetch it in their own syncs.
     pub fn arrived_during_initial_sync(&self, cx: &GossipContext, record_ref: &RecordRef) -> bool {
         let sync_end_time = if self.is_joining() { cx.now } else { self.ended_at };
         let Some(host) = cx.roster.get(record_ref.id).filter(|host| host.session_first_seen() < sync_end_time) else {
@@ -206,8 +212,8 @@ impl InitialSync {
         }
     }
 
-    /// Sends requests to `responder`. If there are many, all but one go to contacts in the relevant groups, so that no
-    /// peer sends the whole table.
+    /// Sends metadata requests to `responder`, the peer whose buckets differed. If there are more than three, all but
+    /// one go to contacts in the requested id ranges, so that no peer sends the whole table.
     pub fn distribute_requests(
         &mut self,
         cx: &GossipContext,

@@ -1,5 +1,6 @@
-//! Reconnection. An absent host's ring successors keep sending it hellos, so it is found quickly even if it returns
-//! without seeds. An address that never responds receives nothing else.
+//! Reconnection to absent hosts. The two live hosts that follow an absent one in id order (its ring successors) keep
+//! sending it *hellos*, the handshake requests. It is therefore found quickly even if it returns without seeds. An
+//! address that never responds receives nothing else.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -170,8 +171,8 @@ fn next_assignment_check(now: Timestamp, retry_delay: Duration) -> Timestamp {
     Timestamp::from_micros(latest - latest.rem_euclid(RETRY_ASSIGNMENT_CHECK_INTERVAL.as_micros() as i64))
 }
 
-/// Our position among the peers responsible for `absent`, if any. Only peers that were present when it disappeared can
-/// remember it.
+/// Our position (0 or 1) among the two ring successors that retry `absent`, or `None` if we are not one. Peers that
+/// joined after it disappeared are skipped, because they cannot remember it.
 fn local_rank_among_reconnectors(cx: &GossipContext, absent: AbsentHost) -> Option<usize> {
     let ring = &cx.live_set.responsive_ids;
     let first_successor_index = ring.partition_point(|id| *id < absent.id);

@@ -1,5 +1,12 @@
-//! Pull-based anti-entropy for metadata records (Demers et al., PODC 1987). Peers compare one digest, then the hashes
-//! of 64 id ranges (buckets), then request the metadata records that they lack.
+//! Pull-based anti-entropy for metadata records (Demers et al., PODC 1987). A *comparison* has up to four steps:
+//!
+//! - The requester sends a *digest*, one hash of all its metadata records (`CardHash`).
+//! - If the responder's digest differs, it returns the hashes of 64 id ranges, the *buckets* (`Buckets`).
+//! - The requester lists the versions that it holds in the differing buckets (`AskCards`).
+//! - The responder sends the records that the requester lacks (`Found`).
+//!
+//! T is the report interval. The *initial sync* runs the same comparisons rapidly while a host joins. A host
+//! is *verified* once a handshake or two members have confirmed that it exists.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -155,7 +162,7 @@ pub(crate) fn is_in_buckets(id: NodeId, buckets: &[usize]) -> bool {
 /// Which metadata records are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DigestScope {
-    /// The requester's side: all metadata records, so that agreement corroborates unverified hosts.
+    /// The requester's side: all metadata records, so that a match confirms our unverified hosts.
     AllStored,
     /// The responder's side: the metadata records of verified hosts and of the requester.
     VerifiedAndRequester(Option<NodeId>),
@@ -336,7 +343,7 @@ impl DigestSync {
     }
 
     /// Builds range requests that each fit a datagram, merging nearby ranges. During the initial sync, ranges merge
-    /// only within a group, because each goes to a contact there.
+    /// only within one broadcast group, because each request goes to a member of that group.
     pub fn build_requests(&self, cx: &GossipContext, differing: &[usize]) -> Vec<Message> {
         let mut requests = Vec::new();
         let mut pending_range: Option<(NodeId, NodeId, Vec<KnownVersion>)> = None;
@@ -379,7 +386,8 @@ impl DigestSync {
         known
     }
 
-    /// Sends the metadata records that the requester lacks, and requests those that it has newer.
+    /// Sends the metadata records that the requester lacks, and any departure or suspicion of the hosts that it lists.
+    /// Also requests the records of which it has a newer version.
     pub fn handle_id_range_request(
         &mut self,
         cx: &GossipContext,

@@ -1,4 +1,5 @@
-//! Anti-entropy: recovers the records that the broadcast missed.
+//! Anti-entropy: recovers the records that the broadcast missed. `reports` requests overdue reports and `digests`
+//! compares metadata, both with peers from `peer_order`. `stale_owner` tells a host that its own version is behind.
 
 pub(super) mod digests;
 pub(super) mod peer_order;

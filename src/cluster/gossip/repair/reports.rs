@@ -1,5 +1,6 @@
-//! Pull-based repair of overdue reports and missing metadata records (Demers et al., PODC 1987). It sends nothing
-//! unless records were lost.
+//! Pull-based repair of overdue reports and missing metadata records (Demers et al., PODC 1987). Each host publishes a
+//! report once per interval T. If the latest is older than 1.35 T, we request a newer one from some peer. Nothing is
+//! sent unless records were lost.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,8 +36,8 @@ const BACKOFF_DOUBLINGS_MAX: u32 = 5;
 /// The backoff resets after this long without a request.
 const BACKOFF_RESET_DELAY: Duration = Duration::from_secs(60);
 
-/// After this many consecutive missed reports we ask the origin directly, which signals a failed relay. At 10% loss
-/// this happens by chance for one report in 150.
+/// After this many consecutive missed reports we ask their host directly, which tells it that the relay that should
+/// forward them has failed. At 10% loss this happens by chance for one report in 150.
 const CONSECUTIVE_MISS_THRESHOLD: u8 = 3;
 
 /// Maximum hosts with a recent metadata request. Any others are fake or will arrive by digest sync.
@@ -172,6 +173,8 @@ impl ReportRepair {
         overdue_versions: &mut Vec<KnownVersion>,
         peer_selector: &PeerSelector,
     ) -> Option<KnownVersion> {
+        // Misses are consecutive while the stored report is at most one version ahead of the last miss, as after a
+        // repair. A later version means that a report arrived in time.
         self.missed_reports.retain(|id, missed_report| {
             let stored = cx.roster.get(*id).map(Host::version);
             stored == Some(missed_report.version) || stored == missed_report.version.next()

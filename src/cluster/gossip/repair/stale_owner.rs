@@ -1,4 +1,6 @@
-//! Notifies a host that its records are older than the stored ones, so that it starts a new incarnation.
+//! Notifies a host that it sent one of its own records with an outdated version, as after a restart with its clock set
+//! back. The host then starts a higher *incarnation*, the leading part of a version, so that peers accept its records
+//! again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -45,7 +47,8 @@ impl StaleRecordNotifier {
         }
         self.notified_at.insert(record_ref.id, cx.now);
 
-        // Metadata versions are separate from report versions, so send the metadata itself.
+        // If the stored metadata is what outdates the record, send that metadata itself. `YourVersion` is compared with
+        // report versions, which are counted separately.
         let is_metadata_conflict =
             record_ref.is_metadata() && version <= host.metadata_version().next().unwrap_or(Version::MAX);
         // The stored metadata record may be outdated or forged, so reply to the actual sender.

@@ -1,4 +1,6 @@
-//! Affinity groups. A group is the set of ids that share a prefix of `bits` bits, and is contiguous in a sorted list.
+//! Affinity groups, into which hosts are divided so that a broadcast needs only one relay in each. A group is the set
+//! of 48-bit ids that share their first `prefix_bits` bits, and is contiguous in a sorted list. For example, N = 100
+//! hosts use up to 4 bits, which gives 16 groups of about six.
 
 use std::ops::Range;
 

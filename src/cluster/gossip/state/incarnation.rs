@@ -1,5 +1,6 @@
-//! Bounds on incarnation numbers. Incarnations derive from the wall clock but are never compared with ages. Rejecting
-//! far-future ones stops a forger from choosing a version that the owner cannot supersede.
+//! Bounds on *incarnations*. A record's version is an incarnation and a sequence number. A host starts with the Unix
+//! time as its incarnation, and raises it to supersede old or forged records under its id. Rejecting incarnations over
+//! a year ahead stops a forger from choosing a version that the owner cannot supersede.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! A cached summary of the table: live hosts in ring order, group size and median interval. A refresh also detects
-//! state changes and expired entries.
+//! A cached summary of the table: the live hosts sorted by id (ring order), the size of the broadcast groups and the
+//! median report interval. A refresh also detects state changes and expired entries.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::groups;
 use super::roster::{Host, Roster};
 use crate::cluster::gossip::Event;
 
-/// Hosts age without any input, so the set refreshes every fifth of the median T, clamped to this range.
+/// Hosts age without any input, so the set refreshes five times per median report interval, clamped to this range.
 const REFRESHES_PER_INTERVAL: u32 = 5;
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(500);
 const REFRESH_INTERVAL_MAX: Duration = Duration::from_secs(5);
@@ -26,7 +26,7 @@ const SUSPICION_LOG_DELAY: Duration = Duration::from_millis(1_500);
 pub(crate) struct LiveSet {
     /// Verified fresh, late and suspect hosts, including the local one, in ring order.
     pub live_ids: Vec<NodeId>,
-    /// `live_ids` without suspect and unreachable hosts. Watchers and helpers come from here.
+    /// `live_ids` without suspect and unreachable hosts. Failure detection chooses its peers from these.
     pub responsive_ids: Vec<NodeId>,
     /// The group prefix length.
     pub prefix_bits: u8,
@@ -129,7 +129,8 @@ impl LiveSet {
             let tracked_state = previous.next_if(|(other, _)| *other == id).map(|(_, tracked_state)| *tracked_state);
             let verified_metadata = if host.is_verified() { host.metadata.as_ref() } else { None };
             let Some(metadata) = verified_metadata else {
-                // Keep the mark so that a restart is not logged as a join.
+                // A restarted host is briefly unverified. Keep its last logged state, so that it is not logged as
+                // joining again.
                 live_set.tracked_states.extend(tracked_state.map(|tracked_state| (id, tracked_state)));
                 continue;
             };
@@ -145,6 +146,7 @@ impl LiveSet {
                 earliest_grace_deadline = earliest_grace_deadline.min(deadline);
             }
 
+            // Log each change of state, but a suspect only once `SUSPICION_LOG_DELAY` has passed too.
             if tracked_state.logged_state != Some(state)
                 && !(state == HostState::Suspect && next_grace_deadline.is_some())
             {

@@ -1,8 +1,12 @@
 //! The membership table and its merge function.
 //!
-//! Each record kind forms a lattice: the higher version wins, and equal versions keep the greater age and the smaller
-//! content. Reordering and duplication therefore have no effect. Records pass [`crate::cluster::gossip::validate::admission`]
-//! first.
+//! A host's entry has one slot for each kind of record: its metadata, its latest report of metrics, its departure, and
+//! a peer's *suspicion* that it has crashed. A version is an incarnation, which rises with each restart, and a sequence
+//! number.
+//!
+//! In each slot the higher version wins, and equal versions keep the greater age and the content that sorts first.
+//! Among suspicions, the latest wins. Reordering and duplication therefore have no effect. Records pass
+//! `validate::admission` first.
 
 use std::borrow::BorrowMut;
 use std::collections::BTreeSet;
@@ -174,7 +178,9 @@ impl Host {
         })
     }
 
-    /// Whether an unrefuted suspicion is stored.
+    /// Whether a suspicion is stored that no record of the host refutes. A record refutes it if it was created later,
+    /// or within `SUSPICION_TIME_TOLERANCE` before: for a suspicion raised at 10 s, a report from 9.8 s does and one
+    /// from 9.6 s does not. A report that the accuser already knew never does.
     pub fn has_unrefuted_suspicion(&self) -> bool {
         let is_unrefuted = |stored: &StoredRecord<Suspicion>| {
             let is_suspected_version = self.suspected_version == Some(self.version())
@@ -187,7 +193,7 @@ impl Host {
         self.suspicion.as_deref().is_some_and(is_unrefuted)
     }
 
-    /// Whether that suspicion is active locally. Later direct contact overrides it.
+    /// Whether an unrefuted suspicion is active locally: we have not heard the host directly since it was raised.
     pub fn is_suspected(&self) -> bool {
         self.has_unrefuted_suspicion()
             && self.suspicion.as_ref().is_some_and(|stored| self.last_heard <= Some(stored.created_at))
@@ -282,7 +288,8 @@ impl Host {
             self.suspected_version = Some(self.version());
         }
 
-        // The latest suspicion wins, and content breaks ties.
+        // The latest suspicion wins, and content breaks ties. An older one matters only if `suspected_version`, set
+        // above, has activated the stored one.
         let is_newer =
             self.suspicion.as_ref().is_none_or(|stored| (created_at, &suspicion) > (stored.created_at, &stored.record));
         if is_newer {
@@ -291,7 +298,8 @@ impl Host {
             return MergeResult::AlreadyKnown;
         }
 
-        // A repeated suspicion that appears refuted gets no second grace period.
+        // Start the grace period, unless a suspicion was already active or this one repeats the stored version and
+        // appears refuted.
         if !already_suspected && (self.is_suspected() || !is_repeated_suspicion) {
             self.suspicion_received_at = now;
         }
@@ -321,7 +329,7 @@ impl Host {
     }
 }
 
-/// The lattice join for one slot.
+/// Merges `record` into one slot, by the rule at the top of this file.
 fn merge_stored_record<R: Ord>(
     slot: &mut Option<impl BorrowMut<StoredRecord<R>> + From<StoredRecord<R>>>,
     created_at: Timestamp,
@@ -387,7 +395,7 @@ impl Roster {
         host.suspicion.as_ref().map(|stored| &stored.record)
     }
 
-    /// The accuser in that suspicion.
+    /// The host that raised the locally active suspicion of `id`.
     pub fn suspected_by(&self, id: NodeId) -> Option<NodeId> {
         self.active_suspicion(id).map(|suspicion| suspicion.by)
     }
@@ -420,8 +428,8 @@ impl Roster {
         std::mem::replace(&mut host.verification, VerificationState::Verified) != VerificationState::Verified
     }
 
-    /// Whether `voucher` adds evidence: `id` is unverified, is at another address, and has not been vouched for from
-    /// there.
+    /// Whether a member at `confirming_peer` adds evidence by vouching for `id`: the host is unverified, is at another
+    /// address, and has not been vouched for from there.
     pub fn is_new_confirming_peer(&self, id: NodeId, confirming_peer: IpAddr) -> bool {
         let is_new = |host: &Host| {
             host.verification != VerificationState::Verified

@@ -1,8 +1,10 @@
-//! Address validation: a host must answer a hello at the address and in the session on its metadata. A key holder can
-//! spoof any source address, so only a round trip is evidence.
+//! Address validation: a host must answer a *hello* (a handshake request) at the address on its metadata. Its reply,
+//! the *welcome*, must come from the *session* on that metadata, which is the encryption identity of one run of its
+//! daemon. Any holder of the cluster key can spoof a source address, so only a round trip is evidence.
 //!
-//! A metadata record that would replace a known host or session is held until its address responds. A live owner
-//! responds in its own session, which exposes a forged metadata record.
+//! A metadata record that would replace a known host or session is held until its address responds or times out. A live
+//! owner responds in its own session, which exposes a forged record. The record is then *echoed*: sent to the owner,
+//! which supersedes it with a higher version.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -27,7 +29,7 @@ const VALIDATIONS_MAX: usize = 4_096;
 /// Above this many validations no further metadata records are held, which bounds memory.
 const PENDING_METADATA_MAX: usize = 1_024;
 
-/// Ring neighbours on each side that echo a third-party metadata record to its owner.
+/// Only this many hosts on each side of the owner, in id order, echo a metadata record that came from a third party.
 const ECHOING_NEIGHBOURS_PER_SIDE: usize = 3;
 
 /// Pending validations and cached results.
@@ -53,7 +55,7 @@ struct AddressValidation {
     confirming_peers: [Option<IpAddr>; 2],
 }
 
-/// A held metadata record that may now be merged.
+/// A held metadata record that is released, because its address responded in its session or timed out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ValidatedMetadata {
     pub address: SocketAddr,
@@ -81,8 +83,9 @@ impl AddressValidator {
             .any(|validation| validation.metadata.as_ref().is_some_and(|metadata| metadata.record.id == id))
     }
 
-    /// Whether `metadata` must be held because it conflicts with a known host or its address is full. Starts the
-    /// necessary validations.
+    /// Whether `metadata` must not be merged yet. It conflicts if it gives an available host a new session, or adds a
+    /// host at an occupied socket or at an IP address that has its maximum of hosts. A conflicting record is held while
+    /// its address is validated.
     pub fn defer_if_metadata_conflicts(
         &mut self,
         cx: &GossipContext,
@@ -109,7 +112,8 @@ impl AddressValidator {
 
         match self.validations.get(&address).and_then(|validation| validation.result) {
             Some(ValidationResult::Responded(session)) if session == metadata.session => false,
-            // An unresponsive host keeps its entry while its reports arrive.
+            // After a timeout, a known host's new session is accepted. A new host is still refused if the address is
+            // full, or if the socket's current host is available because its reports still arrive.
             Some(ValidationResult::TimedOut) => {
                 stored.is_none()
                     && (cx.roster.is_address_at_host_limit(address.ip())

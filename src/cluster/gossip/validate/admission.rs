@@ -18,8 +18,10 @@ pub(crate) enum AdmissionDecision {
     RejectedUntil(Timestamp),
 }
 
-/// Checks a record. `last_alive_time` is the creation time of its host's youngest record in the datagram.
-/// `was_rejected` means that the host was recently rejected.
+/// Checks a record. Adding or reviving a host needs a recent record, so that old copies cannot bring back a dead one.
+///
+/// `last_alive_time` is the creation time of the host's youngest record in the datagram. `was_rejected` means that the
+/// host was recently rejected.
 pub(crate) fn check_admission(
     cx: &GossipContext,
     last_alive_time: Timestamp,
@@ -72,7 +74,7 @@ fn is_endpoint_allowed(cx: &GossipContext, metadata: &HostMetadata) -> bool {
     let address = metadata.endpoint.address;
     let stored =
         cx.roster.get(metadata.id).and_then(|host| host.metadata.as_ref()).map(|stored| stored.record.endpoint);
-    // On an id collision, the host with the higher address changes its salt.
+    // Two addresses can hash to the same id. Keep the stored host; the one with the higher address changes its id.
     let has_no_id_collision =
         stored.is_none_or(|stored| (stored.address, stored.port) == (address, metadata.endpoint.port));
     cx.settings.allowed_networks.accepts(address)

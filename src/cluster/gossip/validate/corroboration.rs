@@ -1,5 +1,6 @@
-//! Verification of new hosts, by handshake or by corroboration from members at two addresses. A key holder can invent
-//! hosts but can respond only at its own addresses.
+//! Verification of new hosts. A host is verified once it answers a handshake, or members at two other addresses *vouch*
+//! for it (confirm it) by sending its records or a matching digest of their tables. A holder of the cluster key can
+//! invent hosts, but can respond only at its own addresses.
 //!
 //! An unverified host is stored but not listed, relayed or used as a peer. A new metadata record arrives through two
 //! relays, and a joining host has two [`contacts`] per group, so a large cluster avoids all-to-all handshakes.
@@ -98,7 +99,8 @@ impl HostVerifier {
         self.remove_host(id);
         let expires_at = cx.now.after(cx.live_set.median_interval.max(VERIFICATION_TIMEOUT_MIN));
 
-        // Direct mode has no relays to vouch, and a joining host cannot wait.
+        // Handshake without waiting for vouchers in a cluster that has no relays, or while we are joining. With a
+        // backlog, do so only for our own group and the contacts.
         let is_handshake_pending =
             |other| self.unverified.get(&other).is_some_and(|timers| timers.is_handshake_started);
         let is_urgent = (cx.is_joining || cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS)
@@ -136,7 +138,8 @@ impl HostVerifier {
         }
     }
 
-    /// Builds one request per group, asking a contact for the reports of hosts that lack a second voucher.
+    /// Builds one request per group, asking a contact for the reports of hosts that lack a second voucher. Its response
+    /// counts as vouching for them.
     pub fn build_verification_requests(&self, cx: &GossipContext, rng: &mut SeededRng) -> Vec<(Destination, Message)> {
         let hosts_awaiting_confirmation = self.unverified.iter().filter(|(_, timers)| !timers.is_handshake_started);
         let hosts_awaiting_confirmation: Vec<NodeId> = hosts_awaiting_confirmation.map(|(id, _)| *id).collect();
@@ -159,7 +162,8 @@ impl HostVerifier {
         groups.filter_map(request).collect()
     }
 
-    /// Starts handshakes with uncorroborated hosts. Returns the hosts that timed out.
+    /// Starts or retries a handshake with each host that is due, as the rate limit allows. Returns the hosts that timed
+    /// out, which happens only after a handshake was tried.
     pub fn tick(&mut self, cx: &GossipContext, validator: &mut AddressValidator, out: &mut Effects) -> Vec<NodeId> {
         let mut timed_out_ids = Vec::new();
         while let Some((next_step_at, id)) =

@@ -1,5 +1,6 @@
 //! Record authentication, which stops members from forging each other's metadata records, reports, departures and
-//! suspicions.
+//! suspicions. A *suspicion* is the claim of an *accuser* that a host has crashed. It normally comes from one of the
+//! three hosts that follow the suspect in id order (its ring successors), which watch it.
 //!
 //! A metadata record is signed with the session key, which `address` and `corroboration` bind to the host. Each report
 //! reveals the next link of a hash chain anchored in the metadata. Its content is verified by the following report, so
@@ -79,7 +80,7 @@ pub(crate) enum Authenticity {
     Genuine { forger: Option<IpAddr> },
     /// The owner's own copy, which replaces one that `forger` altered.
     ReplacesForgery { forger: IpAddr },
-    /// A suspicion from a non-neighbour, used only by hosts that can verify it.
+    /// A suspicion whose accuser is not a close ring successor. Only hosts that can probe the suspect use it.
     FromNonNeighbour,
     /// A suspicion that is too many reports behind and may be a replay.
     Stale,
@@ -136,6 +137,9 @@ impl RecordVerifier {
         }
     }
 
+    /// A report's link must belong to its host's chain: of that link and the last known one, the newer must hash to the
+    /// older. If link 7 is known, the link of report 10 is hashed three times. That also yields link 8, which keys the
+    /// MAC of report 7 and so shows whether the peer that delivered report 7 altered it.
     fn verify_report(
         &mut self,
         cx: &GossipContext,
@@ -208,7 +212,8 @@ impl RecordVerifier {
             return GENUINE;
         }
 
-        // Among third-party copies the first wins. The owner's copy overrides it.
+        // The report has no new link and differs from the stored one. Among third-party copies the first wins, but the
+        // owner's copy overrides it.
         if !is_from_record_owner {
             return Authenticity::Dropped;
         }
@@ -278,7 +283,8 @@ impl RecordVerifier {
             return GENUINE;
         }
 
-        // Only the accuser may renew a suspicion.
+        // Only the accuser may renew a suspicion, so drop another peer's copy that claims to be younger than the stored
+        // one. Also drop our own suspicions, and those of an earlier incarnation.
         let is_from_suspecting_host = source.sender.member == Some(suspicion.by);
         let stored = cx.roster.get(suspicion.id).and_then(|host| host.suspicion.as_ref());
         let stored_copy = stored.filter(|stored| stored.record == *suspicion && !is_from_suspecting_host);
@@ -323,13 +329,14 @@ impl RecordVerifier {
     }
 }
 
-/// Whether all hosts accept a suspicion of `id` raised by `accuser`.
+/// Whether all hosts accept a suspicion of `id` raised by `suspecting_host`.
 pub(crate) fn is_eligible_accuser(cx: &GossipContext, id: NodeId, suspecting_host: NodeId) -> bool {
     !host_signs_records(cx, id) || is_close_ring_successor(cx, id, suspecting_host)
 }
 
-/// Whether to reissue an active suspicion that late-arriving reports have made too stale for other hosts. A
-/// non-neighbour's suspicion is never promoted this way.
+/// Whether to raise an active suspicion again ourselves, because reports that arrived late have made it too stale for
+/// other hosts. Both we and its accuser must be close ring successors, so that a distant host's suspicion is never
+/// promoted.
 pub(crate) fn should_reissue_suspicion(cx: &GossipContext, id: NodeId) -> bool {
     let is_from_neighbour = |stored: &Suspicion| {
         [stored.by, cx.local_id].iter().all(|suspecting_host| {
@@ -345,7 +352,7 @@ fn host_signs_records(cx: &GossipContext, id: NodeId) -> bool {
     cx.roster.get(id).and_then(|host| host.metadata.as_ref()).is_some_and(|stored| stored.record.signed.is_some())
 }
 
-/// Whether `accuser` is among the first [`ELIGIBLE_ACCUSERS_MAX`] unsuspected successors of `id`.
+/// Whether `suspecting_host` is among the first [`ELIGIBLE_ACCUSERS_MAX`] unsuspected successors of `id`.
 fn is_close_ring_successor(cx: &GossipContext, id: NodeId, suspecting_host: NodeId) -> bool {
     let live_ids = &cx.live_set.live_ids;
     let index = live_ids.partition_point(|other| *other <= id);
