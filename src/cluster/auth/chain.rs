@@ -1,4 +1,8 @@
 //! The one-way hash chain that authenticates a host's reports. Its anchor is in the host's signed metadata.
+//!
+//! The host derives a secret last link and hashes it repeatedly to get the earlier ones, down to the *anchor*. Each
+//! report discloses the next link. Anyone can check it by hashing back to a known link, but only the host can produce
+//! it.
 
 use super::keys::{SessionKeys, hash};
 use crate::model::{HashLink, OriginProof, Report, SessionId};
@@ -10,13 +14,14 @@ pub const HASH_CHAIN_LENGTH: u32 = 1_024;
 /// A host's own chain.
 #[derive(Clone, Debug)]
 pub struct HashChain {
-    /// The report sequence number of the first link.
+    /// The sequence number of the anchor.
     first_sequence: u32,
     hashes: Vec<HashLink>,
 }
 
 impl HashChain {
-    /// Creates the chain for reports above `base` in this incarnation. No link is shared between incarnations.
+    /// Creates the chain for the reports after `first_sequence` in this incarnation. No link is shared between
+    /// incarnations.
     #[must_use]
     pub fn new(keys: &SessionKeys, incarnation: u64, first_sequence: u32) -> Self {
         let context = [&incarnation.to_be_bytes()[..], &first_sequence.to_be_bytes()].concat();
@@ -79,8 +84,8 @@ impl DisclosedChainHash {
         u32::try_from(hash_distance).ok().filter(|hash_distance| *hash_distance <= HASH_CHAIN_LENGTH)
     }
 
-    /// Verifies that `link` belongs to `sequence` in the chain of `session`. If so, returns the link that follows this
-    /// one.
+    /// Verifies that `link` belongs to `sequence` in the chain of `session`. If so, returns the link that follows
+    /// `self.link`, which keys the MAC of report `self.sequence`.
     #[must_use]
     pub fn verify(&self, session: SessionId, sequence: u64, link: &HashLink) -> Option<HashLink> {
         self.hash_distance(sequence)?;

@@ -14,7 +14,7 @@ pub fn sign_metadata(keys: &SessionKeys, metadata: &mut HostMetadata) {
     }
 }
 
-/// Whether `proof`, taken from `metadata`, shows that the record comes from its owner.
+/// Whether `signature_info`, taken from `metadata`, shows that the record comes from its owner.
 #[must_use]
 pub fn verify_metadata(metadata: &HostMetadata, signature_info: &OriginProof) -> bool {
     is_valid_signature(&signature_info.key, &metadata_bytes(metadata, signature_info), &signature_info.signature)

@@ -1,4 +1,5 @@
-//! The asking side: fetches a snapshot from each host, with a window and retransmissions.
+//! The asking side of a job listing: fetches each host's *snapshot*, the encoded list of its jobs, in chunks, with a
+//! window and retransmissions.
 //!
 //! As in TCP, a request is lost if a later one was answered, and silence repeats only the latest request (a tail loss
 //! probe). Repeating all of them would spend the rate limit on duplicates whenever a host is slow or far away.
@@ -26,7 +27,8 @@ const RATE_LIMIT_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// The requests in flight to one host.
 const IN_FLIGHT_PER_HOST_MAX: usize = 32;
 
-/// The snapshots of one query together: several times the largest. Hosts that do not fit count as silent.
+/// The size limit for all snapshots of one query: several times the largest snapshot. Hosts that do not fit count as
+/// silent.
 const QUERY_BYTES_MAX: usize = 4 << 20;
 
 /// One listing in progress.
@@ -55,7 +57,7 @@ struct Transfer {
     in_flight_offsets: Vec<u32>,
     /// The offsets to request again.
     lost_offsets: Vec<u32>,
-    /// Counted since the host's latest reply.
+    /// The probes sent since the host's latest reply.
     probes: u8,
     next_probe_at: Timestamp,
 }
@@ -125,6 +127,7 @@ impl Query {
         }
         transfer.bytes[start..end].copy_from_slice(&chunk.bytes);
 
+        // Requests that were sent before the answered one count as lost.
         if let Some(position) = transfer.in_flight_offsets.iter().position(|offset| *offset == chunk.offset) {
             transfer.lost_offsets.extend(transfer.in_flight_offsets.drain(..=position));
         }
@@ -157,7 +160,8 @@ impl Query {
         };
         self.transfers.retain(|_, transfer| transfer.probes < UNANSWERED_PROBES_MAX || transfer.next_probe_at > now);
 
-        // A host that needs probes leaves the window, so that silent hosts do not delay the others for long.
+        // Requests to a host that is being probed do not count against the window, so that silent hosts do not delay
+        // the others for long.
         let mut free_window_slots = window;
         for (host, transfer) in &mut self.transfers {
             if transfer.next_probe_at <= now

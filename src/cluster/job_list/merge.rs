@@ -1,7 +1,9 @@
-//! Merges the hosts' snapshots into one list, in the expected order of service.
+//! Merges the hosts' snapshots of their jobs into one list, in the expected order of service.
 //!
-//! Running jobs come first, oldest first. Each host decides its own order, so that of the waiting jobs is an estimate:
-//! the user with the lowest share of the whole network goes next, and that job's amounts are added to the share.
+//! Running jobs come first, oldest first. Each host decides its own order, so the order of the waiting jobs is an
+//! estimate. A user's *share* is their current and recent use, summed over all hosts. The user with the lowest share
+//! goes next, and that job is added to the share. If A has a share of 0 and B of 0.8 hosts, and each job needs half a
+//! host, the order starts A, A, B.
 
 use std::cmp::Reverse;
 use std::collections::btree_map::Entry;
@@ -18,7 +20,7 @@ const LISTED_JOBS_MAX: usize = 2 * SNAPSHOT_JOBS_MAX;
 /// Shares are counted in millionths of a host.
 const FAIR_SHARE_UNITS_PER_HOST: f64 = 1e6;
 
-/// A user's tag, or `None` for anonymous jobs.
+/// A user's tag (a hash that identifies them even if the name is hidden), or `None` for anonymous jobs.
 type UserKey = Option<u32>;
 
 /// A list under construction.
@@ -118,7 +120,8 @@ impl JobListBuilder {
         JobList { jobs: ordered_jobs, ..self.list }
     }
 
-    /// What `job` adds to its user's share on average hosts.
+    /// What `job` adds to its user's share: the largest fraction of an average host's GPUs, CPUs or memory that it
+    /// needs, times its number of hosts.
     fn dominant_share(&self, job: &JobSummary) -> u64 {
         let fractions = resource_amounts(job.resources).into_iter().zip(self.capacity);
         let fractions = fractions.map(|(amount, (total, hosts))| amount * hosts / total.max(1.0));

@@ -1,7 +1,8 @@
 //! Collects the running and waiting jobs of all hosts. This module does no I/O.
 //!
-//! Each host takes a [`snapshot`] of its jobs for the viewer, and the asking daemon fetches it in chunks and repeats
-//! lost requests. [`merge`] turns the snapshots into one list.
+//! Each host takes a [`snapshot`] of its jobs for the *viewer*, the user who asked. The asking daemon's `collector`
+//! fetches it in chunks from that host's `responder`, and repeats lost requests. [`merge`] turns the snapshots into one
+//! list.
 //!
 //! # Invariants
 //!
@@ -30,7 +31,8 @@ use responder::Responder;
 /// The results of queries, by their numbers.
 pub type EndedQueries = Vec<(u64, EncodedSnapshotsByHost)>;
 
-/// The datagrams to one host: five eighths of the rate of a member. The burst carries 10,000 jobs with short names.
+/// The rate of datagrams to one host: five eighths of what that host accepts from a member. The burst carries 10,000
+/// jobs with short names.
 const PER_HOST_DATAGRAM_RATE: Rate = Rate { burst: 384, refill_interval: Duration::from_micros(6_250) };
 
 /// The part of that burst that only replies may use, so that two hosts that ask each other still answer.

@@ -1,4 +1,5 @@
-//! The answering side: keeps each snapshot until its chunks have been fetched, so that they fit together.
+//! The answering side of a job listing. A query's first request takes a *snapshot* of this host's jobs. The snapshot is
+//! kept while the asking daemon fetches it in chunks, so that they fit together.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,4 +1,8 @@
-//! Describes this host's jobs to one viewer. The privacy rule is applied here, before anything leaves the host.
+//! Describes this host's jobs to the *viewer*, the user who asked for a job listing.
+//!
+//! The privacy rule is applied here, before anything leaves the host. Other users' names and labels are included only
+//! if `host.share_users` is set, and their pids never. Only root on this host sees everything. Each user also has
+//! a *tag*, a hash of the name and the query's number, which matches hidden users across hosts.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -36,7 +40,7 @@ pub struct LocalJobs<'a> {
     pub is_for_local_root: bool,
     /// The running and waiting jobs.
     pub jobs: Vec<LocalJob<'a>>,
-    /// The users of GPUs, each with a slot mask.
+    /// The users of GPUs, each with a mask of one bit per GPU.
     pub gpu_users: Vec<(&'a str, u32)>,
     /// Each user's current plus decayed share of this host.
     pub user_shares: BTreeMap<&'a str, f64>,
@@ -90,8 +94,8 @@ impl LocalJobs<'_> {
     }
 }
 
-/// Drops the jobs beyond [`SNAPSHOT_JOBS_MAX`] and returns their number. Running jobs, the viewer's and each other
-/// user's oldest are kept.
+/// Drops the jobs beyond [`SNAPSHOT_JOBS_MAX`] and returns their number. Running jobs are kept first, then the
+/// viewer's, then every other user's oldest, second oldest and so on.
 fn truncate_jobs(jobs: &mut Vec<LocalJob<'_>>, is_own: impl Fn(Option<&str>) -> bool) -> u32 {
     let excess = jobs.len().saturating_sub(SNAPSHOT_JOBS_MAX);
     if excess > 0 {

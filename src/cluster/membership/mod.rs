@@ -56,7 +56,7 @@ pub struct StartParams {
 pub enum ReceiveOutcome {
     /// It was encrypted for this host and was decrypted.
     Accepted,
-    /// A hello, which any listener at this address may answer.
+    /// It was a hello (a handshake request), which any listener at this address may answer.
     Hello,
     /// It was rejected and counted in [`Session::reject_counts`].
     Rejected(RejectReason),
@@ -292,7 +292,8 @@ impl Membership {
         self.handle_input_at_local_address(now, None, input);
     }
 
-    /// The response to [`IoAction::SampleMetrics`]: this host's metrics. Labels and version come from its identity.
+    /// Responds to [`IoAction::SampleMetrics`] with this host's metrics. Adds the configured labels, the software
+    /// version, the queue state and the GPU reservations before gossip publishes them.
     pub fn publish_metrics(&mut self, now: Timestamp, sample: &HostFacts) {
         let (HostFacts { labels, software, .. }, _) = HostFacts::decode(None, self.node.configured_metadata());
         let mut facts = HostFacts { labels, software, ..sample.clone() };
@@ -355,7 +356,7 @@ impl Membership {
         });
     }
 
-    /// Sends a claim to `host` and returns the answer, if one has arrived.
+    /// Sends a reservation request to `host` and returns the answer, if one has arrived.
     pub fn claim(&mut self, now: Timestamp, host: NodeId, claim: Claim) -> Option<ClaimAnswer> {
         let local_id = self.node.id();
         self.update_reservations(now, |endpoint| endpoint.claim(now, local_id, host, claim, None))
@@ -526,6 +527,8 @@ impl Membership {
         self.queue.extend(self.outputs.drain(..).map(|output| QueuedAction::Output(local_address, output)));
     }
 
+    /// Encrypts `message`. If the recipient's address must first answer a handshake, holds the message in `unsent` and
+    /// returns a hello instead, if one is due.
     fn encrypt_message(
         &mut self,
         now: Timestamp,
@@ -555,7 +558,7 @@ impl Membership {
         })
     }
 
-    /// Passes a member and its address to the session layer.
+    /// Passes a member to the session layer, with an address in the other IP family if its own family gets no replies.
     fn add_member(&mut self, now: Timestamp, mut member: Member) {
         if self.unresponsive_ip_family == Some(Family::from_address(member.address.ip()))
             && let Some(row) = self.node.row(now, member.id)

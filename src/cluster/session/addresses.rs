@@ -1,4 +1,7 @@
 //! Rate and amplification limits for addresses that do not belong to a known member.
+//!
+//! An address earns *credit* for each authenticated datagram that comes from it, and our replies spend it. A spoofed
+//! source therefore cannot make us flood a victim.
 
 use std::net::IpAddr;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Tracks outstanding handshakes and the hellos that this host has answered.
+//! Tracks handshakes. A *hello* carries a challenge, which the peer answers in a *welcome*. Sent hellos are kept to
+//! check those answers, and received ones to detect replays.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -28,7 +29,8 @@ pub(super) const ANSWERED_HELLOS_MAX: usize = 4_096;
 pub(super) struct HelloTracker {
     /// Keyed by our counter, which increases over time.
     outstanding_hellos: BTreeMap<u32, SentHello>,
-    /// Keyed by the last bytes of the tag, because any key holder could send a hello with another host's counter first.
+    /// Hellos are identified by the last bytes of their authentication tag, not by their counter, because any key
+    /// holder could send a hello with another host's counter first.
     answered_hello_tags: BTreeSet<HelloTag>,
     answered_tags_oldest_first: VecDeque<HelloTag>,
 }

@@ -3,11 +3,16 @@
 //! [`Session::decrypt_incoming`] decrypts a datagram or counts the reason for rejecting it. [`Session::seal`] encrypts a message.
 //! docs/internals/cryptography.md explains each field and check.
 //!
+//! A *session* is a daemon's identity for encryption, which is new at every start. Each datagram carries its sender's
+//! session and a counter, and is encrypted for the receiver's session. A sender learns that session from gossiped
+//! metadata or in a handshake: it sends a *hello* with a challenge, and gets a *welcome* with the answer. A *member* is
+//! a peer whose metadata we hold.
+//!
 //! # Invariants
 //!
 //! - A datagram is accepted at most once, and only by the host and session that it was encrypted for. Hellos are the
 //!   exception: only replays of the last 4,096 are detected, and a hello has no lasting effect.
-//! - A rejected datagram changes only a counter in [`Session::reject_counts`].
+//! - A datagram that fails authentication is counted in [`Session::reject_counts`], and changes no replay window.
 //! - No more bytes are sent to an address than were received from it, unless a member advertises it or it recently
 //!   answered a hello. [`Session::may_send_to_member`] checks an advertised address.
 //! - All tables are bounded. Together they take at most about 15 MiB.
@@ -281,7 +286,7 @@ impl Session {
         self.is_session_used_by_other_host = false;
         self.verified_sessions.clear();
         self.peer_keys.clear();
-        // Those peers do not know the new key, so their credit is useless.
+        // Forget what may be sent to non-members. They do not know the new key, so they could not decrypt it.
         self.addresses = AddressLimits::new();
         self.senders.clear_replay_windows();
         self.hellos.clear_outstanding();
@@ -466,7 +471,9 @@ impl Session {
 }
 
 impl Session {
-    /// A repeated counter is either a replay, or the real owner after another host has used its session.
+    /// Rejects a datagram whose counter was already seen. It is either a replay, or comes from the session's real owner
+    /// after another host has used that session. If it is authentic and not just a network duplicate, the owner is sent
+    /// a notice with the highest counter seen.
     fn reject_repeated_counter(
         &mut self,
         now: Timestamp,
@@ -478,7 +485,8 @@ impl Session {
         let decrypted = decrypted.and_then(|secret| self.decrypt_datagram(header, secret, self.id().get(), bytes));
         let Ok((cipher, plaintext)) = decrypted else { return RejectReason::Replay };
 
-        // If two hosts have each other's sessions marked as used up, nothing else would get through.
+        // Accept a notice even with a repeated counter. If two hosts have each other's sessions marked as used up,
+        // nothing else would get through.
         if let Some(counter) = notice::decode(&plaintext) {
             return self.handle_replay_notice(counter);
         }
@@ -505,8 +513,8 @@ impl Session {
         RejectReason::Replay
     }
 
-    /// Handles a notice that a peer has seen `counter` as the highest in this host's session. This host has used only
-    /// those below its own counter.
+    /// Handles a notice that a peer has seen `counter` as the highest in this host's session. If this host has not
+    /// reached that counter yet, another host is using the session.
     fn handle_replay_notice(&mut self, counter: u32) -> RejectReason {
         if self.encryptor.counter().is_some_and(|next_counter| counter < next_counter) {
             return RejectReason::Replay;

@@ -1,4 +1,8 @@
 //! Pairwise secrets between hosts, and the exchange of their public keys in the handshake.
+//!
+//! Every host has the cluster key, so data between two hosts is encrypted with a *pairwise key* that also depends on
+//! their X25519 secret. The secret is computed on first use. If either host has no key pair, they use the cluster key
+//! alone.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -52,7 +56,8 @@ impl fmt::Debug for PairwiseKeyCache {
 }
 
 impl Session {
-    /// Stores the public key in a hello or welcome, which must match its session. Returns the rest of the plaintext.
+    /// Stores the public key in a hello (the handshake request) or welcome (its reply), which must match its session.
+    /// Returns the rest of the plaintext: a hello's challenge, or a welcome's counter and answer.
     pub(super) fn store_peer_key(&mut self, session: SessionId, plaintext: &[u8]) -> Result<Challenge, RejectReason> {
         let (challenge, key) = plaintext.split_first_chunk().ok_or(RejectReason::Malformed)?;
         let key: PublicKey = key.try_into().map_err(|_| RejectReason::Malformed)?;

@@ -1,4 +1,6 @@
-//! The replay windows of all known sender sessions.
+//! What the session layer knows about senders: each member's address, keys and rate limits, and the replay windows.
+//! A *session* identifies one run of a peer's daemon, and its window records which datagram counters have been seen.
+//! A *member* is a peer whose metadata advertises (claims) a session.
 //!
 //! Each session has one window, which is kept while a member uses that session. Other sessions share a bounded table,
 //! and their highest counter is retained on eviction. A replay is therefore rejected for as long as the local session
@@ -279,7 +281,8 @@ impl SenderTable {
         }
     }
 
-    /// Clears the windows after this host starts a new session, in which no earlier datagram can be decrypted.
+    /// Clears the windows, and the members' secrets and verification, after this host starts a new session. No earlier
+    /// datagram can be decrypted in it.
     pub fn clear_replay_windows(&mut self) {
         for peer in self.members.values_mut() {
             // Members do not know the new session's key yet, so a handshake comes first.

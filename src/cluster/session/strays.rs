@@ -1,5 +1,8 @@
 //! Tracks senders that still encrypt for an obsolete session: this host's before a restart, or that of the previous
 //! owner of its address.
+//!
+//! Their datagrams cannot be decrypted, but answering one with a hello (a handshake request) lets a restarted host
+//! rejoin. The source may be spoofed, so this module limits those replies.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -10,7 +13,7 @@ use crate::model::Timestamp;
 /// Maximum addresses tracked. One responding peer is enough to rejoin.
 const TRACKED_ADDRESSES_MAX: usize = 64;
 
-/// Minimum time between two reports of an address, since our hello is already on its way.
+/// Minimum time between two replies to an address, since our hello is already on its way.
 const REPLY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Traffic received and not yet answered.
