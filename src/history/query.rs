@@ -1,4 +1,8 @@
-//! Answers the queries about hosts and events.
+//! Answers clients' queries about the history: events, one host's metrics, and all hosts at a given time.
+//!
+//! Queries and replies give times as ages in seconds, and the history counts *steps* of 5 s. A host's *ring* holds its
+//! readings of the last day, and the *archive* the older hours. Its *presence* says when it was up, down or not
+//! observed.
 
 use std::cmp::Reverse;
 
@@ -125,7 +129,7 @@ impl History {
         reply.heard_from = self.sources(now, name, steps);
     }
 
-    /// The fetched periods that overlap `steps`, oldest first.
+    /// The periods that overlap `steps` and were fetched from peers, each with its peer, oldest first.
     pub(super) fn sources(&self, now: Timestamp, name: Option<&HostName>, steps: Steps) -> Vec<BackfilledPeriod> {
         let mut fetched: Vec<(NodeId, Steps)> = Vec::new();
         for (_, log) in self.logs_named(name) {
@@ -152,6 +156,8 @@ impl History {
         periods.take(REPLY_ITEMS_MAX).collect()
     }
 
+    /// The host's present state. A host that was last recorded as alive but is not in the latest sample is `unknown`,
+    /// or `suspected` if this daemon has expected to hear it during an isolation.
     fn latest_state(&self, ring: &HostRingBuffers) -> &'static str {
         if !ring.state.is_alive() || ring.last_step + 1 >= self.sampled_end {
             return ring.state.as_str();
@@ -238,7 +244,8 @@ fn last_change<'a>(events: &[Event<'a>], step: u64) -> Option<Event<'a>> {
     events.iter().rfind(|event| event.step <= step && event.state().is_some()).copied()
 }
 
-/// Events may have been missed or evicted, so they count only if the presence agrees.
+/// The host's state at `step`. The presence decides whether it was up, and its last event only refines that, because
+/// events may have been missed or evicted. A host that was down without a logged departure is `unknown`.
 fn state_at<'a>(log: &'a HostLog, presence: &Presence, ring: Option<&HostRingBuffers>, step: u64) -> &'a str {
     let events = log.events();
     let logged = last_change(&events, step).and_then(|event| event.state());

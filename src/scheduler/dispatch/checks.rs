@@ -1,8 +1,8 @@
 //! Decides how many hosts are checked for a job, and what their answers prove.
 //!
-//! A *check* logs in to a host and asks whether it could start the job, without starting it. A job in the queue is
-//! checked on every host. If a user is waiting for the answer, the checks end as soon as the job itself seems to be at
-//! fault.
+//! A *check* logs in to a host and asks whether it could start the job, without starting it. For a job in the queue,
+//! failed checks continue through all hosts, unless too many logins fail. If a user is waiting for the answer, they end
+//! as soon as the job itself seems to be at fault.
 
 use super::start_policy::{StartFailure, StartMode, StartPolicy};
 use crate::model::NodeId;

@@ -73,8 +73,8 @@ impl Offer<'_> {
                 .and_then(|avoidance| avoidance.time_since_cancellation(self.wall_time)),
         };
 
-        // A rerun normally does not serve as a trial. It does once it has waited for 75 s and no similar job from the
-        // time of its submission or later works elsewhere. The user's own rerun then also ends the host's pause,
+        // A rerun normally does not serve as a trial. It does once it has waited for 75 s, if no similar job that
+        // started since about its submission works elsewhere. The user's own rerun then makes the trial due at once,
         // because the user may have corrected the job.
         if let Some(Rerun { age, attempt }) = self.rerun
             && is_aware

@@ -77,12 +77,12 @@ pub enum Decision {
     Check,
     /// Stop the launch or check, unless the job has started.
     Stop(StopReason),
-    /// The job's group is delayed until its next check. The runner only reports this.
+    /// The job's group is delayed until its next check. The runner only reports this, as it does the `Release` that
+    /// follows a passed check.
     Delay {
         cause: String,
         pause: Duration,
     },
-    /// The job's group has passed its check. The runner only reports this.
     Release,
     /// Record the job's end. The dispatcher has forgotten it.
     Fail(FailReason),

@@ -1,6 +1,11 @@
 //! Remembers the failures of one command on each host, and decides what follows them.
 //!
 //! `run`, `workers`, `smarterSSH`, the check at submission and the launch processes of the queue all use it.
+//!
+//! A host can be kept from a job in two ways. An *excluded* host is not asked at all, for a while or for good, because
+//! the job could not start there. An *avoided* host is used only if there are too few others. That follows if the
+//! host *declines* the job because the user's recent jobs have failed there. Its *blame* says how sure it is that the
+//! host is at fault, and *evidence* means that similar jobs do better elsewhere.
 
 #[cfg(test)]
 mod tests;
@@ -21,13 +26,15 @@ const SUBMISSION_FAILED_LOGINS_MAX: usize = 2;
 /// How often a host may close the connection without a reason before that counts as a refusal.
 const UNEXPLAINED_DISCONNECTS_MAX: u32 = 2;
 
-/// The same behind a proxy, where no probe can tell that sshd is busy. The attempts span 23 s, which outlasts a short penalty.
+/// That limit behind a proxy, where no probe can tell that sshd is busy. The attempts span 23 s, which outlasts a short
+/// penalty by sshd.
 const PROXY_DISCONNECTS_MAX: u32 = 5;
 
-/// How often a host that gossip reports as up may fail to hold its own grant. Each attempt outlasts a daemon restart.
+/// How often a host that gossip reports as up may fail to hold the reservation that it has granted. Each attempt
+/// outlasts a daemon restart.
 const HOLD_FAILURES_MAX: u32 = 5;
 
-/// A host that has been unreachable for this long is no reason to avoid a host that fails jobs.
+/// An unreachable host still counts as an alternative to an avoided one, until it has been unreachable for this long.
 const BRIEF_OUTAGE_MAX: Duration = Duration::from_secs(60);
 
 /// The failures of a host's workers are forgotten this long after its pause, so that it regains its rank.
@@ -36,7 +43,7 @@ const WORKER_FAILURE_EXPIRY: Duration = Duration::from_secs(300);
 /// The end of an exclusion that does not end.
 const NEVER: Timestamp = Timestamp::from_micros(i64::MAX);
 
-/// A host that declines a sweep is asked again after at most this long, because a success there may have cleared it.
+/// A host that declines jobs is asked again after at most this long, because a success there may have cleared it.
 pub(super) const FAILING_HOST_RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Why a job is known not to have started.
@@ -266,7 +273,7 @@ impl StartPolicy {
         !self.has_login_failed(host) && self.hosts.get(&host).is_none_or(|counts| counts.faults == 0)
     }
 
-    /// Whether a job on this machine does without its optional login after that has failed.
+    /// Whether a job on this machine should start without a login, once its optional ssh login has met `failure`.
     pub fn gives_up_local_login(&self, failure: StartFailure, can_prompt: bool) -> bool {
         match failure {
             // The user is present, and can type a password.
@@ -332,7 +339,11 @@ impl StartPolicy {
         culprits.first().map_or(Ok(()), |host| Err(*host))
     }
 
-    /// Those of `hosts` that a job on `count` hosts can do without, because enough others, even busy ones, have less blame.
+    /// Those of `hosts` that a job on `count` hosts can do without, because enough others, even busy ones, have less
+    /// blame.
+    ///
+    /// From best to worst, a host has no blame, is suspected, is suspected with evidence, or is confirmed. Of a
+    /// blameless, a suspected and a confirmed host, a job on two hosts avoids only the last.
     pub fn hosts_to_avoid(&self, now: Timestamp, hosts: &[NodeId], count: usize) -> Vec<NodeId> {
         let rank = |host| (self.blame(now, host), self.is_suspected(now, host) && self.failures(host).has_evidence);
         let usable_hosts = hosts.iter().filter(|host| self.is_worth_waiting_for(now, **host));
@@ -343,8 +354,8 @@ impl StartPolicy {
         hosts.iter().copied().filter(|host| rank(*host) > *tolerated).collect()
     }
 
-    /// Whether `host` may decline a job that needs `count` of `hosts`. One that was chosen despite its blame may not, unless
-    /// evidence has since ranked it behind others.
+    /// Whether `host` may decline a job that needs `count` of `hosts`, which requires enough other hosts. A host that
+    /// was chosen despite its blame may not decline, unless evidence has since ranked it behind others.
     pub fn may_decline(&self, now: Timestamp, host: NodeId, hosts: &[NodeId], count: usize) -> bool {
         if self.failures(host).has_evidence && self.hosts_to_avoid(now, hosts, count).contains(&host) {
             return true;

@@ -67,7 +67,8 @@ pub struct Start {
 /// Returns how long the host declines `job`, if it does. `starts` are in order.
 ///
 /// - A suspected host pauses for 75 s after the third failure, and after each one from the twelfth on.
-/// - A confirmed host pauses for 3 minutes after the failed trial, and four times as long after each further failure.
+/// - A confirmed host pauses for 3 minutes after the failed trial, and four times as long after each further failure,
+///   up to 4 hours.
 /// - While a job that started after the streak is running, others wait until it has run for a minute. Jobs without
 ///   evidence need not wait if the host is only suspected and its pause is over.
 ///
