@@ -68,7 +68,7 @@ pub(crate) fn run(
 
     let result = if failed_hosts.len() == hosts.len() { "nothing was stopped" } else { "the other hosts are down" };
     let mut hint = format!("fix the errors above and try again; {result}");
-    // Such a host stays listed, because it may only be asleep, with its daemon and the key.
+    // An unreachable host stays in the list, because it may only be asleep and still have its daemon and the key.
     if failed_hosts.iter().any(|(host, error)| error.is_unreachable() && network.hosts.contains(host)) {
         let file = data_dir.network_file();
         hint = format!("{hint}. If a host is retired, remove it from the JSON list \"hosts\" in {}", file.display());
@@ -93,7 +93,8 @@ fn purge_hosts(hosts: &[SshHost], transport: &SshTransport, console: &Console) -
     let request = RemoteRequest::new(&AgentRequest::Purge, REQUEST_TIMEOUT);
     let outcomes = send_to_all_hosts(hosts, &request, transport, "removing files", console)?;
 
-    // In an NFS home, the first host to delete the executable crashes it on the others. They then find nothing left to do.
+    // Try the failed hosts once more. In an NFS home, the first host to delete the executable crashes it on the others,
+    // which find nothing left to do on the second attempt.
     let unfinished: Vec<SshHost> =
         failed_hosts_with_errors(&outcomes).into_iter().map(|(host, _)| host.clone()).collect();
     if unfinished.is_empty() {

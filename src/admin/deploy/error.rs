@@ -1,4 +1,7 @@
-//! Per-host deployment errors and their hints.
+//! Describes why a step of `peermon net` failed on one host, and suggests a fix.
+//!
+//! Each step logs in with ssh, has `sh` run a bootstrap script, and lets that script run the *agent*
+//! (`peermon net agent`). Each of these can fail.
 
 use std::io;
 use std::time::Duration;
@@ -26,7 +29,15 @@ pub(crate) enum HostError {
     OtherProgramOutput(String),
     /// No executable matches the host's architecture, kernel or C library. `target_triple` names one that would.
     IncompatiblePlatform { remote: String, required: String, target_triple: Option<String> },
-    /// The bootstrap script or the agent reported an error.
+    /// The bootstrap script or the agent reported an error. `kind` selects the hint:
+    ///
+    /// - `write`: a file cannot be written.
+    /// - `cut`, `more`: fewer or more bytes arrived than the executable has.
+    /// - `run`: the copied executable does not run.
+    /// - `daemon`, `end`: the daemon does not start or answer, or does not stop.
+    /// - `linger`: the daemon does not survive logout.
+    /// - `log`: its log cannot be read.
+    /// - `share`: the caller found the agent too old to share a network.
     Failed { kind: String, lines: Vec<String> },
     /// The reply was missing or malformed.
     BadReply(&'static str),

@@ -1,5 +1,6 @@
-//! Selects the executable for a host: this one if it is compatible, or else a portable build (`packaging/build
-//! portable`).
+//! Selects the executable that `peermon net` copies to a host: this one if it is compatible, or else a *portable build*
+//! for that host's architecture and C library. `packaging/build portable` makes those, with names such as
+//! `peermon-VERSION-aarch64-linux-gnu`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;

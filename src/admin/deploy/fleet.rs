@@ -1,4 +1,4 @@
-//! Sends one request to many hosts and reports the ones that failed.
+//! Sends one request of `peermon net` to many hosts over ssh, and reports the ones that failed.
 
 use std::ffi::OsString;
 use std::time::Duration;

@@ -1,4 +1,7 @@
-//! A remote host's platform and deployment state, and version comparison.
+//! Parses what a remote host reports about its platform and deployment state, and compares versions.
+//!
+//! `peermon net` collects this *profile* over ssh before it deploys, to choose the executable, the ports and the seed
+//! hosts.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -77,7 +80,8 @@ fn parse_glibc_minor(version_line: &str) -> Option<u32> {
     version.strip_prefix("2.")?.parse().ok()
 }
 
-/// The server address in `SSH_CONNECTION`, or `name` if that address is loopback or link-local.
+/// The server address in `SSH_CONNECTION`, or `name` if that address is missing, loopback or has an IPv6 scope such as
+/// `%eth0`. An IPv4 link-local address is accepted.
 fn seed_address(ssh_connection: Option<&str>, name: Option<&str>) -> Option<String> {
     let address = ssh_connection.and_then(|ssh_connection| ssh_connection.split(' ').nth(2)?.parse::<IpAddr>().ok());
     let address = address.map(|address| address.to_canonical()).filter(|address| !address.is_loopback());
@@ -89,7 +93,8 @@ pub(crate) fn is_older_version(version: &str, reference: &str) -> bool {
     version_sort_key(version) < version_sort_key(reference)
 }
 
-/// A sort key in which a pre-release precedes its release (Semantic Versioning, item 11).
+/// A sort key in which a pre-release precedes its release (Semantic Versioning, item 11): the three numbers, whether it
+/// is a release, and the pre-release suffix.
 fn version_sort_key(version: &str) -> Option<([u64; 3], bool, &str)> {
     let (numbers, suffix) = version.split_once('-').unwrap_or((version, ""));
     let mut numbers = numbers.split('.').map(|number| number.parse().ok());

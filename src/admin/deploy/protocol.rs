@@ -1,4 +1,5 @@
-//! The protocol between `peermon net` and its agent: one JSON request and one JSON reply.
+//! The protocol between `peermon net` and its *agent*, the copy of peermon that it runs on each host over ssh: one JSON
+//! request and one JSON reply.
 //!
 //! The agent may be newer than the caller, because deployment never downgrades. Never remove, rename or redefine a
 //! field or variant, and give new fields defaults.
@@ -34,7 +35,7 @@ pub(crate) enum AgentRequest {
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct DaemonSpec {
     pub ports: Ports,
-    /// The text of the machines file.
+    /// The text of the machines file, which lists the seed hosts.
     pub machines: String,
     /// The text of the key file.
     pub key: String,

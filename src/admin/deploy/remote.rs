@@ -1,8 +1,12 @@
-//! Runs one agent request in one ssh session.
+//! Runs one request of `peermon net` on one host, in one ssh session.
 //!
 //! The remote command is simple enough for any login shell, including csh and fish. It makes sh read bootstrap.sh from
 //! stdin, followed by the executable if needed. This avoids sftp and keeps the key and the host list out of process
-//! arguments.
+//! arguments. The script installs the executable and passes the request to the *agent* (`peermon net agent`).
+//!
+//! The reply consists of lines of the form `peermon-net KEYWORD VALUE`; other output is ignored. The keyword `sh` shows
+//! that the script began, and `cut` that its start was lost. `answer` carries the agent's JSON. The script ends with
+//! `done`, or with `failed` after a message in `words` lines.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -23,7 +27,8 @@ const BOOTSTRAP_SCRIPT: &str = include_str!("bootstrap.sh");
 /// The script's first line. If it is missing, a startup file consumed part of stdin and the script is not run.
 pub(crate) const SCRIPT_FIRST_LINE: &str = "peermon-net";
 
-/// The second line. It stops a replacement shell that reads stdin directly.
+/// The second line. If a startup file has replaced the login shell with another that executes stdin directly, `as_sent`
+/// is unset and this line makes it exit.
 const SCRIPT_GUARD_LINE: &str = "[ \"${as_sent-}\" = yes ] || exit 1";
 
 /// The placeholder for the request in the script.
@@ -72,7 +77,7 @@ pub(crate) struct SshTransport {
 #[derive(Clone)]
 pub(crate) struct RemoteRequest {
     request_json: String,
-    /// Whether to collect the host profile too.
+    /// Whether the script also reports the host's *profile*: its platform, its user and the ports in use.
     should_collect_profile: bool,
     executable: Arc<Vec<u8>>,
     timeout: Duration,
@@ -166,7 +171,10 @@ impl RemoteReply {
     }
 }
 
-/// The remote command: sh reads a script of `length` bytes, acknowledges it and runs it.
+/// The remote command, which reads a script of `length` bytes from stdin and runs it.
+///
+/// `dd` reads byte by byte, so that the executable after the script stays in stdin. If the first line is intact, the
+/// command sets `as_sent`, prints the keyword `sh` and runs the rest. Otherwise it only prints `cut`.
 fn remote_command(length: usize) -> String {
     let run_script_case_arm = format!("{SCRIPT_FIRST_LINE}) echo \"as_sent=yes; echo {REPLY_PREFIX}sh\"; cat;;");
     let first_line_check_script =

@@ -1,7 +1,8 @@
-//! `peermon net join` and `leave`: a colleague's side of a shared network.
+//! `peermon net join` and `leave`, with which a user starts and stops using a network that another user, its *owner*,
+//! shares.
 //!
-//! Joining sets `[client] socket` to the owner's [`shared_socket`], whose name pins the owner's account. A job carries
-//! that name to its target, so the other hosts need only an executable.
+//! Joining sets `[client] socket` to the owner's [`shared_socket`], whose name says which account must be listening. A
+//! job carries that name to its target host, so the other hosts need no settings, only a copy of the executable.
 
 use std::io;
 use std::path::PathBuf;
@@ -125,6 +126,7 @@ fn install_executable(hosts: &[SshHost], ssh: &SshOptions, console: &Console) ->
     }
 
     let executables = Executables::for_hosts(profiles.iter().map(|(_, profile)| profile))?;
+    // Copy the executable only once per shared home directory.
     let mut outdated_hosts: Vec<&(&SshHost, HostProfile)> = Vec::new();
     for entry @ (_, profile) in &profiles {
         let shares_home = |(_, other): &&(&SshHost, HostProfile)| {

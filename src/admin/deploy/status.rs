@@ -26,7 +26,7 @@ impl StatusSummary {
     }
 }
 
-/// An isolated daemon keeps its former peers in its table, so their number would mislead.
+/// Describes the number of peers, but omits it for an isolated daemon, which keeps its former peers in its table.
 fn describe_peers(count: u32, is_isolated: bool) -> String {
     match count {
         0 => "sees no peers".to_owned(),

@@ -1,4 +1,7 @@
-//! The data directory, which holds the key and the host list. With a shared home, the remote hosts use it too.
+//! The data directory of `peermon net`, which deploys a user's own network over ssh.
+//!
+//! On the deploying host it holds the key and the saved network: its hosts, ports and options. On each deployed host it
+//! holds the executable, the key and the daemon's configuration. With a shared home, these are one directory.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -185,7 +188,8 @@ impl DataDir {
         let replaced = programs.filter(|file| file.file_name().to_string_lossy().starts_with(REPLACED_PROGRAM_PREFIX));
         files.extend(replaced.map(|file| file.path()));
 
-        // A file with any other content has been edited by the user.
+        // Remove the settings file only if it has exactly what `peermon net up` writes. Any other content is the
+        // user's.
         let settings = fs::read_to_string(self.settings_file()).unwrap_or_default();
         if matches!(settings.trim(), "[host]\nshare_users = true" | "[host]\nshare_users = false") {
             files.push(self.settings_file());
@@ -253,7 +257,7 @@ impl SavedNetwork {
         Some(serde_json::to_string_pretty(&file_contents).ok()? + "\n")
     }
 
-    /// The colleagues as text.
+    /// The users and `@groups` that may use the network, as text.
     pub fn shared_account_names(&self) -> Vec<String> {
         self.shared_accounts.iter().map(ToString::to_string).collect()
     }

@@ -1,4 +1,11 @@
-//! `peermon net up` and `add`: inspects the hosts, starts their daemons and waits for convergence.
+//! `peermon net up` and `add`: deploy a user's own network to a list of hosts over ssh.
+//!
+//! `bring_up_network` has these steps. A host that fails one is left out of the rest and reported at the end.
+//!
+//! 1. Inspect each host, to learn its *profile*: its platform, the ports in use and any deployed daemon.
+//! 2. Choose the ports and the seed hosts, and load or create the key.
+//! 3. Copy the executable where necessary, and start or update the daemons.
+//! 4. Save the network, and wait for *convergence*: until every daemon sees all the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -199,7 +206,7 @@ fn bring_up_network(
         }
     }
 
-    // Preserve the user's order.
+    // Keep the saved hosts, even if they failed, and add the new ones that started. Preserve the user's order.
     network.hosts = hosts
         .iter()
         .filter(|host| network.hosts.contains(host) || members.iter().any(|(candidate, _)| candidate.host == **host))
@@ -330,6 +337,7 @@ fn start_all_daemons(
 ) -> Vec<(InspectedHost, Result<StatusSummary, HostError>)> {
     let (up_to_date_hosts, outdated): (Vec<InspectedHost>, Vec<InspectedHost>) =
         candidates.into_iter().partition(|candidate| plan.is_up_to_date(&candidate.profile));
+    // Start one host per home directory first. The others can then use the executable that it has installed.
     let mut seen_home_ids = BTreeSet::new();
     let (first_per_home, rest): (Vec<InspectedHost>, Vec<InspectedHost>) =
         outdated.into_iter().partition(|candidate| {
@@ -388,7 +396,7 @@ impl DeploymentPlan<'_> {
         };
 
         match self.transport.send(&candidate.host, &request)?.agent_reply {
-            // An older agent ignores the list.
+            // An older peermon on the host ignores the accounts to share with, and so reports different ones.
             Some(AgentReply::Up(status)) if status.share != self.share => Err(HostError::Failed {
                 kind: "share".to_owned(),
                 lines: vec!["the installed peermon is too old to share a network".to_owned()],
@@ -399,7 +407,8 @@ impl DeploymentPlan<'_> {
     }
 }
 
-/// Waits for convergence, prints the host table and returns the connectivity problems.
+/// Waits for convergence, prints the host table and returns the connectivity problems. Hosts that do not answer are
+/// added to `failed`.
 fn wait_for_convergence(
     transport: &SshTransport,
     ports: Ports,
@@ -435,6 +444,7 @@ fn wait_for_convergence(
     let mut isolated_hosts = Vec::new();
     for (host, _, missing, text) in &results {
         let missing: Vec<&NamedHost> = live_members.iter().copied().filter(|member| missing.contains(member)).collect();
+        // Among three or more hosts, report one that sees no peer once, instead of once for each peer.
         if live_members.len() > 2 && missing.len() >= live_members.len() - 1 {
             isolated_hosts.push(host.to_string());
         } else {
@@ -443,6 +453,7 @@ fn wait_for_convergence(
             }
         }
 
+        // Print the table of the first host that sees all others, or else that of the first host.
         if table.is_none() || missing.is_empty() {
             let lines: String = text.lines().map(|line| excerpt(line, UNTRUSTED_LINE_CHARS_MAX) + "\n").collect();
             table = table.filter(|(seen_all, _)| *seen_all).or(Some((missing.is_empty(), lines)));

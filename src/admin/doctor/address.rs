@@ -1,4 +1,5 @@
-//! Checks the address that this host advertises.
+//! The check of `peermon doctor` for the address that this host advertises to its peers, or would advertise if its
+//! daemon ran. The address should belong to an interface that other hosts can reach, and be allowed by `valid_ips`.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -30,7 +31,7 @@ struct AdvertisedAddressInfo<'a> {
 /// Timeout for resolving seed hosts. The `seeds` check reports resolver problems.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The fix for an address on a host-internal bridge.
+/// The start of the fix for an address on a host-internal bridge or a disconnected link. The restart command follows.
 const BRIDGE_ADDRESS_FIX: &str = "set interface = \"NAME\" under [host] in peermon.toml (see ip address), then";
 
 /// The address that the daemon advertises or would advertise; `None` if the settings are unreadable.

@@ -1,4 +1,5 @@
-//! The list of checks and constructors for their findings.
+//! The list of the checks of `peermon doctor`, and constructors for their *findings*: a verdict, a message and, for a
+//! problem, a fix.
 
 use crate::cli::render::doctor::{CheckVerdict, Finding};
 

@@ -1,4 +1,8 @@
-//! Checks that the daemon responds and that no other user holds its client port.
+//! The checks of `peermon doctor` that the daemon responds and that no other user holds its client port. If the daemon
+//! does not respond, they look for the cause.
+//!
+//! A *deployed* daemon is one that `peermon net up` started. A *private* daemon is any that runs under a user's own
+//! account, as opposed to the system's.
 
 use std::fs::{self, OpenOptions};
 use std::io::{Read, Seek, SeekFrom};
@@ -35,6 +39,8 @@ const INIT_SCRIPT: &str = "/etc/init.d/peermon";
 /// Bytes read from the end of a log.
 const LOG_TAIL_BYTES: u64 = 64 << 10;
 
+/// Diagnoses the selected daemon. If there is none at its port, the fix also points to a deployed or system daemon that
+/// the user may have meant.
 pub(crate) fn check_daemon(input: &DoctorInput) -> Finding {
     let mut finding = diagnose_daemon(input);
     if let (Err(ClientError::NoDaemon(_)), DaemonSelector::OfPort(port)) =
@@ -310,7 +316,8 @@ fn parse_unit_state(output: &str) -> SystemdUnitState {
     match (property_value("LoadState"), property_value("ActiveState")) {
         ("loaded", "failed") => SystemdUnitState::Failed(result.to_owned()),
         ("loaded", "activating") if result != "success" => SystemdUnitState::Failed(result.to_owned()),
-        // Each restart resets the result, and a daemon that cannot start pauses before it exits.
+        // A unit that is activating after a restart counts as failed, whatever its result. Each restart resets the
+        // result, and a daemon that cannot start pauses before it exits.
         ("loaded", "activating") if has_restarted => SystemdUnitState::Failed("restarting".to_owned()),
         ("loaded", "active" | "activating" | "reloading") => SystemdUnitState::Running,
         ("loaded", _) => SystemdUnitState::Stopped,

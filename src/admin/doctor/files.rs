@@ -1,4 +1,9 @@
-//! Checks the contents and permissions of the daemon's configuration files.
+//! The checks of `peermon doctor` for the contents and permissions of the daemon's configuration files, and for its
+//! cluster key.
+//!
+//! `read` parses the files once, and `check_files` reports the most serious problem. Doctor may run as a user other
+//! than the daemon's, so a file that it cannot read is not always a fault, and one that root can read may still be
+//! closed to the daemon.
 
 use std::fs;
 use std::io;
@@ -198,8 +203,10 @@ fn is_expected_permission_error(error: &ConfigFileError, uid: u32) -> bool {
     is_other_user && underlying_io_error(error).is_some_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
 }
 
-/// The problem and its fix, if root can read a file but the daemon's user cannot.
+/// The problem and its fix, if this process is root and the account in `trusted_ids` cannot read the file. Root can
+/// read everything, so this is judged from the modes of the file and its directories.
 fn diagnose_unreadable_file(path: &Path, is_key: bool, trusted_ids: TrustedOwners) -> Option<(String, String)> {
+    // Tests `bit` (4 for read, 1 for search) in the owner, group or other bits, whichever apply to that account.
     let lacks_permission = |file: &fs::Metadata, bit: u32| {
         let mode_bit_shift = match file {
             file if file.uid() == trusted_ids.uid => 6,

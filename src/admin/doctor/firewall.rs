@@ -83,6 +83,7 @@ struct FirewallChain<'a> {
 /// The first input chain that drops packets, directly or through a jump.
 fn find_chain_blocking_input<'a, 'b>(chains: &'b [FirewallChain<'a>]) -> Option<&'b FirewallChain<'a>> {
     chains.iter().filter(|chain| chain.is_input_hook).find(|entry_chain| {
+        // Collect all chains that this one can reach through jumps, breadth first.
         let mut reachable_chains = vec![*entry_chain];
         let mut next_index = 0;
         while let Some(chain) = reachable_chains.get(next_index).copied() {

@@ -1,4 +1,5 @@
-//! Checks the host table for duplicates, mixed versions and mixed intervals.
+//! The checks of `peermon doctor` that search the daemon's host table for duplicate names and addresses, mixed versions
+//! and mixed report intervals.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use crate::model::{HostName, HostState, HostView, IntervalInUse, PeerFinding, Re
 /// Items listed in a message; the rest are only counted.
 const LISTED_ITEMS_MAX: usize = 3;
 
-/// For this long after a restart, peers may still address the previous incarnation.
+/// For this long after a restart, peers may still encrypt their datagrams for the previous daemon.
 const RESTART_GRACE_SECONDS: u64 = 10;
 
 pub(crate) fn check_duplicate_hosts(input: &DoctorInput) -> Finding {
@@ -34,8 +35,11 @@ pub(crate) fn check_duplicate_hosts(input: &DoctorInput) -> Finding {
 const CLONED_MACHINE_FIX: &str =
     "on the clone: rm /etc/machine-id && systemd-machine-id-setup; assign a unique address and name; reboot";
 
-/// A peer whose datagrams are encrypted for a different session, which means that it is talking to another daemon with
-/// this host's address.
+/// A peer that seems to be talking to another daemon with this host's address.
+///
+/// Datagrams are encrypted for one run of a daemon, its *session*, so those meant for the other daemon fail to decrypt
+/// here. A peer is returned if, during the daemon's connectivity probe, only its replies were accepted, the count of
+/// decryption failures rose, and the last failure came from its address.
 pub(crate) fn find_peer_with_session_mismatch(running_daemon: &RunningDaemon) -> Option<&HostName> {
     if running_daemon.status.up_seconds < RESTART_GRACE_SECONDS {
         return None;
@@ -78,6 +82,7 @@ fn evaluate_duplicate_hosts(has_duplicate: bool, hosts: &[HostView]) -> Finding 
     let mut hosts_by_address: BTreeMap<_, Vec<&HostView>> = BTreeMap::new();
     for host in &live_hosts {
         hosts_by_name.entry(host.name.as_str()).or_default().push(host);
+        // A collector only monitors and offers no cores, so it may share a machine with another daemon.
         if !host.collector {
             hosts_by_address.entry(host.address).or_default().push(host);
         }

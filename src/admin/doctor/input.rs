@@ -1,4 +1,8 @@
-//! Collects the input of the checks: the daemon's status and the locations of its files.
+//! Collects the input of the checks of `peermon doctor`: the daemon's status and the locations of its files.
+//!
+//! Doctor asks the daemon for a *checkup*, which lists the files in use and starts a *probe* of its peers and seed
+//! hosts. If no daemon answers, doctor infers which one the user means. Its *scope* is either the system's or a user's
+//! private one, and a private daemon is *deployed* if `peermon net up` manages it.
 
 use std::ffi::OsStr;
 use std::io;
@@ -163,6 +167,8 @@ impl DoctorInput {
         let trusted_daemon = running_daemon.as_ref().ok().filter(|running_daemon| running_daemon.is_trusted);
         let checkup = trusted_daemon.and_then(|running_daemon| running_daemon.checkup.as_ref());
 
+        // A running daemon is the deployed one if its settings are in the deployment's directory. If none answers,
+        // decide by the selected port.
         let deployment = deployment::deployment_dir(&environment).filter(|directory| match checkup {
             Some(checkup) => Path::new(OsStr::from_bytes(&checkup.settings.path)).starts_with(directory),
             None => {
@@ -215,9 +221,10 @@ impl DoctorInput {
         ))
     }
 
-    /// Waits for the connectivity probe to finish.
+    /// Waits for the connectivity probe to finish, and then updates the daemon's status.
     pub fn wait_for_probe(&mut self, client: Option<Client>) {
         let (Ok(running_daemon), Some(mut client)) = (&mut self.running_daemon, client) else { return };
+        // If the daemon returned an earlier probe because of its rate limit, wait until it allows a new one.
         if let Some(checkup) = &mut running_daemon.checkup
             && running_daemon.is_probe_stale
         {
@@ -396,7 +403,12 @@ fn daemon_scope_of(endpoint: &DaemonEndpoint) -> DaemonScope {
     }
 }
 
-/// Whether `selected_daemon`, which does not answer, is the deployed daemon, or no other daemon is configured for it.
+/// Whether to treat `selected_daemon`, which does not answer, as the deployed daemon. The first matching rule decides:
+///
+/// 1. Yes, if its port is the deployment's.
+/// 2. No, if the user has a key for another private daemon.
+/// 3. Yes, if its port is not the default and the deployment records none.
+/// 4. Yes, unless the system has a configuration directory.
 fn targets_deployed_daemon(selected_daemon: &DaemonSelector, environment: &Environment) -> bool {
     let DaemonSelector::OfPort(port) = selected_daemon else { return false };
     match deployment::client_port(environment) {

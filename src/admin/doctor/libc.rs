@@ -1,4 +1,4 @@
-//! Reports the limitations of static musl builds.
+//! Reports the limitations of static musl builds in `peermon doctor`.
 
 use std::path::Path;
 

@@ -1,4 +1,7 @@
-//! Checks of the local host: dropped datagrams, metrics and sshd.
+//! The checks of `peermon doctor` for the local host: dropped datagrams, metrics and sshd.
+//!
+//! The metrics check takes its own sample of the load, cores and memory, and compares it with what the daemon
+//! advertises. In a container, the two processes may see different files under `/proc`.
 
 use std::ffi::OsStr;
 use std::fs::{Metadata, OpenOptions};
@@ -169,7 +172,8 @@ pub(crate) fn check_metrics(input: &DoctorInput) -> Finding {
         );
     };
 
-    // Only the daemon has a container's load average. A single sample shows just the present moment.
+    // In a container with a CPU limit, use the daemon's load. The daemon averages it over time, which doctor's single
+    // sample cannot do.
     if !is_custom_proc_dir
         && let Some(load) = running_daemon.and_then(local_host_view).and_then(|host| host.load1_hundredths)
         && sensors::Container::find(&sensors::LocalMachine::new(&proc_dir, systemd_slice))
@@ -229,6 +233,8 @@ fn evaluate_metrics(
 fn check_metrics_readable(sample: &HostFacts, host_view: Option<&HostView>, proc_dir: &str) -> Option<Finding> {
     const HOST_GETS_NO_JOBS_MESSAGE: &str = "the host receives no work";
     const HOST_RANKS_LAST_MESSAGE: &str = "the host ranks last by memory";
+    // Each entry has the metric, its file, the consequence of lacking it, whether doctor can read it, and whether the
+    // daemon advertises it (`None` if the daemon's values are not available).
     let metrics = [
         (
             "load",
@@ -381,8 +387,10 @@ fn find_metric_mismatch(
 /// The time constant of the 1-minute load average.
 const LOAD_TIME_CONSTANT_SECONDS: f64 = 60.0;
 
-/// The lowest value, in hundredths, to which the load average can decay in the given time. The margin covers the
-/// kernel's 5 s sampling period.
+/// The lowest load, in hundredths, that doctor may see if the daemon's report of this age was right.
+///
+/// The load average falls at most exponentially. The margins of 10 s, 20% and a load of 0.5 cover the kernel's 5 s
+/// sampling period. For example, 20 s after a report of 4.0, the load must be at least 1.44.
 fn min_load_after_decay(advertised_hundredths: u32, age_hundredths: u64) -> f64 {
     let seconds = (age_hundredths / 100 + 10) as f64;
     f64::from(advertised_hundredths) * (-seconds / LOAD_TIME_CONSTANT_SECONDS).exp() * 0.8 - 50.0

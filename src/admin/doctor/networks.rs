@@ -1,4 +1,7 @@
-//! Detects a private daemon, or its leftover settings, beside another network.
+//! Lets `peermon doctor` detect that a user's commands may reach the wrong one of several daemons on this host.
+//!
+//! A host can run the system daemon, a *private* daemon that the user started, and one that `peermon net up` deployed.
+//! Each has its own network and client port.
 
 use std::fs;
 use std::path::PathBuf;
@@ -32,7 +35,7 @@ pub(crate) fn check_networks(input: &DoctorInput) -> Option<Finding> {
     Some(Finding { check: "networks", verdict: CheckVerdict::Warn, message, fix: Some(fix) })
 }
 
-/// The way back to a running system daemon, if the user's own settings select a port at which none answers.
+/// How to use the running system daemon instead, if the user's own settings select a port at which no daemon answers.
 pub(crate) fn system_daemon_fix(input: &DoctorInput) -> Option<String> {
     if input.daemon_scope == DaemonScope::System || input.deployment.is_some() || input.port_differs_from_settings() {
         return None;

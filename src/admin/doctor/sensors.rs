@@ -1,4 +1,8 @@
-//! Checks the sensor helpers: GPU monitoring, the health checks and the scripts in facts.d.
+//! The check of `peermon doctor` for the daemon's *helpers*: the separate processes that read the GPUs, and that run
+//! the health checks and the custom metric scripts in `facts.d`.
+//!
+//! `check_sensors` gathers what this host has and what the daemon advertises. `evaluate_sensors` compares them and
+//! reports the first problem.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -64,6 +68,7 @@ pub(crate) fn check_sensors(input: &DoctorInput) -> Finding {
     let check_script =
         |path: PathBuf| FactProgram::open(&path, input.uid).err().map(|reason| (path, reason.to_string()));
 
+    // If the daemon reads another directory than `/proc`, this machine's GPUs cannot be compared with its report.
     let is_custom_root =
         running_daemon.checkup.as_ref().is_some_and(|checkup| checkup.proc_root != b"/proc"[..].into());
     let needs_program_helper = input.settings.as_ref().is_ok_and(|settings| settings.has_health_checks)
@@ -94,6 +99,7 @@ pub(crate) fn check_sensors(input: &DoctorInput) -> Finding {
     })
 }
 
+/// A local file system that the daemon cannot see, because its systemd unit sets `ProtectHome`.
 fn find_hidden_disk(machine: &LocalMachine) -> Option<PathBuf> {
     let disk = unreported_home_disk(machine)?;
     let arguments = ["show", "--property=ProtectHome", "--value", "peermon.service"];

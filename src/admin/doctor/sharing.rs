@@ -1,4 +1,5 @@
-//! Checks the use of a network that another user shares.
+//! The checks of `peermon doctor` for a user of a *shared network*: one whose daemons run under the account of another
+//! user, its *owner*.
 
 use super::check::DoctorCheck;
 use super::input::DoctorInput;
@@ -6,7 +7,8 @@ use crate::cli::render::doctor::{CheckVerdict, Finding};
 use crate::cli::settings::shared_network_hint;
 use crate::os::process::privileges;
 
-/// The finding that replaces `check`, if a shared network is selected and the check assumes control of the daemon.
+/// The finding that replaces `check` on a shared network, or `None` to run the check as usual. Checks that need the
+/// owner's files or processes are skipped.
 pub(crate) fn shared_network_finding(input: &DoctorInput, check: DoctorCheck) -> Option<Finding> {
     let owner = input.selected_daemon.shared_network_owner()?;
     match (check, &input.running_daemon) {

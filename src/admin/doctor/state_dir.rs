@@ -1,4 +1,5 @@
-//! Checks that a running daemon can save its drain and history.
+//! Lets `peermon doctor` check that a running daemon can write to its state directory, where it saves the history and
+//! any drain (an order to send this host no new work).
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -29,7 +30,7 @@ pub(super) fn find_state_dir_problem(input: &DoctorInput) -> Option<(String, Str
 }
 
 fn diagnose_state_dir(dir: &Path, uid: u32) -> Option<(&'static str, String)> {
-    // The daemon creates the directory when it first saves.
+    // Check the nearest existing ancestor, because the daemon creates the directory only when it first saves.
     let (dir, metadata) = dir.ancestors().find_map(|dir| Some((dir, fs::metadata(dir).ok()?)))?;
     let file_system = statvfs(dir).ok()?;
     let quoted_dir = shell::quote_path(dir);

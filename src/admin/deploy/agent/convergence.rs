@@ -1,4 +1,6 @@
 //! Waits until the local daemon sees all members of the network.
+//!
+//! This is the last step of `peermon net up`, which runs it on every host over ssh after starting the daemons.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -15,6 +17,8 @@ use crate::model::HostState;
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Waits up to `timeout` for the daemon at client port `port`. Returns the members that it still lacks, and its host
+/// table as text.
 pub(crate) fn wait_for_members(
     host_dirs: &HostDirs,
     port: Port,
@@ -38,7 +42,10 @@ pub(crate) fn wait_for_members(
     Ok(AgentReply::Met { missing, table: String::from_utf8_lossy(&table).into_owned() })
 }
 
-/// Polls until no member is missing or the timeout expires. If a poll fails, the previous result stands.
+/// Polls until no member is missing or the timeout expires, and returns those that are missing.
+///
+/// An outer error of `fetch_missing_members` ends the wait at once. An inner error means that one query failed: the
+/// previous result stands, and the error is returned only if no query succeeds before the timeout.
 fn poll_until_no_member_missing<E: Display>(
     mut fetch_missing_members: impl FnMut() -> Result<Result<Vec<NamedHost>, E>, AgentError>,
     timeout: Duration,

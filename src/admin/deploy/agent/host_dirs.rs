@@ -1,4 +1,8 @@
-//! The deployment's files on this host: the data directory, which may be shared, and the per-host runtime directories.
+//! Finds the files and the daemon that `peermon net up` has deployed on this host.
+//!
+//! The *data directory* holds the executable, the key and the settings, and may be shared with other hosts. A *runtime
+//! directory* belongs to one host. It holds the daemon's socket, its log and its *record*: a file that names the
+//! deployed daemon's process, version and ports.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -65,7 +69,7 @@ impl HostDirs {
         fs::read_to_string(self.daemon_record_file()?).ok().and_then(|line| DaemonRecord::parse(&line))
     }
 
-    /// The deployed daemon, if it is running.
+    /// The deployed daemon, if it is running. If there is no record file, the daemon is looked for at `client_port`.
     pub fn running_daemon(&self, client_port: Option<Port>) -> Option<DaemonRecord> {
         match self.stored_record() {
             Some(record) => Some(record).filter(DaemonRecord::is_alive),
@@ -92,7 +96,8 @@ impl HostDirs {
         self.find_owned_runtime_files(format!("{client_port}.sock"))
     }
 
-    /// Whether `pid` runs the deployed executable, even if that has since been replaced, which changes its name.
+    /// Whether `pid` runs the deployed executable. Only the directory is compared, because the name that `/proc` shows
+    /// changes when the file is replaced.
     pub fn runs_deployed_executable(&self, pid: u32) -> bool {
         let executable = fs::read_link(format!("/proc/{pid}/exe")).unwrap_or_default();
         let dir = self.data_dir.executable().parent().and_then(|dir| fs::canonicalize(dir).ok());
@@ -128,7 +133,8 @@ impl HostDirs {
         Ok(StatusSummary::new(status, shared_accounts))
     }
 
-    /// Removes a stopped daemon's runtime files, unless another daemon now holds the lock.
+    /// Removes a stopped daemon's record and runtime files. The files of its port stay if another daemon holds their
+    /// lock.
     pub fn remove_runtime_files(&self, client_port: Port) {
         for dir in self.runtime_dirs.iter().filter(|dir| privileges::is_owned_by_current_user(dir)) {
             let path_with_extension = |extension: &str| dir.join(format!("{client_port}.{extension}"));

@@ -1,5 +1,9 @@
 //! `peermon net agent`: the remote side of `peermon net`. It reads one request from stdin, which keeps the key out of
 //! process arguments, and replies on stdout.
+//!
+//! The caller runs it over ssh, once per step. `start` starts or updates the daemon, `convergence` waits until it sees
+//! its peers, and `logs` reads its log. `host_dirs` locates the deployed files, including the `record` that identifies
+//! the daemon's process.
 
 mod convergence;
 mod host_dirs;
@@ -37,7 +41,8 @@ pub(crate) fn run(console: &Console) -> Result<Exit, Failure> {
         Failure::new(Exit::Usage, "invalid agent request", "this command is internal; use peermon net up")
     })?;
 
-    // This is a separate line because the reply to `Look` has no room for it if no daemon runs.
+    // Report this executable's build on a separate line. The reply to `Look` describes only a daemon, and none may be
+    // running.
     if matches!(request, AgentRequest::Look { .. })
         && let Some(build) = build_id_of_process(process::id())
     {
@@ -51,7 +56,7 @@ pub(crate) fn run(console: &Console) -> Result<Exit, Failure> {
             words: message.lines().map(str::to_owned).collect(),
         });
     let response = serde_json::to_string(&response).expect("strings, numbers and lists serialise");
-    // A shell startup file may have printed an unterminated line.
+    // Start with a newline, because a shell startup file may have printed an unterminated line.
     console.print(&format!("\n{REPLY_PREFIX}answer {response}\n"))?;
     Ok(Exit::Success)
 }

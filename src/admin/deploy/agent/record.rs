@@ -1,4 +1,6 @@
-//! Identifies the daemon by process ID and start time, so that a reused ID is never mistaken for it.
+//! The record of the daemon that `peermon net up` started on this host, by which later commands find and stop it.
+//!
+//! It identifies the daemon by process ID and start time, so that a reused ID is never mistaken for it.
 
 use std::fmt;
 use std::fs;
@@ -13,7 +15,7 @@ use crate::admin::deploy::protocol::DeployedDaemon;
 use crate::os::process::identity::{ProcessIdentity, pid_namespace_id};
 use crate::os::process::processes;
 
-/// The build of the executable that process `pid` runs, even if its file has been replaced.
+/// The hash of the executable that process `pid` runs, even if its file has been replaced.
 pub(super) fn build_id_of_process(pid: u32) -> Option<String> {
     fs::read(format!("/proc/{pid}/exe")).ok().map(|executable| build_id(&executable))
 }
@@ -21,7 +23,8 @@ pub(super) fn build_id_of_process(pid: u32) -> Option<String> {
 /// The option that lists the accounts that a daemon also serves.
 pub(super) const SHARE_FLAG_PREFIX: &str = "--share=";
 
-/// The accounts that daemon `pid` also serves. Unlike the record, its command line cannot be lost or outdated.
+/// The accounts that daemon `pid` serves besides its owner. They are read from its command line, which unlike the
+/// record cannot be lost or outdated.
 pub(super) fn shared_accounts_of_process(pid: u32) -> Vec<String> {
     let command_line = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     command_line
@@ -45,7 +48,8 @@ impl DaemonRecord {
         Some(Self { process: ProcessIdentity::from_pid(pid)?, pid_namespace: pid_namespace_id().ok()?, daemon })
     }
 
-    /// Parses the stored line.
+    /// Parses the stored line: `PID START_TIME PID_NAMESPACE VERSION GOSSIP_PORT CLIENT_PORT FILES`. `FILES` is the
+    /// fingerprint of the key and the seed list, and may be missing.
     pub fn parse(line: &str) -> Option<Self> {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let [pid, start_time, pid_namespace, version, gossip, client, ref files @ ..] = fields[..] else { return None };

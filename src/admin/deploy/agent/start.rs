@@ -1,4 +1,8 @@
-//! Starts, reloads or replaces the daemon to match the requested state.
+//! Starts, reloads or replaces this host's daemon to match the state that `peermon net up` requests over ssh.
+//!
+//! A running daemon is kept if its version, build, ports and shared accounts match, and is reloaded if its key or seed
+//! list has changed. Any other daemon is stopped and replaced. The *record* is the file that identifies the deployed
+//! daemon for later commands.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -62,6 +66,8 @@ pub(crate) fn start(host_dirs: &HostDirs, spec: DaemonSpec) -> Result<StatusSumm
                     host_dirs.remove_runtime_files(record.daemon.ports.client);
                 }
             }
+            // If the launch fails, a concurrent `peermon net up` may have started the same daemon first. Accept that
+            // daemon if it matches.
             if let Err(launch_error) = launch_daemon(host_dirs, &desired_daemon, &share) {
                 thread::sleep(CONCURRENT_START_GRACE_PERIOD);
                 host_dirs.running_daemon(Some(port)).filter(matches_desired).ok_or(launch_error)?;
@@ -84,7 +90,7 @@ pub(crate) fn show_users(host_dirs: &HostDirs, port: Port, is_enabled: bool) -> 
     let text = edit::set(&path, &text, &name, &[is_enabled.to_string()]);
     write_if_changed(&path, &text.map_err(|error| AgentError::new("write", error))?)?;
 
-    // Another host with the same home may have changed the file already.
+    // Reload even if the file needed no change, because another host with the same home may have just changed it.
     if let Some(record) = host_dirs.running_daemon(Some(port)) {
         record.signal(Signal::SIGHUP);
     }
@@ -109,6 +115,7 @@ fn launch_daemon(host_dirs: &HostDirs, desired_daemon: &DeployedDaemon, share: &
     let pid_file_text =
         host_dirs.find_owned_runtime_files(format!("{client_port}.pid")).find_map(|path| fs::read_to_string(path).ok());
     let pid_file_text = pid_file_text.unwrap_or_default();
+    // If the daemon does not answer, take its pid from the pid file, so that it can be stopped below.
     let known_pid = reported_pid
         .as_ref()
         .ok()

@@ -1,4 +1,7 @@
-//! The joining side of pairing: proves that it knows the code and receives the ticket.
+//! The joining side of *pairing*, in which `peermon join` gets a network's key from `peermon invite` on another host.
+//!
+//! The user types the short code that the inviter printed. Both sides derive a secret from that code and prove that
+//! they have it. The inviter then sends the encrypted *ticket*: the network's name, keys and seed hosts.
 
 use std::io;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
@@ -11,7 +14,8 @@ use crate::cluster::session::pairing::{JoinCode, Pairing, PairingError, PairingR
 use crate::config::seeds::HostAddress;
 use crate::os::{entropy, shell};
 
-/// Pairs with `inviter`. Returns the ticket and the connection, which stays open for the confirmation.
+/// Pairs with `inviter`. Returns the connection and its secret, with which the caller confirms that it has joined, and
+/// the ticket and the inviter's address.
 pub(crate) fn fetch_join_ticket(
     inviter: &HostAddress,
     code: &JoinCode,
@@ -56,7 +60,7 @@ pub(crate) fn fetch_join_ticket(
     Ok((connection, pairing_secret, ticket, peer_address))
 }
 
-/// Whether `inviter` accepts connections. This uses up no attempt.
+/// Whether `inviter` accepts connections. This does not count as a wrong code.
 pub(crate) fn is_inviting(inviter: &HostAddress) -> bool {
     connect(inviter).is_ok()
 }

@@ -1,4 +1,5 @@
-//! A pairing connection, limited to [`EXCHANGE_TIMEOUT`] in total however slowly data arrives.
+//! The TCP connection over which `peermon invite` passes a network's key to `peermon join`. It is limited to
+//! [`EXCHANGE_TIMEOUT`] in total, however slowly data arrives.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;

@@ -1,4 +1,7 @@
-//! The inviter's side of pairing: sends the ticket to clients that prove they know the code.
+//! The inviter's side of *pairing*, in which `peermon invite` passes a network's key to `peermon join` on other hosts.
+//!
+//! The user carries a short code to the joining host. A client that proves that it knows the code is sent the
+//! encrypted *ticket*: the network's name, keys and seed hosts. Each connection has its own thread.
 
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, Shutdown, TcpListener, TcpStream};
@@ -166,7 +169,7 @@ fn has_pending_connection(listener: &TcpListener) -> bool {
     poll(&mut poll_fds, PollTimeout::from(POLL_INTERVAL_MS)).is_ok_and(|ready| ready > 0)
 }
 
-/// Frees a slot if necessary. A source that opens many connections evicts only its own.
+/// At the limit, closes one connection to make room. A source that opens many connections evicts only its own.
 fn evict_client_if_full(clients: &mut Vec<ConnectedClient<'_>>) {
     if clients.len() >= CONNECTIONS_MAX {
         let networks: Vec<IpAddr> = clients.iter().map(|client| client.network).collect();
