@@ -1,7 +1,8 @@
-//! Machine-wide locks on GPUs, through which separate networks avoid booking the same one.
+//! Machine-wide locks on GPUs, through which separate peermon networks on one machine avoid reserving the same GPU.
 //!
-//! A lock is a listening abstract Unix socket. Any account can take or test one, the kernel releases it when its process
-//! ends, and a connection reveals its owner. Locks are visible within one network namespace.
+//! A lock is a listening abstract Unix socket. Any account can take one, and the kernel releases it when its process
+//! ends. A *probe* tests a lock by connecting to it, which also reveals its owner. Locks are visible within one network
+//! namespace.
 
 use std::io;
 
@@ -10,15 +11,16 @@ use socket2::{Domain, SockAddr, Socket, Type};
 
 use crate::model::gpu_id::GpuId;
 
-/// Probes that can wait for [`GpuLock::discard_probes`]. Further ones see the lock, but not its owner.
+/// Each probe stays in the listen queue until [`GpuLock::discard_probes`]. Once the queue is full, further probes see
+/// the lock, but not its owner.
 const LOCK_LISTEN_BACKLOG: i32 = 16;
 
-/// Which process holds a lock. The names are shared with other versions.
+/// The three locks of each GPU, by who takes them. Their socket names must stay the same in all versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum GpuLockKind {
     /// A daemon, from the grant to the end of the reservation. This covers the time that the login takes.
     Grant,
-    /// A job's holder. This outlasts a restart of the daemon.
+    /// The process that keeps a running job's reservation. This lock outlasts a restart of the daemon.
     Job,
     /// A daemon whose requests wait for a GPU that another network has. No other network grants that GPU next.
     Next,

@@ -1,4 +1,8 @@
 //! Reads, exports and renews Kerberos tickets with the programs of MIT Kerberos.
+//!
+//! Jobs need the user's ticket, for example for ssh or a home directory on NFS. A ticket is stored in a *credential
+//! cache*, such as a file or the KCM service, and is issued by the *KDC*. This module reads a cache with `klist`,
+//! copies it with `kvno` unless it is a file, and renews it with `kinit -R`.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -112,7 +116,8 @@ pub fn describe_unusable_ticket() -> Option<&'static str> {
     }
 }
 
-/// Hosts that do not use Kerberos run no `klist`.
+/// Whether this user may have a ticket although `KRB5CCNAME` is unset. It runs `klist` only if the default cache file
+/// exists or the configuration may name another cache, so hosts without Kerberos never run it.
 fn has_default_cache() -> bool {
     let has_file = Path::new(&format!("/tmp/krb5cc_{}", privileges::current_uid())).exists();
     let may_set_cache = |config: String| config.contains("default_ccache_name") || config.contains("include");
@@ -129,6 +134,7 @@ fn has_default_cache() -> bool {
     }
 }
 
+/// Runs `klist`. After a timeout, the same call fails at once for `PAUSE_AFTER_TIMEOUT`.
 fn list(arguments: &[&str]) -> io::Result<String> {
     let key = arguments.concat();
     let mut timeouts = LISTING_TIMEOUTS.lock().unwrap_or_else(PoisonError::into_inner);
@@ -143,7 +149,8 @@ fn list(arguments: &[&str]) -> io::Result<String> {
     result
 }
 
-/// Returns all that the program prints. Its status is not available in a supervisor, where another thread reaps all children.
+/// Returns all that the program prints, and ignores its exit status. The status is not available in a job's supervisor
+/// process, where another thread reaps all children.
 fn run(program: &str, arguments: &[&str], timeout: Duration) -> io::Result<String> {
     // Conda puts its own build first in the PATH, and that may not support the system's caches.
     let system_program = Path::new("/usr/bin").join(program);
@@ -177,6 +184,8 @@ fn parse_listing(listing: &str) -> io::Result<Option<KerberosTicket>> {
     }
 }
 
+/// Finds the ticket-granting ticket in the output of `klist`. Its line has the start, the expiry and the service,
+/// separated by two spaces, and the next line may have `renew until TIME`.
 fn find_ticket(listing: &str) -> Option<KerberosTicket> {
     let header = |name| listing.lines().find_map(|line| line.strip_prefix(name)).map(str::to_owned);
     let cache = header("Ticket cache: ")?;

@@ -1,4 +1,12 @@
-//! Detects whether logind will kill processes at logout.
+//! Decides whether a background process will outlive the user's login under systemd, and how to start one that does.
+//!
+//! That depends on the cgroup of the process:
+//!
+//! - In a *login session*, such as an ssh login, logind kills it at logout if `KillUserProcesses` applies.
+//! - In a *unit*, such as a service or a desktop's terminal, it is killed when that unit stops.
+//!
+//! `systemd-run --user --scope` escapes both, by giving the process a *scope* of its own under the user's service
+//! manager. That manager stops after the last logout, unless the user *lingers* (`loginctl enable-linger`).
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -21,8 +29,10 @@ const BUSCTL_TIMEOUT: Duration = Duration::from_secs(5);
 
 const SCOPE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The options with which `systemd-run` can create a scope here, if it can. By default, one out-of-memory kill stops the whole
-/// scope. Versions that reject the property do not do that.
+/// The options with which `systemd-run` can create a scope here, or `None` if it cannot.
+///
+/// `OOMPolicy=continue` is tried first, because by default one out-of-memory kill stops the whole scope. Versions of
+/// systemd that reject the property do not stop the scope, and need no option.
 static SCOPE_OPTIONS: LazyLock<Option<&[&str]>> = LazyLock::new(|| {
     [&["--property=OOMPolicy=continue"][..], &[]].into_iter().find(|options| {
         let mut trial = Command::new("systemd-run");
@@ -83,7 +93,7 @@ pub fn is_in_unit(process: &str) -> bool {
     is_under_user_manager(&cgroup) || is_in_system_unit(&cgroup)
 }
 
-/// Whether [`command_surviving_logout`] outlives such a unit.
+/// Whether a process that [`command_surviving_logout`] starts outlives both the current unit and the login.
 #[must_use]
 pub fn can_leave_unit() -> bool {
     is_lingering() && SCOPE_OPTIONS.is_some()
@@ -131,7 +141,8 @@ fn add_scope_args<'a>(systemd_run: &'a mut Command, options: &[&str]) -> &'a mut
     systemd_run.args(["--user", "--scope", "--quiet", "--collect"]).args(options).arg("--")
 }
 
-/// The remedy, if a desktop logout would end `other_pid` or what this process starts. It is returned once per login.
+/// Advice for the user, if logging out of a desktop would end `other_pid` or what this process starts. Each kind of
+/// advice is returned only once per login, which a marker file in the runtime directory records.
 #[must_use]
 pub fn desktop_logout_warning(other_pid: Option<i32>) -> Option<&'static str> {
     let is_first = |name| {
@@ -157,7 +168,7 @@ pub fn desktop_logout_warning(other_pid: Option<i32>) -> Option<&'static str> {
     }
 }
 
-/// logind removes it when it stops the user's service manager.
+/// The user's runtime directory. logind removes it when it stops the user's service manager.
 fn runtime_dir() -> PathBuf {
     let configured = env::var_os("XDG_RUNTIME_DIR").filter(|dir| !dir.is_empty());
     configured.map_or_else(|| format!("/run/user/{}", privileges::current_uid()).into(), PathBuf::from)
@@ -171,19 +182,22 @@ fn read_cgroup(process: &str) -> String {
     fs::read_to_string(format!("/proc/{process}/cgroup")).unwrap_or_default()
 }
 
-/// Desktops run their terminals there, and a tmux that is built for systemd its panes.
-/// With cgroup v1, a login's other hierarchies can name the manager too.
+/// Whether `cgroup` belongs to the user's service manager, as a desktop's terminals and the panes of a tmux with
+/// systemd support do. A login session never counts, although with cgroup v1 its other hierarchies can name the
+/// manager.
 fn is_under_user_manager(cgroup: &str) -> bool {
     !is_in_login_session(cgroup)
         && cgroup.split(['/', '\n']).any(|part| part.starts_with("user@") && part.ends_with(".service"))
 }
 
-/// In a container without systemd, the cgroup can name a unit of the machine outside, which a login would not leave either.
+/// Whether `cgroup` belongs to a unit of this system. In a container without systemd, the cgroup can name a unit of the
+/// machine outside. That does not count, because a login would be in the same unit.
 fn is_in_system_unit(cgroup: &str) -> bool {
     names_system_unit(cgroup) && Path::new(SYSTEMD_RUNTIME_DIR).exists()
 }
 
-/// sshd's own unit does not count: without pam_systemd, every login runs there.
+/// Whether `cgroup` names a unit other than a login session. sshd's own unit does not count: without pam_systemd, every
+/// login runs there.
 fn names_system_unit(cgroup: &str) -> bool {
     let is_sshd = |part: &str| matches!(part.split(['.', '@']).next(), Some("ssh" | "sshd"));
     cgroup.contains(".slice/") && !is_in_login_session(cgroup) && !cgroup.split('/').any(is_sshd)

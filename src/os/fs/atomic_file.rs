@@ -136,7 +136,8 @@ fn check_symlink_is_trusted(link: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The process's umask. Reading it requires setting it, which is safe because a command is single-threaded.
+/// The process's umask. Reading it requires setting it for a moment. A file that another thread creates in that moment
+/// is accessible only to its owner.
 fn umask() -> u32 {
     let mask = nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
     nix::sys::stat::umask(mask);

@@ -18,7 +18,8 @@ pub fn wait_until_readable_if_fuse(path: &Path) -> bool {
     is_fuse_path
 }
 
-/// Waits for a trial read regardless of the file system, which also covers symbolic links.
+/// Waits until another process has read `path`, whatever its file system. Unlike the check of the mount table, this
+/// also covers a symbolic link that leads to FUSE.
 pub fn read_in_child_process(path: &Path) {
     // If the trial fails, the caller still reads the file and reports the error.
     let _ = Command::new("cat")
@@ -45,7 +46,7 @@ pub fn is_on_fuse(mounts: &[u8], path: &Path) -> bool {
     enclosing_mounts.max_by_key(|(depth, _)| *depth).is_some_and(|(_, is_fuse)| is_fuse)
 }
 
-/// Spaces, tabs, newlines and backslashes are escaped as `\` and three octal digits.
+/// Decodes a path in mountinfo, where spaces, tabs, newlines and backslashes are written as `\` and three octal digits.
 #[must_use]
 pub fn unescape_path(mut text: &[u8]) -> PathBuf {
     let mut bytes = Vec::with_capacity(text.len());

@@ -1,4 +1,5 @@
-//! Who may own and read each kind of key file, and the commands that put this right.
+//! Who may own and read each kind of key file, and the shell commands that hints suggest for installing or repairing
+//! one.
 
 use std::path::Path;
 
@@ -10,7 +11,7 @@ use crate::os::shell;
 pub enum KeyKind {
     /// The system daemon's cluster key.
     System,
-    /// The TSIG key of the DNS timer.
+    /// The TSIG key of the *DNS timer*, the service that runs `peermon dns-update` periodically.
     DnsTimer,
     /// Any key that one user keeps for their own commands or daemon.
     Private,

@@ -194,8 +194,9 @@ pub fn listen_tcp(address: std::net::SocketAddr) -> io::Result<std::net::TcpList
     Ok(socket.into())
 }
 
-/// Cleaners of /tmp (systemd-tmpfiles, tmpreaper, tmpwatch) remove files that are untouched for a day or more. Without
-/// the pid file scripts cannot find the daemon, and without the lock a second daemon would take its socket.
+/// How often a detached daemon updates the timestamps of its files. Cleaners of /tmp (systemd-tmpfiles, tmpreaper,
+/// tmpwatch) remove files that are untouched for a day or more. Without the pid file scripts cannot find the daemon,
+/// and without the lock a second daemon would take its socket.
 const FILE_TOUCH_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Periodically touches the files next to `socket`, on a separate thread because the file system may hang.
@@ -209,7 +210,7 @@ pub fn spawn_timestamp_refresh_thread(socket: &Path) {
     });
 }
 
-/// The daemon's files, the record of `peermon net`, and their directory.
+/// Touches the daemon's files, the file `net` in which `peermon net` records the daemon, and their directory.
 fn touch_runtime_files(socket: &Path) {
     let sibling_files = ["sock", "lock", "pid", "log", "log.old"].map(|extension| socket.with_extension(extension));
     let dir = socket.parent().map(Path::to_owned);

@@ -1,4 +1,7 @@
-//! Lists this host's addresses and chooses the one to advertise.
+//! Lists this host's addresses and chooses the one that its daemon advertises to peers.
+//!
+//! Unless an address or interface is configured, the choice is the source address that the kernel would use to reach
+//! the peers. These include the *seeds*, the hosts that a daemon contacts first. `auto_select_address` has the rules.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -196,7 +199,8 @@ fn stable_substitute(address: IpAddr, inet6: &[Inet6Address]) -> Option<IpAddr> 
         .map(|entry| entry.address.into())
 }
 
-/// This host's usable address, if it has exactly one.
+/// This host's only usable IPv4 address or, if it has none, its only usable IPv6 address. Addresses on host-internal
+/// bridges do not count.
 #[must_use]
 pub fn sole_usable_address() -> Option<IpAddr> {
     let usable_addresses =
@@ -238,8 +242,16 @@ fn interface_address(
 /// A documentation address (RFC 5737, RFC 3849), which is on no local network and so reveals the default route.
 const DEFAULT_ROUTE_PROBE_ADDRESSES: [&str; 2] = ["192.0.2.1:9", "[2001:db8::1]:9"];
 
-/// The source address for the first peer, or the current address if it routes to any peer. Without peers, the address
-/// of the default route. Unsuitable addresses are never chosen, even if no other exists.
+/// Chooses an address by the first of these rules that applies. `source` gives the source address for a peer.
+///
+/// 1. If the allowlist is on loopback, or all peers are and no seed is unresolved, use loopback. With
+///    `may_leave_loopback`, prefer the result of `default_address` if the allowlist accepts it.
+/// 2. Keep the current address if it is the source for any peer and its family gets replies.
+/// 3. Use the source address for the first peer, preferring a family that gets replies, and then an address that the
+///    allowlist accepts.
+/// 4. Without any peers or unresolved seeds, use `default_address`. Otherwise fail.
+///
+/// Rules 2 to 4 never choose an address that cannot be advertised or whose link is disconnected.
 fn auto_select_address(
     interface_ips: &[LocalAddress],
     requirements: &AddressRequirements<'_>,
@@ -305,7 +317,8 @@ fn default_address(
 
     let mut candidates: Vec<IpAddr> = on_default_route.filter(|address| external.contains(address)).collect();
     candidates.extend(external);
-    // A host that had a better address waits for it, since a lost lease usually returns.
+    // The last resort is an address on a host-internal bridge, but only if this host advertises that one or none yet. A
+    // host that had a better address waits for it, since a lost lease usually returns.
     let usable_addresses = usable.map(|local| local.address);
     candidates.extend(
         usable_addresses.filter(|address| requirements.current_address.is_none_or(|current| current == *address)),

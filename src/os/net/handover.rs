@@ -1,6 +1,15 @@
-//! Passes a TCP connection from the process that opened it to ssh. That process executes ssh, which closes all unknown
-//! descriptors, so a *keeper* process holds the connection meanwhile. The keeper listens on an abstract Unix socket
-//! with a random name and serves only its own user. Descriptors are passed with SCM_RIGHTS (unix(7)).
+//! Passes a TCP connection from the process that opened it to ssh, so that the connection that probed sshd also serves
+//! the login.
+//!
+//! The opener executes ssh, which closes all unknown descriptors, so a *keeper* process holds the connection meanwhile:
+//!
+//! 1. The opener sends the connection to the keeper (`SocketPassingHelper`).
+//! 2. The keeper waits for a *taker* (`relay_connection_descriptor`).
+//! 3. ssh starts the taker as its `ProxyCommand`, which fetches the connection and passes it to ssh
+//!    (`forward_connection_from_helper`).
+//!
+//! The keeper listens on an abstract Unix socket with a random name and serves only its own user. Descriptors are
+//! passed with SCM_RIGHTS (unix(7)).
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;

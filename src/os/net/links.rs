@@ -106,8 +106,8 @@ fn read_link_info(dir: &Path) -> Option<Link> {
     })
 }
 
-/// A `veth` end, `tun`, `tap` or `dummy` has no device type, whereas a bond, VLAN or VXLAN has one. A `team` has lower
-/// devices, and a tunnel's other end is not on this host.
+/// Whether the interface could be a `veth` end, `tun`, `tap` or `dummy`: it is virtual and has no device type. That
+/// excludes a bond, VLAN or VXLAN. A `team` is excluded by its lower devices, and an IP tunnel by its `iflink` of 0.
 fn may_be_vm_or_container_link(dir: &Path, uevent: &str, iflink: &str) -> bool {
     let is_virtual = fs::canonicalize(dir).is_ok_and(|path| path.starts_with("/sys/devices/virtual"));
     let has_lower_device = || {

@@ -57,7 +57,10 @@ pub fn parse_listening_port(line: &str) -> Option<u16> {
     u16::from_str_radix(local.split_once(':')?.1, 16).ok()
 }
 
-/// Only the listener's own entry shows its user: a connection that has not been accepted yet is listed as root's.
+/// The listeners with the most specific address that matches `address`, which are those that the kernel would choose.
+///
+/// The owner must be read from the listener's entry, because a connection that has not been accepted yet is listed as
+/// root's.
 fn find_listeners_in(sockets: &[TcpNetEntry], address: SocketAddr) -> Vec<Listener> {
     let matching_bind_scope = |socket: &TcpNetEntry| {
         let is_listening_on_port = socket.state == TcpState::Listen && socket.local_address.port() == address.port();

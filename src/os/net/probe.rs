@@ -19,8 +19,8 @@ use crate::os::entropy;
 /// can be abandoned without sshd noticing.
 const NEXT_ATTEMPT_DELAY: Duration = Duration::from_millis(100);
 
-/// A host that has not responded by then is silent; the kernel would retransmit only after a second. This is also the
-/// longest exclusive wait for a banner.
+/// A host that has not accepted the connection by then has timed out; the kernel would retransmit only after a second.
+/// A connected host gets as long to send its banner before the next host is tried.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(750);
 
 /// If no other host is left to try, a silent one gets this long, which covers at least two retransmissions.
@@ -192,7 +192,11 @@ impl ParallelProbes {
         !self.results.contains(&ProbeResult::Chosen)
     }
 
-    /// Tries the hosts at these indices once.
+    /// Tries the hosts at these indices once, and marks at most one as chosen. Returns its connection, if it was
+    /// probed.
+    ///
+    /// Each iteration starts the next attempt if one is due, ends the search if no attempt is left, or waits for the
+    /// attempts in progress.
     fn run(&mut self, indices: &[usize], target: &mut dyn FnMut(usize) -> ProbeTarget) -> Option<TcpStream> {
         let indices = indices.iter().copied().collect();
         let mut queue = ProbeQueue { indices, addresses: VecDeque::new(), fallback_host_index: None, target };
@@ -234,6 +238,7 @@ impl ParallelProbes {
         if let Some((index, address)) = queue.addresses.pop_front() {
             match ProbeConnection::start(index, address) {
                 Ok(attempt) => {
+                    // This result stands unless the attempt makes progress.
                     self.results[index] = ProbeResult::TimedOut;
                     self.attempts.push(attempt);
                 }
@@ -262,7 +267,8 @@ impl ParallelProbes {
         }
     }
 
-    /// Chooses a host that sent a banner or, if `is_last_attempt`, one that still holds its connection.
+    /// Updates all attempts, and chooses a host that sent a banner. If `is_last_attempt`, which means that no host is
+    /// left to try, and all waits have expired, it chooses one that is connected but has sent no banner.
     fn choose_responsive_connection(
         &mut self,
         is_last_attempt: bool,
@@ -278,7 +284,8 @@ impl ParallelProbes {
                     attempt.is_connected = true;
                     attempt.started = Instant::now();
                     self.results[attempt.index] = ProbeResult::NoBanner;
-                    // Keep only one connection. Those not yet established have not been seen by sshd.
+                    // Abandon the connections that are not established yet. sshd has not seen them, so they incur no
+                    // penalty.
                     self.attempts.retain(|attempt| attempt.is_connected);
                     position = 0;
                 }

@@ -8,8 +8,8 @@ use procfs::net::TcpNetEntry;
 use super::listeners::tcp_sockets;
 use crate::os::clock;
 
-/// Reading a table of this many connections takes 10 ms. Reads may use at most a tenth of the time, so that a user with
-/// ten thousand connections cannot starve other clients.
+/// After reading a table of at least this many connections, which takes 10 ms, no table is read for ten times as long
+/// as that read took. A user with ten thousand connections therefore cannot starve the daemon's other clients.
 const LARGE_TCP_TABLE_THRESHOLD: usize = 5_000;
 const TABLE_READ_BACKOFF_FACTOR: u32 = 10;
 

@@ -1,6 +1,10 @@
 //! Keeps peermon's own background processes out of the job that happens to start them.
 //!
 //! A daemon that is started from a job's shell must neither keep the job's GPUs reserved nor end with the job.
+//!
+//! A process counts as part of a job if it has the job's environment variables, or has inherited the pipe of the
+//! job's *holder*: the process that keeps the reservation until the job's last process ends. A background process drops
+//! both.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -34,7 +38,8 @@ pub fn set_background_process_env(command: &mut Command) -> &mut Command {
         .env(BACKGROUND_MARKER_VAR, "1")
 }
 
-/// Grows the table of descriptors. Once a process has threads, the kernel needs about 10 ms for that.
+/// Grows the table of descriptors to include `RESERVATION_PIPE_FD_MIN`. Call this before starting threads, after which
+/// the kernel needs about 10 ms to grow it.
 pub fn preallocate_fd_table() {
     let _ = fcntl(io::stdin(), FcntlArg::F_DUPFD_CLOEXEC(RESERVATION_PIPE_FD_MIN)).and_then(nix::unistd::close);
 }

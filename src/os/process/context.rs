@@ -1,6 +1,8 @@
-//! The groups, resource limits and priority that a process passes to its children.
+//! The *context* of a process: the groups, resource limits and priority that it passes to its children.
 //!
+//! A queued job is started later by another process, but should run in the context of the command that submitted it.
 //! Without privileges, a process can lower its limits and priority, but can neither regain them nor change its groups.
+//! The parts of a context that it cannot adopt are the *shortfall*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -12,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::status::read_status;
 
-/// With their names in `/proc/PID/limits`, which are also stored in queued jobs.
+/// The limits, with their names in `/proc/PID/limits`. Those names are also stored in queued jobs.
 const RESOURCES: [(Resource, &str); 13] = [
     (Resource::RLIMIT_AS, "address space"),
     (Resource::RLIMIT_CORE, "core file size"),
@@ -84,7 +86,8 @@ impl ProcessContext {
         self.limits.get(name).is_none_or(|limit| value <= limit.hard)
     }
 
-    /// Names the parts of `wanted` that a child of this context cannot get. Hard limits alone do not count.
+    /// Names the parts of `wanted` that a child of this context cannot get. A limit counts only if the wanted soft
+    /// limit is above this context's hard limit.
     pub fn describe_shortfall(&self, wanted: &Self) -> Option<String> {
         let mut parts = Vec::new();
         if self.groups != wanted.groups || self.primary_group != wanted.primary_group {

@@ -1,4 +1,5 @@
-//! Drops root privileges permanently by switching to user `peermon`.
+//! Looks up users and groups, and lets the system daemon drop root privileges permanently by switching to user
+//! `peermon`. It also protects the memory that holds the cluster key.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -144,7 +145,8 @@ pub fn drop_privileges_to(account: Account) -> Result<(), PrivilegeDropError> {
 
     // Keep the administrators' group, for which the daemon creates a socket.
     let admin_group = admin_gid().map(Gid::from_raw);
-    // An account that was made for PeerMon 1.1 has another primary group than the key.
+    // Keep group `peermon`, which may read the key. An account that was made for PeerMon 1.1 has a different primary
+    // group.
     let key_group = daemon_gid().map(Gid::from_raw).filter(|group| *group != gid);
     let groups: Vec<Gid> = std::iter::once(gid).chain(key_group).chain(admin_group).collect();
 
