@@ -1,4 +1,9 @@
-//! Checks that peers can reach this host and that its seed hosts respond.
+//! The checks of `peermon doctor` that peers can reach this host, and that its *seed* hosts, which a daemon contacts to
+//! join, respond.
+//!
+//! Both evaluate the daemon's *checkup*, in which it probes those hosts. Each peer `Reaches` this host with datagrams
+//! that it initiates, `OnlyAnswers`, or is `Silent`. If only answers arrive, a stateful firewall here probably admits
+//! replies but blocks the gossip port.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -121,7 +126,8 @@ fn has_left_seeds_on_loopback(checkup: &Checkup, status: &DaemonStatus) -> bool 
     !status.address.is_loopback() && checkup.seeds.iter().all(is_loopback)
 }
 
-/// Detects a stateful firewall: it admits the welcome, which is a reply, but blocks all later traffic to the gossip
+/// Whether a daemon without peers seems to be behind a stateful firewall: a seed answers its handshake, but the daemon
+/// is isolated or has had time to join. Such a firewall admits that reply, but blocks all later traffic to the gossip
 /// port.
 fn is_behind_stateful_firewall(checkup: &Checkup, status: &DaemonStatus) -> bool {
     let has_seed_reply = checkup.seeds.iter().any(|seed| seed.state == SeedState::Answers);
@@ -255,7 +261,8 @@ fn evaluate_seeds(
     );
     let message = format!("{summary}: {problems}");
     let mut fix = suggest_seed_fix(first, context);
-    // If every host is closed, none gets the replies that would show it.
+    // If nothing has ever arrived, also suggest opening the local ports. When every host's firewall is closed, no host
+    // gets the replies that would reveal its own.
     if has_no_contact {
         fix += &format!("; only if no firewall rule admits the other hosts: {}", open_ports_command(status.port));
     }
@@ -265,7 +272,8 @@ fn evaluate_seeds(
     if responding_count > 0 { DoctorCheck::Seeds.warn(message, fix) } else { DoctorCheck::Seeds.fail(message, fix) }
 }
 
-/// A host that has peers keeps its key.
+/// The commands that give this host and `seed` the same key. If this host has peers, it keeps its key and the seed
+/// takes it. Otherwise this host takes the seed's key.
 fn suggest_sharing_key(seed: &SeedFinding, checkup: &Checkup, status: &DaemonStatus) -> String {
     let scope = if checkup.private { DaemonScope::User } else { DaemonScope::System };
     if checkup.peers.is_empty() {

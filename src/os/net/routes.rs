@@ -1,5 +1,8 @@
 //! Reads the interfaces' addresses and subnets from /proc. Unlike getifaddrs(3), this works in a service that may not
 //! use netlink.
+//!
+//! `/proc` lists the IPv6 addresses with their interfaces, but the IPv4 addresses without them. The interface and
+//! subnet of an IPv4 address are therefore inferred from the routing table.
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -137,8 +140,8 @@ fn read_proc_net_file(name: &str) -> String {
     fs::read_to_string(format!("/proc/thread-self/net/{name}")).unwrap_or_default()
 }
 
-/// A route alone is not enough, since blackholes and tunnels have routes too. This host must have an address in the
-/// subnet.
+/// The subnets in the IPv4 routing table `v4` and the IPv6 address table `v6`, and loopback. An IPv4 route counts only
+/// if it has no gateway and this host has an address in it, since blackholes and tunnels have routes too.
 fn parse_networks(local_addresses: &[Ipv4Addr], v4: &str, v6: &str) -> Vec<(IpAddr, u8)> {
     let loopback = local_addresses.iter().filter(|address| address.is_loopback()).map(|address| ((*address).into(), 8));
     let has_local_address =
