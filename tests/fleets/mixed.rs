@@ -12,7 +12,7 @@ use peermon::sim::Fleet;
 
 use super::rng::TestRng;
 use super::trust::keyring;
-use super::{converge, seconds};
+use super::{converge, converged_fleet, seconds};
 use crate::fleet_ext::FleetExt;
 
 /// Fault episodes per seed. All faults are repaired between episodes.
@@ -314,6 +314,24 @@ fn run(seed: u64) -> Result<(Duration, Duration), String> {
         lab.fleet.clear_events();
     }
     Ok((lab.fleet.elapsed() * hosts as u32, lab.longest_detection))
+}
+
+/// Both starts publish the same metadata version, with different sessions.
+#[test]
+fn sessions_survive_two_quick_restarts() {
+    for seed in 1..=20 {
+        let mut fleet = converged_fleet(seed, 5, 5.0, 0);
+        fleet.kill(2).start(2).run(seconds(0.25));
+        fleet.kill(2).run(seconds(0.5));
+        fleet.start(2).run(seconds(10.0));
+        assert_eq!(wait_for_sessions(&mut fleet), Ok(()), "seed {seed}");
+    }
+}
+
+/// Two starts of a daemon share a metadata version.
+#[test]
+fn restart_under_packet_loss_keeps_sessions() {
+    run(53).unwrap();
 }
 
 #[test]

@@ -390,7 +390,7 @@ impl Node {
     }
 
     /// Passes a member's address, session and keys to the session layer.
-    fn register_member_session(&mut self, id: NodeId) {
+    pub(super) fn register_member_session(&mut self, id: NodeId) {
         let Some(stored) = self.roster.get(id).and_then(|host| host.metadata.as_ref()) else { return };
         let metadata = &stored.record;
         self.out.push(NodeOutput::AddMember(Member {

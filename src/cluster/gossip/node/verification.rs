@@ -39,7 +39,12 @@ impl Node {
         }
     }
 
+    /// Starts to use a host that has just been verified, and passes its session to the session layer.
+    ///
+    /// Merging registers a session only if the metadata's version is new. A daemon that restarts within a second
+    /// publishes the same version with another session, which is therefore registered here.
     fn mark_verified(&mut self, id: NodeId) {
+        self.register_member_session(id);
         self.components.host_verifier.remove_host(id);
         self.live_set.invalidate();
     }
