@@ -334,6 +334,12 @@ fn restart_under_packet_loss_keeps_sessions() {
     run(53).unwrap();
 }
 
+/// A host misses a suspicion, whose accuser then restarts with another key.
+#[test]
+fn suspicion_outlives_its_accuser() {
+    run(125).unwrap();
+}
+
 #[test]
 fn invariants_hold_under_random_faults() {
     let seed_range = env::var("PEERMON_SEEDS").unwrap_or_else(|_| "1..12".to_owned());

@@ -167,11 +167,33 @@ impl Node {
         }
     }
 
-    /// Resets reachability after a session change, since `id` could not decrypt the earlier pings.
+    /// Handles a new session of `id`. Its reachability is checked again, since it could not decrypt the earlier pings.
     pub(super) fn handle_session_change(&mut self, now: Timestamp, id: NodeId) {
         self.record_reply(id);
         if self.components.failure_detector.is_watching(id) {
             self.apply_effect(now, Effect::CheckReachability(id));
+        }
+        self.renew_suspicions_by(now, id);
+    }
+
+    /// Signs `accuser`'s suspicions again with this host's key, if all hosts accept this host as their accuser.
+    ///
+    /// `accuser` signed them with the key of its previous session, so a host that missed one would reject it as forged.
+    /// Only a suspicion that outlasted its grace period is renewed, and one of a dead host is not needed any more.
+    fn renew_suspicions_by(&mut self, now: Timestamp, accuser: NodeId) {
+        let cx = self.context(now);
+        let suspects: Vec<NodeId> = self
+            .roster
+            .iter()
+            .map(|(id, _)| id)
+            .filter(|id| self.roster.suspected_by(*id) == Some(accuser))
+            .filter(|id| cx.is_suspect(*id) && is_eligible_accuser(&cx, *id, cx.local_id))
+            .collect();
+
+        for id in suspects {
+            if self.components.suspicions.allow_stale_suspicion_renewal(now) {
+                self.broadcast_suspicion(now, id);
+            }
         }
     }
 }
