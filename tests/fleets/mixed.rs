@@ -340,6 +340,14 @@ fn suspicion_outlives_its_accuser() {
     run(125).unwrap();
 }
 
+/// A host that has moved holds a dead and unverified entry of its former self, which no digest covers.
+#[test]
+fn digest_does_not_verify_dead_entries() {
+    for seed in [180, 260, 750] {
+        run(seed).unwrap();
+    }
+}
+
 #[test]
 fn invariants_hold_under_random_faults() {
     let seed_range = env::var("PEERMON_SEEDS").unwrap_or_else(|_| "1..12".to_owned());

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use super::Node;
-use crate::cluster::gossip::repair::digests::is_in_buckets;
+use crate::cluster::gossip::repair::digests::{is_in_buckets, is_in_digest};
 use crate::model::{NodeId, Sender, Timestamp};
 
 impl Node {
@@ -77,11 +77,16 @@ impl Node {
             return;
         }
 
-        let session_first_seen = |id: NodeId| self.roster.get(id).map(|host| host.session_first_seen());
-        let unverified = self.components.host_verifier.unverified();
-        let hosts_known_to_sender: Vec<NodeId> = unverified
-            .filter(|id| session_first_seen(*id).is_some_and(|first_seen| is_known_to_sender(*id, first_seen)))
-            .collect();
+        // Digests omit suspected, departed and dead hosts, so a match says nothing about those.
+        let cx = self.context(now);
+        let mut hosts_known_to_sender = Vec::new();
+        for id in self.components.host_verifier.unverified() {
+            let Some(host) = self.roster.get(id) else { continue };
+            if is_in_digest(&cx, id, host) && is_known_to_sender(id, host.session_first_seen()) {
+                hosts_known_to_sender.push(id);
+            }
+        }
+
         for id in hosts_known_to_sender {
             self.record_peer_confirmation(now, id, confirming_peer);
         }

@@ -169,7 +169,7 @@ enum DigestScope {
 }
 
 /// Whether a host's metadata is included in digests.
-fn is_in_digest(cx: &GossipContext, id: NodeId, host: &Host) -> bool {
+pub(crate) fn is_in_digest(cx: &GossipContext, id: NodeId, host: &Host) -> bool {
     host.metadata.is_some()
         && !host.is_suspected()
         && matches!(cx.state_of(id, host), HostState::Fresh | HostState::Late)
