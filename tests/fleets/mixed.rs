@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::env;
+use std::ops::Range;
 use std::time::Duration;
 
 use peermon::model::{BackfillMessage, NodeId};
@@ -21,9 +22,12 @@ const EPISODES: usize = 6;
 /// The time between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// No host may stay available for this many seconds after it goes down, whatever else fails. The slowest case is two
-/// or three hosts that are cut off and must detect each of the others.
+/// No host may stay available for this many seconds after it goes down, except on the small side of a partition.
 const MAX_DETECTION_SECONDS: f64 = 35.0;
+
+/// The few hosts on the small side of a partition must detect all the others, one after another. For them, only the
+/// expiry of a report after this many intervals is guaranteed.
+const EXPIRY_INTERVALS: f64 = 6.0;
 
 /// How much a metric's age may be understated, in seconds: the transit time plus rounding to hundredths.
 const TRANSIT_SECONDS: f64 = 0.03;
@@ -100,6 +104,10 @@ impl Fault {
 struct CheckedFleet {
     fleet: Fleet,
     key: u8,
+    /// The report interval, in seconds.
+    interval: f64,
+    /// The hosts on the smaller side of the partition, if there is one.
+    small_side: Range<usize>,
     /// For each host that is down: since when, and whether it is only paused.
     down: BTreeMap<usize, (Duration, bool)>,
     /// When each host that has moved returns to its previous address.
@@ -137,7 +145,10 @@ impl CheckedFleet {
             }),
             Fault::JobStart => fleet.start_job_on_all_hosts(seconds(2.0), 1_600),
             Fault::KeyRotation => return self.rotate_key(),
-            Fault::Partition(count) => fleet.partition(count),
+            Fault::Partition(count) => {
+                self.small_side = if 2 * count <= fleet.len() { 0..count } else { count..fleet.len() };
+                fleet.partition(count)
+            }
             Fault::CutLink(first, second) => fleet.cut_link(first, second),
             Fault::Loss(percent) => fleet.set_packet_loss(percent),
             Fault::LossyLink(host) => fleet.set_host_packet_loss(host, 30),
@@ -172,6 +183,7 @@ impl CheckedFleet {
     /// Repairs all faults. A host that has not returned keeps its new address.
     fn repair(&mut self) {
         self.return_times.clear();
+        self.small_side = 0..0;
         self.fleet.heal_network().set_packet_loss(0);
         for (host, (_, is_paused)) in std::mem::take(&mut self.down) {
             if is_paused {
@@ -181,6 +193,14 @@ impl CheckedFleet {
                 self.last_samples.retain(|(observer, _), _| *observer != host);
             }
         }
+    }
+
+    /// How long `observer` may list a host that is down.
+    fn detection_limit(&self, observer: usize) -> Duration {
+        if self.small_side.contains(&observer) {
+            return seconds(MAX_DETECTION_SECONDS.max(EXPIRY_INTERVALS * self.interval));
+        }
+        seconds(MAX_DETECTION_SECONDS)
     }
 
     /// Checks the invariants.
@@ -213,16 +233,13 @@ impl CheckedFleet {
             let is_connected =
                 |observer: &usize| fleet.membership_summary(*observer).is_some_and(|summary| !summary.isolated);
             let id = fleet.initial_host_id(*host);
-            let listed_by = fleet
-                .live_hosts()
-                .filter(is_connected)
-                .filter(|observer| fleet.lists_as_available(*observer, id))
-                .count();
-            if listed_by > 0 {
+            let listed_by =
+                fleet.live_hosts().filter(is_connected).filter(|observer| fleet.lists_as_available(*observer, id));
+            for observer in listed_by {
                 self.longest_detection = self.longest_detection.max(now - *since);
-            }
-            if self.longest_detection > seconds(MAX_DETECTION_SECONDS) {
-                return Err(format!("{listed_by} hosts list {host}, which has been down since {since:?}"));
+                if now - *since > self.detection_limit(observer) {
+                    return Err(format!("{observer} lists {host}, which has been down since {since:?}"));
+                }
             }
         }
         for observer in unaffected.unwrap_or_default() {
@@ -278,6 +295,8 @@ fn run(seed: u64) -> Result<(Duration, Duration), String> {
     let mut lab = CheckedFleet {
         fleet: fleet.hosts(hosts),
         key: 1,
+        interval,
+        small_side: 0..0,
         down: BTreeMap::new(),
         return_times: BTreeMap::new(),
         last_samples: BTreeMap::new(),
