@@ -9,11 +9,9 @@ use ciborium::Value;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat/fixtures");
 
-/// The releases recorded by the `record` script, oldest first.
-const RELEASES: &[&str] = &[
-    "11a464b", "3373d26", "9c0b05fd", "061e0e00", "3ec7c9e7", "c744625e", "c542d0c5", "10e90460", "8ddc24da",
-    "2ff35741",
-];
+/// The releases that have a directory of fixtures, oldest first.
+const RELEASES: &[&str] =
+    &["11a464b", "3373d26", "9c0b05fd", "061e0e00", "3ec7c9e7", "c744625e", "c542d0c5", "2ff35741"];
 
 pub fn directory(release: &str) -> PathBuf {
     Path::new(ROOT).join(release)
