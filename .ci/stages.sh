@@ -89,18 +89,6 @@ run_stage() {
     echo "== $stage took $((SECONDS - started)) s"
 }
 
-# Prints the current commit, or nothing if the tree has uncommitted changes.
-clean_commit() {
-    [ -e .git ] && [ -z "$(git status --porcelain)" ] && git rev-parse HEAD
-}
-
-# request_approval FILE: makes `finish` record the commit in FILE for packaging/release. Only for unfiltered runs.
-request_approval() {
-    approval=$target/$1
-    rm -f "$approval"
-    tested_commit=$(clean_commit)
-}
-
 # Prints the summary and exits.
 finish() {
     local stage seconds passed failed skipped all_passed=0 all_failed=0 all_skipped=0
@@ -115,13 +103,6 @@ finish() {
     if [ $((all_passed + all_failed + all_skipped)) = 0 ]; then
         echo "no test matches '${filters[*]}'"
         all_failed=1
-    fi
-    if [ -n "${approval:-}" ]; then
-        if [ $((all_failed + all_skipped)) = 0 ] && [ -n "$tested_commit" ] && [ "$(clean_commit)" = "$tested_commit" ]; then
-            echo "$tested_commit" >"$approval"
-        else
-            echo "This run does not approve a release: that needs a clean commit, no failures and no skips."
-        fi
     fi
     echo "$all_passed passed, $all_failed failed, $all_skipped skipped"
     exit $((all_failed > 0))

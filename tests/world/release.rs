@@ -67,14 +67,10 @@ impl ReleaseSource {
              git commit --quiet --all --message 'peermon {version}'"
         ));
     }
-
-    fn mark_tests_passed(&self) {
-        self.run("git -C source rev-parse HEAD | tee target/ci-passed target/tests-passed >target/release-passed");
-    }
 }
 
 #[test]
-fn release_requires_matching_versions_and_passing_ci() {
+fn release_requires_matching_versions() {
     let Some(source) = ReleaseSource::new() else { return };
     let refusal = |version: &str| {
         let outcome = source.shell(&format!("source/packaging/release {version}"));
@@ -84,12 +80,6 @@ fn release_requires_matching_versions_and_passing_ci() {
     assert_eq!(refusal("2"), "packaging/release: invalid release version '2'");
     assert!(refusal("9.0.0").contains("Cargo.toml has version"), "{}", refusal("9.0.0"));
     source.bump_version("9.0.0");
-    assert!(refusal("9.0.0").contains(".ci/run has not passed"));
-    source.run("git -C source rev-parse HEAD >target/ci-passed");
-    assert!(refusal("9.0.0").contains("tests/run has not passed"));
-    source.run("git -C source rev-parse HEAD >target/tests-passed");
-    assert!(refusal("9.0.0").contains(".ci/release has not passed"));
-    source.mark_tests_passed();
     source.run("echo more >>source/README.md");
     assert!(refusal("9.0.0").contains("uncommitted changes"));
     source.run("cd source && git checkout --quiet README.md && sed -i 's/^version.*/version = \"8\"/' packaging/python/pyproject.toml");
@@ -97,21 +87,59 @@ fn release_requires_matching_versions_and_passing_ci() {
 }
 
 #[test]
-fn release_builds_programs_together_and_compares_them() {
+fn check_refuses_bad_key_or_maintainer() {
     let Some(source) = ReleaseSource::new() else { return };
-    // The stand-in logs its arguments. Only its last program differs between two builds.
-    let build = r#"#!/bin/sh
-echo "$*" >>../calls
+    source.bump_version("9.0.0");
+    source.run("ssh-keygen -q -t ed25519 -N '' -f key && echo truncated >bad-key");
+    let check = |settings: &str| source.shell(&format!("{settings} source/packaging/release --check 9.0.0"));
+
+    for settings in ["", "PEERMON_SIGNING_KEY=key PEERMON_MAINTAINER='A B <a@example.org>'", "PEERMON_MAINTAINER="] {
+        let outcome = check(settings);
+        assert_eq!((outcome.code, outcome.stdout.as_str()), (Some(0), ""), "{settings}: {outcome:?}");
+    }
+    for (settings, error) in [
+        ("PEERMON_SIGNING_KEY=bad-key", "cannot sign"),
+        ("PEERMON_MAINTAINER=a@example.org", "invalid PEERMON_MAINTAINER"),
+        ("PEERMON_MAINTAINER='R&D <a@example.org>'", "invalid PEERMON_MAINTAINER"),
+    ] {
+        let outcome = check(settings);
+        assert!(outcome.code == Some(1) && outcome.stderr.contains(error), "{settings}: {outcome:?}");
+    }
+}
+
+/// Stands in for `packaging/build`, and logs the calls that compile. Only its last program differs between two builds.
+const BUILD_STAND_IN: &str = r#"#!/bin/sh
 mkdir -p ../target/portable && cd ../target/portable
+if [ "$1" != portable ]; then
+    touch "peermon.$1"
+    exec realpath "peermon.$1"
+fi
+echo "$*" >>../../calls
 touch peermon-9.0.0-x86_64-linux-gnu peermon-9.0.0-x86_64-linux-musl peermon-9.0.0-aarch64-linux-gnu
 cp ../../calls peermon-9.0.0-aarch64-linux-musl
 "#;
-    fs::write(source.dir.path().join("source/packaging/build"), build).unwrap();
+
+#[test]
+fn notes_say_that_checksums_are_unsigned() {
+    let Some(source) = ReleaseSource::new() else { return };
+    fs::write(source.dir.path().join("source/packaging/build"), BUILD_STAND_IN).unwrap();
     source.bump_version("9.0.0");
-    source.mark_tests_passed();
 
-    let outcome = source.shell("source/packaging/release 9.0.0");
+    source.run("source/packaging/release 9.0.0 release");
 
+    source.run("cd release && sha256sum --check --quiet SHA256SUMS && test ! -e SHA256SUMS.sig");
+    assert!(source.run("cat release/NOTES.md").contains("unsigned"));
+}
+
+#[test]
+fn release_builds_programs_together_and_compares_them() {
+    let Some(source) = ReleaseSource::new() else { return };
+    fs::write(source.dir.path().join("source/packaging/build"), BUILD_STAND_IN).unwrap();
+    source.bump_version("9.0.0");
+
+    let outcome = source.shell("source/packaging/compare-builds 9.0.0");
+
+    assert_eq!(outcome.stderr.matches("is not reproducible").count(), 1, "{outcome:?}");
     assert_eq!(outcome.code, Some(1), "{outcome:?}");
     assert!(outcome.stderr.contains("peermon-9.0.0-aarch64-linux-musl is not reproducible"), "{outcome:?}");
     let call = "portable x86_64-unknown-linux-gnu x86_64-unknown-linux-musl \
@@ -126,7 +154,6 @@ fn signed_release_can_be_installed_upgraded_and_downgraded() {
     let Some(machine) = Machine::new_for_admin("ada") else { return };
     source.run("ssh-keygen -q -t ed25519 -N '' -f key && printf 'me %s\\n' \"$(cat key.pub)\" >signers");
     source.bump_version("9.0.0-rc.1");
-    source.mark_tests_passed();
     // Only the x86_64 package is installed here, so the other three programs are placeholders.
     source.run("mkdir programs && touch programs/peermon-9.0.0-rc.1-x86_64-linux-musl programs/peermon-9.0.0-rc.1-aarch64-linux-musl");
     for architecture in ["x86_64", "aarch64"] {
@@ -142,6 +169,8 @@ fn signed_release_can_be_installed_upgraded_and_downgraded() {
     ));
     let sums = fs::read_to_string(Path::new(release_dir).join("SHA256SUMS")).unwrap();
     assert!(sums.contains("peermon_9.0.0.rc.1_amd64.deb") && !sums.contains('~'), "GitHub renames a ~: {sums}");
+    source.run("PEERMON_PROGRAMS=programs PEERMON_SIGNING_KEY=key source/packaging/release 9.0.0-rc.1 again");
+    assert_eq!(source.run("cat again/SHA256SUMS"), sums, "the packages are reproducible");
     let notes = fs::read_to_string(Path::new(release_dir).join("NOTES.md")).unwrap();
     assert_eq!(notes, "## 9.0.0-rc.1 (2027-01-01)\n\nNew.\n\n");
     let files_ending_with = |suffix: &str| {
