@@ -1,11 +1,12 @@
-# Checks every push and pull request. The nightly run adds the slow tests and the release checks.
+# Checks every push and pull request. Weekly and manual runs add the slow tests and the release checks.
 name: ci
 on:
   push:
     branches: ["**"]
   pull_request:
   schedule:
-    - cron: "17 3 * * *"
+    - cron: "17 3 * * 0"
+  workflow_dispatch:
 permissions:
   contents: read
 jobs:
@@ -21,10 +22,10 @@ jobs:
   ci:
     needs: quick
     runs-on: ubuntu-24.04
-    # The tests install Debian packages and create namespaces, mounts and users.
+    # The tests install Debian packages and create namespaces, mounts, users and cgroups.
     container:
       image: debian:bookworm
-      options: --privileged --init
+      options: --privileged --init --cgroupns=host
     timeout-minutes: 60
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git
@@ -35,11 +36,11 @@ jobs:
       - run: .ci/run
       - run: .ci/advisories
   slow-tests:
-    if: github.event_name == 'schedule'
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
     container:
       image: debian:bookworm
-      options: --privileged --init
+      options: --privileged --init --cgroupns=host
     timeout-minutes: 120
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git
@@ -51,11 +52,11 @@ jobs:
         env:
           PEERMON_TESTS_REQUIRED: 1
   release-checks:
-    if: github.event_name == 'schedule'
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
     container:
       image: debian:bookworm
-      options: --privileged --init
+      options: --privileged --init --cgroupns=host
       # The release checks need more than the 14 GB that a runner guarantees, so the first step deletes unused tools.
       volumes:
         - /usr/local/lib/android:/unused/android
