@@ -1,4 +1,7 @@
 //! Runs the protocol components against a [`GossipContext`] and applies their effects.
+//!
+//! Components only read the table of hosts. They return an `Effect` for everything else, such as sending a message or
+//! storing a record, and `apply_effect` may in turn run other components.
 
 use std::sync::Arc;
 use std::time::Duration;

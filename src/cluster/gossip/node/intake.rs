@@ -1,4 +1,9 @@
-//! Validates received records, merges them into the table and notifies the components.
+//! Validates received records, merges them into the table and notifies the components. Each record must pass admission
+//! (age and limits) and authentication. Metadata that conflicts with a known host also waits for its address to answer.
+//!
+//! A record's *origin* is the host that created it. For a *suspicion*, the claim that a host has crashed, that is
+//! the *accuser*. A new host stays *unverified* until it answers a handshake or two *confirming peers* pass on its
+//! records.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -35,6 +40,7 @@ impl Node {
     ) -> MergeOutcome {
         let mut outcome = MergeOutcome::default();
         let mut missing_metadata: Vec<NodeId> = Vec::new();
+        // The sender's id, against which each record's origin is compared.
         let origin = sender.member.or_else(|| find_session_owner(&records, sender.session));
         let confirming_peer = self.confirming_peer_address(sender);
 
@@ -99,7 +105,7 @@ impl Node {
                     )
                 });
                 if is_deferred {
-                    // Relayed items are resolved at send time, after the validation.
+                    // The relay looks the record up when it sends, by which time the validation has ended.
                     if is_from_origin {
                         outcome.records_to_relay.push(record_ref);
                     }
@@ -153,7 +159,7 @@ impl Node {
                     }
                 }
                 MergeResult::AlreadyKnown => {}
-                // The origin must supersede the stored version, including an equal one from a duplicate host.
+                // Tell the origin to supersede the stored version, including an equal one from a duplicate host.
                 MergeResult::Outdated(stored_version) if is_from_origin => {
                     self.notify_origin_of_stale_record(now, sender, &record_ref, stored_version)
                 }
@@ -180,8 +186,8 @@ impl Node {
             if is_suspicion {
                 self.handle_received_suspicion(now, id);
             } else if merge_result == MergeResult::New {
-                // The report may have been withheld. It must not make every watcher classify the suspect as merely
-                // unreachable.
+                // Take the record as a sign of life, unless another host suspected `id`. A peer may have withheld a
+                // crashed host's last report, which must not make its watchers classify it as alive but unreachable.
                 if previous_accuser.is_none_or(|accuser| accuser == self.components.local_host.id()) {
                     self.record_host_alive(now, id, created_at);
                 }

@@ -1,5 +1,7 @@
-//! Coordinates a join: a handshake starts a digest comparison, the results pace the initial sync, and convergence
-//! triggers the metadata broadcast.
+//! Coordinates a join. When an unknown peer answers our *hello* (a handshake request), we send it our metadata and
+//! a *digest*, the hash of all metadata that we hold. If its digest differs, it returns the hashes of 64 id ranges
+//! (*buckets*), and we request those that differ. This *initial sync* repeats until peers have nothing new, and then we
+//! broadcast our metadata.
 
 use std::net::SocketAddr;
 
@@ -15,7 +17,8 @@ use crate::cluster::gossip::{Event, NodeOutput};
 
 impl Node {
     pub(super) fn tick_cluster_join(&mut self, now: Timestamp) {
-        // A whole join can consist of datagrams that arrived before their senders were members.
+        // A live peer counts as heard, because a whole join can consist of datagrams that arrived before their senders
+        // were members.
         if self.components.discovery.last_heard().is_none()
             && let Some(peer) = self.live_set.live_ids.iter().copied().find(|id| *id != self.id())
         {
@@ -24,7 +27,8 @@ impl Node {
 
         self.with_components(now, |components, cx, out| {
             let has_become_isolated = components.discovery.detect_isolation(cx, out);
-            // No peer lists a host that has never joined, so the mark would only delay its first join.
+            // Advertise that we are unavailable only if we once had peers. No peer lists a host that has never joined,
+            // so this would only delay its first join.
             if has_become_isolated && components.discovery.last_heard().is_some() {
                 components.local_host.set_advertises_isolation(true, out);
             }
@@ -114,7 +118,8 @@ impl Node {
         if !self.components.initial_sync.is_joining() {
             return;
         }
-        // On a LAN, agreement follows the first metadata records within a millisecond, before the live set refreshes.
+        // Refresh before counting the peers. On a LAN, agreement follows the first metadata records within a
+        // millisecond.
         self.refresh_live_set(now);
         if self.components.initial_sync.record_matching_digest(self.live_set.live_ids.len().saturating_sub(1)) {
             self.end_initial_sync(now);

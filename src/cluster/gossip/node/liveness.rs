@@ -1,4 +1,9 @@
 //! Connects the failure detection components to the table and the broadcast.
+//!
+//! Hosts form a ring, ordered by id, and each is *watched* by its three successors. A watcher whose probes fail
+//! broadcasts a *suspicion*, which a live suspect *refutes* with a newer report. All hosts accept a suspicion from one
+//! of the suspect's six closest successors. A *non-neighbour* suspicion, from any other host, is used only by hosts
+//! that can probe the suspect. A suspicion is *stale* if its accuser was more than four reports behind.
 
 use super::Node;
 use crate::cluster::gossip::context::Effect;
@@ -62,7 +67,8 @@ impl Node {
         }
     }
 
-    /// Discards contact made since the suspicion, so that the suspect must be heard again.
+    /// Discards contact made since the suspicion, so that a suspect that answered but never refuted must be heard
+    /// again.
     pub(super) fn rewind_last_heard_to_suspicion(&mut self, id: NodeId) {
         let Some(host) = self.roster.get_mut(id).filter(|host| host.has_unrefuted_suspicion()) else { return };
         let raised_at = host.suspicion.as_ref().map(|stored| stored.created_at);
@@ -91,7 +97,9 @@ impl Node {
         self.with_components(now, |components, cx, out| components.indirect_probes.handle_datagram(cx, id, out));
     }
 
-    /// Handles an indirect probe request, or a notice that another host cannot hear us.
+    /// Handles a request to probe `suspect` for a watcher. If `silence` is zero, it is instead a notice that `suspect`
+    /// cannot hear us: we check that path, and give the requester a current report to forward. A requester that names
+    /// itself only wants a ping, for `peermon doctor`.
     pub(super) fn handle_probe_request(&mut self, now: Timestamp, requester: Destination, probe_request: Inquiry) {
         let is_one_way_link_notice =
             probe_request.silence == Age::default() && requester != Destination::Member(probe_request.suspect);
@@ -135,7 +143,9 @@ impl Node {
         });
     }
 
-    /// Reassesses a suspicion after a newer record of `id`, which may refute or predate it.
+    /// Handles a newer record of a possibly suspected host. If the record does not refute the suspicion but makes it
+    /// stale, a close successor raises it again. If it refutes it, it is forwarded to the hosts that are waiting for
+    /// it.
     pub(super) fn reassess_suspicion(&mut self, now: Timestamp, id: NodeId) {
         if should_reissue_suspicion(&self.context(now), id)
             && self.components.suspicions.allow_stale_suspicion_renewal(now)

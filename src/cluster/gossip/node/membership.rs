@@ -1,4 +1,5 @@
-//! Applies membership changes: refreshes the live set and removes hosts.
+//! Applies membership changes: refreshes the *live set*, the cached list of live hosts, and removes hosts. A refresh
+//! also logs state changes, and tells the components which hosts to retry and to monitor.
 
 use super::Node;
 use crate::cluster::gossip::NodeOutput;

@@ -1,4 +1,9 @@
 //! The gossip node, which routes inputs, timers and messages to the protocol components.
+//!
+//! The components never call the node. `dispatch` runs them and applies the effects that they return. `intake` merges
+//! received records, and `verification` decides when a new host is trusted. `liveness` and `joining` connect the
+//! components for failure detection and joining. `membership` removes hosts, and `queries` answers the daemon's
+//! questions.
 
 mod dispatch;
 mod intake;
@@ -268,8 +273,8 @@ impl Node {
             Message::Handover { bits, urgency, records } => {
                 let mut outcome = self.merge_records(now, sender, queue_delay, records);
                 self.with_components(now, |components, cx, _| {
-                    // The group got this metadata record by initial sync too. Any member that did not will request it
-                    // on the next report.
+                    // Do not relay metadata that arrived during our initial sync, since our group fetched it the same
+                    // way. A member that did not will request it on the next report.
                     outcome
                         .records_to_relay
                         .retain(|record_ref| !components.initial_sync.arrived_during_initial_sync(cx, record_ref));
@@ -284,7 +289,8 @@ impl Node {
                 self.record_sync_response(now, sender, outcome.new_metadata_count);
             }
             Message::Look { known } => {
-                // Only a request for our report alone is a complaint about the relay.
+                // A peer that asks us for only our own report keeps missing it, so our relay to that peer may have
+                // failed.
                 let is_missed_delivery_notice = matches!(&known[..], [known] if known.id == self.id());
                 if is_missed_delivery_notice && let Some(requester) = sender.member {
                     self.with_components(now, |components, cx, _| {

@@ -38,7 +38,8 @@ impl Host {
 }
 
 impl Node {
-    /// The row of `host`. Isolation makes this host unavailable only to its peers: it can still run its own users' work.
+    /// The row of `host`. A host that hears no peer reports itself as unavailable, but its own row omits that: it can
+    /// still run its own users' work.
     fn host_table_row(&self, cx: &GossipContext, id: NodeId, host: &Host) -> Option<Row> {
         let is_local = id == cx.local_id;
         let mut row = host.row(cx.state_of(id, host), is_local)?;

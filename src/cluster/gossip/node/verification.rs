@@ -1,4 +1,7 @@
-//! Marks hosts as verified after a handshake or corroboration.
+//! Marks hosts as verified, after which they are listed and used as peers. A host is verified once it answers a
+//! handshake, or members at two other addresses *vouch* for it (the *confirming peers*). A member vouches by sending
+//! the host's records, or when its hash of the whole table (*digest*) or of the host's id range (*bucket*) matches
+//! ours.
 
 use std::net::IpAddr;
 
