@@ -170,7 +170,7 @@ impl GpuRequest {
     /// Whether `gpu` has the requested model or size, whatever its state. `None` if its size is unknown.
     #[must_use]
     pub fn matches_hardware(&self, gpu: &Gpu) -> Option<bool> {
-        // A CUDA process sees only one MIG instance, so several are granted only if the request names them.
+        // Several MIG instances are granted only if the request names them. Before driver R570, a process sees only one.
         if gpu.mig && self.count > 1 && !self.selects_mig_instance(gpu) {
             return Some(false);
         }
