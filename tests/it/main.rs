@@ -7,6 +7,7 @@
 )]
 
 mod admin;
+mod department;
 mod gpus;
 mod history;
 mod host_files;

@@ -10,7 +10,7 @@ use std::thread;
 
 use peermon::history::History;
 use peermon::model::job::JobList;
-use peermon::model::{DaemonStatus, HostView, StateCounts, Timestamp};
+use peermon::model::{Checkup, DaemonStatus, HostView, StateCounts, Timestamp};
 use peermon::wire::client::{
     FRAME_HEADER_LEN, FrameError, HostTable, Placement, Reply, Request, decode_request, encode_reply, request_len,
 };
@@ -27,6 +27,8 @@ pub enum Behavior {
     WithOlderHistory(Arc<(HostTable, History, Timestamp)>),
     /// Serves this table and this job list.
     WithJobs(Arc<(HostTable, JobList)>),
+    /// Answers every request that only reads, and lists no jobs.
+    Complete(Arc<DaemonState>),
     /// Serves this status.
     Status(Box<DaemonStatus>),
     /// Serves the table and the status but refuses newer requests, as an older daemon does.
@@ -37,6 +39,38 @@ pub enum Behavior {
     Bytes(Vec<u8>),
     /// Never replies.
     NoReply,
+}
+
+/// What a daemon knows at the time `now`.
+#[derive(Debug)]
+pub struct DaemonState {
+    pub table: HostTable,
+    pub status: DaemonStatus,
+    pub history: History,
+    pub now: Timestamp,
+    /// The last rows of the hosts that are down, sorted by id.
+    pub down_hosts: Vec<HostView>,
+    pub checkup: Option<Checkup>,
+}
+
+impl DaemonState {
+    fn reply(&self, request: Request) -> Reply {
+        let Self { table, status, history, now, down_hosts, checkup } = self;
+        match (request, checkup) {
+            (Request::Hosts, _) => Reply::Hosts(table.clone()),
+            (Request::DownHosts, _) => Reply::Hosts(HostTable { hosts: down_hosts.clone(), ..table.clone() }),
+            (Request::Status, _) => Reply::Status(Box::new(status.clone())),
+            (Request::Checkup, Some(checkup)) => Reply::Checkup(Box::new(checkup.clone())),
+            (Request::Jobs { .. }, _) => Reply::Jobs(Some(Box::default())),
+            (Request::History(query), _) => Reply::History(Box::new(history.query(*now, &query))),
+            (Request::HistoryPeriod(name, period), _) => {
+                Reply::History(Box::new(history.query_period(*now, name.as_ref(), period)))
+            }
+            (Request::HistorySummary(period), _) => Reply::HistorySummary(Box::new(history.summarise(*now, period))),
+            (Request::HistoryGaps(period), _) => Reply::HistoryGaps(history.unobserved_periods(*now, period)),
+            _ => Reply::Refused("not now".to_owned()),
+        }
+    }
 }
 
 /// The socket is removed on drop. Each connection's thread ends when its client disconnects.
@@ -216,6 +250,7 @@ fn serve_client(
                 placements.lock().unwrap().extend(reported);
                 Reply::Placed
             }
+            (Behavior::Complete(state), request) => state.reply(request),
             (Behavior::Table(table), Request::Hosts) => Reply::Hosts((**table).clone()),
             (Behavior::Status(status), Request::Status) => Reply::Status(status.clone()),
             (Behavior::OldDaemon(state), Request::Hosts) => Reply::Hosts(state.0.clone()),

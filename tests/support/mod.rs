@@ -5,6 +5,7 @@
 pub mod command;
 pub mod daemon;
 pub mod default_signals;
+pub mod department;
 pub mod fake_daemon;
 pub mod kernel;
 pub mod local_ssh;
