@@ -81,8 +81,8 @@ pub(super) fn format_attempts(attempts: &[Attempt]) -> String {
 /// The client port of the user's `peermon net up` network, if its daemon runs on this host and the default daemon does
 /// not.
 ///
-/// Callers use it only if the user has named no daemon. It is `None` if a system daemon is installed, because that
-/// daemon may only be restarting.
+/// It applies only if the user has named no daemon. It is `None` if a system daemon is installed, because that daemon
+/// may only be restarting.
 pub(crate) fn fallback_port(environment: &Environment) -> Option<Port> {
     if environment.system_config_folder().exists() {
         return None;
@@ -123,8 +123,7 @@ pub(super) fn connect(
 
 /// Checks that the listener runs as the user called `owner`.
 fn check_listener_owner(peer: &PeerConnection, owner: &str) -> Result<(), SkipReason> {
-    /// The owner's name and uid. Waiting and running jobs connect every second, which is too often to ask a directory
-    /// service.
+    /// Waiting and running jobs connect every second, which is too often to ask a directory service.
     static CACHED_OWNER_UID: OnceLock<(String, u32)> = OnceLock::new();
     let [uid] = peer.peer_uids().map_err(|_| SkipReason::Unknown)?[..] else { return Err(SkipReason::Unknown) };
     let is_owner_cached =

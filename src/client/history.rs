@@ -1,4 +1,4 @@
-//! The history requests for a given period, which can reach beyond the last day. Older daemons lack them.
+//! The history requests for a given period, which can reach beyond the last day.
 
 use super::{Client, ClientError};
 use crate::model::{HistoryPeriod, HistoryQuery, HistoryReply, HistorySummary, HostName, UnobservedPeriod};

@@ -1,5 +1,5 @@
 //! The requests of a *holder*: the process on a job's host that takes over the job's reservation, renews it while the
-//! job runs, and releases it. The GPU sensor's request that supplies the list of GPU processes is here too.
+//! job runs, and releases it. The GPU sensor's request is here too.
 
 use super::{Client, ClientError};
 use crate::model::gpu_id::GpuId;

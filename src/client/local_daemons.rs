@@ -1,5 +1,4 @@
-//! Finds all daemons of a machine that runs several. A job's process on its target host uses this to find the daemon of
-//! the job's network. `caller_socket` is the daemon's socket on the submitting host.
+//! Finds all daemons of a machine that runs several.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -10,7 +9,8 @@ use crate::config::Environment;
 use crate::config::paths::RuntimeDirs;
 use crate::os::process::privileges;
 
-/// Connects to each trusted daemon that has a socket in the usual directories or beside `caller_socket`.
+/// Connects to each trusted daemon that has a socket in the usual directories or beside `caller_socket`, which is the
+/// socket that a job's submitting host used.
 pub(crate) fn connect_all(caller_socket: Option<&str>, environment: &Environment) -> impl Iterator<Item = Client> {
     candidate_sockets(caller_socket, environment)
         .flat_map(|path| Client::connect(&DaemonSelector::At(DaemonLocation::Socket(path)), environment))

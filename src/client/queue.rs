@@ -1,7 +1,7 @@
 //! The requests of a process whose jobs wait in the local daemon's queue.
 //!
-//! The process registers its jobs, and the daemon gives the oldest ones their *turn*. Only those may *claim*, which is
-//! to ask a host for a reservation. See `docs/internals/reservations.md`.
+//! The process registers its jobs, and the daemon gives the oldest few of each kind their *turn*. Only those may
+//! *claim*, which means asking a host for a reservation. See `docs/internals/reservations.md`.
 
 use std::sync::LazyLock;
 
