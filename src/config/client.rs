@@ -159,8 +159,8 @@ pub fn read_settings_files(environment: &Environment) -> Result<(FileSettings, V
     let mut warnings = Vec::new();
     for path in paths::client_settings_paths(environment) {
         let (mut file_settings, unknown_keys) = FileSettings::read(&path)?;
-        // In a shared home, the user's file may name the port of a private daemon that is installed only on other
-        // hosts. That port is ignored here, so that it does not hide this host's system daemon.
+        // In a shared home, the port may belong to a private daemon on other hosts. It must not hide this host's system
+        // daemon.
         if environment.is_in_own_folder(&path) {
             file_settings.client.port.take_if(|port| is_port_for_other_hosts(environment, *port));
         }

@@ -1,5 +1,4 @@
 //! Finds the client port of the user's *deployment*: the private network that `peermon net up` starts on several hosts.
-//! Other commands use it to reach that network's daemon, or to suggest it in a hint.
 
 use std::fs;
 use std::path::PathBuf;
@@ -28,8 +27,6 @@ pub fn deployment_dir(environment: &Environment) -> Option<PathBuf> {
 }
 
 /// The client port of the network that was deployed to or from this machine. Its daemons may be stopped.
-///
-/// The port comes from the file of a deployed daemon on this host, or else from the network that `net up` saved.
 #[must_use]
 pub fn client_port(environment: &Environment) -> Option<Port> {
     let deployment_dir = deployment_dir(environment).filter(|deployment_dir| nfs::exists(deployment_dir))?;

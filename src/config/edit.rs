@@ -118,13 +118,11 @@ fn find_table<'a>(document: &'a DocumentMut, table_path: &[impl AsRef<str>]) -> 
 
 /// Returns `text` with setting `name` replaced or added to its table. Fails if a daemon would reject the result.
 ///
-/// The setting's type is not known here, so each reading from `candidate_values` is written and the file is parsed
-/// again. The first reading that parses is used.
+/// The setting's type is not known here, so the first of `candidate_values` with which the file parses is used.
 pub fn set(path: &Path, text: &str, name: &SettingName, values: &[String]) -> Result<String, FileWarning> {
     let mut document = parse(path, text)?;
 
-    // If the file has only comments, they are kept apart and put first. toml_edit would move them below the new
-    // setting.
+    // If the file has only comments, they are put first, because toml_edit would move them below the new setting.
     let mut leading_comments = String::new();
     if document.is_empty() && !text.trim().is_empty() {
         leading_comments = format!("{}\n\n", text.trim_end());
@@ -149,8 +147,8 @@ pub fn set(path: &Path, text: &str, name: &SettingName, values: &[String]) -> Re
         }
     }
 
-    // Prefer any error to "expected a sequence". For a list setting, only the reading as a list shows what is wrong
-    // with the value.
+    // Prefer any error to "expected a sequence". For a list setting, only the candidate that is a list shows what is
+    // wrong with the value.
     let error = errors.into_iter().min_by_key(|error| error.message.contains("expected a sequence"));
     Err(error.expect("there is at least one candidate value"))
 }

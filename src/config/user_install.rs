@@ -16,13 +16,10 @@ use crate::os::process::privileges;
 /// the XDG data directory.
 const HOSTS_DIRECTORY: &str = "peermon/hosts";
 
-/// Whether clients should ignore `port` in the user's settings, which requires all of the following:
+/// Whether clients should ignore `port`: the installer chose it for other hosts only, no daemon here uses it, and this
+/// host has a system installation to use instead.
 ///
-/// - This host has a system installation to use instead.
-/// - The installer did not run on this host, and no daemon here has a socket for `port`.
-/// - The installer recorded `port` for another host.
-///
-/// The user's systemd unit has the same condition.
+/// The user's systemd unit likewise skips a host that has a system installation and on which the installer never ran.
 pub(super) fn is_port_for_other_hosts(environment: &Environment, port: Port) -> bool {
     let Some(hosts) = environment.data_folder.as_ref().map(|data| data.join(HOSTS_DIRECTORY)) else { return false };
     let has_socket = |endpoint: &DaemonEndpoint| matches!(endpoint, DaemonEndpoint::Unix(path) if path.exists());
