@@ -1,6 +1,5 @@
-//! A host's facts (the metrics and properties that it gossips) and their encoding. There are two bodies: that of the
-//! *report*, which is sent every interval, and that of the *metadata*, which is sent when it changes. Relays treat each
-//! as an opaque [`Body`].
+//! A host's facts (the metrics and properties that it gossips) and their encoding. The *report* is sent every interval,
+//! and the *metadata* when it changes. Relays treat the facts in each as an opaque [`Body`].
 //!
 //! A body starts with the mandatory facts, one item each, in order of fact number. Each optional fact follows as its
 //! number and a byte string, in ascending order. Absent facts take no space.
@@ -116,7 +115,7 @@ impl HostFacts {
     /// Drops optional metadata facts until they fit in `max_len` bytes, and returns the number dropped.
     ///
     /// The CPU description and the disk percentage go first, and then the facts with the highest numbers. The first two
-    /// are not counted, so a caller that adds a warning only if nothing is dropped can displace them.
+    /// are not counted, so that they never keep `add_warnings` from adding a warning.
     pub fn trim_metadata(&mut self, max_len: usize) -> usize {
         let mut dropped_fact_count = 0;
         loop {

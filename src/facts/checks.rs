@@ -1,7 +1,7 @@
 //! Health check results, sent in the host metadata. Only checks that do not pass have a result.
 //!
-//! The worst result has a fact of its own, which is all that older versions read. The *extra* results share a second
-//! fact, and are shortened or omitted to fit.
+//! The worst result has a fact of its own, which is all that older versions read. The remaining (*extra*) results share
+//! a second fact, and are shortened or omitted to fit.
 //!
 //! A failing check can *drain* its host, which then gets no new work. The number of such drains is limited, so that a
 //! faulty check or a common fault cannot drain the whole cluster.
@@ -24,8 +24,8 @@ const EXTRA_RESULTS_BYTES_MAX: usize = 126;
 /// Maximum length of the message.
 const REASON_LEN_MAX: usize = 64;
 
-/// The result of the default sshd check, which the daemon runs if `checks.sshd` is unset. Peers recognise it by this
-/// exact text, so it is short enough never to be truncated among the extra results.
+/// The result of the default sshd check. Peers recognise it by this exact text, so it is short enough never to be
+/// truncated among the extra results.
 const SSHD_MISSING_REASON: &str = "sshd: is down";
 
 /// Ends a list of results that is incomplete. It is never truncated either.

@@ -5,8 +5,6 @@
 //! - The keys fact, in the host metadata, has `os` with its text and `scratch` with `NUMERIC_VALUE_MARKER`.
 //! - The values fact, in the report, has one number for each marker, in the same order.
 //! - The original text fact, in the report, has the spelling `20G`.
-//!
-//! A fourth fact holds the first problem with the programs.
 
 use std::str::FromStr;
 
@@ -272,8 +270,7 @@ fn shortest_equivalent_decimal(number: f64) -> f64 {
         .unwrap_or(number)
 }
 
-/// Rounds the double to its first `NUMBER_BYTES_MAX` bytes, and encodes them after their length, without trailing
-/// zeros.
+/// Encodes a length, and then the double rounded to `NUMBER_BYTES_MAX` bytes without its trailing zeros.
 fn encode_number(number: f64) -> Vec<u8> {
     let rounding_bias = 1_u64 << (63 - 8 * NUMBER_BYTES_MAX);
     let bits = number.to_bits().saturating_add(rounding_bias) & !(2 * rounding_bias - 1);

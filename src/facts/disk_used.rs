@@ -10,13 +10,13 @@ const FACT_NUMBER: u32 = 54;
 /// From here on, views highlight a disk and its value is kept more precise.
 pub const NEARLY_FULL_PERCENT: u8 = 90;
 
-/// The changes, in percentage points, that are urgent and so trigger a metadata update. Smaller ones wait for the next
-/// update, because each update goes to every host.
+/// The changes, in percentage points, that trigger a metadata update. Smaller ones wait for the next update, because
+/// each update goes to every host.
 const URGENT_CHANGE_PERCENT: u8 = 5;
 const NEARLY_FULL_URGENT_CHANGE_PERCENT: u8 = 2;
 
-/// A change of the percentage triggers no update within this time of the previous one, because an update costs as much
-/// as five seconds of all gossip. A disk's warning is sent at once, and brings the current value with it.
+/// A change of the percentage triggers no update within this time of the last metadata update, because an update costs
+/// as much as five seconds of all gossip. A disk's warning is sent at once, and brings the current value with it.
 const UPDATE_PERIOD_MIN_SECONDS: u64 = 600;
 
 pub(super) const DISK_USED_FACT: Fact =

@@ -2,7 +2,7 @@
 //!
 //! The capability flags let a report omit metrics that are zero. For example, a missing user count means no users if
 //! `reports_users` is set, and is unknown otherwise. A flag that can be unknown takes two bits: whether it is known,
-//! and then its value.
+//! and its value.
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};

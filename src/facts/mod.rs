@@ -5,9 +5,8 @@
 //! CSV, JSON, completions, the man page's list and the names in `peermonlib` are generated from [`FIELDS`], which is
 //! derived from the facts.
 //!
-//! The reporting host collects its facts in a `HostFacts` (each file's `add_to_facts`), which `body` encodes for
-//! gossip. On every host, `view` decodes the result into a `HostView`, from which each file's `from_host` reads its
-//! fact.
+//! The reporting host collects its facts in a `HostFacts`, which `body` encodes for gossip. On every host, `view`
+//! decodes the result into a `HostView`.
 
 mod activity;
 mod body;

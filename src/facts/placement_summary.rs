@@ -1,5 +1,5 @@
 //! A compact summary of the jobs that this host's clients have just placed on other hosts. Peers count those jobs as
-//! pending load. It is sent only if they exceed the limits of the exact list in [`super::placements`].
+//! pending load. The summary is sent only if the jobs exceed the limits of the exact list in [`super::placements`].
 //!
 //! A report has no room for the ids of a large job's hosts, so hosts with the same number of jobs form a *group* and
 //! share a Bloom filter. A filter never misses one of its hosts. Another host can appear to have pending work too:

@@ -129,7 +129,7 @@ fn gpu_failure_problems(host: &HostView) -> Vec<Problem> {
 }
 
 /// The problem of a host that receives nothing from its peers, who therefore exclude it. In its own table the host
-/// still accepts work, so the problem appears only in theirs. A drained host does not get it.
+/// still accepts work, so the problem appears only in theirs.
 fn isolation_problem(host: &HostView) -> Option<Problem> {
     if !host.not_offered || !is_isolated(host) || drain_of(host).is_some() {
         return None;

@@ -1,7 +1,7 @@
 //! The mean number of running and runnable tasks over the last 10 s, in hundredths. The 1-minute load shows the same
-//! change about a minute later. It adds two bytes to each report of an idle host and four to that of a busy one.
+//! change about a minute later. The mean adds two bytes to each report of an idle host and four to that of a busy one.
 //!
-//! Even this mean lags after a job ends. While it does, the report also carries the *peak*: the longest run queue of
+//! While the mean still includes tasks that have ended, the report also carries the *peak*: the longest run queue of
 //! the last 5 s. If eight tasks ended 6 s ago, the mean is still about 3, but the peak is 0.
 
 use super::body::HostFacts;
@@ -21,7 +21,6 @@ const ENDED_HUNDREDTHS_MIN: u32 = 50;
 pub(super) const RECENT_LOAD_FACT: Fact =
     Fact::optional(FACT_NUMBER, FactKind::Report, FIELDS, |bytes| varint::read(bytes).is_some(), is_urgent_change);
 
-/// The peak. It is present only while the mean still includes tasks that have ended.
 pub(super) const PEAK_FACT: Fact =
     Fact::optional(PEAK_FACT_NUMBER, FactKind::Report, &[], |bytes| varint::read(bytes).is_some(), |_, _| false);
 

@@ -12,8 +12,8 @@ use crate::model::{HostView, OptionalFacts};
 const POLICY_FACT_NUMBER: u32 = 36;
 const QUEUE_STATE_FACT_NUMBER: u32 = 37;
 
-/// The first number of the policy fact. From this version on, a host accepts reservation requests that describe their
-/// job (*detailed claims*), reserves CPUs and memory, and lists its jobs.
+/// From this version on, a host accepts reservation requests that describe their job (*detailed claims*), reserves CPUs
+/// and memory, and lists its jobs.
 const SCHEDULER_PROTOCOL_VERSION: u32 = 1;
 
 pub(super) const POLICY_FACT: Fact = Fact::optional(

@@ -1,8 +1,7 @@
 //! Swap use and the free space in `/tmp` and the directories of `sense.paths`, as two facts in the host metadata.
 //!
-//! The first has each size as one byte on a logarithmic scale: swap, `/tmp`, and then each directory followed by the
-//! length of its name and the name. A change is broadcast when a value doubles or halves. The second fact has the
-//! precise free space, which older versions do not read.
+//! The first has each size as one byte on a logarithmic scale, and is broadcast when a value doubles or halves. The
+//! second fact has the precise free space, which older versions do not read.
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};

@@ -60,8 +60,7 @@ pub(super) const USER_NAMES_FACT: Fact = Fact::optional(
 pub(super) const SHARED_ACCOUNT_FACT: Fact =
     Fact::optional(SHARED_ACCOUNT_FACT_NUMBER, FactKind::Report, &[], |bytes| bytes.len() == 1, |_, _| false);
 
-/// Whether to report at once: if the console's state has changed, or the number of users has doubled or risen from
-/// zero.
+/// A report is sent at once if the console's state has changed, or the number of users has doubled or risen from zero.
 ///
 /// A user at the console needs the machine immediately. A quick rise in users lets `dns-update` point its name at other
 /// hosts before a whole class logs in to this one.

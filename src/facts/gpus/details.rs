@@ -5,7 +5,7 @@
 //! - Fact 33 has two bytes per slot for how long the GPU has been in its state.
 //! - Fact 34 has the names of the users, each with a mask of slots.
 //!
-//! `pack_entries` omits repeated entries at the end, so the last entry also applies to all later slots.
+//! Facts 29, 32 and 33 omit repeated entries at the end, so the last entry also applies to all later slots.
 
 use std::collections::BTreeMap;
 
@@ -56,8 +56,8 @@ fn status_entries(report: &OptionalFacts) -> &[u8] {
     report.get(STATUS_FACT_NUMBER).and_then(|bytes| bytes.get(1..)).unwrap_or_default()
 }
 
-/// Whether any GPU is overheating. This is kept out of [`GpuStatus`], whose changes trigger an immediate report,
-/// because it changes too often.
+/// Whether any GPU is overheating. This changes too often to be part of [`GpuStatus`], whose changes trigger an
+/// immediate report.
 pub(super) fn is_any_overheating(report: &OptionalFacts) -> bool {
     status_entries(report).iter().any(|byte| byte & GPU_OVERHEATING_BIT != 0)
 }

@@ -6,9 +6,8 @@
 //! Facts 19 (`usage`) and 23 (`models`) are complete on their own, because older versions read nothing else. The
 //! other facts refine them and may be absent.
 //!
-//! `usage`, `models`, `layout`, `driver_memory` and `details` each encode some of these facts, and `Gpus` converts
-//! between them and a list of `Gpu` (`device`). The sensor process supplies the readings, `publisher` adds the
-//! reservations, and `request` matches `--gpu` against the result.
+//! The sensor process supplies the readings, `publisher` adds the reservations, and `request` matches `--gpu` against
+//! the result.
 
 mod details;
 mod device;

@@ -135,7 +135,7 @@ pub(super) fn slot_count(metadata: &OptionalFacts) -> Option<usize> {
 /// One entry per run of equal models, tagged with the length of the run.
 ///
 /// If even the markers alone would not fit, the neighbouring runs of one vendor that are closest in memory are merged.
-/// Then the longest names lose one character at a time until everything fits.
+/// Then the longest names are shortened until everything fits.
 fn write_short_names(models: &[Model]) -> Vec<u8> {
     let mut runs: Vec<(usize, Model)> = models.chunk_by(Model::eq).map(|run| (run.len(), run[0].clone())).collect();
     while runs.iter().map(|(_, model)| ENTRY_HEADER_LEN + model.min_name_len()).sum::<usize>() > SHORT_NAMES_BYTES_MAX {

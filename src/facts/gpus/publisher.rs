@@ -74,8 +74,7 @@ impl GpuPublisher {
         );
         report.remove(details::USERS_FACT_NUMBER);
 
-        // The activity fact (CPU, disk and network rates) is left out while the GPU facts are fitted. `encode_report`
-        // drops it later if there is no room for it.
+        // The GPU facts take precedence over the activity fact, which `encode_report` drops if there is no room for it.
         let activity = report.get(ACTIVITY_FACT.number).map(<[u8]>::to_vec);
         report.remove(ACTIVITY_FACT.number);
         for optional in

@@ -1,7 +1,7 @@
 //! The value of `--gpu`: how many GPUs a job needs on one host, and of which size or model.
 //!
-//! The request is also matched against the GPUs that a host reports. A *mask* has one bit per GPU of that host, and an
-//! `Option<bool>` is `None` if the answer depends on a value that the host does not report.
+//! A *mask* has one bit per GPU of a host, and an `Option<bool>` is `None` if the answer depends on a value that the
+//! host does not report.
 
 use std::collections::BTreeMap;
 use std::fmt;
