@@ -1,8 +1,7 @@
 //! *Claims*: the requests by which a waiting command (the *waiter*) reserves resources on a host, and their answers.
 //!
 //! A claim names the acceptable GPUs as a bit mask. A job without GPUs claims the *job slot* instead, which is one more
-//! bit in that mask. The host either *grants* the claim or refuses it for now. A `DetailedClaim` also describes the
-//! job, so that the host can reserve CPUs and memory and order users fairly. See `docs/internals/reservations.md`.
+//! bit in that mask. The host either *grants* the claim or refuses it for now. See `docs/internals/reservations.md`.
 
 use super::job::{JobId, WaitReason};
 
@@ -53,7 +52,8 @@ pub struct ClaimIntent {
     pub is_probe: bool,
 }
 
-/// The job behind a [`Claim`]. Only hosts that advertise fair queueing receive it.
+/// The job behind a [`Claim`], by which a host reserves CPUs and memory and orders users. Only hosts that advertise
+/// fair queueing receive it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClaimDetails {
     /// The user's name on the submitting host.

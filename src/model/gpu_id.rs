@@ -2,7 +2,7 @@
 //! it.
 //!
 //! A GPU's *slot*, its position in a daemon's list, can differ between the networks. An id is therefore the hash of a
-//! name such as the GPU's UUID or PCI address. The sensor process computes the ids and sends them to its daemon.
+//! name such as the GPU's UUID or PCI address.
 
 use serde::{Deserialize, Serialize};
 

@@ -82,7 +82,7 @@ impl<V> IdMap<V> {
     }
 
     /// Like `binary_search`, but starts at the position that `id` would have if the ids were evenly spread. From there,
-    /// a window moves in doubling steps until it contains `id`, and only that window is searched.
+    /// it searches outwards in doubling steps.
     fn search_index(&self, id: NodeId) -> Result<usize, usize> {
         let len = self.index.len();
         let interpolate_position = |id: NodeId| (((id.as_u64() >> 16) * len as u64) >> 32) as usize;

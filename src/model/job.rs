@@ -1,7 +1,7 @@
 //! The types that describe a job: its id, resources and state, and why it waits.
 //!
 //! A waiting job is a `JobRequest` in the queue of the host that submitted it. A running job is a `HeldJob` on its
-//! target, where a *holder* process keeps its reservation. `peermon jobs` shows both as a `JobSummary`.
+//! target, where a *holder* process keeps its reservation.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,8 +1,8 @@
 //! What daemons exchange to build the list of a network's jobs.
 //!
-//! The asking daemon sends each host a request that names the *viewer*, the user who wants the list. The host takes a
-//! *snapshot* of the jobs that this user may see, and the asking daemon fetches it one *chunk* per datagram. Requests
-//! are padded so that no reply is longer, which prevents traffic amplification.
+//! Each host takes a *snapshot* of the jobs that the *viewer*, the user who wants the list, may see. The asking daemon
+//! fetches it one *chunk* per datagram. Requests are padded so that no reply is longer, which prevents traffic
+//! amplification.
 
 use super::job::{JobId, Resources, WaitReason};
 

@@ -1,7 +1,7 @@
 //! Decoded gossip messages and their addressing.
 //!
 //! A *record* is one unit of gossip about a host, such as its report of metrics or its metadata, which variant names
-//! call its *card*. Records spread in two hops: a host hands them to one *relay* in each group of hosts, and the relay
+//! call its *card*. In a large network, a host hands its records to one *relay* in each group of hosts, and the relay
 //! sends them to its group. *Anti-entropy* repairs losses by comparing digests. See `docs/internals/gossip.md`.
 
 use std::net::SocketAddr;

@@ -137,10 +137,9 @@ pub struct HostMetadata {
 pub struct OriginProof {
     /// The session's public key.
     pub key: PublicKey,
-    /// The sequence number of the report at which the hash chain starts. Each later report proves its origin by
-    /// revealing the next link.
+    /// The sequence number of the report at which the hash chain starts.
     pub base: u32,
-    /// The first link of the hash chain.
+    /// The first link of the hash chain. Each report proves its origin by revealing the next one.
     pub anchor: HashLink,
     /// The signature over the metadata, excluding this field and the age.
     pub signature: Signature,

@@ -2,7 +2,7 @@
 //!
 //! Each record describes one host. A host sends a `Report` every interval, its metadata (also called its *card*) when
 //! that changes, and a `Departure` when it stops. A peer sends a `Suspicion` if the host falls silent. Versions count
-//! up within an *incarnation*, such as one run of the daemon.
+//! up within an *incarnation*, which is normally one run of the daemon.
 
 use std::sync::Arc;
 

@@ -144,8 +144,8 @@ pub struct WaitStatus {
     pub submitted_unix_micros: u64,
     /// Why the last round failed.
     pub reason: Option<WaitReason>,
-    /// Whether it has long been avoiding hosts that similar requests may be able to use. The queue then gives those
-    /// requests turns of their own, so that they do not wait behind this one.
+    /// Whether it has long been avoiding hosts that similar requests may be able to use. Those requests then do not
+    /// wait behind this one.
     pub is_avoiding_hosts: bool,
 }
 

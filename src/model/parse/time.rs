@@ -59,8 +59,8 @@ fn invalid_time_error(text: &str, expected: &str) -> ValueError {
     ValueError::expected(text, expected)
 }
 
-/// Every instant near `now` that `text` can mean, from which the caller picks the next or the latest. `18:00` gives one
-/// for each day within a week of today. Returns `None` if `text` is not a time.
+/// Every instant near `now` that `text` can mean. `18:00` gives one for each day within a week of today. Returns `None`
+/// if `text` is not a time.
 fn candidate_times(text: &str, now: &Zoned, direction: TimeDirection) -> Option<Vec<Timestamp>> {
     let text = text.trim().to_ascii_lowercase();
     if text == "now" {
