@@ -67,7 +67,6 @@ pub(super) struct Cgroups {
     hierarchies: Vec<CgroupHierarchy>,
     /// The controllers at the root of each visible hierarchy. In a container, these hold the container's limits.
     root_controllers: Vec<Controller>,
-    /// The controllers of the systemd slices that hold logins.
     slice_controllers: Vec<Controller>,
     /// The limits from which `container` was derived.
     root_limits: Option<CgroupLimits>,

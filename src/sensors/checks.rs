@@ -169,11 +169,7 @@ fn mount_of(path: &Path, machine: &LocalMachine) -> Option<MountInfo> {
 }
 
 /// Whether ext4 has stopped writes to `mount` because of an error. Depending on the kernel, the superblock options then
-/// show one of these:
-///
-/// - `emergency_ro`, which is conclusive.
-/// - `ro`, which counts only if the file system has recorded an error.
-/// - Still `rw`, which counts if the mount has `errors=remount-ro` and its last error happened since the boot.
+/// show `emergency_ro`, `ro` or still `rw`. The last two count only if ext4 has recorded an error.
 fn is_read_only_after_error(mount: &MountInfo, machine: &LocalMachine) -> bool {
     if mount.super_options.contains_key("emergency_ro") {
         return true;

@@ -52,7 +52,7 @@ impl HostCondition {
 }
 
 /// Derives two states from the throttle counters. Any recent event makes the CPU *throttled*, which the host reports as
-/// a flag. Only sustained throttling makes it *slowed*, on which warnings depend.
+/// a flag. It is also *slowed*, which causes a warning, unless the events are known to have been brief.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ThermalThrottleTracker {
     count: Option<u64>,

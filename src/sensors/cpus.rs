@@ -75,7 +75,6 @@ impl LogicalCpuCounter {
         Self { cpu_list_files: CpuListFiles::new(machine), cpuinfo, stat, cpu_count: SingleEntryCache::default() }
     }
 
-    /// Counts the CPUs in `cpuinfo`, or else in `stat`, and caps the result by the CPU affinity.
     pub fn read(&mut self, cx: &ReadContext<'_>) -> Option<u32> {
         let version = match self.cpuinfo.backing_kind() {
             Some(FileBackingKind::Kernel) | None => {

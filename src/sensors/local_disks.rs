@@ -1,8 +1,7 @@
 //! Finds the local, writable file systems in `mountinfo` and reads how full they are. A file system is skipped if its
 //! path leads through a network mount, which could hang.
 //!
-//! The *watched* directories are `/`, `/tmp` and those of `sense.paths`. They have warnings of their own, so their file
-//! systems are marked as watched.
+//! The *watched* directories are `/`, `/tmp` and those of `sense.paths`. They have warnings of their own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -53,11 +52,10 @@ pub struct LocalDisk {
 #[derive(Debug)]
 pub(super) struct LocalDisks {
     mountinfo: Mountinfo,
-    /// The directories that have their own warnings.
     watched_dirs: Vec<PathBuf>,
     /// The mount points to read, each with its ZFS pool if it has one.
     mount_points: Vec<(PathBuf, Option<String>)>,
-    /// Those of `mount_points` whose file system holds a watched directory.
+    /// The mount points of the file systems that hold a watched directory.
     watched_mount_points: Vec<PathBuf>,
     is_home_hidden: bool,
     home_report: PathBuf,
@@ -114,8 +112,8 @@ fn read_report(path: &Path) -> Option<DiskUsage> {
     DiskUsage::from_stat_output(&read(path)?)
 }
 
-/// For `doctor`: finds a local, writable file system at or below `/home` or `/root` that a daemon with
-/// `ProtectHome=yes` cannot report. It does not access those file systems.
+/// Finds a local, writable file system at or below `/home` or `/root` that a daemon with `ProtectHome=yes` cannot
+/// report. It does not access those file systems.
 #[must_use]
 pub fn unreported_home_disk(machine: &LocalMachine) -> Option<PathBuf> {
     let mut mounts = BTreeMap::new();
@@ -139,14 +137,12 @@ struct Mount {
     /// Whether this mount and all that it covers are local. An automounted disk covers an autofs mount, and so is
     /// skipped: reading it would keep it mounted.
     is_local: bool,
-    /// Whether it is writable, and neither hidden nor a tmpfs in `SYSTEM_DIRS`.
     stores_data: bool,
     is_overlay: bool,
     /// Whether systemd has covered it with an empty directory.
     is_hidden: bool,
 }
 
-/// Parses a line of `mountinfo` into `mounts`. It replaces any earlier mount at the same point.
 fn add_mount(mounts: &mut BTreeMap<PathBuf, Mount>, line: &[u8]) {
     let fields: Vec<&[u8]> = line.trim_ascii_end().split(|byte| *byte == b' ').collect();
     let [_, _, device, root, path, .., fs_type, source, options] = fields[..] else { return };

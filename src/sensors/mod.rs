@@ -1,12 +1,11 @@
 //! Reads this host's load, memory, free space and logged-in users.
 //!
 //! Each [`Metric`] has its own [`MetricProbe`] and period, because any one read can hang. `daemon::sensors` schedules
-//! the probes, which call the readers in the other files. [`Readings`] combines the results into
-//! [`HostFacts`](crate::facts::HostFacts). An unreadable or invalid value is unknown, never zero
-//! (docs/internals/failures.md).
+//! the probes. [`Readings`] combines the results into [`HostFacts`](crate::facts::HostFacts). An unreadable or invalid
+//! value is unknown, never zero (docs/internals/failures.md).
 //!
-//! Four modules are not probes: `peermon sense` runs `gpu`, `checks` and `programs` outside the daemon, and `consumers`
-//! scans the processes on demand.
+//! `gpu`, `checks` and `programs` have no probes, because `peermon sense` runs them outside the daemon. `consumers` has
+//! a schedule of its own.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: reads kernel interfaces")]
 
 mod activity;

@@ -1,7 +1,7 @@
 //! Tracks the mounts that affect sampling, and reads `mountinfo` again only after it has changed.
 //!
 //! Mounts decide where the cgroup files are, and whether a file in `/proc` or `/sys` comes from a FUSE server such as
-//! lxcfs. Each metric's reader is rebuilt when the `MountTable` changes.
+//! lxcfs.
 
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};

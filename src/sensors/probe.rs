@@ -109,7 +109,7 @@ impl MetricProbe {
     #[must_use]
     pub fn period(&self) -> Duration {
         // A regular file (in a mock `/proc`) can change at any time, and an unreadable file should recover at once, so
-        // both are read for every sample.
+        // `period` applies to neither.
         let period_if_kernel_file = |file: &CachedFile, period| match file.backing_kind() {
             Some(FileBackingKind::Kernel | FileBackingKind::Fuse) => period,
             Some(FileBackingKind::Regular) | None => Duration::ZERO,

@@ -1,7 +1,6 @@
 //! Reads the same file repeatedly with as few system calls as its file system allows.
 //!
 //! A kernel file stays open between samples, as far as `OpenFileLimit` allows. Other files are opened for each read.
-//! `FileVersion` and `SingleEntryCache` let callers skip a read if nothing has changed.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Seek};

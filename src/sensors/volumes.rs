@@ -1,5 +1,4 @@
-//! Groups local file systems into *volumes*, which fill up as one. Disk warnings and the fullest-disk percentage use
-//! them.
+//! Groups local file systems into *volumes*, which fill up as one.
 //!
 //! ZFS reports each dataset's own use, but the pool's shared free space. Two datasets of 450 GiB with 100 GiB free each
 //! appear 81% full, although the pool is 90% full. A pool's datasets are therefore grouped by their free space, and
@@ -58,7 +57,7 @@ impl<'a> Volume<'a> {
             index_by_path.insert(disk.path.as_os_str(), index);
         }
 
-        // A dataset uses up the space of its own volume and may use up that of each volume mounted above it.
+        // A dataset may also use up the space of each volume that is mounted above it.
         let mut datasets_by_volume = vec![Vec::new(); volumes.len()];
         for disk in disks {
             for index in volumes_on_path(disk, &index_by_path) {

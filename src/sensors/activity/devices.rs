@@ -123,7 +123,6 @@ fn disk_of_nvme_path(name: &str) -> Option<String> {
     Some(format!("nvme{subsystem}n{namespace}"))
 }
 
-/// Selects the hardware interfaces or, if there are none, the uplinks of a container.
 fn select_interfaces(dir: &Path, names: &[&str]) -> Vec<bool> {
     let is_hardware = |name: &&str| dir.join(name).join("device").exists() && !is_stacked(&dir.join(name));
     let selection: Vec<bool> = names.iter().map(is_hardware).collect();

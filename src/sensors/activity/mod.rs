@@ -1,7 +1,4 @@
 //! Reads the kernel's counters of CPU time, transferred bytes and out-of-memory kills, and turns them into rates.
-//!
-//! `CounterFiles` reads the counters, with `devices` for disks and interfaces. `ActivityTracker` compares each reading
-//! with the previous one.
 
 mod devices;
 #[cfg(test)]

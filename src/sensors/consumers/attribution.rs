@@ -32,7 +32,6 @@ struct Program {
     largest_kib: u64,
 }
 
-/// Lists the heaviest programs between the two scans. The rest of the machine's usage becomes the remainder.
 pub(super) fn compare(before: &Scan, after: &Scan) -> Measurement {
     let elapsed = after.taken_at.since(before.taken_at);
     let cpu = after.cpu.since(before.cpu).unwrap_or_default();
@@ -45,7 +44,7 @@ pub(super) fn compare(before: &Scan, after: &Scan) -> Measurement {
     let ticks = fit_to_total(estimates.values().map(|program| program.ticks), cpu.busy);
     let mut programs = Vec::new();
     for (((uid, name), program), ticks) in estimates.iter().zip(ticks) {
-        // A program is also listed if one process is large before shared pages are divided. The parent of many workers
+        // One large process, counted with all its shared pages, is enough to list a program. The parent of many workers
         // has only a small share, but its name identifies them.
         if is_worth_listing(to_usage(ticks, program.proportional_kib.max(program.largest_kib))) {
             programs.push(((*uid, (*name).to_owned()), to_usage(ticks, program.proportional_kib)));

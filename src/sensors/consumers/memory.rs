@@ -31,7 +31,6 @@ struct Group<'a> {
 }
 
 impl Group<'_> {
-    /// Assumes that all parts are contained in the largest one.
     fn assume_full_overlap(&mut self) {
         self.overlap = self.parts.values().sum::<u64>() - self.parts.values().max().unwrap_or(&0);
     }
@@ -51,7 +50,7 @@ pub(super) fn proportional_kib(scan: &Scan) -> Sizes {
     let mut sizes = divide(scan, |process| process.memory.anonymous_kib, fork_groups(scan), scan.memory.anonymous_kib);
 
     // Only mapped shared memory is divided, because an unmapped file in a tmpfs belongs to no process. The mapped total
-    // includes ordinary files, which take at least as much as any one process has mapped.
+    // includes ordinary files, so the largest amount that one process has mapped of those is subtracted.
     let file_kib = scan.processes.values().map(|process| process.memory.file_kib).max().unwrap_or(0);
     let mapped_kib = scan.memory.mapped_kib.map_or(u64::MAX, |kib| kib.saturating_sub(file_kib));
     let shared_kib = scan.memory.shared_kib.map(|kib| kib.min(mapped_kib));
@@ -71,17 +70,17 @@ fn divide(scan: &Scan, resident: fn(&Process) -> u64, mut groups: Vec<Group<'_>>
         && let Some(total) = total
     {
         let true_overlap = sizes.values().sum::<u64>().saturating_sub(total);
-        // First, a group can have copied only one page for each of its page faults.
+        // First assume that each page fault has copied at most one page.
         find_copies(&mut groups, true_overlap, |group| group.overlap.min(group.faulted));
-        // Then it can have copied everything, because a single fault can fill a huge page.
+        // Then drop that limit, because a single fault can fill a huge page.
         find_copies(&mut groups, true_overlap, |group| group.overlap);
     }
     for group in &groups {
         group.subtract_overlap(&mut sizes);
     }
 
-    // Sizes that still exceed the total are scaled down. Unrelated programs can map the same segment, and the kernel
-    // can merge equal pages.
+    // The sum can still exceed the total: unrelated programs can map the same segment, and the kernel can merge equal
+    // pages.
     let sum = sizes.values().sum();
     for size in sizes.values_mut() {
         *size = scale_down(*size, total.unwrap_or(scan.memory.used_kib), sum);

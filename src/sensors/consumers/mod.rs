@@ -1,7 +1,7 @@
 //! Finds the *consumers*: the programs that use most CPU time and memory.
 //!
-//! `scan` reads the counters of all processes from `/proc`. `attribution` compares two scans and ranks the programs,
-//! for which `memory` divides the shared pages. `service` lets a separate process measure for the system daemon.
+//! `attribution` compares two scans of `/proc` and ranks the programs. `service` lets a separate process measure for
+//! the system daemon.
 //!
 //! A scan blocks while any process is stuck in exec, so it needs a thread that nothing waits for.
 

@@ -1,5 +1,4 @@
-//! Takes a *scan*: the CPU and memory counters of every visible process in `/proc`. Comparing two scans shows which
-//! programs are the heaviest. Command lines are never read.
+//! Takes a *scan*: the CPU and memory counters of every visible process in `/proc`. Command lines are never read.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -92,8 +91,8 @@ impl Scan {
             }
         }
 
-        // Init is missing if `/proc` hides other users. Kernel threads are visible only outside a PID namespace, in
-        // which case a container's own processes must be picked out.
+        // Init is missing if `/proc` hides other users. If kernel threads are visible, so is the whole machine, and a
+        // container's own processes must be picked out.
         let are_processes_hidden = !processes.contains_key(&INIT_PID);
         let sees_whole_machine = processes.values().any(|process| process.is_kernel_thread);
         if sees_whole_machine && let Some(container) = &container {

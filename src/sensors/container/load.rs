@@ -1,8 +1,8 @@
 //! Estimates a container's load average, which the kernel keeps only for the whole machine.
 //!
-//! The load is the number of busy CPUs plus the demand that was not met. Two estimates are made, and the larger counts:
-//! one adds the time in which tasks were throttled by the CPU quota, and the other uses the CPU pressure, which also
-//! shows waiting behind other containers.
+//! The load is the number of busy CPUs plus the demand that was not met. It is estimated from the time in which the CPU
+//! quota throttled tasks, and from the CPU pressure, which also shows waiting behind other containers. The larger
+//! estimate counts.
 
 use std::thread;
 use std::time::Duration;

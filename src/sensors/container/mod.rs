@@ -1,5 +1,5 @@
 //! Reads the usage of a container with CPU or memory limits from its cgroup files, because `/proc` there describes the
-//! whole machine. `sensors::cgroup` detects the container, and `load` estimates its load average.
+//! whole machine.
 
 mod load;
 

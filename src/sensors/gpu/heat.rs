@@ -1,7 +1,7 @@
 //! Decides whether a GPU is overheating: its hardware is slowing it down, or it has reached its own temperature limit.
 
 /// Below this temperature a card never counts as overheating, because drivers have reported thermal events on healthy
-/// cards. A limit below it is ignored too.
+/// cards.
 const WARM_CELSIUS: u8 = 75;
 
 /// What a driver reports about heat. A software slowdown is omitted, because that is how a card holds its target temperature.

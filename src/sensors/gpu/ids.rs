@@ -27,12 +27,11 @@ pub fn gpu_ids(machine: &LocalMachine, gpus: &[Gpu]) -> Vec<GpuId> {
     names_by_slot(gpus, &addresses).into_iter().map(id).collect()
 }
 
-/// The names of each GPU, paired with its slot (its position in `gpus`).
+/// The names of each GPU, paired with its position in `gpus`.
 ///
-/// A GPU is named by its UUID and by its PCI address, because either can be unknown: a suspended NVIDIA card has no
+/// An NVIDIA GPU is named by its UUID and by its PCI address, because either can be unknown: a suspended card has no
 /// UUID, and `pci_addresses` cannot be matched to cards if some cards are hidden. MIG instances and partitions are
-/// numbered within their card, as in `0000:17:00.0/1`. A GPU with neither name gets its vendor and position, as in
-/// `NVIDIA 0`.
+/// numbered within their card, as in `0000:17:00.0/1`. A GPU with neither name gets its vendor and position.
 fn names_by_slot(gpus: &[Gpu], pci_addresses: &[String]) -> Vec<(u8, String)> {
     let card_count = gpus.iter().filter_map(|gpu| gpu.driver_index).max().map_or(0, |last| usize::from(last) + 1);
     let pci_addresses = if card_count == pci_addresses.len() { pci_addresses } else { &[] };

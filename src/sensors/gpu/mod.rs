@@ -1,8 +1,7 @@
 //! Reads the GPUs of this machine.
 //!
-//! `nvidia` (through `nvml` or `smi`), `amd` (with `kfd`) and `intel` each read one vendor's cards. `processes`, `idle`
-//! and `heat` decide which processes are jobs, and whether a GPU is free or too hot. Afterwards, `known_cards` restores
-//! cards that could not be queried, and `ids` names them for locking.
+//! Each vendor's module reads its cards, and `idle` decides which are free. Afterwards, `known_cards` restores those
+//! that could not be queried.
 //!
 //! Drivers can hang, so only a separate process (`peermon sense --read`) queries them. Suspended cards are not queried,
 //! because that would wake them.

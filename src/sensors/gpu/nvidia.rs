@@ -47,7 +47,7 @@ pub(super) struct NvidiaDriver {
 
 impl NvidiaDriver {
     /// Reads all cards through NVML. If that fails, `nvidia-smi` is tried, unless the library and the kernel module
-    /// have different versions. If it finds nothing either and NVML blamed the hardware, all cards count as failed.
+    /// have different versions.
     pub fn read_all(&mut self, machine: &LocalMachine, thresholds: FreeGpuThresholds) -> Gpus {
         // The library stays open only if a successful reading puts it back.
         let library = self.library.take();

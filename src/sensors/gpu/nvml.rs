@@ -1,7 +1,6 @@
 //! Reads NVIDIA GPUs through NVML, which is loaded at run time. Needs driver R510 or later.
 //!
-//! A card yields one `Gpu`, or one for each instance if it is partitioned with MIG (Multi-Instance GPU). Where NVML
-//! cannot list a card's processes, `nvidia-smi` does.
+//! A card yields one `Gpu`, or one for each instance if it is partitioned with MIG (Multi-Instance GPU).
 
 use std::cell::OnceCell;
 use std::ffi::OsStr;
@@ -163,8 +162,7 @@ impl NvmlReader<'_> {
             .collect())
     }
 
-    /// Reads the memory, utilisation and processes of a whole card or of one MIG instance, and decides whether it is
-    /// free.
+    /// Reads a whole card or one MIG instance.
     fn device(&self, device: &Device<'_>, mig: bool) -> Result<Gpu, NvmlError> {
         let mut gpu = Gpu { model: nvidia::model_name(&device.name()?), mig, ..Gpu::default() };
         let used_bytes = match device.memory_info() {

@@ -56,7 +56,7 @@ pub(super) fn graphics(processes: &[Process]) -> GraphicsUsage {
 
 /// The ids of the processes that count as jobs. `memory_bytes` is the size of the GPU.
 ///
-/// Processes that may be the desktop are excused only if the GPU has a display or a pure graphics process, and if
+/// Processes that may be the desktop are excluded only if the GPU has a display or a pure graphics process, and if
 /// together they hold at most 2 GiB and at most half of its memory.
 pub(super) fn job_pids(
     processes: &[Process],
