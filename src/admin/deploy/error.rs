@@ -1,7 +1,6 @@
 //! Describes why a step of `peermon net` failed on one host, and suggests a fix.
 //!
-//! Each step logs in with ssh, has `sh` run a bootstrap script, and lets that script run the *agent*
-//! (`peermon net agent`). Each of these can fail.
+//! Each step logs in with ssh and runs a bootstrap script, which runs the *agent* (`peermon net agent`).
 
 use std::io;
 use std::time::Duration;

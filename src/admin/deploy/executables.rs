@@ -1,6 +1,5 @@
 //! Selects the executable that `peermon net` copies to a host: this one if it is compatible, or else a *portable build*
-//! for that host's architecture and C library. `packaging/build portable` makes those, with names such as
-//! `peermon-VERSION-aarch64-linux-gnu`.
+//! for that host's architecture and C library. `packaging/build portable` makes those.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;

@@ -1,7 +1,6 @@
 //! Parses what a remote host reports about its platform and deployment state, and compares versions.
 //!
-//! `peermon net` collects this *profile* over ssh before it deploys, to choose the executable, the ports and the seed
-//! hosts.
+//! `peermon net` uses this *profile* to choose the executable, the ports and the seed hosts.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -1,7 +1,7 @@
 //! Derives a private network's ports from the user ID, so that users avoid each other without coordination.
 //!
-//! A *private network* is one that a user deploys with `peermon net up`. For example, user 1000 first tries ports 13000
-//! and 13001 for gossip and 13002 for clients. If one is taken on any host, the next block starts at 15991.
+//! A *private network* runs under one user's account. User 1000 first tries ports 13000 and 13001 for gossip and 13002
+//! for clients. If one is taken on any host, the next block starts at 15991.
 
 use super::host_profile::HostProfile;
 use crate::config::values::Port;

@@ -2,7 +2,7 @@
 //!
 //! The remote command is simple enough for any login shell, including csh and fish. It makes sh read bootstrap.sh from
 //! stdin, followed by the executable if needed. This avoids sftp and keeps the key and the host list out of process
-//! arguments. The script installs the executable and passes the request to the *agent* (`peermon net agent`).
+//! arguments. The script passes the request to the *agent* (`peermon net agent`).
 //!
 //! The reply consists of lines of the form `peermon-net KEYWORD VALUE`; other output is ignored. The keyword `sh` shows
 //! that the script began, and `cut` that its start was lost. `answer` carries the agent's JSON. The script ends with
@@ -174,7 +174,7 @@ impl RemoteReply {
 /// The remote command, which reads a script of `length` bytes from stdin and runs it.
 ///
 /// `dd` reads byte by byte, so that the executable after the script stays in stdin. If the first line is intact, the
-/// command sets `as_sent`, prints the keyword `sh` and runs the rest. Otherwise it only prints `cut`.
+/// command sets `as_sent` and runs the rest.
 fn remote_command(length: usize) -> String {
     let run_script_case_arm = format!("{SCRIPT_FIRST_LINE}) echo \"as_sent=yes; echo {REPLY_PREFIX}sh\"; cat;;");
     let first_line_check_script =

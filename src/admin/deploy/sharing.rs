@@ -1,5 +1,4 @@
-//! `peermon net join` and `leave`, with which a user starts and stops using a network that another user, its *owner*,
-//! shares.
+//! `peermon net join` and `leave`, which start and stop the use of a network that another user, its *owner*, shares.
 //!
 //! Joining sets `[client] socket` to the owner's [`shared_socket`], whose name says which account must be listening. A
 //! job carries that name to its target host, so the other hosts need no settings, only a copy of the executable.
@@ -126,7 +125,7 @@ fn install_executable(hosts: &[SshHost], ssh: &SshOptions, console: &Console) ->
     }
 
     let executables = Executables::for_hosts(profiles.iter().map(|(_, profile)| profile))?;
-    // Copy the executable only once per shared home directory.
+    // Copy the executable once per shared home directory.
     let mut outdated_hosts: Vec<&(&SshHost, HostProfile)> = Vec::new();
     for entry @ (_, profile) in &profiles {
         let shares_home = |(_, other): &&(&SshHost, HostProfile)| {

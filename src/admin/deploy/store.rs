@@ -1,7 +1,7 @@
 //! The data directory of `peermon net`, which deploys a user's own network over ssh.
 //!
-//! On the deploying host it holds the key and the saved network: its hosts, ports and options. On each deployed host it
-//! holds the executable, the key and the daemon's configuration. With a shared home, these are one directory.
+//! On the deploying host it holds the key and the host list. On each deployed host it holds the executable, the key and
+//! the daemon's configuration. With a shared home, these are one directory.
 
 use std::fs::{self, DirBuilder};
 use std::io;

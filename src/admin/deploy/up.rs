@@ -1,6 +1,6 @@
 //! `peermon net up` and `add`: deploy a user's own network to a list of hosts over ssh.
 //!
-//! `bring_up_network` has these steps. A host that fails one is left out of the rest and reported at the end.
+//! A host that cannot be inspected or started is reported at the end, and does not stop the others. The steps are:
 //!
 //! 1. Inspect each host, to learn its *profile*: its platform, the ports in use and any deployed daemon.
 //! 2. Choose the ports and the seed hosts, and load or create the key.
@@ -407,8 +407,8 @@ impl DeploymentPlan<'_> {
     }
 }
 
-/// Waits for convergence, prints the host table and returns the connectivity problems. Hosts that do not answer are
-/// added to `failed`.
+/// Waits for convergence, prints the host table and returns the connectivity problems. Hosts on which the request fails
+/// are added to `failed`.
 fn wait_for_convergence(
     transport: &SshTransport,
     ports: Ports,
@@ -444,7 +444,7 @@ fn wait_for_convergence(
     let mut isolated_hosts = Vec::new();
     for (host, _, missing, text) in &results {
         let missing: Vec<&NamedHost> = live_members.iter().copied().filter(|member| missing.contains(member)).collect();
-        // Among three or more hosts, report one that sees no peer once, instead of once for each peer.
+        // With three or more hosts, a host that sees no peer is reported once, instead of once for each peer.
         if live_members.len() > 2 && missing.len() >= live_members.len() - 1 {
             isolated_hosts.push(host.to_string());
         } else {

@@ -1,5 +1,5 @@
 //! The check of `peermon doctor` for the address that this host advertises to its peers, or would advertise if its
-//! daemon ran. The address should belong to an interface that other hosts can reach, and be allowed by `valid_ips`.
+//! daemon ran.
 
 use std::net::IpAddr;
 use std::path::Path;

@@ -1,8 +1,7 @@
-//! The checks of `peermon doctor` that the daemon responds and that no other user holds its client port. If the daemon
-//! does not respond, they look for the cause.
+//! The checks of `peermon doctor` that the daemon responds and that no other user holds its client port.
 //!
 //! A *deployed* daemon is one that `peermon net up` started. A *private* daemon is any that runs under a user's own
-//! account, as opposed to the system's.
+//! account.
 
 use std::fs::{self, OpenOptions};
 use std::io::{Read, Seek, SeekFrom};

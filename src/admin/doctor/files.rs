@@ -1,9 +1,7 @@
 //! The checks of `peermon doctor` for the contents and permissions of the daemon's configuration files, and for its
 //! cluster key.
 //!
-//! `read` parses the files once, and `check_files` reports the most serious problem. Doctor may run as a user other
-//! than the daemon's, so a file that it cannot read is not always a fault, and one that root can read may still be
-//! closed to the daemon.
+//! Doctor and the daemon may run as different users, so either may be able to read a file that the other cannot.
 
 use std::fs;
 use std::io;

@@ -38,8 +38,8 @@ const CLONED_MACHINE_FIX: &str =
 /// A peer that seems to be talking to another daemon with this host's address.
 ///
 /// Datagrams are encrypted for one run of a daemon, its *session*, so those meant for the other daemon fail to decrypt
-/// here. A peer is returned if, during the daemon's connectivity probe, only its replies were accepted, the count of
-/// decryption failures rose, and the last failure came from its address.
+/// here. Three signs during the daemon's connectivity probe identify the peer: only its replies were accepted, the
+/// count of decryption failures rose, and the last failure came from its address.
 pub(crate) fn find_peer_with_session_mismatch(running_daemon: &RunningDaemon) -> Option<&HostName> {
     if running_daemon.status.up_seconds < RESTART_GRACE_SECONDS {
         return None;

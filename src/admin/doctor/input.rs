@@ -1,8 +1,8 @@
 //! Collects the input of the checks of `peermon doctor`: the daemon's status and the locations of its files.
 //!
 //! Doctor asks the daemon for a *checkup*, which lists the files in use and starts a *probe* of its peers and seed
-//! hosts. If no daemon answers, doctor infers which one the user means. Its *scope* is either the system's or a user's
-//! private one, and a private daemon is *deployed* if `peermon net up` manages it.
+//! hosts. A daemon's *scope* is either the system or one user (*private*), and a private daemon is *deployed* if
+//! `peermon net up` manages it.
 
 use std::ffi::OsStr;
 use std::io;
@@ -221,7 +221,7 @@ impl DoctorInput {
         ))
     }
 
-    /// Waits for the connectivity probe to finish, and then updates the daemon's status.
+    /// Waits for the connectivity probe, and then updates the daemon's status.
     pub fn wait_for_probe(&mut self, client: Option<Client>) {
         let (Ok(running_daemon), Some(mut client)) = (&mut self.running_daemon, client) else { return };
         // If the daemon returned an earlier probe because of its rate limit, wait until it allows a new one.

@@ -1,7 +1,7 @@
 //! The checks of `peermon doctor` for the local host: dropped datagrams, metrics and sshd.
 //!
-//! The metrics check takes its own sample of the load, cores and memory, and compares it with what the daemon
-//! advertises. In a container, the two processes may see different files under `/proc`.
+//! Doctor compares its own sample of the metrics with what the daemon advertises. In a container, the two processes may
+//! see different files under `/proc`.
 
 use std::ffi::OsStr;
 use std::fs::{Metadata, OpenOptions};

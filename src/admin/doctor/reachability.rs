@@ -1,9 +1,8 @@
 //! The checks of `peermon doctor` that peers can reach this host, and that its *seed* hosts, which a daemon contacts to
 //! join, respond.
 //!
-//! Both evaluate the daemon's *checkup*, in which it probes those hosts. Each peer `Reaches` this host with datagrams
-//! that it initiates, `OnlyAnswers`, or is `Silent`. If only answers arrive, a stateful firewall here probably admits
-//! replies but blocks the gossip port.
+//! Both use the daemon's *checkup*, in which it probes those hosts. If only replies arrive from a peer (`OnlyAnswers`),
+//! a stateful firewall here probably blocks the gossip port.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -127,8 +126,7 @@ fn has_left_seeds_on_loopback(checkup: &Checkup, status: &DaemonStatus) -> bool 
 }
 
 /// Whether a daemon without peers seems to be behind a stateful firewall: a seed answers its handshake, but the daemon
-/// is isolated or has had time to join. Such a firewall admits that reply, but blocks all later traffic to the gossip
-/// port.
+/// is isolated or has had time to join. Such a firewall admits only that reply.
 fn is_behind_stateful_firewall(checkup: &Checkup, status: &DaemonStatus) -> bool {
     let has_seed_reply = checkup.seeds.iter().any(|seed| seed.state == SeedState::Answers);
     has_seed_reply && (status.isolated || status.up_seconds >= JOIN_GRACE_SECONDS)
@@ -261,8 +259,8 @@ fn evaluate_seeds(
     );
     let message = format!("{summary}: {problems}");
     let mut fix = suggest_seed_fix(first, context);
-    // If nothing has ever arrived, also suggest opening the local ports. When every host's firewall is closed, no host
-    // gets the replies that would reveal its own.
+    // If nothing has ever arrived, also suggest opening the local ports. If every host's firewall is closed, no host
+    // gets the replies that would show that its own is closed.
     if has_no_contact {
         fix += &format!("; only if no firewall rule admits the other hosts: {}", open_ports_command(status.port));
     }

@@ -1,8 +1,5 @@
 //! The check of `peermon doctor` for the daemon's *helpers*: the separate processes that read the GPUs, and that run
 //! the health checks and the custom metric scripts in `facts.d`.
-//!
-//! `check_sensors` gathers what this host has and what the daemon advertises. `evaluate_sensors` compares them and
-//! reports the first problem.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -68,7 +65,7 @@ pub(crate) fn check_sensors(input: &DoctorInput) -> Finding {
     let check_script =
         |path: PathBuf| FactProgram::open(&path, input.uid).err().map(|reason| (path, reason.to_string()));
 
-    // If the daemon reads another directory than `/proc`, this machine's GPUs cannot be compared with its report.
+    // If the daemon reads a directory other than `/proc`, this machine's GPUs cannot be compared with its report.
     let is_custom_root =
         running_daemon.checkup.as_ref().is_some_and(|checkup| checkup.proc_root != b"/proc"[..].into());
     let needs_program_helper = input.settings.as_ref().is_ok_and(|settings| settings.has_health_checks)

@@ -7,8 +7,7 @@ use crate::cli::render::doctor::{CheckVerdict, Finding};
 use crate::cli::settings::shared_network_hint;
 use crate::os::process::privileges;
 
-/// The finding that replaces `check` on a shared network, or `None` to run the check as usual. Checks that need the
-/// owner's files or processes are skipped.
+/// The finding that replaces `check` on a shared network, or `None` to run the check as usual.
 pub(crate) fn shared_network_finding(input: &DoctorInput, check: DoctorCheck) -> Option<Finding> {
     let owner = input.selected_daemon.shared_network_owner()?;
     match (check, &input.running_daemon) {

@@ -1,6 +1,6 @@
 //! Waits until the local daemon sees all members of the network.
 //!
-//! This is the last step of `peermon net up`, which runs it on every host over ssh after starting the daemons.
+//! `peermon net up` runs this on every host as its last step.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -17,8 +17,7 @@ use crate::model::HostState;
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Waits up to `timeout` for the daemon at client port `port`. Returns the members that it still lacks, and its host
-/// table as text.
+/// Returns the members that the daemon still lacks after `timeout`, and its host table as text.
 pub(crate) fn wait_for_members(
     host_dirs: &HostDirs,
     port: Port,

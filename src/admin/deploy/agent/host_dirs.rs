@@ -1,8 +1,8 @@
 //! Finds the files and the daemon that `peermon net up` has deployed on this host.
 //!
 //! The *data directory* holds the executable, the key and the settings, and may be shared with other hosts. A *runtime
-//! directory* belongs to one host. It holds the daemon's socket, its log and its *record*: a file that names the
-//! deployed daemon's process, version and ports.
+//! directory* belongs to one host. It holds the daemon's socket, its log and its *record*, a file that identifies its
+//! process.
 
 use std::ffi::OsStr;
 use std::fs;

@@ -9,8 +9,7 @@ use crate::client::Port;
 /// Largest log excerpt. The caller reads 4 MiB, and JSON escaping doubles each newline.
 const LOG_TAIL_BYTES_MAX: usize = 2 << 20;
 
-/// The last `lines` lines of `PORT.log`. The port is the one that was recorded when the daemon started, or else
-/// `client_port`.
+/// The end of `PORT.log`, for the port at which the daemon started, or else `client_port`.
 pub(crate) fn read_tail(host_dirs: &HostDirs, client_port: Option<Port>, lines: usize) -> Result<String, AgentError> {
     let port = host_dirs.stored_record().map(|stored_record| stored_record.daemon.ports.client).or(client_port);
     let name = port.map_or_else(|| "0.log".to_owned(), |port| format!("{port}.log"));

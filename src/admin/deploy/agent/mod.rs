@@ -1,9 +1,7 @@
 //! `peermon net agent`: the remote side of `peermon net`. It reads one request from stdin, which keeps the key out of
 //! process arguments, and replies on stdout.
 //!
-//! The caller runs it over ssh, once per step. `start` starts or updates the daemon, `convergence` waits until it sees
-//! its peers, and `logs` reads its log. `host_dirs` locates the deployed files, including the `record` that identifies
-//! the daemon's process.
+//! The caller runs it over ssh, once for each step of a deployment.
 
 mod convergence;
 mod host_dirs;

@@ -2,7 +2,7 @@
 //!
 //! A running daemon is kept if its version, build, ports and shared accounts match, and is reloaded if its key or seed
 //! list has changed. Any other daemon is stopped and replaced. The *record* is the file that identifies the deployed
-//! daemon for later commands.
+//! daemon.
 
 use std::fs::{self, Permissions};
 use std::io;

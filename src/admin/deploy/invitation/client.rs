@@ -14,8 +14,8 @@ use crate::cluster::session::pairing::{JoinCode, Pairing, PairingError, PairingR
 use crate::config::seeds::HostAddress;
 use crate::os::{entropy, shell};
 
-/// Pairs with `inviter`. Returns the connection and its secret, with which the caller confirms that it has joined, and
-/// the ticket and the inviter's address.
+/// Pairs with `inviter`. Returns the ticket and the inviter's address. The caller uses the returned connection and
+/// secret to confirm that it has joined.
 pub(crate) fn fetch_join_ticket(
     inviter: &HostAddress,
     code: &JoinCode,

@@ -1,7 +1,7 @@
 //! Transfers the cluster key to a new host over TCP. The cryptography is in `session::pairing`.
 //!
 //! `peermon invite` prints a short code and runs the `server`. `peermon join` runs the `client`, which proves that it
-//! knows the code and receives a `JoinTicket`. Both use `connection`.
+//! knows the code and receives a `JoinTicket`.
 
 pub(crate) mod client;
 mod connection;

@@ -1,7 +1,7 @@
 //! The inviter's side of *pairing*, in which `peermon invite` passes a network's key to `peermon join` on other hosts.
 //!
 //! The user carries a short code to the joining host. A client that proves that it knows the code is sent the
-//! encrypted *ticket*: the network's name, keys and seed hosts. Each connection has its own thread.
+//! encrypted *ticket*: the network's name, keys and seed hosts.
 
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, Shutdown, TcpListener, TcpStream};
