@@ -1,9 +1,6 @@
 //! The core thread, which owns the gossip sockets, the membership (the state machine of the protocols between daemons)
 //! and their timers.
 //!
-//! Each iteration of `CoreThread::run` waits for input or a timer, reads datagrams, handles other threads' commands,
-//! does the periodic work, publishes this host's metrics if they are due, and answers requests for snapshots.
-//!
 //! It also tracks changes of the clock, addresses and host name. It never blocks on a file or a client: `sensors`
 //! samples metrics, `reload` reads files, and clients get snapshots.
 
@@ -158,8 +155,8 @@ impl CoreThread {
                     }
                     CoreCommand::ListJobs(mut call) => {
                         if let Some(user) = call.user {
-                            // Use the cached name if the listing's own lookup failed. Ask the cache in either case, so
-                            // that it has the name during a later outage of the name service.
+                            // Ask the cache even if the listing has the name, so that the cache has it during a later
+                            // outage of the name service.
                             let cached =
                                 self.reservations.user_name(user).unwrap_or_else(|| format!("user {}", user.0));
                             call.viewer.name.get_or_insert(cached);

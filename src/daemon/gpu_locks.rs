@@ -7,11 +7,11 @@
 //! - `Grant`: a daemon takes it for each GPU that it has granted. If two daemons grant a GPU at the same moment, the
 //!   one that cannot take the lock withdraws its grant.
 //! - `Job`: the holder takes it. It decides any remaining conflict.
-//! - `Next`: a daemon takes it while its requests wait for a GPU that another network has, and no other network grants
-//!   that GPU next. Without it, a network with a long queue would always be first to grant the GPU again.
+//! - `Next`: a daemon takes it while its requests wait for a GPU that another network has. The other networks then
+//!   leave that GPU to it. Otherwise a network with a long queue would always be first to grant the GPU again.
 //!
-//! The core thread calls `GpuLocks::update`, which takes this daemon's locks, *probes* (tests) the others, and enters
-//! the GPUs of other networks in the ledger as reserved. See `docs/internals/reservations.md`.
+//! `GpuLocks::update` takes this daemon's locks, *probes* (tests) the others, and enters the GPUs of other networks in
+//! the ledger as reserved. See `docs/internals/reservations.md`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -144,8 +144,8 @@ impl GpuLocks {
         has_waiting_requests.then(|| self.probed_at.after(RELEASE_POLL_INTERVAL))
     }
 
-    /// Releases the locks that are no longer needed, takes the missing ones, and finds those of other networks. After
-    /// an error, the GPUs of other networks stay as they were last seen.
+    /// Updates this daemon's locks and finds those of other networks. After an error, the GPUs of other networks stay
+    /// as they were last seen.
     fn lock_and_probe(&mut self, now: Timestamp, wanted_gpu_mask: u32) -> io::Result<()> {
         let (granted, _) = self.ledger_state;
         self.granted_gpu_locks.retain(|id, _| granted & id.mask() != 0 && self.ids.contains(id));

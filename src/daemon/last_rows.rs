@@ -19,8 +19,7 @@ const ROWS_MAX: usize = 4_096;
 pub(super) struct LastRows(BTreeMap<NodeId, Arc<Row>>);
 
 impl LastRows {
-    /// Stores the rows of the hosts that are down in the current table `rows`, and forgets those that are back or too
-    /// old.
+    /// Keeps the rows of down hosts from the current table `rows`, until they are back or too old.
     pub fn update(&mut self, now: Timestamp, rows: &[Arc<Row>]) {
         self.0.retain(|_, row| now.since(row.measured) < RETENTION);
         for row in rows {

@@ -3,10 +3,6 @@
 //! The core thread owns the reservation *endpoint*, which includes the *ledger* of what this host has granted and the
 //! queue of the jobs that wait here. A waiting job sends a *claim* to ask a host for a grant. Once the job starts,
 //! its *holder* process keeps the grant with *hold* requests. See `docs/internals/reservations.md`.
-//!
-//! The client thread passes each request through `ReservationServiceHandle` and waits for the reply.
-//! `ReservationService` answers on the core thread, runs the timers, and sends back the events that wake subscribed
-//! clients.
 
 pub(super) mod user_names;
 
@@ -51,7 +47,7 @@ const IDLE_TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// Period of the checks for dead and stopped processes in the local queue.
 const QUEUE_TICK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Creates the core thread's end and the client thread's end.
+/// Creates the core thread's end, which answers requests, and the client thread's end, which waits for the answers.
 pub(super) fn create_service_and_handle(
     core_commands: WakingSender<CoreCommand>,
 ) -> io::Result<(ReservationService, ReservationServiceHandle)> {
@@ -105,8 +101,8 @@ impl ReservationServiceHandle {
 pub(super) struct ReservationService {
     events: WakingSender<SubscriptionTopic>,
     names: UserNameCache,
-    /// The state at the last tick: the mask of reserved GPUs, the mask of those whose user has a name, and the state of
-    /// the queue. A change causes a report to the other hosts.
+    /// The mask of reserved GPUs, the mask of those whose user has a name, and the waiting requests and reserved
+    /// amounts, all as of the last tick. A change causes a report to the other hosts.
     last_reported_state: ((u32, u32), QueueState),
     next_idle_tick: Timestamp,
     next_queue_tick: Timestamp,
@@ -289,8 +285,8 @@ fn answer_hold_request(
     job: Option<HeldJob>,
 ) -> HoldReservationAnswer {
     match job {
-        // Refuse a request that names another host, unless its job already runs on GPUs. A host's id changes with its
-        // address, and a running job must keep its reservation.
+        // Refuse a request that names another host, unless its job is already running. A running job has a nonzero mask
+        // even if it uses no GPU. A host's id changes with its address, and a running job must keep its reservation.
         _ if hold.host != local_id && hold.active_gpu_mask == 0 => HoldReservationAnswer::WrongDaemon,
         Some(job) => endpoint.ledger.hold_job(clock::now(), hold, owner, job),
         None => endpoint.ledger.hold(clock::now(), hold, owner),

@@ -180,10 +180,9 @@ impl InitialConfig {
         let keyring = read_keyring(settings)?;
         let seeds = seeds::ip_literal_seeds(&seed_hosts);
 
-        // Decide whether this daemon may advertise a network address although its seeds are on loopback. Normally that
-        // needs a key. If a seed on this machine already has an address, follow it, because daemons on loopback and on
-        // the network reject each other's addresses: stay on loopback only if the seed does, or if the seed has a key
-        // and this daemon has none.
+        // A daemon whose seeds are on loopback normally needs a key to advertise a network address. If a seed on this
+        // machine already has an address, follow that seed, because daemons on loopback and on the network reject each
+        // other's addresses. However, a daemon without a key does not follow a seed with a key onto the network.
         let may_leave_loopback = match local_seed {
             Some(seed) if seed.waits_for.is_none() => {
                 !seed.address.is_loopback() && (keyring.has_secret_key() || !seed.keyed)

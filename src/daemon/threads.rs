@@ -1,8 +1,6 @@
 //! Starts and stops the daemon's threads, and creates the channels between them.
 //!
-//! `Threads::start` takes the first sample of the metrics, and then starts the resolver of seed host names, the client
-//! thread, any helper processes, and last the core thread, which runs the gossip. `Threads::stop` lets the core
-//! announce this host's departure, and then lets the client thread save the history.
+//! The core thread, which runs the gossip, starts last and stops first. The client thread then saves the history.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -222,7 +220,7 @@ impl Threads {
         }
 
         // Wait for the resolver's first message before serving clients, which would otherwise be told that there are no
-        // seeds. The resolver sends it before any lookup, so this cannot hang.
+        // seeds. The resolver sends it before any lookup.
         let _ = resolver.send(seeds::ResolverRequest::SetSeeds(seed_hosts));
         let mut first_seeds = channel::Select::new();
         first_seeds.recv(&core.commands);

@@ -1,8 +1,7 @@
 //! Accepts connections on the shared socket of a private daemon and decides which accounts are served.
 //!
 //! A *private* daemon runs under one user's account. That owner can share it with *colleagues*, a list of users and
-//! groups. Every local user can connect to the shared socket, so each connection's uid is checked against the list, and
-//! the connection is passed to the client thread together with the result.
+//! groups. Every local user can connect, so each connection's uid is checked against that list.
 //!
 //! This has its own thread, so that a name service that hangs delays only the colleagues.
 
@@ -108,8 +107,8 @@ impl AccessList {
             return is_allowed;
         }
 
-        // If the lookup fails, keep the previous decision. Otherwise an outage of the name service would keep running
-        // jobs from renewing their reservations.
+        // If the lookup fails, keep the previous decision. Otherwise running jobs could not renew their reservations
+        // during an outage of the name service.
         let is_allowed = self.look_up_membership(uid).unwrap_or(previous.is_some_and(|(_, was_allowed)| was_allowed));
         if self.cached_decisions.len() >= ACCESS_CACHE_ENTRIES_MAX {
             self.cached_decisions.clear();

@@ -1,8 +1,8 @@
 //! Serves local clients that ask for the jobs of all hosts. One such query is a *listing*.
 //!
 //! The client thread must not wait, so a client repeats its request, with the same *ticket* number, until the list is
-//! ready. The first request starts a thread, which looks up the user's name, waits for the core thread to collect each
-//! host's snapshot of its jobs, and merges the snapshots.
+//! ready. Each listing has a thread, which looks up the user's name, waits for the other hosts and merges their
+//! answers.
 
 use std::collections::BTreeMap;
 use std::thread::{self, JoinHandle};

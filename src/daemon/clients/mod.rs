@@ -1,8 +1,7 @@
 //! The client thread: one nonblocking loop serves all connections, so a slow client delays only itself.
 //!
-//! This file accepts connections, reads request frames, writes replies and enforces the limits. `requests` builds each
-//! reply. It reads the core thread's state from a `snapshot`, encodes the host table with `row_cache`, and leaves job
-//! listings to `job_lists`. `colleagues` checks the other users with whom a user shares a private daemon.
+//! This file does the I/O and enforces the limits. `requests` builds each reply, from a `snapshot` of the core thread's
+//! state where necessary.
 
 pub(super) mod colleagues;
 mod job_lists;
@@ -54,8 +53,8 @@ const UNSENT_BYTES_MAX: usize = 32 << 20;
 /// Connections accepted before existing ones are served again.
 const ACCEPT_BATCH_SIZE: usize = 64;
 
-/// The loop wakes at least this often per watchdog timeout. The core thread notifies systemd twice per timeout, but
-/// only if this loop has run since the previous notification.
+/// The loop wakes at least this many times per watchdog timeout. The core thread notifies systemd twice per timeout,
+/// but only if this loop has run since the previous notification.
 const WAKEUPS_PER_WATCHDOG_TIMEOUT: u32 = 4;
 
 /// How long accepting pauses when file descriptors run out.

@@ -1,8 +1,8 @@
 //! Decodes each request of a local client and builds the reply, on the client thread.
 //!
-//! The host table and the status come from a snapshot of the core thread's state. Reservations, drains and submitted
-//! metrics (*facts*) are passed on to the core thread. The history and the *pending* jobs are kept here. A job is
-//! pending from when a client reports *placing* it on a host until that host's load shows it.
+//! Replies come from a snapshot of the core thread's state, and changes such as reservations and submitted metrics
+//! (*facts*) are passed on to that thread. The history and the *pending* jobs are kept here. A job is pending from
+//! its *placement* on a host until that host's load shows it.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -341,8 +341,8 @@ impl RequestHandler {
             return Reply::Refused("no candidates".to_owned());
         };
 
-        // Record the placement under another process number, the bitwise complement. Each process may report one
-        // placement per second, and the client still needs that report if it ends up using another host.
+        // Record the placement under another process number, the bitwise complement. A process may report placements
+        // only once per second, and the client needs that report if it ends up using another host.
         let client = ClientProcess { process: !client.process, ..client };
         match self.record_job_placements(now, client, &[Placement { id, count: 1 }]) {
             Reply::Placed => Reply::PlacedOn(id),

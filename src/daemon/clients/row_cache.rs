@@ -1,8 +1,7 @@
 //! Caches encoded table rows, so that a row is encoded once per change rather than once per client.
 //!
-//! The client thread uses this for the host table, which has one row per host. Three values change without a new row:
-//! the age, the uptime and the pending load (jobs that were placed on the host but do not show in its load yet). They
-//! are computed for each reply.
+//! The table has one row per host. Three values change without a new row: the age, the uptime and the pending load
+//! (jobs that were placed on the host but do not show in its load yet). They are computed for each reply.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,6 @@
 //! On-demand snapshots of the core thread's state, which the client thread reads without locks.
 //!
-//! The core thread runs the gossip and owns the host table. When a client needs that table and the last copy is too
-//! old, `SnapshotReader` asks for a new copy through a channel.
+//! The core thread owns the host table. `SnapshotReader` asks it for a new copy when the last one is too old.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

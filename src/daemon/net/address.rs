@@ -1,8 +1,8 @@
 //! Chooses the address that this host advertises and detects when it changes.
 //!
-//! The core thread calls `AddressTracker::rescan_addresses` periodically. A *scan* chooses among the local addresses by
-//! their routes to the seed hosts and known peers. The tracker adopts a new address once two scans agree, keeps the old
-//! one while there is none, and switches between IPv4 and IPv6 if only the other family gets replies.
+//! A periodic *scan* chooses among the local addresses by their routes to the seed hosts and known peers. The tracker
+//! keeps the old address while there is no new one, and switches between IPv4 and IPv6 if only the other family gets
+//! replies.
 //!
 //! The result is this host's *identity*: its name, addresses, labels and key ids. Peers receive it in the host
 //! metadata, whose size is limited.
@@ -50,8 +50,8 @@ pub enum IdentityError {
 const FAST_SCAN_INTERVAL: Duration = Duration::from_millis(250);
 const FAST_SCAN_DURATION: Duration = Duration::from_secs(10);
 
-/// If the seed names are still unresolved this long after startup, and this host has exactly one usable address, local
-/// clients are shown that address. It is not advertised yet.
+/// If the seed names take longer to resolve and this host has only one usable address, local clients are shown that
+/// address before it is advertised.
 const SEED_RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time without replies before switching to the other address family, if that one works. A family that has worked
@@ -354,9 +354,9 @@ impl AddressTracker {
         Some(identity)
     }
 
-    /// Confines this host to loopback for good if all seeds are loopback addresses, and a local socket is bound to
-    /// exactly one of those addresses rather than to all interfaces. Daemons on loopback and on the network reject each
-    /// other's addresses. Returns whether this call made the change.
+    /// Confines this host to loopback for good if all seeds are loopback addresses, and one of them listens only there
+    /// rather than on all interfaces. Daemons on loopback and on the network reject each other's addresses. Returns
+    /// whether this call made the change.
     pub fn follow_seed_to_loopback(&mut self) -> bool {
         let seeds = &self.seeds.addresses;
         if !self.may_leave_loopback || seeds.is_empty() || !seeds.iter().all(|seed| seed.ip().is_loopback()) {

@@ -1,8 +1,7 @@
 //! The core thread's part in listing jobs: asks other hosts for local clients, and answers other hosts.
 //!
-//! A *listing* is one client's query. Each host answers with a *snapshot* of the jobs that run on it, taken from its
-//! ledger of reservations, and of those that wait in its queue. The snapshot is made for a *viewer*, the user who asks,
-//! so that the answering host can withhold what that user may not see.
+//! A *listing* is one client's query. Each host answers with a *snapshot* of its running and waiting jobs. The snapshot
+//! is made for a *viewer*, the user who asks, so that the answering host can withhold what that user may not see.
 
 use std::collections::BTreeMap;
 
@@ -56,8 +55,8 @@ pub(in crate::daemon) struct LocalUserContext<'a> {
 }
 
 impl LocalUserContext<'_> {
-    /// The users of GPUs according to other networks' locks and the GPU sensor, each with a bit mask of the GPUs. This
-    /// covers use that this network has not reserved. Empty if the setting `share_presence` is off.
+    /// The users of GPUs according to other networks' locks and the GPU sensor, each with a bit mask of the GPUs. Empty
+    /// if the setting `share_presence` is off.
     fn unreserved_gpu_users(&mut self, now: Timestamp) -> Vec<(String, u32)> {
         if !self.sharing.publishes_user_count {
             return Vec::new();
@@ -104,8 +103,8 @@ impl JobListService {
         let mut collected_jobs = CollectedJobs { local: None, peers: Vec::new(), older_hosts: Vec::new() };
         let mut queried_hosts = Vec::new();
 
-        // Query every live peer that can list jobs; a host without a scheduling policy is too old to do so. A query for
-        // the viewer's own GPUs skips the hosts whose reports already name all GPU users.
+        // A host that advertises no scheduling policy is too old to list jobs. A query for the viewer's own GPUs skips
+        // the hosts whose reports already name all GPU users.
         for row in membership.node().host_table_rows(now, &[]) {
             let host = host_view_from_row(&row, now);
             if host.id == membership.node().id() {

@@ -250,8 +250,8 @@ fn resolve_seed_names(seed_hosts: &[HostAddress], mut on_batch: impl FnMut(&[(us
                 worker_count += 1;
             }
         }
-        // If no thread could be started, resolve the names here. In both cases this sender is dropped, so the channel
-        // disconnects after the last result.
+        // If no thread could be started, resolve the names here. Both arms drop the sender, which lets the loop below
+        // end.
         match worker_count {
             0 => worker(results),
             _ => drop(results),

@@ -43,8 +43,7 @@ pub(crate) struct ConsumerTracker {
     finder: Option<ConsumerFinder>,
     thread: Option<JoinHandle<Outcome>>,
     last_start: Option<Start>,
-    /// Whether the last result may be wrong: since `last_start`, the CPUs were busy, the available memory or the
-    /// sharing of user names changed, or a measurement failed.
+    /// Whether the host has been busy or has changed since `last_start`, or the measurement has failed.
     is_outdated: bool,
     published: Option<Consumers>,
     failing_since: Option<Timestamp>,
@@ -219,8 +218,8 @@ fn usage_in(consumers: &Consumers, wanted: &Consumer) -> Usage {
     found.map(|consumer| consumer.usage).unwrap_or_default()
 }
 
-/// Whether each amount in `b` differs from that in `a` by less than a fifth, or by less than `CHANGE_MIN`. For example,
-/// 4 CPUs are similar to 4.5 but not to 5.
+/// Whether each amount has changed by less than a fifth, or by less than `CHANGE_MIN`. For example, 4 CPUs are similar
+/// to 4.5 but not to 5.
 fn is_similar_usage(a: Usage, b: Usage) -> bool {
     let is_close = |a: u32, b: u32, min: u32| a.abs_diff(b) < min.max(a / RELATIVE_CHANGE_DIVISOR);
     is_close(a.cpu_hundredths, b.cpu_hundredths, CHANGE_MIN.cpu_hundredths)

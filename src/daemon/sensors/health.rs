@@ -1,8 +1,7 @@
 //! Drains this host, so that it gets no new work, when a health check fails. This is independent of a manual drain:
 //! neither lifts the other.
 //!
-//! Checks may drain only a fifth of the live hosts, or one in a small network. Each host applies that limit itself, so
-//! it first advertises its failure and waits to learn which others are failing too.
+//! Checks may drain only a fifth of the live hosts, or one in a small network. Each host applies that limit itself.
 
 use std::time::Duration;
 

@@ -1,12 +1,10 @@
 //! Samples this host's metrics for the core thread, which must never hang on a read.
 //!
-//! The core calls `Sensors::request_sample`, which marks the metrics that are due, and later `Sensors::take_sample`. A
-//! sampler thread reads the marked metrics one by one. If a read takes a second, it has *stalled*: that metric becomes
-//! unknown, and a replacement thread reads the rest. If none of the due reads can hang, the core does them itself and
-//! wakes no thread.
+//! A sampler thread reads the metrics that are due, one by one. If a read takes a second, it has *stalled*: that metric
+//! becomes unknown, and a replacement thread reads the rest. If none of the due reads can hang, the core does them
+//! itself and wakes no thread.
 //!
-//! The submodules add to the sample: `helper` starts the processes whose metrics `external` keeps, `consumers` finds
-//! the heaviest programs, `sshd` and `warnings` report problems, and `health` drains the host if a check fails.
+//! The submodules add the metrics of helper processes, the heaviest programs, warnings and health checks to the sample.
 
 pub(super) mod consumers;
 pub(super) mod external;

@@ -1,5 +1,4 @@
-//! The default sshd check: warns if sshd was once seen on this host but does not listen at the advertised address. A
-//! host that has never run sshd passes.
+//! The default sshd check: warns if sshd was once seen on this host but does not listen at the advertised address.
 
 use std::net::IpAddr;
 use std::path::PathBuf;

@@ -1,10 +1,10 @@
 //! Turns this host's readings of memory, load, I/O, heat and disk space into warnings. They are published as health
 //! check results, so peers of every version log them as events. They never drain a host.
 //!
-//! To avoid flapping, each reading is good, borderline or bad. A bad reading starts a *trouble*, which a good reading
-//! cancels. If the reading is bad after the trouble's delay, the trouble becomes a warning, which ends only after a
-//! minute of good readings. For example, a GPU that stays at 90 °C for 30 s causes a warning, which lasts until the GPU
-//! has been below 88 °C for a minute.
+//! To avoid flapping, each reading is good, borderline or bad. A bad reading starts a *trouble*, which becomes a
+//! warning if the reading is still bad after a delay. One good reading ends a trouble before that, but a warning ends
+//! only after a minute of good readings. For example, a GPU at 90 °C for 30 s causes a warning, which lasts until the
+//! GPU has been below 88 °C for a minute.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -138,8 +138,7 @@ impl Warnings {
         });
     }
 
-    /// Observes the local file systems, and then the watched directories. The warnings have the same names as the
-    /// results of the disk health check, which take precedence.
+    /// The warnings have the same names as the results of the disk health check, which take precedence.
     fn observe_disks(&mut self, symptoms: &Symptoms, percent: u32) {
         let limits = (percent.saturating_sub(DISK_MARGIN_PERCENT), percent);
         for volume in Volume::list(&symptoms.local_disks) {
@@ -178,7 +177,6 @@ impl Warnings {
         }
     }
 
-    /// Records one reading of the trouble `name`, which becomes a warning if it is bad and began at least `delay` ago.
     fn observe(&mut self, name: &str, level: Level, delay: Duration, message: &str) {
         let now = self.updated_at;
         match level {

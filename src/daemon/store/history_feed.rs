@@ -59,8 +59,8 @@ impl OomKills {
 }
 
 impl HistorySampleSender {
-    /// Sends the sample and schedules the next for the start of the following step. It never blocks: if the client
-    /// thread has stalled, the history gets a gap.
+    /// Sends the sample without blocking, and schedules the next. If the client thread has stalled, the history gets a
+    /// gap.
     pub fn send(&mut self, sample: HistorySample) {
         let missed_intervals = sample.taken_at.since(self.next_sample_time).as_secs() / STEP_DURATION.as_secs();
         self.next_sample_time =

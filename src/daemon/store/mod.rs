@@ -1,7 +1,6 @@
 //! State that survives a restart of the daemon.
 //!
-//! `drain` saves a manual drain. `history` saves the hosts' past metrics, which it receives through `history_feed`.
-//! `rename` moves these files after a change of the host name. This file has their common handling of unreadable files.
+//! That state is a manual drain and the history of all hosts. This file handles unreadable state files for both.
 
 pub(super) mod drain;
 pub(super) mod history;
