@@ -1,8 +1,7 @@
 //! Reads, exports and renews Kerberos tickets with the programs of MIT Kerberos.
 //!
 //! Jobs need the user's ticket, for example for ssh or a home directory on NFS. A ticket is stored in a *credential
-//! cache*, such as a file or the KCM service, and is issued by the *KDC*. This module reads a cache with `klist`,
-//! copies it with `kvno` unless it is a file, and renews it with `kinit -R`.
+//! cache*, such as a file or the KCM service, and is issued by the *KDC*.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -116,8 +115,8 @@ pub fn describe_unusable_ticket() -> Option<&'static str> {
     }
 }
 
-/// Whether this user may have a ticket although `KRB5CCNAME` is unset. It runs `klist` only if the default cache file
-/// exists or the configuration may name another cache, so hosts without Kerberos never run it.
+/// Whether this user may have a ticket although `KRB5CCNAME` is unset. Hosts that do not use Kerberos never run
+/// `klist`.
 fn has_default_cache() -> bool {
     let has_file = Path::new(&format!("/tmp/krb5cc_{}", privileges::current_uid())).exists();
     let may_set_cache = |config: String| config.contains("default_ccache_name") || config.contains("include");

@@ -1,5 +1,4 @@
-//! Who may own and read each kind of key file, and the shell commands that hints suggest for installing or repairing
-//! one.
+//! Who may own and read each kind of key file, and the shell commands that install or repair one.
 
 use std::path::Path;
 

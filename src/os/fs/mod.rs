@@ -1,7 +1,6 @@
 //! Reading, locking and atomically replacing files.
 //!
-//! `text_file` reads the files that users write, and `secret` reads key files by the rules in `key_access`.
-//! `atomic_file` writes files, `lock` locks them, and `runtime` sets up the daemon's socket directory. `nfs` works
+//! `text_file` reads the files that users write, and `secret` reads key files by the rules in `key_access`. `nfs` works
 //! around stale caches, and `fuse` around reads that cannot be interrupted.
 
 pub mod atomic_file;

@@ -1,7 +1,7 @@
 //! Lists this host's addresses and chooses the one that its daemon advertises to peers.
 //!
 //! Unless an address or interface is configured, the choice is the source address that the kernel would use to reach
-//! the peers. These include the *seeds*, the hosts that a daemon contacts first. `auto_select_address` has the rules.
+//! the peers. These include the *seeds*, the hosts that a daemon contacts first.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -244,8 +244,9 @@ const DEFAULT_ROUTE_PROBE_ADDRESSES: [&str; 2] = ["192.0.2.1:9", "[2001:db8::1]:
 
 /// Chooses an address by the first of these rules that applies. `source` gives the source address for a peer.
 ///
-/// 1. If the allowlist is on loopback, or all peers are and no seed is unresolved, use loopback. With
-///    `may_leave_loopback`, prefer the result of `default_address` if the allowlist accepts it.
+/// 1. If the allowlist is on loopback, or all peers are and no seed is unresolved, use the source address for the first
+///    routable peer, or else `127.0.0.1`. With `may_leave_loopback`, prefer the result of `default_address` if the
+///    allowlist accepts it.
 /// 2. Keep the current address if it is the source for any peer and its family gets replies.
 /// 3. Use the source address for the first peer, preferring a family that gets replies, and then an address that the
 ///    allowlist accepts.

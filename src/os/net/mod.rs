@@ -3,8 +3,6 @@
 //! - `addresses` chooses the address to advertise, from `links` and `routes`. `netlink` reports when they change.
 //! - `sockets` carries the gossip. `peer` and `shared_socket` connect clients to a local daemon.
 //! - `probe` finds a responding sshd, `handover` passes that connection to ssh, and `quick_ack` speeds up the login.
-//! - `listeners`, `sock_diag`, `socket_owner` and `udp` read the kernel's socket tables.
-//! - `resolver` looks up names with a timeout.
 
 pub mod addresses;
 pub mod handover;

@@ -194,9 +194,6 @@ impl ParallelProbes {
 
     /// Tries the hosts at these indices once, and marks at most one as chosen. Returns its connection, if it was
     /// probed.
-    ///
-    /// Each iteration starts the next attempt if one is due, ends the search if no attempt is left, or waits for the
-    /// attempts in progress.
     fn run(&mut self, indices: &[usize], target: &mut dyn FnMut(usize) -> ProbeTarget) -> Option<TcpStream> {
         let indices = indices.iter().copied().collect();
         let mut queue = ProbeQueue { indices, addresses: VecDeque::new(), fallback_host_index: None, target };
@@ -267,8 +264,8 @@ impl ParallelProbes {
         }
     }
 
-    /// Updates all attempts, and chooses a host that sent a banner. If `is_last_attempt`, which means that no host is
-    /// left to try, and all waits have expired, it chooses one that is connected but has sent no banner.
+    /// Chooses a host that sent a banner. If no host is left to try (`is_last_attempt`) and all waits have expired, it
+    /// chooses one that is connected but has sent none.
     fn choose_responsive_connection(
         &mut self,
         is_last_attempt: bool,

@@ -1,9 +1,7 @@
 //! The identity and privileges of processes, and running other programs.
 //!
-//! `processes`, `parent` and `status` inspect processes through `/proc`, and `identity` recognises one despite the
-//! reuse of ids. `privileges` looks up accounts and drops root, and `context` copies limits and priority. `tool` runs a
-//! program with a timeout, `background` separates a process from a job, `restarts` slows a failing service, and
-//! `memory_file` shares data without a disk.
+//! `processes`, `parent`, `status` and `identity` inspect processes through `/proc`. `privileges`, `context` and
+//! `background` control what a process may do and what it inherits.
 
 pub mod background;
 pub(crate) mod context;
