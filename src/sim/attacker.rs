@@ -1,7 +1,6 @@
 //! A simulated network attacker that captures, replays and forges datagrams, with or without the cluster key.
 //!
-//! Tests use these methods of the simulated `Fleet` to check that the protocol resists such attacks. A `host` argument
-//! is the number of a simulated machine.
+//! A `host` argument is the number of a simulated machine.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! The ways in which a malicious member of a simulated fleet can misreport other hosts.
 //!
 //! Hosts relay each other's records, such as load reports, in *bundles*, and answer inquiries about whether a third
-//! host is alive. The simulator passes each message that a host sends through one of these functions.
+//! host is alive.
 
 use crate::facts::Load;
 use crate::model::{Message, NodeId, Record, Verdict};

@@ -1,7 +1,7 @@
 //! Fault injection: crashes, restarts, shutdowns, suspends, snapshots, clones, clock changes and partitions.
 //!
-//! Tests call these methods of the simulated `Fleet` between runs of virtual time. A `host` argument is the number of a
-//! simulated machine. Each machine has a wall clock, and a *boot clock* that is monotonic and counts suspend.
+//! A `host` argument is the number of a simulated machine. Each machine has a wall clock, and a *boot clock* that is
+//! monotonic and counts suspend.
 
 use std::net::SocketAddr;
 use std::time::Duration;

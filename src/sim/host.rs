@@ -3,9 +3,8 @@
 //! `Membership` is the real protocol state machine, which does no I/O. A `SimHost` feeds it the events that the shared
 //! `World` schedules, and performs its actions on the simulated network.
 //!
-//! A host can also imitate a *newer version*. It then adds metrics and records that this version does not know, and
-//! notes which of them arrive from other such hosts. Tests use that to check that older hosts relay unknown data
-//! unchanged.
+//! A host can also imitate a *newer version*. It then sends metrics and records that this version does not know, so
+//! that tests can check that other hosts relay them unchanged.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;

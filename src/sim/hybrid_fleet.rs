@@ -3,8 +3,7 @@
 //!
 //! In the real protocol, hosts form *groups* by the first bits of their ids. Once per report interval T, a host sends
 //! its report in a *handover* to one *relay* in each group, and the relay passes the reports on to its group in
-//! a *bundle*. Each host also sends heartbeats to its *watchers*, the next three hosts on the ring of ids. See
-//! `docs/internals/gossip.md`.
+//! a *bundle*. A host's *watchers* are the next three hosts on the ring of ids. See `docs/internals/gossip.md`.
 //!
 //! A generator has a real session, metadata and reports, but no host table. It produces the traffic that complete hosts
 //! would see:

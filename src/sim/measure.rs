@@ -1,7 +1,7 @@
 //! Measures a simulated fleet: what each host knows of the others, how old that data is, and the traffic.
 //!
 //! An *observer* is the host whose table is read, and a *subject* is a host in that table. Ages are given in units of
-//! T, the report interval. A *collector* only monitors, so it is never available for work.
+//! T, the report interval. A *collector* only monitors and accepts no work.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -97,7 +97,7 @@ impl ReportTimeTable {
             add_peer(&mut peers, host_with_oldest_report);
         }
 
-        // Fill up with random peers. The attempts are bounded, because the table may have fewer than three.
+        // The attempts to add random peers are bounded, because the table may have fewer than three.
         for _ in 0..8 * FANOUT {
             if peers.len() < FANOUT {
                 add_peer(&mut peers, rng.choose(&self.known_host_ids).copied());

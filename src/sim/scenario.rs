@@ -1,8 +1,8 @@
 //! Runs one scenario with its faults and collects comparable results for peermon or another protocol's model.
 //!
-//! `peermon simulate` calls `Scenario::run`, which has four phases in virtual time. The hosts first converge. Traffic
-//! and the age of the data are then measured while faults are injected. Next, some hosts crash, and finally one leaves,
-//! and the run measures how long the others take to notice each. The last two phases need a fully simulated cluster.
+//! A run has four phases in virtual time. After a warm-up, traffic and the age of the data are measured while faults
+//! are injected. Then some hosts crash, and finally one leaves; the run measures how long the others take to notice
+//! each event. The last two phases need a fully simulated cluster.
 
 use std::time::Duration;
 
@@ -32,15 +32,16 @@ const CPU_SECONDS_PER_DATAGRAM: f64 = 0.0018 / 15.6;
 /// The approximate number of pairs in each sample.
 const HOST_PAIRS_PER_SAMPLE: usize = 50_000;
 
-/// Faults are injected and traffic is recorded once per *step*. The measurement has about this many steps, but a step
-/// lasts at least `STEP_DURATION_MIN`, and otherwise at most one report interval.
+/// Faults are injected and traffic is recorded once per *step*. The measurement has about this many steps, each of at
+/// least `STEP_DURATION_MIN` and otherwise at most one report interval. With slow hosts or a partition, every step
+/// lasts `STEP_DURATION_MIN`.
 const STEPS_PER_RUN: u32 = 120;
 const STEP_DURATION_MIN: Duration = Duration::from_secs(1);
 
 /// The delay before a crashed host is restarted.
 const RESTART_DELAY: Duration = Duration::from_secs(60);
 
-/// A slow host stalls in one of this many one-second steps, on average.
+/// On average, a slow host stalls once in this many one-second steps.
 const MEAN_STEPS_PER_STALL: usize = 10;
 
 /// The polling interval for crash detection, and its timeout in addition to 6 T.

@@ -1,8 +1,8 @@
 //! Models of other protocols, written from their papers. Traffic is counted with peermon's report size, encryption and
 //! framing, so that only the algorithms differ.
 //!
-//! `peermon simulate` compares them with peermon. `paper`, `scuttlebutt` and `swim` each implement `Protocol` for one
-//! host, and `BaselineSimulator` runs many such hosts in virtual time.
+//! `peermon simulate` compares them with peermon. Each model implements `Protocol` for one host, and
+//! `BaselineSimulator` runs many such hosts in virtual time.
 
 pub(super) mod paper;
 pub(super) mod scuttlebutt;

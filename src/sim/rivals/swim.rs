@@ -119,8 +119,8 @@ impl SwimHost {
     /// The timeout of a suspicion with this many confirmations.
     fn suspicion_timeout(&self, confirmations: u32) -> Duration {
         let min_periods = SUSPICION_MULTIPLIER * (self.entries.len() as f64).log10().max(1.0);
-        // The fractions are `1 - log(confirmations + 1) / log(3)`. With 100 hosts, the timeout is 48 s, about 23 s, or
-        // 8 s.
+        // The fractions are `1 - log(confirmations + 1) / log(3)`. With 100 hosts, 0, 1 and 2 confirmations give
+        // timeouts of 48 s, about 23 s and 8 s.
         let extra_timeout_fraction = [1.0, 0.369, 0.0][confirmations.min(SUSPICION_CONFIRMATIONS_MAX) as usize];
         PROTOCOL_PERIOD
             .mul_f64(min_periods + extra_timeout_fraction * min_periods * (SUSPICION_TIMEOUT_MULTIPLIER_MAX - 1.0))
@@ -269,7 +269,7 @@ impl Protocol for SwimHost {
 
         let ping_timeout = self.scaled_timeout(PING_TIMEOUT);
         let period = self.scaled_timeout(PROTOCOL_PERIOD);
-        // If the direct ping is unanswered, ask other hosts to ping the target.
+        // If the ping is unanswered, ask other hosts to ping the target.
         if let Some((target, since, false)) = self.current_probe
             && now.since(since) >= ping_timeout
         {
