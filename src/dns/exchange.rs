@@ -126,8 +126,9 @@ impl DnsClient {
         self.rng.next_u64() as u16
     }
 
-    /// Sends `request` until a valid response arrives or the deadline passes. It tries the server's addresses in turn,
-    /// and doubles the timeout after each pass. A large request or a truncated response goes over TCP.
+    /// Sends `request` to the server's addresses in turn, and doubles the timeout after each pass. It gives up at the
+    /// deadline, or earlier if every address keeps failing with a socket error. A large request or a truncated response
+    /// goes over TCP.
     fn send(&mut self, request: &DnsRequest) -> Result<Message<Vec<u8>>, DnsError> {
         if request.bytes.len() > DATAGRAM_BYTES_MAX {
             let server = self.server();
