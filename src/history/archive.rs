@@ -1,7 +1,7 @@
 //! The history's readings from before the last day, reduced to one *cell* (mean and maximum) per host, metric and hour.
 //!
 //! An hour is archived just before its first five-minute cell is overwritten, so it includes what has been fetched from
-//! peers in the meantime. Hours are numbered from the start of the history.
+//! peers in the meantime.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,4 @@
-//! A *cell*: one host's metrics over a period, as means and maxima. Cells merge into cells of longer periods.
-//!
-//! Durations are counted in *steps*, the history's sample interval of 5 s.
+//! A *cell*: one host's metrics over a period, as means and maxima. A *step* is 5 s.
 
 use super::Metric;
 use crate::model::MetricSeries;

@@ -1,6 +1,6 @@
 //! Distinguishes the failure of other hosts from the loss of this host's own network, which makes them all look dead.
 //!
-//! The history asks at every *step* (a sample, taken every 5 s) before it logs a host as down.
+//! A *step* is one sample of the host table, taken every 5 s.
 
 use std::time::Duration;
 

@@ -1,7 +1,6 @@
-//! Compact storage for one host's events, each dated by a *step* (5 s) of the history.
+//! One host's events: its state changes, such as `dead`, and the starts and ends of its problems.
 //!
-//! An event is a state change, such as `dead`, or the start or end of a problem. Each text is stored once, so a
-//! repeated event takes eight bytes.
+//! Events are dated in *steps* of 5 s. Each text is stored once, so a repeated event takes eight bytes.
 
 use serde::{Deserialize, Serialize};
 

@@ -204,7 +204,7 @@ impl History {
         is_new
     }
 
-    /// Takes the status and readings of `segment` wherever it knows better. Returns whether there was such a time.
+    /// Takes the status and readings of `segment` wherever it is more credible. Returns whether there was such a time.
     ///
     /// Unknown time is always filled, and time in which the host was up is never replaced. Time in which it was down is
     /// replaced in two cases:
@@ -221,8 +221,8 @@ impl History {
             Status::Unknown => true,
             Status::Up => false,
             Status::Down => {
-                // A silent host may have been cut off, so its own word that it was up beats an observer's. Conversely,
-                // an observer's word beats the host's own record of being down, which may start too early.
+                // A report that the host was up wins if it comes from the host itself, which may have been cut off. It
+                // also wins against the host's own record of being down, which may start too early.
                 let is_own_account = run.source == Some(id) || self.contact.local_id() == Some(id);
                 // An older daemon has a log for each address, in which the host is down while it uses another.
                 let is_other_address =

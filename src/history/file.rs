@@ -1,7 +1,7 @@
 //! The history file: a snapshot, followed by a journal of what has been observed since. Each is a record with a
 //! checksum.
 //!
-//! Records are dated in *steps*, the history's sample interval of 5 s.
+//! A *step* is 5 s.
 
 use std::time::Duration;
 
@@ -84,7 +84,7 @@ impl HistoryFile {
         Ok(file)
     }
 
-    /// Adds a record. It replaces the previous one if both start at the same step, because it then covers that one too.
+    /// A record replaces the previous one if both start at the same step, because it then covers that one too.
     fn add_to_journal(&mut self, record: Record) {
         let start = |record: &Record| Reader::new(&record.past).uint::<u64>().ok();
         self.journal.pop_if(|previous| start(previous) == start(&record));
@@ -161,7 +161,6 @@ impl History {
         out.into_bytes()
     }
 
-    /// Applies a journal entry to the history.
     pub(super) fn replay(&mut self, entry: &[u8]) -> Result<(), CborError> {
         let mut reader = Reader::new(entry);
         let steps = read_steps(&mut reader)?;

@@ -13,8 +13,8 @@ impl History {
         self.logs.get(&id).is_some_and(|log| log.name == *name)
     }
 
-    /// The id under which this history stores the host that a peer or a file knows by `id` and `name`. The name
-    /// decides; an unknown name keeps `id`.
+    /// The id under which this history stores the host that a peer or a file knows by `id` and `name`. An unknown name
+    /// keeps `id`.
     pub(super) fn stored_id(&self, id: NodeId, name: &HostName) -> NodeId {
         if self.is_stored_under(id, name) {
             return id;

@@ -5,7 +5,7 @@
 //! combines their accounts into one.
 //!
 //! Time is counted in *steps* of 5 s. Observers may differ by `STARTUP_STEPS` (30 s). A host dates its own crash by its
-//! last stored record, which may be `STEPS_PER_CELL` (five minutes) early.
+//! last stored record, which may be five minutes early.
 
 use std::collections::BTreeMap;
 
@@ -58,8 +58,7 @@ impl HostLog {
         event.is_departure() && !nearby.any(|known| known.is_departure())
     }
 
-    /// Each event once, oldest first. Refuted crashes and repetitions are dropped, departures are corrected, and
-    /// returns that no observer logged are added.
+    /// Each event once, oldest first.
     pub fn events(&self) -> Vec<Event<'_>> {
         let credible = self.stored_events.iter().filter(|event| !self.is_refuted_crash(*event));
         let mut accounts: Vec<Event<'_>> = credible.map(|event| self.corrected(event)).collect();
@@ -113,7 +112,7 @@ impl HostLog {
     }
 
     /// Whether a host's report of its own crash is false, because peers saw it run on for over five minutes, or shut
-    /// down. That happens if its daemon could not write the history file, which then ends as after a crash.
+    /// down. Such a report arises if its daemon could not write the history file.
     fn is_refuted_crash(&self, event: Event<'_>) -> bool {
         if event.reason != UNCLEAN_STOP {
             return false;

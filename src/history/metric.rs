@@ -15,7 +15,7 @@ type Scale = [f32; MISSING_SAMPLE as usize];
 /// The end of [`LOAD_SCALE`].
 pub(super) const LOAD_PERCENT_MAX: f64 = 1_525.0;
 
-/// Byte b stands for 6.25 × (2^(b/32) − 1) percent: nearly linear up to 6.25 %, and then doubling about every 32 bytes.
+/// Byte b stands for 6.25 × (2^(b/32) − 1) percent, which is nearly linear up to 6.25 %.
 static LOAD_SCALE: Scale = {
     let mut scale = [0.0; MISSING_SAMPLE as usize];
     let mut growth = 1.0_f64;

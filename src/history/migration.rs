@@ -1,7 +1,7 @@
 //! Converts history files of format 2, which releases up to 2.1.0 wrote.
 //!
 //! That format has readings in five-minute *cells*, and events. It lacks each host's *presence* (when it was up or
-//! down) and the *coverage* (when the whole lab was observed), so both are derived. Time is counted in *steps* of 5 s.
+//! down) and the *coverage* (when the whole lab was observed), so both are derived. A *step* is 5 s.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Decides whether hosts are dead that have not been heard since this daemon was stopped, suspended or isolated.
+//! Decides whether a host is dead if it has not been heard since this daemon was stopped, suspended or isolated.
 //!
 //! Such a host is dead, unless it probably shut down while no peer was listening, as the last desktop does each night.
 //! The decision depends on the *witness*: the daemon, this one or a peer, that last saw the host up. It rests on the
@@ -69,7 +69,7 @@ impl History {
     ///
     /// - No time if it was already suspected, or if its witness saw it fail.
     /// - The time of a reboot if its witness was back within that time, or if the host has been running day and night.
-    /// - Otherwise `None`: it is not expected. Nor is a host that this daemon has never seen itself.
+    /// - `None` if it is not expected to appear: in all other cases, and always if this daemon has never seen it.
     fn steps_to_return(&self, id: NodeId) -> Option<u64> {
         let ring = self.hosts.get(&id)?;
         let log = self.logs.get(&id).filter(|log| log.was_seen())?;
@@ -95,8 +95,8 @@ impl History {
     }
 }
 
-/// Whether a host that `witness` saw until `end` has failed, and not shut down unheard. That is assumed if the witness
-/// kept running, was isolated at the time, or crashed then too, as in a power cut.
+/// Whether a host that `witness` saw until `end` has failed, as opposed to shutting down unheard. A failure is assumed
+/// if the witness kept running, was isolated at the time, or crashed then too, as in a power cut.
 fn saw_failure(witness: &HostLog, end: u64) -> bool {
     if witness.presence.count(end..end + 2, Status::Up) == 2 {
         return true;

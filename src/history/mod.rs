@@ -171,8 +171,7 @@ pub struct History {
     hosts: BTreeMap<NodeId, HostRingBuffers>,
     logs: BTreeMap<NodeId, HostLog>,
     archive: Archive,
-    /// The steps in which the whole lab was observed, by this daemon or by a peer that it fetched them from. They are
-    /// marked as up.
+    /// Marked as up wherever the whole lab was observed, by this daemon or by a peer that supplied the period.
     coverage: Presence,
     unrecorded_host_count: u32,
     /// Hosts first seen before this step were already running and get no "joined" event.

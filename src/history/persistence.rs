@@ -1,7 +1,7 @@
 //! Serialises the whole history as a snapshot, and restores it under the current retention settings.
 //!
-//! Times are stored as *steps* of 5 s. A host's *ring* holds its last day: ten minutes of samples, and a mean and a
-//! maximum for each *cell* of five minutes.
+//! A host's *ring* holds its last day: a sample for each *step* (5 s) of the last ten minutes, and a mean and a maximum
+//! for each *cell* (five minutes).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -47,7 +47,6 @@ struct Header {
     form: u64,
 }
 
-/// The stored form of `History`. The type parameters let `save` write borrowed data without copying it.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SavedHistory<Rings = Vec<SavedRing>, Log = HostLog, Archived = Columns> {
     pub form: u8,

@@ -1,7 +1,6 @@
 //! Decides when the history logs the start and the end of a host's problems, such as a failing check.
 //!
-//! A problem begins when it is first reported, and ends once it has been absent for several *steps* (samples, 5 s
-//! apart).
+//! A *step* is one sample, taken every 5 s.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +11,8 @@ use crate::facts::{Problem, Severity};
 /// restart of a daemon would otherwise look like a recovery.
 const RECOVERY_STEPS: u64 = 6;
 
-/// The longer wait after a time in which the host was not observed: three minutes, which covers checks that run once a
-/// minute.
+/// The longer wait after a time in which the host was down or not observed: three minutes, which covers checks that run
+/// once a minute.
 const RECOVERY_STEPS_AFTER_OUTAGE: u64 = 36;
 
 /// More than the checks, disks and GPUs that one host can report.

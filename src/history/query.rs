@@ -1,8 +1,7 @@
 //! Answers clients' queries about the history: events, one host's metrics, and all hosts at a given time.
 //!
-//! Queries and replies give times as ages in seconds, and the history counts *steps* of 5 s. A host's *ring* holds its
-//! readings of the last day, and the *archive* the older hours. Its *presence* says when it was up, down or not
-//! observed.
+//! A *step* is 5 s. A host's *ring* holds its readings of the last day, and the *archive* the older hours.
+//! Its *presence* says when it was up, down or not observed.
 
 use std::cmp::Reverse;
 

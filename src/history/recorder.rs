@@ -1,7 +1,7 @@
-//! Decides which stored history a daemon continues, and what it writes when. `daemon::store::history` does the I/O.
+//! Decides which stored history a daemon continues, and what it writes when.
 //!
-//! A file is a *snapshot* of the history, followed by a *journal* of later records. Time is counted in *steps* of 5 s
-//! on the boot clock, and a *cell* is five minutes.
+//! A file is a *snapshot* of the history, followed by a *journal* of later records. A *step* is 5 s, and a *cell* is
+//! five minutes.
 //!
 //! Only the wall clock tells how long a daemon was down, and at boot it may be wrong. The file that a daemon starts
 //! from is therefore kept unchanged, as a copy. When the clock is corrected, or at the next start, the file that fits
@@ -67,7 +67,6 @@ pub struct Recorder {
     start_wall_seconds_before_jump: Option<u64>,
     /// Where the file that was current at the start is now.
     latest_role: Option<FileRole>,
-    /// Whether the history continues a stored file.
     is_continued: bool,
     /// The copies that must be made before the current file is replaced.
     copies: Vec<(FileRole, Vec<u8>)>,
@@ -100,7 +99,7 @@ impl Recorder {
 
     /// Continues the file that fits the clock best. After an error, nothing has changed.
     ///
-    /// The chosen file is kept as `Previous`. If the current file is not chosen, it is kept as `SetAside`.
+    /// The chosen file is kept as `Previous`, and a current file that is not chosen as `SetAside`.
     pub fn open(&mut self, files: Vec<(FileRole, HistoryFile)>) -> Result<(), RestoreError> {
         let mut chosen = None;
         if let Some((role, history)) = self.restore_best(&files, Some(FileRole::Current))? {
@@ -226,8 +225,8 @@ impl Recorder {
         let Some(written_end) = self.written_end else {
             return if step >= self.next_event_write_step { self.snapshot(Some(false)) } else { Vec::new() };
         };
-        // An event that is dated before the end of the last complete record needs a snapshot, because the journal
-        // cannot add to a period that it has covered.
+        // An event dated before `written_end` needs a snapshot, because the journal cannot add to a period that it has
+        // covered.
         if step >= self.next_snapshot_step || self.history.oldest_unsaved_event.is_some_and(|event| event < written_end)
         {
             return self.snapshot(Some(false));

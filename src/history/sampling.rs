@@ -71,7 +71,7 @@ impl History {
     }
 
     /// Accounts for the steps since the previous sample. If few were skipped, every host keeps its status through them.
-    /// A longer pause is an absence, after which no host is tracked.
+    /// A longer pause is an absence.
     fn bridge_to_sample(&mut self) {
         if !std::mem::replace(&mut self.is_sampling, true) || self.step <= self.sampled_end {
             return;
@@ -125,8 +125,8 @@ impl History {
         let was_silent = std::mem::replace(&mut ring.is_down_in_table, is_silent);
 
         if !is_silent && ring.state != state {
-            // The host has announced its departure. Mark the step as observed, because only the events of observed
-            // steps are written to the journal and sent to peers.
+            // The host has shut down. Mark the step as observed, because only the events of observed steps are saved
+            // and passed on.
             log.presence.set(self.step..self.step + 1, Status::Down, None);
         }
         if self.contact.blames_own_network() {
@@ -197,8 +197,7 @@ impl History {
         }
     }
 
-    /// Creates the ring buffers for a host's last day, and its log if it has none. Returns whether there is room for
-    /// them.
+    /// Creates a host's ring buffers, and its log if it has none. Returns whether there is room.
     fn add_host(&mut self, host: &HostView, state: &RecordedHostState) -> bool {
         if self.hosts.len() >= HOSTS_MAX {
             return false;
@@ -223,9 +222,9 @@ impl History {
         self.log_event(id, Event { step: self.step, kind, reason: &reason });
     }
 
-    /// Marks this step as down for the tracked hosts without a sample. Once the table is complete, it does so for all
-    /// hosts, and marks the lab as observed. A tracked host that has vanished from the table is logged as dead after 30
-    /// s. When and how a host went down during an absence is left to the history fetched from peers.
+    /// Marks this step as down for the tracked hosts without a sample, and for all others too once the table is
+    /// complete. A host that vanishes from the table while it is alive first gets 30 s to return, and is then logged as
+    /// dead.
     fn record_missing_hosts(&mut self) {
         let step = self.step;
         let is_table_complete = self.table_complete_step.is_some_and(|complete| step >= complete);

@@ -155,7 +155,6 @@ fn infer_availability(mut cell: Cell) -> Cell {
 }
 
 impl LabSlot {
-    /// Adds one host's cell. Its load average is converted to a percentage of its cores.
     fn add(&mut self, mut cell: Cell, capacity: HostCapacity) {
         let up = cell.up as f64;
         self.observed = self.observed.max(cell.up + cell.down);
@@ -168,8 +167,8 @@ impl LabSlot {
             *sum += cell.reading(metric).map_or(0.0, |load| load.mean / 100.0 * cores * up);
         }
 
-        // Add the steps in which this host had a GPU available. A host that is down has none. If they are unknown, they
-        // lie between zero and the time for which it was up.
+        // A host that is down has no GPU available. If the availability is unknown, it lies between zero and the time
+        // for which the host was up.
         if cell.reading(Metric::Gpus).is_some() || capacity.gpus.is_some() && cell.down > 0 {
             let available = cell.reading(Metric::NoGpu).map(|none| up * (1.0 - none.mean / 100.0).max(0.0));
             let (longest, sum) = self.gpu_available.unwrap_or_default();
@@ -212,8 +211,7 @@ impl LabSlot {
     }
 }
 
-/// The number of slots for which a host that has been down for a day still counts as part of the lab: until it went
-/// down for the last time.
+/// The number of slots before a retired host went down for the last time. A host is retired after a day of being down.
 fn slots_before_retirement(cells: &[Cell]) -> usize {
     let end = cells.iter().rposition(|cell| cell.up > 0).map_or(0, |last_up| last_up + 1);
     if cells[end..].iter().any(|cell| cell.down > 0) { end } else { cells.len() }

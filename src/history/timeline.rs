@@ -1,8 +1,8 @@
 //! Reads and extends a host's history as one sequence, whichever store holds each part.
 //!
-//! Time is counted in *steps* of 5 s. The ring buffers hold the last day in five-minute *cells*, and the archive holds
-//! older time by the hour. A *slot* is the unit in which a time is stored: a cell or an hour. This file also moves
-//! expiring hours from the rings to the archive.
+//! A *step* is 5 s. The ring buffers hold the last day in five-minute *cells*, and the archive holds older time by the
+//! hour. A *slot* is the unit in which a time is stored: a cell or an hour. Expiring hours move from the rings to the
+//! archive.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;

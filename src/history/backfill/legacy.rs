@@ -1,8 +1,8 @@
-//! Backfill, the fetching of missed history from peers, with daemons up to 2.1.0. See `docs/internals/protocol.md`.
+//! Backfill, the fetching of missed history from peers, with daemons up to 2.1.0.
 //!
-//! These exchange three metrics of the last day and no events. A reply consists of *pieces* (datagrams) of *columns*. A
-//! column holds one metric of one host, as a mean and a maximum for each five-minute *cell*. Messages give times as
-//! ages in seconds, which this file converts from and to the history's *steps* of 5 s.
+//! These daemons exchange three metrics of the last day and no events. A reply consists of *pieces* (datagrams)
+//! of *columns*. A column holds one metric of one host, as a mean and a maximum for each five-minute *cell*. A *step*
+//! is 5 s.
 
 use super::{FIRST_ID, Fetch, PIECE_BYTES_MAX};
 use crate::history::cell::{Reading, Readings};
@@ -23,8 +23,8 @@ const METRICS: [Metric; 3] = [Metric::Load, Metric::Memory, Metric::Gpus];
 /// The next host, and the index of its next metric.
 pub(super) type Cursor = (NodeId, u8);
 
-/// The cursor of the first request, which tests whether a silent peer is older. An older daemon answers from the start.
-/// A current one ignores the request, so that it is asked again in the current format.
+/// The cursor that tests whether a silent peer is older. An older daemon answers from the start. A current one ignores
+/// the request, so that it is asked again in the current format.
 const PROBE_CURSOR: Cursor = (FIRST_ID, u8::MAX);
 
 impl History {
@@ -143,8 +143,7 @@ impl History {
         fetch.legacy_cursor = Some(next);
         fetch.silent_steps = 0;
 
-        // If the peer was up throughout, apart from a few cells at the ends, it has sent all there is. Other older
-        // daemons need not be asked about this period.
+        // If the peer missed at most three cells of the period, other older daemons need not be asked about it.
         if is_last && let Some(peer) = self.logs.get(&fetch.peer) {
             let in_day = overlap(&fetch.steps, &(self.day_start()..self.step));
             if fetch.has_new_data && peer.presence.count(in_day, Status::Unknown) <= 3 * STEPS_PER_CELL {

@@ -1,7 +1,7 @@
 //! Backfill: fetches from peers the history that this daemon did not observe. See `docs/internals/protocol.md`.
 //!
-//! Time is counted in *steps* of 5 s, and a *cell* is five minutes. One *fetch* runs at a time, and asks one peer about
-//! one period. It is of two kinds:
+//! Time is counted in *steps* of 5 s, and a *cell* is five minutes. A *fetch* asks one peer about one period, and only
+//! one runs at a time. There are two kinds:
 //!
 //! - About *the lab* (all hosts), for a gap in this daemon's *coverage*: the time for which it knows the whole lab.
 //! - About the peer itself, for a time in which the peer seemed down.
@@ -122,8 +122,7 @@ impl History {
         local_id: NodeId,
         live_peers: impl FnOnce() -> Vec<LivePeer>,
     ) -> Option<(NodeId, BackfillMessage)> {
-        // Ask only once the lab has been observed for a few steps, so that the peers have sampled the end of the gap
-        // too.
+        // Wait a few steps after a gap, so that the peers have sampled its end too.
         let coverage = self.coverage.at(self.step);
         let is_settled = coverage.status == Status::Up && self.step >= coverage.steps.start + GAP_STEPS_MIN;
         if !is_settled || self.step < self.backfill.next_request_step {
@@ -200,7 +199,6 @@ impl History {
         })
     }
 
-    /// The first gap in the coverage about which `peer` has not been asked.
     fn next_lab_gap(&self, peer: &HostLog) -> Option<Steps> {
         let unasked = peer.asked_about_lab.max(self.retention_start())..self.step;
         self.coverage.ranges(unasked, Status::Unknown).find(|gap| length(gap) >= GAP_STEPS_MIN)

@@ -2,7 +2,7 @@
 //!
 //! The request names a period in *steps* of 5 s, and is either about all hosts (*the lab*) or about this one. Each
 //! daemon numbers its steps differently, so the reply is converted to the requester's. It consists of *pieces* of one
-//! datagram each, which hold *excerpts* of single hosts. A *cursor* (host and step) says where a piece starts.
+//! datagram each. A *cursor* (host and step) says where a piece starts.
 
 use super::{BUSY, Cursor, END, EXCERPTS, PIECE_BYTES_MAX, PIECES_PER_REQUEST_MAX, REQUEST, read_cursor, write_cursor};
 use crate::history::excerpt::{Recipient, read_steps};
@@ -15,7 +15,7 @@ use crate::model::cbor::{CborError, Reader, Writer};
 /// Pieces sent per step to all requesters together. They fit in a socket's buffer, and amount to 19 kB/s.
 const PIECES_PER_STEP_MAX: usize = 96;
 
-/// The last piece lists the periods in which this daemon observed the whole lab. Each takes up to ten bytes.
+/// The last piece lists the periods in which this daemon observed the whole lab, in up to ten bytes each.
 const COVERAGE_PERIODS_MAX: usize = PIECE_BYTES_MAX / 10;
 
 /// Two wall clocks count as agreeing up to this difference, which is the five-minute resolution of stored readings.
