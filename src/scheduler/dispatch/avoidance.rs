@@ -1,8 +1,7 @@
-//! Remembers that a host has *declined* a user's job, which it does for a while after several of them have failed
-//! there.
+//! Remembers that a host has *declined* a user's job, as it does for a while after several of the user's jobs have
+//! failed there.
 //!
-//! All of the user's processes that start jobs share this record, so that each need not ask the host itself. It is
-//! stored in a file (see `jobs::sweep`), so all times are by the wall clock.
+//! The user's processes share this record through a file, so all times are by the wall clock.
 
 use std::time::Duration;
 
@@ -40,8 +39,8 @@ impl Avoidance {
         Self { until, due_at: unix_seconds(now.after(pause)), blame, is_used: false, ..self }
     }
 
-    /// Records that the user has cancelled a job that waited for the host. This suggests that the failures were the
-    /// user's own, so the pause is expected to end when the host is next asked.
+    /// Records that the user has cancelled a job that waited for the host, which suggests that the failures were the
+    /// user's own.
     #[must_use]
     pub fn after_cancellation(self, now: Timestamp) -> Self {
         Self { due_at: self.until, cancelled_at_micros: Some(now.as_micros()), ..self }

@@ -1,8 +1,6 @@
 //! Decides how many hosts are checked for a job, and what their answers prove.
 //!
-//! A *check* logs in to a host and asks whether it could start the job, without starting it. For a job in the queue,
-//! failed checks continue through all hosts, unless too many logins fail. If a user is waiting for the answer, they end
-//! as soon as the job itself seems to be at fault.
+//! A *check* logs in to a host and asks whether it could start the job, without starting it.
 
 use super::start_policy::{StartFailure, StartMode, StartPolicy};
 use crate::model::NodeId;
@@ -39,8 +37,8 @@ impl CheckRound {
 
 /// Whether the job itself would fail as its check has.
 ///
-/// That always holds for a queued job. For others it holds only if the host has rejected or refused the job, because
-/// their check may fail merely because it cannot prompt for a password, or because the host's peermon is too old.
+/// That always holds for a queued job. For others it holds only if the host has rejected the job or refused the login.
+/// Other failures may be specific to the check, which cannot prompt, and which an older peermon cannot answer.
 pub(crate) fn applies_to_job(mode: StartMode, failure: StartFailure) -> bool {
     mode == StartMode::Queued || matches!(failure, StartFailure::Rejected | StartFailure::Refused)
 }

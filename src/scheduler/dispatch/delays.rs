@@ -84,8 +84,7 @@ impl Delays {
 
     /// Delays the group. Returns the time until its next check, or `None` if its jobs should fail.
     ///
-    /// They fail once every known host has rejected them for `REJECTION_TIMEOUT` without a break. A host that gives any
-    /// other answer, or none, starts its time afresh.
+    /// They fail once every known host has rejected them for `REJECTION_TIMEOUT` without a break.
     pub fn record_obstacle(&mut self, group: u64, job: JobId, obstacle: Obstacle, now: Timestamp) -> Option<Duration> {
         let Obstacle { cause, rejections, .. } = obstacle;
         let delay = self.groups.entry(group).or_insert_with(|| Delay {

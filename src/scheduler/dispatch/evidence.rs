@@ -60,9 +60,9 @@ pub struct SimilarJobs<'a, F> {
 }
 
 impl<F: Fn(&Placement) -> Progress> SimilarJobs<'_, F> {
-    /// Whether a similar job works on a host other than `host`, or has worked there recently: since `host` got its
-    /// latest job, but at least within 75 s and at most within 30 minutes. An earlier success may predate a mistake in
-    /// the program.
+    /// Whether a similar job works on a host other than `host`, or has worked there since `host` got its latest job.
+    /// That period counts as at least 75 s and at most 30 minutes. An earlier success may predate a mistake in the
+    /// program.
     pub fn do_better_elsewhere(&self, now: Timestamp, host: NodeId, since: Since) -> bool {
         let on_host = || self.placements.iter().rev().filter(|placement| placement.host == host);
         let mut submitted_at = self.submitted_at;
@@ -80,8 +80,7 @@ impl<F: Fn(&Placement) -> Progress> SimilarJobs<'_, F> {
         self.have_worked(now, is_witness, now.before(age.clamp(SHORT_PAUSE, DECLINE_MEMORY)))
     }
 
-    /// Whether a selected job has worked at some time since `from`. Each host's jobs are examined from the newest,
-    /// until four have been found to have ended.
+    /// Whether a selected job has worked at some time since `from`.
     fn have_worked(&self, now: Timestamp, is_selected: impl Fn(&Placement) -> bool, from: Timestamp) -> bool {
         let mut starts_by_host = BTreeMap::<NodeId, Vec<Timestamp>>::new();
         let mut ended_counts = BTreeMap::<NodeId, usize>::new();

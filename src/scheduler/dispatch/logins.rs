@@ -1,6 +1,4 @@
 //! Decides when a refused ssh login may be repeated with the same credentials. Other credentials are tried at once.
-//!
-//! The pauses grow from five minutes to an hour, so that unattended jobs do not get their submitting host banned.
 
 use std::time::Duration;
 

@@ -49,8 +49,8 @@ pub struct Offer<'a> {
 }
 
 impl Offer<'_> {
-    /// Returns what the host is told. `has_evidence` says whether similar jobs do better elsewhere. It is slow, so it
-    /// is called only if the caller knows of failures on this host.
+    /// `has_evidence` says whether similar jobs do better elsewhere. It is slow, so it is called only if the caller
+    /// knows of failures on this host.
     pub fn describe(self, now: Timestamp, policy: &mut StartPolicy, has_evidence: impl Fn(Since) -> bool) -> SweepJob {
         // Record evidence against a suspected host, so that it is tried last. After the user's own mistake all hosts
         // are suspected, and a broken one would be chosen first, because it is the first to be free.
@@ -73,9 +73,9 @@ impl Offer<'_> {
                 .and_then(|avoidance| avoidance.time_since_cancellation(self.wall_time)),
         };
 
-        // A rerun normally does not serve as a trial. It does once it has waited for 75 s, if no similar job that
-        // started since about its submission works elsewhere. The user's own rerun then makes the trial due at once,
-        // because the user may have corrected the job.
+        // A rerun may serve as a trial once it has waited for 75 s, unless a similar job from about its submission or
+        // later works elsewhere. The user's own rerun then makes the trial due at once, because the user may have
+        // corrected the job.
         if let Some(Rerun { age, attempt }) = self.rerun
             && is_aware
             && age >= SHORT_PAUSE

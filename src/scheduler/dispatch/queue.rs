@@ -1,9 +1,9 @@
 //! The state machine of one user's detached jobs that wait to start. The *runner*, the process that manages these jobs,
-//! feeds it events and performs the actions that it returns. See `docs/internals/dispatch.md`.
+//! feeds it events and performs the actions that it returns.
 //!
 //! When the daemon gives a job its *turn*, the job can get a *launch*: a process that looks for a host and starts the
-//! job there. If no host can start it, its whole group is *delayed*. One job of the group then makes periodic *checks*,
-//! which ask the hosts without starting anything, until a check passes or the jobs fail.
+//! job there. If no host can start it, its whole group of similar jobs is *delayed*. One job of the group then makes
+//! periodic *checks*, which ask the hosts without starting anything.
 //!
 //! The work for an event depends on the jobs that it affects, not on the length of the queue.
 
@@ -239,8 +239,6 @@ impl Dispatcher {
         }
     }
 
-    /// Delays the job's group and stops its launches, or fails all its jobs if every host has rejected them for too
-    /// long.
     fn delay(&mut self, now: Timestamp, id: JobId, obstacle: Obstacle) {
         if obstacle.concerns_only_this_job {
             self.move_to_own_group(id);

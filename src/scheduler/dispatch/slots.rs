@@ -35,8 +35,8 @@ pub(super) fn choose(candidates: &[LaunchCandidate], now: Timestamp) -> Vec<JobI
         .map(|job| (*counts.entry(job.shape).and_modify(|count| *count += 1).or_default(), job))
         .collect();
     ranked_candidates.sort_by_key(|(rank, _)| *rank);
-    // A job keeps its process if it is among the first four, or within its time slice. The other processes go to the
-    // rest of the first four, and then to the jobs without a process that were launched least recently.
+    // A job keeps its process if it is among the first four, or within its time slice. The remaining processes go to
+    // the rest of the first four, and then to the jobs that were launched least recently.
     let mut sort_keys: Vec<_> = ranked_candidates
         .into_iter()
         .enumerate()

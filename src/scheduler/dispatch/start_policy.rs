@@ -2,10 +2,9 @@
 //!
 //! `run`, `workers`, `smarterSSH`, the check at submission and the launch processes of the queue all use it.
 //!
-//! A host can be kept from a job in two ways. An *excluded* host is not asked at all, for a while or for good, because
-//! the job could not start there. An *avoided* host is used only if there are too few others. That follows if the
-//! host *declines* the job because the user's recent jobs have failed there. Its *blame* says how sure it is that the
-//! host is at fault, and *evidence* means that similar jobs do better elsewhere.
+//! An *excluded* host is not asked at all, because the job could not start there. An *avoided* host has *declined* the
+//! job because the user's recent jobs failed there. It is used only if there are too few others. *Blame* says how
+//! certain it is that the host is at fault, and *evidence* means that similar jobs do better elsewhere.
 
 #[cfg(test)]
 mod tests;

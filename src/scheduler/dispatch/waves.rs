@@ -32,8 +32,7 @@ impl Waves {
         self.next_round_time.is_none_or(|retry_at| retry_at <= now)
     }
 
-    /// Records the failure of a worker of wave `retry_round`, given the oldest wave that still runs. Returns whether to
-    /// give up.
+    /// Records a failure in wave `retry_round`, given the oldest wave that still runs. Returns whether to give up.
     pub fn record_command_failure(&mut self, now: Timestamp, retry_round: u64, oldest_round: Option<u64>) -> bool {
         if retry_round == self.retry_round && oldest_round.is_none_or(|oldest_round| oldest_round == retry_round) {
             self.retry_round += 1;

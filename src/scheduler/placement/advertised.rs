@@ -1,8 +1,7 @@
 //! Tells peers where this daemon's clients have just sent jobs (their *placements*), and reads the placements of peers.
 //!
 //! A new job takes about a minute to show in its host's load. Until then, all daemons count it as *pending* load there,
-//! so that they do not all choose the same idle host. The slots of a parallel job count only briefly, because its host
-//! file may never be used.
+//! so that they do not all choose the same idle host. A parallel job counts only briefly, because it may never start.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

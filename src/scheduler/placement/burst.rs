@@ -11,7 +11,7 @@ const TIED_COST_THOUSANDTHS: u64 = 100;
 /// Keeps the client's first choice, unless jobs have been placed on that host since the client ranked it.
 ///
 /// In that case the new jobs are added to all costs. The first candidate that has no new job and is tied with the
-/// cheapest wins, or else the cheapest. `pending_hundredths` returns a host's current pending load.
+/// cheapest wins, or else the cheapest.
 pub fn choose(
     candidates: &[PlacementCandidate],
     pending_hundredths: impl Fn(&PlacementCandidate) -> u32,

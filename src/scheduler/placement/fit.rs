@@ -16,8 +16,9 @@ use crate::model::{HostView, NodeId};
 /// [`Fit::contention`] if every task has a CPU.
 const UNCONTENDED: u64 = 1_000;
 
-/// A host with at most this many cores is *tiny*. Unless the slots per host are fixed, it ranks just after a host with
-/// eight CPUs and one task too many, because it would shrink the job by more than a stray process slows it.
+/// A host with at most this many cores is *tiny*. In a request for a number of hosts without fixed slots, it comes
+/// after a host with eight CPUs and one task too many, because it would shrink the job by more than a stray process
+/// slows it.
 const TINY_HOST_CORES_MAX: u32 = 2;
 const TINY_HOST_CONTENTION: u64 = UNCONTENDED * 9 / 8 + 1;
 

@@ -68,10 +68,8 @@ pub(super) fn lower_quartile<'a>(hosts: impl Iterator<Item = &'a RankedHost<'a>>
     users.get(users.len() / 4).copied().unwrap_or(0)
 }
 
-/// The key that orders tied hosts for a login, lowest first.
-///
-/// Its first part is whether the host is *full*: each physical core has a user or a pending job. The second is the
-/// occupancy with pending work and one more login. No host counts as having fewer than `users_per_cpu_min`.
+/// The key that orders tied hosts for a login: whether the host is *full*, and then its occupancy with pending work and
+/// one more login. A host is full if each physical core has a user or a pending job.
 pub(super) fn after_login(ranked: &RankedHost<'_>, users_per_cpu_min: u32, rng: &mut SeededRng) -> (bool, u32) {
     let users_per_cpu = (ranked.users_per_cpu + ranked.stray_tasks_per_cpu()).max(users_per_cpu_min);
     let ranked = RankedHost { users_per_cpu, ..*ranked };

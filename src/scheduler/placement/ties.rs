@@ -3,7 +3,7 @@
 //! Small differences in cost should not send everyone to one host. A host is tied in any of three ways:
 //!
 //! - Its cost is within the tolerance of the cheapest host's.
-//! - Its *tie cost* is within that tolerance. This is the cost without the advantages of mere size.
+//! - Its *tie cost*, the cost without the advantages of mere size, is within the tolerance of the cheapest host's.
 //! - Only *stray tasks* keep it out: up to half a task per CPU more than the cheapest host has.
 //!
 //! A host's *speed class* is 0 for the fastest clock, and one more for each step of 15% down.
@@ -79,7 +79,7 @@ fn load_per_cpu(ranked: &RankedHost<'_>) -> f64 {
     load / f64::from(ranked.host.cores.unwrap_or(0).max(1))
 }
 
-/// The fewest CPUs that a host can have without being one of the smallest; see `SMALL_HOSTS_CPU_PERCENT`.
+/// Hosts with fewer CPUs than this are the smallest; see `SMALL_HOSTS_CPU_PERCENT`.
 fn smallest_needed_size(hosts: &[RankedHost<'_>]) -> u32 {
     let mut cpus_by_size: BTreeMap<u32, u64> = BTreeMap::new();
     for ranked in hosts {

@@ -1,8 +1,7 @@
-//! One daemon's part in the reservation protocol, which `cluster::membership` drives.
+//! One daemon's part in the reservation protocol.
 //!
 //! The endpoint routes *claims* (reservation requests) and their answers. The `ledger` answers the claims on this host.
-//! The `forwarder` tracks those of local clients, and the `outbox` paces the ones that go to other hosts. A local
-//! client's claim on this host goes straight to the ledger.
+//! The `forwarder` tracks those of local clients, and the `outbox` paces the ones that go to other hosts.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -156,8 +155,6 @@ impl ReservationEndpoint {
             }
         }
 
-        // Ask the sensor for a sample if the ledger needs one. If the last request was too recent, check again as soon
-        // as the next is allowed.
         if now < self.next_sample_time {
             self.next_tick_time = self.next_tick_time.min(self.next_sample_time);
         } else if self.ledger.take_gpu_sample_request() {

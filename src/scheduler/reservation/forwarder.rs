@@ -1,9 +1,7 @@
 //! Relays the *claims* (reservation requests) of this daemon's clients to their target hosts.
 //!
-//! A client polls: its first call queues the claim for sending, and a later call collects the answer. The forwarder
-//! also caches refusals, repeats cancellations until they are acknowledged, and cancels the claims of dead clients. A
-//! cancellation is a claim with a count of zero. A *wake-up* is a host's unsolicited message that a refused claim can
-//! be served.
+//! A client polls: its first call queues the claim for sending, and a later call collects the answer. A cancellation is
+//! a claim with a count of zero. A *wake-up* is a host's unsolicited message that a refused claim can be served.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -104,7 +102,7 @@ impl ClaimForwarder {
             Some(tracked_claim) if tracked_claim.outgoing.is_same_request_as(outgoing) => {
                 let age = now.since(tracked_claim.sent_at);
                 let is_old_client = RequestId::decode(outgoing.claim.request).is_none();
-                // The arms that do not return lead to sending the claim again.
+                // Unless an arm returns, the claim is sent again.
                 match tracked_claim.state {
                     ClaimState::Answered(ClaimAnswer::NotNow(_), _)
                         if is_old_client && age > OLD_CLIENT_REFUSAL_LIFETIME => {}
@@ -126,7 +124,6 @@ impl ClaimForwarder {
                     ClaimState::Sent | ClaimState::Answered(..) | ClaimState::Refused(..) | ClaimState::Granted => {}
                 }
             }
-            // There is no room to track the claim, so it is refused. A cancellation is still sent once.
             None if is_full => {
                 if outgoing.claim.count == 0 {
                     self.outbox.push(outgoing.clone());
@@ -163,8 +160,7 @@ impl ClaimForwarder {
             (false, false) if tracked_claim.state == ClaimState::Sent => {
                 tracked_claim.state = ClaimState::Answered(answer, details)
             }
-            // Any other answer is dropped. If it is a grant, as when a repeated claim succeeds after the first was
-            // refused, it acts as a wake-up, so that the client's next call asks the host again.
+            // A repeated claim may be granted after the first was refused. That grant acts as a wake-up.
             _ => tracked_claim.has_received_wake_up |= is_grant,
         }
     }

@@ -4,9 +4,8 @@
 //! out *unclaimed*, and expires unless it is taken over by a *holder*: a process on this host that accompanies the job.
 //! It then lasts until the holder releases it or dies.
 //!
-//! Every change first accounts for the time that has passed (`advance`), and ends with a new plan of which waiter gets
-//! what (`replan`). The plan may *set resources aside*, which keeps them idle until a large request has all that it
-//! needs. See `docs/internals/reservations.md`.
+//! Every change first accounts for the time that has passed, and ends with a new plan of which waiter gets what. The
+//! plan may *set resources aside*, which keeps them idle until a large request has all that it needs.
 
 mod claims;
 mod credit;
@@ -194,13 +193,11 @@ impl ReservationLedger {
         self.end_grants(now, |grant| grant.has_expired(now));
     }
 
-    /// Updates the averages and timers for a period of length `elapsed`, during which the current plan was in force.
     fn account_elapsed_time(&mut self, elapsed: Duration) {
         self.usage.advance(elapsed);
         self.measured.advance(elapsed, self.reserved_resources().cpus.into());
 
-        // The host's time limit for setting aside runs once, however many requests have idle resources. The first of
-        // them counts as the cause.
+        // Only the first request with idle resources counts towards the host's time limit for setting aside.
         let first_set_aside_allotment = self.plan.allotments.iter().find(|(_, allotment)| allotment.is_set_aside);
         let set_aside_request = first_set_aside_allotment.map(|(index, allotment)| {
             let demand = &self.queue.entries[*index].request.demand;
@@ -216,7 +213,7 @@ impl ReservationLedger {
         self.set_aside_limiter.advance(elapsed, set_aside_request);
 
         // Older clients, which name no user, get GPUs set aside on every host at once. They pay for the idle time from
-        // their credit, which limits it.
+        // their credit.
         for (index, allotment) in &self.plan.allotments {
             let entry = &mut self.queue.entries[*index];
             if allotment.is_set_aside && entry.request.user.name().is_none() {
@@ -264,8 +261,8 @@ impl ReservationLedger {
         }
     }
 
-    /// Removes the grants that `has_ended` selects. If a grant had no holder and its GPUs were never seen in use, the
-    /// wasted time is charged to its user's credit.
+    /// If an ended grant had no holder and its GPUs were never seen in use, the wasted time is charged to its user's
+    /// credit.
     fn end_grants(&mut self, now: Timestamp, has_ended: impl Fn(&Grant) -> bool) {
         let ended_grants: Vec<Grant> = self.grants.extract_if(.., |grant| has_ended(grant)).collect();
         for grant in ended_grants {

@@ -107,10 +107,9 @@ struct Entry {
     submitted_at: Timestamp,
     processes: Vec<ProcessToken>,
     reason: Option<WaitReason>,
-    /// Whether the job has long been avoiding hosts that others of its shape may be able to use.
+    /// Whether it has long been avoiding hosts that others of its shape may be able to use.
     is_avoiding_hosts: bool,
     position: QueuePosition,
-    /// When the job first got its turn.
     first_active_unix_seconds: Option<u64>,
     /// The number of sleeping jobs that this one represents, so that target hosts can count them as waiting.
     followers: u32,
@@ -339,11 +338,7 @@ impl UserQueue {
         self.needs_rescheduling = true;
     }
 
-    /// Marks the silent processes, and removes the jobs of dead ones. A process whose id is unknown counts as dead once
-    /// it is silent.
-    ///
-    /// Processes with a turn are checked every time. The others are checked in rotation, from where the last call
-    /// stopped.
+    /// A process whose id is unknown counts as dead once it is silent.
     fn remove_dead_processes(&mut self, now: Timestamp, is_alive: impl Fn(u32) -> bool) {
         for process in self.processes.values_mut() {
             let is_silent = now.since(process.last_heard) > PROCESS_INACTIVITY_TIMEOUT;
@@ -377,8 +372,7 @@ impl UserQueue {
     /// Gives turns to the oldest request of every group, then to the second oldest, and so on.
     ///
     /// A *group* is the requests of one shape. Those that avoid hosts form a separate group, so that they do not block
-    /// the rest. A request that is starting keeps its turn without using one up, and a stopped one gets none. With ten
-    /// requests in one group and two in another, the oldest three and both of the others have their turn.
+    /// the rest. A request that is starting keeps its turn without using one up, and a stopped one gets none.
     fn select_active_jobs(&mut self, time: ClockReadings, processes_to_wake: &mut BTreeSet<ProcessToken>) {
         if !std::mem::take(&mut self.needs_rescheduling) {
             return;
@@ -401,9 +395,8 @@ impl UserQueue {
         candidates.sort_unstable();
         candidates.truncate(ACTIVE_JOBS_PER_USER_MAX);
 
-        // This map has an entry for each request that gets a turn, with the number of sleeping requests that it
-        // represents. The oldest request of a group represents that group's, and the user's oldest those of groups
-        // without a turn.
+        // Each request that gets a turn, with the number of sleeping requests that it represents. A group's oldest
+        // request represents that group, and the user's oldest represents the groups without a turn.
         let mut followers: BTreeMap<usize, usize> = candidates.iter().map(|(_, index, _)| (*index, 0)).collect();
         for (size, oldest) in groups.into_values() {
             let active_count = candidates.iter().filter(|(_, _, group)| *group == oldest).count();

@@ -4,7 +4,7 @@
 //! after another. The command's daemon relays them with its [`forwarder`], and the [`ledger`] of each target host
 //! grants or refuses them. If a user has many waiting jobs, the [`local_queue`] lets only the oldest few send claims.
 //!
-//! Every daemon has a forwarder, a ledger and a local queue, which its [`endpoint`] joins.
+//! Each daemon's [`endpoint`] joins its forwarder, ledger and local queue.
 
 pub mod endpoint;
 pub mod forwarder;

@@ -1,7 +1,6 @@
 //! Paces and batches the *claims* (reservation requests) that this daemon sends to other hosts.
 //!
-//! A host rejects what one peer sends beyond 256 datagrams a second. Each host therefore gets a burst of about 100
-//! datagrams, and then one every 10 ms.
+//! A host rejects what one peer sends beyond 256 datagrams a second.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! The client side of a reservation: which hosts to ask, what their answers mean and when to ask again.
 //!
-//! The caller, `launch::reserve`, works in rounds. It calls [`Waiter::build_claim`] for one host after another and
-//! repeats each *claim* (the message that asks for a grant) until [`Waiter::interpret_answer`] gives a verdict. If the
-//! round brings too little, [`Waiter::end_round`] says how to continue.
+//! The caller works in rounds. It calls [`Waiter::build_claim`] for one host after another and repeats each *claim*
+//! (the message that asks for a grant) until [`Waiter::interpret_answer`] gives a verdict. If the round brings too
+//! little, [`Waiter::end_round`] says how to continue.
 //!
 //! Smaller requests could overtake a large one for ever. A large request therefore chooses as many hosts as it needs,
 //! and asks them to *set resources aside*: to keep what becomes free idle until the request fits.
@@ -36,7 +36,7 @@ const MULTI_HOST_ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time between rounds.
 const CLAIM_RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Time between rounds if the request does not queue, or while a host is *settling*: sampling its GPUs, or just
+/// The shorter time used if the request does not queue, or while a host is *settling*: sampling its GPUs, or just
 /// restarted.
 const HOST_NOT_READY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 

@@ -53,8 +53,7 @@ impl SortKey {
         self.name.is_field(field)
     }
 
-    /// The key to sort by: a number, and then a text. Text that is not a number gets infinity, and so sorts after all
-    /// numbers.
+    /// The key to sort by. Text that is not a number gets infinity, and so sorts after all numbers.
     fn sort_value(&self, host: &HostView) -> Option<(f64, String)> {
         let text = match self.name.resolve(host) {
             HostValue::Unknown | HostValue::Absent => return None,

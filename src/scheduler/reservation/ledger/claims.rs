@@ -1,7 +1,7 @@
 //! Answers the claims that reach this host's ledger, and decides which waiters to wake.
 //!
 //! A *waiter* is a command that repeats a *claim* for resources until it gets a grant. A claim with a count of zero is
-//! a cancellation, and a *probe* only asks whether the host would grant the request. A refusal carries a score,
+//! a cancellation, and a *probe* only asks whether the host would grant the request. A refusal can carry a score,
 //! the *shortfall*, by which a large request chooses where resources are *set aside* (kept idle) for it.
 
 use std::time::Duration;
@@ -16,8 +16,8 @@ use crate::model::job::{AnswerDetails, ClaimDetails, WaitReason};
 use crate::model::reservation::{RETRY_SOON_BIT, RequestId, expects_holder};
 use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
 
-/// Lifetime of a grant of the job slot, the token that admits one job at a time of those that reserve nothing else. By
-/// then the job shows in the host's load.
+/// Jobs that reserve nothing else claim the *job slot*, so that they start one at a time. Its grant lasts this long, by
+/// which time the job shows in the host's load.
 const JOB_SLOT_LIFETIME: Duration = Duration::from_secs(10);
 
 /// The shortfall of a request that lacks the whole host. Each rival adds as much.
@@ -75,8 +75,7 @@ impl ReservationLedger {
         (answer, AnswerDetails::default())
     }
 
-    /// Grants `request` if the plan has room for it, and otherwise explains the refusal. A request without a queue
-    /// `index` comes after all waiters.
+    /// A request without a queue `index` comes after all waiters.
     fn answer_from_plan(
         &mut self,
         now: Timestamp,
@@ -106,8 +105,7 @@ impl ReservationLedger {
             return (ClaimAnswer::NotNow(waiters_ahead as u32), details);
         }
 
-        // The sample may be missing or outdated, or a GPU may just have been released. If a new sample could make the
-        // request fit, take one and tell the waiter to retry soon.
+        // If a new sample could make the request fit, take one and tell the waiter to retry soon.
         let possibly_idle_mask = self.measured.possibly_idle_gpu_mask(now);
         let lacks_host_sample = demand.needs_cpus_or_memory() && self.measured.host_sampled_at.is_none();
         let may_fit_after_sample = lacks_host_sample

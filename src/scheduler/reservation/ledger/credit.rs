@@ -1,7 +1,6 @@
 //! Limits the GPU time that a user can waste on this host, with a token bucket per user.
 //!
-//! The ledger charges for GPUs that were granted but never used, and for GPUs that it kept idle for an older client. A
-//! user without credit gets only one GPU grant at a time that no job has taken over, and has nothing kept idle.
+//! The ledger charges for GPUs that were granted but never used, and for GPUs that it kept idle for an older client.
 
 use std::collections::BTreeMap;
 

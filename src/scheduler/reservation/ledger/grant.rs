@@ -24,12 +24,11 @@ pub struct ReservationOwner {
 
 #[derive(Clone, Debug)]
 pub(super) struct Grant {
-    /// The host that sent the claim.
     pub requester: NodeId,
     pub request: u64,
-    /// The user named by the claim. `None` if the reservation was made for a holder that came without a grant.
+    /// `None` if the holder came without a grant.
     pub claimant: Option<User>,
-    /// One bit per GPU, or the *job slot*: a token that admits one job at a time of those that reserve nothing else.
+    /// One bit per GPU, or the *job slot*, which makes jobs that reserve nothing else start one at a time.
     pub devices: u32,
     pub cpus: u32,
     pub memory_mib: u32,
@@ -38,7 +37,6 @@ pub(super) struct Grant {
     pub granted_at: Timestamp,
     /// Ignored while the holder has a process that the daemon can watch.
     pub expires_at: Timestamp,
-    /// When a sample last showed one of its GPUs in use.
     pub last_busy_at: Option<Timestamp>,
     pub holder: Option<Holder>,
 }

@@ -1,12 +1,11 @@
 //! Lets local holders take over, renew, restore and release reservations.
 //!
-//! A *holder* is a process on this host that accompanies a job and sends a hold request every second. The same request
-//! serves three cases:
+//! A *holder* is a process on this host that accompanies a job and sends a hold request every second. There are three
+//! cases:
 //!
 //! - The ledger knows the grant, so the holder takes it over or renews it.
-//! - The job has not started, and its grant has expired or was lost. It needs free resources
-//!   (`admit_job_without_grant`).
-//! - The job is running but unknown, usually because the daemon has restarted (`restore_running_job`).
+//! - The job has not started, and its grant has expired or was lost. It needs free resources.
+//! - The job is running but unknown, usually because the daemon has restarted.
 
 use std::time::Duration;
 
@@ -97,7 +96,6 @@ impl ReservationLedger {
         answer
     }
 
-    /// Returns the index of the holder's grant, which is created if necessary, or the refusal to send.
     fn find_or_make_grant(
         &mut self,
         now: Timestamp,
@@ -169,7 +167,7 @@ impl ReservationLedger {
             return Ok(pool.partial_allocation_for(demand));
         }
 
-        // Refuse only if a new sample could not help. Otherwise take one, and let the holder ask again.
+        // Refuse only if a new sample could not help.
         let lacks_host_sample = demand.needs_cpus_or_memory() && self.measured.host_sampled_at.is_none();
         if !lacks_host_sample
             && available_pool_for(self.measured.possibly_idle_gpu_mask(now)).shortage_reason(demand).is_some()

@@ -1,5 +1,4 @@
-//! What the sensors report about this host's GPUs, CPUs and memory, and how much of them the reservation ledger can
-//! grant.
+//! What the sensors report about this host's GPUs, CPUs and memory.
 //!
 //! Samples show reserved jobs and other work alike, so this file estimates which part is other work.
 
@@ -25,8 +24,8 @@ const LOAD_TIME_CONSTANT: Duration = Duration::from_secs(60);
 /// takes one. Less is the noise of an idle host.
 const BUSY_CPU_LOAD_MIN: f64 = 0.75;
 
-/// The job slot is the token that admits jobs which reserve nothing else. It counts as a small share of the host, so
-/// that users take turns at it.
+/// Jobs that reserve nothing else claim the *job slot*. It counts as a small share of the host, so that users take
+/// turns at it.
 const JOB_SLOT_USAGE_SHARE: f64 = 0.01;
 
 /// A measurement of this host's CPUs and memory.
@@ -113,8 +112,7 @@ impl Measurements {
         self.installed_gpu_mask & (self.idle_gpu_mask | reserved_gpu_mask | released_gpu_mask)
     }
 
-    /// The CPUs that are not occupied by unreserved work. With 16 cores and a load of 6, of which reservations explain
-    /// 4, these are 14.
+    /// The CPUs that are not occupied by unreserved work.
     pub fn usable_cpus(&self) -> u32 {
         let busy_cpus = self.host.load - self.reserved_load_at_sample + (1.0 - BUSY_CPU_LOAD_MIN);
         u32::from(self.host.cores).saturating_sub(busy_cpus as u32)

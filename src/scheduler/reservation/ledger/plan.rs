@@ -23,8 +23,7 @@ const PROBE_SET_ASIDE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Resources that are free, or a part of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Pool {
-    /// One bit per GPU, and one for the *job slot*: a token that admits one job at a time of those that reserve nothing
-    /// else.
+    /// One bit per GPU, and one for the *job slot*, which makes jobs that reserve nothing else start one at a time.
     pub devices: u32,
     pub cpus: u32,
     /// Installed memory less reservations.
@@ -213,8 +212,8 @@ impl ReservationLedger {
             return Some(WaitReason::UserLimit);
         }
 
-        // A user who has used up the credit for wasted GPU time gets no further GPUs until a job has taken over the
-        // previous grant, or it has ended.
+        // A user who has used up the credit for wasted GPU time gets no further GPUs while an earlier grant still
+        // awaits its job.
         let is_throttled = self.credits.is_exhausted(now, &request.user)
             && self.grants.iter().any(|grant| {
                 grant.holder.is_none() && grant.gpu_mask() != 0 && grant.claimant.as_ref() == Some(&request.user)

@@ -1,7 +1,6 @@
 //! The requests that wait at this host, and the order in which they are served.
 //!
-//! The command behind a request (its *waiter*) keeps the entry alive by repeating its *claim*. The user with the lowest
-//! share of the host is served first, and each user's requests by age.
+//! The command behind a request (its *waiter*) keeps the entry alive by repeating its *claim*.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +15,7 @@ const INACTIVITY_TIMEOUT: Duration = Duration::from_secs(10);
 /// A waiter that is silent for this long loses its position.
 const QUEUE_POSITION_LIFETIME: Duration = Duration::from_secs(900);
 
-/// The limits on entries. A waiter for which `make_room_for` finds no room joins with a later claim.
+/// The limits on entries. A waiter that finds no room joins with a later claim.
 pub(super) const WAITERS_PER_USER_MAX: usize = 256;
 pub(super) const WAITERS_MAX: usize = 1_024;
 
@@ -155,8 +154,8 @@ impl Queue {
 
     /// Evicts an entry if `user` or the whole queue is at its limit. Returns `None` if no room can be made.
     ///
-    /// An inactive entry goes first, which must be the user's own if the user is at the limit. Otherwise the user with
-    /// the most entries loses the newest, provided that this user has at least two more than `user`.
+    /// An inactive entry goes first. Otherwise the user with the most entries loses the newest, if that user has at
+    /// least two more than `user`.
     fn make_room_for(&mut self, user: &User) -> Option<()> {
         let user_entry_count = self.entries.iter().filter(|entry| entry.request.user == *user).count();
         let is_at_user_limit = user_entry_count >= WAITERS_PER_USER_MAX;

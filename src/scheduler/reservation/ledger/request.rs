@@ -29,10 +29,9 @@ impl User {
 /// What a request needs on this host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Demand {
-    /// The acceptable GPUs, with one bit each, or the *job slot*: a token that admits one job at a time of those that
-    /// reserve nothing else. See [`Claim::fitting`].
+    /// The acceptable GPUs, with one bit each, or the *job slot*, which makes jobs that reserve nothing else start one
+    /// at a time.
     pub fitting: u32,
-    /// How many of those are needed.
     pub count: u8,
     pub cpus: u32,
     pub memory_mib: u32,
@@ -111,8 +110,8 @@ impl Request {
         }
 
         let rank = (details.turn_unix_seconds, details.submitted_unix_micros, details.job);
-        // An interactive request is backdated so that older daemons serve it first. Adding the head start restores the
-        // true time.
+        // An interactive request is backdated, so that older daemons serve it before its user's others. Adding the head
+        // start restores the true time.
         let head_start = if details.is_interactive() { INTERACTIVE_HEAD_START_MICROS } else { 0 };
         Self {
             user: User::Named(details.user.clone()),

@@ -50,8 +50,8 @@ impl SetAsideTimeLimiter {
         !self.remaining_pause.is_zero()
     }
 
-    /// Accounts for `elapsed`, during which resources were idle for `set_aside_request`, if there is one. The limit
-    /// returns to its initial value once nothing has been set aside for as long as the limit.
+    /// The limit returns to its initial value once nothing has been set aside for as long as the limit, not counting a
+    /// pause.
     pub fn advance(&mut self, elapsed: Duration, set_aside_request: Option<SetAsideRequest>) {
         if self.is_paused() {
             self.remaining_pause = self.remaining_pause.saturating_sub(elapsed);
@@ -83,8 +83,8 @@ impl SetAsideTimeLimiter {
     }
 
     /// Records that a request for `share` has started after resources were kept idle for `idle_time`, which is
-    /// refunded. The limit halves if the request needed less than half of it, and is at least as large as the last one
-    /// that timed out.
+    /// refunded. A raised limit halves if `idle_time` is less than half of it, and `share` is at least that of the last
+    /// request that timed out.
     pub fn record_start(&mut self, share: f64, idle_time: Duration) {
         self.used_time_budget = self.used_time_budget.saturating_sub(idle_time);
         if share >= self.last_timed_out_request.share && idle_time < self.limit / 2 {

@@ -1,7 +1,6 @@
 //! Read-only views of this host's reservation ledger, for its reports and for job lists.
 //!
-//! A reservation is *held* once a process of its job (the *holder*) has taken over the grant. Masks have one bit per
-//! GPU.
+//! A *holder* is a process that accompanies a job and has taken over its grant.
 
 use super::ReservationLedger;
 use super::grant::ReservationOwner;
