@@ -167,13 +167,16 @@ fn mpirun_needs_rank_count() {
 #[test]
 fn loop_gets_advice_once() {
     let cluster = Cluster::start(&[0]);
-    let script = "for minutes in 5 6; do
-            echo \"#SBATCH -t $minutes\" >job.sh
-            for seed in 1 2 3; do peermon wait $(submit --name fit$seed sh job.sh $seed); done
-        done";
-    let outcome = bash(&cluster, script);
-    for option in ["--time 5m", "--time 6m"] {
-        assert_eq!(outcome.stderr.matches(option).count(), 1, "{outcome:?}");
+    for minutes in [5, 6] {
+        // Each job has its own shell and deadline. The shells share this process's session, as those of a terminal do.
+        let mut messages = String::new();
+        for seed in 1..=3 {
+            let script = format!(
+                "echo '#SBATCH -t {minutes}' >job.sh; peermon wait $(submit --name fit{seed} sh job.sh {seed})"
+            );
+            messages += &bash(&cluster, &script).stderr;
+        }
+        assert_eq!(messages.matches(&format!("--time {minutes}m")).count(), 1, "{messages}");
     }
 }
 

@@ -5,7 +5,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use peermon::facts::{Drain, HostFacts};
 use peermon::model::HostView;
@@ -15,7 +15,6 @@ use crate::command::{Outcome, Sandbox, check_failure};
 use crate::fake_daemon::FakeDaemon;
 use crate::rows::{host, host_with_load, stray_load_lab};
 use crate::skip;
-use crate::support::wait::{ensure, eventually};
 
 /// A user's home directory.
 struct Home {
@@ -327,14 +326,16 @@ fn stale_host_choice_files_are_removed() {
     let Some(home) = Home::new().install_or_skip("--no-probe") else { return };
     let daemon = FakeDaemon::with_hosts(vec![host("idle")]);
     let foreign_pick = home.ssh_path("peermon/picks/lab:another-machine:1.1");
-    eventually(|| {
-        let start = Instant::now();
-        fs::write(&foreign_pick, "").unwrap();
-        fs::set_permissions(&foreign_pick, Permissions::from_mode(0o600)).unwrap();
-        home.run_ssh(&daemon, "-G lab");
-        ensure(start.elapsed() < Duration::from_secs(4), "ssh was so slow that the file may have become stale")
-    });
-    assert!(foreign_pick.exists(), "its owner may still read it");
+    fs::write(&foreign_pick, "").unwrap();
+    fs::set_permissions(&foreign_pick, Permissions::from_mode(0o600)).unwrap();
+    let written_at = fs::metadata(&foreign_pick).unwrap().modified().unwrap();
+    home.run_ssh(&daemon, "-G lab");
+
+    // A file is stale if it is over 5 s older than the newest, which a slow machine may take that long to write.
+    let picks = fs::read_dir(home.ssh_path("peermon/picks")).unwrap();
+    let newest_at = picks.map(|pick| pick.unwrap().metadata().unwrap().modified().unwrap()).max().unwrap();
+    let is_stale = newest_at > written_at + Duration::from_secs(5);
+    assert_eq!(foreign_pick.exists(), !is_stale, "until then, its owner may still read it");
 
     Command::new("touch").args(["-d", "10 seconds ago"]).arg(&foreign_pick).status().unwrap();
     home.run_ssh(&daemon, "-G lab");
