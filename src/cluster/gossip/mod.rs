@@ -4,7 +4,7 @@
 //! Encoding, encryption and sockets belong to other modules. docs/internals/gossip.md explains the design.
 //!
 //! N is the number of hosts and T the report interval. A host publishes a *metadata* record, which rarely changes, and
-//! a *report*, its periodic metrics record. The *ring* is the hosts' ids in circular order.
+//! a *report*, its periodic metrics record.
 //!
 //! # Layout
 //!

@@ -1,8 +1,9 @@
 //! Describes this host's jobs to the *viewer*, the user who asked for a job listing.
 //!
-//! The privacy rule is applied here, before anything leaves the host. Other users' names and labels are included only
-//! if `host.share_users` is set, and their pids never. Only root on this host sees everything. Each user also has
-//! a *tag*, a hash of the name and the query's number, which matches hidden users across hosts.
+//! The privacy rule is applied here, before anything leaves the host. Root on this host sees everything. Other viewers
+//! see another user's name and labels only if `host.share_users` is set, and never that user's pids.
+//!
+//! Each user has a *tag*, a hash of the name and the query's number, which matches hidden users across hosts.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -286,7 +286,7 @@ impl Session {
         self.is_session_used_by_other_host = false;
         self.verified_sessions.clear();
         self.peer_keys.clear();
-        // Forget what may be sent to non-members. They do not know the new key, so they could not decrypt it.
+        // Reset the reply limits of non-members. They do not know the new key, so they could not decrypt a reply.
         self.addresses = AddressLimits::new();
         self.senders.clear_replay_windows();
         self.hellos.clear_outstanding();

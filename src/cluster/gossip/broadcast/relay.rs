@@ -2,7 +2,7 @@
 //!
 //! A *group* is the hosts whose ids share their first `prefix_bits` bits. A record's origin sends it in a *handover*
 //! message to one member of each group, its *relay*. The relay batches records from many origins and sends them to its
-//! group as a *bundle*, so each host receives one copy. `Relay` plays both roles. In *direct mode*, used up to 20
+//! group as a *bundle*, so each host receives one copy. `Relay` plays both roles. In *direct mode*, used for up to 20
 //! hosts, each host is its own group and the handover is the only hop.
 //!
 //! Periodic reports are *routine*. Everything else is *urgent*, including a *suspicion* that a host has crashed and the

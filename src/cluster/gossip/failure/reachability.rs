@@ -138,9 +138,9 @@ impl Reachability {
         }
     }
 
-    /// Checks the path to `id` if its report arrived indirectly while it was silent, in a cluster so small that hosts
-    /// send reports directly. A host that was never heard is skipped: it may be fake, and must stay subject to failure
-    /// detection.
+    /// Handles a report that came through another peer. In a small cluster, hosts send their reports directly, so the
+    /// path to `id` is checked if `id` has been silent. A host that was never heard is skipped: it may be fake, and
+    /// must stay subject to failure detection.
     pub fn handle_relayed_report(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let is_direct_mode = cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS;
         let was_ever_heard = cx.last_heard(id).is_some();

@@ -137,8 +137,8 @@ impl Discovery {
 
         if has_become_isolated {
             out.push(Effect::LogEvent(Event::Isolated));
-            // Ask for a new session, because peers reject our datagrams as replays if another host has used our
-            // session's counters. Keep the session if we never had peers: the first one may be about to respond to it.
+            // Replace a session that has no key pair: another host may have used its counters, so that peers reject our
+            // datagrams as replays. Keep it if we never had peers, since the first one may be about to respond to it.
             if self.has_heard_from_member {
                 out.push(Effect::SessionMayBeExhausted);
             }

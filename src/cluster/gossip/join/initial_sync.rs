@@ -119,8 +119,8 @@ impl InitialSync {
         self.peers_with_our_metadata.clear();
     }
 
-    /// Whether `record_ref` is the first metadata of a session that we saw before our initial sync ended. The node does
-    /// not relay such a record, because in a cluster-wide start its peers fetch it in their own syncs.
+    /// Whether `record_ref` is the first metadata of a session that we saw before our initial sync ended. In a
+    /// cluster-wide start, peers fetch such a record in their own syncs.
     pub fn arrived_during_initial_sync(&self, cx: &GossipContext, record_ref: &RecordRef) -> bool {
         let sync_end_time = if self.is_joining() { cx.now } else { self.ended_at };
         let Some(host) = cx.roster.get(record_ref.id).filter(|host| host.session_first_seen() < sync_end_time) else {

@@ -1,5 +1,5 @@
 //! Validates received records, merges them into the table and notifies the components. Each record must pass admission
-//! (age and limits) and authentication. Metadata that conflicts with a known host also waits for its address to answer.
+//! (age and limits) and authentication. Metadata that conflicts with a known host is held while its address is checked.
 //!
 //! A record's *origin* is the host that created it. For a *suspicion*, the claim that a host has crashed, that is
 //! the *accuser*. A new host stays *unverified* until it answers a handshake or two *confirming peers* pass on its

@@ -1,8 +1,8 @@
 //! The membership table and its merge function.
 //!
 //! A host's entry has one slot for each kind of record: its metadata, its latest report of metrics, its departure, and
-//! a peer's *suspicion* that it has crashed. A version is an incarnation, which rises with each restart, and a sequence
-//! number.
+//! a peer's *suspicion* that it has crashed. A version is an incarnation, initially the Unix time at startup, and a
+//! sequence number.
 //!
 //! In each slot the higher version wins, and equal versions keep the greater age and the content that sorts first.
 //! Among suspicions, the latest wins. Reordering and duplication therefore have no effect. Records pass

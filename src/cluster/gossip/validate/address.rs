@@ -2,9 +2,9 @@
 //! the *welcome*, must come from the *session* on that metadata, which is the encryption identity of one run of its
 //! daemon. Any holder of the cluster key can spoof a source address, so only a round trip is evidence.
 //!
-//! A metadata record that would replace a known host or session is held until its address responds or times out. A live
-//! owner responds in its own session, which exposes a forged record. The record is then *echoed*: sent to the owner,
-//! which supersedes it with a higher version.
+//! A newer metadata record that would replace a known host or session is held until its address responds or times out.
+//! A live owner responds in its own session, which exposes a forged record. The record is then *echoed*: sent to the
+//! owner, which supersedes it with a higher version.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -83,9 +83,9 @@ impl AddressValidator {
             .any(|validation| validation.metadata.as_ref().is_some_and(|metadata| metadata.record.id == id))
     }
 
-    /// Whether `metadata` must not be merged yet. It conflicts if it gives an available host a new session, or adds a
-    /// host at an occupied socket or at an IP address that has its maximum of hosts. A conflicting record is held while
-    /// its address is validated.
+    /// Whether `metadata` must not be merged yet. It conflicts if it gives an available host a new session in a higher
+    /// version, or adds a host at an occupied socket or at an IP address that has its maximum of hosts. A conflicting
+    /// record is held while its address is validated.
     pub fn defer_if_metadata_conflicts(
         &mut self,
         cx: &GossipContext,
