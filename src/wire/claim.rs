@@ -1,6 +1,5 @@
 //! Encodes *claims*, which ask a host to reserve GPUs or room for a job, and their answers. A *detailed* claim also
-//! describes the job. Datagrams and client frames share these fields, and the caller writes the enclosing array unless
-//! the item is a list element.
+//! describes the job. Datagrams and client frames share these fields.
 
 use super::split::ListFormat;
 use crate::model::cbor::{CborError, Reader, Writer};

@@ -1,5 +1,5 @@
 //! Encodes the client requests with which a command queues a job, reserves resources for it and keeps that reservation,
-//! and their replies. `client` delegates these frame types here. `QueueRequest` and `QueueReply` explain each message.
+//! and their replies. `QueueRequest` and `QueueReply` explain each message.
 
 #[cfg(test)]
 mod tests;
