@@ -1,6 +1,7 @@
-//! The supervisor's end of the job channel, and the events that its threads deliver to the main loop.
+//! The supervisor's end of the connection to its *caller*, the submitting process, over standard input and output.
 //!
-//! Once a job is detached, its log takes the caller's place.
+//! Threads relay the job's streams, and deliver events to the supervisor's main loop. Once a job is detached, its
+//! output goes only to its log.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -38,6 +39,7 @@ pub(super) enum Event {
     Stop(Signal),
     /// The supervisor itself has received this signal.
     Signal(Signal),
+    /// The caller permits the start. A job on several hosts meets at this port.
     Start(u16),
     Resize(WindowSize),
     Withdraw(WorkerStopReason),
@@ -161,6 +163,6 @@ pub(super) fn read_control_messages(input: &Sender<Option<ByteBuf>>, events: &Se
     }
 
     IS_CALLER_DISCONNECTED.store(true, Ordering::SeqCst);
-    // A detached job needs its caller only for the permission.
+    // A job with a log is detached, so the loss of its caller does not matter once the start is permitted.
     if log::file().is_some() && is_start_permitted() { Event::CallerAlive } else { Event::Disconnected }
 }

@@ -1,7 +1,8 @@
-//! Keeps a job's containers on its GPUs.
+//! Keeps a job's containers on its GPUs, which a *selector* variable such as `CUDA_VISIBLE_DEVICES` names.
 //!
-//! Apptainer and Singularity take the selection from variables. Docker, Podman, nerdctl and Enroot pass no variable unless an
-//! option names it, so the user is told which option to add. The arguments in a command line are separated by NUL bytes.
+//! Apptainer and Singularity take the selection from prefixed variables. The *engines* Docker, Podman, nerdctl and
+//! Enroot pass no variable unless an option names it, so the user is told which option to add. The arguments in a
+//! command line are separated by NUL bytes.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -16,7 +17,7 @@ pub(super) const WARNED_VAR: &str = "PEERMON_JOB_CONTAINER_WARNED";
 
 const ENGINES: [&str; 6] = ["docker", "docker-compose", "nvidia-docker", "podman", "nerdctl", "enroot"];
 
-/// Common options of the engines that take no value. After an unlisted one, the options seem to end one word later.
+/// Common options of the engines that take no value. Any other option is assumed to take the next word.
 const LONG_SWITCHES: [&str; 8] = ["rm", "init", "interactive", "tty", "detach", "privileged", "read-only", "quiet"];
 const SHORT_SWITCHES: &str = "ditPq";
 
@@ -30,7 +31,8 @@ pub(super) fn select_gpus(command: &mut Command, variables: &[(&str, String)], w
     let arguments = job_arguments(command);
     let command_line = arguments.join("\0");
 
-    // The prefixed variables would override the share that a job gives each of its containers.
+    // Set Apptainer's prefixed variables, unless the job could divide several GPUs among its containers. They would
+    // override each container's share.
     let has_several_gpus = variables.iter().any(|(_, value)| value.contains(','));
     if !has_several_gpus || is_one_apptainer_command(&arguments) {
         for prefix in CONTAINER_VAR_PREFIXES {
@@ -105,7 +107,8 @@ pub(super) fn check_command_line(command_line: &str, selector: &str, gpus: &str)
     Some(format!("the {engine} container does not follow this job's GPU reservation ({selector}={gpus}); {advice}"))
 }
 
-/// Returns the engine and the remedy.
+/// Returns the engine and the remedy, if a container gets neither the selector nor a list of only reserved devices. For
+/// example, `docker run --gpus all IMAGE` is a mistake, and adding `-e CUDA_VISIBLE_DEVICES` corrects it.
 fn find_mistake(command_line: &str, selector: &str, gpus: &str) -> Option<(String, String)> {
     let unquoted = command_line.replace(['"', '\'', '\\'], "");
     let words: Vec<&str> = unquoted.split([' ', '\t', '\n', '\0', ';', '(']).filter(|word| !word.is_empty()).collect();
@@ -231,6 +234,6 @@ fn option_value(word: &str) -> &str {
 
 fn is_reserved(list: &str, gpus: &str) -> bool {
     let mut devices = list.split(',').take_while(|item| !item.contains('='));
-    // The holder checks the command again after the shell has expanded it.
+    // A list with a shell variable passes, because the running job is checked again after the shell has expanded it.
     list.contains('$') || devices.all(|device| gpus.split(',').any(|gpu| gpu == device))
 }

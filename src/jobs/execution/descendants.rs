@@ -53,7 +53,8 @@ pub(super) struct Descendants {
     pub tree: ProcessTree,
     /// The job's output streams, as `/proc/PID/fd` shows them.
     output_stream_paths: Vec<PathBuf>,
-    /// Kills the process group if the supervisor dies.
+    /// A shell that reads a pipe from the supervisor, and kills the process group when the supervisor's death closes
+    /// it.
     cleanup_watchdog: Child,
 }
 
@@ -95,7 +96,8 @@ impl Descendants {
         }
     }
 
-    /// Whether a process in `scope` is left. One pass can miss a process whose parent exits while the pass runs.
+    /// Whether a process in `scope` is left. It scans twice, because one pass can miss a process whose parent exits
+    /// meanwhile.
     pub fn is_running(&self, scope: ProcessScope) -> bool {
         !self.running_processes_in_scope(scope).is_empty() || !self.running_processes_in_scope(scope).is_empty()
     }

@@ -1,4 +1,5 @@
-//! Lets a supervisor outlive its caller: it leaves the login, writes the job's log and records the job's end.
+//! Lets a job's supervisor outlive its *caller*, the process that launched it over ssh. The supervisor leaves the
+//! login, writes the job's log and records the job's end.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -103,8 +104,11 @@ impl DetachedJob {
         self.store.clone()
     }
 
-    /// Records the end of a job whose command was not started, unless the caller may still try elsewhere. Returns whether to
-    /// report `end`. An interruption is not the job's fault, so the caller gets a broken connection, which it may retry.
+    /// Handles a job whose command was not started, and returns whether to report `end` to the caller.
+    ///
+    /// The end is recorded if the caller has permitted the start, or has recorded this supervisor as the job's owner.
+    /// Otherwise the caller may still try another host. Before the permission, a signal other than a cancellation is
+    /// not reported: it is not the job's fault, so the caller sees a broken connection, which it may retry.
     pub fn handle_failed_start(self, end: &JobEnd, signal: Option<Signal>) -> bool {
         if channel::is_start_permitted() {
             self.write_log_warning();
@@ -127,7 +131,7 @@ impl DetachedJob {
         !channel::is_caller_disconnected() && signal.is_none_or(|signal| signal == CANCEL_SIGNAL)
     }
 
-    /// `signal` is the first that the supervisor itself received.
+    /// Records the end of a command that has run. `signal` is the first that the supervisor itself received.
     pub fn record_end(self, end: &JobEnd, signal: Option<Signal>, report: Option<JobReport>) {
         let last_line = last_line(&self.record.log);
         let mut end = EndRecord { last_line, ..self.describe_end(end, signal) };
@@ -139,6 +143,7 @@ impl DetachedJob {
 
     /// Blocks for as long as the record or the log cannot be written.
     fn write_end(mut self, mut end: EndRecord) {
+        // Closing the job's pipe lets the holder release the reservation while the writes below are blocked.
         threads::spawn(|| {
             thread::sleep(RECORD_END_TIMEOUT);
             job_pipe::close();

@@ -1,4 +1,7 @@
-//! Ends all processes of a job from its holder, when the job is cancelled or has reached its time limit.
+//! Ends all processes of a job that is cancelled or has reached its time limit.
+//!
+//! This runs in the *holder*, the process that renews the job's reservation. The job's first process, the *leader*, is
+//! either a supervisor or the user's shell.
 
 use std::collections::BTreeSet;
 use std::thread;

@@ -1,4 +1,4 @@
-//! The locks by which a holder keeps other networks on the machine away from its job's GPUs.
+//! The locks by which the *holder* of a job's reservation keeps other peermon networks on this machine off its GPUs.
 
 use std::io::{self, Read, Write};
 

@@ -1,4 +1,4 @@
-//! Sends hold requests to the daemon on the job's host, whatever its version.
+//! Sends *hold requests*, which keep a job's resources reserved, to the daemon on the job's host, whatever its version.
 
 use std::ffi::OsString;
 use std::io;

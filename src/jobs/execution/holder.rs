@@ -1,6 +1,7 @@
-//! The holder: a detached process that renews a job's reservation until its last process has ended.
+//! The holder: a detached process that renews a job's reservation every second until its last process has ended.
 //!
-//! It also ends the job at its time limit, or on `USR1` or `TERM`. If it is killed, its [`Standby`] takes over.
+//! It also ends the job at its time limit, or on `USR1` or `TERM`, and lets the reservation of idle GPUs *lapse*
+//! (releases them early). If it is killed, its [`Standby`] takes over.
 
 use std::env;
 use std::ffi::OsString;
@@ -40,7 +41,7 @@ use crate::os::gpu_lock::GpuLock;
 use crate::os::process::background::{self, RESERVATION_VAR};
 use crate::os::process::identity::ProcessIdentity;
 
-/// Well inside the grace period of a restarted daemon.
+/// Short enough that a restarted daemon learns of the job before it grants any resources again.
 pub(super) const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Carries the holder's instructions. Other users can read a command line, and must not learn the job's name.
@@ -49,7 +50,7 @@ const CONFIG_VAR: &str = "PEERMON_HOLDER";
 /// The default of `[ssh] gpu_idle_timeout`.
 const DEFAULT_IDLE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
-/// Decides whether a reservation can lapse while the job's first process is running.
+/// The GPUs of a login can lapse while its shell is open. Those of a command can lapse only after it has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum JobKind {
     Command,
@@ -74,7 +75,8 @@ pub(super) struct ReservationHolderConfig {
     control: JobTerminationConfig,
     /// The job's first process.
     leader: ProcessIdentity,
-    /// The request number in the job's environment. That of the ticket changes when the GPUs lapse.
+    /// The request number in the job's environment, which identifies its processes. Unlike the ticket's number, it
+    /// stays the same when the GPUs lapse.
     marker: u64,
     /// `None` until the daemon has answered. Only a job that reserves nothing starts before that.
     daemon: Option<DaemonAddress>,
@@ -305,7 +307,7 @@ impl ReservationHolder {
             daemon.clone().or_else(|| DaemonAddress::from_client(&ticket.daemon.find_and_connect().ok()?.0).ok())?;
         let reply = address.hold(ticket.renewal_request(age_seconds), ticket.held_job(leader_pid)).ok()?;
 
-        // Only the first answer counts: a new limit does not apply to running jobs.
+        // Apply the host's time limit only from the daemon's first answer, so that a new limit spares running jobs.
         if daemon.replace(address).is_none() {
             self.standby = None;
             if let Some(notice) = reply.apply_max_job_time(ticket) {
@@ -321,7 +323,8 @@ impl ReservationHolder {
         }
     }
 
-    /// Returns false if the holder has nothing left to do.
+    /// Renews the reservation, and warns of wrong GPU use. The GPUs lapse once they have been idle for `idle_timeout`
+    /// with no command running in that time. Returns false if the holder has nothing left to do.
     fn renew_and_check_gpus(&mut self, job: &JobProcesses) -> bool {
         let gpu_idle_time = self.renew();
         if !self.config.ticket.has_gpus() {
@@ -346,6 +349,9 @@ impl ReservationHolder {
     }
 
     /// Lets the GPU reservation lapse. Returns false if there is nothing else to hold and no time limit to enforce.
+    ///
+    /// `is_job_open` means that the supervisor still waits for the ended command's output to close. It is then told to
+    /// finish, and the CPUs and memory are released too.
     fn release_idle_gpus(&mut self, is_job_open: bool) -> bool {
         self.warn_reservation_lapsed();
         let remainder = if is_job_open {
@@ -365,7 +371,8 @@ impl ReservationHolder {
         true
     }
 
-    /// A daemon that misses this notices that the processes have ended.
+    /// Releases the reservation. If the request fails, the daemon releases it on noticing that the processes have
+    /// ended.
     fn release(&mut self) {
         // The locks go first, because the daemon may grant the GPUs again at once.
         self.gpu_locks.clear();

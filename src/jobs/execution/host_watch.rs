@@ -1,4 +1,4 @@
-//! Detects, on a worker's own host, that the worker must leave.
+//! Detects, on its own host, that a worker of `peermon workers` must leave: the host is drained, or has a console user.
 
 use std::path::Path;
 use std::thread;
@@ -29,7 +29,8 @@ impl WorkerStopMonitor {
         if drain_of(&self.local_host).is_some() {
             return Some(WorkerStopReason::Drained);
         }
-        // The sessions are also read directly: a changing load uses up the daemon's budget for early reports.
+        // Also read the sessions directly, because the daemon limits its reports and may be late with a new console
+        // user.
         let presence = UserPresence::from_host(&self.local_host)?;
         (presence.console || self.machine.has_console_user()).then_some(WorkerStopReason::Console)
     }

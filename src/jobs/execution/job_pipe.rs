@@ -1,6 +1,7 @@
-//! The pipe that a job's processes inherit. Its other end is the standard input of the holder.
+//! The pipe by which the *holder*, the process that renews a job's reservation, notices the job's end.
 //!
-//! A supervisor writes one byte when the command has ended. Nobody reads it, so a holder's replacement sees it too.
+//! The job's processes inherit the writing end, and the other end is the holder's standard input. The job's supervisor
+//! writes one byte when the command has ended. The byte is never read, so a holder's replacement sees it too.
 
 use std::fs::File;
 use std::io::{self, PipeWriter, Write};
@@ -31,7 +32,7 @@ pub(super) fn keep_open(pipe: &PipeWriter) -> io::Result<()> {
     Ok(())
 }
 
-/// Fails only if no holder is left to tell.
+/// Tells the holder that the command has ended. The write fails only if no holder is left.
 pub(super) fn report_command_end() {
     if let Some(pipe) = writer().as_mut() {
         let _ = pipe.write_all(&[0]);
@@ -48,7 +49,8 @@ pub(super) fn watch_gpu_holder(output: ChildStdout) {
     HOLDER_OUTPUT.get_or_init(|| output);
 }
 
-/// Leaves the job and waits for the release of its GPUs, which would otherwise be hidden from the caller's next job.
+/// Closes the supervisor's end, and waits for the release of the job's GPUs. Otherwise the user's next job could find
+/// them still reserved.
 pub(super) fn await_gpu_release(timeout: Duration) {
     if let Some(output) = HOLDER_OUTPUT.get() {
         close();

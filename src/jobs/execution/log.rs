@@ -1,4 +1,4 @@
-//! Writes the log of a detached job, and marks where output is missing.
+//! Writes the log of a detached job. Output that cannot be written leaves a *gap*, which a later line in the log marks.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Seek, Write};
@@ -12,7 +12,8 @@ use crate::jobs::records::{self, EndRecord};
 use crate::model::job::JobState;
 use crate::os::threads;
 
-/// An NFS client would otherwise keep output from other hosts, and a full disk from this one, for half a minute.
+/// Without syncs, an NFS client buffers output for half a minute. Other hosts would not see it, and a full disk would
+/// go unnoticed.
 const SYNC_INTERVAL: Duration = Duration::from_secs(2);
 
 static LOG: OnceLock<(File, PathBuf)> = OnceLock::new();
@@ -54,7 +55,7 @@ pub(crate) fn write_notice(text: &str) {
     write(format!("peermon: {text}\n").as_bytes());
 }
 
-/// The job keeps running if this fails, because space may be freed.
+/// Appends to the log, if there is one. A failure does not stop the job, because space may be freed.
 pub(super) fn write(bytes: &[u8]) {
     let Some(mut log) = file() else { return };
     if let Err(error) = mark_gap().and_then(|()| log.write_all(bytes)) {

@@ -1,6 +1,10 @@
 //! The side of a job that runs on the target host.
 //!
-//! The [`supervisor`] runs the job after `setup` has prepared it. [`takeover`] starts the [`holder`] of its reservation.
+//! The [`supervisor`] prepares the job in `setup`, runs it, and talks over `channel` to the *caller*, which submitted
+//! it. During the setup, [`takeover`] starts the [`holder`], a separate process that renews the job's reservation at
+//! the daemon until the last process has ended. A `smarterSSH --gpu` login has a holder but no supervisor.
+//!
+//! See `docs/internals/reservations.md`.
 
 mod channel;
 pub(super) mod containers;

@@ -39,7 +39,7 @@ pub(super) struct JobPriority {
 }
 
 impl JobPriority {
-    /// Unlike for a client's settings, the system's file overrides the user's.
+    /// Reads the settings files. The system's file overrides the user's, which is the reverse of the usual order.
     pub fn of_job(spec: &JobSpec) -> Self {
         let mut settings = FileSettings::default();
         for path in paths::client_settings_paths(&Environment::of_process()) {
@@ -55,7 +55,8 @@ impl JobPriority {
         }
     }
 
-    /// Keeps a job that is killed first from taking its caller's terminal with it.
+    /// Moves a job that is marked as the first victim out of the systemd unit that it shares with its submitter.
+    /// Otherwise an out-of-memory kill would close the user's terminal too.
     pub fn leave_callers_unit(&self, spec: &JobSpec) {
         if self.oom_score == Some(KILL_FIRST_OOM_SCORE)
             && shares_callers_unit(spec)
@@ -87,7 +88,8 @@ impl JobPriority {
         let previous_score = replace_oom_score(score);
         let child = command.spawn();
 
-        // A supervisor that another job has started has inherited that job's score. The kernel may refuse a lower one.
+        // Lower the supervisor's own score to at most 0, because it may have inherited a high one from an enclosing
+        // job. If the kernel refuses, restore the previous score.
         let restore = |score: i16| set_oom_score(score.min(0)).or_else(|_| set_oom_score(score));
         if let Err(error) = previous_score.and_then(restore) {
             warn(&format!("cannot set the job's oom_score_adj: {error}"));
@@ -110,7 +112,8 @@ fn choose_oom_score(spec: &JobSpec, settings: &FileSettings) -> Option<i16> {
     }
 }
 
-/// systemd stops a whole service or tmux pane if one of its processes is killed for memory.
+/// Whether the job stays in the systemd service or tmux pane of its submitter. systemd stops the whole unit if one of
+/// its processes is killed for memory.
 fn shares_callers_unit(spec: &JobSpec) -> bool {
     spec.detachment.is_none() && logind::is_in_unit("self")
 }

@@ -1,8 +1,9 @@
-//! Finds a job's processes.
+//! Finds a job's processes, for its supervisor and for its *holder*, the process that renews its reservation.
 //!
-//! The supervisor follows the kernel's lists of children. The holder is not
-//! their ancestor, so it takes those that have its pipe open, are in the leader's session, or have the marker in their
-//! environment. Each test alone misses a common case: Python's `subprocess`, `setsid` and `env -i` respectively.
+//! The supervisor follows the kernel's lists of children. The holder is not their ancestor, so it takes the processes
+//! that have the job's pipe open, are in the session of the *leader* (the job's first process), or have the *marker*
+//! (the reservation's number) in their environment. Each test alone misses a common case: Python's `subprocess`,
+//! `setsid` and `env -i` respectively.
 
 use std::collections::BTreeSet;
 use std::io::Read;
@@ -84,7 +85,8 @@ impl JobProcesses {
         self.watched_process.is_some()
     }
 
-    /// One pass can miss a process that forks and exits while the pass runs. The second skips those that predate the job.
+    /// Scans twice, because one pass can miss a process that forks and exits meanwhile. The second pass skips the
+    /// processes that predate the job.
     fn find_any_process(&self) -> Option<ProcessIdentity> {
         let mut older_pids = BTreeSet::new();
         let first_pass = running_processes().inspect(|stat| {
@@ -189,7 +191,8 @@ pub(crate) fn has_processes(id: JobId) -> bool {
     !find_process_trees(|_| true, |stat| has_env_entry(stat.pid, &entry)).is_empty()
 }
 
-/// Standard input does not count: a terminal is also the input of processes whose output goes elsewhere.
+/// Whether the process has one of `targets` open, other than as standard input. A terminal is also the input of
+/// processes whose output goes elsewhere.
 pub(super) fn has_file_open(pid: i32, targets: &[PathBuf]) -> bool {
     let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
     let mut links = files.filter(|file| file.file_name() != "0").flat_map(|file| fs::read_link(file.path()));

@@ -1,4 +1,8 @@
 //! Everything that the supervisor does before the job's command is running.
+//!
+//! It checks the paths, takes over the reservation that the job's *ticket* describes, and connects the streams. It
+//! starts the command when the *caller*, the submitting process, permits it. `spec.version` is the caller's protocol
+//! version.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
@@ -34,7 +38,8 @@ use crate::os::process::background::{BACKGROUND_MARKER_VAR, JOB_MARKER_VAR};
 use crate::os::{clock, entropy};
 use crate::scheduler::dispatch::streak::SweepJob;
 
-/// The supervisor ends the job this long after its time limit if the holder has not, because it was killed.
+/// The reservation's holder process enforces the time limit. In case it was killed, the supervisor does so this much
+/// later.
 const TIME_LIMIT_FALLBACK_SECONDS: u32 = 3;
 
 /// A job whose command has started.
@@ -68,7 +73,7 @@ pub(super) fn start(
     }
     let recent_job = admit(spec)?;
 
-    // Only a detached job outlasts the cache that sshd has created.
+    // A failed copy is reported only for a detached job, because no other outlasts the cache that sshd has created.
     if !spec.forbids_kerberos_copy
         && let Err(warning) = kerberos::keep_own_ticket()
         && spec.detachment.is_some()
@@ -157,7 +162,8 @@ fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
     if spec.detachment.is_some() || env::var(CACHE_VAR).is_ok_and(|cache| cache.starts_with("FILE:")) {
         command.envs(kerberos::own_cache().map(|cache| (CACHE_VAR, cache)));
     }
-    // A local supervisor has the marker, which would hide the job's processes.
+    // A supervisor that was started without ssh is marked as a background process. The job must not inherit that mark,
+    // because searches for its processes would skip them.
     command.env_remove(BACKGROUND_MARKER_VAR);
 
     command.args(words).env("PWD", &spec.directory).envs(spec.variables.iter().cloned());
@@ -204,7 +210,8 @@ fn acquire_job_reservation(spec: &JobSpec, command: &mut Command, events: &Recei
     Ok(())
 }
 
-/// The job of an older caller is held too, so that it is listed and gets the host's time limit.
+/// The job's ticket. If an older caller has sent none, one is made, so that the job is listed and gets the host's time
+/// limit.
 fn find_ticket(spec: &JobSpec) -> Option<ReservationTicket> {
     spec.ticket.clone().or_else(|| spec.ticket_without_gpus.clone()).or_else(|| {
         let daemon = match &spec.role {

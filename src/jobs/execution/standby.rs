@@ -1,4 +1,5 @@
-//! The standby: an idle process that replaces a killed holder. Each of the two restarts the other.
+//! The standby: an idle process that replaces the *holder* of a job's reservation if that is killed. Each of the two
+//! restarts the other.
 
 use std::io::{self, PipeWriter};
 use std::os::fd::AsFd;

@@ -1,4 +1,8 @@
-//! Runs one job on the target host: relays its streams, and ends its processes if the caller asks or disappears.
+//! Runs one job on the target host: relays its streams, and ends its processes if the *caller* (the submitting process)
+//! asks or disappears.
+//!
+//! A job can outlast its command. After a success, a single job without a terminal stays open until its output closes,
+//! as under ssh. A separate process, the *holder*, renews the reservation, and signals the time limit and idle GPUs.
 //!
 //! Every write that can block has its own thread, so the main loop keeps its deadlines when the network is down.
 
@@ -158,6 +162,8 @@ pub(crate) fn supervise() -> io::Result<()> {
     supervisor.spawn_child_reaper();
 
     supervisor.run();
+    // At a shutdown, systemd may signal the command first. Wait for our own signal, so that the job is recorded as
+    // lost.
     if detached_job.is_some() && RECEIVED_SIGNAL.get().is_none() && supervisor.may_unit_be_stopping() {
         thread::sleep(UNIT_SIGNAL_DELAY);
     }
@@ -224,7 +230,8 @@ fn build_retire_command(command_line: &OsStr, variables: Vec<(OsString, OsString
 enum JobPhase {
     /// The command is running, or has ended and left processes that still write to its output.
     Running,
-    /// The command has failed. At the deadline, the processes that still have its output open are stopped.
+    /// The command has failed. At the deadline, the processes that still have its output open are stopped. A slow
+    /// reader postpones the deadline until the relayed bytes reach `output_limit`.
     Failed {
         deadline: Timestamp,
         output_limit: usize,
@@ -298,13 +305,13 @@ impl Supervisor {
         if self.has_reached_time_limit && self.spec.version >= 2 {
             self.end = Some(JobEnd::TimeLimit);
         }
-        // Root cannot reach the other ranks. Reporting a failure makes the caller end them.
+        // Root cancels only on this host, so report a failure. That makes the caller end the job on its other hosts.
         if self.intervention == Some(Intervention::Administrator) && self.end == Some(JobEnd::Exited(0)) {
             self.end = Some(JobEnd::Exited(128 + SIGTERM));
         }
     }
 
-    /// Tells the user once.
+    /// Records an out-of-memory kill or root's cancellation and tells the user, unless an equal or graver one is known.
     fn note_intervention(&mut self, intervention: Intervention) {
         if self.intervention < Some(intervention) {
             self.intervention = Some(intervention);
@@ -335,7 +342,7 @@ impl Supervisor {
         Some(self.spec.ticket.as_ref().or(self.spec.ticket_without_gpus.as_ref())?.job_id())
     }
 
-    /// A retry starts only when all processes of the failed attempt have ended.
+    /// Whether a failure would be retried. All processes must then be ended, because the retry waits for that.
     fn has_retries_left(&self) -> bool {
         matches!(&self.spec.detachment, Some(Detachment::Job { record, .. }) if record.has_retries_left())
     }
@@ -386,7 +393,8 @@ impl Supervisor {
         }
     }
 
-    /// Tells the user which processes keep the job running: once in its output, and each time in its note.
+    /// Names the processes that keep the job running: once in its output, and each time in the note that `peermon jobs`
+    /// shows.
     fn report_output_writers(&mut self) {
         let Some(names) = self.descendants.name_output_writers() else { return };
         let note = format!("the command has finished, but its output is held open by {names}");
@@ -486,7 +494,8 @@ impl Supervisor {
             Ok(Event::Signal(signal)) => {
                 self.warn(format!("the job's supervisor received {signal}; ending the job"));
                 thread::sleep(UNIT_SIGNAL_DELAY);
-                // A second TERM would end the processes that the job has started to handle the first.
+                // If systemd has signalled all processes, send no second TERM. It would end those that the job has
+                // started to handle the first.
                 let signal = if self.descendants.were_all_signalled() { Signal::SIGCONT } else { Signal::SIGTERM };
                 self.stop_processes(ProcessScope::All, signal);
             }
@@ -522,6 +531,8 @@ impl Supervisor {
         }
     }
 
+    /// Handles a reaped child. If the command has ended by itself, a worker or a failed rank loses its other processes
+    /// at once. A failed single job first gets a second for its output to close.
     fn handle_exit(&mut self, child: Pid, end: JobEnd) {
         if matches!(self.phase, JobPhase::Retiring { pid, .. } if pid == child) {
             if let JobEnd::Exited(code @ 1..) = end {

@@ -1,4 +1,7 @@
-//! Has the target's daemon hold a job and take over its grant, just before the job starts.
+//! Takes over a job's reservation on the target host, just before the job starts.
+//!
+//! The submitting side has obtained a short-lived *grant*, which the job's ticket describes. This file asks the daemon
+//! to *hold* it, starts the *holder* process that renews it, and restricts the job to its GPUs.
 
 use std::ffi::OsStr;
 use std::io::IsTerminal;

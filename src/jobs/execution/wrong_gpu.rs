@@ -113,7 +113,8 @@ impl WrongGpuCheck {
     }
 }
 
-/// An engine's daemon starts containers, so nothing shows which user asked for one.
+/// Whether the process may be in the job's own container. An engine's daemon starts containers, so nothing shows which
+/// user asked for one.
 fn may_be_in_container(status: &Status) -> bool {
     status.ruid == 0 || status.nspid.as_ref().is_some_and(|ids| ids.len() > 1)
 }

@@ -30,7 +30,7 @@ use sample::{LARGE_PROCESS_BYTES, Sample};
 /// The shortest pause before a sample. A shorter job is never measured.
 const SAMPLE_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// The CPU time that needs no pause. Most jobs grow in their first seconds.
+/// This much of the thread's CPU time does not lengthen its pauses, because most jobs grow in their first seconds.
 const INITIAL_CPU_ALLOWANCE: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
@@ -87,11 +87,14 @@ impl UsageMonitor {
             || !sample::large_processes(&self.tree.running_processes()).is_empty()
     }
 
+    /// Reads the cheap counters in every round, and measures the memory only when `Pace` allows it. Each round is
+    /// followed by a pause of 1,000 times its CPU time without that measurement, and of at least a second.
     fn keep_sampling(&self, ticket: Option<&ReservationTicket>) {
         let mut excess = ExcessCheck::new(self.reserved, clock::now());
         thread::sleep(SAMPLE_INTERVAL_MIN);
         // If the file fails, `jobs` shows no memory until the job has ended.
         let file = ticket.and_then(|ticket| MemoryFile::create(ticket.job_id()).ok());
+        // The part of this thread's CPU time that needs no further pause.
         let mut paid_cpu_time = INITIAL_CPU_ALLOWANCE;
         let mut pace = Pace::default();
         let mut measured_at = clock::now();

@@ -1,8 +1,12 @@
-//! Decides from the kernel's cheap counters when to repeat the costly search for shared pages.
+//! Decides from the kernel's cheap counters when to measure a job's memory again, which takes a costly *search* for
+//! shared pages.
+//!
+//! The pause is a multiple of the last search's CPU time. After a search of 100 ms it is 100 s for a steady job, 10 s
+//! for a changing one, and 1 s for one that has outgrown its maximum.
 
 use std::time::Duration;
 
-/// The pause after a search, as a multiple of its CPU time. A steady job costs 0.1% of a core, and a changing one 1%.
+/// A steady job costs 0.1% of a core, and a changing one 1%.
 pub(super) const STEADY_PAUSE: u32 = 1000;
 const CHANGING_PAUSE: u32 = 100;
 /// A job can outgrow its previous maximum only a few times.
@@ -16,7 +20,7 @@ const CHANGE_DIVISOR: u64 = 16;
 pub(super) struct Counters {
     /// Counts a shared page once for each process.
     pub resident_bytes: u64,
-    /// Copying a shared page changes only this.
+    /// The size of the minor page faults. It reveals copies of shared pages, which leave the resident size unchanged.
     pub faulted_bytes: u64,
 }
 

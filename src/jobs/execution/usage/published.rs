@@ -1,4 +1,5 @@
-//! Offers a running job's memory use in a memory file of its supervisor, so that measuring never writes to a home directory.
+//! Publishes a running job's memory use in an in-memory file of its supervisor, which `peermon jobs` reads through
+//! `/proc`. Measuring therefore never writes to a home directory.
 
 use std::fs::File;
 use std::io::{self, Read};

@@ -11,7 +11,8 @@ use super::pace::Counters;
 use crate::jobs::execution::descendants::reaped_usage;
 use crate::os::sysconf;
 
-/// Smaller processes, such as a script's commands, end all the time and are rarely killed for their memory.
+/// A process of this size is watched as a likely victim of an out-of-memory kill. Smaller ones, such as a script's
+/// commands, end all the time and are rarely killed.
 pub(super) const LARGE_PROCESS_BYTES: u64 = 64 << 20;
 
 /// Bounds the cost of watching them. The kernel kills the largest first.
@@ -54,7 +55,8 @@ pub(super) struct Memory {
     pub file_bytes: u64,
 }
 
-/// Finding shared pages takes milliseconds for each GiB, which is needless if one process has 99% of the memory.
+/// The memory of all processes, counting shared pages once. If one process has 99% of it, its resident size is used,
+/// because finding shared pages takes milliseconds for each GiB.
 pub(super) fn measure_memory(processes: &[Stat]) -> Memory {
     let sum: u64 = processes.iter().map(resident_bytes).sum();
     if let Some(largest) = processes.iter().find(|stat| resident_bytes(stat) >= sum - sum / 100) {
