@@ -1,4 +1,4 @@
-//! A text file to which several processes append lines. When it is full, it replaces its predecessor, `NAME.1`.
+//! A text file to which several processes append lines. A full file is renamed to `NAME.1`, replacing the previous one.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};

@@ -1,6 +1,8 @@
-//! The messages between a caller and its job's supervisor, sent over ssh's standard input and output.
+//! The messages between a *caller*, which submits a job, and the *supervisor* that runs it on the target host. They
+//! travel over ssh's standard input and output.
 //!
-//! A frame is a four-byte big-endian length followed by CBOR.
+//! The caller sends a `JobSpec`, the supervisor answers `Ready`, and the caller permits the `Start`. Streams and
+//! heartbeats follow until `Ended` or `Detached`. A frame is a four-byte big-endian length followed by CBOR.
 
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
@@ -55,7 +57,7 @@ pub(crate) struct JobSpec {
     pub command: Vec<OsString>,
     pub directory: OsString,
     pub variables: Vec<(OsString, OsString)>,
-    /// The ticket of a job with GPUs.
+    /// The reservation of a job with GPUs.
     pub ticket: Option<ReservationTicket>,
     /// The job ends after this long without contact.
     pub lost_after: Duration,
@@ -223,7 +225,8 @@ pub(super) enum SupervisorMessage {
     Warning(String),
     /// The first report to a caller of version 2 or later.
     Version(u8),
-    /// The supervisor awaits [`ControlMessage::Start`]; in version 1, only that of a rank. The first rank offers a free port.
+    /// The supervisor awaits [`ControlMessage::Start`]. In version 1, only a rank sends this. The first rank offers a
+    /// free port.
     Ready(Option<u16>),
     /// The process that will own a detached job. It precedes [`SupervisorMessage::Ready`].
     Owner(HostProcess),

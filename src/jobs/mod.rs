@@ -1,7 +1,10 @@
-//! Runs a command on another host and keeps its GPUs reserved. docs/internals/reservations.md describes the design.
+//! Runs a command on another host and keeps its resources reserved. See `docs/internals/reservations.md`.
 //!
-//! The [`caller`] and the [`execution`] side share only the [`frames`] of the job channel, the [`ticket`] that describes a grant,
-//! and the `rendezvous` variables. [`workers`] keeps a pool of jobs running, and [`sweep`] avoids hosts that fail jobs.
+//! The [`caller`] submits a job, and the [`execution`] side runs it on the target host. They exchange [`frames`], which
+//! include the [`ticket`] that describes the reservation. For `run --detach`, `detached` queues the job and `records`
+//! stores its result. Later commands find jobs with `lookup`, and act on them with `control`.
+//!
+//! [`workers`] keeps a pool of jobs running, and [`sweep`] avoids hosts that fail jobs.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks, threads and the environment")]
 
 mod bounded_log;

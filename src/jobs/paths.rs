@@ -17,7 +17,7 @@ use crate::os::fs::nfs;
 /// The kernel reads this much of a script's first line.
 const INTERPRETER_LINE_BYTES_MAX: u64 = 256;
 
-/// Returns the end that the job would meet on this host.
+/// Fails with the error that would keep the job from starting on this host, in a form that the caller's version knows.
 pub(super) fn check(spec: &JobSpec, log: Option<&Path>) -> Result<(), JobEnd> {
     let result = check_directory(spec).and_then(|()| check_program(spec)).and_then(|()| log.map_or(Ok(()), check_log));
     result.map_err(|end| match end {
@@ -31,7 +31,7 @@ pub(super) fn check(spec: &JobSpec, log: Option<&Path>) -> Result<(), JobEnd> {
 fn is_path_error(error: Errno) -> bool {
     match error {
         Errno::ENOENT | Errno::ENOTDIR | Errno::EISDIR | Errno::ELOOP | Errno::ENAMETOOLONG | Errno::EROFS => true,
-        // An expired Kerberos ticket locks the user out of the home directory too.
+        // A denial concerns the path only if the home directory is accessible. An expired Kerberos ticket denies both.
         Errno::EACCES | Errno::EPERM => env::home_dir()
             .is_none_or(|home| matches!(access(&home.join("."), AccessFlags::X_OK), Ok(()) | Err(Errno::ENOENT))),
         _ => false,

@@ -1,4 +1,7 @@
-//! The description of a job and its grant that the caller passes to the target host.
+//! The *ticket* with which the submitting side passes a job's reservation to the target host.
+//!
+//! The target's daemon has *granted* the resources for a short time. With the ticket, the job asks it to *hold* them
+//! until the job ends.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,11 +17,14 @@ use crate::os::entropy;
 pub(crate) struct ReservationTicket {
     #[serde(flatten)]
     pub daemon: DaemonLocator,
+    /// The number under which the daemon knows the reservation.
     pub request: u64,
     /// One bit per GPU that would satisfy the request.
     #[serde(rename = "fitting")]
     pub acceptable_gpus: u32,
+    /// The number of GPUs.
     pub count: u8,
+    /// One bit per granted GPU.
     pub devices: u32,
     pub by_uuid: bool,
     /// Older callers do not send it, and older targets ignore it.
@@ -53,13 +59,14 @@ impl ReservationTicket {
     pub fn new(daemon: DaemonLocator, job: HeldJob, grant: Option<GrantedReservation>, by_uuid: bool) -> Self {
         let job = HeldJob { resources: grant.map(|grant| grant.resources).unwrap_or_default(), ..job };
         let request = grant.map_or_else(entropy::random_u64, |grant| grant.claim.request);
+        // A grant without GPUs has only the bit `JOB_SLOT`, which stands for the right to start a job on the host.
         let (acceptable_gpus, count, devices) = grant
             .filter(|grant| grant.gpu_mask & !Claim::JOB_SLOT != 0)
             .map_or((0, 0, 0), |grant| (grant.claim.fitting, grant.claim.count, grant.gpu_mask));
         Self { daemon, request, acceptable_gpus, count, devices, by_uuid, job }
     }
 
-    /// Stands in for the ticket that an older caller sends only with GPUs.
+    /// A ticket that reserves nothing, for the job of an older caller, which sends one only with GPUs.
     pub(super) fn default_for_older_caller(daemon: DaemonLocator) -> Self {
         Self::new(daemon, job_of_older_caller(), None, false)
     }

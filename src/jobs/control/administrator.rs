@@ -18,10 +18,12 @@ use crate::model::job::{JobId, JobState};
 use crate::os::clock;
 use crate::os::process::background::JOB_ID_VAR;
 
-/// Not in the daemon's directory, which belongs to its account and is removed when it stops.
+/// Holds root's requests. It is outside the daemon's directory, which the daemon's account owns and which is removed
+/// when the daemon stops.
 pub(crate) const REQUEST_DIR: &str = "/run/peermon-cancel";
 
-/// Cancels jobs of other users. The request for a job that has not ended stays, for a process that is slow to read it.
+/// Cancels jobs of other users. The request file of a job that is still running stays, because its process may read it
+/// later.
 pub(crate) fn cancel(daemon: &DaemonLocator, ids: &[JobId]) -> io::Result<Outcomes> {
     fs::create_dir_all(REQUEST_DIR)?;
     fs::set_permissions(REQUEST_DIR, Permissions::from_mode(0o755))?;

@@ -1,4 +1,7 @@
-//! Acts on the jobs of this host.
+//! Checks and cancels the jobs of this host, for a local command or for one that has logged in over ssh.
+//!
+//! A started detached job has an *owner*, the process that writes its log and records its end. The processes of other
+//! jobs are found in the daemon's list.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -100,6 +103,8 @@ impl LocalJobs<'_> {
         self.stores.iter().find(|store| nfs::exists(&store.dir(id))).unwrap_or(&self.stores[0])
     }
 
+    /// Finds out whether the job has ended. If its owner has died without recording an end, this records the job as
+    /// lost, or as cancelled if the user has requested that.
     fn check(&self, TargetJob { id, owner, .. }: &TargetJob) -> Outcome {
         let Some(owner) = owner else {
             return if has_processes(*id) { Outcome::Running } else { Outcome::Gone };
@@ -130,6 +135,8 @@ impl LocalJobs<'_> {
         }
     }
 
+    /// Cancels a queued job in its record, and a started one by signalling its owner. If no owner can be signalled, the
+    /// processes that the daemon lists are stopped.
     fn cancel(&self, jobs: &[TargetJob]) -> Outcomes {
         let deadline = clock::now().after(stop::STOP_TIMEOUT);
         let mut outcomes = Outcomes::new();
@@ -172,7 +179,8 @@ impl LocalJobs<'_> {
             stop_outcomes.insert(job.id, self.check(&job));
         }
 
-        // No host lists a job during its login, so one that has left the queue may be about to run.
+        // A waiting job that is gone does not count as cancelled. No host lists a job during its login, so it may be
+        // about to run.
         for job in jobs.iter().filter(|job| job.was_waiting) {
             if let Some(outcome @ Outcome::Gone) = stop_outcomes.get_mut(&job.id) {
                 *outcome = Outcome::Failed("it has just started or ended; try again".to_owned());

@@ -1,8 +1,8 @@
 //! Checks, cancels and reads jobs on the host that runs them.
 //!
 //! A command calls [`host`] directly for this host. For another it uses [`remote`], which logs in as the user and runs
-//! `peermon hold job`. That reads one [`Request`], a line of JSON, and prints [`REPLY_BANNER`] and the reply. The daemon
-//! has no power over processes: it only names them.
+//! `peermon hold job`. That reads one [`Request`], a line of JSON, and prints [`REPLY_BANNER`] and the reply. The
+//! daemon only lists a job's processes, and never signals them.
 
 pub mod administrator;
 pub mod concurrency;
@@ -53,7 +53,7 @@ pub(crate) enum Action {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct TargetJob {
     pub id: JobId,
-    /// The owner of a detached job that has started, if the caller has its record.
+    /// The process that writes the log and the end of a started detached job, if the caller has its record.
     pub owner: Option<HostProcess>,
     /// Whether the caller saw it waiting. An older peermon ignores this.
     #[serde(default)]

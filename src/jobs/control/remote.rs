@@ -1,4 +1,7 @@
-//! Sends a request to another host over ssh.
+//! Asks another host over ssh to check or cancel jobs, or to print a log.
+//!
+//! The request is sent after `READY_BANNER`, and the reply follows `REPLY_BANNER`. Other output of the login is
+//! skipped.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;
@@ -26,7 +29,7 @@ use crate::model::job::JobId;
 use crate::model::{HostView, NodeId};
 use crate::os::threads;
 
-/// A host that gossip has given up on may only have lost its daemon, so it gets a short attempt.
+/// A host that gossip reports as down still gets a short attempt, because it may only have lost its daemon.
 const CONNECT_TIMEOUT_SECONDS: u32 = 10;
 const DOWN_HOST_CONNECT_TIMEOUT_SECONDS: u32 = 2;
 
@@ -219,7 +222,8 @@ impl RemoteHost {
     }
 }
 
-/// Empty lines follow the request until the reply ends, because sshd's `ChannelTimeout` closes an idle session.
+/// Writes the request, and then empty lines until the reply ends, because sshd's `ChannelTimeout` closes an idle
+/// session.
 fn write_request(mut stdin: ChildStdin, line: &str, reply_end: &Receiver<()>) -> io::Result<()> {
     stdin.write_all(line.as_bytes())?;
     while reply_end.recv_timeout(HEARTBEAT_INTERVAL) == Err(RecvTimeoutError::Timeout) {

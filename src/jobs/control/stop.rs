@@ -57,6 +57,9 @@ pub(super) fn stop_jobs_listed_by_daemon(
     outcomes
 }
 
+/// Polls the daemon's list and signals each listed process once, until the jobs have left the list or `deadline`
+/// passes.
+///
 /// A process id can be reused between a listing and the signal. So the process is first identified by its start time,
 /// and signalled only if the next listing names the id again.
 fn signal_until_jobs_end(
@@ -69,7 +72,7 @@ fn signal_until_jobs_end(
     // `None` once the process has been signalled, or if it had already exited.
     let mut known_processes: BTreeMap<(JobId, u32), Option<HostProcess>> = BTreeMap::new();
     let mut stopped_ids = BTreeSet::new();
-    // Root cannot follow these to another host.
+    // Other users' waiting jobs. If one starts on another host, root cannot cancel it from here.
     let mut waiting_ids = BTreeSet::new();
 
     loop {
@@ -96,7 +99,8 @@ fn signal_until_jobs_end(
                 remaining.insert(job.id);
                 match known_processes.entry((job.id, *pid)) {
                     Entry::Vacant(entry) => has_new_process |= entry.insert(HostProcess::from_pid(*pid).ok()).is_some(),
-                    // The daemon looks up a new user's name in the background, and lists it from the holder's next renewal.
+                    // Wait for the name of the job's user, which `signal_job` checks. The daemon looks it up in the
+                    // background.
                     Entry::Occupied(_) if !job.is_own && job.user.is_none() && !is_last_round => {}
                     Entry::Occupied(mut entry) => {
                         stopped_ids.insert(job.id);
@@ -125,7 +129,7 @@ fn signal_until_jobs_end(
             continue;
         }
         if remaining.is_empty() || is_last_round {
-            // Only a running job has a grace period. A waiting one would start later.
+            // A running job may still be in its grace period, but for a waiting one the cancellation has failed.
             for job in list.jobs.iter().filter(|job| job.state == JobState::Waiting) {
                 if let Some(outcome @ Outcome::Running) = outcomes.get_mut(&job.id) {
                     *outcome = Outcome::Failed(STILL_WAITING_MESSAGE.to_owned());
@@ -138,8 +142,10 @@ fn signal_until_jobs_end(
     }
 }
 
-/// The process of a running job is its supervisor or holder, and that of a waiting job is the user's own command or
-/// the launch process of a detached job. Returns whether the process ends with the job.
+/// Signals the process that the daemon lists for the job, and returns whether that process ends with the job.
+///
+/// For a running job it is the supervisor, or the holder of the reservation. For a waiting job it is the user's own
+/// command, or the process that queues or launches a detached job.
 fn signal_job(process: &HostProcess, job: &JobSummary) -> Result<bool, &'static str> {
     // The job's user has supplied the process id, and must not be able to direct root's signal at someone else.
     let process_user = || processes::process_uid(process.pid.cast_unsigned()).map(processes::user_name);
@@ -156,7 +162,7 @@ fn signal_job(process: &HostProcess, job: &JobSummary) -> Result<bool, &'static 
         (JobState::Waiting, [_, b"hold", ..]) => {
             return Err("its record was not found; cancel it on the submitting host");
         }
-        // This is a pool, which replaces the worker.
+        // This is `peermon workers`, which keeps running and replaces the waiting worker.
         (JobState::Waiting, _) if catches_cancel_signal(process) => (CANCEL_SIGNAL, false),
         (JobState::Waiting, _) => (Signal::SIGTERM, true),
         _ => (CANCEL_SIGNAL, true),

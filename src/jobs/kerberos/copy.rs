@@ -1,11 +1,11 @@
-//! The files of a copied ticket.
+//! Stores a copy of a Kerberos ticket where NFS finds it after the user has logged out.
 //!
-//! The ticket is in `/dev/shm/NAME/tkt`. rpc.gssd, which authenticates NFS, ignores `KRB5CCNAME` and searches `/tmp` for the
-//! user's `krb5cc*`. It skips symbolic links there, but opens a directory as a `DIR:` cache. So `/tmp/NAME/tkt` links to the
-//! ticket, which never reaches that disk.
+//! The ticket is in `/dev/shm/NAME/tkt`. rpc.gssd, which authenticates NFS, ignores `KRB5CCNAME` and searches `/tmp`
+//! for the user's `krb5cc*`. It skips symbolic links there, but opens a directory as a `DIR:` cache. So `/tmp/NAME/tkt`
+//! links to the ticket, which never reaches that disk.
 //!
-//! rpc.gssd opens its chosen cache with the type of the last one that it examined, even an expired one (nfs-utils 2.6.2 and
-//! 2.8.3). A login's file cache and our directory can therefore make each other unusable. rpc.gssd then searches
+//! rpc.gssd opens its chosen cache with the type of the last one that it examined, even an expired one (nfs-utils 2.6.2
+//! and 2.8.3). A login's file cache and our directory can therefore make each other unusable. rpc.gssd then searches
 //! `/run/user/UID`, so a second link is made there.
 
 use std::io::{self, ErrorKind};
@@ -90,8 +90,9 @@ impl TicketCopy {
     pub(super) fn update_links(&self, has_expired: bool) {
         let runtime_directory = runtime_directory();
 
-        // An expired copy must not lock out a new login. Until then it keeps its link, because the job may run `kinit`.
-        // Without a runtime directory, the file cache may be a leftover, and the job has no other link.
+        // Remove an expired copy's link only if it would lock out a new login, which has a file cache and a runtime
+        // directory. Otherwise keep it, because the job may run `kinit`. A file cache without a runtime directory may
+        // be a leftover.
         if has_expired && is_own_directory(Path::new(&runtime_directory)) && has_file_cache(LINK_DIRECTORY) {
             self.remove_directory(LINK_DIRECTORY);
         } else {
@@ -129,7 +130,8 @@ impl TicketCopy {
         }
     }
 
-    /// A job may have run `kinit` for another principal, whose ticket then stays.
+    /// Whether `new` is valid and should replace the copy. A valid copy yields only to a longer-lived ticket of the
+    /// same principal, because the job may have run `kinit` for another.
     fn is_improved_by(&self, new: &KerberosTicket) -> bool {
         let is_worse = |old: KerberosTicket| {
             old.principal == new.principal

@@ -1,7 +1,7 @@
-//! Keeps a Kerberos ticket beyond the login that it came with.
+//! Keeps a Kerberos ticket beyond the login that it came with, so that jobs can still reach an NFS home directory.
 //!
-//! A runner, supervisor or coordinator owns a [`TicketCopy`]. A [`renewer`] process renews the copy, and destroys it when the
-//! owner has ended. Nothing here sends a ticket to another host.
+//! A process that queues or supervises jobs *owns* a [`TicketCopy`]. A [`renewer`] process renews the copy, and
+//! destroys it when the owner has ended. Nothing here sends a ticket to another host.
 
 mod copy;
 pub mod renewer;

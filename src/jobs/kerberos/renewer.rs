@@ -1,4 +1,5 @@
-//! The process that renews a copied ticket, and destroys it however its owner ends.
+//! The process that renews a copy of a Kerberos ticket. It destroys the copy when the *owner*, the process for which
+//! the copy was made, has ended in any way.
 
 use std::os::unix::process::CommandExt;
 use std::process::{self, Command, Stdio};
@@ -50,7 +51,8 @@ pub(crate) fn run() -> io::Result<()> {
     nix::sys::prctl::set_name(c"peermon-renew")?;
     // In a supervisor's session, this process would count as part of the job and keep its reservation.
     setsid()?;
-    // The owner gets these signals too, and needs its home directory to record that.
+    // Ignore the signals of a shutdown. The owner gets them too, and needs the ticket to record that in its home
+    // directory.
     let _ignored_signals = Signals::new([SIGHUP, SIGINT, SIGTERM])?;
 
     let (owner, principal): (HostProcess, String) =

@@ -1,4 +1,7 @@
 //! Follows a job with `--retries` from one attempt to the next.
+//!
+//! Each attempt is a job with its own id. After a failure, the *runner*, the process that serves the user's queue,
+//! decides whether to submit another.
 
 use std::iter;
 use std::time::Duration;
@@ -53,7 +56,7 @@ impl<'a> AttemptWatcher<'a> {
 
     /// Reports an end other than success. Returns `None` while the attempt has ended but awaits that decision.
     pub fn progress(&mut self, watcher: &mut JobWatcher) -> Result<Option<JobProgress>, Failure> {
-        // This is read first, because the decision follows the real end, which may replace a presumed one.
+        // Read this before the end. The runner decides only after the real end, which may replace a presumed `lost`.
         let may_be_retried = self.store.may_be_retried(self.record);
         let progress = watcher.progress(self.record.id)?;
         let JobProgress::Ended(_, end) = &progress else { return Ok(Some(progress)) };

@@ -1,7 +1,12 @@
-//! Divides the jobs of each name into batches, because users reuse a name for each new attempt.
+//! Divides the jobs of each name into *batches*, so that a reused name can select only the user's latest jobs.
 //!
-//! A job starts a new batch if the user has seen the results of the previous one, so a failure that no command has shown
-//! stays in the latest batch. A rerun joins the batch of its original. The records determine all this, so no batch is stored.
+//! A batch is *settled* once all its jobs have ended and the user has seen all its failures. It ends when the user sees
+//! one of its results at or after that time, and the next job starts a new batch. For example, a job fails at 10:00,
+//! and `peermon jobs` shows that at 10:30. A job of that name would join the batch at 10:20, and start a new one at
+//! 10:40.
+//!
+//! A rerun joins the batch of its original. The records determine all this, so no batch is stored. A record without a
+//! *store time*, the file system's time of submission, comes from an earlier release.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -50,7 +55,7 @@ fn earlier_jobs_of_one_name(store: &JobStore, mut jobs: Vec<&StoredJob>) -> BTre
             }
             Some(original) if earlier_jobs.contains(&original) => {
                 earlier_jobs.insert(record.id);
-                // No command for the name would show its result.
+                // The latest batch does not wait for this rerun, whose result no command for the name would show.
                 if record.store_time().is_some() {
                     continue;
                 }
@@ -83,7 +88,8 @@ impl Batch {
         self.seen_times.range(self.settled_at..).next().is_some_and(|seen_at| *seen_at <= time)
     }
 
-    /// Makes the batch last until the result of `job` is known.
+    /// Makes the batch last until the result of `job` is known. The user's own cancellation or rerun counts as seeing
+    /// it.
     fn await_result(&mut self, store: &JobStore, job: &StoredJob, rerun_at: Option<Duration>) {
         let id = job.record.id;
         let shown_at = || store.shown_at(id).unwrap_or(NEVER);

@@ -81,7 +81,8 @@ pub(crate) fn run(ids: &[String], client: &ClientArgs, console: &Console) -> Res
     Ok(())
 }
 
-/// Returns the jobs that were not reached, except those whose login was refused. Their records note that instead.
+/// Returns the jobs whose cancellation has failed and should be repeated. A refused login is noted in the job's record
+/// instead, because repeating it could lock the account.
 pub(crate) fn jobs_to_retry<'a>(
     store: &JobStore,
     replies: impl IntoIterator<Item = &'a ActionReply>,

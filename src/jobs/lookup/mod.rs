@@ -1,7 +1,8 @@
 //! The view of a user's jobs that `jobs`, `logs`, `cancel`, `wait` and `rerun` share.
 //!
-//! A [`session`] takes a snapshot of the daemon's list and the user's records, in which [`select`] finds the jobs that the
-//! user names. [`survey`] asks hosts about the jobs that they no longer list, and gives each job its `state`.
+//! A [`session`] takes a snapshot of the daemon's list and the user's records, in which [`select`] finds the jobs that
+//! the user names. [`survey`] asks hosts about the jobs that they no longer list, and gives each job its `state`.
+//! `watch` repeats that until a job ends.
 
 pub mod attempts;
 mod batch;

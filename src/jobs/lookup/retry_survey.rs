@@ -1,4 +1,8 @@
-//! `peermon hold survey`: finds out for the runner which attempts have ended, and which of those have no process left.
+//! `peermon hold survey`: tells the process that serves the user's queue which attempts of jobs with `--retries` have
+//! stopped, so that none is retried while it still runs.
+//!
+//! An ended attempt has stopped if no daemon lists it, and either its only supervisor saw the command end, or each of
+//! its hosts finds no process of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,6 +39,7 @@ pub(crate) fn run(ids: &[String], client: &ClientArgs, console: &Console) -> Res
                 report.stopped.insert(id);
             }
             JobProgress::Ended(Some(start), _) if have_hosts_reported(&snapshot, start) => {
+                // This is withdrawn below unless every host answers `Gone`.
                 report.stopped.insert(id);
                 for host in &start.hosts {
                     let place = locate(&session, &snapshot, record, host);
@@ -56,12 +61,14 @@ pub(crate) fn run(ids: &[String], client: &ClientArgs, console: &Console) -> Res
     console.print(&serde_json::to_string(&report).expect("only ids"))
 }
 
-/// A lost job has a usage only if its supervisor ended the command, as it does during a shutdown.
+/// Whether the job had one host, whose supervisor saw the command end. For a lost job, a recorded usage shows that, as
+/// after a shutdown.
 fn has_supervisor_seen_end(start: &StartRecord, end: &EndRecord) -> bool {
     start.hosts.len() == 1 && (end.state != JobState::Lost || end.usage.is_some())
 }
 
-/// A coordinator runs on this host. A silent host is not asked.
+/// Whether to check the *owner*, the process that records the job's end. For several hosts, it runs on this host.
+/// Otherwise it is the supervisor, which is checked only if its host has reported its jobs without it.
 fn may_owner_have_ended(snapshot: &JobSnapshot, id: JobId, start: &StartRecord) -> bool {
     if start.hosts.len() > 1 {
         return start.owner.is_running() != Some(true);

@@ -1,4 +1,8 @@
-//! Finds the jobs that the user means: by ids, names and patterns, narrowed by state. All job commands select in this way.
+//! Finds the jobs that the user means: by ids, names and patterns, narrowed by state. All job commands select in this
+//! way.
+//!
+//! A word is tried as an id, a name, a pattern and the start of an id, in that order. The jobs of one name form
+//! *batches*: a new one starts when the user reuses the name after seeing the previous results.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -159,7 +163,7 @@ pub(crate) fn select(
         }
         names.push(word.trim());
         matches.extend(find_by_name(word.trim(), &candidates));
-        // A sweep may have taken the name over from a failed job.
+        // `find_by_name` may prefer later jobs such as `train lr=0.1`. A failed `train` must still get its warning.
         matches.extend(candidates.iter().filter(|job| !job.name.is_empty() && job.name.trim() == word.trim()));
     }
 
@@ -210,7 +214,8 @@ fn failures_among<'a>(jobs: &[&JobCandidate], snapshot: &'a JobSnapshot, filter:
     failed_jobs.filter(|job| ids.contains(&job.record.id)).collect()
 }
 
-/// Whether no command has shown this recent result. A record without a store time is never marked, and counts as shown.
+/// Whether no command has shown this recent result. A record of an earlier release has no store time, and counts as
+/// shown.
 fn is_unseen(store: &JobStore, job: &StoredJob) -> bool {
     job.record.store_time().is_some() && is_recent(store, job) && store.shown_at(job.record.id).is_none()
 }
@@ -304,15 +309,17 @@ fn find_jobs(word: &str, candidates: &[JobCandidate], scope: Scope) -> Result<Ma
     }
     match matches[..] {
         [job] => Ok(Match::Id(job.id)),
-        // One similar name is no substitute for a pattern.
+        // Suggest nothing for a pattern, because one similar name could not replace it.
         [] if parse_pattern(word).is_some() => Err(SelectError::Unknown(None)),
         [] => Err(SelectError::Unknown(closest_id_or_name(&lowercase_word, candidates))),
         _ => Err(SelectError::Ambiguous(matches.iter().map(|job| job.id).collect())),
     }
 }
 
-/// The jobs with this name or, if there is none, those that match it as a pattern. Jobs that have it before their parameters
-/// take the name over from earlier jobs that have finished.
+/// The jobs with this name or, if there is none, those that match it as a pattern.
+///
+/// `train` selects the jobs named like `train lr=0.1` instead, if one of them is later than every job named exactly
+/// `train`, and all of the latter have finished.
 fn find_by_name<'a>(word: &str, candidates: &'a [JobCandidate<'a>]) -> Vec<&'a JobCandidate<'a>> {
     let matches: Vec<_> = candidates.iter().filter(|job| !word.is_empty() && job.name.trim() == word).collect();
     if matches.is_empty()
@@ -335,7 +342,8 @@ fn name_before_parameters(name: &str) -> Option<&str> {
     rest.contains('=').then_some(first_word)
 }
 
-/// The glob crate gives `**` a meaning for paths, and knows only `!` for negation.
+/// Parses a shell pattern. It rewrites `**` and `[^`, because the glob crate reserves `**` for paths and negates only
+/// with `!`.
 fn parse_pattern(word: &str) -> Option<glob::Pattern> {
     if !word.contains(['*', '?', '[']) {
         return None;

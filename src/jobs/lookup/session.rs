@@ -1,4 +1,7 @@
-//! Access to the three sources of facts about jobs: the daemon, the records, and the jobs' hosts.
+//! Access to the three sources of facts about jobs: the daemon's list, the user's records, and the jobs' hosts.
+//!
+//! The *owner* of a detached job is the process that writes its log and its end: the supervisor on the job's host or,
+//! for several hosts, a *coordinator* on the submitting host. *Clones* are machines with the same kernel host name.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +34,8 @@ pub(crate) struct JobSession<'a> {
     pub client_args: ClientArgs,
     /// Refused logins are not repeated, because a host may lock the account.
     cached_login_failures: RefCell<BTreeMap<JobLocation, RemoteError>>,
-    /// The same for reading logs, which may prompt although a survey could not.
+    /// The failed logins for reading logs. They are kept apart, because these may prompt where a status check could
+    /// not.
     failed_log_logins: RefCell<BTreeMap<JobLocation, RemoteError>>,
 }
 
@@ -289,7 +293,8 @@ impl JobSnapshot {
         let ssh = SshArgs { login, ..record.ssh.clone() };
         let host = self.owner_process_host(record, start);
 
-        // Another boot id under the same kernel name means a reboot or a clone. Only the network can tell them apart.
+        // Another boot id under this host's kernel name means a reboot or a clone. Assume a reboot if the network knows
+        // this host under the job's host name, and the daemon's list does not suggest that a clone runs the job.
         let has_rebooted = || {
             let may_be_clone = match start.hosts[..] {
                 [_] => self.lists_supervisor(record.id, start),

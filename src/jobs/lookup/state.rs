@@ -1,4 +1,4 @@
-//! Derives the state of a detached job whose record has no end.
+//! Derives the state of a detached job whose record has no end, and which its host does not confirm.
 
 use crate::jobs::control::remote::RemoteError;
 use crate::jobs::records::CancelRequest;
@@ -26,7 +26,8 @@ pub(super) enum HostStatus {
 /// A state, and its explanation for the user.
 pub(super) type StateWithNote = (JobState, Option<String>);
 
-/// The state of a job that waits on another host, is not listed, and was submitted `age_seconds` ago.
+/// The state of a job that was queued on another host `age_seconds` ago, and that no daemon lists. It is *stalled* if
+/// it should be listed by now, because it then does not start until its queue is resumed.
 pub(super) fn infer_unlisted_job_state(origin: &str, status: HostStatus, age_seconds: u64) -> StateWithNote {
     let reason = match status {
         HostStatus::Unknown => return (JobState::Waiting, Some(format!("not confirmed by {origin}"))),

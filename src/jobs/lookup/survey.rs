@@ -1,4 +1,7 @@
-//! Merges the daemon's list with the user's records.
+//! Gives each job its current state, by merging the daemon's list with the user's records of detached jobs.
+//!
+//! If a record says that a job has started, but the list does not confirm that it runs, its host is asked over ssh. A
+//! queued job is *stalled* if it will not start until its queue is resumed.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -96,7 +99,8 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
             stall_reason = stalled_jobs.reason(id, listed(id).is_some());
             delay_cause = stalled_jobs.delay_cause(id);
         }
-        // The runner exits when the last job has started, which may have been after the snapshot.
+        // Read the record again. The job may have started since the snapshot, and the queue's process exits after its
+        // last job.
         if stall_reason.is_some()
             && let Ok(progress) = session.store.progress(id)
         {
@@ -155,8 +159,8 @@ fn sort_for_display(jobs: &mut [Job], positions: &BTreeMap<JobId, usize>) {
     });
 }
 
-/// Asks hosts whether started jobs have ended. A remote job whose owner is listed is skipped, unless it is being cancelled.
-/// In the result, `None` means that the job is running.
+/// Asks hosts whether started jobs have ended. A remote job that is listed as running is skipped, unless it is being
+/// cancelled. In the result, `None` means that the job is running.
 fn check_started_jobs<'a>(
     session: &JobSession,
     snapshot: &JobSnapshot,

@@ -1,4 +1,7 @@
 //! Follows the progress of detached jobs, for `wait` and `logs`.
+//!
+//! It polls a job's record often. Less often it runs a *survey*, which asks the daemon and the jobs' hosts, because a
+//! record misses the end if the host has crashed or has another home directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,7 +22,7 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const CLUSTER_QUERY_INTERVAL_MIN: Duration = Duration::from_millis(500);
 const CLUSTER_QUERY_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
-/// A job that is only presumed lost or stalled must stay so for this long. Its daemon may just have restarted.
+/// A job must appear lost or stalled for this long before that is reported, because its daemon may just have restarted.
 const LOST_OR_STALLED_GRACE: Duration = Duration::from_secs(15);
 
 pub(crate) struct JobWatcher<'a> {

@@ -1,6 +1,7 @@
 //! The attempts of a job with `--retries`. Each is a job of its own, and a rerun of the previous one.
 //!
-//! The empty file `retries/HOST/ID` exists until the runner of that host has decided whether another attempt follows.
+//! The *runner* is the process that serves the user's queue on the submitting host. A *retry mark*, the empty file
+//! `retries/HOST/ID`, exists until it has decided whether another attempt follows.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -65,7 +66,8 @@ impl JobStore {
             && self.cancel_request(record.id).is_none()
     }
 
-    /// A rerun by the user does not count, because it starts again with the first attempt.
+    /// The retry that follows `record`. A rerun by the user does not count, because it starts again with the first
+    /// attempt.
     pub fn next_attempt(&self, record: &JobRecord) -> Option<JobRecord> {
         if !record.has_retries_left() {
             return None;

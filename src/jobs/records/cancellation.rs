@@ -1,4 +1,7 @@
-//! Records cancellations as new names for existing files, so that they need no disk space.
+//! Records cancellations as new names for existing files, so that they work on a full disk.
+//!
+//! A started job gets the name `cancel` in its directory, which its *owner*, the process that records its end, polls. A
+//! waiting job gets a `start.json`, which can be created only once, and so never starts.
 
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
@@ -21,7 +24,7 @@ use crate::os::threads;
 const REQUEST_FILE: &str = "cancel";
 const REFUSAL_FILE: &str = "cancel.refused";
 
-/// The messages of the launch process, which a job that has started can do without.
+/// The file that is renamed to `cancel` if no link can be made. A started job can do without these launch messages.
 const SPARE_FILE: &str = "messages";
 
 /// On NFS, each look for a request costs a round trip.
@@ -41,7 +44,8 @@ impl JobStore {
     pub fn cancel_in_place(&self, id: JobId) -> io::Result<bool> {
         let job = self.file(id, JOB_FILE);
         let start = self.file(id, START_FILE);
-        // tmpfs counts a link as an inode, and NFS cannot rename without replacing.
+        // Link first, because NFS cannot rename without replacing. Otherwise rename, because a link needs an inode on
+        // tmpfs.
         let rename = |error| renameat_with(CWD, &job, CWD, &start, RenameFlags::NOREPLACE).map_err(|_| error);
         match fs::hard_link(&job, &start).or_else(rename) {
             Ok(()) => Ok(true),
@@ -70,7 +74,7 @@ impl JobStore {
             CancelRequest::Refused => link(REFUSAL_FILE)?,
         }
 
-        // tmpfs counts a link as an inode.
+        // If the link fails, as on a tmpfs without free inodes, rename the spare file.
         let rename = |error| fs::rename(self.file(id, SPARE_FILE), self.file(id, REQUEST_FILE)).map_err(|_| error);
         link(REQUEST_FILE).or_else(rename)
     }
@@ -94,7 +98,8 @@ impl JobStore {
         lock::try_acquire(&self.file(id, JOB_FILE))
     }
 
-    /// Signals this process, the job's owner, once the job has a request. In a shared home, that needs no login.
+    /// Signals this process, the job's owner, once the job has a request. With a shared home, cancelling thus needs no
+    /// login.
     pub fn watch_cancel_request(self, id: JobId) {
         threads::spawn(move || {
             while self.cancel_request(id).is_none() {

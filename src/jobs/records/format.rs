@@ -1,5 +1,5 @@
-//! The contents of a record's files. Each is a JSON object with a `version`. Unknown keys are ignored, so adding one
-//! needs no new version.
+//! The contents of the files that record a detached job. Each is a JSON object with a `version`. Unknown keys are
+//! ignored, so adding one needs no new version.
 
 use std::ffi::OsString;
 use std::io;
@@ -62,7 +62,7 @@ pub(crate) struct SubmissionDetails {
     /// The same by the clock of the store's file system, or 0 if there was no store yet. Earlier releases omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store_time_micros: Option<u64>,
-    /// Earlier releases require it, and keep jobs with the same value in one batch. It is 0 in new records.
+    /// Always 0 in new records. Earlier releases require it, and group the jobs of one submission loop by it.
     pub loop_started_at_micros: u64,
     pub rerun_of: Option<JobId>,
     /// Present for a job with `--retries`.

@@ -1,4 +1,5 @@
-//! Keeps the submissions that `rerun` may need, in `saved/ID`. They contain the environment, so they expire.
+//! Keeps the *submissions* (command line and environment) that `rerun` may need, in `saved/ID`. An environment may hold
+//! secrets, so a submission is removed when its job succeeds, or a week after any other end.
 //!
 //! `saved/next-scan` has the Unix time before which none expires, so that most commands read only that file.
 
@@ -18,7 +19,7 @@ use crate::os::fs::{atomic_file, nfs};
 /// How long a submission outlives a job that did not succeed.
 const KEEP_SECONDS: u64 = 7 * 24 * 3600;
 
-/// Without a shared home, the end of a job can become known here long after it.
+/// Scans are at most this far apart, because without a shared home a job's end can become known here much later.
 const SCAN_INTERVAL_MAX_SECONDS: u64 = 24 * 3600;
 
 const NEXT_SCAN_FILE: &str = "next-scan";
@@ -90,7 +91,7 @@ impl JobStore {
             }
             Ok(JobProgress::Ended(..)) => 0,
             Ok(JobProgress::Waiting | JobProgress::Started(_)) => u64::MAX,
-            // The record is created later.
+            // A submission is saved before its record, so one without a record is removed only when it is old.
             Err(RecordError::Missing)
                 if self.is_older_than(&self.saved_path(id), Duration::from_secs(KEEP_SECONDS)) =>
             {

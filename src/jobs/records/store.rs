@@ -1,4 +1,7 @@
-//! Creates, reads and removes records.
+//! Creates, reads and removes the records of detached jobs.
+//!
+//! A record is a directory with `job.json`, and later `start.json` and `end.json`. Hosts may share it over NFS, so
+//! nothing is locked. Instead, `start.json` is created only once, which decides a race between starting and cancelling.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
@@ -209,7 +212,8 @@ impl JobStore {
         atomic_file::replace_secret_file(&self.dir(job.record.id).join(name), &text, None)
     }
 
-    /// Like [`Self::end`], but blocks for as long as the file system is full or unwritable. Only the job's owner calls it.
+    /// Like [`Self::end`], but blocks for as long as the file system is full or unwritable. Only the process that runs
+    /// the job calls it.
     pub fn end_persistently(&self, id: JobId, end: &EndRecord) -> io::Result<()> {
         retry_saving_end(end, || self.end(id, end))
     }

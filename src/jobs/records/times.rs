@@ -42,7 +42,7 @@ impl JobStore {
             return;
         }
 
-        // Without the mark the job's batch continues, which hides nothing.
+        // A missing mark is harmless: the job stays among the latest of its name, so no failure is hidden.
         ignore_error(
             "mark the result as shown",
             File::options().write(true).create_new(true).mode(0o600).open(self.dir(record.id).join(SHOWN_FILE)),

@@ -1,6 +1,7 @@
 //! Keeps a job's result while its record cannot be written.
 //!
-//! The owner stays alive and tries again. Meanwhile the result is in a memory file, which the same user can read through `/proc`.
+//! The job's *owner*, the process that records its end, stays alive and tries again. Meanwhile the result is in an
+//! in-memory file, which the same user can read through `/proc`.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};

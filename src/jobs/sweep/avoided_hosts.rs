@@ -1,6 +1,8 @@
-//! The hosts that a user's jobs avoid: one file for each, in `avoided` below the job records.
+//! The hosts that have *declined* a user's jobs because several had failed there: one file for each, in `avoided` below
+//! the job records.
 //!
-//! They tell the user, and spare other jobs the login. Writes may fail: the host is then asked again.
+//! The files let `peermon jobs` warn the user, and spare other jobs the login. If a write fails, the host is asked
+//! again.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -67,9 +69,10 @@ impl AvoidedHosts {
         }
     }
 
-    /// Stops reporting a host that has started a job. That job may still fail.
+    /// Stops warning of a host that has started a job. A recent entry is kept, because that job may still fail.
     ///
-    /// `until_at_login` is [`Avoidance::until`] from before the job was sent. A later decline stays reported.
+    /// `until_at_login` is [`Avoidance::until`] from before the job was sent. If the host has declined another job
+    /// since then, the warning stays.
     pub fn mark_used(&self, host: NodeId, until_at_login: Option<u64>) {
         match self.read(host) {
             Some(entry) if Some(entry.state.until) > until_at_login => {}

@@ -1,8 +1,8 @@
-//! Keeps a user's sweep away from a host that starts jobs but fails them.
+//! Keeps a user's *sweep* (a series of jobs) away from a host that starts jobs but fails them.
 //!
-//! Only that host sees how its jobs end, so its supervisors keep the [`RecentJobs`], and decline a job while the streak of
-//! quick failures lasts. Callers remember the answer in [`AvoidedHosts`]. Their [`Placements`] show how similar
-//! jobs do elsewhere. These types only store and fetch; `scheduler::dispatch` has the rules.
+//! Only that host sees how its jobs end, so its supervisors keep the [`RecentJobs`], and decline jobs for a while after
+//! several quick failures in a row. Submitting processes remember the answer in [`AvoidedHosts`]. Their [`Placements`]
+//! show how similar jobs do elsewhere. These types only store and fetch; `scheduler::dispatch` has the rules.
 
 mod avoided_hosts;
 mod placements;
@@ -30,7 +30,7 @@ pub(crate) fn local_directory() -> io::Result<PathBuf> {
     ensure("/tmp").or_else(|error| ensure("/dev/shm").map_err(|_| io::Error::other(error)))
 }
 
-/// Unlike the monotonic clock, it is comparable across reboots.
+/// The Unix time. Unlike the monotonic clock, it is comparable across reboots.
 pub(super) fn wall_clock() -> Timestamp {
     Timestamp::from_micros(clock::unix_micros().cast_signed())
 }

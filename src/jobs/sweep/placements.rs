@@ -1,7 +1,8 @@
-//! Where the user's latest jobs were sent, and what has become of them.
+//! Logs where the user's latest jobs were sent, to find out whether a host that fails jobs is itself at fault. That is
+//! likely if *similar* jobs (the same program, both with or both without GPUs) work on other hosts.
 //!
-//! Each job adds a line of JSON to a file that is read only when a host is suspected. For detached jobs, which outlast a reboot
-//! of this host, it is below the job records. For others it is in the local directory, which is faster.
+//! Each job adds a line of JSON to a file that is read only when a host is suspected. For detached jobs, which outlast
+//! a reboot of this host, it is below the job records. For others it is in the local directory, which is faster.
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -35,7 +36,7 @@ const PLACEMENTS_BYTES_MAX: u64 = 256 * 1024;
 /// How far a job had got when its line was written.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Stage {
-    /// Its caller stays, and adds another line after a success.
+    /// Its submitting process stays, and adds another line after a success. A job that stops without one has failed.
     Sent,
     Succeeded,
     /// Its record will have the result, if the home directory is shared.
@@ -89,7 +90,7 @@ impl Placements {
         ignore_error("remember the job's host", append());
     }
 
-    /// See [`SimilarJobs::do_better_elsewhere`].
+    /// Whether similar jobs work on hosts other than `host`. [`SimilarJobs::do_better_elsewhere`] has the rule.
     pub fn do_better_elsewhere(&self, host: NodeId, since: Since, query: &HostQuery) -> bool {
         let environment = &query.settings.environment;
         let lines = self.latest_lines();
@@ -153,7 +154,7 @@ impl Line {
 }
 
 fn progress_of_ended_job(placement: &Placement, end: &EndRecord) -> Progress {
-    // The job's host has its own clock.
+    // The job's host has its own clock, so an implausible end is replaced with the time of the placement.
     let plausible_times = placement.at..=wall_clock();
     let ended_at = Some(from_unix_seconds(end.at)).filter(|at| plausible_times.contains(at)).unwrap_or(placement.at);
 

@@ -1,8 +1,9 @@
-//! A user's recent sweep jobs on this host, as files in the local directory.
+//! Tracks a user's recent jobs on this host, so that it can decline more after a *streak* of quick failures. Only the
+//! jobs of a *sweep* (an unattended series) count as failures, and any success clears them.
 //!
-//! `HOST.START` is a running job, and `HOST.START.END` a quick failure, whose file holds the cause. The times are Unix
-//! microseconds. A name ends with `.evidence` if similar jobs were doing better elsewhere.
-//! Each supervisor writes only its own file, so nothing is locked.
+//! The file `HOST.START` is a running job, and `HOST.START.END` a failure within a minute, whose file holds the cause.
+//! The times are Unix microseconds. A name ends with `.evidence` if similar jobs were doing better elsewhere. Each
+//! supervisor writes only its own file, so nothing is locked.
 
 use std::fs::{self, File};
 use std::io;
@@ -26,7 +27,7 @@ pub(crate) struct RecentJobs {
     host: u64,
 }
 
-/// A job that is about to start or is running. Dropping it forgets the job, as befits one that was stopped.
+/// A job that is about to start or is running. Dropping it forgets the job, so one that was stopped is no failure.
 pub(crate) struct RecentJob {
     jobs: RecentJobs,
     /// `None` if the job is not part of a sweep, so that only its success counts.
@@ -110,7 +111,7 @@ impl RecentJob {
         let _ = fs::rename(jobs.file(&start), &failure);
         let _ = fs::write(failure, cause);
 
-        // Only the beginning and the end of a streak decide about its pause.
+        // Remove the middle of a long streak, because only its beginning and its end determine the pause.
         let failures = jobs.failures();
         jobs.remove(
             failures.get(STREAK_LENGTH_MIN..failures.len().saturating_sub(LONG_STREAK_LENGTH)).unwrap_or_default(),

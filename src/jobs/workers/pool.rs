@@ -1,4 +1,7 @@
-//! The set of workers: starts them, withdraws them and decides what each ending means.
+//! The state of `peermon workers`: starts workers, withdraws them, and decides what each worker's end means.
+//!
+//! A failed worker delays the next one on its host. If the command itself seems to be at fault, the failure also counts
+//! in `Waves`, which pauses all starts and gives up after five failed rounds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -36,6 +39,7 @@ struct Worker {
     id: String,
     host: HostView,
     job: JobHandle,
+    /// The round of `Waves` in which it started. Workers of one round that fail together count once.
     retry_round: u64,
     /// When its command started.
     joined_at: Option<Timestamp>,
@@ -247,10 +251,11 @@ impl<'a> Pool<'a> {
     /// Handles a worker that could not start, or that ended without being withdrawn.
     fn handle_failed_worker(&mut self, worker: &Worker, outcome: JobOutcome, stderr_lines: &[String], now: Timestamp) {
         let host = worker.host.id;
-        // Once the command has run somewhere, hosts that cannot be used are no reason to give up.
+        // Once the command has run somewhere, a host's fault does not count towards giving up. It is the command's
+        // fault if it ran and ended, or if a host that has run it before rejects it, because its files have been
+        // removed.
         let failure = StartFailure::of(&outcome);
         let is_host_fault = match failure {
-            // If it started here before, the files have been removed.
             Some(StartFailure::Rejected) => !self.used_hosts.contains(&host),
             _ => !matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_))),
         };
@@ -277,7 +282,7 @@ impl<'a> Pool<'a> {
         }
     }
 
-    /// The worker may still be running, so its host gets no other until it must have ended.
+    /// Keeps new workers off the host until the lost one, which may still be running, must have ended.
     fn handle_lost_worker(&mut self, worker: &Worker, loss: LossReason) {
         self.start_policy.record_worker_failure(
             clock::now(),

@@ -1,4 +1,7 @@
-//! Decides when a pool asks the hosts that have refused its login again. Sites ban a client that repeats such logins often.
+//! Decides when `peermon workers` retries the hosts that have refused its login.
+//!
+//! Sites ban a client that repeats such logins often, so all these hosts share one retry. It is due after five minutes,
+//! and the pause doubles up to an hour. There is no retry until some login has worked.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +35,8 @@ impl LoginRefusals {
         }
     }
 
-    /// If a retry has worked, the other hosts have probably recovered too.
+    /// Records a login that has worked. After a successful retry, the refusals that are at least five minutes old are
+    /// forgotten, because those hosts have probably recovered too.
     pub fn record_success(&mut self, now: Timestamp, host: NodeId) {
         if self.hosts.remove(&host).is_some() {
             self.hosts.retain(|_, (asked_at, _)| now.since(*asked_at) < Backoff::REFUSED_LOGIN.pause(1));
@@ -47,7 +51,7 @@ impl LoginRefusals {
         !self.hosts.contains_key(&host) || self.next_retry_at.is_some_and(|due_at| due_at <= now)
     }
 
-    /// Sorts the hosts that have not refused first, and the others in turn.
+    /// When the host was last asked, if it has refused. As a sort key, this puts the other hosts first.
     pub fn asked_at(&self, host: NodeId) -> Option<Timestamp> {
         self.hosts.get(&host).map(|(asked_at, _)| *asked_at)
     }
